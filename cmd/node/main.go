@@ -1,4 +1,5 @@
-// Command node is the same program as cmd/weir, which installs under the name that the docs use.
+// Command node is identical to cmd/weir. Prefer that one, since it installs under the name that the documentation
+// uses.
 package main
 
 import "weir/internal/cli"

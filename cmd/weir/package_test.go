@@ -11,7 +11,7 @@ import (
 	"weir/internal/tier"
 )
 
-// TestPackage builds the Debian package twice, installs it into this machine, uses it, and purges it.
+// TestPackage builds the Debian package twice, installs it on this machine, uses it, and purges it.
 func TestPackage(t *testing.T) {
 	tier.In(t, tier.Soak)
 	tier.Need(t, "git", "make", "bash", "dpkg", "systemd-analyze", "setpriv", "groff")
@@ -24,14 +24,14 @@ func TestPackage(t *testing.T) {
 			t.Skipf("this machine has %s or a user weir, which the purge would delete", path)
 		}
 	}
-	dir, err := os.MkdirTemp("", "weir") // unlike t.TempDir, another user can reach it
-	check(t, err)
+	dir, err := os.MkdirTemp("", "weir") // unlike t.TempDir, accessible to another user
+	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	check(t, os.Chmod(dir, 0o755))
-	t.Cleanup(func() { output(t, exec.Command("dpkg", "--purge", "weir")) })
+	must(t, os.Chmod(dir, 0o755))
+	t.Cleanup(func() { commandOutput(t, exec.Command("dpkg", "--purge", "weir")) })
 	repository, err := filepath.Abs(filepath.Join("..", ".."))
-	check(t, err)
+	must(t, err)
 	script := exec.Command("bash", filepath.Join(repository, "cmd", "weir", "testdata", "package.sh"), repository, runtime.GOARCH)
 	script.Dir = dir
-	t.Log(output(t, script))
+	t.Log(commandOutput(t, script))
 }

@@ -14,7 +14,13 @@ import (
 	"weir/node/api"
 )
 
-func newApply() *cobra.Command {
+// newApplyCommand returns "weir apply", which creates or updates a pipeline in a running cluster. The command:
+//
+//  1. Requests a plan, that is, the difference between the file and the cluster's version of the pipeline.
+//  2. Uploads the files that the programs need (--ship), and deletes cached responses (--forget).
+//  3. Submits the new revision together with the version that the plan was based on, so that the cluster rejects it if
+//     someone else has changed the pipeline in the meantime.
+func newApplyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply FILE",
 		Short: "Create or update a pipeline from a file",
@@ -33,91 +39,96 @@ copy of the file. Programs that the file names by a relative path, and what its 
 travel to those nodes. Apply again to roll out a changed script; no record is lost.`,
 		Example: "  weir plan enrich.yaml; weir apply enrich.yaml",
 	}
-	addFromStart(cmd.Flags(), new(bool))
+	addFromStartFlag(cmd.Flags(), new(bool))
 	var forget []string
-	addForget(cmd.Flags(), &forget)
-	return revising(cmd, func(cmd *cobra.Command, addr string, f *pipefile.File, r api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
-		if err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan); err != nil || plan.Refused != "" {
+	addForgetFlag(cmd.Flags(), &forget)
+	return setUpRevisionCommand(cmd, func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
+		if err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan); err != nil || plan.Refused != "" {
 			return plan, err
 		}
-		if files != nil { // also if nothing changes: the nodes may have lost them
-			if err := upload(cmd, addr, r.Pipeline.Name, files); err != nil {
+		if files != nil { // Upload even if the pipeline is unchanged: the nodes may have lost the files.
+			if err := uploadBundle(cmd, addr, rev.Pipeline.Name, files); err != nil {
 				return api.Plan{}, err
 			}
-			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.IsUnavailableMessage) // upload has named the nodes that still lack them
+			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.IsUnavailableMessage) // uploadBundle has already reported these.
 		}
-		if err := forgetAnswers(cmd, addr, f, forget); err != nil {
+		if err := clearResponseCaches(cmd, addr, f, forget); err != nil {
 			return api.Plan{}, err
 		}
-		if plan.Version == plan.Next && r.Pipeline.Basis == "" { // Otherwise the basis may be new.
+		// An unchanged pipeline is still submitted if it has a plan fingerprint (Basis), since that may be new.
+		if plan.Version == plan.Next && rev.Pipeline.Basis == "" {
 			return plan, nil
 		}
-		r.Version = plan.Version
-		var done api.Plan // stays empty where it was not done
-		err = call(cmd.Context(), addr, api.Path("PUT /v1/pipelines/%s", r.Pipeline.Name), r, &done)
-		return done, err
+		rev.Version = plan.Version
+		var applied api.Plan // stays empty if the request fails
+		err = callNode(cmd.Context(), addr, api.Path("PUT /v1/pipelines/%s", rev.Pipeline.Name), rev, &applied)
+		return applied, err
 	})
 }
 
-// revising completes apply and plan: ask sends the file, and the command prints the plan that comes back.
-func revising(cmd *cobra.Command, ask func(*cobra.Command, string, *pipefile.File, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
+// setUpRevisionCommand adds the arguments, flags and RunE that "weir apply" and "weir plan" share. RunE loads the
+// pipeline file, passes it to send as a revision, and prints the plan that send returns.
+//
+// A node of an older release rejects fields that it does not know. RunE retries without the fields that are optional,
+// and otherwise tells the user to upgrade.
+func setUpRevisionCommand(cmd *cobra.Command, send func(*cobra.Command, string, *pipefile.File, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = oneFile, completeFile
-	client := newClient(cmd, "print the changes as JSON")
-	ships := cmd.Flags().Bool("ship", false, "send the programs and their files to the nodes that have --allow-exec")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		f, err := loadDraft(args[0], cmd.ErrOrStderr())
+	client := newNodeClient(cmd, "print the changes as JSON")
+	shipFiles := cmd.Flags().Bool("ship", false, "send the programs and their files to the nodes that have --allow-exec")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		f, err := loadForInspection(args[0], cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}
-		forget, _ := cmd.Flags().GetStringSlice("forget") // Only apply has that flag.
-		if err := checkForget(f, forget); err != nil {
+		forget, _ := cmd.Flags().GetStringSlice("forget") // Only apply has this flag.
+		if err := checkForgetFlag(f, forget); err != nil {
 			return err
 		}
 		var files *ship.Bundle
-		if *ships {
-			if files, err = packFiles(f); err != nil {
+		if *shipFiles {
+			if files, err = packBundle(f); err != nil {
 				return err
 			}
 		}
-		if over, _ := cmd.Flags().GetBool("from-start"); over { // Only apply has that flag.
-			if err := startOver(cmd, client.addr, f); err != nil {
+		if fromStart, _ := cmd.Flags().GetBool("from-start"); fromStart { // Only apply has this flag.
+			if err := resetPipeline(cmd, client.addr, f); err != nil {
 				return err
 			}
 		}
-		r := session.NewRevision(f)
+		rev := session.NewRevision(f)
 		for name := range f.Roles {
 			for file, digest := range f.FileDigests(name) {
-				r.Programs[name+"/"+file] = digest
+				rev.Programs[name+"/"+file] = digest
 			}
 		}
-		r.Pipeline.Basis = plan.EncodedFingerprint(f)
-		plan, asked := ask(cmd, client.addr, f, r, files)
-		if asked != nil && strings.Contains(asked.Error(), "basis: unexpected property") { // the node runs a release that stores none
-			if remembers(f) {
+		rev.Pipeline.Basis = plan.EncodedFingerprint(f)
+		plan, sendErr := send(cmd, client.addr, f, rev, files)
+		if sendErr != nil && strings.Contains(sendErr.Error(), "basis: unexpected property") { // The node's release stores no fingerprints.
+			if usesResponseCache(f) {
 				return exitcode.Errorf(exitcode.Config, "the node runs a release that lacks remember: upgrade all nodes first")
 			}
-			r.Pipeline.Basis = ""
-			plan, asked = ask(cmd, client.addr, f, r, files)
+			rev.Pipeline.Basis = ""
+			plan, sendErr = send(cmd, client.addr, f, rev, files)
 		}
-		if asked != nil && strings.Contains(asked.Error(), "settings: unexpected property") { // the node runs a release that stores none
-			for i := range r.Pipeline.Roles {
-				r.Pipeline.Roles[i].Settings = nil
+		if sendErr != nil && strings.Contains(sendErr.Error(), "settings: unexpected property") { // The node's release stores no settings.
+			for i := range rev.Pipeline.Roles {
+				rev.Pipeline.Roles[i].Settings = nil
 			}
-			plan, asked = ask(cmd, client.addr, f, r, files)
+			plan, sendErr = send(cmd, client.addr, f, rev, files)
 		}
-		if asked != nil && strings.Contains(asked.Error(), "compress: unexpected property") {
+		if sendErr != nil && strings.Contains(sendErr.Error(), "compress: unexpected property") {
 			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks compress: upgrade all nodes first")
 		}
-		if asked != nil && strings.Contains(asked.Error(), "schedule: unexpected property") {
+		if sendErr != nil && strings.Contains(sendErr.Error(), "schedule: unexpected property") {
 			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks schedule: upgrade all nodes first")
 		}
-		if asked != nil && *ships && strings.Contains(asked.Error(), ": unexpected property") {
+		if sendErr != nil && *shipFiles && strings.Contains(sendErr.Error(), ": unexpected property") {
 			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks --ship: upgrade all nodes first")
 		}
 		if plan.Pipeline == "" {
-			return asked
+			return sendErr
 		}
-		switch err := client.print(plan, planText(plan)); {
+		switch err := client.printResponse(plan, formatPlan(plan)); {
 		case err != nil:
 			return err
 		case plan.Unsafe:
@@ -125,13 +136,13 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, *pipefile.Fil
 		case plan.Refused != "":
 			return exitcode.Errorf(exitcode.Failed, "%s", plan.Refused)
 		}
-		return asked
+		return sendErr
 	})
 	return cmd
 }
 
-// remembers reports whether a role of the file has remember.
-func remembers(f *pipefile.File) bool {
+// usesResponseCache reports whether any role in f sets `remember`.
+func usesResponseCache(f *pipefile.File) bool {
 	for _, r := range f.Roles {
 		if r.Remember != nil {
 			return true

@@ -15,11 +15,14 @@ import (
 	"weir/node/spec"
 )
 
-// hashesAsked is how many files one request asks about. Their hashes take a quarter of what a request may hold.
-const hashesAsked = 4096
+// maxHashesPerRequest is how many files one request checks for presence on the node. That many hashes fill a quarter
+// of the largest allowed request body.
+const maxHashesPerRequest = 4096
 
-// packFiles makes f a pipeline for the nodes with --allow-exec. The bundle is nil if its roles need no files.
-func packFiles(f *pipefile.File) (*ship.Bundle, error) {
+// packBundle prepares f for "weir apply --ship", which runs the pipeline on nodes that have --allow-exec but no copy of
+// the pipeline file. It collects the programs and files that the roles need in a content-addressed bundle, and stores
+// the bundle's hash in f. The bundle is nil if the roles need no files.
+func packBundle(f *pipefile.File) (*ship.Bundle, error) {
 	patterns, err := (*spec.File)(f).Ship()
 	if err != nil || len(patterns) == 0 {
 		return nil, err
@@ -32,41 +35,43 @@ func packFiles(f *pipefile.File) (*ship.Bundle, error) {
 	return b, nil
 }
 
-// upload sends the node at addr those files of a bundle that it lacks. It returns when other nodes have them too.
-func upload(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) error {
+// uploadBundle sends the node at addr those files of b that it does not have yet. It returns once the node has passed
+// them on to other nodes, and prints any problems with that to stderr.
+func uploadBundle(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) error {
 	var known []string
-	for hashes := range slices.Chunk(b.FileHashes(), hashesAsked) {
-		var has api.FileHashes
-		if err := call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/files/known", pipeline), api.FileHashes{Hashes: hashes}, &has); err != nil {
+	for hashes := range slices.Chunk(b.FileHashes(), maxHashesPerRequest) {
+		var resp api.FileHashes
+		if err := callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/files/known", pipeline), api.FileHashes{Hashes: hashes}, &resp); err != nil {
 			return err
 		}
-		known = append(known, has.Hashes...)
+		known = append(known, resp.Hashes...)
 	}
-	kept, err := sendFiles(cmd.Context(), addr, pipeline, b, known)
+	uploaded, err := streamBundle(cmd.Context(), addr, pipeline, b, known)
 	switch {
 	case b.Err() != nil:
 		return exitcode.Wrap(exitcode.Config, b.Err())
 	case err != nil:
 		return err
-	case kept.Bundle != b.Hash:
+	case uploaded.Bundle != b.Hash:
 		return exitcode.Errorf(exitcode.Unreachable, "the node has not confirmed the files: apply again")
 	}
-	for _, fault := range kept.Faults {
-		fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s\n", fault)
+	for _, problem := range uploaded.Faults {
+		fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s\n", problem)
 	}
 	return nil
 }
 
-func sendFiles(ctx context.Context, addr, pipeline string, b *ship.Bundle, known []string) (kept api.Uploaded, err error) {
+// streamBundle streams b to the node at addr, leaving out the files whose hashes are in known.
+func streamBundle(ctx context.Context, addr, pipeline string, b *ship.Bundle, known []string) (uploaded api.Uploaded, err error) {
 	body, w := io.Pipe()
 	written := make(chan struct{})
-	go func() { // ended by the Close of body
+	go func() { // exits when body is closed
 		defer close(written)
 		_, err := b.WriteWithout(w, known)
 		w.CloseWithError(err)
 	}()
-	kept, err = lastOf[api.Uploaded](ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), body)
+	uploaded, err = lastStreamedValue[api.Uploaded](ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), body)
 	body.Close()
 	<-written
-	return kept, err
+	return uploaded, err
 }

@@ -8,7 +8,9 @@ import (
 	"weir/internal/cli/benchmark"
 )
 
-func newBench() *cobra.Command {
+// newBenchCommand returns "weir bench", which measures the throughput and latency of links between local processes.
+// Package benchmark does the work.
+func newBenchCommand() *cobra.Command {
 	cfg := benchmark.Config{Size: benchmark.DefaultRecordSize}
 	cmd := &cobra.Command{
 		Use:   "bench",
@@ -34,15 +36,15 @@ CPU is that of all processes together while records went as fast as they could. 
 	flags.IntVar(&cfg.Rounds, "rounds", benchmark.DefaultRounds, fmt.Sprintf("`NUMBER` of rounds of 1.5 s each, 1 to %d", benchmark.MaxRounds))
 	flags.StringVar(&cfg.HTTP, "http", "", "serve the page and metrics on loopback `HOST:PORT`, to measure what watching costs")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object")
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		return benchmark.Run(cfg, newSecret(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 	})
 	return cmd
 }
 
-// newBenchNode is the verb that the processes of `bench` run.
-func newBenchNode() *cobra.Command {
-	return &cobra.Command{Use: "bench-node", Hidden: true, Args: cobra.NoArgs, RunE: verb(func(cmd *cobra.Command, _ []string) error {
+// newBenchNodeCommand returns the hidden subcommand that each child process of "weir bench" runs.
+func newBenchNodeCommand() *cobra.Command {
+	return &cobra.Command{Use: "bench-node", Hidden: true, Args: cobra.NoArgs, RunE: wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		return benchmark.Serve(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout())
 	})}
 }

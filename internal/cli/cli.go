@@ -1,20 +1,21 @@
-// Package cli is the command weir: the one program that every node of a pipeline runs, and the
-// command line to try, start, watch and check them. cmd/weir and cmd/node only call Main.
+// Package cli implements the weir command. The same binary runs every node of a pipeline, and provides the subcommands
+// that try out, start, monitor and test pipelines. cmd/weir and cmd/node only call Main.
 //
-//	weir pipe 'CMD' 'CMD' ...   stdin through programs to stdout, one process
-//	weir run FILE               a whole pipeline, one process
-//	weir up FILE                a whole pipeline on this machine, a process per node
-//	weir start                  one node of a cluster of machines
-//	weir status                 what a running cluster does
-//	weir why, weir top          what limits its pipelines
-//	weir apply FILE             make its pipeline what a file says; plan, graph, pause, drain, ...
-//	weir put, weir dead         bring lines in; look after those that could not be handled
-//	weir test [FILE...]         run the cases of pipeline files
-//	weir sim                    break a simulated cluster, and check its promises
-//	weir bench                  how fast records go, beside raw QUIC and TLS
+//	weir pipe 'CMD' 'CMD' ...  pipe stdin through programs to stdout, in one process
+//	weir run FILE              run an entire pipeline in one process
+//	weir up FILE               run an entire pipeline on this machine, one process per node
+//	weir start                 run one node of a multi-machine cluster
+//	weir status                show the state of a running cluster
+//	weir why, weir top         show what limits the throughput of its pipelines
+//	weir apply FILE            create or update a pipeline; see also plan, graph, pause and drain
+//	weir put, weir dead        send lines to a pipeline; manage those that could not be processed
+//	weir test [FILE...]        run the test cases of pipeline files
+//	weir sim                   inject faults into a simulated cluster and check the guarantees
+//	weir bench                 measure throughput, compared with raw QUIC and TLS
 //
-// A file is named for its verb. internal/run and its packages run pipelines, and internal/cli/benchmark has the processes of `bench`.
-// internal/base/terminal draws tables and progress, and internal/exitcode has the exit codes.
+// Most files are named after the subcommand that they implement. Pipelines are run by internal/run and its subpackages,
+// and the processes of "weir bench" by internal/cli/benchmark. internal/base/terminal renders tables and progress
+// lines, and internal/exitcode defines the exit codes.
 package cli
 
 import (
@@ -36,35 +37,37 @@ import (
 	"weir/node"
 )
 
-// Main runs the command line of this process and exits. Call it from the main goroutine.
+// Main runs the command line of this process and exits. It must be called from the main goroutine.
 func Main() { MainWith(nil) }
 
-// MainWith is Main for a program that has Go code for roles. The verbs run, up, start and test use it.
+// MainWith is like Main, for a program that implements roles as Go functions. The subcommands run, up, start, test and
+// sim look those roles up in funcs.
 func MainWith(funcs node.Funcs) {
-	// A child gets its Pdeathsig when the thread ends that started it, not the process (prctl(2)). The main goroutine starts all
-	// children. Locked here, it stays on the main thread, which lives as long as the process.
+	// Linux sends a child its Pdeathsig when the thread that started it exits, not the process (see prctl(2)). The main
+	// goroutine starts all children, so it is pinned to the main thread, which lives as long as the process.
 	runtime.LockOSThread()
 	gctune.DelayFirstCycle()
-	if err := hideSecret(); err != nil {
+	if err := reexecWithoutSecret(); err != nil {
 		fmt.Fprintf(os.Stderr, "weir: %v\n", err)
 		os.Exit(exitcode.Failed)
 	}
 	if os.Getpid() == 1 {
-		os.Exit(runAsFirst(os.Stderr))
+		os.Exit(runAsPID1(os.Stderr))
 	}
-	// With a handler for SIGPIPE, a write to a closed pipe returns an error. Without one the runtime would end the process
-	// (os/signal).
+	// With a handler for SIGPIPE, a write to a closed pipe returns an error. Without one, the runtime would kill the
+	// process (see os/signal).
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	code := execute(funcs, os.Args[1:], os.Stdout, os.Stderr)
 	platform.KillAllTrees()
 	os.Exit(code)
 }
 
-// execute is Main with its surroundings as arguments; it returns the exit code.
+// execute runs the command line args, prints any error to stderr, and returns the exit code. Unlike Main, it takes its
+// arguments and streams as parameters, so that tests can call it.
 func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code int) {
-	root := newWeir(funcs)
-	stdout, stderr = terminal.WrapIfTerminal(stdout), stderrFor(root, args, terminal.WrapIfTerminal(stderr))
-	if logsJSON(stderr) || terminal.Unwrap(stderr) == stderrQueue { // libraries write to the standard logger
+	root := newRootCommand(funcs)
+	stdout, stderr = terminal.WrapIfTerminal(stdout), wrapStderr(root, args, terminal.WrapIfTerminal(stderr))
+	if logsJSON(stderr) || terminal.Unwrap(stderr) == stderrQueue { // Libraries write to the standard logger.
 		defer log.SetOutput(log.Writer())
 		log.SetOutput(stderr)
 	}
@@ -77,23 +80,23 @@ func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code in
 	switch {
 	case err == nil:
 		return exitcode.OK
-	case !errors.As(err, &failure): // cobra's own: nothing has run
-		sayFailure(stderr, exitcode.Usage, fmt.Sprintf("%v%s\nSee %q.", err, usageHint(cmd, err), cmd.CommandPath()+" --help"))
+	case !errors.As(err, &failure): // Cobra has rejected the command line, so nothing has run.
+		printFailure(stderr, exitcode.Usage, fmt.Sprintf("%v%s\nSee %q.", err, usageHint(cmd, err), cmd.CommandPath()+" --help"))
 		return exitcode.Usage
 	case failure.Err != nil:
-		for _, err := range parts(failure.Err) {
-			sayFailure(stderr, failure.Code, terminal.Sanitize(err.Error()))
+		for _, err := range splitJoinedError(failure.Err) {
+			printFailure(stderr, failure.Code, terminal.Sanitize(err.Error()))
 		}
-	default: // the verb has said why, but a collector still needs an error with the code
-		if j, ok := stderr.(*jsonLog); ok && !j.ofUp {
-			sayFailure(j, failure.Code, cmd.CommandPath()+" has failed")
+	default: // The subcommand has printed the reason, but a log collector still needs an entry with the exit code.
+		if j, ok := stderr.(*jsonLogWriter); ok && !j.parentIsUp {
+			printFailure(j, failure.Code, cmd.CommandPath()+" has failed")
 		}
 	}
 	return failure.Code
 }
 
-// newWeir returns the command with all its verbs.
-func newWeir(funcs node.Funcs) *cobra.Command {
+// newRootCommand returns the weir command with all its subcommands.
+func newRootCommand(funcs node.Funcs) *cobra.Command {
 	var showVersion bool
 	root := &cobra.Command{
 		Use:   "weir",
@@ -110,24 +113,24 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 		SilenceErrors:      true,
 		SilenceUsage:       true,
 		DisableSuggestions: true,                                             // usageHint makes them.
-		CompletionOptions:  cobra.CompletionOptions{DisableDefaultCmd: true}, // ours is in the groups
+		CompletionOptions:  cobra.CompletionOptions{DisableDefaultCmd: true}, // newCompletionCommand replaces it
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			if dash := cmd.ArgsLenAtDash(); dash >= 0 { // a program's own may be empty
+			if dash := cmd.ArgsLenAtDash(); dash >= 0 { // The arguments after -- belong to another program, and may be empty.
 				args = args[:dash]
-			} else if cmd.Name() == cobra.ShellCompRequestCmd { // what is typed so far may be as well
+			} else if cmd.Name() == cobra.ShellCompRequestCmd { // So may the word that the shell is completing.
 				args = nil
 			}
-			return errors.Join(setFromEnv(cmd.Flags(), os.LookupEnv), refuseEmpty(cmd.Flags(), args))
+			return errors.Join(setFlagsFromEnv(cmd.Flags(), os.LookupEnv), rejectEmptyValues(cmd.Flags(), args))
 		},
 	}
 	root.Flags().BoolVar(&showVersion, "version", false, "print the version of this program")
-	root.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+	root.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		if showVersion {
 			return writeVersion(cmd.OutOrStdout(), false)
 		}
 		return cmd.Help()
 	})
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return flagError("--%s %s", err) })
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return explainFlagError("--%s %s", err) })
 	defaultHelp := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
 		if cmd.HasParent() {
@@ -137,24 +140,24 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 		// A newcomer looks for the commands, so they come before the description, which ends with the exit codes.
 		fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s\n%s\n", cmd.Short, cmd.UsageString(), cmd.Long)
 	})
-	cobra.EnableCommandSorting = false // verbs stand in the order of their use
-	for _, g := range []struct {
-		title string
-		verbs []*cobra.Command
+	cobra.EnableCommandSorting = false // The help lists subcommands in the order in which users need them.
+	for _, group := range []struct {
+		title    string
+		commands []*cobra.Command
 	}{
-		{"First steps:", []*cobra.Command{newRun(funcs), newUp(funcs), newPipe(), newMapReduce(), newStart(funcs), newStatus(), newApply(), newSim(funcs)}},
+		{"First steps:", []*cobra.Command{newRunCommand(funcs), newUpCommand(funcs), newPipeCommand(), newMapReduceCommand(), newStartCommand(funcs), newStatusCommand(), newApplyCommand(), newSimCommand(funcs)}},
 		{"Pipelines:", []*cobra.Command{
-			newLint(), newTest(funcs), newSchema(), newPlan(), newGraph(), newPause(), newResume(), newTrigger(), newRemove(),
-			newPut(), newSubmit(), newJobs(), newDead(),
+			newLintCommand(), newTestCommand(funcs), newSchemaCommand(), newPlanCommand(), newGraphCommand(), newPauseCommand(), newResumeCommand(), newTriggerCommand(), newRemoveCommand(),
+			newPutCommand(), newSubmitCommand(), newJobsCommand(), newDeadCommand(),
 		}},
-		{"Monitoring:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
-		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},
-		{"Other:", []*cobra.Command{newBench(), newBenchNode(), newOnNode(), newCompletion(), newManual(), newVersion()}},
+		{"Monitoring:", []*cobra.Command{newWhyCommand(), newTopCommand(), newPeekCommand(), newLogsCommand(), newEventsCommand()}},
+		{"Nodes:", []*cobra.Command{newClusterCommand(), newDrainCommand(), newTokenCommand()}},
+		{"Other:", []*cobra.Command{newBenchCommand(), newBenchNodeCommand(), newSSHNodeCommand(), newCompletionCommand(), newManualCommand(), newVersionCommand()}},
 	} {
-		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
-		for _, v := range g.verbs {
-			v.GroupID = g.title
-			root.AddCommand(v)
+		root.AddGroup(&cobra.Group{ID: group.title, Title: group.title})
+		for _, sub := range group.commands {
+			sub.GroupID = group.title
+			root.AddCommand(sub)
 		}
 	}
 	root.SetHelpCommandGroupID("Other:")

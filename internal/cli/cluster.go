@@ -9,20 +9,22 @@ import (
 	"weir/node/api"
 )
 
-func newCluster() *cobra.Command {
+// newClusterCommand returns "weir cluster", the parent of the subcommands that administer a cluster as a unit.
+func newClusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cluster",
 		Short:   "Create, back up or recover a cluster, change its secret, or evict a dead node",
 		Example: "  weir cluster secret",
 		Args:    cobra.NoArgs,
 	}
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })
-	cmd.AddCommand(newClusterSecret(), newClusterRotate(), newClusterInit(), newClusterRecover(), newClusterEvict(),
-		newClusterBackup(), newClusterRestore())
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })
+	cmd.AddCommand(newClusterSecretCommand(), newClusterRotateCommand(), newClusterInitCommand(), newClusterRecoverCommand(), newClusterEvictCommand(),
+		newClusterBackupCommand(), newClusterRestoreCommand())
 	return cmd
 }
 
-func newClusterSecret() *cobra.Command {
+// newClusterSecretCommand returns "weir cluster secret", which prints a new random secret. It needs no running node.
+func newClusterSecretCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "secret",
 		Short: "Print a new secret for a cluster",
@@ -31,13 +33,14 @@ WEIR_SECRET, or in a file with --secret-file.`,
 		Example: "  (umask 077; weir cluster secret > weir.secret)",
 		Args:    cobra.NoArgs,
 	}
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		return printf(cmd, "%s\n", hex.EncodeToString(newSecret()))
 	})
 	return cmd
 }
 
-func newClusterInit() *cobra.Command {
+// newClusterInitCommand returns "weir cluster init", which has one node bootstrap a cluster for the others to join.
+func newClusterInitCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Create a cluster from nodes that were all started with --join",
@@ -46,21 +49,21 @@ create the cluster. init is refused on a node that already belongs to a cluster,
 		Example: "  weir cluster init",
 		Args:    cobra.NoArgs,
 	}
-	client := newClient(cmd, "print the cluster as JSON")
+	client := newNodeClient(cmd, "print the cluster as JSON")
 	cmd.Flag("addr").Usage = "ask the node at `ADDR`: unix:PATH (default your only node)"
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		if client.addr == "" {
 			var err error
-			if client.addr, err = onlySocket(api.Sockets()); err != nil {
+			if client.addr, err = soleNodeAddr(api.Sockets()); err != nil {
 				return err
 			}
 		}
-		var made api.Cluster
-		if err := client.call("POST /v1/cluster", nil, &made); err != nil {
+		var created api.Cluster
+		if err := client.call("POST /v1/cluster", nil, &created); err != nil {
 			return err
 		}
-		return client.print(made, fmt.Sprintf("node %s made cluster %s, log %s: the nodes that wait for it join now\n",
-			made.Node, made.Cluster, made.Log))
+		return client.printResponse(created, fmt.Sprintf("node %s made cluster %s, log %s: the nodes that wait for it join now\n",
+			created.Node, created.Cluster, created.Log))
 	})
 	return cmd
 }

@@ -16,7 +16,9 @@ import (
 	"weir/node/api"
 )
 
-func newClusterBackup() *cobra.Command {
+// newClusterBackupCommand returns "weir cluster backup", which saves the cluster's Raft state in a file. "weir cluster
+// restore" can build a new cluster from that file after all nodes are lost.
+func newClusterBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE",
 		Short: "Save the cluster's state in a file",
@@ -28,20 +30,20 @@ A backup does not contain the state of dedupe, windows, aggregates and mode: who
 or shipped files. backup warns about each pipeline that has any of these. Nor does it contain the secret, pipeline
 files, the input of taps or the files of sinks.`,
 		Example: "  weir cluster backup weir.backup\n  weir cluster backup - | gzip >weir.backup.gz",
-		Args:    takes(1, 1, "a file, not %d arguments"),
+		Args:    argsBetween(1, 1, "a file, not %d arguments"),
 	}
-	client := newClient(cmd, "")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	client := newNodeClient(cmd, "")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		b, err := saveBackup(cmd, client.addr, args[0])
 		if err != nil {
-			return lacking(err, "make a backup")
+			return explainUnknownRoute(err, "make a backup")
 		}
 		if b.Stale {
 			printWarnings(cmd, "no leader answers, so the backup has this node's state, which may be old")
 		}
 		warnOfOmissions(cmd, client.addr)
 		if info, err := os.Stat(args[0]); args[0] == "-" || err != nil || !info.Mode().IsRegular() {
-			return nil // It may be stdout under another name.
+			return nil // The backup may have gone to stdout under another name, such as /dev/stdout. Do not append to it.
 		}
 		return printf(cmd, "the state of cluster %s is in %s\n", b.Cluster, args[0])
 	})
@@ -51,7 +53,7 @@ files, the input of taps or the files of sinks.`,
 // warnOfOmissions names the state that a backup lacks. If the node cannot tell, as an older one cannot, the warning is general.
 func warnOfOmissions(cmd *cobra.Command, addr string) {
 	var omissions []string
-	addr, err := nodeAt(cmd.Context(), addr)
+	addr, err := resolveNodeAddr(cmd.Context(), addr)
 	if err == nil {
 		err = api.Do(cmd.Context(), addr, "GET /v1/cluster/backup/omissions", nil, &omissions)
 	}
@@ -61,40 +63,43 @@ func warnOfOmissions(cmd *cobra.Command, addr string) {
 	printWarnings(cmd, omissions...)
 }
 
-// saveBackup copies a node's backup to a file or to stdout, and returns it without its state.
+// saveBackup streams a backup from the node at addr to the file at path, which is replaced atomically, or to stdout if
+// path is "-". It returns the backup's metadata without the state.
 func saveBackup(cmd *cobra.Command, addr, path string) (b api.Backup, err error) {
-	if addr, err = nodeAt(cmd.Context(), addr); err != nil {
+	if addr, err = resolveNodeAddr(cmd.Context(), addr); err != nil {
 		return b, err
 	}
 	if path == "-" {
 		return api.CopyBackup(cmd.Context(), addr, cmd.OutOrStdout())
 	}
-	unwritten := atomicfile.WriteFunc(path, func(w io.Writer) error {
+	writeErr := atomicfile.WriteFunc(path, func(w io.Writer) error {
 		b, err = api.CopyBackup(cmd.Context(), addr, w)
 		return err
 	})
-	if _, ofFile := errors.AsType[*os.PathError](err); ofFile || err == nil && unwritten != nil {
-		return b, exitcode.Errorf(exitcode.Disk, "%w", unwritten)
+	if _, isFileErr := errors.AsType[*os.PathError](err); isFileErr || err == nil && writeErr != nil {
+		return b, exitcode.Errorf(exitcode.Disk, "%w", writeErr)
 	}
 	return b, err
 }
 
-// sendBackup has a node restore a backup.
+// sendBackup streams b to the node at addr, which restores it.
 func sendBackup(ctx context.Context, addr string, b api.Backup) (api.Restored, error) {
 	body, w := io.Pipe()
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	defer body.Close()
-	writer.Go(func() { // ended by body.Close
+	writer.Go(func() { // exits when body is closed
 		w.CloseWithError(b.Stream(w, func(state io.Writer) error {
 			_, err := state.Write(b.State)
 			return err
 		}))
 	})
-	return lastOf[api.Restored](ctx, addr, "POST /v1/cluster/restore", body)
+	return lastStreamedValue[api.Restored](ctx, addr, "POST /v1/cluster/restore", body)
 }
 
-func newClusterRestore() *cobra.Command {
+// newClusterRestoreCommand returns "weir cluster restore", which loads a backup into a running node or into the data
+// directory of a node that has not started yet.
+func newClusterRestoreCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
@@ -110,11 +115,11 @@ may be new. restore names the pipelines that need more, such as shipped files.
 
 A damaged file is refused, and so is a cluster or a directory that has state. Nothing is changed then.`,
 		Example: "  weir cluster restore weir.backup\n  weir cluster restore weir.backup --data-dir /var/lib/weir/data",
-		Args:    takes(1, 1, "a file, not %d arguments"),
+		Args:    argsBetween(1, 1, "a file, not %d arguments"),
 	}
-	client := newClient(cmd, "")
+	client := newNodeClient(cmd, "")
 	cmd.Flags().StringVar(&dir, "data-dir", "", "restore into `DIR`, the data directory of a node that has not started yet")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if dir != "" && cmd.Flags().Changed("addr") {
 			return exitcode.Errorf(exitcode.Usage, "--addr names a node that runs, and --data-dir one that does not: give one of them")
 		}
@@ -122,24 +127,25 @@ A damaged file is refused, and so is a cluster or a directory that has state. No
 		if err != nil {
 			return err
 		}
-		var r api.Restored
-		next := "the other nodes follow within seconds"
+		var restored api.Restored
+		nextStep := "the other nodes follow within seconds"
 		if dir != "" {
-			r, err = admin.RestoreDir(dir, b)
-			next = "run weir start with --data-dir " + dir
+			restored, err = admin.RestoreDir(dir, b)
+			nextStep = "run weir start with --data-dir " + dir
 		} else {
-			r, err = sendBackup(cmd.Context(), client.addr, b)
+			restored, err = sendBackup(cmd.Context(), client.addr, b)
 		}
 		if err != nil {
-			return lacking(err, "restore a backup")
+			return explainUnknownRoute(err, "restore a backup")
 		}
-		printWarnings(cmd, r.Notes...)
+		printWarnings(cmd, restored.Notes...)
 		return printf(cmd, "restored the backup of %s (pipelines: %d, tokens: %d): %s\n",
-			time.UnixMilli(b.TakenMS).UTC().Format(time.RFC3339), r.Pipelines, r.Tokens, next)
+			time.UnixMilli(b.TakenMS).UTC().Format(time.RFC3339), restored.Pipelines, restored.Tokens, nextStep)
 	})
 	return cmd
 }
 
+// readBackup reads a backup from the file at path, or from stdin if path is "-".
 func readBackup(stdin io.Reader, path string) (api.Backup, error) {
 	if path == "-" {
 		return api.ReadBackup(stdin, "stdin")
@@ -150,7 +156,7 @@ func readBackup(stdin io.Reader, path string) (api.Backup, error) {
 		defer f.Close()
 		b, err = api.ReadBackup(f, path)
 	}
-	if _, unread := errors.AsType[*os.PathError](err); unread {
+	if _, isFileErr := errors.AsType[*os.PathError](err); isFileErr {
 		err = exitcode.Errorf(exitcode.Usage, "%w", err)
 	}
 	return b, err

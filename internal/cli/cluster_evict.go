@@ -6,7 +6,8 @@ import (
 	"weir/node/api"
 )
 
-func newClusterEvict() *cobra.Command {
+// newClusterEvictCommand returns "weir cluster evict", which permanently removes a dead node from the cluster.
+func newClusterEvictCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "evict NODE",
 		Short: "Remove a dead node from the cluster",
@@ -16,17 +17,17 @@ unreachable exits when it reconnects, and can then be started again like a new n
 
 If the node holds lines of a role with mode: whole, they are lost, and the pipeline fails with that reason.`,
 		Example:           "  weir cluster evict facebook-2",
-		Args:              takes(1, 1, "a node, not %d arguments"),
-		ValidArgsFunction: completeNames(nodesIn("dead", "suspect")),
+		Args:              argsBetween(1, 1, "a node, not %d arguments"),
+		ValidArgsFunction: completeNames(nodeNamesInState("dead", "suspect")),
 	}
-	client := newClient(cmd, "")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		var e api.Evicted
-		if err := client.call(api.Path("DELETE /v1/nodes/%s", args[0]), nil, &e); err != nil {
+	client := newNodeClient(cmd, "")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		var evicted api.Evicted
+		if err := client.call(api.Path("DELETE /v1/nodes/%s", args[0]), nil, &evicted); err != nil {
 			return err
 		}
-		printWarnings(cmd, e.Notes...)
-		return printf(cmd, "%s is evicted\n", e.Node)
+		printWarnings(cmd, evicted.Notes...)
+		return printf(cmd, "%s is evicted\n", evicted.Node)
 	})
 	return cmd
 }

@@ -15,8 +15,11 @@ import (
 	"weir/node/api"
 )
 
-func newClusterRecover() *cobra.Command {
-	var id string
+// newClusterRecoverCommand returns "weir cluster recover", which forces a new Raft log on a cluster that has
+// permanently lost its quorum. Changes that only the lost voters knew are lost, so the command first shows the
+// surviving nodes and has the user confirm by typing the cluster's ID.
+func newClusterRecoverCommand() *cobra.Command {
+	var clusterID string
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Restore a cluster that has lost most of its voters for good",
@@ -32,47 +35,47 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 		Example: "  weir cluster recover\n  weir cluster recover --yes 8248fd41c0a80001",
 		Args:    cobra.NoArgs,
 	}
-	client := newClient(cmd, "")
-	cmd.Flags().StringVar(&id, "yes", "", "do not ask: `ID` is the cluster's id")
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
-		at, err := nodeAt(cmd.Context(), client.addr)
+	client := newNodeClient(cmd, "")
+	cmd.Flags().StringVar(&clusterID, "yes", "", "do not ask: `ID` is the cluster's id")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
+		addr, err := resolveNodeAddr(cmd.Context(), client.addr)
 		if err != nil {
 			return err
 		}
-		var left api.Recovery
-		if err := call(cmd.Context(), at, "GET /v1/cluster/recovery", nil, &left); err != nil {
+		var recovery api.Recovery
+		if err := callNode(cmd.Context(), addr, "GET /v1/cluster/recovery", nil, &recovery); err != nil {
 			return err
 		}
-		printWarnings(cmd, left.Notes...)
+		printWarnings(cmd, recovery.Notes...)
 		b := new(strings.Builder)
-		writeLeft(b, left)
-		if id == "" {
+		writeRecoveryTable(b, recovery)
+		if clusterID == "" {
 			fmt.Fprintf(b, "\nThe log of cluster %s begins anew at node %s. Nodes that do not answer must be gone for good.\nType the "+
 				"cluster's id to go on: ",
-				left.Cluster, left.Node)
+				recovery.Cluster, recovery.Node)
 		}
 		if _, err := io.WriteString(cmd.ErrOrStderr(), b.String()); err != nil {
 			return err
 		}
-		if id == "" {
+		if clusterID == "" {
 			line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-			if id = strings.TrimSpace(line); id == "" {
+			if clusterID = strings.TrimSpace(line); clusterID == "" {
 				return exitcode.Errorf(exitcode.Usage, "no id was typed: nothing is changed; in scripts say --yes ID (%w)", cmp.Or(err, io.EOF))
 			}
 		}
-		if err := call(cmd.Context(), at, api.Path("POST /v1/cluster/recovery?cluster=%s", id), nil, &left); err != nil {
+		if err := callNode(cmd.Context(), addr, api.Path("POST /v1/cluster/recovery?cluster=%s", clusterID), nil, &recovery); err != nil {
 			return err
 		}
-		return printf(cmd, "cluster %s has a leader again, node %s: the others follow within seconds\n", left.Cluster, left.Node)
+		return printf(cmd, "cluster %s has a leader again, node %s: the others follow within seconds\n", recovery.Cluster, recovery.Node)
 	})
 	return cmd
 }
 
-// writeLeft lists what is left of a cluster.
-func writeLeft(b *strings.Builder, r api.Recovery) {
+// writeRecoveryTable lists the cluster's nodes, whether each one responds, and how old its copy of the state is.
+func writeRecoveryTable(b *strings.Builder, r api.Recovery) {
 	t := terminal.NewTable("NODE", "VOTE", "ANSWERS", ">STATE")
 	for _, n := range r.Nodes {
-		vote, answers, age := "-", "no", "-"
+		vote, reachable, age := "-", "no", "-"
 		switch {
 		case n.VoteLost:
 			vote = "lost"
@@ -81,11 +84,11 @@ func writeLeft(b *strings.Builder, r api.Recovery) {
 		}
 		switch {
 		case n.Answers && n.AgeMS < 0:
-			answers, age = "yes", "from before its start"
+			reachable, age = "yes", "from before its start"
 		case n.Answers:
-			answers, age = "yes", (time.Duration(n.AgeMS)*time.Millisecond).Round(time.Second).String()+" old"
+			reachable, age = "yes", (time.Duration(n.AgeMS)*time.Millisecond).Round(time.Second).String()+" old"
 		}
-		t.AddRow(n.ID, vote, answers, age)
+		t.AddRow(n.ID, vote, reachable, age)
 	}
 	t.Render(b, "")
 }

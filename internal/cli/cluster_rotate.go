@@ -25,10 +25,11 @@ import (
 )
 
 const (
-	// rotateEvery is how often rotate asks how far the cluster is.
-	rotateEvery = 200 * time.Millisecond
-	// rotateWait is the default of --timeout. The death of a node holds a rotation up for some 5 s, and that of the leader for 20 s at most.
-	rotateWait = time.Minute
+	// rotationPollInterval is how often the progress of a rotation is polled.
+	rotationPollInterval = 200 * time.Millisecond
+	// defaultRotationTimeout is the default of --timeout. The death of a node delays a rotation by about 5 s, and the death
+	// of the leader by at most 20 s.
+	defaultRotationTimeout = time.Minute
 )
 
 const rotateHelp = `rotate changes the cluster's secret while records flow. All living nodes first store the new secret and accept
@@ -45,15 +46,20 @@ Each node stores the new secret in its --data-dir, and in its --secret-file if i
 with an unchanged command line. rotate names the nodes that have neither: they need the new secret at their next
 start. So does a node that was down meanwhile, which keeps its data directory.`
 
-// rotator is one run of weir cluster rotate.
-type rotator struct {
-	*client
-	file    string
-	timeout time.Duration
-	at      string // the address of the node that is asked
+// A secretRotator runs "weir cluster rotate", which replaces the shared secret of a running cluster.
+//
+// The cluster performs the rotation itself, in two phases: in "spread" all nodes store the new secret and accept both,
+// and in "drop" they lock the old one out. secretRotator only submits the new secret and polls until the phase is
+// "done". It makes sure that the user has a copy of the new secret before anything changes. A cluster's name is derived
+// from its secret, so the name shows which secret is in use.
+type secretRotator struct {
+	*nodeClient
+	secretFile string // --new-secret-file; empty means that the secret is printed
+	timeout    time.Duration
+	nodeAddr   string // the node that receives the requests
 }
 
-func newClusterRotate() *cobra.Command {
+func newClusterRotateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rotate",
 		Short: "Change the secret of a running cluster",
@@ -62,54 +68,38 @@ func newClusterRotate() *cobra.Command {
   weir cluster rotate --status`,
 		Args: cobra.NoArgs,
 	}
-	r := &rotator{client: newClient(cmd, "print the result as JSON; needs --new-secret-file or --status")}
-	cmd.Flags().StringVar(&r.file, "new-secret-file", "", "take the new secret from `FILE`, which is created if it does not exist")
-	cmd.Flags().DurationVar(&r.timeout, "timeout", rotateWait, "stop waiting after this `TIME`; the rotation continues")
-	status := cmd.Flags().Bool("status", false, "only show the progress of the last rotation")
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) (err error) {
+	r := &secretRotator{nodeClient: newNodeClient(cmd, "print the result as JSON; needs --new-secret-file or --status")}
+	cmd.Flags().StringVar(&r.secretFile, "new-secret-file", "", "take the new secret from `FILE`, which is created if it does not exist")
+	cmd.Flags().DurationVar(&r.timeout, "timeout", defaultRotationTimeout, "stop waiting after this `TIME`; the rotation continues")
+	statusOnly := cmd.Flags().Bool("status", false, "only show the progress of the last rotation")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) (err error) {
 		switch {
-		case *status && r.file != "":
+		case *statusOnly && r.secretFile != "":
 			return exitcode.Errorf(exitcode.Usage, "--status changes nothing: leave out --new-secret-file")
-		case r.json && !*status && r.file == "":
+		case r.asJSON && !*statusOnly && r.secretFile == "":
 			return exitcode.Errorf(exitcode.Usage, "--json needs --new-secret-file, since the secret would go to stdout too")
 		case r.timeout <= 0:
 			return exitcode.Errorf(exitcode.Usage, "--timeout %v: it must be more than 0", r.timeout)
-		case !*status && inTheClear(r.addr):
+		case !*statusOnly && isRemotePlainHTTP(r.addr):
 			return exitcode.Errorf(exitcode.Usage, "--addr %s would carry the new secret unencrypted: use https://, or run this on a node", r.addr)
 		}
-		var now api.Rotation
-		if r.at, err = nodeAt(cmd.Context(), r.addr); err != nil {
+		var current api.Rotation
+		if r.nodeAddr, err = resolveNodeAddr(cmd.Context(), r.addr); err != nil {
 			return err
 		}
-		if err := api.Do(cmd.Context(), r.at, "GET /v1/cluster/rotation", nil, &now); err != nil {
-			return lacking(err, "change the secret")
+		if err := api.Do(cmd.Context(), r.nodeAddr, "GET /v1/cluster/rotation", nil, &current); err != nil {
+			return explainUnknownRoute(err, "change the secret")
 		}
-		if *status {
-			return r.show(now)
+		if *statusOnly {
+			return r.printProgress(current)
 		}
-		return r.rotate(cmd.Context(), now)
+		return r.rotate(cmd.Context(), current)
 	})
 	return cmd
 }
 
-// statusOf returns the HTTP status with which a node has refused, or 0.
-func statusOf(err error) int {
-	if refused, ok := errors.AsType[*api.Error](err); ok {
-		return refused.Status
-	}
-	return 0
-}
-
-// lacking explains the error of a node that does not know a route. Any other error stays as it is.
-func lacking(err error, action string) error {
-	if statusOf(err) == http.StatusNotFound {
-		return exitcode.Errorf(exitcode.Failed, "the node runs an older release, which cannot %s: upgrade all nodes first", action)
-	}
-	return err
-}
-
-// inTheClear reports whether an address is plain HTTP to another machine.
-func inTheClear(addr string) bool {
+// isRemotePlainHTTP reports whether a request to addr would travel to another machine without encryption.
+func isRemotePlainHTTP(addr string) bool {
 	if addr == "" || strings.HasPrefix(addr, "unix:") || strings.HasPrefix(addr, "https://") {
 		return false
 	}
@@ -117,15 +107,16 @@ func inTheClear(addr string) bool {
 	return err == nil && u.Hostname() != "" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback()
 }
 
-func (r *rotator) rotate(ctx context.Context, before api.Rotation) error {
+// rotate performs the rotation and prints the result. before is the state of the cluster's previous rotation.
+func (r *secretRotator) rotate(ctx context.Context, before api.Rotation) error {
 	if before.Obstacle != "" {
 		return exitcode.Errorf(exitcode.Failed, "%s", before.Obstacle)
 	}
-	secret, err := r.secret()
+	secret, err := r.obtainSecret()
 	if err != nil {
 		return err
 	}
-	after, err := r.await(ctx, secret)
+	after, err := r.driveRotation(ctx, secret)
 	if err != nil {
 		return err
 	}
@@ -137,7 +128,7 @@ func (r *rotator) rotate(ctx context.Context, before api.Rotation) error {
 		fmt.Fprintf(stderr, "weir: warning: node %s is down: start it with the new secret, and keep its data dir\n", id)
 	}
 	switch {
-	case r.json:
+	case r.asJSON:
 		return writeJSON(r.cmd.OutOrStdout(), after, true)
 	case before.Cluster == after.Cluster && before.Phase != "drop":
 		fmt.Fprintf(stderr, "cluster %s has this secret already\n", after.Cluster)
@@ -147,84 +138,87 @@ func (r *rotator) rotate(ctx context.Context, before api.Rotation) error {
 	return nil
 }
 
-// secret returns the new secret once the user has it.
-func (r *rotator) secret() ([]byte, error) {
-	if r.file == "" {
+// obtainSecret returns the new secret, after making sure that the user has a durable copy. Without --new-secret-file it
+// generates a secret and prints it. Otherwise it reads that file, which it first creates if necessary.
+func (r *secretRotator) obtainSecret() ([]byte, error) {
+	if r.secretFile == "" {
 		secret := newSecret()
 		if out, ok := r.cmd.OutOrStdout().(*os.File); ok {
-			here, _ := out.Stat()
-			if null, _ := os.Stat(os.DevNull); os.SameFile(here, null) {
+			outInfo, _ := out.Stat()
+			if null, _ := os.Stat(os.DevNull); os.SameFile(outInfo, null) {
 				return nil, exitcode.Errorf(exitcode.Usage, "the new secret would be lost in %s: name a --new-secret-file", os.DevNull)
 			}
-			defer out.Sync() // fails for all but a file
+			defer out.Sync() // fails harmlessly unless stdout is a regular file
 		}
 		return secret, printf(r.cmd, "%x\n", secret)
 	}
-	if _, err := os.Lstat(r.file); errors.Is(err, fs.ErrNotExist) {
-		if err := writeSecret(r.file); err != nil {
+	if _, err := os.Lstat(r.secretFile); errors.Is(err, fs.ErrNotExist) {
+		if err := createSecretFile(r.secretFile); err != nil {
 			return nil, exitcode.Errorf(exitcode.Disk, "--new-secret-file: %w", err)
 		}
-		if err := atomicfile.SyncDir(filepath.Dir(r.file)); err != nil {
+		if err := atomicfile.SyncDir(filepath.Dir(r.secretFile)); err != nil {
 			return nil, exitcode.Errorf(exitcode.Disk, "--new-secret-file: %w", err)
 		}
 	}
-	if both := secretfile.TryLoad(r.file); len(both) == 2 { // it is a node's file, too
-		return both[1], nil
+	// A node uses this file too, and has stored the old and the new secret in it.
+	if secrets := secretfile.TryLoad(r.secretFile); len(secrets) == 2 {
+		return secrets[1], nil
 	}
-	return findSecret("", r.file, r.cmd.ErrOrStderr())
+	return loadSecret("", r.secretFile, r.cmd.ErrOrStderr())
 }
 
-// await offers the secret until the cluster has changed to it. Without --addr, it asks another node if that one has died.
-func (r *rotator) await(ctx context.Context, secret []byte) (now api.Rotation, _ error) {
-	name, begun, why := node.ClusterOf(secret), false, "no node has answered"
-	limited, cancel := context.WithTimeout(ctx, r.timeout)
+// driveRotation submits secret until the cluster accepts it, and then polls until the rotation is done. If the node
+// becomes unreachable it submits again, to another node unless --addr names one.
+func (r *secretRotator) driveRotation(ctx context.Context, secret []byte) (state api.Rotation, _ error) {
+	newName, accepted, blocker := node.ClusterOf(secret), false, "no node has answered"
+	waitCtx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
-	for ; limited.Err() == nil; _ = wait.Sleep(limited, rotateEvery) {
+	for ; waitCtx.Err() == nil; _ = wait.Sleep(waitCtx, rotationPollInterval) {
 		var err error
-		if now = (api.Rotation{}); begun {
-			err = api.Do(limited, r.at, "GET /v1/cluster/rotation", nil, &now)
+		if state = (api.Rotation{}); accepted {
+			err = api.Do(waitCtx, r.nodeAddr, "GET /v1/cluster/rotation", nil, &state)
 		} else {
-			err = api.Do(limited, r.at, "POST /v1/cluster/rotation", api.Rotate{Secret: hex.EncodeToString(secret)}, &now)
+			err = api.Do(waitCtx, r.nodeAddr, "POST /v1/cluster/rotation", api.Rotate{Secret: hex.EncodeToString(secret)}, &state)
 		}
-		_, gone := errors.AsType[*api.UnreachableError](err)
+		_, unreachable := errors.AsType[*api.UnreachableError](err)
 		switch {
-		case limited.Err() != nil:
-		case gone:
-			if other, err := nodeAt(limited, r.addr); err == nil {
-				r.at = other
+		case waitCtx.Err() != nil:
+		case unreachable:
+			if other, err := resolveNodeAddr(waitCtx, r.addr); err == nil {
+				r.nodeAddr = other
 			}
-			begun, why = false, err.Error()
-		case statusOf(err) == http.StatusServiceUnavailable:
-			why = err.Error()
+			accepted, blocker = false, err.Error()
+		case httpStatusOf(err) == http.StatusServiceUnavailable:
+			blocker = err.Error()
 		case err != nil:
-			return now, err
-		case now.Cluster == name && (now.Phase == "done" || now.Phase == "none"):
-			return now, nil
-		case begun && now.To != name:
-			return now, exitcode.Errorf(exitcode.Failed, "somebody else changes the secret now: this one is not the cluster's")
+			return state, err
+		case state.Cluster == newName && (state.Phase == "done" || state.Phase == "none"):
+			return state, nil
+		case accepted && state.To != newName:
+			return state, exitcode.Errorf(exitcode.Failed, "somebody else changes the secret now: this one is not the cluster's")
 		default:
-			begun, why = now.To == name && len(now.Nodes) > 0, strings.Join(append(now.Waiting, "the phase is "+now.Phase), "; ")
+			accepted, blocker = state.To == newName && len(state.Nodes) > 0, strings.Join(append(state.Waiting, "the phase is "+state.Phase), "; ")
 		}
 	}
 	if ctx.Err() != nil {
-		return now, context.Cause(ctx)
+		return state, context.Cause(ctx)
 	}
-	return now, exitcode.Errorf(exitcode.Failed, "the rotation is not done after %v (%s): keep both secrets, and run this again", r.timeout, why)
+	return state, exitcode.Errorf(exitcode.Failed, "the rotation is not done after %v (%s): keep both secrets, and run this again", r.timeout, blocker)
 }
 
-// show prints how far the last rotation is.
-func (r *rotator) show(now api.Rotation) error {
-	if r.json {
-		return writeJSON(r.cmd.OutOrStdout(), now, true)
+// printProgress prints how far the most recent rotation has got.
+func (r *secretRotator) printProgress(state api.Rotation) error {
+	if r.asJSON {
+		return writeJSON(r.cmd.OutOrStdout(), state, true)
 	}
 	text := map[string]string{
 		"none":   "has never changed its secret",
-		"spread": "accepts both secrets, and will be cluster " + now.To,
+		"spread": "accepts both secrets, and will be cluster " + state.To,
 		"drop":   "is locking the old secret out",
 		"done":   "has changed its secret, and the old one is locked out",
-	}[now.Phase]
-	if now.Phase == "spread" && len(now.Nodes) == 0 {
-		now.Waiting = []string{"no living node has the new secret: run weir cluster rotate again"}
+	}[state.Phase]
+	if state.Phase == "spread" && len(state.Nodes) == 0 {
+		state.Waiting = []string{"no living node has the new secret: run weir cluster rotate again"}
 	}
-	return printf(r.cmd, "cluster %s %s\n", now.Cluster, strings.Join(append([]string{text}, now.Waiting...), "\n  "))
+	return printf(r.cmd, "cluster %s %s\n", state.Cluster, strings.Join(append([]string{text}, state.Waiting...), "\n  "))
 }

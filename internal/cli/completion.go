@@ -12,10 +12,12 @@ import (
 	"weir/node/api"
 )
 
-// completeWait is how long a shell waits for the names of a running cluster.
-const completeWait = time.Second
+// completionTimeout is how long shell completion waits for a running cluster to supply names.
+const completionTimeout = time.Second
 
-func newCompletion() *cobra.Command {
+// newCompletionCommand returns "weir completion", which prints a shell completion script. The script calls back into
+// weir, where the functions of this file supply candidates such as the names of a running cluster's pipelines.
+func newCompletionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "completion bash|zsh|fish",
 		Short: "Print a shell completion script",
@@ -25,10 +27,10 @@ and nodes of the running cluster.`,
   weir completion bash > ~/.local/share/bash-completion/completions/weir
   weir completion zsh > "${fpath[1]}/_weir"
   weir completion fish > ~/.config/fish/completions/weir.fish`,
-		Args:      takes(1, 1, "a shell, not %d arguments"),
+		Args:      argsBetween(1, 1, "a shell, not %d arguments"),
 		ValidArgs: []string{"bash", "zsh", "fish"},
 	}
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		switch root, w := cmd.Root(), cmd.OutOrStdout(); args[0] {
 		case "bash":
 			return root.GenBashCompletionV2(w, true)
@@ -42,15 +44,16 @@ and nodes of the running cluster.`,
 	return cmd
 }
 
-// completeNames completes the only argument of a verb with names that the cluster has.
+// completeNames returns a function that completes a subcommand's only argument. The candidates are what names extracts
+// from the cluster's status.
 func completeNames(names func(api.Status) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), completeWait)
+		ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 		defer cancel()
-		st, err := askStatus(ctx, cmd.Flag("addr").Value.String())
+		st, err := fetchStatus(ctx, cmd.Flag("addr").Value.String())
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
@@ -58,14 +61,14 @@ func completeNames(names func(api.Status) []string) cobra.CompletionFunc {
 	}
 }
 
-// completeFlag completes the value of a flag with words, or a file where none begins so.
+// completeFlag registers words as the candidates for a flag's value. If none matches, the shell completes file names.
 func completeFlag(cmd *cobra.Command, flag string, words ...string) {
 	if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveDefault)); err != nil {
-		panic(fmt.Sprintf("complete --%s: %v", flag, err)) // the flag is ours: there is no such flag, or it is completed already
+		panic(fmt.Sprintf("complete --%s: %v", flag, err)) // Our bug: the flag does not exist, or is registered twice.
 	}
 }
 
-// completeFile completes the only argument of a verb with pipeline files.
+// completeFile completes a subcommand's only argument with the names of pipeline files.
 func completeFile(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -73,8 +76,8 @@ func completeFile(_ *cobra.Command, args []string, _ string) ([]string, cobra.Sh
 	return []string{"yaml", "yml"}, cobra.ShellCompDirectiveFilterFileExt
 }
 
-// nodesIn returns a function that names the nodes in one of the states.
-func nodesIn(states ...string) func(api.Status) []string {
+// nodeNamesInState returns a function that lists the nodes that are in one of the given states.
+func nodeNamesInState(states ...string) func(api.Status) []string {
 	return func(st api.Status) (names []string) {
 		for _, n := range st.Nodes {
 			if slices.Contains(states, n.State) {
@@ -85,8 +88,8 @@ func nodesIn(states ...string) func(api.Status) []string {
 	}
 }
 
-// pausable are the pipelines and their roles.
-func pausable(st api.Status) (names []string) {
+// pipelineAndRoleNames lists each pipeline, and each of its roles as PIPELINE/ROLE.
+func pipelineAndRoleNames(st api.Status) (names []string) {
 	for _, p := range st.Pipelines {
 		names = append(names, p.Name)
 		for _, role := range p.Roles {
@@ -96,10 +99,18 @@ func pausable(st api.Status) (names []string) {
 	return names
 }
 
-// resumable is what was paused.
-func resumable(st api.Status) (names []string) {
+// pausedNames lists the pipelines and roles that are paused.
+func pausedNames(st api.Status) (names []string) {
 	for _, p := range st.Pipelines {
 		names = append(names, p.Paused...)
+	}
+	return names
+}
+
+// pipelineNames lists the names of the pipelines in st.
+func pipelineNames(st api.Status) (names []string) {
+	for _, p := range st.Pipelines {
+		names = append(names, p.Name)
 	}
 	return names
 }

@@ -21,10 +21,11 @@ import (
 	"weir/node/spec"
 )
 
-// This file finds the cases of the suites for each row of the table of kinds.
+// This file ensures that the connector test suites cover every kind of tap and sink that package kinds registers. A
+// kind's test cases are written either in Go, or as a shell script in the connector's testdata.
 
-// exempt says why a kind has no case.
-var exempt = map[string]string{
+// exemptKinds lists the kinds that need no test case, each with the reason.
+var exemptKinds = map[string]string{
 	"tap generate": "It makes its own lines.",
 	"tap http":     "Its client keeps the lines, and retries.",
 	"tap put":      "Its client keeps the lines, and retries.",
@@ -36,7 +37,7 @@ var exempt = map[string]string{
 func allTapCases(t *testing.T) map[string]tapCase {
 	all := make(map[string]tapCase)
 	for _, row := range kinds.Taps {
-		maps.Copy(all, casesOf(t, "tap", row.Name, tapCases, scriptedTap))
+		maps.Copy(all, casesForKind(t, "tap", row.Name, tapCases, scriptedTap))
 	}
 	return all
 }
@@ -44,21 +45,22 @@ func allTapCases(t *testing.T) map[string]tapCase {
 func allSinkCases(t *testing.T) map[string]sinkCase {
 	all := make(map[string]sinkCase)
 	for _, row := range kinds.Sinks {
-		maps.Copy(all, casesOf(t, "sink", row.Name, sinkCases, scriptedSink))
+		maps.Copy(all, casesForKind(t, "sink", row.Name, sinkCases, scriptedSink))
 	}
 	return all
 }
 
-// casesOf returns the cases of one kind: those in Go whose first word is its name, and that of its script.
-func casesOf[Case any](t *testing.T, end, kind string, inGo map[string]Case, scripted func(path string) Case) map[string]Case {
+// casesForKind returns the test cases of one kind: those of inGo whose name begins with the kind, and one for the
+// kind's script if it has one. side is "tap" or "sink".
+func casesForKind[Case any](t *testing.T, side, kind string, inGo map[string]Case, scripted func(path string) Case) map[string]Case {
 	cases := maps.Clone(inGo)
 	maps.DeleteFunc(cases, func(name string, _ Case) bool { return strings.Fields(name)[0] != kind })
-	script := filepath.Join("..", "connector", kind, "testdata", end+".sh")
+	script := filepath.Join("..", "connector", kind, "testdata", side+".sh")
 	if _, err := os.Stat(script); err == nil {
 		cases[kind+" script"] = scripted(script)
 	}
-	if len(cases) == 0 && exempt[end+" "+kind] == "" {
-		t.Errorf("no suite tests the %s %s: write %s, as docs/tasks/testing.md describes", end, kind, script)
+	if len(cases) == 0 && exemptKinds[side+" "+kind] == "" {
+		t.Errorf("no suite tests the %s %s: write %s, as docs/tasks/testing.md describes", side, kind, script)
 	}
 	return cases
 }
@@ -77,81 +79,83 @@ func TestEachKindHasACase(t *testing.T) {
 	}
 }
 
-// direct connects the role of a tap to a sink.
-const direct = "pipeline: p\ngraph: in -> out\nroles:\n  in: %s\n  out: {sink: %s}\n"
+// tapToSinkPipeline connects a tap role directly to a sink.
+const tapToSinkPipeline = "pipeline: p\ngraph: in -> out\nroles:\n  in: %s\n  out: {sink: %s}\n"
 
-func (r *rig) traits(tapRole, sink string) (connector.TapTraits, connector.SinkTraits) {
+// traits returns the traits that weir derives for a tap role and a sink.
+func (r *connectorRig) traits(tapRole, sink string) (connector.TapTraits, connector.SinkTraits) {
 	r.t.Helper()
-	f, err := spec.Parse(r.path("weir.yaml"), fmt.Appendf(nil, direct, tapRole, sink), nil)
+	f, err := spec.Parse(r.path("weir.yaml"), fmt.Appendf(nil, tapToSinkPipeline, tapRole, sink), nil)
 	r.must(err)
 	return kinds.TapTraits(f.Roles["in"].Tap), kinds.SinkTraits(f.Roles["out"].Sink)
 }
 
 func scriptedTap(path string) tapCase {
-	return func(r *rig) (string, func(int, int)) {
-		s := r.connectorScript(path)
-		return "{tap: " + s.yaml() + "}", func(first, end int) { s.call("add", textOf(inputLines(first, end))) }
+	return func(r *connectorRig) (string, func(int, int)) {
+		s := r.startConnectorScript(path)
+		return "{tap: " + s.yaml() + "}", func(first, end int) { s.call("add", joinTextLines(inputLines(first, end))) }
 	}
 }
 
 func scriptedSink(path string) sinkCase {
-	return func(r *rig) (string, func() []arrival) {
-		s := r.connectorScript(path)
-		return s.yaml(), func() []arrival { return arrivalsOf(s.call("read", nil)) }
+	return func(r *connectorRig) (string, func() []storedLine) {
+		s := r.startConnectorScript(path)
+		return s.yaml(), func() []storedLine { return parseStoredLines(s.call("read", nil)) }
 	}
 }
 
-// A connectorScript is the tap.sh or sink.sh of a connector, and the server that it runs.
+// A connectorScript drives a connector's testdata/tap.sh or sink.sh. The script has the subcommands serve, yaml, and
+// add or read, which run the server, print the connector's configuration, and access the server's data.
 type connectorScript struct {
-	rig        *rig
+	rig        *connectorRig
 	path, addr string
-	group      int        // of the server's processes; 0: there are none
-	ended      chan error // gets the result of the verb serve
+	pgid       int        // the server's process group; 0 if no server is running
+	exited     chan error // receives the result of the subcommand serve
 }
 
-func (r *rig) connectorScript(path string) *connectorScript {
+func (r *connectorRig) startConnectorScript(path string) *connectorScript {
 	path, err := filepath.Abs(path)
 	r.must(err)
-	s := &connectorScript{rig: r, path: path, addr: servertest.FreeAddr(), ended: make(chan error, 1)}
+	s := &connectorScript{rig: r, path: path, addr: servertest.FreeAddr(), exited: make(chan error, 1)}
 	r.t.Cleanup(s.Kill)
 	s.Start()
-	if s.group != 0 {
+	if s.pgid != 0 {
 		r.server = s
 	}
 	return s
 }
 
-func (s *connectorScript) command(verb string) *exec.Cmd {
-	cmd := exec.Command("sh", s.path, verb)
+func (s *connectorScript) command(subcommand string) *exec.Cmd {
+	cmd := exec.Command("sh", s.path, subcommand)
 	cmd.Dir = s.rig.dir
 	cmd.Env = append(os.Environ(), "ADDR="+s.addr)
 	cmd.Stderr = os.Stderr
 	return cmd
 }
 
-func (s *connectorScript) call(verb string, stdin []byte) []byte {
-	cmd := s.command(verb)
+func (s *connectorScript) call(subcommand string, stdin []byte) []byte {
+	cmd := s.command(subcommand)
 	cmd.Stdin = bytes.NewReader(stdin)
 	out, err := cmd.Output()
 	if err != nil {
-		s.rig.t.Fatalf("%s %s: %v", s.path, verb, err)
+		s.rig.t.Fatalf("%s %s: %v", s.path, subcommand, err)
 	}
 	return out
 }
 
 func (s *connectorScript) yaml() string { return strings.TrimSpace(string(s.call("yaml", nil))) }
 
-// Start returns when the server listens, or the script has ended because it has none.
+// Start runs the script's server. It returns once the server listens, or once the script exits because it has none.
 func (s *connectorScript) Start() {
 	cmd := s.command("serve")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	s.rig.must(cmd.Start())
-	s.group = cmd.Process.Pid
-	go func() { s.ended <- cmd.Wait() }() // Kill ends it.
+	s.pgid = cmd.Process.Pid
+	go func() { s.exited <- cmd.Wait() }() // exits after Kill
 	s.rig.waitFor(s.path+" to listen", func() bool {
 		select {
-		case err := <-s.ended:
-			s.group = 0
+		case err := <-s.exited:
+			s.pgid = 0
 			s.rig.must(err)
 			return true
 		default:
@@ -162,53 +166,54 @@ func (s *connectorScript) Start() {
 }
 
 func (s *connectorScript) Kill() {
-	if s.group != 0 {
-		s.rig.must(syscall.Kill(-s.group, syscall.SIGKILL))
-		<-s.ended
-		s.group = 0
+	if s.pgid != 0 {
+		s.rig.must(syscall.Kill(-s.pgid, syscall.SIGKILL))
+		<-s.exited
+		s.pgid = 0
 	}
 }
 
-func (s *connectorScript) Freeze() { s.rig.must(syscall.Kill(-s.group, syscall.SIGSTOP)) }
+func (s *connectorScript) Freeze() { s.rig.must(syscall.Kill(-s.pgid, syscall.SIGSTOP)) }
 
-func (s *connectorScript) Thaw() { s.rig.must(syscall.Kill(-s.group, syscall.SIGCONT)) }
+func (s *connectorScript) Thaw() { s.rig.must(syscall.Kill(-s.pgid, syscall.SIGCONT)) }
 
-// addSampleRows is all that a new connector needs outside its folder.
-func addSampleRows() {
+// registerSampleConnector makes the only change that a new connector needs outside its own directory.
+func registerSampleConnector() {
 	kinds.Taps = append(kinds.Taps, kinds.NewTapRow(sample.TapKind, nil))
 	kinds.Sinks = append(kinds.Sinks, kinds.NewSinkRow(sample.SinkKind, nil))
 }
 
-// TestNewConnector shows that lint, the schema, lag and the suites take up a connector by its rows.
-func TestNewConnector(t *testing.T) {
+// TestNewConnectorNeedsOnlyRegistration checks that lint, the schema, lag reporting and the test suites all pick up a
+// connector once it is registered in package kinds.
+func TestNewConnectorNeedsOnlyRegistration(t *testing.T) {
 	tier.In(t, tier.Gate)
-	r := newRig(t, "only=in gate out")
+	r := newConnectorRig(t, "only=in gate out")
 	r.appendLines("in.txt", inputLines(0, 30))
-	r.writeFile("good.yaml", fmt.Sprintf(direct, "{tap: {sample: in.txt}}", "{sample: '127.0.0.1:1'}"))
-	r.writeFile("bad.yaml", fmt.Sprintf(direct, "{tap: {sample: in.txt}, shared: true}", "discard"))
-	expect := func(succeeds bool, words string, args ...string) {
+	r.writeFile("good.yaml", fmt.Sprintf(tapToSinkPipeline, "{tap: {sample: in.txt}}", "{sample: '127.0.0.1:1'}"))
+	r.writeFile("bad.yaml", fmt.Sprintf(tapToSinkPipeline, "{tap: {sample: in.txt}, shared: true}", "discard"))
+	expect := func(succeeds bool, want string, args ...string) {
 		t.Helper()
-		if said, code := r.weir(args...); (code == 0) != succeeds || !strings.Contains(said, words) {
-			t.Errorf("weir %s: exit code %d, want %q in: %.500s", args, code, words, said)
+		if output, code := r.runWeir(args...); (code == 0) != succeeds || !strings.Contains(output, want) {
+			t.Errorf("weir %s: exit code %d, want %q in: %.500s", args, code, want, output)
 		}
 	}
 	expect(false, "sample", "lint", "good.yaml")
-	r.env = append(r.env, sampleEnv+"=1")
+	r.env = append(r.env, sampleConnectorEnv+"=1")
 	expect(true, "", "lint", "good.yaml")
 	expect(false, "shared, which goes with", "lint", "bad.yaml")
 	expect(true, sample.TapKind.Doc, "schema")
 	expect(true, sample.SinkKind.Doc, "schema")
 
 	r.openGate(0)
-	r.run(fmt.Sprintf(gated, "{tap: {sample: in.txt}}"))
-	r.await("a lag of 30 entries", func(st api.Status) bool {
+	r.startPipeline(fmt.Sprintf(gatedPipeline, "{tap: {sample: in.txt}}"))
+	r.awaitHealthy("a lag of 30 entries", func(st api.Status) bool {
 		lag := st.Pipelines[0].Lag
 		return len(lag) == 1 && lag[0].Unit == "entries" && lag[0].Behind == 30
 	})
 	r.openGate(30)
-	r.stop()
+	r.stopAndCheck()
 
-	// The suites get a process of their own, since the other tests must not see the rows.
+	// Run the suites in another process, since the other tests must not see the sample connector.
 	suites := exec.Command(os.Args[0], "-test.v", "-test.run", "^Test(Taps|Sinks)UnderFaults$/^sample")
 	suites.Env = append(os.Environ(), r.env...)
 	out, err := suites.CombinedOutput()

@@ -18,15 +18,15 @@ import (
 	"weir/node/servertest"
 )
 
-// A serverPool has one server of each kind for many rigs, which must not kill or freeze it.
+// A serverPool shares one server of each kind among many connectorRigs, which therefore must not kill or freeze it.
 type serverPool struct {
-	owner *testing.T
+	owner *testing.T // the test at whose end the servers stop
 
 	mu      sync.Mutex
 	servers map[string]*servertest.Server
 }
 
-// pooledT starts a server in one test, and ends it with another.
+// A pooledT lets one test start a server whose cleanup is deferred to the end of another test.
 type pooledT struct {
 	*testing.T
 	owner *testing.T
@@ -34,8 +34,8 @@ type pooledT struct {
 
 func (t pooledT) Cleanup(f func()) { t.owner.Cleanup(f) }
 
-// serverOf starts a server, unless the rig's pool has one of that kind.
-func (r *rig) serverOf(kind string, start func(servertest.T) *servertest.Server) *servertest.Server {
+// getServer returns the pool's server of the given kind, starting it if necessary. Without a pool it always starts one.
+func (r *connectorRig) getServer(kind string, start func(servertest.T) *servertest.Server) *servertest.Server {
 	if r.pool == nil {
 		return start(r.t)
 	}
@@ -47,18 +47,19 @@ func (r *rig) serverOf(kind string, start func(servertest.T) *servertest.Server)
 	return r.pool.servers[kind]
 }
 
-// own puts the rig's table or stream in place of "lines", and its bucket in place of "bucket".
-func (r *rig) own(text string) string {
+// withSuffix appends the rig's suffix to the table or stream name "lines" and to the bucket name "bucket" in text.
+func (r *connectorRig) withSuffix(text string) string {
 	return strings.NewReplacer("lines", "lines"+r.suffix, "bucket", "bucket"+r.suffix).Replace(text)
 }
 
-// Each method below starts the server of a rig, and gives its nodes the password. It returns the keys that a tap and a sink have
-// in common, and the test's own access. That connects anew for each use, since the server may have been killed meanwhile.
+// Each method below starts the server for a rig, and passes its password to the nodes. It returns the YAML keys that a
+// tap and a sink have in common, and a function through which the test accesses the server. That function reconnects
+// for each use, since the server may have been killed in the meantime.
 
-func (r *rig) redis() (keys string, connect func() rueidis.Client) {
-	s := r.serverOf("redis", func(t servertest.T) *servertest.Server { return servertest.Redis(t, "--requirepass", redisPassword) })
+func (r *connectorRig) startRedis() (keys string, connect func() rueidis.Client) {
+	s := r.getServer("redis", func(t servertest.T) *servertest.Server { return servertest.Redis(t, "--requirepass", redisPassword) })
 	r.server, r.env = s, append(r.env, "PASSWORD="+redisPassword)
-	return fmt.Sprintf("url: 'redis://:${PASSWORD}@%s', stream: %s", s.Addr, r.own("lines")), func() rueidis.Client {
+	return fmt.Sprintf("url: 'redis://:${PASSWORD}@%s', stream: %s", s.Addr, r.withSuffix("lines")), func() rueidis.Client {
 		var c rueidis.Client
 		r.waitFor("Redis to load its data", func() bool {
 			c = servertest.RedisClient(r.t, fmt.Sprintf("redis://:%s@%s", redisPassword, s.Addr))
@@ -68,8 +69,8 @@ func (r *rig) redis() (keys string, connect func() rueidis.Client) {
 	}
 }
 
-func (r *rig) postgres() (keys string, with func(func(*pgx.Conn) error)) {
-	s := r.serverOf("postgres", servertest.Postgres)
+func (r *connectorRig) startPostgres() (keys string, with func(func(*pgx.Conn) error)) {
+	s := r.getServer("postgres", servertest.Postgres)
 	r.server, r.env = s, append(r.env, "PASSWORD="+servertest.PostgresPassword)
 	return fmt.Sprintf("url: 'postgres://weir:${PASSWORD}@%s/postgres'", s.Addr), func(use func(*pgx.Conn) error) {
 		c, err := pgx.Connect(r.t.Context(), s.URL())
@@ -79,26 +80,26 @@ func (r *rig) postgres() (keys string, with func(func(*pgx.Conn) error)) {
 	}
 }
 
-// s3 makes the bucket "bucket".
-func (r *rig) s3() (connect func() *minio.Client) {
-	s := r.serverOf("minio", func(t servertest.T) *servertest.Server { return servertest.MinIO(t) })
-	s.Bucket(r.own("bucket"))
+// startS3 also creates the rig's bucket.
+func (r *connectorRig) startS3() (connect func() *minio.Client) {
+	s := r.getServer("minio", func(t servertest.T) *servertest.Server { return servertest.MinIO(t) })
+	s.Bucket(r.withSuffix("bucket"))
 	r.server, r.env = s, append(r.env, s.Env()...)
 	return s.S3
 }
 
-// A kafkaTopic is a new topic in one of the implementations.
+// A kafkaTopic is a new topic in one of the Kafka implementations that the tests use.
 type kafkaTopic struct {
 	keys, name string
 	brokers    []string
 	login      []kgo.Opt
 }
 
-// kafka takes the names of servertest.EachKafka. Only kfake asks for a password.
-func (r *rig) kafka(implementation string) (k kafkaTopic) {
+// startKafka accepts the implementation names of servertest.EachKafka. Only kfake requires a password.
+func (r *connectorRig) startKafka(implementation string) (k kafkaTopic) {
 	switch implementation {
 	case "kfake":
-		s := r.serverOf("kfake", func(t servertest.T) *servertest.Server { return servertest.KafkaFake(t, "-password", kafkaPassword) })
+		s := r.getServer("kfake", func(t servertest.T) *servertest.Server { return servertest.KafkaFake(t, "-password", kafkaPassword) })
 		r.server, r.env, k.brokers = s, append(r.env, "PASSWORD="+kafkaPassword), []string{s.Addr}
 		k.login = []kgo.Opt{kgo.SASL(scram.Auth{User: "weir", Pass: kafkaPassword}.AsSha256Mechanism())}
 		k.keys = "sasl: {mechanism: scram-sha-256, user: weir, password: '${PASSWORD}'}, "
@@ -115,37 +116,38 @@ func (r *rig) kafka(implementation string) (k kafkaTopic) {
 	return k
 }
 
-func (k kafkaTopic) connect(r *rig, options ...kgo.Opt) *kgo.Client {
+func (k kafkaTopic) connect(r *connectorRig, options ...kgo.Opt) *kgo.Client {
 	return servertest.KafkaClient(r.t, k.brokers, append(options, k.login...)...)
 }
 
-// A collector is an HTTP endpoint that stores what is posted to it. While it is frozen it still stores, but does not answer.
-type collector struct {
-	rig    *rig
+// An httpCollector is an HTTP endpoint that stores what is posted to it. While it is frozen, it stores requests but
+// does not respond.
+type httpCollector struct {
+	rig    *connectorRig
 	addr   string
 	server *http.Server
 
-	mu     sync.Mutex
-	got    []arrival
-	frozen chan struct{} // closed by Thaw; nil: not frozen
+	mu       sync.Mutex
+	received []storedLine
+	frozen   chan struct{} // closed by Thaw; nil if not frozen
 }
 
-func (r *rig) collector() *collector {
-	c := &collector{rig: r, addr: servertest.FreeAddr()}
+func (r *connectorRig) startHTTPCollector() *httpCollector {
+	c := &httpCollector{rig: r, addr: servertest.FreeAddr()}
 	r.server, r.env = c, append(r.env, "PASSWORD="+httpPassword)
 	c.Start()
 	r.t.Cleanup(c.Kill)
 	return c
 }
 
-func (c *collector) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+func (c *httpCollector) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	body, err := io.ReadAll(req.Body)
 	if err != nil || req.Header.Get("Authorization") != "Bearer "+httpPassword {
 		w.WriteHeader(http.StatusUnauthorized)
 		return
 	}
 	c.mu.Lock()
-	c.got = append(c.got, arrival{strings.TrimSuffix(string(body), "\n"), req.Header.Get("Idempotency-Key")})
+	c.received = append(c.received, storedLine{strings.TrimSuffix(string(body), "\n"), req.Header.Get("Idempotency-Key")})
 	frozen := c.frozen
 	c.mu.Unlock()
 	if frozen != nil {
@@ -153,31 +155,31 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-func (c *collector) arrivals() []arrival {
+func (c *httpCollector) arrivals() []storedLine {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.got
+	return c.received
 }
 
-func (c *collector) Start() {
+func (c *httpCollector) Start() {
 	l, err := net.Listen("tcp", c.addr)
 	c.rig.must(err)
 	c.server = &http.Server{Handler: c}
-	go c.server.Serve(l) // Kill ends it.
+	go c.server.Serve(l) // exits after Kill
 }
 
-func (c *collector) Kill() {
+func (c *httpCollector) Kill() {
 	c.server.Close()
 	c.Thaw()
 }
 
-func (c *collector) Freeze() {
+func (c *httpCollector) Freeze() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.frozen = make(chan struct{})
 }
 
-func (c *collector) Thaw() {
+func (c *httpCollector) Thaw() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.frozen != nil {

@@ -24,12 +24,12 @@ import (
 	"weir/node/servertest"
 )
 
-// sinkStage is how many lines are added to a sink's input at a time.
-const sinkStage = 100
+// sinkStageLines is how many lines are added to a sink's input at a time.
+const sinkStageLines = 100
 
-// braked has a second branch, which stands still while the file "brake" exists. The sink then stores records that the tap cannot
-// count as acked, so a tap that is killed is sure to send them again.
-const braked = `
+// brakedPipeline has a second branch, which blocks while the file "brake" exists. The sink then stores records that the
+// tap cannot count as acked, so a tap that is killed is certain to send them again.
+const brakedPipeline = `
 pipeline: p
 graph: |
   in -> out
@@ -41,18 +41,18 @@ roles:
   drop:  {sink: discard}
 `
 
-// A sinkCase starts the server of a sink. It returns the sink, and how to read all that it has stored.
-type sinkCase func(*rig) (sink string, read func() []arrival)
+// A sinkCase starts the server for a sink. It returns the sink's YAML, and a function that reads all stored lines.
+type sinkCase func(*connectorRig) (sink string, read func() []storedLine)
 
 var (
-	nodeKills = []upset{tapKilled, sinkKilled, bothKilled}
-	anyUpset  = append(slices.Clone(nodeKills), serverKilled, serverFrozen)
+	nodeKills = []connectorFault{tapKilled, sinkKilled, bothKilled}
+	allFaults = append(slices.Clone(nodeKills), serverKilled, serverFrozen)
 )
 
-// repeating has the faults that may repeat lines, by the trait of the sink. Any other repeats none.
-var repeating = map[connector.DuplicateRisk][]upset{connector.DuplicatesAfterAnyFailure: anyUpset, connector.DuplicatesAfterCrash: nodeKills}
+// duplicatingFaults maps a sink's Repeats trait to the faults that may duplicate lines. No other fault may.
+var duplicatingFaults = map[connector.DuplicateRisk][]connectorFault{connector.DuplicatesAfterAnyFailure: allFaults, connector.DuplicatesAfterCrash: nodeKills}
 
-// The name of a case begins with its kind.
+// sinkCases has the sink test cases that are written in Go. Each name begins with the sink's kind.
 var sinkCases = map[string]sinkCase{
 	"file":             fileSink("{file: out.txt}"),
 	"file by field":    fieldSink,
@@ -62,81 +62,81 @@ var sinkCases = map[string]sinkCase{
 	"postgres":         postgresSink,
 	"redis":            redisSink,
 	"http":             httpSink,
-	"exec":             fileSink("{exec: [perl, -ne, '" + appender + "']}"),
-	"sh":               fileSink(fmt.Sprintf("{sh: %q}", "perl -ne '"+appender+"'")),
+	"exec":             fileSink("{exec: [perl, -ne, '" + appendScript + "']}"),
+	"sh":               fileSink(fmt.Sprintf("{sh: %q}", "perl -ne '"+appendScript+"'")),
 	"s3":               s3Sink,
 	"kafka kfake":      kafkaSink("kfake"),
 	"kafka librdkafka": kafkaSink("librdkafka"),
 	"kafka real":       kafkaSink("real"),
 }
 
-// TestSinksUnderFaults kills the nodes before and of each sink, and kills and freezes its server. After each fault the store must
-// have every line. A line may be there again only if the sink's traits allow it for that fault, and it was not yet acked or, when the
-// tap's node dies, not yet in a checkpoint.
+// TestSinksUnderFaults kills each sink's node and the node upstream of it, and kills and freezes the sink's server.
+// After each fault the store must have every line. A line may be duplicated only if the sink's traits allow that for
+// the fault, and if the line was not yet acked or, when the tap's node dies, not yet covered by a checkpoint.
 func TestSinksUnderFaults(t *testing.T) {
 	tier.In(t, tier.Gate, tier.E2E, tier.Soak)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	for name, open := range allSinkCases(t) {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, "in=in brake drop", "out=out", "out2=out")
+			r := newConnectorRig(t, "in=in brake drop", "out=out", "out2=out")
 			sink, read := open(r)
 			_, traits := r.traits("{tap: stdin}", sink)
 			if traits.Stdout {
 				t.Skip("its output ends with its node")
 			}
-			// Without a server, a second node would take the records that are to stay in flight.
+			// Without a server to freeze, a second node would take the records that should stay in flight.
 			if traits.Repeats != connector.DuplicatesNever || traits.Clash != "" || r.server == nil {
 				r.nodes = r.nodes[:2]
 			}
-			s := &sinkRig{rig: r, read: read}
-			s.add()
-			r.run(fmt.Sprintf(braked, sink))
-			before := s.settle()
+			s := &sinkRig{connectorRig: r, read: read}
+			s.addStage()
+			r.startPipeline(fmt.Sprintf(brakedPipeline, sink))
+			before := s.settledCounts()
 			r.checkCounts("without a fault", before, func(int) int { return 1 })
-			for _, m := range r.upsets(bothKilled, tier.Size(anyUpset[1:], anyUpset)) {
-				s.hit(m)
-				after := s.settle()
-				r.checkCounts(string(m), after, func(n int) int {
+			for _, fault := range r.faultSchedule(bothKilled, tier.Size(allFaults[1:], allFaults)) {
+				s.injectFault(fault)
+				after := s.settledCounts()
+				r.checkCounts(string(fault), after, func(n int) int {
 					acked, had := n < len(before), 1
 					if acked {
 						had = before[n]
 					}
-					if slices.Contains(repeating[traits.Repeats], m) && (!acked || m == tapKilled || m == bothKilled) && n < s.lines-sinkStage {
+					if slices.Contains(duplicatingFaults[traits.Repeats], fault) && (!acked || fault == tapKilled || fault == bothKilled) && n < s.lines-sinkStageLines {
 						return after[n]
 					}
 					return had
 				})
-				t.Logf("%s: %d lines, %d duplicates so far", m, s.lines, len(read())-s.lines)
+				t.Logf("%s: %d lines, %d duplicates so far", fault, s.lines, len(read())-s.lines)
 				before = after
 			}
-			r.stop()
-			r.checkCounts("at the end", r.tally(read(), s.lines), func(n int) int { return before[n] })
+			r.stopAndCheck()
+			r.checkCounts("at the end", r.countOccurrences(read(), s.lines), func(n int) int { return before[n] })
 		})
 	}
 }
 
-// A sinkRig follows the file in.txt into a sink.
+// A sinkRig runs a pipeline that tails the file in.txt into the sink under test.
 type sinkRig struct {
-	*rig
-	read  func() []arrival
-	lines int // in the file
+	*connectorRig
+	read  func() []storedLine
+	lines int // in in.txt
 }
 
-func (s *sinkRig) add() {
-	s.appendLines("in.txt", inputLines(s.lines, s.lines+sinkStage))
-	s.lines += sinkStage
+func (s *sinkRig) addStage() {
+	s.appendLines("in.txt", inputLines(s.lines, s.lines+sinkStageLines))
+	s.lines += sinkStageLines
 }
 
-// drain waits until the tap has read the whole file, and all its records are acked.
-func (s *sinkRig) drain() {
+// waitUntilAcked waits until the tap has read the entire file and all its records are acked.
+func (s *sinkRig) waitUntilAcked() {
 	s.t.Helper()
-	s.await("all lines in the store", func(api.Status) bool { return distinctLines(s.read()) >= s.lines })
-	s.await("their acks", func(st api.Status) bool { // An earlier status may be from before the tap read them.
-		return allAnswered(st) && len(st.Nodes) == len(s.nodes) && recordsInFlight(st) == 0
+	s.awaitHealthy("all lines in the store", func(api.Status) bool { return distinctLines(s.read()) >= s.lines })
+	s.awaitHealthy("their acks", func(st api.Status) bool { // An earlier status might predate the last records.
+		return allNodesReported(st) && len(st.Nodes) == len(s.nodes) && recordsInFlight(st) == 0
 	})
 }
 
-func distinctLines(all []arrival) int {
+func distinctLines(all []storedLine) int {
 	seen := make(map[string]bool)
 	for _, a := range all {
 		seen[a.line] = true
@@ -144,49 +144,50 @@ func distinctLines(all []arrival) int {
 	return len(seen)
 }
 
-// settle returns how often the store has each line, once no more can come. The stage that it adds follows all that a restarted
-// tap reads again, and no fault hits it.
-func (s *sinkRig) settle() []int {
+// settledCounts returns how often the store has each line, once no more duplicates can arrive. To be sure of that, it
+// sends one more stage without faults, which comes after everything that a restarted tap reads again.
+func (s *sinkRig) settledCounts() []int {
 	s.t.Helper()
-	s.drain()
-	s.add()
-	s.drain()
-	return s.tally(s.read(), s.lines)
+	s.waitUntilAcked()
+	s.addStage()
+	s.waitUntilAcked()
+	return s.countOccurrences(s.read(), s.lines)
 }
 
-// hit makes a fault while records are in flight. To keep them so, it first freezes the server, or else the sink's node. A frozen
-// server has requests that it carries out later, when nobody may be left to hear the answer.
-func (s *sinkRig) hit(m upset) {
+// injectFault causes a fault while records are in flight. To keep them in flight, it first freezes the server, or the
+// sink's node if there is no server. A frozen server executes its queued requests later, possibly after the client has
+// died.
+func (s *sinkRig) injectFault(fault connectorFault) {
 	s.t.Helper()
-	out := s.place("out")
+	out := s.node("out")
 	freeze, thaw := func() { s.must(out.cmd.Process.Signal(syscall.SIGSTOP)) }, func() { s.must(out.cmd.Process.Signal(syscall.SIGCONT)) }
 	if s.server != nil {
 		freeze, thaw = s.server.Freeze, s.server.Thaw
 	}
-	if m == tapKilled || m == bothKilled {
+	if fault == tapKilled || fault == bothKilled {
 		touch(s.t, s.path("brake"))
 		defer os.Remove(s.path("brake"))
-		s.add()
-		s.await("lines that are stored but not acked", func(api.Status) bool { return distinctLines(s.read()) >= s.lines })
+		s.addStage()
+		s.awaitHealthy("lines that are stored but not acked", func(api.Status) bool { return distinctLines(s.read()) >= s.lines })
 	}
 	freeze()
-	s.add()
-	s.await("records in flight", func(st api.Status) bool {
+	s.addStage()
+	s.awaitHealthy("records in flight", func(st api.Status) bool {
 		waiting := slices.ContainsFunc(st.Edges, func(e api.Edge) bool { return e.To == "out" && e.InflightRecords > 0 })
 		if !waiting && s.server == nil {
-			s.add() // Lines keep coming until the status shows some on their way to the frozen node.
+			s.addStage() // Keep adding lines until the status shows some in flight to the frozen node.
 		}
 		return waiting
 	})
-	switch m {
+	switch fault {
 	case tapKilled:
-		s.kill(s.place("in"))
+		s.kill(s.node("in"))
 		thaw()
-		s.place("in").start()
+		s.node("in").start()
 	case sinkKilled, bothKilled:
-		victims := []*started{out}
-		if m == bothKilled { // The tap goes back to its checkpoint, and the sink knows only what it has stored.
-			victims = append(victims, s.place("in"))
+		victims := []*testNode{out}
+		if fault == bothKilled { // The tap returns to its checkpoint, and the sink knows only what it has stored.
+			victims = append(victims, s.node("in"))
 		}
 		s.kill(victims...)
 		for _, n := range victims {
@@ -197,42 +198,42 @@ func (s *sinkRig) hit(m upset) {
 		}
 	case serverKilled:
 		s.server.Kill()
-		s.awaitReason("out")
+		s.awaitRetryReason("out")
 		s.server.Start()
 	case serverFrozen:
-		s.stayFrozen()
+		s.waitOutFreeze()
 		thaw()
 	}
 }
 
-// fileSink is for a sink whose lines end in out.txt.
+// fileSink returns the case for a sink whose output ends up in out.txt.
 func fileSink(sink string) sinkCase {
-	return func(r *rig) (string, func() []arrival) {
-		return sink, func() []arrival { return r.fileArrivals("out.txt") }
+	return func(r *connectorRig) (string, func() []storedLine) {
+		return sink, func() []storedLine { return r.readStoredLines("out.txt") }
 	}
 }
 
-func directorySink(r *rig) (string, func() []arrival) {
-	return "{directory: files, name: 'line-{id}'}", func() (all []arrival) {
+func directorySink(r *connectorRig) (string, func() []storedLine) {
+	return "{directory: files, name: 'line-{id}'}", func() (all []storedLine) {
 		paths, err := filepath.Glob(r.path("files/line-*"))
 		r.must(err)
 		for _, path := range paths {
-			all = append(all, r.fileArrivals("files/"+filepath.Base(path))...)
+			all = append(all, r.readStoredLines("files/"+filepath.Base(path))...)
 		}
 		return all
 	}
 }
 
-// appender appends each whole line by one write, so that a kill tears none.
-const appender = `BEGIN { open F, ">>out.txt" } syswrite F, $_ if /\n/`
+// appendScript appends each complete line with a single write, so that a kill cannot leave a partial line.
+const appendScript = `BEGIN { open F, ">>out.txt" } syswrite F, $_ if /\n/`
 
-func httpSink(r *rig) (string, func() []arrival) {
-	c := r.collector()
+func httpSink(r *connectorRig) (string, func() []storedLine) {
+	c := r.startHTTPCollector()
 	return fmt.Sprintf("{http: {url: 'http://%s/', header: {Authorization: 'Bearer ${PASSWORD}'}}}", c.addr), c.arrivals
 }
 
-func sqliteSink(r *rig) (string, func() []arrival) {
-	return "{sqlite: {file: out.db, table: lines}}", func() (all []arrival) {
+func sqliteSink(r *connectorRig) (string, func() []storedLine) {
+	return "{sqlite: {file: out.db, table: lines}}", func() (all []storedLine) {
 		if _, err := os.Stat(r.path("out.db")); err != nil {
 			return nil
 		}
@@ -246,7 +247,7 @@ func sqliteSink(r *rig) (string, func() []arrival) {
 		rows, err := db.Query("SELECT body FROM lines")
 		r.must(err)
 		for rows.Next() {
-			var a arrival
+			var a storedLine
 			r.must(rows.Scan(&a.line))
 			all = append(all, a)
 		}
@@ -255,16 +256,16 @@ func sqliteSink(r *rig) (string, func() []arrival) {
 	}
 }
 
-func postgresSink(r *rig) (string, func() []arrival) {
-	keys, with := r.postgres()
-	return "{postgres: {" + keys + r.own(", table: lines}}"), func() (all []arrival) {
+func postgresSink(r *connectorRig) (string, func() []storedLine) {
+	keys, with := r.startPostgres()
+	return "{postgres: {" + keys + r.withSuffix(", table: lines}}"), func() (all []storedLine) {
 		with(func(c *pgx.Conn) error {
-			var there bool
-			if err := c.QueryRow(r.t.Context(), r.own("SELECT to_regclass('lines') IS NOT NULL")).Scan(&there); err != nil || !there {
+			var exists bool
+			if err := c.QueryRow(r.t.Context(), r.withSuffix("SELECT to_regclass('lines') IS NOT NULL")).Scan(&exists); err != nil || !exists {
 				return err
 			}
-			var a arrival
-			rows, _ := c.Query(r.t.Context(), r.own("SELECT body FROM lines")) // ForEachRow has the error.
+			var a storedLine
+			rows, _ := c.Query(r.t.Context(), r.withSuffix("SELECT body FROM lines")) // ForEachRow returns any error.
 			_, err := pgx.ForEachRow(rows, []any{&a.line}, func() error { all = append(all, a); return nil })
 			return err
 		})
@@ -272,50 +273,50 @@ func postgresSink(r *rig) (string, func() []arrival) {
 	}
 }
 
-func redisSink(r *rig) (string, func() []arrival) {
-	keys, connect := r.redis()
-	return "{redis: {" + keys + "}}", func() (all []arrival) {
+func redisSink(r *connectorRig) (string, func() []storedLine) {
+	keys, connect := r.startRedis()
+	return "{redis: {" + keys + "}}", func() (all []storedLine) {
 		c := connect()
 		defer c.Close()
-		entries, err := c.Do(r.t.Context(), c.B().Xrange().Key(r.own("lines")).Start("-").End("+").Build()).AsXRange()
+		entries, err := c.Do(r.t.Context(), c.B().Xrange().Key(r.withSuffix("lines")).Start("-").End("+").Build()).AsXRange()
 		r.must(err)
 		for _, e := range entries {
-			all = append(all, arrival{line: e.FieldValues["body"]})
+			all = append(all, storedLine{line: e.FieldValues["body"]})
 		}
 		return all
 	}
 }
 
-func s3Sink(r *rig) (string, func() []arrival) {
-	connect := r.s3()
-	return r.own("{s3: 's3://bucket/out/{date}/part-{n}.gz', rotate: {size: 1MiB, every: 1s}}"), func() (all []arrival) {
+func s3Sink(r *connectorRig) (string, func() []storedLine) {
+	connect := r.startS3()
+	return r.withSuffix("{s3: 's3://bucket/out/{date}/part-{n}.gz', rotate: {size: 1MiB, every: 1s}}"), func() (all []storedLine) {
 		c := connect()
-		for info := range c.ListObjectsIter(r.t.Context(), r.own("bucket"), minio.ListObjectsOptions{Prefix: "out/", Recursive: true}) {
+		for info := range c.ListObjectsIter(r.t.Context(), r.withSuffix("bucket"), minio.ListObjectsOptions{Prefix: "out/", Recursive: true}) {
 			if r.must(info.Err); filepath.Ext(info.Key) != ".gz" {
 				continue
 			}
-			object, err := c.GetObject(r.t.Context(), r.own("bucket"), info.Key, minio.GetObjectOptions{})
+			object, err := c.GetObject(r.t.Context(), r.withSuffix("bucket"), info.Key, minio.GetObjectOptions{})
 			r.must(err)
 			unpacked, err := gzip.NewReader(object)
 			r.must(err)
 			text, err := io.ReadAll(unpacked)
 			r.must(err)
 			r.must(object.Close())
-			all = append(all, arrivalsOf(text)...)
+			all = append(all, parseStoredLines(text)...)
 		}
 		return all
 	}
 }
 
 func kafkaSink(implementation string) sinkCase {
-	return func(r *rig) (string, func() []arrival) {
-		k := r.kafka(implementation)
-		return "{kafka: {" + k.keys + "}}", func() (all []arrival) {
-			ctx, cancel := context.WithTimeout(r.t.Context(), r.patience)
+	return func(r *connectorRig) (string, func() []storedLine) {
+		k := r.startKafka(implementation)
+		return "{kafka: {" + k.keys + "}}", func() (all []storedLine) {
+			ctx, cancel := context.WithTimeout(r.t.Context(), r.waitTimeout)
 			defer cancel()
 			c := k.connect(r, kgo.ConsumeTopics(k.name))
 			defer c.Close()
-			for records := k.records(ctx, r, c); len(all) < records; {
+			for records := k.countRecords(ctx, r, c); len(all) < records; {
 				fetched := c.PollFetches(ctx)
 				r.must(fetched.Err())
 				fetched.EachRecord(func(record *kgo.Record) {
@@ -323,7 +324,7 @@ func kafkaSink(implementation string) sinkCase {
 					if i < 0 {
 						r.t.Fatalf("a record has no ID: %+v", record.Headers)
 					}
-					all = append(all, arrival{string(record.Value), string(record.Headers[i].Value)})
+					all = append(all, storedLine{string(record.Value), string(record.Headers[i].Value)})
 				})
 			}
 			return all
@@ -331,13 +332,13 @@ func kafkaSink(implementation string) sinkCase {
 	}
 }
 
-// records returns how many records the topic has.
-func (k kafkaTopic) records(ctx context.Context, r *rig, c *kgo.Client) (n int) {
+// countRecords returns how many records the topic has.
+func (k kafkaTopic) countRecords(ctx context.Context, r *connectorRig, c *kgo.Client) (n int) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: k.name}}
 	for i := range int32(servertest.KafkaPartitions) {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = i, -1 // the end
+		p.Partition, p.Timestamp = i, -1 // -1 requests the end offset.
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
 	res, err := req.RequestWith(ctx, c)

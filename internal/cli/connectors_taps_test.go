@@ -20,14 +20,14 @@ import (
 	"weir/node/api"
 )
 
-// tapStage is how many lines a tap gets for each fault. They exceed what the gate accepts ahead, so the fault finds a tap of lines in the
-// middle of its input.
-var tapStage = tier.Size(600, replayMax+1000)
+// tapStageLines is how many lines a tap gets for each fault. They exceed what the gate buffers, so the fault hits a
+// line-by-line tap in the middle of its input.
+var tapStageLines = tier.Size(600, maxRedeliveries+1000)
 
-// gated has a program in the middle that passes only as many different lines as the link "quota" says. Then it makes the
-// link "held-QUOTA" and waits, so that the records behind stay in flight for as long as the test needs. It counts in a file,
-// since weir may run it in another process.
-const gated = `
+// gatedPipeline has a program, the gate, that passes only as many distinct lines as the symlink "quota" specifies. It
+// then creates the symlink "held-QUOTA" and blocks, which keeps the following records in flight for as long as the test
+// needs. The gate keeps its count in a file, since weir may restart it in another process.
+const gatedPipeline = `
 pipeline: p
 graph: in -> gate -> out
 roles:
@@ -47,20 +47,21 @@ roles:
   out: {sink: {file: out.txt}}
 `
 
-// A tapCase starts the server of a tap. It returns the role, and how to add the lines from first to before end.
-type tapCase func(*rig) (role string, add func(first, end int))
+// A tapCase starts the server for a tap. It returns the role's YAML, and a function that adds the input lines in the
+// range [first, end).
+type tapCase func(*connectorRig) (role string, add func(first, end int))
 
-// The name of a case begins with its kind.
+// tapCases has the tap test cases that are written in Go. Each name begins with the tap's kind.
 var tapCases = map[string]tapCase{
-	"file":             textFile("{tap: {file: in.txt}}"),
-	"glob":             textFiles("{tap: {glob: 'src/*'}, records: line}"),
-	"glob of blocks":   textFiles("{tap: {glob: 'src/*'}, records: block}"),
-	"directory":        textFiles("{tap: {directory: src}}"),
-	"stdin":            textFile("{tap: stdin}"),
-	"exec":             textFile("{tap: {exec: [cat, in.txt]}}"),
-	"sh":               textFile("{tap: {sh: 'cat in.txt'}}"),
-	"file followed":    textFile("{tap: {file: in.txt, follow: true}}"),
-	"glob followed":    growingFiles,
+	"file":             singleFileTap("{tap: {file: in.txt}}"),
+	"glob":             multiFileTap("{tap: {glob: 'src/*'}, records: line}"),
+	"glob of blocks":   multiFileTap("{tap: {glob: 'src/*'}, records: block}"),
+	"directory":        multiFileTap("{tap: {directory: src}}"),
+	"stdin":            singleFileTap("{tap: stdin}"),
+	"exec":             singleFileTap("{tap: {exec: [cat, in.txt]}}"),
+	"sh":               singleFileTap("{tap: {sh: 'cat in.txt'}}"),
+	"file followed":    singleFileTap("{tap: {file: in.txt, follow: true}}"),
+	"glob followed":    growingFilesTap,
 	"redis":            redisTap,
 	"s3":               s3Tap("{tap: {s3: 's3://bucket/src/*'}}"),
 	"s3 watched":       s3Tap("{tap: {s3: 's3://bucket/src/*', watch: true}, records: block}"),
@@ -71,170 +72,175 @@ var tapCases = map[string]tapCase{
 	"postgres query":   postgresTap("query: 'SELECT * FROM lines ORDER BY n'"),
 }
 
-// TestTapsUnderFaults kills the node of each tap that can go back, and kills and freezes its server. The file sink at the end must
-// have each line once, so the tap has lost none, and has given each the same ID every time. Only a tap without StableIDs may repeat lines.
+// TestTapsUnderFaults kills the node of each tap that can resume, and kills and freezes its server. The file sink at
+// the end must have each line exactly once, which shows that the tap has lost none and has given each line the same ID
+// on every read. Only a tap without the trait StableIDs may duplicate lines.
 func TestTapsUnderFaults(t *testing.T) {
 	tier.In(t, tier.Gate, tier.E2E, tier.Soak)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	for name, open := range allTapCases(t) {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, "rest=gate out", "in=in")
+			r := newConnectorRig(t, "rest=gate out", "in=in")
 			role, add := open(r)
 			traits, _ := r.traits(role, "discard")
 			if !traits.Resumes {
 				t.Skip("it cannot go back")
 			}
-			upsets := r.upsets(tapKilled, []upset{tapKilled, serverKilled, serverFrozen, tapKilled})
-			lines, added := (len(upsets)+1)*tapStage, 0
+			faults := r.faultSchedule(tapKilled, []connectorFault{tapKilled, serverKilled, serverFrozen, tapKilled})
+			lines, added := (len(faults)+1)*tapStageLines, 0
 			addUpTo := func(end int) {
-				for ; added < end; added += tapStage {
-					add(added, added+tapStage)
+				for ; added < end; added += tapStageLines {
+					add(added, added+tapStageLines)
 				}
 			}
-			if addUpTo(tapStage); !traits.Endless {
+			if addUpTo(tapStageLines); !traits.Endless {
 				addUpTo(lines)
 			}
 			r.openGate(0)
-			r.run(fmt.Sprintf(gated, role))
-			most := slices.Repeat([]int{1}, lines)
-			defer func() { // It also names the missing lines if a wait was in vain.
-				r.checkCounts("at the end", r.tally(r.fileArrivals("out.txt"), lines), func(n int) int { return most[n] })
+			r.startPipeline(fmt.Sprintf(gatedPipeline, role))
+			maxCounts := slices.Repeat([]int{1}, lines)
+			defer func() { // Deferred, so that it lists the missing lines after a timeout too.
+				r.checkCounts("at the end", r.countOccurrences(r.readStoredLines("out.txt"), lines), func(n int) int { return maxCounts[n] })
 			}()
-			for i, m := range upsets {
-				addUpTo((i + 1) * tapStage)
-				r.holdGate(i*tapStage + 100)
-				if m == tapKilled && !traits.StableIDs {
-					r.allowOneMore(most[:added])
+			for i, fault := range faults {
+				addUpTo((i + 1) * tapStageLines)
+				r.waitUntilGateBlocks(i*tapStageLines + 100)
+				if fault == tapKilled && !traits.StableIDs {
+					r.allowOneMoreDuplicate(maxCounts[:added])
 				}
-				r.hitTap(m, (i+1)*tapStage, traits.Endless)
+				r.injectTapFault(fault, (i+1)*tapStageLines, traits.Endless)
 			}
 			addUpTo(lines)
-			r.openGate(2 * lines) // A line that is not of the input must reach the check too.
-			st := r.await("all lines", func(st api.Status) bool {
-				return st.Pipelines[0].LinesOut >= uint64(lines) && recordsInFlight(st) == 0 && (traits.Endless || runEnded(st)) &&
-					distinctLines(r.fileArrivals("out.txt")) >= lines
+			r.openGate(2 * lines) // Let any spurious line reach the check too.
+			st := r.awaitHealthy("all lines", func(st api.Status) bool {
+				return st.Pipelines[0].LinesOut >= uint64(lines) && recordsInFlight(st) == 0 && (traits.Endless || isFinished(st)) &&
+					distinctLines(r.readStoredLines("out.txt")) >= lines
 			})
-			t.Logf("%d lines, %d faults; the sink dropped %d duplicates", lines, len(upsets), st.Pipelines[0].Duplicates)
-			r.stop()
+			t.Logf("%d lines, %d faults; the sink dropped %d duplicates", lines, len(faults), st.Pipelines[0].Duplicates)
+			r.stopAndCheck()
 		})
 	}
 }
 
-// hitTap makes a fault. While the server is away the gate passes lines up to quota, so that the tap needs the server.
-func (r *rig) hitTap(m upset, quota int, endless bool) {
-	r.t.Log(m)
-	switch m {
+// injectTapFault causes a fault. While the server is down, the gate passes lines up to quota, so that the tap runs out
+// of buffered input and needs the server.
+func (r *connectorRig) injectTapFault(fault connectorFault, quota int, unbounded bool) {
+	r.t.Log(fault)
+	switch fault {
 	case tapKilled:
-		r.kill(r.place("in"))
-		r.place("in").start()
+		r.kill(r.node("in"))
+		r.node("in").start()
 	case serverKilled:
 		r.server.Kill()
-		if endless { // Another may have read all its input ahead.
-			r.openGate(2 * quota) // A gate in a new process counts lines twice that come again, so quota may not let all pass.
-			r.awaitReason("in")
+		if unbounded { // A bounded tap may already have read all its input.
+			r.openGate(2 * quota) // A restarted gate counts redelivered lines twice, so quota might be too low.
+			r.awaitRetryReason("in")
 			r.openGate(quota)
 		} else {
 			r.openGate(quota)
-			r.stayFrozen()
+			r.waitOutFreeze()
 		}
 		r.server.Start()
 	case serverFrozen:
 		r.server.Freeze()
 		r.openGate(quota)
-		r.stayFrozen()
+		r.waitOutFreeze()
 		r.server.Thaw()
 	}
 }
 
-// allowOneMore raises the limits of the lines that a tap may read again. Until now they must have been kept.
-func (r *rig) allowOneMore(most []int) {
+// allowOneMoreDuplicate checks that no line has exceeded its limit in maxCounts so far, and then raises each limit by
+// one, because the tap is about to read those lines again.
+func (r *connectorRig) allowOneMoreDuplicate(maxCounts []int) {
 	r.t.Helper()
-	all := r.fileArrivals("out.txt")
-	for n, count := range r.tally(all[:max(0, len(all)-1)], len(most)) { // The last line may be half written.
-		if count > most[n] {
-			r.t.Fatalf("line %d has arrived %d times, want at most %d", n, count, most[n])
+	all := r.readStoredLines("out.txt")
+	for n, count := range r.countOccurrences(all[:max(0, len(all)-1)], len(maxCounts)) { // The last line may be incomplete.
+		if count > maxCounts[n] {
+			r.t.Fatalf("line %d has arrived %d times, want at most %d", n, count, maxCounts[n])
 		}
-		most[n]++
+		maxCounts[n]++
 	}
 }
 
-func (r *rig) openGate(quota int) {
+// openGate lets the gate pass lines until it has passed quota of them in total.
+func (r *connectorRig) openGate(quota int) {
 	r.must(os.Symlink(strconv.Itoa(quota), r.path("quota.new")))
 	r.must(os.Rename(r.path("quota.new"), r.path("quota")))
 }
 
-// holdGate returns when the gate has passed so many lines, and holds a record of the tap's present process.
-func (r *rig) holdGate(quota int) {
+// waitUntilGateBlocks waits until the gate has passed quota lines and blocks on a record from the tap's current
+// process.
+func (r *connectorRig) waitUntilGateBlocks(quota int) {
 	r.t.Helper()
 	r.openGate(quota)
-	r.await(fmt.Sprint("the gate to hold line ", quota), func(st api.Status) bool {
+	r.awaitHealthy(fmt.Sprint("the gate to hold line ", quota), func(st api.Status) bool {
 		_, err := os.Lstat(r.path(fmt.Sprint("held-", quota)))
-		return err == nil && allAnswered(st) && allAlive(st) && recordsInFlight(st) > 0
+		return err == nil && allNodesReported(st) && allAlive(st) && recordsInFlight(st) > 0
 	})
 }
 
-func textFile(role string) tapCase {
-	return func(r *rig) (string, func(int, int)) {
+func singleFileTap(role string) tapCase {
+	return func(r *connectorRig) (string, func(int, int)) {
 		return role, func(first, end int) {
 			r.appendLines("in.txt", inputLines(first, end))
-			r.note("lines %d %d >>in.txt", first, end)
+			r.logStep("lines %d %d >>in.txt", first, end)
 		}
 	}
 }
 
-// growingFiles divides the lines among two files that stay and one that is new.
-func growingFiles(r *rig) (string, func(int, int)) {
+// growingFilesTap divides each stage's lines among two existing files and a new one.
+func growingFilesTap(r *connectorRig) (string, func(int, int)) {
 	return "{tap: {glob: 'in-*.log', follow: true}}", func(first, end int) {
 		for i, name := range []string{"in-a.log", "in-b.log", fmt.Sprintf("in-%d.log", first)} {
 			from, to := first+(end-first)*i/3, first+(end-first)*(i+1)/3
 			r.appendLines(name, inputLines(from, to))
-			r.note("lines %d %d >>%s", from, to, name)
+			r.logStep("lines %d %d >>%s", from, to, name)
 		}
 	}
 }
 
-// stageFile returns the lines as a file. Every second stage is compressed.
-func stageFile(first, end int) (name string, data []byte) {
-	name, data = fmt.Sprintf("src/%08d a+b.txt", first), textOf(inputLines(first, end))
+// encodeStage returns the name and contents of a file with the lines [first, end). Every second stage is compressed.
+func encodeStage(first, end int) (name string, data []byte) {
+	name, data = fmt.Sprintf("src/%08d a+b.txt", first), joinTextLines(inputLines(first, end))
 	if first/(end-first)%2 == 0 {
 		return name, data
 	}
 	var packed bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&packed, gzip.BestSpeed) // The level is valid, and a buffer does not fail.
+	w, _ := gzip.NewWriterLevel(&packed, gzip.BestSpeed) // The level is valid, and writes to a buffer cannot fail.
 	w.Write(data)
 	w.Close()
 	return name + ".gz", packed.Bytes()
 }
 
-func textFiles(role string) tapCase {
-	return func(r *rig) (string, func(int, int)) {
+func multiFileTap(role string) tapCase {
+	return func(r *connectorRig) (string, func(int, int)) {
 		r.must(os.Mkdir(r.path("src"), 0o700))
 		return role, func(first, end int) {
-			name, data := stageFile(first, end)
+			name, data := encodeStage(first, end)
 			r.writeFile(name, string(data))
-			r.note("mkdir -p src; lines %d %d | %s >'%s'", first, end, map[string]string{".txt": "cat", ".gz": "gzip"}[filepath.Ext(name)], name)
+			r.logStep("mkdir -p src; lines %d %d | %s >'%s'", first, end, map[string]string{".txt": "cat", ".gz": "gzip"}[filepath.Ext(name)], name)
 		}
 	}
 }
 
 func s3Tap(role string) tapCase {
-	return func(r *rig) (string, func(int, int)) {
-		connect := r.s3()
-		return r.own(role), func(first, end int) {
-			name, data := stageFile(first, end)
-			_, err := connect().PutObject(r.t.Context(), r.own("bucket"), name, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{})
+	return func(r *connectorRig) (string, func(int, int)) {
+		connect := r.startS3()
+		return r.withSuffix(role), func(first, end int) {
+			name, data := encodeStage(first, end)
+			_, err := connect().PutObject(r.t.Context(), r.withSuffix("bucket"), name, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{})
 			r.must(err)
 		}
 	}
 }
 
-func redisTap(r *rig) (string, func(int, int)) {
-	keys, connect := r.redis()
+func redisTap(r *connectorRig) (string, func(int, int)) {
+	keys, connect := r.startRedis()
 	return "{tap: {redis: {" + keys + "}}}", func(first, end int) {
 		c := connect()
 		var adds rueidis.Commands
 		for _, line := range inputLines(first, end) {
-			adds = append(adds, c.B().Xadd().Key(r.own("lines")).Id("*").FieldValue().FieldValue("body", line).Build())
+			adds = append(adds, c.B().Xadd().Key(r.withSuffix("lines")).Id("*").FieldValue().FieldValue("body", line).Build())
 		}
 		for _, res := range c.DoMulti(r.t.Context(), adds...) {
 			r.must(res.Error())
@@ -245,8 +251,8 @@ func redisTap(r *rig) (string, func(int, int)) {
 func kafkaTap(implementation string) tapCase { return kafkaTapWith(implementation, "group: TOPIC") }
 
 func kafkaTapWith(implementation, keys string) tapCase {
-	return func(r *rig) (string, func(int, int)) {
-		k := r.kafka(implementation)
+	return func(r *connectorRig) (string, func(int, int)) {
+		k := r.startKafka(implementation)
 		return fmt.Sprintf("{tap: {kafka: {%s, %s, from: earliest}}}", k.keys, strings.ReplaceAll(keys, "TOPIC", k.name)), func(first, end int) {
 			var records []*kgo.Record
 			for i, line := range inputLines(first, end) {
@@ -260,16 +266,16 @@ func kafkaTapWith(implementation, keys string) tapCase {
 }
 
 func postgresTap(source string) tapCase {
-	return func(r *rig) (string, func(int, int)) {
-		keys, with := r.postgres()
+	return func(r *connectorRig) (string, func(int, int)) {
+		keys, with := r.startPostgres()
 		with(func(c *pgx.Conn) error {
-			_, err := c.Exec(r.t.Context(), r.own("CREATE TABLE lines (n bigint PRIMARY KEY, pad text NOT NULL)"))
+			_, err := c.Exec(r.t.Context(), r.withSuffix("CREATE TABLE lines (n bigint PRIMARY KEY, pad text NOT NULL)"))
 			return err
 		})
-		return "{tap: {postgres: {" + keys + ", " + r.own(source) + "}}}", func(first, end int) {
+		return "{tap: {postgres: {" + keys + ", " + r.withSuffix(source) + "}}}", func(first, end int) {
 			with(func(c *pgx.Conn) error {
 				rows := pgx.CopyFromSlice(end-first, func(i int) ([]any, error) { return []any{first + i, padding(first + i)}, nil })
-				_, err := c.CopyFrom(r.t.Context(), pgx.Identifier{r.own("lines")}, []string{"n", "pad"}, rows)
+				_, err := c.CopyFrom(r.t.Context(), pgx.Identifier{r.withSuffix("lines")}, []string{"n", "pad"}, rows)
 				return err
 			})
 		}

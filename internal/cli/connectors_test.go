@@ -25,26 +25,27 @@ import (
 	"weir/node/servertest"
 )
 
-// The suites of connectors: TestTapsUnderFaults, TestSinksUnderFaults and TestConnectorsRefused. This file has what they share.
+// This file has the fixture that the connector suites share: TestTapsUnderFaults, TestSinksUnderFaults and
+// TestConnectorsRefused. They run each connector in real weir processes, against a real or fake server.
 
 var (
-	faultRounds   = flag.Int("fault-rounds", tier.Size(1, 4), "how often each connector gets each fault")
-	faultFreeze   = flag.Duration("fault-freeze", tier.Size(time.Second, 45*time.Second), "how long a connector's server is frozen")
-	faultPatience = flag.Duration("fault-patience", patience, "how long the suites of connectors wait for a state")
+	faultRounds      = flag.Int("fault-rounds", tier.Size(1, 4), "how often each connector gets each fault")
+	faultFreeze      = flag.Duration("fault-freeze", tier.Size(time.Second, 45*time.Second), "how long a connector's server is frozen")
+	faultWaitTimeout = flag.Duration("fault-patience", testWaitTimeout, "how long the suites of connectors wait for a state")
 )
 
-// An upset is a fault that hits while records are in flight.
-type upset string
+// A connectorFault is a fault that is injected while records are in flight.
+type connectorFault string
 
 const (
-	tapKilled    upset = "the tap's node is killed"
-	sinkKilled   upset = "the sink's node is killed"
-	bothKilled   upset = "the nodes of the tap and the sink are killed"
-	serverKilled upset = "the server is killed"
-	serverFrozen upset = "the server is frozen"
+	tapKilled    connectorFault = "the tap's node is killed"
+	sinkKilled   connectorFault = "the sink's node is killed"
+	bothKilled   connectorFault = "the nodes of the tap and the sink are killed"
+	serverKilled connectorFault = "the server is killed"
+	serverFrozen connectorFault = "the server is frozen"
 )
 
-// A faultyServer is the other end of a connector.
+// A faultyServer is the external system behind a connector, which a test can kill, restart, freeze and thaw.
 type faultyServer interface {
 	Kill()
 	Start()
@@ -52,7 +53,7 @@ type faultyServer interface {
 	Thaw()
 }
 
-// The passwords of the servers. Pipeline files name them as ${PASSWORD}.
+// The servers' passwords. Pipeline files refer to them as ${PASSWORD}.
 const (
 	redisPassword = "s3cret-of-redis"
 	kafkaPassword = "s3cret-of-kafka"
@@ -62,69 +63,70 @@ const (
 
 var credentials = []string{redisPassword, kafkaPassword, httpPassword, wrongPassword, servertest.PostgresPassword, servertest.MinIOSecret}
 
-// A rig is the nodes of one case, and its server.
-type rig struct {
-	*hand
-	server   faultyServer // nil: there is none, or it is not ours
-	volatile bool         // The server would lose its data if it were killed.
+// A connectorRig is the fixture of one connector test case: a cluster of nodes, and the connector's server.
+type connectorRig struct {
+	*testCluster
+	server   faultyServer // nil if there is none, or if the test does not control it
+	volatile bool         // the server loses its data when it is killed
 
-	pool   *serverPool      // nil: the rig has servers of its own
-	suffix string           // of its table, stream or bucket, which keeps it apart from others in the pool
-	script *strings.Builder // repeats what was done; nil: none is kept
+	pool   *serverPool      // nil if the rig has its own servers
+	suffix string           // distinguishes the rig's table, stream or bucket from others in the pool
+	script *strings.Builder // a shell script that reproduces the test's steps; may be nil
 }
 
-func newRig(t *testing.T, places ...string) *rig {
+func newConnectorRig(t *testing.T, nodeSpecs ...string) *connectorRig {
 	tier.Need(t, "perl")
-	r := &rig{hand: newHand(t, "", places...)}
-	r.patience = *faultPatience
+	r := &connectorRig{testCluster: newTestCluster(t, "", nodeSpecs...)}
+	r.waitTimeout = *faultWaitTimeout
 	return r
 }
 
-func (r *rig) must(err error) {
+func (r *connectorRig) must(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// note adds a line to the script.
-func (r *rig) note(format string, args ...any) {
+// logStep appends a line to the reproduction script, if there is one.
+func (r *connectorRig) logStep(format string, args ...any) {
 	if r.script != nil {
 		fmt.Fprintf(r.script, format+"\n", args...)
 	}
 }
 
-// upsets returns the faults of all rounds, without those that the server cannot have. The gate tier has only one kill.
-func (r *rig) upsets(gateKill upset, round []upset) []upset {
+// faultSchedule returns the faults to inject: round, repeated -fault-rounds times, without those that do not apply to
+// the server. In the gate tier it returns only gateKill.
+func (r *connectorRig) faultSchedule(gateKill connectorFault, round []connectorFault) []connectorFault {
 	if tier.Running == tier.Gate {
-		return []upset{gateKill}
+		return []connectorFault{gateKill}
 	}
-	return slices.DeleteFunc(slices.Repeat(round, *faultRounds), func(m upset) bool {
-		return m == serverKilled && (r.server == nil || r.volatile) || m == serverFrozen && r.server == nil
+	return slices.DeleteFunc(slices.Repeat(round, *faultRounds), func(fault connectorFault) bool {
+		return fault == serverKilled && (r.server == nil || r.volatile) || fault == serverFrozen && r.server == nil
 	})
 }
 
-func (r *rig) run(pipeline string) {
+func (r *connectorRig) startPipeline(pipeline string) {
 	r.writeFile("weir.yaml", pipeline)
 	for _, n := range r.nodes {
 		n.start()
 	}
 }
 
-// await is until for a pipeline that must neither fail nor make dead letters.
-func (r *rig) await(what string, ok func(api.Status) bool) api.Status {
+// awaitHealthy is like awaitStatus, but fails the test if the pipeline fails or produces dead letters.
+func (r *connectorRig) awaitHealthy(what string, ok func(api.Status) bool) api.Status {
 	r.t.Helper()
-	return r.until(what, func(st api.Status) bool {
+	return r.awaitStatus(what, func(st api.Status) bool {
 		if len(st.Pipelines) != 1 {
 			return false
 		}
 		if p := st.Pipelines[0]; p.State == "failed" || len(p.Dead) > 0 {
-			r.giveUp(fmt.Sprintf("%s; the pipeline is %s with dead letters %v: %s", what, p.State, p.Dead, p.Reason))
+			r.failWithLogs(fmt.Sprintf("%s; the pipeline is %s with dead letters %v: %s", what, p.State, p.Dead, p.Reason))
 		}
 		if ok(st) {
 			return true
 		}
-		time.Sleep(80 * time.Millisecond) // between two looks, which cost more than the records do
+		time.Sleep(80 * time.Millisecond) // Poll slowly: a status costs more than the records do.
 		return false
 	})
 }
@@ -136,48 +138,49 @@ func recordsInFlight(st api.Status) (n int64) {
 	return n
 }
 
-// awaitReason waits until the status says why a role waits, and checks that no message has a credential meanwhile.
-func (r *rig) awaitReason(role string) {
+// awaitRetryReason waits until the status explains why role is retrying, and checks that no credential is exposed in
+// that state.
+func (r *connectorRig) awaitRetryReason(role string) {
 	r.t.Helper()
 	retries := regexp.MustCompile(`role ` + role + ` on \S+ tries again: `)
-	st := r.await("the status to say why "+role+" waits", func(st api.Status) bool {
+	st := r.awaitHealthy("the status to say why "+role+" waits", func(st api.Status) bool {
 		return retries.MatchString(st.Pipelines[0].Reason)
 	})
 	r.t.Logf("%s: %s", st.Pipelines[0].State, st.Pipelines[0].Reason)
-	r.checkShown()
+	r.checkAPIHidesCredentials()
 }
 
-// stayFrozen lets the time of a freeze pass.
-func (r *rig) stayFrozen() {
+// waitOutFreeze sleeps for -fault-freeze, and checks that the pipeline has not failed.
+func (r *connectorRig) waitOutFreeze() {
 	r.t.Helper()
 	time.Sleep(*faultFreeze)
-	r.await("a status", func(api.Status) bool { return true })
+	r.awaitHealthy("a status", func(api.Status) bool { return true })
 }
 
-// stop ends the nodes in good order, so that whatever they would still write is written.
-func (r *rig) stop() {
+// stopAndCheck shuts the nodes down gracefully, so that they flush their output, and checks for exposed credentials.
+func (r *connectorRig) stopAndCheck() {
 	r.t.Helper()
-	r.checkShown()
+	r.checkAPIHidesCredentials()
 	for _, n := range slices.Backward(r.nodes) {
-		n.leave()
+		n.stopGracefully()
 	}
-	r.checkStored()
+	r.checkDiskHidesCredentials()
 }
 
-func (r *rig) checkHidden(where string, text []byte) {
+func (r *connectorRig) checkNoCredentials(where string, text []byte) {
 	r.t.Helper()
 	for _, secret := range credentials {
-		if at := bytes.Index(text, []byte(secret)); at >= 0 {
-			r.t.Errorf("%s shows a credential: %q", where, text[max(0, at-200):at+len(secret)])
+		if i := bytes.Index(text, []byte(secret)); i >= 0 {
+			r.t.Errorf("%s shows a credential: %q", where, text[max(0, i-200):i+len(secret)])
 		}
 	}
 }
 
-// checkShown looks for credentials in what the page, Prometheus and the commands get from a node.
-func (r *rig) checkShown() {
+// checkAPIHidesCredentials searches for credentials in what a node serves to the status page, Prometheus and the CLI.
+func (r *connectorRig) checkAPIHidesCredentials() {
 	r.t.Helper()
 	n := r.nodes[0]
-	client := http.Client{Timeout: r.patience, Transport: &http.Transport{
+	client := http.Client{Timeout: r.waitTimeout, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", n.socket()) },
 	}}
@@ -190,12 +193,13 @@ func (r *rig) checkShown() {
 		if res.StatusCode != http.StatusOK && res.StatusCode != http.StatusServiceUnavailable {
 			r.t.Errorf("%s: %s: %s", path, res.Status, body)
 		}
-		r.checkHidden(path, body)
+		r.checkNoCredentials(path, body)
 	}
 }
 
-// checkStored looks for credentials in the nodes' logs and data directories, which hold the cluster's log.
-func (r *rig) checkStored() {
+// checkDiskHidesCredentials searches for credentials in the nodes' stderr and data directories, which include the Raft
+// log.
+func (r *connectorRig) checkDiskHidesCredentials() {
 	r.t.Helper()
 	for _, n := range r.nodes {
 		for _, top := range []string{n.name, n.name + ".log"} {
@@ -204,32 +208,32 @@ func (r *rig) checkStored() {
 					return err
 				}
 				text, err := os.ReadFile(path)
-				r.checkHidden(path, text)
+				r.checkNoCredentials(path, text)
 				return err
 			}))
 		}
 	}
 }
 
-// weir runs a command with the variables of the nodes, and checks that it shows no credential.
-func (r *rig) weir(args ...string) (said string, code int) {
+// runWeir runs a weir command in the nodes' environment, and checks that its output has no credential.
+func (r *connectorRig) runWeir(args ...string) (output string, code int) {
 	r.t.Helper()
-	cmd := exec.Command("timeout", append([]string{fmt.Sprint(r.patience.Seconds()), "weir"}, args...)...)
+	cmd := exec.Command("timeout", append([]string{fmt.Sprint(r.waitTimeout.Seconds()), "weir"}, args...)...)
 	cmd.Dir, cmd.Env = r.dir, append(os.Environ(), r.env...)
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil {
 		r.t.Fatal(err)
 	}
-	r.checkHidden("weir "+args[0], out)
+	r.checkNoCredentials("weir "+args[0], out)
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
-// padding is the text of line n. No other line has it.
+// padding returns the unique payload of input line n.
 func padding(n int) string {
 	return fmt.Sprintf("%x%[1]x", sha256.Sum256(fmt.Append(nil, n)))
 }
 
-// inputLines returns the lines from first to before end, without newlines.
+// inputLines returns the input lines in the range [first, end), without newlines.
 func inputLines(first, end int) (lines []string) {
 	for n := first; n < end; n++ {
 		lines = append(lines, fmt.Sprintf(`{"n":%d,"pad":"%s"}`, n, padding(n)))
@@ -237,38 +241,40 @@ func inputLines(first, end int) (lines []string) {
 	return lines
 }
 
-func textOf(lines []string) []byte { return []byte(strings.Join(lines, "\n") + "\n") }
+func joinTextLines(lines []string) []byte { return []byte(strings.Join(lines, "\n") + "\n") }
 
-func (r *rig) appendLines(name string, lines []string) {
+func (r *connectorRig) appendLines(name string, lines []string) {
 	r.t.Helper()
 	f, err := os.OpenFile(r.path(name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	r.must(err)
-	_, err = f.Write(textOf(lines))
+	_, err = f.Write(joinTextLines(lines))
 	r.must(err)
 	r.must(f.Close())
 }
 
-// An arrival is a line in a store, with the ID by which a reader can recognize a duplicate, if the store has one.
-type arrival struct{ line, id string }
+// A storedLine is a line that a sink has stored. id is the ID by which a reader can detect duplicates, if the store
+// keeps one.
+type storedLine struct{ line, id string }
 
-func arrivalsOf(text []byte) (all []arrival) {
+func parseStoredLines(text []byte) (all []storedLine) {
 	for line := range strings.Lines(string(text)) {
-		all = append(all, arrival{line: strings.TrimSuffix(line, "\n")})
+		all = append(all, storedLine{line: strings.TrimSuffix(line, "\n")})
 	}
 	return all
 }
 
-// fileArrivals reads a file, which need not be there yet.
-func (r *rig) fileArrivals(name string) []arrival {
+// readStoredLines reads the lines of a file, which need not exist yet.
+func (r *connectorRig) readStoredLines(name string) []storedLine {
 	text, err := os.ReadFile(r.path(name))
 	if !os.IsNotExist(err) {
 		r.must(err)
 	}
-	return arrivalsOf(text)
+	return parseStoredLines(text)
 }
 
-// tally returns how often each line has arrived. Each must be one of the input, whole, and its copies must have one ID.
-func (r *rig) tally(all []arrival, lines int) []int {
+// countOccurrences returns how often each input line was stored. Every stored line must be an intact input line, and
+// all its copies must have the same ID.
+func (r *connectorRig) countOccurrences(all []storedLine, lines int) []int {
 	r.t.Helper()
 	counts, ids, owners := make([]int, lines), make([]string, lines), make(map[string]int)
 	for _, a := range all {
@@ -287,14 +293,14 @@ func (r *rig) tally(all []arrival, lines int) []int {
 	return counts
 }
 
-// checkCounts fails for lines that are lost, or that have arrived more often than they may.
-func (r *rig) checkCounts(when string, counts []int, most func(n int) int) {
+// checkCounts fails the test if a line is missing, or if line n was stored more than maxCount(n) times.
+func (r *connectorRig) checkCounts(when string, counts []int, maxCount func(n int) int) {
 	r.t.Helper()
 	var lost, repeated []int
 	for n, count := range counts {
 		if count == 0 {
 			lost = append(lost, n)
-		} else if count > most(n) {
+		} else if count > maxCount(n) {
 			repeated = append(repeated, n)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"weir/node/dead"
 )
 
-func TestListSaysWhatItLacks(t *testing.T) {
+func TestDeadLetterListReportsOmissions(t *testing.T) {
 	one := make([]dead.Letter, 1)
 	for want, list := range map[string]api.Letters{
 		"no dead letters\n":                            {},
@@ -16,7 +16,7 @@ func TestListSaysWhatItLacks(t *testing.T) {
 		"and 999 more: --limit shows them\n":           {Letters: one, More: 999},
 		"and 1,000 more: --limit goes up to 1,000;":    {Letters: one, More: 1000},
 	} {
-		if got := lettersText(list); !strings.Contains(got, want) {
+		if got := formatDeadLetterList(list); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

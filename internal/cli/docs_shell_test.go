@@ -17,16 +17,17 @@ import (
 	"weir/node/servertest"
 )
 
-// A snippet is an sh block of a page. If the next block has the language "output", that is what the snippet must print to stdout.
+// A snippet is an sh code block in the documentation. If the next block has the language "output", the snippet must
+// print that to stdout.
 type snippet struct {
 	script  string
-	output  string        // empty if the page shows none
+	output  string        // empty if the page shows no output
 	timeMax time.Duration // the target for the time until its output is complete; 0 = none
 }
 
-func snippetsOf(text string) (snippets []snippet) {
+func parseSnippets(text string) (snippets []snippet) {
 	previous := ""
-	for _, m := range fence.FindAllStringSubmatch(text, -1) {
+	for _, m := range codeBlockPattern.FindAllStringSubmatch(text, -1) {
 		if m[1] == "sh" {
 			snippets = append(snippets, snippet{script: m[2]})
 		} else if m[1] == "output" && previous == "sh" {
@@ -37,19 +38,19 @@ func snippetsOf(text string) (snippets []snippet) {
 	return snippets
 }
 
-// firstPages are the pages that a new user follows from top to bottom.
-var firstPages = []string{"README.md", "docs/learn/tutorial.md"}
+// introPages are the pages that a new user follows from top to bottom.
+var introPages = []string{"README.md", "docs/learn/tutorial.md"}
 
 // readmeBlockTimeMax is how long a new user waits for the result of a block of the README.
 const readmeBlockTimeMax = 30 * time.Second
 
-// TestFirstPagesShell pastes the sh blocks of each of firstPages into one bash, and compares their output with the page's.
-func TestFirstPagesShell(t *testing.T) {
+// TestIntroPagesShell runs all sh blocks of each of introPages in one bash, and compares their output with the page.
+func TestIntroPagesShell(t *testing.T) {
 	tier.In(t, tier.Gate, tier.Figures)
-	sideBySide(t)
-	all := pages(t)
-	for _, name := range firstPages {
-		snippets := snippetsOf(all[name])
+	parallelUnlessMeasuring(t)
+	all := readDocPages(t)
+	for _, name := range introPages {
+		snippets := parseSnippets(all[name])
 		if len(snippets) == 0 {
 			t.Fatalf("%s has no sh block", name)
 		}
@@ -58,113 +59,115 @@ func TestFirstPagesShell(t *testing.T) {
 				snippets[i].timeMax = readmeBlockTimeMax
 			}
 		}
-		t.Run(name, func(t *testing.T) { pasteTogether(t, snippets) })
+		t.Run(name, func(t *testing.T) { runInOneShell(t, snippets) })
 	}
 }
 
-// TestDocsShell runs the sh blocks of the other pages in a copy of the examples, and compares their output with the page's.
-// Each recipe of the cookbook is pasted into one bash. Elsewhere each block has an sh of its own.
+// TestDocsShell runs the sh blocks of the other pages in a copy of the examples, and compares their output with the
+// page. Each cookbook recipe runs in one bash. Elsewhere, each block gets its own sh.
 func TestDocsShell(t *testing.T) {
 	tier.In(t, tier.E2E)
-	sideBySide(t)
-	for name, page := range pages(t) {
+	parallelUnlessMeasuring(t)
+	for name, page := range readDocPages(t) {
 		switch {
-		case slices.Contains(firstPages, name):
+		case slices.Contains(introPages, name):
 		case filepath.Base(name) == "cookbook.md":
 			for _, recipe := range strings.Split(page, "\n## ") {
-				if title, _, _ := strings.Cut(recipe, "\n"); len(snippetsOf(recipe)) > 0 {
+				if title, _, _ := strings.Cut(recipe, "\n"); len(parseSnippets(recipe)) > 0 {
 					t.Run(name+"/"+title, func(t *testing.T) {
-						pasteTogether(t, append(snippetsOf(recipe), snippet{script: "weir test *.yaml\n"}))
+						runInOneShell(t, append(parseSnippets(recipe), snippet{script: "weir test *.yaml\n"}))
 					})
 				}
 			}
 		default:
-			if len(snippetsOf(page)) > 0 {
-				t.Run(name, func(t *testing.T) { pasteApart(t, snippetsOf(page)) })
+			if len(parseSnippets(page)) > 0 {
+				t.Run(name, func(t *testing.T) { runInSeparateShells(t, parseSnippets(page)) })
 			}
 		}
 	}
 }
 
-// pasteApart runs each snippet in a new shell, all in one directory.
-func pasteApart(t *testing.T, snippets []snippet) {
-	r := newReader(t, snippets)
+// runInSeparateShells runs each snippet in a new shell, all in the same directory.
+func runInSeparateShells(t *testing.T, snippets []snippet) {
+	env := newDocsEnv(t, snippets)
 	for _, s := range snippets {
-		r.paste(t, "sh", "kill ${!-}", []snippet{s})
+		env.runSnippets(t, "sh", "kill ${!-}", []snippet{s})
 	}
 }
 
-// pasteTogether runs all snippets in one shell. They must end all processes that they start.
-func pasteTogether(t *testing.T, snippets []snippet) {
+// runInOneShell runs all snippets in one shell. They must stop every process that they start.
+func runInOneShell(t *testing.T, snippets []snippet) {
 	tier.Need(t, "bash")
-	r := newReader(t, snippets)
-	m := rand.Text()
-	awaitAtEnd(t, m)
-	r.env = append(r.env, markEnv+"="+m, "TMPDIR="+t.TempDir())
-	r.paste(t, "bash", `[ $? = 0 ] || kill -9 $(jobs -pr)`, snippets)
+	env := newDocsEnv(t, snippets)
+	tag := rand.Text()
+	awaitTaggedOnCleanup(t, tag)
+	env.env = append(env.env, processTagEnv+"="+tag, "TMPDIR="+t.TempDir())
+	env.runSnippets(t, "bash", `[ $? = 0 ] || kill -9 $(jobs -pr)`, snippets)
 }
 
-// A reader has what the pages assume: a directory with the examples, the tools, a Postgres at $DATABASE_URL,
-// a Redis at $REDIS_URL, a bucket $BUCKET, and a broker $BROKER with the topics orders and large-orders.
-type reader struct {
+// A docsEnv provides what the documentation assumes that its reader has: a directory with the examples, the tools, a
+// Postgres at $DATABASE_URL, a Redis at $REDIS_URL, a bucket $BUCKET, and a broker $BROKER with the topics orders and
+// large-orders.
+type docsEnv struct {
 	dir   string
 	env   []string
-	ports map[string]string // The free port that stands for each of docPorts.
+	ports map[string]string // maps each port of docPorts to a free one
 }
 
-func newReader(t *testing.T, snippets []snippet) reader {
+func newDocsEnv(t *testing.T, snippets []snippet) docsEnv {
 	var all string
 	for _, s := range snippets {
 		all += s.script
 	}
 	needTools(t, all)
-	sideBySide(t)
-	r := reader{dir: t.TempDir(), ports: make(map[string]string), env: append(os.Environ(), "XDG_RUNTIME_DIR="+shortDir(t))}
-	if err := os.CopyFS(filepath.Join(r.dir, "examples"), os.DirFS(filepath.Join(root, "examples"))); err != nil {
+	parallelUnlessMeasuring(t)
+	e := docsEnv{dir: t.TempDir(), ports: make(map[string]string), env: append(os.Environ(), "XDG_RUNTIME_DIR="+shortTempDir(t))}
+	if err := os.CopyFS(filepath.Join(e.dir, "examples"), os.DirFS(filepath.Join(repoRoot, "examples"))); err != nil {
 		t.Fatal(err)
 	}
 	if strings.Contains(all, "$DATABASE_URL") {
 		tier.Need(t, "psql")
-		r.env = append(r.env, "DATABASE_URL="+servertest.Postgres(t).URL())
+		e.env = append(e.env, "DATABASE_URL="+servertest.Postgres(t).URL())
 	}
 	if strings.Contains(all, "$REDIS_URL") {
 		tier.Need(t, "redis-cli")
-		r.env = append(r.env, "REDIS_URL="+servertest.Redis(t).URL())
+		e.env = append(e.env, "REDIS_URL="+servertest.Redis(t).URL())
 	}
 	if strings.Contains(all, "${BUCKET}") {
-		r.env = append(append(r.env, servertest.MinIO(t, "docs").Env()...), "BUCKET=docs")
+		e.env = append(append(e.env, servertest.MinIO(t, "docs").Env()...), "BUCKET=docs")
 	}
 	if strings.Contains(all, "$BROKER") {
 		tier.Need(t, "kcat")
 		broker := servertest.KafkaFake(t).Addr
 		servertest.KafkaTopicNamed(t, []string{broker}, "orders")
 		servertest.KafkaTopicNamed(t, []string{broker}, "large-orders")
-		r.env = append(r.env, "BROKER="+broker)
+		e.env = append(e.env, "BROKER="+broker)
 	}
-	return r
+	return e
 }
 
-// docPorts are the ports that snippets may use.
+// docPorts matches the ports that snippets may use.
 var docPorts = regexp.MustCompile(`\b74[1-9][0-9]\b`)
 
-// freePort returns the port that this reader uses in place of one of docPorts.
-func (r reader) freePort(port string) string {
-	if r.ports[port] == "" {
-		_, r.ports[port], _ = strings.Cut(servertest.FreeAddr(), ":")
+// freePort returns the free port that replaces a port of docPorts in this environment.
+func (e docsEnv) freePort(port string) string {
+	if e.ports[port] == "" {
+		_, e.ports[port], _ = strings.Cut(servertest.FreeAddr(), ":")
 	}
-	return r.ports[port]
+	return e.ports[port]
 }
 
-// paste runs snippets in one shell. atExit ends the processes that a failed snippet leaves behind, and timeout those of one that hangs.
-func (r reader) paste(t *testing.T, shell, atExit string, snippets []snippet) {
+// runSnippets runs snippets in one shell. The command atExit stops the processes that a failed snippet leaves behind,
+// and timeout(1) stops those of a snippet that hangs.
+func (e docsEnv) runSnippets(t *testing.T, shell, atExit string, snippets []snippet) {
 	t.Helper()
 	outputs := t.TempDir()
 	script := fmt.Sprintf("trap '%s 2>/dev/null || true' EXIT\n", atExit)
 	for i, s := range snippets {
-		script += fmt.Sprintf("{\n%s} >'%s/%d'\n", docPorts.ReplaceAllStringFunc(s.script, r.freePort), outputs, i)
+		script += fmt.Sprintf("{\n%s} >'%s/%d'\n", docPorts.ReplaceAllStringFunc(s.script, e.freePort), outputs, i)
 	}
 	cmd := exec.Command("timeout", "5m", shell, "-eu", "-c", script)
-	cmd.Dir, cmd.Env = r.dir, r.env
+	cmd.Dir, cmd.Env = e.dir, e.env
 	previousEnd := time.Now()
 	stderr, failure := cmd.CombinedOutput()
 	var last, lastOutput string
@@ -172,14 +175,14 @@ func (r reader) paste(t *testing.T, shell, atExit string, snippets []snippet) {
 		path := filepath.Join(outputs, strconv.Itoa(i))
 		got, err := os.ReadFile(path)
 		if err != nil {
-			break // the snippet before has failed
+			break // The previous snippet has failed.
 		}
 		if info, err := os.Stat(path); err == nil && s.timeMax > 0 {
 			tier.AtMost(t, fmt.Sprintf("the output of block %d", i+1), info.ModTime().Sub(previousEnd).Round(time.Millisecond), s.timeMax)
 			previousEnd = info.ModTime()
 		}
 		last, lastOutput = s.script, string(got)
-		if s.output != "" && !shows(s.output, string(got)) {
+		if s.output != "" && !outputMatches(s.output, string(got)) {
 			t.Errorf("%s\nprints\n%s\nbut the page shows\n%s", s.script, got, s.output)
 		}
 	}
@@ -198,8 +201,9 @@ var varying = []*regexp.Regexp{
 	regexp.MustCompile(`\x20[0-4]\x20calls\x20repeated`),
 }
 
-// shows reports whether a page's output fits the real one. There, "..." stands for any text within a line, and columns may differ in width.
-func shows(page, got string) bool {
+// outputMatches reports whether got matches the output that a page shows. In page, "..." matches any text within a
+// line, and column widths may differ.
+func outputMatches(page, got string) bool {
 	pattern := strings.ReplaceAll(regexp.QuoteMeta(page), `\.\.\.`, `.*`)
 	for _, v := range varying {
 		pattern = v.ReplaceAllLiteralString(pattern, v.String())
@@ -224,7 +228,7 @@ func TestDocsOutputMatching(t *testing.T) {
 		{"a  ▁█ ▂\n", "a ▃▃\n", true},
 		{"a  ▁█ ▂\n", "a\n", false},
 	} {
-		if got := shows(c.page, c.got); got != c.want {
+		if got := outputMatches(c.page, c.got); got != c.want {
 			t.Errorf("shows(%q, %q) = %v", c.page, c.got, got)
 		}
 	}

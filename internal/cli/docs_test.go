@@ -13,14 +13,14 @@ import (
 	"weir/node/spec"
 )
 
-// root is the repository, from here.
-var root = filepath.Join("..", "..")
+// repoRoot is the path of the repository's root, relative to this package.
+var repoRoot = filepath.Join("..", "..")
 
-// pages are the README and all of docs, by path from root.
-func pages(t *testing.T) map[string]string {
+// readDocPages returns the text of the README and of every page under docs, keyed by its path from repoRoot.
+func readDocPages(t *testing.T) map[string]string {
 	t.Helper()
 	var paths []string
-	err := filepath.WalkDir(filepath.Join(root, "docs"), func(path string, _ os.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join(repoRoot, "docs"), func(path string, _ os.DirEntry, err error) error {
 		if filepath.Ext(path) == ".md" {
 			paths = append(paths, path)
 		}
@@ -30,22 +30,22 @@ func pages(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	texts := make(map[string]string)
-	for _, path := range append(paths, filepath.Join(root, "README.md")) {
+	for _, path := range append(paths, filepath.Join(repoRoot, "README.md")) {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		name, _ := filepath.Rel(root, path)
+		name, _ := filepath.Rel(repoRoot, path)
 		texts[name] = string(text)
 	}
 	return texts
 }
 
-var fence = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
+var codeBlockPattern = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 
-// fenced returns the blocks of a language.
-func fenced(page, language string) (blocks []string) {
-	for _, m := range fence.FindAllStringSubmatch(page, -1) {
+// codeBlocks returns the fenced code blocks of page that have the given language.
+func codeBlocks(page, language string) (blocks []string) {
+	for _, m := range codeBlockPattern.FindAllStringSubmatch(page, -1) {
 		if m[1] == language {
 			blocks = append(blocks, m[2])
 		}
@@ -53,15 +53,15 @@ func fenced(page, language string) (blocks []string) {
 	return blocks
 }
 
-var typed = regexp.MustCompile(`^\w*\$ (.*)`)
+var promptPattern = regexp.MustCompile(`^\w*\$ (.*)`)
 
-// TestDocsConsole checks the verbs and flags of weir in console blocks, whose lines with a $ are typed.
+// TestDocsConsole checks that the weir commands after a $ prompt in console blocks have valid subcommands and flags.
 func TestDocsConsole(t *testing.T) {
 	commands := 0
-	for name, page := range pages(t) {
-		for _, block := range fenced(page, "console") {
+	for name, page := range readDocPages(t) {
+		for _, block := range codeBlocks(page, "console") {
 			for line := range strings.Lines(block) {
-				m := typed.FindStringSubmatch(line)
+				m := promptPattern.FindStringSubmatch(line)
 				if m == nil {
 					continue
 				}
@@ -70,7 +70,7 @@ func TestDocsConsole(t *testing.T) {
 					continue
 				}
 				commands++
-				if err := parses(args); err != nil {
+				if err := validateCommandLine(args); err != nil {
 					t.Errorf("%s: %s: %v", name, strings.TrimSpace(line), err)
 				}
 			}
@@ -81,8 +81,8 @@ func TestDocsConsole(t *testing.T) {
 	}
 }
 
-// parses reports whether weir takes the words up to a comment or what the shell does besides.
-func parses(line string) error {
+// validateCommandLine checks that weir accepts the arguments in line, up to the first comment or shell operator.
+func validateCommandLine(line string) error {
 	words := strings.Fields(line)
 	if i := slices.IndexFunc(words, func(w string) bool { return strings.ContainsAny(w[:1], "#|<>;&") }); i >= 0 {
 		words = words[:i]
@@ -90,7 +90,7 @@ func parses(line string) error {
 	for i, word := range words {
 		words[i] = strings.Trim(word, "')")
 	}
-	cmd, rest, err := newRoot().Find(words)
+	cmd, rest, err := newTestRootCommand().Find(words)
 	if err != nil {
 		return err
 	}
@@ -103,11 +103,12 @@ func parses(line string) error {
 	return cmd.ValidateArgs(cmd.Flags().Args())
 }
 
-// TestDocsYAML lints each pipeline file, and each key of a role that a table of docs/reference/pipeline.md begins with.
+// TestDocsYAML lints each pipeline file in the documentation, and each role key in the first column of the tables in
+// docs/reference/pipeline.md.
 func TestDocsYAML(t *testing.T) {
-	all := pages(t)
+	all := readDocPages(t)
 	for name, page := range all {
-		for _, block := range fenced(page, "yaml") {
+		for _, block := range codeBlocks(page, "yaml") {
 			lintText(t, name, block)
 		}
 	}
@@ -117,12 +118,12 @@ func TestDocsYAML(t *testing.T) {
 		t.Errorf("only %d keys were found", len(keys))
 	}
 	for _, m := range keys {
-		lintText(t, "docs/reference/pipeline.md", keyFile(m[1], strings.ReplaceAll(m[1]+": "+m[2], `\|`, "|")))
+		lintText(t, "docs/reference/pipeline.md", pipelineWithKey(m[1], strings.ReplaceAll(m[1]+": "+m[2], `\|`, "|")))
 	}
 }
 
-// keyFile is a pipeline file in which a role has a key, with what the key needs beside it.
-func keyFile(key, text string) string {
+// pipelineWithKey returns a pipeline file in which a role has the setting text, plus whatever else that key requires.
+func pipelineWithKey(key, text string) string {
 	tap := "tap: stdin"
 	program := "sh: cat"
 	switch key {
@@ -162,9 +163,9 @@ func lintText(t *testing.T, name, text string) {
 
 // TestDocsConnectors checks that the page of each connector has the same sections, and that the table of taps and sinks links to it.
 func TestDocsConnectors(t *testing.T) {
-	all := pages(t)
+	all := readDocPages(t)
 	want := []string{"## Example", "## Keys", "## Guarantees", "## Limits"}
-	entries, err := os.ReadDir(filepath.Join(root, "docs", "reference", "connectors"))
+	entries, err := os.ReadDir(filepath.Join(repoRoot, "docs", "reference", "connectors"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,19 +180,21 @@ func TestDocsConnectors(t *testing.T) {
 	}
 }
 
-// TestDocsReferenceOpensWithExample checks each page of the reference but the glossary. TestDocsShell runs the examples.
+// TestDocsReferenceOpensWithExample checks that each reference page except the glossary starts with an example.
+// TestDocsShell runs those examples.
 func TestDocsReferenceOpensWithExample(t *testing.T) {
 	reference := filepath.Join("docs", "reference")
-	for name, page := range pages(t) {
+	for name, page := range readDocPages(t) {
 		if strings.HasPrefix(name, reference) && name != filepath.Join(reference, "words.md") && !opensWithExample(page) {
 			t.Errorf("%s must open with an sh block and its output block, before any table or other section", name)
 		}
 	}
 }
 
-// opensWithExample reports whether a page's first two blocks are a script and what it prints, with only an introduction above them.
+// opensWithExample reports whether the first two code blocks of page are a script and its output, preceded only by an
+// introduction.
 func opensWithExample(page string) bool {
-	blocks := fence.FindAllStringSubmatch(page, 2)
+	blocks := codeBlockPattern.FindAllStringSubmatch(page, 2)
 	if len(blocks) < 2 || blocks[0][1] != "sh" || blocks[1][1] != "output" || blocks[1][2] == "" {
 		return false
 	}
@@ -219,16 +222,16 @@ func TestDocsOpeningMatching(t *testing.T) {
 	}
 }
 
-// TestDocsLinks looks for the files, and the headings, that links lead to.
+// TestDocsLinks checks that the files and headings that the documentation links to exist.
 func TestDocsLinks(t *testing.T) {
-	all := pages(t)
+	all := readDocPages(t)
 	for name, page := range all {
 		for _, m := range regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`).FindAllStringSubmatch(page, -1) {
 			path := filepath.Join(filepath.Dir(name), m[1])
 			if m[1] == "" {
 				path = name
 			}
-			if _, err := os.Stat(filepath.Join(root, path)); err != nil {
+			if _, err := os.Stat(filepath.Join(repoRoot, path)); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 			heading := strings.ReplaceAll(strings.TrimPrefix(m[2], "#"), "-", ":?[ -]") // An anchor omits the colon of "mode: each".
@@ -239,20 +242,21 @@ func TestDocsLinks(t *testing.T) {
 	}
 }
 
-// TestDocsMessages looks for the messages that docs/tasks/operate.md explains in the code. What changes in one is ... or in capitals.
+// TestDocsMessages checks that each message explained in docs/tasks/operate.md occurs in the source code. The page
+// writes the variable parts of a message as "..." or in capitals.
 func TestDocsMessages(t *testing.T) {
 	tier.Slow(t)
 	var code strings.Builder
-	for _, s := range sources(t) {
-		if !s.test {
-			text, err := os.ReadFile(filepath.Join(root, s.path))
+	for _, s := range readModuleSources(t) {
+		if !s.isTest {
+			text, err := os.ReadFile(filepath.Join(repoRoot, s.path))
 			if err != nil {
 				t.Fatal(err)
 			}
 			code.Write(text)
 		}
 	}
-	_, tables, _ := strings.Cut(pages(t)[filepath.Join("docs", "tasks", "operate.md")], "## What a message means")
+	_, tables, _ := strings.Cut(readDocPages(t)[filepath.Join("docs", "tasks", "operate.md")], "## What a message means")
 	messages := regexp.MustCompile("(?m)^\\| `(.*?)`").FindAllStringSubmatch(tables, -1)
 	for _, m := range messages {
 		for _, part := range regexp.MustCompile(`\.\.\.|\b[A-Z]+\b( ->)?`).Split(m[1], -1) {
@@ -266,13 +270,13 @@ func TestDocsMessages(t *testing.T) {
 	}
 }
 
-// TestDocsPicture compares the picture of the cookbook with what weir graph draws.
+// TestDocsPicture compares the cookbook's picture with the output of "weir graph".
 func TestDocsPicture(t *testing.T) {
-	f, err := spec.Load(filepath.Join(root, "examples", "stores", "weir.yaml"), nil)
+	f, err := spec.Load(filepath.Join(repoRoot, "examples", "stores", "weir.yaml"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := os.ReadFile(filepath.Join(root, "docs", "learn", "stores.svg"))
+	got, err := os.ReadFile(filepath.Join(repoRoot, "docs", "learn", "stores.svg"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,10 +18,13 @@ import (
 	"weir/node/api"
 )
 
-// drainLook is how often drain looks how far a node is.
-const drainLook = 300 * time.Millisecond
+// drainPollInterval is how often the status is polled while a node drains or a pipeline is being removed.
+const drainPollInterval = 300 * time.Millisecond
 
-func newDrain() *cobra.Command {
+// newDrainCommand returns "weir drain", which shuts a node down gracefully: the node finishes its records in flight,
+// leaves the cluster and exits. The command returns only once the node's process has exited, so that a script can
+// immediately start another node in the same data directory.
+func newDrainCommand() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "drain [NODE]",
@@ -36,41 +39,41 @@ or a program cannot be read again: they are abandoned after 10 minutes, and are 
 
 Without a quorum, drain refuses a voter and the last node of a role, unless you give --force.`,
 		Example:           "  weir drain facebook-2",
-		ValidArgsFunction: completeNames(nodesIn("alive")),
-		Args:              takes(0, 1, "one node, not %d"),
+		ValidArgsFunction: completeNames(nodeNamesInState("alive")),
+		Args:              argsBetween(0, 1, "one node, not %d"),
 	}
-	client := newClient(cmd, "")
+	client := newNodeClient(cmd, "")
 	cmd.Flags().BoolVar(&force, "force", false, "drain without a quorum, even if data stops flowing or a voter is lost")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		node := "" // the one that is asked
-		at, err := client.addr, error(nil)
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		node := "" // empty means the node that receives the request
+		addr, err := client.addr, error(nil)
 		if len(args) > 0 {
 			node = args[0]
-			at, err = nodeAt(cmd.Context(), client.addr)
-		} else if client.addr == "" { // not any: the one there is
-			at, err = onlySocket(api.Sockets())
+			addr, err = resolveNodeAddr(cmd.Context(), client.addr)
+		} else if client.addr == "" { // Do not drain an arbitrary node: there must be only one.
+			addr, err = soleNodeAddr(api.Sockets())
 		}
 		if err != nil {
 			return err
 		}
 		if paths, err := api.Sockets(); err == nil && client.addr == "" && slices.Contains(paths, api.SocketOf(node)) {
-			at = "unix:" + api.SocketOf(node) // the end of its process can be seen
+			addr = "unix:" + api.SocketOf(node) // The node is local, so its process can be watched.
 		}
 		var exited func() bool
-		if pid, err := api.PID(at); err == nil {
-			if ended, unwatch, err := platform.WatchProcess(pid); err == nil {
+		if pid, err := api.PID(addr); err == nil {
+			if hasExited, unwatch, err := platform.WatchProcess(pid); err == nil {
 				defer unwatch()
-				exited = ended
+				exited = hasExited
 			}
 		}
-		watching, stop := watchEnd(cmd.Context(), at, cmp.Or(node, "-"))
+		watchCtx, stop := watchNodeExit(cmd.Context(), addr, cmp.Or(node, "-"))
 		defer stop()
-		var d api.Drained
-		if err := call(cmd.Context(), at, api.Path("POST /v1/nodes/%s/drain?force=%s", cmp.Or(node, "-"), strconv.FormatBool(force)), nil, &d); err != nil {
+		var drained api.Drained
+		if err := callNode(cmd.Context(), addr, api.Path("POST /v1/nodes/%s/drain?force=%s", cmp.Or(node, "-"), strconv.FormatBool(force)), nil, &drained); err != nil {
 			return err
 		}
-		printWarnings(cmd, d.Notes...)
-		if err := awaitLeft(cmd.Context(), watching, terminal.NewConsole(cmd.ErrOrStderr()), at, d, exited); err != nil {
+		printWarnings(cmd, drained.Notes...)
+		if err := waitForDrain(cmd.Context(), watchCtx, terminal.NewConsole(cmd.ErrOrStderr()), addr, drained, exited); err != nil {
 			return err
 		}
 		return stop()
@@ -78,61 +81,63 @@ Without a quorum, drain refuses a voter and the last node of a role, unless you 
 	return cmd
 }
 
-// watchEnd has the node at addr watch the node of that name, until stop is called. It returns when that has begun, or cannot. The
-// context ends when the node is no longer seen. stop returns what has gone wrong in the node's drain.
-func watchEnd(ctx context.Context, addr, name string) (watching context.Context, stop func() error) {
+// watchNodeExit has the node at addr watch for the exit of the named node, until stop is called. It returns once the
+// watch is established or has failed. watchCtx is canceled when the watch ends, normally because the node has exited.
+// stop returns the failure, if any, that the node has reported about its drain.
+func watchNodeExit(ctx context.Context, addr, name string) (watchCtx context.Context, stop func() error) {
 	var failure error
-	watching, cancel := context.WithCancel(ctx)
-	seen := make(chan struct{}, 1) // a flag
+	watchCtx, cancel := context.WithCancel(ctx)
+	started := make(chan struct{}, 1) // signaled by each update, and when the watch ends
 	var group sync.WaitGroup
-	group.Go(func() { // ended by stop
-		defer wait.Notify(seen)
+	group.Go(func() { // exits when stop is called
+		defer wait.Notify(started)
 		defer cancel()
-		// The call that drains the node reports any error.
-		_ = flow(watching, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(news api.Ending) error {
-			if news.Failure != "" {
-				failure = errors.New(news.Failure)
+		// The error is ignored because the drain request that follows reports it too.
+		_ = streamFromNode(watchCtx, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(update api.Ending) error {
+			if update.Failure != "" {
+				failure = errors.New(update.Failure)
 			}
-			wait.Notify(seen)
+			wait.Notify(started)
 			return nil
 		})
 	})
-	<-seen
-	return watching, func() error {
+	<-started
+	return watchCtx, func() error {
 		cancel()
 		group.Wait()
 		return failure
 	}
 }
 
-// awaitLeft watches a node drain until it has left and its process has ended: another may start in its data dir then.
-// exited is about the process of the node at addr. It is nil for one in another container, which has ended when it does not answer.
-func awaitLeft(ctx, watching context.Context, con *terminal.Console, addr string, d api.Drained, exited func() bool) error {
+// waitForDrain polls the node at addr until the draining node has left the cluster and its process has exited. watchCtx
+// comes from watchNodeExit. exited reports whether the process of the node at addr has exited. It is nil if that
+// process cannot be watched, as in another container; the node then counts as exited once it is unreachable.
+func waitForDrain(ctx, watchCtx context.Context, con *terminal.Console, addr string, drained api.Drained, exited func() bool) error {
 	start := time.Now()
 	for {
 		st, err := api.Get(ctx, addr)
-		_, gone := errors.AsType[*api.UnreachableError](err)
+		_, terminated := errors.AsType[*api.UnreachableError](err)
 		if exited != nil {
-			gone = exited()
+			terminated = exited()
 		}
-		i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == d.Node })
-		left := err == nil && (i < 0 || st.Nodes[i].State == "left")
+		i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == drained.Node })
+		hasLeft := err == nil && (i < 0 || st.Nodes[i].State == "left")
 		switch {
-		case d.Self && gone, left && !d.Self && watching.Err() != nil:
+		case drained.Self && terminated, hasLeft && !drained.Self && watchCtx.Err() != nil:
 			con.SetProgress("")
-			con.PrintLine(d.Node + " has left")
+			con.PrintLine(drained.Node + " has left")
 			return nil
-		case err != nil && !d.Self:
-			return fmt.Errorf("%w; %s was told to drain, and may have left by now", err, d.Node)
-		case err != nil, left:
-			con.SetProgress(d.Node + " has left, and its process is about to end")
+		case err != nil && !drained.Self:
+			return fmt.Errorf("%w; %s was told to drain, and may have left by now", err, drained.Node)
+		case err != nil, hasLeft:
+			con.SetProgress(drained.Node + " has left, and its process is about to end")
 		case st.Nodes[i].State == "dead":
 			con.SetProgress("")
-			return fmt.Errorf("node %s died while it drained: what it had in flight is sent again", d.Node)
+			return fmt.Errorf("node %s died while it drained: what it had in flight is sent again", drained.Node)
 		default:
-			con.SetProgress(fmt.Sprintf("%s drains, %s held, %.0fs", d.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
+			con.SetProgress(fmt.Sprintf("%s drains, %s held, %.0fs", drained.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
 		}
-		if wait.Sleep(ctx, drainLook) != nil {
+		if wait.Sleep(ctx, drainPollInterval) != nil {
 			return context.Cause(ctx)
 		}
 	}

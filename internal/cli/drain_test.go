@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestDrainFailsWithItsHandOver(t *testing.T) {
+func TestDrainReportsFailedHandover(t *testing.T) {
 	for _, failure := range []string{"", "the letters stay"} {
 		node := http.NewServeMux()
 		node.HandleFunc("GET /v1/nodes/a/end", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "{}\n{\"failure\":%q}\n", failure) })
@@ -17,7 +17,7 @@ func TestDrainFailsWithItsHandOver(t *testing.T) {
 		node.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"nodes":[]}`) })
 		server := httptest.NewServer(node)
 		defer server.Close()
-		root := newRoot()
+		root := newTestRootCommand()
 		root.SetArgs([]string{"drain", "a", "--addr", server.URL})
 		root.SetErr(io.Discard)
 		err := root.ExecuteContext(t.Context())

@@ -8,8 +8,10 @@ import (
 	"weir/node/api"
 )
 
-func newEvents() *cobra.Command {
-	var on, jobs bool
+// newEventsCommand returns "weir events", which prints the changes to the cluster that a node has observed, such as
+// elections and nodes that joined or died.
+func newEventsCommand() *cobra.Command {
+	var follow, jobs bool
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Show what has changed in the cluster",
@@ -19,24 +21,24 @@ instead of a time.`,
 		Example: "  weir events --follow",
 		Args:    cobra.NoArgs,
 	}
-	client := newClient(cmd, "print a JSON object for each event")
-	cmd.Flags().BoolVarP(&on, "follow", "f", false, "keep printing new ones until Ctrl-C")
+	client := newNodeClient(cmd, "print a JSON object for each event")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new ones until Ctrl-C")
 	cmd.Flags().BoolVar(&jobs, "jobs", false, "follow, and also show each job that is accepted or ends")
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
-		route := fmt.Sprintf("GET /v1/events?follow=%t&jobs=%t", on || jobs, jobs)
-		return look(cmd.Context(), client.addr, route, func(e api.Event) error {
-			if client.json {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
+		route := fmt.Sprintf("GET /v1/events?follow=%t&jobs=%t", follow || jobs, jobs)
+		return followStream(cmd.Context(), client.addr, route, func(e api.Event) error {
+			if client.asJSON {
 				return writeJSON(cmd.OutOrStdout(), e, false)
 			}
 			name := e.Kind
 			if e.Name != "" {
 				name += " " + e.Name
 			}
-			at := "-"
+			timestamp := "-"
 			if !e.Time.IsZero() {
-				at = clock(e.Time)
+				timestamp = formatTimeOfDay(e.Time)
 			}
-			return printf(cmd, "%-12s %6d  %s %s\n", at, e.Index, name, e.Text)
+			return printf(cmd, "%-12s %6d  %s %s\n", timestamp, e.Index, name, e.Text)
 		})
 	})
 	return cmd

@@ -13,35 +13,37 @@ import (
 	"weir/node/api"
 )
 
-// verb makes a RunE of f whose errors carry an exit code. Errors without one are cobra's, about wrong flags.
-func verb(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
+// wrapRunE adapts f as the RunE of a subcommand, and attaches an exit code to every error that f returns. That lets
+// execute recognize an error without an exit code as a usage error from cobra.
+func wrapRunE(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		return withCode(f(cmd, args))
+		return attachExitCode(f(cmd, args))
 	}
 }
 
-// withCode gives err the exit code that its kind has.
-func withCode(err error) error {
+// attachExitCode returns err as an *exitcode.Error whose code matches the kind of failure, or nil if err is nil. Where no
+// message should be printed, as after Ctrl-C, the result carries only the code.
+func attachExitCode(err error) error {
 	var (
-		tagged      *exitcode.Error
-		coded       interface{ ExitCode() int } // of a tap, a sink or a program
+		exitErr     *exitcode.Error
+		coded       interface{ ExitCode() int } // from a tap, a sink or a program
 		unreachable *api.UnreachableError
-		badFile     *configkey.Error
-		notYet      *configkey.NotYetError
-		path        *fs.PathError
+		configErr   *configkey.Error
+		unsupported *configkey.NotYetError
+		pathErr     *fs.PathError
 	)
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &tagged):
-		return tagged
+	case errors.As(err, &exitErr):
+		return exitErr
 	case errors.As(err, &coded) && coded.ExitCode() == exitcode.BrokenPipe:
 		return exitcode.Wrap(exitcode.BrokenPipe, nil)
 	case errors.As(err, &coded) && coded.ExitCode() > 0:
 		return exitcode.Wrap(coded.ExitCode(), err)
-	case errors.Is(err, syscall.EPIPE) && !errors.As(err, &unreachable): // stdout's reader has gone, as after `| head`
+	case errors.Is(err, syscall.EPIPE) && !errors.As(err, &unreachable): // The reader of stdout has exited, as in `| head`.
 		return exitcode.Wrap(exitcode.BrokenPipe, nil)
-	case errors.As(err, &path) && path.Op == "write": // stdout is full
+	case errors.As(err, &pathErr) && pathErr.Op == "write": // The disk behind stdout is full.
 		return exitcode.Wrap(exitcode.Disk, err)
 	case errors.Is(err, syscall.EADDRINUSE):
 		return exitcode.Wrap(exitcode.Busy, err)
@@ -49,7 +51,7 @@ func withCode(err error) error {
 		return exitcode.Wrap(exitcode.Interrupted, nil)
 	case errors.As(err, &unreachable):
 		return exitcode.Wrap(exitcode.Unreachable, err)
-	case errors.As(err, &badFile), errors.As(err, &notYet):
+	case errors.As(err, &configErr), errors.As(err, &unsupported):
 		return exitcode.Wrap(exitcode.Config, err)
 	case errors.Is(err, api.ErrAddress):
 		return exitcode.Wrap(exitcode.Usage, err)

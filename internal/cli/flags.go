@@ -14,31 +14,32 @@ import (
 	"weir/node/api"
 )
 
-// noVariable annotates a flag whose environment variable is not read.
-const noVariable = "no variable"
+// noEnvAnnotation marks a flag that cannot be set through an environment variable. The annotation's value documents the
+// reason.
+const noEnvAnnotation = "no variable"
 
-// setFromEnv gives each flag that the command line left out the value of its environment
-// variable. lookup is os.LookupEnv.
-func setFromEnv(flags *pflag.FlagSet, lookup func(string) (string, bool)) error {
+// setFlagsFromEnv sets each flag that is missing from the command line to the value of its environment variable, such
+// as WEIR_LOG_LEVEL for --log-level. It runs before every subcommand. lookup is os.LookupEnv except in tests.
+func setFlagsFromEnv(flags *pflag.FlagSet, lookup func(string) (string, bool)) error {
 	var errs []error
 	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Changed || f.Name == "help" || f.Name == "version" || f.Annotations[noVariable] != nil {
+		if f.Changed || f.Name == "help" || f.Name == "version" || f.Annotations[noEnvAnnotation] != nil {
 			return
 		}
-		if v, ok := lookup(envName(f)); ok && v == "" {
-			errs = append(errs, fmt.Errorf("%s is empty: give it a value, or unset it", envName(f)))
+		if v, ok := lookup(flagEnvName(f)); ok && v == "" {
+			errs = append(errs, fmt.Errorf("%s is empty: give it a value, or unset it", flagEnvName(f)))
 		} else if ok {
 			if err := flags.Set(f.Name, v); err != nil {
-				errs = append(errs, flagError(envName(f)+"=%[2]s", err))
+				errs = append(errs, explainFlagError(flagEnvName(f)+"=%[2]s", err))
 			}
 		}
 	})
 	return errors.Join(errs...)
 }
 
-// refuseEmpty refuses an empty flag or argument: it usually is a variable that is not set. Taken as none, it would make `drain` drain
-// any node, and `dead drop --all` drop all letters.
-func refuseEmpty(flags *pflag.FlagSet, args []string) error {
+// rejectEmptyValues rejects empty flags and arguments, which usually come from an unset shell variable. Treating them
+// as absent would be dangerous: "drain" would drain an arbitrary node, and "dead drop --all" would drop everything.
+func rejectEmptyValues(flags *pflag.FlagSet, args []string) error {
 	var errs []error
 	if i := slices.Index(args, ""); i >= 0 {
 		errs = append(errs, fmt.Errorf("argument %d is empty: give it a value, or leave it out", i+1))
@@ -56,15 +57,15 @@ func refuseEmpty(flags *pflag.FlagSet, args []string) error {
 	return errors.Join(errs...)
 }
 
-// flagError says in a plain sentence which value a flag cannot have; format writes the flag's
-// name and the value. Other errors stay as they are.
-func flagError(format string, err error) error {
-	bad, ok := errors.AsType[*pflag.InvalidValueError](err)
+// explainFlagError rewrites pflag's error about an invalid value as a plain sentence. format receives the flag's name
+// and the value. Other errors are returned unchanged.
+func explainFlagError(format string, err error) error {
+	invalid, ok := errors.AsType[*pflag.InvalidValueError](err)
 	if !ok {
 		return err
 	}
-	want := bad.Unwrap()
-	switch bad.GetFlag().Value.Type() {
+	want := invalid.Unwrap()
+	switch invalid.GetFlag().Value.Type() {
 	case "int", "uint64":
 		want = errors.New("want a number")
 	case "duration":
@@ -72,59 +73,60 @@ func flagError(format string, err error) error {
 	case "bool":
 		want = errors.New("want true or false")
 	}
-	return fmt.Errorf(format+": %w", bad.GetFlag().Name, bad.GetValue(), want)
+	return fmt.Errorf(format+": %w", invalid.GetFlag().Name, invalid.GetValue(), want)
 }
 
-// withoutFlags is env without the variables that setFromEnv reads: the flags of a parent are not meant for its children.
-func withoutFlags(env []string, flags *pflag.FlagSet) []string {
+// removeFlagEnvVars returns a copy of env without the variables that setFlagsFromEnv would read for flags. A parent's
+// flags are not meant for its child processes.
+func removeFlagEnvVars(env []string, flags *pflag.FlagSet) []string {
 	return slices.DeleteFunc(slices.Clone(env), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
 		found := false
-		flags.VisitAll(func(f *pflag.Flag) { found = found || envName(f) == name })
+		flags.VisitAll(func(f *pflag.Flag) { found = found || flagEnvName(f) == name })
 		return found
 	})
 }
 
-// envName is the environment variable of a flag.
-func envName(f *pflag.Flag) string {
+// flagEnvName returns the name of the environment variable that sets f.
+func flagEnvName(f *pflag.Flag) string {
 	return "WEIR_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
 }
 
-// settings is the value of --set: NAME=VALUE, any number of times.
-type settings map[string]string
+// variablesFlag is the pflag.Value of --set NAME=VALUE, which may be repeated. It maps names to values.
+type variablesFlag map[string]string
 
-func (s settings) String() string { return "" }
-func (s settings) Type() string   { return "NAME=VALUE" }
+func (v variablesFlag) String() string { return "" }
+func (v variablesFlag) Type() string   { return "NAME=VALUE" }
 
-func (s settings) Set(text string) error {
+func (v variablesFlag) Set(text string) error {
 	name, value, ok := strings.Cut(text, "=")
 	if !ok || name == "" {
 		return errors.New("want NAME=VALUE")
 	}
-	s[name] = value
+	v[name] = value
 	return nil
 }
 
-// logLevel is the value of --log-level.
-type logLevel struct{ *slog.Level }
+// logLevelFlag is the pflag.Value of --log-level.
+type logLevelFlag struct{ *slog.Level }
 
-func (l logLevel) String() string { return strings.ToLower(l.Level.String()) }
-func (l logLevel) Type() string   { return "LEVEL" }
+func (l logLevelFlag) String() string { return strings.ToLower(l.Level.String()) }
+func (l logLevelFlag) Type() string   { return "LEVEL" }
 
-func (l logLevel) Set(text string) error {
+func (l logLevelFlag) Set(text string) error {
 	if l.UnmarshalText([]byte(text)) != nil {
 		return errors.New("choose debug, info, warn or error")
 	}
 	return nil
 }
 
-// formatFlag is the value of a flag that takes one of some formats.
+// formatFlag is the pflag.Value of a flag that selects one of a fixed list of formats.
 type formatFlag struct {
 	chosen  string
 	formats []string
 }
 
-// addFormatFlag adds such a flag and returns its value. The first format is the default.
+// addFormatFlag adds a formatFlag to cmd and returns a pointer to its value. The first format is the default.
 func addFormatFlag(cmd *cobra.Command, name, usage string, formats ...string) *string {
 	f := &formatFlag{formats[0], formats}
 	cmd.Flags().Var(f, name, usage)
@@ -146,23 +148,23 @@ func (f *formatFlag) Set(text string) error {
 	return errors.New("choose " + strings.Join(f.formats, ", "))
 }
 
-// addLogLevel adds --log-level and --log-format to the flags of cmd.
-func addLogLevel(cmd *cobra.Command, level *slog.Level) {
-	cmd.Flags().Var(logLevel{level}, "log-level", "minimum `LEVEL` of the log on stderr: debug, info, warn or error")
+// addLogFlags adds --log-level and --log-format to cmd.
+func addLogFlags(cmd *cobra.Command, level *slog.Level) {
+	cmd.Flags().Var(logLevelFlag{level}, "log-level", "minimum `LEVEL` of the log on stderr: debug, info, warn or error")
 	completeFlag(cmd, "log-level", "debug", "info", "warn", "error")
-	// No verb reads the format: stderrFor has acted on it before the verb runs.
+	// The value is not needed here: wrapStderr applies the format before the subcommand runs.
 	addFormatFlag(cmd, "log-format", "`FORMAT` of stderr: text, or json for one object per line", "text", "json")
 }
 
-// addSet adds --set to flags and returns its value.
-func addSet(flags *pflag.FlagSet) settings {
-	set := settings{}
+// addSetFlag adds --set to flags and returns the map that it fills.
+func addSetFlag(flags *pflag.FlagSet) variablesFlag {
+	set := variablesFlag{}
 	flags.Var(set, "set", "give `NAME=VALUE` to ${NAME} in the file's paths and programs; may be repeated")
 	return set
 }
 
-// addHTTP adds --http, and the flags that go with it.
-func addHTTP(flags *pflag.FlagSet, tcp *api.TCP) {
+// addHTTPFlags adds --http and the related flags, which configure a node's TCP listener.
+func addHTTPFlags(flags *pflag.FlagSet, tcp *api.TCP) {
 	flags.StringVar(&tcp.Addr, "http", "", "serve the page, the API and metrics on `HOST:PORT`; changes there need a token")
 	flags.StringVar(&tcp.Cert, "http-cert", "", "serve --http with TLS, and the certificate of the PEM `FILE`")
 	flags.StringVar(&tcp.Key, "http-key", "", "the PEM `FILE` with the key of --http-cert")
@@ -170,7 +172,7 @@ func addHTTP(flags *pflag.FlagSet, tcp *api.TCP) {
 	flags.StringSliceVar(&tcp.Names, "http-name", nil, "also answer requests for the host `NAME`, as behind a proxy; may be repeated")
 }
 
-// httpArgs returns the flags of addHTTP for a child.
+// httpArgs converts tcp back into the flags of addHTTPFlags, for the command line of a child process.
 func httpArgs(tcp api.TCP) (args []string) {
 	for _, flag := range [][2]string{
 		{"--http", tcp.Addr}, {"--http-cert", tcp.Cert}, {"--http-key", tcp.Key}, {"--http-name", strings.Join(tcp.Names, ",")},
@@ -185,15 +187,16 @@ func httpArgs(tcp api.TCP) (args []string) {
 	return args
 }
 
-// takes accepts least to most arguments. what ends the sentence "VERB takes", and a %d in it stands for the number that was given.
-func takes(least, most int, what string) cobra.PositionalArgs {
+// argsBetween returns a validator that accepts minArgs to maxArgs arguments. Its error reads "<subcommand> takes
+// <expected>", where a %d in expected stands for the actual number of arguments.
+func argsBetween(minArgs, maxArgs int, expected string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < least || len(args) > most {
-			return fmt.Errorf("%s takes %s", cmd.Name(), strings.Replace(what, "%d", strconv.Itoa(len(args)), 1))
+		if len(args) < minArgs || len(args) > maxArgs {
+			return fmt.Errorf("%s takes %s", cmd.Name(), strings.Replace(expected, "%d", strconv.Itoa(len(args)), 1))
 		}
 		return nil
 	}
 }
 
-// atMostOne accepts an optional pipeline or role.
-var atMostOne = takes(0, 1, "one pipeline, or a role of one as PIPELINE/ROLE, not %d")
+// optionalTargetArg accepts an optional pipeline or role.
+var optionalTargetArg = argsBetween(0, 1, "one pipeline, or a role of one as PIPELINE/ROLE, not %d")

@@ -8,14 +8,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestSetFromEnv(t *testing.T) {
+func TestSetFlagsFromEnv(t *testing.T) {
 	env := map[string]string{"WEIR_VOTERS": "5", "WEIR_LOG_LEVEL": "debug", "WEIR_SET": "a=b=c", "WEIR_MEMORY": "1GiB"}
 	lookup := func(name string) (string, bool) { v, ok := env[name]; return v, ok }
-	flags := newUp(nil).Flags()
+	flags := newUpCommand(nil).Flags()
 	if err := flags.Parse([]string{"--memory", "32KiB"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := setFromEnv(flags, lookup); err != nil {
+	if err := setFlagsFromEnv(flags, lookup); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{"voters": "5", "log-level": "debug", "memory": "32KiB", "json": "false"} {
@@ -23,7 +23,7 @@ func TestSetFromEnv(t *testing.T) {
 			t.Errorf("--%s is %s, want %s", name, got, want)
 		}
 	}
-	if got := flags.Lookup("set").Value.(settings)["a"]; got != "b=c" {
+	if got := flags.Lookup("set").Value.(variablesFlag)["a"]; got != "b=c" {
 		t.Errorf("--set gave %q", got)
 	}
 	for value, want := range map[string]string{
@@ -31,15 +31,15 @@ func TestSetFromEnv(t *testing.T) {
 		"":     "WEIR_MEMORY is empty: give it a value, or unset it",
 	} {
 		env = map[string]string{"WEIR_MEMORY": value}
-		if err := setFromEnv(newUp(nil).Flags(), lookup); err == nil || err.Error() != want {
+		if err := setFlagsFromEnv(newUpCommand(nil).Flags(), lookup); err == nil || err.Error() != want {
 			t.Errorf("setFromEnv: %v, want %s", err, want)
 		}
 	}
 }
 
-func TestWithoutFlags(t *testing.T) {
+func TestRemoveFlagEnvVars(t *testing.T) {
 	env := []string{"PATH=/bin", "WEIR_HTTP=x", "WEIR_SECRET=s", "WEIR_LOG_LEVEL=debug", "WEIR_ANYTHING=1", "WEIR_ROLE=r"}
-	got := withoutFlags(env, newStart(nil).Flags())
+	got := removeFlagEnvVars(env, newStartCommand(nil).Flags())
 	if diff := cmp.Diff([]string{"PATH=/bin", "WEIR_SECRET=s", "WEIR_ANYTHING=1"}, got); diff != "" {
 		t.Errorf("withoutFlags (-want +got):\n%s", diff)
 	}
@@ -48,13 +48,12 @@ func TestWithoutFlags(t *testing.T) {
 	}
 }
 
-// TestUsage checks what needs no node: mistakes in the command line exit with 2 and say where
-// to look.
+// TestUsage checks the command lines that need no node. A mistake must exit with code 2 and say where to find help.
 func TestUsage(t *testing.T) {
 	tests := []struct {
 		args string
 		code int
-		want string // in stderr
+		want string // a substring of stderr
 	}{
 		{"", 0, ""},
 		{"--help", 0, ""},
@@ -114,9 +113,9 @@ func TestUsage(t *testing.T) {
 	}
 }
 
-func TestTimeoutOfJobsEndsNoRun(t *testing.T) {
-	flags := newUp(nil).Flags()
-	err := setFromEnv(flags, func(name string) (string, bool) { return "1s", name == "WEIR_TIMEOUT" })
+func TestTimeoutEnvVarDoesNotLimitRuns(t *testing.T) {
+	flags := newUpCommand(nil).Flags()
+	err := setFlagsFromEnv(flags, func(name string) (string, bool) { return "1s", name == "WEIR_TIMEOUT" })
 	if err != nil || flags.Changed("timeout") {
 		t.Errorf("the timeout is %v: %v", flags.Lookup("timeout").Value, err)
 	}

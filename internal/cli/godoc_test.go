@@ -16,10 +16,11 @@ import (
 	"weir/internal/tier"
 )
 
-// notForUsers is in the first sentence of each public package that the table of docs/tasks/library.md lacks.
+// notForUsers must be in the first sentence of each public package that docs/tasks/library.md does not list.
 const notForUsers = "which programs that use weir do not need"
 
-// TestGodoc checks that go doc says which packages to skip, and names the fields that an alias of an internal type hides.
+// TestGodoc checks that "go doc" tells users which packages they can ignore, and that it names the fields which an
+// alias of an internal type would otherwise hide.
 func TestGodoc(t *testing.T) {
 	tier.Slow(t)
 	root := filepath.Join("..", "..")
@@ -29,15 +30,15 @@ func TestGodoc(t *testing.T) {
 	}
 	forUsers := strings.Join(regexp.MustCompile("(?m)^\\| `weir[^|]*").FindAllString(string(library), -1), "")
 	packages := map[string][]*ast.File{}
-	for _, f := range sources(t) {
-		if f.test {
+	for _, f := range readModuleSources(t) {
+		if f.isTest {
 			continue
 		}
 		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, f.path), nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)
 		}
-		name := path.Join("weir", f.room)
+		name := path.Join("weir", f.pkg)
 		packages[name] = append(packages[name], file)
 	}
 	for name, files := range packages {
@@ -73,7 +74,7 @@ func checkAliases(t *testing.T, file *ast.File, packages map[string][]*ast.File)
 			internal[name] = packages[importPath]
 		}
 	}
-	eachType(file, func(alias *ast.TypeSpec, comment string) {
+	forEachType(file, func(alias *ast.TypeSpec, comment string) {
 		target, ok := alias.Type.(*ast.SelectorExpr)
 		if !ok || !alias.Assign.IsValid() || !alias.Name.IsExported() {
 			return
@@ -87,10 +88,10 @@ func checkAliases(t *testing.T, file *ast.File, packages map[string][]*ast.File)
 	})
 }
 
-// exportedFields returns the exported fields that the struct of that name declares.
+// exportedFields returns the names of the exported fields of the named struct.
 func exportedFields(files []*ast.File, name string) (names []string) {
 	for _, file := range files {
-		eachType(file, func(spec *ast.TypeSpec, _ string) {
+		forEachType(file, func(spec *ast.TypeSpec, _ string) {
 			s, ok := spec.Type.(*ast.StructType)
 			if !ok || spec.Name.Name != name {
 				return
@@ -107,8 +108,8 @@ func exportedFields(files []*ast.File, name string) (names []string) {
 	return names
 }
 
-// eachType calls f with each type that a file declares, and all its comments.
-func eachType(file *ast.File, f func(spec *ast.TypeSpec, comment string)) {
+// forEachType calls f with each type that file declares, and with all the comments on that type.
+func forEachType(file *ast.File, f func(spec *ast.TypeSpec, comment string)) {
 	for _, d := range file.Decls {
 		if decl, ok := d.(*ast.GenDecl); ok && decl.Tok == token.TYPE {
 			for _, s := range decl.Specs {

@@ -17,7 +17,8 @@ import (
 	"weir/topology"
 )
 
-func newGraph() *cobra.Command {
+// newGraphCommand returns "weir graph", which renders the roles and edges of a pipeline file or of a running cluster.
+func newGraphCommand() *cobra.Command {
 	var pipeline string
 	cmd := &cobra.Command{
 		Use:   "graph [FILE]",
@@ -32,14 +33,14 @@ func newGraph() *cobra.Command {
   json     roles and edges`,
 		Example:           "  weir graph enrich.yaml\n  weir graph enrich.yaml --format svg > enrich.svg",
 		ValidArgsFunction: completeFile,
-		Args:              takes(0, 1, "one pipeline file, not %d"),
+		Args:              argsBetween(0, 1, "one pipeline file, not %d"),
 	}
-	client := newClient(cmd, "")
+	client := newNodeClient(cmd, "")
 	format := addFormatFlag(cmd, "format", "`FORMAT` of the drawing: "+strings.Join(graphFormats, ", "), graphFormats...)
 	cmd.Flags().StringVar(&pipeline, "pipeline", "", "draw only the pipeline `NAME` of the cluster")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
-			f, err := loadDraft(args[0], cmd.ErrOrStderr())
+			f, err := loadForInspection(args[0], cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
@@ -48,21 +49,22 @@ func newGraph() *cobra.Command {
 			for _, k := range keyed {
 				keys[k.Edge.String()] = k.Key.String()
 			}
-			return drawGraph(cmd.OutOrStdout(), *format, f.Pipeline.Name, graph, keys)
+			return renderGraph(cmd.OutOrStdout(), *format, f.Pipeline.Name, graph, keys)
 		}
-		st, err := askStatus(cmd.Context(), client.addr)
+		st, err := fetchStatus(cmd.Context(), client.addr)
 		if err != nil {
 			return err
 		}
-		return drawStatus(cmd.OutOrStdout(), *format, pipeline, st)
+		return renderClusterGraphs(cmd.OutOrStdout(), *format, pipeline, st)
 	})
 	return cmd
 }
 
 var graphFormats = []string{"ascii", "dot", "mermaid", "svg", "json"}
 
-// drawStatus draws the pipelines of a cluster: any number for a terminal, otherwise one.
-func drawStatus(w io.Writer, format, only string, st api.Status) error {
+// renderClusterGraphs renders the graphs of a cluster's pipelines, or just the one that only names if that is not
+// empty. The ascii format can show several graphs, and the other formats exactly one.
+func renderClusterGraphs(w io.Writer, format, only string, st api.Status) error {
 	names := pipelineNames(st)
 	st.Pipelines = slices.DeleteFunc(st.Pipelines, func(p api.Pipeline) bool { return p.Name != cmp.Or(only, p.Name) })
 	switch {
@@ -93,15 +95,15 @@ func drawStatus(w io.Writer, format, only string, st api.Status) error {
 				keys[e.From+" -> "+e.To] = e.Key
 			}
 		}
-		if err := drawGraph(w, format, p.Name, g, keys); err != nil {
+		if err := renderGraph(w, format, p.Name, g, keys); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// drawGraph draws one graph.
-func drawGraph(w io.Writer, format, name string, g topology.Graph, keys topology.Keys) error {
+// renderGraph writes g to w in one of graphFormats. keys has the partitioning key of each keyed edge.
+func renderGraph(w io.Writer, format, name string, g topology.Graph, keys topology.Keys) error {
 	var text string
 	switch format {
 	case "ascii":

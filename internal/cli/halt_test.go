@@ -24,24 +24,26 @@ import (
 	"weir/internal/tier"
 )
 
-// paidLines is the size of the input. A run that is stopped gets through a fraction of it.
-const paidLines = 150
+// meteredLines is the size of the input. A run that is stopped processes only a fraction of it.
+const meteredLines = 150
 
-// slowService answers each line with another number, and counts how often it has answered each.
+// A slowService stands for an expensive API. It responds to each line with a new number, and counts its responses. The
+// tests in this file use it to check that stopping a run never makes weir pay for a call twice. On a signal, weir halts
+// such a slow role: it journals the responses that it has, and does not wait for the remaining records.
 type slowService struct {
 	*httptest.Server
 
-	mu       sync.Mutex
-	answered map[string]int // by path and line
-	count    int
-	quick    bool      // It answers at once.
-	refuses  bool      // The first line must come again later.
-	limit    int       // After so many answers it gives none; 0: no limit.
-	from     time.Time // It gives none before this time.
+	mu             sync.Mutex
+	responses      map[string]int // keyed by path and line
+	count          int
+	fast           bool      // respond without delay
+	throttlesFirst bool      // respond to the first line with 429 and Retry-After
+	limit          int       // hang after this many responses; 0 means no limit
+	notBefore      time.Time // delay all responses until this time
 }
 
 func newSlowService(t *testing.T) *slowService {
-	s := &slowService{answered: make(map[string]int)}
+	s := &slowService{responses: make(map[string]int)}
 	s.Server = httptest.NewServer(s)
 	t.Cleanup(s.Close)
 	return s
@@ -49,54 +51,54 @@ func newSlowService(t *testing.T) *slowService {
 
 func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
-	var quick, refused, hangs bool
-	var from time.Time
+	var fast, throttled, hangs bool
+	var notBefore time.Time
 	var limit int
-	s.with(func() {
-		quick = s.quick
-		from = s.from
-		limit = s.limit // The limit may be lifted while a killed caller's request sleeps.
+	s.withLock(func() {
+		fast = s.fast
+		notBefore = s.notBefore
+		limit = s.limit // The limit may be lifted while the request of a killed client sleeps.
 	})
-	if !quick {
-		time.Sleep(max(100*time.Millisecond, time.Until(from)))
+	if !fast {
+		time.Sleep(max(100*time.Millisecond, time.Until(notBefore)))
 	}
-	var answer []byte
-	s.with(func() {
-		refused = s.refuses && bytes.Contains(body, []byte(`"id":1}`))
+	var resp []byte
+	s.withLock(func() {
+		throttled = s.throttlesFirst && bytes.Contains(body, []byte(`"id":1}`))
 		hangs = limit > 0 && s.count >= limit
 		for line := range bytes.Lines(body) {
 			var doc struct{ ID int }
-			if json.Unmarshal(line, &doc) == nil && !refused && !hangs {
+			if json.Unmarshal(line, &doc) == nil && !throttled && !hangs {
 				s.count++
-				s.answered[fmt.Sprint(r.URL.Path, " ", doc.ID)]++
-				answer = fmt.Appendf(answer, "{\"id\":%d,%q:%d}\n", doc.ID, r.URL.Path[1:], s.count)
+				s.responses[fmt.Sprint(r.URL.Path, " ", doc.ID)]++
+				resp = fmt.Appendf(resp, "{\"id\":%d,%q:%d}\n", doc.ID, r.URL.Path[1:], s.count)
 			}
 		}
 	})
 	switch {
-	case refused:
+	case throttled:
 		w.Header().Set("Retry-After", "60")
 		w.WriteHeader(http.StatusTooManyRequests)
 	case hangs:
 		<-r.Context().Done()
 	default:
-		_, _ = w.Write(answer)
+		_, _ = w.Write(resp)
 	}
 }
 
-func (s *slowService) with(do func()) {
+func (s *slowService) withLock(fn func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	do()
+	fn()
 }
 
-func (s *slowService) answers() (n int) {
-	s.with(func() { n = s.count })
+func (s *slowService) responseCount() (n int) {
+	s.withLock(func() { n = s.count })
 	return n
 }
 
-// paidPipelines has the graph and the roles of each case, besides the sink out.
-var paidPipelines = map[string]string{
+// meteredPipelines has the graph and the roles of each test case, except for the sink "out".
+var meteredPipelines = map[string]string{
 	"jq": `in -> ask -> a -> out
   in: {tap: {file: in.jsonl}}
   ask: {jq: '{id}'}
@@ -142,25 +144,25 @@ var paidPipelines = map[string]string{
   a: {http: '${URL}/a', batch: {lines: 2}, capacity: 1}`,
 }
 
-// paidRun is a directory with a pipeline that calls a slowService.
-type paidRun struct {
+// A meteredRun is a directory with a pipeline that calls a slowService.
+type meteredRun struct {
 	*slowService
-	dir   string
-	file  string // It lacks a number for RATE.
-	calls int    // A complete run needs so many answers.
+	dir       string
+	file      string // the pipeline file, with the placeholder RATE
+	wantCalls int    // the responses that a complete run needs
 }
 
-func newPaidRun(t *testing.T, name string) *paidRun {
-	r := &paidRun{slowService: newSlowService(t), dir: t.TempDir(), calls: paidLines}
-	r.refuses = name == "retry"
-	graph, roles, _ := strings.Cut(paidPipelines[name], "\n")
+func newMeteredRun(t *testing.T, name string) *meteredRun {
+	r := &meteredRun{slowService: newSlowService(t), dir: t.TempDir(), wantCalls: meteredLines}
+	r.throttlesFirst = name == "retry"
+	graph, roles, _ := strings.Cut(meteredPipelines[name], "\n")
 	sink := "{file: out.jsonl}"
-	r.calls *= strings.Count(roles, "http:")
+	r.wantCalls *= strings.Count(roles, "http:")
 	if name == "merge" {
 		sink = "{sqlite: {file: out.db, table: t, columns: {id: json:id, a: json:a, b: json:b}, upsert: [id]}}"
 	}
 	var input []byte
-	for id := range paidLines {
+	for id := range meteredLines {
 		input = fmt.Appendf(input, "{\"id\":%d}\n", id+1)
 	}
 	r.write(t, "in.jsonl", string(input))
@@ -168,45 +170,45 @@ func newPaidRun(t *testing.T, name string) *paidRun {
 	return r
 }
 
-func (r *paidRun) write(t *testing.T, name, text string) {
+func (r *meteredRun) write(t *testing.T, name, text string) {
 	if err := os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (r *paidRun) start(t *testing.T, rate string, args ...string) (*exec.Cmd, *bytes.Buffer) {
+func (r *meteredRun) start(t *testing.T, rate string, args ...string) (*exec.Cmd, *bytes.Buffer) {
 	r.write(t, "p.yaml", strings.ReplaceAll(r.file, "RATE", rate))
-	cmd, said := exec.Command("weir", args...), new(bytes.Buffer)
-	cmd.Dir, cmd.Stderr = r.dir, said
-	cmd.Env = append(os.Environ(), slowPath, "URL="+r.URL, "HOME="+r.dir, secretEnv+"="+strings.Repeat("5a", 32))
+	cmd, stderr := exec.Command("weir", args...), new(bytes.Buffer)
+	cmd.Dir, cmd.Stderr = r.dir, stderr
+	cmd.Env = append(os.Environ(), slowPathEnv, "URL="+r.URL, "HOME="+r.dir, secretEnv+"="+strings.Repeat("5a", 32))
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }) // Mostly it has ended.
-	return cmd, said
+	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }) // The process has usually exited already.
+	return cmd, stderr
 }
 
-func (r *paidRun) awaitAnswers(t *testing.T, n int) {
+func (r *meteredRun) awaitResponses(t *testing.T, n int) {
 	t.Helper()
-	for deadline := time.Now().Add(patience / 4); r.answers() < n; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(testWaitTimeout / 4); r.responseCount() < n; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("got %d answers, want %d", r.answers(), n)
+			t.Fatalf("got %d answers, want %d", r.responseCount(), n)
 		}
 	}
 }
 
-// awaitJournal waits until the write-ahead log of the journal has each answer after the earlier ones. The service numbers its answers.
-func (r *paidRun) awaitJournal(t *testing.T, earlier int) {
+// awaitJournal waits until the write-ahead log of the output journal has every response numbered above earlier.
+func (r *meteredRun) awaitJournal(t *testing.T, earlier int) {
 	t.Helper()
-	for number := earlier + 1; number <= r.answers(); number++ {
-		answer := regexp.MustCompile(fmt.Sprintf(`"[ab]":%d\b`, number))
-		hasAnswer := func(path string) bool {
-			log, _ := os.ReadFile(path) // The store may have removed it.
-			return answer.Match(log)
+	for number := earlier + 1; number <= r.responseCount(); number++ {
+		pattern := regexp.MustCompile(fmt.Sprintf(`"[ab]":%d\b`, number))
+		hasResponse := func(path string) bool {
+			log, _ := os.ReadFile(path) // The store may have deleted it.
+			return pattern.Match(log)
 		}
 		if !eventually(func() bool {
 			logs, _ := filepath.Glob(filepath.Join(r.dir, "d", "answers", "*.log")) // The pattern is valid.
-			return slices.ContainsFunc(logs, hasAnswer)
+			return slices.ContainsFunc(logs, hasResponse)
 		}) {
 			t.Fatalf("the journal lacks answer %d", number)
 		}
@@ -216,74 +218,74 @@ func (r *paidRun) awaitJournal(t *testing.T, earlier int) {
 // drainWarning matches what a node logs if it waits for records instead of halting their role.
 var drainWarning = regexp.MustCompile(`WARN msg="(still draining|(leave|given up) with records in flight|a pipeline fails)`)
 
-// stop begins a run, and stops it in one of four ways.
-func (r *paidRun) stop(t *testing.T, how string, args ...string) {
+// runAndStop starts a run and stops it early. how is "first-call", "timeout", "interrupt" or "kill".
+func (r *meteredRun) runAndStop(t *testing.T, how string, args ...string) {
 	const some = 10
 	code := exitcode.Interrupted
 	switch how {
-	case "first-call": // The timeout comes long before any answer.
-		r.with(func() { r.from = time.Now().Add(11 * time.Second) })
+	case "first-call": // The timeout expires long before the first response.
+		r.withLock(func() { r.notBefore = time.Now().Add(11 * time.Second) })
 		args = append(args, "--timeout", "4s")
 		code = exitcode.TimedOut
 	case "timeout":
 		args, code = append(args, "--timeout", "2s"), exitcode.TimedOut
 	case "kill":
-		r.with(func() { r.limit = some })
+		r.withLock(func() { r.limit = some })
 		code = -1
 	}
-	earlier := r.answers()
-	cmd, said := r.start(t, "3", args...)
+	earlier := r.responseCount()
+	cmd, output := r.start(t, "3", args...)
 	switch how {
 	case "interrupt":
-		r.awaitAnswers(t, some)
+		r.awaitResponses(t, some)
 		_ = cmd.Process.Signal(syscall.SIGINT)
 	case "kill":
-		r.awaitAnswers(t, some)
+		r.awaitResponses(t, some)
 		r.awaitJournal(t, earlier)
 		_ = cmd.Process.Kill()
 	}
 	_ = cmd.Wait()
-	warned := drainWarning.MatchString(said.String())
+	warned := drainWarning.MatchString(output.String())
 	if how == "first-call" {
-		warned = r.answers() == 0 // Otherwise it only says that it still drains.
+		warned = r.responseCount() == 0 // Otherwise the warning only says that the node is still draining.
 	}
-	if cmd.ProcessState.ExitCode() != code || r.answers() >= r.calls*3/4 || warned {
-		t.Fatalf("got exit code %d after %d answers, want %d, soon and without a warning:\n%s", cmd.ProcessState.ExitCode(), r.answers(), code, said)
+	if cmd.ProcessState.ExitCode() != code || r.responseCount() >= r.wantCalls*3/4 || warned {
+		t.Fatalf("got exit code %d after %d answers, want %d, soon and without a warning:\n%s", cmd.ProcessState.ExitCode(), r.responseCount(), code, output)
 	}
 }
 
-// finish runs to the end, and checks that each line was answered and stored once.
-func (r *paidRun) finish(t *testing.T, args ...string) {
+// finish runs the pipeline to completion, and checks that each line was sent to the service and stored exactly once.
+func (r *meteredRun) finish(t *testing.T, args ...string) {
 	t.Helper()
-	r.with(func() { r.quick, r.refuses, r.limit = true, false, 0 })
-	r.succeed(t, "1000", args...)
-	r.check(t)
+	r.withLock(func() { r.fast, r.throttlesFirst, r.limit = true, false, 0 })
+	r.mustRun(t, "1000", args...)
+	r.checkExactlyOnce(t)
 }
 
-func (r *paidRun) succeed(t *testing.T, rate string, args ...string) {
+func (r *meteredRun) mustRun(t *testing.T, rate string, args ...string) {
 	t.Helper()
-	cmd, said := r.start(t, rate, args...)
+	cmd, output := r.start(t, rate, args...)
 	if err := cmd.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, said)
+		t.Fatalf("%v\n%s", err, output)
 	}
 }
 
-func (r *paidRun) check(t *testing.T) {
+func (r *meteredRun) checkExactlyOnce(t *testing.T) {
 	t.Helper()
-	r.with(func() {
-		if r.count != r.calls || len(r.answered) != r.calls {
-			t.Errorf("got %d answers to %d lines, want one to each of %d", r.count, len(r.answered), r.calls)
+	r.withLock(func() {
+		if r.count != r.wantCalls || len(r.responses) != r.wantCalls {
+			t.Errorf("got %d answers to %d lines, want one to each of %d", r.count, len(r.responses), r.wantCalls)
 		}
 	})
-	if rows := r.rows(); rows != paidLines {
-		t.Errorf("got %d rows, want %d", rows, paidLines)
+	if rows := r.countRows(); rows != meteredLines {
+		t.Errorf("got %d rows, want %d", rows, meteredLines)
 	}
 }
 
-func TestStopRepeatsNoCall(t *testing.T) {
+func TestStoppedRunRepeatsNoCall(t *testing.T) {
 	tier.In(t, tier.E2E)
-	runtimeDir(t)
-	var cases sync.WaitGroup // They mostly sleep, so more run at once than there are cores.
+	setRuntimeDir(t)
+	var cases sync.WaitGroup // The cases mostly sleep, so more run concurrently than there are cores.
 	defer cases.Wait()
 	slots := make(chan struct{}, 8)
 	for _, c := range []string{
@@ -300,7 +302,7 @@ func TestStopRepeatsNoCall(t *testing.T) {
 			defer func() { <-slots }()
 			t.Run(c, func(t *testing.T) {
 				words := strings.Fields(c)
-				r := newPaidRun(t, words[1])
+				r := newMeteredRun(t, words[1])
 				args := []string{words[0], "p.yaml", "--data-dir", "d"}
 				if words[0] == "join" {
 					addr := loopbackAddr(t)
@@ -308,17 +310,17 @@ func TestStopRepeatsNoCall(t *testing.T) {
 					args = []string{"run", "p.yaml", "--data-dir", "d", "--join", addr}
 				}
 				if words[1] == "letters" {
-					r.succeed(t, "99", args...)
+					r.mustRun(t, "99", args...)
 					args = append(args, "--replay-dead")
 				}
-				r.stop(t, words[2], args...)
+				r.runAndStop(t, words[2], args...)
 				r.finish(t, args...)
 			})
 		})
 	}
 }
 
-// loopbackAddr returns a UDP address that is free.
+// loopbackAddr returns a free UDP address.
 func loopbackAddr(t *testing.T) string {
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -328,25 +330,26 @@ func loopbackAddr(t *testing.T) string {
 	return conn.LocalAddr().String()
 }
 
-// A halt leaves records in flight only if a sink has results beyond the checkpoint. Then the remedy works.
+// TestEditAfterHalt edits a pipeline after a halt. The halt leaves records in flight, which blocks the edit, only if a
+// sink has results beyond the checkpoint. In that case, the remedy that weir suggests must work.
 func TestEditAfterHalt(t *testing.T) {
 	tier.In(t, tier.E2E)
-	runtimeDir(t)
-	for name, refuses := range map[string]bool{"in order": false, "one line waits": true} {
+	setRuntimeDir(t)
+	for name, throttles := range map[string]bool{"in order": false, "one line waits": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newPaidRun(t, "retry")
-			r.refuses = refuses
+			r := newMeteredRun(t, "retry")
+			r.throttlesFirst = throttles
 			args := []string{"run", "p.yaml", "--data-dir", "d"}
-			r.stop(t, "interrupt", args...)
+			r.runAndStop(t, "interrupt", args...)
 			earlier := r.file
 			edited := strings.Replace(earlier, "in -> a", "in -> ask -> a", 1) + "  ask: {jq: '{id}', records: line}\n"
 			r.file = edited
-			if refuses {
-				cmd, said := r.start(t, "1", args...)
+			if throttles {
+				cmd, output := r.start(t, "1", args...)
 				_ = cmd.Wait()
-				if cmd.ProcessState.ExitCode() != exitcode.Config || !strings.Contains(said.String(), "run the earlier file until it ends") {
-					t.Fatalf("got exit code %d, want a refusal:\n%s", cmd.ProcessState.ExitCode(), said)
+				if cmd.ProcessState.ExitCode() != exitcode.Config || !strings.Contains(output.String(), "run the earlier file until it ends") {
+					t.Fatalf("got exit code %d, want a refusal:\n%s", cmd.ProcessState.ExitCode(), output)
 				}
 				r.file = earlier
 				r.finish(t, args...)
@@ -357,14 +360,15 @@ func TestEditAfterHalt(t *testing.T) {
 	}
 }
 
-// A standing node gives the records that it has not begun to another one, or leaves them for its next start.
-func TestLeaveRepeatsNoCall(t *testing.T) {
+// TestDrainedNodeRepeatsNoCall checks that a long-running node that is drained passes the records that it has not
+// started to another node, or leaves them for its next start.
+func TestDrainedNodeRepeatsNoCall(t *testing.T) {
 	tier.In(t, tier.E2E)
-	runtimeDir(t)
+	setRuntimeDir(t)
 	for _, leaver := range []string{"worker", "only"} {
 		t.Run(leaver, func(t *testing.T) {
 			t.Parallel()
-			r, addr := newPaidRun(t, "jq"), loopbackAddr(t)
+			r, addr := newMeteredRun(t, "jq"), loopbackAddr(t)
 			first := []string{"start", "--id", leaver + "1", "--file", "p.yaml", "--listen", addr, "--data-dir", "d",
 				"--role", "in", "--role", "ask", "--role", "out"}
 			worker := []string{"start", "--file", "p.yaml", "--listen", "127.0.0.1:0", "--join", addr, "--role", "a"}
@@ -373,36 +377,36 @@ func TestLeaveRepeatsNoCall(t *testing.T) {
 				r.start(t, "1", first...)
 				next = worker
 			}
-			cmd, said := r.start(t, "1", next...)
-			r.awaitAnswers(t, 10)
+			cmd, output := r.start(t, "1", next...)
+			r.awaitResponses(t, 10)
 			_ = cmd.Process.Signal(syscall.SIGTERM)
-			if err := cmd.Wait(); err != nil || r.answers() > r.calls/2 || drainWarning.MatchString(said.String()) {
-				t.Fatalf("got %v after %d answers, want a quick end without a warning:\n%s", err, r.answers(), said)
+			if err := cmd.Wait(); err != nil || r.responseCount() > r.wantCalls/2 || drainWarning.MatchString(output.String()) {
+				t.Fatalf("got %v after %d answers, want a quick end without a warning:\n%s", err, r.responseCount(), output)
 			}
-			r.with(func() { r.quick = true })
+			r.withLock(func() { r.fast = true })
 			r.start(t, "1", next...)
 			r.awaitRows()
-			r.check(t)
+			r.checkExactlyOnce(t)
 		})
 	}
 }
 
-// The block that Ctrl-C has left in flight has more lines than the limit.
+// TestLimitAfterHalt resumes with a --limit that is smaller than the block that Ctrl-C has left in flight.
 func TestLimitAfterHalt(t *testing.T) {
 	tier.In(t, tier.Gate)
-	runtimeDir(t)
+	setRuntimeDir(t)
 	for name, first := range map[string][]string{"blocks": nil, "remember": {"--limit", "140"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newPaidRun(t, name)
+			r := newMeteredRun(t, name)
 			args := []string{"run", "p.yaml", "--data-dir", "d"}
-			r.stop(t, "interrupt", slices.Concat(args, first)...)
-			r.with(func() { r.quick = true })
+			r.runAndStop(t, "interrupt", slices.Concat(args, first)...)
+			r.withLock(func() { r.fast = true })
 			for _, limit := range []int{20, 1} {
-				want := r.answers() + limit
-				r.succeed(t, "1", append(args, "--limit", fmt.Sprint(limit))...)
-				if r.answers() != want || r.rows() != want {
-					t.Fatalf("--limit %d: got %d answers and %d rows, want %d", limit, r.answers(), r.rows(), want)
+				want := r.responseCount() + limit
+				r.mustRun(t, "1", append(args, "--limit", fmt.Sprint(limit))...)
+				if r.responseCount() != want || r.countRows() != want {
+					t.Fatalf("--limit %d: got %d answers and %d rows, want %d", limit, r.responseCount(), r.countRows(), want)
 				}
 			}
 			r.finish(t, append(args, "--limit", "1000")...)
@@ -410,15 +414,15 @@ func TestLimitAfterHalt(t *testing.T) {
 	}
 }
 
-// Open jobs stay in the log, and the next run goes on with the answers that they have.
+// TestHaltWithJobs checks that unfinished jobs stay in the Raft log, and that the next run reuses their responses.
 func TestHaltWithJobs(t *testing.T) {
 	tier.In(t, tier.E2E)
-	dir := runtimeDir(t)
-	r := newPaidRun(t, "jobs")
+	dir := setRuntimeDir(t)
+	r := newMeteredRun(t, "jobs")
 	args := []string{"run", "p.yaml", "--data-dir", "d"}
-	cmd, said := r.start(t, "1", args...)
+	cmd, output := r.start(t, "1", args...)
 	socket := fmt.Sprintf("unix:%s/weir/p-%d.sock", dir, cmd.Process.Pid)
-	for deadline := time.Now().Add(patience / 4); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(testWaitTimeout / 4); ; time.Sleep(10 * time.Millisecond) {
 		out, err := exec.Command("weir", "submit", "p", "-f", filepath.Join(r.dir, "in.jsonl"), "--addr", socket).CombinedOutput()
 		if err == nil {
 			break
@@ -427,33 +431,33 @@ func TestHaltWithJobs(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	r.awaitAnswers(t, 4)
+	r.awaitResponses(t, 4)
 	_ = cmd.Process.Signal(syscall.SIGINT)
 	_ = cmd.Wait()
-	if 2*r.rows() == r.answers() || drainWarning.MatchString(said.String()) {
-		t.Fatalf("got %d rows of %d answers, want jobs that wait for role b, and no warning:\n%s", r.rows(), r.answers(), said)
+	if 2*r.countRows() == r.responseCount() || drainWarning.MatchString(output.String()) {
+		t.Fatalf("got %d rows of %d answers, want jobs that wait for role b, and no warning:\n%s", r.countRows(), r.responseCount(), output)
 	}
-	r.with(func() { r.quick = true })
+	r.withLock(func() { r.fast = true })
 	r.start(t, "1000", args...)
 	r.awaitRows()
-	r.check(t)
+	r.checkExactlyOnce(t)
 }
 
-// awaitRows waits for the last row, but not for ever.
-func (r *paidRun) awaitRows() {
-	for deadline := time.Now().Add(patience / 4); r.rows() < paidLines && time.Now().Before(deadline); {
+// awaitRows waits for the sink's last row. It returns silently after a timeout.
+func (r *meteredRun) awaitRows() {
+	for deadline := time.Now().Add(testWaitTimeout / 4); r.countRows() < meteredLines && time.Now().Before(deadline); {
 		time.Sleep(10 * time.Millisecond)
 	}
 }
 
-// rows counts the complete rows of the sink.
-func (r *paidRun) rows() (n int) {
+// countRows counts the complete rows in the sink.
+func (r *meteredRun) countRows() (n int) {
 	if strings.Contains(r.file, "sqlite") {
-		db, _ := sql.Open("sqlite", filepath.Join(r.dir, "out.db")) // Any error gives no rows.
+		db, _ := sql.Open("sqlite", filepath.Join(r.dir, "out.db")) // Any error yields no rows.
 		defer db.Close()
 		_ = db.QueryRow("select count(*) from t where a is not null and b is not null").Scan(&n)
 		return n
 	}
-	out, _ := os.ReadFile(filepath.Join(r.dir, "out.jsonl")) // It may not be there yet.
+	out, _ := os.ReadFile(filepath.Join(r.dir, "out.jsonl")) // The file may not exist yet.
 	return bytes.Count(out, []byte("\n"))
 }

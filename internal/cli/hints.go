@@ -193,7 +193,7 @@ func startArgumentHint(arg string) string {
 
 // oneFile accepts exactly one argument. If there is none, its error suggests the pipeline file in the current directory.
 func oneFile(cmd *cobra.Command, args []string) error {
-	err := takes(1, 1, "one pipeline file, not %d")(cmd, args)
+	err := argsBetween(1, 1, "one pipeline file, not %d")(cmd, args)
 	if len(args) > 0 {
 		return err
 	}

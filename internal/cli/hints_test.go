@@ -124,8 +124,8 @@ func TestPipelineFileHints(t *testing.T) {
 
 // Each hint can be reached by each of its guesses, and names only commands and flags that exist.
 func TestHintTables(t *testing.T) {
-	weir := newRoot()
-	commands := append(commandsBelow(weir), weir)
+	weir := newTestRootCommand()
+	commands := append(visibleSubcommands(weir), weir)
 	isSubcommand := func(cmd *cobra.Command, name string) bool {
 		return slices.ContainsFunc(cmd.Commands(), func(sub *cobra.Command) bool { return sub.Name() == name })
 	}

@@ -14,35 +14,37 @@ import (
 	"weir/node/api"
 )
 
-// bulkVerb is a jobVerb that can change all jobs in a state.
-type bulkVerb struct {
-	past   string
-	states []string
+// A bulkJobAction extends a subcommand of "weir jobs" so that it can act on all of a pipeline's jobs in one state, as
+// in "weir jobs retry pages --state failed". The node iterates over the jobs and streams its progress.
+type bulkJobAction struct {
+	pastTense string   // the verb for messages, such as "retried"
+	states    []string // the values that --state accepts
 }
 
-var bulkVerbs = map[string]bulkVerb{
+// bulkJobActions is keyed by the name of the subcommand.
+var bulkJobActions = map[string]bulkJobAction{
 	"retry":  {"retried", []string{"failed", "timed out", "cancelled", "done", "scheduled"}},
 	"cancel": {"cancelled", []string{"scheduled", "accepted", api.JobRunning}},
 }
 
-// extend gives the command of a jobVerb the flag --state, with which it takes a pipeline instead of ids.
-func (v bulkVerb) extend(cmd *cobra.Command, client *client) {
-	name, choices := cmd.Name(), strings.Join(v.states, ", ")
+// addStateFlag adds --state to cmd. With that flag, cmd takes a pipeline instead of job IDs.
+func (a bulkJobAction) addStateFlag(cmd *cobra.Command, client *nodeClient) {
+	name, choices := cmd.Name(), strings.Join(a.states, ", ")
 	state := cmd.Flags().String("state", "", name+" all jobs of a pipeline that are in this `STATE` now: "+choices)
-	completeFlag(cmd, "state", v.states...)
+	completeFlag(cmd, "state", a.states...)
 	cmd.Use += " | " + name + " PIPELINE --state STATE"
-	cmd.Example += fmt.Sprintf("\n  weir jobs %s pages --state %s", name, v.states[0])
+	cmd.Example += fmt.Sprintf("\n  weir jobs %s pages --state %s", name, a.states[0])
 	checkIDs, runIDs := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case !cmd.Flags().Changed("state"):
 			return checkIDs(cmd, args)
-		case !slices.Contains(v.states, *state):
+		case !slices.Contains(a.states, *state):
 			return fmt.Errorf("--state %s: choose %s", *state, choices)
 		}
-		return takes(1, 1, "one pipeline with --state, not %d")(cmd, args)
+		return argsBetween(1, 1, "one pipeline with --state, not %d")(cmd, args)
 	}
-	runAll := verb(func(cmd *cobra.Command, args []string) error { return v.run(cmd, client, args[0], *state) })
+	runAll := wrapRunE(func(cmd *cobra.Command, args []string) error { return a.run(cmd, client, args[0], *state) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *state == "" {
 			return runIDs(cmd, args)
@@ -51,21 +53,22 @@ func (v bulkVerb) extend(cmd *cobra.Command, client *client) {
 	}
 }
 
-// run prints how many jobs were changed, also if an error stops it halfway.
-func (v bulkVerb) run(cmd *cobra.Command, client *client, pipeline, state string) error {
-	at, err := nodeAt(cmd.Context(), client.addr)
+// run applies the action to the pipeline's jobs in state. It prints how many jobs were changed, even if an error stops
+// it partway.
+func (a bulkJobAction) run(cmd *cobra.Command, client *nodeClient, pipeline, state string) error {
+	addr, err := resolveNodeAddr(cmd.Context(), client.addr)
 	if err != nil {
 		return err
 	}
 	var last api.JobsChanged
-	text := func() string {
-		return fmt.Sprintf("%s %s of %s", v.past, count(uint64(last.Changed)), plural(uint64(last.Of), state+" job"))
+	summary := func() string {
+		return fmt.Sprintf("%s %s of %s", a.pastTense, formatCount(uint64(last.Changed)), formatPlural(uint64(last.Of), state+" job"))
 	}
 	con := terminal.NewConsole(cmd.ErrOrStderr())
 	route := api.Path("POST /v1/pipelines/%s/jobs/%s?state=%s", pipeline, cmd.Name(), state)
-	err = api.Stream(cmd.Context(), at, route, nil, func(line json.RawMessage) error {
+	err = api.Stream(cmd.Context(), addr, route, nil, func(line json.RawMessage) error {
 		err := json.Unmarshal(line, &last)
-		con.SetProgress(text())
+		con.SetProgress(summary())
 		return err
 	})
 	con.SetProgress("")
@@ -73,7 +76,7 @@ func (v bulkVerb) run(cmd *cobra.Command, client *client, pipeline, state string
 		err = exitcode.Errorf(exitcode.Unreachable, "the node has left before the end: run the command again")
 	}
 	if err != nil && last.Changed == 0 {
-		return explainOlder(err, "retry and cancel by state")
+		return explainOlderRelease(err, "retry and cancel by state")
 	}
-	return cmp.Or(err, client.print(last, text()+"\n"))
+	return cmp.Or(err, client.printResponse(last, summary()+"\n"))
 }

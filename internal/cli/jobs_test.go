@@ -13,9 +13,10 @@ import (
 	"weir/node/api"
 )
 
-// oneJobNode starts a node whose role work runs a shell command, and returns its address.
-func oneJobNode(t *testing.T, command string) (*hand, string) {
-	h := newHand(t, `
+// startSingleJobNode starts a node that accepts one job at a time and runs a shell command on it. It returns the
+// cluster and the node's address.
+func startSingleJobNode(t *testing.T, command string) (*testCluster, string) {
+	tc := newTestCluster(t, `
 pipeline: jobs
 graph: accept -> work -> answer
 roles:
@@ -23,20 +24,20 @@ roles:
   work:   {sh: '`+command+`', attempts: 1}
   answer: {sink: result}
 `, "n=accept work answer")
-	h.nodes[0].start()
-	h.until("a reader", func(st api.Status) bool { return readerOf(st) != "" })
-	return h, "unix:" + h.nodes[0].socket()
+	tc.nodes[0].start()
+	tc.awaitStatus("a reader", func(st api.Status) bool { return jobReaderNode(st) != "" })
+	return tc, "unix:" + tc.nodes[0].socket()
 }
 
-// Everybody may list jobs, so a list has nothing of a document, of stderr or of a callback.
+// TestJobListHasNoSecret checks that a job list, which anyone may read, reveals no document, stderr or callback.
 func TestJobListHasNoSecret(t *testing.T) {
 	tier.In(t, tier.E2E)
-	h, addr := oneJobNode(t, "cat >&2; exit 1")
-	cfg := submitConfig{Submit: api.Submit{Pipeline: "jobs", Doc: []byte(`"hush"`), Callback: "http://me:hush@" + h.nodes[0].addr}}
-	node := &jobNode{addr: addr}
-	job, err := cfg.submit(t.Context(), node.persist)
+	tc, addr := startSingleJobNode(t, "cat >&2; exit 1")
+	cfg := submitConfig{Submit: api.Submit{Pipeline: "jobs", Doc: []byte(`"hush"`), Callback: "http://me:hush@" + tc.nodes[0].addr}}
+	client := &jobClient{addr: addr}
+	job, err := cfg.submitJob(t.Context(), client.callWithRetry)
 	if err == nil {
-		job, err = node.await(t.Context(), job)
+		job, err = client.waitForJob(t.Context(), job)
 	}
 	if err != nil || job.Failure == nil || !strings.Contains(job.Failure.Stderr, "hush") {
 		t.Fatalf("%v: %+v", err, job)
@@ -48,45 +49,45 @@ func TestJobListHasNoSecret(t *testing.T) {
 	}
 }
 
-// The documents of refused jobs do not reach the disk.
-func TestRefusedJobsAreNotKept(t *testing.T) {
+// TestRejectedJobsAreNotStored checks that the documents of rejected jobs never reach the disk.
+func TestRejectedJobsAreNotStored(t *testing.T) {
 	tier.In(t, tier.E2E)
-	h, addr := oneJobNode(t, "while [ -e weir.yaml ]; do sleep 0.1; done")
-	if _, err := h.nodes[0].submit(t.Context(), "first", "1"); err != nil {
+	tc, addr := startSingleJobNode(t, "while [ -e weir.yaml ]; do sleep 0.1; done")
+	if _, err := tc.nodes[0].submit(t.Context(), "first", "1"); err != nil {
 		t.Fatal(err)
 	}
-	defer os.Remove(h.path("weir.yaml"))
+	defer os.Remove(tc.path("weir.yaml"))
 	for i := range 50 {
 		err := api.Do(t.Context(), addr, fmt.Sprint("POST /v1/pipelines/jobs/jobs?id=", i), strings.Repeat("x", 60_000), nil)
 		if fmt.Sprint(err) != api.ErrBusy.Error() {
 			t.Fatal(err)
 		}
 	}
-	if size := (jobBench{hand: h}).disk(); size > 1 {
+	if size := (jobBench{testCluster: tc}).maxDataDirMiB(); size > 1 {
 		t.Errorf("the data dir has %d MiB", size)
 	}
 }
 
-// Nobody waits for ever for a job of a pipeline that has failed, and the job can be cancelled.
+// TestJobOfAFailedPipeline checks that a wait for a job ends when its pipeline fails, and that the job can be canceled.
 func TestJobOfAFailedPipeline(t *testing.T) {
 	tier.In(t, tier.E2E)
-	h, addr := oneJobNode(t, "no-such-program")
-	job, err := h.nodes[0].submit(t.Context(), "one", "1")
+	tc, addr := startSingleJobNode(t, "no-such-program")
+	job, err := tc.nodes[0].submit(t.Context(), "one", "1")
 	if err == nil {
-		job, err = (&jobNode{addr: addr}).await(t.Context(), job)
+		job, err = (&jobClient{addr: addr}).waitForJob(t.Context(), job)
 	}
 	if !strings.Contains(fmt.Sprint(err), "job one waits until pipeline jobs is applied again") {
 		t.Errorf("%v: %+v", err, job)
 	}
-	if _, err := askJob(t.Context(), addr, "DELETE /v1/jobs/%s", "one"); err != nil {
+	if _, err := callJobRoute(t.Context(), addr, "DELETE /v1/jobs/%s", "one"); err != nil {
 		t.Error(err)
 	}
 }
 
-// The results of these jobs together are larger than all room that the cluster has for jobs. None is lost.
+// TestJobsWithLargeResults produces more result data than the cluster can retain for jobs. No result may be lost.
 func TestJobsWithLargeResults(t *testing.T) {
 	tier.In(t, tier.E2E)
-	h := newHand(t, `
+	tc := newTestCluster(t, `
 pipeline: jobs
 graph: accept -> work -> answer
 roles:
@@ -94,9 +95,9 @@ roles:
   work:   {exec: [perl, -pe, 'BEGIN { $| = 1 } s/x/"x" x 60000/e'], mode: line, procs: 4}
   answer: {sink: result}
 `, "n=accept work answer")
-	h.nodes[0].start()
-	h.until("a reader", func(st api.Status) bool { return readerOf(st) != "" })
-	cmd := exec.Command("weir", "submit", "jobs", "-f", "-", "--wait", "--timeout", "1m", "--addr", "unix:"+h.nodes[0].socket())
+	tc.nodes[0].start()
+	tc.awaitStatus("a reader", func(st api.Status) bool { return jobReaderNode(st) != "" })
+	cmd := exec.Command("weir", "submit", "jobs", "-f", "-", "--wait", "--timeout", "1m", "--addr", "unix:"+tc.nodes[0].socket())
 	cmd.Stdin = strings.NewReader(strings.Repeat("\"x\"\n", 300))
 	if out, err := cmd.Output(); err != nil || len(out) != 300*60_003 {
 		t.Errorf("%v: %d results", err, len(out)/60_003)

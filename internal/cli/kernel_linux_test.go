@@ -22,17 +22,17 @@ import (
 	"weir/node/api"
 )
 
-// These tests need what only Linux has: /proc, pid namespaces, and a tmpfs.
+// The tests in this file need Linux features: /proc, PID namespaces and tmpfs.
 
-// TestOneSocket looks at the sockets of the nodes of a run: each has one UDP socket and listens
-// on no TCP port but that of --http.
-func TestOneSocket(t *testing.T) {
+// TestNodeUsesOneUDPSocket checks that each node of a run has one UDP socket, and listens on no TCP port except that of
+// --http.
+func TestNodeUsesOneUDPSocket(t *testing.T) {
 	tier.In(t, tier.E2E)
-	sideBySide(t)
-	r, _ := upWhile(t, fmt.Sprintf(fourWorkers, generator(1_000_000, 200)))
-	st := r.until("records at the sink", allServed)
+	parallelUnlessMeasuring(t)
+	r, _ := startUpRun(t, fmt.Sprintf(fourWorkerPipeline, generatorRole(1_000_000, 200)))
+	st := r.awaitStatus("records at the sink", isDelivering)
 	for _, n := range st.Nodes {
-		udp, tcp := sockets(t, n.PID)
+		udp, tcp := countSockets(t, n.PID)
 		listening := 0
 		if slices.ContainsFunc(n.Roles, func(r string) bool { return strings.HasSuffix(r, "/in") }) {
 			listening = 1
@@ -42,11 +42,11 @@ func TestOneSocket(t *testing.T) {
 		}
 	}
 	_ = r.cmd.Process.Signal(syscall.SIGINT)
-	_ = r.cmd.Wait() // 130
+	_ = r.cmd.Wait() // exits with 130
 }
 
-// sockets counts a process' UDP sockets and listening TCP ports.
-func sockets(t *testing.T, pid int) (udp, listening int) {
+// countSockets counts the UDP sockets and the listening TCP sockets of a process.
+func countSockets(t *testing.T, pid int) (udp, listening int) {
 	t.Helper()
 	inodes := make(map[string]bool)
 	fds, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
@@ -62,7 +62,7 @@ func sockets(t *testing.T, pid int) (udp, listening int) {
 	count := func(table string, state string) (n int) {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table))
 		if errors.Is(err, os.ErrNotExist) {
-			return 0 // a kernel without IPv6
+			return 0 // The kernel has no IPv6.
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -75,11 +75,11 @@ func sockets(t *testing.T, pid int) (udp, listening int) {
 		}
 		return n
 	}
-	const listen = "0A" // TCP_LISTEN of the kernel's tcp_states.h
+	const listen = "0A" // TCP_LISTEN in the kernel's tcp_states.h
 	return count("udp", "") + count("udp6", ""), count("tcp", listen) + count("tcp6", listen)
 }
 
-const narrow = `
+const smallDiskPipeline = `
 pipeline: narrow
 graph: in -> work -> out
 roles:
@@ -88,11 +88,11 @@ roles:
   out:  {sink: {file: %s/out.txt}}
 `
 
-// TestDiskFull fills the disk of a sink: the run waits, says for what, and goes on within two seconds
-// of there being space; each line is there once.
+// TestDiskFull fills the disk of a sink. The run must wait and report why, continue within two seconds once there is
+// space, and write each line exactly once.
 func TestDiskFull(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Figures)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	if os.Getuid() != 0 {
 		t.Skip("it mounts a file system of its own: root alone may")
 	}
@@ -101,57 +101,57 @@ func TestDiskFull(t *testing.T) {
 		t.Skip("no file system of its own:", err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
-	r, dir := upWhile(t, fmt.Sprintf(narrow, counter(1000), disk))
-	r.until("records at the sink", allServed)
-	stuffing := filepath.Join(disk, "stuffing")
-	if err := os.WriteFile(stuffing, make([]byte, 2<<20), 0o600); err == nil {
+	r, dir := startUpRun(t, fmt.Sprintf(smallDiskPipeline, counterRole(1000), disk))
+	r.awaitStatus("records at the sink", isDelivering)
+	filler := filepath.Join(disk, "stuffing")
+	if err := os.WriteFile(filler, make([]byte, 2<<20), 0o600); err == nil {
 		t.Fatal("a disk of 1 MiB took 2")
 	}
-	st := r.until("the sink waits for space", func(st api.Status) bool {
+	st := r.awaitStatus("the sink waits for space", func(st api.Status) bool {
 		return st.Pipelines[0].State == "waiting" && strings.Contains(st.Pipelines[0].Reason, "no space left")
 	})
 	file, _ := strings.CutPrefix(st.Pipelines[0].Reason, "role out on out-1 tries again: write "+disk+"/")
 	if file, ok := strings.CutSuffix(file, ": no space left on device: make room there, and the sink goes on"); !ok || file != "out.txt" && file != ".out.txt.seen.new" {
 		t.Errorf("it waits for %q, want for space for its file, or for what it remembers of it", st.Pipelines[0].Reason)
 	}
-	time.Sleep(2 * time.Second) // so that the pauses are as long as they get
-	st = r.until("a status", func(api.Status) bool { return true })
-	if err := os.Remove(stuffing); err != nil {
+	time.Sleep(2 * time.Second) // Let the retry backoff reach its maximum.
+	st = r.awaitStatus("a status", func(api.Status) bool { return true })
+	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 	start := time.Now()
 	before := st.Pipelines[0].RecordsOut
-	r.until("more records at the sink", func(st api.Status) bool { return st.Pipelines[0].RecordsOut > before })
+	r.awaitStatus("more records at the sink", func(st api.Status) bool { return st.Pipelines[0].RecordsOut > before })
 	took := time.Since(start)
-	n := endCounter(t, dir)
-	f := r.end()
-	lines, again := linesOf(t, filepath.Join(disk, "out.txt"))
-	t.Logf("it went on %v after there was space; %d lines, %d twice", took, lines, again)
-	if lines != n || again > 0 || f.LinesOut != uint64(n) {
-		t.Errorf("%d lines arrived, %d twice; %+v", lines, again, f)
+	n := stopCounter(t, dir)
+	stats := r.waitForStats()
+	lines, duplicates := countDistinctLines(t, filepath.Join(disk, "out.txt"))
+	t.Logf("it went on %v after there was space; %d lines, %d twice", took, lines, duplicates)
+	if lines != n || duplicates > 0 || stats.LinesOut != uint64(n) {
+		t.Errorf("%d lines arrived, %d twice; %+v", lines, duplicates, stats)
 	}
 	tier.AtMost(t, "the first write with space", took, 2*time.Second)
 }
 
-// As process 1 of a container weir waits for the processes that programs leave behind.
-func TestFirstProcessReaps(t *testing.T) {
+// TestPID1ReapsOrphans checks that weir, as process 1 of a container, reaps the processes that programs leave behind.
+func TestPID1ReapsOrphans(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "unshare")
-	first := []string{"unshare", "--pid", "--fork", "--kill-child", "--mount-proc"}
-	if exec.Command(first[0], append(first[1:], "true")...).Run() != nil {
+	unshare := []string{"unshare", "--pid", "--fork", "--kill-child", "--mount-proc"}
+	if exec.Command(unshare[0], append(unshare[1:], "true")...).Run() != nil {
 		t.Skip("this kernel or container gives no pid namespace")
 	}
-	// Each record leaves a process in the background, and becomes the number of zombies that are there.
-	n := startNode(t, `cat >/dev/null; (sleep 0.01 >/dev/null 2>&1 &); cat /proc/[0-9]*/stat 2>/dev/null | grep -c ") Z " || true`, first...)
+	// For each record, the program leaves a background process behind and prints the current number of zombies.
+	n := startNodeProcess(t, `cat >/dev/null; (sleep 0.01 >/dev/null 2>&1 &); cat /proc/[0-9]*/stat 2>/dev/null | grep -c ") Z " || true`, unshare...)
 	lines := n.awaitLines(t, 60)
 	few := func(line string) bool {
 		zombies, err := strconv.Atoi(line)
 		return err == nil && zombies <= 10
 	}
-	if !slices.ContainsFunc(lines[30:60], few) { // on a busy machine the node may be late for a moment
+	if !slices.ContainsFunc(lines[30:60], few) { // On a busy machine, reaping may lag briefly.
 		t.Errorf("zombies after each record: %v", lines)
 	}
-	// Its SIGTERM reaches the node, which drains. unshare does not hand signals on.
+	// A SIGTERM to process 1 must reach the node and drain it. Find that process, since unshare does not forward signals.
 	var inner int
 	for pid, parent := range platform.ParentPIDs() {
 		if parent == n.cmd.Process.Pid {
@@ -166,15 +166,16 @@ func TestFirstProcessReaps(t *testing.T) {
 	}
 }
 
-// Nobody finds the secret in /proc: a program may read the environment that any process of its user was started with.
+// TestSecretIsInNoEnvironment checks that the secret does not appear in /proc, where a program can read the initial
+// environment of every process of its user.
 func TestSecretIsInNoEnvironment(t *testing.T) {
 	tier.In(t, tier.E2E)
 	secret := strings.Repeat("0f", secretBytes)
 	t.Setenv(secretEnv, secret)
-	look := func(t *testing.T, processes int) {
+	checkEnvirons := func(t *testing.T, processes int) {
 		t.Helper()
 		var found []string
-		if !eventually(func() bool { found = marked(os.Getenv(markEnv)); return len(found) >= processes }) {
+		if !eventually(func() bool { found = taggedProcesses(os.Getenv(processTagEnv)); return len(found) >= processes }) {
 			t.Fatalf("%d processes, want %d", len(found), processes)
 		}
 		for _, p := range found {
@@ -188,21 +189,21 @@ func TestSecretIsInNoEnvironment(t *testing.T) {
 			}
 		}
 	}
-	n := startNode(t, hanging)
+	n := startNodeProcess(t, hangingProgram)
 	touch(t, filepath.Join(n.dir, "hang"))
 	waitForFile(t, filepath.Join(n.dir, "hangs"))
-	look(t, 3) // the node, the shell, sleep
+	checkEnvirons(t, 3) // the node, the shell and sleep
 	waitForText(t, n.stderr, "with the same secret")
 	n.signal(t, syscall.SIGHUP)
 	_ = n.cmd.Wait()
 
-	up, _ := startUp(t)
-	look(t, 7) // up, three nodes with roles and a voter or more, programs
+	up, _ := startSleepingUp(t)
+	checkEnvirons(t, 7) // up, three nodes with roles, at least one voter, and programs
 	if err := up.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	_ = up.Wait()
-	if err := awaitNone(os.Getenv(markEnv), patience); err != nil {
+	if err := awaitTaggedExit(os.Getenv(processTagEnv), testWaitTimeout); err != nil {
 		t.Error(err)
 	}
 }

@@ -19,10 +19,10 @@ import (
 	"weir/internal/plan"
 )
 
-// explained has the ways to run that --explain can show.
-var explained = map[string]struct {
+// explainModes maps each value of "weir lint --as" to a run mode, and to the command line that uses that mode.
+var explainModes = map[string]struct {
 	command string
-	way     plan.RunMode
+	mode    plan.RunMode
 }{
 	"run":   {"weir run --data-dir DIR", plan.RunMode{Place: plan.SingleNode, DataDir: true}},
 	"up":    {"weir up --data-dir DIR", plan.RunMode{Place: plan.LocalProcesses, DataDir: true}},
@@ -30,9 +30,11 @@ var explained = map[string]struct {
 	"join":  {"weir run --join", plan.RunMode{Place: plan.RemoteCluster}},
 }
 
-func newLint() *cobra.Command {
+// newLintCommand returns "weir lint", which checks a pipeline file without running it. The other subcommands that read
+// a pipeline file run most of the same checks through loadForRun or loadForInspection.
+func newLintCommand() *cobra.Command {
 	var asJSON, explain bool
-	var as string
+	var modeName string
 	cmd := &cobra.Command{
 		Use:   "lint FILE",
 		Short: "Check a pipeline file; exit 78 if it cannot run",
@@ -48,41 +50,42 @@ With --as join, lint also warns of each role whose state --data-dir cannot resum
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
 	}
-	set := addSet(cmd.Flags())
+	set := addSetFlag(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the problems on stdout instead, as a JSON array")
 	cmd.Flags().BoolVar(&explain, "explain", false, "print the plan, with a row for each role")
-	cmd.Flags().StringVar(&as, "as", "run", "with --explain, the `WAY` to run: run, up, start or join")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		chosen, known := explained[as]
+	cmd.Flags().StringVar(&modeName, "as", "run", "with --explain, the `WAY` to run: run, up, start or join")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		chosen, known := explainModes[modeName]
 		switch {
-		case !explain && cmd.Flags().Changed("as") && chosen.way.Place != plan.RemoteCluster:
+		case !explain && cmd.Flags().Changed("as") && chosen.mode.Place != plan.RemoteCluster:
 			return exitcode.Errorf(exitcode.Usage, "--as chooses the plan to print: add --explain")
 		case explain && !known:
-			return exitcode.Errorf(exitcode.Usage, "--as %s: choose run, up, start or join", as)
+			return exitcode.Errorf(exitcode.Usage, "--as %s: choose run, up, start or join", modeName)
 		case explain && asJSON:
 			return exitcode.Errorf(exitcode.Usage, "--explain does not go with --json: leave one out")
 		}
-		f, problems := lint(args[0], set)
+		f, problems := lintFile(args[0], set)
 		if f != nil {
-			problems = slices.Concat(problems, absent(f), lintTests(args[0], f), unresumable(f, chosen.way))
+			problems = slices.Concat(problems, missingFileWarnings(f), lintTests(args[0], f), resumeWarnings(f, chosen.mode))
 		}
 		if !asJSON {
-			if err := tell(cmd.ErrOrStderr(), problems); err != nil || !explain {
+			if err := reportProblems(cmd.ErrOrStderr(), problems); err != nil || !explain {
 				return err
 			}
-			text := plan.New(f, chosen.way).Explain()
+			text := plan.New(f, chosen.mode).Explain()
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "Pipeline %s under %s:\n\n%s", f.Pipeline.Name, chosen.command, text)
 			return err
 		}
 		if err := writeProblemsJSON(cmd.OutOrStdout(), problems); err != nil {
 			return err
 		}
-		return tell(io.Discard, problems)
+		return reportProblems(io.Discard, problems)
 	})
 	return cmd
 }
 
-func newSchema() *cobra.Command {
+// newSchemaCommand returns "weir schema", which prints the JSON Schema of pipeline files.
+func newSchemaCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "schema",
 		Short: "Print the JSON Schema of pipeline files, for editors",
@@ -92,28 +95,29 @@ it next to the pipeline file, and begin that file with this line:
   # yaml-language-server: $schema=weir.schema.json`,
 		Example: "  weir schema > weir.schema.json",
 		Args:    cobra.NoArgs,
-		RunE: verb(func(cmd *cobra.Command, _ []string) error {
+		RunE: wrapRunE(func(cmd *cobra.Command, _ []string) error {
 			_, err := cmd.OutOrStdout().Write(pipefile.Schema())
 			return err
 		}),
 	}
 }
 
-// lint reads a pipeline file and returns what is wrong with it; the file is nil where it cannot
-// be read, or lacks a variable.
-func lint(path string, set map[string]string) (*pipefile.File, []plan.Problem) {
+// lintFile loads the pipeline file at path with the variables in set, and returns it together with its problems. The
+// file is nil if it cannot be loaded or uses a variable that has no value.
+func lintFile(path string, set map[string]string) (*pipefile.File, []plan.Problem) {
 	f, err := pipefile.Load(path, set, plan.Resolve)
 	if err == nil {
 		err = f.CheckVariables()
 	}
 	if err != nil {
-		return nil, problemsOf(path, err)
+		return nil, problemsFromError(path, err)
 	}
 	return f, plan.CheckFile(f)
 }
 
-// absent warns of inputs and programs that are not on this machine; they may be on that of the node.
-func absent(f *pipefile.File) (problems []plan.Problem) {
+// missingFileWarnings returns a warning for each input file or program that does not exist on this machine. These are
+// not errors, since the files may exist on the machine of the node that runs the role.
+func missingFileWarnings(f *pipefile.File) (problems []plan.Problem) {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		r := f.Roles[name]
 		path := ""
@@ -131,51 +135,53 @@ func absent(f *pipefile.File) (problems []plan.Problem) {
 	return problems
 }
 
-// unresumable warns of the roles that a data directory could not resume in a way to run.
-func unresumable(f *pipefile.File, way plan.RunMode) []plan.Problem {
-	way.DataDir = true
-	problems := plan.New(f, way).ResumeProblems()
+// resumeWarnings returns a warning for each role that could not be resumed from a data directory in the given run mode.
+func resumeWarnings(f *pipefile.File, mode plan.RunMode) []plan.Problem {
+	mode.DataDir = true
+	problems := plan.New(f, mode).ResumeProblems()
 	for i := range problems {
 		problems[i].Severity = plan.SeverityWarning
 	}
 	return problems
 }
 
-// problemsOf is what an error of reading a pipeline file says.
-func problemsOf(path string, err error) (problems []plan.Problem) {
-	for _, err := range parts(err) {
+// problemsFromError converts an error from loading the pipeline file at path into problems, with positions where the
+// error has them.
+func problemsFromError(path string, err error) (problems []plan.Problem) {
+	for _, err := range splitJoinedError(err) {
 		p := plan.Problem{Pos: configkey.Pos{File: path}, Severity: plan.SeverityError, Text: err.Error()}
-		if bad, ok := errors.AsType[*configkey.Error](err); ok {
-			p.Pos, p.Text = bad.Pos, bad.Text
-		} else if later, ok := errors.AsType[*configkey.NotYetError](err); ok {
-			p.Pos, p.Text = later.Pos, fmt.Sprintf("%q is not there yet", later.What)
+		if configErr, ok := errors.AsType[*configkey.Error](err); ok {
+			p.Pos, p.Text = configErr.Pos, configErr.Text
+		} else if unsupported, ok := errors.AsType[*configkey.NotYetError](err); ok {
+			p.Pos, p.Text = unsupported.Pos, fmt.Sprintf("%q is not there yet", unsupported.What)
 		}
 		problems = append(problems, p)
 	}
 	return problems
 }
 
-// parts is what err joins, or err.
-func parts(err error) []error {
+// splitJoinedError returns the errors that err joins (see errors.Join), or else just err.
+func splitJoinedError(err error) []error {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		return joined.Unwrap()
 	}
 	return []error{err}
 }
 
-// tell says what is wrong, a line each; its error, with nothing more to say, is that the
-// pipeline cannot run.
-func tell(w io.Writer, problems []plan.Problem) error {
+// reportProblems prints each problem on a line of w. If any of them prevents the pipeline from running, it returns an
+// error that has the code exitcode.Config and no message.
+func reportProblems(w io.Writer, problems []plan.Problem) error {
 	var err error
 	for _, p := range problems {
 		if p.Severity == plan.SeverityError {
 			err = exitcode.Wrap(exitcode.Config, nil)
 		}
-		fmt.Fprintf(w, "weir: %s\n", p) // stderr is gone if it fails: the code says it
+		fmt.Fprintf(w, "weir: %s\n", p) // If this write fails, the exit code still reports the problem.
 	}
 	return err
 }
 
+// writeProblemsJSON writes problems as a JSON array, for "weir lint --json".
 func writeProblemsJSON(w io.Writer, problems []plan.Problem) error {
 	type problem struct {
 		Severity plan.Severity `json:"severity"`
@@ -192,21 +198,23 @@ func writeProblemsJSON(w io.Writer, problems []plan.Problem) error {
 	return json.NewEncoder(w).Encode(list)
 }
 
-// loadSpec reads a pipeline file for one run and lints it: problems go to w, an error among them ends it.
-func loadSpec(path string, set map[string]string, w io.Writer) (*pipefile.File, error) {
-	f, problems := lint(path, set)
-	if err := tell(w, problems); err != nil {
+// loadForRun loads and lints a pipeline file that is about to run once. It prints all problems to w, and fails if any
+// of them is an error.
+func loadForRun(path string, set map[string]string, w io.Writer) (*pipefile.File, error) {
+	f, problems := lintFile(path, set)
+	if err := reportProblems(w, problems); err != nil {
 		return nil, err
 	}
-	runOnce(f, w)
+	dropSchedule(f, w)
 	return f, nil
 }
 
-// loadDraft is loadSpec for verbs that run nothing: variables need no values.
-func loadDraft(path string, w io.Writer) (*pipefile.File, error) {
+// loadForInspection is like loadForRun, but for subcommands that run nothing locally. Variables need no values, and the
+// pipeline keeps its schedule.
+func loadForInspection(path string, w io.Writer) (*pipefile.File, error) {
 	f, err := pipefile.Load(path, nil, plan.Resolve)
 	if err != nil {
-		return nil, tell(w, problemsOf(path, err))
+		return nil, reportProblems(w, problemsFromError(path, err))
 	}
-	return f, tell(w, plan.CheckFile(f))
+	return f, reportProblems(w, plan.CheckFile(f))
 }

@@ -18,9 +18,10 @@ import (
 	"weir/internal/run/supervisor"
 )
 
-// stderrFor returns stderr in the format that a command line asks for. It looks before cobra parses the line, so that an error in
-// another flag has that format too. A verb that runs nodes writes through stderrQueue.
-func stderrFor(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
+// wrapStderr returns the writer that the subcommand in args should use as stderr. For subcommands that have
+// --log-format, which are those that run nodes, output goes through stderrQueue, and through a jsonLogWriter if the
+// format is json. wrapStderr parses that flag ahead of cobra, so that errors in other flags have the requested format.
+func wrapStderr(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
 	cmd, args, err := root.Find(args)
 	if err != nil || cmd.Flags().Lookup("log-format") == nil {
 		return stderr
@@ -29,74 +30,79 @@ func stderrFor(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
 	flags.ParseErrorsAllowlist.UnknownFlags = true
 	flags.SetOutput(io.Discard)
 	format := flags.String("log-format", os.Getenv("WEIR_LOG_FORMAT"), "")
-	ofUp := flags.String("hello-fd", "", "")
-	_ = flags.Parse(args)                                                  // cobra reports what is wrong
-	if terminal.Unwrap(stderr) == stderrQueue.Out && cmd.Name() != "sim" { // The queue's timers would change a simulated run.
+	helloFD := flags.String("hello-fd", "", "")
+	_ = flags.Parse(args)                                                  // Cobra reports any error later.
+	if terminal.Unwrap(stderr) == stderrQueue.Out && cmd.Name() != "sim" { // The queue's timers would disturb a simulation.
 		stderrQueue.JSON = *format == "json"
 		stderr = terminal.WrapIfTerminal(stderrQueue)
 	}
 	if *format != "json" {
 		return stderr
 	}
-	return &jsonLog{out: terminal.Unwrap(stderr), ofUp: *ofUp != ""}
+	return &jsonLogWriter{out: terminal.Unwrap(stderr), parentIsUp: *helloFD != ""}
 }
 
-// jsonLog is stderr under --log-format json. It passes on the lines of logHandler, and makes an object of every other message,
-// however many lines that has. Write may be called concurrently.
-type jsonLog struct {
-	out  io.Writer
-	ofUp bool // the reader is weir up, which needs a node's last words as text, and makes the objects itself
+// A jsonLogWriter is stderr under --log-format json, and ensures that every line of output is a JSON object. It passes
+// the lines from newLogHandler through unchanged, and wraps any other message in one object, even if the message has
+// several lines. It is safe for concurrent use.
+type jsonLogWriter struct {
+	out io.Writer
+	// parentIsUp is true in a node that "weir up" has started. Messages are then passed through as text, because the parent
+	// needs a node's final error in that form and does the wrapping itself.
+	parentIsUp bool
 
 	mu      sync.Mutex
-	pending []byte // a message whose newline has not come yet
+	pending []byte // a message that still lacks its newline; protected by mu
 }
 
-func (j *jsonLog) Write(p []byte) (int, error) {
-	j.mu.Lock()
-	message := append(j.pending, p...)
-	if j.pending = nil; !bytes.HasSuffix(message, []byte("\n")) {
-		j.pending, message = message, nil
+func (w *jsonLogWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	message := append(w.pending, p...)
+	if w.pending = nil; !bytes.HasSuffix(message, []byte("\n")) {
+		w.pending, message = message, nil
 	}
-	j.mu.Unlock()
+	w.mu.Unlock()
 	text := strings.TrimRight(string(message), "\n")
 	switch {
 	case text == "":
-	case j.ofUp, strings.HasPrefix(text, supervisor.JSONLogPrefix) && !strings.Contains(text, "\n") && json.Valid(message):
-		if _, err := io.WriteString(j.out, text+"\n"); err != nil {
+	case w.parentIsUp, strings.HasPrefix(text, supervisor.JSONLogPrefix) && !strings.Contains(text, "\n") && json.Valid(message):
+		if _, err := io.WriteString(w.out, text+"\n"); err != nil {
 			return 0, err
 		}
 	case strings.HasPrefix(text, supervisor.FatalErrorPrefix):
-		j.say(slog.LevelWarn, strings.TrimPrefix(text[len(supervisor.FatalErrorPrefix):], "warning: "))
+		w.writeEntry(slog.LevelWarn, strings.TrimPrefix(text[len(supervisor.FatalErrorPrefix):], "warning: "))
 	default:
-		j.say(slog.LevelInfo, text)
+		w.writeEntry(slog.LevelInfo, text)
 	}
 	return len(p), nil
 }
 
-// say writes one object.
-func (j *jsonLog) say(level slog.Level, message string, args ...any) {
-	slog.New(slog.NewJSONHandler(j.out, nil)).Log(context.Background(), level, message, args...)
+// writeEntry writes one log entry as a JSON object.
+func (w *jsonLogWriter) writeEntry(level slog.Level, message string, args ...any) {
+	slog.New(slog.NewJSONHandler(w.out, nil)).Log(context.Background(), level, message, args...)
 }
 
-// logsJSON reports whether stderr, or a console on it, has the format json.
+// logsJSON reports whether stderr, which may be wrapped in a console, uses --log-format json.
 func logsJSON(stderr io.Writer) bool {
 	if con, ok := stderr.(*terminal.Console); ok {
 		stderr = con.Out
 	}
-	_, ok := stderr.(*jsonLog)
+	_, ok := stderr.(*jsonLogWriter)
 	return ok
 }
 
-// logHandler returns the handler of a log on stderr, or on a console on it.
-func logHandler(stderr io.Writer, level slog.Level) slog.Handler {
+// newLogHandler returns a slog handler that writes to stderr in the format of --log-format. stderr may be wrapped in a
+// console.
+func newLogHandler(stderr io.Writer, level slog.Level) slog.Handler {
 	if logsJSON(stderr) {
-		return slog.NewJSONHandler(stderr, &slog.HandlerOptions{Level: level, ReplaceAttr: asInText})
+		return slog.NewJSONHandler(stderr, &slog.HandlerOptions{Level: level, ReplaceAttr: formatAttrAsText})
 	}
 	return slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level})
 }
 
-// asInText gives a value the spelling that the text log has, such as 1.5s, where JSON would show how it is stored.
-func asInText(_ []string, a slog.Attr) slog.Attr {
+// formatAttrAsText makes the JSON log spell a value as the text log does: a duration becomes "1.5s" instead of a number
+// of nanoseconds, and a byte slice becomes text instead of base64.
+func formatAttrAsText(_ []string, a slog.Attr) slog.Attr {
 	if a.Value.Kind() == slog.KindTime {
 		return a
 	}
@@ -109,10 +115,10 @@ func asInText(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// sayFailure prints why the process is about to exit with code.
-func sayFailure(stderr io.Writer, code int, reason string) {
-	if j, ok := stderr.(*jsonLog); ok && !j.ofUp {
-		j.say(slog.LevelError, reason, "exit", code)
+// printFailure prints the reason why the process is about to exit with code.
+func printFailure(stderr io.Writer, code int, reason string) {
+	if w, ok := stderr.(*jsonLogWriter); ok && !w.parentIsUp {
+		w.writeEntry(slog.LevelError, reason, "exit", code)
 		return
 	}
 	fmt.Fprintf(stderr, "%s%s\n", supervisor.FatalErrorPrefix, reason)

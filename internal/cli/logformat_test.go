@@ -20,8 +20,8 @@ import (
 	"weir/internal/tier"
 )
 
-// objectsOf returns the lines of a JSON log, without their times.
-func objectsOf(t *testing.T, log string) (objects []map[string]any) {
+// parseJSONLog returns the entries of a JSON log, without their timestamps.
+func parseJSONLog(t *testing.T, log string) (objects []map[string]any) {
 	t.Helper()
 	for line := range strings.Lines(log) {
 		var o map[string]any
@@ -36,15 +36,15 @@ func objectsOf(t *testing.T, log string) (objects []map[string]any) {
 
 func TestJSONLog(t *testing.T) {
 	var out bytes.Buffer
-	stderr := &jsonLog{out: &out}
-	log := slog.New(logHandler(terminal.NewConsole(stderr), slog.LevelInfo))
+	stderr := &jsonLogWriter{out: &out}
+	log := slog.New(newLogHandler(terminal.NewConsole(stderr), slog.LevelInfo))
 	log.Debug("hidden")
 	log.Info("done", "took", 1500*time.Millisecond, "err", io.EOF, "records", 3)
 	fmt.Fprint(stderr, "one message, ")
 	fmt.Fprint(stderr, "\"two\"\nlines\n\n")
 	fmt.Fprintln(stderr, "weir: warning: look out")
 	fmt.Fprintln(stderr, `{"time": no JSON`)
-	sayFailure(stderr, 74, "disk full")
+	printFailure(stderr, 74, "disk full")
 	want := []map[string]any{
 		{"level": "INFO", "msg": "done", "took": "1.5s", "err": "EOF", "records": 3.0},
 		{"level": "INFO", "msg": "one message, \"two\"\nlines"},
@@ -52,12 +52,13 @@ func TestJSONLog(t *testing.T) {
 		{"level": "INFO", "msg": `{"time": no JSON`},
 		{"level": "ERROR", "msg": "disk full", "exit": 74.0},
 	}
-	if diff := cmp.Diff(want, objectsOf(t, out.String())); diff != "" {
+	if diff := cmp.Diff(want, parseJSONLog(t, out.String())); diff != "" {
 		t.Error(diff)
 	}
 }
 
-// The last error is an object too, also where the command line is wrong before --log-format.
+// TestJSONLogOfErrors checks that the final error is a JSON object too, even if the command line has a mistake before
+// --log-format.
 func TestJSONLogOfErrors(t *testing.T) {
 	for _, tt := range []struct {
 		env, args string
@@ -75,7 +76,7 @@ func TestJSONLogOfErrors(t *testing.T) {
 		t.Setenv("WEIR_LOG_FORMAT", tt.env)
 		var stderr bytes.Buffer
 		code := execute(nil, strings.Fields(tt.args), io.Discard, &stderr)
-		if got := objectsOf(t, stderr.String()); code != tt.code || len(got) == 0 || got[len(got)-1]["exit"] != float64(code) {
+		if got := parseJSONLog(t, stderr.String()); code != tt.code || len(got) == 0 || got[len(got)-1]["exit"] != float64(code) {
 			t.Errorf("%s: exit code %d, want %d in the last object:\n%s", tt.args, code, tt.code, &stderr)
 		}
 	}
@@ -87,10 +88,11 @@ func TestJSONLogOfErrors(t *testing.T) {
 	}
 }
 
-// What a program says on stderr is an object with its role, under every verb that runs programs to an end.
+// TestJSONLogOfRuns checks that a program's stderr is logged as a JSON object with its role, by every subcommand that
+// runs programs to completion.
 func TestJSONLogOfRuns(t *testing.T) {
 	tier.In(t, tier.E2E)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	const program = "echo said >&2; cat"
 	dir := t.TempDir()
 	for name, text := range map[string]string{
@@ -109,8 +111,8 @@ func TestJSONLogOfRuns(t *testing.T) {
 		cmd := exec.Command("weir", append(args, "--log-format", "json", "--log-level", "debug")...)
 		cmd.Dir, cmd.Stdin, cmd.Stderr = dir, strings.NewReader("a\n"), &stderr
 		err := cmd.Run()
-		said := func(o map[string]any) bool { return o["role"] != nil && strings.Contains(fmt.Sprint(o), "said") }
-		if err != nil || !slices.ContainsFunc(objectsOf(t, stderr.String()), said) {
+		fromProgram := func(o map[string]any) bool { return o["role"] != nil && strings.Contains(fmt.Sprint(o), "said") }
+		if err != nil || !slices.ContainsFunc(parseJSONLog(t, stderr.String()), fromProgram) {
 			t.Errorf("%s: %v; want an object with a role and the program's line:\n%s", args[0], err, &stderr)
 		}
 	}

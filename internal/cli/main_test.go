@@ -25,54 +25,56 @@ import (
 	"weir/internal/tier"
 )
 
-// Environment variables that make the test binary something else. They do not begin with WEIR_,
-// so that they reach children.
+// Environment variables that change what the test binary does when it runs as weir. They do not begin with WEIR_, so
+// that child processes inherit them.
 const (
-	fakeEnv   = "TEST_FAKE_NODES"  // `weir start` is a fake node (fake_test.go)
-	markEnv   = "TEST_MARK"        // marks a test's processes and all that come from them
-	sampleEnv = "TEST_SAMPLE_ROWS" // the table of kinds has the connector sample
-	slowEnv   = "TEST_SLOW_LINE"   // replaces responsecache.SlowLineThreshold, as a duration
+	fakeNodesEnv       = "TEST_FAKE_NODES"  // makes "weir start" run fakeNodeMain
+	processTagEnv      = "TEST_MARK"        // tags a test's processes and all their descendants
+	sampleConnectorEnv = "TEST_SAMPLE_ROWS" // registers the connector "sample"
+	slowThresholdEnv   = "TEST_SLOW_LINE"   // overrides responsecache.SlowLineThreshold with a duration
 )
 
-// A role that takes responsecache.SlowLineThreshold for a line has a journal, and halts at a signal. Many programs of the tests take about that long, so
-// the machine's load would choose their code path. Tests therefore take the quick path, unless they put slowPath into weir's environment.
-// On the quick path a role is still slow until its first measurement, and if it has a rate, remember or --limit.
+// A role that needs at least responsecache.SlowLineThreshold per line takes the slow path: it journals its output, and halts on a
+// signal instead of draining. Many test programs take about that long, so the machine's load would decide which path is
+// tested. Tests therefore use the fast path unless they add slowPathEnv to weir's environment. Even on the fast path, a
+// role counts as slow until it is first measured, and if it has a rate, `remember` or --limit.
 const (
-	quickLine = "1m" // longer than any line that a test waits for
-	quickPath = slowEnv + "=" + quickLine
-	slowPath  = slowEnv + "=0"
+	highSlowThreshold = "1m" // longer than any test waits for a line
+	fastPathEnv       = slowThresholdEnv + "=" + highSlowThreshold
+	slowPathEnv       = slowThresholdEnv + "=0"
 )
 
-// pathOfSeed gives odd seeds the slow path. It uses no random number, so a seed keeps its other choices.
-func pathOfSeed(seed uint64) string {
+// pathEnvForSeed selects the slow path for odd seeds. It consumes no random number, so the seed's other choices are
+// unaffected.
+func pathEnvForSeed(seed uint64) string {
 	if seed%2 == 1 {
-		return slowPath
+		return slowPathEnv
 	}
-	return quickPath
+	return fastPathEnv
 }
 
-// setSlowLine sets the threshold of this process. Figures are measured with the product's own.
-func setSlowLine() {
-	text := os.Getenv(slowEnv)
+// setSlowThreshold sets responsecache.SlowLineThreshold for this process. The figures tier keeps the production value by default.
+func setSlowThreshold() {
+	text := os.Getenv(slowThresholdEnv)
 	if text == "" && tier.Running == tier.Figures {
 		return
 	}
-	threshold, err := time.ParseDuration(cmp.Or(text, quickLine))
+	threshold, err := time.ParseDuration(cmp.Or(text, highSlowThreshold))
 	if err != nil {
-		panic(fmt.Sprintf("%s: %v", slowEnv, err))
+		panic(fmt.Sprintf("%s: %v", slowThresholdEnv, err))
 	}
 	responsecache.SlowLineThreshold = threshold
 }
 
 func TestMain(m *testing.M) {
-	setSlowLine()
-	if os.Getenv(sampleEnv) != "" {
-		addSampleRows()
+	setSlowThreshold()
+	if os.Getenv(sampleConnectorEnv) != "" {
+		registerSampleConnector()
 	}
-	testscript.Main(tests{m}, map[string]func(){
+	testscript.Main(testSuite{m}, map[string]func(){
 		"weir": func() {
-			if os.Getenv(fakeEnv) != "" && len(os.Args) > 1 && os.Args[1] == "start" {
-				os.Exit(fakeNode(os.Args[2:]))
+			if os.Getenv(fakeNodesEnv) != "" && len(os.Args) > 1 && os.Args[1] == "start" {
+				os.Exit(fakeNodeMain(os.Args[2:]))
 			}
 			Main()
 		},
@@ -80,19 +82,19 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// tests are the tests of this package, with a runtime folder that all of them share: a socket there has the name of
-// its process.
-type tests struct{ *testing.M }
+// A testSuite runs the tests of this package with a private XDG_RUNTIME_DIR. The tests can share that directory, since
+// each socket in it is named after its process.
+type testSuite struct{ *testing.M }
 
-func (m tests) Run() int {
-	dir, err := os.MkdirTemp("", "weir-run") // short, as the paths of sockets must be
+func (m testSuite) Run() int {
+	dir, err := os.MkdirTemp("", "weir-run") // Socket paths must be short.
 	if err != nil {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
 	os.Setenv("XDG_RUNTIME_DIR", dir)
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
-		if signal.Ignored(s) { // as below nohup: children inherit a signal that is ignored, but not one that is caught
+		if signal.Ignored(s) { // As under nohup. Children inherit an ignored signal, but not a caught one.
 			signal.Notify(make(chan os.Signal, 1), s)
 		}
 	}
@@ -100,36 +102,38 @@ func (m tests) Run() int {
 	return m.M.Run()
 }
 
-// killAtTimeout kills all processes of the tests a moment before go test gives up. go test runs no cleanup then, so nodes would live on.
+// killAtTimeout kills all child processes just before "go test" times out. No cleanup runs after that timeout, so the
+// nodes would otherwise survive.
 func killAtTimeout() {
 	flag.Parse()
 	if limit := flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration); limit > 0 {
 		time.AfterFunc(limit-time.Second, func() {
-			syscall.ForkLock.Lock() // nothing new is started
+			syscall.ForkLock.Lock() // Prevent new processes from starting.
 			supervisor.KillDescendants(os.Getpid())
 		})
 	}
 }
 
-// mark makes all processes that come from this test known and returns their mark.
-func mark(t *testing.T) string {
+// tagProcesses puts a random tag into the environment, by which taggedProcesses finds all descendants of this test. It
+// returns the tag.
+func tagProcesses(t *testing.T) string {
 	t.Helper()
-	m := rand.Text()
-	t.Setenv(markEnv, m)
-	return m
+	tag := rand.Text()
+	t.Setenv(processTagEnv, tag)
+	return tag
 }
 
-// marked lists the processes with a mark, less our own. Without /proc it finds none.
-func marked(mark string) []string {
+// taggedProcesses lists the other processes that have tag in their environment. Without /proc it finds none.
+func taggedProcesses(tag string) []string {
 	var found []string
 	environs, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, path := range environs {
 		env, err := os.ReadFile(path)
 		dir := filepath.Dir(path)
 		if err != nil || filepath.Base(dir) == strconv.Itoa(os.Getpid()) {
-			continue // it has ended
+			continue // The process has exited, or is this one.
 		}
-		if slices.Contains(strings.Split(string(env), "\x00"), markEnv+"="+mark) {
+		if slices.Contains(strings.Split(string(env), "\x00"), processTagEnv+"="+tag) {
 			cmdline, _ := os.ReadFile(filepath.Join(dir, "cmdline"))
 			found = append(found, fmt.Sprintf("%s: %q", filepath.Base(dir), bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '})))
 		}
@@ -137,40 +141,42 @@ func marked(mark string) []string {
 	return found
 }
 
-// awaitNone waits until no process has the mark: the kernel ends orphans when it gets to them.
-func awaitNone(mark string, within time.Duration) error {
-	deadline := time.Now().Add(within)
+// awaitTaggedExit waits until no process has tag. The kernel may take a moment to terminate orphans.
+func awaitTaggedExit(tag string, timeout time.Duration) error {
+	deadline := time.Now().Add(timeout)
 	for {
-		found := marked(mark)
+		found := taggedProcesses(tag)
 		if len(found) == 0 {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("still running after %s: %s", within, strings.Join(found, ", "))
+			return fmt.Errorf("still running after %s: %s", timeout, strings.Join(found, ", "))
 		}
-		time.Sleep(10 * time.Millisecond) // between two looks
+		time.Sleep(10 * time.Millisecond) // poll interval
 	}
 }
 
-// awaitAtEnd has the test wait for the processes with a mark before it removes its directories: the nodes of a killed up still write there.
-func awaitAtEnd(t *testing.T, mark string) {
+// awaitTaggedOnCleanup makes the test wait for the processes with tag before it removes its directories, to which the
+// nodes of a killed "weir up" may still be writing.
+func awaitTaggedOnCleanup(t *testing.T, tag string) {
 	t.Cleanup(func() {
-		if err := awaitNone(mark, patience); err != nil {
+		if err := awaitTaggedExit(tag, testWaitTimeout); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// runtimeDir gives the test a runtime folder whose path is short enough for sockets.
-func runtimeDir(t *testing.T) string {
+// setRuntimeDir gives the test its own XDG_RUNTIME_DIR, with a path that is short enough for sockets.
+func setRuntimeDir(t *testing.T) string {
 	t.Helper()
-	dir := shortDir(t)
+	dir := shortTempDir(t)
 	t.Setenv("XDG_RUNTIME_DIR", dir)
 	return dir
 }
 
-// built builds the program as users have it. The weir on the PATH is the test program, which takes twice as long to start.
-func built(t *testing.T) string {
+// buildWeir builds the real weir binary and returns its path. The weir on the PATH is the test binary, which takes
+// twice as long to start.
+func buildWeir(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "weir")
 	if out, err := exec.Command("go", "build", "-o", path, "weir/cmd/weir").CombinedOutput(); err != nil {
@@ -179,8 +185,8 @@ func built(t *testing.T) string {
 	return path
 }
 
-// shortDir is a directory for sockets, whose paths must be short.
-func shortDir(t *testing.T) string {
+// shortTempDir returns a temporary directory whose path is short enough for Unix sockets.
+func shortTempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir-run")
 	if err != nil {
@@ -190,5 +196,5 @@ func shortDir(t *testing.T) string {
 	return dir
 }
 
-// newRoot is the command as cmd/weir has it.
-func newRoot() *cobra.Command { return newWeir(nil) }
+// newTestRootCommand returns the root command as cmd/weir has it, without Go roles.
+func newTestRootCommand() *cobra.Command { return newRootCommand(nil) }

@@ -14,47 +14,47 @@ import (
 	"weir/node"
 )
 
-// newManual is the verb by which make dist gets the manual pages.
-func newManual() *cobra.Command {
+// newManualCommand returns the hidden subcommand that "make dist" runs to generate man pages from the help texts.
+func newManualCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:    "manual DIR",
 		Short:  "Write the help of every command as a manual page into DIR",
 		Hidden: true,
-		Args:   takes(1, 1, "a directory, not %d arguments"),
+		Args:   argsBetween(1, 1, "a directory, not %d arguments"),
 	}
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if err := os.MkdirAll(args[0], 0o755); err != nil {
 			return err
 		}
-		return writeManual(args[0], cmd.Root())
+		return writeManPages(args[0], cmd.Root())
 	})
 	return cmd
 }
 
-// writeManual writes the pages of cmd and of the commands below it.
-func writeManual(dir string, cmd *cobra.Command) error {
+// writeManPages writes the man pages of cmd and of all its subcommands into dir.
+func writeManPages(dir string, cmd *cobra.Command) error {
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() {
-			if err := writeManual(dir, sub); err != nil {
+			if err := writeManPages(dir, sub); err != nil {
 				return err
 			}
 		}
 	}
-	return os.WriteFile(filepath.Join(dir, pageName(cmd)+".1"), []byte(manualPage(cmd)), 0o644)
+	return os.WriteFile(filepath.Join(dir, manPageName(cmd)+".1"), []byte(formatManPage(cmd)), 0o644)
 }
 
-func pageName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
+func manPageName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
 
-// manualPage is the help of cmd in the macros of man(7). It is the same on every machine and day.
-func manualPage(cmd *cobra.Command) string {
-	b, name := new(strings.Builder), pageName(cmd)
-	fmt.Fprintf(b, ".TH %s 1 \"\" \"weir %s\" \"weir manual\"\n.nh\n.ad l\n", roff(strings.ToUpper(name)), node.Version)
-	fmt.Fprintf(b, ".SH NAME\n%s \\- %s\n.SH SYNOPSIS\n%s\n.SH DESCRIPTION\n", name, roff(cmd.Short), roff(cmd.UseLine()))
+// formatManPage returns the help of cmd in man(7) markup. The output depends on neither the machine nor the date.
+func formatManPage(cmd *cobra.Command) string {
+	b, name := new(strings.Builder), manPageName(cmd)
+	fmt.Fprintf(b, ".TH %s 1 \"\" \"weir %s\" \"weir manual\"\n.nh\n.ad l\n", escapeRoff(strings.ToUpper(name)), node.Version)
+	fmt.Fprintf(b, ".SH NAME\n%s \\- %s\n.SH SYNOPSIS\n%s\n.SH DESCRIPTION\n", name, escapeRoff(cmd.Short), escapeRoff(cmd.UseLine()))
 	for paragraph := range strings.SplitSeq(cmp.Or(cmd.Long, cmd.Short+"."), "\n\n") {
-		if strings.Contains(paragraph, "  ") { // a table, a list or a command
-			fmt.Fprintf(b, ".PP\n.nf\n%s\n.fi\n", roff(paragraph))
+		if strings.Contains(paragraph, "  ") { // Preformatted text: a table, a list or a command.
+			fmt.Fprintf(b, ".PP\n.nf\n%s\n.fi\n", escapeRoff(paragraph))
 		} else {
-			fmt.Fprintf(b, ".PP\n%s\n", roff(paragraph))
+			fmt.Fprintf(b, ".PP\n%s\n", escapeRoff(paragraph))
 		}
 	}
 	if cmd.HasAvailableSubCommands() {
@@ -62,39 +62,40 @@ func manualPage(cmd *cobra.Command) string {
 	}
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() {
-			fmt.Fprintf(b, ".TP\n.BR %s (1)\n%s\n", roff(pageName(sub)), roff(sub.Short))
+			fmt.Fprintf(b, ".TP\n.BR %s (1)\n%s\n", escapeRoff(manPageName(sub)), escapeRoff(sub.Short))
 		}
 	}
 	if cmd.HasAvailableFlags() {
 		b.WriteString(".SH OPTIONS\n")
 	}
-	cmd.Flags().VisitAll(func(f *pflag.Flag) { b.WriteString(manualFlag(f)) })
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { b.WriteString(formatManFlag(f)) })
 	if cmd.Example != "" {
-		fmt.Fprintf(b, ".SH EXAMPLES\n.nf\n%s\n.fi\n", roff(cmd.Example))
+		fmt.Fprintf(b, ".SH EXAMPLES\n.nf\n%s\n.fi\n", escapeRoff(cmd.Example))
 	}
 	b.WriteString(".SH SEE ALSO\n")
 	if cmd.HasParent() {
-		fmt.Fprintf(b, ".BR %s (1),\n", roff(pageName(cmd.Parent())))
+		fmt.Fprintf(b, ".BR %s (1),\n", escapeRoff(manPageName(cmd.Parent())))
 	}
 	return b.String() + "/usr/share/doc/weir/README.md\n"
 }
 
-// manualFlag is the entry of a flag, made from its line in the help.
-func manualFlag(f *pflag.Flag) string {
+// formatManFlag returns the man page entry for f, derived from its line in the help. It returns "" for a hidden flag.
+func formatManFlag(f *pflag.Flag) string {
 	if f.Hidden {
 		return ""
 	}
-	flag, alone := *f, pflag.NewFlagSet("", pflag.ContinueOnError)
+	flag, single := *f, pflag.NewFlagSet("", pflag.ContinueOnError)
 	if f.Name == "procs" || f.Name == "workers" {
 		flag.DefValue = "one per CPU"
 	}
-	alone.AddFlag(&flag)
-	spelling, usage, _ := strings.Cut(strings.TrimSpace(alone.FlagUsages()), "  ")
-	return fmt.Sprintf(".TP\n\\fB%s\\fR\n%s\n", roff(spelling), roff(strings.TrimSpace(usage)))
+	single.AddFlag(&flag)
+	synopsis, usage, _ := strings.Cut(strings.TrimSpace(single.FlagUsages()), "  ")
+	return fmt.Sprintf(".TP\n\\fB%s\\fR\n%s\n", escapeRoff(synopsis), escapeRoff(strings.TrimSpace(usage)))
 }
 
-// roff escapes text, so that the page shows the characters that a shell needs, and no line is taken for a request.
-func roff(text string) string {
+// escapeRoff escapes text so that the page shows the exact ASCII characters that a shell needs, and so that troff
+// takes no line for a formatting request.
+func escapeRoff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, "\n.", "\n\\&.").Replace("\n" + text)
 	var b strings.Builder
 	for _, r := range text[1:] {

@@ -11,21 +11,22 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Every command has a page with all its flags, and none depends on the number of CPUs.
-func TestManual(t *testing.T) {
+// TestManPagesCoverAllCommands checks that every command has a man page with all its flags, and that the pages do not
+// depend on the number of CPUs.
+func TestManPagesCoverAllCommands(t *testing.T) {
 	dir := t.TempDir()
 	if code := execute(nil, []string{"manual", dir}, io.Discard, t.Output()); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
-	for todo := []*cobra.Command{newRoot()}; len(todo) > 0; todo = todo[1:] {
+	for todo := []*cobra.Command{newTestRootCommand()}; len(todo) > 0; todo = todo[1:] {
 		cmd := todo[0]
 		todo = append(todo, cmd.Commands()...)
-		page, err := os.ReadFile(filepath.Join(dir, pageName(cmd)+".1"))
+		page, err := os.ReadFile(filepath.Join(dir, manPageName(cmd)+".1"))
 		if (err != nil) != cmd.Hidden {
 			t.Errorf("%s: hidden: %v, its page: %v", cmd.CommandPath(), cmd.Hidden, err)
 		}
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			if !cmd.Hidden && !f.Hidden && !strings.Contains(string(page), roff("--"+f.Name)) {
+			if !cmd.Hidden && !f.Hidden && !strings.Contains(string(page), escapeRoff("--"+f.Name)) {
 				t.Errorf("the page of %s lacks --%s", cmd.CommandPath(), f.Name)
 			}
 		})
@@ -35,8 +36,8 @@ func TestManual(t *testing.T) {
 	}
 }
 
-func TestRoff(t *testing.T) {
-	if got, want := roff("./a -b '\\n'\n.c█"), "\\&./a \\-b \\(aq\\en\\(aq\n\\&.c\\[u2588]"; got != want {
+func TestEscapeRoff(t *testing.T) {
+	if got, want := escapeRoff("./a -b '\\n'\n.c█"), "\\&./a \\-b \\(aq\\en\\(aq\n\\&.c\\[u2588]"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

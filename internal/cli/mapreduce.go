@@ -32,52 +32,59 @@ import (
 	"weir/topology"
 )
 
-// mapReduceName is the pipeline that `mapreduce` makes, and its first node.
+// mapReduceName is the name of the pipeline that "weir mapreduce" generates, and of its first node.
 const mapReduceName = "mapreduce"
 
 const (
-	// blocksEach is how many blocks of a small input each worker gets, so that all end at about the same time.
-	blocksEach = 8
-	// blockMax is the largest block, in bytes. A process is started for each.
-	blockMax = 1 << 20
-	// reducersMax is how many reducers share the keys at most. Each is a node, and nodes take time to find each other.
-	reducersMax = 8
-	// failuresMax is how many failures are listed. All are counted.
-	failuresMax = 100
-	// failureShown is how much of a line that failed is shown, in characters.
-	failureShown = 200
-	// memoryLeast is the least memory of a node, in bytes.
-	memoryLeast = 1 << 20
-	// lettersRole is the sink that gets the records which the maps could not handle.
-	lettersRole = "failures"
+	// blocksPerWorker is how many blocks of a small input each worker gets, so that all finish at about the same time.
+	blocksPerWorker = 8
+	// maxMapBlockBytes is the largest block of input lines. A map command is started once for each block.
+	maxMapBlockBytes = 1 << 20
+	// maxReducers limits the reducers among which keys are partitioned. Each reducer is a node, and nodes take time to
+	// discover each other.
+	maxReducers = 8
+	// maxListedFailures is how many failed records are printed. All are counted.
+	maxListedFailures = 100
+	// maxFailedLineWidth is how many characters of a failed record are printed.
+	maxFailedLineWidth = 200
+	// minNodeMemory is the smallest memory budget of a node, in bytes.
+	minNodeMemory = 1 << 20
+	// deadLetterRole names the sink that receives the records that a map command could not process.
+	deadLetterRole = "failures"
 )
 
-// mapReduceConfig is what `mapreduce` was asked to do.
+// mapReduceConfig holds the flags and arguments of "weir mapreduce".
 type mapReduceConfig struct {
-	joinConfig
+	remoteFlags
 	Maps          []string
 	Reduce        string
-	Key           string   // "": one reducer
-	Sep           string   // between the fields of Key; "": blanks
-	Files         []string // none: stdin
-	Workers       int      // processes of each map at once, and reducers where there is a key
+	Key           string   // empty means a single reducer
+	Sep           string   // the field separator for Key; empty means blanks
+	Files         []string // empty means stdin
+	Workers       int      // concurrent processes per map command, and the number of reducers if Key is set
 	Ordered       bool
 	AllowFailures bool
 	RecordMax     bytesize.Bytes
 	Memory        bytesize.Bytes
 	LogLevel      slog.Level
 
-	procs int // of each map on each node; 0: one for each of its CPUs
+	procs int // processes per map command on each node; 0 means one per CPU
 }
 
-// direct reports whether stdin goes to one reducer, and nothing on the way needs lines.
-func (cfg mapReduceConfig) direct() bool {
+// isPassThrough reports whether stdin goes straight to a single reducer, so that it need not be split into lines.
+func (cfg mapReduceConfig) isPassThrough() bool {
 	return len(cfg.Files) == 0 && len(cfg.Maps) == 0 && cfg.Key == ""
 }
 
-func newMapReduce() *cobra.Command {
+// newMapReduceCommand returns "weir mapreduce". The command is a front end: it generates an ordinary pipeline,
+//
+//	input -> map-1 -> ... -> map-N -> reduce -> output
+//
+// and runs it in this process or on a cluster. The map roles process blocks of lines in parallel, and the reduce role
+// has `mode: whole`, so that its command runs once over its entire input.
+func newMapReduceCommand() *cobra.Command {
 	cfg := mapReduceConfig{
-		Workers: platform.AvailableCPUs(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
+		Workers: platform.AvailableCPUs(), RecordMax: defaultMaxRecordBytes, Memory: defaultNodeMemory, LogLevel: slog.LevelWarn,
 	}
 	cmd := &cobra.Command{
 		Use:   "mapreduce --map 'CMD' --reduce 'CMD' [FILE ...]",
@@ -102,12 +109,12 @@ the exit code is 1.`,
 	flags.BoolVar(&cfg.Ordered, "ordered", false, "give the reducer the mapped lines in input order")
 	flags.IntVarP(&cfg.Workers, "workers", "j", cfg.Workers, "run `NUMBER` processes of each map at once, and with --key as many reducers")
 	flags.BoolVar(&cfg.AllowFailures, "allow-failures", false, "exit 0 even if lines have failed")
-	cfg.addJoin(flags)
-	cfg.addShip(flags)
+	cfg.addRemoteFlags(flags)
+	cfg.addShipFlag(flags)
 	flags.Var(&cfg.RecordMax, "record-max", "the longest line")
 	flags.Var(&cfg.Memory, "memory", "the most memory for records in flight")
-	addLogLevel(cmd, &cfg.LogLevel)
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	addLogFlags(cmd, &cfg.LogLevel)
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		cfg.Files = args
 		switch {
 		case cfg.Reduce == "":
@@ -118,41 +125,43 @@ the exit code is 1.`,
 			return exitcode.Errorf(exitcode.Usage, "--sep parts the fields of a key: give --key field:N with it")
 		case strings.Contains(cfg.Sep, "\n"):
 			return exitcode.Errorf(exitcode.Usage, "--sep must be the text between two fields of a line, such as , or \\t")
-		case cfg.Workers < 1 || cfg.Workers > procsMax:
-			return exitcode.Errorf(exitcode.Usage, "-j %d: choose 1 to %d", cfg.Workers, procsMax)
+		case cfg.Workers < 1 || cfg.Workers > maxProcs:
+			return exitcode.Errorf(exitcode.Usage, "-j %d: choose 1 to %d", cfg.Workers, maxProcs)
 		}
-		if cfg.elsewhere() == "" || flags.Changed("workers") {
+		if cfg.remoteFlagName() == "" || flags.Changed("workers") {
 			cfg.procs = cfg.Workers
 		}
-		f, err := mapReduceFile(cfg)
+		f, err := buildMapReducePipeline(cfg)
 		if err != nil {
 			return exitcode.Wrap(exitcode.Config, err)
 		}
-		return mapReduce(cmd, cfg, f)
+		return runMapReduce(cmd, cfg, f)
 	})
 	return cmd
 }
 
-// mapReduce runs the pipeline, with a line of progress on a terminal, and lists what has failed.
-func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) error {
-	con, began := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
-	var failed failures
+// runMapReduce runs the generated pipeline f, shows a progress line if stderr is a terminal, and finally lists the
+// records that failed.
+func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) error {
+	con, startedAt := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
+	var failed failureList
 	output := pipe.NewConcatSink()
-	work := run.Config{Hasty: true}
-	work.Node = node.Config{Memory: int64(cfg.Memory), Log: slog.New(logHandler(con, cfg.LogLevel))}
-	way := plan.RunMode{Place: plan.RemoteCluster, Machine: assemble.ThisMachine(), Together: true, Spread: true}
-	if cfg.elsewhere() == "" { // Each reducer is a node in this process.
-		work.Node.Secret, work.Node.Memory = newSecret(), max(work.Node.Memory/int64(f.Roles["reduce"].Nodes), memoryLeast)
-		way = plan.RunMode{Place: plan.LongRunning, Machine: way.Machine, Together: true, Memory: work.Node.Memory, Prune: true}
+	// A partial result is useless, so Ctrl-C does not wait for the records in flight (Hasty).
+	runCfg := run.Config{Hasty: true}
+	runCfg.Node = node.Config{Memory: int64(cfg.Memory), Log: slog.New(newLogHandler(con, cfg.LogLevel))}
+	mode := plan.RunMode{Place: plan.RemoteCluster, Machine: assemble.ThisMachine(), Together: true, Spread: true}
+	if cfg.remoteFlagName() == "" { // Each reducer is a node in this process.
+		runCfg.Node.Secret, runCfg.Node.Memory = newSecret(), max(runCfg.Node.Memory/int64(f.Roles["reduce"].Nodes), minNodeMemory)
+		mode = plan.RunMode{Place: plan.LongRunning, Machine: mode.Machine, Together: true, Memory: runCfg.Node.Memory, Prune: true}
 	}
-	work.Plan = plan.New(f, way)
-	work.Adapt = func(name string, role *node.Role) {
+	runCfg.Plan = plan.New(f, mode)
+	runCfg.Adapt = func(name string, role *node.Role) {
 		switch {
-		case name == "input" && cfg.direct():
-			role.Tap, role.Cut = pipe.NewChunkTap(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault))), nil
+		case name == "input" && cfg.isPassThrough():
+			role.Tap, role.Cut = pipe.NewChunkTap(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(defaultMaxRecordBytes))), nil
 		case name == "output":
 			role.Sink = output
-		case name == lettersRole:
+		case name == deadLetterRole:
 			role.Sink = sink.DeadLetters(failed.add)
 		}
 	}
@@ -160,72 +169,74 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) error 
 	if con.Live {
 		total = tap.Size(f.Roles["input"].Tap)
 	}
-	var shown time.Time
+	var shownAt time.Time
 	var missing []api.Missing
-	work.Look = func(st api.Status) error {
-		p := progress{Pipeline: pipelineOf(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(began), Total: total}
-		if p.State != "" { // A cluster forgets the pipeline at its end.
+	runCfg.Look = func(st api.Status) error {
+		p := runProgress{Pipeline: findPipeline(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(startedAt), Total: total}
+		if p.State != "" { // A cluster deletes the pipeline when it ends.
 			missing = p.Missing
 		}
-		if con.Live && time.Since(shown) >= run.MaxPollInterval {
-			shown = time.Now()
+		if con.Live && time.Since(shownAt) >= run.MaxPollInterval {
+			shownAt = time.Now()
 			p.PerSecond = float64(p.LinesIn) / p.Took.Seconds()
-			con.SetProgress(p.line(con.Columns() - 1))
+			con.SetProgress(p.formatLine(con.Columns() - 1))
 		}
 		return nil
 	}
-	warnMaps(cmd.ErrOrStderr(), cfg.Maps)
+	warnUnsuitableMaps(cmd.ErrOrStderr(), cfg.Maps)
 	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 	defer stop()
-	err := cfg.onCluster(ctx, con, func(at *run.Cluster) error {
-		if at == nil {
-			return run.Run(ctx, work, run.InProcess{})
+	err := cfg.withCluster(ctx, con, func(cluster *run.Cluster) error {
+		if cluster == nil {
+			return run.Run(ctx, runCfg, run.InProcess{})
 		}
-		at.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.fit(f, p, st) }
-		return run.Run(ctx, work, *at)
+		cluster.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.adaptToCluster(f, p, st) }
+		return run.Run(ctx, runCfg, *cluster)
 	})
 	con.SetProgress("")
 	if err == nil {
 		err = output.Flush()
 	}
-	warnMissing(cmd.ErrOrStderr(), missing)
+	warnMissingFields(cmd.ErrOrStderr(), missing)
 	failed.write(cmd.ErrOrStderr())
-	if err == nil && failed.lines > 0 && !cfg.AllowFailures {
+	if err == nil && failed.total > 0 && !cfg.AllowFailures {
 		return exitcode.Errorf(exitcode.Failed, "%s failed, and the result lacks what would have come of them: --allow-failures takes that for success",
-			plural(uint64(failed.lines), "record"))
+			formatPlural(uint64(failed.total), "record"))
 	}
 	return err
 }
 
-// fit refuses a cluster that has fewer nodes than -j asks for reducers. Without -j it takes as many as there are.
-// Nodes of older releases get bare commands, if these need no files.
-func (cfg mapReduceConfig) fit(f *pipefile.File, p *topology.Pipeline, st api.Status) error {
+// adaptToCluster adjusts p to the cluster that will run it. Nodes of older releases get plain commands instead of role
+// specifications, provided that no files are shipped. It fails if -j explicitly requests more reducers than the cluster
+// has nodes. Without -j, the run uses as many as there are.
+func (cfg mapReduceConfig) adaptToCluster(f *pipefile.File, p *topology.Pipeline, st api.Status) error {
 	for i, r := range p.Roles {
 		if st.Rules == 0 && p.Bundle == "" {
 			p.Roles[i].Spec, p.Roles[i].Sh = "", f.Roles[r.Name].Sh
 		}
 	}
 	reduce, _ := p.Role("reduce")
-	if have := len(run.EligibleNodes(reduce, st)); cfg.procs > 0 && have < reduce.Nodes {
+	if available := len(run.EligibleNodes(reduce, st)); cfg.procs > 0 && available < reduce.Nodes {
 		return exitcode.Errorf(exitcode.Failed, "%s of the cluster may run commands, and -j %d with --key needs as many reducers: choose a lower -j",
-			plural(uint64(have), "node"), reduce.Nodes)
+			formatPlural(uint64(available), "node"), reduce.Nodes)
 	}
 	return nil
 }
 
-// warnMaps warns of each program of the maps that does not treat each line alone, or does not print lines.
-func warnMaps(w io.Writer, maps []string) {
+// warnUnsuitableMaps warns about each program in the map commands that would give a wrong result on separate blocks,
+// because it does not treat lines independently or does not print lines.
+func warnUnsuitableMaps(w io.Writer, maps []string) {
 	for i, command := range maps {
 		for _, c := range shellcmd.Commands(nil, command) {
 			if c.Across || c.Concat {
 				fmt.Fprintf(w, "weir: warning: --map %d runs %s on one block of lines at a time, but %s: move it to --reduce\n",
-					i+1, terminal.Sanitize(c.Name), terminal.Sanitize(mapFault(c)))
+					i+1, terminal.Sanitize(c.Name), terminal.Sanitize(unsuitableMapReason(c)))
 			}
 		}
 	}
 }
 
-func mapFault(c shellcmd.Command) string {
+func unsuitableMapReason(c shellcmd.Command) string {
 	switch {
 	case c.Concat:
 		return "it does not print lines"
@@ -235,13 +246,13 @@ func mapFault(c shellcmd.Command) string {
 	return c.Why
 }
 
-// mapReduceFile is the pipeline file that the commands stand for.
-func mapReduceFile(cfg mapReduceConfig) (*pipefile.File, error) {
+// buildMapReducePipeline returns the pipeline file that is equivalent to the command line.
+func buildMapReducePipeline(cfg mapReduceConfig) (*pipefile.File, error) {
 	f := &pipefile.File{
 		Pipeline: topology.Pipeline{Name: mapReduceName, RecordMax: int(min(cfg.RecordMax, math.MaxInt))},
 		Roles: map[string]pipefile.Role{
 			"input":  {Tap: &kinds.Tap{Stdin: true}},
-			"reduce": {Sh: cfg.Reduce, Mode: topology.KindWhole, Order: cfg.Ordered || cfg.direct()},
+			"reduce": {Sh: cfg.Reduce, Mode: topology.KindWhole, Order: cfg.Ordered || cfg.isPassThrough()},
 			"output": {Sink: &kinds.Sink{Stdout: true}},
 		},
 	}
@@ -250,7 +261,7 @@ func mapReduceFile(cfg mapReduceConfig) (*pipefile.File, error) {
 		return nil, fmt.Errorf("find the current directory: %w", err)
 	}
 	if len(cfg.Files) > 0 {
-		if f.Roles["input"], err = readFiles(cfg); err != nil {
+		if f.Roles["input"], err = newInputFilesRole(cfg); err != nil {
 			return nil, err
 		}
 	}
@@ -259,8 +270,8 @@ func mapReduceFile(cfg mapReduceConfig) (*pipefile.File, error) {
 	for i, command := range cfg.Maps {
 		name := fmt.Sprintf("map-%d", i+1)
 		f.Roles[name] = pipefile.Role{Sh: command, Procs: cfg.procs}
-		f.Roles[lettersRole] = pipefile.Role{Sink: &kinds.Sink{Discard: true}}
-		edges = append(edges, topology.Edge{From: last, To: name}, topology.Edge{From: name, Port: topology.PortDead, To: lettersRole})
+		f.Roles[deadLetterRole] = pipefile.Role{Sink: &kinds.Sink{Discard: true}}
+		edges = append(edges, topology.Edge{From: last, To: name}, topology.Edge{From: name, Port: topology.PortDead, To: deadLetterRole})
 		last = name
 	}
 	toReduce := topology.Edge{From: last, To: "reduce"}
@@ -274,9 +285,9 @@ func mapReduceFile(cfg mapReduceConfig) (*pipefile.File, error) {
 			key.Sep = "\t"
 		}
 		f.Pipeline.Keys = []topology.EdgeKey{{Edge: toReduce, Key: key}}
-		f.Roles["reduce"] = pipefile.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax), Local: cfg.elsewhere() == ""}
+		f.Roles["reduce"] = pipefile.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, maxReducers), Local: cfg.remoteFlagName() == ""}
 	}
-	if cfg.elsewhere() != "" {
+	if cfg.remoteFlagName() != "" {
 		f.Pipeline.Name, f.Files = run.UniquePipelineName(mapReduceName), cfg.Ship
 	}
 	if err := plan.Resolve(f); err != nil {
@@ -285,9 +296,10 @@ func mapReduceFile(cfg mapReduceConfig) (*pipefile.File, error) {
 	return f, nil
 }
 
-// readFiles is the tap of the files. Its blocks are as large as its workers can have them.
-func readFiles(cfg mapReduceConfig) (pipefile.Role, error) {
-	t, size, given := &kinds.Tap{}, int64(0), make(map[string]bool)
+// newInputFilesRole returns the tap that reads cfg.Files. Its blocks are as large as possible while still giving each
+// worker blocksPerWorker of them.
+func newInputFilesRole(cfg mapReduceConfig) (pipefile.Role, error) {
+	t, size, seen := &kinds.Tap{}, int64(0), make(map[string]bool)
 	for _, name := range cfg.Files {
 		info, err := os.Stat(name)
 		if err != nil {
@@ -300,33 +312,33 @@ func readFiles(cfg mapReduceConfig) (pipefile.Role, error) {
 		if name, err = filepath.Abs(name); err != nil {
 			return pipefile.Role{}, err
 		}
-		if given[name] { // a glob reads it once
+		if seen[name] { // The tap would read it only once.
 			return pipefile.Role{}, fmt.Errorf("%s is given twice: a file is read only once", name)
 		}
-		given[name], t.Glob = true, append(t.Glob, glob.Quote(name))
+		seen[name], t.Glob = true, append(t.Glob, glob.Quote(name))
 	}
-	return pipefile.Role{Tap: t, Block: int(min(size/(blocksEach*int64(cfg.Workers)), blockMax))}, nil
+	return pipefile.Role{Tap: t, Block: int(min(size/(blocksPerWorker*int64(cfg.Workers)), maxMapBlockBytes))}, nil
 }
 
-// failures are the records that no map could handle. The zero value has none.
-type failures struct {
-	lines int
-	first []string // a text for each of the first ones
+// A failureList collects the records that a map command could not process. The zero value is an empty list.
+type failureList struct {
+	total  int
+	listed []string // descriptions of the first maxListedFailures
 }
 
-// add notes a dead letter.
-func (f *failures) add(role, reason string, record []byte) {
-	if f.lines++; len(f.first) < failuresMax {
-		f.first = append(f.first, fmt.Sprintf("%s: %s: %s", role, reason, terminal.Truncate(string(record), failureShown)))
+// add counts a dead letter, and stores its description if the list is not full.
+func (f *failureList) add(role, reason string, record []byte) {
+	if f.total++; len(f.listed) < maxListedFailures {
+		f.listed = append(f.listed, fmt.Sprintf("%s: %s: %s", role, reason, terminal.Truncate(string(record), maxFailedLineWidth)))
 	}
 }
 
-// write lists the failures.
-func (f *failures) write(w io.Writer) {
-	for _, text := range f.first {
+// write prints the stored failures, and how many more there were.
+func (f *failureList) write(w io.Writer) {
+	for _, text := range f.listed {
 		fmt.Fprintln(w, terminal.Sanitize(text))
 	}
-	if more := f.lines - len(f.first); more > 0 {
-		fmt.Fprintf(w, "and %s more\n", count(uint64(more)))
+	if more := f.total - len(f.listed); more > 0 {
+		fmt.Fprintf(w, "and %s more\n", formatCount(uint64(more)))
 	}
 }

@@ -1,7 +1,7 @@
 //go:build browser
 
-// The tests that drive a browser have a build tag, because chromedp takes long to compile. Their names begin with TestPage, by which
-// .ci/tier selects them.
+// The tests that drive a browser have a build tag, because chromedp is slow to compile. Their names begin with
+// TestPage, which is how .ci/tier selects them.
 
 package cli
 
@@ -24,19 +24,19 @@ import (
 	"weir/node/servertest"
 )
 
-// browser is a tab of Debian's chromium.
-type browser struct {
+// A browserTab is a tab of Debian's chromium, with which a test operates a node's status page.
+type browserTab struct {
 	t   *testing.T
 	ctx context.Context
 }
 
-// open opens a page.
-func open(t *testing.T, url string) browser {
+// openPage starts a browser and loads url.
+func openPage(t *testing.T, url string) browserTab {
 	t.Helper()
 	tier.Need(t, "chromium")
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.WSURLReadTimeout(time.Minute))
 	if os.Getuid() == 0 {
-		options = append(options, chromedp.NoSandbox) // chromium has none for root
+		options = append(options, chromedp.NoSandbox) // Chromium's sandbox does not work for root.
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
@@ -44,20 +44,20 @@ func open(t *testing.T, url string) browser {
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
-	b := browser{t, ctx}
+	b := browserTab{t, ctx}
 	b.do(chromedp.Navigate(url))
 	return b
 }
 
-func (b browser) do(steps ...chromedp.Action[chromedp.Void]) {
+func (b browserTab) do(steps ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
 	if err := chromedp.Do(b.ctx, steps...); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-// text evaluates an expression, or what its promise becomes.
-func (b browser) text(expression string) string {
+// evaluate returns the string value of a JavaScript expression, after awaiting it if it is a promise.
+func (b browserTab) evaluate(expression string) string {
 	b.t.Helper()
 	text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](expression, chromedp.EvalAwaitPromise))
 	if err != nil {
@@ -66,40 +66,41 @@ func (b browser) text(expression string) string {
 	return text
 }
 
-// until returns when an expression is true.
-func (b browser) until(expression string) {
+// waitUntil waits until a JavaScript expression is true.
+func (b browserTab) waitUntil(expression string) {
 	b.t.Helper()
 	if _, err := chromedp.Run(b.ctx, chromedp.Poll[bool](expression, chromedp.WithPollingTimeout(time.Minute))); err != nil {
-		b.t.Fatalf("never true: %s: %v; the page says\n%s", expression, err, b.text("document.body.innerText"))
+		b.t.Fatalf("never true: %s: %v; the page says\n%s", expression, err, b.evaluate("document.body.innerText"))
 	}
 }
 
-// click clicks the first element of a selector whose text begins so, when there is one.
-func (b browser) click(selector, text string) {
+// click waits for an element that matches selector and whose text begins with text, and clicks the first one.
+func (b browserTab) click(selector, text string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.startsWith(%q) && (e.click(), true))`, selector, text))
+	b.waitUntil(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.startsWith(%q) && (e.click(), true))`, selector, text))
 }
 
-// shows returns when an element of a selector has a text.
-func (b browser) shows(selector, text string) {
+// waitForText waits until an element that matches selector contains text.
+func (b browserTab) waitForText(selector, text string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%q))`, selector, text))
+	b.waitUntil(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%q))`, selector, text))
 }
 
-func (b browser) useToken(token string) {
+func (b browserTab) useToken(token string) {
 	b.t.Helper()
-	b.until(`document.querySelector("#token") !== null`)
-	b.text(fmt.Sprintf(`document.querySelector("#token").value = %q; document.querySelector("form").requestSubmit(); ""`, token))
+	b.waitUntil(`document.querySelector("#token") !== null`)
+	b.evaluate(fmt.Sprintf(`document.querySelector("#token").value = %q; document.querySelector("form").requestSubmit(); ""`, token))
 }
 
-// accessible has axe-core check the page, wide and narrow, light and dark. The page must fit the width.
-func (b browser) accessible() {
+// checkAccessibility runs axe-core on the page in wide and narrow layouts and in light and dark mode. The page must not
+// overflow horizontally.
+func (b browserTab) checkAccessibility() {
 	b.t.Helper()
-	axe, err := os.ReadFile(filepath.Join(root, "node", "page", "testdata", "axe.min.js"))
+	axe, err := os.ReadFile(filepath.Join(repoRoot, "node", "page", "testdata", "axe.min.js"))
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	b.text(string(axe) + `; ""`)
+	b.evaluate(string(axe) + `; ""`)
 	for _, width := range []int64{390, 1280} {
 		for _, scheme := range []string{"dark", "light"} {
 			b.do(chromedp.EmulateViewport(width, 800))
@@ -107,8 +108,8 @@ func (b browser) accessible() {
 			if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, media); err != nil {
 				b.t.Fatal(err)
 			}
-			b.until(`document.querySelector(".role, .lane") !== null && document.documentElement.scrollWidth <= innerWidth`)
-			found := b.text(`axe.run().then((r) =>
+			b.waitUntil(`document.querySelector(".role, .lane") !== null && document.documentElement.scrollWidth <= innerWidth`)
+			found := b.evaluate(`axe.run().then((r) =>
 				r.passes.length > 10 ? r.violations.map((v) => v.help + ": " + v.nodes[0].html).join("\n") : "nothing to check")`)
 			if found != "" {
 				b.t.Errorf("%d pixels wide and %s, axe finds %s", width, scheme, found)
@@ -117,73 +118,74 @@ func (b browser) accessible() {
 	}
 }
 
-// With a token the page shows what jobs, letters, logs and records contain, and acts. It says when the quorum is lost.
-func TestPageActs(t *testing.T) {
+// TestPageActionsWithToken checks that, with a token, the page shows the contents of jobs, dead letters, logs and
+// records, and that its buttons work. The page must also report a lost quorum.
+func TestPageActionsWithToken(t *testing.T) {
 	tier.In(t, tier.E2E)
-	c := newContract(t)
-	c.ask("POST /v1/pipelines/p/jobs?id=bad&wait=1m", `"bad"`, 200, "failed")
-	c.ask("POST /v1/pipelines/p/jobs?id=slow", `"slow"`, 202, "slow")
-	c.ask("POST /v1/pipelines/p/jobs?id=large&wait=1m", `{"row":1234567890123456789}`, 200, "done")
-	page := open(t, belowAPath(t, c.url))
+	c := newContractClient(t)
+	c.expect("POST /v1/pipelines/p/jobs?id=bad&wait=1m", `"bad"`, 200, "failed")
+	c.expect("POST /v1/pipelines/p/jobs?id=slow", `"slow"`, 202, "slow")
+	c.expect("POST /v1/pipelines/p/jobs?id=large&wait=1m", `{"row":1234567890123456789}`, 200, "done")
+	page := openPage(t, startPrefixProxy(t, c.url))
 	page.useToken("wrong")
-	page.shows("[role=alert]", "the token is wrong")
+	page.waitForText("[role=alert]", "the token is wrong")
 	page.useToken(c.token)
 
 	page.click("[aria-label='Cancel slow']", "Cancel")
-	c.await("GET /v1/jobs/slow", `"state":"cancelled"`)
+	c.pollFor("GET /v1/jobs/slow", `"state":"cancelled"`)
 	page.click("[aria-label='Retry bad']", "Retry")
-	c.await("GET /v1/jobs/bad", `"attempt":2`)
+	c.pollFor("GET /v1/jobs/bad", `"attempt":2`)
 	page.click(".link", "bad")
-	page.shows("pre", `"bad"`)
+	page.waitForText("pre", `"bad"`)
 	page.click(".link", "large")
-	page.shows("pre", `{"row":1234567890123456789}`)
-	findJobs(c, page)
-	page.shows(".totals .bad", "2") // the dead letters of both attempts
+	page.waitForText("pre", `{"row":1234567890123456789}`)
+	checkJobSearch(c, page)
+	page.waitForText(".totals .bad", "2") // the dead letters of both attempts
 	page.click(".role", "clock")
 	page.click("summary", "Records to out")
-	page.shows("pre", "xxxxxxx")
+	page.waitForText("pre", "xxxxxxx")
 	page.click(".role", "work")
-	page.shows(".role", "2 dead letters")
-	page.shows(".letters", "2 dead letters:")
-	page.shows(".letters code", `"bad"`)
+	page.waitForText(".role", "2 dead letters")
+	page.waitForText(".letters", "2 dead letters:")
+	page.waitForText(".letters code", `"bad"`)
 	page.click("summary", "Log")
-	page.shows("pre", "n2 ")
+	page.waitForText("pre", "n2 ")
 	page.click("button", "Replay all")
-	page.shows(".said", "dead letters replayed")
+	page.waitForText(".said", "dead letters replayed")
 	page.click("button", "Pause")
-	page.shows(".why", "it is paused")
-	page.shows(".events", "is paused")
-	page.accessible()
+	page.waitForText(".why", "it is paused")
+	page.waitForText(".events", "is paused")
+	page.checkAccessibility()
 	page.click("button", "Resume")
-	page.shows("header .state", "running")
+	page.waitForText("header .state", "running")
 
 	c.kill(c.nodes[1:]...)
-	page.shows(".banner", "Data flows on")
-	page.text(`window.confirm = () => true; ""`)
+	page.waitForText(".banner", "Data flows on")
+	page.evaluate(`window.confirm = () => true; ""`)
 	page.click("[aria-label='Drain n1']", "Drain")
-	page.shows(".said", "--force")
+	page.waitForText(".said", "--force")
 }
 
-// findJobs submits more jobs than the page lists, and finds the older ones by their state and by their id.
-func findJobs(c *contract, page browser) {
+// checkJobSearch submits more jobs than the page lists, and finds the older ones by state and by ID.
+func checkJobSearch(c *contractClient, page browserTab) {
 	c.t.Helper()
 	for n := range 12 {
-		c.ask(fmt.Sprintf("POST /v1/pipelines/p/jobs?id=new-%d&wait=1m", n), "1", 200, "done")
+		c.expect(fmt.Sprintf("POST /v1/pipelines/p/jobs?id=new-%d&wait=1m", n), "1", 200, "done")
 	}
 	texts := func(selector, want string) {
 		c.t.Helper()
-		page.until(fmt.Sprintf(`[...document.querySelectorAll(%q)].map((e) => e.innerText).join() === %q`, selector, want))
+		page.waitUntil(fmt.Sprintf(`[...document.querySelectorAll(%q)].map((e) => e.innerText).join() === %q`, selector, want))
 	}
 	search := func(id string) {
-		page.text(fmt.Sprintf(`{ const e = document.querySelector(".jobs input"); e.value = %q; e.dispatchEvent(new Event("input")); "" }`, id))
+		page.evaluate(fmt.Sprintf(`{ const e = document.querySelector(".jobs input"); e.value = %q; e.dispatchEvent(new Event("input")); "" }`, id))
 	}
 	const counts = "all 15,scheduled 0,accepted 0,running 0,done 13,failed 1,timed out 0,cancelled 1"
 	texts("[aria-pressed]", counts)
-	page.shows(".jobs", "10 of 15 jobs")
+	page.waitForText(".jobs", "10 of 15 jobs")
 	search(" LARG")
 	texts(".link", "large")
 	search("<b>&state=done")
-	page.shows(".jobs", "No job matches")
+	page.waitForText(".jobs", "No job matches")
 	search("")
 	page.click("[aria-pressed]", "cancelled")
 	texts(".link", "slow")
@@ -193,44 +195,44 @@ func findJobs(c *contract, page browser) {
 	texts(".link", "new-1,new-0,bad,large,slow")
 	page.click("button", "Newer")
 	page.click("button", "Show more")
-	page.shows(".jobs", "15 of 15 jobs")
+	page.waitForText(".jobs", "15 of 15 jobs")
 
-	c.ask("POST /v1/pipelines/p/jobs/batch", `{"jobs":[{"id":"a","doc":1,"delay":"1h"},{"id":"b","doc":1,"delay":"1h"}]}`, 200, "scheduled")
+	c.expect("POST /v1/pipelines/p/jobs/batch", `{"jobs":[{"id":"a","doc":1,"delay":"1h"},{"id":"b","doc":1,"delay":"1h"}]}`, 200, "scheduled")
 	page.click("[aria-pressed]", "scheduled")
 	page.click("[aria-label='Run a']", "Run")
 	texts(".link", "b")
-	page.text(`window.confirm = () => true; ""`)
+	page.evaluate(`window.confirm = () => true; ""`)
 	page.click("button", "Cancel all of p")
-	page.shows(".said", "1 of 1 job cancelled")
+	page.waitForText(".said", "1 of 1 job cancelled")
 	page.click("[aria-pressed]", "all")
 }
 
-// The page shows a schedule, starts a run, and shows how it went.
+// TestPageRunsASchedule checks that the page shows a schedule, can start a run, and shows the run's outcome.
 func TestPageRunsASchedule(t *testing.T) {
 	tier.In(t, tier.E2E)
-	h := newHand(t, `
+	tc := newTestCluster(t, `
 pipeline: p
 graph: accept -> answer
 roles:
   accept: {tap: {jobs: {schedule: '0 3 29 2 *', zone: Europe/Berlin}}}
   answer: {sink: result}
 `, "n=accept answer")
-	node, addr := h.nodes[0], servertest.FreeAddr()
+	node, addr := tc.nodes[0], servertest.FreeAddr()
 	node.flags = []string{"--http", addr}
 	node.start()
-	h.until("a reader", func(st api.Status) bool { return readerOf(st) != "" })
-	page := open(t, "http://"+addr)
-	page.shows(".schedule", "0 3 29 2 * Europe/Berlin")
-	page.shows(".schedule", "Next run 20")
-	page.useToken(node.weir("token", "create", "test", "--can", "submit"))
+	tc.awaitStatus("a reader", func(st api.Status) bool { return jobReaderNode(st) != "" })
+	page := openPage(t, "http://"+addr)
+	page.waitForText(".schedule", "0 3 29 2 * Europe/Berlin")
+	page.waitForText(".schedule", "Next run 20")
+	page.useToken(node.runWeir("token", "create", "test", "--can", "submit"))
 	page.click("button", "Run now")
-	page.shows(".schedule tr", "done\ttriggered")
-	page.shows(".schedule", "Last success")
-	page.accessible()
+	page.waitForText(".schedule tr", "done\ttriggered")
+	page.waitForText(".schedule", "Last success")
+	page.checkAccessibility()
 }
 
-// farBehind has a tap that needs minutes for its file.
-const farBehind = `
+// laggingPipeline has a tap that takes minutes to read its file.
+const laggingPipeline = `
 pipeline: four
 graph: in -> work -> out
 roles:
@@ -239,29 +241,30 @@ roles:
   out:  {sink: {file: out.txt}}
 `
 
-// The page draws the graph of a running cluster with its totals and its lag, can be read by everybody, and shows that the leader was killed.
+// TestPage checks that the page shows the graph, totals and lag of a running cluster, that it is accessible, and that
+// it reports the death of the leader.
 func TestPage(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Figures)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	input := filepath.Join(t.TempDir(), "<img src=x>.txt")
 	if err := os.WriteFile(input, []byte(strings.Repeat("fifteen letters\n", 1<<18)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r, _ := upWhile(t, fmt.Sprintf(farBehind, input))
-	st := r.until("a leader other than the first node", func(st api.Status) bool {
-		return allServed(st) && st.Leader != "" && st.Leader != "in-1" && len(st.Voters) == 3
+	r, _ := startUpRun(t, fmt.Sprintf(laggingPipeline, input))
+	st := r.awaitStatus("a leader other than the first node", func(st api.Status) bool {
+		return isDelivering(st) && st.Leader != "" && st.Leader != "in-1" && len(st.Voters) == 3
 	})
-	page := open(t, r.addr)
-	page.until(`[...document.querySelectorAll(".role b")].map((b) => b.innerText).join() === "in,work,out"`)
-	page.until(`[...document.querySelectorAll(".rate")].filter((e) => parseInt(e.innerText) > 100).length === 2`)
-	page.until(`/^Read\s+[1-9][\d,]* records\s+[\d.]+ [KM]iB\s+Written\s+[1-9][\d,]* records\s+[\d.]+ KiB/.test(document.querySelector(".totals").innerText)`)
-	page.until(`/Calls of work\s+[1-9][\d,]*\s+\d+ repeated, 0 remembered/.test(document.querySelector(".totals").innerText)`)
-	page.shows(".lags", "% done with 4 MiB")
-	page.until(`document.querySelector(".lags progress") && !document.querySelector("header .behind")`)
+	page := openPage(t, r.addr)
+	page.waitUntil(`[...document.querySelectorAll(".role b")].map((b) => b.innerText).join() === "in,work,out"`)
+	page.waitUntil(`[...document.querySelectorAll(".rate")].filter((e) => parseInt(e.innerText) > 100).length === 2`)
+	page.waitUntil(`/^Read\s+[1-9][\d,]* records\s+[\d.]+ [KM]iB\s+Written\s+[1-9][\d,]* records\s+[\d.]+ KiB/.test(document.querySelector(".totals").innerText)`)
+	page.waitUntil(`/Calls of work\s+[1-9][\d,]*\s+\d+ repeated, 0 remembered/.test(document.querySelector(".totals").innerText)`)
+	page.waitForText(".lags", "% done with 4 MiB")
+	page.waitUntil(`document.querySelector(".lags progress") && !document.querySelector("header .behind")`)
 	page.click(".role", "in")
-	page.shows("[aria-label=Partitions]", "<img src=x>.txt")
+	page.waitForText("[aria-label=Partitions]", "<img src=x>.txt")
 
-	page.accessible()
+	page.checkAccessibility()
 
 	killed := time.Now()
 	for _, n := range st.Nodes {
@@ -271,22 +274,22 @@ func TestPage(t *testing.T) {
 			}
 		}
 	}
-	page.until(`document.querySelector("tr.suspect, tr.dead")?.innerText.startsWith("` + st.Leader + `")`)
+	page.waitUntil(`document.querySelector("tr.suspect, tr.dead")?.innerText.startsWith("` + st.Leader + `")`)
 	tier.AtMost(t, "a killed leader is on the page after", time.Since(killed), 10*time.Second)
-	page.shows(".banner", "Node "+st.Leader+" is dead.")
-	page.until(`/ leads in term /.test(document.querySelector(".top").innerText) && !document.querySelector(".top").innerText.includes("` + st.Leader + `")`)
+	page.waitForText(".banner", "Node "+st.Leader+" is dead.")
+	page.waitUntil(`/ leads in term /.test(document.querySelector(".top").innerText) && !document.querySelector(".top").innerText.includes("` + st.Leader + `")`)
 }
 
-// A page that is open while its node restarts goes on by itself.
-func TestPageOutlivesItsNode(t *testing.T) {
+// TestPageReconnectsAfterRestart checks that an open page recovers by itself when its node restarts.
+func TestPageReconnectsAfterRestart(t *testing.T) {
 	tier.In(t, tier.E2E)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	dir, addr := t.TempDir(), servertest.FreeAddr()
 	if err := os.WriteFile(filepath.Join(dir, "p.yaml"), []byte("pipeline: p\ngraph: in -> out\n"+
 		"roles: {in: {tap: {generate: {rate: 50, size: 10}}, records: line}, out: {sink: {discard: true}}}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	env := append(os.Environ(), "XDG_RUNTIME_DIR="+shortDir(t))
+	env := append(os.Environ(), "XDG_RUNTIME_DIR="+shortTempDir(t))
 	start := func() (end func()) {
 		node := exec.Command("weir", "start", "--file", "p.yaml", "--role", "in", "--role", "out", "--listen", "127.0.0.1:0", "--http", addr)
 		node.Dir, node.Env = dir, env
@@ -294,18 +297,18 @@ func TestPageOutlivesItsNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		return func() {
-			_ = node.Process.Kill() // it may have ended
+			_ = node.Process.Kill() // The process may have exited already.
 			_ = node.Wait()
 		}
 	}
 	end := start()
 	defer func() { end() }()
-	(&running{t: t, addr: "http://" + addr}).until("the pipeline runs", allServed)
-	page := open(t, "http://"+addr)
+	(&upRun{t: t, addr: "http://" + addr}).awaitStatus("the pipeline runs", isDelivering)
+	page := openPage(t, "http://"+addr)
 	const flows = `parseInt(document.querySelector(".rate")?.innerText) > 10 && !document.querySelector(".banner")`
-	page.until(flows)
+	page.waitUntil(flows)
 	end()
-	page.until(`document.querySelector(".banner")?.innerText.startsWith("This node does not answer")`)
+	page.waitUntil(`document.querySelector(".banner")?.innerText.startsWith("This node does not answer")`)
 	end = start()
-	page.until(flows)
+	page.waitUntil(flows)
 }

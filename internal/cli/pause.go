@@ -13,90 +13,94 @@ import (
 	"weir/node/api"
 )
 
-// idleAskWait is how long one request of pause --wait waits. After each, the user learns what is left.
-const idleAskWait = 5 * time.Second
+// idlePollTimeout is how long each long poll of "weir pause --wait" blocks. Between polls, the command prints what it
+// is still waiting for.
+const idlePollTimeout = 5 * time.Second
 
-func newPause() *cobra.Command {
-	var idle idleWait
-	cmd := pausing(&cobra.Command{
+// newPauseCommand returns "weir pause", which stops a pipeline's taps, or a single role, until "weir resume".
+func newPauseCommand() *cobra.Command {
+	var idle idleWaitFlags
+	cmd := setUpPauseCommand(&cobra.Command{
 		Use:   "pause PIPELINE[/ROLE]",
 		Short: "Pause a pipeline, or one of its roles",
 		Long: `pause PIPELINE stops the taps; records that were already read still flow to the sinks. pause PIPELINE/ROLE stops one
 role: it finishes its current records and takes no more, and backpressure then stops the upstream roles and the tap.
 The pause lasts until weir resume, even if nodes restart.`,
 		Example:           "  weir pause enrich\n  weir pause enrich/database",
-		ValidArgsFunction: completeNames(pausable),
+		ValidArgsFunction: completeNames(pipelineAndRoleNames),
 	}, "paused", &idle)
-	cmd.Flags().BoolVar(&idle.on, "wait", false, "return when nothing is in flight")
+	cmd.Flags().BoolVar(&idle.enabled, "wait", false, "return when nothing is in flight")
 	cmd.Flags().DurationVar(&idle.timeout, "timeout", 0, "with --wait, exit 124 after this `TIME`; the pause stays")
 	return cmd
 }
 
-func newResume() *cobra.Command {
-	return pausing(&cobra.Command{
+func newResumeCommand() *cobra.Command {
+	return setUpPauseCommand(&cobra.Command{
 		Use:               "resume PIPELINE[/ROLE]",
 		Short:             "Resume a pipeline, or one of its roles",
 		Long:              `resume PIPELINE ends the pause of its taps and of all its roles. resume PIPELINE/ROLE ends that of one role.`,
 		Example:           "  weir resume enrich",
-		ValidArgsFunction: completeNames(resumable),
-	}, "goes on", new(idleWait))
+		ValidArgsFunction: completeNames(pausedNames),
+	}, "goes on", new(idleWaitFlags))
 }
 
-// pausing completes pause and resume: both make the call of their name, and print done at the end.
-func pausing(cmd *cobra.Command, done string, idle *idleWait) *cobra.Command {
-	cmd.Args = takes(1, 1, "a pipeline, or a role of one as PIPELINE/ROLE, not %d arguments")
-	client := newClient(cmd, "")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		if err := idle.check(); err != nil {
+// setUpPauseCommand adds the arguments and RunE that pause and resume share. RunE posts to the API route that has the
+// subcommand's name, waits as idle specifies, and prints the target followed by doneText.
+func setUpPauseCommand(cmd *cobra.Command, doneText string, idle *idleWaitFlags) *cobra.Command {
+	cmd.Args = argsBetween(1, 1, "a pipeline, or a role of one as PIPELINE/ROLE, not %d arguments")
+	client := newNodeClient(cmd, "")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		if err := idle.validate(); err != nil {
 			return err
 		}
 		pipeline, role, _ := strings.Cut(args[0], "/")
 		if err := client.call(api.Path("POST /v1/pipelines/%s/%s?role=%s", pipeline, cmd.Name(), role), nil, nil); err != nil {
 			return err
 		}
-		if err := idle.await(client, args[0]); err != nil {
+		if err := idle.waitUntilIdle(client, args[0]); err != nil {
 			return err
 		}
-		return printf(cmd, "%s %s\n", args[0], done)
+		return printf(cmd, "%s %s\n", args[0], doneText)
 	})
 	return cmd
 }
 
-// idleWait holds the flags of pause.
-type idleWait struct {
-	on      bool
-	timeout time.Duration // 0: none
+// idleWaitFlags holds the flags with which "weir pause" waits until no records are in flight.
+type idleWaitFlags struct {
+	enabled bool          // --wait
+	timeout time.Duration // --timeout; 0 means no limit
 }
 
-func (w idleWait) check() error {
-	if !w.on && w.timeout != 0 && os.Getenv("WEIR_TIMEOUT") == "" { // The variable may be meant for other verbs.
+func (w idleWaitFlags) validate() error {
+	if !w.enabled && w.timeout != 0 && os.Getenv("WEIR_TIMEOUT") == "" { // The variable may be meant for other subcommands.
 		return exitcode.Errorf(exitcode.Usage, "--timeout limits a wait: add --wait")
 	}
 	return checkTimeout(w.timeout)
 }
 
-// await returns when a paused pipeline or role has nothing in flight.
-func (w idleWait) await(c *client, target string) error {
-	if !w.on {
+// waitUntilIdle blocks until the paused target, PIPELINE or PIPELINE/ROLE, has no records in flight. Without --wait it
+// returns immediately.
+func (w idleWaitFlags) waitUntilIdle(c *nodeClient, target string) error {
+	if !w.enabled {
 		return nil
 	}
 	pipeline, role, _ := strings.Cut(target, "/")
-	end := time.Now().Add(w.timeout)
-	for said := ""; ; {
-		wait := idleAskWait
+	deadline := time.Now().Add(w.timeout)
+	for lastReason := ""; ; {
+		wait := idlePollTimeout
 		if w.timeout > 0 {
-			wait = min(wait, time.Until(end))
+			wait = min(wait, time.Until(deadline))
 		}
-		var got api.Quiescence
-		err := c.call(api.Path("POST /v1/pipelines/%s/quiesce?role=%s&wait=%s", pipeline, role, wait.String()), nil, &got)
+		var resp api.Quiescence
+		err := c.call(api.Path("POST /v1/pipelines/%s/quiesce?role=%s&wait=%s", pipeline, role, wait.String()), nil, &resp)
 		switch {
-		case err != nil || got.Idle:
+		case err != nil || resp.Idle:
 			return err
-		case w.timeout > 0 && time.Now().After(end):
-			return exitcode.Errorf(exitcode.TimedOut, "%s is paused, but not idle after %s: %s", target, w.timeout, got.Reason)
-		case got.Reason != said:
-			said = got.Reason
-			fmt.Fprintln(c.cmd.ErrOrStderr(), "weir: waiting: "+terminal.Sanitize(said))
+		case w.timeout > 0 && time.Now().After(deadline):
+			return exitcode.Errorf(exitcode.TimedOut, "%s is paused, but not idle after %s: %s", target, w.timeout, resp.Reason)
+		case resp.Reason != lastReason:
+			lastReason = resp.Reason
+			fmt.Fprintln(c.cmd.ErrOrStderr(), "weir: waiting: "+terminal.Sanitize(lastReason))
 		}
 	}
 }

@@ -11,7 +11,9 @@ import (
 	"weir/node/api"
 )
 
-func newPeek() *cobra.Command {
+// newPeekCommand returns "weir peek", which prints a live sample of the records on an edge. To avoid slowing the
+// pipeline down, nodes skip and truncate records; the command counts those and reports them at the end.
+func newPeekCommand() *cobra.Command {
 	var limit int
 	cmd := &cobra.Command{
 		Use:   "peek FROM TO",
@@ -20,52 +22,53 @@ func newPeek() *cobra.Command {
 each node samples at most 1,280 records a second, and 4 KiB of each. At the end peek reports how many it skipped. A
 redelivered record is shown only once.`,
 		Example:           "  weir peek parser facebook\n  weir peek enrich/parser facebook --limit 10 --json\n  weir peek classify.big gpu",
-		Args:              takes(2, 2, "the two roles of an edge, as peek parser facebook, not %d arguments"),
+		Args:              argsBetween(2, 2, "the two roles of an edge, as peek parser facebook, not %d arguments"),
 		ValidArgsFunction: completeEdge,
 	}
-	client := newClient(cmd, "print a JSON object for each record, a line each, with the body as base64")
+	client := newNodeClient(cmd, "print a JSON object for each record, a line each, with the body as base64")
 	cmd.Flags().IntVar(&limit, "limit", 0, "stop after `NUMBER` lines (default: at Ctrl-C)")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if limit < 0 {
 			return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 or more", limit)
 		}
-		pipeline, from := splitName(args[0])
-		_, to := splitName(args[1])
-		var shown, missed, cut uint64
+		pipeline, from := splitQualifiedName(args[0])
+		_, to := splitQualifiedName(args[1])
+		var shown, missed, truncated uint64
 		lines := 0
 		out := cmd.OutOrStdout()
-		err := look(cmd.Context(), client.addr, "GET /v1/peek"+query(map[string]string{"pipeline": pipeline, "from": from, "to": to}), func(r api.Peeked) error {
+		err := followStream(cmd.Context(), client.addr, "GET /v1/peek"+encodeQuery(map[string]string{"pipeline": pipeline, "from": from, "to": to}), func(r api.Peeked) error {
 			missed += r.Missed
 			if r.ID == "" {
 				return nil
 			}
 			if shown++; r.Bytes > len(r.Body) {
-				cut++
+				truncated++
 			}
-			n, err := printPeeked(out, r, client.json, limit-lines)
+			n, err := printSampledRecord(out, r, client.asJSON, limit-lines)
 			if lines += n; err == nil && lines == limit {
-				return errEnough
+				return errLimitReached
 			}
 			return err
 		})
-		if missed+cut > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s shown, %s of them cut; %s more went by unseen\n", plural(shown, "record"),
-				count(cut), count(missed))
+		if missed+truncated > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s shown, %s of them cut; %s more went by unseen\n", formatPlural(shown, "record"),
+				formatCount(truncated), formatCount(missed))
 		}
 		return err
 	})
 	return cmd
 }
 
-// printPeeked prints a record and returns how many lines it was: most of them, or all where most is not above 0.
-func printPeeked(w io.Writer, r api.Peeked, asJSON bool, most int) (lines int, err error) {
+// printSampledRecord prints the lines of r and returns how many it printed. A record may be a block of many lines, of
+// which at most maxLines are printed if maxLines is positive. As JSON, a record counts as one line.
+func printSampledRecord(w io.Writer, r api.Peeked, asJSON bool, maxLines int) (lines int, err error) {
 	if asJSON {
 		return 1, writeJSON(w, r, false)
 	}
 	body, end := append(bytes.TrimSuffix(r.Body, []byte{'\n'}), '\n'), 0
 	for line := range bytes.Lines(body) {
 		end += len(line)
-		if lines++; lines == most {
+		if lines++; lines == maxLines {
 			break
 		}
 	}
@@ -73,7 +76,7 @@ func printPeeked(w io.Writer, r api.Peeked, asJSON bool, most int) (lines int, e
 	return lines, err
 }
 
-// completeEdge completes the two roles of an edge.
+// completeEdge completes each of the two role names that identify an edge.
 func completeEdge(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 1 {
 		return nil, cobra.ShellCompDirectiveNoFileComp

@@ -7,13 +7,13 @@ import (
 	"weir/node/api"
 )
 
-// A record may be a block of lines: --limit counts lines.
-func TestPeekedLines(t *testing.T) {
+// TestPeekLimitCountsLines checks that --limit counts lines rather than records, which may be blocks of lines.
+func TestPeekLimitCountsLines(t *testing.T) {
 	for _, tt := range []struct {
-		body  string
-		most  int
-		lines int
-		text  string
+		body     string
+		maxLines int
+		lines    int
+		text     string
 	}{
 		{"a\nb\nc\n", 2, 2, "a\nb\n"},
 		{"a\nb\nc\n", 5, 3, "a\nb\nc\n"},
@@ -22,9 +22,9 @@ func TestPeekedLines(t *testing.T) {
 		{"", 1, 1, "\n"},
 	} {
 		b := new(strings.Builder)
-		lines, err := printPeeked(b, api.Peeked{Body: []byte(tt.body)}, false, tt.most)
+		lines, err := printSampledRecord(b, api.Peeked{Body: []byte(tt.body)}, false, tt.maxLines)
 		if err != nil || lines != tt.lines || b.String() != tt.text {
-			t.Errorf("%q, at most %d: %d lines, %q, %v", tt.body, tt.most, lines, b, err)
+			t.Errorf("%q, at most %d: %d lines, %q, %v", tt.body, tt.maxLines, lines, b, err)
 		}
 	}
 }

@@ -26,32 +26,35 @@ import (
 	"weir/topology"
 )
 
-// pipeConfig is what `pipe` was asked to do.
+// pipeConfig holds the flags and arguments of "weir pipe".
 type pipeConfig struct {
-	joinConfig
+	remoteFlags
 	pipe.CommandLine
-	Procs     int // of each command at once
+	Procs     int // concurrent processes per command
 	Explain   bool
 	RecordMax bytesize.Bytes
 	Memory    bytesize.Bytes
 	LogLevel  slog.Level
 
-	nodeProcs int // Procs on each node of a cluster; 0: one for each of its CPUs
+	nodeProcs int // processes per command on each node of a cluster; 0 means one per CPU
 }
 
-// pipeGrace is how long `pipe` waits for its commands after an interrupt. They are killed after 2 s, but nothing ends a write to a
-// stdout that is not read.
-const pipeGrace = 3 * time.Second
+// pipeShutdownTimeout is how long "weir pipe" waits for its commands after an interrupt. The commands are killed after
+// 2 s, but nothing can interrupt a write to a stdout that nobody reads.
+const pipeShutdownTimeout = 3 * time.Second
 
-// recordMaxDefault is the most a line may hold, in bytes.
-const recordMaxDefault bytesize.Bytes = 1 << 20
+// defaultMaxRecordBytes is the default of --record-max, which limits the length of a line.
+const defaultMaxRecordBytes bytesize.Bytes = 1 << 20
 
-// procsMax is the most processes of a command at once: as many as a file may ask for (spec).
-const procsMax = 4096
+// maxProcs limits the concurrent processes of a command. It equals the limit in pipeline files.
+const maxProcs = 4096
 
-func newPipe() *cobra.Command {
+// newPipeCommand returns "weir pipe", a parallel replacement for a shell pipeline. pipe.SplitIntoParts divides the commands into
+// parts: those that treat each line independently run in parallel on blocks of lines, and the others run once over the
+// entire stream.
+func newPipeCommand() *cobra.Command {
 	cfg := pipeConfig{
-		Procs: platform.AvailableCPUs(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
+		Procs: platform.AvailableCPUs(), RecordMax: defaultMaxRecordBytes, Memory: defaultNodeMemory, LogLevel: slog.LevelWarn,
 	}
 	cmd := &cobra.Command{
 		Use:   "pipe 'CMD' ['CMD' ...]",
@@ -88,13 +91,13 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 	flags.BoolVar(&cfg.Explain, "explain", false, "show how each command would run, and run nothing")
 	flags.Var(&cfg.RecordMax, "record-max", "the longest line; after a longer one, a command runs as a single process")
 	flags.Var(&cfg.Memory, "memory", "the most memory for records in flight")
-	cfg.addJoin(flags)
-	cfg.addShip(flags)
-	addLogLevel(cmd, &cfg.LogLevel)
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cfg.addRemoteFlags(flags)
+	cfg.addShipFlag(flags)
+	addLogFlags(cmd, &cfg.LogLevel)
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		cfg.Commands = args
-		if cfg.Procs < 1 || cfg.Procs > procsMax {
-			return exitcode.Errorf(exitcode.Usage, "-j %d: choose 1 to %d", cfg.Procs, procsMax)
+		if cfg.Procs < 1 || cfg.Procs > maxProcs {
+			return exitcode.Errorf(exitcode.Usage, "-j %d: choose 1 to %d", cfg.Procs, maxProcs)
 		}
 		if *ordered && cfg.Unordered {
 			return exitcode.Errorf(exitcode.Usage, "--ordered and --unordered: leave one of both out")
@@ -114,56 +117,56 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		}
 		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
-		return cfg.onCluster(ctx, cmd.ErrOrStderr(), func(c *run.Cluster) error { return runPipe(ctx, cmd.ErrOrStderr(), cfg, c, parts) })
+		return cfg.withCluster(ctx, cmd.ErrOrStderr(), func(c *run.Cluster) error { return runPipe(ctx, cmd.ErrOrStderr(), cfg, c, parts) })
 	})
 	return cmd
 }
 
-// runPipe runs the parts from stdin to stdout. The cluster, which may be nil, runs the parallel ones.
-func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, c *run.Cluster, parts []pipe.Part) error {
-	each := pipe.Config{Procs: cfg.Procs, RecordMax: int(cfg.RecordMax), Memory: max(int64(cfg.Memory), memoryLeast)}
-	each.Log = slog.New(logHandler(stderr, cfg.LogLevel))
+// runPipe connects stdin to stdout through parts. If cluster is not nil, the parallel parts run there.
+func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, cluster *run.Cluster, parts []pipe.Part) error {
+	stepCfg := pipe.Config{Procs: cfg.Procs, RecordMax: int(cfg.RecordMax), Memory: max(int64(cfg.Memory), minNodeMemory)}
+	stepCfg.Log = slog.New(newLogHandler(stderr, cfg.LogLevel))
 	var steps []cmdchain.Step
-	if _, typed := terminal.WrapIfTerminal(os.Stdin).(terminal.SafeWriter); typed && parts[0].RunsOnce() {
+	if _, isTerminal := terminal.WrapIfTerminal(os.Stdin).(terminal.SafeWriter); isTerminal && parts[0].RunsOnce() {
 		steps = append(steps, cmdchain.CopyStep())
 	}
 	for _, part := range parts {
-		step, err := part.NewStep(each, c, cfg.nodeProcs, cfg.Ship)
+		step, err := part.NewStep(stepCfg, cluster, cfg.nodeProcs, cfg.Ship)
 		if err != nil {
 			return err
 		}
 		steps = append(steps, step)
 	}
-	ended := make(chan error, 1)                                              // length 1: nobody may wait any more
-	go func() { ended <- cmdchain.Run(ctx, os.Stdin, os.Stdout, steps...) }() // ended by ctx, or with this process
+	done := make(chan error, 1)                                              // buffered, since runPipe may have stopped waiting
+	go func() { done <- cmdchain.Run(ctx, os.Stdin, os.Stdout, steps...) }() // exits with ctx, or else with the process
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return err
 	case <-ctx.Done():
 	}
 	select {
-	case <-ended:
-	case <-time.After(pipeGrace):
+	case <-done:
+	case <-time.After(pipeShutdownTimeout):
 	}
 	return context.Cause(ctx)
 }
 
-// explainPipe writes a line for each stage.
+// explainPipe implements --explain. For each command, it writes a line that says how the command would run, and why.
 func explainPipe(w io.Writer, cfg pipeConfig, parts []pipe.Part) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, part := range parts {
-		how := "parallel"
+		mode := "parallel"
 		if part.RunsOnce() {
-			how = "once"
+			mode = "once"
 		} else if part.Unordered {
-			how = "parallel, unordered"
+			mode = "parallel, unordered"
 		}
-		for _, st := range part.Stages {
-			why := cmp.Or(st.Why, "it treats each line alone")
-			if st.Scope == shellcmd.Unknown && !slices.Contains(cfg.Each, st.Number) {
-				why = fmt.Sprintf("%s; give --whole %d if it needs all lines", cmp.Or(st.Why, "weir does not know it"), st.Number)
+		for _, stage := range part.Stages {
+			reason := cmp.Or(stage.Why, "it treats each line alone")
+			if stage.Scope == shellcmd.Unknown && !slices.Contains(cfg.Each, stage.Number) {
+				reason = fmt.Sprintf("%s; give --whole %d if it needs all lines", cmp.Or(stage.Why, "weir does not know it"), stage.Number)
 			}
-			fmt.Fprintf(table, "%d\t%s\t%s\t# %s\n", st.Number, how, terminal.Sanitize(strings.Join(strings.Fields(st.Text), " ")), terminal.Sanitize(why))
+			fmt.Fprintf(table, "%d\t%s\t%s\t# %s\n", stage.Number, mode, terminal.Sanitize(strings.Join(strings.Fields(stage.Text), " ")), terminal.Sanitize(reason))
 		}
 	}
 	return table.Flush()

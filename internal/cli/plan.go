@@ -15,7 +15,9 @@ import (
 	"weir/node/api"
 )
 
-func newPlan() *cobra.Command {
+// newPlanCommand returns "weir plan", the dry run of "weir apply". It compares a pipeline file with the pipeline in a
+// running cluster or, with --data-dir, with the earlier runs in a data directory.
+func newPlanCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "plan FILE",
 		Short: "Show what apply would change; exit 3 if there is a difference",
@@ -29,57 +31,58 @@ file, and exits 0 or 78.`,
 		Example: "  weir plan enrich.yaml\n  weir plan enrich.yaml --data-dir state",
 	}
 	dataDir := cmd.Flags().String("data-dir", "", "compare with the earlier runs in `DIR`; no environment variable sets this flag")
-	cmd.Flags().Lookup("data-dir").Annotations = map[string][]string{noVariable: {"WEIR_DATA_DIR is that of a node, whose cluster plan asks"}}
-	set := addSet(cmd.Flags())
-	revising(cmd, func(cmd *cobra.Command, addr string, _ *pipefile.File, r api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
-		err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan)
+	cmd.Flags().Lookup("data-dir").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_DATA_DIR is that of a node, whose cluster plan asks"}}
+	set := addSetFlag(cmd.Flags())
+	setUpRevisionCommand(cmd, func(cmd *cobra.Command, addr string, _ *pipefile.File, rev api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
+		err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan)
 		if err == nil && plan.Refused == "" && (plan.Version != plan.Next || len(plan.Changes)+len(plan.Lacks) > 0) {
 			err = exitcode.Wrap(exitcode.WouldChange, nil)
 		}
 		return plan, err
 	})
-	ofCluster := cmd.RunE
-	ofDir := verb(func(cmd *cobra.Command, args []string) error { return planRun(cmd, args[0], *dataDir, set) })
+	runOnCluster := cmd.RunE
+	runOnDataDir := wrapRunE(func(cmd *cobra.Command, args []string) error { return planAgainstDataDir(cmd, args[0], *dataDir, set) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *dataDir == "" && len(set) == 0 {
-			return ofCluster(cmd, args)
+			return runOnCluster(cmd, args)
 		}
-		return ofDir(cmd, args)
+		return runOnDataDir(cmd, args)
 	}
 	return cmd
 }
 
-// planRun shows the verdict that a run of a file would get in a data directory.
-func planRun(cmd *cobra.Command, path, dataDir string, set map[string]string) error {
+// planAgainstDataDir reports whether "weir run" or "weir up" could resume from dataDir with the pipeline file at path.
+// It prints the result in the same form as a cluster's plan.
+func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, set map[string]string) error {
 	if dataDir == "" {
 		return exitcode.Errorf(exitcode.Usage, "--set goes with --data-dir: in a cluster, each node has its own variables")
 	}
-	f, err := loadOnce(path, set, cmd.ErrOrStderr())
+	f, err := loadFileOrPipe(path, set, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
-	v, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine())
+	preview, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine())
 	if err != nil {
 		return err
 	}
 	text := fmt.Sprintf("pipeline %s can continue in %s\n", f.Pipeline.Name, dataDir)
-	for _, note := range v.Notes {
-		text += "  " + note + "\n"
+	for _, remark := range preview.Notes {
+		text += "  " + remark + "\n"
 	}
-	if v.Refusal != "" {
+	if preview.Refusal != "" {
 		text = ""
-		err = exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", dataDir, v.Refusal)
+		err = exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", dataDir, preview.Refusal)
 	}
-	answer := api.Plan{Pipeline: f.Pipeline.Name, Changes: []string{}, Lacks: []string{}, Notes: v.Notes}
-	answer.Refused = v.Refusal
-	answer.Unsafe = v.Refusal != ""
-	answer.NeedsFromStart = answer.Unsafe
-	asJSON, _ := cmd.Flags().GetBool("json") // revising has added the flag.
-	return cmp.Or((&client{cmd: cmd, json: asJSON}).print(answer, text), err)
+	result := api.Plan{Pipeline: f.Pipeline.Name, Changes: []string{}, Lacks: []string{}, Notes: preview.Notes}
+	result.Refused = preview.Refusal
+	result.Unsafe = preview.Refusal != ""
+	result.NeedsFromStart = result.Unsafe
+	asJSON, _ := cmd.Flags().GetBool("json") // setUpRevisionCommand has added the flag.
+	return cmp.Or((&nodeClient{cmd: cmd, asJSON: asJSON}).printResponse(result, text), err)
 }
 
-// planText shows a plan to a person.
-func planText(plan api.Plan) string {
+// formatPlan formats a plan: the change of version, the edits, any remarks, and what the nodes are missing.
+func formatPlan(plan api.Plan) string {
 	b := new(strings.Builder)
 	switch {
 	case plan.Version == plan.Next:
@@ -92,11 +95,11 @@ func planText(plan api.Plan) string {
 	for _, change := range plan.Changes {
 		fmt.Fprintf(b, "  %s\n", change)
 	}
-	for _, note := range plan.Notes {
-		fmt.Fprintln(b, note)
+	for _, remark := range plan.Notes {
+		fmt.Fprintln(b, remark)
 	}
-	for _, lack := range plan.Lacks {
-		fmt.Fprintln(b, lack)
+	for _, missing := range plan.Lacks {
+		fmt.Fprintln(b, missing)
 	}
 	return b.String()
 }

@@ -9,43 +9,43 @@ import (
 
 func TestProgressLine(t *testing.T) {
 	st := sampleStatus()
-	runs := progress{Pipeline: pipelineOf(st, "gosrc"), Status: st, Nodes: 8, PerSecond: 310_400.7, Took: 4200 * time.Millisecond}
-	waits := progress{Pipeline: pipelineOf(st, "other"), Nodes: 8, Took: time.Second}
-	stuck, idle, headless := waits, waits, runs
-	stuck.RecordsIn, idle.State, headless.Status = 1, "running", api.Status{}
-	sized := runs
+	running := runProgress{Pipeline: findPipeline(st, "gosrc"), Status: st, Nodes: 8, PerSecond: 310_400.7, Took: 4200 * time.Millisecond}
+	waiting := runProgress{Pipeline: findPipeline(st, "other"), Nodes: 8, Took: time.Second}
+	stuck, idle, leaderless := waiting, waiting, running
+	stuck.RecordsIn, idle.State, leaderless.Status = 1, "running", api.Status{}
+	sized := running
 	sized.Total, sized.BytesIn = 1000, 250
-	acked, endless := sized, runs
+	acked, unbounded := sized, running
 	acked.Input = api.Lag{Unit: "bytes", Behind: 801, Total: 1000, CatchUpSeconds: 90}
-	endless.Input = api.Lag{Unit: "entries", Behind: 5000, Far: true}
-	begins := progress{Pipeline: api.Pipeline{Name: "p"}, Nodes: 1}
+	unbounded.Input = api.Lag{Unit: "entries", Behind: 5000, Far: true}
+	starting := runProgress{Pipeline: api.Pipeline{Name: "p"}, Nodes: 1}
 	for _, tt := range []struct {
-		p     progress
+		p     runProgress
 		width int
 		want  string
 	}{
-		{runs, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 8.3 MiB  leader names-2"},
+		{running, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 8.3 MiB  leader names-2"},
 		{sized, 90, "gosrc  2,853,112 lines in  223,980 out  4s  25 % read, 13s left  310,400/s  held 8.3 MiB"},
 		{acked, 70, "gosrc  2,853,112 lines in  223,980 out  4s  19 % done, 1m30s left"},
-		{endless, 70, "gosrc  2,853,112 lines in  223,980 out  4s  5,000 entries behind"},
-		{runs, 79, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 8.3 MiB"},
-		{runs, 45, "gosrc  2,853,112 lines in  223,980 out  4s"},
-		{runs, 10, "gosrc"},
-		{headless, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 0 B  leader none"},
-		{begins, 79, "p  starting 1 node  0s"},
-		{waits, 79, "other  starting 8 nodes  1s"},
+		{unbounded, 70, "gosrc  2,853,112 lines in  223,980 out  4s  5,000 entries behind"},
+		{running, 79, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 8.3 MiB"},
+		{running, 45, "gosrc  2,853,112 lines in  223,980 out  4s"},
+		{running, 10, "gosrc"},
+		{leaderless, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 0 B  leader none"},
+		{starting, 79, "p  starting 1 node  0s"},
+		{waiting, 79, "other  starting 8 nodes  1s"},
 		{idle, 79, "other  nothing read yet on 8 nodes  1s"},
 		{stuck, 79, "other waits: nobody serves role b"},
 	} {
-		if got := tt.p.line(tt.width); got != tt.want {
+		if got := tt.p.formatLine(tt.width); got != tt.want {
 			t.Errorf("in %d characters got %s\nwant %s", tt.width, got, tt.want)
 		}
 	}
 }
 
-func TestUnits(t *testing.T) {
+func TestNumberFormatting(t *testing.T) {
 	for n, want := range map[uint64]string{0: "0", 999: "999", 1000: "1,000", 12345: "12,345", 1234567: "1,234,567"} {
-		if got := count(n); got != want {
+		if got := formatCount(n); got != want {
 			t.Errorf("count(%d) = %s, want %s", n, got, want)
 		}
 	}
@@ -55,7 +55,7 @@ func TestUnits(t *testing.T) {
 		}
 	}
 	for us, want := range map[int64]string{0: "-", 7: "7 µs", 1_200: "1.2 ms", 85_300: "85.3 ms", 1_250_000: "1.25 s"} {
-		if got := micros(us); got != want {
+		if got := formatMicros(us); got != want {
 			t.Errorf("micros(%d) = %s, want %s", us, got, want)
 		}
 	}

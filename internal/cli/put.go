@@ -23,7 +23,8 @@ import (
 	"weir/node/tap"
 )
 
-func newPut() *cobra.Command {
+// newPutCommand returns "weir put", which sends lines to a running pipeline that has a role with `tap: put`.
+func newPutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put PIPELINE[/ROLE] [FILE...]",
 		Short: "Send lines to a pipeline and wait until they are processed",
@@ -38,23 +39,23 @@ have been delivered too.
 The first Ctrl-C ends the input and waits for the records in flight. A second one stops the waiting.`,
 		Example:           "  tail -n 100 orders.jsonl | weir put enrich\n  weir put enrich/orders orders-*.jsonl",
 		ValidArgsFunction: completePut,
-		Args:              takes(1, math.MaxInt, "a pipeline, or the role of one that takes lines as PIPELINE/ROLE, and files"),
+		Args:              argsBetween(1, math.MaxInt, "a pipeline, or the role of one that takes lines as PIPELINE/ROLE, and files"),
 	}
-	client := newClient(cmd, "print JSON at the end")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		files, err := openAll(args[1:])
+	client := newNodeClient(cmd, "print JSON at the end")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		files, err := openInputFiles(args[1:])
 		if err != nil {
 			return err
 		}
-		p := putRun{con: terminal.NewConsole(cmd.ErrOrStderr())}
+		p := putSession{con: terminal.NewConsole(cmd.ErrOrStderr())}
 		err = p.run(cmd.Context(), client.addr, args[0], files)
-		return p.end(cmd.OutOrStdout(), client.json, err)
+		return p.reportResult(cmd.OutOrStdout(), client.asJSON, err)
 	})
 	return cmd
 }
 
-// openAll opens the files; none, or one called -: stdin.
-func openAll(paths []string) (files []*os.File, err error) {
+// openInputFiles opens the files at paths. The path "-" and an empty list stand for stdin.
+func openInputFiles(paths []string) (files []*os.File, err error) {
 	if len(paths) == 0 {
 		return []*os.File{os.Stdin}, nil
 	}
@@ -65,7 +66,7 @@ func openAll(paths []string) (files []*os.File, err error) {
 		}
 		f, err := os.Open(path)
 		if err == nil {
-			if info, stat := f.Stat(); stat == nil && info.IsDir() {
+			if info, statErr := f.Stat(); statErr == nil && info.IsDir() {
 				err = fmt.Errorf("%s is a directory: name the files in it", path)
 			}
 		}
@@ -77,70 +78,74 @@ func openAll(paths []string) (files []*os.File, err error) {
 	return files, nil
 }
 
-// putRun is one put.
-type putRun struct {
+// A putSession is one invocation of "weir put". It streams the input as the body of a single HTTP request, so the
+// pipeline's backpressure reaches the input. The response is a stream of progress updates, which count the lines that
+// the node has read and those that have been acked by the sinks.
+type putSession struct {
 	con         *terminal.Console
-	progress    api.Put     // the last that the node said
-	interrupted atomic.Bool // the input was ended by Ctrl-C
-	read        error       // why not all of the input could be read
+	progress    api.Put     // the node's latest update
+	interrupted atomic.Bool // set by the first Ctrl-C
+	readErr     error       // why the input could not be read completely
 }
 
-// run sends the files' lines to the pipeline or role of that name.
-func (p *putRun) run(ctx context.Context, addr, name string, files []*os.File) error {
+// run sends the lines of files to name, which is PIPELINE or PIPELINE/ROLE, and waits until they are acked. The first
+// signal ends the input but keeps waiting. The second one cancels the request.
+func (p *putSession) run(ctx context.Context, addr, name string, files []*os.File) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	body, feed := io.Pipe()
-	fed := make(chan error, 1) // length 1: nobody may look
-	go func() {                // ended by the input, or the pipe's end; where a terminal stays silent, with the process
-		err := copyLines(feed, files)
-		fed <- err
-		feed.CloseWithError(err)
+	body, bodyWriter := io.Pipe()
+	copied := make(chan error, 1) // buffered, since run may have returned
+	go func() {                   // exits at EOF or when the pipe is closed; if blocked on a terminal, only with the process
+		err := concatFiles(bodyWriter, files)
+		copied <- err
+		bodyWriter.CloseWithError(err)
 	}()
-	signals := make(chan os.Signal, 2) // length 2: the second must not get lost behind the first
+	signals := make(chan os.Signal, 2) // buffered, so that the second signal is not lost
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	done := make(chan struct{})
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer close(done)
 	defer signal.Stop(signals)
-	group.Go(func() { // ended by done
+	group.Go(func() { // exits when done is closed
 		for {
 			select {
 			case <-signals:
 				if p.interrupted.Swap(true) {
 					cancel(exitcode.ErrInterrupted)
 				}
-				feed.Close()
+				bodyWriter.Close()
 			case <-done:
 				return
 			}
 		}
 	})
-	said := false
-	err := flow(ctx, addr, putRoute(name, files), body, func(now api.Put) error {
-		if p.interrupted.Load() && !said {
-			said = true
+	notified := false
+	err := streamFromNode(ctx, addr, putRoute(name, files), body, func(update api.Put) error {
+		if p.interrupted.Load() && !notified {
+			notified = true
 			p.con.PrintLine("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
 		}
-		p.progress = now
-		p.con.SetProgress(fmt.Sprintf("%s: %s read, %s arrived", p.progress.Name, plural(p.progress.ReadL, "line"), count(p.progress.Lines)))
+		p.progress = update
+		p.con.SetProgress(fmt.Sprintf("%s: %s read, %s arrived", p.progress.Name, formatPlural(p.progress.ReadL, "line"), formatCount(p.progress.Lines)))
 		return nil
 	})
 	p.con.SetProgress("")
 	select {
-	case p.read = <-fed:
-		if errors.Is(p.read, io.ErrClosedPipe) { // we have closed it
-			p.read = nil
+	case p.readErr = <-copied:
+		if errors.Is(p.readErr, io.ErrClosedPipe) { // The signal handler has closed the pipe.
+			p.readErr = nil
 		}
-	default: // it waits for input that nobody wants any more
+	default: // The goroutine is blocked on input that is no longer needed.
 	}
 	return err
 }
 
-// putRoute says to whom the files go, and where their lines come from: of several files, which are one text, only the machine.
+// putRoute returns the API route that sends lines to name. Its query also describes their origin: the host, the number
+// of files and, if there is just one, its path.
 func putRoute(name string, files []*os.File) string {
 	pipeline, role, _ := strings.Cut(name, "/")
-	host, _ := os.Hostname() // Linux always has one
+	host, _ := os.Hostname() // never fails on Linux
 	q := map[string]string{"role": role, "host": host, "files": strconv.Itoa(len(files))}
 	if len(files) == 1 && files[0] != os.Stdin {
 		path, err := filepath.Abs(files[0].Name())
@@ -148,48 +153,49 @@ func putRoute(name string, files []*os.File) string {
 			q["path"] = path
 		}
 	}
-	return api.Path("POST /v1/pipelines/%s/records", pipeline) + query(q)
+	return api.Path("POST /v1/pipelines/%s/records", pipeline) + encodeQuery(q)
 }
 
-// end says how a put ended.
-func (p *putRun) end(w io.Writer, asJSON bool, err error) error {
+// reportResult prints the outcome, and returns the error that determines the exit code. err is the result of run.
+func (p *putSession) reportResult(w io.Writer, asJSON bool, err error) error {
 	progress := p.progress
 	if asJSON && progress.Name != "" {
 		if err := writeJSON(w, progress, false); err != nil {
 			return err
 		}
 	}
-	arrived := fmt.Sprintf("%s of %s that were read had arrived", count(progress.Lines), plural(progress.ReadL, "line"))
-	_, gone := errors.AsType[*api.UnreachableError](err)
+	arrived := fmt.Sprintf("%s of %s that were read had arrived", formatCount(progress.Lines), formatPlural(progress.ReadL, "line"))
+	_, unreachable := errors.AsType[*api.UnreachableError](err)
 	switch {
-	case p.read != nil:
-		return fmt.Errorf("%w: %s", p.read, arrived)
-	case progress.Name == "": // nothing has begun
+	case p.readErr != nil:
+		return fmt.Errorf("%w: %s", p.readErr, arrived)
+	case progress.Name == "": // The node has sent no update, so nothing was read.
 		return err
 	case errors.Is(err, exitcode.ErrInterrupted), err == nil && p.interrupted.Load():
 		return exitcode.Errorf(exitcode.Interrupted, "interrupted: %s", arrived)
-	case gone:
+	case unreachable:
 		return exitcode.Errorf(exitcode.Unreachable, "%w: %s", err, arrived)
 	case err != nil:
 		return fmt.Errorf("%w: %s", err, arrived)
 	case progress.Letters > 0:
 		return exitcode.Errorf(exitcode.Data, "%s put, of which came %s: weir dead list %s",
-			plural(progress.Lines, "line"), plural(uint64(progress.Letters), "dead letter"), strings.Split(progress.Name, "/")[0])
+			formatPlural(progress.Lines, "line"), formatPlural(uint64(progress.Letters), "dead letter"), strings.Split(progress.Name, "/")[0])
 	case asJSON:
 		return nil
 	}
-	_, err = fmt.Fprintf(w, "%s: %s arrived\n", progress.Name, plural(progress.Lines, "line"))
+	_, err = fmt.Fprintf(w, "%s: %s arrived\n", progress.Name, formatPlural(progress.Lines, "line"))
 	return err
 }
 
-// copyLines copies all files, and ends the last line of each that others follow.
-func copyLines(to io.Writer, files []*os.File) error {
+// concatFiles copies files to dst, decompressing them if necessary, and closes them. It adds a newline between two
+// files if the first does not end with one.
+func concatFiles(dst io.Writer, files []*os.File) error {
 	for i, f := range files {
-		end := &lastByte{Writer: to, last: '\n'}
-		_, err := io.Copy(end, tap.Text(f))
+		tracker := &lastByteWriter{Writer: dst, last: '\n'}
+		_, err := io.Copy(tracker, tap.Text(f))
 		f.Close()
-		if err == nil && end.last != '\n' && i < len(files)-1 {
-			_, err = to.Write([]byte{'\n'})
+		if err == nil && tracker.last != '\n' && i < len(files)-1 {
+			_, err = dst.Write([]byte{'\n'})
 		}
 		if err != nil {
 			return err
@@ -198,23 +204,23 @@ func copyLines(to io.Writer, files []*os.File) error {
 	return nil
 }
 
-// lastByte remembers the last byte that was written.
-type lastByte struct {
+// A lastByteWriter records the last byte that is written through it.
+type lastByteWriter struct {
 	io.Writer
 	last byte
 }
 
-func (w *lastByte) Write(b []byte) (int, error) {
+func (w *lastByteWriter) Write(b []byte) (int, error) {
 	if len(b) > 0 {
 		w.last = b[len(b)-1]
 	}
 	return w.Writer.Write(b)
 }
 
-// completePut completes a pipeline or role, then files.
+// completePut completes the first argument with pipelines and roles, and the others with file names.
 func completePut(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveDefault
 	}
-	return completeNames(pausable)(cmd, args, text)
+	return completeNames(pipelineAndRoleNames)(cmd, args, text)
 }

@@ -12,7 +12,8 @@ import (
 	"weir/node/api"
 )
 
-func newRemove() *cobra.Command {
+// newRemoveCommand returns "weir remove", which drains a pipeline and deletes it from the cluster.
+func newRemoveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove PIPELINE",
 		Short: "Drain a pipeline and remove it from the cluster",
@@ -23,102 +24,97 @@ not ended loses the lines that its program has not yet processed. Jobs that are 
 The read positions of the taps are deleted too, so the pipeline starts from the beginning if you apply it again.
 Starting a node with the pipeline's file creates the pipeline again. To replace its files too, use weir apply --from-start.`,
 		Example:           "  weir remove enrich",
-		Args:              takes(1, 1, "a pipeline, not %d arguments"),
+		Args:              argsBetween(1, 1, "a pipeline, not %d arguments"),
 		ValidArgsFunction: completeNames(pipelineNames),
 	}
-	client := newClient(cmd, "")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		at, err := nodeAt(cmd.Context(), client.addr)
+	client := newNodeClient(cmd, "")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		addr, err := resolveNodeAddr(cmd.Context(), client.addr)
 		if err != nil {
 			return err
 		}
-		r, err := remove(cmd, at, api.Remove{Name: args[0]})
+		removed, err := removePipeline(cmd, addr, api.Remove{Name: args[0]})
 		if err != nil {
 			return err
 		}
-		text := r.Name + " is removed"
-		if r.Letters > 0 {
-			text += fmt.Sprintf("; %s stay: weir dead list %s", plural(uint64(r.Letters), "dead letter"), r.Name)
+		text := removed.Name + " is removed"
+		if removed.Letters > 0 {
+			text += fmt.Sprintf("; %s stay: weir dead list %s", formatPlural(uint64(removed.Letters), "dead letter"), removed.Name)
 		}
 		return printf(cmd, "%s\n", text)
 	})
 	return cmd
 }
 
-// remove removes a pipeline, says what is lost with it, and waits for its end.
-func remove(cmd *cobra.Command, at string, what api.Remove) (api.Removed, error) {
+// removePipeline starts the removal of a pipeline, prints what will be lost with it, and waits until the cluster has
+// deleted it.
+func removePipeline(cmd *cobra.Command, addr string, req api.Remove) (api.Removed, error) {
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
-	status := statusToTheEnd(ctx, at)
-	var r api.Removed
-	route := api.Path("DELETE /v1/pipelines/%s", what.Name)
-	if what.Abandon {
+	getStatus := newStatusFetcher(ctx, addr)
+	var removed api.Removed
+	route := api.Path("DELETE /v1/pipelines/%s", req.Name)
+	if req.Abandon {
 		route += "?abandon=true"
 	}
-	if err := call(cmd.Context(), at, route, nil, &r); err != nil {
-		return r, err
+	if err := callNode(cmd.Context(), addr, route, nil, &removed); err != nil {
+		return removed, err
 	}
 	con := terminal.NewConsole(cmd.ErrOrStderr())
-	if r.Partitions > 0 {
-		con.PrintLine(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
+	if removed.Partitions > 0 {
+		con.PrintLine(fmt.Sprintf("weir: how far %s is read will be forgotten", formatPlural(uint64(removed.Partitions), "input")))
 	}
-	if r.Jobs > 0 {
-		con.PrintLine(fmt.Sprintf("weir: %s will be dropped", plural(uint64(r.Jobs), "waiting job")))
+	if removed.Jobs > 0 {
+		con.PrintLine(fmt.Sprintf("weir: %s will be dropped", formatPlural(uint64(removed.Jobs), "waiting job")))
 	}
-	for _, role := range r.Lose {
+	for _, role := range removed.Lose {
 		con.PrintLine(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
 	}
-	return r, awaitRemoved(cmd.Context(), con, status, r.Name)
+	return removed, waitForRemoval(cmd.Context(), con, getStatus, removed.Name)
 }
 
-// statusToTheEnd returns a function that gets a node's status. After the node's end it gives the last one, once. The nodes of weir run
-// and weir up end with their pipeline. The caller must end ctx.
-func statusToTheEnd(ctx context.Context, addr string) func() (api.Status, error) {
-	asked, cancel := context.WithCancel(ctx)
-	late := time.AfterFunc(lastStatusWait, cancel)
-	atEnd, _ := api.AtEnd(asked, addr) // Without it, the end of the node is an error.
-	late.Stop()
+// newStatusFetcher returns a function that fetches the status from the node at addr, and that still succeeds once after
+// the node has exited. That matters because the nodes of "weir run" and "weir up" exit together with their pipeline.
+// newStatusFetcher therefore subscribes in advance to the node's final status. The caller must cancel ctx.
+func newStatusFetcher(ctx context.Context, addr string) func() (api.Status, error) {
+	finalCtx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(finalStatusTimeout, cancel)
+	awaitFinal, _ := api.AtEnd(finalCtx, addr) // If this fails, the node's exit is reported as an error.
+	timer.Stop()
 	return func() (api.Status, error) {
 		st, err := api.Get(ctx, addr)
-		if err == nil || atEnd == nil {
+		if err == nil || awaitFinal == nil {
 			return st, err
 		}
-		defer time.AfterFunc(lastStatusWait, cancel).Stop()
-		last, lastErr := atEnd()
-		atEnd = nil
-		if lastErr != nil || last.Cluster == "" {
+		defer time.AfterFunc(finalStatusTimeout, cancel).Stop()
+		final, finalErr := awaitFinal()
+		awaitFinal = nil
+		if finalErr != nil || final.Cluster == "" {
 			return st, err
 		}
-		return last, nil
+		return final, nil
 	}
 }
 
-// lastStatusWait is how long a node may need to take the question for its last status, and to answer it.
-const lastStatusWait = 5 * time.Second
+// finalStatusTimeout bounds the time that a node takes to accept the subscription to its final status, and later to
+// deliver that status.
+const finalStatusTimeout = 5 * time.Second
 
-// awaitRemoved watches a pipeline end until the cluster has forgotten it.
-func awaitRemoved(ctx context.Context, con *terminal.Console, status func() (api.Status, error), name string) error {
+// waitForRemoval polls the status, and shows the progress, until the named pipeline no longer exists.
+func waitForRemoval(ctx context.Context, con *terminal.Console, getStatus func() (api.Status, error), name string) error {
 	defer con.SetProgress("")
 	for start := time.Now(); ; {
-		st, err := status()
+		st, err := getStatus()
 		if err != nil {
 			return fmt.Errorf("%w; %s ends all the same", err, name)
 		}
-		p := pipelineOf(st, name)
+		p := findPipeline(st, name)
 		if p.State == "" {
 			return nil
 		}
 		con.SetProgress(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
-		if wait.Sleep(ctx, drainLook) != nil {
+		if wait.Sleep(ctx, drainPollInterval) != nil {
 			return context.Cause(ctx)
 		}
 	}
-}
-
-// pipelineNames are the pipelines.
-func pipelineNames(st api.Status) (names []string) {
-	for _, p := range st.Pipelines {
-		names = append(names, p.Name)
-	}
-	return names
 }

@@ -21,8 +21,11 @@ import (
 	"weir/node/admin"
 )
 
-func newRun(funcs node.Funcs) *cobra.Command {
-	v := newRunVerb(funcs)
+// newRunCommand returns "weir run", which runs an entire pipeline until its input ends. By default a single node in
+// this process serves all roles. With --join or --on, that node keeps the taps, sinks and Go roles, and other machines
+// serve the rest.
+func newRunCommand(funcs node.Funcs) *cobra.Command {
+	r := newPipelineRunner(funcs)
 	cmd := &cobra.Command{
 		Use:   "run FILE",
 		Short: "Run a whole pipeline in this process",
@@ -51,40 +54,40 @@ can resume on any cluster.`,
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
 	}
-	var machines joinConfig
-	var dry dryFlags
-	v.addFlags(cmd)
-	dry.add(cmd)
-	machines.addJoin(cmd.Flags())
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		if err := dry.check(cmd); err != nil {
+	var remote remoteFlags
+	var dry dryRunFlags
+	r.addFlags(cmd)
+	dry.addFlags(cmd)
+	remote.addRemoteFlags(cmd.Flags())
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		if err := dry.validate(cmd); err != nil {
 			return err
 		}
-		v.Limit = int64(dry.limit)
-		if dry.on && v.FromStart {
+		r.Limit = int64(dry.limit)
+		if dry.enabled && r.FromStart {
 			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --from-start: leave one out")
 		}
-		if dry.on && len(v.Forget) > 0 {
+		if dry.enabled && len(r.Forget) > 0 {
 			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --forget, since it uses no remembered answers: leave one out")
 		}
-		return v.guard(cmd, args[0], func(ctx context.Context) error {
-			if machines.elsewhere() != "" {
-				return v.run(ctx, machines)
+		return r.runWithTimeout(cmd, args[0], func(ctx context.Context) error {
+			if remote.remoteFlagName() != "" {
+				return r.run(ctx, remote)
 			}
-			if _, err := givenSecret(machines.SecretFD); err != nil { // no program shall find it
+			if _, err := takeInheritedSecret(remote.SecretFD); err != nil { // Consume the secret, so that no program inherits it.
 				return err
 			}
-			if dry.on {
-				return dry.run(ctx, v)
+			if dry.enabled {
+				return dry.run(ctx, r)
 			}
-			return v.run(ctx, machines)
+			return r.run(ctx, remote)
 		})
 	})
 	return cmd
 }
 
-// isRegular reports whether w is a regular file.
-func isRegular(w io.Writer) bool {
+// isRegularFile reports whether w is a regular file.
+func isRegularFile(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
 		return false
@@ -93,66 +96,68 @@ func isRegular(w io.Writer) bool {
 	return err == nil && fi.Mode().IsRegular()
 }
 
-// run runs the pipeline of the file to its end, in this process or on the machines.
-func (v *runVerb) run(ctx context.Context, machines joinConfig) error {
-	began := time.Now()
-	f, err := loadOnce(v.File, v.Set, v.con.Out)
+// run runs the pipeline file to completion, in this process or on the machines that remote names.
+func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
+	startedAt := time.Now()
+	f, err := loadFileOrPipe(r.File, r.Set, r.con.Out)
 	if err != nil {
 		return err
 	}
-	way := plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: v.DataDir != "", Memory: int64(v.Memory), Prune: true}
-	own := plan.LocalNode{ID: datadir.RunNodeID}
-	if flag := machines.elsewhere(); flag != "" {
-		if err := v.checkElsewhere(f, flag); err != nil {
+	mode := plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: r.DataDir != "", Memory: int64(r.Memory), Prune: true}
+	local := plan.LocalNode{ID: datadir.RunNodeID}
+	if flag := remote.remoteFlagName(); flag != "" {
+		if err := r.checkRemoteRun(f, flag); err != nil {
 			return err
 		}
-		way = plan.RunMode{Place: plan.RemoteCluster, Machine: way.Machine, DataDir: way.DataDir}
-		own.ID = callerdir.NodeName
-		if !way.DataDir {
-			way.RunName, way.Spread = run.UniquePipelineName(f.Pipeline.Name), true
-			own.ID = way.RunName
+		mode = plan.RunMode{Place: plan.RemoteCluster, Machine: mode.Machine, DataDir: mode.DataDir}
+		local.ID = callerdir.NodeName
+		if !mode.DataDir {
+			mode.RunName, mode.Spread = run.UniquePipelineName(f.Pipeline.Name), true
+			local.ID = mode.RunName
 		}
 	}
-	cfg := session.Config{Plan: plan.New(f, way), Name: f.Pipeline.Name, Nodes: []plan.LocalNode{own}, Began: began}
-	if err := tell(v.con.Out, cfg.Plan.ResumeProblems()); err != nil {
+	cfg := session.Config{Plan: plan.New(f, mode), Name: f.Pipeline.Name, Nodes: []plan.LocalNode{local}, Began: startedAt}
+	if err := reportProblems(r.con.Out, cfg.Plan.ResumeProblems()); err != nil {
 		return err
 	}
-	return v.inSession(cfg, func(s *session.Session) error {
-		prints, typed := usesStdio(s.Plan.File()) // Progress and summary keep out of the way of records.
-		v.quiet, v.meter.bars = prints, true
-		v.con.Live = v.con.Live && !typed && (!prints || isRegular(v.stdout))
-		ctx, stop := drainOnSignal(ctx, false, v.abandon)
+	return r.withSession(cfg, func(s *session.Session) error {
+		// Progress and summary must not get mixed up with records on the terminal.
+		usesStdout, readsTerminal := stdioUsage(s.Plan.File())
+		r.quiet, r.meter.showBars = usesStdout, true
+		r.con.Live = r.con.Live && !readsTerminal && (!usesStdout || isRegularFile(r.stdout))
+		ctx, stop := drainOnSignal(ctx, false, r.cleanUpForExit)
 		defer stop()
-		if way.Place == plan.SingleNode {
-			return s.RunInProcess(ctx, v.ownNode())
+		if mode.Place == plan.SingleNode {
+			return s.RunInProcess(ctx, r.localNodeConfig())
 		}
 		defer s.NotifyOnInterrupt(ctx)()
-		return machines.onCluster(ctx, v.con, func(at *run.Cluster) error { return s.RunOnCluster(ctx, v.ownNode(), *at) })
+		return remote.withCluster(ctx, r.con, func(cluster *run.Cluster) error { return s.RunOnCluster(ctx, r.localNodeConfig(), *cluster) })
 	})
 }
 
-// ownNode is what the flags say of the node in this process.
-func (v *runVerb) ownNode() run.Config {
-	book := admin.NewLogbook(logHandler(v.con, v.LogLevel))
-	own := node.Config{Memory: int64(v.Memory), HTTP: v.HTTP, Log: slog.New(book), Logbook: book}
-	if v.DataDir != "" {
-		own.Broken = func(err error) {
-			v.abandon()
-			exitBroken(v.con, err)
+// localNodeConfig returns the configuration of the node in this process, as the flags specify it.
+func (r *pipelineRunner) localNodeConfig() run.Config {
+	logBuffer := admin.NewLogbook(newLogHandler(r.con, r.LogLevel))
+	cfg := node.Config{Memory: int64(r.Memory), HTTP: r.HTTP, Log: slog.New(logBuffer), Logbook: logBuffer}
+	if r.DataDir != "" {
+		cfg.Broken = func(err error) {
+			r.cleanUpForExit()
+			exitOnDiskFailure(r.con, err)
 		}
 	}
-	return run.Config{Node: own, Env: assemble.Env{Funcs: v.Funcs}}
+	return run.Config{Node: cfg, Env: assemble.Env{Funcs: r.Funcs}}
 }
 
-// checkElsewhere refuses flags and taps that need a pipeline which stays in its cluster. flag names the other machines.
-func (v *runVerb) checkElsewhere(f *pipefile.File, flag string) error {
-	if v.Submit != "" {
+// checkRemoteRun rejects the flags and taps that need a pipeline with a permanent name in its cluster, which a remote
+// run does not have. flag is "--join" or "--on", for the message.
+func (r *pipelineRunner) checkRemoteRun(f *pipefile.File, flag string) error {
+	if r.Submit != "" {
 		return exitcode.Errorf(exitcode.Usage, "--submit does not go with %s: use weir apply --ship, and then weir submit", flag)
 	}
-	for _, r := range f.Pipeline.Roles {
-		if r.Jobs != nil || r.Put {
+	for _, role := range f.Pipeline.Roles {
+		if role.Jobs != nil || role.Put {
 			return exitcode.Errorf(exitcode.Usage, "role %s takes what others send to the pipeline, which has no lasting name with %s: use weir apply --ship",
-				r.Name, flag)
+				role.Name, flag)
 		}
 	}
 	return nil

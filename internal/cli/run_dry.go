@@ -13,55 +13,57 @@ import (
 	"weir/internal/run/dryrun"
 )
 
-// dryLimit is how many lines of each tap a dry run reads by default.
-const dryLimit = 10
+// defaultDryRunLimit is how many lines a dry run reads from each tap if --limit is not given.
+const defaultDryRunLimit = 10
 
-// dryFlags are the flags of a dry run. Any other run may have a limit too.
-type dryFlags struct {
-	on    bool
-	limit int
+// dryRunFlags holds the flags of "weir run --dry", which sends a few lines through the pipeline and prints the records
+// on each edge, without opening a sink or storing anything.
+type dryRunFlags struct {
+	enabled bool // --dry
+	limit   int  // --limit, which also applies to normal runs; 0 means no limit
 }
 
-func (d *dryFlags) add(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&d.on, "dry", false, "show the first records on each edge; store no position and write to no sink")
+func (d *dryRunFlags) addFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&d.enabled, "dry", false, "show the first records on each edge; store no position and write to no sink")
 	cmd.Flags().IntVar(&d.limit, "limit", 0, "read only the next `NUMBER` lines of each tap (default all, or 10 with --dry)")
 }
 
-func (d *dryFlags) check(cmd *cobra.Command) error {
-	switch given := cmd.Flags().Changed("limit"); {
-	case d.on && !given:
-		d.limit = dryLimit
-	case d.on && (d.limit < 1 || d.limit > dryrun.MaxLimit):
+// validate checks --limit and applies its default, and rejects the flags that conflict with --dry.
+func (d *dryRunFlags) validate(cmd *cobra.Command) error {
+	switch hasLimit := cmd.Flags().Changed("limit"); {
+	case d.enabled && !hasLimit:
+		d.limit = defaultDryRunLimit
+	case d.enabled && (d.limit < 1 || d.limit > dryrun.MaxLimit):
 		return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 to %d", d.limit, dryrun.MaxLimit)
-	case given && d.limit < 1:
+	case hasLimit && d.limit < 1:
 		return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 or more", d.limit)
 	}
 	for _, flag := range []string{"join", "on", "submit", "replay-dead", "http", "json"} {
-		if d.on && cmd.Flags().Changed(flag) {
+		if d.enabled && cmd.Flags().Changed(flag) {
 			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --%s: leave one out", flag)
 		}
 	}
 	return nil
 }
 
-// run makes a dry run, and prints its report.
-func (d *dryFlags) run(ctx context.Context, cfg *runVerb) error {
-	f, err := loadOnce(cfg.File, cfg.Set, cfg.con.Out)
+// run performs the dry run and prints its report.
+func (d *dryRunFlags) run(ctx context.Context, cfg *pipelineRunner) error {
+	f, err := loadFileOrPipe(cfg.File, cfg.Set, cfg.con.Out)
 	if err != nil {
 		return err
 	}
 	ctx, stop := drainOnSignal(ctx, false, func() {})
 	defer stop()
-	log := slog.New(logHandler(cfg.con, cfg.LogLevel))
+	log := slog.New(newLogHandler(cfg.con, cfg.LogLevel))
 	report, err := dryrun.Run(ctx, f, dryrun.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
 	if report == nil {
 		return err
 	}
-	_, unwritten := io.WriteString(cfg.stdout, report.String())
+	_, writeErr := io.WriteString(cfg.stdout, report.String())
 	if cfg.DataDir != "" {
 		fmt.Fprintf(cfg.con.Out, "weir: a dry run does not open --data-dir %s, so it may show records that earlier runs have read\n", cfg.DataDir)
 	} else if failed := report.FailedRoles(); err == nil && len(failed) > 0 {
 		err = exitcode.Errorf(exitcode.Data, "role %s cannot process some records, which would stop a run without --data-dir", failed[0])
 	}
-	return cmp.Or(err, unwritten)
+	return cmp.Or(err, writeErr)
 }

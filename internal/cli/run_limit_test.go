@@ -8,11 +8,11 @@ import (
 	"weir/internal/tier"
 )
 
-// TestLimitOfEachTap reads each tap that resumes in portions. In the second one, the program kills weir when the sink has some of the
-// portion's lines, so the third run must cut the same block again.
+// TestLimitOfEachTap reads each resumable tap in several runs with --limit. During the second run, the program kills
+// weir when the sink has some of that run's lines, so the third run must reproduce the same block boundaries.
 func TestLimitOfEachTap(t *testing.T) {
 	tier.In(t, tier.E2E)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	const file = `
 pipeline: p
 graph: |
@@ -26,7 +26,7 @@ roles:
 `
 	for name, open := range allTapCases(t) {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, "all=in out") // Its node is never started.
+			r := newConnectorRig(t, "all=in out") // The node is never started.
 			role, add := open(r)
 			traits, _ := r.traits(role, "discard")
 			if !traits.Resumes || strings.HasSuffix(name, "librdkafka") {
@@ -34,20 +34,20 @@ roles:
 			}
 			add(0, 40)
 			r.writeFile("weir.yaml", fmt.Sprintf(file, role))
-			portion := func(limit, least, most int) {
+			runLimited := func(limit, minLines, maxLines int) {
 				t.Helper()
-				said, code := r.weir("run", "weir.yaml", "--data-dir", "state", "--limit", fmt.Sprint(limit))
-				arrived := r.fileArrivals("out.txt")
-				if code != 0 || len(arrived) < least || len(arrived) > most || distinctLines(arrived) != len(arrived) {
+				output, code := r.runWeir("run", "weir.yaml", "--data-dir", "state", "--limit", fmt.Sprint(limit))
+				arrived := r.readStoredLines("out.txt")
+				if code != 0 || len(arrived) < minLines || len(arrived) > maxLines || distinctLines(arrived) != len(arrived) {
 					t.Fatalf("%d lines, of which %d differ, want %d to %d; exit code %d:\n%s",
-						len(arrived), distinctLines(arrived), least, most, code, said)
+						len(arrived), distinctLines(arrived), minLines, maxLines, code, output)
 				}
 			}
-			portion(7, 7, 7)
+			runLimited(7, 7, 7)
 			r.writeFile("kill", "")
-			r.weir("run", "weir.yaml", "--data-dir", "state", "--limit", "11")
-			portion(20, 27, 27+11) // The killed run may have read other partitions than this one.
-			portion(13, 40, 40)
+			r.runWeir("run", "weir.yaml", "--data-dir", "state", "--limit", "11")
+			runLimited(20, 27, 27+11) // The killed run may have read different partitions than this one.
+			runLimited(13, 40, 40)
 		})
 	}
 }

@@ -32,72 +32,74 @@ import (
 	"weir/topology"
 )
 
-// reportWait is how long a run that hangs after its timeout may take to say so.
-const reportWait = time.Second
+// timeoutReportGrace is how long a run that hangs past its --timeout may take to print the report before it exits.
+const timeoutReportGrace = time.Second
 
-// runVerb is `run` or `up`: what it was asked to do, and what shows how its session goes.
-type runVerb struct {
+// A pipelineRunner is the part that "weir run" and "weir up" share. Both run one pipeline file to completion inside a
+// session.Session, which manages the data directory and monitors the run. The pipelineRunner holds the flags, opens the
+// session, and displays what the session reports: its messages, its progress and its summary.
+type pipelineRunner struct {
 	File      string
 	Set       map[string]string
-	HTTP      api.TCP       // of the first node
-	DataDir   string        // "": nothing is kept
-	KillAfter time.Duration // 0: nobody is killed
+	HTTP      api.TCP       // the listener of the first node
+	DataDir   string        // empty means that nothing is persisted
+	KillAfter time.Duration // --kill-orchestrator; 0 means never
 	Voters    int
-	Memory    bytesize.Bytes // of each node
+	Memory    bytesize.Bytes // per node
 	LogLevel  slog.Level
 	JSON      bool
-	Submit    string // the document of the one job to do; "": the run ends with its taps
+	Submit    string // the document of a single job to run; empty means run until the taps end
 
 	ReplayDead bool
 	FromStart  bool
-	Limit      int64 // lines of each tap; 0: all
+	Limit      int64 // lines to read from each tap; 0 means all
 	Forget     []string
 	Funcs      node.Funcs
 
-	again bool // DataDir is that of an earlier run
-	files bool // each record is a whole file: there are no lines to count
-	quiet bool // there is a summary only if it tells of dead letters
+	resumed         bool // DataDir contains an earlier run
+	recordsAreFiles bool // each record is an entire file, so there are no lines to count
+	quiet           bool // print the summary only if it concerns dead letters
 
 	stdout   io.Writer
 	con      *terminal.Console
 	watchdog session.Watchdog
-	meter    meter
+	meter    progressMeter
 }
 
-func newRunVerb(funcs node.Funcs) *runVerb {
-	return &runVerb{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelWarn}
+func newPipelineRunner(funcs node.Funcs) *pipelineRunner {
+	return &pipelineRunner{Funcs: funcs, Memory: defaultNodeMemory, LogLevel: slog.LevelWarn}
 }
 
-// addFlags adds the flags that `up` and `run` share.
-func (v *runVerb) addFlags(cmd *cobra.Command) {
+// addFlags adds the flags that "weir run" and "weir up" share.
+func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	v.Set = addSet(flags)
-	addHTTP(flags, &v.HTTP)
-	flags.StringVar(&v.DataDir, "data-dir", "", "keep dead letters, read positions and answers in `DIR` (default nothing is kept)")
-	flags.Var(&v.Memory, "memory", "the most memory that a node uses for records")
-	flags.BoolVar(&v.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
-	flags.StringVar(&v.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
-	flags.BoolVar(&v.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
-	addFromStart(flags, &v.FromStart)
-	addForget(flags, &v.Forget)
-	flags.DurationVar(&v.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
-	flags.Lookup("timeout").Annotations = map[string][]string{noVariable: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
-	addLogLevel(cmd, &v.LogLevel)
+	r.Set = addSetFlag(flags)
+	addHTTPFlags(flags, &r.HTTP)
+	flags.StringVar(&r.DataDir, "data-dir", "", "keep dead letters, read positions and answers in `DIR` (default nothing is kept)")
+	flags.Var(&r.Memory, "memory", "the most memory that a node uses for records")
+	flags.BoolVar(&r.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
+	flags.StringVar(&r.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
+	flags.BoolVar(&r.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
+	addFromStartFlag(flags, &r.FromStart)
+	addForgetFlag(flags, &r.Forget)
+	flags.DurationVar(&r.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
+	flags.Lookup("timeout").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
+	addLogFlags(cmd, &r.LogLevel)
 }
 
-// addFromStart adds the flag of run, up and apply.
-func addFromStart(flags *pflag.FlagSet, on *bool) {
-	flags.BoolVar(on, "from-start", false, "forget positions, state and dead letters, and replace the files that the pipeline has written; no environment variable sets this flag")
-	flags.Lookup("from-start").Annotations = map[string][]string{noVariable: {"a variable would make every run destroy the last one"}}
+// addFromStartFlag adds --from-start to run, up or apply.
+func addFromStartFlag(flags *pflag.FlagSet, fromStart *bool) {
+	flags.BoolVar(fromStart, "from-start", false, "forget positions, state and dead letters, and replace the files that the pipeline has written; no environment variable sets this flag")
+	flags.Lookup("from-start").Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run destroy the last one"}}
 }
 
-// guard calls do under --timeout.
-func (v *runVerb) guard(cmd *cobra.Command, file string, do func(context.Context) error) error {
-	if err := checkTimeout(v.watchdog.Timeout); err != nil {
+// runWithTimeout records the pipeline file and cmd's output streams, and calls fn under the watchdog of --timeout.
+func (r *pipelineRunner) runWithTimeout(cmd *cobra.Command, file string, fn func(context.Context) error) error {
+	if err := checkTimeout(r.watchdog.Timeout); err != nil {
 		return err
 	}
-	v.File, v.stdout, v.con = file, cmd.OutOrStdout(), terminal.NewConsole(cmd.ErrOrStderr())
-	return v.watchdog.Guard(cmd.Context(), do, v.abort)
+	r.File, r.stdout, r.con = file, cmd.OutOrStdout(), terminal.NewConsole(cmd.ErrOrStderr())
+	return r.watchdog.Guard(cmd.Context(), fn, r.exitOnTimeout)
 }
 
 func checkTimeout(timeout time.Duration) error {
@@ -107,151 +109,155 @@ func checkTimeout(timeout time.Duration) error {
 	return nil
 }
 
-// abort reports the timeout and ends the process with its programs, even if stdout or stderr is what hangs.
-func (v *runVerb) abort(ctx context.Context, err error, took time.Duration) {
-	ctx, reported := context.WithTimeout(ctx, reportWait)
-	go func() { // ended with the process
+// exitOnTimeout reports that the run has timed out, and terminates the process and its programs. It prints from another
+// goroutine, since stdout or stderr may be the very thing that hangs.
+func (r *pipelineRunner) exitOnTimeout(ctx context.Context, err error, elapsed time.Duration) {
+	ctx, reported := context.WithTimeout(ctx, timeoutReportGrace)
+	go func() { // may be cut short by the exit
 		defer reported()
-		s := v.watchdog.Session()
+		s := r.watchdog.Session()
 		if s != nil {
-			v.con.SetProgress("")
-			defer v.abandon()
+			r.con.SetProgress("")
+			defer r.cleanUpForExit()
 		}
-		sayFailure(v.con.Out, exitcode.TimedOut, terminal.Sanitize(err.Error()))
-		if s != nil && v.JSON {
-			ctx, cancel := context.WithTimeout(ctx, reportWait/2)
+		printFailure(r.con.Out, exitcode.TimedOut, terminal.Sanitize(err.Error()))
+		if s != nil && r.JSON {
+			ctx, cancel := context.WithTimeout(ctx, timeoutReportGrace/2)
 			defer cancel()
-			_ = writeJSON(v.stdout, s.StatsOfHungRun(ctx, err, took), false) // The exit code tells of the failure.
+			_ = writeJSON(r.stdout, s.StatsOfHungRun(ctx, err, elapsed), false) // The exit code already reports a failure.
 		}
 	}()
 	<-ctx.Done()
-	exitAtOnce(exitcode.TimedOut)
+	exitImmediately(exitcode.TimedOut)
 }
 
-// abandon tidies up before the process ends at once. Any goroutine may call it while the session is open.
-func (v *runVerb) abandon() {
-	_ = os.Remove(v.watchdog.Session().Socket) // it may not be there yet
-	v.con.SetProgress("")
+// cleanUpForExit removes the API socket and the progress line before the process exits abruptly. Any goroutine may call
+// it while the session is open.
+func (r *pipelineRunner) cleanUpForExit() {
+	_ = os.Remove(r.watchdog.Session().Socket) // may not exist yet
+	r.con.SetProgress("")
 }
 
-// inSession holds the flags against the pipeline, and calls do in a session. cfg has the plan and the nodes.
-func (v *runVerb) inSession(cfg session.Config, do func(*session.Session) error) error {
-	if v.Submit != "" {
-		if !slices.ContainsFunc(cfg.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
+// withSession validates the flags against the pipeline, opens a session, calls fn, and closes the session. The caller
+// sets the plan and the nodes in cfg, and withSession adds the rest from the flags.
+func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Session) error) error {
+	if r.Submit != "" {
+		if !slices.ContainsFunc(cfg.Plan.Pipeline().Roles, func(role topology.Role) bool { return role.Jobs != nil }) {
 			return exitcode.Errorf(exitcode.Usage, "--submit: pipeline %s takes no jobs: no role of it has tap: jobs", cfg.Name)
 		}
-		if err := (api.Submit{Doc: jsonl.Trim([]byte(v.Submit))}).Check(); err != nil {
+		if err := (api.Submit{Doc: jsonl.Trim([]byte(r.Submit))}).Check(); err != nil {
 			return err
 		}
-		cfg.Job = v.runJob
+		cfg.Job = r.runSubmittedJob
 	}
-	if err := cmp.Or(assemble.CheckFuncs(cfg.Plan, v.Funcs), checkForget(cfg.Plan.File(), v.Forget)); err != nil {
+	if err := cmp.Or(assemble.CheckFuncs(cfg.Plan, r.Funcs), checkForgetFlag(cfg.Plan.File(), r.Forget)); err != nil {
 		return err
 	}
-	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = v.DataDir, v.ReplayDead, &v.watchdog, v, v.secret
-	cfg.FromStart, cfg.Forget = v.FromStart, v.Forget
-	cfg.Limit = v.Limit
+	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
+	cfg.FromStart, cfg.Forget = r.FromStart, r.Forget
+	cfg.Limit = r.Limit
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err
 	}
-	v.again, v.files = s.Dir.Again, readsFiles(cfg.Plan.File())
-	v.meter.Name, v.meter.Nodes = cfg.Name, len(cfg.Nodes)
-	if v.con.Live && !v.again {
-		v.meter.Total = inputSize(cfg.Plan.File())
+	r.resumed, r.recordsAreFiles = s.Dir.Again, allTapsEmitFiles(cfg.Plan.File())
+	r.meter.Name, r.meter.Nodes = cfg.Name, len(cfg.Nodes)
+	if r.con.Live && !r.resumed {
+		r.meter.Total = totalInputBytes(cfg.Plan.File())
 	}
-	return s.Close(do(s))
+	return s.Close(fn(s))
 }
 
-// secret is that of the run's cluster, which its data dir keeps, if there is one.
-func (v *runVerb) secret(dir *datadir.Dir) ([]byte, error) {
+// clusterSecret returns the secret of the run's cluster. It is stored in the data directory if there is one, and
+// otherwise generated for this run.
+func (r *pipelineRunner) clusterSecret(dir *datadir.Dir) ([]byte, error) {
 	if dir.Path == "" {
 		return newSecret(), nil
 	}
-	if !dir.Again { // After --from-start, the old secret stays.
-		if err := writeSecret(dir.SecretFile()); err != nil {
+	if !dir.Again { // A new directory, or --from-start. In that case the old secret is not replaced.
+		if err := createSecretFile(dir.SecretFile()); err != nil {
 			return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 		}
 	}
-	return findSecret("", dir.SecretFile(), v.con.Out)
+	return loadSecret("", dir.SecretFile(), r.con.Out)
 }
 
-// usesStdio reports whether a role writes records to stdout, and whether one reads them from a terminal.
-func usesStdio(f *pipefile.File) (prints, typed bool) {
+// stdioUsage reports whether any sink writes records to stdout, and whether any tap reads them from a terminal.
+func stdioUsage(f *pipefile.File) (usesStdout, readsTerminal bool) {
 	for _, role := range f.Roles {
-		prints = prints || kinds.SinkTraits(role.Sink).Stdout
-		typed = typed || kinds.TapTraits(role.Tap).Stdin && terminal.IsInteractive(terminal.WrapIfTerminal(os.Stdin))
+		usesStdout = usesStdout || kinds.SinkTraits(role.Sink).Stdout
+		readsTerminal = readsTerminal || kinds.TapTraits(role.Tap).Stdin && terminal.IsInteractive(terminal.WrapIfTerminal(os.Stdin))
 	}
-	return prints, typed
+	return usesStdout, readsTerminal
 }
 
-// runJob submits the job of --submit once the cluster has the pipeline, and prints its result. It then waits for all other jobs that were
+// runSubmittedJob submits the job of --submit once the cluster has the pipeline, and prints its result. It then waits for all other jobs that were
 // accepted meanwhile, such as those that the first one has submitted.
-func (v *runVerb) runJob(ctx context.Context) error {
-	s := v.watchdog.Session()
-	node, cfg := &jobNode{addr: "unix:" + s.Socket}, submitConfig{}
-	cfg.Pipeline, cfg.Doc, cfg.ID = s.Name, json.RawMessage(v.Submit), api.NewJobID()
+func (r *pipelineRunner) runSubmittedJob(ctx context.Context) error {
+	s := r.watchdog.Session()
+	client, cfg := &jobClient{addr: "unix:" + s.Socket}, submitConfig{}
+	cfg.Pipeline, cfg.Doc, cfg.ID = s.Name, json.RawMessage(r.Submit), api.NewJobID()
 	cfg.RandomID = true
-	job, err := cfg.submit(ctx, node.persist)
-	for statusOf(err) == http.StatusNotFound && wait.Sleep(ctx, run.MaxPollInterval) == nil {
-		job, err = cfg.submit(ctx, node.persist)
+	job, err := cfg.submitJob(ctx, client.callWithRetry)
+	for httpStatusOf(err) == http.StatusNotFound && wait.Sleep(ctx, run.MaxPollInterval) == nil {
+		job, err = cfg.submitJob(ctx, client.callWithRetry)
 	}
 	if err == nil {
-		job, err = node.await(ctx, job)
+		job, err = client.waitForJob(ctx, job)
 	}
 	if err != nil {
 		return err
 	}
-	failure := failureOf(job)
+	failure := jobError(job)
 	if failure == nil {
-		if err := v.printResult(job); err != nil {
+		if err := r.printResult(job); err != nil {
 			return err
 		}
 	}
-	err = awaitOtherJobs(ctx, node, job)
+	err = awaitOtherJobs(ctx, client, job)
 	if failure != nil && err != nil {
 		return fmt.Errorf("%w\n%w", failure, err)
 	}
 	return cmp.Or(failure, err)
 }
 
-func (v *runVerb) printResult(job api.Job) error {
+func (v *pipelineRunner) printResult(job api.Job) error {
 	v.con.SetProgress("")
 	if job.Partial {
-		v.Notify(partialOf(job))
+		v.Notify(formatPartialResult(job))
 	}
 	_, err := fmt.Fprintf(v.stdout, "%s\n", job.Result)
 	return err
 }
 
-// Notify writes a line above the progress.
-func (v *runVerb) Notify(sentence string) { v.con.PrintLine("weir: " + sentence) }
+// Notify prints a message above the progress line.
+func (r *pipelineRunner) Notify(msg string) { r.con.PrintLine("weir: " + msg) }
 
-// Progress draws a status.
-func (v *runVerb) Progress(st api.Status, p api.Pipeline, nodes int, took time.Duration) {
-	v.meter.Nodes = nodes
-	v.meter.add(st, p, took)
-	v.meter.draw(v.con)
+// Progress updates the progress display from a new status.
+func (r *pipelineRunner) Progress(st api.Status, p api.Pipeline, nodes int, elapsed time.Duration) {
+	r.meter.Nodes = nodes
+	r.meter.update(st, p, elapsed)
+	r.meter.render(r.con)
 }
 
-// Summary tells how the run went.
-func (v *runVerb) Summary(figs session.RunStats, st api.Status, kill supervisor.LeaderKill) error {
-	v.con.SetProgress("")
-	switch s := v.watchdog.Session(); {
-	case v.JSON:
-		if err := json.NewEncoder(v.stdout).Encode(figs); err != nil {
+// Summary prints the statistics of a run that has ended, followed by any warnings.
+func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill supervisor.LeaderKill) error {
+	r.con.SetProgress("")
+	switch s := r.watchdog.Session(); {
+	case r.JSON:
+		if err := json.NewEncoder(r.stdout).Encode(stats); err != nil {
 			return fmt.Errorf("write the figures: %w", err)
 		}
-	case v.Submit != "", figs.State != "finished" && figs.LinesOut == 0: // the result or the error says it all
-	case v.quiet && figs.DeadLetters == 0 && figs.Replayed == nil:
+	case r.Submit != "", stats.State != "finished" && stats.LinesOut == 0: // The result or the error is all that matters.
+	case r.quiet && stats.DeadLetters == 0 && stats.Replayed == nil:
 	default:
-		writeSummary(v.con.Out, figs, st, kill, v)
-		writeWaits(v.con.Out, s.Plan, pipelineOf(st, figs.Pipeline))
-		writeResults(v.con.Out, s.Plan.File(), s.Nodes)
+		writeRunSummary(r.con.Out, stats, st, kill, r)
+		writePendingWork(r.con.Out, s.Plan, findPipeline(st, stats.Pipeline))
+		writeOutputPaths(r.con.Out, s.Plan.File(), s.Nodes)
 	}
-	warnSick(v.con.Out, figs.Sick)
-	warnMissing(v.con.Out, figs.Missing)
-	writeRepeats(v.con.Out, "weir: warning: ", figs.Nondeterministic)
-	writeAside(v.con.Out, "weir: warning: ", pipelineOf(st, figs.Pipeline))
+	warnUnhealthyNodes(r.con.Out, stats.Sick)
+	warnMissingFields(r.con.Out, stats.Missing)
+	writeNondeterminismWarning(r.con.Out, "weir: warning: ", stats.Nondeterministic)
+	writeSkippedInput(r.con.Out, "weir: warning: ", findPipeline(st, stats.Pipeline))
 	return nil
 }

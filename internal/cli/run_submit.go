@@ -16,10 +16,10 @@ const unfinishedJobsShown = 20
 
 // awaitOtherJobs waits until no job of first's pipeline runs or is ready to run. It returns an error that names the other jobs that have
 // not succeeded, and those that are scheduled for later.
-func awaitOtherJobs(ctx context.Context, node *jobNode, first api.Job) error {
+func awaitOtherJobs(ctx context.Context, node *jobClient, first api.Job) error {
 	for {
 		var list api.Jobs
-		if err := node.persist(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", first.Pipeline), nil, &list); err != nil {
+		if err := node.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", first.Pipeline), nil, &list); err != nil {
 			return err
 		}
 		if list.Counts["accepted"]+list.Counts[api.JobRunning] > 0 {
@@ -51,11 +51,11 @@ func awaitOtherJobs(ctx context.Context, node *jobNode, first api.Job) error {
 }
 
 // otherJobIDs lists the jobs in a state, except first and those that ended in an earlier run.
-func otherJobIDs(ctx context.Context, node *jobNode, first api.Job, state string) (ids []string, err error) {
+func otherJobIDs(ctx context.Context, node *jobClient, first api.Job, state string) (ids []string, err error) {
 	for after := ""; ; {
 		var list api.Jobs
-		params := query(map[string]string{"pipeline": first.Pipeline, "state": state, "limit": "1000", "after": after})
-		if err := node.persist(ctx, "GET /v1/jobs"+params, nil, &list); err != nil {
+		params := encodeQuery(map[string]string{"pipeline": first.Pipeline, "state": state, "limit": "1000", "after": after})
+		if err := node.callWithRetry(ctx, "GET /v1/jobs"+params, nil, &list); err != nil {
 			return nil, err
 		}
 		for _, job := range list.Jobs {
@@ -73,7 +73,7 @@ func appendJobIDs(lines []string, state string, ids []string) []string {
 	if len(ids) == 0 {
 		return lines
 	}
-	line := fmt.Sprintf("%s %s: %s", plural(uint64(len(ids)), "job"), state, strings.Join(ids[:min(len(ids), unfinishedJobsShown)], ", "))
+	line := fmt.Sprintf("%s %s: %s", formatPlural(uint64(len(ids)), "job"), state, strings.Join(ids[:min(len(ids), unfinishedJobsShown)], ", "))
 	if len(ids) > unfinishedJobsShown {
 		line += ", ..."
 	}

@@ -16,8 +16,8 @@ import (
 	"weir/node/api"
 )
 
-// readsFiles reports whether every tap makes a record of each file.
-func readsFiles(f *pipefile.File) bool {
+// allTapsEmitFiles reports whether every tap of f emits each file as one record.
+func allTapsEmitFiles(f *pipefile.File) bool {
 	for _, r := range f.Roles {
 		if r.Tap != nil && r.Records != "file" {
 			return false
@@ -26,88 +26,89 @@ func readsFiles(f *pipefile.File) bool {
 	return true
 }
 
-// writeSummary tells a person how a run went.
-func writeSummary(w io.Writer, f session.RunStats, st api.Status, k supervisor.LeaderKill, cfg *runVerb) {
+// writeRunSummary writes the summary that "weir run" and "weir up" print at the end: how much was read and written,
+// dead letters, peak memory, and a table of the edges. kill describes the effect of --kill-orchestrator, if any.
+func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill supervisor.LeaderKill, cfg *pipelineRunner) {
 	b := new(strings.Builder)
 	atLeast := ""
-	if f.AtLeast {
+	if stats.AtLeast {
 		atLeast = "at least "
 	}
 	amount := func(lines, records uint64) string {
-		if cfg.files {
-			return plural(records, "record")
+		if cfg.recordsAreFiles {
+			return formatPlural(records, "record")
 		}
-		return plural(lines, "line") + " in " + plural(records, "record")
+		return formatPlural(lines, "line") + " in " + formatPlural(records, "record")
 	}
-	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", f.Pipeline, f.State, f.Seconds, plural(uint64(f.Nodes), "node"))
-	if f.RecordsIn == 0 && f.State == "finished" && cfg.again {
+	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", stats.Pipeline, stats.State, stats.Seconds, formatPlural(uint64(stats.Nodes), "node"))
+	if stats.RecordsIn == 0 && stats.State == "finished" && cfg.resumed {
 		b.WriteString("  read   0 lines: all of it was read by an earlier run")
-		if !cfg.ReplayDead && f.DeadLetters == 0 { // the letters would go too
+		if !cfg.ReplayDead && stats.DeadLetters == 0 { // --from-start would also delete the dead letters.
 			b.WriteString("; --from-start reads it again")
 		}
 		b.WriteByte('\n')
 	} else {
-		fmt.Fprintf(b, "  read   %s%s\n", atLeast, amount(f.LinesIn, f.RecordsIn))
+		fmt.Fprintf(b, "  read   %s%s\n", atLeast, amount(stats.LinesIn, stats.RecordsIn))
 	}
-	if cfg.again && f.Files != (api.Files{}) {
-		fmt.Fprintf(b, "  files  %s\n", filesRead(f))
+	if cfg.resumed && stats.Files != (api.Files{}) {
+		fmt.Fprintf(b, "  files  %s\n", formatFileCounts(stats))
 	}
-	fmt.Fprintf(b, "  wrote  %s%s", atLeast, amount(f.LinesOut, f.RecordsOut))
-	if f.Duplicates > 0 || f.Deduped == 0 { // These are redeliveries, and a 0 would seem to deny the next line.
-		fmt.Fprintf(b, ", %s dropped", plural(f.Duplicates, "duplicate"))
+	fmt.Fprintf(b, "  wrote  %s%s", atLeast, amount(stats.LinesOut, stats.RecordsOut))
+	if stats.Duplicates > 0 || stats.Deduped == 0 { // Duplicates are redeliveries. Printing 0 would seem to contradict the dedupe line.
+		fmt.Fprintf(b, ", %s dropped", formatPlural(stats.Duplicates, "duplicate"))
 	}
 	b.WriteByte('\n')
-	if f.Deduped > 0 {
-		fmt.Fprintf(b, "  dedupe %s%s dropped\n", atLeast, plural(f.Deduped, "repeated line"))
+	if stats.Deduped > 0 {
+		fmt.Fprintf(b, "  dedupe %s%s dropped\n", atLeast, formatPlural(stats.Deduped, "repeated line"))
 	}
-	b.WriteString(callsSummary(f.Calls))
-	b.WriteString(deadSummary(f, cfg))
-	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(f.HeldBytesMax))
-	if k.Node != "" {
-		fmt.Fprintf(b, "  killed %s, which led\n", k.Node)
+	b.WriteString(formatCallStats(stats.Calls))
+	b.WriteString(formatDeadLetterSummary(stats, cfg))
+	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(stats.HeldBytesMax))
+	if kill.Node != "" {
+		fmt.Fprintf(b, "  killed %s, which led\n", kill.Node)
 	}
-	if f.LeaderGapMS != nil {
-		fmt.Fprintf(b, "         the next leader committed after %s ms\n", count(uint64(*f.LeaderGapMS)))
+	if stats.LeaderGapMS != nil {
+		fmt.Fprintf(b, "         the next leader committed after %s ms\n", formatCount(uint64(*stats.LeaderGapMS)))
 	}
-	if f.FirstRedeliveryMS != nil {
-		fmt.Fprintf(b, "         the first record sent again was done after %s ms\n", count(uint64(*f.FirstRedeliveryMS)))
+	if stats.FirstRedeliveryMS != nil {
+		fmt.Fprintf(b, "         the first record sent again was done after %s ms\n", formatCount(uint64(*stats.FirstRedeliveryMS)))
 	}
 	t := terminal.NewTable("edge", ">records", ">redelivered", ">p99")
 	for _, e := range st.Edges {
-		if e.Pipeline == f.Pipeline {
-			t.AddRow(e.From+" -> "+e.To, count(e.RecordsTotal), count(e.RedeliveredTotal), micros(e.P99US))
+		if e.Pipeline == stats.Pipeline {
+			t.AddRow(e.From+" -> "+e.To, formatCount(e.RecordsTotal), formatCount(e.RedeliveredTotal), formatMicros(e.P99US))
 		}
 	}
 	t.Render(b, "  ")
 	for _, e := range st.Edges {
-		if e.Pipeline == f.Pipeline && e.Lossy {
-			fmt.Fprintf(b, "  %s -> %s is lossy, and has dropped %s", e.From, e.To, plural(e.DroppedTotal, "record"))
+		if e.Pipeline == stats.Pipeline && e.Lossy {
+			fmt.Fprintf(b, "  %s -> %s is lossy, and has dropped %s", e.From, e.To, formatPlural(e.DroppedTotal, "record"))
 			if e.InflightRecords > 0 {
-				fmt.Fprintf(b, "; %s more had no ack at the end", count(uint64(e.InflightRecords)))
+				fmt.Fprintf(b, "; %s more had no ack at the end", formatCount(uint64(e.InflightRecords)))
 			}
 			fmt.Fprintln(b)
 		}
 	}
-	fmt.Fprint(w, b) // stderr is gone if it fails: there is nobody to tell
+	fmt.Fprint(w, b) // If stderr fails, there is nowhere to report that.
 }
 
-// filesRead says which files a run has read that is not the first in its data dir, and how many it has passed over.
-func filesRead(f session.RunStats) string {
-	passed := "passed over, which an earlier run has read"
-	if f.State != "finished" {
-		passed = "not read by this run"
+// formatFileCounts describes the input of a resumed run: how many files were new, replaced, continued and skipped.
+func formatFileCounts(stats session.RunStats) string {
+	skipped := "passed over, which an earlier run has read"
+	if stats.State != "finished" {
+		skipped = "not read by this run"
 	}
 	var parts []string
-	for i, n := range []int{f.Files.New, f.Files.Replaced, f.Files.Resumed, f.Files.Passed} {
+	for i, n := range []int{stats.Files.New, stats.Files.Replaced, stats.Files.Resumed, stats.Files.Passed} {
 		if n > 0 {
-			parts = append(parts, count(uint64(n))+" "+[]string{"new", "replaced", "continued from an earlier run", passed}[i])
+			parts = append(parts, formatCount(uint64(n))+" "+[]string{"new", "replaced", "continued from an earlier run", skipped}[i])
 		}
 	}
 	return strings.Join(parts, "; ")
 }
 
-// writeResults says where the sinks have written, as far as that is a file.
-func writeResults(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
+// writeOutputPaths prints the output path of each sink that writes files.
+func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		path := kinds.SinkTraits(f.Roles[name].Sink).Shown
 		if path == "" {
@@ -116,50 +117,51 @@ func writeResults(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 		if len(nodes) == 1 {
 			path = strings.ReplaceAll(path, "{node}", nodes[0].ID)
 		}
-		if here, err := os.Getwd(); err == nil {
-			if short, err := filepath.Rel(here, path); err == nil && !strings.HasPrefix(short, "..") {
-				path = short
+		if cwd, err := os.Getwd(); err == nil {
+			if rel, err := filepath.Rel(cwd, path); err == nil && !strings.HasPrefix(rel, "..") {
+				path = rel
 			}
 		}
 		fmt.Fprintf(w, "  result %s\n", path)
 	}
 }
 
-// deadSummary is the lines of a summary about dead letters.
-func deadSummary(f session.RunStats, cfg *runVerb) (text string) {
-	switch r := f.Replayed; {
+// formatDeadLetterSummary returns the lines of the summary about dead letters.
+func formatDeadLetterSummary(stats session.RunStats, cfg *pipelineRunner) (text string) {
+	switch r := stats.Replayed; {
 	case r == nil:
 	case r.Of == 0:
 		text = "  replay nothing: earlier runs have left no dead letters\n"
 	default:
-		text = fmt.Sprintf("  replay %s of %s, %s failed again\n", count(uint64(r.Letters)), letters(r.Of), count(uint64(r.Again)))
+		text = fmt.Sprintf("  replay %s of %s, %s failed again\n", formatCount(uint64(r.Letters)), formatDeadLetterCount(r.Of), formatCount(uint64(r.Again)))
 	}
-	if f.FailedLines > 0 && f.FailedLines != uint64(f.DeadLetters) { // A letter may have many lines, or be of an earlier run.
-		text += fmt.Sprintf("  failed %s\n", plural(f.FailedLines, "line"))
+	if stats.FailedLines > 0 && stats.FailedLines != uint64(stats.DeadLetters) { // A dead letter may have many lines, or be from an earlier run.
+		text += fmt.Sprintf("  failed %s\n", formatPlural(stats.FailedLines, "line"))
 	}
-	if f.DeadLetters > 0 {
-		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", letters(f.DeadLetters), cfg.DataDir)
-		text += deadAdvice(f.DeadLetters, cfg.stranded(f))
+	if stats.DeadLetters > 0 {
+		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", formatDeadLetterCount(stats.DeadLetters), cfg.DataDir)
+		text += formatReplayAdvice(stats.DeadLetters, cfg.unreplayableCount(stats))
 	}
 	return text
 }
 
-// stranded counts the dead letters that no replay can merge again. Before a run has finished, their parts may still be in flight.
-func (v *runVerb) stranded(f session.RunStats) int {
-	if s := v.watchdog.Session(); s != nil && f.State == "finished" {
+// unreplayableCount counts the dead letters that cannot be replayed, because a downstream merge no longer has the other
+// parts of their records. It returns 0 unless the run has finished, since those parts may still be in flight.
+func (r *pipelineRunner) unreplayableCount(stats session.RunStats) int {
+	if s := r.watchdog.Session(); s != nil && stats.State == "finished" {
 		return s.CountUnmergeable()
 	}
 	return 0
 }
 
-// deadAdvice says what to do about so many letters, of which some may be stranded.
-func deadAdvice(all, stranded int) (text string) {
-	if stranded < all {
+// formatReplayAdvice tells the user how to reprocess total dead letters, of which unreplayable cannot be replayed.
+func formatReplayAdvice(total, unreplayable int) (text string) {
+	if unreplayable < total {
 		text = "         when their cause is mended, run this again with --replay-dead\n"
 	}
-	if stranded > 0 {
+	if unreplayable > 0 {
 		text += fmt.Sprintf("         %s cannot be replayed, since the merge has not kept the other parts: when the cause is mended, "+
-			"run this again with --from-start\n", count(uint64(stranded)))
+			"run this again with --from-start\n", formatCount(uint64(unreplayable)))
 	}
 	return text
 }

@@ -21,13 +21,14 @@ import (
 	"weir/node/servertest"
 )
 
-// The scripts of testdata/script use the command line as a user does, and real nodes as real processes. A script that neither list names
-// runs in the e2e tier.
+// The testscript files in testdata/script use the command line as a user does, with real nodes in real processes. A
+// script that is in neither of these lists runs in the e2e tier.
 var (
-	// smokeScripts run in the default tier. They are cheap, need only a POSIX shell and its utilities, and pass with the build tag portable too.
-	// With -short, only the first three run.
+	// smokeScripts run in the default tier. They are cheap, need only a POSIX shell and its utilities, and also pass with
+	// the build tag portable. With -short, only the first three run.
 	smokeScripts = []string{"start", "orchestrator", "sim", "run", "dead", "up", "datadir", "jobs_state", "pipe", "batches"}
-	// gateScripts run in the gate tier. They cover main paths that no other test of the gate reaches, as make coverage shows.
+	// gateScripts run in the gate tier. They cover important paths that no other test of that tier reaches, according to
+	// "make coverage".
 	gateScripts = []string{
 		"bench", "edit-from-start-once", "edit-remedies-flight", "edit-start", "edit-totals", "http", "join", "judge", "lake", "merge_replay",
 		"remember", "run_dry", "slow_lines", "test", "verbs",
@@ -41,13 +42,13 @@ func scriptFiles(names []string) (files []string) {
 	return files
 }
 
-// TestSmoke runs a script of each main scenario.
+// TestSmoke runs one script for each main use case.
 func TestSmoke(t *testing.T) {
 	names := smokeScripts
 	if testing.Short() {
 		names = names[:3]
 	}
-	// The only limit is that of go test. A script that hangs gives up before it, and reports where.
+	// The only time limit is that of "go test". A script that hangs times out shortly before it, and reports where.
 	runScripts(t, testscript.Params{Files: scriptFiles(names)}, func() time.Duration {
 		if end, ok := t.Deadline(); ok {
 			return time.Until(end) / 10 * 8
@@ -56,37 +57,38 @@ func TestSmoke(t *testing.T) {
 	})
 }
 
-// TestGateScripts runs a script for each of the other main paths.
+// TestGateScripts runs gateScripts.
 func TestGateScripts(t *testing.T) {
 	tier.In(t, tier.Gate)
-	sideBySide(t)
-	runScripts(t, testscript.Params{Files: scriptFiles(gateScripts)}, func() time.Duration { return patience })
+	parallelUnlessMeasuring(t)
+	runScripts(t, testscript.Params{Files: scriptFiles(gateScripts)}, func() time.Duration { return testWaitTimeout })
 }
 
-// TestScripts runs all other scripts.
+// TestScripts runs all remaining scripts.
 func TestScripts(t *testing.T) {
 	tier.In(t, tier.E2E)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	files, err := filepath.Glob(filepath.Join("testdata", "script", "*.txtar"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found no scripts: %v", err)
 	}
 	listed := scriptFiles(slices.Concat(smokeScripts, gateScripts))
 	files = slices.DeleteFunc(files, func(file string) bool { return slices.Contains(listed, file) })
-	runScripts(t, testscript.Params{Files: files}, func() time.Duration { return patience })
+	runScripts(t, testscript.Params{Files: files}, func() time.Duration { return testWaitTimeout })
 }
 
-// runScripts runs scripts that wait so long for a state. After each script nothing that it started may still run.
-func runScripts(t *testing.T, p testscript.Params, within func() time.Duration) {
+// runScripts runs the scripts in p. timeout returns how long a script may wait for a condition. No process that a
+// script has started may outlive it.
+func runScripts(t *testing.T, p testscript.Params, timeout func() time.Duration) {
 	p.UpdateScripts, p.RequireExplicitExec = *update, true
 	p.Setup = func(env *testscript.Env) error {
-		m := rand.Text()
-		env.Setenv(markEnv, m)
+		tag := rand.Text()
+		env.Setenv(processTagEnv, tag)
 		env.Setenv("XDG_RUNTIME_DIR", filepath.Join(env.WorkDir, "run"))
-		env.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")) // or each command takes a second more
+		env.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")) // Otherwise each command takes an extra second under -race.
 		env.Values[testKey{}] = env.T()
 		env.Defer(func() {
-			if err := awaitNone(m, within()/4); err != nil { // a program that was left behind must not have time to end by itself
+			if err := awaitTaggedExit(tag, timeout()/4); err != nil { // Wait only briefly, so that a leaked program cannot exit by itself.
 				env.T().Log(err)
 				env.T().FailNow()
 			}
@@ -94,26 +96,27 @@ func runScripts(t *testing.T, p testscript.Params, within func() time.Duration) 
 		return os.Mkdir(filepath.Join(env.WorkDir, "run"), 0o700)
 	}
 	p.Cmds = map[string]func(*testscript.TestScript, bool, []string){
-		"dead-socket": deadSocket,
-		"exits":       exits,
-		"lock":        lock,
-		"need":        need,
-		"port":        port,
-		"until":       func(ts *testscript.TestScript, neg bool, args []string) { until(ts, neg, args, within()) },
+		"dead-socket": cmdDeadSocket,
+		"exits":       cmdExits,
+		"lock":        cmdLock,
+		"need":        cmdNeed,
+		"port":        cmdPort,
+		"until":       func(ts *testscript.TestScript, neg bool, args []string) { cmdUntil(ts, neg, args, timeout()) },
 	}
 	testscript.Run(t, p)
 }
 
-// testKey finds the test of a script among its values.
+// testKey is the key under which a script's values hold its test.
 type testKey struct{}
 
-// need PROGRAM... ends a script for which a program is not installed, as tier.Need does.
-func need(ts *testscript.TestScript, _ bool, args []string) {
+// cmdNeed implements "need PROGRAM...", which ends the script if a program is not installed, as tier.Need does.
+func cmdNeed(ts *testscript.TestScript, _ bool, args []string) {
 	tier.Need(ts.Value(testKey{}).(testing.TB), args...)
 }
 
-// deadSocket PATH leaves a Unix socket there as a node does that was killed some time ago.
-func deadSocket(ts *testscript.TestScript, _ bool, args []string) {
+// cmdDeadSocket implements "dead-socket PATH", which creates a stale Unix socket, as a node that was killed some time
+// ago leaves behind.
+func cmdDeadSocket(ts *testscript.TestScript, _ bool, args []string) {
 	path := ts.MkAbs(args[0])
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
 	ts.Check(err)
@@ -123,9 +126,9 @@ func deadSocket(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(os.Chtimes(path, old, old))
 }
 
-// port NAME [used] sets a variable to a TCP port of 127.0.0.1: one that is free, or one that is in use until the
-// script ends.
-func port(ts *testscript.TestScript, _ bool, args []string) {
+// cmdPort implements "port NAME [used]", which sets the variable NAME to a TCP port on 127.0.0.1. The port is free or,
+// with "used", occupied until the script ends.
+func cmdPort(ts *testscript.TestScript, _ bool, args []string) {
 	addr := servertest.FreeAddr()
 	if len(args) > 1 {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -138,8 +141,8 @@ func port(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv(args[0], number)
 }
 
-// exits CODE PROGRAM ARG... runs a program that must exit with a code.
-func exits(ts *testscript.TestScript, neg bool, args []string) {
+// cmdExits implements "exits CODE PROGRAM ARG...", which runs a program that must exit with CODE.
+func cmdExits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits CODE PROGRAM ARG...")
 	}
@@ -155,26 +158,26 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// lock FILE holds the lock that a sink takes, until the script ends.
-func lock(ts *testscript.TestScript, _ bool, args []string) {
+// cmdLock implements "lock FILE", which holds the lock that a file sink takes until the script ends.
+func cmdLock(ts *testscript.TestScript, _ bool, args []string) {
 	f, err := os.Create(ts.MkAbs(args[0]))
 	ts.Check(err)
 	ts.Check(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB))
 	ts.Defer(func() { f.Close() })
 }
 
-// until REGEXP PROGRAM ARG... runs a program again and again until its stdout matches.
-func until(ts *testscript.TestScript, neg bool, args []string, within time.Duration) {
+// cmdUntil implements "until REGEXP PROGRAM ARG...", which reruns a program until its stdout matches.
+func cmdUntil(ts *testscript.TestScript, neg bool, args []string, timeout time.Duration) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: until REGEXP PROGRAM ARG...")
 	}
 	want, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
-	began := time.Now()
+	startedAt := time.Now()
 	for ts.Exec(args[1], args[2:]...) != nil || !want.MatchString(ts.ReadFile("stdout")) {
-		if time.Since(began) > within {
+		if time.Since(startedAt) > timeout {
 			ts.Fatalf("%q did not come", args[0])
 		}
-		time.Sleep(min(50*time.Millisecond+time.Since(began)/4, 300*time.Millisecond)) // between two looks, each of which starts a process
+		time.Sleep(min(50*time.Millisecond+time.Since(startedAt)/4, 300*time.Millisecond)) // Back off, since each poll starts a process.
 	}
 }

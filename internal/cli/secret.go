@@ -21,49 +21,52 @@ import (
 )
 
 const (
-	// secretEnv is the environment variable that holds the cluster's secret in hex. It is never
-	// a flag: everybody on a machine can read the arguments of a process.
+	// secretEnv is the environment variable that holds the cluster's secret in hex. Nodes that share the secret form a
+	// cluster. There is no flag for it, because every user of a machine can read the arguments of a process.
 	secretEnv = "WEIR_SECRET"
-	// secretFDEnv is the environment variable of --secret-fd.
+	// secretFDEnv is the environment variable for --secret-fd.
 	secretFDEnv = secretEnv + "_FD"
-	// secretBytes is the length of the secret.
+	// secretBytes is the length of a secret before hex encoding.
 	secretBytes = 32
 	// truncatedSecretMin is how many hex digits suggest a part of a secret, and not a password such as 123456.
 	truncatedSecretMin = 16
-	// secretFileMax is the most that is read of a secret's file, in bytes: any more is no secret.
-	secretFileMax = 4 << 10
+	// maxSecretFileBytes bounds how much is read in search of a secret. Anything longer is not one.
+	maxSecretFileBytes = 4 << 10
 )
 
-// newSecret makes a secret.
+// newSecret generates a random secret.
 func newSecret() []byte {
 	b := make([]byte, secretBytes)
-	_, _ = rand.Read(b) // never fails (crypto/rand)
+	_, _ = rand.Read(b) // crypto/rand.Read never fails.
 	return b
 }
 
-// writeSecret makes the file of a new secret. The file appears whole or not at all, and never replaces that of another process.
-func writeSecret(path string) error {
+// createSecretFile writes a new secret to path. The file appears atomically, and never replaces an existing one, which
+// another process may have created.
+func createSecretFile(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
 	return atomicfile.CreateIfAbsent(path, []byte(hex.EncodeToString(newSecret())+"\n"))
 }
 
-// hideSecret removes the secret from the environment that /proc shows of this process, where its own programs could read it. To do so
-// the process executes itself anew without WEIR_SECRET, and reads the secret from a pipe.
-func hideSecret() error {
+// reexecWithoutSecret hides the secret from the programs that this process will run. They could read it from
+// /proc/PID/environ, which shows the initial environment even after unsetenv. If WEIR_SECRET is set, the process
+// therefore executes itself again without the variable, and passes the secret through a pipe. In that case the function
+// returns only on failure.
+func reexecWithoutSecret() error {
 	secret := os.Getenv(secretEnv)
 	if secret == "" {
 		return nil
 	}
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, secretEnv+"=") })
-	if len(os.Args) > 1 && slices.Contains([]string{"start", "run", "pipe", "mapreduce"}, os.Args[1]) { // no other verb takes it
+	if len(os.Args) > 1 && slices.Contains([]string{"start", "run", "pipe", "mapreduce"}, os.Args[1]) { // No other subcommand needs the secret.
 		r, err := supervisor.SecretPipe(secret)
 		if err != nil {
 			return err
 		}
-		defer r.Close()                                                   // where Exec fails
-		if _, err := unix.FcntlInt(r.Fd(), unix.F_SETFD, 0); err != nil { // it outlives Exec
+		defer r.Close()                                                   // runs only if Exec fails
+		if _, err := unix.FcntlInt(r.Fd(), unix.F_SETFD, 0); err != nil { // Clear close-on-exec.
 			return fmt.Errorf("hide %s: %w", secretEnv, err)
 		}
 		env = append(env, secretFDEnv+"="+strconv.Itoa(int(r.Fd())))
@@ -75,30 +78,30 @@ func hideSecret() error {
 	return fmt.Errorf("run this program anew, without %s in its environment: %w", secretEnv, err)
 }
 
-// givenSecret is the secret that this process was given: through descriptor fd, if that is not 0, or
-// by the environment. Programs that it starts find neither.
-func givenSecret(fd int) (string, error) {
+// takeInheritedSecret returns the secret that this process was started with: from descriptor fd, or from the
+// environment if fd is 0. It closes the descriptor and unsets its variable, so that child processes inherit neither.
+func takeInheritedSecret(fd int) (string, error) {
 	os.Unsetenv(secretFDEnv)
 	if fd == 0 {
 		return os.Getenv(secretEnv), nil
 	}
 	r := os.NewFile(uintptr(fd), "secret")
 	defer r.Close()
-	b, err := io.ReadAll(io.LimitReader(r, secretFileMax))
+	b, err := io.ReadAll(io.LimitReader(r, maxSecretFileBytes))
 	if err != nil {
 		return "", fmt.Errorf("read the secret from descriptor %d: %w", fd, err)
 	}
 	return string(b), nil
 }
 
-// findSecret returns the cluster's secret from the environment or a file, and nil where neither
-// is given. It warns on stderr of a file that others may read.
-func findSecret(env, file string, stderr io.Writer) ([]byte, error) {
+// loadSecret decodes the cluster's secret from inherited, the result of takeInheritedSecret, or from a file. It returns
+// nil if neither is given. It prints a warning to stderr if other users can access the file.
+func loadSecret(inherited, file string, stderr io.Writer) ([]byte, error) {
 	switch {
-	case env != "" && file != "":
+	case inherited != "" && file != "":
 		return nil, exitcode.Errorf(exitcode.Usage, "the secret comes from %s or from --secret-file, not from both", secretEnv)
-	case env != "":
-		return parseSecret(secretEnv, env)
+	case inherited != "":
+		return parseSecret(secretEnv, inherited)
 	case file == "":
 		return nil, nil
 	}
@@ -118,9 +121,9 @@ func findSecret(env, file string, stderr io.Writer) ([]byte, error) {
 	return parseSecret("secret file "+file, text)
 }
 
-// parseSecret decodes a secret that comes from somewhere. The text never is in the error. Of the two secrets that a node's file has
-// during a rotation, it returns the old one.
-func parseSecret(from, text string) ([]byte, error) {
+// parseSecret decodes a secret. source describes its origin for error messages, which never contain the text. During a
+// rotation a node's file holds two secrets, and parseSecret returns the old one.
+func parseSecret(source, text string) ([]byte, error) {
 	if secrets := secretfile.Parse(text); secrets != nil {
 		return secrets[0], nil
 	}
@@ -130,7 +133,7 @@ func parseSecret(from, text string) ([]byte, error) {
 		if isHex := strings.Trim(text, "0123456789abcdefABCDEF \r\n") == ""; isHex && len(text) >= truncatedSecretMin {
 			hint = "was it copied whole?"
 		}
-		return nil, exitcode.Errorf(exitcode.Usage, "%s has %d characters, a secret has %d: %s", from, len(text), want, hint)
+		return nil, exitcode.Errorf(exitcode.Usage, "%s has %d characters, a secret has %d: %s", source, len(text), want, hint)
 	}
-	return nil, exitcode.Errorf(exitcode.Usage, "%s has a character that is no hex digit: a secret is what weir cluster secret prints", from)
+	return nil, exitcode.Errorf(exitcode.Usage, "%s has a character that is no hex digit: a secret is what weir cluster secret prints", source)
 }

@@ -12,38 +12,46 @@ import (
 	"weir/internal/run/supervisor"
 )
 
-// drainOnSignal returns a context that the first SIGINT or SIGTERM ends, with errInterrupted as its cause. The second one calls abandon
-// and ends the process and its programs at once. So do SIGHUP, SIGQUIT (which prints all goroutines) and, in a node of up, parentGone.
-// SIGHUP and SIGQUIT stay ignored if they were, as below nohup. A node of up ignores SIGINT: up sends it SIGTERM when it is time.
-func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Context, func()) {
+// drainOnSignal installs the signal handling of the subcommands that run pipelines. It returns a context, and a
+// function that uninstalls the handler.
+//
+//   - The first SIGINT or SIGTERM cancels the context with the cause exitcode.ErrInterrupted, which starts a graceful
+//     shutdown.
+//   - A second one calls cleanUp, and terminates the process and its programs immediately.
+//   - SIGHUP and SIGQUIT terminate in the same way, unless they were ignored at startup, as under nohup. SIGQUIT first
+//     prints all goroutines.
+//
+// parentIsUp is true in a node that "weir up" has started. Such a node ignores SIGINT, because its parent sends SIGTERM
+// at the right time, and it terminates immediately on supervisor.ParentDeathSignal.
+func drainOnSignal(ctx context.Context, parentIsUp bool, cleanUp func()) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	got := make(chan os.Signal, 2) // length 2: signal.Notify does not wait, nor may the second get lost
-	signal.Notify(got, syscall.SIGINT, syscall.SIGTERM)
+	signals := make(chan os.Signal, 2) // signal.Notify does not block, and the second signal must not be lost.
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT} {
 		if !signal.Ignored(s) {
-			signal.Notify(got, s)
+			signal.Notify(signals, s)
 		}
 	}
-	if ofUp {
-		signal.Notify(got, supervisor.ParentDeathSignal)
+	if parentIsUp {
+		signal.Notify(signals, supervisor.ParentDeathSignal)
 	}
 	quit, done := make(chan struct{}), make(chan struct{})
-	go func() { // ends with the returned function
+	go func() { // exits when the returned function is called
 		defer close(done)
 		for draining := false; ; {
 			select {
-			case s := <-got:
+			case s := <-signals:
 				switch s {
 				case syscall.SIGINT:
-					if ofUp {
+					if parentIsUp {
 						continue
 					}
 				case syscall.SIGQUIT:
-					_ = pprof.Lookup("goroutine").WriteTo(log.Writer(), 2) // 2: as a panic shows them
+					_ = pprof.Lookup("goroutine").WriteTo(log.Writer(), 2) // 2 selects the format of a panic.
 				}
 				if draining || s != syscall.SIGINT && s != syscall.SIGTERM {
-					abandon()
-					exitAtOnce(exitcode.Interrupted)
+					cleanUp()
+					exitImmediately(exitcode.Interrupted)
 				}
 				draining = true
 				cancel(exitcode.ErrInterrupted)
@@ -53,7 +61,7 @@ func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Cont
 		}
 	}()
 	return ctx, func() {
-		signal.Stop(got)
+		signal.Stop(signals)
 		close(quit)
 		<-done
 		cancel(nil)

@@ -24,30 +24,30 @@ import (
 )
 
 const (
-	// simRetries is how often a seed that failed is run again: Go's scheduler is not part of a
-	// seed, so that some failures come only now and then.
-	simRetries = 4
-	// simRetriedMax is how many seeds that failed are run again.
-	simRetriedMax = 3
-	// simSeedsMax bounds a range of seeds: a night of them is some ten thousand.
-	simSeedsMax = 1_000_000
-	// simGC is the garbage collector's percentage: runs are short and their garbage small
-	// (measured: a fifth of the time less than with 100).
-	simGC = 400
-	// simHeap is the memory at which the collector runs sooner than simGC says, in bytes. Hundreds of nodes reach it.
-	simHeap = 6 << 30
-	// simFileMax is the most a scenario's file may hold, in bytes, plus one that is too many.
-	simFileMax = 64<<10 + 1
+	// failedSeedReruns is how many more times a failed seed is run. The seed does not control Go's scheduler, so some
+	// failures are intermittent.
+	failedSeedReruns = 4
+	// maxRerunSeeds is how many of the failed seeds are rerun.
+	maxRerunSeeds = 3
+	// maxSimSeeds bounds the range of --seeds. For comparison, a night is enough for about ten thousand.
+	maxSimSeeds = 1_000_000
+	// simGCPercent is GOGC during a simulation. Runs are short and produce little garbage, and this value was measured to
+	// take 20% less time than 100.
+	simGCPercent = 400
+	// simMemoryLimit is the default GOMEMLIMIT during a simulation, in bytes. Hundreds of nodes reach it.
+	simMemoryLimit = 6 << 30
+	// scenarioReadLimit is the maximum size of a scenario file in bytes, plus one so that an oversized file is detected.
+	scenarioReadLimit = 64<<10 + 1
 )
 
-// simConfig is what `sim` was asked to do.
+// simConfig holds the flags and arguments of "weir sim".
 type simConfig struct {
-	File     string // of a pipeline; "" = the scenario's own
+	File     string // the pipeline file; empty means the scenario's own pipeline
 	Scenario string
 	Chaos    string
 	Seeds    seedRange
 	Nodes    int
-	Stateful bool // Each seed draws a pipeline.
+	Stateful bool // generate a random stateful pipeline from each seed
 	WhatIf   bool
 	Check    bool
 	Realtime bool
@@ -55,16 +55,19 @@ type simConfig struct {
 	JSON     bool
 	LogLevel slog.Level
 
-	HTML, History string   // files to write; "" = none
-	Inputs        []string // [TAP=]FILE
-	AnyInput      bool     // Taps and sinks keep their traits, even if there is no input for the steps.
+	HTML, History string   // files to write; empty means none
+	Inputs        []string // each has the form [TAP=]FILE
+	AnyInput      bool     // model the traits of the real taps and sinks, even without sample input
 	Programs      bool
-	Set           settings
+	Set           variablesFlag
 	Funcs         node.Funcs
-	Problems      io.Writer // gets those of the file; nil = discard
+	Problems      io.Writer // receives the pipeline file's lint problems; nil discards them
 }
 
-func newSim(funcs node.Funcs) *cobra.Command {
+// newSimCommand returns "weir sim", the front end of package sim. A simulation runs real nodes in virtual time, injects
+// faults, and checks weir's guarantees. It has three inputs: a shape, which is the pipeline and the number of nodes; a
+// scenario, which is a script of faults; and a seed for all random choices.
+func newSimCommand(funcs node.Funcs) *cobra.Command {
 	cfg := simConfig{Funcs: funcs, Seeds: seedRange{1, 1}, LogLevel: slog.LevelError + 1}
 	var seed uint64
 	var list bool
@@ -95,17 +98,17 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	flags.BoolVar(&cfg.Check, "check", false, "run it twice and say where the runs first differ")
 	flags.BoolVar(&cfg.Realtime, "realtime", false, "run in real time")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object, the last line of stdout")
-	addSimFiles(cmd, &cfg)
-	addSimInput(cmd, &cfg)
-	addWhatIf(cmd, &cfg)
-	addLogLevel(cmd, &cfg.LogLevel)
+	addSimOutputFlags(cmd, &cfg)
+	addSimInputFlags(cmd, &cfg)
+	addWhatIfFlag(cmd, &cfg)
+	addLogFlags(cmd, &cfg.LogLevel)
 	completeFlag(cmd, "scenario", scenarioNames()...)
 	completeFlag(cmd, "chaos", string(sim.LevelLow), string(sim.LevelMedium), string(sim.LevelHigh))
 	cmd.MarkFlagsMutuallyExclusive("scenario", "chaos")
 	cmd.MarkFlagsMutuallyExclusive("stateful", "what-if")
 	cmd.MarkFlagsMutuallyExclusive("seed", "seeds")
 	cmd.MarkFlagsMutuallyExclusive("check", "seeds")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if list {
 			return listScenarios(cmd.OutOrStdout())
 		}
@@ -114,64 +117,64 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 			return exitcode.Errorf(exitcode.Usage, "%s is a scenario, not a pipeline file: use weir sim --scenario %[1]s", cfg.File)
 		}
 		cfg.Problems = cmd.ErrOrStderr()
-		if err := checkSimFiles(cfg); err != nil {
+		if err := checkSimOutputPaths(cfg); err != nil {
 			return err
 		}
 		if flags.Changed("seed") {
 			cfg.Seeds = seedRange{seed, seed}
 		}
 		if cfg.WhatIf {
-			return whatIf(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return runWhatIf(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
-		return simulate(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		return runSimulation(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 	})
 	return cmd
 }
 
-// simulate runs the seeds one after the other.
-func simulate(cfg simConfig, stdout, stderr io.Writer) error {
-	shape, err := simShape(cfg)
+// runSimulation runs the scenario once for each seed, in sequence, and prints the report.
+func runSimulation(cfg simConfig, stdout, stderr io.Writer) error {
+	shape, err := clusterShape(cfg)
 	if err != nil {
 		return err
 	}
 	if cfg.Print {
-		_, text, err := simText(cfg, cfg.Seeds.first, shape)
+		_, text, err := loadScenarioText(cfg, cfg.Seeds.first, shape)
 		if err == nil {
 			_, err = io.WriteString(stdout, text)
 		}
 		return err
 	}
-	debug.SetGCPercent(simGC)
+	debug.SetGCPercent(simGCPercent)
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(simHeap)
+		debug.SetMemoryLimit(simMemoryLimit)
 	}
 	useHugePages()
 	if !cfg.Realtime {
-		// Nodes in virtual time wait for each other all the time: handing over within one
-		// processor costs less than a second one gives (measured: 2.0 s, 3.1 s with two).
+		// Nodes in virtual time constantly wait for each other. Switching goroutines on one processor is cheaper than using a
+		// second one (measured: 2.0 s, against 3.1 s with two).
 		runtime.GOMAXPROCS(1)
 	}
-	r := &simReport{cfg: cfg, w: stdout, con: terminal.NewConsole(stderr), real: shape.Real != nil}
-	r.sum.Model = shape.About
+	report := &simReporter{cfg: cfg, w: stdout, con: terminal.NewConsole(stderr), realRoles: shape.Real != nil}
+	report.summary.Model = shape.About
 	for seed := cfg.Seeds.first; ; seed++ {
-		s, err := simScenario(cfg, seed, shape)
+		s, err := loadScenario(cfg, seed, shape)
 		if err != nil {
 			return err
 		}
-		run := func() *sim.Result { return r.runSeed(s, seed) }
+		run := func() *sim.Result { return report.runSeed(s, seed) }
 		if cfg.Check {
 			first, second := run(), run()
-			r.save(s, first)
+			report.saveRun(s, first)
 			if first.Held() {
-				r.save(s, second)
+				report.saveRun(s, second)
 			}
-			return r.saved.outcome(r.twice(first, second))
+			return report.files.combineError(report.compareRuns(first, second))
 		}
-		if err := r.add(s, run); err != nil {
+		if err := report.addSeed(s, run); err != nil {
 			return err
 		}
 		if seed == cfg.Seeds.last {
-			return r.saved.outcome(r.finish())
+			return report.files.combineError(report.writeFinalReport())
 		}
 		if cfg.Stateful {
 			if shape, err = statefulShape(cfg, seed+1); err != nil {
@@ -181,8 +184,9 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 	}
 }
 
-// simShape is the cluster of the pipeline file, if there is one.
-func simShape(cfg simConfig) (sim.Shape, error) {
+// clusterShape returns the shape to simulate for the first seed. It comes from --stateful or from the pipeline file.
+// Without either, only the number of nodes is set, and the scenario supplies the pipeline.
+func clusterShape(cfg simConfig) (sim.Shape, error) {
 	if cfg.Nodes < 0 {
 		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--nodes %d: choose a number above 0", cfg.Nodes)
 	}
@@ -195,24 +199,25 @@ func simShape(cfg simConfig) (sim.Shape, error) {
 		if err != nil {
 			return shape, exitcode.Wrap(exitcode.Config, err)
 		}
-		if err := tell(cmp.Or(cfg.Problems, io.Discard), plan.CheckFile((*pipefile.File)(f))); err != nil {
+		if err := reportProblems(cmp.Or(cfg.Problems, io.Discard), plan.CheckFile((*pipefile.File)(f))); err != nil {
 			return shape, err
 		}
-		if shape, err = scenarioShape(cfg, f); err != nil {
+		if shape, err = shapeForScenario(cfg, f); err != nil {
 			return shape, err
 		}
-	} else if words := cfg.inputWords(); len(words) > 0 {
-		return shape, exitcode.Errorf(exitcode.Usage, "%s needs a pipeline file, as in weir sim weir.yaml --input sample.log", words[0])
+	} else if flags := cfg.inputArgs(); len(flags) > 0 {
+		return shape, exitcode.Errorf(exitcode.Usage, "%s needs a pipeline file, as in weir sim weir.yaml --input sample.log", flags[0])
 	}
 	shape.Nodes = cfg.Nodes
 	return shape, nil
 }
 
-// scenarioShape is fileShape, but with synthetic work if the scenario has a schedule.
-func scenarioShape(cfg simConfig, f *spec.File) (sim.Shape, error) {
-	_, text, _ := simText(cfg, cfg.Seeds.first, sim.Shape{}) // simScenario reports an error.
+// shapeForScenario returns the shape of f. That is the result of shapeFromFile, unless the scenario has a schedule, in
+// which case all roles do synthetic work.
+func shapeForScenario(cfg simConfig, f *spec.File) (sim.Shape, error) {
+	_, text, _ := loadScenarioText(cfg, cfg.Seeds.first, sim.Shape{}) // loadScenario reports any error later.
 	if !sim.Schedules(text) {
-		shape, err := fileShape(cfg, f)
+		shape, err := shapeFromFile(cfg, f)
 		if f.Pipeline.Schedule.Reads() {
 			shape.About = append(shape.About, "not modelled: the schedule, since this is one run; --scenario schedule makes many")
 		}
@@ -226,16 +231,16 @@ func scenarioShape(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	return shape, nil
 }
 
-// simScenario reads the scenario of a seed.
-func simScenario(cfg simConfig, seed uint64, shape sim.Shape) (sim.Scenario, error) {
-	name, text, err := simText(cfg, seed, shape)
+// loadScenario returns the parsed scenario for a seed.
+func loadScenario(cfg simConfig, seed uint64, shape sim.Shape) (sim.Scenario, error) {
+	name, text, err := loadScenarioText(cfg, seed, shape)
 	if err != nil {
 		return sim.Scenario{}, err
 	}
 	s, err := sim.ParseScenario(name, text, shape)
 	if err != nil {
 		code := exitcode.Config
-		if !strings.Contains(name, "/") && cfg.Nodes > 0 { // a built-in one is right, but not for so many
+		if !strings.Contains(name, "/") && cfg.Nodes > 0 { // Built-in scenarios are valid, so --nodes is at fault.
 			code = exitcode.Usage
 		}
 		return s, exitcode.Wrap(code, err)
@@ -243,8 +248,9 @@ func simScenario(cfg simConfig, seed uint64, shape sim.Shape) (sim.Scenario, err
 	return s, nil
 }
 
-// simText finds the text of the scenario: drawn, built in, or in a file. Only the last was written for the graph of shape.
-func simText(cfg simConfig, seed uint64, shape sim.Shape) (name, text string, err error) {
+// loadScenarioText returns the name and text of the scenario, which is generated from the seed (--chaos), built in, or
+// read from a file. The first two kinds are adapted to shape. A file is assumed to be written for it.
+func loadScenarioText(cfg simConfig, seed uint64, shape sim.Shape) (name, text string, err error) {
 	if cfg.Chaos != "" {
 		text, err = sim.ChaosFor(sim.Level(cfg.Chaos), seed, shape)
 		if err != nil {
@@ -265,14 +271,14 @@ func simText(cfg simConfig, seed uint64, shape sim.Shape) (name, text string, er
 		return "", "", exitcode.Wrap(exitcode.Usage, err)
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, simFileMax))
+	b, err := io.ReadAll(io.LimitReader(f, scenarioReadLimit))
 	if err != nil {
 		return "", "", exitcode.Errorf(exitcode.Usage, "read scenario: %w", err)
 	}
 	return name, string(b), nil
 }
 
-// seedRange is the value of --seeds: A..B, both run.
+// seedRange is the pflag.Value of --seeds A..B. Both ends are inclusive.
 type seedRange struct{ first, last uint64 }
 
 func (r *seedRange) String() string {
@@ -291,14 +297,14 @@ func (r *seedRange) Set(text string) error {
 	switch {
 	case err1 != nil || err2 != nil || last < first:
 		return errors.New("want A..B, as 1..50")
-	case last-first >= simSeedsMax:
-		return fmt.Errorf("more than %d seeds", simSeedsMax)
+	case last-first >= maxSimSeeds:
+		return fmt.Errorf("more than %d seeds", maxSimSeeds)
 	}
 	*r = seedRange{first, last}
 	return nil
 }
 
-// scenarioNames are those that can run.
+// scenarioNames lists the built-in scenarios that the simulator supports.
 func scenarioNames() (names []string) {
 	for _, s := range sim.Builtins() {
 		if s.Lacks == "" {
@@ -313,7 +319,7 @@ func isBuiltinScenario(name string) bool {
 	return err == nil
 }
 
-// listScenarios lists what --scenario takes.
+// listScenarios prints a table of all built-in scenarios, including the unsupported ones.
 func listScenarios(w io.Writer) error {
 	t := terminal.NewTable("SCENARIO", "WHAT HAPPENS")
 	for _, s := range sim.Builtins() {
@@ -321,6 +327,6 @@ func listScenarios(w io.Writer) error {
 			t.AddRow(s.Name, s.About)
 		}
 	}
-	_, err := io.WriteString(w, listText(t, "scenarios"))
+	_, err := io.WriteString(w, formatTable(t, "scenarios"))
 	return err
 }

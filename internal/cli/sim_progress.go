@@ -9,13 +9,13 @@ import (
 )
 
 // runSeed runs a scenario once. If stderr is a terminal, a line there shows the progress until the run ends.
-func (r *simReport) runSeed(s sim.Scenario, seed uint64) *sim.Result {
-	cfg := sim.Config{Scenario: s, Seed: seed, Realtime: r.cfg.Realtime, Log: slog.New(logHandler(r.con.Out, r.cfg.LogLevel))}
+func (r *simReporter) runSeed(s sim.Scenario, seed uint64) *sim.Result {
+	cfg := sim.Config{Scenario: s, Seed: seed, Realtime: r.cfg.Realtime, Log: slog.New(newLogHandler(r.con.Out, r.cfg.LogLevel))}
 	if !r.con.Live {
 		return sim.Run(cfg)
 	}
 	start := time.Now()
-	cfg.Log = slog.New(logHandler(r.con, r.cfg.LogLevel)) // The console keeps log lines above the progress.
+	cfg.Log = slog.New(newLogHandler(r.con, r.cfg.LogLevel)) // The console keeps log lines above the progress.
 	cfg.Progress = func(simulated time.Duration, undisturbed bool) {
 		r.con.SetProgress(fmt.Sprintf("%s: %s, %.0f s elapsed", r.seedLabel(seed), simPhase(simulated, s.Length, undisturbed), time.Since(start).Seconds()))
 	}
@@ -24,11 +24,11 @@ func (r *simReport) runSeed(s sim.Scenario, seed uint64) *sim.Result {
 }
 
 // seedLabel names the running seed, and for a range counts the seeds that are done.
-func (r *simReport) seedLabel(seed uint64) string {
+func (r *simReporter) seedLabel(seed uint64) string {
 	if r.cfg.Seeds.first == r.cfg.Seeds.last {
 		return fmt.Sprintf("seed %d", seed)
 	}
-	return fmt.Sprintf("seed %d of %s (%d run, %d failed)", seed, r.cfg.Seeds.String(), r.sum.Seeds, len(r.sum.FailedSeeds))
+	return fmt.Sprintf("seed %d of %s (%d run, %d failed)", seed, r.cfg.Seeds.String(), r.summary.Seeds, len(r.summary.FailedSeeds))
 }
 
 // simPhase describes how far a run is. It shows hundredths of a second, since one second can take minutes while hundreds of nodes join.

@@ -16,28 +16,29 @@ import (
 	"weir/sim/check"
 )
 
-// simReport gathers the runs of seeds and says what they showed.
-type simReport struct {
-	cfg  simConfig
-	w    io.Writer
-	con  *terminal.Console
-	real bool // The roles are those of the pipeline file.
+// A simReporter produces the output of "weir sim". It accumulates the results of all seeds, explains each violated
+// guarantee as it is found, and ends with a summary.
+type simReporter struct {
+	cfg       simConfig
+	w         io.Writer
+	con       *terminal.Console
+	realRoles bool // the pipeline file's real steps run, not synthetic ones
 
-	sum     simSum
-	reached []map[string]uint64
-	saved   simSaved
+	summary  simSummary
+	coverage []map[string]uint64 // for each run, how often it took each rare code path
+	files    savedRunFiles
 }
 
-// simSum is what --json prints, summed over the seeds. The field names are stable.
-type simSum struct {
-	Verdict        string   `json:"verdict"` // held or violated
+// simSummary holds the totals over all seeds, and is what --json prints. The JSON field names are stable.
+type simSummary struct {
+	Verdict        string   `json:"verdict"` // "held" or "violated"
 	Scenario       string   `json:"scenario"`
-	Seed           uint64   `json:"seed"` // the first that failed, else the first
+	Seed           uint64   `json:"seed"` // the first seed that failed, or else the first seed
 	Seeds          int      `json:"seeds"`
 	FailedSeeds    []uint64 `json:"failed_seeds"`
-	Fails          string   `json:"fails,omitempty"` // of Seed: k of K
+	Fails          string   `json:"fails,omitempty"` // how often Seed failed, as "k of K"
 	Violations     int      `json:"violations"`
-	Violated       []string `json:"violated"` // the first of each failed seed
+	Violated       []string `json:"violated"` // the first violation of each failed seed
 	Lost           uint64   `json:"lost"`
 	Duplicates     uint64   `json:"duplicates"`
 	DeadLetters    uint64   `json:"dead_letters"`
@@ -47,93 +48,95 @@ type simSum struct {
 	Nodes          int      `json:"nodes"`
 	VirtualSeconds float64  `json:"virtual_seconds"`
 	RealSeconds    float64  `json:"real_seconds"`
-	NeverReached   []string `json:"never_reached"` // rare branches of the product
+	NeverReached   []string `json:"never_reached"` // rare code paths of weir that no seed took
 
-	Runs  int      `json:"runs,omitempty"`  // of the schedule
-	Model []string `json:"model,omitempty"` // which roles of the file were real
+	Runs  int      `json:"runs,omitempty"`  // runs that the pipeline's schedule started
+	Model []string `json:"model,omitempty"` // which roles of the file were real and which were modeled
 
-	// These are set if the roles were real. All counts are of lines then.
-	Outcome      string             `json:"outcome,omitempty"` // exact, allowed or violated
+	// The remaining fields are set only if the roles were real. All counts are then in lines.
+	Outcome      string             `json:"outcome,omitempty"` // "exact", "allowed" or "violated"
 	AllowedSeeds []uint64           `json:"allowed_seeds,omitempty"`
 	Compared     uint64             `json:"compared,omitempty"`
-	Unused       uint64             `json:"unused,omitempty"` // of the input
+	Unused       uint64             `json:"unused,omitempty"` // lines of sample input that were never read
 	Changed      uint64             `json:"changed,omitempty"`
 	Waiting      uint64             `json:"waiting,omitempty"`
 	Findings     []simmodel.Finding `json:"findings,omitempty"`
 }
 
-// add runs a seed and counts it; one that fails is run again to see how often it does.
-func (r *simReport) add(s sim.Scenario, run func() *sim.Result) error {
+// addSeed calls run for one seed, and records and reports the result. If the seed fails, runSeed reruns it to find out
+// how reliably it does.
+func (r *simReporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 	res := run()
 	if errors.Is(res.Err, sim.ErrUndisturbed) {
 		return res.Err
 	}
-	r.count(s, res)
+	r.recordResult(s, res)
 	if r.cfg.Seeds.first == r.cfg.Seeds.last {
-		if err := r.draw(s, res); err != nil {
+		if err := r.writeTimeline(s, res); err != nil {
 			return err
 		}
 	}
-	r.save(s, res)
+	r.saveRun(s, res)
 	if res.Held() {
 		return nil
 	}
-	fails := ""
-	if len(r.sum.FailedSeeds) <= simRetriedMax {
+	failRate := ""
+	if len(r.summary.FailedSeeds) <= maxRerunSeeds {
 		failed := 1
-		for range simRetries {
+		for range failedSeedReruns {
 			if !run().Held() {
 				failed++
 			}
 		}
-		fails = fmt.Sprintf("%d of %d", failed, simRetries+1)
+		failRate = fmt.Sprintf("%d of %d", failed, failedSeedReruns+1)
 	}
-	if len(r.sum.FailedSeeds) == 1 {
-		r.sum.Fails = fails
+	if len(r.summary.FailedSeeds) == 1 {
+		r.summary.Fails = failRate
 	}
-	return r.blame(res, fails)
+	return r.reportViolation(res, failRate)
 }
 
-func (r *simReport) count(s sim.Scenario, res *sim.Result) {
-	if r.sum.Seeds == 0 {
-		r.sum.Scenario, r.sum.Seed, r.sum.Nodes = s.Name, res.Seed, res.Nodes
+// recordResult adds the result of one run to the summary.
+func (r *simReporter) recordResult(s sim.Scenario, res *sim.Result) {
+	if r.summary.Seeds == 0 {
+		r.summary.Scenario, r.summary.Seed, r.summary.Nodes = s.Name, res.Seed, res.Nodes
 	}
-	r.sum.Seeds++
-	r.sum.Runs += len(res.Runs)
-	r.sum.Lost += res.Lost
-	r.sum.Duplicates += res.Duplicates
-	r.sum.DeadLetters += res.Letters
-	r.sum.RecordsRead += res.Read
-	r.sum.RecordsAcked += res.Acked
-	r.sum.LeaderChanges += res.LeaderChanges
-	r.sum.VirtualSeconds += res.Virtual.Seconds()
-	r.sum.RealSeconds += res.Real.Seconds()
+	r.summary.Seeds++
+	r.summary.Runs += len(res.Runs)
+	r.summary.Lost += res.Lost
+	r.summary.Duplicates += res.Duplicates
+	r.summary.DeadLetters += res.Letters
+	r.summary.RecordsRead += res.Read
+	r.summary.RecordsAcked += res.Acked
+	r.summary.LeaderChanges += res.LeaderChanges
+	r.summary.VirtualSeconds += res.Virtual.Seconds()
+	r.summary.RealSeconds += res.Real.Seconds()
 	if res.Outcome != nil {
-		r.sum.countOutcome(res)
+		r.summary.addOutcome(res)
 	}
 	if res.History != nil {
-		r.reached = append(r.reached, res.History.Reached())
+		r.coverage = append(r.coverage, res.History.Reached())
 	}
 	if res.Held() {
 		return
 	}
-	if len(r.sum.FailedSeeds) == 0 {
-		r.sum.Seed = res.Seed
+	if len(r.summary.FailedSeeds) == 0 {
+		r.summary.Seed = res.Seed
 	}
-	r.sum.FailedSeeds = append(r.sum.FailedSeeds, res.Seed)
-	r.sum.Violations += len(res.Violations)
+	r.summary.FailedSeeds = append(r.summary.FailedSeeds, res.Seed)
+	r.summary.Violations += len(res.Violations)
 	first := ""
 	if res.Err != nil {
-		r.sum.Violations++
+		r.summary.Violations++
 		first, _, _ = strings.Cut(res.Err.Error(), "\n")
 	} else {
 		first = res.Violations[0].String()
 	}
-	r.sum.Violated = append(r.sum.Violated, first)
+	r.summary.Violated = append(r.summary.Violated, first)
 }
 
-// draw prints the result of one run, and shows the run on its time axis.
-func (r *simReport) draw(s sim.Scenario, res *sim.Result) error {
+// writeTimeline prints the result of one run, and shows the run on its time axis.
+func (r *simReporter) writeTimeline(s sim.Scenario, res *sim.Result) error {
 	fmt.Fprintf(r.w, "%s\n\n%s: %s\n%d nodes, seed %d\n\n", simpage.Headline(res), s.Name, s.About, res.Nodes, res.Seed)
 	columns := 100
 	if terminal.IsInteractive(r.w) {
@@ -146,71 +149,72 @@ func (r *simReport) draw(s sim.Scenario, res *sim.Result) error {
 	return err
 }
 
-// blame says what a failed seed violated, and how to see it again.
-func (r *simReport) blame(res *sim.Result, fails string) error {
+// reportViolation prints the guarantees that a failed seed violated, and the command that reproduces the run. failRate
+// is "k of K", or "" if the seed was not rerun.
+func (r *simReporter) reportViolation(res *sim.Result, failRate string) error {
 	r.con.SetProgress("")
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "VIOLATED by seed %d", res.Seed)
-	if fails != "" {
-		fmt.Fprintf(b, ", which fails %s", fails)
+	if failRate != "" {
+		fmt.Fprintf(b, ", which fails %s", failRate)
 	}
 	b.WriteByte('\n')
 	if res.Err != nil {
 		fmt.Fprintf(b, "  the run broke: %v\n", res.Err)
 	}
-	rules := make(map[string]bool)
+	reported := make(map[string]bool)
 	for i := range res.Violations {
 		v := &res.Violations[i]
-		if rules[v.Rule] {
-			continue // the first of each rule tells most
+		if reported[v.Rule] {
+			continue // The first violation of each rule is the most informative.
 		}
-		rules[v.Rule] = true
+		reported[v.Rule] = true
 		events := strings.TrimPrefix(res.History.Story(v), v.String())
 		fmt.Fprintf(b, "  at %.1f s: %s\n  the guarantee: %s%s", v.At.Seconds(), v.Text, simpage.Guarantee(res, v), events)
 	}
-	fmt.Fprintf(b, "  again: %s\n\n", r.command(res.Seed))
+	fmt.Fprintf(b, "  again: %s\n\n", r.reproCommand(res.Seed))
 	_, err := io.WriteString(r.w, b.String())
 	return err
 }
 
-// command is what runs a seed again.
-func (r *simReport) command(seed uint64) string {
-	words := []string{"weir sim"}
+// reproCommand returns the command line that runs seed again.
+func (r *simReporter) reproCommand(seed uint64) string {
+	args := []string{"weir sim"}
 	if r.cfg.File != "" {
-		words = append(append(words, r.cfg.File), r.cfg.inputWords()...)
+		args = append(append(args, r.cfg.File), r.cfg.inputArgs()...)
 	}
 	if r.cfg.Stateful {
-		words = append(words, "--stateful")
+		args = append(args, "--stateful")
 	}
 	switch {
 	case r.cfg.Chaos != "":
-		words = append(words, "--chaos", r.cfg.Chaos)
+		args = append(args, "--chaos", r.cfg.Chaos)
 	case r.cfg.Scenario != "":
-		words = append(words, "--scenario", r.cfg.Scenario)
+		args = append(args, "--scenario", r.cfg.Scenario)
 	}
-	words = append(words, fmt.Sprintf("--seed %d", seed))
+	args = append(args, fmt.Sprintf("--seed %d", seed))
 	if r.cfg.Nodes > 0 {
-		words = append(words, fmt.Sprintf("--nodes %d", r.cfg.Nodes))
+		args = append(args, fmt.Sprintf("--nodes %d", r.cfg.Nodes))
 	}
 	if r.cfg.WhatIf {
-		words = append(words, "--what-if")
+		args = append(args, "--what-if")
 	}
 	if r.cfg.Realtime {
-		words = append(words, "--realtime")
+		args = append(args, "--realtime")
 	}
-	return strings.Join(words, " ")
+	return strings.Join(args, " ")
 }
 
-// finish says the verdict.
-func (r *simReport) finish() error {
+// writeFinalReport prints the summary of all seeds. It returns an error if any of them violated a guarantee.
+func (r *simReporter) writeFinalReport() error {
 	r.con.SetProgress("")
-	s := &r.sum
-	judged := s.Seeds
+	s := &r.summary
+	seeds := s.Seeds
 	s.Verdict = "held"
 	if n := len(s.FailedSeeds); n > 0 {
-		s.Verdict, judged = "violated", n
+		s.Verdict, seeds = "violated", n
 	}
-	s.NeverReached = append([]string{}, check.Unreached(r.reached...)...)
+	s.NeverReached = append([]string{}, check.Unreached(r.coverage...)...)
 	s.FailedSeeds = append([]uint64{}, s.FailedSeeds...)
 	s.Violated = append([]string{}, s.Violated...)
 	b := new(strings.Builder)
@@ -220,13 +224,13 @@ func (r *simReport) finish() error {
 	for _, line := range s.Model {
 		fmt.Fprintln(b, line)
 	}
-	if r.real {
-		judged = s.writeOutcome(b)
+	if r.realRoles {
+		seeds = s.writeComparison(b)
 	} else {
-		s.writeTally(b)
+		s.writeRecordCounts(b)
 	}
 	speed := s.VirtualSeconds / max(s.RealSeconds, time.Millisecond.Seconds())
-	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", cmp.Or(s.Outcome, s.Verdict), judged, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
+	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", cmp.Or(s.Outcome, s.Verdict), seeds, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
 	if r.cfg.JSON {
 		if err := writeJSON(b, s, false); err != nil {
 			return fmt.Errorf("encode the figures: %w", err)
@@ -236,13 +240,13 @@ func (r *simReport) finish() error {
 		return fmt.Errorf("write the report: %w", err)
 	}
 	if s.Verdict == "violated" {
-		return exitcode.Wrap(exitcode.Failed, nil) // it is said
+		return exitcode.Wrap(exitcode.Failed, nil) // The report has the details.
 	}
 	return nil
 }
 
 // headline returns the result of a range of seeds as one plain sentence.
-func (s *simSum) headline() string {
+func (s *simSummary) headline() string {
 	switch {
 	case len(s.FailedSeeds) > 0:
 		return fmt.Sprintf("A guarantee was violated in %d of %d runs.", len(s.FailedSeeds), s.Seeds)
@@ -252,39 +256,40 @@ func (s *simSum) headline() string {
 	return fmt.Sprintf("All guarantees held in all %d runs.", s.Seeds)
 }
 
-// writeTally says what has become of synthetic records.
-func (s *simSum) writeTally(b *strings.Builder) {
-	twice := count(s.Duplicates) + " written twice"
+// writeRecordCounts writes what became of the records in a simulation with synthetic work.
+func (s *simSummary) writeRecordCounts(b *strings.Builder) {
+	twice := formatCount(s.Duplicates) + " written twice"
 	if s.Duplicates > 0 {
 		twice += " (by two sinks, or after a tap read them again: both are allowed)"
 	}
 	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s, %s dead letters; %s of leader\n",
-		count(s.RecordsRead), count(s.RecordsAcked), count(s.Lost), twice, count(s.DeadLetters), plural(uint64(s.LeaderChanges), "change"))
+		formatCount(s.RecordsRead), formatCount(s.RecordsAcked), formatCount(s.Lost), twice, formatCount(s.DeadLetters), formatPlural(uint64(s.LeaderChanges), "change"))
 	if s.Runs > 0 {
-		fmt.Fprintf(b, "the schedule started %s\n", plural(uint64(s.Runs), "run"))
+		fmt.Fprintf(b, "the schedule started %s\n", formatPlural(uint64(s.Runs), "run"))
 	}
 	if len(s.NeverReached) > 0 && s.Seeds > 1 {
 		fmt.Fprintf(b, "rare branches never taken: %s\n", strings.Join(s.NeverReached, ", "))
 	}
 }
 
-// twice compares two runs of one seed.
-func (r *simReport) twice(a, b *sim.Result) error {
+// compareRuns implements --check, which runs one seed twice. It fails if either run violated a guarantee, or if the
+// runs differ in something that the seed should determine. Differences caused by Go's scheduler are only reported.
+func (r *simReporter) compareRuns(a, b *sim.Result) error {
 	if errors.Is(a.Err, sim.ErrUndisturbed) {
 		return a.Err
 	}
-	promised, free := sim.Difference(a, b)
+	seededDiff, schedulerDiff := sim.Difference(a, b)
 	text := "the same faults, the same verdict\n"
-	if promised != "" {
-		text = "DIFFERENT: " + promised + "\n"
+	if seededDiff != "" {
+		text = "DIFFERENT: " + seededDiff + "\n"
 	}
-	if free != "" {
-		text += "what Go's scheduler draws differs first in: " + free + "\n"
+	if schedulerDiff != "" {
+		text += "what Go's scheduler draws differs first in: " + schedulerDiff + "\n"
 	}
 	if _, err := io.WriteString(r.w, text); err != nil {
 		return fmt.Errorf("write the difference: %w", err)
 	}
-	if promised != "" || !a.Held() || !b.Held() {
+	if seededDiff != "" || !a.Held() || !b.Held() {
 		return exitcode.Wrap(exitcode.Failed, nil)
 	}
 	return nil

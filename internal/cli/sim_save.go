@@ -21,18 +21,19 @@ import (
 	"weir/sim/check"
 )
 
-// addSimFiles adds the flags that save a run.
-func addSimFiles(cmd *cobra.Command, cfg *simConfig) {
+// addSimOutputFlags adds the flags with which "weir sim" saves a run as an HTML page or as an event history.
+func addSimOutputFlags(cmd *cobra.Command, cfg *simConfig) {
 	cmd.Flags().StringVar(&cfg.HTML, "html", "", "write the run to `FILE` as a self-contained web page")
 	cmd.Flags().StringVar(&cfg.History, "history", "", "write the run's events to `FILE` as JSON Lines, compressed if it ends in .gz")
 }
 
-// checkSimFiles refuses, before the run, a file that could not be written or would replace an input.
-func checkSimFiles(cfg simConfig) error {
+// checkSimOutputPaths rejects an output path that could not be written or would overwrite an input. It is called before
+// the simulation, which may take a long time.
+func checkSimOutputPaths(cfg simConfig) error {
 	inputs := []string{cfg.File, cfg.Scenario}
 	for _, input := range cfg.Inputs {
-		_, ofTap, _ := strings.Cut(input, "=")
-		inputs = append(inputs, input, ofTap)
+		_, path, _ := strings.Cut(input, "=")
+		inputs = append(inputs, input, path)
 	}
 	for _, out := range []struct{ flag, path string }{{"--html", cfg.HTML}, {"--history", cfg.History}} {
 		var problem string
@@ -45,7 +46,7 @@ func checkSimFiles(cfg simConfig) error {
 			problem = "name a file"
 		case !isDirectory(filepath.Dir(out.path)):
 			problem = "create its directory first"
-		case ext == ".yaml" || ext == ".yml" || namesFile(out.path, inputs):
+		case ext == ".yaml" || ext == ".yml" || isSameFileAsAny(out.path, inputs):
 			problem = "that would replace an input; name the file to write"
 		case filepath.Clean(cfg.HTML) == filepath.Clean(cfg.History):
 			problem = "give --history another file"
@@ -62,38 +63,39 @@ func isDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// namesFile reports whether path and one of the others are the same existing file.
-func namesFile(path string, others []string) bool {
-	info, _ := os.Stat(path) // Without one, SameFile is false.
+// isSameFileAsAny reports whether path exists and is the same file as one of others.
+func isSameFileAsAny(path string, others []string) bool {
+	info, _ := os.Stat(path) // On error, SameFile reports false.
 	for _, other := range others {
-		if its, _ := os.Stat(other); os.SameFile(info, its) {
+		if otherInfo, _ := os.Stat(other); os.SameFile(info, otherInfo) {
 			return true
 		}
 	}
 	return false
 }
 
-// simSaved is what a report has saved so far.
-type simSaved struct {
-	run, violation bool
-	dir            string // for violations without a file of the user's; "" = not made yet
-	err            error  // the first; it does not keep the report from being printed
+// savedRunFiles tracks what a simReporter has saved so far.
+type savedRunFiles struct {
+	hasRun, hasViolation bool   // whether any run, and any violating run, has been seen
+	tempDir              string // holds violations that have no requested path; empty until needed
+	err                  error  // the first failure to save; it does not suppress the report
 }
 
-// save writes a run's files. Those of the flags get the first run that violates a guarantee, or else the first run. Every violation is
-// saved, since its seed may not fail again: in a temporary directory, if there is no file for it or that cannot be written.
-func (r *simReport) save(s sim.Scenario, res *sim.Result) {
-	if errors.Is(res.Err, sim.ErrUndisturbed) { // The pipeline fails without any fault.
+// saveRun writes the history and the HTML page of a run. The paths from --history and --html receive the first run that
+// violates a guarantee, or else the first run. Every violating run is saved, since its seed may not fail again: it goes
+// to a temporary directory if no requested path is available or writable.
+func (r *simReporter) saveRun(s sim.Scenario, res *sim.Result) {
+	if errors.Is(res.Err, sim.ErrUndisturbed) { // The pipeline fails even without faults.
 		return
 	}
-	asked := !r.saved.run || !res.Held() && !r.saved.violation
+	useFlagPaths := !r.files.hasRun || !res.Held() && !r.files.hasViolation
 	ext := ".jsonl"
-	if r.saved.violation {
-		ext += ".gz" // A range of seeds may have thousands.
+	if r.files.hasViolation {
+		ext += ".gz" // A range of seeds may produce thousands of violations.
 	}
-	r.saved.run = true
-	r.saved.violation = r.saved.violation || !res.Held()
-	page := simpage.Run{Scenario: s.Name, About: s.About, Command: r.command(res.Seed), Notes: r.sum.Model, Placement: s.Placement(), Result: res}
+	r.files.hasRun = true
+	r.files.hasViolation = r.files.hasViolation || !res.Held()
+	page := simpage.Run{Scenario: s.Name, About: s.About, Command: r.reproCommand(res.Seed), Notes: r.summary.Model, Placement: s.Placement(), Result: res}
 	for _, file := range []struct {
 		what, path, ext string
 		write           func(io.Writer) error
@@ -102,10 +104,10 @@ func (r *simReport) save(s sim.Scenario, res *sim.Result) {
 		{"page", r.cfg.HTML, ".html", func(w io.Writer) error { return simpage.Write(w, page) }},
 	} {
 		path := file.path
-		saved := asked && path != "" && r.saved.check(saveFile(path, file.write))
-		if !saved && !res.Held() && r.saved.makeDir() {
-			path = filepath.Join(r.saved.dir, fmt.Sprintf("seed-%d%s", res.Seed, file.ext))
-			saved = r.saved.check(saveFile(path, file.write))
+		saved := useFlagPaths && path != "" && r.files.recordError(saveFile(path, file.write))
+		if !saved && !res.Held() && r.files.ensureTempDir() {
+			path = filepath.Join(r.files.tempDir, fmt.Sprintf("seed-%d%s", res.Seed, file.ext))
+			saved = r.files.recordError(saveFile(path, file.write))
 		}
 		if saved {
 			r.con.SetProgress("")
@@ -114,31 +116,33 @@ func (r *simReport) save(s sim.Scenario, res *sim.Result) {
 	}
 }
 
-// check keeps the first error, and reports whether err is nil.
-func (s *simSaved) check(err error) bool {
+// recordError stores err if it is the first error, and reports whether err is nil.
+func (s *savedRunFiles) recordError(err error) bool {
 	if err != nil && s.err == nil {
 		s.err = exitcode.Errorf(exitcode.Disk, "save the run: %w", err)
 	}
 	return err == nil
 }
 
-func (s *simSaved) makeDir() bool {
+// ensureTempDir creates the temporary directory if necessary, and reports whether it exists.
+func (s *savedRunFiles) ensureTempDir() bool {
 	var err error
-	if s.dir == "" {
-		s.dir, err = os.MkdirTemp("", "weir-violation-")
+	if s.tempDir == "" {
+		s.tempDir, err = os.MkdirTemp("", "weir-violation-")
 	}
-	return s.check(err)
+	return s.recordError(err)
 }
 
-// outcome adds a failed save to the result of the report. A violation keeps its exit code.
-func (s *simSaved) outcome(reported error) error {
-	if s.err != nil && s.violation {
+// combineError returns the command's final error, given the error of the report. A failure to save takes precedence,
+// but a violation keeps its exit code.
+func (s *savedRunFiles) combineError(reportErr error) error {
+	if s.err != nil && s.hasViolation {
 		return exitcode.Errorf(exitcode.Failed, "%v", s.err)
 	}
-	return cmp.Or(s.err, reported)
+	return cmp.Or(s.err, reportErr)
 }
 
-// saveFile creates a file, which is compressed if its name ends in .gz.
+// saveFile creates the file at path and fills it by calling write. It compresses the file if the name ends in .gz.
 func saveFile(path string, write func(io.Writer) error) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -146,33 +150,34 @@ func saveFile(path string, write func(io.Writer) error) error {
 	}
 	buffer := bufio.NewWriter(f)
 	if filepath.Ext(path) == ".gz" {
-		packer := gzip.NewWriter(buffer)
-		err = cmp.Or(write(packer), packer.Close())
+		zw := gzip.NewWriter(buffer)
+		err = cmp.Or(write(zw), zw.Close())
 	} else {
 		err = write(buffer)
 	}
 	return cmp.Or(err, buffer.Flush(), f.Close())
 }
 
-// writeHistory writes a line for each event and each violation, by time, and last the error of a run that broke.
+// writeHistory writes the events and violations of a run as JSON Lines, ordered by time. If the run was aborted, the
+// last line is its error.
 func writeHistory(w io.Writer, res *sim.Result) (err error) {
-	lines := json.NewEncoder(w)
-	lines.SetEscapeHTML(false)
+	enc := json.NewEncoder(w)
+	enc.SetEscapeHTML(false)
 	var now float64
 	write := func(e check.Entry) {
 		now = e.Seconds
-		err = cmp.Or(err, lines.Encode(e))
+		err = cmp.Or(err, enc.Encode(e))
 	}
-	left := slices.Clone(res.Violations)
-	slices.SortStableFunc(left, func(a, b check.Violation) int { return cmp.Compare(a.At, b.At) })
+	pending := slices.Clone(res.Violations)
+	slices.SortStableFunc(pending, func(a, b check.Violation) int { return cmp.Compare(a.At, b.At) })
 	for e := range cmp.Or(res.History, new(check.History)).Entries {
-		for ; len(left) > 0 && left[0].Entry().Seconds < e.Seconds; left = left[1:] {
-			write(left[0].Entry())
+		for ; len(pending) > 0 && pending[0].Entry().Seconds < e.Seconds; pending = pending[1:] {
+			write(pending[0].Entry())
 		}
 		write(e)
 	}
-	for i := range left {
-		write(left[i].Entry())
+	for i := range pending {
+		write(pending[i].Entry())
 	}
 	if res.Err != nil {
 		write(check.Entry{Seconds: now, Kind: "error", Text: res.Err.Error()})

@@ -14,17 +14,17 @@ import (
 	"weir/sim/check"
 )
 
-// A record that was written twice is no violation by itself: the report says when it is one.
+// TestSimReportExplainsDuplicates checks that the report says when a duplicate is a violation, since not every one is.
 func TestSimReportExplainsDuplicates(t *testing.T) {
-	for _, twice := range []uint64{0, 181} {
+	for _, duplicates := range []uint64{0, 181} {
 		b := new(strings.Builder)
-		r := &simReport{cfg: simConfig{Seeds: seedRange{1, 1}}, w: b, con: terminal.NewConsole(b)}
-		r.count(sim.Scenario{}, &sim.Result{Seed: 1, Tally: check.Tally{Duplicates: twice}})
-		if err := r.finish(); err != nil {
+		r := &simReporter{cfg: simConfig{Seeds: seedRange{1, 1}}, w: b, con: terminal.NewConsole(b)}
+		r.recordResult(sim.Scenario{}, &sim.Result{Seed: 1, Tally: check.Tally{Duplicates: duplicates}})
+		if err := r.writeFinalReport(); err != nil {
 			t.Fatal(err)
 		}
-		if strings.Contains(b.String(), "both are allowed") != (twice > 0) || !strings.Contains(b.String(), "held: 1 of 1 seeds") {
-			t.Errorf("%d written twice: %q", twice, b)
+		if strings.Contains(b.String(), "both are allowed") != (duplicates > 0) || !strings.Contains(b.String(), "held: 1 of 1 seeds") {
+			t.Errorf("%d written twice: %q", duplicates, b)
 		}
 	}
 }
@@ -36,19 +36,19 @@ func TestSimReportLeadsWithResult(t *testing.T) {
 		"All guarantees held: the sinks have the same 7 lines as without":    {{Outcome: &simmodel.Outcome{Compared: 7}}},
 		"No guarantee was violated, but this pipeline's settings allowed a ": {{Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{loss}}}},
 		"No guarantee was violated, but role in waits.":                      {{Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{{Text: "role in waits"}}}}},
-		"A guarantee was violated at 2.0 s: work-200 was given":              {violatedRun(1)},
+		"A guarantee was violated at 2.0 s: work-200 was given":              {newViolatedRun(1)},
 		"The simulation failed: stuck.":                                      {{Err: errors.New("stuck:\nstacks")}},
 		"All guarantees held in all 2 runs.":                                 {{}, {}},
 	} {
 		t.Setenv("TMPDIR", t.TempDir())
 		out := new(strings.Builder)
-		r := &simReport{cfg: simConfig{Seeds: seedRange{1, uint64(len(runs))}}, w: out, con: terminal.NewConsole(io.Discard)}
+		r := &simReporter{cfg: simConfig{Seeds: seedRange{1, uint64(len(runs))}}, w: out, con: terminal.NewConsole(io.Discard)}
 		for _, res := range runs {
-			if err := r.add(sim.Scenario{}, func() *sim.Result { return res }); err != nil {
+			if err := r.addSeed(sim.Scenario{}, func() *sim.Result { return res }); err != nil {
 				t.Fatal(err)
 			}
 		}
-		_ = r.finish() // It returns the exit code of a violation.
+		_ = r.writeFinalReport() // It returns the exit code of a violation.
 		if !strings.HasPrefix(out.String(), want) || strings.Contains(out.String(), "  I20") {
 			t.Errorf("want %q first, and no line that begins with a rule:\n%s", want, out)
 		}
@@ -64,7 +64,7 @@ func TestSimListsOnlyScenariosThatRun(t *testing.T) {
 		t.Errorf("%d scenarios are listed, want %d", len(rows), len(scenarioNames()))
 	}
 	for _, row := range rows {
-		if _, err := simScenario(simConfig{Scenario: strings.Fields(row)[0]}, 1, sim.Shape{}); err != nil {
+		if _, err := loadScenario(simConfig{Scenario: strings.Fields(row)[0]}, 1, sim.Shape{}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -77,7 +77,7 @@ func TestSimShowsProgressOnlyOnTerminal(t *testing.T) {
 	}
 	for _, live := range []bool{false, true} {
 		stderr := new(strings.Builder)
-		r := &simReport{cfg: simConfig{LogLevel: slog.LevelError + 1}, con: &terminal.Console{Out: stderr, Live: live}}
+		r := &simReporter{cfg: simConfig{LogLevel: slog.LevelError + 1}, con: &terminal.Console{Out: stderr, Live: live}}
 		r.runSeed(s, 7)
 		got := stderr.String()
 		if shownAndWiped := strings.HasPrefix(got, "seed 7: ") && strings.HasSuffix(got, "\r\x1b[K"); live && !shownAndWiped || !live && got != "" {

@@ -24,40 +24,42 @@ import (
 	"weir/topology"
 )
 
-// whatIfAtOnce is how many failures run at once at most. It bounds the memory.
-const whatIfAtOnce = 4
+// maxConcurrentWhatIfs limits how many failures are simulated concurrently, to bound memory use.
+const maxConcurrentWhatIfs = 4
 
-// whatIfSum is what --what-if --json prints. The field names are stable.
-type whatIfSum struct {
+// whatIfSummary is what --what-if --json prints. The JSON field names are stable.
+type whatIfSummary struct {
 	Failures []whatIfRow `json:"failures"`
 }
 
-// whatIfRow is what one failure costs.
+// A whatIfRow holds the cost of one simulated failure.
 type whatIfRow struct {
 	Failure      string   `json:"failure"`
 	Killed       []string `json:"killed"`
-	Outcome      string   `json:"outcome"`       // exact, allowed or violated
-	PauseSeconds *float64 `json:"pause_seconds"` // null = the pipeline has not finished
+	Outcome      string   `json:"outcome"`       // "exact", "allowed" or "violated"
+	PauseSeconds *float64 `json:"pause_seconds"` // how long the taps stalled; null if the pipeline did not finish
 	simmodel.Counts
 	MayRepeat bool               `json:"may_repeat"`
 	Findings  []simmodel.Finding `json:"findings"`
 	Calls     []api.RoleCalls    `json:"calls,omitempty"`
 
-	compared uint64 // lines of the undisturbed run
-	violated *sim.Result
+	baselineLines uint64      // output lines of the run without faults
+	violation     *sim.Result // the run, if it violated a guarantee
 }
 
-// addWhatIf adds the flag --what-if, after the flags that it excludes.
-func addWhatIf(cmd *cobra.Command, cfg *simConfig) {
+// addWhatIfFlag adds --what-if. It must be called after the flags that conflict with it have been added.
+func addWhatIfFlag(cmd *cobra.Command, cfg *simConfig) {
 	cmd.Flags().BoolVar(&cfg.WhatIf, "what-if", false, "try each single failure on FILE's pipeline, and print what it costs")
 	for _, other := range []string{"chaos", "seeds", "check", "list", "html", "history"} {
 		cmd.MarkFlagsMutuallyExclusive("what-if", other)
 	}
 }
 
-// whatIf runs each single failure, and prints a table of their costs.
-func whatIf(cfg simConfig, stdout, stderr io.Writer) error {
-	failures, err := whatIfFailures(cfg)
+// runWhatIf implements "weir sim FILE --what-if". It simulates each single failure that the pipeline can suffer, such
+// as the loss of one node, in a separate run. It then prints what each one costs: how long the pipeline pauses, which
+// lines are repeated or lost, and what would prevent that.
+func runWhatIf(cfg simConfig, stdout, stderr io.Writer) error {
+	failures, err := enumerateFailures(cfg)
 	if err != nil {
 		return err
 	}
@@ -69,55 +71,55 @@ func whatIf(cfg simConfig, stdout, stderr io.Writer) error {
 		_, err := io.WriteString(stdout, b.String())
 		return err
 	}
-	return reportWhatIf(cfg, failures, tryFailures(cfg, failures, stderr), stdout, stderr)
+	return reportWhatIf(cfg, failures, simulateFailures(cfg, failures, stderr), stdout, stderr)
 }
 
-// reportWhatIf prints the table, and then explains and saves each violation.
+// reportWhatIf prints the table of costs, and then explains and saves each run that violated a guarantee.
 func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdout, stderr io.Writer) error {
 	for _, row := range rows {
-		if res := row.violated; res != nil && errors.Is(res.Err, sim.ErrUndisturbed) {
+		if res := row.violation; res != nil && errors.Is(res.Err, sim.ErrUndisturbed) {
 			return res.Err
 		}
 	}
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "%s\n\n", whatIfHeadline(rows))
-	writeWhatIf(b, &failures[0].Scenario, rows)
-	var verdict error
+	writeWhatIfTable(b, &failures[0].Scenario, rows)
+	var result error
 	for i, row := range rows {
-		if row.violated == nil {
+		if row.violation == nil {
 			continue
 		}
-		r := &simReport{cfg: cfg, w: b, con: terminal.NewConsole(stderr)}
-		r.sum.Model = failures[i].Real.Describe()
+		r := &simReporter{cfg: cfg, w: b, con: terminal.NewConsole(stderr)}
+		r.summary.Model = failures[i].Real.Describe()
 		fmt.Fprintf(b, "\nWhat if %s:\n", row.label())
-		if failures[i].Real.HasInput() { // Otherwise a scenario would run synthetic roles.
+		if failures[i].Real.HasInput() { // Without input, a standalone scenario would run synthetic roles instead.
 			r.cfg.WhatIf = false
 			r.cfg.Scenario = "failure.txt"
 			r.cfg.Nodes = 0
 			fmt.Fprintf(b, "To run this failure alone, save it as %s:\n%s\n", r.cfg.Scenario, failures[i].Text)
 		}
-		r.save(failures[i].Scenario, row.violated)
-		verdict = cmp.Or(r.blame(row.violated, ""), r.saved.outcome(verdict), exitcode.Wrap(exitcode.Failed, nil))
+		r.saveRun(failures[i].Scenario, row.violation)
+		result = cmp.Or(r.reportViolation(row.violation, ""), r.files.combineError(result), exitcode.Wrap(exitcode.Failed, nil))
 	}
 	if cfg.JSON {
-		if err := writeJSON(b, whatIfSum{rows}, false); err != nil {
+		if err := writeJSON(b, whatIfSummary{rows}, false); err != nil {
 			return fmt.Errorf("encode the table: %w", err)
 		}
 	}
 	if _, err := io.WriteString(stdout, b.String()); err != nil {
 		return fmt.Errorf("write the table: %w", err)
 	}
-	return verdict
+	return result
 }
 
 // whatIfHeadline sums up the table in one plain sentence.
 func whatIfHeadline(rows []whatIfRow) string {
 	var violating, losing, stopping int
 	for _, row := range rows {
-		if row.violated != nil {
+		if row.violation != nil {
 			violating++
 		}
-		if slices.ContainsFunc(row.Findings, loses) {
+		if slices.ContainsFunc(row.Findings, causesLoss) {
 			losing++
 		}
 		if row.PauseSeconds == nil {
@@ -130,13 +132,14 @@ func whatIfHeadline(rows []whatIfRow) string {
 	return fmt.Sprintf("No guarantee was violated. Of %d failures, %d can lose data, and %d would stop the pipeline.", len(rows), losing, stopping)
 }
 
-// whatIfFailures reads the pipeline file, and the scenario that describes its nodes.
-func whatIfFailures(cfg simConfig) ([]sim.Failure, error) {
+// enumerateFailures loads the pipeline file and the optional scenario that describes its nodes, and returns the
+// failures to simulate.
+func enumerateFailures(cfg simConfig) ([]sim.Failure, error) {
 	if cfg.File == "" {
 		return nil, exitcode.Errorf(exitcode.Usage, "--what-if needs a pipeline file, as in: weir sim weir.yaml --what-if")
 	}
 	cfg.AnyInput = true
-	shape, err := simShape(cfg)
+	shape, err := clusterShape(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +147,7 @@ func whatIfFailures(cfg simConfig) ([]sim.Failure, error) {
 	code := exitcode.Usage
 	if cfg.Scenario != "" {
 		code = exitcode.Config
-		if name, text, err = simText(cfg, 0, shape); err != nil {
+		if name, text, err = loadScenarioText(cfg, 0, shape); err != nil {
 			return nil, err
 		}
 	}
@@ -155,28 +158,28 @@ func whatIfFailures(cfg simConfig) ([]sim.Failure, error) {
 	return failures, nil
 }
 
-// tryFailures runs the failures side by side.
-func tryFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) []whatIfRow {
-	debug.SetGCPercent(simGC)
+// simulateFailures simulates the failures concurrently, and returns a row for each.
+func simulateFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) []whatIfRow {
+	debug.SetGCPercent(simGCPercent)
 	useHugePages()
 	con := terminal.NewConsole(stderr)
 	defer con.SetProgress("")
-	log := slog.New(logHandler(stderr, cfg.LogLevel))
+	log := slog.New(newLogHandler(stderr, cfg.LogLevel))
 	rows := make([]whatIfRow, len(failures))
-	slots := make(chan struct{}, min(runtime.GOMAXPROCS(0), whatIfAtOnce))
+	slots := make(chan struct{}, min(runtime.GOMAXPROCS(0), maxConcurrentWhatIfs))
 	var runs sync.WaitGroup
-	var hopeless atomic.Bool // The pipeline fails by itself.
+	var baselineFailed atomic.Bool // The pipeline fails even without faults.
 	for i, f := range failures {
 		slots <- struct{}{}
-		if hopeless.Load() {
+		if baselineFailed.Load() {
 			break
 		}
 		con.SetProgress(fmt.Sprintf("failure %d of %d: %s", i+1, len(failures), f.About))
-		runs.Go(func() { // It ends with its run.
+		runs.Go(func() {
 			res := sim.Run(sim.Config{Scenario: f.Scenario, Seed: cfg.Seeds.first, Realtime: cfg.Realtime, Log: log})
 			rows[i] = newWhatIfRow(&f, res)
 			if errors.Is(res.Err, sim.ErrUndisturbed) {
-				hopeless.Store(true)
+				baselineFailed.Store(true)
 			}
 			<-slots
 		})
@@ -188,26 +191,27 @@ func tryFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) []what
 func newWhatIfRow(f *sim.Failure, res *sim.Result) whatIfRow {
 	cost := f.Cost(res)
 	row := whatIfRow{
-		compared:  cost.Compared,
-		Failure:   f.About,
-		Killed:    append([]string{}, cost.Killed...),
-		Outcome:   res.Verdict(),
-		Counts:    cost.Counts,
-		MayRepeat: cost.MayRepeat || cost.Repeated > 0,
-		Findings:  append([]simmodel.Finding{}, cost.Findings...),
-		Calls:     cost.Calls,
+		baselineLines: cost.Compared,
+		Failure:       f.About,
+		Killed:        append([]string{}, cost.Killed...),
+		Outcome:       res.Verdict(),
+		Counts:        cost.Counts,
+		MayRepeat:     cost.MayRepeat || cost.Repeated > 0,
+		Findings:      append([]simmodel.Finding{}, cost.Findings...),
+		Calls:         cost.Calls,
 	}
 	if res.Err == nil && cost.Stuck == "" {
 		row.PauseSeconds = new(cost.Pause.Round(100 * time.Millisecond).Seconds())
 	}
 	if !res.Held() {
-		row.violated = res
+		row.violation = res
 	}
 	return row
 }
 
-// writeWhatIf writes the cluster, the table, and the causes of its costs. A failure has a line for each remedy.
-func writeWhatIf(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
+// writeWhatIfTable describes the simulated cluster, and writes the table of costs followed by their causes. A failure
+// takes one table line for each remedy.
+func writeWhatIfTable(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 	disks := "No node has a data directory"
 	if s.Disks {
 		disks = "Each node has a data directory"
@@ -216,19 +220,19 @@ func writeWhatIf(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 	t := terminal.NewTable("WHAT IF", ">PAUSE", ">REPEATED", "CAN BE LOST", "REMEDY")
 	var causes []string
 	for _, row := range rows {
-		cells := []string{row.label(), "stops", row.repeated(), "nothing", "-"}
+		cells := []string{row.label(), "stops", row.formatRepeated(), "nothing", "-"}
 		if row.PauseSeconds != nil {
 			cells[1] = fmt.Sprintf("%.1f s", *row.PauseSeconds)
 		}
-		if row.violated != nil {
+		if row.violation != nil {
 			t.AddRow(row.label(), "?", "?", "?", "VIOLATED: see below")
 			continue
 		}
 		if len(row.Findings) == 0 {
 			t.AddRow(cells...)
 		}
-		for _, f := range lossesFirst(row.Findings) {
-			cells[3] = cmp.Or(lossOf(f, s.Real), cells[3])
+		for _, f := range sortLossesFirst(row.Findings) {
+			cells[3] = cmp.Or(describeLoss(f, s.Real), cells[3])
 			cells[4] = cmp.Or(f.Role, "cluster") + ": " + f.Remedy
 			t.AddRow(cells...)
 			cells = make([]string, len(cells))
@@ -238,14 +242,14 @@ func writeWhatIf(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 		}
 	}
 	t.Render(b, "")
-	writeWhatIfCalls(b, rows)
+	writeWhatIfCallStats(b, rows)
 	for _, role := range s.Roles {
 		if role.Kind == topology.KindWhole {
 			fmt.Fprintf(b, "\nPAUSE is that of the taps. Role %s stores its input, so a failure downstream of it shows none:\n"+
 				"results that are due then wait for as long as the failure lasts.\n", role.Name)
 		}
 	}
-	if rows[0].compared == 0 && rows[0].violated == nil {
+	if rows[0].baselineLines == 0 && rows[0].violation == nil {
 		b.WriteString("\nwarning: no line of this input reaches a sink, so the table shows little: try --input or --programs\n")
 	}
 	if len(causes) > 0 {
@@ -253,7 +257,7 @@ func writeWhatIf(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 	}
 }
 
-// label names the failure, and the nodes that the run has chosen for it.
+// label returns the name of the failure, with the nodes that were killed unless the name already says so.
 func (r *whatIfRow) label() string {
 	killed := strings.Join(r.Killed, ", ")
 	if killed == "" || strings.HasPrefix(r.Failure, killed+" dies") {
@@ -262,26 +266,27 @@ func (r *whatIfRow) label() string {
 	return r.Failure + " (" + killed + ")"
 }
 
-// repeated counts the repeated lines, or says that another run may have some.
-func (r *whatIfRow) repeated() string {
+// formatRepeated returns the number of repeated lines, or "possible" if this run had none but another one might.
+func (r *whatIfRow) formatRepeated() string {
 	if r.Repeated == 0 && r.MayRepeat {
 		return "possible"
 	}
-	return count(r.Repeated)
+	return formatCount(r.Repeated)
 }
 
-func loses(f simmodel.Finding) bool { return f.Loses || f.Lost > 0 }
+func causesLoss(f simmodel.Finding) bool { return f.Loses || f.Lost > 0 }
 
-func lossesFirst(all []simmodel.Finding) []simmodel.Finding {
-	losses := slices.DeleteFunc(slices.Clone(all), func(f simmodel.Finding) bool { return !loses(f) })
-	return append(losses, slices.DeleteFunc(slices.Clone(all), loses)...)
+func sortLossesFirst(all []simmodel.Finding) []simmodel.Finding {
+	losses := slices.DeleteFunc(slices.Clone(all), func(f simmodel.Finding) bool { return !causesLoss(f) })
+	return append(losses, slices.DeleteFunc(slices.Clone(all), causesLoss)...)
 }
 
-// lossOf says what a finding can lose, and how many lines the run has lost by it; "" = nothing.
-func lossOf(f simmodel.Finding, p *simmodel.Pipeline) string {
+// describeLoss says what the weakness that f describes can lose, and how many lines it lost in this run. It returns ""
+// if nothing can be lost.
+func describeLoss(f simmodel.Finding, p *simmodel.Pipeline) string {
 	what := "lines of "
 	switch {
-	case !loses(f):
+	case !causesLoss(f):
 		return ""
 	case p.HasState(f.Role):
 		return "the state of " + f.Role
@@ -289,7 +294,7 @@ func lossOf(f simmodel.Finding, p *simmodel.Pipeline) string {
 		what = "unacked lines of "
 	}
 	if f.Lost > 0 {
-		return fmt.Sprintf("%s%s (%s)", what, f.Role, count(f.Lost))
+		return fmt.Sprintf("%s%s (%s)", what, f.Role, formatCount(f.Lost))
 	}
 	return what + f.Role
 }

@@ -28,8 +28,9 @@ roles:
   out:  {sink: %s}
 `
 
-// A violated row fails the command, is saved, and comes with a command that runs the same roles again.
-func TestWhatIfViolated(t *testing.T) {
+// TestWhatIfReportsViolation checks that a violation fails the command, is saved, and is printed with a command that
+// reruns the same roles.
+func TestWhatIfReportsViolation(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("TMPDIR", t.TempDir())
 	for role, wants := range map[string][]string{
@@ -41,12 +42,12 @@ func TestWhatIfViolated(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg := simConfig{File: "p.yaml", WhatIf: true, Nodes: 3}
-		failures, err := whatIfFailures(cfg)
+		failures, err := enumerateFailures(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var out strings.Builder
-		if reportWhatIf(cfg, failures, []whatIfRow{newWhatIfRow(&failures[0], violatedRun(1))}, &out, io.Discard) == nil {
+		if reportWhatIf(cfg, failures, []whatIfRow{newWhatIfRow(&failures[0], newViolatedRun(1))}, &out, io.Discard) == nil {
 			t.Error("the command succeeds")
 		}
 		t.Log(out.String())
@@ -58,8 +59,9 @@ func TestWhatIfViolated(t *testing.T) {
 	}
 }
 
-// TestWhatIfBesideProcesses makes the failures of some rows of --what-if happen to real processes, and compares the costs.
-func TestWhatIfBesideProcesses(t *testing.T) {
+// TestWhatIfMatchesRealProcesses injects some of the failures of --what-if into real processes, and compares their cost
+// with the simulated one.
+func TestWhatIfMatchesRealProcesses(t *testing.T) {
 	tier.In(t, tier.Figures)
 	const follow, file, posts = "{file: in.txt, follow: true}", "{file: out.txt}", "{http: 'URL'}"
 	tables := make(map[string][]whatIfRow)
@@ -72,10 +74,10 @@ func TestWhatIfBesideProcesses(t *testing.T) {
 		{"stall", "stdin", posts, "sink out stalls for 5s"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := new(whatIfWorld)
+			w := new(whatIfCluster)
 			server := httptest.NewServer(w)
 			t.Cleanup(server.Close)
-			w.hand = newHand(t, fmt.Sprintf(whatIfPipeline, c.tap, strings.Replace(c.sink, "URL", server.URL, 1)), "a=in", "b=work out", "c=work")
+			w.testCluster = newTestCluster(t, fmt.Sprintf(whatIfPipeline, c.tap, strings.Replace(c.sink, "URL", server.URL, 1)), "a=in", "b=work out", "c=work")
 			if tables[c.tap] == nil {
 				tables[c.tap] = w.simulate()
 			}
@@ -83,9 +85,9 @@ func TestWhatIfBesideProcesses(t *testing.T) {
 			if row.PauseSeconds == nil {
 				t.Fatalf("the simulated pipeline stops: %+v", row)
 			}
-			w.begin(c.tap == "stdin")
-			w.suffer(row)
-			lost, repeated, pause := w.cost()
+			w.startNodes(c.tap == "stdin")
+			w.injectFailure(row)
+			lost, repeated, pause := w.measureCost()
 			t.Logf("simulated: %d lost, %d repeated, %.1f s; real: %d lost, %d repeated, %.1f s", row.Lost, row.Repeated, *row.PauseSeconds, lost, repeated, pause)
 			if (lost > 0) != (row.Lost > 0) || (repeated > 0) != (row.Repeated > 0) {
 				t.Error("the answers on loss or duplicates differ")
@@ -95,32 +97,32 @@ func TestWhatIfBesideProcesses(t *testing.T) {
 	}
 }
 
-// whatIfWorld feeds numbers to real nodes, and notes when each one arrives in out.txt or by HTTP.
-type whatIfWorld struct {
-	*hand
-	input   *os.File
-	fed     int
-	read    int // bytes of out.txt
-	stalled sync.RWMutex
+// A whatIfCluster feeds numbers to real nodes, and records when each one arrives in out.txt or over HTTP.
+type whatIfCluster struct {
+	*testCluster
+	input     *os.File
+	fed       int
+	readBytes int // how much of out.txt has been read
+	stalled   sync.RWMutex
 
 	mu      sync.Mutex
 	arrived map[int][]time.Time
 }
 
-func (w *whatIfWorld) simulate() []whatIfRow {
+func (w *whatIfCluster) simulate() []whatIfRow {
 	w.writeFile("nodes.txt", "node a roles in\nnode b roles work out\nnode c roles work\nrole work takes 10ms capacity 2\ndisks\nrate 100\n")
 	start := time.Now()
 	out, err := exec.Command("weir", "sim", w.path("weir.yaml"), "--what-if", "--scenario", w.path("nodes.txt"), "--json").CombinedOutput()
 	tier.AtMost(w.t, "--what-if on three nodes", time.Since(start), 20*time.Second)
 	out = bytes.TrimSpace(out)
-	var sum whatIfSum
+	var sum whatIfSummary
 	if err != nil || json.Unmarshal(out[bytes.LastIndexByte(out, '\n')+1:], &sum) != nil {
 		w.t.Fatalf("%v\n%s", err, out)
 	}
 	return sum.Failures
 }
 
-func (w *whatIfWorld) begin(stdin bool) {
+func (w *whatIfCluster) startNodes(stdin bool) {
 	var err error
 	if stdin {
 		w.nodes[0].stdin, w.input, err = os.Pipe()
@@ -135,11 +137,11 @@ func (w *whatIfWorld) begin(stdin bool) {
 	for _, n := range w.nodes {
 		n.start()
 	}
-	w.until("three voters", votes(3))
+	w.awaitStatus("three voters", hasLiveVoters(3))
 }
 
-// suffer makes a row's failure happen just after a burst, so that it meets records in flight.
-func (w *whatIfWorld) suffer(row whatIfRow) {
+// injectFailure causes the failure of row just after a burst of input, so that it hits records in flight.
+func (w *whatIfCluster) injectFailure(row whatIfRow) {
 	w.feed(3*time.Second, 1)
 	w.feed(100*time.Millisecond, 50)
 	if len(row.Killed) == 0 {
@@ -147,7 +149,7 @@ func (w *whatIfWorld) suffer(row whatIfRow) {
 		w.feed(5*time.Second, 1)
 		w.stalled.Unlock()
 	} else {
-		victim := w.place(row.Killed[0])
+		victim := w.node(row.Killed[0])
 		w.kill(victim)
 		w.feed(5*time.Second, 1)
 		if !strings.HasSuffix(row.Failure, "for good") {
@@ -164,31 +166,31 @@ func (w *whatIfWorld) suffer(row whatIfRow) {
 	w.feed(3*time.Second, 0) // The last line may have overtaken others.
 }
 
-// feed writes so many lines every 10 ms, and looks for new ones in out.txt.
-func (w *whatIfWorld) feed(lasts time.Duration, lines int) {
-	for start := time.Now(); time.Since(start) < lasts; time.Sleep(10 * time.Millisecond) {
+// feed writes the given number of lines every 10 ms for duration, and records new lines in out.txt.
+func (w *whatIfCluster) feed(duration time.Duration, lines int) {
+	for start := time.Now(); time.Since(start) < duration; time.Sleep(10 * time.Millisecond) {
 		for range lines {
 			fmt.Fprintln(w.input, w.fed)
 			w.fed++
 		}
-		text, _ := os.ReadFile(w.path("out.txt")) // An HTTP sink makes none.
-		if end := bytes.LastIndexByte(text, '\n') + 1; end != w.read {
-			w.note(text[min(w.read, end):end])
-			w.read = end
+		text, _ := os.ReadFile(w.path("out.txt")) // With an HTTP sink there is no such file.
+		if end := bytes.LastIndexByte(text, '\n') + 1; end != w.readBytes {
+			w.recordArrivals(text[min(w.readBytes, end):end])
+			w.readBytes = end
 		}
 	}
 }
 
-// ServeHTTP stores lines, and answers a little later, as a database does.
-func (w *whatIfWorld) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
-	text, _ := io.ReadAll(r.Body) // A request that breaks off is sent again.
+// ServeHTTP stores lines and responds slightly later, as a database does.
+func (w *whatIfCluster) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
+	text, _ := io.ReadAll(r.Body) // An aborted request is retried.
 	w.stalled.RLock()
-	w.note(text)
+	w.recordArrivals(text)
 	w.stalled.RUnlock()
 	time.Sleep(5 * time.Millisecond)
 }
 
-func (w *whatIfWorld) note(text []byte) {
+func (w *whatIfCluster) recordArrivals(text []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for word := range strings.FieldsSeq(string(text)) {
@@ -200,8 +202,8 @@ func (w *whatIfWorld) note(text []byte) {
 	}
 }
 
-// cost counts the lines, and finds the longest wait for the oldest one that was missing.
-func (w *whatIfWorld) cost() (lost, repeated int, pauseSeconds float64) {
+// measureCost counts the lost and repeated lines, and finds the longest wait for the oldest outstanding line.
+func (w *whatIfCluster) measureCost() (lost, repeated int, pauseSeconds float64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	reached := w.arrived[0][0]
@@ -217,9 +219,9 @@ func (w *whatIfWorld) cost() (lost, repeated int, pauseSeconds float64) {
 			reached = times[0]
 		}
 	}
-	if w.read > 0 { // A file sink may have taken back lines that were seen.
-		stored, again := linesOf(w.t, w.path("out.txt"))
-		return w.fed - stored, again, pauseSeconds
+	if w.readBytes > 0 { // A file sink may have rolled back lines that were already recorded.
+		stored, duplicates := countDistinctLines(w.t, w.path("out.txt"))
+		return w.fed - stored, duplicates, pauseSeconds
 	}
 	return lost, repeated, pauseSeconds
 }

@@ -6,24 +6,24 @@ import (
 	"strings"
 )
 
-// This file has the part of TestSituations that counts the calls of a role with remember.
+// This file has the part of TestSituations that counts the calls of a role with `remember`, which caches its responses.
 
-// askedAtOnce is how many lines the two nodes of that role may have between a call and the store.
-const askedAtOnce = 2 * (1 + 64)
+// maxUncachedCalls is how many calls the role's two nodes may have made whose responses are not yet stored.
+const maxUncachedCalls = 2 * (1 + 64)
 
-// asking returns a role with remember that notes its calls, for each third seed with a data directory. It draws nothing, so that
-// the seeds keep their other choices.
-func (s *situation) asking() []operation {
+// cachingRole returns a role with `remember` that logs its calls, for every third seed if it has a data directory. It
+// consumes no random numbers, so the seed's other choices are unaffected.
+func (s *faultScenario) cachingRole() []modelOp {
 	if !s.dataDir || s.seed%3 != 0 {
 		return nil
 	}
 	code := `open F, ">>", "` + s.path("calls.log") + `"; print F "$n\n"; close F; print`
-	return []operation{{name: "ask", forms: []string{perlRole("line", code) + ", procs: 1, remember: true"}}}
+	return []modelOp{{name: "ask", variants: []string{perlRole("line", code) + ", procs: 1, remember: true"}}}
 }
 
-// checkCalls fails if more lines were asked again than the abrupt ends of runs can have had in flight.
-func (s *situation) checkCalls() {
-	if strings.Contains(s.script.String(), "rm -rf data") { // A remedy has removed the answers.
+// checkRepeatedCalls fails if more calls were repeated than can have been in flight when runs ended abruptly.
+func (s *faultScenario) checkRepeatedCalls() {
+	if strings.Contains(s.script.String(), "rm -rf data") { // Starting over has deleted the cache.
 		return
 	}
 	abruptEnds := 0
@@ -32,9 +32,9 @@ func (s *situation) checkCalls() {
 			abruptEnds++
 		}
 	}
-	text, _ := os.ReadFile(s.path("calls.log")) // Only some situations have it.
+	text, _ := os.ReadFile(s.path("calls.log")) // Only some scenarios have this file.
 	calls := slices.Sorted(strings.Lines(string(text)))
-	if repeated := len(calls) - len(slices.Compact(calls)); repeated > abruptEnds*askedAtOnce {
+	if repeated := len(calls) - len(slices.Compact(calls)); repeated > abruptEnds*maxUncachedCalls {
 		s.t.Fatalf("%d of %d calls were repeated, after %d abrupt ends", repeated, len(calls), abruptEnds)
 	}
 }

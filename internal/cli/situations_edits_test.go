@@ -6,231 +6,240 @@ import (
 	"slices"
 )
 
-// This file draws a design, and the edits between its runs.
+// This file generates the initial pipeline of an edit scenario of TestSituations, and the edits between its runs.
 
-// An editor draws designs and edits.
-type editor struct {
+// An editGenerator generates random pipeline designs and edits.
+type editGenerator struct {
 	*rand.Rand
-	names int // given so far
+	nameCount int // names handed out so far
 }
 
-func pick[T any](e *editor, choices ...T) T { return choices[e.IntN(len(choices))] }
+func pickAny[T any](e *editGenerator, choices ...T) T { return choices[e.IntN(len(choices))] }
 
-// another returns one of the choices other than the present one.
-func another[T comparable](e *editor, present T, choices ...T) T {
-	return pick(e, slices.DeleteFunc(choices, func(c T) bool { return c == present })...)
+// pickOther returns a random one of choices, other than current.
+func pickOther[T comparable](e *editGenerator, current T, choices ...T) T {
+	return pickAny(e, slices.DeleteFunc(choices, func(c T) bool { return c == current })...)
 }
 
-func (e *editor) oneIn(n int) bool { return e.IntN(n) == 0 }
+func (e *editGenerator) oneIn(n int) bool { return e.IntN(n) == 0 }
 
-// name returns a name that was never used.
-func (e *editor) name(prefix string) string {
-	e.names++
-	return fmt.Sprint(prefix, e.names)
+// uniqueName returns a name that has not been used before.
+func (e *editGenerator) uniqueName(prefix string) string {
+	e.nameCount++
+	return fmt.Sprint(prefix, e.nameCount)
 }
 
-func (e *editor) drawDesign() design {
-	d := design{
+func (e *editGenerator) randomDesign() pipelineDesign {
+	d := pipelineDesign{
 		pipeline:   "p",
 		tap:        "in",
-		format:     pick(e, asJSON, asJSON, asJSON, asCSV, asEvents),
-		pattern:    e.IntN(len(patterns)),
-		reading:    pick(e, plainly, plainly, plainly, untilEnd, untilEnd),
+		format:     pickAny(e, asJSON, asJSON, asJSON, asCSV, asEvents),
+		pattern:    e.IntN(len(inputPatterns)),
+		readMode:   pickAny(e, readOnce, readOnce, readOnce, followToEnd, followToEnd),
 		byLine:     e.oneIn(4),
-		filter:     pick(e, 0, 4, 5),
+		filter:     pickAny(e, 0, 4, 5),
 		filterName: "filter",
-		mode:       pick(e, "", "", "line", "line", "each"),
+		mode:       pickAny(e, "", "", "line", "line", "each"),
 		argument:   1,
 		nodes:      1,
-		fork:       pick(e, noFork, noFork, noFork, byPort, byPort, byPorts, byFilters, bySplit, byMerge),
+		fork:       pickAny(e, noFork, noFork, noFork, byPort, byPort, byPorts, byFilters, bySplit, byMerge),
 	}
-	d.meets = e.oneIn(4)
-	for range pick(e, 1, 1, 1, 2) {
-		d.branches = append(d.branches, e.drawBranch())
+	d.alwaysJoins = e.oneIn(4)
+	for range pickAny(e, 1, 1, 1, 2) {
+		d.branches = append(d.branches, e.randomBranch())
 	}
 	if e.oneIn(4) {
-		d.branches = append(d.branches, e.witness())
+		d.branches = append(d.branches, e.probeBranch())
 	}
 	return d
 }
 
-func (e *editor) drawSink() branch {
-	b := branch{target: e.name("out"), store: pick(e, inFile, inFile, inOrderedFile, inPartitions, inTable, inUpsertTable, inUpsertTable)}
-	b.id = e.names
+func (e *editGenerator) randomSink() sinkBranch {
+	b := sinkBranch{target: e.uniqueName("out"), store: pickAny(e, inFile, inFile, inOrderedFile, inPartitions, inTable, inUpsertTable, inUpsertTable)}
+	b.id = e.nameCount
 	b.sinkName = b.target
 	return b
 }
 
-func (e *editor) witness() branch {
-	b := e.drawSink()
+func (e *editGenerator) probeBranch() sinkBranch {
+	b := e.randomSink()
 	b.store = inFile
-	b.witness = true
+	b.isProbe = true
 	return b
 }
 
-func (e *editor) drawBranch() branch {
-	b := e.drawSink()
+func (e *editGenerator) randomBranch() sinkBranch {
+	b := e.randomSink()
 	if e.oneIn(4) {
 		b.dedupe = 2
-		b.dedupeName = e.name("once")
+		b.dedupeName = e.uniqueName("once")
 	}
 	if e.oneIn(2) {
 		return b
 	}
-	b.store = pick(e, b.store, inUpsertTable)
-	b.function = pick(e, "sum", "sum", "max", "count")
-	b.groups = pick(e, 1, 3, 7)
-	b.aggregateName = e.name("sum")
-	b.window = pick(e, 0, 0, 5, 10)
-	b.late = pick(e, 0, 0, 3)
+	b.store = pickAny(e, b.store, inUpsertTable)
+	b.function = pickAny(e, "sum", "sum", "max", "count")
+	b.groups = pickAny(e, 1, 3, 7)
+	b.aggregateName = e.uniqueName("sum")
+	b.window = pickAny(e, 0, 0, 5, 10)
+	b.late = pickAny(e, 0, 0, 3)
 	b.having = b.window == 0 && e.oneIn(3)
 	return b
 }
 
-// An edit is what a user does between two runs.
-type edit struct {
+// A pipelineEdit is something that a user does between two runs.
+type pipelineEdit struct {
 	name  string
-	keys  string // of the file, which it changes
-	marks editMarks
-	apply func(e *editor, d *design, b *branch) // b is one of the branches. An edit that does not fit changes nothing.
+	keys  string // the keys of the pipeline file that it changes
+	flags editFlags
+	apply func(e *editGenerator, d *pipelineDesign, b *sinkBranch) // b is one of d's branches. An inapplicable edit changes nothing.
 }
 
-type editMarks int
+type editFlags int
 
 const (
-	everyday  editMarks = 1 << iota // weir must not refuse it after a run that has ended well.
-	mending                         // weir must not refuse it after a kill either.
-	afterKill                       // The model knows its result after a kill.
-	standing                        // weir apply can make it, without a restart of a node.
-	noChange                        // The files stay as they are.
+	okAfterSuccess   editFlags = 1 << iota // weir must accept the edit after a successful run
+	okAfterKill                            // weir must also accept it after a kill
+	modeledAfterKill                       // the model can predict its result after a kill
+	appliesLive                            // "weir apply" can make it without restarting a node
+	leavesFiles                            // it changes neither the pipeline file nor the script
 
-	anyTime = everyday | mending | afterKill
+	alwaysOK = okAfterSuccess | okAfterKill | modeledAfterKill
 )
 
-func (ed edit) is(marks editMarks) bool { return ed.marks&marks == marks }
+func (ed pipelineEdit) has(flags editFlags) bool { return ed.flags&flags == flags }
 
-// The player knows these edits by their names.
+// editScenario recognizes these edits by name.
 const (
-	moveFolder = "move the folder"
-	startAnew  = "start anew"
+	editMoveFolder = "move the folder"
+	editFromStart  = "start anew"
 )
 
-var edits = []edit{
-	{"nothing", "", anyTime | standing | noChange, func(*editor, *design, *branch) {}},
-	{moveFolder, "", anyTime | noChange, func(*editor, *design, *branch) {}},
-	{startAnew, "", anyTime | standing | noChange, func(*editor, *design, *branch) {}},
+var edits = []pipelineEdit{
+	{"nothing", "", alwaysOK | appliesLive | leavesFiles, func(*editGenerator, *pipelineDesign, *sinkBranch) {}},
+	{editMoveFolder, "", alwaysOK | leavesFiles, func(*editGenerator, *pipelineDesign, *sinkBranch) {}},
+	{editFromStart, "", alwaysOK | appliesLive | leavesFiles, func(*editGenerator, *pipelineDesign, *sinkBranch) {}},
 
-	{"pattern", "tap.file tap.glob tap.directory", everyday, func(e *editor, d *design, _ *branch) { d.pattern = e.IntN(len(patterns)) }},
-	{"follow", "tap.follow", everyday, func(e *editor, d *design, _ *branch) { d.reading = another(e, d.reading, plainly, untilEnd, forEver) }},
-	{"from", "tap.from", everyday, func(_ *editor, d *design, _ *branch) { d.fromEnd = d.reading != plainly }},
-	{"records", "records", everyday | afterKill, func(_ *editor, d *design, _ *branch) { d.byLine = !d.byLine }},
-	{"rename the tap", "roles", afterKill, func(e *editor, d *design, _ *branch) { d.tap = e.name("in") }},
-	{"rename the pipeline", "pipeline", afterKill, func(e *editor, d *design, _ *branch) { d.pipeline = e.name("p") }},
+	{"pattern", "tap.file tap.glob tap.directory", okAfterSuccess, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) { d.pattern = e.IntN(len(inputPatterns)) }},
+	{"follow", "tap.follow", okAfterSuccess, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) {
+		d.readMode = pickOther(e, d.readMode, readOnce, followToEnd, followForever)
+	}},
+	{"from", "tap.from", okAfterSuccess, func(_ *editGenerator, d *pipelineDesign, _ *sinkBranch) { d.fromEnd = d.readMode != readOnce }},
+	{"records", "records", okAfterSuccess | modeledAfterKill, func(_ *editGenerator, d *pipelineDesign, _ *sinkBranch) { d.byLine = !d.byLine }},
+	{"rename the tap", "roles", modeledAfterKill, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) { d.tap = e.uniqueName("in") }},
+	{"rename the pipeline", "pipeline", modeledAfterKill, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) { d.pipeline = e.uniqueName("p") }},
 
-	{"filter", "jq", anyTime | standing, func(e *editor, d *design, _ *branch) {
+	{"filter", "jq", alwaysOK | appliesLive, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) {
 		if d.filter > 0 {
-			d.filter = another(e, d.filter, 4, 5, 6)
+			d.filter = pickOther(e, d.filter, 4, 5, 6)
 		}
 	}},
-	{"add or remove the filter", "graph", everyday | afterKill | standing, func(e *editor, d *design, _ *branch) {
+	{"add or remove the filter", "graph", okAfterSuccess | modeledAfterKill | appliesLive, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) {
 		d.filter = map[bool]int{true: 4}[d.filter == 0]
-		d.filterName = e.name("filter")
+		d.filterName = e.uniqueName("filter")
 	}},
-	{"rename the filter", "roles", everyday | afterKill | standing, func(e *editor, d *design, _ *branch) { d.filterName = e.name("filter") }},
-	{"program", "exec", anyTime, func(_ *editor, d *design, _ *branch) { d.argument++ }},
-	{"script", "", anyTime, func(_ *editor, d *design, _ *branch) {
+	{"rename the filter", "roles", okAfterSuccess | modeledAfterKill | appliesLive, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) { d.filterName = e.uniqueName("filter") }},
+	{"program", "exec", alwaysOK, func(_ *editGenerator, d *pipelineDesign, _ *sinkBranch) { d.argument++ }},
+	{"script", "", alwaysOK, func(_ *editGenerator, d *pipelineDesign, _ *sinkBranch) {
 		if d.mode != "" {
 			d.script += 10
 		}
 	}},
-	{"mode", "mode", everyday | afterKill, func(e *editor, d *design, _ *branch) { d.mode = another(e, d.mode, "", "line", "each") }},
-	{"nodes", "nodes", anyTime, func(_ *editor, d *design, _ *branch) { d.nodes = 3 - d.nodes }},
-	{"rate", "rate", everyday | afterKill | standing, func(e *editor, d *design, _ *branch) { d.rate = another(e, d.rate, 0, 5000, 9000) }},
-	{"fork", "graph route merge send", everyday, func(e *editor, d *design, _ *branch) {
-		d.fork = another(e, d.fork, noFork, byPort, byPorts, byFilters, bySplit, byMerge)
+	{"mode", "mode", okAfterSuccess | modeledAfterKill, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) {
+		d.mode = pickOther(e, d.mode, "", "line", "each")
+	}},
+	{"nodes", "nodes", alwaysOK, func(_ *editGenerator, d *pipelineDesign, _ *sinkBranch) { d.nodes = 3 - d.nodes }},
+	{"rate", "rate", okAfterSuccess | modeledAfterKill | appliesLive, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) { d.rate = pickOther(e, d.rate, 0, 5000, 9000) }},
+	{"fork", "graph route merge send", okAfterSuccess, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) {
+		d.fork = pickOther(e, d.fork, noFork, byPort, byPorts, byFilters, bySplit, byMerge)
 	}},
 
-	{"new sink", "graph", everyday | afterKill | standing, func(e *editor, d *design, _ *branch) { d.branches = append(d.branches, e.drawSink()) }},
-	{"new branch", "graph", standing, func(e *editor, d *design, _ *branch) { d.branches = append(d.branches, e.drawBranch()) }},
-	{"remove a branch", "graph", afterKill, func(_ *editor, d *design, _ *branch) {
+	{"new sink", "graph", okAfterSuccess | modeledAfterKill | appliesLive, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) {
+		d.branches = append(d.branches, e.randomSink())
+	}},
+	{"new branch", "graph", appliesLive, func(e *editGenerator, d *pipelineDesign, _ *sinkBranch) {
+		d.branches = append(d.branches, e.randomBranch())
+	}},
+	{"remove a branch", "graph", modeledAfterKill, func(_ *editGenerator, d *pipelineDesign, _ *sinkBranch) {
 		if d.countBranches() > 1 {
 			d.branches = d.branches[1:]
 		}
 	}},
-	{"rename a sink", "roles", afterKill, func(e *editor, _ *design, b *branch) { b.sinkName = e.name("out") }},
-	{"target", "sink.file sink.sqlite.file", 0, func(e *editor, _ *design, b *branch) { b.target = e.name("out") }},
-	{"format of a sink", "sink.csv", 0, func(_ *editor, _ *design, b *branch) { b.csv = b.function == "" && !b.csv }},
+	{"rename a sink", "roles", modeledAfterKill, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) { b.sinkName = e.uniqueName("out") }},
+	{"target", "sink.file sink.sqlite.file", 0, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) { b.target = e.uniqueName("out") }},
+	{"format of a sink", "sink.csv", 0, func(_ *editGenerator, _ *pipelineDesign, b *sinkBranch) { b.csv = b.function == "" && !b.csv }},
 
-	{"add or remove a dedupe", "graph", standing, func(e *editor, _ *design, b *branch) {
+	{"add or remove a dedupe", "graph", appliesLive, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) {
 		b.dedupe = map[bool]int{true: 2}[b.dedupe == 0]
-		b.dedupeName = e.name("once")
+		b.dedupeName = e.uniqueName("once")
 	}},
-	{"key of a dedupe", "dedupe.key", 0, func(e *editor, _ *design, b *branch) {
+	{"key of a dedupe", "dedupe.key", 0, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) {
 		if b.dedupe > 0 {
-			b.dedupe = another(e, b.dedupe, 2, 3)
+			b.dedupe = pickOther(e, b.dedupe, 2, 3)
 		}
 	}},
-	{"rename a dedupe", "roles", afterKill | standing, func(e *editor, _ *design, b *branch) { b.dedupeName = e.name("once") }},
+	{"rename a dedupe", "roles", modeledAfterKill | appliesLive, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) { b.dedupeName = e.uniqueName("once") }},
 
-	{"function", "aggregate.into", afterKill, func(e *editor, _ *design, b *branch) {
+	{"function", "aggregate.into", modeledAfterKill, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) {
 		if b.function != "" {
-			b.function = another(e, b.function, "sum", "max", "count")
+			b.function = pickOther(e, b.function, "sum", "max", "count")
 		}
 	}},
-	{"groups", "aggregate.by", 0, func(e *editor, _ *design, b *branch) { b.groups = another(e, b.groups, 1, 3, 7) }},
-	{"size", "aggregate.window.size", 0, func(e *editor, _ *design, b *branch) {
+	{"groups", "aggregate.by", 0, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) { b.groups = pickOther(e, b.groups, 1, 3, 7) }},
+	{"size", "aggregate.window.size", 0, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) {
 		if b.window > 0 {
-			b.window = another(e, b.window, 5, 10)
+			b.window = pickOther(e, b.window, 5, 10)
 		}
 	}},
-	{"late", "aggregate.window.late", everyday | standing, func(e *editor, _ *design, b *branch) { b.late = another(e, b.late, 0, 3, 12) }},
-	{"idle", "aggregate.window.idle", everyday | afterKill | standing, func(_ *editor, _ *design, b *branch) { b.idle = !b.idle }},
-	{"rename an aggregate", "roles", afterKill | standing, func(e *editor, _ *design, b *branch) { b.aggregateName = e.name("sum") }},
-	{"filter of totals", "graph", 0, func(_ *editor, _ *design, b *branch) { b.having = b.isTotal() && !b.having }},
+	{"late", "aggregate.window.late", okAfterSuccess | appliesLive, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) { b.late = pickOther(e, b.late, 0, 3, 12) }},
+	{"idle", "aggregate.window.idle", okAfterSuccess | modeledAfterKill | appliesLive, func(_ *editGenerator, _ *pipelineDesign, b *sinkBranch) { b.idle = !b.idle }},
+	{"rename an aggregate", "roles", modeledAfterKill | appliesLive, func(e *editGenerator, _ *pipelineDesign, b *sinkBranch) { b.aggregateName = e.uniqueName("sum") }},
+	{"filter of totals", "graph", 0, func(_ *editGenerator, _ *pipelineDesign, b *sinkBranch) { b.having = b.isTotal() && !b.having }},
 }
 
-// drawEdit returns an edit with these marks, and its result, which is allowed.
-func (e *editor) drawEdit(old design, marks editMarks, allowed func(design) bool) (edit, design) {
-	old.fromEnd = false // It lasts for one run, since another edit may take the position away.
+// randomEdit returns a random edit that has all of flags, and the design that results from it, which satisfies allowed.
+func (e *editGenerator) randomEdit(old pipelineDesign, flags editFlags, allowed func(pipelineDesign) bool) (pipelineEdit, pipelineDesign) {
+	old.fromEnd = false // `from: end` lasts for one run, since another edit may discard the position.
 	for {
-		ed := pick(e, edits...)
-		if marks&afterKill != 0 && e.oneIn(4) { // Mending a script is the most common edit after a kill.
-			ed = edits[slices.IndexFunc(edits, func(ed edit) bool { return ed.name == "script" })]
+		ed := pickAny(e, edits...)
+		if flags&modeledAfterKill != 0 && e.oneIn(4) { // Fixing a script is the most common edit after a kill.
+			ed = edits[slices.IndexFunc(edits, func(ed pipelineEdit) bool { return ed.name == "script" })]
 		}
 		d := old.clone()
 		b := &d.branches[e.IntN(len(d.branches))]
-		if b.witness {
-			b = new(branch)
+		if b.isProbe {
+			b = new(sinkBranch)
 		}
 		ed.apply(e, &d, b)
-		changed := d.file() != old.file() || d.script != old.script
-		if ed.is(marks) && (changed || ed.is(noChange)) && allowed(d) {
+		changed := d.yaml() != old.yaml() || d.script != old.script
+		if ed.has(flags) && (changed || ed.has(leavesFiles)) && allowed(d) {
 			return ed, d
 		}
 	}
 }
 
-// hasModel reports whether a design has one right result over so many files, and whether a test can see that it is complete.
-func (d design) hasModel(files int) bool {
+// hasModel reports whether d has a single correct result for the given number of input files, and whether a test can
+// tell when that result is complete.
+func (d pipelineDesign) hasModel(files int) bool {
 	switch {
-	case d.reading == plainly:
+	case d.readMode == readOnce:
 		return true
-	case files > 1 && d.has(branch.needsOrder): // Followed files are read in turns.
+	case files > 1 && d.hasBranch(sinkBranch.needsOrder): // Followed files are read in an interleaved order.
 		return false
-	case d.reading == forEver: // A total needs an end, and the last event would wait for a time.
-		return d.format == asJSON && !d.has(branch.isTotal) && d.has(func(b branch) bool { return b.witness })
+	case d.readMode == followForever: // A total needs the end of the input, and the last event would wait for a timeout.
+		return d.format == asJSON && !d.hasBranch(sinkBranch.isTotal) && d.hasBranch(func(b sinkBranch) bool { return b.isProbe })
 	}
 	return true
 }
 
-// suitsEarlierRelease reports whether releases up to 0.4.0 give the right result in a first run.
-func (d design) suitsEarlierRelease() bool {
-	return d.reading == plainly && (d.fork == noFork || d.fork == byMerge || !d.has(branch.needsOrder))
+// suitsEarlierRelease reports whether releases up to 0.4.0 produce the correct result for d in a first run.
+func (d pipelineDesign) suitsEarlierRelease() bool {
+	return d.readMode == readOnce && (d.fork == noFork || d.fork == byMerge || !d.hasBranch(sinkBranch.needsOrder))
 }
 
-// spell returns the text of line n, in two parts. A writer may pause between them.
-func (format inputFormat) spell(n int) (head, rest string) {
-	f := inputFact(n)
+// formatLine returns the text of input line n in two parts, between which a writer may pause.
+func (format inputFormat) formatLine(n int) (head, rest string) {
+	f := inputDataRow(n)
 	switch format {
 	case asCSV:
 		return fmt.Sprintf("%d,%d,%d", f.N, f.K, f.V/10), fmt.Sprintln(f.V % 10)

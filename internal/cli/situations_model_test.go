@@ -9,17 +9,18 @@ import (
 	"testing"
 )
 
-// This file has the model of TestSituations: what each role computes, and how a sink may differ from it. It is pure.
+// This file has the reference model for the fault scenarios of TestSituations: what each role computes, and how a sink
+// may deviate from that. It does no I/O.
 
-// A modelRow is a line, of the input or of any role. An upsert goes by n.
+// A modelRow is a line of the input or of any role's output. Upserts use n as the key.
 type modelRow struct {
 	n   int
-	pad string // JSON
+	pad string // a JSON value
 }
 
 func (r modelRow) String() string { return fmt.Sprintf(`{"n":%d,"pad":%s}`, r.n, r.pad) }
 
-// inputRows is the model of inputLines.
+// inputRows is the model's equivalent of inputLines.
 func inputRows(first, end int) (rows []modelRow) {
 	for n := first; n < end; n++ {
 		rows = append(rows, modelRow{n, strconv.Quote(padding(n))})
@@ -27,32 +28,33 @@ func inputRows(first, end int) (rows []modelRow) {
 	return rows
 }
 
-// An operation is a role, in the forms that must give the same result.
-type operation struct {
-	name  string
-	forms []string // the keys of the role
-	edge  string   // the settings of the edge to it; "": none
-	apply func([]modelRow) []modelRow
+// A modelOp is a role of a generated pipeline. It has several implementations in weir, all of which must give the same
+// result as apply.
+type modelOp struct {
+	name     string
+	variants []string // the role's YAML keys, for each implementation
+	edge     string   // the settings of the incoming edge, if any
+	apply    func([]modelRow) []modelRow
 
-	spansRuns bool // A second run continues its state.
+	spansRuns bool // a second run continues with its state
 }
 
-// perlRole runs code for each line, with the line's number in $n.
+// perlRole returns the keys of a role that runs the Perl code for each line, with the line's number in $n.
 func perlRole(mode, code string) string {
 	return fmt.Sprintf(`mode: %s, deadline: 1h, exec: [perl, -ne, 'BEGIN { $| = 1 } ($n) = /(\d+)/; %s']`, mode, code)
 }
 
 var (
-	filtering = operation{
-		name:  "filter",
-		forms: []string{`jq: 'select(.n % 3 != 0)'`, perlRole("each", `print if $n % 3`)},
+	filterOp = modelOp{
+		name:     "filter",
+		variants: []string{`jq: 'select(.n % 3 != 0)'`, perlRole("each", `print if $n % 3`)},
 		apply: func(in []modelRow) []modelRow {
 			return slices.DeleteFunc(slices.Clone(in), func(r modelRow) bool { return r.n%3 == 0 })
 		},
 	}
-	doubling = operation{
-		name:  "double",
-		forms: []string{`jq: '., {n: (.n + 100000), pad}'`, perlRole("each", `print; s/\d+/$n + 100000/e; print`)},
+	doubleOp = modelOp{
+		name:     "double",
+		variants: []string{`jq: '., {n: (.n + 100000), pad}'`, perlRole("each", `print; s/\d+/$n + 100000/e; print`)},
 		apply: func(in []modelRow) (out []modelRow) {
 			for _, r := range in {
 				out = append(out, r, modelRow{r.n + 100000, r.pad})
@@ -60,10 +62,10 @@ var (
 			return out
 		},
 	}
-	// folding gives many lines the same key.
-	folding = operation{
-		name:  "fold",
-		forms: []string{`jq: '{n: (.n % 7), pad}'`, perlRole("each", `s/\d+/$n % 7/e; print`), perlRole("line", `s/\d+/$n % 7/e; print`)},
+	// foldOp maps many lines to the same key.
+	foldOp = modelOp{
+		name:     "fold",
+		variants: []string{`jq: '{n: (.n % 7), pad}'`, perlRole("each", `s/\d+/$n % 7/e; print`), perlRole("line", `s/\d+/$n % 7/e; print`)},
 		apply: func(in []modelRow) (out []modelRow) {
 			for _, r := range in {
 				out = append(out, modelRow{r.n % 7, r.pad})
@@ -71,11 +73,11 @@ var (
 			return out
 		},
 	}
-	// numbering follows folding. It counts the lines of each key in its memory.
-	numbering = operation{
-		name:  "number",
-		forms: []string{perlRole("line", `printf qq({"n":%d,"pad":0}\n), $n + 7 * $count[$n]++`) + ", procs: 3"},
-		edge:  "{by: key, key: json:n}",
+	// numberOp follows foldOp, and counts the lines of each key in the program's memory.
+	numberOp = modelOp{
+		name:     "number",
+		variants: []string{perlRole("line", `printf qq({"n":%d,"pad":0}\n), $n + 7 * $count[$n]++`) + ", procs: 3"},
+		edge:     "{by: key, key: json:n}",
 		apply: func(in []modelRow) (out []modelRow) {
 			counts := make(map[int]int)
 			for _, r := range in {
@@ -85,9 +87,9 @@ var (
 			return out
 		},
 	}
-	summing = operation{
+	sumOp = modelOp{
 		name: "sum",
-		forms: []string{
+		variants: []string{
 			`aggregate: {by: {n: '.n % 7'}, into: {pad: 'sum(.n + 1)'}}`,
 			perlRole("whole", `$sum{$n % 7} += $n + 1; END { print qq({"n":$_,"pad":$sum{$_}}\n) for sort keys %sum }`),
 		},
@@ -104,41 +106,41 @@ var (
 	}
 )
 
-// modelLines returns what a sink holds after a run for each batch of input. Totals are those of each batch, but an upsert keeps only
-// one row of a key, which must stand for all input.
-func modelLines(job []operation, batches [][]modelRow, upserts bool) (lines []string) {
-	if upserts || slices.ContainsFunc(job, func(op operation) bool { return op.spansRuns }) {
+// modelLines returns what a sink holds after one run for each batch of input. Totals normally cover one batch. An
+// upsert keeps only one row per key, so its totals must cover all input.
+func modelLines(job []modelOp, batches [][]modelRow, upserts bool) (lines []string) {
+	if upserts || slices.ContainsFunc(job, func(op modelOp) bool { return op.spansRuns }) {
 		batches = [][]modelRow{slices.Concat(batches...)}
 	}
-	places := make(map[int]int) // of each key in lines
+	indexes := make(map[int]int) // the index of each key in lines
 	for _, rows := range batches {
 		for _, op := range job {
 			rows = op.apply(rows)
 		}
 		for _, r := range rows {
-			if at, ok := places[r.n]; ok && upserts {
-				lines[at] = r.String()
+			if i, ok := indexes[r.n]; ok && upserts {
+				lines[i] = r.String()
 				continue
 			}
-			places[r.n] = len(lines)
+			indexes[r.n] = len(lines)
 			lines = append(lines, r.String())
 		}
 	}
 	return lines
 }
 
-// A tolerance says how a sink may differ from the model. No line may ever be missing.
-type tolerance struct {
-	earlier  []string // The sink held these lines when the input started over, and may keep them.
-	copies   int      // Each line may have so many duplicates.
+// An outputTolerance specifies how a sink may deviate from the model. A missing line is never tolerated.
+type outputTolerance struct {
+	earlier  []string // lines that the sink held when the input started over, and that it may keep
+	copies   int      // the allowed number of duplicates of each line
 	anyOrder bool
 }
 
-func (allowed tolerance) compare(got, want []string) error {
-	if missing := linesBeyond(want, got); len(missing) > 0 {
+func (allowed outputTolerance) compare(got, want []string) error {
+	if missing := multisetDifference(want, got); len(missing) > 0 {
 		return fmt.Errorf("%d of %d lines are missing, such as %.40s; the sink has %d: %.40q", len(missing), len(want), missing[0], len(got), got[:min(len(got), 7)])
 	}
-	if surplus := linesBeyond(got, append(slices.Repeat(want, 1+allowed.copies), allowed.earlier...)); len(surplus) > 0 {
+	if surplus := multisetDifference(got, append(slices.Repeat(want, 1+allowed.copies), allowed.earlier...)); len(surplus) > 0 {
 		return fmt.Errorf("%d of %d lines are too many, such as %.40s", len(surplus), len(got), surplus[0])
 	}
 	if !allowed.anyOrder && len(got) == len(want) && !slices.Equal(got, want) {
@@ -147,36 +149,36 @@ func (allowed tolerance) compare(got, want []string) error {
 	return nil
 }
 
-// linesBeyond returns the lines of a that b has less often.
-func linesBeyond(a, b []string) (only []string) {
-	left := make(map[string]int)
+// multisetDifference returns the lines of a that remain after removing one occurrence for each line of b.
+func multisetDifference(a, b []string) (only []string) {
+	remaining := make(map[string]int)
 	for _, line := range b {
-		left[line]++
+		remaining[line]++
 	}
 	for _, line := range a {
-		left[line]--
-		if left[line] < 0 {
+		remaining[line]--
+		if remaining[line] < 0 {
 			only = append(only, line)
 		}
 	}
 	return only
 }
 
-func TestTolerance(t *testing.T) {
+func TestOutputTolerance(t *testing.T) {
 	for _, tc := range []struct {
-		allowed tolerance
+		allowed outputTolerance
 		got     string
 		right   bool
 	}{
-		{tolerance{}, "a b", true},
-		{tolerance{}, "b a", false},
-		{tolerance{anyOrder: true}, "b a", true},
-		{tolerance{}, "a b b", false},
-		{tolerance{copies: 1}, "a b b", true},
-		{tolerance{copies: 1}, "a b b b", false},
-		{tolerance{copies: 1, anyOrder: true}, "b b", false},
-		{tolerance{copies: 1}, "c a b", false},
-		{tolerance{earlier: []string{"c"}}, "c a b", true},
+		{outputTolerance{}, "a b", true},
+		{outputTolerance{}, "b a", false},
+		{outputTolerance{anyOrder: true}, "b a", true},
+		{outputTolerance{}, "a b b", false},
+		{outputTolerance{copies: 1}, "a b b", true},
+		{outputTolerance{copies: 1}, "a b b b", false},
+		{outputTolerance{copies: 1, anyOrder: true}, "b b", false},
+		{outputTolerance{copies: 1}, "c a b", false},
+		{outputTolerance{earlier: []string{"c"}}, "c a b", true},
 	} {
 		if err := tc.allowed.compare(strings.Fields(tc.got), []string{"a", "b"}); (err == nil) != tc.right {
 			t.Errorf("%+v, %q for a b: %v", tc.allowed, tc.got, err)

@@ -21,35 +21,36 @@ import (
 	"weir/node/servertest"
 )
 
-// This file runs the processes of a situation, and notes each step as a line of shell.
+// This file runs the processes of a fault scenario of TestSituations, and logs each step as a line of shell, so that a
+// failure can be reproduced by hand.
 
-// These stand for the exit code of a process that a signal has ended.
+// Pseudo exit codes for a process that a signal has terminated.
 const (
 	exitSignalled = -1
 	exitKilled    = -9
 )
 
-// A weirProcess is one run.
+// A weirProcess is one invocation of weir.
 type weirProcess struct {
-	cmd   *exec.Cmd
-	mark  string // of all its processes
-	began time.Time
-	ended chan struct{}
-	code  int // set by wait
+	cmd       *exec.Cmd
+	tag       string // identifies the process and its descendants; see taggedProcesses
+	startedAt time.Time
+	exited    chan struct{}
+	code      int // set by waitForRun
 }
 
-func (p *weirProcess) hasEnded() bool {
+func (p *weirProcess) hasExited() bool {
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		return true
 	default:
 		return false
 	}
 }
 
-func (s *situation) sh(format string, args ...any) {
+func (s *faultScenario) sh(format string, args ...any) {
 	s.t.Helper()
-	s.note(format, args...)
+	s.logStep(format, args...)
 	cmd := exec.Command("sh", "-ec", fmt.Sprintf(format, args...))
 	cmd.Dir = s.dir
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -57,122 +58,122 @@ func (s *situation) sh(format string, args ...any) {
 	}
 }
 
-// start starts a run. A tap of stdin gets so many lines, and the end of its input only if these are all.
-func (s *situation) start(stdinLines int, flags ...string) *weirProcess {
-	words := []string{map[string]string{"run": "run", "up": "up --voters 1", "join": "run --join " + s.cluster.addr}[s.way], "weir.yaml"}
+// startRun starts a run. A stdin tap gets the first stdinLines lines, followed by EOF only if that is the entire input.
+func (s *faultScenario) startRun(stdinLines int, flags ...string) *weirProcess {
+	args := []string{map[string]string{"run": "run", "up": "up --voters 1", "join": "run --join " + s.cluster.addr}[s.runMode], "weir.yaml"}
 	if s.dataDir {
-		words = append(words, "--data-dir data")
+		args = append(args, "--data-dir data")
 	}
-	words = append(words, flags...)
+	args = append(args, flags...)
 	if s.sink.Stdout {
-		words = append(words, ">>out.txt")
+		args = append(args, ">>out.txt")
 	}
 	partial := s.tap.Stdin && stdinLines < s.lines
 	if s.tap.Stdin && !partial {
-		words = append(words, "<in.txt")
+		args = append(args, "<in.txt")
 	}
-	line := strings.Join(words, " ")
-	p := &weirProcess{cmd: exec.Command("sh", "-c", `exec "$0" 2>said `+line, s.binary), mark: rand.Text(), began: time.Now(), ended: make(chan struct{})}
+	line := strings.Join(args, " ")
+	p := &weirProcess{cmd: exec.Command("sh", "-c", `exec "$0" 2>said `+line, s.binary), tag: rand.Text(), startedAt: time.Now(), exited: make(chan struct{})}
 	p.cmd.Dir = s.dir
-	p.cmd.Env = slices.Concat(os.Environ(), s.env, []string{markEnv + "=" + p.mark, "XDG_RUNTIME_DIR=" + s.sockets, "TMPDIR=" + s.sockets})
-	if s.way == "join" {
+	p.cmd.Env = slices.Concat(os.Environ(), s.env, []string{processTagEnv + "=" + p.tag, "XDG_RUNTIME_DIR=" + s.socketDir, "TMPDIR=" + s.socketDir})
+	if s.runMode == "join" {
 		p.cmd.Env = append(p.cmd.Env, s.cluster.secret)
 	}
 	if partial {
-		s.note("{ head -n %d in.txt; sleep 5; } |", stdinLines)
+		s.logStep("{ head -n %d in.txt; sleep 5; } |", stdinLines)
 		stdin, err := p.cmd.StdinPipe()
 		s.must(err)
-		go stdin.Write(textOf(inputLines(0, stdinLines))) // Wait closes the pipe.
+		go stdin.Write(joinTextLines(inputLines(0, stdinLines))) // Wait closes the pipe.
 	}
-	s.note("%s %s &", s.binary, line)
+	s.logStep("%s %s &", s.binary, line)
 	s.must(p.cmd.Start())
-	s.runs++
+	s.runAndCheckRSS++
 	go func() {
-		_ = p.cmd.Wait() // wait reads the exit code.
-		close(p.ended)
+		_ = p.cmd.Wait() // waitForRun reads the exit code.
+		close(p.exited)
 	}()
 	s.t.Cleanup(func() {
-		if !p.hasEnded() {
+		if !p.hasExited() {
 			supervisor.KillDescendants(p.cmd.Process.Pid)
-			_ = p.cmd.Process.Kill() // It may have ended meanwhile.
-			<-p.ended
+			_ = p.cmd.Process.Kill() // The process may have exited already.
+			<-p.exited
 		}
 	})
 	return p
 }
 
-func (s *situation) signal(p *weirProcess, sig syscall.Signal) {
-	s.note("kill -%d $!", sig)
-	_ = p.cmd.Process.Signal(sig) // It may have ended by itself.
+func (s *faultScenario) signal(p *weirProcess, sig syscall.Signal) {
+	s.logStep("kill -%d $!", sig)
+	_ = p.cmd.Process.Signal(sig) // The process may have exited already.
 }
 
-// whileRuns waits for a state, or for the end of the run.
-func (s *situation) whileRuns(p *weirProcess, what string, ok func() bool) {
+// awaitOrExit waits until ok returns true or the run exits.
+func (s *faultScenario) awaitOrExit(p *weirProcess, what string, ok func() bool) {
 	s.t.Helper()
-	for deadline := time.Now().Add(s.patience); !p.hasEnded() && !ok(); time.Sleep(20 * time.Millisecond) { // between two looks
+	for deadline := time.Now().Add(s.waitTimeout); !p.hasExited() && !ok(); time.Sleep(20 * time.Millisecond) { // poll interval
 		if time.Now().After(deadline) {
-			s.t.Fatalf("waited in vain for %s: %v\n%s", what, s.allowed.compare(s.stored(), s.wanted()), s.said())
+			s.t.Fatalf("waited in vain for %s: %v\n%s", what, s.allowed.compare(s.storedLines(), s.expectedLines()), s.readStderr())
 		}
 	}
 }
 
-func (s *situation) said() string {
-	text, _ := os.ReadFile(s.path("said")) // An early kill may come before the file.
+func (s *faultScenario) readStderr() string {
+	text, _ := os.ReadFile(s.path("said")) // After an early kill, the file may not exist.
 	return string(text)
 }
 
-// wait returns what a run has said, once all its processes have ended.
-func (s *situation) wait(p *weirProcess) string {
+// waitForRun waits until all processes of a run have exited, and returns its stderr.
+func (s *faultScenario) waitForRun(p *weirProcess) string {
 	s.t.Helper()
-	s.whileRuns(p, "the end of the run", func() bool { return false })
+	s.awaitOrExit(p, "the end of the run", func() bool { return false })
 	p.code = p.cmd.ProcessState.ExitCode()
 	if p.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL {
 		p.code = exitKilled
-		s.must(awaitNone(p.mark, s.patience))
+		s.must(awaitTaggedExit(p.tag, s.waitTimeout))
 	}
-	s.note("wait $! # %s", p.cmd.ProcessState)
-	said := s.said()
-	for _, line := range worthNoting.FindAllString(said, 6) {
-		s.note("#   %.400s", line)
+	s.logStep("wait $! # %s", p.cmd.ProcessState)
+	output := s.readStderr()
+	for _, line := range notableFaultOutput.FindAllString(output, 6) {
+		s.logStep("#   %.400s", line)
 	}
-	return said
+	return output
 }
 
-var worthNoting = regexp.MustCompile(`(?m)^(weir|panic|  read|  wrote).*`)
+var notableFaultOutput = regexp.MustCompile(`(?m)^(weir|panic|  read|  wrote).*`)
 
-func (s *situation) has(name string) bool {
+func (s *faultScenario) fileExists(name string) bool {
 	_, err := os.Stat(s.path(name))
 	return err == nil
 }
 
-// countFiles counts the files and directories of the situation.
-func (s *situation) countFiles() (n int) {
-	_ = filepath.WalkDir(s.dir, func(string, fs.DirEntry, error) error { // It returns only the errors of this function.
+// countFiles counts the files and directories in the scenario's directory.
+func (s *faultScenario) countFiles() (n int) {
+	_ = filepath.WalkDir(s.dir, func(string, fs.DirEntry, error) error { // WalkDir returns only the callback's errors.
 		n++
 		return nil
 	})
 	return n
 }
 
-// An execCluster is two nodes that all runs with --join share.
+// An execCluster is a cluster of two nodes with --allow-exec, which all runs with --join share.
 type execCluster struct {
 	addr   string
-	secret string // as a variable
+	secret string // in the form NAME=VALUE
 }
 
-// startExecCluster starts a cluster whose roles take slowPath or quickPath.
-func startExecCluster(t *testing.T, binary, path string) execCluster {
+// startExecCluster starts an execCluster. pathEnv is slowPathEnv or fastPathEnv.
+func startExecCluster(t *testing.T, binary, pathEnv string) execCluster {
 	c := execCluster{addr: servertest.FreeAddr(), secret: fmt.Sprintf("%s=%x", secretEnv, sha256.Sum256([]byte(rand.Text())))}
-	dir := shortDir(t)
+	dir := shortTempDir(t)
 	for id, flags := range map[string][]string{"a": {"--listen", c.addr}, "b": {"--listen", servertest.FreeAddr(), "--join", c.addr}} {
 		cmd := exec.Command(binary, append([]string{"start", "--allow-exec", "--voters", "1", "--id", id, "--socket", filepath.Join(dir, id)}, flags...)...)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), c.secret, path, "XDG_CACHE_HOME="+dir, "TMPDIR="+dir)
+		cmd.Env = append(os.Environ(), c.secret, pathEnv, "XDG_CACHE_HOME="+dir, "TMPDIR="+dir)
 		if err := platform.Start(cmd, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			_ = cmd.Process.Kill() // If it has died, runs have failed.
+			_ = cmd.Process.Kill() // If it has already died, the runs have failed.
 			_ = platform.Wait(cmd)
 		})
 	}

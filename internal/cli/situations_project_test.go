@@ -18,58 +18,61 @@ import (
 	"time"
 )
 
-// This file has the folder of an edited pipeline and its processes. It notes each step as a line of shell.
+// This file manages the directory and the processes of an edit scenario of TestSituations. It logs each step as a line
+// of shell, so that a failure can be reproduced by hand.
 
-// A project is a folder with a pipeline file, its input, its output and its data directory.
-type project struct {
+// A projectDir is a directory with a pipeline file, its input, its output and its data directory.
+type projectDir struct {
 	t      *testing.T
 	binary string
 	dir    string
 	env    []string
 	script strings.Builder
-	mark   string // of all its processes
+	tag    string // identifies all processes of the project; see taggedProcesses
 	starts int
 }
 
-func newProject(t *testing.T, binary string) *project {
-	p := &project{t: t, dir: filepath.Join(t.TempDir(), "project"), mark: rand.Text()}
-	sockets := shortDir(t)
+func newProjectDir(t *testing.T, binary string) *projectDir {
+	p := &projectDir{t: t, dir: filepath.Join(t.TempDir(), "project"), tag: rand.Text()}
+	sockets := shortTempDir(t)
 	secret := fmt.Sprintf("%s=%x", secretEnv, sha256.Sum256([]byte(rand.Text())))
-	p.env = append(os.Environ(), markEnv+"="+p.mark, "XDG_RUNTIME_DIR="+sockets, "TMPDIR="+sockets, secret)
+	p.env = append(os.Environ(), processTagEnv+"="+p.tag, "XDG_RUNTIME_DIR="+sockets, "TMPDIR="+sockets, secret)
 	p.must(os.MkdirAll(p.path("in"), 0o700))
-	p.note(`cd "$(mktemp -d)"; mkdir -p project/in; mkdir -m 700 run; export XDG_RUNTIME_DIR=$PWD/run; cd project`)
-	p.use(binary)
-	p.note(`export %s=$($weir cluster secret)`, secretEnv)
+	p.logStep(`cd "$(mktemp -d)"; mkdir -p project/in; mkdir -m 700 run; export XDG_RUNTIME_DIR=$PWD/run; cd project`)
+	p.useBinary(binary)
+	p.logStep(`export %s=$($weir cluster secret)`, secretEnv)
 	return p
 }
 
-func (p *project) use(binary string) {
+func (p *projectDir) useBinary(binary string) {
 	p.binary = binary
-	p.note("weir=%s", binary)
+	p.logStep("weir=%s", binary)
 }
 
-func (p *project) must(err error) {
+func (p *projectDir) must(err error) {
 	p.t.Helper()
 	if err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-func (p *project) note(format string, args ...any) { fmt.Fprintf(&p.script, format+"\n", args...) }
+func (p *projectDir) logStep(format string, args ...any) {
+	fmt.Fprintf(&p.script, format+"\n", args...)
+}
 
-func (p *project) path(name string) string { return filepath.Join(p.dir, name) }
+func (p *projectDir) path(name string) string { return filepath.Join(p.dir, name) }
 
-// write replaces a file, unless it has that text.
-func (p *project) write(name, text string) {
+// write replaces a file, unless it already has that text.
+func (p *projectDir) write(name, text string) {
 	if old, err := os.ReadFile(p.path(name)); err == nil && string(old) == text {
 		return
 	}
-	p.note("cat >%s <<'END'\n%sEND", name, text)
+	p.logStep("cat >%s <<'END'\n%sEND", name, text)
 	p.must(os.WriteFile(p.path(name), []byte(text), 0o600))
 }
 
-func (p *project) append(name, text string) {
-	p.note("printf '%s' >>%s", strings.ReplaceAll(text, "\n", `\n`), name)
+func (p *projectDir) append(name, text string) {
+	p.logStep("printf '%s' >>%s", strings.ReplaceAll(text, "\n", `\n`), name)
 	f, err := os.OpenFile(p.path(name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	p.must(err)
 	_, err = f.WriteString(text)
@@ -77,44 +80,44 @@ func (p *project) append(name, text string) {
 	p.must(f.Close())
 }
 
-func (p *project) remove(name string) {
-	p.note("rm -rf %s", name)
+func (p *projectDir) remove(name string) {
+	p.logStep("rm -rf %s", name)
 	p.must(os.RemoveAll(p.path(name)))
 }
 
-// move moves the folder. To another disk, that gives each file another inode.
-func (p *project) move(toOtherDisk bool) {
+// move renames the directory. With toOtherDisk it copies the files instead, which gives each a new inode.
+func (p *projectDir) move(toOtherDisk bool) {
 	line := `mv "$PWD" "$PWD-moved"`
 	if toOtherDisk {
 		line = `cp -Rp "$PWD" "$PWD-moved"; rm -r "$PWD"`
 	}
-	p.note(`%s; cd "$PWD-moved"`, line)
+	p.logStep(`%s; cd "$PWD-moved"`, line)
 	cmd := exec.Command("sh", "-ec", line)
 	cmd.Dir = p.dir
 	p.must(cmd.Run())
 	p.dir += "-moved"
 }
 
-// A command is a process of weir.
-type command struct {
+// A loggedProcess is a weir process whose output goes to a file.
+type loggedProcess struct {
 	weirProcess
-	log string // the path of its output
+	logPath string // the path of its output
 }
 
-func (c *command) said() string {
-	text, _ := os.ReadFile(c.log) // start has created it.
+func (c *loggedProcess) output() string {
+	text, _ := os.ReadFile(c.logPath) // start has created the file.
 	return string(text)
 }
 
-func (p *project) start(words string) *command {
-	p.note("$weir %s &", words)
+func (p *projectDir) start(args string) *loggedProcess {
+	p.logStep("$weir %s &", args)
 	p.starts++
-	c := &command{log: filepath.Join(filepath.Dir(p.dir), fmt.Sprint("said", p.starts))}
-	log, err := os.Create(c.log)
+	c := &loggedProcess{logPath: filepath.Join(filepath.Dir(p.dir), fmt.Sprint("said", p.starts))}
+	log, err := os.Create(c.logPath)
 	p.must(err)
 	defer log.Close()
-	c.ended = make(chan struct{})
-	c.cmd = exec.Command(p.binary, strings.Fields(words)...)
+	c.exited = make(chan struct{})
+	c.cmd = exec.Command(p.binary, strings.Fields(args)...)
 	c.cmd.Dir = p.dir
 	c.cmd.Env = p.env
 	c.cmd.Stdout = log
@@ -123,22 +126,22 @@ func (p *project) start(words string) *command {
 	go func() {
 		_ = c.cmd.Wait() // The next line reads the exit code.
 		c.code = c.cmd.ProcessState.ExitCode()
-		close(c.ended)
+		close(c.exited)
 	}()
 	p.t.Cleanup(func() {
-		if !c.hasEnded() {
-			_ = c.cmd.Process.Kill() // It may have ended meanwhile.
-			<-c.ended
-			p.noteSaid(c)
+		if !c.hasExited() {
+			_ = c.cmd.Process.Kill() // The process may have exited already.
+			<-c.exited
+			p.logOutput(c)
 		}
 	})
 	return c
 }
 
-// await waits until check returns nil, or the command ends.
-func (p *project) await(c *command, check func() error) {
+// await waits until check returns nil or c exits.
+func (p *projectDir) await(c *loggedProcess, check func() error) {
 	p.t.Helper()
-	for deadline := time.Now().Add(*faultPatience); ; {
+	for deadline := time.Now().Add(*faultWaitTimeout); ; {
 		err := check()
 		if err == nil {
 			return
@@ -147,46 +150,46 @@ func (p *project) await(c *command, check func() error) {
 			p.t.Fatalf("waited in vain: %v", err)
 		}
 		select {
-		case <-c.ended:
+		case <-c.exited:
 			return
-		case <-time.After(20 * time.Millisecond): // between two looks
+		case <-time.After(20 * time.Millisecond): // poll interval
 		}
 	}
 }
 
-func (p *project) wait(c *command) *command {
+func (p *projectDir) wait(c *loggedProcess) *loggedProcess {
 	p.t.Helper()
 	select {
-	case <-c.ended:
-	case <-time.After(*faultPatience):
+	case <-c.exited:
+	case <-time.After(*faultWaitTimeout):
 		p.t.Fatalf("%s does not end", c.cmd)
 	}
-	p.note("wait $! # %s", c.cmd.ProcessState)
-	p.noteSaid(c)
+	p.logStep("wait $! # %s", c.cmd.ProcessState)
+	p.logOutput(c)
 	return c
 }
 
-func (p *project) noteSaid(c *command) {
-	for _, line := range worthReporting.FindAllString(c.said(), 8) {
-		p.note("#   %.600s", line)
+func (p *projectDir) logOutput(c *loggedProcess) {
+	for _, line := range notableEditOutput.FindAllString(c.output(), 8) {
+		p.logStep("#   %.600s", line)
 	}
 }
 
-func (p *project) signal(c *command, sig syscall.Signal) {
-	p.note("kill -%d $!", sig)
-	_ = c.cmd.Process.Signal(sig) // It may have ended by itself.
+func (p *projectDir) signal(c *loggedProcess, sig syscall.Signal) {
+	p.logStep("kill -%d $!", sig)
+	_ = c.cmd.Process.Signal(sig) // The process may have exited already.
 }
 
-// stored returns what the sinks of a design hold, by their targets.
-func (p *project) stored(d design) map[string][]fact {
-	all := make(map[string][]fact)
+// readSinks returns the contents of d's sinks, keyed by target.
+func (p *projectDir) readSinks(d pipelineDesign) map[string][]dataRow {
+	all := make(map[string][]dataRow)
 	for _, b := range d.branches {
 		lines := p.fileLines(b)
 		if b.isTable() {
 			lines = p.tableLines(b)
 		}
 		for _, line := range lines {
-			var f fact
+			var f dataRow
 			if err := json.Unmarshal(line, &f); err != nil {
 				p.t.Fatalf("%s has the line %q: %v", b.target, line, err)
 			}
@@ -198,8 +201,8 @@ func (p *project) stored(d design) map[string][]fact {
 
 var csvRow = regexp.MustCompile(`(?m)^(\d+),(\d+),(\d+),(\d+)$`)
 
-// fileLines returns lines of JSON, and leaves out a last line that is still being written.
-func (p *project) fileLines(b branch) (lines [][]byte) {
+// fileLines returns the output files of b as JSON lines. It omits a final line that is still being written.
+func (p *projectDir) fileLines(b sinkBranch) (lines [][]byte) {
 	partitions, err := filepath.Glob(p.path(b.target + "/*.jsonl"))
 	p.must(err)
 	for _, name := range append(partitions, p.path(b.target+".jsonl")) {
@@ -216,7 +219,7 @@ func (p *project) fileLines(b branch) (lines [][]byte) {
 	return lines
 }
 
-func (p *project) tableLines(b branch) (lines [][]byte) {
+func (p *projectDir) tableLines(b sinkBranch) (lines [][]byte) {
 	if _, err := os.Stat(p.path(b.target + ".db")); err != nil {
 		return nil
 	}

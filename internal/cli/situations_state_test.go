@@ -7,31 +7,33 @@ import (
 	"strconv"
 )
 
-// This file adds dedupe, lookup and windows to the jobs of TestSituations. Each takes two roles, and the second has the model of both.
+// This file adds dedupe, lookup and window steps to the fault scenarios of TestSituations. Each consists of two roles,
+// and the model of the second role covers both.
 
-func unchanged(in []modelRow) []modelRow { return in }
+func passThrough(in []modelRow) []modelRow { return in }
 
-// deduping follows each line by a repeat of the key that a jq filter gives, and removes the repeats.
-func deduping(key string) []operation {
-	return []operation{
-		{name: "repeat", forms: []string{`jq: '., {n: (` + key + `), pad: "repeat"}'`}, apply: unchanged},
-		{name: "dedupe", forms: []string{"dedupe: {key: .n}", "dedupe: {key: .n, within: 1h, time: .n}"}, apply: unchanged},
+// dedupeOps follows each line with a duplicate whose key the jq filter key computes, and then removes the duplicates.
+func dedupeOps(key string) []modelOp {
+	return []modelOp{
+		{name: "repeat", variants: []string{`jq: '., {n: (` + key + `), pad: "repeat"}'`}, apply: passThrough},
+		{name: "dedupe", variants: []string{"dedupe: {key: .n}", "dedupe: {key: .n, within: 1h, time: .n}"}, apply: passThrough},
 	}
 }
 
-// lookingUp drops the lines whose last digit has a row in the table.
-var lookingUp = []operation{
-	{name: "lookup", apply: unchanged, forms: []string{
+// lookupOps drops the lines whose last digit has a row in the lookup table.
+var lookupOps = []modelOp{
+	{name: "lookup", apply: passThrough, variants: []string{
 		"lookup: {file: table.csv, csv: true, key: .digit, match: '.n % 10', into: row}",
 		"lookup: {file: table.jsonl, key: .digit, match: '.n % 10', into: row, refresh: 1s}",
 	}},
-	{name: "unmatched", forms: []string{`jq: 'select(.row.name != "four") | {n, pad}'`}, apply: func(in []modelRow) []modelRow {
+	{name: "unmatched", variants: []string{`jq: 'select(.row.name != "four") | {n, pad}'`}, apply: func(in []modelRow) []modelRow {
 		return slices.DeleteFunc(slices.Clone(in), func(r modelRow) bool { return r.n%10 == 4 })
 	}},
 }
 
-// windowing takes n for the time, and adds up several functions for each window of 5 s. Live windows leave the last one open.
-func windowing(live bool) []operation {
+// windowOps uses n as the event time, and sums the results of several aggregate functions for each 5 s window. If live
+// is set, the last window stays open.
+func windowOps(live bool) []modelOp {
 	const functions = "{all: collect(.n), kinds: 'distinct(.n % 3)', top: 'top(1; .n; .n)', first: 'min_by(.n; .n)', last: 'max_by(.n; .n)', " +
 		"one: 'quantile(0.5; 1)'}"
 	const row = `jq: '{n: (.window_start | fromdate), pad: ((.all | add) + .kinds + .top[0] + .first + .last + (.one | round))}'`
@@ -54,32 +56,33 @@ func windowing(live bool) []operation {
 		}
 		return out
 	}
-	return []operation{
-		{name: "window", forms: []string{"aggregate: {window: {size: 5s, time: .n}, into: " + functions + "}"}, apply: unchanged},
-		{name: "row", forms: []string{row}, apply: apply, spansRuns: live},
+	return []modelOp{
+		{name: "window", variants: []string{"aggregate: {window: {size: 5s, time: .n}, into: " + functions + "}"}, apply: passThrough},
+		{name: "row", variants: []string{row}, apply: apply, spansRuns: live},
 	}
 }
 
-// drawState adds these steps to a job. They have dice of their own, so the rest of the job does not depend on them.
-func (s *situation) drawState() {
-	dice := rand.New(rand.NewPCG(s.seed, 1))
-	// The steps get all lines in their order, and keep their state as long as the tap keeps its position.
+// addStatefulOps randomly adds these steps to the scenario's job. It has its own random source, so the rest of the job
+// does not depend on it.
+func (s *faultScenario) addStatefulOps() {
+	rng := rand.New(rand.NewPCG(s.seed, 1))
+	// inOrder means that the steps receive all lines in order, and keep their state as long as the tap keeps its position.
 	inOrder := s.tap.Ordered && !slices.Contains(slices.Concat(s.rounds...), badLine) && (s.dataDir || !s.tap.Commits)
 	switch {
-	case s.totals && dice.IntN(2) == 0:
-		s.job = append(s.job[:len(s.job)-1], windowing(false)...)
-	case s.tap.Endless && inOrder && dice.IntN(4) > 0:
-		s.job = windowing(true)
+	case s.totals && rng.IntN(2) == 0:
+		s.job = append(s.job[:len(s.job)-1], windowOps(false)...)
+	case s.tap.Endless && inOrder && rng.IntN(4) > 0:
+		s.job = windowOps(true)
 	}
-	if dice.IntN(4) == 0 {
+	if rng.IntN(4) == 0 {
 		s.sh(`printf 'digit,name\n4,four\n' >table.csv; echo '{"digit":4,"name":"four"}' >table.jsonl`)
-		s.job = slices.Concat(lookingUp, s.job)
+		s.job = slices.Concat(lookupOps, s.job)
 	}
-	if dice.IntN(4) == 0 {
+	if rng.IntN(4) == 0 {
 		key := ".n"
-		if inOrder && s.tap.Resumes { // The first line of that key may have come in an earlier run.
+		if inOrder && s.tap.Resumes { // The first line with that key may have come in an earlier run.
 			key = ".n / 2 | floor"
 		}
-		s.job = slices.Concat(deduping(key), s.job)
+		s.job = slices.Concat(dedupeOps(key), s.job)
 	}
 }

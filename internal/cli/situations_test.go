@@ -23,13 +23,13 @@ import (
 
 var (
 	situationSeed    = flag.Uint64("situation-seed", tier.Size(24, uint64(time.Now().Unix())), "the first seed of TestSituations")
-	situationDraws   = flag.Uint64("situation-draws", 0, "how many situations of each kind TestSituations draws (default: a few, or 1000 in a soak)")
+	situationCount   = flag.Uint64("situation-draws", 0, "how many situations of each kind TestSituations draws (default: a few, or 1000 in a soak)")
 	situationKind    = flag.String("situation-kind", "", "faults or edits: TestSituations draws only that kind (default: both)")
 	situationEarlier = flag.String("situation-earlier", "", "the absolute path of an earlier release, which begins the edited pipelines that it can run")
 	situationWeir    = flag.String("situation-weir", "", "the absolute path of the weir that TestSituations tests (default: that of this tree)")
 )
 
-// These cases differ from those of the suites only in what a run or a second run does with them.
+// These cases differ from those of the connector suites only in how a run, or a second run, treats them.
 var (
 	tapVariants = map[string]tapCase{
 		"file csv":          csvTap,
@@ -37,7 +37,7 @@ var (
 		"glob json":         documentsTap,
 		"glob cri":          containerTap("glob: 'in*.log'"),
 		"glob cri followed": containerTap("glob: 'in*.log', follow: true"),
-		"kafka to end":      byPattern(kafkaTapWith("kfake", "until: end")),
+		"kafka to end":      withTopicPattern(kafkaTapWith("kfake", "until: end")),
 		"kafka group":       kafkaTapWith("kfake", "until: end, group: TOPIC"),
 		"postgres table":    postgresTap("table: lines, cursor: [n]"),
 	}
@@ -45,120 +45,123 @@ var (
 		"file csv":        csvSink,
 		"file parquet":    parquetSink,
 		"s3 by time":      s3TimeSink,
-		"sqlite upsert":   upserting(sqliteSink),
-		"postgres upsert": upserting(postgresSink),
+		"sqlite upsert":   withUpsert(sqliteSink),
+		"postgres upsert": withUpsert(postgresSink),
 	}
 )
 
-// byPattern has a Kafka tap find its topic by a pattern, and begin at a time.
-func byPattern(tap tapCase) tapCase {
-	return func(r *rig) (string, func(int, int)) {
+// withTopicPattern makes a Kafka tap select its topic by a pattern, and start at a timestamp.
+func withTopicPattern(tap tapCase) tapCase {
+	return func(r *connectorRig) (string, func(int, int)) {
 		role, feed := tap(r)
 		role = regexp.MustCompile(`topic: '?([\w.-]+)'?`).ReplaceAllString(role, "topic: '^${1}$$'")
 		return strings.Replace(role, "from: earliest", "from: 2020-01-01", 1), feed
 	}
 }
 
-// TestSituations draws two kinds of situations from each seed: faults with an unchanged file, and edits between runs.
+// TestSituations is a randomized end-to-end test that compares the output of real weir processes with a reference
+// model. Each seed generates two scenarios, or "situations": one that interrupts the runs of an unchanged pipeline with
+// faults, and one that edits the pipeline between runs.
 func TestSituations(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	binary := cmp.Or(*situationWeir, "weir")
 	if *situationWeir == "" && tier.Running == tier.Soak {
-		binary = built(t)
+		binary = buildWeir(t)
 	}
 	if !slices.Contains([]string{"", "faults", "edits"}, *situationKind) {
 		t.Fatalf("there is no kind of situation %q", *situationKind)
 	}
 	if *situationKind != "edits" {
-		drawFaults(t, binary, cmp.Or(*situationDraws, tier.Size[uint64](12, 1000)))
+		runFaultScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](12, 1000)))
 	}
 	if *situationKind != "faults" {
-		drawEdits(t, binary, cmp.Or(*situationDraws, tier.Size[uint64](20, 1000)))
+		runEditScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](20, 1000)))
 	}
 }
 
-func drawEdits(t *testing.T, binary string, draws uint64) {
+func runEditScenarios(t *testing.T, binary string, count uint64) {
 	tier.Need(t, "perl")
-	for seed := *situationSeed; seed < *situationSeed+draws; seed++ {
+	for seed := *situationSeed; seed < *situationSeed+count; seed++ {
 		t.Run(fmt.Sprint(seed, ",edits"), func(t *testing.T) {
-			sideBySide(t)
-			playEdits(t, seed, binary)
+			parallelUnlessMeasuring(t)
+			runEditScenario(t, seed, binary)
 		})
 	}
 }
 
-// TestEachClassOfEditIsDrawn fails if TestSituations changes no key of some class.
-func TestEachClassOfEditIsDrawn(t *testing.T) {
+// TestEditsCoverEachKeyClass fails if there is a class of pipeline file keys that no edit of TestSituations changes.
+func TestEditsCoverEachKeyClass(t *testing.T) {
 	classes := pipefile.EditEffects()
-	drawn := map[configkey.EditEffect]bool{configkey.GroupsKeys: true} // Such a key only holds others.
+	covered := map[configkey.EditEffect]bool{configkey.GroupsKeys: true} // Keys of this class only contain other keys.
 	for _, ed := range edits {
 		for key := range strings.FieldsSeq(ed.keys) {
 			class := cmp.Or(classes[key], classes["roles.*."+key])
 			if class == "" {
 				t.Errorf("the edit %q changes %s, which is no key", ed.name, key)
 			}
-			drawn[class] = true
+			covered[class] = true
 		}
 	}
 	for key, class := range classes {
-		if !drawn[class] {
+		if !covered[class] {
 			t.Errorf("no edit changes a key of the class %q, such as %s", class, key)
-			drawn[class] = true
+			covered[class] = true
 		}
 	}
 }
 
-// drawFaults draws a tap, a job, a sink, a way to run and some interruptions from each seed. Whenever the job is done, the sink must
-// hold what a plain model computes, and only the duplicates that the traits allow.
-func drawFaults(t *testing.T, binary string, draws uint64) {
+// runFaultScenarios generates a tap, a job, a sink, a run mode and some interruptions from each seed. Whenever the job
+// has finished, the sink must hold what the model computes, with only the duplicates that the connectors' traits allow.
+func runFaultScenarios(t *testing.T, binary string, count uint64) {
 	taps, sinks := allTapCases(t), allSinkCases(t)
 	maps.Copy(taps, tapVariants)
 	maps.Copy(sinks, sinkVariants)
-	// Files and upserts have the most rules about a second run, so they get more lots.
-	tapLots := lots(taps, "file", "file csv", "file csv", "file csv", "stdin", "kafka group")
-	sinkLots := lots(sinks, "file", "file", "file", "file", "sqlite upsert", "sqlite upsert")
+	// Files and upserts have the most rules about a second run, so they get more weight.
+	tapChoices := weightedNames(taps, "file", "file csv", "file csv", "file csv", "stdin", "kafka group")
+	sinkChoices := weightedNames(sinks, "file", "file", "file", "file", "sqlite upsert", "sqlite upsert")
 	pool := &serverPool{owner: t, servers: make(map[string]*servertest.Server)}
-	clusters := map[string]execCluster{quickPath: startExecCluster(t, binary, quickPath), slowPath: startExecCluster(t, binary, slowPath)}
-	for seed := *situationSeed; seed < *situationSeed+draws; seed++ {
-		dice := rand.New(rand.NewPCG(seed, 0))
-		tap, sink := tapLots[dice.IntN(len(tapLots))], sinkLots[dice.IntN(len(sinkLots))]
+	clusters := map[string]execCluster{fastPathEnv: startExecCluster(t, binary, fastPathEnv), slowPathEnv: startExecCluster(t, binary, slowPathEnv)}
+	for seed := *situationSeed; seed < *situationSeed+count; seed++ {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		tap, sink := tapChoices[rng.IntN(len(tapChoices))], sinkChoices[rng.IntN(len(sinkChoices))]
 		t.Run(fmt.Sprintf("%d,%s,%s", seed, tap, sink), func(t *testing.T) {
-			s := &situation{rig: newRig(t, "unused"), Rand: dice, seed: seed, binary: binary, cluster: clusters[pathOfSeed(seed)]}
+			s := &faultScenario{connectorRig: newConnectorRig(t, "unused"), Rand: rng, seed: seed, binary: binary, cluster: clusters[pathEnvForSeed(seed)]}
 			s.pool = pool
-			s.env = append(s.env, pathOfSeed(seed))
+			s.env = append(s.env, pathEnvForSeed(seed))
 			s.script = new(strings.Builder)
-			s.note("export %s", pathOfSeed(seed))
+			s.logStep("export %s", pathEnvForSeed(seed))
 			s.snapshot = tap == "postgres query"
-			defer s.report()
-			s.draw(taps[tap], sinks[sink])
+			defer s.printReproScript()
+			s.generate(taps[tap], sinks[sink])
 			t.Log(s.summary())
-			s.play()
-			s.checkCalls()
+			s.runRounds()
+			s.checkRepeatedCalls()
 		})
 	}
 }
 
-// lots returns the names of the cases, with one implementation of Kafka.
-func lots[Case any](cases map[string]Case, more ...string) []string {
+// weightedNames returns the names of cases followed by more, which increases the weight of those. It keeps only one
+// Kafka implementation.
+func weightedNames[Case any](cases map[string]Case, more ...string) []string {
 	names := append(slices.Sorted(maps.Keys(cases)), more...)
 	return slices.DeleteFunc(names, func(name string) bool { return name == "kafka real" || name == "kafka librdkafka" })
 }
 
-// An interruption keeps a run from doing the whole job.
+// An interruption prevents a run from finishing the job.
 type interruption string
 
 const (
-	signalled    interruption = "signal"     // while the gate holds a line
-	killedMidway interruption = "kill"       // likewise
-	killedEarly  interruption = "early kill" // as weir makes its first files
-	badInput     interruption = "bad input"  // The tap cannot read a line until it is corrected.
-	badLine      interruption = "bad line"   // The gate refuses a line until it is corrected. A dead letter is then replayed.
+	signalled    interruption = "signal"     // while the gate blocks on a line
+	killedMidway interruption = "kill"       // while the gate blocks on a line
+	killedEarly  interruption = "early kill" // while weir creates its first files
+	badInput     interruption = "bad input"  // the tap cannot read a line until it is corrected
+	badLine      interruption = "bad line"   // the gate rejects a line until it is corrected; any dead letter is then replayed
 )
 
-// A situation is what a seed draws, and how far it has been played.
-type situation struct {
-	*rig
+// A faultScenario is the pipeline and the interruptions that one seed generates, and its progress so far.
+type faultScenario struct {
+	*connectorRig
 	*rand.Rand
 	seed    uint64
 	binary  string
@@ -167,63 +170,65 @@ type situation struct {
 	tap       connector.TapTraits
 	sink      connector.SinkTraits
 	add       func(first, end int)
-	read      func() []arrival
-	snapshot  bool // The tap reads nothing more once a run in its data directory has finished.
-	hasServer bool // It needs more than files.
-	job       []operation
-	totals    bool   // The job ends with summing, or with windows over an input that ends.
-	way       string // run, up or join
+	read      func() []storedLine
+	snapshot  bool // the tap reads nothing more once a run in its data directory has finished
+	hasServer bool // the scenario needs more than local files
+	job       []modelOp
+	totals    bool   // the job ends with sumOp, or with windows over bounded input
+	runMode   string // "run", "up" or "join"
 	dataDir   bool
-	rounds    [][]interruption // Each round adds input, and does the job to its end.
+	rounds    [][]interruption // each round adds input, suffers its interruptions, and finishes the job
 
-	lines   int          // of the input
-	batches [][]modelRow // the input, by the run that is to finish it
-	allowed tolerance
-	runs    int
+	lines          int          // input lines written so far
+	batches        [][]modelRow // the input, grouped by the run that should finish it
+	allowed        outputTolerance
+	runAndCheckRSS int
 }
 
-func (s *situation) one(texts ...string) string { return texts[s.IntN(len(texts))] }
+func (s *faultScenario) pickOne(texts ...string) string { return texts[s.IntN(len(texts))] }
 
-func (s *situation) oneIn(n int) bool { return s.IntN(n) == 0 }
+func (s *faultScenario) oneIn(n int) bool { return s.IntN(n) == 0 }
 
-func (s *situation) summary() string {
+func (s *faultScenario) summary() string {
 	var names []string
 	for _, op := range s.job {
 		names = append(names, op.name)
 	}
-	return fmt.Sprintf("%v, %s, data directory %t, %q", names, s.way, s.dataDir, s.rounds)
+	return fmt.Sprintf("%v, %s, data directory %t, %q", names, s.runMode, s.dataDir, s.rounds)
 }
 
-// remembers reports whether a run continues where the last one ended. Otherwise its input starts over. Without a data directory, a tap
-// upstream of a total commits nothing.
-func (s *situation) remembers() bool { return s.dataDir && s.tap.Resumes || s.tap.Commits && !s.totals }
+// resumes reports whether a run continues where the previous one ended, instead of reading its input from the start.
+// Without a data directory, a tap upstream of a total commits nothing.
+func (s *faultScenario) resumes() bool {
+	return s.dataDir && s.tap.Resumes || s.tap.Commits && !s.totals
+}
 
-func (s *situation) draw(tap tapCase, sink sinkCase) {
-	in := s.openEnd("in", func(r *rig) (role string) {
+func (s *faultScenario) generate(tap tapCase, sink sinkCase) {
+	in := s.openConnector("in", func(r *connectorRig) (role string) {
 		role, s.add = tap(r)
 		return role
 	})
-	out := s.openEnd("out", func(r *rig) (keys string) {
+	out := s.openConnector("out", func(r *connectorRig) (keys string) {
 		keys, s.read = sink(r)
 		return keys
 	})
 	s.tap, s.sink = s.traits(in, out)
-	s.way = s.one("run", "run", "run", "run", "up", "join")
-	s.dataDir = !s.oneIn(3) && s.way != "join"
-	s.drawRounds()
-	s.drawJob()
-	s.drawState()
-	text := s.drawFile(in, out)
-	if s.sink.Upserts && strings.Contains(text, "by: key") { // Lint refuses blocks that a key takes apart upstream of an order.
+	s.runMode = s.pickOne("run", "run", "run", "run", "up", "join")
+	s.dataDir = !s.oneIn(3) && s.runMode != "join"
+	s.generateRounds()
+	s.generateJob()
+	s.addStatefulOps()
+	text := s.generateFile(in, out)
+	if s.sink.Upserts && strings.Contains(text, "by: key") { // Lint rejects blocks that a keyed edge splits upstream of an ordered role.
 		text = strings.ReplaceAll(text, "records: block", "records: line")
 	}
 	s.writeFile("weir.yaml", text)
-	s.note("cat >weir.yaml <<'END'\n%sEND", text)
+	s.logStep("cat >weir.yaml <<'END'\n%sEND", text)
 }
 
-// openEnd gives a tap or a sink a store and a password of its own.
-func (s *situation) openEnd(role string, open func(*rig) string) string {
-	r := *s.rig
+// openConnector sets up a tap or sink with its own store and its own password variable.
+func (s *faultScenario) openConnector(role string, open func(*connectorRig) string) string {
+	r := *s.connectorRig
 	r.suffix = fmt.Sprint(role, s.seed)
 	keys := open(&r)
 	s.hasServer = s.hasServer || r.server != nil
@@ -235,19 +240,19 @@ func (s *situation) openEnd(role string, open func(*rig) string) string {
 	return strings.ReplaceAll(keys, "${PASSWORD}", "${"+role+"PASSWORD}")
 }
 
-func (s *situation) drawRounds() {
+func (s *faultScenario) generateRounds() {
 	s.rounds = [][]interruption{nil}
-	if s.oneIn(6) || s.tap.Endless && !s.remembers() { // Nothing would tell when an endless tap has read all again.
+	if s.oneIn(6) || s.tap.Endless && !s.resumes() { // There would be no way to tell when an unbounded tap has reread everything.
 		return
 	}
 	if s.oneIn(3) && !(s.snapshot && s.dataDir) {
 		s.rounds = append(s.rounds, nil)
 	}
 	for i := range s.rounds {
-		switch flaw := s.IntN(5); { // It comes first, while its line is sure to be unread.
-		case flaw < 2 && s.tap.File != "" && !s.tap.Endless:
+		switch roll := s.IntN(5); { // A bad line comes first, while it is certain to be unread.
+		case roll < 2 && s.tap.File != "" && !s.tap.Endless:
 			s.rounds[i] = []interruption{badInput}
-		case flaw == 2 && (s.tap.Resumes || !s.dataDir):
+		case roll == 2 && (s.tap.Resumes || !s.dataDir):
 			s.rounds[i] = []interruption{badLine}
 		}
 		for range s.IntN(4 - len(s.rounds)) {
@@ -256,8 +261,8 @@ func (s *situation) drawRounds() {
 	}
 }
 
-func (s *situation) drawJob() {
-	for _, op := range []operation{filtering, doubling} {
+func (s *faultScenario) generateJob() {
+	for _, op := range []modelOp{filterOp, doubleOp} {
 		if s.oneIn(3) {
 			s.job = append(s.job, op)
 		}
@@ -265,39 +270,40 @@ func (s *situation) drawJob() {
 	undisturbed := len(s.rounds) == 1 && len(s.rounds[0]) == 0
 	s.allowed.anyOrder = true
 	switch {
-	case s.oneIn(3) && undisturbed: // A program's memory ends with its run.
-		s.job = append(s.job, folding, numbering)
+	case s.oneIn(3) && undisturbed: // A program's memory is lost when its run ends.
+		s.job = append(s.job, foldOp, numberOp)
 	case s.oneIn(3) && !s.tap.Endless:
-		s.job = append(s.job, summing)
+		s.job = append(s.job, sumOp)
 		s.totals = true
 	case s.sink.Upserts && s.tap.Ordered:
-		s.job = append(s.job, folding)
+		s.job = append(s.job, foldOp)
 	default:
 		s.allowed.anyOrder = s.oneIn(2) || !s.tap.Ordered || !s.sink.WritesByteStream() || strings.Contains(s.sink.File, "{json:")
 	}
 }
 
-// gateCode refuses line N while the file bad-N exists. It holds the line while hold-N exists, and says so by the directory held.
+// gateCode is the program of the role "gate". It rejects line N while the file bad-N exists. It blocks on line N while
+// hold-N exists, and signals that by creating the directory "held".
 const gateCode = `exit 65 if -e "DIR/bad-$n"; mkdir "DIR/held" if -e "DIR/hold-$n"; select undef, undef, undef, 0.02 while -e "DIR/hold-$n"; print`
 
-// drawFile chooses among the pipeline files that must do the same job.
-func (s *situation) drawFile(in, out string) string {
-	roles := append(s.asking(), s.job...)
+// generateFile picks one of the many pipeline files that implement the scenario's job.
+func (s *faultScenario) generateFile(in, out string) string {
+	roles := append(s.cachingRole(), s.job...)
 	if slices.ContainsFunc(slices.Concat(s.rounds...), func(i interruption) bool { return i != killedEarly && i != badInput }) {
 		dir := "."
-		if s.way == "join" {
+		if s.runMode == "join" {
 			dir = s.dir
 		}
 		code := strings.ReplaceAll(gateCode, "DIR", dir)
-		roles = append([]operation{{name: "gate", forms: []string{perlRole("line", code), perlRole("each", code)}}}, roles...)
+		roles = append([]modelOp{{name: "gate", variants: []string{perlRole("line", code), perlRole("each", code)}}}, roles...)
 	}
 	if strings.Contains(in, "format: ") {
-		roles = append([]operation{{name: "message", forms: []string{`jq: '.message | fromjson'`}}}, roles...)
+		roles = append([]modelOp{{name: "message", variants: []string{`jq: '.message | fromjson'`}}}, roles...)
 	}
 	graph := []string{"in"}
 	var text, edges string
 	for _, op := range roles {
-		keys := s.one(op.forms...)
+		keys := s.pickOne(op.variants...)
 		if s.oneIn(4) && !strings.Contains(keys, "mode: whole") {
 			keys += ", nodes: 2"
 		}
@@ -313,45 +319,45 @@ func (s *situation) drawFile(in, out string) string {
 	return fmt.Sprintf("pipeline: p\ngraph: %s -> out\nroles:\n  in: %s\n%s  out: {sink: %s}\n%s", strings.Join(graph, " -> "), in, text, out, edges)
 }
 
-func csvTap(r *rig) (string, func(int, int)) {
+func csvTap(r *connectorRig) (string, func(int, int)) {
 	r.writeFile("in.txt", "n,pad\n")
-	r.note("echo n,pad >in.txt")
+	r.logStep("echo n,pad >in.txt")
 	return "{tap: {file: in.txt, csv: {numbers: [n]}}}", func(first, end int) {
 		var lines []string
 		for n := first; n < end; n++ {
 			lines = append(lines, fmt.Sprintf("%d,%s", n, padding(n)))
 		}
 		r.appendLines("in.txt", lines)
-		r.note(`lines %d %d | sed 's/"[a-z]*"://g' | tr -d '{}"' >>in.txt`, first, end)
+		r.logStep(`lines %d %d | sed 's/"[a-z]*"://g' | tr -d '{}"' >>in.txt`, first, end)
 	}
 }
 
-// rewritten adds lines to a file through a script of perl -p.
-func rewritten(r *rig, name, script string) func(int, int) {
+// transformingWriter returns a function that appends input lines to a file, after passing them through "perl -p".
+func transformingWriter(r *connectorRig, name, script string) func(int, int) {
 	return func(first, end int) {
 		command := fmt.Sprintf("perl -pe '%s' >>%s", script, name)
 		cmd := exec.Command("sh", "-c", command)
 		cmd.Dir = r.dir
-		cmd.Stdin = bytes.NewReader(textOf(inputLines(first, end)))
+		cmd.Stdin = bytes.NewReader(joinTextLines(inputLines(first, end)))
 		r.must(cmd.Run())
-		r.note("lines %d %d | %s", first, end, command)
+		r.logStep("lines %d %d | %s", first, end, command)
 	}
 }
 
-func documentsTap(r *rig) (string, func(int, int)) {
-	return "{tap: {glob: 'in*.json', json: '.rows[]'}}", rewritten(r, "in.json", `s/,/,\n /; $_ = qq({"rows": [$_]})`)
+func documentsTap(r *connectorRig) (string, func(int, int)) {
+	return "{tap: {glob: 'in*.json', json: '.rows[]'}}", transformingWriter(r, "in.json", `s/,/,\n /; $_ = qq({"rows": [$_]})`)
 }
 
-// containerTap spreads each line over three entries of in.log, and each event overlaps the next.
+// containerTap splits each line over three entries of the container log in.log, and overlaps each event with the next.
 func containerTap(keys string) tapCase {
 	const script = `$s = $. % 2 ? "stdout" : "stderr"; /(...)(.*,)(.*)/; $_ = "T $s P $1\n${rest}T $s F $2\n"; $rest = "T $s F  $3\n"; END { print $rest }`
-	return func(r *rig) (string, func(int, int)) {
-		return "{tap: {" + keys + ", format: cri, multiline: {continue: '^ '}}}", rewritten(r, "in.log", script)
+	return func(r *connectorRig) (string, func(int, int)) {
+		return "{tap: {" + keys + ", format: cri, multiline: {continue: '^ '}}}", transformingWriter(r, "in.log", script)
 	}
 }
 
-func upserting(table sinkCase) sinkCase {
-	return func(r *rig) (string, func() []arrival) {
+func withUpsert(table sinkCase) sinkCase {
+	return func(r *connectorRig) (string, func() []storedLine) {
 		sink, read := table(r)
 		return strings.TrimSuffix(sink, "}}") + ", columns: {n: json:n, body: body}, upsert: [n]}}", read
 	}

@@ -31,28 +31,28 @@ import (
 )
 
 const (
-	votersDefault = 3 // survive the loss of one
-	votersMax     = 5 // more make elections slower and nothing safer
+	defaultVoters = 3 // tolerates the loss of one voter
+	maxVoters     = 5 // more would slow elections down without adding safety
 
-	memoryDefault bytesize.Bytes = 64 << 20 // per node
+	defaultNodeMemory bytesize.Bytes = 64 << 20 // for records in flight
 
-	// capacityMax is the most records a node works on at once: as many as a file may ask for (spec).
-	capacityMax = 4096
+	// maxCapacity limits --capacity, the records that a role processes concurrently. It equals the limit in pipeline files.
+	maxCapacity = 4096
 )
 
-// startConfig is what `start` was asked to do.
+// startConfig holds the flags and arguments of "weir start".
 type startConfig struct {
 	ID         string
 	File       string
 	Set        map[string]string
 	Roles      []string
-	Program    []string // of the only role, after --
+	Program    []string // the command line after --, which implements the only role
 	Capacity   int
 	Tags       []string
 	Zone       string
 	Ephemeral  bool
 	AllowExec  bool
-	AwaitApply bool // The node stays up if its file cannot continue the pipeline.
+	AwaitApply bool // keep running if the file is incompatible with the cluster's pipeline
 	Join       []string
 	Expect     int
 	Listen     string
@@ -60,24 +60,31 @@ type startConfig struct {
 	HTTP       api.TCP
 	Socket     string
 	DataDir    string
-	AnswersDir string // All nodes of up share it.
-	Letters    bool   // records that cannot be handled become dead letters
+	AnswersDir string // the response cache directory that all nodes of "weir up" share
+	Letters    bool   // records that cannot be processed become dead letters
 	SecretFile string
 	Memory     bytesize.Bytes
 	ShipCache  bytesize.Bytes
 	Voters     int
 	Funcs      node.Funcs
 	LogLevel   slog.Level
-	HelloFD    int // 0: nobody waits for a hello
-	SecretFD   int // 0: the secret comes from the environment or from SecretFile
-	Together   int // how many nodes up starts; 0: this is none of them
+	HelloFD    int // the descriptor for reporting startup to "weir up"; 0 in a standalone node
+	SecretFD   int // 0 means that the secret comes from the environment or from SecretFile
+	Together   int // how many nodes "weir up" starts; 0 in a standalone node
 
-	manager platform.ServiceManager // "": no service manager waits for this node
-	refuse  func(why error)         // It ends the node, whose file cannot continue the pipeline; nil: the node stays up.
+	// manager is the notification socket of the service manager, such as systemd. It is empty if there is none.
+	manager platform.ServiceManager
+	// rejectFile stops the node because its file is incompatible with the cluster's pipeline. If it is nil, the node keeps
+	// running.
+	rejectFile func(reason error)
 }
 
-func newStart(funcs node.Funcs) *cobra.Command {
-	cfg := startConfig{Funcs: funcs, Memory: memoryDefault, ShipCache: ship.DefaultCacheBytes, LogLevel: slog.LevelInfo}
+// newStartCommand returns "weir start", which runs one node until it is stopped.
+//
+// The command has two kinds of callers. Users and service managers start standalone, long-running nodes. "weir up"
+// starts its child processes with it too, and passes hidden flags. A nonzero HelloFD identifies such a child.
+func newStartCommand(funcs node.Funcs) *cobra.Command {
+	cfg := startConfig{Funcs: funcs, Memory: defaultNodeMemory, ShipCache: ship.DefaultCacheBytes, LogLevel: slog.LevelInfo}
 	cmd := &cobra.Command{
 		Use:   "start [--role ROLE]... [--file FILE] [--join HOST:PORT]... [-- PROGRAM ARG...]",
 		Short: "Run one node of a cluster of machines",
@@ -111,25 +118,25 @@ systemd with Type=notify, the node reports that it is ready as soon as its API a
 		},
 	}
 	cfg.addFlags(cmd)
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		cfg.Program, cfg.manager = args, platform.TakeServiceManager()
 		if cmd.Flags().Changed("expect") && cfg.Expect == 0 {
 			return exitcode.Errorf(exitcode.Usage, "--expect 0: give the number of nodes that form the cluster, or leave it out")
 		}
-		if err := cfg.check(); err != nil {
+		if err := cfg.validate(); err != nil {
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
 		var running atomic.Pointer[node.Node]
 		ctx, stop := drainOnSignal(cmd.Context(), cfg.HelloFD != 0, func() { running.Load().Abandon() })
 		defer stop()
-		return start(ctx, cfg, cmd.ErrOrStderr(), &running)
+		return runNode(ctx, cfg, cmd.ErrOrStderr(), &running)
 	})
 	return cmd
 }
 
 func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	cfg.Set = addSet(flags)
+	cfg.Set = addSetFlag(flags)
 	flags.StringVar(&cfg.ID, "id", "", "`NAME` of the node (default that of the data dir, else made from the first role)")
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep the node's name, key, log and dead letters in `DIR`, so that it is the "+
 		"same node after a restart (default nothing is kept)")
@@ -154,25 +161,25 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the one UDP port")
 	flags.StringVar(&cfg.Advertise, "advertise", "", "`HOST[:PORT]` at which the others reach this node (default the address "+
 		"from which it reaches the first --join)")
-	addHTTP(flags, &cfg.HTTP)
+	addHTTPFlags(flags, &cfg.HTTP)
 	flags.StringVar(&cfg.Socket, "socket", "", "serve the API on the Unix socket `PATH` (default named after the node, where "+
 		"weir status looks)")
 	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the cluster's secret from `FILE`")
 	flags.Var(&cfg.Memory, "memory", "the most memory that the node uses for records")
 	flags.Var(&cfg.ShipCache, "ship-cache", "the most disk space that the node uses to cache shipped files")
-	flags.IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
+	flags.IntVar(&cfg.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
 	flags.StringVar(&cfg.AnswersDir, "answers-dir", "", "keep answers in this directory, together with the other nodes")
 	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
 	flags.IntVar(&cfg.Together, "together", 0, "so many nodes start together, and share a barrier for their end")
-	addLogLevel(cmd, &cfg.LogLevel)
-	for _, name := range []string{"answers-dir", "dead-letters", "hello-fd", "secret-fd", "together"} { // these are for up
+	addLogFlags(cmd, &cfg.LogLevel)
+	for _, name := range []string{"answers-dir", "dead-letters", "hello-fd", "secret-fd", "together"} { // Only "weir up" passes these.
 		flags.Lookup(name).Hidden = true
 	}
 }
 
-// check looks at what does not go together.
-func (cfg *startConfig) check() error {
+// validate rejects invalid values and combinations of flags.
+func (cfg *startConfig) validate() error {
 	if cfg.File == "" && len(cfg.Program) == 0 {
 		if err := cfg.checkElectedRoles(nil); err != nil {
 			return err
@@ -190,10 +197,10 @@ func (cfg *startConfig) check() error {
 		return fmt.Errorf("--role %s needs --file FILE, which says what it is, or its program after --", cfg.Roles[0])
 	case len(distinct) < len(cfg.Roles):
 		return errors.New("a --role is there twice")
-	case cfg.Capacity < 0 || cfg.Capacity > capacityMax:
-		return fmt.Errorf("--capacity %d: choose 1 to %d", cfg.Capacity, capacityMax)
-	case cfg.Voters < 1 || cfg.Voters > votersMax:
-		return fmt.Errorf("--voters %d: choose 1 to %d", cfg.Voters, votersMax)
+	case cfg.Capacity < 0 || cfg.Capacity > maxCapacity:
+		return fmt.Errorf("--capacity %d: choose 1 to %d", cfg.Capacity, maxCapacity)
+	case cfg.Voters < 1 || cfg.Voters > maxVoters:
+		return fmt.Errorf("--voters %d: choose 1 to %d", cfg.Voters, maxVoters)
 	}
 	if err := topology.CheckName(cfg.ID); cfg.ID != "" && err != nil {
 		return fmt.Errorf("--id: %w", err)
@@ -218,87 +225,88 @@ func (cfg *startConfig) checkElectedRoles(defined map[string]pipefile.Role) erro
 	return nil
 }
 
-// start runs a node until ctx is done and it has drained. Whoever started it learns its address,
-// or why it has none, from one line on the hello descriptor, a person from some on stderr. The node is put into
-// running before it runs.
-func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atomic.Pointer[node.Node]) error {
-	book := admin.NewLogbook(logHandler(stderr, cfg.LogLevel))
-	log := slog.New(book)
+// runNode runs a node until ctx is done and the node has drained. It stores the node in running before starting it.
+//
+// A standalone node prints its address to stderr. A child of "weir up" instead writes one "hello" line to HelloFD, with
+// its address or the reason why it could not start.
+func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *atomic.Pointer[node.Node]) error {
+	logBuffer := admin.NewLogbook(newLogHandler(stderr, cfg.LogLevel))
+	log := slog.New(logBuffer)
 	if cfg.HelloFD == 0 {
-		serving, end := context.WithCancelCause(ctx)
-		defer end(nil)
+		serveCtx, stopServing := context.WithCancelCause(ctx)
+		defer stopServing(nil)
 		if !cfg.AwaitApply {
-			cfg.refuse = func(why error) {
-				end(exitcode.Errorf(exitcode.Config, "%w; for weir apply, start this node with --await-apply", why))
+			cfg.rejectFile = func(reason error) {
+				stopServing(exitcode.Errorf(exitcode.Config, "%w; for weir apply, start this node with --await-apply", reason))
 			}
 		}
-		kept, _ := node.KeptID(cfg.DataDir) // newNode reports the error
-		n, secret, err := newNode(cfg, stderr, book, running)
+		storedID, _ := node.KeptID(cfg.DataDir) // buildNode reports the error.
+		n, secret, err := buildNode(cfg, stderr, logBuffer, running)
 		if err != nil {
 			return err
 		}
-		if kept != "" && cfg.File != "" {
-			defer cfg.goOn(ctx, n, log)()
+		if storedID != "" && cfg.File != "" {
+			defer cfg.resumeFailedPipeline(ctx, n, log)()
 		}
 		if cfg.DataDir != "" {
 			platform.AddSpareProcs()
 		}
-		greet(stderr, n, cfg, secret)
-		defer cfg.tellManager(ctx, n, log)()
-		say := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
-		defer context.AfterFunc(ctx, say)()
-		err = n.Run(serving)
+		printStartupBanner(stderr, n, cfg, secret)
+		defer cfg.notifyServiceManager(ctx, n, log)()
+		logDraining := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
+		defer context.AfterFunc(ctx, logDraining)()
+		err = n.Run(serveCtx)
 		if ctx.Err() != nil {
-			say() // the node may have drained before the other goroutine ran
+			logDraining() // The node may have drained before the AfterFunc ran.
 			return err
 		}
-		return cmp.Or(context.Cause(serving), err)
+		return cmp.Or(context.Cause(serveCtx), err)
 	}
-	syscall.CloseOnExec(cfg.HelloFD) // a program we run must not keep the other end waiting
+	syscall.CloseOnExec(cfg.HelloFD) // A program that inherited it would keep the parent waiting.
 	out := os.NewFile(uintptr(cfg.HelloFD), "hello")
 	defer out.Close()
-	n, _, err := newNode(cfg, stderr, book, running)
+	n, _, err := buildNode(cfg, stderr, logBuffer, running)
 	if err != nil {
-		coded, _ := errors.AsType[*exitcode.Error](withCode(err))
-		_ = supervisor.SendHello(out, "", *coded) // if up has gone nobody wants to know
-		return exitcode.Wrap(coded.Code, nil)     // it is said
+		exitErr, _ := errors.AsType[*exitcode.Error](attachExitCode(err))
+		_ = supervisor.SendHello(out, "", *exitErr) // fails only if the parent has exited
+		return exitcode.Wrap(exitErr.Code, nil)     // The parent prints the error.
 	}
 	if err := supervisor.SendHello(out, n.Addr(), exitcode.Error{}); err != nil {
-		return exitcode.Wrap(exitcode.Interrupted, nil) // up died before drainOnSignal could see parentGone
+		return exitcode.Wrap(exitcode.Interrupted, nil) // The parent died before drainOnSignal could notice.
 	}
 	return n.Run(ctx)
 }
 
-// greet tells a person what was started, and how others join it. A secret that was made here is
-// told nowhere else.
-func greet(w io.Writer, n *node.Node, cfg startConfig, secret []byte) {
+// printStartupBanner prints the node's identity and the command with which other nodes join it. generated is the secret
+// if this node has created it, and nil otherwise. Such a secret is printed nowhere else.
+func printStartupBanner(w io.Writer, n *node.Node, cfg startConfig, generated []byte) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "node %s at %s, cluster %s\n", n.ID(), n.Addr(), n.Cluster())
 	switch {
 	case len(cfg.Join) > 0:
 		fmt.Fprintf(&b, "joining through %s\n", strings.Join(cfg.Join, ", "))
-	case secret == nil:
+	case generated == nil:
 		fmt.Fprintf(&b, "to add a node, type elsewhere, with the same secret, with or without a role:\n  weir start --join %s "+
 			"--role ROLE -- PROGRAM ARG...\n", n.Addr())
 	default:
 		fmt.Fprintf(&b, "to add a node, type elsewhere, with or without a role:\n  %s=%x weir start --join %s --role ROLE -- PROGRAM ARG...\n",
-			secretEnv, secret, n.Addr())
+			secretEnv, generated, n.Addr())
 	}
-	if secret != nil && cfg.DataDir != "" {
+	if generated != nil && cfg.DataDir != "" {
 		fmt.Fprintf(&b, "and keep %s: this node needs it when it starts again\n", secretEnv)
 	}
-	_, _ = io.WriteString(w, b.String()) // nobody reads it
+	_, _ = io.WriteString(w, b.String()) // If stderr fails, there is nowhere to report that.
 }
 
-// newNode assembles the roles of a node, binds its socket, and puts the node into running. It returns the secret
-// if it made it.
-func newNode(
-	cfg startConfig, stderr io.Writer, book *admin.Logbook, running *atomic.Pointer[node.Node],
-) (n *node.Node, made []byte, err error) {
-	log := slog.New(book)
+// buildNode assembles the node's roles, creates the node, which binds its socket, and stores it in running. generated
+// is the cluster's secret if buildNode had to create one.
+func buildNode(
+	cfg startConfig, stderr io.Writer, logBuffer *admin.Logbook, running *atomic.Pointer[node.Node],
+) (n *node.Node, generated []byte, err error) {
+	log := slog.New(logBuffer)
 	nc := node.Config{
 		ID:        topology.NodeID(cfg.ID),
-		Machine:   cfg.machine(os.Hostname),
+		Machine:   cfg.machineName(os.Hostname),
 		Tags:      cfg.Tags,
 		Zone:      cfg.Zone,
 		Ephemeral: cfg.Ephemeral,
@@ -319,28 +327,28 @@ func newNode(
 		FixedSecret: cfg.HelloFD != 0,
 		DeadLetters: cfg.Letters,
 		Log:         log,
-		Logbook:     book,
+		Logbook:     logBuffer,
 		Broken: func(err error) {
 			running.Load().Abandon()
-			exitBroken(stderr, err)
+			exitOnDiskFailure(stderr, err)
 		},
 	}
 	if cfg.Together > 0 {
 		nc.Together = cfg.Together
 		nc.Drained = supervisor.InheritBarrier().Arrive
 	}
-	kept, err := node.KeptID(cfg.DataDir)
+	storedID, err := node.KeptID(cfg.DataDir)
 	if err != nil {
 		return nil, nil, err
 	}
-	nc.ID = cmp.Or(nc.ID, kept, node.NewID(append(cfg.Roles, "node")[0]))
+	nc.ID = cmp.Or(nc.ID, storedID, node.NewID(append(cfg.Roles, "node")[0]))
 	if nc.Socket == "" && cfg.HelloFD == 0 {
 		nc.Socket = api.SocketOf(string(nc.ID))
 	}
-	if nc.Secret, made, err = cfg.secret(kept != "", stderr); err != nil {
+	if nc.Secret, generated, err = cfg.resolveSecret(storedID != "", stderr); err != nil {
 		return nil, nil, err
 	}
-	f, err := cfg.file()
+	f, err := cfg.loadPipelineFile()
 	if err == nil {
 		err = cfg.checkElectedRoles(f.Roles)
 	}
@@ -348,16 +356,16 @@ func newNode(
 		return nil, nil, err
 	}
 	if cfg.HelloFD != 0 {
-		runOnce(f, io.Discard) // up has said it
+		dropSchedule(f, io.Discard) // The parent has printed the notice.
 	}
-	if cfg.File != "" && cfg.HelloFD == 0 { // The data directory of up has the basis.
+	if cfg.File != "" && cfg.HelloFD == 0 { // Under "weir up", the data directory stores the plan fingerprint.
 		f.Pipeline.Basis = plan.EncodedFingerprint(f)
 	}
 	if cfg.File != "" {
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}
 	}
-	if cfg.File != "" && cfg.refuse != nil {
-		nc.Admitted = func(logged []topology.Pipeline) { cfg.judge(f, logged) }
+	if cfg.File != "" && cfg.rejectFile != nil {
+		nc.Admitted = func(logged []topology.Pipeline) { cfg.checkFileCompatible(f, logged) }
 	}
 	if cfg.File != "" && cfg.HelloFD != 0 {
 		nc.Expected = make(map[string]int)
@@ -366,7 +374,7 @@ func newNode(
 		}
 	}
 	for _, name := range cfg.Roles {
-		role, err := cfg.role(f, name, assemble.Env{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Funcs: cfg.Funcs})
+		role, err := cfg.buildRole(f, name, assemble.Env{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Funcs: cfg.Funcs})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -375,55 +383,57 @@ func newNode(
 	if n, err = node.New(nc); err == nil {
 		running.Store(n)
 	}
-	return n, made, err
+	return n, generated, err
 }
 
-// role assembles a role. It takes its settings from the cluster, but for a node of up: the file of that run is newer than what its data
-// dir remembers.
-func (cfg *startConfig) role(f *pipefile.File, name string, env assemble.Env) (node.Role, error) {
-	name = cfg.serves(f, name)
+// buildRole assembles the role that a --role flag names. A standalone node adopts the role's settings from the cluster.
+// A child of "weir up" uses those in the file, which is newer than the state in its data directory.
+func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.Env) (node.Role, error) {
+	name = cfg.qualifiedRoleName(f, name)
 	inFile := strings.TrimPrefix(name, f.Pipeline.Name+"/")
 	if r, ok := f.Roles[inFile]; ok {
 		r.Capacity = cmp.Or(cfg.Capacity, r.Capacity)
 		f.Roles[inFile] = r
 	}
 	if cfg.HelloFD != 0 {
-		way := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
-		return assemble.BuildRole(plan.New(f, way), name, env)
+		mode := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
+		return assemble.BuildRole(plan.New(f, mode), name, env)
 	}
-	return assemble.BuildAdoptingRole(plan.New(f, cfg.standing()), name, env)
+	return assemble.BuildAdoptingRole(plan.New(f, cfg.longRunningMode()), name, env)
 }
 
-// standing is the way in which a node runs its file, unless it belongs to up.
-func (cfg *startConfig) standing() plan.RunMode {
+// longRunningMode returns the run mode of a standalone node.
+func (cfg *startConfig) longRunningMode() plan.RunMode {
 	return plan.RunMode{Place: plan.LongRunning, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true}
 }
 
-// secret finds the secret of the cluster. A node that belongs to none yet, and joins none, makes one: then made has it too.
-func (cfg *startConfig) secret(belongs bool, stderr io.Writer) (secret, made []byte, err error) {
-	given, err := givenSecret(cfg.SecretFD)
+// resolveSecret returns the cluster's secret. If none is given, and the node neither joins a cluster nor is a member of
+// one, resolveSecret creates a secret and returns it as generated too.
+func (cfg *startConfig) resolveSecret(isMember bool, stderr io.Writer) (secret, generated []byte, err error) {
+	inherited, err := takeInheritedSecret(cfg.SecretFD)
 	if err != nil {
 		return nil, nil, err
 	}
-	secret, err = findSecret(given, cfg.SecretFile, stderr)
+	secret, err = loadSecret(inherited, cfg.SecretFile, stderr)
 	switch {
 	case err != nil || secret != nil:
 		return secret, nil, err
 	case len(cfg.Join) > 0:
 		err = fmt.Errorf("--join needs the secret of the cluster: %s in the environment, or --secret-file", secretEnv)
-	case belongs:
+	case isMember:
 		err = fmt.Errorf("--data-dir %s belongs to a cluster, whose secret is needed: %s in the environment, or --secret-file",
 			cfg.DataDir, secretEnv)
 	default:
-		made = newSecret()
-		return made, made, nil
+		generated = newSecret()
+		return generated, generated, nil
 	}
 	return nil, nil, exitcode.Wrap(exitcode.Usage, err)
 }
 
-// machine is the name of this machine for a node that has another name at each start; "": it has the same, or there is
-// none. Two machines of one name would take each other's files for their own, and many are called localhost.
-func (cfg *startConfig) machine(hostname func() (string, error)) string {
+// machineName returns the hostname, which identifies the local files of a node whose ID changes with each start. It
+// returns "" if the node has a fixed --id, or if the hostname is localhost. Many machines have that name, and two
+// machines with the same name would mistake each other's files for their own.
+func (cfg *startConfig) machineName(hostname func() (string, error)) string {
 	name, _ := hostname()
 	if first, _, _ := strings.Cut(name, "."); cfg.ID != "" || first == "localhost" {
 		return ""
@@ -431,11 +441,12 @@ func (cfg *startConfig) machine(hostname func() (string, error)) string {
 	return name
 }
 
-// serves is the role of a node that a --role is, as node.Role has it: that of the file's pipeline, unless
-// it names another, or all.
-func (cfg *startConfig) serves(f *pipefile.File, role string) string {
-	if all, ok := strings.CutPrefix(role, "*/"); ok {
-		return all
+// qualifiedRoleName converts the value of a --role flag into the form that node.Role uses: PIPELINE/ROLE, or a bare
+// name for that role in every pipeline. A bare value refers to the pipeline of --file, if there is one, and */ROLE
+// refers to every pipeline.
+func (cfg *startConfig) qualifiedRoleName(f *pipefile.File, role string) string {
+	if name, ok := strings.CutPrefix(role, "*/"); ok {
+		return name
 	}
 	if cfg.File == "" || strings.Contains(role, "/") {
 		return role
@@ -443,16 +454,16 @@ func (cfg *startConfig) serves(f *pipefile.File, role string) string {
 	return f.Pipeline.Name + "/" + role
 }
 
-// exitBroken ends the process when its data dir can no longer be written. It does not wait for calls that hang in the kernel, since
-// other nodes take this one for alive until the process is gone.
-func exitBroken(stderr io.Writer, err error) {
-	sayFailure(stderr, exitcode.Disk, err.Error())
-	exitAtOnce(exitcode.Disk)
+// exitOnDiskFailure terminates the process when its data directory can no longer be written. It does not wait for calls
+// that hang in the kernel, because other nodes consider this node alive until the process has exited.
+func exitOnDiskFailure(stderr io.Writer, err error) {
+	printFailure(stderr, exitcode.Disk, err.Error())
+	exitImmediately(exitcode.Disk)
 }
 
-// file says what the roles are: the one that was named, or one made of the program after --,
-// which serves the role in whatever pipeline there is.
-func (cfg *startConfig) file() (*pipefile.File, error) {
+// loadPipelineFile returns the definition of the node's roles. That is the file of --file, or a generated file that
+// runs the program after --, or an empty file for a node without roles.
+func (cfg *startConfig) loadPipelineFile() (*pipefile.File, error) {
 	if cfg.File != "" {
 		f, err := pipefile.Load(cfg.File, cfg.Set, plan.Resolve)
 		if err != nil {
@@ -464,8 +475,8 @@ func (cfg *startConfig) file() (*pipefile.File, error) {
 	if len(cfg.Program) == 0 {
 		return f, nil
 	}
-	pipeline, role, of := strings.Cut(cfg.serves(f, cfg.Roles[0]), "/")
-	if !of {
+	pipeline, role, qualified := strings.Cut(cfg.qualifiedRoleName(f, cfg.Roles[0]), "/")
+	if !qualified {
 		pipeline, role = "", pipeline
 	}
 	return pipefile.FromCommand(pipeline, role, cfg.Program, cfg.Capacity), nil

@@ -19,15 +19,16 @@ import (
 )
 
 const (
-	// serviceSocket is the --socket of packaging/weir.service.
+	// serviceSocket is the --socket that the systemd unit packaging/weir.service passes.
 	serviceSocket = "/run/weir/node.sock"
-	// statusEvery is how often a node looks whether the line that systemctl status shows is still true.
-	statusEvery = time.Second
+	// serviceStatusInterval is how often a node refreshes the line that "systemctl status" shows.
+	serviceStatusInterval = time.Second
 )
 
-// serviceNode returns the address of the node of this machine's service, for a user who runs no node. A user who has chosen another
-// runtime directory than that of the login means only the nodes in it.
-func serviceNode() (addr string, _ error) {
+// serviceNodeAddr returns the address of the node that runs as this machine's system service. It is the fallback for a
+// user who runs no node. It does not apply if the user has set a nonstandard XDG_RUNTIME_DIR, which selects only the
+// nodes in that directory.
+func serviceNodeAddr() (addr string, _ error) {
 	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir == "" || dir == fmt.Sprintf("/run/user/%d", os.Getuid()) {
 		switch _, err := os.Stat(serviceSocket); {
 		case err == nil:
@@ -40,16 +41,17 @@ func serviceNode() (addr string, _ error) {
 	return "", exitcode.Errorf(exitcode.Unreachable, "no node of yours runs here: there is no socket in %s; name one with --addr", api.Dir())
 }
 
-// tellManager tells the service manager, if there is one, when the node is ready, how it is, and when it stops: at the end of ctx, or
-// at the call of the returned function.
+// notifyServiceManager implements the sd_notify protocol in the background, if a service manager started this node. It
+// reports when the node is ready, each change of its status line, and that it is stopping, which happens when ctx is
+// done or stop is called.
 //
-// A node is ready when its API answers. It does not wait for a quorum: the first machine that boots has none, and weir cluster init
-// and recover need a running node.
-func (cfg *startConfig) tellManager(ctx context.Context, n *node.Node, log *slog.Logger) (stop func()) {
+// A node is ready as soon as its API responds. It does not wait for a quorum: the first machine to boot has none, and
+// "weir cluster init" and "weir cluster recover" need a running node.
+func (cfg *startConfig) notifyServiceManager(ctx context.Context, n *node.Node, log *slog.Logger) (stop func()) {
 	if cfg.manager == "" {
 		return func() {}
 	}
-	tell := func(state string) {
+	notify := func(state string) {
 		if err := cfg.manager.Notify(state); err != nil {
 			log.Warn("the service manager is not told of this node", "state", state, "err", err)
 		}
@@ -57,38 +59,38 @@ func (cfg *startConfig) tellManager(ctx context.Context, n *node.Node, log *slog
 	addr := "unix:" + cmp.Or(cfg.Socket, api.SocketOf(string(n.ID())))
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { // ended by ctx
-		defer tell("STOPPING=1\nSTATUS=stopping")
-		for !answersHere(ctx, addr) {
+	wg.Go(func() { // exits when ctx is done
+		defer notify("STOPPING=1\nSTATUS=stopping")
+		for !isServingAt(ctx, addr) {
 			if wait.Sleep(ctx, run.MaxPollInterval) != nil {
 				return
 			}
 		}
-		said := serviceStatus(n.View())
-		tell("READY=1\nSTATUS=" + said)
-		for wait.Sleep(ctx, statusEvery) == nil {
-			if now := serviceStatus(n.View()); now != said {
-				said = now
-				tell("STATUS=" + said)
+		reported := serviceStatusLine(n.View())
+		notify("READY=1\nSTATUS=" + reported)
+		for wait.Sleep(ctx, serviceStatusInterval) == nil {
+			if current := serviceStatusLine(n.View()); current != reported {
+				reported = current
+				notify("STATUS=" + reported)
 			}
 		}
 	})
 	return func() { cancel(); wg.Wait() }
 }
 
-// answersHere reports whether this process, and not another node, answers at addr.
-func answersHere(ctx context.Context, addr string) bool {
+// isServingAt reports whether this process, and not another node, responds at addr.
+func isServingAt(ctx context.Context, addr string) bool {
 	pid, err := api.PID(addr)
 	return err == nil && pid == os.Getpid() && api.Do(ctx, addr, "GET /livez", nil, nil) == nil
 }
 
-// serviceStatus is the line that systemctl status shows.
-func serviceStatus(v node.View) string {
+// serviceStatusLine returns the line that "systemctl status" shows.
+func serviceStatusLine(v node.View) string {
 	switch {
 	case !v.Quorum && len(v.Voters) == 0:
 		return "waiting for a cluster"
 	case !v.Quorum:
 		return "no quorum"
 	}
-	return "in a cluster of " + plural(uint64(len(v.Roster)), "node")
+	return "in a cluster of " + formatPlural(uint64(len(v.Roster)), "node")
 }

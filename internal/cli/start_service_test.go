@@ -22,15 +22,16 @@ import (
 	"weir/internal/tier"
 )
 
-// Every setting that the service's environment file suggests reaches weir start, beside the flags of the unit.
+// TestServiceSettings checks that every setting suggested in the service's environment file reaches "weir start",
+// together with the flags in the unit file.
 func TestServiceSettings(t *testing.T) {
 	env := map[string]string{}
-	for _, line := range linesIn(t, "packaging/weir.env") {
+	for _, line := range readRepoLines(t, "packaging/weir.env") {
 		if m := regexp.MustCompile(`^#?(\w+)=(.*)`).FindStringSubmatch(line); m != nil {
 			env[m[1]] = m[2]
 		}
 	}
-	unit := strings.Join(linesIn(t, "packaging/weir.service"), "\n")
+	unit := strings.Join(readRepoLines(t, "packaging/weir.service"), "\n")
 	line := regexp.MustCompile(`(?m)^ExecStart=/usr/bin/weir start (.*)`).FindStringSubmatch(unit)[1]
 	args := strings.Fields(os.Expand(line, func(name string) string { defer delete(env, name); return env[name] }))
 
@@ -40,11 +41,11 @@ func TestServiceSettings(t *testing.T) {
 	if err := cmd.ParseFlags(args); err != nil {
 		t.Fatal(err)
 	}
-	err := setFromEnv(cmd.Flags(), func(name string) (string, bool) { value, ok := env[name]; delete(env, name); return value, ok })
+	err := setFlagsFromEnv(cmd.Flags(), func(name string) (string, bool) { value, ok := env[name]; delete(env, name); return value, ok })
 	if err != nil || len(env) > 0 {
 		t.Errorf("%v; these settings reach no flag: %v", err, env)
 	}
-	if err := cfg.check(); err != nil {
+	if err := cfg.validate(); err != nil {
 		t.Error(err)
 	}
 	if len(cfg.Roles) != 2 || len(cfg.Tags) != 2 || len(cfg.Join) != 3 || len(cfg.Set) != 2 || cfg.Socket != serviceSocket {
@@ -58,11 +59,11 @@ func TestServiceSettings(t *testing.T) {
 	}
 }
 
-// manager is the socket of a service manager.
-type manager struct{ net.PacketConn }
+// A fakeServiceManager is the socket on which a service manager such as systemd receives notifications.
+type fakeServiceManager struct{ net.PacketConn }
 
-// newManager listens at a path or an abstract name, and tells later processes of it.
-func newManager(t *testing.T, addr string) manager {
+// newFakeServiceManager listens at a path or an abstract name, and sets NOTIFY_SOCKET for subsequent processes.
+func newFakeServiceManager(t *testing.T, addr string) fakeServiceManager {
 	t.Helper()
 	conn, err := net.ListenPacket("unixgram", addr)
 	if err != nil {
@@ -70,13 +71,13 @@ func newManager(t *testing.T, addr string) manager {
 	}
 	t.Cleanup(func() { conn.Close() })
 	t.Setenv("NOTIFY_SOCKET", addr)
-	return manager{conn}
+	return fakeServiceManager{conn}
 }
 
-// await returns the messages up to the first that has the text.
-func (m manager) await(t *testing.T, text string) (all string) {
+// await returns all messages up to and including the first one that contains text.
+func (m fakeServiceManager) await(t *testing.T, text string) (all string) {
 	t.Helper()
-	_ = m.SetReadDeadline(time.Now().Add(patience))
+	_ = m.SetReadDeadline(time.Now().Add(testWaitTimeout))
 	for b := make([]byte, 4096); !strings.Contains(all, text); {
 		n, _, err := m.ReadFrom(b)
 		if err != nil {
@@ -87,13 +88,14 @@ func (m manager) await(t *testing.T, text string) (all string) {
 	return all
 }
 
-// A node tells the manager of its start and its stop, hides the manager from its programs, and logs only JSON.
-func TestService(t *testing.T) {
+// TestNodeNotifiesServiceManager checks that a node reports its start and stop, hides NOTIFY_SOCKET from its programs,
+// and logs nothing but JSON.
+func TestNodeNotifiesServiceManager(t *testing.T) {
 	tier.In(t, tier.E2E)
-	m := newManager(t, filepath.Join(shortDir(t), "notify"))
+	m := newFakeServiceManager(t, filepath.Join(shortTempDir(t), "notify"))
 	t.Setenv("WEIR_LOG_FORMAT", "json")
 	t.Setenv("WEIR_LOG_LEVEL", "debug")
-	n := startNode(t, `echo "manager:$NOTIFY_SOCKET:" >&2; cat`)
+	n := startNodeProcess(t, `echo "manager:$NOTIFY_SOCKET:" >&2; cat`)
 	m.await(t, "READY=1")
 	waitForText(t, n.stderr, "manager:")
 	n.signal(t, syscall.SIGTERM)
@@ -102,7 +104,7 @@ func TestService(t *testing.T) {
 		t.Error(err)
 	}
 	log, _ := os.ReadFile(n.stderr)
-	objects := objectsOf(t, string(log))
+	objects := parseJSONLog(t, string(log))
 	for _, want := range []string{"node n at 127.0.0.1:", "manager::", "draining"} {
 		if !slices.ContainsFunc(objects, func(o map[string]any) bool { return strings.Contains(fmt.Sprint(o), want) }) {
 			t.Errorf("no object has %q:\n%s", want, log)
@@ -110,14 +112,15 @@ func TestService(t *testing.T) {
 	}
 }
 
-// A node without a cluster is ready, so that weir cluster init can follow. One that cannot have its socket never is.
+// TestServiceWithoutCluster checks that a node without a cluster reports that it is ready, so that "weir cluster init"
+// can follow. A node whose socket is taken must never report that.
 func TestServiceWithoutCluster(t *testing.T) {
 	tier.In(t, tier.E2E)
-	addr := filepath.Join(runtimeDir(t), "notify")
+	addr := filepath.Join(setRuntimeDir(t), "notify")
 	if runtime.GOOS == "linux" {
 		addr = "@" + rand.Text()
 	}
-	m := newManager(t, addr)
+	m := newFakeServiceManager(t, addr)
 	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -139,7 +142,7 @@ func TestServiceWithoutCluster(t *testing.T) {
 	if out, err := exec.Command("weir", args...).CombinedOutput(); exitcode.FromProcessError(err) != exitcode.Busy {
 		t.Fatalf("a second node at the socket: %v\n%s", err, out)
 	}
-	if said := m.await(t, "STOPPING=1"); strings.Contains(said, "READY") {
-		t.Errorf("a node that did not start said %q", said)
+	if output := m.await(t, "STOPPING=1"); strings.Contains(output, "READY") {
+		t.Errorf("a node that did not start said %q", output)
 	}
 }

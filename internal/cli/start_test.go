@@ -65,8 +65,9 @@ func TestStartUsage(t *testing.T) {
 	}
 }
 
-// A role of a file is that of the file's pipeline, and a program after -- serves what it is named for.
-func TestStartServes(t *testing.T) {
+// TestQualifiedRoleName checks that a bare --role refers to the pipeline of --file, or to every pipeline without a
+// file.
+func TestQualifiedRoleName(t *testing.T) {
 	f := &pipefile.File{Pipeline: topology.Pipeline{Name: "p"}}
 	for _, tt := range []struct{ file, role, want string }{
 		{"p.yaml", "work", "p/work"},
@@ -77,25 +78,26 @@ func TestStartServes(t *testing.T) {
 		{"", "*/work", "work"},
 	} {
 		cfg := startConfig{File: tt.file}
-		if got := cfg.serves(f, tt.role); got != tt.want {
+		if got := cfg.qualifiedRoleName(f, tt.role); got != tt.want {
 			t.Errorf("--file %q --role %s serves %s, want %s", tt.file, tt.role, got, tt.want)
 		}
 	}
 }
 
-// Files of a machine without a name of its own are not taken for those of another.
-func TestStartMachine(t *testing.T) {
+// TestMachineName checks that a machine without a distinctive hostname cannot mistake another machine's files for its
+// own.
+func TestMachineName(t *testing.T) {
 	for _, tc := range []struct{ id, host, want string }{
 		{"", "a.example", "a.example"}, {"n1", "a.example", ""}, {"", "localhost", ""}, {"", "localhost.localdomain", ""}, {"", "", ""},
 	} {
 		cfg := startConfig{ID: tc.id}
-		if got := cfg.machine(func() (string, error) { return tc.host, nil }); got != tc.want {
+		if got := cfg.machineName(func() (string, error) { return tc.host, nil }); got != tc.want {
 			t.Errorf("node %q on %q: machine %q, want %q", tc.id, tc.host, got, tc.want)
 		}
 	}
 }
 
-func TestFindSecret(t *testing.T) {
+func TestLoadSecret(t *testing.T) {
 	good := strings.Repeat("0f", 32)
 	file := func(text string) string {
 		path := filepath.Join(t.TempDir(), "secret")
@@ -120,7 +122,7 @@ func TestFindSecret(t *testing.T) {
 		{"no hex", strings.Repeat("0g", 32), "", "WEIR_SECRET has a character that is no hex digit: a secret is what weir cluster secret prints", 2},
 		{"no file", "", "/nosuch/secret", "secret file: open /nosuch/secret: no such file or directory", 78},
 	} {
-		got, err := findSecret(tt.env, tt.file, io.Discard)
+		got, err := loadSecret(tt.env, tt.file, io.Discard)
 		var coded *exitcode.Error
 		switch {
 		case tt.code == 0:
@@ -138,7 +140,7 @@ func TestFindSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	var warned bytes.Buffer
-	if _, err := findSecret("", open, &warned); err != nil || !strings.Contains(warned.String(), "(mode 0644), who may join the cluster with it: chmod 600 it\n") {
+	if _, err := loadSecret("", open, &warned); err != nil || !strings.Contains(warned.String(), "(mode 0644), who may join the cluster with it: chmod 600 it\n") {
 		t.Errorf("of a file that others may read: %v, %q", err, &warned)
 	}
 	if a, b := newSecret(), newSecret(); len(a) != secretBytes || slices.Equal(a, b) {

@@ -3,26 +3,22 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
-	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
-// statusHelp explains the columns of a status.
+// statusHelp explains the columns of "weir status".
 const statusHelp = `
   LINES, RECORDS IN   what the taps read since their nodes started; a record is a line or a block of lines
   LINES, RECORDS OUT  what the sinks wrote since their nodes started
@@ -44,15 +40,17 @@ const statusHelp = `
   HELD, OF            bytes of records that the node keeps until they are acked, and the most that it may keep
   RSS                 the memory of the node's process, without its programs`
 
-// statusConfig is what status was asked to do.
+// statusConfig holds the flags of "weir status" and "weir status nodes".
 type statusConfig struct {
 	Addr  string
 	JSON  bool
 	Watch bool
-	Nodes bool // nothing but the nodes
+	Nodes bool // show only the table of nodes
 }
 
-func newStatus() *cobra.Command {
+// newStatusCommand returns "weir status". It fetches an api.Status, which describes the entire cluster, from any one
+// node, and prints it as a series of tables or as JSON.
+func newStatusCommand() *cobra.Command {
 	var cfg statusConfig
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -62,12 +60,12 @@ address of a node as --addr.` + "\n" + statusHelp,
 		Example: "  weir status --watch\n  weir status nodes\n  weir status --json | jq .pipelines",
 		Args:    cobra.NoArgs,
 	}
-	cmd.AddCommand(newStatusNodes(), newStatusLeader())
-	cfg.addTo(cmd)
+	cmd.AddCommand(newStatusNodesCommand(), newStatusLeaderCommand())
+	cfg.setUpCommand(cmd)
 	return cmd
 }
 
-func newStatusNodes() *cobra.Command {
+func newStatusNodesCommand() *cobra.Command {
 	cfg := statusConfig{Nodes: true}
 	cmd := &cobra.Command{
 		Use:     "nodes",
@@ -76,41 +74,41 @@ func newStatusNodes() *cobra.Command {
 		Example: "  weir status nodes --watch",
 		Args:    cobra.NoArgs,
 	}
-	cfg.addTo(cmd)
+	cfg.setUpCommand(cmd)
 	return cmd
 }
 
-// addTo makes cmd show what cfg says.
-func (cfg *statusConfig) addTo(cmd *cobra.Command) {
+// setUpCommand adds the flags to cmd, and a RunE that prints the status once or, with --watch, repeatedly.
+func (cfg *statusConfig) setUpCommand(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	addAddr(flags, &cfg.Addr)
+	addAddrFlag(flags, &cfg.Addr)
 	flags.BoolVar(&cfg.JSON, "json", false, "print JSON; with --watch, a line each time")
 	flags.BoolVarP(&cfg.Watch, "watch", "w", false, "show it every second until Ctrl-C")
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
-		v := view{cfg.text, cfg.JSON}
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
+		v := liveView{cfg.fetchAndFormat, cfg.JSON}
 		if cfg.Watch {
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			return v.watch(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
-		return v.show(cmd.Context(), cmd.OutOrStdout())
+		return v.printOnce(cmd.Context(), cmd.OutOrStdout())
 	})
 }
 
-// text asks a node and returns what to show.
-func (cfg *statusConfig) text(ctx context.Context) (string, error) {
-	st, err := askStatus(ctx, cfg.Addr)
+// fetchAndFormat fetches the status from a node and formats it as the flags specify.
+func (cfg *statusConfig) fetchAndFormat(ctx context.Context) (string, error) {
+	st, err := fetchStatus(ctx, cfg.Addr)
 	if err != nil {
 		return "", err
 	}
 	b := new(strings.Builder)
 	switch {
 	case cfg.JSON:
-		var what any = st
+		var value any = st
 		if cfg.Nodes {
-			what = st.Nodes
+			value = st.Nodes
 		}
-		err = writeJSON(b, what, !cfg.Watch)
+		err = writeJSON(b, value, !cfg.Watch)
 	case cfg.Nodes:
 		writeNodes(b, st, true)
 		return strings.TrimPrefix(b.String(), "\n"), nil
@@ -120,19 +118,19 @@ func (cfg *statusConfig) text(ctx context.Context) (string, error) {
 	return b.String(), err
 }
 
-// writeStatus shows a status to a person.
+// writeStatus writes st as human-readable text.
 func writeStatus(w io.Writer, st api.Status) error {
 	b := new(strings.Builder)
-	fmt.Fprintf(b, "cluster %.8s, %s\n", st.Cluster, leadership(st))
-	writeHandover(b, st.Elections)
-	writeRisks(b, st.Risks)
-	writeSickDisks(b, st.SickDisks)
+	fmt.Fprintf(b, "cluster %.8s, %s\n", st.Cluster, formatLeadership(st))
+	writeStepDownReason(b, st.Elections)
+	writeFailureRisks(b, st.Risks)
+	writeUnhealthyDisks(b, st.SickDisks)
 	writePipelines(b, st.Pipelines)
 	for _, p := range st.Pipelines {
 		writeSchedule(b, p)
 	}
-	writeTaps(b, st.Pipelines)
-	writeCalls(b, st.Pipelines)
+	writePartitions(b, st.Pipelines)
+	writeCallStats(b, st.Pipelines)
 	writeShards(b, st.Pipelines)
 	writeEdges(b, st.Edges)
 	writeNodes(b, st, false)
@@ -140,70 +138,65 @@ func writeStatus(w io.Writer, st api.Status) error {
 	return err
 }
 
-// leadership says who leads, or that nobody can, and which pipelines run without a leader.
-func leadership(st api.Status) string {
-	there := len(st.VotersThere)
+// formatLeadership names the leader or explains why there is none. Without a quorum, it also says which pipelines keep
+// running.
+func formatLeadership(st api.Status) string {
+	alive := len(st.VotersThere)
 	switch {
 	case len(st.Voters) == 0:
 		return "no cluster yet: it waits for one of its seeds, for all nodes of --expect, or else for weir cluster init"
 	case !st.Quorum:
-		return fmt.Sprintf("NO QUORUM (%d/%d voters): %sgraph frozen", there, len(st.Voters), flowing(st))
+		return fmt.Sprintf("NO QUORUM (%d/%d voters): %sgraph frozen", alive, len(st.Voters), formatDataFlow(st))
 	case st.Leader == "":
 		return "no leader yet"
 	}
-	return fmt.Sprintf("%s leads, %d of %d voters alive", st.Leader, there, len(st.Voters))
+	return fmt.Sprintf("%s leads, %d of %d voters alive", st.Leader, alive, len(st.Voters))
 }
 
-// flowing says in which pipelines data flows without a leader.
-func flowing(st api.Status) string {
-	var runs, waits []string
+// formatDataFlow says in which pipelines records still flow while there is no quorum.
+func formatDataFlow(st api.Status) string {
+	var running, waiting []string
 	for _, p := range st.Pipelines {
 		switch p.State {
 		case "running":
-			runs = append(runs, p.Name)
+			running = append(running, p.Name)
 		case "waiting":
-			waits = append(waits, p.Name)
+			waiting = append(waiting, p.Name)
 		}
 	}
 	switch {
-	case len(runs) > 0 && len(waits) > 0:
-		return fmt.Sprintf("data flows on in %s, not in %s, ", strings.Join(runs, ", "), strings.Join(waits, ", "))
-	case len(runs) > 0:
+	case len(running) > 0 && len(waiting) > 0:
+		return fmt.Sprintf("data flows on in %s, not in %s, ", strings.Join(running, ", "), strings.Join(waiting, ", "))
+	case len(running) > 0:
 		return "data flows on, "
-	case len(waits) > 0:
+	case len(waiting) > 0:
 		return "data waits, "
 	}
 	return ""
 }
 
-// writeTable writes a table below a blank line, unless it has no rows.
-func writeTable(b *strings.Builder, t *terminal.Table) {
-	if !t.IsEmpty() {
-		b.WriteByte('\n')
-		t.Render(b, "")
-	}
-}
-
-func writePipelines(b *strings.Builder, ps []api.Pipeline) {
-	if len(ps) == 0 {
+// writePipelines writes the table of pipelines, followed by the warnings and hints for each of them.
+func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
+	if len(pipelines) == 0 {
 		b.WriteString("\nno pipeline yet\n")
 		return
 	}
-	columns := withLag(ps, "PIPELINE", "STATE", ">LINES IN", ">LINES OUT", ">RECORDS IN", ">RECORDS OUT", ">DUPLICATES")
+	columns := withLagColumn(pipelines, "PIPELINE", "STATE", ">LINES IN", ">LINES OUT", ">RECORDS IN", ">RECORDS OUT", ">DUPLICATES")
 	t := terminal.NewTable(columns...)
-	for _, p := range ps {
+	for _, p := range pipelines {
 		state := p.State
-		endless := func(r api.RoleLag) bool { return r.Lag.Far && r.Lag.Total == 0 }
-		if state == "running" && slices.ContainsFunc(p.RoleLags, endless) {
+		// A lag without a total belongs to unbounded input.
+		isLagging := func(r api.RoleLag) bool { return r.Lag.Far && r.Lag.Total == 0 }
+		if state == "running" && slices.ContainsFunc(p.RoleLags, isLagging) {
 			state += " (behind)"
 		}
 		row := []string{
-			p.Name, state, count(p.LinesIn), count(p.LinesOut), count(p.RecordsIn), count(p.RecordsOut), count(p.Duplicates), lagText(p.Lag),
+			p.Name, state, formatCount(p.LinesIn), formatCount(p.LinesOut), formatCount(p.RecordsIn), formatCount(p.RecordsOut), formatCount(p.Duplicates), formatLags(p.Lag),
 		}
 		t.AddRow(row[:len(columns)]...)
 	}
 	writeTable(b, t)
-	for _, p := range ps {
+	for _, p := range pipelines {
 		if p.Reason != "" {
 			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Sanitize(p.Reason))
 		}
@@ -224,16 +217,16 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 			}
 		}
 		writeCountedSince(b, p)
-		writeIdle(b, p)
+		writeIdleReasons(b, p)
 		for _, d := range p.Dead {
 			name := p.Name + "/" + d.Role
-			fmt.Fprintf(b, "%s: dead letters: %s: weir dead list %s\n", name, count(uint64(d.Letters)), name)
+			fmt.Fprintf(b, "%s: dead letters: %s: weir dead list %s\n", name, formatCount(uint64(d.Letters)), name)
 		}
-		writeSick(b, p.Name, p.Sick)
-		writeAside(b, "", p)
-		writeRepeats(b, p.Name+": ", p.Nondeterministic)
+		writeUnhealthyNodes(b, p.Name, p.Sick)
+		writeSkippedInput(b, "", p)
+		writeNondeterminismWarning(b, p.Name+": ", p.Nondeterministic)
 		for _, m := range p.Missing {
-			fmt.Fprintf(b, "%s: %s\n", p.Name, missingText(m))
+			fmt.Fprintf(b, "%s: %s\n", p.Name, formatMissingField(m))
 		}
 		if len(p.Ending) > 0 {
 			fmt.Fprintf(b, "%s: ending, with what is in flight there: %s\n", p.Name, strings.Join(p.Ending, ", "))
@@ -245,26 +238,26 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 func writeCountedSince(b *strings.Builder, p api.Pipeline) {
 	var parts []string
 	if p.InSinceMS != 0 {
-		parts = append(parts, "IN since "+when(p.InSinceMS))
+		parts = append(parts, "IN since "+formatUnixMilli(p.InSinceMS))
 	}
 	if p.OutSinceMS != 0 {
-		parts = append(parts, "OUT since "+when(p.OutSinceMS))
+		parts = append(parts, "OUT since "+formatUnixMilli(p.OutSinceMS))
 	}
 	if len(parts) > 0 {
 		fmt.Fprintf(b, "%s: counts begin again when a node restarts, and are complete for %s\n", p.Name, strings.Join(parts, ", and for "))
 	}
 }
 
-// withLag returns the columns of a table, and one for the lag if a tap measures it.
-func withLag(ps []api.Pipeline, columns ...string) []string {
-	if slices.ContainsFunc(ps, func(p api.Pipeline) bool { return len(p.RoleLags) > 0 }) {
+// withLagColumn returns columns, with a LAG column appended if any tap measures its lag.
+func withLagColumn(pipelines []api.Pipeline, columns ...string) []string {
+	if slices.ContainsFunc(pipelines, func(p api.Pipeline) bool { return len(p.RoleLags) > 0 }) {
 		return append(columns, ">LAG")
 	}
 	return columns
 }
 
-// lagText writes lags of several units.
-func lagText(lags []api.Lag) string {
+// formatLags joins a pipeline's lags, of which there is one for each unit of measurement.
+func formatLags(lags []api.Lag) string {
 	var amounts []string
 	for _, l := range lags {
 		amounts = append(amounts, l.Amount())
@@ -272,11 +265,11 @@ func lagText(lags []api.Lag) string {
 	return cmp.Or(strings.Join(amounts, ", "), "-")
 }
 
-// writeTaps shows the partitions that the log keeps the places of.
-func writeTaps(b *strings.Builder, ps []api.Pipeline) {
-	columns := withLag(ps, "PARTITION", "READ BY", ">READ", ">ACKED", "STATE")
+// writePartitions writes the table of the tap partitions whose read positions are stored in the Raft log.
+func writePartitions(b *strings.Builder, pipelines []api.Pipeline) {
+	columns := withLagColumn(pipelines, "PARTITION", "READ BY", ">READ", ">ACKED", "STATE")
 	t := terminal.NewTable(columns...)
-	for _, p := range ps {
+	for _, p := range pipelines {
 		for _, tap := range p.Taps {
 			if tap.Claim == 0 {
 				continue
@@ -288,35 +281,36 @@ func writeTaps(b *strings.Builder, ps []api.Pipeline) {
 			case tap.Node == "":
 				state = "waits"
 			}
-			row := []string{p.Name + "/" + tap.Role + " " + tap.Partition, cmp.Or(tap.Node, "-"), count(tap.Read), count(tap.Acked), state}
+			row := []string{p.Name + "/" + tap.Role + " " + tap.Partition, cmp.Or(tap.Node, "-"), formatCount(tap.Read), formatCount(tap.Acked), state}
 			t.AddRow(append(row, tap.Lag.Amount())[:len(columns)]...)
 		}
 	}
 	writeTable(b, t)
 }
 
-func writeEdges(b *strings.Builder, es []api.Edge) {
+// writeEdges writes the table of edges, followed by remarks on keys, drops, retries and quarantined records.
+func writeEdges(b *strings.Builder, edges []api.Edge) {
 	columns := []string{"EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">P99"}
-	if slices.ContainsFunc(es, func(e api.Edge) bool { return e.CompressionRatio > 0 }) {
+	if slices.ContainsFunc(edges, func(e api.Edge) bool { return e.CompressionRatio > 0 }) {
 		columns = append(columns, ">RATIO")
 	}
 	t := terminal.NewTable(columns...)
-	for _, e := range es {
+	for _, e := range edges {
 		ratio := "-"
 		if e.CompressionRatio > 0 {
 			ratio = fmt.Sprintf("%.1f", e.CompressionRatio)
 		}
 		row := []string{
-			fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), count(e.RecordsTotal), count(e.RedeliveredTotal),
-			strconv.FormatInt(e.InflightRecords, 10), micros(e.P99US), ratio,
+			fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), formatCount(e.RecordsTotal), formatCount(e.RedeliveredTotal),
+			strconv.FormatInt(e.InflightRecords, 10), formatMicros(e.P99US), ratio,
 		}
 		t.AddRow(row[:len(columns)]...)
 	}
 	writeTable(b, t)
-	for _, e := range es {
-		writeKey(b, e)
+	for _, e := range edges {
+		writeSlotOwners(b, e)
 		if e.DroppedTotal > 0 {
-			fmt.Fprintf(b, "%s/%s -> %s: lossy, and has dropped %s\n", e.Pipeline, e.From, e.To, plural(e.DroppedTotal, "record"))
+			fmt.Fprintf(b, "%s/%s -> %s: lossy, and has dropped %s\n", e.Pipeline, e.From, e.To, formatPlural(e.DroppedTotal, "record"))
 		}
 		if e.RetryRecords > 0 {
 			fmt.Fprintf(b, "%s/%s -> %s: %d records wait to be tried again\n", e.Pipeline, e.From, e.To, e.RetryRecords)
@@ -327,8 +321,9 @@ func writeEdges(b *strings.Builder, es []api.Edge) {
 	}
 }
 
-// writeKey says which node has how many of the keys of an edge.
-func writeKey(b *strings.Builder, e api.Edge) {
+// writeSlotOwners writes how the slots (hash buckets) of a keyed edge are distributed over the nodes. It writes nothing
+// for an edge without a key.
+func writeSlotOwners(b *strings.Builder, e api.Edge) {
 	if e.Key == "" {
 		return
 	}
@@ -341,115 +336,54 @@ func writeKey(b *strings.Builder, e api.Edge) {
 		fmt.Fprintf(b, "; %d wait for their node", e.WaitingSlots)
 	}
 	if e.NoKeyLines > 0 {
-		fmt.Fprintf(b, "; no key: %s lines", count(e.NoKeyLines))
+		fmt.Fprintf(b, "; no key: %s lines", formatCount(e.NoKeyLines))
 	}
 	b.WriteByte('\n')
 }
 
-// writeNodes lists the nodes; where there is one pipeline their roles go without its name.
+// writeNodes writes the table of nodes. If the cluster has only one pipeline, role names omit its prefix. withHashes
+// adds the hash of each node's copy of the cluster state.
 func writeNodes(b *strings.Builder, st api.Status, withHashes bool) {
-	ns, only := st.Nodes, ""
+	nodes, prefix := st.Nodes, ""
 	if len(st.Pipelines) == 1 {
-		only = st.Pipelines[0].Name + "/"
+		prefix = st.Pipelines[0].Name + "/"
 	}
-	head := []string{"NODE", "STATE", "ROLES", "VOTE", ">HELD", ">OF", ">RSS", ">PID", "ADDRESS"}
-	tagged := slices.ContainsFunc(ns, func(n api.Node) bool { return len(n.Tags) > 0 })
-	if tagged {
-		head = append(head, "TAGS")
+	columns := []string{"NODE", "STATE", "ROLES", "VOTE", ">HELD", ">OF", ">RSS", ">PID", "ADDRESS"}
+	showTags := slices.ContainsFunc(nodes, func(n api.Node) bool { return len(n.Tags) > 0 })
+	if showTags {
+		columns = append(columns, "TAGS")
 	}
-	hashed := withHashes && slices.ContainsFunc(ns, func(n api.Node) bool { return n.StateHash != "" })
-	if hashed {
-		head = append(head, "HASH")
+	showHashes := withHashes && slices.ContainsFunc(nodes, func(n api.Node) bool { return n.StateHash != "" })
+	if showHashes {
+		columns = append(columns, "HASH")
 	}
-	t := terminal.NewTable(head...)
-	for _, n := range ns {
+	t := terminal.NewTable(columns...)
+	for _, n := range nodes {
 		vote := "-"
 		switch {
 		case n.VoteLost:
 			vote = "lost"
-		case n.Leader && st.Quorum: // Without a quorum, the log names the last leader.
+		case n.Leader && st.Quorum: // Without a quorum, Leader only marks the last known leader.
 			vote = "leads"
 		case n.Voter:
 			vote = "votes"
 		}
 		var roles []string
 		for _, r := range n.Roles {
-			roles = append(roles, strings.TrimPrefix(r, only))
+			roles = append(roles, strings.TrimPrefix(r, prefix))
 		}
 		row := []string{
 			n.ID, n.State, cmp.Or(strings.Join(roles, ","), "-"), vote, api.Size(n.HeldBytes), api.Size(n.MemoryBytes), api.Size(n.RSSBytes),
 			strconv.Itoa(n.PID), n.Addr,
 		}
-		if tagged {
+		if showTags {
 			row = append(row, cmp.Or(strings.Join(n.Tags, ","), "-"))
 		}
-		if hashed {
+		if showHashes {
 			row = append(row, fmt.Sprintf("%.8s", cmp.Or(n.StateHash, "-")))
 		}
 		t.AddRow(row...)
 	}
 	b.WriteByte('\n')
 	t.Render(b, "")
-}
-
-const (
-	// watchEvery is how often a view is shown.
-	watchEvery = time.Second
-	// clearScreen moves a terminal's cursor to its first place and wipes all behind it.
-	clearScreen = "\x1b[H\x1b[2J"
-)
-
-// view is something that is shown once, or each second.
-type view struct {
-	text func(context.Context) (string, error)
-	json bool
-}
-
-// show shows the view once.
-func (v view) show(ctx context.Context, w io.Writer) error {
-	text, err := v.text(ctx)
-	if err == nil {
-		_, err = io.WriteString(w, text)
-	}
-	return err
-}
-
-// watch shows the view again and again until ctx is done. A node that does not answer may
-// come back: what is wrong is shown in place of the view, or beside the JSON.
-func (v view) watch(ctx context.Context, w, errs io.Writer) error {
-	tick := time.NewTicker(watchEvery)
-	defer tick.Stop()
-	before, between := "", "\n"
-	switch {
-	case v.json:
-		between = ""
-	case terminal.IsInteractive(w):
-		before, between = clearScreen, clearScreen
-	}
-	for ; ; before = between {
-		text, err := v.text(ctx)
-		refused, _ := errors.AsType[*api.Error](err)
-		switch {
-		case ctx.Err() != nil:
-			return exitcode.ErrInterrupted
-		case errors.Is(err, api.ErrAddress), refused != nil && refused.Status < http.StatusInternalServerError && !refused.Temporary():
-			return err
-		case err != nil && v.json:
-			fmt.Fprintf(errs, "weir: %v; asking again\n", err)
-		case err != nil:
-			text = fmt.Sprintf("%v; asking again\n", err)
-		}
-		if _, ok := w.(terminal.SafeWriter); ok {
-			text = terminal.Sanitize(text)
-		}
-		// One write for each block: whoever reads a pipe gets it whole, and a terminal does not flicker.
-		if _, err := io.WriteString(terminal.Unwrap(w), before+text); err != nil {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return exitcode.ErrInterrupted
-		}
-	}
 }

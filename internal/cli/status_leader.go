@@ -11,9 +11,10 @@ import (
 	"weir/node/api"
 )
 
-func newStatusLeader() *cobra.Command {
+// newStatusLeaderCommand returns "weir status leader", which prints only the Raft leader's ID, for use in scripts.
+func newStatusLeaderCommand() *cobra.Command {
 	var addr string
-	var pid bool
+	var printPID bool
 	cmd := &cobra.Command{
 		Use:     "leader",
 		Short:   "Print the ID of the node that leads",
@@ -21,26 +22,27 @@ func newStatusLeader() *cobra.Command {
 		Example: "  weir status leader\n  weir status leader --pid",
 		Args:    cobra.NoArgs,
 	}
-	addAddr(cmd.Flags(), &addr)
-	cmd.Flags().BoolVar(&pid, "pid", false, "print its process ID instead, which is valid only on the leader's machine")
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
-		st, err := askStatus(cmd.Context(), addr)
+	addAddrFlag(cmd.Flags(), &addr)
+	cmd.Flags().BoolVar(&printPID, "pid", false, "print its process ID instead, which is valid only on the leader's machine")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
+		st, err := fetchStatus(cmd.Context(), addr)
 		if err != nil {
 			return err
 		}
-		return writeLeader(cmd.OutOrStdout(), st, pid)
+		return writeLeader(cmd.OutOrStdout(), st, printPID)
 	})
 	return cmd
 }
 
-// writeLeader prints the leader's node ID or process ID. A status names a dead leader until the next one is elected, so only a
-// leader that has answered counts. Otherwise a script could signal a stale process ID, or 0, which is its own process group.
-func writeLeader(w io.Writer, st api.Status, pid bool) error {
+// writeLeader prints the leader's node ID or process ID. A status keeps naming a dead leader until the next election,
+// so writeLeader fails unless the leader has responded. Otherwise a script might signal a stale process ID, or 0, which
+// means the script's own process group.
+func writeLeader(w io.Writer, st api.Status, printPID bool) error {
 	i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == st.Leader })
 	if i < 0 || !st.Quorum || !slices.Contains(st.VotersThere, st.Leader) {
 		return exitcode.Errorf(exitcode.Busy, "no node leads at the moment: try again, or see weir status")
 	}
-	if pid {
+	if printPID {
 		_, err := fmt.Fprintln(w, st.Nodes[i].PID)
 		return err
 	}

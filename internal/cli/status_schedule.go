@@ -11,37 +11,38 @@ import (
 	"weir/node/api"
 )
 
-// runsShown is how many runs of a pipeline the table has. The JSON has all that the cluster keeps.
-const runsShown = 5
+// maxRunsShown is how many of a pipeline's runs the table lists. The JSON output has all that the cluster retains.
+const maxRunsShown = 5
 
-// writeSchedule shows the next and the last runs of a pipeline, in the zone of its schedule.
+// writeSchedule writes the section of "weir status" for a pipeline with a cron schedule: the next run and a table of
+// the latest ones. Times are in the schedule's time zone. It writes nothing for a pipeline without a schedule.
 func writeSchedule(b *strings.Builder, p api.Pipeline) {
 	s := p.Schedule
 	if s == nil {
 		return
 	}
 	zone, err := cron.LoadZone(s.Zone)
-	if err != nil { // The node knows a newer zone than this program.
+	if err != nil { // The node's time zone database is newer than ours.
 		zone = time.UTC
 	}
-	at := func(ms int64, absent string) string {
+	formatTime := func(ms int64, ifZero string) string {
 		if ms == 0 {
-			return absent
+			return ifZero
 		}
 		return time.UnixMilli(ms).In(zone).Format(time.DateTime + " MST")
 	}
-	fmt.Fprintf(b, "\n%s: schedule %q, next run %s, last success %s\n", p.Name, s.Cron, at(s.NextMS, "not set yet"), at(s.LastSuccessMS, "never"))
+	fmt.Fprintf(b, "\n%s: schedule %q, next run %s, last success %s\n", p.Name, s.Cron, formatTime(s.NextMS, "not set yet"), formatTime(s.LastSuccessMS, "never"))
 	t := terminal.NewTable("RUN", "STATE", "DUE", "STARTED", ">TOOK", "NOTE")
-	for _, run := range s.Runs[:min(len(s.Runs), runsShown)] {
+	for _, run := range s.Runs[:min(len(s.Runs), maxRunsShown)] {
 		took := "-"
 		if run.Ended() {
-			took = micros((run.EndedMS - run.StartedMS) * 1000)
+			took = formatMicros((run.EndedMS - run.StartedMS) * 1000)
 		}
-		note := run.Reason
+		remark := run.Reason
 		if run.Job != "" {
-			note = "weir jobs show " + run.Job
+			remark = "weir jobs show " + run.Job
 		}
-		t.AddRow(strconv.FormatUint(run.Number, 10), string(run.State), at(run.DueMS, "triggered"), at(run.StartedMS, "-"), took, oneLine(note, 2*reasonShown))
+		t.AddRow(strconv.FormatUint(run.Number, 10), string(run.State), formatTime(run.DueMS, "triggered"), formatTime(run.StartedMS, "-"), took, truncateToLine(remark, 2*maxReasonWidth))
 	}
 	if !t.IsEmpty() {
 		t.Render(b, "")

@@ -15,8 +15,8 @@ import (
 	"weir/node/api"
 )
 
-// handStatus is a cluster by hand that somebody changes.
-func handStatus() api.Status {
+// longRunningStatus returns the status of a manually started cluster whose pipelines are being changed.
+func longRunningStatus() api.Status {
 	return api.Status{
 		Cluster: "4afe66061f0d2c3b", Epoch: 9, Leader: "n1", Term: 2, Quorum: true, Voters: []string{"n1"}, VotersThere: []string{"n1"},
 		Elections: []api.Election{{Term: 2, Leader: "n1", CommittedMS: 1}},
@@ -42,24 +42,24 @@ func handStatus() api.Status {
 	}
 }
 
-func TestStatusByHand(t *testing.T) {
+func TestStatusOfLongRunningCluster(t *testing.T) {
 	b := new(strings.Builder)
-	if err := writeStatus(b, handStatus()); err != nil {
+	if err := writeStatus(b, longRunningStatus()); err != nil {
 		t.Fatal(err)
 	}
 	b.WriteString("\n---\n\n")
-	waiting := api.Status{Cluster: "4afe66061f0d2c3b", Nodes: handStatus().Nodes[1:]}
+	waiting := api.Status{Cluster: "4afe66061f0d2c3b", Nodes: longRunningStatus().Nodes[1:]}
 	if err := writeStatus(b, waiting); err != nil {
 		t.Fatal(err)
 	}
-	golden(t, "status-hand.txt", b.String())
+	checkGolden(t, "status-hand.txt", b.String())
 }
 
 func TestStatusLeader(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		change  func(*api.Status)
-		id, pid string // Both are empty if no node leads.
+		id, pid string // both are empty if there is no leader
 	}{
 		{"a leader", func(*api.Status) {}, "n1\n", "10\n"},
 		{"before the first election", func(st *api.Status) { st.Leader = "" }, "", ""},
@@ -67,7 +67,7 @@ func TestStatusLeader(t *testing.T) {
 		{"the leader has just died", func(st *api.Status) { st.VotersThere = []string{"db-1"} }, "", ""},
 		{"the leader is not in the roster", func(st *api.Status) { st.Nodes = st.Nodes[:1] }, "", ""},
 	} {
-		st := handStatus()
+		st := longRunningStatus()
 		c.change(&st)
 		for pid, want := range map[bool]string{false: c.id, true: c.pid} {
 			b := new(strings.Builder)
@@ -81,7 +81,7 @@ func TestStatusLeader(t *testing.T) {
 
 func TestNobodyLeadsWithoutQuorum(t *testing.T) {
 	for lost, want := range map[bool]string{false: " votes ", true: " lost "} {
-		st := handStatus()
+		st := longRunningStatus()
 		st.Quorum = false
 		st.Nodes[1].VoteLost = lost
 		b := new(strings.Builder)
@@ -93,7 +93,7 @@ func TestNobodyLeadsWithoutQuorum(t *testing.T) {
 }
 
 func TestStatusNamesHandoverAndRisks(t *testing.T) {
-	st := handStatus()
+	st := longRunningStatus()
 	st.Elections = []api.Election{{Reason: "long ago"}, {Reason: "n2 handed over"}}
 	st.Risks = []api.Risk{{Zone: "z", Quorum: true, Roles: []string{"p/w"}}, {Machine: "m", Roles: []string{"p/w"}}}
 	const want = "alive\nn2 handed over\nlosing zone z would stop the quorum, p/w\nlosing machine m would stop p/w\n"
@@ -103,71 +103,72 @@ func TestStatusNamesHandoverAndRisks(t *testing.T) {
 	}
 }
 
-// Other programs read the JSON of a status: a key may be added, none may go or change its type.
+// TestStatusKeys guards the status JSON, which other programs parse. Keys may be added, but none may be removed or
+// change its type.
 func TestStatusKeys(t *testing.T) {
 	b := new(strings.Builder)
-	writeKeys(b, reflect.TypeFor[api.Status](), "")
-	golden(t, "status-keys.txt", b.String())
+	writeJSONKeys(b, reflect.TypeFor[api.Status](), "")
+	checkGolden(t, "status-keys.txt", b.String())
 }
 
-// writeKeys writes a line for each key of the JSON of a struct type, and below it those of the structs it holds.
-func writeKeys(b *strings.Builder, of reflect.Type, indent string) {
-	for field := range of.Fields() {
+// writeJSONKeys writes a line for each JSON key of structType, and recurses into nested structs.
+func writeJSONKeys(b *strings.Builder, structType reflect.Type, indent string) {
+	for field := range structType.Fields() {
 		typ, list := field.Type, ""
 		if typ.Kind() == reflect.Slice {
 			typ, list = typ.Elem(), " list of"
 		}
 		fmt.Fprintf(b, "%s%s:%s %s\n", indent, field.Tag.Get("json"), list, typ.Kind())
 		if typ.Kind() == reflect.Struct {
-			writeKeys(b, typ, indent+"  ")
+			writeJSONKeys(b, typ, indent+"  ")
 		}
 	}
 }
 
-func TestPlanText(t *testing.T) {
+func TestFormatPlan(t *testing.T) {
 	b := new(strings.Builder)
 	for _, plan := range []api.Plan{
 		{Pipeline: "enrich", Next: 1, Changes: []string{"+ role a (each)"}, Lacks: []string{"no node serves role a yet"}},
 		{Pipeline: "enrich", Version: 3, Next: 4, Changes: []string{"~ role a: send default -> split", "- edge a -> b"}},
 		{Pipeline: "enrich", Version: 4, Next: 4, Lacks: []string{"n3: role a runs another program than this file: start the node again with it"}},
 	} {
-		b.WriteString(planText(plan))
+		b.WriteString(formatPlan(plan))
 		b.WriteString("\n")
 	}
-	golden(t, "plan.txt", b.String())
+	checkGolden(t, "plan.txt", b.String())
 }
 
-// blocks is a writer that keeps what it is given, and ends ctx at the nth time.
-type blocks struct {
-	texts []string
-	n     int
-	end   func()
+// A cancelingWriter records each write, and calls cancel at the nth one.
+type cancelingWriter struct {
+	texts  []string
+	n      int
+	cancel func()
 }
 
-func (b *blocks) Write(p []byte) (int, error) {
+func (b *cancelingWriter) Write(p []byte) (int, error) {
 	b.texts = append(b.texts, string(p))
 	if len(b.texts) == b.n {
-		b.end()
+		b.cancel()
 	}
 	return len(p), nil
 }
 
-// What is watched is shown once a second; who does not answer is said, and asked again.
+// TestWatch checks that a view is refreshed every second, and that an unreachable node is reported and polled again.
 func TestWatch(t *testing.T) {
 	t.Setenv("XDG_RUNTIME_DIR", t.TempDir())
 	for _, asJSON := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(context.Background())
 			defer cancel()
-			b := &blocks{n: 3, end: cancel}
+			b := &cancelingWriter{n: 3, cancel: cancel}
 			start := time.Now()
 			cfg := statusConfig{Watch: true, JSON: asJSON}
 			var errs strings.Builder
-			if err := (view{cfg.text, cfg.JSON}).watch(ctx, b, &errs); !errors.Is(err, exitcode.ErrInterrupted) {
+			if err := (liveView{cfg.fetchAndFormat, cfg.JSON}).watch(ctx, b, &errs); !errors.Is(err, exitcode.ErrInterrupted) {
 				t.Errorf("it ends with %v", err)
 			}
 			text := strings.Join(b.texts, "")
-			if took := time.Since(start); took != 2*watchEvery || len(b.texts) != 3 {
+			if took := time.Since(start); took != 2*watchInterval || len(b.texts) != 3 {
 				t.Errorf("%d blocks in %v", len(b.texts), took)
 			}
 			if asJSON && (text != "" || strings.Count(errs.String(), "; asking again\n") != 3) || !asJSON && strings.Count(text, "; asking again\n\nno node of yours") != 2 {
@@ -176,12 +177,12 @@ func TestWatch(t *testing.T) {
 		})
 	}
 	cfg := statusConfig{Watch: true, Addr: "nowhere"}
-	if err := (view{cfg.text, cfg.JSON}).watch(context.Background(), io.Discard, io.Discard); !errors.Is(err, api.ErrAddress) {
+	if err := (liveView{cfg.fetchAndFormat, cfg.JSON}).watch(context.Background(), io.Discard, io.Discard); !errors.Is(err, api.ErrAddress) {
 		t.Errorf("an address that is none: %v", err)
 	}
 }
 
-// Without a quorum the first line says that data flows only of the pipelines that run.
+// TestLeadershipWithoutAQuorum checks that the first line of a status claims flowing data only for running pipelines.
 func TestLeadershipWithoutAQuorum(t *testing.T) {
 	for want, states := range map[string][]string{
 		"graph frozen":                                 {"finished"},
@@ -193,7 +194,7 @@ func TestLeadershipWithoutAQuorum(t *testing.T) {
 		for i, state := range states {
 			st.Pipelines = append(st.Pipelines, api.Pipeline{Name: fmt.Sprintf("p%d", i), State: state})
 		}
-		if got := leadership(st); got != "NO QUORUM (1/3 voters): "+want {
+		if got := formatLeadership(st); got != "NO QUORUM (1/3 voters): "+want {
 			t.Errorf("%v: %s, want %s", states, got, want)
 		}
 	}

@@ -8,24 +8,25 @@ import (
 	"weir/node/api"
 )
 
-// writeHandover says why the last leader handed over, if it worked badly.
-func writeHandover(b *strings.Builder, elections []api.Election) {
+// writeStepDownReason adds a line to "weir status" if the previous leader handed over because it was performing badly.
+func writeStepDownReason(b *strings.Builder, elections []api.Election) {
 	if n := len(elections); n > 0 && elections[n-1].Reason != "" {
 		fmt.Fprintln(b, terminal.Sanitize(elections[n-1].Reason))
 	}
 }
 
-// writeRisks names each machine and zone that the cluster cannot do without.
-func writeRisks(b *strings.Builder, risks []api.Risk) {
+// writeFailureRisks adds a line to "weir status" for each single point of failure: a machine or zone whose loss would
+// stop a role or break the quorum.
+func writeFailureRisks(b *strings.Builder, risks []api.Risk) {
 	for _, r := range risks {
-		place := "machine " + r.Machine
+		domain := "machine " + r.Machine
 		if r.Zone != "" {
-			place = "zone " + r.Zone
+			domain = "zone " + r.Zone
 		}
-		stops := r.Roles
+		affected := r.Roles
 		if r.Quorum {
-			stops = append([]string{"the quorum"}, stops...)
+			affected = append([]string{"the quorum"}, affected...)
 		}
-		fmt.Fprintf(b, "losing %s would stop %s\n", terminal.Sanitize(place), strings.Join(stops, ", "))
+		fmt.Fprintf(b, "losing %s would stop %s\n", terminal.Sanitize(domain), strings.Join(affected, ", "))
 	}
 }

@@ -14,29 +14,32 @@ import (
 )
 
 const (
-	// readerPatience is how long the reader of stderr may take nothing before a process that is told to stop exits without it.
-	readerPatience = 5 * time.Second
-	// lastWordsWait is how long a process that must end at once waits for its log.
-	lastWordsWait = time.Second
+	// stderrStallTimeout is how long the reader of stderr may make no progress before a process that was told to stop exits
+	// without flushing.
+	stderrStallTimeout = 5 * time.Second
+	// finalFlushTimeout is how long a process that must exit immediately waits for its log to be written.
+	finalFlushTimeout = time.Second
 )
 
-// stderrQueue is the stderr of this process while it runs nodes.
+// stderrQueue is the stderr of a process that runs nodes. It queues the output, so that a slow reader does not block
+// the nodes. The process must flush it before exiting.
 var stderrQueue = &terminal.LogQueue{Out: os.Stderr}
 
-// flushStderr waits for the reader of stderr before a verb exits with code. The summary of a run is a part of its result, so it waits
-// as long as a pager does. A service must be able to stop while its log is stuck.
+// flushStderr waits until stderrQueue has been written, before cmd exits with code. Normally there is no time limit,
+// since a run's summary is part of its result and the reader may be a pager. The wait is bounded for "weir start" and
+// after an interrupt or timeout, since a service must be able to stop while its log is stuck.
 func flushStderr(cmd *cobra.Command, code int) {
-	patience := time.Duration(math.MaxInt64)
+	timeout := time.Duration(math.MaxInt64)
 	if cmd.Name() == "start" || code == exitcode.Interrupted || code == exitcode.TimedOut {
-		patience = readerPatience
+		timeout = stderrStallTimeout
 	}
-	stderrQueue.Flush(context.Background(), patience)
+	stderrQueue.Flush(context.Background(), timeout)
 }
 
-// exitAtOnce ends this process and its descendants, after a short wait for its last messages.
-func exitAtOnce(code int) {
-	ctx, cancel := context.WithTimeout(context.Background(), lastWordsWait)
+// exitImmediately terminates this process and its descendants, after a brief attempt to flush stderr.
+func exitImmediately(code int) {
+	ctx, cancel := context.WithTimeout(context.Background(), finalFlushTimeout)
 	defer cancel()
-	stderrQueue.Flush(ctx, lastWordsWait)
+	stderrQueue.Flush(ctx, finalFlushTimeout)
 	supervisor.KillDescendantsAndExit(code)
 }

@@ -25,15 +25,17 @@ import (
 )
 
 const (
-	// jobsInFlight is how many lines of a file have a request of their own at once, as each has that is waited for.
-	jobsInFlight = 512
-	// linesAhead is how many lines are read ahead otherwise: the batch that is on its way, and the next one.
-	linesAhead = 2 * api.BatchJobsMax
-	// jobLineMax is the longest line of a file, in bytes. Spaces in a document do not count for its size.
-	jobLineMax = 1 << 20
+	// maxConcurrentJobCalls limits the lines of a file that have their own request outstanding. With --wait, every
+	// unfinished job has one.
+	maxConcurrentJobCalls = 512
+	// jobReadAheadLines is how many lines are read ahead without --wait: the batch in flight and the next one.
+	jobReadAheadLines = 2 * api.BatchJobsMax
+	// maxJobLineBytes limits the length of a line in a file of jobs. It exceeds the size limit of a document, toward which
+	// whitespace does not count.
+	maxJobLineBytes = 1 << 20
 )
 
-// submitConfig is what `submit` was asked to do.
+// submitConfig holds the flags and arguments of "weir submit".
 type submitConfig struct {
 	api.Submit
 	addr   string
@@ -42,7 +44,10 @@ type submitConfig struct {
 	asJSON bool
 }
 
-func newSubmit() *cobra.Command {
+// newSubmitCommand returns "weir submit", which submits JSON documents as jobs: either one from the command line, or
+// one for each line of a file. The client assigns a job's ID before sending it, so retrying a request never creates a
+// second job.
+func newSubmitCommand() *cobra.Command {
 	var cfg submitConfig
 	cmd := &cobra.Command{
 		Use:   "submit PIPELINE JSON | submit PIPELINE -f FILE",
@@ -61,7 +66,7 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 		ValidArgsFunction: completeNames(pipelineNames),
 	}
 	flags := cmd.Flags()
-	addAddr(flags, &cfg.addr)
+	addAddrFlag(flags, &cfg.addr)
 	flags.BoolVar(&cfg.wait, "wait", false, "wait until the job has ended, and print its result")
 	flags.StringVarP(&cfg.file, "file", "f", "", "submit each line of `FILE`; - is stdin")
 	flags.StringVar(&cfg.ID, "id", "", "use `NAME` as the id of the job; submitting the same id twice creates one job")
@@ -86,29 +91,29 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 		}
 		return nil
 	}
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		cfg.Pipeline = args[0]
 		if cfg.file != "" {
-			return cfg.submitLines(cmd)
+			return cfg.submitFile(cmd)
 		}
 		cfg.Doc = json.RawMessage(args[1])
-		node := &jobNode{addr: cfg.addr}
-		job, err := cfg.submit(cmd.Context(), node.call)
+		client := &jobClient{addr: cfg.addr}
+		job, err := cfg.submitJob(cmd.Context(), client.call)
 		if err != nil {
 			return err
 		}
 		if job.Existed != nil {
-			fmt.Fprintln(cmd.ErrOrStderr(), "weir:", existedText(job))
+			fmt.Fprintln(cmd.ErrOrStderr(), "weir:", describeExistingJob(job))
 		}
 		if !cfg.wait {
-			return writeOutcome(cmd.OutOrStdout(), job, job.ID, cfg.asJSON)
+			return printJob(cmd.OutOrStdout(), job, job.ID, cfg.asJSON)
 		}
-		return writeEnd(cmd, node, job, cfg.asJSON)
+		return awaitAndPrintResult(cmd, client, job, cfg.asJSON)
 	})
 	return cmd
 }
 
-// setPriority reads the value of --priority. A leading zero does not make it octal.
+// setPriority parses the value of --priority. It is always decimal, even with a leading zero.
 func (cfg *submitConfig) setPriority(text string) (err error) {
 	if cfg.Priority, err = strconv.Atoi(text); err != nil {
 		return errors.New("write a whole number")
@@ -116,7 +121,7 @@ func (cfg *submitConfig) setPriority(text string) (err error) {
 	return nil
 }
 
-// setAt reads the value of --at.
+// setAt parses the value of --at. A time without a zone is local time.
 func (cfg *submitConfig) setAt(text string) (err error) {
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
 		if cfg.At, err = time.ParseInLocation(layout, strings.Replace(text, " ", "T", 1), time.Local); err == nil {
@@ -126,8 +131,9 @@ func (cfg *submitConfig) setAt(text string) (err error) {
 	return errors.New("write a date as 2030-01-31T03:00:00Z, or as '2030-01-31 03:00' in local time")
 }
 
-// options returns the query for the options that are set. An older node refuses those that it does not know.
-func (cfg submitConfig) options() string {
+// encodeOptions returns the job's options as a URL query. Options that are not set are omitted, because a node of an
+// older release rejects parameters that it does not know.
+func (cfg submitConfig) encodeOptions() string {
 	params := map[string]string{"id": cfg.ID, "timeout": cfg.Timeout.String(), "callback": cfg.Callback}
 	if cfg.AllowPartial {
 		params["allow_partial"] = "true"
@@ -144,61 +150,62 @@ func (cfg submitConfig) options() string {
 	if cfg.Priority != 0 {
 		params["priority"] = strconv.Itoa(cfg.Priority)
 	}
-	return query(params)
+	return encodeQuery(params)
 }
 
-// checkJob is Check, with a hint at what a bad document may be.
-func checkJob(job api.Submit) error {
+// validateJob calls job.Check. If the document is invalid, it adds a hint about the likely mistake to the error.
+func validateJob(job api.Submit) error {
 	err := job.Check()
-	if refused, _ := errors.AsType[*api.Error](err); refused != nil && refused.Exit == exitcode.Data {
-		refused.Text += jsonl.ErrorHint(job.Doc)
+	if apiErr, _ := errors.AsType[*api.Error](err); apiErr != nil && apiErr.Exit == exitcode.Data {
+		apiErr.Text += jsonl.ErrorHint(job.Doc)
 	}
 	return err
 }
 
-// submit submits one job.
-func (cfg submitConfig) submit(ctx context.Context, by jobCall) (job api.Job, err error) {
+// submitJob validates one job and submits it through send.
+func (cfg submitConfig) submitJob(ctx context.Context, send jobRequestFunc) (job api.Job, err error) {
 	cfg.Doc = jsonl.Trim(cfg.Doc)
-	if err := checkJob(cfg.Submit); err != nil {
+	if err := validateJob(cfg.Submit); err != nil {
 		return job, err
 	}
 	if cfg.ID == "" || cfg.RandomID {
-		by = by.withRandomIDs
+		send = send.withRandomIDs
 	}
-	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // so that it is one job, though it may be submitted again
-	route := api.Path("POST /v1/pipelines/%s/jobs", cfg.Pipeline) + cfg.options()
-	switch { // after any wait the node keeps the result for the next call, though the history may drop it
+	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // A fixed ID makes retries idempotent.
+	route := api.Path("POST /v1/pipelines/%s/jobs", cfg.Pipeline) + cfg.encodeOptions()
+	// After a request with any wait, the node retains the result for the next request, even if the job history drops it.
+	switch {
 	case cfg.wait && cfg.file != "":
-		route += "&wait=1s" // most jobs then need no second call
+		route += "&wait=1s" // Most jobs then need no second request.
 	case cfg.wait:
-		route += "&wait=1ms" // the caller learns at once that the job is accepted
+		route += "&wait=1ms" // Return promptly, to confirm that the job is accepted.
 	}
-	err = by(ctx, route, cfg.Doc, &job)
-	if cfg.Replace && isOlder(err) {
+	err = send(ctx, route, cfg.Doc, &job)
+	if cfg.Replace && isOlderReleaseError(err) {
 		return job, api.NotYet.Errorf("replacing a job needs release 0.5.0 on all nodes: upgrade them first")
 	}
-	return job, explainOlder(err, "delays and priorities")
+	return job, explainOlderRelease(err, "delays and priorities")
 }
 
-// writeEnd waits until a job has ended, and prints its result. The error says why the job has none.
-func writeEnd(cmd *cobra.Command, node *jobNode, job api.Job, asJSON bool) error {
+// awaitAndPrintResult waits for job to finish and prints its result. If the job has none, the error says why.
+func awaitAndPrintResult(cmd *cobra.Command, client *jobClient, job api.Job, asJSON bool) error {
 	con := terminal.NewConsole(cmd.ErrOrStderr())
 	con.SetProgress(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
 	existed := job.Existed
-	job, err := node.await(cmd.Context(), job)
+	job, err := client.waitForJob(cmd.Context(), job)
 	job.Existed = existed
 	con.SetProgress("")
 	if err != nil {
 		return err
 	}
 	if job.Partial {
-		con.PrintLine("weir: " + partialOf(job))
+		con.PrintLine("weir: " + formatPartialResult(job))
 	}
-	return cmp.Or(writeOutcome(cmd.OutOrStdout(), job, string(job.Result), asJSON), failureOf(job))
+	return cmp.Or(printJob(cmd.OutOrStdout(), job, string(job.Result), asJSON), jobError(job))
 }
 
-// writeOutcome prints a job as a line of JSON, or else a line of text; "": none.
-func writeOutcome(out io.Writer, job api.Job, text string, asJSON bool) (err error) {
+// printJob prints job as a line of JSON if asJSON is set. Otherwise it prints text, unless that is empty.
+func printJob(out io.Writer, job api.Job, text string, asJSON bool) (err error) {
 	if asJSON {
 		return writeJSON(out, job, false)
 	}
@@ -208,83 +215,85 @@ func writeOutcome(out io.Writer, job api.Job, text string, asJSON bool) (err err
 	return err
 }
 
-// partialOf says why the result of a job is partial.
-func partialOf(job api.Job) string {
-	return fmt.Sprintf("the result of job %s is partial: %s", job.ID, reasonOf(job))
+// formatPartialResult explains why the result of job is partial.
+func formatPartialResult(job api.Job) string {
+	return fmt.Sprintf("the result of job %s is partial: %s", job.ID, jobFailureReason(job))
 }
 
-// reasonOf returns the role and the reason of a job's failure; "": it has none.
-func reasonOf(job api.Job) string {
+// jobFailureReason returns the role in which job failed and the reason, or "" if it has not failed.
+func jobFailureReason(job api.Job) string {
 	if job.Failure == nil {
 		return ""
 	}
 	return strings.Trim(job.Failure.Role+": "+job.Failure.Reason, ": ")
 }
 
-// failureOf returns why an ended job has no result, with the skipped roles and the end of stderr.
-func failureOf(job api.Job) error {
+// jobError returns the reason why a finished job has no result, including the skipped roles and the tail of the
+// program's stderr. It returns nil if the job succeeded.
+func jobError(job api.Job) error {
 	err := job.Err()
 	if err != nil && len(job.Skipped) > 0 {
 		err = fmt.Errorf("%w\nskipped: %s", err, strings.Join(job.Skipped, ", "))
 	}
 	if err != nil && job.Failure != nil && job.Failure.Stderr != "" {
-		err = fmt.Errorf("%w\n%s", err, indented(job.Failure.Stderr))
+		err = fmt.Errorf("%w\n%s", err, indentLines(job.Failure.Stderr))
 	}
 	return err
 }
 
-// jobLine is what became of a line of a file.
-type jobLine struct {
-	number int
-	id     string // so that it is one job, though it may be submitted again
+// A lineJob tracks the job that one line of a file becomes.
+type lineJob struct {
+	number int    // line number, starting at 1
+	id     string // assigned in advance, so that retries are idempotent
 	doc    json.RawMessage
 
-	done chan struct{} // closed when job and err are set
+	done chan struct{} // closed once job and err are set
 	job  api.Job
 	err  error
 }
 
-func (l *jobLine) finish(job api.Job, err error) {
+func (l *lineJob) finish(job api.Job, err error) {
 	l.job, l.err = job, err
 	close(l.done)
 }
 
-// submitLines submits each line of a file, and prints ids or results in the order of the lines.
-func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
+// submitFile submits each line of cfg.file as a job. One goroutine reads the lines and a jobBatcher submits them, while
+// submitFile prints the IDs or results in the order of the input.
+func (cfg submitConfig) submitFile(cmd *cobra.Command) error {
 	cfg.Doc = json.RawMessage("null")
-	if err := cfg.Check(); err != nil { // a bad flag is no line's fault
+	if err := cfg.Check(); err != nil { // Do not blame a line for an invalid flag.
 		return err
 	}
-	files, err := openAll([]string{cfg.file})
+	files, err := openInputFiles([]string{cfg.file})
 	if err != nil {
 		return err
 	}
 	defer files[0].Close()
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
-	ahead := linesAhead
+	readAhead := jobReadAheadLines
 	if cfg.wait {
-		ahead = jobsInFlight
+		readAhead = maxConcurrentJobCalls
 	}
-	order := make(chan *jobLine, ahead)
-	read := make(chan error, 1) // length 1: it is looked at last
-	var warning string          // set before read
-	go func() {                 // ended by the end of the file, or ctx and the next line
-		read <- cfg.startLines(ctx, files[0], order, func(text string) { warning = text })
-		close(order)
+	ordered := make(chan *lineJob, readAhead)
+	readErr := make(chan error, 1) // buffered, since it is read only after ordered is drained
+	var warning string             // set before the send on readErr
+	go func() {                    // exits at EOF, or at the first line after ctx is canceled
+		readErr <- cfg.readAndSubmit(ctx, files[0], ordered, func(text string) { warning = text })
+		close(ordered)
 	}()
 	out := cmd.OutOrStdout()
 	con := terminal.NewConsole(cmd.ErrOrStderr())
-	con.Live = con.Live && !terminal.IsInteractive(out) // there the lines of stdout show how it goes
+	con.Live = con.Live && !terminal.IsInteractive(out) // On a terminal, the output itself shows the progress.
 	defer con.SetProgress("")
-	lines, failed, shown := 0, 0, time.Time{}
-	for line := range order {
-		if now := time.Now(); now.Sub(shown) > jobAgain {
-			con.SetProgress(fmt.Sprintf("%s: %s so far", cfg.Pipeline, plural(uint64(lines), "job")))
-			shown = now
+	lines, failed, shownAt := 0, 0, time.Time{}
+	for line := range ordered {
+		if now := time.Now(); now.Sub(shownAt) > jobRetryDelay {
+			con.SetProgress(fmt.Sprintf("%s: %s so far", cfg.Pipeline, formatPlural(uint64(lines), "job")))
+			shownAt = now
 		}
 		<-line.done
-		ok, err := cfg.writeLine(out, con, line)
+		ok, err := cfg.printLineResult(out, con, line)
 		if err != nil {
 			return err
 		}
@@ -292,87 +301,90 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 			failed++
 		}
 	}
-	if err := <-read; err != nil {
+	if err := <-readErr; err != nil {
 		return err
 	}
 	if warning != "" {
 		con.PrintLine(warning)
 	}
 	if failed > 0 {
-		return exitcode.Errorf(exitcode.Failed, "%d of %s failed", failed, plural(uint64(lines), "job"))
+		return exitcode.Errorf(exitcode.Failed, "%d of %s failed", failed, formatPlural(uint64(lines), "job"))
 	}
 	return nil
 }
 
-// writeLine prints the outcome of a line, and reports whether the line did well. An error says that later lines cannot do well either.
-func (cfg submitConfig) writeLine(out io.Writer, con *terminal.Console, line *jobLine) (ok bool, err error) {
-	say := func(what any) { con.PrintLine(fmt.Sprintf("weir: line %d: %v", line.number, what)) }
-	refused, _ := errors.AsType[*api.Error](line.err)
+// printLineResult prints the outcome of a line's job, and reports whether it succeeded. It returns an error only for a
+// failure that would affect the following lines too.
+func (cfg submitConfig) printLineResult(out io.Writer, con *terminal.Console, line *lineJob) (ok bool, err error) {
+	report := func(msg any) { con.PrintLine(fmt.Sprintf("weir: line %d: %v", line.number, msg)) }
+	apiErr, _ := errors.AsType[*api.Error](line.err)
 	switch job := line.job; {
-	case refused != nil && (refused.Exit == exitcode.Data || refused.Status == http.StatusNotFound && job.ID != ""):
-		say(line.err)
+	case apiErr != nil && (apiErr.Exit == exitcode.Data || apiErr.Status == http.StatusNotFound && job.ID != ""):
+		report(line.err)
 		return false, nil
 	case line.err != nil:
 		return false, fmt.Errorf("line %d: %w", line.number, line.err)
 	case !cfg.wait:
-		return true, writeOutcome(out, job, job.ID, cfg.asJSON)
+		return true, printJob(out, job, job.ID, cfg.asJSON)
 	case job.Partial:
-		say(partialOf(job))
+		report(formatPartialResult(job))
 	case job.Err() != nil:
-		say(job.Err())
+		report(job.Err())
 	}
-	return line.job.Err() == nil, writeOutcome(out, line.job, string(line.job.Result), cfg.asJSON)
+	return line.job.Err() == nil, printJob(out, line.job, string(line.job.Result), cfg.asJSON)
 }
 
-// startLines begins a job for each line of r, and sends the line on order.
-func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<- *jobLine, warn func(string)) error {
-	checked := make(chan *jobLine, cap(order)+1) // never full: its lines are in order too, or are the one that is printed next
-	defer close(checked)
-	batches := &batcher{cfg: cfg, node: &jobNode{addr: cfg.addr}, lines: checked}
-	batches.stalled = sync.OnceFunc(func() {
+// readAndSubmit reads lines from r and sends a lineJob for each to ordered, whose capacity bounds the read-ahead. It
+// passes the valid ones to a jobBatcher, and fails the others immediately.
+func (cfg submitConfig) readAndSubmit(ctx context.Context, r *os.File, ordered chan<- *lineJob, warn func(string)) error {
+	// A send on valid never blocks: each line in it is also in ordered, or is the next one to be printed.
+	valid := make(chan *lineJob, cap(ordered)+1)
+	defer close(valid)
+	batches := &jobBatcher{cfg: cfg, client: &jobClient{addr: cfg.addr}, lines: valid}
+	batches.onStall = sync.OnceFunc(func() {
 		warn("the pipeline takes no more jobs for now, as when jobs.max or jobs.bytes is reached: waiting")
 	})
-	go batches.run(ctx) // ended by the end of checked
+	go batches.run(ctx) // exits when valid is closed
 	in := bufio.NewReaderSize(r, jsonl.HeadBytes)
 	name := strings.Replace(r.Name(), os.Stdin.Name(), "stdin", 1)
-	_, _ = in.Peek(1) // one read, since a pipe may wait for the first result; an error comes again
+	_, _ = in.Peek(1) // Read only once: the writer of a pipe may await the first result. Any error recurs below.
 	head, _ := in.Peek(in.Buffered())
-	if why := jsonl.DiagnoseInput(head); why != "" {
-		return exitcode.Errorf(exitcode.Data, "%s %s", name, why)
+	if problem := jsonl.DiagnoseInput(head); problem != "" {
+		return exitcode.Errorf(exitcode.Data, "%s %s", name, problem)
 	}
-	list, jobs := jsonl.IsArrayOfObjects(head), 0
-	lines := bufio.NewScanner(in)
-	lines.Buffer(nil, jobLineMax)
-	var ids lineIDs
+	isArray, jobs := jsonl.IsArrayOfObjects(head), 0
+	scanner := bufio.NewScanner(in)
+	scanner.Buffer(nil, maxJobLineBytes)
+	var ids jobIDGenerator
 	number := 0
-	for lines.Scan() {
+	for scanner.Scan() {
 		number++
-		if jsonl.IsBlank(lines.Bytes()) {
+		if jsonl.IsBlank(scanner.Bytes()) {
 			continue
 		}
 		jobs++
-		line := &jobLine{number: number, done: make(chan struct{})}
+		line := &lineJob{number: number, done: make(chan struct{})}
 		select {
-		case order <- line:
+		case ordered <- line:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		cfg.Doc = jsonl.Trim(lines.Bytes())
-		if err := checkJob(cfg.Submit); err != nil {
+		cfg.Doc = jsonl.Trim(scanner.Bytes())
+		if err := validateJob(cfg.Submit); err != nil {
 			line.finish(api.Job{}, err)
 			continue
 		}
 		line.id, line.doc = ids.next(), bytes.Clone(cfg.Doc)
-		checked <- line
+		valid <- line
 	}
-	const split = "jq -c '.[]' makes a line, and so a job, of each element"
-	switch tooLong := errors.Is(lines.Err(), bufio.ErrTooLong); {
-	case tooLong && list && jobs == 0:
-		return exitcode.Errorf(exitcode.Data, "%s is a JSON array of more than %d bytes: %s", name, jobLineMax, split)
+	const splitHint = "jq -c '.[]' makes a line, and so a job, of each element"
+	switch tooLong := errors.Is(scanner.Err(), bufio.ErrTooLong); {
+	case tooLong && isArray && jobs == 0:
+		return exitcode.Errorf(exitcode.Data, "%s is a JSON array of more than %d bytes: %s", name, maxJobLineBytes, splitHint)
 	case tooLong:
-		return exitcode.Errorf(exitcode.Data, "line %d has more than %d bytes", number+1, jobLineMax)
-	case list && jobs == 1:
-		warn(fmt.Sprintf("weir: warning: %s is one JSON array, and so one job: %s", name, split))
+		return exitcode.Errorf(exitcode.Data, "line %d has more than %d bytes", number+1, maxJobLineBytes)
+	case isArray && jobs == 1:
+		warn(fmt.Sprintf("weir: warning: %s is one JSON array, and so one job: %s", name, splitHint))
 	}
-	return lines.Err()
+	return scanner.Err()
 }

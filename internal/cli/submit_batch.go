@@ -15,91 +15,96 @@ import (
 )
 
 const (
-	// batchBytesMax is the limit of a request's body, less room for its brackets.
-	batchBytesMax = 2*api.DocBytesMax - 64
-	// batchPauseMin is the first pause when the pipeline is full. It doubles up to jobAgain.
-	batchPauseMin = 5 * time.Millisecond
-	stalledAfter  = 3 * time.Second
+	// maxBatchBytes is the size limit of a request body, minus some space for the enclosing JSON.
+	maxBatchBytes = 2*api.DocBytesMax - 64
+	// minBatchBackoff is the first delay when the pipeline is full. The delay doubles up to jobRetryDelay.
+	minBatchBackoff = 5 * time.Millisecond
+	// stallWarningDelay is how long the pipeline may accept no job before the user is warned.
+	stallWarningDelay = 3 * time.Second
 )
 
-// lineIDs makes the IDs of a file's jobs: 60 random bits and a counter. They are neighbours in the backlog's index, so an entry of the
-// log copies a few of its nodes, not one for each job.
-type lineIDs struct {
+// A jobIDGenerator produces the IDs for the jobs of a file: 60 random bits followed by a counter. Consecutive IDs are
+// adjacent in the copy-on-write index of the cluster's job backlog, so applying a batch copies only a few index nodes
+// instead of one for each job.
+type jobIDGenerator struct {
 	prefix string
 	count  uint16
 }
 
-func (ids *lineIDs) next() string {
-	if ids.count == 0 {
-		ids.prefix = api.NewJobID()[:12]
+func (g *jobIDGenerator) next() string {
+	if g.count == 0 {
+		g.prefix = api.NewJobID()[:12]
 	}
-	ids.count++
-	return fmt.Sprintf("%s%04x", ids.prefix, ids.count-1)
+	g.count++
+	return fmt.Sprintf("%s%04x", g.prefix, g.count-1)
 }
 
-// batcher submits the lines of a file. It makes one request at a time, which keeps their order.
-type batcher struct {
-	cfg   submitConfig
-	node  *jobNode
-	lines <-chan *jobLine
-	left  []*jobLine // taken from lines, and not accepted yet
+// A jobBatcher submits the lines of "weir submit -f" in batches. It has one request in flight at a time, which
+// preserves the order of the jobs. When the pipeline is full and accepts only a part of a batch, the jobBatcher backs
+// off and retries the rest in smaller batches.
+type jobBatcher struct {
+	cfg     submitConfig
+	client  *jobClient
+	lines   <-chan *lineJob
+	pending []*lineJob // received from lines, but not yet accepted by the cluster
 
-	stalled func() // is called while no line has been accepted for stalledAfter
+	onStall func() // called repeatedly once no line has been accepted for stallWarningDelay
 }
 
-// run submits lines until they or ctx end, or until one has an error that ends the command.
-func (b *batcher) run(ctx context.Context) {
-	most, pause := api.BatchJobsMax, batchPauseMin
-	var paused time.Duration // since a line was settled
-	for b.fill(most) {
-		tried, settled, err := b.send(ctx, most)
+// run submits lines until b.lines is closed, ctx is done, or a line fails with an error that ends the command.
+func (b *jobBatcher) run(ctx context.Context) {
+	batchSize, backoff := api.BatchJobsMax, minBatchBackoff
+	var stalledFor time.Duration // total backoff since a line was last accepted or rejected
+	for b.fillPending(batchSize) {
+		tried, settled, err := b.sendBatch(ctx, batchSize)
 		if settled > 0 {
-			paused = 0
+			stalledFor = 0
 		}
 		switch {
-		case isOlder(err):
-			b.runSingly(ctx)
+		case isOlderReleaseError(err):
+			b.runUnbatched(ctx)
 			return
 		case err != nil:
-			b.left[0].finish(api.Job{}, err)
+			b.pending[0].finish(api.Job{}, err)
 			return
 		case settled == tried:
-			most, pause = min(2*most, api.BatchJobsMax), batchPauseMin
+			batchSize, backoff = min(2*batchSize, api.BatchJobsMax), minBatchBackoff
 			continue
 		case settled == 0:
-			pause = min(2*pause, jobAgain)
-			paused += pause
+			backoff = min(2*backoff, jobRetryDelay)
+			stalledFor += backoff
 		}
-		if paused > stalledAfter {
-			b.stalled()
+		if stalledFor > stallWarningDelay {
+			b.onStall()
 		}
-		most = 2*settled + 1       // a full pipeline is not sent a thousand documents again and again
-		_ = wait.Sleep(ctx, pause) // the next request tells of the end of ctx
+		batchSize = 2*settled + 1    // Do not keep sending a thousand documents to a full pipeline.
+		_ = wait.Sleep(ctx, backoff) // If ctx is done, the next request fails.
 	}
 }
 
-// fill takes the lines that have been read, and reports whether there are any. It waits only for the first: a pipe may await its result.
-func (b *batcher) fill(most int) bool {
-	for len(b.left) == 0 || len(b.left) < most && len(b.lines) > 0 {
+// fillPending moves available lines to b.pending, up to batchSize, and reports whether there is work. It blocks only
+// for the first line, because the writer of a pipe may wait for that line's result before sending more.
+func (b *jobBatcher) fillPending(batchSize int) bool {
+	for len(b.pending) == 0 || len(b.pending) < batchSize && len(b.lines) > 0 {
 		line, more := <-b.lines
 		if !more {
 			return false
 		}
-		b.left = append(b.left, line)
+		b.pending = append(b.pending, line)
 	}
 	return true
 }
 
-// next returns the first lines that fit into a request.
-func (b *batcher) next(most int) (batch api.JobBatch, err error) {
+// nextBatch builds a request from the first pending lines, limited by batchSize and maxBatchBytes.
+func (b *jobBatcher) nextBatch(batchSize int) (batch api.JobBatch, err error) {
 	job := api.BatchJob{
 		Timeout: api.Duration{Duration: b.cfg.Timeout}, Callback: b.cfg.Callback, AllowPartial: b.cfg.AllowPartial,
-		Delay: api.Duration{Duration: b.cfg.Delay}, At: b.cfg.At, Priority: b.cfg.Priority, ID: b.left[0].id,
+		Delay: api.Duration{Duration: b.cfg.Delay}, At: b.cfg.At, Priority: b.cfg.Priority, ID: b.pending[0].id,
 	}
 	options, err := json.Marshal(job)
 	size := 0
-	for _, line := range b.left[:min(most, len(b.left))] {
-		if size += len(options) + len(line.doc); size > batchBytesMax {
+	for _, line := range b.pending[:min(batchSize, len(b.pending))] {
+		if size += len(options) + len(line.doc); size > maxBatchBytes {
 			break
 		}
 		job.ID, job.Doc = line.id, line.doc
@@ -108,45 +113,46 @@ func (b *batcher) next(most int) (batch api.JobBatch, err error) {
 	return batch, err
 }
 
-// send makes one request. The lines that are neither accepted nor bad stay in left, and an error is that of the first of them.
-func (b *batcher) send(ctx context.Context, most int) (tried, settled int, err error) {
-	batch, err := b.next(most)
+// sendBatch submits one batch. It returns how many lines it tried, and how many of them are settled, that is, accepted
+// or rejected as invalid. The others stay in b.pending, and a returned error applies to the first of those.
+func (b *jobBatcher) sendBatch(ctx context.Context, batchSize int) (tried, settled int, err error) {
+	batch, err := b.nextBatch(batchSize)
 	if err != nil {
 		return 0, 0, err
 	}
-	var answer api.JobOutcomes
+	var resp api.JobOutcomes
 	route := api.Path("POST /v1/pipelines/%s/jobs/batch?keep=%s", b.cfg.Pipeline, fmt.Sprint(b.cfg.wait))
-	err = jobCall(b.node.persist).withRandomIDs(ctx, route, batch, &answer)
+	err = jobRequestFunc(b.client.callWithRetry).withRandomIDs(ctx, route, batch, &resp)
 	if err != nil {
 		return 0, 0, err
 	}
 	tried = len(batch.Jobs)
-	if len(answer.Outcomes) != tried || slices.Contains(answer.Outcomes, api.JobOutcome{}) {
+	if len(resp.Outcomes) != tried || slices.Contains(resp.Outcomes, api.JobOutcome{}) {
 		return 0, 0, errors.New("not a weir node's answer: it lacks the outcome of a job")
 	}
-	var again []*jobLine
-	for i, outcome := range answer.Outcomes {
-		line := b.left[i]
+	var retry []*lineJob
+	for i, outcome := range resp.Outcomes {
+		line := b.pending[i]
 		if outcome.Job != nil {
-			b.accept(ctx, line, *outcome.Job)
+			b.handleAccepted(ctx, line, *outcome.Job)
 			continue
 		}
-		refused := &api.Error{Status: outcome.Error.Status, Exit: outcome.Error.Exit, Text: outcome.Error.Detail}
-		if refused.Exit == exitcode.Data {
-			line.finish(api.Job{}, refused)
+		apiErr := &api.Error{Status: outcome.Error.Status, Exit: outcome.Error.Exit, Text: outcome.Error.Detail}
+		if apiErr.Exit == exitcode.Data {
+			line.finish(api.Job{}, apiErr)
 			continue
 		}
-		if len(again) == 0 && !refused.Temporary() {
-			err = refused
+		if len(retry) == 0 && !apiErr.Temporary() {
+			err = apiErr
 		}
-		again = append(again, line)
+		retry = append(retry, line)
 	}
-	b.left = append(again, b.left[tried:]...)
-	return tried, tried - len(again), err
+	b.pending = append(retry, b.pending[tried:]...)
+	return tried, tried - len(retry), err
 }
 
-// accept finishes a line whose job the cluster has, at once or when the job ends.
-func (b *batcher) accept(ctx context.Context, line *jobLine, job api.Job) {
+// handleAccepted completes a line whose job the cluster has accepted: immediately or, with --wait, when the job ends.
+func (b *jobBatcher) handleAccepted(ctx context.Context, line *lineJob, job api.Job) {
 	if b.cfg.asJSON {
 		job.Doc = jsonl.FixUnicode(line.doc)
 	}
@@ -154,27 +160,30 @@ func (b *batcher) accept(ctx context.Context, line *jobLine, job api.Job) {
 		line.finish(job, nil)
 		return
 	}
-	if b.cfg.Delay > 0 { // Later lines are submitted only as these end, and must not wait for the delay once more.
+	// Later lines are submitted only as earlier ones finish. Fix the start time, so that they do not wait out the delay
+	// again.
+	if b.cfg.Delay > 0 {
 		b.cfg.Delay, b.cfg.At = 0, time.UnixMilli(job.AtMS)
 	}
-	go func() { line.finish(b.node.await(ctx, job)) }() // ended by ctx or the end of the job
+	go func() { line.finish(b.client.waitForJob(ctx, job)) }() // exits when the job ends or ctx is done
 }
 
-// runSingly is run for a node of an earlier release. It makes a request for each line, many at once.
-func (b *batcher) runSingly(ctx context.Context) {
-	calls := make(chan struct{}, jobsInFlight) // a semaphore
-	for ; b.fill(1); b.left = b.left[1:] {
-		line, one := b.left[0], b.cfg
-		one.ID, one.Doc = line.id, line.doc
-		one.RandomID = true
-		calls <- struct{}{}
-		go func() { // ended by ctx or the end of the job
-			job, err := one.submit(ctx, b.node.persist)
-			if err == nil && one.wait {
-				job, err = b.node.await(ctx, job)
+// runUnbatched replaces run for a node of an older release, which does not accept batches. It sends one request per
+// line, many of them concurrently.
+func (b *jobBatcher) runUnbatched(ctx context.Context) {
+	sem := make(chan struct{}, maxConcurrentJobCalls)
+	for ; b.fillPending(1); b.pending = b.pending[1:] {
+		line, cfg := b.pending[0], b.cfg
+		cfg.ID, cfg.Doc = line.id, line.doc
+		cfg.RandomID = true
+		sem <- struct{}{}
+		go func() { // exits when the job ends or ctx is done
+			job, err := cfg.submitJob(ctx, b.client.callWithRetry)
+			if err == nil && cfg.wait {
+				job, err = b.client.waitForJob(ctx, job)
 			}
 			line.finish(job, err)
-			<-calls
+			<-sem
 		}()
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"weir/node/api"
 )
 
-// submitFile submits the lines of a text to a server, and returns the output.
-func submitFile(t *testing.T, job api.Submit, text string, serve http.HandlerFunc) (string, error) {
+// submitToFakeNode submits the lines of text to a server that uses the handler serve, and returns the command's output.
+func submitToFakeNode(t *testing.T, job api.Submit, text string, serve http.HandlerFunc) (string, error) {
 	server := httptest.NewServer(serve)
 	defer server.Close()
 	job.Pipeline = "p"
@@ -30,43 +30,44 @@ func submitFile(t *testing.T, job api.Submit, text string, serve http.HandlerFun
 	cmd, out := new(cobra.Command), new(strings.Builder)
 	cmd.SetContext(t.Context())
 	cmd.SetOut(out)
-	err := cfg.submitLines(cmd)
+	err := cfg.submitFile(cmd)
 	return out.String(), err
 }
 
-// A file arrives once and in order, in requests that fit, though the pipeline is often full.
+// TestBatchesKeepTheirOrder checks that the lines of a file arrive exactly once, in order, and in requests within the
+// size limit, although the pipeline is often full.
 func TestBatchesKeepTheirOrder(t *testing.T) {
-	draw := rand.New(rand.NewPCG(1, 0))
+	rng := rand.New(rand.NewPCG(1, 0))
 	var file, arrived strings.Builder
 	for n := range 100 {
-		fmt.Fprintf(&file, "\"%02d%s\"\n", n, strings.Repeat("<", (api.DocBytesMax-4)>>draw.IntN(12)))
+		fmt.Fprintf(&file, "\"%02d%s\"\n", n, strings.Repeat("<", (api.DocBytesMax-4)>>rng.IntN(12)))
 	}
 	var mu sync.Mutex
-	out, err := submitFile(t, api.Submit{}, file.String(), func(w http.ResponseWriter, r *http.Request) {
+	out, err := submitToFakeNode(t, api.Submit{}, file.String(), func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
 		var batch api.JobBatch
 		if err := json.NewDecoder(io.LimitReader(r.Body, 2*api.DocBytesMax)).Decode(&batch); err != nil {
 			t.Error(err)
 		}
-		var answer api.JobOutcomes
-		room := draw.IntN(12)
+		var resp api.JobOutcomes
+		capacity := rng.IntN(12)
 		for i, job := range batch.Jobs {
 			outcome := api.OutcomeOf(api.Job{}, api.ErrBusy)
-			if i < room {
+			if i < capacity {
 				fmt.Fprintf(&arrived, "%s\n", job.Doc)
 				outcome = api.OutcomeOf(api.Job{State: "done", Result: job.Doc}, nil)
 			}
-			answer.Outcomes = append(answer.Outcomes, outcome)
+			resp.Outcomes = append(resp.Outcomes, outcome)
 		}
-		_ = writeJSON(w, answer, false) // the client would tell
+		_ = writeJSON(w, resp, false) // The client would report a failure.
 	})
 	if err != nil || out != file.String() || arrived.String() != out {
 		t.Errorf("%v: of %d bytes, %d arrived and %d came back, or in another order", err, file.Len(), arrived.Len(), len(out))
 	}
 }
 
-// The server refuses in the words of 0.3.0.
+// TestSubmitFileToAnOlderNode uses a server that rejects requests with the messages of release 0.3.0.
 func TestSubmitFileToAnOlderNode(t *testing.T) {
 	older := func(w http.ResponseWriter, r *http.Request) {
 		doc, _ := io.ReadAll(r.Body)
@@ -79,16 +80,16 @@ func TestSubmitFileToAnOlderNode(t *testing.T) {
 			fmt.Fprintf(w, `{"state":"done","result":%s}`, doc)
 		}
 	}
-	if out, err := submitFile(t, api.Submit{}, "1\n2\n", older); err != nil || out != "1\n2\n" {
+	if out, err := submitToFakeNode(t, api.Submit{}, "1\n2\n", older); err != nil || out != "1\n2\n" {
 		t.Errorf("%v: %q", err, out)
 	}
-	if out, err := submitFile(t, api.Submit{Priority: 1}, "1\n2\n", older); out != "" || !strings.Contains(fmt.Sprint(err), "need release 0.4.0") {
+	if out, err := submitToFakeNode(t, api.Submit{Priority: 1}, "1\n2\n", older); out != "" || !strings.Contains(fmt.Sprint(err), "need release 0.4.0") {
 		t.Errorf("%v: %q", err, out)
 	}
 }
 
-func TestLineIDsOutlastTheirCounter(t *testing.T) {
-	var ids lineIDs
+func TestJobIDsStayUniqueAfterWraparound(t *testing.T) {
+	var ids jobIDGenerator
 	seen := make(map[string]bool)
 	for range 70_000 {
 		seen[ids.next()] = true

@@ -22,21 +22,22 @@ import (
 	"weir/node/spec"
 )
 
-// surface is what users' programs may depend on, a line for each thing.
-type surface map[string]bool
+// A publicSurface is the set of everything that users' programs may depend on, with one line of text for each item.
+type publicSurface map[string]bool
 
-func (s surface) add(words ...string) { s[strings.Join(words, " ")] = true }
+func (s publicSurface) add(words ...string) { s[strings.Join(words, " ")] = true }
 
-// TestSurface holds the verbs, flags, file keys, JSON fields, routes and exported names against testdata/surface.txt.
-// -update adds what is new to that list, and never removes anything. .ci/api compares the Go API in depth.
+// TestSurface guards backward compatibility. It compares the subcommands, flags, pipeline file keys, JSON fields,
+// routes and exported names with testdata/surface.txt. -update adds new items to that list, but never removes any.
+// .ci/api compares the Go API in more depth.
 func TestSurface(t *testing.T) {
 	tier.Slow(t)
-	now := surface{}
-	now.addVerb(newRoot())
-	now.addKeys(t, nil, spec.Schema())
-	for _, f := range sources(t) {
-		if !f.test && !strings.HasPrefix(f.room, "examples/") {
-			now.addFile(t, f)
+	current := publicSurface{}
+	current.addCommand(newTestRootCommand())
+	current.addKeys(t, nil, spec.Schema())
+	for _, f := range readModuleSources(t) {
+		if !f.isTest && !strings.HasPrefix(f.pkg, "examples/") {
+			current.addFile(t, f)
 		}
 	}
 	path := filepath.Join("testdata", "surface.txt")
@@ -44,17 +45,17 @@ func TestSurface(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	listed := surface{}
+	listed := publicSurface{}
 	for line := range strings.Lines(string(text)) {
 		listed.add(strings.TrimSpace(line))
 	}
-	listed.followRenames(now)
+	listed.followRenames(current)
 	for line := range listed {
-		if !now[line] {
+		if !current[line] {
 			t.Errorf("%q is gone, and users' programs may depend on it: deprecate and forward it", line)
 		}
 	}
-	for line := range now {
+	for line := range current {
 		if !listed[line] && !*update {
 			t.Errorf("%q is new: go test ./internal/cli -run TestSurface -update", line)
 		}
@@ -67,11 +68,11 @@ func TestSurface(t *testing.T) {
 	}
 }
 
-// followRenames moves fields to the new name of the declaration that holds them, which users never see.
-// A holder counts as renamed if all the fields that it has lost are new in one other holder.
-func (s surface) followRenames(now surface) {
-	gained := now.fieldsNotIn(s)
-	for from, lost := range s.fieldsNotIn(now) {
+// followRenames updates the list when a declaration with tagged fields has been renamed, since users never see its
+// name. A declaration counts as renamed if all the fields that it has lost are new in one other declaration.
+func (s publicSurface) followRenames(current publicSurface) {
+	gained := current.fieldsNotIn(s)
+	for from, lost := range s.fieldsNotIn(current) {
 		var matches []fieldHolder
 		for to, fields := range gained {
 			if to.kind == from.kind && !slices.ContainsFunc(lost, func(f string) bool { return !slices.Contains(fields, f) }) {
@@ -81,7 +82,7 @@ func (s surface) followRenames(now surface) {
 		if len(matches) == 0 {
 			continue
 		}
-		// Several holders may have had one name, so a field moves along even if the old name still has it.
+		// Several declarations may have shared a name, so a field is copied even if the old name still has it.
 		for _, to := range matches {
 			for _, field := range gained[to] {
 				if s[from.line(field)] {
@@ -95,13 +96,13 @@ func (s surface) followRenames(now surface) {
 	}
 }
 
-// fieldHolder is a declaration with fields of one of the fieldKinds.
+// A fieldHolder is a declaration that has fields with a struct tag of one of fieldKinds.
 type fieldHolder struct{ kind, name string }
 
 func (h fieldHolder) line(field string) string { return h.kind + " " + h.name + " " + field }
 
-// fieldsNotIn returns the fields that s has and other lacks.
-func (s surface) fieldsNotIn(other surface) map[fieldHolder][]string {
+// fieldsNotIn returns the fields that are in s but not in other.
+func (s publicSurface) fieldsNotIn(other publicSurface) map[fieldHolder][]string {
 	fields := map[fieldHolder][]string{}
 	for line := range s {
 		if words := strings.Fields(line); !other[line] && len(words) == 3 && slices.Contains(fieldKinds, words[0]) {
@@ -113,15 +114,15 @@ func (s surface) fieldsNotIn(other surface) map[fieldHolder][]string {
 }
 
 func TestSurfaceRenames(t *testing.T) {
-	parse := func(lines string) surface {
-		s := surface{}
+	parse := func(lines string) publicSurface {
+		s := publicSurface{}
 		for line := range strings.SplitSeq(lines, ", ") {
 			s.add(line)
 		}
 		return s
 	}
 	const before = "json a x, json a y, json b x"
-	for now, same := range map[string]bool{
+	for current, same := range map[string]bool{
 		"json c x, json c y, json b x":           true,
 		"json c x, json c y, json a x, json b x": true,
 		"json c x, json b x":                     false,
@@ -130,17 +131,17 @@ func TestSurfaceRenames(t *testing.T) {
 		"query c x, query c y, json b x":         false,
 	} {
 		listed := parse(before)
-		listed.followRenames(parse(now))
-		if maps.Equal(listed, parse(now)) != same {
-			t.Errorf("from %q to %q: the list becomes %v", before, now, listed)
+		listed.followRenames(parse(current))
+		if maps.Equal(listed, parse(current)) != same {
+			t.Errorf("from %q to %q: the list becomes %v", before, current, listed)
 		}
 	}
 }
 
-// addKeys adds the keys of a JSON Schema as paths, such as roles.*.tap.kafka.topic. A * stands for a name that the user chooses.
-func (s surface) addKeys(t *testing.T, path []string, text json.RawMessage) {
+// addKeys adds the keys of a JSON Schema as paths, such as roles.*.tap.kafka.topic. A * stands for a user-chosen name.
+func (s publicSurface) addKeys(t *testing.T, path []string, text json.RawMessage) {
 	if !strings.HasPrefix(string(text), "{") {
-		return // The schema is absent, or a boolean.
+		return // The schema is absent or a boolean.
 	}
 	var schema struct {
 		Properties, PatternProperties map[string]json.RawMessage
@@ -163,7 +164,7 @@ func (s surface) addKeys(t *testing.T, path []string, text json.RawMessage) {
 	}
 }
 
-func (s surface) addVerb(cmd *cobra.Command) {
+func (s publicSurface) addCommand(cmd *cobra.Command) {
 	s.add("verb", cmd.CommandPath())
 	for _, alias := range cmd.Aliases {
 		s.add("verb", cmd.Parent().CommandPath(), alias)
@@ -177,21 +178,22 @@ func (s surface) addVerb(cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(addFlag)
 	cmd.InheritedFlags().VisitAll(addFlag)
 	for _, sub := range cmd.Commands() {
-		s.addVerb(sub)
+		s.addCommand(sub)
 	}
 }
 
-// addFile reads the rest from a source file. Fields are listed with the declaration that holds them.
-func (s surface) addFile(t *testing.T, f source) {
-	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, f.path), nil, parser.SkipObjectResolution)
+// addFile adds the exported names, tagged fields and routes of a source file. Each field is listed with the declaration
+// that contains it.
+func (s publicSurface) addFile(t *testing.T, f sourceFile) {
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(repoRoot, f.path), nil, parser.SkipObjectResolution)
 	if err != nil {
 		t.Fatal(err)
 	}
 	declared := func(name *ast.Ident, n ast.Node, topLevel bool) {
-		if topLevel && name.IsExported() && !strings.Contains(f.room, "internal") {
-			s.add("go", f.room, name.Name)
+		if topLevel && name.IsExported() && !strings.Contains(f.pkg, "internal") {
+			s.add("go", f.pkg, name.Name)
 		}
-		ast.Inspect(n, func(n ast.Node) bool { s.addNode(f.room, name.Name, n); return true })
+		ast.Inspect(n, func(n ast.Node) bool { s.addNode(f.pkg, name.Name, n); return true })
 	}
 	for _, d := range file.Decls {
 		switch d := d.(type) {
@@ -216,28 +218,28 @@ var (
 	// fieldKinds are the struct tags that name a field for users.
 	fieldKinds   = []string{"json", "query", "header"}
 	routePattern = regexp.MustCompile(`^(GET|POST|PUT|PATCH|DELETE) /[^%? ]*$`)
-	// routeClients ask routes and serve none.
+	// routeClients are the functions that request routes rather than serve them.
 	routeClients = []string{"Get", "AtEnd"}
 )
 
-func (s surface) addNode(room, holder string, n ast.Node) {
+func (s publicSurface) addNode(pkg, holder string, n ast.Node) {
 	switch n := n.(type) {
 	case *ast.Field:
-		tags := reflect.StructTag(literal(n.Tag))
+		tags := reflect.StructTag(stringLiteral(n.Tag))
 		for _, kind := range fieldKinds {
 			if name, _, _ := strings.Cut(tags.Get(kind), ","); name != "" && name != "-" {
 				s.add(kind, holder, name)
 			}
 		}
 	case *ast.BasicLit:
-		if route := literal(n); routePattern.MatchString(route) && room != "internal/cli" && !slices.Contains(routeClients, holder) {
+		if route := stringLiteral(n); routePattern.MatchString(route) && pkg != "internal/cli" && !slices.Contains(routeClients, holder) {
 			s.add("route", route)
 		}
 	}
 }
 
-// literal is the text of a string literal, and empty for anything else.
-func literal(n ast.Node) string {
+// stringLiteral returns the value of n if it is a string literal, and "" otherwise.
+func stringLiteral(n ast.Node) string {
 	lit, _ := n.(*ast.BasicLit)
 	if lit == nil {
 		return ""

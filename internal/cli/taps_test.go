@@ -16,20 +16,20 @@ import (
 	"weir/node/servertest"
 )
 
-// redisAway is how long TestRedisTap stops the server.
-var redisAway = flag.Duration("redis-away", tier.Size(2*time.Second, 20*time.Second), "how long the Redis that a tap reads is stopped")
+// redisDowntime is how long TestRedisTap keeps the server down.
+var redisDowntime = flag.Duration("redis-away", tier.Size(2*time.Second, 20*time.Second), "how long the Redis that a tap reads is stopped")
 
-// complete waits until n numbers are in the file of the sink, and fails if one is there twice.
-func (h *hand) complete(n int) {
-	h.t.Helper()
-	h.waitFor(fmt.Sprint(n, " lines"), func() bool {
-		_, err := os.Stat(h.path("out.txt"))
-		return err == nil && len(numbersIn(h.t, h.path("out.txt"))) >= n
+// awaitLines waits until the sink's file has n distinct numbers, and fails if it has a duplicate.
+func (tc *testCluster) awaitLines(n int) {
+	tc.t.Helper()
+	tc.waitFor(fmt.Sprint(n, " lines"), func() bool {
+		_, err := os.Stat(tc.path("out.txt"))
+		return err == nil && len(countLineNumbers(tc.t, tc.path("out.txt"))) >= n
 	})
-	checkOnce(h.t, h)
+	checkNoDuplicates(tc.t, tc)
 }
 
-const followed = `
+const followPipeline = `
 pipeline: followed
 graph: in -> out
 roles:
@@ -37,14 +37,14 @@ roles:
   out: {sink: {file: out.txt}}
 `
 
-// TestFollowedLogIsRotated writes a log that is renamed, or copied and truncated, again and again, while
-// the node that follows it is killed and started again: each line arrives once.
+// TestFollowedLogIsRotated repeatedly rotates a log, by renaming and by copy-and-truncate, while it kills and restarts
+// the node that tails the log. Each line must arrive exactly once.
 func TestFollowedLogIsRotated(t *testing.T) {
 	tier.In(t, tier.E2E)
 	const lines = 50
 	const script = "settle copy settle kill copy start rename settle rename copy settle kill rename write copy rename start settle copy copy kill write rename start"
-	h := newHand(t, followed, "v1", "in=in", "out=out")
-	log, total := h.path("app.log"), 0
+	tc := newTestCluster(t, followPipeline, "v1", "in=in", "out=out")
+	log, total := tc.path("app.log"), 0
 	check := func(err error) {
 		if err != nil {
 			t.Fatal(err)
@@ -59,16 +59,16 @@ func TestFollowedLogIsRotated(t *testing.T) {
 			total++
 		}
 		check(f.Close())
-		time.Sleep(10 * time.Millisecond) // two ticks of the clock that files are dated by
+		time.Sleep(10 * time.Millisecond) // two ticks of the clock that timestamps files
 	}
-	for _, n := range h.nodes {
+	for _, n := range tc.nodes {
 		n.start()
 	}
 	for i, step := range strings.Fields(script) {
 		writeMore()
 		switch rotated := fmt.Sprintf("%s.%d", log, i); step {
 		case "settle":
-			h.complete(total)
+			tc.awaitLines(total)
 		case "rename":
 			check(os.Rename(log, rotated))
 		case "copy":
@@ -77,44 +77,44 @@ func TestFollowedLogIsRotated(t *testing.T) {
 			check(os.WriteFile(rotated, text, 0o600))
 			check(os.Truncate(log, 0))
 		case "kill":
-			h.kill(h.place("in"))
+			tc.kill(tc.node("in"))
 		case "start":
-			h.place("in").start()
+			tc.node("in").start()
 		}
 	}
-	h.complete(total)
+	tc.awaitLines(total)
 }
 
-// TestFileIsReplacedWhileDown has a node read a file, killed, find a shorter one in its place: all of that
-// is read, as a new generation, and a log line says why.
+// TestFileIsReplacedWhileDown kills a tap's node and replaces its file with a shorter one. The restarted tap must read
+// the entire new file as a new generation, and log why.
 func TestFileIsReplacedWhileDown(t *testing.T) {
 	tier.In(t, tier.E2E)
-	h := newHand(t, copied, "v1", "in=in", "work=work", "out=out")
-	writeNumbers(t, h.path("in.txt"), 100_000)
-	for _, n := range h.nodes {
+	tc := newTestCluster(t, copyPipeline, "v1", "in=in", "work=work", "out=out")
+	writeNumbers(t, tc.path("in.txt"), 100_000)
+	for _, n := range tc.nodes {
 		n.start()
 	}
-	h.flowing()
-	in := h.place("in")
-	h.awaitCheckpoint(3000)
-	h.kill(in)
-	if err := os.WriteFile(h.path("in.txt"), []byte("1000001 is new\n1000002 is new\n"), 0o600); err != nil {
+	tc.awaitOutput()
+	in := tc.node("in")
+	tc.awaitCheckpoint(3000)
+	tc.kill(in)
+	if err := os.WriteFile(tc.path("in.txt"), []byte("1000001 is new\n1000002 is new\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	in.start()
-	h.until("the end of the run", runEnded)
-	counts := numbersIn(t, h.path("out.txt"))
+	tc.awaitStatus("the end of the run", isFinished)
+	counts := countLineNumbers(t, tc.path("out.txt"))
 	if counts["1000001"] != 1 || counts["1000002"] != 1 || len(counts) >= 100_000 {
 		t.Errorf("%d lines, of the new ones %d and %d", len(counts), counts["1000001"], counts["1000002"])
 	}
-	checkOnce(t, h)
-	said := regexp.MustCompile(`what was not acked is read anew.*in\.txt (is another file than|has 30 bytes, and)`)
-	if log := in.log(); !said.MatchString(log) {
-		t.Errorf("it does not say %q:\n%s", said, log)
+	checkNoDuplicates(t, tc)
+	pattern := regexp.MustCompile(`what was not acked is read anew.*in\.txt (is another file than|has 30 bytes, and)`)
+	if log := in.logTail(); !pattern.MatchString(log) {
+		t.Errorf("it does not say %q:\n%s", pattern, log)
 	}
 }
 
-const entriesOf = `
+const redisTapPipeline = `
 pipeline: entries
 graph: in -> out
 roles:
@@ -122,28 +122,28 @@ roles:
   out: {sink: {file: out.txt}}
 `
 
-// TestRedisTap kills the server, and a node that reads from it, while a stream is written: each entry
-// arrives once.
+// TestRedisTap kills the Redis server and the nodes that read from it, while a stream is being written. Each entry must
+// arrive exactly once.
 func TestRedisTap(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	server := servertest.Redis(t)
-	h := newHand(t, fmt.Sprintf(entriesOf, server.URL()), "v1", "a=in", "b=in", "out=out")
-	for _, n := range h.nodes {
+	tc := newTestCluster(t, fmt.Sprintf(redisTapPipeline, server.URL()), "v1", "a=in", "b=in", "out=out")
+	for _, n := range tc.nodes {
 		n.start()
 	}
 	total := 0
 	add := func(n int) {
 		t.Helper()
 		var c net.Conn
-		for deadline := time.Now().Add(patience); ; {
+		for deadline := time.Now().Add(testWaitTimeout); ; {
 			var err error
-			if c, err = net.Dial("tcp", server.Addr); err == nil && pong(c) {
+			if c, err = net.Dial("tcp", server.Addr); err == nil && pingRedis(c) {
 				break
 			}
 			if time.Now().After(deadline) {
 				t.Fatal("redis does not answer: ", err)
 			}
-			time.Sleep(20 * time.Millisecond) // between two tries
+			time.Sleep(20 * time.Millisecond) // retry delay
 		}
 		defer c.Close()
 		for range n {
@@ -151,46 +151,46 @@ func TestRedisTap(t *testing.T) {
 			if _, err := fmt.Fprintf(c, "*5\r\n$4\r\nXADD\r\n$7\r\nnumbers\r\n$1\r\n*\r\n$4\r\nbody\r\n$%d\r\n%s\r\n", len(body), body); err != nil {
 				t.Fatal(err)
 			}
-			if answer := make([]byte, 64); answered(c, answer) != '$' {
-				t.Fatalf("redis answers %q", answer)
+			if buf := make([]byte, 64); readReplyType(c, buf) != '$' {
+				t.Fatalf("redis answers %q", buf)
 			}
 			total++
 		}
 	}
 	add(500)
-	h.complete(total)
+	tc.awaitLines(total)
 	add(500)
 	server.Kill()
-	time.Sleep(*redisAway) // it is away
+	time.Sleep(*redisDowntime) // downtime
 	server.Start()
 	add(500)
-	h.complete(total)
+	tc.awaitLines(total)
 	for _, name := range []string{"a", "b"} {
 		add(200)
-		h.kill(h.place(name))
+		tc.kill(tc.node(name))
 		add(200)
-		h.place(name).start()
-		h.complete(total)
+		tc.node(name).start()
+		tc.awaitLines(total)
 	}
 }
 
-// answered reads one answer and returns its first byte.
-func answered(c net.Conn, answer []byte) byte {
+// readReplyType reads one Redis reply into buf and returns its first byte, which indicates its type.
+func readReplyType(c net.Conn, buf []byte) byte {
 	_ = c.SetReadDeadline(time.Now().Add(10 * time.Second))
-	n, _ := c.Read(answer)
+	n, _ := c.Read(buf)
 	if n == 0 {
 		return 0
 	}
-	return answer[0]
+	return buf[0]
 }
 
-// pong reports whether the server is there and has loaded what it had.
-func pong(c net.Conn) bool {
+// pingRedis reports whether the server is up and has loaded its data.
+func pingRedis(c net.Conn) bool {
 	_, _ = c.Write([]byte("PING\r\n"))
-	return answered(c, make([]byte, 64)) == '+'
+	return readReplyType(c, make([]byte, 64)) == '+'
 }
 
-const posted = `
+const httpTapPipeline = `
 pipeline: posted
 graph: in -> work -> out
 roles:
@@ -199,22 +199,22 @@ roles:
   out:  {sink: {file: out.txt}}
 `
 
-// TestHTTPTap posts numbers, each until it is answered 200, while all nodes that hold records are killed at
-// once: what was answered 200 is in the file.
+// TestHTTPTap posts numbers, retrying each until it gets a 200, while all nodes that hold records are killed together.
+// Every number that got a 200 must be in the output.
 func TestHTTPTap(t *testing.T) {
 	tier.In(t, tier.E2E)
 	addr := servertest.FreeAddr()
-	h := newHand(t, fmt.Sprintf(posted, addr), "v1", "in=in", "work=work", "out=out")
-	for _, n := range h.nodes {
+	tc := newTestCluster(t, fmt.Sprintf(httpTapPipeline, addr), "v1", "in=in", "work=work", "out=out")
+	for _, n := range tc.nodes {
 		n.start()
 	}
 	const clients, each = 8, 250
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testWaitTimeout)
 	var wg sync.WaitGroup
 	for c := range clients {
-		wg.Go(func() { // ended by its last answer, or the deadline
+		wg.Go(func() { // exits after its last response, or at the deadline
 			for i := range each {
-				for status := 0; status != http.StatusOK; time.Sleep(5 * time.Millisecond) { // before it asks again
+				for status := 0; status != http.StatusOK; time.Sleep(5 * time.Millisecond) { // retry delay
 					if time.Now().After(deadline) {
 						t.Errorf("client %d: no 200 for request %d", c, i)
 						return
@@ -228,16 +228,16 @@ func TestHTTPTap(t *testing.T) {
 			}
 		})
 	}
-	h.flowing()
-	held := []*started{h.place("in"), h.place("work"), h.place("out")}
-	h.kill(held[2])         // so that there are some
-	time.Sleep(time.Second) // in which they fill their windows
-	h.kill(held...)
+	tc.awaitOutput()
+	held := []*testNode{tc.node("in"), tc.node("work"), tc.node("out")}
+	tc.kill(held[2])        // Kill the sink first, so that records accumulate.
+	time.Sleep(time.Second) // Let the links fill their windows.
+	tc.kill(held...)
 	for _, n := range held {
 		n.start()
 	}
 	wg.Wait()
-	if n := len(numbersIn(t, h.path("out.txt"))); n != clients*each {
+	if n := len(countLineNumbers(t, tc.path("out.txt"))); n != clients*each {
 		t.Errorf("%d of %d that were answered 200 are in the file", n, clients*each)
 	}
 }

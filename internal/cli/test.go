@@ -23,23 +23,26 @@ import (
 	"weir/node"
 )
 
-// caseTimeout is how long a case may take by default. A sample takes seconds, also through a program that is slow to start.
-const caseTimeout = 30 * time.Second
+// defaultCaseTimeout is the default time limit of a test case. Sample input takes only seconds, even through a program
+// that is slow to start.
+const defaultCaseTimeout = 30 * time.Second
 
-// testConfig is what `test` was asked to do.
+// testConfig holds the flags of "weir test".
 type testConfig struct {
 	testcases.Runner
 	Set   map[string]string
 	JUnit string
 }
 
-// loadedCase is a case with its pipeline.
+// A loadedCase is a test case together with the pipeline file that it tests.
 type loadedCase struct {
 	testcases.Case
 	file *pipefile.File
 }
 
-func newTest(funcs node.Funcs) *cobra.Command {
+// newTestCommand returns "weir test", which runs the test cases that users write for their pipeline files. The embedded
+// testcases.Runner executes each case; this file finds the cases and reports the results.
+func newTestCommand(funcs node.Funcs) *cobra.Command {
 	cfg := testConfig{Runner: testcases.Runner{Funcs: funcs}}
 	level := slog.LevelError
 	cmd := &cobra.Command{
@@ -54,12 +57,12 @@ file. A failure prints a diff and exits 1.`,
 		ValidArgsFunction: completeFile,
 	}
 	flags := cmd.Flags()
-	cfg.Set = addSet(flags)
+	cfg.Set = addSetFlag(flags)
 	flags.BoolVar(&cfg.Update, "update", false, "write the expected files from what the pipeline gives")
 	flags.StringVar(&cfg.JUnit, "junit", "", "also write a JUnit XML report to `FILE`")
-	flags.DurationVar(&cfg.Timeout, "timeout", caseTimeout, "fail a case that takes longer than this `TIME`")
-	addLogLevel(cmd, &level)
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	flags.DurationVar(&cfg.Timeout, "timeout", defaultCaseTimeout, "fail a case that takes longer than this `TIME`")
+	addLogFlags(cmd, &level)
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		switch ext := filepath.Ext(cfg.JUnit); {
 		case cfg.Timeout <= 0:
 			return exitcode.Errorf(exitcode.Usage, "--timeout must be above 0, as in 2m")
@@ -68,28 +71,29 @@ file. A failure prints a diff and exits 1.`,
 		case len(args) == 0:
 			args = []string{"."}
 		}
-		cfg.Log = slog.New(logHandler(terminal.NewConsole(cmd.ErrOrStderr()), level))
-		all, err := cfg.load(args, cmd.ErrOrStderr())
-		if err != nil { // The report of an earlier run must not stand for this one.
-			return cmp.Or(err, cfg.writeReport([]testcases.Result{{File: "weir test", Name: "read the tests", Failures: []string{err.Error()}}}))
+		cfg.Log = slog.New(newLogHandler(terminal.NewConsole(cmd.ErrOrStderr()), level))
+		all, err := cfg.loadCases(args, cmd.ErrOrStderr())
+		if err != nil { // Overwrite the report of an earlier run, so that it is not mistaken for this one's.
+			return cmp.Or(err, cfg.writeJUnitReport([]testcases.Result{{File: "weir test", Name: "read the tests", Failures: []string{err.Error()}}}))
 		}
 		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
-		results, err := cfg.runAll(ctx, all, cmd.OutOrStdout())
-		return cmp.Or(cfg.writeReport(results), err)
+		results, err := cfg.runCases(ctx, all, cmd.OutOrStdout())
+		return cmp.Or(cfg.writeJUnitReport(results), err)
 	})
 	return cmd
 }
 
-// load reads and checks all cases, so that none runs if one is wrong.
-func (cfg *testConfig) load(args []string, stderr io.Writer) (all []loadedCase, err error) {
+// loadCases loads and validates all cases in the files and directories of args, so that none runs if any is invalid.
+func (cfg *testConfig) loadCases(args []string, stderr io.Writer) (all []loadedCase, err error) {
 	paths, err := testcases.Find(args)
 	if err != nil {
 		return nil, err
 	}
 	for _, path := range paths {
 		set := maps.Clone(cfg.Set)
-		maps.DeleteFunc(set, func(name, _ string) bool { // A file refuses a variable that it does not use, but another may use it.
+		// A file rejects variables that it does not use, so withhold those that are meant for another file.
+		maps.DeleteFunc(set, func(name, _ string) bool {
 			uses := func(path string) bool { return testcases.ReferencesVariable(path, name) }
 			return !uses(path) && slices.ContainsFunc(paths, uses)
 		})
@@ -97,18 +101,18 @@ func (cfg *testConfig) load(args []string, stderr io.Writer) (all []loadedCase, 
 		if err != nil {
 			return nil, err
 		}
-		if err := tell(stderr, plan.CheckFile(f)); err != nil {
+		if err := reportProblems(stderr, plan.CheckFile(f)); err != nil {
 			return nil, err
 		}
-		some, err := testcases.Load(path, f)
+		fileCases, err := testcases.Load(path, f)
 		if err != nil {
 			return nil, err
 		}
-		if len(some) == 0 {
+		if len(fileCases) == 0 {
 			name := strings.TrimSuffix(path, filepath.Ext(path))
 			return nil, exitcode.Errorf(exitcode.Config, "%s has no tests: add the key tests to it, or to %s.test.yaml", path, name)
 		}
-		for _, c := range some {
+		for _, c := range fileCases {
 			if err := cfg.Check(path, f, c); err != nil {
 				return nil, err
 			}
@@ -118,8 +122,8 @@ func (cfg *testConfig) load(args []string, stderr io.Writer) (all []loadedCase, 
 	return all, nil
 }
 
-// runAll runs the cases, and prints each result when it is there.
-func (cfg *testConfig) runAll(ctx context.Context, all []loadedCase, stdout io.Writer) (results []testcases.Result, err error) {
+// runCases runs the cases in order, and prints each result as soon as it is available.
+func (cfg *testConfig) runCases(ctx context.Context, all []loadedCase, stdout io.Writer) (results []testcases.Result, err error) {
 	failed := 0
 	for _, c := range all {
 		res := cfg.Run(ctx, c.file, c.Case)
@@ -127,12 +131,12 @@ func (cfg *testConfig) runAll(ctx context.Context, all []loadedCase, stdout io.W
 		if ctx.Err() != nil {
 			return results, context.Cause(ctx)
 		}
-		verdict := "ok"
+		status := "ok"
 		if len(res.Failures) > 0 {
-			verdict = "FAIL"
+			status = "FAIL"
 			failed++
 		}
-		lines := append([]string{fmt.Sprintf("%-5s %s: %s", verdict, res.File, res.Name)}, res.Failures...)
+		lines := append([]string{fmt.Sprintf("%-5s %s: %s", status, res.File, res.Name)}, res.Failures...)
 		for _, path := range res.Updated {
 			lines = append(lines, "updated "+path)
 		}
@@ -142,14 +146,15 @@ func (cfg *testConfig) runAll(ctx context.Context, all []loadedCase, stdout io.W
 		}
 	}
 	if failed > 0 {
-		fmt.Fprintf(stdout, "%d passed, %d failed\n", len(all)-failed, failed) // The exit code says it too.
+		fmt.Fprintf(stdout, "%d passed, %d failed\n", len(all)-failed, failed) // The exit code reports the failure even if this write fails.
 		return results, exitcode.Wrap(exitcode.Failed, nil)
 	}
 	_, err = fmt.Fprintf(stdout, "%d passed\n", len(all))
 	return results, err
 }
 
-func (cfg *testConfig) writeReport(results []testcases.Result) error {
+// writeJUnitReport writes results to the file of --junit, if that flag is set.
+func (cfg *testConfig) writeJUnitReport(results []testcases.Result) error {
 	if cfg.JUnit == "" {
 		return nil
 	}
@@ -163,13 +168,14 @@ func (cfg *testConfig) writeReport(results []testcases.Result) error {
 	return nil
 }
 
-// lintTests returns what is wrong with the cases of a file. It is a warning, since the pipeline can run.
+// lintTests returns the problems in the test cases of a pipeline file. They are only warnings, since the pipeline
+// itself can still run.
 func lintTests(path string, f *pipefile.File) []plan.Problem {
 	_, err := testcases.Load(path, f)
 	if err == nil {
 		return nil
 	}
-	problems := problemsOf(path, err)
+	problems := problemsFromError(path, err)
 	for i := range problems {
 		problems[i].Severity = plan.SeverityWarning
 	}

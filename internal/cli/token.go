@@ -12,7 +12,8 @@ import (
 	"weir/node/api"
 )
 
-func newToken() *cobra.Command {
+// newTokenCommand returns "weir token", the parent of the subcommands that manage bearer tokens for the HTTP API.
+func newTokenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token",
 		Short: "Create, list and revoke tokens for the HTTP API",
@@ -23,13 +24,13 @@ WEIR_TOKEN. The Unix socket of a node needs no token.`,
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newTokenCreate(), newTokenList(), newTokenRevoke())
+	cmd.AddCommand(newTokenCreateCommand(), newTokenListCommand(), newTokenRevokeCommand())
 	return cmd
 }
 
-func newTokenCreate() *cobra.Command {
-	var asked api.NewToken
-	var can []string
+func newTokenCreateCommand() *cobra.Command {
+	var req api.NewToken
+	var rights []string
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use:   "create NAME",
@@ -40,74 +41,75 @@ func newTokenCreate() *cobra.Command {
   submit  submit, retry and cancel jobs, put records, register processors
   admin   change pipelines, nodes and tokens`,
 		Example:           "  weir token create shop --can submit --for pages --ttl 720h",
-		Args:              takes(1, 1, "a name for the token, not %d arguments"),
+		Args:              argsBetween(1, 1, "a name for the token, not %d arguments"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	flags := cmd.Flags()
-	client := newClient(cmd, "")
-	flags.StringSliceVar(&can, "can", []string{"read"}, "what the token allows: the `RIGHT` read, submit or admin, or a list with commas")
+	client := newNodeClient(cmd, "")
+	flags.StringSliceVar(&rights, "can", []string{"read"}, "what the token allows: the `RIGHT` read, submit or admin, or a list with commas")
 	completeFlag(cmd, "can", "read", "submit", "admin")
-	flags.StringVar(&asked.Pipeline, "for", "", "allow only requests that name this `PIPELINE`")
+	flags.StringVar(&req.Pipeline, "for", "", "allow only requests that name this `PIPELINE`")
 	flags.DurationVar(&ttl, "ttl", 0, "let the token expire after this `TIME`, as 720h (default never)")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("ttl") && ttl < time.Millisecond {
 			return exitcode.Errorf(exitcode.Usage, "--ttl %s: choose a time from 1ms on", ttl)
 		}
-		for _, name := range can {
+		// Each right includes the lower ones, so the token gets the highest that is listed.
+		for _, name := range rights {
 			switch right := api.Right(name); {
 			case !slices.Contains(api.Rights, right):
 				return exitcode.Errorf(exitcode.Usage, "--can %s: choose read, submit or admin", name)
-			case right.Includes(asked.Can):
-				asked.Can = right
+			case right.Includes(req.Can):
+				req.Can = right
 			}
 		}
-		asked.Name, asked.TTLMS = args[0], ttl.Milliseconds()
-		var made api.Token
-		if err := client.call("POST /v1/tokens", asked, &made); err != nil {
+		req.Name, req.TTLMS = args[0], ttl.Milliseconds()
+		var token api.Token
+		if err := client.call("POST /v1/tokens", req, &token); err != nil {
 			return err
 		}
-		return printf(cmd, "%s\n", made.Secret)
+		return printf(cmd, "%s\n", token.Secret)
 	})
 	return cmd
 }
 
-func newTokenList() *cobra.Command {
+func newTokenListCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the tokens, without their secrets", Example: "  weir token list", Args: cobra.NoArgs}
-	client := newClient(cmd, "print JSON")
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+	client := newNodeClient(cmd, "print JSON")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		var list api.Tokens
 		if err := client.call("GET /v1/tokens", nil, &list); err != nil {
 			return err
 		}
-		return client.print(list, tokensText(list.Tokens))
+		return client.printResponse(list, formatTokenList(list.Tokens))
 	})
 	return cmd
 }
 
-func tokensText(tokens []api.Token) string {
+func formatTokenList(tokens []api.Token) string {
 	t := terminal.NewTable("NAME", "CAN", "FOR", "CREATED", "EXPIRES")
 	for _, token := range tokens {
-		expires := when(token.ExpiresMS)
+		expires := formatUnixMilli(token.ExpiresMS)
 		if token.ExpiresMS == 0 {
 			expires = "never"
 		} else if token.ExpiresMS <= time.Now().UnixMilli() {
 			expires = "expired"
 		}
-		t.AddRow(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), when(token.CreatedMS), expires)
+		t.AddRow(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), formatUnixMilli(token.CreatedMS), expires)
 	}
-	return listText(t, "tokens")
+	return formatTable(t, "tokens")
 }
 
-func newTokenRevoke() *cobra.Command {
+func newTokenRevokeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "revoke NAME",
 		Short:             "Revoke a token, and end the requests that use it",
 		Example:           "  weir token revoke shop",
-		Args:              takes(1, 1, "the name of a token, not %d arguments"),
+		Args:              argsBetween(1, 1, "the name of a token, not %d arguments"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	client := newClient(cmd, "")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	client := newNodeClient(cmd, "")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if err := client.call(api.Path("DELETE /v1/tokens/%s", args[0]), nil, nil); err != nil {
 			return err
 		}

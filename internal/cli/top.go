@@ -18,10 +18,12 @@ import (
 	"weir/node/api"
 )
 
-// barCells is how wide the bar of a role is, in characters.
-const barCells = 20
+// loadBarWidth is the width of a role's utilization bar, in characters.
+const loadBarWidth = 20
 
-func newTop() *cobra.Command {
+// newTopCommand returns "weir top", a live view of the bottleneck report of "weir why" and of the measurements behind
+// it.
+func newTopCommand() *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{
 		Use:   "top [PIPELINE]",
@@ -40,33 +42,33 @@ weir status --help explains the other columns.`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeNames(pipelineNames),
 	}
-	client := newClient(cmd, "print JSON, a line each time")
+	client := newNodeClient(cmd, "print JSON, a line each time")
 	cmd.Flags().BoolVar(&once, "once", false, "show it once, and end")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		w := cmd.OutOrStdout()
-		live := terminal.IsInteractive(w) && !once && !client.json
-		v := view{json: client.json, text: func(ctx context.Context) (string, error) {
-			why, err := askWhy(ctx, client.addr, args)
+		fullScreen := terminal.IsInteractive(w) && !once && !client.asJSON
+		v := liveView{asJSON: client.asJSON, render: func(ctx context.Context) (string, error) {
+			report, err := fetchBottlenecks(ctx, client.addr, args)
 			if err != nil {
 				return "", err
 			}
 			b := new(strings.Builder)
 			switch columns, rows := terminal.Size(w); {
-			case client.json:
-				err = writeJSON(b, why, false)
-			case live:
-				b.WriteString(terminal.FirstLines(terminal.WordWrap(limitsText(why), columns)+loadText(why), rows-1) + "q quits")
+			case client.asJSON:
+				err = writeJSON(b, report, false)
+			case fullScreen:
+				b.WriteString(terminal.FirstLines(terminal.WordWrap(formatBottlenecks(report), columns)+formatLoadTables(report), rows-1) + "q quits")
 			default:
-				b.WriteString(limitsText(why) + loadText(why))
+				b.WriteString(formatBottlenecks(report) + formatLoadTables(report))
 			}
 			return b.String(), err
 		}}
 		if once {
-			return v.show(cmd.Context(), w)
+			return v.printOnce(cmd.Context(), w)
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		if live {
+		if fullScreen {
 			defer terminal.EnterFullScreen(terminal.Unwrap(w), stop)()
 		}
 		if err := v.watch(ctx, w, cmd.ErrOrStderr()); !errors.Is(err, exitcode.ErrInterrupted) {
@@ -77,27 +79,27 @@ weir status --help explains the other columns.`,
 	return cmd
 }
 
-// loadText is the tables of roles, edges and nodes. Where there is one pipeline, they go without its name.
-func loadText(why api.Why) string {
-	named := func(pipeline, part string) string {
-		if len(why.Limits) == 1 {
+// formatLoadTables formats the tables of roles, edges and nodes. If there is only one pipeline, names omit its prefix.
+func formatLoadTables(report api.Why) string {
+	qualify := func(pipeline, part string) string {
+		if len(report.Limits) == 1 {
 			return part
 		}
 		return pipeline + "/" + part
 	}
 	columns := []string{"ROLE", ">NODES", ">RECORDS/S", ">BUSY", ">BLOCKED", ">IDLE", ""}
-	if slices.ContainsFunc(why.Roles, func(r api.RoleLoad) bool { return r.Lag.Known() }) {
+	if slices.ContainsFunc(report.Roles, func(r api.RoleLoad) bool { return r.Lag.Known() }) {
 		columns = append(columns, ">LAG")
 	}
 	roles := terminal.NewTable(columns...)
-	for _, r := range why.Roles {
+	for _, r := range report.Roles {
 		if r.Nodes == 0 {
-			roles.AddRow(named(r.Pipeline, r.Role), "0", "-", "-", "-", "-")
+			roles.AddRow(qualify(r.Pipeline, r.Role), "0", "-", "-", "-", "-")
 			continue
 		}
 		row := []string{
-			named(r.Pipeline, r.Role), strconv.Itoa(r.Nodes), count(uint64(math.Round(r.PerSecond))),
-			api.Percent(r.Busy), api.Percent(r.Blocked), api.Percent(r.Idle), bar(r.Busy, r.Blocked),
+			qualify(r.Pipeline, r.Role), strconv.Itoa(r.Nodes), formatCount(uint64(math.Round(r.PerSecond))),
+			api.Percent(r.Busy), api.Percent(r.Blocked), api.Percent(r.Idle), formatLoadBar(r.Busy, r.Blocked),
 		}
 		if r.Lag.Known() {
 			row = append(row, r.Lag.Amount())
@@ -105,12 +107,12 @@ func loadText(why api.Why) string {
 		roles.AddRow(row...)
 	}
 	edges := terminal.NewTable("EDGE", ">RECORDS/S", ">IN FLIGHT", ">CREDIT", ">REDELIVERED", ">DROPPED")
-	for _, e := range why.Edges {
-		edges.AddRow(named(e.Pipeline, e.From+" -> "+e.To), count(uint64(math.Round(e.PerSecond))), count(uint64(e.InflightRecords)),
-			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), count(e.RedeliveredTotal), count(e.DroppedTotal))
+	for _, e := range report.Edges {
+		edges.AddRow(qualify(e.Pipeline, e.From+" -> "+e.To), formatCount(uint64(math.Round(e.PerSecond))), formatCount(uint64(e.InflightRecords)),
+			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), formatCount(e.RedeliveredTotal), formatCount(e.DroppedTotal))
 	}
 	nodes := terminal.NewTable("NODE", ">CPU", ">RSS", ">HELD", ">OF")
-	for _, n := range why.Nodes {
+	for _, n := range report.Nodes {
 		nodes.AddRow(n.ID, api.Percent(n.CPU), api.Size(n.RSSBytes), api.Size(n.HeldBytes), api.Size(n.MemoryBytes))
 	}
 	b := new(strings.Builder)
@@ -120,19 +122,21 @@ func loadText(why api.Why) string {
 	return b.String()
 }
 
-// bar draws the shares of its time that a role is busy and blocked.
-func bar(busy, blocked float64) string {
-	cells := func(share float64) int { return min(max(int(math.Round(share*barCells)), 0), barCells) }
+// formatLoadBar returns a bar that shows the fractions of time for which a role was busy, blocked by backpressure, and
+// idle.
+func formatLoadBar(busy, blocked float64) string {
+	cells := func(fraction float64) int { return min(max(int(math.Round(fraction*loadBarWidth)), 0), loadBarWidth) }
 	working, used := cells(busy), max(cells(busy), cells(busy+blocked))
-	return strings.Repeat("█", working) + strings.Repeat("▒", used-working) + strings.Repeat("·", barCells-used)
+	return strings.Repeat("█", working) + strings.Repeat("▒", used-working) + strings.Repeat("·", loadBarWidth-used)
 }
 
-// roleBars has a line for each role of a pipeline: how it spent its time from one status to a later one.
-func roleBars(before, now api.Status, p api.Pipeline) string {
+// formatRoleBars returns a utilization bar for each role of p, covering the time between two statuses. The bars go
+// below the progress line of a run.
+func formatRoleBars(before, after api.Status, p api.Pipeline) string {
 	t := terminal.NewTable("", "", ">", ">")
 	for _, name := range p.Roles {
 		var busy, blocked, idle float64
-		for _, r := range now.Roles {
+		for _, r := range after.Roles {
 			for _, old := range before.Roles {
 				if r.Pipeline == p.Name && r.Role == name && old.Pipeline == p.Name && old.Role == name && old.Node == r.Node {
 					busy += r.BusySeconds - old.BusySeconds
@@ -141,12 +145,12 @@ func roleBars(before, now api.Status, p api.Pipeline) string {
 				}
 			}
 		}
-		if all := busy + blocked + idle; all > 0 {
-			busy, blocked = busy/all, blocked/all
+		if total := busy + blocked + idle; total > 0 {
+			busy, blocked = busy/total, blocked/total
 		}
-		t.AddRow(name, bar(busy, blocked), fmt.Sprintf("busy %5s", api.Percent(busy)), fmt.Sprintf("blocked %5s", api.Percent(blocked)))
+		t.AddRow(name, formatLoadBar(busy, blocked), fmt.Sprintf("busy %5s", api.Percent(busy)), fmt.Sprintf("blocked %5s", api.Percent(blocked)))
 	}
 	b := new(strings.Builder)
 	t.Render(b, "  ")
-	return strings.TrimSuffix(b.String(), "\n") // the empty head ends the line above
+	return strings.TrimSuffix(b.String(), "\n") // The table's empty header row supplies the leading newline.
 }

@@ -10,7 +10,8 @@ import (
 	"weir/node/api"
 )
 
-func newTrigger() *cobra.Command {
+// newTriggerCommand returns "weir trigger", which starts an extra run of a pipeline that has a cron schedule.
+func newTriggerCommand() *cobra.Command {
 	var wait bool
 	cmd := &cobra.Command{
 		Use:   "trigger PIPELINE",
@@ -18,38 +19,40 @@ func newTrigger() *cobra.Command {
 		Long: `trigger starts an extra run; the due times stay as they are. It exits 75 while a run has not ended, or the pipeline
 is paused.`,
 		Example:           "  weir trigger stock --wait",
-		Args:              takes(1, 1, "a pipeline with a schedule, not %d arguments"),
-		ValidArgsFunction: completeNames(scheduledNames),
+		Args:              argsBetween(1, 1, "a pipeline with a schedule, not %d arguments"),
+		ValidArgsFunction: completeNames(scheduledPipelineNames),
 	}
-	client := newClient(cmd, "print the run as JSON")
+	client := newNodeClient(cmd, "print the run as JSON")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the run has ended, and exit with its code")
-	cmd.RunE = verb(func(_ *cobra.Command, args []string) error { return trigger(client, args[0], wait) })
+	cmd.RunE = wrapRunE(func(_ *cobra.Command, args []string) error { return triggerRun(client, args[0], wait) })
 	return cmd
 }
 
-func trigger(c *client, pipeline string, wait bool) error {
-	ctx, node := c.cmd.Context(), &jobNode{addr: c.addr}
+// triggerRun starts a run and prints its state. If wait is set, it first waits for the run to end. A failed run yields
+// an error with the run's exit code.
+func triggerRun(c *nodeClient, pipeline string, wait bool) error {
+	ctx, client := c.cmd.Context(), &jobClient{addr: c.addr}
 	var run api.Run
-	if err := node.call(ctx, api.Path("POST /v1/pipelines/%s/runs", pipeline), nil, &run); err != nil {
-		return explainOlder(err, "schedules")
+	if err := client.call(ctx, api.Path("POST /v1/pipelines/%s/runs", pipeline), nil, &run); err != nil {
+		return explainOlderRelease(err, "schedules")
 	}
-	route := api.Path("GET /v1/pipelines/%s/runs/%s?wait=%s", pipeline, strconv.FormatUint(run.Number, 10), jobPoll.String())
+	route := api.Path("GET /v1/pipelines/%s/runs/%s?wait=%s", pipeline, strconv.FormatUint(run.Number, 10), jobPollTimeout.String())
 	for wait && !run.Ended() {
-		if err := node.persist(ctx, route, nil, &run); err != nil {
+		if err := client.callWithRetry(ctx, route, nil, &run); err != nil {
 			return err
 		}
 	}
 	name := fmt.Sprintf("run %d of %s", run.Number, pipeline)
 	if run.State != api.RunFailed {
-		return c.print(run, fmt.Sprintf("%s is %s\n", name, run.State))
+		return c.printResponse(run, fmt.Sprintf("%s is %s\n", name, run.State))
 	}
-	if err := c.print(run, ""); err != nil {
+	if err := c.printResponse(run, ""); err != nil {
 		return err
 	}
 	return exitcode.Errorf(run.ExitCode, "%s has failed: %s", name, run.Reason)
 }
 
-func scheduledNames(st api.Status) (names []string) {
+func scheduledPipelineNames(st api.Status) (names []string) {
 	for _, p := range st.Pipelines {
 		if p.Schedule != nil {
 			names = append(names, p.Name)

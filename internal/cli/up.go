@@ -22,8 +22,10 @@ import (
 	"weir/node"
 )
 
-func newUp(funcs node.Funcs) *cobra.Command {
-	v := newRunVerb(funcs)
+// newUpCommand returns "weir up", which runs a pipeline as a real cluster on this machine. Each node is a child process
+// that runs "weir start", and package supervisor manages those processes.
+func newUpCommand(funcs node.Funcs) *cobra.Command {
+	r := newPipelineRunner(funcs)
 	cmd := &cobra.Command{
 		Use:   "up FILE",
 		Short: "Run a whole pipeline on this machine, one process per node",
@@ -37,28 +39,29 @@ every node reads it.`,
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
 	}
-	v.addFlags(cmd)
-	cmd.Flags().DurationVar(&v.KillAfter, "kill-orchestrator", 0,
+	r.addFlags(cmd)
+	cmd.Flags().DurationVar(&r.KillAfter, "kill-orchestrator", 0,
 		"kill -9 the orchestrator's process this long `AFTER` the first record reached a sink")
-	cmd.Flags().IntVar(&v.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
-	cmd.Flags().Int64Var(&v.Limit, "limit", 0, "refused, with a pointer to weir run")
-	_ = cmd.Flags().MarkHidden("limit") // fails only for a flag that is not there
-	cmd.Flags().Lookup("limit").Annotations = map[string][]string{noVariable: {"WEIR_LIMIT is meant for other verbs"}}
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error { return v.guard(cmd, args[0], v.up) })
+	cmd.Flags().IntVar(&r.Voters, "voters", defaultVoters, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
+	cmd.Flags().Int64Var(&r.Limit, "limit", 0, "refused, with a pointer to weir run")
+	_ = cmd.Flags().MarkHidden("limit") // fails only for an unknown flag
+	cmd.Flags().Lookup("limit").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_LIMIT is meant for other verbs"}}
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error { return r.runWithTimeout(cmd, args[0], r.up) })
 	return cmd
 }
 
-// up runs the pipeline of a file to its end. Call it from the main goroutine: see MainWith.
-func (v *runVerb) up(ctx context.Context) error {
+// up runs the pipeline file to completion. It starts child processes, so it must be called from the main goroutine; see
+// MainWith.
+func (r *pipelineRunner) up(ctx context.Context) error {
 	switch {
-	case v.Voters < 1 || v.Voters > votersMax:
-		return exitcode.Errorf(exitcode.Usage, "--voters %d: choose 1 to %d", v.Voters, votersMax)
-	case v.KillAfter < 0:
-		return exitcode.Errorf(exitcode.Usage, "--kill-orchestrator %s: choose a time from 0 on", v.KillAfter)
-	case isStream(v.File):
-		return exitcode.Errorf(exitcode.Usage, "%s can be read once only, and each node reads the pipeline file: write it to a file", v.File)
+	case r.Voters < 1 || r.Voters > maxVoters:
+		return exitcode.Errorf(exitcode.Usage, "--voters %d: choose 1 to %d", r.Voters, maxVoters)
+	case r.KillAfter < 0:
+		return exitcode.Errorf(exitcode.Usage, "--kill-orchestrator %s: choose a time from 0 on", r.KillAfter)
+	case isReadOnce(r.File):
+		return exitcode.Errorf(exitcode.Usage, "%s can be read once only, and each node reads the pipeline file: write it to a file", r.File)
 	}
-	f, err := loadSpec(v.File, v.Set, v.con.Out)
+	f, err := loadForRun(r.File, r.Set, r.con.Out)
 	if err != nil {
 		return err
 	}
@@ -66,35 +69,36 @@ func (v *runVerb) up(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("find the program to run nodes with: %w", err)
 	}
-	signals := make(chan os.Signal, 2) // length 2: the second Ctrl-C must not get lost behind the first
+	signals := make(chan os.Signal, 2) // buffered, so that a second Ctrl-C is not lost
 	defer signal.Stop(signals)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	return v.inProcesses(ctx, f, run.LocalProcesses{Config: v.fleet(exe), Signals: signals})
+	return r.runInProcesses(ctx, f, run.LocalProcesses{Config: r.supervisorConfig(exe), Signals: signals})
 }
 
-func (v *runVerb) inProcesses(ctx context.Context, f *pipefile.File, at run.LocalProcesses) error {
-	p := plan.New(f, plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: v.DataDir != ""})
-	return v.inSession(session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.LocalNodes(v.Voters)}, func(s *session.Session) error {
-		prints, typed := usesStdio(p.File())
-		v.meter.bars = !prints && !typed // records on the terminal would be wiped with the bars
-		v.meter.draw(v.con)
-		defer v.con.SetProgress("")
-		return s.RunInChildProcesses(ctx, at)
+// runInProcesses plans f for one process per node, and runs it in a session.
+func (r *pipelineRunner) runInProcesses(ctx context.Context, f *pipefile.File, procs run.LocalProcesses) error {
+	p := plan.New(f, plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: r.DataDir != ""})
+	return r.withSession(session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.LocalNodes(r.Voters)}, func(s *session.Session) error {
+		usesStdout, readsTerminal := stdioUsage(p.File())
+		r.meter.showBars = !usesStdout && !readsTerminal // Redrawing the bars would erase records on the terminal.
+		r.meter.render(r.con)
+		defer r.con.SetProgress("")
+		return s.RunInChildProcesses(ctx, procs)
 	})
 }
 
-// fleet says how the processes of the run are started. They all run exe.
-func (v *runVerb) fleet(exe string) supervisor.Config {
+// supervisorConfig returns the configuration for starting the node processes, all of which run the binary exe.
+func (r *pipelineRunner) supervisorConfig(exe string) supervisor.Config {
 	c := supervisor.Config{
-		Exe: exe, Env: withoutFlags(os.Environ(), newStart(nil).Flags()), FirstArgs: httpArgs(v.HTTP),
-		Stdout: v.stdout, Console: v.con, KillAfter: v.KillAfter,
-		Args: []string{"--file", v.File, "--memory", v.Memory.String(), "--voters", strconv.Itoa(v.Voters), "--log-level", v.LogLevel.String()},
+		Exe: exe, Env: removeFlagEnvVars(os.Environ(), newStartCommand(nil).Flags()), FirstArgs: httpArgs(r.HTTP),
+		Stdout: r.stdout, Console: r.con, KillAfter: r.KillAfter,
+		Args: []string{"--file", r.File, "--memory", r.Memory.String(), "--voters", strconv.Itoa(r.Voters), "--log-level", r.LogLevel.String()},
 	}
-	if logsJSON(v.con) {
+	if logsJSON(r.con) {
 		c.Args = append(c.Args, "--log-format", "json")
 	}
-	for _, name := range slices.Sorted(maps.Keys(v.Set)) {
-		c.Args = append(c.Args, "--set", name+"="+v.Set[name])
+	for _, name := range slices.Sorted(maps.Keys(r.Set)) {
+		c.Args = append(c.Args, "--set", name+"="+r.Set[name])
 	}
 	return c
 }

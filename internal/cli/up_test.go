@@ -17,8 +17,8 @@ import (
 	"weir/node/servertest"
 )
 
-// sleepers is a pipeline whose programs are shells that wait for a grandchild.
-const sleepers = `
+// sleepingPipeline runs shells that wait for a sleeping child, so that its nodes have grandchildren.
+const sleepingPipeline = `
 pipeline: s
 graph: in -> work -> out
 roles:
@@ -27,12 +27,13 @@ roles:
   out:  {sink: {discard: true}}
 `
 
-// startUp starts `weir up` of a pipeline over real nodes and returns when its programs have run.
-func startUp(t *testing.T, args ...string) (cmd *exec.Cmd, m string) {
+// startSleepingUp starts "weir up" on sleepingPipeline with real nodes, and returns once a program has started. tag
+// identifies the processes of the run.
+func startSleepingUp(t *testing.T, args ...string) (cmd *exec.Cmd, tag string) {
 	t.Helper()
-	m = mark(t)
+	tag = tagProcesses(t)
 	path := filepath.Join(t.TempDir(), "s.yaml")
-	if err := os.WriteFile(path, []byte(sleepers), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(sleepingPipeline), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	cmd = exec.Command("weir", append([]string{"up", path}, args...)...)
@@ -45,12 +46,12 @@ func startUp(t *testing.T, args ...string) (cmd *exec.Cmd, m string) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	awaitAtEnd(t, m)
+	awaitTaggedOnCleanup(t, tag)
 	waitForFile(t, filepath.Join(filepath.Dir(path), "started"))
-	return cmd, m
+	return cmd, tag
 }
 
-// waitForText returns when a file holds text.
+// waitForText waits until the file at path contains text.
 func waitForText(t *testing.T, path, text string) {
 	t.Helper()
 	for {
@@ -61,45 +62,46 @@ func waitForText(t *testing.T, path, text string) {
 		if bytes.Contains(b, []byte(text)) {
 			return
 		}
-		time.Sleep(5 * time.Millisecond) // between two looks
+		time.Sleep(5 * time.Millisecond) // poll interval
 	}
 }
 
-func TestUpDiesWithItsParent(t *testing.T) {
+func TestKilledUpLeavesNoProcesses(t *testing.T) {
 	tier.In(t, tier.E2E)
-	cmd, m := startUp(t)
+	cmd, tag := startSleepingUp(t)
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	_ = cmd.Wait() // killed
-	if err := awaitNone(m, patience); err != nil {
+	_ = cmd.Wait() // fails, since the process was killed
+	if err := awaitTaggedExit(tag, testWaitTimeout); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestUpInterruptedTwice(t *testing.T) {
 	tier.In(t, tier.E2E)
-	cmd, m := startUp(t)
+	cmd, tag := startSleepingUp(t)
 	for _, before := range []string{"", "interrupt again to stop at once"} {
-		waitForText(t, cmd.Stderr.(*os.File).Name(), before) // two signals at once would be one
+		waitForText(t, cmd.Stderr.(*os.File).Name(), before) // Two signals in quick succession could be merged into one.
 		if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_ = cmd.Wait() // its code is looked at next
+	_ = cmd.Wait() // The exit code is checked next.
 	if code := cmd.ProcessState.ExitCode(); code != exitcode.Interrupted {
 		t.Errorf("exit code %d, want %d", code, exitcode.Interrupted)
 	}
-	if err := awaitNone(m, patience); err != nil { // they were killed, and end in their own time
+	if err := awaitTaggedExit(tag, testWaitTimeout); err != nil { // Killed processes may take a moment to exit.
 		t.Error(err)
 	}
 }
 
-// A Ctrl-C goes to all processes of the terminal's group: up and its node that reads stdin. It is
-// one, although up then signals the node too, and what was read is finished.
+// TestUpInterruptedAtTheTerminal sends SIGINT to the entire process group, as Ctrl-C does. That includes the node that
+// reads stdin, which "weir up" then signals too. The node must count this as one interrupt, and finish what it has
+// read.
 func TestUpInterruptedAtTheTerminal(t *testing.T) {
 	tier.In(t, tier.E2E)
-	sideBySide(t)
+	parallelUnlessMeasuring(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "s.yaml")
 	text := `
@@ -132,7 +134,7 @@ roles:
 	if err := syscall.Kill(-cmd.Process.Pid, syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
-	_ = cmd.Wait() // its code is looked at next
+	_ = cmd.Wait() // The exit code is checked next.
 	if code := cmd.ProcessState.ExitCode(); code != exitcode.Interrupted {
 		t.Errorf("exit code %d, want %d", code, exitcode.Interrupted)
 	}
@@ -144,17 +146,17 @@ roles:
 	}
 }
 
-// TestUpHTTP checks that --http shows the run, and that each node is a process of its own.
+// TestUpHTTP checks that --http serves the status of the run, and that each node is a separate process.
 func TestUpHTTP(t *testing.T) {
 	tier.In(t, tier.E2E)
 	addr := servertest.FreeAddr()
-	cmd, _ := startUp(t, "--http", addr)
+	cmd, _ := startSleepingUp(t, "--http", addr)
 	defer func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	}()
-	st := (&running{t: t, addr: "http://" + addr}).until("a run, and an answer of each node", func(st api.Status) bool {
-		return len(st.Nodes) == 5 && allAnswered(st) && pipelineOf(st, "s").State == "running"
+	st := (&upRun{t: t, addr: "http://" + addr}).awaitStatus("a run, and an answer of each node", func(st api.Status) bool {
+		return len(st.Nodes) == 5 && allNodesReported(st) && findPipeline(st, "s").State == "running"
 	})
 	for _, n := range st.Nodes {
 		cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", n.PID))

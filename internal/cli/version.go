@@ -11,15 +11,15 @@ import (
 	"weir/node"
 )
 
-// version is what the build knows of itself.
-type version struct {
+// versionInfo identifies this build of weir. It is what "weir version" prints.
+type versionInfo struct {
 	Version  string `json:"version"`
-	Revision string `json:"revision,omitempty"` // of git, when built from a checkout
-	Modified bool   `json:"modified,omitempty"` // the checkout had changes
+	Revision string `json:"revision,omitempty"` // the git commit, if built from a checkout
+	Modified bool   `json:"modified,omitempty"` // the checkout had uncommitted changes
 	Go       string `json:"go"`
 }
 
-func newVersion() *cobra.Command {
+func newVersionCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:     "version",
@@ -28,15 +28,15 @@ func newVersion() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print it as JSON")
-	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		return writeVersion(cmd.OutOrStdout(), asJSON)
 	})
 	return cmd
 }
 
 func writeVersion(w io.Writer, asJSON bool) error {
-	info, _ := debug.ReadBuildInfo() // nil only without modules
-	v := versionOf(info)
+	info, _ := debug.ReadBuildInfo() // nil only in a build without module support
+	v := versionFromBuildInfo(info)
 	if asJSON {
 		return json.NewEncoder(w).Encode(v)
 	}
@@ -52,9 +52,9 @@ func writeVersion(w io.Writer, asJSON bool) error {
 	return err
 }
 
-// versionOf reads a build's own record; nil is a build without one.
-func versionOf(info *debug.BuildInfo) version {
-	v := version{Version: node.Version}
+// versionFromBuildInfo extracts the version from the build information embedded in the binary. info may be nil.
+func versionFromBuildInfo(info *debug.BuildInfo) versionInfo {
+	v := versionInfo{Version: node.Version}
 	if info == nil {
 		return v
 	}

@@ -1,6 +1,6 @@
 package cli
 
-// What the summary of a run and weir status both warn of.
+// This file formats the warnings that appear both in the summary of a run and in "weir status".
 
 import (
 	"cmp"
@@ -11,8 +11,9 @@ import (
 	"weir/node/api"
 )
 
-// writeSick writes a line for each node that is sick, or was taken out before. The texts are printable.
-func writeSick(w io.Writer, pipeline string, nodes []api.SickNode) {
+// writeUnhealthyNodes writes a line for each node that is unhealthy, or that has recovered after being ejected from its
+// role. The texts need no escaping, since the nodes have already made them printable.
+func writeUnhealthyNodes(w io.Writer, pipeline string, nodes []api.SickNode) {
 	for _, n := range nodes {
 		if !n.Over() || n.State == api.SickBack && n.Times > 0 {
 			fmt.Fprintf(w, "%s: %s\n", pipeline, n.Text)
@@ -20,34 +21,36 @@ func writeSick(w io.Writer, pipeline string, nodes []api.SickNode) {
 	}
 }
 
-// writeSickDisks writes a line for each node whose disk takes no state.
-func writeSickDisks(w io.Writer, disks []api.SickDisk) {
+// writeUnhealthyDisks writes a line for each node whose disk cannot store state.
+func writeUnhealthyDisks(w io.Writer, disks []api.SickDisk) {
 	for _, d := range disks {
 		fmt.Fprintf(w, "sick: %s\n", terminal.Sanitize(d.Text))
 	}
 }
 
-// sickSummary says what weir did about a node in a run that has ended. The users of pipe know of no roles, so where may be "".
-func sickSummary(n api.SickNode, where string) string {
-	did := "was taken out"
+// formatUnhealthyNode describes what weir did about an unhealthy node during a run. roleSuffix names the node's role.
+// It may be empty, since users of "weir pipe" never see roles.
+func formatUnhealthyNode(n api.SickNode, roleSuffix string) string {
+	action := "was taken out"
 	switch {
 	case n.Times == 0:
-		did = "was slow, and got less work"
+		action = "was slow, and got less work"
 	case n.Times > 1:
-		did += fmt.Sprintf(" %d times", n.Times)
+		action += fmt.Sprintf(" %d times", n.Times)
 	}
-	return fmt.Sprintf("warning: node %s%s %s: %s", n.Node, where, did, n.Evidence)
+	return fmt.Sprintf("warning: node %s%s %s: %s", n.Node, roleSuffix, action, n.Evidence)
 }
 
-// warnSick names the nodes that were sick during a run.
-func warnSick(w io.Writer, nodes []api.SickNode) {
+// warnUnhealthyNodes prints a warning for each node that was unhealthy during a run.
+func warnUnhealthyNodes(w io.Writer, nodes []api.SickNode) {
 	for _, n := range nodes {
-		fmt.Fprintf(w, "weir: %s\n", sickSummary(n, " of role "+n.Role))
+		fmt.Fprintf(w, "weir: %s\n", formatUnhealthyNode(n, " of role "+n.Role))
 	}
 }
 
-// writeAside writes a line for each role of a pipeline that has set items aside. The taps are sorted by role.
-func writeAside(w io.Writer, prefix string, p api.Pipeline) {
+// writeSkippedInput writes a line for each tap role of p that has skipped bad input, totaled over its partitions. It
+// relies on p.Taps being sorted by role.
+func writeSkippedInput(w io.Writer, prefix string, p api.Pipeline) {
 	var sum api.Tap
 	for i, t := range p.Taps {
 		sum.SetAside += t.SetAside
@@ -57,44 +60,46 @@ func writeAside(w io.Writer, prefix string, p api.Pipeline) {
 		}
 		if sum.SetAside > 0 {
 			fmt.Fprintf(w, "%s%s/%s: %s set aside, such as: %s\n",
-				prefix, p.Name, t.Role, plural(sum.SetAside, "item"), terminal.Sanitize(sum.SetAsideReason))
+				prefix, p.Name, t.Role, formatPlural(sum.SetAside, "item"), terminal.Sanitize(sum.SetAsideReason))
 		}
 		sum = api.Tap{}
 	}
 }
 
-// writeIdle writes what each tap role of a pipeline waits for. The taps are sorted by role.
-func writeIdle(w io.Writer, p api.Pipeline) {
-	said := ""
+// writeIdleReasons writes what each idle tap role of p is waiting for. It relies on p.Taps being sorted by role.
+func writeIdleReasons(w io.Writer, p api.Pipeline) {
+	lastRole := ""
 	for _, t := range p.Taps {
-		if t.Idle != "" && t.Role != said {
+		if t.Idle != "" && t.Role != lastRole {
 			fmt.Fprintf(w, "%s/%s: %s\n", p.Name, t.Role, terminal.Sanitize(t.Idle))
-			said = t.Role
+			lastRole = t.Role
 		}
 	}
 }
 
-// warnMissing names the keys, columns and fields of aggregates that most lines lacked.
-func warnMissing(w io.Writer, missing []api.Missing) {
+// warnMissingFields prints a warning for each key, column or aggregate field that had no value in most lines, which
+// usually indicates a typo.
+func warnMissingFields(w io.Writer, missing []api.Missing) {
 	for _, m := range missing {
-		fmt.Fprintf(w, "weir: warning: %s\n", missingText(m))
+		fmt.Fprintf(w, "weir: warning: %s\n", formatMissingField(m))
 	}
 }
 
-// writeRepeats says that so many records were stored although a part of another result was.
-func writeRepeats(w io.Writer, prefix string, records uint64) {
+// writeNondeterminismWarning warns about records that may be stored twice: a part of their output had been stored when
+// they were retried, and the retry produced different output. It writes nothing if records is 0.
+func writeNondeterminismWarning(w io.Writer, prefix string, records uint64) {
 	if records > 0 {
 		fmt.Fprintf(w, "%sthe lines of %s may be stored or counted twice: a result was half stored, and the next attempt gave another\n",
-			prefix, plural(records, "record"))
+			prefix, formatPlural(records, "record"))
 	}
 }
 
-func missingText(m api.Missing) string {
-	share := "all"
+func formatMissingField(m api.Missing) string {
+	portion := "all"
 	if m.Missing < m.Lines {
-		share = fmt.Sprintf("%d%%", m.Missing*100/m.Lines)
+		portion = fmt.Sprintf("%d%%", m.Missing*100/m.Lines)
 	}
-	text := fmt.Sprintf("%s had no value in %s of %s", m.What, share, plural(m.Lines, "line"))
+	text := fmt.Sprintf("%s had no value in %s of %s", m.What, portion, formatPlural(m.Lines, "line"))
 	if m.Near != "" {
 		text += ": did you mean " + m.Near + "?"
 	}

@@ -13,7 +13,7 @@ import (
 	"weir/node/api"
 )
 
-const counted = `
+const wholeInputPipeline = `
 pipeline: counted
 graph: in -> work -> count -> out
 edges: {work -> count: {by: key, key: line}}
@@ -24,7 +24,7 @@ roles:
   out:   {sink: {file: out.txt}}
 `
 
-const everySecond = `
+const periodicPipeline = `
 pipeline: counted
 graph: in -> work -> count -> out
 roles:
@@ -34,47 +34,48 @@ roles:
   out:   {sink: {file: out.txt}}
 `
 
-// TestWholeKilled kills -9 the nodes that each keep a part of the keys for a program, as the lines come and as the program runs over
-// them, and a node before them. A third one comes and gets no keys. With their data dirs the counts are those of a run without a kill.
-func TestWholeKilled(t *testing.T) {
+// TestWholeInputRoleSurvivesKills tests a role with `mode: whole` whose keys are partitioned over two nodes. It kills
+// those nodes while they collect input and while the program runs, and also kills an upstream node. A third node joins
+// late and gets no keys. Thanks to the data directories, the counts must equal those of a run without kills.
+func TestWholeInputRoleSurvivesKills(t *testing.T) {
 	tier.In(t, tier.E2E)
 	const lines = 20_000
-	h := newHand(t, counted, "v1", "in=in", "w1=work", "w2=work", "c1=count", "c2=count", "out=out", "late=count")
-	writeNumbers(t, h.path("in.txt"), lines)
-	for _, n := range h.nodes[:len(h.nodes)-1] {
+	tc := newTestCluster(t, wholeInputPipeline, "v1", "in=in", "w1=work", "w2=work", "c1=count", "c2=count", "out=out", "late=count")
+	writeNumbers(t, tc.path("in.txt"), lines)
+	for _, n := range tc.nodes[:len(tc.nodes)-1] {
 		n.start()
 	}
-	read := func(part int) {
-		h.until(fmt.Sprintf("%d lines read", lines/part), func(st api.Status) bool {
-			return len(st.Pipelines) == 1 && st.Pipelines[0].LinesIn >= uint64(lines/part)
+	awaitRead := func(divisor int) {
+		tc.awaitStatus(fmt.Sprintf("%d lines read", lines/divisor), func(st api.Status) bool {
+			return len(st.Pipelines) == 1 && st.Pipelines[0].LinesIn >= uint64(lines/divisor)
 		})
 	}
-	read(8)
-	h.place("late").start()
-	h.until("why nothing is counted yet", func(st api.Status) bool {
-		return regexp.MustCompile("^role count has .* KiB of input, and runs when all of it is there$").MatchString(pipelineOf(st, "counted").Reason)
+	awaitRead(8)
+	tc.node("late").start()
+	tc.awaitStatus("why nothing is counted yet", func(st api.Status) bool {
+		return regexp.MustCompile("^role count has .* KiB of input, and runs when all of it is there$").MatchString(findPipeline(st, "counted").Reason)
 	})
-	touch(t, h.path("go")) // the last lines have waited for this
-	h.kill(h.place("c1"))
-	h.place("c1").start()
-	read(4)
-	h.kill(h.place("w1"))
-	h.place("w1").start()
-	read(2)
-	h.kill(h.place("c2"))
-	h.place("c2").start()
-	h.until("the end of the input", func(st api.Status) bool {
-		for _, tap := range pipelineOf(st, "counted").Taps {
+	touch(t, tc.path("go")) // The last lines have been waiting for this file.
+	tc.kill(tc.node("c1"))
+	tc.node("c1").start()
+	awaitRead(4)
+	tc.kill(tc.node("w1"))
+	tc.node("w1").start()
+	awaitRead(2)
+	tc.kill(tc.node("c2"))
+	tc.node("c2").start()
+	tc.awaitStatus("the end of the input", func(st api.Status) bool {
+		for _, tap := range findPipeline(st, "counted").Taps {
 			if tap.Role == "in" && tap.Done {
 				return true
 			}
 		}
 		return false
 	})
-	h.kill(h.place("c1")) // its program has begun, or is about to
-	h.place("c1").start()
-	h.until("the end of the run", runEnded)
-	got, err := os.ReadFile(h.path("out.txt"))
+	tc.kill(tc.node("c1")) // Its program has started, or is about to.
+	tc.node("c1").start()
+	tc.awaitStatus("the end of the run", isFinished)
+	got, err := os.ReadFile(tc.path("out.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +83,7 @@ func TestWholeKilled(t *testing.T) {
 	for i := range want {
 		want[i] = fmt.Sprintf("%7d %d", lines/100, i)
 	}
-	counts := strings.Split(strings.TrimSuffix(string(got), "\n"), "\n") // of one node after those of the other
+	counts := strings.Split(strings.TrimSuffix(string(got), "\n"), "\n") // one node's counts, followed by the other's
 	slices.Sort(counts)
 	slices.Sort(want)
 	if !slices.Equal(counts, want) {
@@ -90,44 +91,46 @@ func TestWholeKilled(t *testing.T) {
 	}
 }
 
-// TestEveryForgets has a node without a vote run a program every second. The node removes the results that are acked.
-func TestEveryForgets(t *testing.T) {
+// TestPeriodicRoleDeletesAckedResults has a non-voting node run a program every second, and checks that the node
+// deletes the results that are acked.
+func TestPeriodicRoleDeletesAckedResults(t *testing.T) {
 	tier.In(t, tier.E2E)
-	h := newHand(t, fmt.Sprintf(everySecond, counter(1000)), "v1", "in=in", "work=work", "count=count", "out=out")
-	h.nodes[0].flags = []string{"--voters", "1"}
-	h.nodes[0].start()
-	h.until("the voter", votes(1))
-	for _, n := range h.nodes[1:] {
+	tc := newTestCluster(t, fmt.Sprintf(periodicPipeline, counterRole(1000)), "v1", "in=in", "work=work", "count=count", "out=out")
+	tc.nodes[0].flags = []string{"--voters", "1"}
+	tc.nodes[0].start()
+	tc.awaitStatus("the voter", hasLiveVoters(1))
+	for _, n := range tc.nodes[1:] {
 		n.start()
 	}
-	h.flowing()
-	h.waitFor("the first result is removed", func() bool {
-		results, _ := filepath.Glob(h.path("count/whole/*/count/result.*"))
+	tc.awaitOutput()
+	tc.waitFor("the first result is removed", func() bool {
+		results, _ := filepath.Glob(tc.path("count/whole/*/count/result.*"))
 		return len(results) > 0 && filepath.Base(results[0]) != "result.0"
 	})
 }
 
-// TestEveryKilled kills -9 the node of a program that runs every second, also while it runs: each line is counted once.
-func TestEveryKilled(t *testing.T) {
+// TestPeriodicRoleSurvivesKills kills the node of a program that runs every second, sometimes while it is running. Each
+// line must be counted exactly once.
+func TestPeriodicRoleSurvivesKills(t *testing.T) {
 	tier.In(t, tier.E2E)
-	h := newHand(t, fmt.Sprintf(everySecond, counter(4000)), "v1", "in=in", "work=work", "count=count", "out=out")
-	for _, n := range h.nodes {
+	tc := newTestCluster(t, fmt.Sprintf(periodicPipeline, counterRole(4000)), "v1", "in=in", "work=work", "count=count", "out=out")
+	for _, n := range tc.nodes {
 		n.start()
 	}
 	for part := range 3 {
-		h.flowing()
+		tc.awaitOutput()
 		if part == 0 {
-			h.until("why it waits", func(st api.Status) bool {
+			tc.awaitStatus("why it waits", func(st api.Status) bool {
 				return regexp.MustCompile("^role count has .* of input, and runs every 1s$").MatchString(st.Pipelines[0].Reason)
 			})
 		}
-		h.kill(h.place("count"))
-		h.place("count").start()
+		tc.kill(tc.node("count"))
+		tc.node("count").start()
 	}
-	lines := endCounter(t, h.dir)
-	h.until("the end of the run", runEnded)
+	lines := stopCounter(t, tc.dir)
+	tc.awaitStatus("the end of the run", isFinished)
 	counts := make(map[string]int)
-	text, err := os.ReadFile(h.path("out.txt"))
+	text, err := os.ReadFile(tc.path("out.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,9 @@ import (
 	"weir/node/api"
 )
 
-func newWhy() *cobra.Command {
+// newWhyCommand returns "weir why", which explains what limits the throughput of each pipeline. The node that receives
+// the request samples the cluster and does the analysis.
+func newWhyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "why [PIPELINE]",
 		Short: "Find the bottleneck of a pipeline, and suggest a remedy",
@@ -21,40 +23,41 @@ cause, and a remedy, or says that the pipeline keeps up with its input. weir top
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeNames(pipelineNames),
 	}
-	client := newClient(cmd, "print JSON, with the figures of all roles, edges and nodes")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		why, err := askWhy(cmd.Context(), client.addr, args)
+	client := newNodeClient(cmd, "print JSON, with the figures of all roles, edges and nodes")
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		report, err := fetchBottlenecks(cmd.Context(), client.addr, args)
 		if err != nil {
 			return err
 		}
-		return client.print(why, limitsText(why))
+		return client.printResponse(report, formatBottlenecks(report))
 	})
 	return cmd
 }
 
-// askWhy asks about the pipeline that args name, or about all.
-func askWhy(ctx context.Context, addr string, args []string) (why api.Why, err error) {
-	err = call(ctx, addr, api.Path("GET /v1/why?pipeline=%s", strings.Join(args, "")), nil, &why)
-	return why, err
+// fetchBottlenecks requests the report for the pipeline in args, or for all pipelines if args is empty.
+func fetchBottlenecks(ctx context.Context, addr string, args []string) (report api.Why, err error) {
+	err = callNode(ctx, addr, api.Path("GET /v1/why?pipeline=%s", strings.Join(args, "")), nil, &report)
+	return report, err
 }
 
-// limitsText has a line for each pipeline.
-func limitsText(why api.Why) string {
+// formatBottlenecks returns a line with the bottleneck and the remedy for each pipeline, followed by warnings about
+// nodes.
+func formatBottlenecks(report api.Why) string {
 	b := new(strings.Builder)
-	if len(why.Limits) == 0 {
+	if len(report.Limits) == 0 {
 		b.WriteString("no pipeline yet\n")
 	}
-	for _, l := range why.Limits {
+	for _, l := range report.Limits {
 		fmt.Fprintf(b, "%s: %s\n", l.Pipeline, terminal.Sanitize(strings.TrimSpace(l.Text+" "+l.Advice)))
-		writeSick(b, l.Pipeline, why.Sick[l.Pipeline])
-		writeNoCopy(b, l.Pipeline, why.NoCopy[l.Pipeline])
+		writeUnhealthyNodes(b, l.Pipeline, report.Sick[l.Pipeline])
+		writeUnreplicatedWarnings(b, l.Pipeline, report.NoCopy[l.Pipeline])
 	}
-	writeSickDisks(b, why.SickDisks)
-	if len(why.Silent) > 0 {
-		fmt.Fprintf(b, "not counted, since no answer came in time: %s\n", strings.Join(why.Silent, ", "))
+	writeUnhealthyDisks(b, report.SickDisks)
+	if len(report.Silent) > 0 {
+		fmt.Fprintf(b, "not counted, since no answer came in time: %s\n", strings.Join(report.Silent, ", "))
 	}
-	if len(why.Dead) > 0 {
-		fmt.Fprintf(b, "dead nodes, which do no work: %s\n", strings.Join(why.Dead, ", "))
+	if len(report.Dead) > 0 {
+		fmt.Fprintf(b, "dead nodes, which do no work: %s\n", strings.Join(report.Dead, ", "))
 	}
 	return b.String()
 }

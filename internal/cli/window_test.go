@@ -16,7 +16,8 @@ import (
 	"weir/node/servertest"
 )
 
-// auctionsPipeline has a window fed by a window through a filter, a fork that meets in a window, and sessions.
+// auctionsPipeline has a window that feeds another window through a filter, a fork that rejoins in a window, and
+// session windows.
 const auctionsPipeline = `
 pipeline: auctions
 graph: in -> counts -> busy -> hottest -> out; in -> people, sales; people -> sellers; sales -> sellers; sellers -> out; in -> visits -> out
@@ -32,20 +33,20 @@ roles:
   out:     {sink: {file: %s}}
 `
 
-func (h *hand) appendTo(name string, lines ...string) {
-	f, err := os.OpenFile(h.path(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+func (tc *testCluster) appendTo(name string, lines ...string) {
+	f, err := os.OpenFile(tc.path(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err == nil {
 		_, err = f.WriteString(strings.Join(lines, "\n") + "\n")
 		err = errors.Join(err, f.Close())
 	}
 	if err != nil {
-		h.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 }
 
-// sortedRows returns the complete lines of a file, which may not be there yet.
-func (h *hand) sortedRows(name string) []string {
-	text, _ := os.ReadFile(h.path(name))
+// sortedRows returns the complete lines of a file in sorted order. The file need not exist yet.
+func (tc *testCluster) sortedRows(name string) []string {
+	text, _ := os.ReadFile(tc.path(name))
 	lines := strings.Split(string(text), "\n")
 	return slices.Sorted(slices.Values(lines[:len(lines)-1]))
 }
@@ -53,15 +54,15 @@ func (h *hand) sortedRows(name string) []string {
 func TestLiveWindowsEqualBounded(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Run("file", func(t *testing.T) {
-		liveEqualsBounded(t, "{file: live.jsonl, follow: true}", func(h *hand, lines []string) { h.appendTo("live.jsonl", lines...) })
+		checkLiveEqualsBounded(t, "{file: live.jsonl, follow: true}", func(tc *testCluster, lines []string) { tc.appendTo("live.jsonl", lines...) })
 	})
 	t.Run("kafka", func(t *testing.T) {
 		brokers := []string{servertest.KafkaFake(t).Addr}
 		topic := servertest.KafkaTopic(t, brokers)
 		client := servertest.KafkaClient(t, brokers, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		tap := fmt.Sprintf("{kafka: {brokers: ['%s'], topic: %s, from: earliest}}", brokers[0], topic)
-		liveEqualsBounded(t, tap, func(_ *hand, lines []string) {
-			for partition := range servertest.KafkaPartitions { // Each is far ahead of the next.
+		checkLiveEqualsBounded(t, tap, func(_ *testCluster, lines []string) {
+			for partition := range servertest.KafkaPartitions { // Produce one partition at a time, so that each is far ahead of the next.
 				var records []*kgo.Record
 				for i := partition; i < len(lines); i += servertest.KafkaPartitions {
 					records = append(records, &kgo.Record{Topic: topic, Partition: int32(partition), Value: []byte(lines[i])})
@@ -74,36 +75,37 @@ func TestLiveWindowsEqualBounded(t *testing.T) {
 	})
 }
 
-// liveEqualsBounded kills the node halfway through the input.
-func liveEqualsBounded(t *testing.T, tap string, add func(h *hand, lines []string)) {
-	h := newHand(t, fmt.Sprintf(auctionsPipeline, tap, "out.txt"), "all=in counts busy hottest people sales sellers visits out")
+// checkLiveEqualsBounded checks that windows over an unbounded tap give the same rows as over a finished file, although
+// the node is killed halfway through the input.
+func checkLiveEqualsBounded(t *testing.T, tap string, add func(tc *testCluster, lines []string)) {
+	tc := newTestCluster(t, fmt.Sprintf(auctionsPipeline, tap, "out.txt"), "all=in counts busy hottest people sales sellers visits out")
 	var lines []string
 	for i := range 4000 {
 		lines = append(lines, fmt.Sprintf(`{"id":%d,"t":%d,"user":%d,"item":%d}`, i, 100+i/20-i%3, i*i%61, i*i*i%17))
 	}
-	h.appendTo("all.jsonl", lines...)
-	h.writeFile("bounded.yaml", fmt.Sprintf(auctionsPipeline, "{file: all.jsonl}", "want.txt"))
-	if out, err := exec.Command("weir", "run", h.path("bounded.yaml")).CombinedOutput(); err != nil {
+	tc.appendTo("all.jsonl", lines...)
+	tc.writeFile("bounded.yaml", fmt.Sprintf(auctionsPipeline, "{file: all.jsonl}", "want.txt"))
+	if out, err := exec.Command("weir", "run", tc.path("bounded.yaml")).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	want := h.sortedRows("want.txt")
+	want := tc.sortedRows("want.txt")
 
-	node := h.place("all")
+	node := tc.node("all")
 	node.start()
-	add(h, lines[:2000])
-	h.waitFor("the first rows", func() bool { return len(h.sortedRows("out.txt")) > 0 })
-	h.kill(node)
+	add(tc, lines[:2000])
+	tc.waitFor("the first rows", func() bool { return len(tc.sortedRows("out.txt")) > 0 })
+	tc.kill(node)
 	node.start()
-	add(h, append(lines[2000:], slices.Repeat([]string{`{"id":1,"t":3600}`}, servertest.KafkaPartitions)...))
-	h.waitFor("all rows", func() bool { return len(h.sortedRows("out.txt")) >= len(want) })
-	if got := h.sortedRows("out.txt"); !slices.Equal(got, want) {
+	add(tc, append(lines[2000:], slices.Repeat([]string{`{"id":1,"t":3600}`}, servertest.KafkaPartitions)...))
+	tc.waitFor("all rows", func() bool { return len(tc.sortedRows("out.txt")) >= len(want) })
+	if got := tc.sortedRows("out.txt"); !slices.Equal(got, want) {
 		t.Errorf("the %d rows differ from the %d of an input that ends", len(got), len(want))
 	}
 }
 
 func TestFigureRowDelay(t *testing.T) {
 	tier.In(t, tier.Figures)
-	h := newHand(t, `
+	tc := newTestCluster(t, `
 pipeline: delay
 graph: in -> count -> out
 roles:
@@ -111,7 +113,7 @@ roles:
   count: {aggregate: {by: {k: .k}, window: {size: 1m, time: .t}, into: {n: count}}}
   out:   {sink: {file: out.txt}}
 `, "all=in count out")
-	h.place("all").start()
+	tc.node("all").start()
 	const groups = 1000
 	var longest time.Duration
 	for minute := range 31 {
@@ -119,11 +121,11 @@ roles:
 		for k := range groups {
 			lines = append(lines, fmt.Sprintf(`{"t":%d,"k":%d}`, minute*60, k))
 		}
-		began := time.Now()
-		h.appendTo("live.jsonl", lines...)
-		h.waitFor("the rows of the minute before", func() bool { return len(h.sortedRows("out.txt")) == minute*groups })
-		if minute > 1 { // The node has started by then.
-			longest = max(longest, time.Since(began))
+		startedAt := time.Now()
+		tc.appendTo("live.jsonl", lines...)
+		tc.waitFor("the rows of the minute before", func() bool { return len(tc.sortedRows("out.txt")) == minute*groups })
+		if minute > 1 { // Skip the node's startup.
+			longest = max(longest, time.Since(startedAt))
 		}
 	}
 	tier.AtMost(t, "from the line that closes a window to its last row", longest, 500*time.Millisecond)

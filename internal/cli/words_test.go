@@ -13,32 +13,33 @@ import (
 )
 
 var (
-	// citations name pages that are not in the repository.
-	citations = regexp.MustCompile(`\b(FAULTS|STACK|SEEDS [0-9]|DESIGN(\.md)? [0-9])`)
-	// numbers, such as A17, belong to lists that are not in the repository. In quotes, in an indented list or in an escape such as
-	// %A9 they are values, and no citations.
-	numbers = regexp.MustCompile("(?:^|[^\"`%\\w\t])([AF][0-9]{1,2})\\b")
-	// dialect is names for which docs/reference/words.md or the field has a better word, which stands behind the arrow.
-	dialect = map[string]string{
+	// externalCitation matches references to documents that are not in the repository.
+	externalCitation = regexp.MustCompile(`\b(FAULTS|STACK|SEEDS [0-9]|DESIGN(\.md)? [0-9])`)
+	// listNumberCitation matches item numbers, such as A17, from lists that are not in the repository. It does not match
+	// them in quotes, in an indented list or in an escape such as %A9, where they are values rather than citations.
+	listNumberCitation = regexp.MustCompile("(?:^|[^\"`%\\w\t])([AF][0-9]{1,2})\\b")
+	// bannedWords maps each word that must not appear in the source to its replacement, which comes from
+	// docs/reference/words.md or from common usage.
+	bannedWords = map[string]string{
 		"accused": "pending", "acquit": "clear", "burial": "dead letter", "custody": "quarantine", "forgive": "relax",
 		"founder": "bootstrap", "hurry": "force", "stray": "unrouted", "unvote": "removeVoter", "unless said": "default:",
 		"weather": "network fault",
 	}
 )
 
-// TestWords keeps out citations that nobody can follow, and names that have a better word.
-func TestWords(t *testing.T) {
+// TestNoBannedWordsOrCitations rejects citations that a reader cannot follow, and words that have a better alternative.
+func TestNoBannedWordsOrCitations(t *testing.T) {
 	tier.Slow(t)
-	for _, s := range sources(t) {
+	for _, s := range readModuleSources(t) {
 		if s.path == filepath.Join("internal", "cli", "words_test.go") || filepath.Base(s.path) == "deprecated.go" {
 			continue
 		}
-		for i, line := range linesIn(t, s.path) {
-			if cited := citations.FindString(line); cited != "" {
+		for i, line := range readRepoLines(t, s.path) {
+			if cited := externalCitation.FindString(line); cited != "" {
 				t.Errorf("%s:%d cites %s, which is not in the repository: say the fact itself", s.path, i+1, cited)
 			}
 			lower := strings.ToLower(line)
-			for word, better := range dialect {
+			for word, better := range bannedWords {
 				if strings.Contains(lower, word) {
 					t.Errorf("%s:%d says %s: say %s", s.path, i+1, word, better)
 				}
@@ -46,7 +47,7 @@ func TestWords(t *testing.T) {
 		}
 	}
 	t.Run("numbers", func(t *testing.T) {
-		err := fs.WalkDir(os.DirFS(root), ".", func(path string, d fs.DirEntry, err error) error {
+		err := fs.WalkDir(os.DirFS(repoRoot), ".", func(path string, d fs.DirEntry, err error) error {
 			if err != nil || path == "internal/cli/words_test.go" {
 				return err
 			}
@@ -54,8 +55,8 @@ func TestWords(t *testing.T) {
 				return fs.SkipDir
 			}
 			if slices.Contains([]string{".go", ".md", ".sh", ".txt", ".txtar", ".yaml"}, filepath.Ext(path)) {
-				for i, line := range linesIn(t, path) {
-					if m := numbers.FindStringSubmatch(line); m != nil {
+				for i, line := range readRepoLines(t, path) {
+					if m := listNumberCitation.FindStringSubmatch(line); m != nil {
 						t.Errorf("%s:%d cites %s, which nobody can look up: say the fact itself", path, i+1, m[1])
 					}
 				}
@@ -68,10 +69,10 @@ func TestWords(t *testing.T) {
 	})
 }
 
-// linesIn reads a file of the repository.
-func linesIn(t *testing.T, path string) []string {
+// readRepoLines returns the lines of a file, given its path from the repository's root.
+func readRepoLines(t *testing.T, path string) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, path))
+	text, err := os.ReadFile(filepath.Join(repoRoot, path))
 	if err != nil {
 		t.Fatal(err)
 	}

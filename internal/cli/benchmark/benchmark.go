@@ -1,5 +1,7 @@
-// Package benchmark is `weir bench`. It starts a process for each node of a chain, and measures records, raw QUIC and raw TLS in
-// alternating rounds. Run is the parent, and Serve each child.
+// Package benchmark implements `weir bench`, which measures the throughput and latency of weir's links on this machine.
+//
+// It builds a linear pipeline with one child process per node. In each of several short rounds, it measures weir's
+// records and, for comparison, a raw QUIC stream and a raw TLS stream. Run is the parent's side, and Serve the child's.
 package benchmark
 
 import (
@@ -20,47 +22,48 @@ import (
 	"weir/internal/exitcode"
 )
 
-// The defaults and limits of a Config.
+// These are the defaults and limits of a Config.
 const (
-	DefaultRecordSize bytesize.Bytes = 128 // the size that docs and notes measure with
-	sizeMax           bytesize.Bytes = 16 << 20
+	DefaultRecordSize bytesize.Bytes = 128 // the size used for the measurements in the manual and the design notes
+	maxRecordSize     bytesize.Bytes = 16 << 20
 	MaxHops                          = 8
 	DefaultRounds                    = 10
 	MaxRounds                        = 100
 )
 
-// The parts of a round, and the time before the first one. A round is short, so that other work of the machine disturbs all parts
-// alike. A part is long compared with its start.
+// These are the durations of a round's phases, and of the warm-up before the first round. A round is short, so that
+// other activity on the machine affects all phases equally. Each phase is still long compared with its startup time.
 const (
-	quicTime    = 400 * time.Millisecond
-	recordsTime = 600 * time.Millisecond
-	tlsTime     = 200 * time.Millisecond
-	lightTime   = 300 * time.Millisecond
-	warmTime    = 500 * time.Millisecond // links come up; credit and congestion windows grow
+	quicPhaseDuration      = 400 * time.Millisecond
+	recordsPhaseDuration   = 600 * time.Millisecond
+	tlsPhaseDuration       = 200 * time.Millisecond
+	lightLoadPhaseDuration = 300 * time.Millisecond
+	warmUpDuration         = 500 * time.Millisecond // lets links come up, and credit and congestion windows grow
 
-	// Light load is a record each lightEvery, and at most this part of what goes at full.
-	lightEvery = time.Millisecond
-	lightPart  = 10
+	// The light-load phase measures latency. It sends at most one record per minLightLoadInterval, and at most
+	// 1/lightLoadDivisor of the rate reached at full load.
+	minLightLoadInterval = time.Millisecond
+	lightLoadDivisor     = 10
 )
 
-// Config is what `bench` was asked to do.
+// Config holds the flags of `weir bench`.
 type Config struct {
-	Hops     int
-	Size     bytesize.Bytes
-	Data     string // DataRandom or DataText; "" = DataRandom
-	Compress string // of all edges; "" = auto
+	Hops     int            // links that each record crosses
+	Size     bytesize.Bytes // of each record
+	Data     string         // DataRandom or DataText; empty means DataRandom
+	Compress string         // compression of all edges; empty means auto
 	Rounds   int
-	JSON     bool
-	HTTP     string
+	JSON     bool   // print the report as JSON
+	HTTP     string // address on which the first node serves HTTP; empty for none
 }
 
-// validate refuses what cannot be measured.
+// validate returns a usage error if a setting is out of range.
 func (c Config) validate() error {
 	switch {
 	case c.Hops < 1 || c.Hops > MaxHops:
 		return exitcode.Errorf(exitcode.Usage, "--hops %d: choose 1 to %d", c.Hops, MaxHops)
-	case c.Size > sizeMax:
-		return exitcode.Errorf(exitcode.Usage, "--size %s: a record holds at most %s", c.Size, sizeMax)
+	case c.Size > maxRecordSize:
+		return exitcode.Errorf(exitcode.Usage, "--size %s: a record holds at most %s", c.Size, maxRecordSize)
 	case !slices.Contains([]string{"", DataRandom, DataText}, c.Data):
 		return exitcode.Errorf(exitcode.Usage, "--data %s: choose random or text", c.Data)
 	case !slices.Contains([]topology.Compression{"", topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd}, topology.Compression(c.Compress)):
@@ -71,34 +74,37 @@ func (c Config) validate() error {
 	return api.TCP{Addr: c.HTTP}.Check()
 }
 
-// benchFigures are what `bench --json` prints: medians of the rounds.
-type benchFigures struct {
+// benchReport is the result of the benchmark, as `weir bench --json` prints it. The rates and the CPU time are medians
+// over the rounds.
+type benchReport struct {
 	Hops               int     `json:"hops"`
 	Size               int     `json:"size"`
-	Seconds            float64 `json:"seconds"` // that records went, in all rounds
+	Seconds            float64 `json:"seconds"` // time spent sending records at full load, over all rounds
 	RecordsPerSecond   float64 `json:"records_per_s"`
-	BytesPerSecond     float64 `json:"bytes_per_s"`       // of bodies
-	CPUMicros          float64 `json:"cpu_us_per_record"` // all processes together
-	P50Micros          float64 `json:"p50_us"`            // tap to sink, at light load
+	BytesPerSecond     float64 `json:"bytes_per_s"`       // of record bodies
+	CPUMicros          float64 `json:"cpu_us_per_record"` // summed over all processes
+	P50Micros          float64 `json:"p50_us"`            // latency from tap to sink, at light load
 	P99Micros          float64 `json:"p99_us"`
 	QUICBytesPerSecond float64 `json:"raw_quic_bytes_per_s"`
 	TLSBytesPerSecond  float64 `json:"tls_bytes_per_s"`
 }
 
-// rounds is what the rounds gave, one entry each.
-type rounds struct {
-	quic, tls, records, cpu []float64 // bytes, bytes and records a second; microseconds a record
-	seconds                 float64
+// roundSamples collects the measurements, with one slice element per round.
+type roundSamples struct {
+	// quicRates and tlsRates are in bytes per second, recordRates in records per second, and cpuMicros in microseconds per
+	// record.
+	quicRates, tlsRates, recordRates, cpuMicros []float64
+	seconds                                     float64 // total time spent sending records at full load
 }
 
-// figures are the medians.
-func (r rounds) figures(cfg Config) benchFigures {
-	rate := median(r.records)
-	return benchFigures{
-		Hops: cfg.Hops, Size: int(cfg.Size), Seconds: rounded(r.seconds, 1000),
-		RecordsPerSecond: rounded(rate, 1), BytesPerSecond: rounded(rate*float64(cfg.Size), 1),
-		CPUMicros:          rounded(median(r.cpu), 1000),
-		QUICBytesPerSecond: rounded(median(r.quic), 1), TLSBytesPerSecond: rounded(median(r.tls), 1),
+// summarize returns a report with the medians of the samples. The caller adds the latencies.
+func (s roundSamples) summarize(cfg Config) benchReport {
+	rate := median(s.recordRates)
+	return benchReport{
+		Hops: cfg.Hops, Size: int(cfg.Size), Seconds: roundToFraction(s.seconds, 1000),
+		RecordsPerSecond: roundToFraction(rate, 1), BytesPerSecond: roundToFraction(rate*float64(cfg.Size), 1),
+		CPUMicros:          roundToFraction(median(s.cpuMicros), 1000),
+		QUICBytesPerSecond: roundToFraction(median(s.quicRates), 1), TLSBytesPerSecond: roundToFraction(median(s.tlsRates), 1),
 	}
 }
 
@@ -106,31 +112,31 @@ func median(xs []float64) float64 {
 	return benchharness.Median(xs, func(x float64) float64 { return x })
 }
 
-// rounded is x as a multiple of 1/parts.
-func rounded(x, parts float64) float64 { return math.Round(x*parts) / parts }
+// roundToFraction rounds x to a multiple of 1/denominator.
+func roundToFraction(x, denominator float64) float64 { return math.Round(x*denominator) / denominator }
 
-// write prints the figures for a program or for people.
-func (f benchFigures) write(w io.Writer, asJSON bool) error {
+// write prints the report, as JSON or as a human-readable table.
+func (r benchReport) write(w io.Writer, asJSON bool) error {
 	if asJSON {
-		return json.NewEncoder(w).Encode(f)
+		return json.NewEncoder(w).Encode(r)
 	}
 	b := new(strings.Builder)
-	fmt.Fprintf(b, "%s a second of %s over %s between %d processes\n", api.Plural(uint64(f.RecordsPerSecond), "record"),
-		api.Plural(uint64(f.Size), "byte"), api.Plural(uint64(f.Hops), "hop"), f.Hops+1)
+	fmt.Fprintf(b, "%s a second of %s over %s between %d processes\n", api.Plural(uint64(r.RecordsPerSecond), "record"),
+		api.Plural(uint64(r.Size), "byte"), api.Plural(uint64(r.Hops), "hop"), r.Hops+1)
 	t := terminal.NewTable("", ">MB/s", "")
 	for _, row := range []struct {
-		name  string
-		bytes float64
-		note  string
+		name   string
+		bytes  float64
+		remark string
 	}{
-		{"weir", f.BytesPerSecond, fmt.Sprintf("%.2f µs of CPU a record", f.CPUMicros)},
-		{"raw QUIC", f.QUICBytesPerSecond, fmt.Sprintf("weir has %.2f of it", f.BytesPerSecond/f.QUICBytesPerSecond)},
-		{"raw TLS", f.TLSBytesPerSecond, fmt.Sprintf("weir has %.2f of it", f.BytesPerSecond/f.TLSBytesPerSecond)},
+		{"weir", r.BytesPerSecond, fmt.Sprintf("%.2f µs of CPU a record", r.CPUMicros)},
+		{"raw QUIC", r.QUICBytesPerSecond, fmt.Sprintf("weir has %.2f of it", r.BytesPerSecond/r.QUICBytesPerSecond)},
+		{"raw TLS", r.TLSBytesPerSecond, fmt.Sprintf("weir has %.2f of it", r.BytesPerSecond/r.TLSBytesPerSecond)},
 	} {
-		t.AddRow(row.name, fmt.Sprintf("%.1f", row.bytes/1e6), row.note)
+		t.AddRow(row.name, fmt.Sprintf("%.1f", row.bytes/1e6), row.remark)
 	}
 	t.Render(b, "  ")
-	fmt.Fprintf(b, "at light load from tap to sink: p50 %.0f µs, p99 %.0f µs\n", f.P50Micros, f.P99Micros)
+	fmt.Fprintf(b, "at light load from tap to sink: p50 %.0f µs, p99 %.0f µs\n", r.P50Micros, r.P99Micros)
 	_, err := io.WriteString(w, b.String())
 	return err
 }

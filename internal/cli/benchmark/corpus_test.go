@@ -8,9 +8,9 @@ import (
 )
 
 // Text compresses like real logs, and random bytes do not compress.
-func TestCorpus(t *testing.T) {
+func TestCorpusCompressionRatios(t *testing.T) {
 	for data, want := range map[string][2]float64{DataText: {2.5, 4}, DataRandom: {0.99, 1}} {
-		all, compressed := corpus(data, 128), 0
+		all, compressed := generateCorpus(data, 128), 0
 		for batch := range slices.Chunk(all, 128<<10) {
 			compressed += len(s2.Encode(nil, batch))
 		}

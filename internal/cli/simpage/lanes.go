@@ -9,104 +9,107 @@ import (
 	"weir/sim/check"
 )
 
-// span is a bar on the time axis.
+// A span is an interval that the page draws as a bar on the time axis. From and To are in seconds.
 type span struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
-	Kind string  `json:"kind"` // its class in the style sheet: fault, down or leads
+	Kind string  `json:"kind"` // the CSS class: "fault", "down" or "leads"
 	Text string  `json:"text"`
-	Of   string  `json:"of,omitempty"` // the scenario's step of a fault, or the node that leads
+	Of   string  `json:"of,omitempty"` // the scenario step that caused a fault, or the name of the leader
 }
 
-// lane is a node, over all its restarts.
-type lane struct {
+// A nodeLane is the row of the page's timeline that shows one node across all its restarts: how much work the node did,
+// and when it was down or affected by a fault.
+type nodeLane struct {
 	Name  string   `json:"name"`
-	Work  []uint64 `json:"work"` // records that it read or took from links, by step
+	Work  []uint64 `json:"work"` // records read or received from links, per time step
 	Spans []*span  `json:"spans"`
 
-	open []*span // those that have not ended
+	openSpans []*span // the spans that have not ended yet
 }
 
-func (l *lane) begin(a axis, e *check.Event, kind, text string) {
+// beginSpan opens a span at the time of e. It extends to the end of the run unless it is ended earlier.
+func (l *nodeLane) beginSpan(a timeAxis, e *check.Event, kind, text string) {
 	s := &span{From: e.At.Seconds(), To: a.end.Seconds(), Kind: kind, Text: text}
 	l.Spans = append(l.Spans, s)
-	l.open = append(l.open, s)
+	l.openSpans = append(l.openSpans, s)
 }
 
-// end ends the oldest open span with this text.
-func (l *lane) end(e *check.Event, text string) {
-	if i := slices.IndexFunc(l.open, func(s *span) bool { return s.Text == text }); i >= 0 {
-		l.open[i].To = e.At.Seconds()
-		l.open = slices.Delete(l.open, i, i+1)
+// endSpan ends the oldest open span that has the given text.
+func (l *nodeLane) endSpan(e *check.Event, text string) {
+	if i := slices.IndexFunc(l.openSpans, func(s *span) bool { return s.Text == text }); i >= 0 {
+		l.openSpans[i].To = e.At.Seconds()
+		l.openSpans = slices.Delete(l.openSpans, i, i+1)
 	}
 }
 
-func (l *lane) endAll(e *check.Event) {
-	for _, s := range l.open {
+func (l *nodeLane) endAllSpans(e *check.Event) {
+	for _, s := range l.openSpans {
 		s.To = e.At.Seconds()
 	}
-	l.open = nil
+	l.openSpans = nil
 }
 
-func (l *lane) see(a axis, e *check.Event) {
+// applyEvent opens and closes spans according to an event of the lane's node.
+func (l *nodeLane) applyEvent(a timeAxis, e *check.Event) {
 	switch e.Kind {
 	case check.EventStarted:
-		l.endAll(e)
+		l.endAllSpans(e)
 	case check.EventKilled:
-		l.endAll(e)
-		l.begin(a, e, "down", "killed")
+		l.endAllSpans(e)
+		l.beginSpan(a, e, "down", "killed")
 	case check.EventStopped:
-		l.endAll(e)
-		l.begin(a, e, "down", "left")
+		l.endAllSpans(e)
+		l.beginSpan(a, e, "down", "left")
 	case check.EventFrozen:
-		l.begin(a, e, "fault", "frozen")
+		l.beginSpan(a, e, "fault", "frozen")
 	case check.EventThawed:
-		l.end(e, "frozen")
+		l.endSpan(e, "frozen")
 	case check.EventFaultBegin:
-		l.begin(a, e, "fault", e.Text)
+		l.beginSpan(a, e, "fault", e.Text)
 	case check.EventFaultEnd:
-		l.end(e, e.Text)
+		l.endSpan(e, e.Text)
 	}
 }
 
-// lanes returns a lane for each node, in the order of their first starts.
-func lanes(a axis, events []*check.Event, faults []sim.Span) (all []*lane) {
-	named := make(map[string]*lane)
-	taken := make(map[check.LifeID]uint64)
-	network := make(map[string]bool) // the steps whose events name no node
+// buildLanes returns a lane for each node, in the order in which the nodes first started.
+func buildLanes(a timeAxis, events []*check.Event, faults []sim.Span) (lanes []*nodeLane) {
+	byName := make(map[string]*nodeLane)
+	received := make(map[check.LifeID]uint64) // the last cumulative count of each node incarnation
+	networkFaults := make(map[string]bool)    // the scenario steps whose events name no node
 	for _, e := range events {
 		name := check.NameOf(e.Node)
-		if e.Kind == check.EventStarted && named[name] == nil {
-			named[name] = &lane{Name: name, Work: make([]uint64, a.steps()), Spans: []*span{}}
-			all = append(all, named[name])
+		if e.Kind == check.EventStarted && byName[name] == nil {
+			byName[name] = &nodeLane{Name: name, Work: make([]uint64, a.numSteps()), Spans: []*span{}}
+			lanes = append(lanes, byName[name])
 		}
-		switch l := named[name]; {
+		switch l := byName[name]; {
 		case l == nil && e.Kind == check.EventFaultBegin:
-			network[e.Text] = true
+			networkFaults[e.Text] = true
 		case l == nil:
 		case e.Kind == check.EventRead:
-			l.Work[a.index(e.At)]++
+			l.Work[a.stepIndex(e.At)]++
 		case e.Kind == check.EventTaken:
-			l.Work[a.index(e.At)] += e.N - min(taken[e.Life], e.N)
-			taken[e.Life] = e.N
+			l.Work[a.stepIndex(e.At)] += e.N - min(received[e.Life], e.N)
+			received[e.Life] = e.N
 		default:
-			l.see(a, e)
+			l.applyEvent(a, e)
 		}
 	}
-	// A fault of the network appears on the nodes that its text names.
+	// A network fault is shown on the lanes of the nodes that its description mentions.
 	for _, f := range faults {
 		words := strings.Fields(f.Text)
 		for _, word := range words {
-			if l := named[strings.Trim(word, "()")]; l != nil && network[f.Step] {
+			if l := byName[strings.Trim(word, "()")]; l != nil && networkFaults[f.Step] {
 				l.Spans = append(l.Spans, &span{From: f.From.Seconds(), To: f.To.Seconds(), Kind: "fault", Text: words[0]})
 			}
 		}
 	}
-	return all
+	return lanes
 }
 
-// rolesOf returns the roles of each node, from lines such as "node a roles log fields".
-func rolesOf(placement string) map[string]string {
+// parsePlacement returns the roles of each node. It parses lines of the form "node NAME roles ROLE...".
+func parsePlacement(placement string) map[string]string {
 	roles := make(map[string]string)
 	for line := range strings.Lines(placement) {
 		if words := strings.Fields(line); len(words) > 3 {
@@ -116,13 +119,14 @@ func rolesOf(placement string) map[string]string {
 	return roles
 }
 
-// leaders returns the terms. One ends with the next election, with its node, or at the first sample without a leader.
-func leaders(a axis, events []*check.Event, samples []sim.Sample) (terms []*span) {
+// leaderTerms returns a span for each Raft term that had a leader. A span ends at the next election, when the leader
+// exits, or at the first sample without a leader.
+func leaderTerms(a timeAxis, events []*check.Event, samples []sim.Sample) (terms []*span) {
 	last := new(span)
 	for _, e := range events {
 		name := check.NameOf(e.Node)
-		gone := e.Kind == check.EventKilled || e.Kind == check.EventStopped
-		if e.Kind == check.EventElected || gone && name == last.Of {
+		exited := e.Kind == check.EventKilled || e.Kind == check.EventStopped
+		if e.Kind == check.EventElected || exited && name == last.Of {
 			last.To = min(last.To, e.At.Seconds())
 		}
 		if e.Kind != check.EventElected {

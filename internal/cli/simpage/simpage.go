@@ -1,4 +1,5 @@
-// Package simpage writes a simulated run as one HTML file that needs no network. It has the style and the libraries of the status page.
+// Package simpage renders a run of the simulator as a self-contained HTML page, for "weir sim --html". The page embeds
+// its data, its scripts, and the style sheet and libraries of the nodes' status page, so it needs no network.
 package simpage
 
 import (
@@ -18,21 +19,22 @@ import (
 )
 
 //go:embed static
-var files embed.FS
+var staticFiles embed.FS
 
-// Run is what a page shows.
+// A Run is a simulated run, together with the context that the page shows about it.
 type Run struct {
 	Scenario string   `json:"scenario"`
 	About    string   `json:"about"`
-	Command  string   `json:"command"` // that runs it again
-	Notes    []string `json:"notes"`   // which roles were real, and which were modelled
+	Command  string   `json:"command"` // the command line that reproduces the run
+	Notes    []string `json:"notes"`   // which roles were real and which were modeled
 
-	Placement string      `json:"-"` // as Scenario.Placement returns it
+	Placement string      `json:"-"` // which node serves which roles, as sim.Scenario.Placement returns it
 	Result    *sim.Result `json:"-"`
 }
 
-// frame takes the hash of the import map, the title, the style, the import map, the run and the licences.
-const frame = `<!doctype html>
+// pageTemplate is a format string. Its arguments are the hash of the import map, the title, the style sheet, the import
+// map, the run as JSON, and the licenses.
+const pageTemplate = `<!doctype html>
 <html lang="en">
 <head>
 <meta charset="utf-8">
@@ -50,40 +52,43 @@ const frame = `<!doctype html>
 </html>
 `
 
-// Write writes the page. The run's texts cannot end their script element, because json.Marshal escapes each < in them.
+// Write writes the page for run to w. Text in the run cannot break out of its script element, because json.Marshal
+// escapes every "<".
 func Write(w io.Writer, run Run) error {
-	data, err := json.Marshal(viewOf(run))
+	data, err := json.Marshal(newPageData(run))
 	if err != nil {
 		return fmt.Errorf("encode the run: %w", err)
 	}
-	imports := importMap()
+	imports := buildImportMap()
 	hash := sha256.Sum256(imports)
-	style := read(page.Files(), "style.css") + read(files, "report.css")
-	_, err = fmt.Fprintf(w, frame, base64.StdEncoding.EncodeToString(hash[:]), html.EscapeString(run.Scenario), style, imports, data,
-		html.EscapeString(read(page.Files(), "lib/LICENSES.txt")))
+	style := mustReadStatic(page.Files(), "style.css") + mustReadStatic(staticFiles, "report.css")
+	_, err = fmt.Fprintf(w, pageTemplate, base64.StdEncoding.EncodeToString(hash[:]), html.EscapeString(run.Scenario), style, imports, data,
+		html.EscapeString(mustReadStatic(page.Files(), "lib/LICENSES.txt")))
 	return err
 }
 
-// importMap holds each module as a data URL. Such a module has no directory, so its imports become bare names.
-func importMap() []byte {
+// buildImportMap returns a JavaScript import map that embeds each module as a data URL. Such a module has no directory,
+// so its relative imports are rewritten to bare names.
+func buildImportMap() []byte {
 	relative := regexp.MustCompile(`from ?"\./(lib/)?`)
 	urls := make(map[string]string)
-	add := func(from fs.FS, names ...string) {
+	add := func(fsys fs.FS, names ...string) {
 		for _, name := range names {
-			code := relative.ReplaceAllString(read(from, name), `from "`)
+			code := relative.ReplaceAllString(mustReadStatic(fsys, name), `from "`)
 			urls[path.Base(name)] = "data:text/javascript;base64," + base64.StdEncoding.EncodeToString([]byte(code))
 		}
 	}
 	add(page.Files(), "html.js", "lib/preact.js", "lib/hooks.js", "lib/htm.js", "lib/core.js", "lib/signals.js")
-	add(files, "report.js", "axis.js", "rows.js")
+	add(staticFiles, "report.js", "axis.js", "rows.js")
 	text, _ := json.Marshal(map[string]map[string]string{"imports": urls}) // Strings always encode.
 	return text
 }
 
-func read(from fs.FS, name string) string {
-	text, err := fs.ReadFile(from, "static/"+name)
+// mustReadStatic returns the contents of an embedded file in the directory "static".
+func mustReadStatic(fsys fs.FS, name string) string {
+	text, err := fs.ReadFile(fsys, "static/"+name)
 	if err != nil {
-		panic(err) // The file is embedded.
+		panic(err) // Our bug: the file is not embedded.
 	}
 	return string(text)
 }

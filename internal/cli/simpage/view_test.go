@@ -9,7 +9,7 @@ import (
 	"weir/sim/check"
 )
 
-func TestView(t *testing.T) {
+func TestPageDataFromEvents(t *testing.T) {
 	const ms = time.Millisecond
 	h := new(check.History)
 	for _, e := range []check.Event{
@@ -31,7 +31,7 @@ func TestView(t *testing.T) {
 	} {
 		h.Add(e)
 	}
-	v := viewOf(Run{Result: &sim.Result{History: h, Timeline: sim.Timeline{
+	v := newPageData(Run{Result: &sim.Result{History: h, Timeline: sim.Timeline{
 		End:     1500 * ms,
 		Samples: []sim.Sample{{}, {At: 500 * ms, Held: 9, Led: true}, {At: 1000 * ms}, {At: 1500 * ms}},
 		Faults:  []sim.Span{{Step: "partition leader | rest", Text: "partition leader | rest (b)", From: 900 * ms, To: 1000 * ms}},
@@ -49,7 +49,7 @@ func TestView(t *testing.T) {
 		{"a kill ends a freeze", v.Lanes[0].Spans,
 			`[{"from":0.2,"to":0.3,"kind":"fault","text":"frozen"},{"from":0.3,"to":0.6,"kind":"down","text":"killed"}]`},
 		{"a partition, and no kill at the end", v.Lanes[1].Spans, `[{"from":0.9,"to":1,"kind":"fault","text":"partition"}]`},
-		{"roles", rolesOf("node a roles log fields\nnode b\n"), `{"a":"log, fields"}`},
+		{"roles", parsePlacement("node a roles log fields\nnode b\n"), `{"a":"log, fields"}`},
 		{"a leader dies", v.Leaders[0].To, `0.3`},
 		{"a leader steps down", v.Leaders[1].To, `1`},
 	} {
@@ -60,8 +60,8 @@ func TestView(t *testing.T) {
 }
 
 func TestLongRunHasFewSteps(t *testing.T) {
-	v := viewOf(Run{Result: &sim.Result{Timeline: sim.Timeline{End: 24 * time.Hour}}})
-	if n := len(v.Rate); n > stepsMax || float64(n)*v.Step < v.End {
+	v := newPageData(Run{Result: &sim.Result{Timeline: sim.Timeline{End: 24 * time.Hour}}})
+	if n := len(v.Rate); n > maxSteps || float64(n)*v.Step < v.End {
 		t.Errorf("%d steps of %v s for %v s", n, v.Step, v.End)
 	}
 }

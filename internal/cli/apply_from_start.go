@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/base/terminal"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/internal/run/session"
+	"weir/node/api"
+)
+
+// resetPipeline implements "weir apply --from-start". It erases what the cluster has stored about a pipeline, so that
+// apply can then create the pipeline anew:
+//
+//  1. Check, without changing anything, that the nodes are able to reset their taps and sinks.
+//  2. Remove the pipeline, abandoning its records in flight.
+//  3. Have the nodes discard the output files and read offsets of those taps and sinks.
+//  4. Drop the dead letters, if the input that caused them will be read again.
+func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
+	ctx, name, p := cmd.Context(), f.Pipeline.Name, plan.New(f, plan.RunMode{})
+	report := func(msg string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", terminal.Sanitize(msg)) }
+	nodeAddr, err := resolveNodeAddr(ctx, addr)
+	if err != nil {
+		return err
+	}
+	var resp struct{ Said []string }
+	forget := func(checkOnly bool) error {
+		connectors := slices.DeleteFunc(p.Roles(), func(role string) bool { return p.Kind(role) != plan.KindTap && p.Kind(role) != plan.KindSink })
+		body := struct {
+			Roles    []string          `json:"roles"`
+			Check    bool              `json:"check"`
+			Programs map[string]string `json:"programs"`
+		}{connectors, checkOnly, session.NewRevision(f).Programs}
+		return api.Do(ctx, nodeAddr, api.Path("POST /v1/pipelines/%s/forget", name), body, &resp)
+	}
+	if err := forget(true); err != nil {
+		return explainUnknownRoute(err, "start over")
+	}
+	st, err := api.Get(ctx, nodeAddr)
+	if err == nil && findPipeline(st, name).State != "" {
+		_, err = removePipeline(cmd, nodeAddr, api.Remove{Name: name, Abandon: true})
+	}
+	if err != nil {
+		return err
+	}
+	var dropped api.Dropped
+	if err = forget(false); err == nil && !p.RetainsDeadLetters() {
+		err = api.Do(ctx, nodeAddr, "DELETE /v1/dead"+encodeFilterQuery(api.Pick{Name: name}), nil, &dropped)
+		if httpStatusOf(err) == http.StatusNotFound { // The pipeline is removed, so its name is unknown if it has no dead letters.
+			err = nil
+		}
+	}
+	for _, msg := range slices.Concat(resp.Said, p.IrreversibleOutputs()) {
+		report(msg)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; pipeline %s is removed: when that is mended, apply it with --from-start again", err, name)
+	}
+	if dropped.Letters > 0 || p.RetainsDeadLetters() {
+		report(p.DeadLetterNotice(dropped.Letters))
+	}
+	warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped, and must not be replayed")
+	return nil
+}

@@ -1,0 +1,232 @@
+package benchmark
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"runtime/pprof"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/base/platform"
+	"weir/internal/benchharness"
+	"weir/internal/exitcode"
+	"weir/node"
+	"weir/node/api"
+	"weir/node/bench"
+	"weir/topology"
+)
+
+const (
+	// copyCapacity is how many records a copying role may hold at a time. It is enough for two full batches, since copying
+	// a record takes less than a microsecond.
+	copyCapacity = 512
+	// defaultRequestTimeout is how long a request may take beyond its own duration. The first request has to wait for the
+	// cluster to come up.
+	defaultRequestTimeout = 10 * time.Second
+)
+
+// childConfig tells a child process which node of the benchmark's pipeline it is, and how to join the others.
+type childConfig benchharness.ChildConfig
+
+// roleName returns the name of the role that the child runs, which is also the ID of its node.
+func (cfg childConfig) roleName() string {
+	switch cfg.Index {
+	case 0:
+		return "tap"
+	case cfg.Hops:
+		return "sink"
+	}
+	return fmt.Sprintf("copy%d", cfg.Index)
+}
+
+// Serve implements `weir bench-node`, a child process of the benchmark that runs one node. It reads its configuration
+// from stdin, and then handles requests from the parent until stdin is closed. Responses go to stdout as JSON.
+func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+	in, out := json.NewDecoder(stdin), json.NewEncoder(stdout)
+	var cfg childConfig
+	if err := in.Decode(&cfg); err != nil {
+		return exitcode.Errorf(exitcode.Usage, "bench-node is what bench starts: use weir bench")
+	}
+	if cfg.Corpus {
+		_, err := stdout.Write(generateCorpus(cfg.Data, cfg.Size))
+		return err
+	}
+	if err := cfg.runNode(ctx, in, out); err != nil {
+		_ = out.Encode(benchharness.Response{Error: err.Error()}) // The parent reports the error, unless it has exited.
+	}
+	return nil
+}
+
+// childRoles holds the taps (sources) and the sink that the parent's requests act on.
+type childRoles struct {
+	tap     *bench.Tap  // used by the first node
+	bulkTap *bench.Tap  // used by the first node, if there is a second edge with background traffic
+	sink    *bench.Sink // used by the last node
+}
+
+// runNode runs the child's node and its listener for raw streams. It reports their addresses to the parent, and then
+// handles requests until stdin is closed.
+func (cfg childConfig) runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
+	roles := childRoles{sink: new(bench.Sink)}
+	if cfg.Index == 0 {
+		data := generateCorpus(cfg.Data, max(cfg.Size, cfg.Bulk))
+		roles.tap = bench.NewTapOf(data, cfg.Size)
+		if cfg.Bulk > 0 {
+			roles.bulkTap = bench.NewTapOf(data, cfg.Bulk)
+		}
+	}
+	n, err := node.New(cfg.nodeConfig(roles))
+	if err != nil {
+		return err
+	}
+	raw, err := bench.ListenRaw()
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return n.Run(ctx) })
+	g.Go(func() error { return raw.Run(ctx) })
+	err = out.Encode(benchharness.Response{Addr: n.Addr(), QUIC: raw.QUIC(), TLS: raw.TLS()})
+	for err == nil {
+		var req benchharness.Request
+		if err = in.Decode(&req); err == nil {
+			err = out.Encode(roles.handleRequest(ctx, req))
+		}
+	}
+	stop(node.ErrKilled) // The other nodes are exiting too, so there is no need to drain.
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return errors.Join(err, g.Wait())
+}
+
+// nodeConfig returns the configuration of the child's node. The first node is the only voter, and defines the pipeline.
+func (cfg childConfig) nodeConfig(roles childRoles) node.Config {
+	role := node.Role{Name: cfg.roleName()}
+	switch cfg.Index {
+	case 0:
+		role.Tap = roles.tap
+	case cfg.Hops:
+		role.Sink = roles.sink
+	default:
+		role.Handler, role.Capacity = bench.Copy(), copyCapacity
+	}
+	c := node.Config{
+		ID: topology.NodeID(cfg.roleName()), Roles: []node.Role{role}, Secret: cfg.Secret, Listen: net.JoinHostPort(cmp.Or(cfg.Host, "127.0.0.1"), "0"),
+		Pipelines: []topology.Pipeline{buildPipeline(cfg)}, Voters: 1, HTTP: api.TCP{Addr: cfg.HTTP},
+	}
+	switch {
+	case roles.bulkTap != nil:
+		c.Roles = append(c.Roles, node.Role{Name: "bulktap", Tap: roles.bulkTap})
+	case cfg.Bulk > 0 && cfg.Index == cfg.Hops:
+		c.Roles = append(c.Roles, node.Role{Name: "bulksink", Sink: new(bench.Sink)})
+	}
+	if cfg.Join != "" {
+		c.Join, c.Pipelines, c.HTTP = []string{cfg.Join}, nil, api.TCP{}
+	}
+	return c
+}
+
+// buildPipeline returns the pipeline tap -> copy1 -> ... -> sink. If cfg.Bulk is set, it adds a second edge,
+// bulktap -> bulksink.
+func buildPipeline(cfg childConfig) topology.Pipeline {
+	p := topology.Pipeline{Name: "bench", Version: 1}
+	if largest := max(cfg.Size, cfg.Bulk); largest > 1<<20 { // Smaller records are measured with the default limit.
+		p.RecordMax = largest
+	}
+	for i := range cfg.Hops + 1 {
+		cfg.Index = i
+		r := topology.Role{Name: cfg.roleName(), Kind: topology.KindGo}
+		switch i {
+		case 0:
+			r.Kind = topology.KindTap
+		case cfg.Hops:
+			r.Kind = topology.KindSink
+		}
+		if i > 0 {
+			p.Graph.Edges = append(p.Graph.Edges, topology.Edge{From: p.Roles[i-1].Name, To: r.Name})
+		}
+		p.Roles = append(p.Roles, r)
+	}
+	if cfg.Bulk > 0 {
+		p.Graph.Edges = append(p.Graph.Edges, topology.Edge{From: "bulktap", To: "bulksink"})
+		p.Roles = append(p.Roles, topology.Role{Name: "bulktap", Kind: topology.KindTap}, topology.Role{Name: "bulksink", Kind: topology.KindSink})
+	}
+	if compression := topology.Compression(cfg.Compress); compression != "" && compression != topology.CompressAuto {
+		for _, e := range p.Graph.Edges {
+			p.Compress = append(p.Compress, topology.EdgeCompress{Edge: e, With: compression})
+		}
+		slices.SortFunc(p.Compress, func(a, b topology.EdgeCompress) int { return strings.Compare(a.Edge.String(), b.Edge.String()) })
+	}
+	slices.SortFunc(p.Roles, func(a, b topology.Role) int { return strings.Compare(a.Name, b.Name) })
+	return p
+}
+
+// handleRequest executes one request from the parent.
+func (r childRoles) handleRequest(ctx context.Context, req benchharness.Request) (resp benchharness.Response) {
+	ctx, cancel := context.WithTimeoutCause(ctx, req.For+cmp.Or(req.Wait, defaultRequestTimeout), errRequestTimeout)
+	defer cancel()
+	var err error
+	switch req.Do {
+	case benchharness.OpCPU:
+		resp.CPU = platform.CPUTime()
+	case benchharness.OpRecords:
+		resp, err = r.sendRecords(ctx, req)
+	case benchharness.OpProfile:
+		err = setCPUProfile(req.File)
+	case benchharness.OpLatencies:
+		resp = benchharness.LatencyResponse(r.sink.Lags())
+	case benchharness.OpQUIC:
+		resp.BytesPerSecond, err = bench.PourQUIC(ctx, req.Addr, req.For)
+	case benchharness.OpTLS:
+		resp.BytesPerSecond, err = bench.PourTLS(ctx, req.Addr, req.For)
+	default:
+		err = fmt.Errorf("unknown order %q", req.Do)
+	}
+	if err != nil {
+		resp.Error = err.Error()
+	}
+	return resp
+}
+
+// sendRecords runs the tap for the requested time. If there is a second edge, its tap runs concurrently at full load.
+func (r childRoles) sendRecords(ctx context.Context, req benchharness.Request) (resp benchharness.Response, err error) {
+	var g errgroup.Group
+	if r.bulkTap != nil {
+		g.Go(func() (err error) { // This goroutine ends with ctx at the latest.
+			resp.Bulk, resp.BulkTook, err = r.bulkTap.Run(ctx, req.For, 0)
+			return err
+		})
+	}
+	resp.Records, resp.Took, err = r.tap.Run(ctx, req.For, req.Every)
+	err = cmp.Or(err, g.Wait())
+	return resp, err
+}
+
+// setCPUProfile starts a CPU profile in the file at path, or stops it if path is empty. The file stays open until the
+// process exits.
+func setCPUProfile(path string) error {
+	if path == "" {
+		pprof.StopCPUProfile()
+		return nil
+	}
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	return pprof.StartCPUProfile(f)
+}
+
+// errRequestTimeout reports that a request from the parent took too long.
+var errRequestTimeout = errors.New("not done in time: another process of the bench has ended, or the machine is too busy")

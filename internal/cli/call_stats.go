@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"weir/internal/base/terminal"
+	"weir/node/api"
+)
+
+// formatCallStats returns the lines of a run's summary about expensive roles. For such a role, weir counts the calls to
+// its program or endpoint: those that were made, those that were repeated after a failure, and those that were avoided
+// because the response was cached ("remembered").
+func formatCallStats(roles []api.RoleCalls) string {
+	var b strings.Builder
+	for _, c := range roles {
+		fmt.Fprintf(&b, "  calls  %s: %s made, %s repeated, %s remembered\n", c.Role, formatCount(c.Made), formatCount(c.Repeated), formatCount(c.Remembered))
+	}
+	return b.String()
+}
+
+// writeWhatIfCallStats writes a table of the call counts under each failure that "weir sim --what-if" has simulated.
+func writeWhatIfCallStats(b *strings.Builder, rows []whatIfRow) {
+	t := terminal.NewTable("WHAT IF", "ROLE", ">CALLS", ">REPEATED", ">REMEMBERED")
+	for _, row := range rows {
+		label := row.label()
+		for _, c := range row.Calls {
+			t.AddRow(label, c.Role, formatCount(c.Made), formatCount(c.Repeated), formatCount(c.Remembered))
+			label = ""
+		}
+	}
+	writeTable(b, t)
+}
+
+// writeCallStats writes the table of call counts for "weir status".
+func writeCallStats(b *strings.Builder, pipelines []api.Pipeline) {
+	t := terminal.NewTable("ROLE", ">CALLS", ">REPEATED", ">REMEMBERED")
+	for _, p := range pipelines {
+		for _, c := range p.Calls {
+			t.AddRow(p.Name+"/"+c.Role, formatCount(c.Made), formatCount(c.Repeated), formatCount(c.Remembered))
+		}
+	}
+	writeTable(b, t)
+}

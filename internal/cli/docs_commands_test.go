@@ -1,0 +1,138 @@
+package cli
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// commandDocPages maps a command to the page that explains it and its subcommands. The command reference links to that
+// page instead of repeating the long help.
+var commandDocPages = map[string]string{
+	"run":       "../tasks/operate.md#one-process",
+	"pipe":      "../tasks/pipe.md",
+	"mapreduce": "../tasks/mapreduce.md",
+	"start":     "../tasks/operate.md#start",
+	"apply":     "../tasks/operate.md#while-it-runs",
+	"sim":       "../tasks/simulate.md",
+	"lint":      "pipeline.md",
+	"schema":    "pipeline.md#yaml",
+	"submit":    "connectors/jobs.md",
+	"jobs":      "connectors/jobs.md",
+	"dead":      "../tasks/operate.md#dead-letters",
+	"why":       "../tasks/watch.md",
+	"top":       "../tasks/watch.md",
+	"cluster":   "../tasks/operate.md",
+	"drain":     "../tasks/operate.md#stop-and-upgrade",
+	"token":     "api.md#tokens",
+	"bench":     "../figures.md#one-hop",
+}
+
+// commandsIntro is the start of the command reference. Apostrophes stand for backticks, which a raw string cannot hold.
+const commandsIntro = `# Commands
+
+This page lists every command and flag. 'weir COMMAND --help' adds details and examples.
+
+A flag can also be set by an environment variable. Here 'WEIR_PROCS=2' does the same as '--procs 2':
+
+'''sh
+seq 20 | weir pipe --procs 2 "grep 1" "wc -l"
+seq 20 | WEIR_PROCS=2 weir pipe "grep 1" "wc -l"
+'''
+
+'''output
+11
+11
+'''
+
+An empty flag, argument or variable is an error. All commands share one table of [exit codes](../tasks/operate.md#exit-codes).
+
+'go test ./internal/cli -run TestCommandsPage -update' generates this page from the help texts.
+`
+
+// TestCommandsPage checks that docs/reference/commands.md matches the help texts. -update regenerates the page.
+func TestCommandsPage(t *testing.T) {
+	commands := visibleSubcommands(newTestRootCommand())
+	shared := sharedFlags(commands)
+	page := new(strings.Builder)
+	page.WriteString(strings.ReplaceAll(commandsIntro, "'", "`"))
+	fmt.Fprintf(page, "\n## Shared flags\n\nThe usage line of each command names the shared flags that it takes.\n\n```text\n%s```\n", shared.FlagUsagesWrapped(120))
+	for _, cmd := range commands {
+		if cmd.Example == "" {
+			t.Errorf("%s has no example", cmd.CommandPath())
+		}
+		writeCommandSection(page, cmd, shared)
+	}
+	checkGolden(t, filepath.Join("..", repoRoot, "docs", "reference", "commands.md"), page.String())
+}
+
+// visibleSubcommands returns all descendants of parent that are not hidden, in depth-first order.
+func visibleSubcommands(parent *cobra.Command) (commands []*cobra.Command) {
+	for _, cmd := range parent.Commands() {
+		if !cmd.Hidden {
+			commands = append(commands, cmd)
+			commands = append(commands, visibleSubcommands(cmd)...)
+		}
+	}
+	return commands
+}
+
+// flagHelpKey returns a value that is equal for two flags if their help is.
+func flagHelpKey(f *pflag.Flag) [4]string {
+	return [4]string{f.Name, f.Shorthand, f.Usage, f.DefValue}
+}
+
+// sharedFlags returns the flags that have identical help in several commands, and in most of the commands that have a
+// flag of that name.
+func sharedFlags(commands []*cobra.Command) *pflag.FlagSet {
+	var all []*pflag.Flag
+	byName := make(map[string]int)
+	byHelp := make(map[[4]string]int)
+	for _, cmd := range commands {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			all = append(all, f)
+			byName[f.Name]++
+			byHelp[flagHelpKey(f)]++
+		})
+	}
+	shared := pflag.NewFlagSet("", pflag.ContinueOnError)
+	for _, f := range all {
+		uses := byHelp[flagHelpKey(f)]
+		common := uses > 1 && 2*uses > byName[f.Name]
+		if common && !f.Hidden && shared.Lookup(f.Name) == nil {
+			shared.AddFlag(f)
+		}
+	}
+	return shared
+}
+
+// writeCommandSection writes the section for cmd. Shared flags appear only by name in the usage line, and the others
+// are listed with their help.
+func writeCommandSection(page *strings.Builder, cmd *cobra.Command, shared *pflag.FlagSet) {
+	usage := strings.TrimSuffix(cmd.UseLine(), " [flags]")
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Name == "procs" || f.Name == "workers" {
+			f.DefValue = "one per CPU" // The page must be the same on every machine.
+		}
+		if s := shared.Lookup(f.Name); s != nil && flagHelpKey(s) == flagHelpKey(f) {
+			usage += " [--" + f.Name + "]"
+		} else {
+			own.AddFlag(f)
+		}
+	})
+	path := strings.Fields(cmd.CommandPath())
+	summary := cmd.Short
+	details := ""
+	if link := commandDocPages[path[1]]; link != "" {
+		summary = fmt.Sprintf("[%s](%s)", cmd.Short, link)
+	} else if cmd.Long != "" {
+		details = "\n" + cmd.Long + "\n"
+	}
+	fmt.Fprintf(page, "\n%s %s\n\n%s.\n\n", strings.Repeat("#", len(path)), cmd.CommandPath(), summary)
+	fmt.Fprintf(page, "```text\n%s\n%s%s```\n", usage, own.FlagUsagesWrapped(120), details)
+}

@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	"weir/internal/tier"
+)
+
+// TestFigureTestCommand measures weir test of a small pipeline of the manual, as a whole process.
+func TestFigureTestCommand(t *testing.T) {
+	tier.In(t, tier.Figures)
+	log, err := filepath.Abs(filepath.Join(repoRoot, "examples", "steps", "access.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pipeline := regexp.MustCompile(`(?s)pipeline: errors\n.*?sink: stdout}\n`).FindString(readDocPages(t)[filepath.Join("docs", "learn", "access-log.md")])
+	text := fmt.Sprintf("%stests: [{name: errors, input: {log: {file: %q}}, expect: {out: {count: 1}}}]\n", pipeline, log)
+	path := filepath.Join(t.TempDir(), "errors.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	times := make([]time.Duration, 11)
+	for i := range times {
+		startedAt := time.Now()
+		if out, err := exec.Command("weir", "test", path).CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		times[i] = time.Since(startedAt)
+	}
+	slices.Sort(times)
+	tier.AtMost(t, "weir test of a small pipeline, median of 11", times[len(times)/2], 300*time.Millisecond)
+}

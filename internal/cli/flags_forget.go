@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"encoding/hex"
+	"fmt"
+	"net/url"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"weir/internal/exitcode"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/node/api"
+)
+
+// addForgetFlag adds --forget to run, up or apply. A role with `remember` caches the responses of its program or
+// endpoint, and --forget ROLE deletes that cache before the pipeline starts.
+func addForgetFlag(flags *pflag.FlagSet, roles *[]string) {
+	flags.StringSliceVar(roles, "forget", nil, "first drop the answers that `ROLE` has remembered; may be repeated; no environment variable sets this flag")
+	flags.Lookup("forget").Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run pay again"}}
+}
+
+// checkForgetFlag rejects --forget for a role that cannot have cached responses. The role need not set `remember`,
+// since it may still have responses from a time when it did.
+func checkForgetFlag(f *pipefile.File, roles []string) error {
+	p := plan.New(f, plan.RunMode{})
+	for _, role := range roles {
+		switch p.Kind(role) {
+		case plan.KindProgram, plan.KindEndpoint:
+		case "":
+			return exitcode.Errorf(exitcode.Usage, "--forget: the pipeline has no role %q", role)
+		default:
+			return exitcode.Errorf(exitcode.Usage, "--forget: role %s has no answers: only a program or an endpoint with remember has", role)
+		}
+	}
+	return nil
+}
+
+// clearResponseCaches has the cluster delete the cached responses of roles. apply calls it before it changes the
+// pipeline.
+func clearResponseCaches(cmd *cobra.Command, addr string, f *pipefile.File, roles []string) error {
+	for _, role := range roles {
+		fingerprint := f.RoleFingerprint(role).Digest
+		query := url.Values{"role": {role}, "decider": {hex.EncodeToString(fingerprint[:])}}
+		route := api.Path("DELETE /v1/pipelines/%s/answers", f.Pipeline.Name) + "?" + query.Encode()
+		if err := callNode(cmd.Context(), addr, route, nil, new(struct{})); err != nil {
+			return explainUnknownRoute(err, "remember answers")
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "weir: the answers of role %s are forgotten\n", role)
+	}
+	return nil
+}

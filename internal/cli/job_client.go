@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"sync"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/exitcode"
+	"weir/node/api"
+)
+
+const (
+	// jobPollTimeout is how long one long poll waits for a job to finish.
+	jobPollTimeout = 10 * time.Second
+	// jobRetryDelay is the delay before a request is retried.
+	jobRetryDelay = 200 * time.Millisecond
+	// jobUnreachableTimeout is how long a request is retried while no node responds. That is enough time for a killed node
+	// to be restarted.
+	jobUnreachableTimeout = 30 * time.Second
+)
+
+// A jobClient sends requests about jobs to a cluster. A job outlives the node that accepted it, so the client fails
+// over to another local node if the current one dies. It is safe for concurrent use.
+type jobClient struct {
+	addr string // --addr; empty means any node on this machine
+
+	mu      sync.Mutex // held during the search for a node, so that one goroutine searches for all
+	current string     // the address in use; empty until a node is found
+}
+
+// pickNode returns the address of the node to use. It searches for a node if there is none yet, or if the current one
+// is failedAddr.
+func (c *jobClient) pickNode(ctx context.Context, failedAddr string) (addr string, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == "" || c.current == failedAddr {
+		c.current, err = resolveNodeAddr(ctx, c.addr)
+	}
+	return c.current, err
+}
+
+// call sends a request once, without retries.
+func (c *jobClient) call(ctx context.Context, route string, body, out any) error {
+	addr, err := c.pickNode(ctx, "")
+	if err != nil {
+		return err
+	}
+	return api.Do(ctx, addr, route, body, out)
+}
+
+// callWithRetry sends a request, and retries while the pipeline is full or there is no leader. If the node is
+// unreachable, it tries other nodes for up to jobUnreachableTimeout.
+func (c *jobClient) callWithRetry(ctx context.Context, route string, body, out any) error {
+	failedAddr := ""
+	for respondedAt := time.Now(); ; {
+		addr, err := c.pickNode(ctx, failedAddr)
+		if err == nil {
+			err = api.Do(ctx, addr, route, body, out)
+		}
+		apiErr, _ := errors.AsType[*api.Error](err)
+		exitErr, _ := errors.AsType[*exitcode.Error](attachExitCode(err))
+		switch {
+		case err == nil:
+			return nil
+		case apiErr != nil && apiErr.Temporary():
+			respondedAt = time.Now()
+		case apiErr != nil, exitErr.Code != exitcode.Unreachable, time.Since(respondedAt) > jobUnreachableTimeout:
+			return err
+		default:
+			failedAddr = addr
+		}
+		if err := wait.Sleep(ctx, jobRetryDelay); err != nil {
+			return err
+		}
+	}
+}
+
+// waitForJob long-polls until job has finished, and returns its final state.
+func (c *jobClient) waitForJob(ctx context.Context, job api.Job) (api.Job, error) {
+	for !job.Ended() {
+		var latest api.Job
+		if err := c.callWithRetry(ctx, api.Path("GET /v1/jobs/%s?pipeline=%s&wait=%s", job.ID, job.Pipeline, jobPollTimeout.String()), nil, &latest); err != nil {
+			return job, err
+		}
+		job = latest
+	}
+	return job, nil
+}
+
+// olderReleasePattern matches the errors with which older releases reject an unknown parameter, job state or route.
+var olderReleasePattern = regexp.MustCompile(`^query\.\w+: unknown query parameter|^query\.state: expected|^there is no POST /`)
+
+// isOlderReleaseError reports whether a node has rejected a request because its release lacks a feature.
+func isOlderReleaseError(err error) bool {
+	apiErr, _ := errors.AsType[*api.Error](err)
+	return apiErr != nil && olderReleasePattern.MatchString(apiErr.Text)
+}
+
+// explainOlderRelease replaces an error that satisfies isOlderReleaseError with one that names the missing features and
+// tells the user to upgrade. Other errors are returned unchanged.
+func explainOlderRelease(err error, features string) error {
+	if isOlderReleaseError(err) {
+		return api.NotYet.Errorf("%s need release 0.4.0 on all nodes: upgrade them first", features)
+	}
+	return err
+}

@@ -1,0 +1,123 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"weir/internal/base/bytesize"
+	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
+	"weir/internal/run"
+	"weir/internal/run/ssh"
+	"weir/internal/run/supervisor"
+	"weir/node/api"
+)
+
+// remoteFlags holds the flags with which run, pipe and mapreduce move their work to other machines. There are two
+// alternatives: --join uses a cluster that is already running, and --on starts a temporary cluster over ssh.
+type remoteFlags struct {
+	flags      *pflag.FlagSet // all flags of the subcommand; --memory and --log-level also apply to the ssh hosts
+	On         []string       // ssh destinations
+	Join       string         // comma-separated host:port addresses of cluster nodes
+	SecretFile string
+	SecretFD   int      // 0 means that the secret comes from the environment or from SecretFile
+	Ship       []string // glob patterns of additional files to send along with the programs
+}
+
+// addRemoteFlags adds --on, --join and the flags for the cluster's secret.
+func (cfg *remoteFlags) addRemoteFlags(flags *pflag.FlagSet) {
+	cfg.flags = flags
+	flags.StringSliceVar(&cfg.On, "on", nil, "run the work on these `HOSTS`, separated by commas; they need nothing but ssh")
+	flags.StringVar(&cfg.Join, "join", "", "run the work on those nodes of the cluster of `HOST:PORT` that were started with --allow-exec")
+	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the secret of that cluster from `FILE`")
+	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
+	_ = flags.MarkHidden("secret-fd") // fails only for an unknown flag
+}
+
+// addShipFlag adds --file. It is for the subcommands that have no pipeline file, and so cannot list files under the
+// `files` key.
+func (cfg *remoteFlags) addShipFlag(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&cfg.Ship, "file", nil, "also send the files that match `PATTERN` to the other machines; may be given several times")
+}
+
+// remoteFlagName returns "--join" or "--on" if that flag is set, and "" if all work runs in this process.
+func (cfg remoteFlags) remoteFlagName() string {
+	if cfg.Join != "" {
+		return "--join"
+	}
+	if len(cfg.On) > 0 {
+		return "--on"
+	}
+	return ""
+}
+
+// withCluster calls fn with the cluster that the flags select, or with nil if the work runs in this process.
+func (cfg remoteFlags) withCluster(ctx context.Context, stderr io.Writer, fn func(*run.Cluster) error) error {
+	inherited, err := takeInheritedSecret(cfg.SecretFD) // even without a cluster, so that no program inherits it
+	if err != nil {
+		return err
+	}
+	if cfg.remoteFlagName() == "" {
+		return fn(nil)
+	}
+	c := &run.Cluster{Say: func(msg string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Sanitize(msg)) }}
+	c.Sick = func(n api.SickNode) { c.Say(formatUnhealthyNode(n, "")) }
+	if len(cfg.On) > 0 {
+		return cfg.withSSHCluster(ctx, stderr, c, fn)
+	}
+	secret, err := loadSecret(inherited, cfg.SecretFile, stderr)
+	if err != nil {
+		return err
+	}
+	if secret == nil {
+		return exitcode.Errorf(exitcode.Usage, "--join needs the secret of the cluster, in %s or with --secret-file", secretEnv)
+	}
+	c.Seeds, c.Secret = strings.Split(cfg.Join, ","), secret
+	return fn(c)
+}
+
+// withSSHCluster starts a node on each host of --on, calls fn with the resulting cluster, and then stops the nodes.
+func (cfg remoteFlags) withSSHCluster(ctx context.Context, stderr io.Writer, c *run.Cluster, fn func(*run.Cluster) error) error {
+	if cfg.Join != "" {
+		return exitcode.Errorf(exitcode.Usage, "--on makes a cluster, and --join uses one that runs: leave one of both out")
+	}
+	c.Secret = newSecret()
+	var err error
+	c.Hosts, err = ssh.Start(ctx, ssh.Config{
+		Hosts: cfg.On, Secret: c.Secret, Warn: c.Say, Log: func(text string) { fmt.Fprintln(stderr, terminal.Sanitize(text)) },
+		Memory:   int64(*cfg.flags.Lookup("memory").Value.(*bytesize.Bytes)),
+		LogLevel: *cfg.flags.Lookup("log-level").Value.(logLevelFlag).Level,
+	})
+	if err != nil {
+		return err
+	}
+	c.Seeds = []string{c.Hosts.Addr()}
+	err = fn(c)
+	return cmp.Or(err, c.Hosts.Close(ctx))
+}
+
+// newSSHNodeCommand returns the hidden subcommand that --on runs on each host. With an argument it prints the hash of
+// this binary. Otherwise it runs a node that is controlled through stdin and stdout.
+func newSSHNodeCommand() *cobra.Command {
+	return &cobra.Command{Use: ssh.Subcommand + " [hash]", Hidden: true, RunE: wrapRunE(func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			hash, err := ssh.ExecutableHash()
+			fmt.Fprintln(cmd.OutOrStdout(), hash)
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGHUP)
+		defer stop()
+		_ = ssh.Serve(ctx, os.Stdin, os.Stdout) // Serve has sent any error to the other end.
+		supervisor.KillDescendantsAndExit(exitcode.OK)
+		return nil
+	})}
+}

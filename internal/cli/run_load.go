@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/node/spec"
+	"weir/topology"
+)
+
+// maxPipedFileBytes bounds how much is read of a pipeline file that is a pipe. It exceeds what pipefile.Parse accepts,
+// so an oversized file is rejected rather than truncated.
+const maxPipedFileBytes = 1 << 20
+
+// loadFileOrPipe is like loadForRun, but also accepts a pipe, as in "weir run <(COMMAND)". A pipe has no directory, so
+// the paths in it are relative to the working directory.
+func loadFileOrPipe(path string, set map[string]string, w io.Writer) (*pipefile.File, error) {
+	if !isReadOnce(path) {
+		return loadForRun(path, set, w)
+	}
+	const name = "(pipe)"
+	f, err := parseFromPipe(path, name, set)
+	if err != nil {
+		return nil, reportProblems(w, problemsFromError(name, err))
+	}
+	dropSchedule(f, w)
+	return f, reportProblems(w, plan.CheckFile(f))
+}
+
+// dropSchedule removes the schedule from a pipeline that is about to run just once, and prints a notice to w. A
+// schedule that submits jobs is kept.
+func dropSchedule(f *pipefile.File, w io.Writer) {
+	if f.Pipeline.Schedule.Reads() {
+		f.Pipeline.Schedule = topology.Schedule{}
+		fmt.Fprintln(w, "weir: this runs once, now; weir start and weir apply keep the schedule")
+	}
+}
+
+// parseFromPipe parses the pipeline file that it reads from the pipe at path. name is the file's name in messages. It
+// rejects a variable without a value, and a stdin tap if the file itself came from stdin.
+func parseFromPipe(path, name string, set map[string]string) (*pipefile.File, error) {
+	pipe, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer pipe.Close()
+	text, err := io.ReadAll(io.LimitReader(pipe, maxPipedFileBytes))
+	if err != nil {
+		return nil, err
+	}
+	f, err := pipefile.Parse(name, text, set, plan.Resolve)
+	if err != nil {
+		return nil, err
+	}
+	pipeInfo, _ := pipe.Stat()
+	stdinInfo, _ := os.Stdin.Stat() // On error, SameFile reports false.
+	for role, r := range f.Roles {
+		if kinds.TapTraits(r.Tap).Stdin && os.SameFile(pipeInfo, stdinInfo) {
+			return nil, fmt.Errorf("role %s reads stdin, which has brought the pipeline file: give that as <(COMMAND), or write it to a file", role)
+		}
+	}
+	return f, f.CheckVariables()
+}
+
+// isReadOnce reports whether path is something that can be read only once, such as a pipe.
+func isReadOnce(path string) bool {
+	fi, err := os.Stat(path)
+	return err == nil && (spec.OwnStream(path) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0)
+}

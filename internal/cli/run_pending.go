@@ -1,0 +1,30 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+
+	"weir/internal/plan"
+	"weir/node/api"
+)
+
+// writePendingWork adds to a run's summary what the run leaves for the next one. A tap with `until: end` stops at the
+// current end of input that is still growing, so an unfinished line or event, and windows that are still open, must
+// wait for more input.
+func writePendingWork(w io.Writer, p *plan.Plan, status api.Pipeline) {
+	writeLine := func(format string, args ...any) { fmt.Fprintf(w, "  waits  %s\n", fmt.Sprintf(format, args...)) }
+	for _, t := range status.Taps {
+		if t.OpenBytes > 0 {
+			writeLine("%s of role %s, for the end of a line or an event", api.Size(t.OpenBytes), t.Role)
+		}
+	}
+	for _, mark := range status.Watermarks {
+		switch {
+		case !p.SuspendsAtEnd(mark.Role), mark.HeldBy == "":
+		case mark.Time == "":
+			writeLine("all windows of role %s, for later lines of %s", mark.Role, mark.HeldBy)
+		default:
+			writeLine("the windows of role %s that end after %s, for later lines of %s", mark.Role, mark.Time, mark.HeldBy)
+		}
+	}
+}

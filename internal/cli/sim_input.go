@@ -1,0 +1,157 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/exitcode"
+	"weir/internal/pipefile"
+	"weir/internal/run/testcases"
+	"weir/internal/simmodel"
+	"weir/node/spec"
+	"weir/sim"
+)
+
+// addSimInputFlags adds the flags that supply the input of a simulated pipeline file.
+func addSimInputFlags(cmd *cobra.Command, cfg *simConfig) {
+	flags := cmd.Flags()
+	flags.StringArrayVar(&cfg.Inputs, "input", nil, "give `[TAP=]FILE` to all taps or to one, repeated as needed (default the input of the tests)")
+	flags.BoolVar(&cfg.Programs, "programs", false, "run the real programs too, with their side effects")
+	cfg.Set = addSetFlag(flags)
+}
+
+// shapeFromFile returns the shape, that is, the simulated cluster, for a pipeline file. If there is sample input, from
+// --input or from the file's tests, the real steps run on it, and their output is compared with that of a run without
+// faults. Otherwise the roles do synthetic work, unless cfg.AnyInput is set.
+func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
+	opt := simmodel.Options{Programs: cfg.Programs, Funcs: cfg.Funcs}
+	tests, err := testcases.Load(cfg.File, (*pipefile.File)(f))
+	if err != nil {
+		return sim.Shape{}, exitcode.Wrap(exitcode.Config, err)
+	}
+	opt.Samples, opt.Replies = simmodel.SamplesFromTests(f, tests)
+	if len(cfg.Inputs) > 0 {
+		if opt.Samples, err = parseInputFlags(f, cfg.Inputs); err != nil {
+			return sim.Shape{}, err
+		}
+	} else {
+		opt.Notes = simmodel.DescribeSkippedInputs(f, tests)
+	}
+	switch {
+	case len(opt.Samples) > 0:
+	case cfg.Programs:
+		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--programs needs lines for them: add --input FILE, or a test with input for a tap")
+	case !cfg.AnyInput:
+		shape := sim.ShapeOf(f)
+		shape.About = append(shape.About, opt.Notes...)
+		return shape, nil
+	}
+	p, err := simmodel.New(context.Background(), f, opt) // reads only regular files, so it cannot block
+	if err != nil {
+		return sim.Shape{}, exitcode.Wrap(exitcode.Config, err)
+	}
+	return sim.RealShape(p), nil
+}
+
+// statefulShape returns the shape of the random stateful pipeline that seed generates.
+func statefulShape(cfg simConfig, seed uint64) (sim.Shape, error) {
+	if cfg.File != "" || len(cfg.inputArgs()) > 0 {
+		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--stateful draws its own pipeline and input: leave it out to simulate yours")
+	}
+	shape, err := sim.StatefulShape(context.Background(), seed) // reads only from memory
+	shape.Nodes = cfg.Nodes
+	return shape, err
+}
+
+// parseInputFlags turns the values of --input into samples, keyed by tap. A value without TAP= applies to all taps.
+func parseInputFlags(f *spec.File, inputs []string) (map[string][]simmodel.Sample, error) {
+	allTaps := slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.Roles[name].Tap == nil })
+	samples := make(map[string][]simmodel.Sample)
+	for _, input := range inputs {
+		taps, path := allTaps, input
+		tap, rest, hasTap := strings.Cut(input, "=")
+		if hasTap && slices.Contains(allTaps, tap) {
+			taps, path = []string{tap}, rest
+		}
+		switch info, err := os.Stat(path); {
+		case err != nil && hasTap && path == input:
+			return nil, exitcode.Errorf(exitcode.Usage, "--input %s: there is no such file, and no tap %s: the taps are %s", input, tap, strings.Join(allTaps, ", "))
+		case err != nil:
+			return nil, exitcode.Errorf(exitcode.Usage, "--input %s: there is no such file", input)
+		case !info.Mode().IsRegular():
+			return nil, exitcode.Errorf(exitcode.Usage, "--input %s is no regular file: save some lines in one", input)
+		}
+		for _, tap := range taps {
+			samples[tap] = append(samples[tap], simmodel.Sample{File: path})
+		}
+	}
+	return samples, nil
+}
+
+// addOutcome adds the outcome of a run with real roles to the summary. Findings with the same cause are merged.
+func (s *simSummary) addOutcome(res *sim.Result) {
+	s.Compared += res.Outcome.Compared
+	s.Unused = max(s.Unused, res.Outcome.Unused)
+	s.Changed += res.Outcome.Changed
+	s.Waiting += res.Outcome.Waiting
+	if res.Verdict() == sim.VerdictAllowed {
+		s.AllowedSeeds = append(s.AllowedSeeds, res.Seed)
+	}
+	for _, f := range res.Outcome.Findings {
+		if i := slices.IndexFunc(s.Findings, func(other simmodel.Finding) bool { return other.Text == f.Text }); i >= 0 {
+			s.Findings[i].Add(f.Counts)
+		} else {
+			s.Findings = append(s.Findings, f)
+		}
+	}
+}
+
+// writeComparison writes how the output of the sinks compares with that of a run without faults. It sets s.Outcome to
+// the worst outcome of any seed, and returns how many seeds had that outcome.
+func (s *simSummary) writeComparison(w io.Writer) (seeds int) {
+	fmt.Fprintf(w, "%s lines read, %s acked, %s dead letters; %s of leader\n",
+		formatCount(s.RecordsRead), formatCount(s.RecordsAcked), formatCount(s.DeadLetters), formatPlural(uint64(s.LeaderChanges), "change"))
+	fmt.Fprintf(w, "against the %s lines of an undisturbed run: %s lost, %s repeated, %s changed, %s waiting\n",
+		formatCount(s.Compared), formatCount(s.Lost), formatCount(s.Duplicates), formatCount(s.Changed), formatCount(s.Waiting))
+	if s.Compared == 0 && len(s.FailedSeeds) == 0 {
+		fmt.Fprintln(w, "warning: no line of this input reaches a sink, so the run shows little")
+	}
+	if s.Unused > 0 {
+		fmt.Fprintf(w, "warning: the run has not reached the last %s lines of the sample: raise the scenario's rate or length\n", formatCount(s.Unused))
+	}
+	for _, f := range s.Findings {
+		fmt.Fprintf(w, "  %v\n", f)
+	}
+	switch {
+	case len(s.FailedSeeds) > 0:
+		s.Outcome = sim.VerdictViolated
+		return len(s.FailedSeeds)
+	case len(s.AllowedSeeds) > 0:
+		s.Outcome = sim.VerdictAllowed
+		return len(s.AllowedSeeds)
+	}
+	s.Outcome = sim.VerdictExact
+	return s.Seeds
+}
+
+// inputArgs converts the flags of addSimInputFlags back into arguments, for the command that reproduces a run. It omits
+// the values of --set, which may be secret.
+func (cfg simConfig) inputArgs() (args []string) {
+	for _, input := range cfg.Inputs {
+		args = append(args, "--input", input)
+	}
+	if cfg.Programs {
+		args = append(args, "--programs")
+	}
+	for _, name := range slices.Sorted(maps.Keys(cfg.Set)) {
+		args = append(args, "--set", name+"=...")
+	}
+	return args
+}

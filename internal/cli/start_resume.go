@@ -1,0 +1,100 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/internal/run"
+	"weir/internal/run/session"
+	"weir/node"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// checkFileCompatible compares the node's pipeline file with the pipelines in the cluster's Raft log. It calls
+// cfg.rejectFile if the file changes a tap or sink of this node in such a way that the pipeline could not continue.
+func (cfg *startConfig) checkFileCompatible(f *pipefile.File, pipelines []topology.Pipeline) {
+	p := plan.New(f, cfg.longRunningMode())
+	for _, current := range pipelines {
+		for _, role := range cfg.Roles {
+			name := strings.TrimPrefix(cfg.qualifiedRoleName(f, role), current.Name+"/")
+			if _, inFile := f.Roles[name]; !inFile || current.Name != f.Pipeline.Name {
+				continue
+			}
+			if err := p.CheckLocalFileAtStart(current, name); err != nil {
+				cfg.rejectFile(fmt.Errorf("pipeline %s cannot go on: %w", current.Name, err))
+				return
+			}
+		}
+	}
+}
+
+// resumeFailedPipeline handles a pipeline that had already failed before this node was restarted. It polls the status
+// in the background until the pipeline of --file is seen to be running or failed, or session.ResumeTimeout has passed.
+//
+// If this node is the entire cluster, it applies the file once, which resumes the pipeline. In a larger cluster a node
+// may restart for any reason and with an outdated file, so it only logs the command that the operator should run.
+//
+// The returned function stops the polling and waits for it.
+func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, log *slog.Logger) (stop func()) {
+	if isReadOnce(cfg.File) {
+		return func() {} // The file cannot be read a second time.
+	}
+	f, err := cfg.loadPipelineFile()
+	if err != nil {
+		return func() {} // The file has changed since the roles were built.
+	}
+	ctx, cancel := context.WithTimeout(ctx, session.ResumeTimeout)
+	var wg sync.WaitGroup
+	wg.Go(func() { // exits when ctx is done
+		for ; ctx.Err() == nil; time.Sleep(run.MaxPollInterval) {
+			st, err := n.Status(ctx)
+			p := findPipeline(st, f.Pipeline.Name)
+			switch {
+			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.CanStoreEdges(st, f):
+			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
+				rev := session.NewRevision(f)
+				rev.Version = p.Version
+				rev.Pipeline.Basis = plan.EncodedFingerprint(f)
+				switch change, err := n.Apply(ctx, rev); {
+				case change.NeedsFromStart && cfg.rejectFile != nil:
+					cfg.rejectFile(errors.New(change.Refused))
+				case err != nil:
+					cfg.logResumeCommand(log, p, err)
+				default:
+					log.Info("the pipeline goes on where it had failed", "pipeline", p.Name, "reason", p.Reason)
+				}
+				return
+			case p.State == "failed":
+				cfg.logResumeCommand(log, p, nil)
+				return
+			case p.RecordsIn > 0 || len(st.Nodes) > 1 && p.State == "running":
+				return
+			}
+		}
+	})
+	return func() { cancel(); wg.Wait() }
+}
+
+// logResumeCommand logs that the pipeline has failed, with the command that resumes it. applyErr is the reason why this
+// node could not resume it, or nil if the node has not tried.
+func (cfg *startConfig) logResumeCommand(log *slog.Logger, p api.Pipeline, applyErr error) {
+	command := "weir apply " + cfg.File
+	for _, name := range slices.Sorted(maps.Keys(cfg.Set)) {
+		command += " --set " + name + "=..." // The value may be a secret.
+	}
+	args := []any{"pipeline", p.Name, "reason", p.Reason, "command", command}
+	if applyErr != nil {
+		args = append(args, "err", applyErr)
+	}
+	log.Warn("the pipeline has failed: mend the cause, and run the command", args...)
+}

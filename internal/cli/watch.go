@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
+	"weir/node/api"
+)
+
+const (
+	// watchInterval is how often a liveView is refreshed.
+	watchInterval = time.Second
+	// clearScreen is the ANSI sequence that moves the cursor to the top left corner and clears the screen.
+	clearScreen = "\x1b[H\x1b[2J"
+)
+
+// A liveView is output that is printed once or refreshed every second, as by "weir status --watch" and "weir top".
+type liveView struct {
+	render func(context.Context) (string, error) // fetches the current data and formats it
+	asJSON bool
+}
+
+// printOnce renders the view and writes it to w.
+func (v liveView) printOnce(ctx context.Context, w io.Writer) error {
+	text, err := v.render(ctx)
+	if err == nil {
+		_, err = io.WriteString(w, text)
+	}
+	return err
+}
+
+// watch refreshes the view until ctx is done. It keeps polling after transient errors, since a node may come back. The
+// error is then shown in place of the view or, if the view is JSON, on stderr.
+func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
+	tick := time.NewTicker(watchInterval)
+	defer tick.Stop()
+	prefix, separator := "", "\n"
+	switch {
+	case v.asJSON:
+		separator = ""
+	case terminal.IsInteractive(w):
+		prefix, separator = clearScreen, clearScreen
+	}
+	for ; ; prefix = separator {
+		text, err := v.render(ctx)
+		apiErr, _ := errors.AsType[*api.Error](err)
+		switch {
+		case ctx.Err() != nil:
+			return exitcode.ErrInterrupted
+		case errors.Is(err, api.ErrAddress), apiErr != nil && apiErr.Status < http.StatusInternalServerError && !apiErr.Temporary():
+			return err
+		case err != nil && v.asJSON:
+			fmt.Fprintf(stderr, "weir: %v; asking again\n", err)
+		case err != nil:
+			text = fmt.Sprintf("%v; asking again\n", err)
+		}
+		if _, ok := w.(terminal.SafeWriter); ok {
+			text = terminal.Sanitize(text)
+		}
+		// Each refresh is a single write, so that the reader of a pipe gets it in one piece and a terminal does not flicker.
+		if _, err := io.WriteString(terminal.Unwrap(w), prefix+text); err != nil {
+			return err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return exitcode.ErrInterrupted
+		}
+	}
+}
