@@ -11,212 +11,220 @@ import (
 	"weir/sim/draw"
 )
 
-// This file is pure.
+// This file generates random scenarios for "weir sim --chaos". The result is ordinary scenario text (see Scenario), so
+// a user can read, edit and rerun a seed that has found a bug. All functions are pure.
 
-// Level is how hard chaos is.
+// Level is the intensity of the faults in a random scenario.
 type Level string
 
-// The levels.
+// The chaos levels.
 const (
-	LevelLow    Level = "low"    // one fault at a time, a good network
-	LevelMedium Level = "medium" // faults that overlap, a bad network
-	LevelHigh   Level = "high"   // several at a time, a network that nobody would accept
+	LevelLow    Level = "low"    // one fault at a time, on a good network
+	LevelMedium Level = "medium" // overlapping faults, on a bad network
+	LevelHigh   Level = "high"   // several faults at a time, on a network that nobody would accept
 )
 
-// hardness is the faults of a level.
-type hardness struct {
-	every      time.Duration // average time from the start of a fault to the start of the next
-	lasts      time.Duration // the longest fault
-	loss       float64       // percent, at most; it lasts the whole run
-	jitter     time.Duration // at most
-	duplicated float64       // percent, at most
-	reordered  float64       // percent, at most
-	pauses     bool          // one seed in chaosPauses pauses a role or the pipeline
-	badRecords float64       // how many records cannot be handled, relative to LevelHigh
-	torn       bool          // restarts of taps, power cuts, full disks, replaced inputs, and the steps of drawOperator and drawSickness
+// chaosProfile holds the parameters from which the faults of a Level are generated.
+type chaosProfile struct {
+	meanInterval   time.Duration // mean time from the start of one fault to the start of the next
+	maxDuration    time.Duration // of a single fault
+	maxLoss        float64       // percent of packets; the loss lasts for the whole run
+	maxJitter      time.Duration // of the packet delay
+	maxDuplicates  float64       // percent of packets
+	maxReordered   float64       // percent of packets
+	hasPauses      bool          // one seed in pauseOdds pauses a role or the pipeline
+	badRecordScale float64       // fraction of records that can never be handled, relative to LevelHigh
+	// severe adds tap restarts, power cuts, full disks, replaced inputs, and the steps of generateOperatorSteps and
+	// generateDegradations.
+	severe bool
 }
 
-var hardnesses = map[Level]hardness{
-	LevelLow: {every: 8 * time.Second, lasts: 4 * time.Second, loss: 0.5, jitter: time.Millisecond, reordered: 1},
-	LevelMedium: {every: 3 * time.Second, lasts: 8 * time.Second, loss: 3, jitter: 5 * time.Millisecond,
-		duplicated: 2, reordered: 10, pauses: true, badRecords: 0.3},
-	LevelHigh: {every: time.Second, lasts: 10 * time.Second, loss: 10, jitter: 40 * time.Millisecond,
-		duplicated: 10, reordered: 25, pauses: true, badRecords: 1, torn: true},
+var chaosProfiles = map[Level]chaosProfile{
+	LevelLow: {meanInterval: 8 * time.Second, maxDuration: 4 * time.Second, maxLoss: 0.5, maxJitter: time.Millisecond, maxReordered: 1},
+	LevelMedium: {meanInterval: 3 * time.Second, maxDuration: 8 * time.Second, maxLoss: 3, maxJitter: 5 * time.Millisecond,
+		maxDuplicates: 2, maxReordered: 10, hasPauses: true, badRecordScale: 0.3},
+	LevelHigh: {meanInterval: time.Second, maxDuration: 10 * time.Second, maxLoss: 10, maxJitter: 40 * time.Millisecond,
+		maxDuplicates: 10, maxReordered: 25, hasPauses: true, badRecordScale: 1, severe: true},
 }
 
+// Parameters of random scenarios. A constant named xOdds with the value n means that one seed in n has the feature x.
 const (
-	// chaosLength is enough for some ten faults of the medium level.
+	// chaosLength is long enough for about ten faults at LevelMedium.
 	chaosLength = 40 * time.Second
-	// chaosRate is in records a second: a third of what the fewest and slowest workers can handle.
+	// chaosRate is in records per second. It is a third of what the fewest and slowest workers can handle.
 	chaosRate = 250
-	// chaosLarge: one of so many seeds has large records and little memory. A stalled sink then fills the windows
-	// within some seconds.
-	chaosLarge = 8
-	// chaosExpands: in one of so many seeds with little memory, work makes large records of small ones. They are few, so that the seed
-	// takes no longer than one with large records throughout.
-	chaosExpands = 2
-	// chaosKeys: in one of so many seeds all edges have a key.
-	chaosKeys = 4
-	// chaosWhole: one of so many seeds has a whole role. It has keys and disks too.
-	chaosWhole = 8
-	// chaosLossy: one of so many seeds has a lossy edge, unless it has keys or another graph.
-	chaosLossy = 4
-	// chaosDisks: one of so many seeds has no disks. Then nodes come back under other IDs, and there are no dead
-	// letters.
-	chaosDisks = 3
-	// chaosPauses: one of so many seeds has a pause. It has only one, because during a pause other faults meet no
-	// records.
-	chaosPauses = 4
-	// The first fault comes after chaosStart, when the cluster has formed. The last one comes chaosQuiet before the end.
-	chaosStart = 6 * time.Second
-	chaosQuiet = 2 * time.Second
+	// largeRecordOdds selects large records and little memory. A stalled sink then fills the send windows within a
+	// few seconds.
+	largeRecordOdds = 8
+	// expansionOdds selects, among the seeds with little memory, those in which the role "work" expands small records
+	// into large ones. Their rate is low, so that they run no longer than a seed with large records throughout.
+	expansionOdds = 2
+	// keyedOdds selects a key on every edge.
+	keyedOdds = 4
+	// wholeInputOdds selects a whole-input role (mode: whole). Such a seed also has keys and disks.
+	wholeInputOdds = 8
+	// lossyEdgeOdds selects a lossy edge, among the seeds that have no keys and the default graph.
+	lossyEdgeOdds = 4
+	// disklessOdds selects nodes without disks. They restart under new IDs, and there are no dead letters.
+	disklessOdds = 3
+	// pauseOdds selects a pause. A seed has at most one, because other faults hit no records during a pause.
+	pauseOdds = 4
+	// chaosWarmup is the time of the first fault, when the cluster has formed. The last fault starts at least
+	// chaosCooldown before the end.
+	chaosWarmup   = 6 * time.Second
+	chaosCooldown = 2 * time.Second
 )
 
-// Chaos draws the text of a scenario from a seed, for so many nodes; 0 = as many as its graph needs. The same arguments always give the same
-// text. The run itself draws the nodes, so that the cluster never loses a second vote before it has replaced the first.
+// Chaos generates the text of a random scenario for a cluster with the given number of nodes. If nodes is 0, the
+// cluster has as many as the generated graph needs. The same arguments always give the same text.
+//
+// Most faults name their victim as "random", and the run chooses it when the fault starts. That lets the run ensure
+// that the cluster never loses a second vote before it has replaced the first.
 func Chaos(level Level, seed uint64, nodes int) (string, error) {
-	h, ok := hardnesses[level]
+	profile, ok := chaosProfiles[level]
 	if !ok {
-		return "", unknown("chaos level", string(level), string(LevelLow), string(LevelMedium), string(LevelHigh))
+		return "", unknownWordError("chaos level", string(level), string(LevelLow), string(LevelMedium), string(LevelHigh))
 	}
 	r := rand.New(rand.NewPCG(seed, draw.Hash(string(level))))
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "about chaos %s, drawn from seed %d\n", level, seed)
 	fmt.Fprintf(b, "length %v\n", chaosLength)
-	c := drawCluster(seed, cmp.Or(nodes, nodesDefault))
-	b.WriteString(c.text)
-	fmt.Fprintf(b, "role work takes %v capacity %d fails %.1f%%%s", millis(r, 20, 150), 24+r.IntN(41), r.Float64(), c.work)
-	if c.disks && h.badRecords > 0 {
-		for _, fate := range chaosFates {
-			fmt.Fprintf(b, " %s %.3f%%", fate.word, fate.percent*h.badRecords*r.Float64())
+	c := generateCluster(seed, cmp.Or(nodes, defaultNodes))
+	b.WriteString(c.header)
+	fmt.Fprintf(b, "role work takes %v capacity %d fails %.1f%%%s", randomMillis(r, 20, 150), 24+r.IntN(41), r.Float64(), c.workOptions)
+	if c.hasDisks && profile.badRecordScale > 0 {
+		for _, bad := range badRecordOptions {
+			fmt.Fprintf(b, " %s %.3f%%", bad.option, bad.maxPercent*profile.badRecordScale*r.Float64())
 		}
-		fmt.Fprintf(b, " deadline %v\nrole sink poisons %.3f%%%s", millis(r, 2000, 4000), 0.1*h.badRecords*r.Float64(), c.sink)
-	} else if c.sink != "" {
-		fmt.Fprintf(b, "\nrole sink%s", c.sink)
+		fmt.Fprintf(b, " deadline %v\nrole sink poisons %.3f%%%s", randomMillis(r, 2000, 4000), 0.1*profile.badRecordScale*r.Float64(), c.sinkOptions)
+	} else if c.sinkOptions != "" {
+		fmt.Fprintf(b, "\nrole sink%s", c.sinkOptions)
 	}
-	taps := chaosTaps[r.IntN(len(chaosTaps))]
-	if c.large { // five nodes are enough for every seed
+	taps := tapVariants[r.IntN(len(tapVariants))]
+	if c.hasExtraRoles { // drop the second tap node, so that five nodes are enough for every seed
 		taps = strings.Replace(taps, "nodes 2 ", "", 1)
 	}
-	fmt.Fprintf(b, "\n%s%s", taps, c.graph)
-	b.WriteString(h.drawNetwork(r))
-	faults := slices.Clone(chaosFaults)
-	if h.torn {
+	fmt.Fprintf(b, "\n%s%s", taps, c.graphText)
+	b.WriteString(profile.generateNetworkFaults(r))
+	faults := slices.Clone(commonFaults)
+	if profile.severe {
 		faults = append(faults, "restart random tap")
 	}
-	if c.disks {
+	if c.hasDisks {
 		b.WriteString("disks\n")
-		faults = append(faults, diskNodeFaults...)
+		faults = append(faults, durableNodeFaults...)
 	}
-	if h.torn {
-		faults = append(faults, storeFaults...)
+	if profile.severe {
+		faults = append(faults, storageFaults...)
 	}
-	b.WriteString(h.drawFaults(r, faults, chaosLength))
-	pauses := h.pauses && draw.Mix(seed, draw.Hash("pause"))%chaosPauses == 0
-	if pauses {
-		at := chaosStart + time.Duration(r.Int64N(int64(chaosLength-chaosQuiet-chaosStart))).Round(time.Millisecond)
+	b.WriteString(profile.generateFaults(r, faults, chaosLength))
+	hasPause := profile.hasPauses && draw.Mix(seed, draw.Hash("pause"))%pauseOdds == 0
+	if hasPause {
+		at := chaosWarmup + time.Duration(r.Int64N(int64(chaosLength-chaosCooldown-chaosWarmup))).Round(time.Millisecond)
 		roles := []string{"", " tap", " worker", " sink"}[r.IntN(4)]
-		fmt.Fprintf(b, "at %v pause%s for %v\n", at, roles, millis(r, 500, int(h.lasts/time.Millisecond)))
+		fmt.Fprintf(b, "at %v pause%s for %v\n", at, roles, randomMillis(r, 500, int(profile.maxDuration/time.Millisecond)))
 	}
-	if h.torn {
-		operator := drawOperator(seed, c, pauses)
+	if profile.severe {
+		operator := generateOperatorSteps(seed, c, hasPause)
 		b.WriteString(operator)
-		b.WriteString(drawSickness(seed, c))
-		b.WriteString(drawEphemeral(seed, "work", chaosLength))
-		if c.disks && !strings.Contains(operator, verbReplay) { // A replay would rightly miss the letters on the lost disk.
-			b.WriteString(drawReinstall(seed, chaosLength, "voter", "leader", "worker"))
+		b.WriteString(generateDegradations(seed, c))
+		b.WriteString(generateEphemeral(seed, "work", chaosLength))
+		// A replay would legitimately miss the dead letters on the lost disk, so it excludes a reinstall.
+		if c.hasDisks && !strings.Contains(operator, verbReplay) {
+			b.WriteString(generateReinstall(seed, chaosLength, "voter", "leader", "worker"))
 		}
 	}
 	return b.String(), nil
 }
 
-// drawNetwork returns the faults of the network that last for the whole run.
-func (h hardness) drawNetwork(r *rand.Rand) string {
+// generateNetworkFaults returns the statements for the network faults that last for the whole run.
+func (p chaosProfile) generateNetworkFaults(r *rand.Rand) string {
 	b := new(strings.Builder)
-	fmt.Fprintf(b, "delay %v jitter %v\n", micros(r, 2*time.Millisecond), micros(r, h.jitter))
+	fmt.Fprintf(b, "delay %v jitter %v\n", randomMicros(r, 2*time.Millisecond), randomMicros(r, p.maxJitter))
 	for _, f := range []struct {
-		verb string
-		most float64
-	}{{"loss", h.loss}, {"duplicate", h.duplicated}, {"reorder", h.reordered}} {
-		if f.most > 0 && r.IntN(3) > 0 {
-			fmt.Fprintf(b, "%s %.2f%%\n", f.verb, r.Float64()*f.most)
+		verb       string
+		maxPercent float64
+	}{{"loss", p.maxLoss}, {"duplicate", p.maxDuplicates}, {"reorder", p.maxReordered}} {
+		if f.maxPercent > 0 && r.IntN(3) > 0 {
+			fmt.Fprintf(b, "%s %.2f%%\n", f.verb, r.Float64()*f.maxPercent)
 		}
 	}
 	return b.String()
 }
 
-// drawFaults returns steps at random times.
-func (h hardness) drawFaults(r *rand.Rand, faults []string, length time.Duration) string {
+// generateFaults returns steps that are chosen from templates, and start at exponentially distributed intervals.
+func (p chaosProfile) generateFaults(r *rand.Rand, templates []string, length time.Duration) string {
 	b := new(strings.Builder)
-	for at := chaosStart; at < length-chaosQuiet; at += time.Duration(r.ExpFloat64() * float64(h.every)).Round(time.Millisecond) {
-		lasts := millis(r, 500, int(h.lasts/time.Millisecond))
-		fmt.Fprintf(b, "at %v %s\n", at, fill(r, faults[r.IntN(len(faults))], lasts))
+	for at := chaosWarmup; at < length-chaosCooldown; at += time.Duration(r.ExpFloat64() * float64(p.meanInterval)).Round(time.Millisecond) {
+		duration := randomMillis(r, 500, int(p.maxDuration/time.Millisecond))
+		fmt.Fprintf(b, "at %v %s\n", at, expandFault(r, templates[r.IntN(len(templates))], duration))
 	}
 	return b.String()
 }
 
-// clusterDraw is what a seed has instead of source -> work -> sink.
-type clusterDraw struct {
-	text  string // statements before those about roles
-	graph string // those about its graph and roles, if it merges or keeps an order
-	work  string // words about work
-	sink  string // words about sink
-	disks bool
-	whole bool // it has the whole role sort
-	large bool // it has more roles than others
+// generatedCluster describes how the cluster of a seed differs from the default, source -> work -> sink.
+type generatedCluster struct {
+	header        string // the statements that precede those about roles
+	graphText     string // the statements about the graph and its roles, if generateGraph has produced one
+	workOptions   string // additional options for the statement "role work"
+	sinkOptions   string // additional options for the statement "role sink"
+	hasDisks      bool
+	hasWholeInput bool // the graph has the whole-input role "sort"
+	hasExtraRoles bool // the graph has more roles than the default
 }
 
-func drawCluster(seed uint64, nodes int) (c clusterDraw) {
-	one := func(of string, in uint64) bool { return draw.Mix(seed, draw.Hash(of))%in == 0 }
-	whole, keys := one("whole", chaosWhole), one("keys", chaosKeys)
-	c.whole, c.disks = whole, whole || !one("disks", chaosDisks)
+// generateCluster chooses the graph, rate, record size, memory, keys and disks of a seed.
+func generateCluster(seed uint64, nodes int) (c generatedCluster) {
+	chosen := func(feature string, odds uint64) bool { return draw.Mix(seed, draw.Hash(feature))%odds == 0 }
+	whole, keys := chosen("whole", wholeInputOdds), chosen("keys", keyedOdds)
+	c.hasWholeInput, c.hasDisks = whole, whole || !chosen("disks", disklessOdds)
 	if !whole {
-		c.graph, c.sink = drawGraph(seed, nodes, c.disks, keys)
+		c.graphText, c.sinkOptions = generateGraph(seed, nodes, c.hasDisks, keys)
 	}
 	rate, size := chaosRate, "2KiB"
-	if c.graph != "" {
+	if c.graphText != "" {
 		rate /= 2
 	}
-	if one("large", chaosLarge) {
-		if c.graph != "" {
+	if chosen("large", largeRecordOdds) {
+		if c.graphText != "" {
 			rate, size = rate/4, "16KiB"
 		}
-		c.text = fmt.Sprintf("size %s\nmemory 1MiB\n", size)
-		if one("expands", chaosExpands) {
-			rate, c.text, c.work = chaosRate/10, "memory 1MiB\n", " expands 40KiB"
+		c.header = fmt.Sprintf("size %s\nmemory 1MiB\n", size)
+		if chosen("expands", expansionOdds) {
+			rate, c.header, c.workOptions = chaosRate/10, "memory 1MiB\n", " expands 40KiB"
 		}
 	}
-	c.text += fmt.Sprintf("rate %d\n", rate)
+	c.header += fmt.Sprintf("rate %d\n", rate)
 	if whole {
 		every := []string{"", " every 5s"}[draw.Mix(seed, draw.Hash("every"))%2]
-		c.text += fmt.Sprintf("graph source -> work -> sort -> sink\nrole sort mode whole%s\n", every)
+		c.header += fmt.Sprintf("graph source -> work -> sort -> sink\nrole sort mode whole%s\n", every)
 	}
-	lossy := !whole && !keys && c.graph == "" && one("lossy", chaosLossy)
+	lossy := !whole && !keys && c.graphText == "" && chosen("lossy", lossyEdgeOdds)
 	switch {
 	case whole || keys:
-		c.text += "keys 50\n"
+		c.header += "keys 50\n"
 	case lossy:
-		c.text += fmt.Sprintf(chaosBranch, []string{"newest", "oldest"}[draw.Mix(seed, draw.Hash("drops"))%2])
+		c.header += fmt.Sprintf(lossyGraphFormat, []string{"newest", "oldest"}[draw.Mix(seed, draw.Hash("drops"))%2])
 	}
-	c.large = whole || lossy || c.graph != ""
+	c.hasExtraRoles = whole || lossy || c.graphText != ""
 	return c
 }
 
-// chaosFates are the largest shares of records that cannot be handled, and of pairs. Hangs and kills are rare, because
-// each stops a node three times or more.
-var chaosFates = []struct {
-	word    string
-	percent float64
+// badRecordOptions lists the role options that make records fail for good or yield two outputs, each with the largest
+// percentage that is generated. Hangs and kills are rare, because each such record stops a node three times or more.
+var badRecordOptions = []struct {
+	option     string
+	maxPercent float64
 }{{"poisons", 0.2}, {"hangs", 0.02}, {"kills", 0.02}, {"pairs", 10}}
 
-// chaosBranch is the graph of a seed with a lossy edge.
-const chaosBranch = "graph source -> work -> sink; source -> some\nlossy %s source -> some\nrole some nodes 1\n"
+// lossyGraphFormat is the graph of a seed with a lossy edge. Its argument is "newest" or "oldest".
+const lossyGraphFormat = "graph source -> work -> sink; source -> some\nlossy %s source -> some\nrole some nodes 1\n"
 
-// chaosTaps are the taps that a seed draws from.
-var chaosTaps = []string{"", "", "role source nodes 2 partitions 2\n", "role source nodes 2 shared 3\n", "role source live 1\n"}
+// tapVariants are the tap configurations from which a seed chooses. The empty string selects the default.
+var tapVariants = []string{"", "", "role source nodes 2 partitions 2\n", "role source nodes 2 shared 3\n", "role source live 1\n"}
 
-// chaosFaults are the faults of all runs. LASTS, PERCENT and TIMES are drawn too.
-var chaosFaults = []string{
+// commonFaults are the fault templates for all levels. expandFault replaces the placeholders LASTS, PERCENT and TIMES.
+var commonFaults = []string{
 	"kill random worker for LASTS",
 	"kill random sink for LASTS",
 	"kill random leader for LASTS",
@@ -252,8 +260,8 @@ var chaosFaults = []string{
 	"busy random sink for LASTS",
 }
 
-// storeFaults are faults of the disks of sinks and of the inputs of taps.
-var storeFaults = []string{
+// storageFaults are the fault templates for the disks of sinks and the inputs of taps.
+var storageFaults = []string{
 	"crash random sink for LASTS",
 	"crash random sink for LASTS",
 	"full random sink for LASTS",
@@ -263,8 +271,9 @@ var storeFaults = []string{
 	"replace tap",
 }
 
-// diskNodeFaults are faults for nodes with disks. A cluster without disks does not survive them, or does not notice.
-var diskNodeFaults = []string{
+// durableNodeFaults are the fault templates for nodes with disks. A cluster without disks would either not survive
+// them, or not notice them.
+var durableNodeFaults = []string{
 	"kill all for LASTS",
 	"kill voter for LASTS",
 	"kill random tap for LASTS",
@@ -276,59 +285,62 @@ var diskNodeFaults = []string{
 	"move random sink",
 }
 
-// fill draws the values of a fault.
-func fill(r *rand.Rand, fault string, lasts time.Duration) string {
+// expandFault replaces the placeholders of a fault template: LASTS by duration, and the others by random values.
+func expandFault(r *rand.Rand, template string, duration time.Duration) string {
 	return strings.NewReplacer(
-		"LASTS", shortTime(lasts),
+		"LASTS", formatDuration(duration),
 		"PERCENT", fmt.Sprintf("%d%%", 5+r.IntN(45)),
 		"TIMES", fmt.Sprintf("%dx", 2+r.IntN(30)),
-	).Replace(fault)
+	).Replace(template)
 }
 
-// millis draws a whole number of milliseconds.
-func millis(r *rand.Rand, least, most int) time.Duration {
-	return time.Duration(least+r.IntN(most-least+1)) * time.Millisecond
+// randomMillis returns a random whole number of milliseconds in [lo, hi].
+func randomMillis(r *rand.Rand, lo, hi int) time.Duration {
+	return time.Duration(lo+r.IntN(hi-lo+1)) * time.Millisecond
 }
 
-// micros draws a whole number of microseconds up to most.
-func micros(r *rand.Rand, most time.Duration) time.Duration {
-	return time.Duration(r.IntN(int(most/time.Microsecond)+1)) * time.Microsecond
+// randomMicros returns a random whole number of microseconds in [0, limit].
+func randomMicros(r *rand.Rand, limit time.Duration) time.Duration {
+	return time.Duration(r.IntN(int(limit/time.Microsecond)+1)) * time.Microsecond
 }
 
-// One of so many seeds that can have them has these steps.
+// Each of these operator steps appears in one of this many seeds that can have it.
 const (
-	chaosReruns   = 4
-	chaosRecovers = 3
-	chaosReplays  = 2
+	rerunOdds    = 4
+	recoveryOdds = 3
+	replayOdds   = 2
 )
 
-// chaosEarly is when the input of a first run ends, so that the second one begins about when the faults do.
-const chaosEarly = 3 * time.Second
+// firstRerunAt is when the input of the first pipeline run ends, so that the second run starts at about the same time
+// as the faults.
+const firstRerunAt = 3 * time.Second
 
-// drawOperator returns the steps of a seed that are about data dirs: second runs, a recovery, replays, and full disks of a whole role.
-// They have random numbers of their own, so the other steps of a seed do not depend on them.
-func drawOperator(seed uint64, c clusterDraw, pauses bool) string {
-	if !c.disks {
+// generateOperatorSteps returns the steps that involve data directories: reruns, a cluster recovery, replays of dead
+// letters, and full disks under a whole-input role. They use their own random source, so the other steps of the seed do
+// not depend on them.
+func generateOperatorSteps(seed uint64, c generatedCluster, hasPause bool) string {
+	if !c.hasDisks {
 		return ""
 	}
 	r, b := rand.New(rand.NewPCG(seed, draw.Hash("operator"))), new(strings.Builder)
-	before := func(end time.Duration) time.Duration {
-		return millis(r, int(chaosStart/time.Millisecond), int((end-chaosQuiet)/time.Millisecond))
+	timeBefore := func(end time.Duration) time.Duration {
+		return randomMillis(r, int(chaosWarmup/time.Millisecond), int((end-chaosCooldown)/time.Millisecond))
 	}
-	if r.IntN(chaosReruns) == 0 {
-		fmt.Fprintf(b, "at %v rerun\nat %v rerun\n", chaosEarly, before(chaosLength))
+	if r.IntN(rerunOdds) == 0 {
+		fmt.Fprintf(b, "at %v rerun\nat %v rerun\n", firstRerunAt, timeBefore(chaosLength))
 	}
-	// A log that goes back may lose the end of a pause, or a change of the graph. An operator would ask again.
-	if r.IntN(chaosRecovers) == 0 && !pauses && !strings.Contains(c.graph, verbOmit) {
-		behind := millis(r, 0, 8000)
-		lasts := behind + millis(r, 8000, 12000)
-		fmt.Fprintf(b, "at %v recover random voter behind %v for %v\n", before(chaosLength-lasts), behind, lasts)
+	// A recovery rolls the log back, and may lose the end of a pause or a graph change. A real operator would repeat
+	// the command; here the combination is avoided.
+	if r.IntN(recoveryOdds) == 0 && !hasPause && !strings.Contains(c.graphText, verbOmit) {
+		logLag := randomMillis(r, 0, 8000)
+		duration := logLag + randomMillis(r, 8000, 12000)
+		fmt.Fprintf(b, "at %v recover random voter behind %v for %v\n", timeBefore(chaosLength-duration), logLag, duration)
 	}
-	if r.IntN(chaosReplays) == 0 && c.graph == "" {
-		fmt.Fprintf(b, "at %v replay\nat %v replay\n", before(chaosLength), before(chaosLength))
+	if r.IntN(replayOdds) == 0 && c.graphText == "" {
+		fmt.Fprintf(b, "at %v replay\nat %v replay\n", timeBefore(chaosLength), timeBefore(chaosLength))
 	}
-	for i := 0; c.whole && i < 4; i++ {
-		fmt.Fprintf(b, "at %v full %ssort for %v\n", before(chaosLength), []string{"", "random "}[r.IntN(2)], millis(r, 100, 4000))
+	for i := 0; c.hasWholeInput && i < 4; i++ {
+		fmt.Fprintf(b, "at %v full %ssort for %v\n", timeBefore(chaosLength), []string{"", "random "}[r.IntN(2)], randomMillis(r, 100, 4000))
 	}
 	return b.String()
 }

@@ -3,74 +3,107 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"weir/sim/draw"
 )
 
-// This file is pure. It draws what a cluster meets in a year: machines that vanish or are reinstalled, sick disks under state, and
-// recoveries. Each kind has random numbers of its own, so the other steps of a seed do not depend on it.
+// This file generates the rare events that a long-lived cluster meets, for random scenarios: machines that disappear,
+// are reinstalled or degrade, failing disks under stateful roles, and cluster recoveries. Each kind of event has its
+// own random source, so the other steps of a seed do not depend on it. All functions return scenario text, and are
+// pure.
 
-// chaosChurn: each kind is in one of so many seeds that can have it.
-const chaosChurn = 3
+// churnOdds says that each kind of event appears in one of this many seeds that can have it.
+const churnOdds = 3
 
-// dice returns the random numbers for a kind of steps, and whether the seed has them.
-func dice(seed uint64, kind string) (r *rand.Rand, drawn bool) {
+// churnRand returns the random source for one kind of event, and whether the seed has that event.
+func churnRand(seed uint64, kind string) (r *rand.Rand, chosen bool) {
 	r = rand.New(rand.NewPCG(seed, draw.Hash(kind)))
-	return r, r.IntN(chaosChurn) == 0
+	return r, r.IntN(churnOdds) == 0
 }
 
-// between draws the time of a fault that must begin before end.
-func between(r *rand.Rand, end time.Duration) time.Duration {
-	return millis(r, int(chaosStart.Milliseconds()), int((end - chaosQuiet).Milliseconds()))
+// randomFaultTime returns a random start time for a fault, after the warm-up and at least chaosCooldown before end.
+func randomFaultTime(r *rand.Rand, end time.Duration) time.Duration {
+	return randomMillis(r, int(chaosWarmup.Milliseconds()), int((end - chaosCooldown).Milliseconds()))
 }
 
-// drawEphemeral makes some nodes ephemeral, and replaces one of them.
-func drawEphemeral(seed uint64, nodes string, length time.Duration) string {
-	r, drawn := dice(seed, wordEphemeral)
-	if !drawn {
+// generateEphemeral makes the given nodes ephemeral, and replaces one of them with a fresh node.
+func generateEphemeral(seed uint64, nodes string, length time.Duration) string {
+	r, chosen := churnRand(seed, keywordEphemeral)
+	if !chosen {
 		return ""
 	}
-	return fmt.Sprintf("ephemeral %s\nat %v wipe random %s for %v\n", nodes, between(r, length), nodes, millis(r, 200, 4000))
+	return fmt.Sprintf("ephemeral %s\nat %v wipe random %s for %v\n", nodes, randomFaultTime(r, length), nodes, randomMillis(r, 200, 4000))
 }
 
-// drawReinstall has one of these nodes return under its name with an empty disk. That tends to be late in the run, since no other
-// vote can be spared afterwards.
-func drawReinstall(seed uint64, length time.Duration, nodes ...string) string {
-	r, drawn := dice(seed, verbReinstall)
-	if !drawn {
+// generateReinstall makes one of the given nodes return under its old name with an empty disk. The time is biased
+// towards the end of the run, because the cluster cannot afford to lose another vote afterwards.
+func generateReinstall(seed uint64, length time.Duration, nodes ...string) string {
+	r, chosen := churnRand(seed, verbReinstall)
+	if !chosen {
 		return ""
 	}
-	at := max(between(r, length), between(r, length))
-	return fmt.Sprintf("at %v reinstall random %s for %v\n", at, oneOf(r, nodes...), millis(r, 200, 4000))
+	at := max(randomFaultTime(r, length), randomFaultTime(r, length))
+	return fmt.Sprintf("at %v reinstall random %s for %v\n", at, randomChoice(r, nodes...), randomMillis(r, 200, 4000))
 }
 
-// drawStateChurn returns these kinds of steps for so many nodes that all serve all roles.
-func drawStateChurn(seed uint64, nodes int) string {
-	text := drawReinstall(seed, stateLength, classOwner, classBackup, "leader") + drawSickOwner(seed) + drawStateRecovery(seed)
+// generateStateChurn returns the events for a stateful pipeline, on a cluster in which every node serves every role.
+func generateStateChurn(seed uint64, nodes int) string {
+	text := generateReinstall(seed, statefulLength, classOwner, classBackup, "leader") + generateOwnerDiskFault(seed) + generateStateRecovery(seed)
 	if nodes > 1 {
-		text += drawEphemeral(seed, nodeName(sharedName, nodes), stateLength)
+		text += generateEphemeral(seed, nodeName(sharedNodePrefix, nodes), statefulLength)
 	}
 	return text
 }
 
-// drawSickOwner fills the disk of an owner of state, or has it hang, for long enough that it must hand over.
-func drawSickOwner(seed uint64) string {
-	r, drawn := dice(seed, "sick owner")
-	if !drawn {
+// generateOwnerDiskFault fills or hangs the disk of a shard's owner, for long enough that it must hand the shard over.
+func generateOwnerDiskFault(seed uint64) string {
+	r, chosen := churnRand(seed, "sick owner")
+	if !chosen {
 		return ""
 	}
-	lasts := millis(r, 11000, 14000)
-	return fmt.Sprintf("at %v %s for %v\n", between(r, stateLength-lasts), oneOf(r, "full random owner", "lag random owner 1m"), lasts)
+	duration := randomMillis(r, 11000, 14000)
+	return fmt.Sprintf("at %v %s for %v\n", randomFaultTime(r, statefulLength-duration), randomChoice(r, "full random owner", "lag random owner 1m"), duration)
 }
 
-// drawStateRecovery begins a new log on a node whose old one may lack the last moves of shards.
-func drawStateRecovery(seed uint64) string {
-	r, drawn := dice(seed, verbRecover)
-	if !drawn {
+// generateStateRecovery forces a new Raft log to start on a node whose old log may be missing the latest shard moves.
+func generateStateRecovery(seed uint64) string {
+	r, chosen := churnRand(seed, verbRecover)
+	if !chosen {
 		return ""
 	}
-	behind := millis(r, 0, 4000)
-	lasts := behind + millis(r, 6000, 9000)
-	return fmt.Sprintf("at %v recover random voter behind %v for %v\n", between(r, stateLength-lasts), behind, lasts)
+	logLag := randomMillis(r, 0, 4000)
+	duration := logLag + randomMillis(r, 6000, 9000)
+	return fmt.Sprintf("at %v recover random voter behind %v for %v\n", randomFaultTime(r, statefulLength-duration), logLag, duration)
+}
+
+const (
+	// degradationOdds says that each kind of degradation appears in one of this many seeds that can have it.
+	degradationOdds = 3
+	// maxDegradationTime is the longest degradation. It is twice the time after which a write is considered hung.
+	maxDegradationTime = 20 * time.Second
+)
+
+// generateDegradations returns the steps that make machines slow, break them, or power them off. They use their own
+// random source, so the other steps of the seed do not depend on them.
+func generateDegradations(seed uint64, c generatedCluster) string {
+	r := rand.New(rand.NewPCG(seed, draw.Hash("sickness")))
+	faults := []string{"slow random worker 300x", "lag random sink 15s"}
+	if c.hasDisks { // Only with disks are dead letters stored, the log synced, and votes preserved.
+		faults = append(faults, "break random worker", "lag leader 700ms", "lose random voter")
+	}
+	var b strings.Builder
+	for _, fault := range faults {
+		if r.IntN(degradationOdds) > 0 {
+			continue
+		}
+		if strings.HasPrefix(fault, verbLose) {
+			b.WriteString("machines 3\n")
+		}
+		duration := randomMillis(r, 2000, int(maxDegradationTime.Milliseconds()))
+		at := randomMillis(r, int(chaosWarmup.Milliseconds()), int((chaosLength - duration).Milliseconds()))
+		fmt.Fprintf(&b, "at %v %s for %v\n", at, fault, duration)
+	}
+	return b.String()
 }

@@ -9,128 +9,135 @@ import (
 	"weir/sim/draw"
 )
 
-// This file is pure.
+// This file generates graphs with forks, merges and ordered roles for random scenarios (see Chaos). All functions are
+// pure.
 
 const (
-	// chaosGraph: in one of so many seeds records split up and are merged, or roles keep their order, or both.
-	chaosGraph = 3
-	// chaosRoles is the most roles of such a graph. Each costs time, and three merges within each other have them.
-	chaosRoles = 11
+	// complexGraphOdds says that one of this many seeds has merges, ordered roles, or both.
+	complexGraphOdds = 3
+	// maxGeneratedRoles limits the size of a graph, because each role costs run time. It allows three nested merges.
+	maxGeneratedRoles = 11
 )
 
-// graphDraw draws a graph. Its branches begin at a role, and meet at a merge.
-type graphDraw struct {
+// graphGenerator builds the scenario statements for a random graph. Every branch starts at a role that copies its
+// output to all branches, and ends at a merge. Branches may contain further merges.
+type graphGenerator struct {
 	*rand.Rand
-	disks   bool // dead letters are kept
-	left    int  // how many roles may still come
-	count   int
-	chains  []string // of the graph
-	roles   []string // what the text says about them
-	steps   []string // that change the graph
-	changes bool     // branches may have optional roles
+	hasDisks      bool     // the nodes can store dead letters
+	rolesLeft     int      // how many roles may still be added
+	nameCounter   int      // workers and merges so far; numbers their names
+	chains        []string // parts of the graph statement, such as "a -> b"
+	roleLines     []string // the statements that configure the roles
+	omitSteps     []string // the steps that change the graph during the run
+	allowOptional bool     // branches may have roles that are removed from time to time
 }
 
-// drawGraph returns the statements about the graph of a seed and its roles, other than work and sink, and what the text says about sink. The
-// graph is small enough for so many nodes. It is "" for most seeds.
-func drawGraph(seed uint64, nodes int, disks, keys bool) (text, sink string) {
-	if draw.Mix(seed, draw.Hash("graph"))%chaosGraph != 0 {
+// generateGraph returns the statements for the graph of a seed, and for its roles other than "work" and "sink". It also
+// returns the options for "sink". The graph fits on the given number of nodes. Most seeds keep the default graph, and
+// both results are then empty.
+func generateGraph(seed uint64, nodes int, disks, keys bool) (text, sinkOptions string) {
+	if draw.Mix(seed, draw.Hash("graph"))%complexGraphOdds != 0 {
 		return "", ""
 	}
-	d := &graphDraw{Rand: rand.New(rand.NewPCG(seed, draw.Hash("graph"))), disks: disks}
-	d.left = min(nodes, chaosRoles) - 2 // source and sink
-	d.changes = d.IntN(3) > 0
-	sink = " nodes 1"
-	if d.IntN(2) == 0 {
-		sink += " keeps order"
+	g := &graphGenerator{Rand: rand.New(rand.NewPCG(seed, draw.Hash("graph"))), hasDisks: disks}
+	g.rolesLeft = min(nodes, maxGeneratedRoles) - 2 // two are reserved for source and sink
+	g.allowOptional = g.IntN(3) > 0
+	sinkOptions = " nodes 1"
+	if g.IntN(2) == 0 {
+		sinkOptions += " keeps order"
 	}
 	last := "source"
-	if d.left < 3 || d.IntN(2) == 0 {
-		last = d.role(last)
+	if g.rolesLeft < 3 || g.IntN(2) == 0 {
+		last = g.addWorker(last)
 	}
-	last = d.forks(d.order(last))
-	if d.count == 0 {
-		last = d.role(last)
+	last = g.addMerges(g.maybeAddOrdered(last))
+	if g.nameCounter == 0 {
+		last = g.addWorker(last)
 	}
-	d.chains = append(d.chains, d.order(last)+" -> sink")
-	if d.left > 0 && d.IntN(3) == 0 {
-		d.chains = append(d.chains, "work -> log")
-		d.roles = append(d.roles, "role log nodes 1")
-		if !keys && d.IntN(2) == 0 {
-			d.roles = append(d.roles, "lossy "+[]string{"newest", "oldest"}[d.IntN(2)]+" work -> log")
+	g.chains = append(g.chains, g.maybeAddOrdered(last)+" -> sink")
+	if g.rolesLeft > 0 && g.IntN(3) == 0 {
+		g.chains = append(g.chains, "work -> log")
+		g.roleLines = append(g.roleLines, "role log nodes 1")
+		if !keys && g.IntN(2) == 0 {
+			g.roleLines = append(g.roleLines, "lossy "+[]string{"newest", "oldest"}[g.IntN(2)]+" work -> log")
 		}
 	}
-	return "graph " + strings.Join(d.chains, "; ") + "\n" + strings.Join(slices.Concat(d.roles, d.steps, []string{""}), "\n"), sink
+	return "graph " + strings.Join(g.chains, "; ") + "\n" + strings.Join(slices.Concat(g.roleLines, g.omitSteps, []string{""}), "\n"), sinkOptions
 }
 
-// forks draws merges of what a role makes, one behind the other, and returns the last one.
-func (d *graphDraw) forks(from string) string {
-	for d.left >= 3 && d.IntN(3) > 0 {
-		branches := 2 + d.IntN(min(d.left-1, 3)-1)
-		d.left -= branches + 1
-		var ends []string
+// addMerges appends zero or more consecutive fork-and-merge sections after the role from. It returns the last merge,
+// or from if it has added none.
+func (g *graphGenerator) addMerges(from string) string {
+	for g.rolesLeft >= 3 && g.IntN(3) > 0 {
+		branches := 2 + g.IntN(min(g.rolesLeft-1, 3)-1)
+		g.rolesLeft -= branches + 1
+		var branchEnds []string
 		for range branches {
-			if extra := d.optional(from, 4); extra != from { // a whole branch
-				ends = append(ends, extra)
+			if extra := g.maybeAddOptional(from, 4); extra != from { // an additional branch that is optional as a whole
+				branchEnds = append(branchEnds, extra)
 			}
-			first := d.optional(from, 8)
-			d.left++ // was counted above
-			ends = append(ends, d.optional(d.forks(d.role(first)), 8))
+			first := g.maybeAddOptional(from, 8)
+			g.rolesLeft++ // this branch's worker was reserved above, and addWorker subtracts it again
+			branchEnds = append(branchEnds, g.maybeAddOptional(g.addMerges(g.addWorker(first)), 8))
 		}
-		d.count++
-		from = fmt.Sprintf("join%d", d.count)
-		d.chains = append(d.chains, strings.Join(ends, ", ")+" -> "+from)
-		merges := "any"
-		if d.disks && d.IntN(4) > 0 {
-			merges = "all"
+		g.nameCounter++
+		from = fmt.Sprintf("join%d", g.nameCounter)
+		g.chains = append(g.chains, strings.Join(branchEnds, ", ")+" -> "+from)
+		mode := "any"
+		if g.hasDisks && g.IntN(4) > 0 {
+			mode = "all"
 		}
-		d.roles = append(d.roles, fmt.Sprintf("role %s merges %s takes %v capacity 64 fails %.1f%%", from, merges, millis(d.Rand, 1, 20), d.Float64()))
+		g.roleLines = append(g.roleLines, fmt.Sprintf("role %s merges %s takes %v capacity 64 fails %.1f%%", from, mode, randomMillis(g.Rand, 1, 20), g.Float64()))
 	}
 	return from
 }
 
-// order may draw a role that keeps order behind another one. It returns the last of the two.
-func (d *graphDraw) order(from string) string {
-	if d.left < 2 || d.IntN(4) > 0 {
+// maybeAddOrdered sometimes appends an ordered role after the role from. It returns the new role, or else from.
+func (g *graphGenerator) maybeAddOrdered(from string) string {
+	if g.rolesLeft < 2 || g.IntN(4) > 0 {
 		return from
 	}
-	return d.add(from, "order", "keeps order takes 1ms fails 0.5%")
+	return g.appendRole(from, "order", "keeps order takes 1ms fails 0.5%")
 }
 
-// optional draws, in one of so many calls, a role that the graph is without again and again. It returns that role, or the one before.
-func (d *graphDraw) optional(from string, in int) string {
-	if !d.changes || d.left < 1 || d.IntN(in) > 0 {
+// maybeAddOptional appends, with a probability of 1/odds, a role that the scenario repeatedly removes from the graph
+// and restores. It returns the new role, or else from.
+func (g *graphGenerator) maybeAddOptional(from string, odds int) string {
+	if !g.allowOptional || g.rolesLeft < 1 || g.IntN(odds) > 0 {
 		return from
 	}
-	name := d.add(from, "extra", fmt.Sprintf("takes %v capacity 64", millis(d.Rand, 1, 300)))
-	gone := millis(d.Rand, 500, 5000)
-	d.steps = append(d.steps, fmt.Sprintf("every %v from %v omit %s for %v", gone+millis(d.Rand, 500, 5000), chaosStart, name, gone))
+	name := g.appendRole(from, "extra", fmt.Sprintf("takes %v capacity 64", randomMillis(g.Rand, 1, 300)))
+	omitFor := randomMillis(g.Rand, 500, 5000)
+	g.omitSteps = append(g.omitSteps, fmt.Sprintf("every %v from %v omit %s for %v", omitFor+randomMillis(g.Rand, 500, 5000), chaosWarmup, name, omitFor))
 	return name
 }
 
-// add adds a role of a kind behind another one, and returns its name.
-func (d *graphDraw) add(from, kind, words string) string {
-	d.left--
-	name := fmt.Sprintf("%s%d", kind, len(d.roles)+1)
-	d.chains, d.roles = append(d.chains, from+" -> "+name), append(d.roles, "role "+name+" "+words)
+// appendRole appends a role with the given options after the role from. It returns the role's name, which is kind
+// followed by a number.
+func (g *graphGenerator) appendRole(from, kind, options string) string {
+	g.rolesLeft--
+	name := fmt.Sprintf("%s%d", kind, len(g.roleLines)+1)
+	g.chains, g.roleLines = append(g.chains, from+" -> "+name), append(g.roleLines, "role "+name+" "+options)
 	return name
 }
 
-// role draws a role behind another one. The first is work, which the rest of the text describes.
-func (d *graphDraw) role(from string) (name string) {
-	d.left--
-	d.count++
-	if name = "work"; d.count > 1 {
-		name = fmt.Sprintf("role%d", d.count)
-		takes := millis(d.Rand, 1, 50)
-		if d.IntN(4) == 0 {
-			takes = millis(d.Rand, 100, 300) // much slower than the others
+// addWorker appends a worker role after the role from, and returns its name. The first one is "work", whose options
+// Chaos generates.
+func (g *graphGenerator) addWorker(from string) (name string) {
+	g.rolesLeft--
+	g.nameCounter++
+	if name = "work"; g.nameCounter > 1 {
+		name = fmt.Sprintf("role%d", g.nameCounter)
+		takes := randomMillis(g.Rand, 1, 50)
+		if g.IntN(4) == 0 {
+			takes = randomMillis(g.Rand, 100, 300) // much slower than the others
 		}
-		line := fmt.Sprintf("role %s takes %v capacity 64 fails %.1f%% pairs %.1f%% drops %.1f%%", name, takes, d.Float64(), 5*d.Float64(), d.Float64())
-		if d.disks {
-			line += fmt.Sprintf(" poisons %.2f%%", 0.2*d.Float64())
+		line := fmt.Sprintf("role %s takes %v capacity 64 fails %.1f%% pairs %.1f%% drops %.1f%%", name, takes, g.Float64(), 5*g.Float64(), g.Float64())
+		if g.hasDisks {
+			line += fmt.Sprintf(" poisons %.2f%%", 0.2*g.Float64())
 		}
-		d.roles = append(d.roles, line)
+		g.roleLines = append(g.roleLines, line)
 	}
-	d.chains = append(d.chains, from+" -> "+name)
+	g.chains = append(g.chains, from+" -> "+name)
 	return name
 }

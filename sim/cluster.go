@@ -24,108 +24,116 @@ import (
 )
 
 const (
-	// startApart is the longest time between the starts of two nodes. N nodes that join at one moment send N^2 messages,
-	// which would take most of a run's real time.
-	startApart = 20 * time.Millisecond
-	// seedsMax is how many addresses a new node gets.
-	seedsMax = 3
+	// maxStartInterval is the longest time between the starts of two consecutive nodes. Starts are staggered because N
+	// nodes that join at the same moment send N^2 messages, which would take most of a run's real time.
+	maxStartInterval = 20 * time.Millisecond
+	// maxJoinAddrs is how many addresses of other nodes a starting node is given.
+	maxJoinAddrs = 3
 	// simPort is the UDP port of every node that has a machine to itself.
 	simPort = 7411
 )
 
-// cluster is the real nodes of a run, on a simulated network. Only one goroutine may call its methods.
-type cluster struct {
-	seed     uint64
-	net      *fault.Network
-	load     *load.Workload
-	world    *simmodel.Run // It makes the roles in place of load; nil = they are synthetic.
-	history  *check.History
-	log      *slog.Logger
-	secret   []byte                      // that a new node gets
-	wanted   []byte                      // the secret of the last step rotate; nil = there was none
-	plant    func(*member, *node.Config) // as Config has it
-	pipeline topology.Pipeline
-	disks    string // the folder of the nodes' data dirs; "" = there are none
-	machines int    // 0 = each node fails by itself
-	ports    uint16 // given to nodes that share machines
+// simCluster manages the nodes of one simulated run. They are real node.Node values, connected to a simulated network
+// and simulated disks. The scenarioDriver uses it to start, kill, drain and freeze nodes, and each such change is
+// recorded in the history that is checked after the run.
+//
+// Only one goroutine may call its methods, unless a method says otherwise.
+type simCluster struct {
+	seed         uint64
+	net          *fault.Network
+	workload     *load.Workload
+	modelRun     *simmodel.Run // creates a pipeline file's real roles in place of workload; nil if the work is synthetic
+	history      *check.History
+	log          *slog.Logger
+	secret       []byte                      // the secret that a new node is given
+	targetSecret []byte                      // the secret requested by the latest "rotate" step; nil if there was none
+	plantBug     func(*member, *node.Config) // see Config.plantBug
+	pipeline     topology.Pipeline
+	dataRoot     string // parent of the nodes' data directories; empty if they have none
+	machines     int    // number of machines that the nodes share; 0 if each has its own
+	portsUsed    uint16 // ports assigned so far to nodes that share machines
 
 	members   []*member // in the order of the scenario
-	bootstrap *member   // its first start begins the cluster
+	bootstrap *member   // the member whose first start creates the cluster
 
 	mu   sync.Mutex
-	errs []error // of nodes that ended by themselves, and of scans of their dead letters
+	errs []error // from nodes that stopped unexpectedly, and from dead-letter scans; protected by mu
 }
 
-// member is a place for a node: its name and address, and the node that is there now.
+// member is a node as a scenario sees it: a name, an address and a disk, which outlive restarts. Each start of the
+// node's process is a new incarnation.
 type member struct {
-	name    string
-	roles   []string
-	addr    netip.AddrPort
-	machine int    // from 1
-	secret  []byte // that its node is started with
-	boots   int
-	moves   int           // to other addresses
-	life    *life         // nil = no node is there
-	last    *life         // the last one that was started; it may have ended
-	leaving *life         // the one that was told to drain
-	lost    int           // the steps that keep it away
-	due     bool          // it starts when they are over
-	wiped   bool          // it is lost for good, and another member has its roles
-	settled time.Duration // Its last drain has no more effects from then on.
-	lives   sync.WaitGroup
-	disk    *fault.Disk
-	stores  []string // files of its sinks
+	name           string
+	roles          []string
+	addr           netip.AddrPort
+	machine        int    // numbered from 1
+	secret         []byte // the secret that the node is started with
+	startCount     int
+	moveCount      int            // address changes so far
+	current        *incarnation   // the running incarnation; nil if the member is down or draining
+	latest         *incarnation   // the most recently started incarnation, which may have stopped
+	draining       *incarnation   // the incarnation that was told to drain, if any
+	startBlockers  int            // number of active steps that keep the member down
+	startPending   bool           // the member must start when startBlockers reaches 0
+	wiped          bool           // the member is lost for good, and another one takes over its roles
+	drainSettledAt time.Duration  // when the last drain can no longer affect the set of voters
+	goroutines     sync.WaitGroup // those of all incarnations, and of the API calls to them
+	disk           *fault.Disk
+	sinkFiles      []string // paths on disk that the member's sinks write
 
-	dir       string // It is the name of its data dir, which is not that of a wiped member with its name.
+	dirName   string // name of the data directory; differs from that of a wiped member with the same name
 	ephemeral bool
 }
 
-// life is one run of a node, from its start to its end. Without a disk the node gets a new ID each time.
-type life struct {
-	id      topology.NodeID
-	node    *node.Node
-	port    *fault.Port
-	mount   *fault.Mount
-	ctx     context.Context // of the calls that users make to it
-	stop    context.CancelCauseFunc
-	paces   map[string]*load.Pace // by role
-	ended   chan struct{}
-	freezes int         // the steps that freeze it now
-	cut     atomic.Bool // it was killed while it drained
+// incarnation is one run of a member's node process, from start to exit. Without a data directory, each incarnation has
+// a new node ID.
+type incarnation struct {
+	id           topology.NodeID
+	node         *node.Node
+	port         *fault.Port
+	mount        *fault.Mount
+	ctx          context.Context // for API calls to the node; canceled by stop
+	stop         context.CancelCauseFunc
+	paces        map[string]*load.Pace // by role: the controls that stall, slow down or break its work
+	done         chan struct{}         // closed when the node's Run has returned
+	freezeCount  int                   // number of active freeze steps
+	forceStopped atomic.Bool           // the node was killed while it was draining
 
-	lockedOut atomic.Bool // it has ended, and needs the new secret
+	secretRejected atomic.Bool // the node has exited because it needs the cluster's new secret
 }
 
-func newCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workload, h *check.History) *cluster {
+// newSimCluster creates a member for each node of the scenario. It starts none of them.
+func newSimCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workload, h *check.History) *simCluster {
 	seed := cfg.Seed
-	c := &cluster{seed: seed, net: net, load: work, history: h, log: cfg.Log, plant: cfg.plant, pipeline: work.Pipeline()}
-	c.secret = secretOf(seed)
+	c := &simCluster{seed: seed, net: net, workload: work, history: h, log: cfg.Log, plantBug: cfg.plantBug, pipeline: work.Pipeline()}
+	c.secret = secretFromSeed(seed)
 	c.machines = s.Machines
 	for _, name := range s.allNames() {
-		m := c.place(name, s.rolesOf(name))
+		m := c.addMember(name, s.rolesOf(name))
 		m.ephemeral = s.isEphemeral(name)
-		if name == s.firstNode() {
+		if name == s.bootstrapNode() {
 			c.bootstrap = m
 		}
 	}
 	return c
 }
 
-func secretOf(seed uint64) (secret []byte) {
+// secretFromSeed derives a cluster secret from a seed.
+func secretFromSeed(seed uint64) (secret []byte) {
 	for i := range uint64(4) { // 32 bytes
 		secret = binary.LittleEndian.AppendUint64(secret, draw.Mix(seed, i))
 	}
 	return secret
 }
 
-// place adds a member.
-func (c *cluster) place(name string, roles []string) *member {
-	m := &member{name: name, dir: name, roles: roles, disk: fault.NewDisk(draw.Mix(c.seed, draw.Hash(name)))}
+// addMember creates a member, and assigns it a machine and an address.
+func (c *simCluster) addMember(name string, roles []string) *member {
+	m := &member{name: name, dirName: name, roles: roles, disk: fault.NewDisk(draw.Mix(c.seed, draw.Hash(name)))}
 	c.members = append(c.members, m)
 	switch {
 	case c.machines == 0:
 		m.machine = len(c.members)
-	case len(roles) == 0: // These nodes are the first choice for votes, so one machine is the worst place for them.
+	case len(roles) == 0: // Nodes without roles are preferred as voters, so sharing one machine is the worst case.
 		m.machine = 1
 	default:
 		m.machine = 1 + cmp.Or(check.NumberOf(name), len(c.members))%c.machines
@@ -134,53 +142,54 @@ func (c *cluster) place(name string, roles []string) *member {
 	return m
 }
 
-// move gives a member another address at its next start.
-func (c *cluster) move(m *member) {
-	m.moves++
+// changeAddress gives a member a new address, which takes effect at its next start.
+func (c *simCluster) changeAddress(m *member) {
+	m.moveCount++
 	m.addr = c.newAddress(m)
 }
 
-// newAddress returns an address for a member that is new or has moved. Nodes that share a machine differ only by their ports.
-func (c *cluster) newAddress(m *member) netip.AddrPort {
+// newAddress returns an address for a member that is new or has moved. Nodes on the same machine differ only in their
+// ports.
+func (c *simCluster) newAddress(m *member) netip.AddrPort {
 	ip := [4]byte{10, 0, byte(m.machine >> 8), byte(m.machine)}
 	if c.machines == 0 {
-		ip[1] = byte(m.moves)
+		ip[1] = byte(m.moveCount)
 	} else {
-		c.ports++
+		c.portsUsed++
 	}
-	return netip.AddrPortFrom(netip.AddrFrom4(ip), simPort+c.ports)
+	return netip.AddrPortFrom(netip.AddrFrom4(ip), simPort+c.portsUsed)
 }
 
-// start starts a node for a member that has none.
-func (c *cluster) start(m *member) error {
+// startNode starts a new incarnation of a member that is down. If the previous one is still draining, it is killed.
+func (c *simCluster) startNode(m *member) error {
 	c.forceStop(m)
-	m.boots++
+	m.startCount++
 	id := topology.NodeID(m.name)
-	if m.boots > 1 && c.disks == "" {
-		id = topology.NodeID(fmt.Sprintf("%s.%d", m.name, m.boots))
+	if m.startCount > 1 && c.dataRoot == "" {
+		id = topology.NodeID(fmt.Sprintf("%s.%d", m.name, m.startCount))
 	}
-	if m.secret == nil || c.disks == "" {
+	if m.secret == nil || c.dataRoot == "" {
 		m.secret = c.secret
 	}
 	cfg := node.Config{
 		ID: id, Secret: m.secret, Log: c.log, Pipelines: []topology.Pipeline{c.pipeline},
-		Memory: c.load.Memory(), DeadLetters: true, Ephemeral: m.ephemeral,
-		Conn: c.net.Listen(m.name, m.addr), Hooks: c.load.Hooks(id),
+		Memory: c.workload.Memory(), DeadLetters: true, Ephemeral: m.ephemeral,
+		Conn: c.net.Listen(m.name, m.addr), Hooks: c.workload.Hooks(id),
 	}
-	if m != c.bootstrap || m.boots > 1 {
-		cfg.Join = c.seeds(m)
+	if m != c.bootstrap || m.startCount > 1 {
+		cfg.Join = c.joinAddrs(m)
 	}
-	if c.disks != "" {
-		cfg.DataDir = filepath.Join(c.disks, m.dir)
-		if m.last != nil {
-			<-m.last.ended // until then it holds the data dir
-			if err := m.last.mount.Unmount(); err != nil {
+	if c.dataRoot != "" {
+		cfg.DataDir = filepath.Join(c.dataRoot, m.dirName)
+		if m.latest != nil {
+			<-m.latest.done // the previous incarnation locks the data directory until it has exited
+			if err := m.latest.mount.Unmount(); err != nil {
 				return fmt.Errorf("start %s: %w", id, err)
 			}
 		}
 	}
 	paces, mount := make(map[string]*load.Pace), m.disk.Mount()
-	if c.disks != "" {
+	if c.dataRoot != "" {
 		cfg.Hooks.Log.Disk = mount.AwaitSync
 		cfg.Hooks.Commit = mount.Commit
 		cfg.Hooks.StateDisk = mount.StateDisk
@@ -190,40 +199,40 @@ func (c *cluster) start(m *member) error {
 	}
 	for _, name := range m.roles {
 		paces[name] = load.NewPace()
-		if c.world != nil {
+		if c.modelRun != nil {
 			continue
 		}
 		number := 1 + slices.Index(c.nodesByRole()[name], m.name)
-		cfg.Tags = append(cfg.Tags, c.load.Tags(name, nodeName(name, number))...)
-		role, err := c.load.Role(name, id, mount, cfg.DataDir, paces[name])
+		cfg.Tags = append(cfg.Tags, c.workload.Tags(name, nodeName(name, number))...)
+		role, err := c.workload.Role(name, id, mount, cfg.DataDir, paces[name])
 		if err != nil {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
 		cfg.Roles = append(cfg.Roles, role)
-		if store := load.StoreOf(name, id); role.Sink != nil && role.Tap == nil && !slices.Contains(m.stores, store) {
-			m.stores = append(m.stores, store)
+		if store := load.StoreOf(name, id); role.Sink != nil && role.Tap == nil && !slices.Contains(m.sinkFiles, store) {
+			m.sinkFiles = append(m.sinkFiles, store)
 		}
 	}
-	if c.world != nil {
-		if err := c.world.Equip(&cfg, paces, mount); err != nil {
+	if c.modelRun != nil {
+		if err := c.modelRun.Equip(&cfg, paces, mount); err != nil {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
 	}
-	if c.plant != nil {
-		c.plant(m, &cfg)
+	if c.plantBug != nil {
+		c.plantBug(m, &cfg)
 	}
 	n, err := node.New(cfg)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", id, err)
 	}
-	ctx, stop := context.WithCancelCause(context.Background()) // close ends it
-	l := &life{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, paces: paces, mount: mount, ended: make(chan struct{})}
-	m.life, m.last = l, l
-	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.boots)})
-	m.lives.Go(func() { // ended by stop; joined by close
-		defer close(l.ended)
-		if err := n.Run(ctx); lockedOut(err) {
-			l.lockedOut.Store(true)
+	ctx, stop := context.WithCancelCause(context.Background()) // canceled by close at the latest
+	inc := &incarnation{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, paces: paces, mount: mount, done: make(chan struct{})}
+	m.current, m.latest = inc, inc
+	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.startCount)})
+	m.goroutines.Go(func() { // stopped by stop; joined by close
+		defer close(inc.done)
+		if err := n.Run(ctx); isSecretRejected(err) {
+			inc.secretRejected.Store(true)
 		} else if err != nil && ctx.Err() == nil {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -233,98 +242,100 @@ func (c *cluster) start(m *member) error {
 	return nil
 }
 
-// holdsDir reports whether the last node of a member has yet to release its data dir.
-func (c *cluster) holdsDir(m *member) bool {
-	if c.disks == "" || m.last == nil {
+// isDataDirBusy reports whether the member's latest incarnation has yet to release its data directory.
+func (c *simCluster) isDataDirBusy(m *member) bool {
+	if c.dataRoot == "" || m.latest == nil {
 		return false
 	}
-	return !wait.Poll(m.last.ended)
+	return !wait.Poll(m.latest.done)
 }
 
-// seeds returns the addresses that a joining node gets: the bootstrap node's, and the first of the others.
-func (c *cluster) seeds(m *member) (addrs []string) {
+// joinAddrs returns the addresses through which m joins the cluster: that of the bootstrap node, and then those of the
+// first other members.
+func (c *simCluster) joinAddrs(m *member) (addrs []string) {
 	for _, other := range append([]*member{c.bootstrap}, c.members...) {
 		addr := other.addr.String()
-		if other != m && !other.wiped && !slices.Contains(addrs, addr) && len(addrs) < seedsMax {
+		if other != m && !other.wiped && !slices.Contains(addrs, addr) && len(addrs) < maxJoinAddrs {
 			addrs = append(addrs, addr)
 		}
 	}
 	return addrs
 }
 
-// kill ends a node at once, as SIGKILL does.
-func (c *cluster) kill(m *member) {
-	l := m.life
-	m.life = nil
-	c.history.Add(check.Event{Kind: check.EventKilled, Node: l.id})
-	l.port.Crash()
-	l.mount.End()
-	c.world.End(l.mount, true)
-	l.stop(node.ErrKilled)
+// kill stops a member's node immediately, like SIGKILL.
+func (c *simCluster) kill(m *member) {
+	inc := m.current
+	m.current = nil
+	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
+	inc.port.Crash()
+	inc.mount.End()
+	c.modelRun.End(inc.mount, true)
+	inc.stop(node.ErrKilled)
 }
 
-// drain tells a node to leave in good order. It does not wait for it.
-func (c *cluster) drain(m *member) {
-	l := m.life
-	m.life, m.leaving = nil, l
-	l.stop(context.Canceled)
-	m.lives.Go(func() { // ended by the end of the node
-		<-l.ended
-		if !l.cut.Load() {
-			c.world.End(l.mount, false)
-			c.history.Add(check.Event{Kind: check.EventStopped, Node: l.id})
+// drain tells a member's node to shut down gracefully. It does not wait for the node.
+func (c *simCluster) drain(m *member) {
+	inc := m.current
+	m.current, m.draining = nil, inc
+	inc.stop(context.Canceled)
+	m.goroutines.Go(func() { // returns when the node has exited
+		<-inc.done
+		if !inc.forceStopped.Load() {
+			c.modelRun.End(inc.mount, false)
+			c.history.Add(check.Event{Kind: check.EventStopped, Node: inc.id})
 		}
 	})
 }
 
-// forceStop ends a node that still drains.
-func (c *cluster) forceStop(m *member) {
-	l := m.leaving
-	if l == nil {
+// forceStop kills the member's draining incarnation, if it is still running.
+func (c *simCluster) forceStop(m *member) {
+	inc := m.draining
+	if inc == nil {
 		return
 	}
-	m.leaving, m.settled = nil, c.net.Now()+drainSettles
-	if wait.Poll(l.ended) {
+	m.draining, m.drainSettledAt = nil, c.net.Now()+drainSettleDelay
+	if wait.Poll(inc.done) {
 		return
 	}
-	l.cut.Store(true)
-	c.history.Add(check.Event{Kind: check.EventKilled, Node: l.id})
-	l.port.Crash()
-	l.mount.End()
-	c.world.End(l.mount, true)
-	_ = l.port.Close() // never fails; its node ends without a socket
+	inc.forceStopped.Store(true)
+	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
+	inc.port.Crash()
+	inc.mount.End()
+	c.modelRun.End(inc.mount, true)
+	_ = inc.port.Close() // never fails; a draining node exits when it loses its socket
 }
 
-// freeze stops a node until thaw was called as often.
-func (c *cluster) freeze(l *life) {
-	if l.freezes++; l.freezes == 1 {
-		l.port.Freeze()
-		for _, pace := range l.paces {
+// freeze suspends a node's packets and work, until each call has been matched by a call to thaw.
+func (c *simCluster) freeze(inc *incarnation) {
+	if inc.freezeCount++; inc.freezeCount == 1 {
+		inc.port.Freeze()
+		for _, pace := range inc.paces {
 			pace.Hold()
 		}
-		c.history.Add(check.Event{Kind: check.EventFrozen, Node: l.id})
+		c.history.Add(check.Event{Kind: check.EventFrozen, Node: inc.id})
 	}
 }
 
-func (c *cluster) thaw(l *life) {
-	if l.freezes--; l.freezes == 0 {
-		c.history.Add(check.Event{Kind: check.EventThawed, Node: l.id})
-		for _, pace := range l.paces {
+// thaw undoes one call to freeze.
+func (c *simCluster) thaw(inc *incarnation) {
+	if inc.freezeCount--; inc.freezeCount == 0 {
+		c.history.Add(check.Event{Kind: check.EventThawed, Node: inc.id})
+		for _, pace := range inc.paces {
 			pace.Release()
 		}
-		l.port.Thaw()
+		inc.port.Thaw()
 	}
 }
 
-// stored cuts the power of all disks, and then adds the contents of the sinks' files to the history.
-func (c *cluster) stored() error {
+// recordSinkFiles simulates a power cut on all disks, and then adds what is left of the sinks' files to the history.
+func (c *simCluster) recordSinkFiles() error {
 	for _, m := range c.members {
-		if m.life != nil {
-			m.life.mount.End()
+		if m.current != nil {
+			m.current.mount.End()
 		}
 		m.disk.Cut()
-		for _, path := range m.stores {
-			if err := c.load.Stored(path, m.disk); err != nil {
+		for _, path := range m.sinkFiles {
+			if err := c.workload.Stored(path, m.disk); err != nil {
 				return fmt.Errorf("read %s of %s: %w", path, m.name, err)
 			}
 		}
@@ -332,21 +343,21 @@ func (c *cluster) stored() error {
 	return nil
 }
 
-// close kills all nodes and waits for them.
-func (c *cluster) close() {
+// close kills all nodes and waits for them to exit.
+func (c *simCluster) close() {
 	for _, m := range c.members {
 		c.forceStop(m)
-		if m.life != nil {
+		if m.current != nil {
 			c.kill(m)
 		}
 	}
 	for _, m := range c.members {
-		m.lives.Wait()
+		m.goroutines.Wait()
 	}
 }
 
-// nodesByRole lists the names of the members of each role. Those without a role are listed under bareName.
-func (c *cluster) nodesByRole() map[string][]string {
+// nodesByRole returns the names of the members of each role. Members without a role are listed under bareName.
+func (c *simCluster) nodesByRole() map[string][]string {
 	nodes := make(map[string][]string)
 	for _, m := range c.members {
 		if len(m.roles) == 0 {
@@ -359,55 +370,57 @@ func (c *cluster) nodesByRole() map[string][]string {
 	return nodes
 }
 
-// up lists the members with a node.
-func (c *cluster) up() []*member {
-	return slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.life == nil })
+// runningMembers returns the members whose node is running and not draining.
+func (c *simCluster) runningMembers() []*member {
+	return slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.current == nil })
 }
 
-// holding returns an event for each node that holds records.
-func (c *cluster) holding() (left []check.Event) {
-	for _, m := range c.up() {
-		if held := m.life.node.View().Held; held > 0 {
-			left = append(left, check.Event{Kind: check.EventLeft, Node: m.life.id, N: uint64(held)})
+// heldRecordEvents returns a history event for each running node that still holds records in its send windows.
+func (c *simCluster) heldRecordEvents() (events []check.Event) {
+	for _, m := range c.runningMembers() {
+		if held := m.current.node.View().Held; held > 0 {
+			events = append(events, check.Event{Kind: check.EventLeft, Node: m.current.id, N: uint64(held)})
 		}
 	}
-	return left
+	return events
 }
 
-// leader returns the member that leads in the highest term; nil = nobody leads.
-func (c *cluster) leader() (leader *member, view node.View) {
-	for _, m := range c.up() {
-		if v := m.life.node.View(); v.Leads && (leader == nil || v.Term > view.Term) {
+// leader returns the member that is the leader in the highest term, and its view. It returns nil if no node leads.
+func (c *simCluster) leader() (leader *member, view node.View) {
+	for _, m := range c.runningMembers() {
+		if v := m.current.node.View(); v.Leads && (leader == nil || v.Term > view.Term) {
 			leader, view = m, v
 		}
 	}
 	return leader, view
 }
 
-// voters returns the living voters, and the number of all voters. The leader knows them; without a leader, the node with
-// the highest term does.
-func (c *cluster) voters() (living []*member, all int) {
+// voters returns the voters that are running, and the total number of voters. It uses the view of the leader, or of the
+// node with the highest term if there is no leader.
+func (c *simCluster) voters() (running []*member, total int) {
 	_, best := c.leader()
-	for _, m := range c.up() {
-		if v := m.life.node.View(); best.Voters == nil || v.Term > best.Term {
+	for _, m := range c.runningMembers() {
+		if v := m.current.node.View(); best.Voters == nil || v.Term > best.Term {
 			best = v
 		}
 	}
-	for _, m := range c.up() {
-		if slices.Contains(best.Voters, m.life.id) {
-			living = append(living, m)
+	for _, m := range c.runningMembers() {
+		if slices.Contains(best.Voters, m.current.id) {
+			running = append(running, m)
 		}
 	}
-	return living, len(best.Voters)
+	return running, len(best.Voters)
 }
 
-// mayLose reports whether the cluster survives that m's node loses its vote, which happens to nodes without disks. It does
-// if the node neither votes nor is to vote, or if there are at least three voters, all live, and no node drains.
-func (c *cluster) mayLose(m *member) bool {
-	if c.disks != "" {
+// canLoseVote reports whether the cluster survives the removal of m's node. A node without a disk loses its vote when
+// it stops. That is safe if the node neither is a voter nor is about to become one, or if there are at least three
+// voters, all of them are running, and no node is draining.
+func (c *simCluster) canLoseVote(m *member) bool {
+	if c.dataRoot != "" {
 		return true
 	}
-	living, all := c.voters()
-	drains := func(other *member) bool { return other.leaving != nil && !wait.Poll(other.leaving.ended) } // It may have just got a vote.
-	return !m.life.node.View().Stands || len(living) == all && all >= 3 && !slices.ContainsFunc(c.members, drains)
+	running, total := c.voters()
+	// A draining node may just have been made a voter.
+	isDraining := func(other *member) bool { return other.draining != nil && !wait.Poll(other.draining.done) }
+	return !m.current.node.View().Stands || len(running) == total && total >= 3 && !slices.ContainsFunc(c.members, isDraining)
 }

@@ -5,7 +5,7 @@ import (
 	"weir/sim/load"
 )
 
-// The types of a history and of its checks.
+// The types that describe the history of a run and its checks.
 //
 // Deprecated: Use the types of the same names in package [check].
 type (
@@ -20,7 +20,7 @@ type (
 	Violation = check.Violation
 )
 
-// The types of a workload.
+// The types that describe a synthetic workload.
 //
 // Deprecated: Use the types of the same names in package [load].
 type (
@@ -73,17 +73,17 @@ const (
 	EventThawed     = check.EventThawed
 )
 
-// NewHistory makes an empty history.
+// NewHistory returns an empty history.
 //
 // Deprecated: Use [check.NewHistory].
 func NewHistory() *History { return check.NewHistory() }
 
-// Check returns the promises that a history breaks.
+// Check returns the violations of weir's guarantees in a history.
 //
 // Deprecated: Use [check.Check].
 func Check(h *History, x Expect) []Violation { return check.Check(h, x) }
 
-// Unreached names the rare branches that none of the runs took.
+// Unreached lists the rarely taken code branches that none of the runs has reached.
 //
 // Deprecated: Use [check.Unreached].
 func Unreached(runs ...map[string]uint64) (never []string) { return check.Unreached(runs...) }

@@ -6,7 +6,7 @@ import (
 	"weir/sim/check"
 )
 
-// A history that is built with the deprecated names gets the same verdict as in package check.
+// A history that is built with the deprecated names gives the same results as in package check.
 func TestDeprecatedHistory(t *testing.T) {
 	h := NewHistory()
 	h.Add(Event{Kind: EventElected, Node: "a", N: 1})

@@ -1,20 +1,22 @@
-// Package sim, which programs that use weir do not need, runs many real nodes in one process, on a simulated network and in virtual time. A
-// scenario or a seed says which faults happen. Afterwards the history of the run shows whether all promises were kept.
+// Package sim tests weir under faults. It runs many real nodes in one process, on a simulated network and in virtual
+// time. A scenario, written by hand or generated from a seed, says which faults happen and when. Afterwards the
+// recorded history of the run is checked against weir's guarantees. Programs that use weir do not need this package.
 //
 //	text ── ParseScenario ──> Scenario ── Run ──> Result: timeline, history, violations
 //	                                      │
-//	      director ── kills, cuts, stalls ┤   the nodes and their work ──> check.History ── check.Check
-//	        cluster: real nodes ── fault.Port ── fault.Network ── faults
+//	  scenarioDriver ── injects faults ───┤   the nodes and their work ──> check.History ── check.Check
+//	     simCluster: real nodes ── fault.Port ── fault.Network ── faults
 //
-// This package reads scenarios, and runs the cluster. Three others belong to it: fault simulates the network and the
-// disks, load makes the records and the roles that handle them, and check keeps the history and has the rules.
+// This package parses scenarios and runs the cluster. It relies on three subpackages: fault simulates the network and
+// the disks, load generates the records and the roles that handle them, and check records the history and verifies it.
 //
-// A seed fixes the secret, the records, the faults and the fate of the k-th packet from a to b. It does not fix Go's
-// scheduler: two runs of a seed have the same faults at the same times, but not the same order of events.
+// A seed determines the cluster's secret, the records, the faults, and what happens to the k-th packet from node a to
+// node b. It does not control Go's scheduler, so two runs with one seed have the same faults at the same times, but not
+// the same order of events.
 //
-// The simulator opens no sockets. Its only files are the data dirs of nodes with disks, in a temporary folder.
+// The simulator opens no sockets. Its only files are the nodes' data directories, which are in a temporary directory.
 //
-// Goroutines: Run starts one for the run in virtual time (bubble.go), and watches that this time goes on. That goroutine
-// carries out the steps (director.go). It starts one for the network and one for each node (cluster.go). All have ended
-// when Run returns. Only if virtual time stands still, they cannot be ended.
+// Run starts one goroutine for the run in virtual time (virtual_time.go), and watches that this time advances. That
+// goroutine executes the steps (driver.go), and starts one goroutine for the network and one for each node
+// (cluster.go). All of them have exited when Run returns, unless virtual time has stalled: then they cannot be stopped.
 package sim

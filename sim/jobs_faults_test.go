@@ -16,7 +16,8 @@ import (
 
 var jobSeeds = flag.Uint64("job-seeds", tier.Size[uint64](1, 300), "how many fixed seeds TestJobsUnderFaults runs")
 
-// Each seed is a subtest: -tags soak -run 'TestJobsUnderFaults/^17$' runs one again.
+// Jobs keep their guarantees under random faults. Each seed is a subtest, which can be repeated with, for example,
+// -tags soak -run 'TestJobsUnderFaults/^17$'.
 func TestJobsUnderFaults(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	seeds := tier.FreshSeeds(t, 10)
@@ -25,84 +26,87 @@ func TestJobsUnderFaults(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			for _, why := range runJobs(t, seed, 200, nil, harmAll) {
-				t.Error(why)
+			for _, problem := range runJobs(t, seed, 200, nil, injectAllFaults) {
+				t.Error(problem)
 			}
 		})
 	}
 }
 
-// harmAll is harm on the network of LevelHigh. Meanwhile single links fail too, several at a time.
-func harmAll(r *jobsRun) {
-	h := hardnesses[LevelHigh]
-	share := func(what string, percent float64) float64 {
-		return percent / 100 * float64(r.chance("net", what, 101)) / 100
+// injectAllFaults calls injectNodeFaults on a network as bad as that of LevelHigh. Meanwhile it also makes individual
+// links fail, several at a time.
+func injectAllFaults(r *jobHarness) {
+	profile := chaosProfiles[LevelHigh]
+	fraction := func(what string, percent float64) float64 {
+		return percent / 100 * float64(r.random("net", what, 101)) / 100
 	}
 	for _, f := range []fault.Fault{
-		fault.Loss{Share: share("loss", h.loss)}, fault.Duplicate{Share: share("duplicate", h.duplicated)},
-		fault.Reorder{Share: share("reorder", h.reordered), By: 5 * time.Millisecond},
-		fault.Delay{Jitter: time.Duration(r.chance("net", "jitter", uint64(h.jitter)))},
+		fault.Loss{Share: fraction("loss", profile.maxLoss)}, fault.Duplicate{Share: fraction("duplicate", profile.maxDuplicates)},
+		fault.Reorder{Share: fraction("reorder", profile.maxReordered), By: 5 * time.Millisecond},
+		fault.Delay{Jitter: time.Duration(r.random("net", "jitter", uint64(profile.maxJitter)))},
 	} {
 		defer r.net.Impose(f, fault.Scope{})()
 	}
 	var links sync.WaitGroup
 	defer links.Wait()
 	for i := range 20 {
-		drawn := func(what string, n uint64) uint64 { return r.chance(fmt.Sprint("link-", i), what, n) }
-		node := func(what string) []string { return []string{jobNodes[drawn(what, uint64(len(jobNodes)))]} }
+		random := func(what string, n uint64) uint64 { return r.random(fmt.Sprint("link-", i), what, n) }
+		node := func(what string) []string { return []string{jobNodes[random(what, uint64(len(jobNodes)))]} }
 		faults := []fault.Fault{fault.Cut{}, fault.Loss{Share: 0.3}, fault.Delay{Base: 200 * time.Millisecond}}
-		links.Go(func() { // ended by its two pauses
-			time.Sleep(time.Duration(i) * h.every)
-			defer r.net.Impose(faults[drawn("fault", 3)], fault.Scope{From: node("from"), To: node("to")})()
-			time.Sleep(time.Duration(drawn("lasts", uint64(h.lasts))))
+		links.Go(func() { // returns after its two sleeps
+			time.Sleep(time.Duration(i) * profile.meanInterval)
+			defer r.net.Impose(faults[random("fault", 3)], fault.Scope{From: node("from"), To: node("to")})()
+			time.Sleep(time.Duration(random("lasts", uint64(profile.maxDuration))))
 		})
 	}
-	harm(r)
+	injectNodeFaults(r)
 }
 
-// harm ends nodes, freezes them, or cuts them off, as the seed has it. They come back.
-func harm(r *jobsRun) {
-	for i := range jobFaults {
-		drawn := func(what string, n uint64) uint64 { return r.chance(fmt.Sprint("fault-", i), what, n) }
-		time.Sleep(time.Second + time.Duration(drawn("after", 3000))*time.Millisecond)
-		lasts := time.Duration(200+drawn("lasts", 8000)) * time.Millisecond
-		nodes := r.victims(drawn("victims", 5), drawn("node", uint64(len(jobNodes))))
-		if len(nodes) == 1 && drawn("cut", 3) == 0 {
-			r.t.Logf("%s is cut off for %v", nodes[0], lasts)
+// injectNodeFaults kills, drains, freezes or partitions nodes, as the seed determines. Each fault is undone before the
+// next starts.
+func injectNodeFaults(r *jobHarness) {
+	for i := range nodeFaultsPerRun {
+		random := func(what string, n uint64) uint64 { return r.random(fmt.Sprint("fault-", i), what, n) }
+		time.Sleep(time.Second + time.Duration(random("after", 3000))*time.Millisecond)
+		duration := time.Duration(200+random("lasts", 8000)) * time.Millisecond
+		nodes := r.chooseVictims(random("victims", 5), random("node", uint64(len(jobNodes))))
+		if len(nodes) == 1 && random("cut", 3) == 0 {
+			r.t.Logf("%s is cut off for %v", nodes[0], duration)
 			lift := r.net.Impose(fault.Cut{}, fault.Scope{From: nodes, Both: true})
-			time.Sleep(lasts)
+			time.Sleep(duration)
 			lift()
 			continue
 		}
-		if len(nodes) == 1 && drawn("freeze", 4) == 0 {
-			r.t.Logf("%s is frozen for %v", nodes[0], lasts)
+		if len(nodes) == 1 && random("freeze", 4) == 0 {
+			r.t.Logf("%s is frozen for %v", nodes[0], duration)
 			r.nodes[nodes[0]].port.Freeze()
-			time.Sleep(lasts)
+			time.Sleep(duration)
 			r.nodes[nodes[0]].port.Thaw()
 			continue
 		}
-		if len(nodes) == 1 && drawn("leave", 3) == 0 {
-			r.t.Logf("%s leaves for %v", nodes[0], lasts)
+		if len(nodes) == 1 && random("leave", 3) == 0 {
+			r.t.Logf("%s leaves for %v", nodes[0], duration)
 			r.leave(nodes[0])
 		} else {
-			r.t.Logf("%s are dead for %v", nodes, lasts)
+			r.t.Logf("%s are dead for %v", nodes, duration)
 		}
 		for _, id := range nodes {
-			r.end(id)
+			r.killNode(id)
 		}
-		time.Sleep(lasts)
+		time.Sleep(duration)
 		for _, id := range nodes {
-			r.begin(id)
+			r.startNode(id)
 		}
 	}
 }
 
-// victims returns nodes to harm: who reads the jobs, who leads, a majority, all, or any node.
-func (r *jobsRun) victims(which, node uint64) []string {
-	st, err := r.any().Status(context.Background())
+// chooseVictims returns the nodes for a fault. Depending on which, these are the node that reads the jobs, the leader,
+// a majority of the voters, all nodes, or the node with the given index.
+func (r *jobHarness) chooseVictims(which, node uint64) []string {
+	st, err := r.nextNode().Status(context.Background())
 	switch {
-	case which == 0 && err == nil && len(readers(st)) == 1:
-		return slices.Collect(maps.Keys(readers(st)))
+	case which == 0 && err == nil && len(partitionsByNode(st)) == 1:
+		return slices.Collect(maps.Keys(partitionsByNode(st)))
 	case which == 1 && err == nil && r.nodes[st.Leader] != nil:
 		return []string{st.Leader}
 	case which == 2 && err == nil && len(st.Voters) == 3:
@@ -113,5 +117,5 @@ func (r *jobsRun) victims(which, node uint64) []string {
 	return jobNodes[node : node+1]
 }
 
-// jobFaults is how many faults a run has.
-const jobFaults = 5
+// nodeFaultsPerRun is the number of faults that injectNodeFaults injects.
+const nodeFaultsPerRun = 5

@@ -15,40 +15,40 @@ import (
 	"weir/stream"
 )
 
-// plantedInJobs are bugs in the nodes, and what the checks must say of each.
-var plantedInJobs = []struct {
-	name, says string
-	plant      func(*jobsRun)
+// plantedJobBugs are bugs that the test plants in the nodes, each with text that the checks must report for it.
+var plantedJobBugs = []struct {
+	name, wantProblem string
+	plant             func(*jobHarness)
 }{
-	{"the result of an older attempt is taken", "want that of attempt", takeOldResults},
-	{"compaction forgets accepted jobs", "not linearizable", func(r *jobsRun) { r.wraps.Snapshot = withoutOpenJobs }},
-	{"a job runs after its refusal", "was refused, and done", keepRefused},
-	{"two homes", "has two roots", func(r *jobsRun) { r.tap = twoHomes{new(job.Tap)} }},
+	{"the result of an older attempt is taken", "want that of attempt", plantStaleResults},
+	{"compaction forgets accepted jobs", "not linearizable", func(r *jobHarness) { r.wraps.Snapshot = withoutOpenJobs }},
+	{"a job runs after its refusal", "was refused, and done", plantResubmitRejected},
+	{"two homes", "has two roots", func(r *jobHarness) { r.tap = duplicatingJobTap{new(job.Tap)} }},
 }
 
-func TestPlantedInJobs(t *testing.T) {
+func TestChecksFindPlantedJobBugs(t *testing.T) {
 	tier.In(t, tier.Soak)
-	for _, bug := range plantedInJobs {
+	for _, bug := range plantedJobBugs {
 		t.Run(bug.name, func(t *testing.T) {
-			for seed := range uint64(plantedSeeds) {
-				for _, why := range runJobs(t, 2*seed, 100, bug.plant, harm) {
-					if strings.Contains(why, bug.says) {
-						t.Logf("seed %d: %s", 2*seed, why)
+			for seed := range uint64(maxPlantedSeeds) {
+				for _, problem := range runJobs(t, 2*seed, 100, bug.plant, injectNodeFaults) {
+					if strings.Contains(problem, bug.wantProblem) {
+						t.Logf("seed %d: %s", 2*seed, problem)
 						return
 					}
 				}
 			}
-			t.Errorf("not noticed with %d seeds", plantedSeeds)
+			t.Errorf("not noticed with %d seeds", maxPlantedSeeds)
 		})
 	}
 }
 
-type propose = func(context.Context, consensus.Command) error
+type proposeFunc = func(context.Context, consensus.Command) error
 
-// takeOldResults makes a node report the first result of a job for its later attempts too.
-func takeOldResults(r *jobsRun) {
-	var first sync.Map // results by the ID of the job
-	r.wraps.Propose = func(ctx context.Context, c consensus.Command, next propose) error {
+// plantStaleResults makes a node report the first result of a job for its later attempts too.
+func plantStaleResults(r *jobHarness) {
+	var first sync.Map // by job ID
+	r.wraps.Propose = func(ctx context.Context, c consensus.Command, next proposeFunc) error {
 		c.News = slices.Clone(c.News)
 		for i, n := range c.News {
 			if n.Result != nil {
@@ -61,24 +61,24 @@ func takeOldResults(r *jobsRun) {
 	}
 }
 
-// withoutOpenJobs returns a State that has only the ended jobs.
+// withoutOpenJobs returns a copy of s that has only the finished jobs.
 func withoutOpenJobs(s *consensus.State) *consensus.State {
-	less := *s
-	less.Pipelines = slices.Clone(s.Pipelines)
-	for i, p := range less.Pipelines {
+	pruned := *s
+	pruned.Pipelines = slices.Clone(s.Pipelines)
+	for i, p := range pruned.Pipelines {
 		if p.Jobs != nil {
-			less.Pipelines[i].Jobs = &consensus.Jobs{Last: p.Jobs.Last, Ended: p.Jobs.Ended}
+			pruned.Pipelines[i].Jobs = &consensus.Jobs{Last: p.Jobs.Last, Ended: p.Jobs.Ended}
 		}
 	}
-	return &less
+	return &pruned
 }
 
-// keepRefused makes a node propose refused jobs again later.
-func keepRefused(r *jobsRun) {
-	r.wraps.Propose = func(ctx context.Context, c consensus.Command, next propose) error {
+// plantResubmitRejected makes a node propose rejected jobs again later.
+func plantResubmitRejected(r *jobHarness) {
+	r.wraps.Propose = func(ctx context.Context, c consensus.Command, next proposeFunc) error {
 		err := next(ctx, c)
 		if errors.Is(err, consensus.ErrBusy) && len(c.Jobs) > 0 {
-			r.clients.Go(func() { // ended by the timeout of the proposal
+			r.clients.Go(func() { // bounded by the timeout of the proposal
 				time.Sleep(10 * time.Second)
 				_ = next(r.ctx, consensus.Submit(c.Name, consensus.Job{ID: c.Jobs[0].ID, Doc: []byte(`{}`)}))
 			})
@@ -87,14 +87,15 @@ func keepRefused(r *jobsRun) {
 	}
 }
 
-// twoHomes is a tap with two partitions that both have all jobs. The leader gives them to two nodes.
-type twoHomes struct{ *job.Tap }
+// duplicatingJobTap is a faulty tap with two partitions, each of which has all jobs. The leader assigns them to two
+// nodes.
+type duplicatingJobTap struct{ *job.Tap }
 
-func (t twoHomes) In(log job.Log, pipeline string) stream.Tap {
-	return twoHomes{t.Tap.In(log, pipeline).(*job.Tap)}
+func (t duplicatingJobTap) In(log job.Log, pipeline string) stream.Tap {
+	return duplicatingJobTap{t.Tap.In(log, pipeline).(*job.Tap)}
 }
 
-func (t twoHomes) Partitions(ctx context.Context) ([]string, error) {
+func (t duplicatingJobTap) Partitions(ctx context.Context) ([]string, error) {
 	names, err := t.Tap.Partitions(ctx)
 	return append(names, "again"), err
 }

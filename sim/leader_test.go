@@ -43,10 +43,10 @@ func randomDuration(r *rand.Rand, limit time.Duration) time.Duration {
 }
 
 // firstMissing returns the lowest record number, from start on, that has not arrived.
-func (s *arrivals) firstMissing(start int) int {
+func (s *countingSink) firstMissing(start int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.paths[strconv.Itoa(start)] != nil {
+	for s.byNumber[strconv.Itoa(start)] != nil {
 		start++
 	}
 	return start
@@ -58,21 +58,21 @@ func TestFlowSurvivesTheLeader(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	tier.Slow(t)
 	forLeaderSeeds(t, "pause of the flow", 2*time.Second, func(t *testing.T, r *rand.Rand) (longest time.Duration) {
-		inLab(t, "tap -> a -> b -> sink", func(l *lab) {
+		withCluster(t, "tap -> a -> b -> sink", func(l *testCluster) {
 			if r.IntN(2) == 0 {
-				l.disks = l.t.TempDir()
+				l.dataRoot = l.t.TempDir()
 			}
-			sink := newArrivals()
-			a, b := node.Role{Name: "a", Handler: via("a")}, node.Role{Name: "b", Handler: via("b")}
+			sink := newCountingSink()
+			a, b := node.Role{Name: "a", Handler: appendName("a")}, node.Role{Name: "b", Handler: appendName("b")}
 			others := [][]node.Role{{a}, {b}, {sink.role()}}
 			for range 1 + r.IntN(4) {
 				others = append(others, [][]node.Role{nil, {a}, {b}, {a, b}}[r.IntN(4)])
 			}
 			r.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-			l.start("first", numbers{n: noEnd, gap: 50 * time.Millisecond}.role())
+			l.start("first", numberTap{n: unbounded, interval: 50 * time.Millisecond}.role())
 			for i, roles := range others {
 				time.Sleep(randomDuration(r, 2*time.Second))
-				l.start(fleetName(i), roles...)
+				l.start(nthNodeName(i), roles...)
 			}
 			time.Sleep(4 * time.Second) // Placement must not take longer.
 			placed := l.nodes["first"].View()
@@ -120,7 +120,7 @@ func (s memorySocket) Accept() (net.Conn, error) {
 }
 
 // readinessProbe returns a function that requests /readyz of a node that has just started.
-func readinessProbe(t *testing.T, n *labNode) func() bool {
+func readinessProbe(t *testing.T, n *testNode) func() bool {
 	table := api.NewTable(t.Context(), api.Config{Source: n.Node, Log: slog.New(slog.DiscardHandler)})
 	n.Routes(table)
 	socket := memorySocket{conns: make(chan net.Conn)}
@@ -145,7 +145,7 @@ func readinessProbe(t *testing.T, n *labNode) func() bool {
 
 // rollout restarts three servers one after another, each when the previous one is ready, while one crash hits a random server.
 type rollout struct {
-	*fleet
+	*expectCluster
 	r        *rand.Rand
 	pending  []int // the servers that have yet to be stopped
 	current  int   // the server that was stopped last; 0 = none
@@ -156,8 +156,8 @@ type rollout struct {
 }
 
 func (ro *rollout) start(i int) {
-	ro.up(i, func(cfg *node.Config) { cfg.Pipelines = append(cfg.Pipelines, ro.first) })
-	ro.ready[i] = readinessProbe(ro.t, ro.nodes[fleetName(i)])
+	ro.startNth(i, func(cfg *node.Config) { cfg.Pipelines = append(cfg.Pipelines, ro.initial) })
+	ro.ready[i] = readinessProbe(ro.t, ro.nodes[nthNodeName(i)])
 	delete(ro.startAt, i)
 }
 
@@ -168,13 +168,13 @@ func (ro *rollout) scheduleStart(i int) {
 }
 
 func (ro *rollout) isUp(i int) bool {
-	return ro.nodes[fleetName(i)] != nil && !(ro.stopping && i == ro.current)
+	return ro.nodes[nthNodeName(i)] != nil && !(ro.stopping && i == ro.current)
 }
 
 // advance does what is due, and reports whether the rollout is over and all servers are up.
 func (ro *rollout) advance() (done bool) {
-	if n := ro.nodes[fleetName(ro.current)]; ro.stopping && len(n.done) > 0 {
-		ro.leave(fleetName(ro.current))
+	if n := ro.nodes[nthNodeName(ro.current)]; ro.stopping && len(n.done) > 0 {
+		ro.leave(nthNodeName(ro.current))
 		ro.stopping = false
 		ro.scheduleStart(ro.current)
 	}
@@ -188,7 +188,7 @@ func (ro *rollout) advance() (done bool) {
 	}
 	if len(ro.pending) > 0 && ro.isUp(ro.pending[0]) {
 		ro.current, ro.pending, ro.stopping = ro.pending[0], ro.pending[1:], true
-		ro.nodes[fleetName(ro.current)].stop(context.Canceled)
+		ro.nodes[nthNodeName(ro.current)].stop(context.Canceled)
 		return false
 	}
 	return len(ro.pending) == 0 && len(ro.startAt) == 0
@@ -215,13 +215,13 @@ func TestRollingRestartWithACrash(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	tier.Slow(t)
 	forLeaderSeeds(t, "time without a commit while two servers are up", 4*time.Second, func(t *testing.T, r *rand.Rand) (longest time.Duration) {
-		inFleet(t, 3, 3, func(f *fleet) {
-			ro := &rollout{fleet: f, r: r, startAt: make(map[int]time.Time), ready: make(map[int]func() bool)}
+		withExpectCluster(t, 3, 3, func(f *expectCluster) {
+			ro := &rollout{expectCluster: f, r: r, startAt: make(map[int]time.Time), ready: make(map[int]func() bool)}
 			for _, i := range r.Perm(f.size) {
 				ro.start(i + 1)
 				ro.pending = append(ro.pending, i+1)
 			}
-			f.until("n1", "three voters and the pipeline", func(st api.Status) bool { return led(3)(st) && len(st.Pipelines) == 1 })
+			f.waitFor("n1", "three voters and the pipeline", func(st api.Status) bool { return hasVoters(3)(st) && len(st.Pipelines) == 1 })
 			// The crash follows a random stop or start, since a moment drawn from the whole rollout would mostly hit long downtimes.
 			crashStep, crashDelay := 1+r.IntN(2*f.size), randomDuration(r, 3*time.Second)
 			var crashAt time.Time
@@ -244,7 +244,7 @@ func TestRollingRestartWithACrash(t *testing.T) {
 				up := slices.DeleteFunc([]int{1, 2, 3}, func(i int) bool { return !ro.isUp(i) })
 				if !crashed && !crashAt.IsZero() && time.Now().After(crashAt) {
 					victim := up[r.IntN(len(up))]
-					f.kill(fleetName(victim))
+					f.kill(nthNodeName(victim))
 					ro.startAt[victim] = time.Now().Add(randomDuration(r, 30*time.Second)) // The other two mostly have to do without it.
 					crashed, done = true, false
 					continue
@@ -254,7 +254,7 @@ func TestRollingRestartWithACrash(t *testing.T) {
 				}
 				longest = max(longest, time.Since(healthyAt))
 			}
-			f.until("n1", "three voters again", led(3))
+			f.waitFor("n1", "three voters again", hasVoters(3))
 		})
 		return longest
 	})
@@ -263,18 +263,18 @@ func TestRollingRestartWithACrash(t *testing.T) {
 // A voter that returns after a long stop must get entries immediately, since the leader may need its acks.
 func TestReturningVoterCommits(t *testing.T) {
 	tier.Slow(t)
-	inFleet(t, 3, 3, func(f *fleet) {
-		ro := &rollout{fleet: f, ready: make(map[int]func() bool)}
+	withExpectCluster(t, 3, 3, func(f *expectCluster) {
+		ro := &rollout{expectCluster: f, ready: make(map[int]func() bool)}
 		for i := range f.size {
 			ro.start(i + 1)
 		}
-		leader := f.until("n1", "three voters", led(3)).Leader
-		follower := 1 + slices.IndexFunc([]int{1, 2, 3}, func(i int) bool { return fleetName(i) != leader })
+		leader := f.waitFor("n1", "three voters", hasVoters(3)).Leader
+		follower := 1 + slices.IndexFunc([]int{1, 2, 3}, func(i int) bool { return nthNodeName(i) != leader })
 		for _, downtime := range []time.Duration{60 * time.Second, 65 * time.Second} {
-			f.leave(fleetName(follower))
+			f.leave(nthNodeName(follower))
 			time.Sleep(downtime)
 			ro.start(follower)
-			for began := time.Now(); !f.nodes[fleetName(follower)].View().Quorum || !ro.ready[follower](); time.Sleep(100 * time.Millisecond) {
+			for began := time.Now(); !f.nodes[nthNodeName(follower)].View().Quorum || !ro.ready[follower](); time.Sleep(100 * time.Millisecond) {
 				if time.Since(began) > 2*time.Second {
 					f.t.Fatalf("a voter that was down for %v is not ready after 2 s", downtime)
 				}
@@ -286,20 +286,20 @@ func TestReturningVoterCommits(t *testing.T) {
 // A server that has lost its disk is ready only when all three servers vote again.
 func TestServerIsReadyWithItsVote(t *testing.T) {
 	tier.Slow(t)
-	inFleet(t, 3, 3, func(f *fleet) {
+	withExpectCluster(t, 3, 3, func(f *expectCluster) {
 		for i := range f.size {
-			f.up(i + 1)
+			f.startNth(i + 1)
 		}
-		f.until("n1", "three voters", led(3))
+		f.waitFor("n1", "three voters", hasVoters(3))
 		f.wipe(3)
-		f.up(3)
+		f.startNth(3)
 		ready := readinessProbe(f.t, f.nodes["n3"])
 		for began := time.Now(); !ready(); time.Sleep(10 * time.Millisecond) {
 			if time.Since(began) > time.Minute {
 				f.t.Fatal("n3 does not become ready")
 			}
 		}
-		if st, err := f.nodes["n3"].Status(f.t.Context()); err != nil || !led(3)(st) {
+		if st, err := f.nodes["n3"].Status(f.t.Context()); err != nil || !hasVoters(3)(st) {
 			f.t.Errorf("n3 is ready while %v of the voters %v have their votes: %v", st.VotersThere, st.Voters, err)
 		}
 	})
@@ -312,12 +312,12 @@ func TestWorkerOfAReplacedCluster(t *testing.T) {
 		"ephemeral": {true, false}, "ephemeral with a disk": {true, true}, "plain": {false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFleet(t, 3, 3, func(f *fleet) {
+			withExpectCluster(t, 3, 3, func(f *expectCluster) {
 				for i := range f.size {
-					f.up(i + 1)
+					f.startNth(i + 1)
 				}
-				f.until("n1", "three voters", led(3))
-				f.up(4, func(cfg *node.Config) {
+				f.waitFor("n1", "three voters", hasVoters(3))
+				f.startNth(4, func(cfg *node.Config) {
 					cfg.Ephemeral, cfg.Expect = worker.ephemeral, 0
 					if !worker.disk {
 						cfg.DataDir = ""
@@ -325,7 +325,7 @@ func TestWorkerOfAReplacedCluster(t *testing.T) {
 				})
 				n := f.nodes["n4"]
 				ready := readinessProbe(f.t, n)
-				f.until("n1", "a ready worker", func(api.Status) bool { return ready() })
+				f.waitFor("n1", "a ready worker", func(api.Status) bool { return ready() })
 				for i := range f.size {
 					f.wipe(i + 1)
 				}
@@ -334,16 +334,16 @@ func TestWorkerOfAReplacedCluster(t *testing.T) {
 					f.t.Fatal("the worker has given up on servers that may still return")
 				}
 				for i := range f.size {
-					f.up(i + 1)
+					f.startNth(i + 1)
 				}
 				if worker.ephemeral {
-					f.until("n1", "a new cluster", led(3))
+					f.waitFor("n1", "a new cluster", hasVoters(3))
 				}
 				if !worker.ephemeral || worker.disk {
-					f.until("n1", "a worker that is not ready", func(api.Status) bool { return !ready() })
+					f.waitFor("n1", "a worker that is not ready", func(api.Status) bool { return !ready() })
 					return
 				}
-				f.until("n1", "a worker that has exited", func(api.Status) bool { return len(n.done) > 0 })
+				f.waitFor("n1", "a worker that has exited", func(api.Status) bool { return len(n.done) > 0 })
 				err := <-n.done
 				if ended, ok := errors.AsType[*exitcode.Error](err); !ok || ended.Code != exitcode.Busy {
 					f.t.Errorf("the worker has ended with %v, want exit code %d", err, exitcode.Busy)

@@ -10,7 +10,7 @@ const progressInterval = 200 * time.Millisecond
 
 // reportProgress calls Config.Progress until stop is called. Its goroutine is outside the simulation, so its timer runs in real
 // time, and the nodes never wait for the callback.
-func (r *run) reportProgress() (stop func()) {
+func (r *simRun) reportProgress() (stop func()) {
 	if r.cfg.Progress == nil {
 		return func() {}
 	}
@@ -21,7 +21,7 @@ func (r *run) reportProgress() (stop func()) {
 		ticker := time.NewTicker(progressInterval)
 		defer ticker.Stop()
 		for {
-			r.cfg.Progress(time.Duration(r.alive.Load()), undisturbed)
+			r.cfg.Progress(time.Duration(r.virtualNow.Load()), undisturbed)
 			select {
 			case <-done:
 				return

@@ -15,43 +15,44 @@ import (
 	"weir/node/runner"
 )
 
-// startForPuts starts "tap -> a -> sink" with a tap that is put. It returns one of the two nodes of role a.
-func (l *lab) startForPuts() (*labNode, *arrivals) {
-	l.t.Helper()
-	l.role("tap").Put = true
-	sink := newArrivals()
-	l.start("sink", sink.role())
-	l.start("a0", counted("a", 0, 0, new(atomic.Int64)))
-	asked := l.start("a1", counted("a", 0, 0, new(atomic.Int64)))
-	l.until("sink", "all run", ofPipeline(func(p api.Pipeline) bool { return len(asked.View().Roster) == 3 && p.State == "running" }))
-	return asked, sink
+// startPutPipeline starts "tap -> a -> sink" with a tap that receives its records from "weir put". It returns one of
+// the two nodes of role a, and the sink.
+func (tc *testCluster) startPutPipeline() (*testNode, *countingSink) {
+	tc.t.Helper()
+	tc.role("tap").Put = true
+	sink := newCountingSink()
+	tc.start("sink", sink.role())
+	tc.start("a0", countingRole("a", 0, 0, new(atomic.Int64)))
+	entry := tc.start("a1", countingRole("a", 0, 0, new(atomic.Int64)))
+	tc.waitFor("sink", "all run", pipelineCond(func(p api.Pipeline) bool { return len(entry.View().Roster) == 3 && p.State == "running" }))
+	return entry, sink
 }
 
-// putLines puts what r reads, and returns the last that the node told of it. role may be "".
-func (n *labNode) putLines(role string, r io.Reader) (last api.Put, err error) {
-	err = n.Put(context.Background(), &api.PutTo{Pipeline: "p", Role: role, Feed: api.Feed{Reader: r}}, func(far ...api.Put) error {
-		last = far[len(far)-1]
+// putLines sends the lines of r to the pipeline through n, and returns the last progress report. role may be empty.
+func (n *testNode) putLines(role string, r io.Reader) (last api.Put, err error) {
+	err = n.Put(context.Background(), &api.PutTo{Pipeline: "p", Role: role, Feed: api.Feed{Reader: r}}, func(progress ...api.Put) error {
+		last = progress[len(progress)-1]
 		return nil
 	})
 	return last, err
 }
 
-// Many put at once, and more than a node takes are refused; each line of the others arrives once.
+// Many clients put concurrently. Those beyond the node's limit are rejected, and each line of the others arrives once.
 func TestPutAtOnce(t *testing.T) {
 	const puts, lines = 24, 200
-	inTidyLab(t, "tap -> a -> sink", func(t *testing.T, l *lab) {
-		n, sink := l.startForPuts()
-		var refused, arrived atomic.Int64
+	withGracefulCluster(t, "tap -> a -> sink", func(t *testing.T, tc *testCluster) {
+		n, sink := tc.startPutPipeline()
+		var rejected, arrived atomic.Int64
 		var group sync.WaitGroup
 		for i := range puts {
-			group.Go(func() { // ended by its answers
+			group.Go(func() { // returns when the put has ended
 				var text strings.Builder
 				for k := range lines {
 					fmt.Fprintln(&text, i*lines+k)
 				}
 				last, err := n.putLines("", strings.NewReader(text.String()))
 				if e, ok := errors.AsType[*api.Error](err); ok && e.Exit == 75 {
-					refused.Add(1)
+					rejected.Add(1)
 					return
 				}
 				if err != nil || last.Lines != lines || last.ReadL != lines || last.Letters != 0 {
@@ -61,11 +62,11 @@ func TestPutAtOnce(t *testing.T) {
 			})
 		}
 		group.Wait()
-		sink.check(t, int(arrived.Load()), false)
-		if refused.Load() > puts-runner.InjectionsMax {
-			t.Errorf("%d puts were refused", refused.Load())
+		sink.checkAllArrived(t, int(arrived.Load()), false)
+		if rejected.Load() > puts-runner.InjectionsMax {
+			t.Errorf("%d puts were refused", rejected.Load())
 		}
-		st := l.until("sink", "status counts them", ofPipeline(func(p api.Pipeline) bool { return p.LinesIn == uint64(arrived.Load()) }))
+		st := tc.waitFor("sink", "status counts them", pipelineCond(func(p api.Pipeline) bool { return p.LinesIn == uint64(arrived.Load()) }))
 		if p := st.Pipelines[0]; p.State != "running" {
 			t.Errorf("the pipeline is %s", p.State)
 		}
@@ -75,12 +76,12 @@ func TestPutAtOnce(t *testing.T) {
 	})
 }
 
-// A node that leaves reads no more of what is put by it, and says so; what it read arrives.
-func TestPutOfNodeThatLeaves(t *testing.T) {
-	inTidyLab(t, "tap -> a -> sink", func(t *testing.T, l *lab) {
-		n, sink := l.startForPuts()
+// A leaving node stops reading the body of a put, and returns an error that says so. The lines that it has read arrive.
+func TestPutStopsWhenNodeLeaves(t *testing.T) {
+	withGracefulCluster(t, "tap -> a -> sink", func(t *testing.T, tc *testCluster) {
+		n, sink := tc.startPutPipeline()
 		body, feed := io.Pipe()
-		go func() { // ended by the body's end
+		go func() { // returns when body is closed
 			for i := 0; ; i++ {
 				if _, err := fmt.Fprintln(feed, i); err != nil {
 					return
@@ -95,7 +96,7 @@ func TestPutOfNodeThatLeaves(t *testing.T) {
 		if e, ok := errors.AsType[*api.Error](err); !ok || e.Exit != 75 || !strings.Contains(e.Text, "this node leaves") {
 			t.Errorf("the node left: %v", err)
 		}
-		if got := sink.different(); last.Lines != last.ReadL || uint64(got) != last.Lines || got < 100 {
+		if got := sink.distinctCount(); last.Lines != last.ReadL || uint64(got) != last.Lines || got < 100 {
 			t.Errorf("%d arrived, the answer was %+v", got, last)
 		}
 		if _, err := n.putLines("", strings.NewReader("x\n")); err == nil {
@@ -104,22 +105,22 @@ func TestPutOfNodeThatLeaves(t *testing.T) {
 	})
 }
 
-// Who puts and goes before all is acked leaves no memory taken.
-func TestPutGivenUp(t *testing.T) {
-	inTidyLab(t, "tap -> sink", func(t *testing.T, l *lab) {
-		l.role("tap").Put = true
-		n := l.start("sink", node.Role{Name: "sink", Sink: shutSink{newArrivals()}})
-		l.until("sink", "it runs", ofPipeline(func(p api.Pipeline) bool { return p.State == "running" }))
-		gone, held := errors.New("nobody waits"), int64(0)
+// If a client abandons a put before all records are acked, the node frees their memory.
+func TestAbandonedPutFreesMemory(t *testing.T) {
+	withGracefulCluster(t, "tap -> sink", func(t *testing.T, tc *testCluster) {
+		tc.role("tap").Put = true
+		n := tc.start("sink", node.Role{Name: "sink", Sink: blockedSink{newCountingSink()}})
+		tc.waitFor("sink", "it runs", pipelineCond(func(p api.Pipeline) bool { return p.State == "running" }))
+		errAbandon, held := errors.New("nobody waits"), int64(0)
 		to := &api.PutTo{Pipeline: "p", Feed: api.Feed{Reader: strings.NewReader(strings.Repeat("a line\n", 1000))}}
-		err := n.Put(t.Context(), to, func(far ...api.Put) error {
-			if far[0].Read == 1000 {
+		err := n.Put(t.Context(), to, func(progress ...api.Put) error {
+			if progress[0].Read == 1000 {
 				held = n.View().Held
-				return gone
+				return errAbandon
 			}
 			return nil
 		})
-		if !errors.Is(err, gone) || held == 0 || n.View().Held != 0 {
+		if !errors.Is(err, errAbandon) || held == 0 || n.View().Held != 0 {
 			t.Errorf("%v: %d bytes were held, and still are %d", err, held, n.View().Held)
 		}
 	})

@@ -19,117 +19,124 @@ import (
 )
 
 const (
-	// lanDelay and lanJitter are those of machines on one switch.
+	// lanDelay and lanJitter model the network between machines on one switch. They apply to every packet.
 	lanDelay  = 300 * time.Microsecond
 	lanJitter = 100 * time.Microsecond
-	// overtime is how long a run goes on after the time within which all records must be acked. The checks need it.
-	overtime = time.Second
-	// settleEvery is how often a run looks whether all records are acked.
-	settleEvery = 50 * time.Millisecond
-	// lingerMax is longer than any library keeps timers after its Close: quic-go keeps closed connections for a few round
-	// trips, memberlist a push/pull for 10 s.
-	lingerMax = 60 * time.Second
-	// standstill is how long virtual time may stand still, in real time. After that a goroutine waits for something outside
-	// the simulation, or for a lock, and the run is given up.
-	standstill = 60 * time.Second
-	// pulseEvery is how far virtual time must move in that time. While hundreds of nodes join, a second can take minutes.
-	pulseEvery = 10 * time.Millisecond
+	// settleMargin is how long a run continues after the deadline by which all records must be acked. The checks need
+	// the history to extend beyond that deadline.
+	settleMargin = time.Second
+	// settlePollInterval is how often a run checks whether all records are acked.
+	settlePollInterval = 50 * time.Millisecond
+	// maxTimerLinger is longer than any library keeps timers after its Close: quic-go keeps closed connections for a
+	// few round trips, and memberlist keeps a push/pull exchange for 10 s.
+	maxTimerLinger = 60 * time.Second
+	// stallTimeout is how much real time may pass without virtual time advancing. After that, some goroutine must be
+	// waiting for a lock or for something outside the simulation, and the run is abandoned.
+	stallTimeout = 60 * time.Second
+	// heartbeatInterval is how far virtual time must advance within stallTimeout. It is small, because one virtual
+	// second can take minutes while hundreds of nodes are joining.
+	heartbeatInterval = 10 * time.Millisecond
 )
 
-// Config says what to run. Scenario is needed.
+// Config configures one simulated run. Only Scenario is required.
 type Config struct {
 	Scenario Scenario
 	Seed     uint64
-	Realtime bool         // without virtual time
-	Log      *slog.Logger // of the nodes; nil = discard
+	Realtime bool         // run on the real clock instead of in virtual time
+	Log      *slog.Logger // receives the nodes' logs; nil discards them
 
 	// Progress, if set, is called a few times a second of real time with the simulated time so far, and never after Run returns.
 	// A scenario with real roles first runs without faults, and undisturbed is true during that run.
 	Progress func(simulated time.Duration, undisturbed bool)
 
-	plant func(*member, *node.Config) // of a test: plants a bug in a node before it starts, which the checks must find
+	// plantBug is set by tests. It edits each node's config before the node starts, to plant a bug that the checks
+	// must find.
+	plantBug func(*member, *node.Config)
 }
 
-// Result is what a run showed.
+// Result holds the findings and statistics of one run.
 type Result struct {
 	check.Tally
 	Seed          uint64
 	Violations    []check.Violation
 	Properties    []check.Property
-	Outcome       *simmodel.Outcome // nil = the work was synthetic
-	Runs          []api.Run         // of the schedule, the oldest first
+	Outcome       *simmodel.Outcome // the comparison with the run without faults; nil if the work was synthetic
+	Runs          []api.Run         // the pipeline runs that a cron schedule has started, oldest first
 	LeaderChanges int
 	Nodes         int
-	Packets       uint64 // sent, of any node
-	Virtual, Real time.Duration
+	Packets       uint64        // sent by all nodes together
+	Virtual, Real time.Duration // the duration of the run in virtual and in real time
 	Timeline      Timeline
 	History       *check.History
-	Err           error // a panic, a deadlock, or a node that ended by itself
+	Err           error // a panic, a deadlock, or a node that stopped unexpectedly
 }
 
-// Held reports whether the run kept all promises.
+// Held reports whether the run completed and all guarantees held.
 func (r *Result) Held() bool { return r.Err == nil && len(r.Violations) == 0 }
 
-// Run runs a scenario once.
+// Run simulates a scenario once. It starts the nodes, injects the faults, waits for the records to be acked, stops the
+// nodes, and checks the recorded history against weir's guarantees.
 func Run(cfg Config) *Result {
 	if cfg.Scenario.Real != nil {
-		return runReal(cfg)
+		return runWithRealRoles(cfg)
 	}
-	return runWith(cfg, nil)
+	return runSimulation(cfg, nil)
 }
 
-func runWith(cfg Config, real *realRun) *Result {
-	r := &run{cfg: cfg, real: real, result: &Result{Seed: cfg.Seed}}
+// runSimulation performs one run. real is nil if the work is synthetic.
+func runSimulation(cfg Config, real *realRoles) *Result {
+	r := &simRun{cfg: cfg, real: real, result: &Result{Seed: cfg.Seed}}
 	defer r.reportProgress()()
 	start := time.Now()
 	if cfg.Realtime {
-		r.result.Err = guarded(r.run)
+		r.result.Err = catchPanic(r.run)
 	} else {
-		r.virtual()
+		r.runWithWatchdog()
 	}
 	r.result.Real = time.Since(start)
 	r.result.History = r.history.Load()
 	return r.result
 }
 
-// run is one run of a scenario.
-type run struct {
-	cfg    Config
-	real   *realRun // nil = the work is synthetic
-	result *Result
-	alive  atomic.Int64 // virtual time, for the goroutine that watches the run
+// simRun is the state of one run of a scenario.
+type simRun struct {
+	cfg        Config
+	real       *realRoles // nil if the work is synthetic
+	result     *Result
+	virtualNow atomic.Int64 // the latest virtual time as a time.Duration, published for the watchdog
 
-	history atomic.Pointer[check.History] // also of a run that panics or stands still
+	history atomic.Pointer[check.History] // atomic, so that it is also available if the run panics or stalls
 }
 
-// virtual runs in virtual time and watches, in real time, that it does not stand still.
-func (r *run) virtual() {
-	ended := make(chan error, 1)
-	go func() { ended <- virtually(r.run) }() // joined below, unless virtual time stands still
-	watch := time.NewTicker(standstill)
-	defer watch.Stop()
+// runWithWatchdog performs the run in virtual time. Meanwhile it checks, in real time, that virtual time advances.
+func (r *simRun) runWithWatchdog() {
+	done := make(chan error, 1)
+	go func() { done <- runInVirtualTime(r.run) }() // joined below, unless virtual time stalls
+	ticker := time.NewTicker(stallTimeout)
+	defer ticker.Stop()
 	for last := int64(-1); ; {
 		select {
-		case r.result.Err = <-ended:
+		case r.result.Err = <-done:
 			return
-		case <-watch.C:
-			at := r.alive.Load()
-			if at == last {
-				stuck := &Result{Seed: r.cfg.Seed} // the run still writes to r.result
-				stuck.Err = fmt.Errorf("virtual time stands still at %v:\n%s", time.Duration(at), bubbled(stacks()))
+		case <-ticker.C:
+			now := r.virtualNow.Load()
+			if now == last {
+				stuck := &Result{Seed: r.cfg.Seed} // a new Result, because the stalled run may still write to the old one
+				stuck.Err = fmt.Errorf("virtual time stands still at %v:\n%s", time.Duration(now), filterBubbleStacks(dumpStacks()))
 				r.result = stuck
 				return
 			}
-			last = at
+			last = now
 		}
 	}
 }
 
-// run does the whole run. It is called in virtual time, unless the run is in real time.
-func (r *run) run() error {
+// run sets up the network, the workload and the cluster, and executes the scenario. It is called in virtual time,
+// unless Config.Realtime is set.
+func (r *simRun) run() error {
 	s := &r.cfg.Scenario
 	if r.real != nil && r.real.cfg.Reference == nil {
-		time.Sleep(otherDay)
+		time.Sleep(referenceClockOffset)
 	}
 	net := fault.NewNetwork(r.cfg.Seed)
 	net.Impose(fault.Delay{Base: lanDelay, Jitter: lanJitter}, fault.Scope{})
@@ -137,128 +144,129 @@ func (r *run) run() error {
 	r.history.Store(history)
 	work := load.New(load.Config{
 		Graph: s.Graph, Roles: s.Roles, Rate: s.Rate, Size: s.Size, Keys: s.Keys, Lossy: s.Lossy, Memory: s.Memory,
-		Reruns: s.reruns(), Schedule: s.Schedule, Seed: r.cfg.Seed, History: history,
+		Reruns: s.hasRerun(), Schedule: s.Schedule, Seed: r.cfg.Seed, History: history,
 	})
-	runs, err := newRunWatch(s.Schedule, work.Undelivered)
+	schedule, err := newScheduleChecker(s.Schedule, work.Undelivered)
 	if err != nil {
 		return err
 	}
-	c := newCluster(s, r.cfg, net, work, history)
+	c := newSimCluster(s, r.cfg, net, work, history)
 	acked := work.Acked
 	if r.real != nil {
 		r.real.cfg.History = history
-		r.real.world = s.Real.NewRun(r.real.cfg)
-		c.world = r.real.world
-		c.pipeline = c.world.Pipeline()
-		acked = c.world.Acked
+		r.real.modelRun = s.Real.NewRun(r.real.cfg)
+		c.modelRun = r.real.modelRun
+		c.pipeline = c.modelRun.Pipeline()
+		acked = c.modelRun.Acked
 	}
 	if s.Disks {
 		dir, err := os.MkdirTemp("", "weir-sim-")
 		if err != nil {
 			return fmt.Errorf("make disks: %w", err)
 		}
-		defer os.RemoveAll(dir) // all nodes have ended
-		c.disks = dir
+		defer os.RemoveAll(dir) // all nodes have exited by then
+		c.dataRoot = dir
 	}
-	d := &director{
-		scenario: s, cluster: c, net: net, timeline: &r.result.Timeline, requests: make(map[string]*request), omitted: make(map[string]bool),
-		runs: runs,
+	d := &scenarioDriver{
+		scenario: s, cluster: c, net: net, timeline: &r.result.Timeline, requests: make(map[string]*pendingRequest), omitted: make(map[string]bool),
+		schedule: schedule,
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	var carrier sync.WaitGroup
-	carrier.Go(func() { _ = net.Run(ctx) }) // ended by cancel
-	d.prepare()
-	r.pulse(d)
-	d.plan(0, func() error { return d.sample(acked) })
+	var netGroup sync.WaitGroup
+	netGroup.Go(func() { _ = net.Run(ctx) }) // stopped by cancel
+	d.queueScenario()
+	r.heartbeat(d)
+	d.runAt(0, func() error { return d.sampleProgress(acked) })
 	if r.real != nil {
-		err = r.playReal(ctx, d)
+		err = r.executeReal(ctx, d)
 	} else {
-		err = r.play(ctx, d)
+		err = r.executeSynthetic(ctx, d)
 	}
 	cancel()
-	carrier.Wait()
+	netGroup.Wait()
 	if !r.cfg.Realtime {
-		time.Sleep(lingerMax)
+		time.Sleep(maxTimerLinger)
 	}
 	return errors.Join(append(c.errs, err)...)
 }
 
-// play carries out a scenario with synthetic work, ends the nodes, and checks the history.
-func (r *run) play(ctx context.Context, d *director) error {
+// executeSynthetic executes a scenario with synthetic work, stops the nodes, and checks the history.
+func (r *simRun) executeSynthetic(ctx context.Context, d *scenarioDriver) error {
 	s, c := d.scenario, d.cluster
-	work, history := c.load, c.history
-	if s.whole() != nil {
-		d.plan(s.Length/2, func() error { work.Stop(); return nil })
+	work, history := c.workload, c.history
+	if s.wholeInputRoles() != nil {
+		d.runAt(s.Length/2, func() error { work.Stop(); return nil })
 	}
-	d.plan(s.Length, func() error { work.Stop(); return r.settle(d, work) })
-	err := d.run(ctx)
-	err = errors.Join(err, c.unrotated(), c.stored())
-	r.conclude(d, history)
-	allUp := len(c.up()) == len(c.members)
+	d.runAt(s.Length, func() error { work.Stop(); return r.pollUntilSettled(d, work) })
+	err := d.runTasks(ctx)
+	err = errors.Join(err, c.checkRotationDone(), c.recordSinkFiles())
+	r.finishResult(d, history)
+	allUp := len(c.runningMembers()) == len(c.members)
 	c.close()
-	err = errors.Join(err, c.kept())
+	err = errors.Join(err, c.recordFinalDeadLetters())
 	expect := work.Expect()
-	expect.Flows = s.flows()
+	expect.Flows = s.expectedFlows()
 	expect.Nodes = c.nodesByRole()
-	expect.Ephemeral = c.ephemerals()
+	expect.Ephemeral = c.ephemeralNames()
 	r.result.Tally = check.Count(history, expect.Outcomes)
 	r.result.Violations, r.result.Properties = check.Verify(history, expect)
-	d.runs.conclude(r.result, s.Length, allUp)
+	d.schedule.finish(r.result, s.Length, allUp)
 	return err
 }
 
-// pulse tells the watcher the virtual time until the run is over.
-func (r *run) pulse(d *director) {
-	at := d.net.Now()
-	r.alive.Store(int64(at))
-	if !d.over {
-		d.plan(at+pulseEvery, func() error { r.pulse(d); return nil })
+// heartbeat publishes the virtual time for the watchdog, every heartbeatInterval until the run is finished.
+func (r *simRun) heartbeat(d *scenarioDriver) {
+	now := d.net.Now()
+	r.virtualNow.Store(int64(now))
+	if !d.finished {
+		d.runAt(now+heartbeatInterval, func() error { r.heartbeat(d); return nil })
 	}
 }
 
-// sample adds a sample to the timeline every sampleEvery until the run is over.
-func (d *director) sample(acked func() uint64) error {
+// sampleProgress adds a sample, and any new leader, to the timeline, every sampleInterval until the run is finished.
+func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 	t := d.timeline
-	at := d.net.Now()
-	one := Sample{At: at, Acked: acked()}
+	now := d.net.Now()
+	sample := Sample{At: now, Acked: acked()}
 	var views []node.View
-	for _, m := range d.cluster.up() {
-		v := m.life.node.View()
+	for _, m := range d.cluster.runningMembers() {
+		v := m.current.node.View()
 		views = append(views, v)
-		one.Held += v.Held
-		one.Led = one.Led || v.Leads
+		sample.Held += v.Held
+		sample.Led = sample.Led || v.Leads
 		if n := len(t.Elections); v.Leads && (n == 0 || t.Elections[n-1].Term < v.Term) {
-			t.Elections = append(t.Elections, Election{at, m.name, v.Term})
+			t.Elections = append(t.Elections, Election{now, m.name, v.Term})
 		}
 	}
-	d.runs.see(views, d.paused)
-	t.Samples = append(t.Samples, one)
-	t.End = at
-	if !d.over {
-		d.plan(at+sampleEvery, func() error { return d.sample(acked) })
+	d.schedule.observe(views, d.maybePaused)
+	t.Samples = append(t.Samples, sample)
+	t.End = now
+	if !d.finished {
+		d.runAt(now+sampleInterval, func() error { return d.sampleProgress(acked) })
 	}
 	return nil
 }
 
-// settle waits until all records have been acked and no node has held one for a while, or time is up. Meanwhile the links become
-// idle, so that the checks can compare their ends.
-func (r *run) settle(d *director, work *load.Workload) error {
-	at := d.net.Now()
-	busy := d.replays.Load() > 0 || d.ending || d.runs.lingers(d.scenario.Length)
-	if d.unacked == 0 || !work.Settled() || busy || d.cluster.unrotated() != nil || len(d.cluster.holding()) > 0 {
-		d.unacked = at
+// pollUntilSettled finishes the run once, for check.DeliveryMax, all records have been acked and no node has held any,
+// or else once the deadline has passed. During that wait the links become idle, so that the checks can compare the
+// states of their two ends.
+func (r *simRun) pollUntilSettled(d *scenarioDriver, work *load.Workload) error {
+	now := d.net.Now()
+	busy := d.activeReplays.Load() > 0 || d.rerunPending || d.schedule.hasUnfinishedRun(d.scenario.Length)
+	if d.lastUnackedAt == 0 || !work.Settled() || busy || d.cluster.checkRotationDone() != nil || len(d.cluster.heldRecordEvents()) > 0 {
+		d.lastUnackedAt = now
 	}
-	last := max(d.healed, d.scenario.Length, at-time.Since(work.LastRead())) // taps may still read what they missed
-	if at-d.unacked > check.DeliveryMax || at >= last+work.Settle()+overtime {
-		d.over = true
+	last := max(d.lastFaultEndAt, d.scenario.Length, now-time.Since(work.LastRead())) // taps may still be catching up
+	if now-d.lastUnackedAt > check.DeliveryMax || now >= last+work.Settle()+settleMargin {
+		d.finished = true
 		return nil
 	}
-	d.plan(at+settleEvery, func() error { return r.settle(d, work) })
+	d.runAt(now+settlePollInterval, func() error { return r.pollUntilSettled(d, work) })
 	return nil
 }
 
-// conclude fills in the result, and ends the history.
-func (r *run) conclude(d *director, h *check.History) {
+// finishResult fills in the statistics of the result, and adds the final events to the history.
+func (r *simRun) finishResult(d *scenarioDriver, h *check.History) {
 	res := r.result
 	res.Virtual = d.net.Now()
 	res.Nodes, res.Packets = len(d.cluster.members), d.net.Packets()
@@ -269,7 +277,7 @@ func (r *run) conclude(d *director, h *check.History) {
 			f.To = res.Virtual
 		}
 	}
-	for _, e := range d.cluster.holding() {
+	for _, e := range d.cluster.heldRecordEvents() {
 		h.Add(e)
 	}
 	h.Add(check.Event{Kind: check.EventOver, N: 1})

@@ -7,12 +7,13 @@ import (
 	"weir/topology"
 )
 
-// This file is pure.
+// This file implements the scenario statement "lossy", which makes edges drop records instead of applying
+// backpressure. All functions are pure.
 
-// lossy reads "newest EDGES" or "oldest EDGES".
-func (p *parser) lossy(words []string, shape Shape) error {
+// parseLossy parses the arguments of "lossy newest EDGES" or "lossy oldest EDGES".
+func (p *scenarioParser) parseLossy(words []string, shape Shape) error {
 	if len(shape.Roles) > 0 {
-		return nil // the pipeline file says it
+		return nil // the pipeline file determines the lossy edges
 	}
 	if len(words) < 2 {
 		return errors.New("want: lossy newest source -> sink, or lossy oldest source -> sink")
@@ -24,10 +25,10 @@ func (p *parser) lossy(words []string, shape Shape) error {
 	return err
 }
 
-// checkLossy returns an error if the cluster would refuse the lossy edges.
-func (s *Scenario) checkLossy() error {
+// checkLossyEdges returns an error if a real cluster would reject the scenario's lossy edges.
+func (s *Scenario) checkLossyEdges() error {
 	if len(s.Lossy) == 0 {
 		return nil
 	}
-	return s.workload().Pipeline().Validate()
+	return s.validationWorkload().Pipeline().Validate()
 }

@@ -8,94 +8,95 @@ import (
 	"weir/topology"
 )
 
-// This file is pure.
+// This file parses and validates the scenario statement "role", which configures a simulated role. Scenario documents
+// the options. All functions are pure.
 
-// roleWords are the words of a role statement. Each has a value.
-var roleWords = []string{
+// roleOptions lists the options of a "role" statement. Each is followed by one value.
+var roleOptions = []string{
 	"nodes", "capacity", "takes", "fails", "tagged", "deadline", "poisons", "hangs", "kills", "pairs", "drops",
 	"partitions", "shared", "live", "takeover", "mode", "every", "merges", "keeps", "expands", "runs", "varies",
 }
 
-// role reads "NAME [WORD VALUE]...".
-func (p *parser) role(words []string, shape Shape) (err error) {
+// parseRole parses the arguments of "role NAME [OPTION VALUE]...".
+func (p *scenarioParser) parseRole(words []string, shape Shape) (err error) {
 	if len(words)%2 == 0 {
-		return fmt.Errorf("want: role NAME WORD VALUE..., with these words: %s", strings.Join(roleWords, ", "))
+		return fmt.Errorf("want: role NAME WORD VALUE..., with these words: %s", strings.Join(roleOptions, ", "))
 	}
-	r := roleIn(shape.Roles, words[0])
+	r := findRole(shape.Roles, words[0])
 	for i := 1; i < len(words) && err == nil; i += 2 {
-		err = setWord(&r, words[i], words[i+1])
+		err = setRoleOption(&r, words[i], words[i+1])
 	}
-	if _, ok := p.given[r.Name]; ok && err == nil {
+	if _, ok := p.declaredRoles[r.Name]; ok && err == nil {
 		err = fmt.Errorf("role %s is described twice", r.Name)
 	}
-	p.given[r.Name] = r
+	p.declaredRoles[r.Name] = r
 	return err
 }
 
-// setWord reads the value of one word.
-func setWord(r *load.Role, word, value string) (err error) {
-	switch word {
+// setRoleOption parses the value of one option, and stores it in r.
+func setRoleOption(r *load.Role, option, value string) (err error) {
+	switch option {
 	case "nodes":
-		r.Nodes, err = number(value, 1, nodesMax)
+		r.Nodes, err = parseInt(value, 1, maxNodes)
 	case "capacity":
-		r.Capacity, err = number(value, 1, 4096)
+		r.Capacity, err = parseInt(value, 1, 4096)
 	case "takes":
-		r.Takes, err = duration(value)
+		r.Takes, err = parseDuration(value)
 	case "fails":
-		r.Fails, err = share(value)
+		r.Fails, err = parsePercent(value)
 	case "tagged":
-		r.Tagged, err = number(value, 1, nodesMax)
+		r.Tagged, err = parseInt(value, 1, maxNodes)
 	case "deadline":
-		r.Deadline, err = duration(value)
+		r.Deadline, err = parseDuration(value)
 	case "poisons":
-		r.Poisons, err = share(value)
+		r.Poisons, err = parsePercent(value)
 	case "runs":
-		r.Runs, err = number(value, 1, burstMost)
+		r.Runs, err = parseInt(value, 1, maxBurst)
 	case "varies":
-		r.Varies, err = number(value, 2, factorMost)
+		r.Varies, err = parseInt(value, 2, maxSlowdown)
 	case "hangs":
-		r.Hangs, err = share(value)
+		r.Hangs, err = parsePercent(value)
 	case "kills":
-		r.Kills, err = share(value)
+		r.Kills, err = parsePercent(value)
 	case "pairs":
-		r.Pairs, err = share(value)
+		r.Pairs, err = parsePercent(value)
 	case "drops":
-		r.Drops, err = share(value)
+		r.Drops, err = parsePercent(value)
 	case "expands":
-		if r.Expands, err = bytesOf(value); err == nil && r.Expands > sizeMax {
-			err = fmt.Errorf("expands %s: at most %dKiB", value, sizeMax>>10)
+		if r.Expands, err = parseBytes(value); err == nil && r.Expands > maxRecordSize {
+			err = fmt.Errorf("expands %s: at most %dKiB", value, maxRecordSize>>10)
 		}
 	case "merges":
 		if r.Gather, r.Any = topology.GatherParts, value == "any"; value != "all" && value != "any" {
-			err = unknown("value of merges", value, "all", "any")
+			err = unknownWordError("value of merges", value, "all", "any")
 		}
 	case "keeps":
 		if r.Gather = topology.GatherOrder; value != string(r.Gather) {
-			err = unknown("value of keeps", value, string(r.Gather))
+			err = unknownWordError("value of keeps", value, string(r.Gather))
 		}
 	case "partitions", "shared", "live":
-		r.Partitions, err = number(value, 1, 64)
-		r.Shared, r.Live = word == "shared", word == "live"
+		r.Partitions, err = parseInt(value, 1, 64)
+		r.Shared, r.Live = option == "shared", option == "live"
 	case "takeover":
-		r.Takeover, err = duration(value)
+		r.Takeover, err = parseDuration(value)
 	case "every":
-		r.Every, err = duration(value)
+		r.Every, err = parseDuration(value)
 	case "mode":
 		if r.Kind = topology.KindWhole; value != string(r.Kind) {
-			err = unknown("mode", value, string(r.Kind))
+			err = unknownWordError("mode", value, string(r.Kind))
 		}
 	default:
-		err = unknown("word", word, roleWords...)
+		err = unknownWordError("word", option, roleOptions...)
 	}
 	return err
 }
 
-// checkRole checks that the words of a role fit together.
+// checkRole checks that the options of a role are consistent with each other, with its kind, and with the scenario.
 func checkRole(r *load.Role, s *Scenario) error {
 	fail := func(format string, args ...any) error {
 		return fmt.Errorf("role "+r.Name+": "+format, args...)
 	}
-	hopeless := r.Poisons + r.Hangs + r.Kills // the share of records that end as dead letters
+	deadFraction := r.Poisons + r.Hangs + r.Kills // the fraction of records that become dead letters
 	switch {
 	case r.Tagged > r.Nodes:
 		return fail("tagged %d, but the role has %d nodes", r.Tagged, r.Nodes)
@@ -103,13 +104,13 @@ func checkRole(r *load.Role, s *Scenario) error {
 		return fail("merges all makes dead letters, which need disks: add a line \"disks\"")
 	case r.Drops*float64(len(s.Roles)) > 1:
 		return fail("no record is dropped by two roles, so each of %d can drop at most %d%%", len(s.Roles), 100/len(s.Roles))
-	case hopeless > 0 && !s.Disks:
+	case deadFraction > 0 && !s.Disks:
 		return fail("dead letters need disks: add a line \"disks\"")
-	case r.Fails+hopeless >= 1:
+	case r.Fails+deadFraction >= 1:
 		return fail("100%% of its records or more fail")
-	case r.Kind == topology.KindTap && (r.Fails+hopeless > 0 || r.Deadline > 0 || r.Pairs+r.Drops > 0):
+	case r.Kind == topology.KindTap && (r.Fails+deadFraction > 0 || r.Deadline > 0 || r.Pairs+r.Drops > 0):
 		return fail("a tap handles no records: it cannot fail, have a deadline, drop records or make pairs")
-	case r.Kind == topology.KindWhole && (r.Fails+hopeless > 0 || r.Deadline > 0 || r.Pairs+r.Drops > 0):
+	case r.Kind == topology.KindWhole && (r.Fails+deadFraction > 0 || r.Deadline > 0 || r.Pairs+r.Drops > 0):
 		return fail("a whole role handles no single records: it cannot fail, have a deadline, drop records or make pairs")
 	case r.Kind == topology.KindWhole && r.Nodes > 1 && s.Keys == 0:
 		return fail("%d nodes with mode whole need keys: add a line such as \"keys 30\"", r.Nodes)

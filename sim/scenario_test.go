@@ -53,8 +53,8 @@ at 36s pause
 	var steps, paused []string
 	for _, st := range s.steps {
 		steps = append(steps, fmt.Sprintf("%v %s", st.at, st.text))
-		if st.act.verb == verbPause {
-			paused = append(paused, strings.Join(st.act.roles, " "))
+		if st.action.verb == verbPause {
+			paused = append(paused, strings.Join(st.action.roles, " "))
 		}
 	}
 	if want := []string{"log", "sink", ""}; !slices.Equal(paused, want) {
@@ -70,8 +70,8 @@ at 36s pause
 	}
 }
 
-// The error for a mistake is one sentence with its line.
-func TestScenarioMistakes(t *testing.T) {
+// Each error in a scenario is reported in one sentence, with its line number if it has one.
+func TestScenarioErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"at 5s kil work-1":                 "line 1: unknown word kil: did you mean kill?",
 		"at 5s kill work-99":               "line 1: unknown node work-99: did you mean work-1?",
@@ -142,14 +142,14 @@ func TestScenarioMistakes(t *testing.T) {
 		"at 5s pause sink for 5s\nat 9s pause":            "line 2: pause at 9s contradicts pause sink for 5s of line 1",
 		"at 5s pause worker\nat 9s pause work":            "line 2: pause work at 9s contradicts pause worker of line 1",
 		"at 5s add work":                                  "line 1: want: add COUNT ROLE",
-		"# " + strings.Repeat("x", scenarioBytesMax):      fmt.Sprintf("the text has %d bytes, at most %d", scenarioBytesMax+2, scenarioBytesMax),
+		"# " + strings.Repeat("x", maxScenarioBytes):      fmt.Sprintf("the text has %d bytes, at most %d", maxScenarioBytes+2, maxScenarioBytes),
 		"length 24h\nevery 10ms from 1s restart work-1":   "line 2: more than 10000 steps",
 		"every 5s kill work-1 for 10s":                    "line 1: kill work-1 for 10s at 10s: work-1 has been away since 5s (line 1)",
 		"at 5s add 3 work\nat 9s kill work-9 for 1s\n??":  "line 3: unknown word ??: there are kill, drain, restart, crash, lose, move, wipe, reinstall, freeze, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, loss, duplicate, reorder, delay, bandwidth, mtu, about, graph, role, node, nodes, machines, bare, rate, length, size, keys, lossy, memory, disks, schedule, ephemeral",
 	} {
 		_, err := ParseScenario("t", text, Shape{})
-		var at *ScenarioError
-		if !errors.As(err, &at) || !strings.HasPrefix(err.Error(), "scenario t") {
+		var scenarioErr *ScenarioError
+		if !errors.As(err, &scenarioErr) || !strings.HasPrefix(err.Error(), "scenario t") {
 			t.Errorf("%.60q: %v", text, err)
 			continue
 		}
@@ -160,8 +160,8 @@ func TestScenarioMistakes(t *testing.T) {
 	}
 }
 
-// These scenarios look as if they contradicted themselves, but they can run.
-func TestScenarioIsAllowed(t *testing.T) {
+// These scenarios look as if their steps conflicted, but they are valid.
+func TestScenariosWithoutConflicts(t *testing.T) {
 	for _, text := range []string{
 		"at 5s kill sink for 10s",
 		"at 5s kill work-1 for 2s\nat 9s kill work-1",
@@ -181,8 +181,8 @@ func TestScenarioIsAllowed(t *testing.T) {
 	}
 }
 
-// A shape replaces the cluster of a scenario. The steps stay.
-func TestShape(t *testing.T) {
+// A Shape overrides the cluster of a scenario, and keeps its steps.
+func TestShapeOverridesCluster(t *testing.T) {
 	g, err := topology.Parse("a -> b, c -> d")
 	if err != nil {
 		t.Fatal(err)
@@ -198,13 +198,13 @@ func TestShape(t *testing.T) {
 	if names := strings.Join(s.allNames(), " "); names != "a-1 b-1 b-2 c-1 d-1 bare-1 bare-2 bare-3 bare-4" {
 		t.Errorf("nodes %s", names)
 	}
-	if got := s.namedBy(target{word: "worker"}); strings.Join(got, " ") != "b-1 b-2 c-1" {
+	if got := s.staticNodes(stepTarget{word: "worker"}); strings.Join(got, " ") != "b-1 b-2 c-1" {
 		t.Errorf("workers %v", got)
 	}
 }
 
-// Every scenario that comes with the program has no mistakes, and says what it shows, or why it cannot run.
-func TestBuiltins(t *testing.T) {
+// Every built-in scenario either parses and says what it shows, or says why it cannot run.
+func TestBuiltinsAreValid(t *testing.T) {
 	names := make(map[string]bool)
 	all := Builtins()
 	if all[0].Name != DefaultScenario {
@@ -234,8 +234,8 @@ func TestBuiltins(t *testing.T) {
 	}
 }
 
-// A seed and a level always give the same text, without mistakes. Other seeds give other texts.
-func TestChaos(t *testing.T) {
+// A seed and a level always give the same text, which is valid. Different seeds give different texts.
+func TestChaosIsDeterministicAndValid(t *testing.T) {
 	tier.Slow(t)
 	for _, level := range []Level{LevelLow, LevelMedium, LevelHigh} {
 		texts := make(map[string]uint64)
@@ -279,7 +279,7 @@ func FuzzScenario(f *testing.F) {
 			}
 			return
 		}
-		if n := len(s.allNames()); n == 0 || n > 2*nodesMax || len(s.steps) > stepsMax {
+		if n := len(s.allNames()); n == 0 || n > 2*maxNodes || len(s.steps) > maxSteps {
 			t.Errorf("%d nodes, %d steps", n, len(s.steps))
 		}
 		for _, st := range s.steps {
@@ -290,11 +290,11 @@ func FuzzScenario(f *testing.F) {
 	})
 }
 
-// The file has a timeline as users see it. -update writes it.
-func TestTimeline(t *testing.T) {
+// The golden file shows a timeline as users see it. Run with -update to rewrite it.
+func TestTimelineMatchesGoldenFile(t *testing.T) {
 	tl := Timeline{End: 60 * time.Second}
 	for i := range 121 {
-		at := time.Duration(i) * sampleEvery
+		at := time.Duration(i) * sampleInterval
 		s := Sample{At: at, Acked: uint64(500 * i), Held: 20 << 10}
 		if at > 30*time.Second && at < 40*time.Second {
 			s.Acked, s.Held = 30_000, 900<<10
@@ -324,7 +324,7 @@ func TestTimeline(t *testing.T) {
 	if b.String() != string(want) {
 		t.Errorf("the timeline is\n%s\nwant\n%s", b, want)
 	}
-	for _, width := range []int{0, 1, 40, 500} { // no width is too small, also for an empty run
+	for _, width := range []int{0, 1, 40, 500} { // no width is too small, even for an empty run
 		if err := new(Timeline).Write(new(strings.Builder), width); err != nil {
 			t.Error(err)
 		}

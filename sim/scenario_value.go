@@ -10,18 +10,19 @@ import (
 	"weir/node/spec"
 )
 
-// This file is pure. It reads the values in a scenario's statements.
+// This file parses the values in scenario statements. All functions are pure.
 
-func number(word string, least, most int) (int, error) {
+// parseInt parses an integer in [lo, hi].
+func parseInt(word string, lo, hi int) (int, error) {
 	n, err := strconv.Atoi(word)
-	if err != nil || n < least || n > most {
-		return 0, fmt.Errorf("%q is not a number from %d to %d", word, least, most)
+	if err != nil || n < lo || n > hi {
+		return 0, fmt.Errorf("%q is not a number from %d to %d", word, lo, hi)
 	}
 	return n, nil
 }
 
-// duration reads a time, such as 1h30m or 20ms.
-func duration(word string) (time.Duration, error) {
+// parseDuration parses a non-negative duration, such as 1h30m or 20ms.
+func parseDuration(word string) (time.Duration, error) {
 	d, err := time.ParseDuration(word)
 	if err != nil || d < 0 {
 		return 0, fmt.Errorf("%q is not a time, such as 90s or 20ms", word)
@@ -29,8 +30,8 @@ func duration(word string) (time.Duration, error) {
 	return d, nil
 }
 
-// share reads a percentage.
-func share(word string) (float64, error) {
+// parsePercent parses a percentage below 100, such as 5%, and returns it as a fraction.
+func parsePercent(word string) (float64, error) {
 	digits, ok := strings.CutSuffix(word, "%")
 	x, err := strconv.ParseFloat(digits, 64)
 	if !ok || err != nil || !(x >= 0 && x < 100) {
@@ -39,18 +40,19 @@ func share(word string) (float64, error) {
 	return x / 100, nil
 }
 
-// bytesOf reads a size, such as 1500 or 64KiB.
-func bytesOf(word string) (int, error) {
+// parseBytes parses a positive size of at most 1 GiB, such as 1500 or 64KiB.
+func parseBytes(word string) (int, error) {
 	if n, ok := bytesize.Parse(word); ok && n > 0 && n <= 1<<30 {
 		return int(n), nil
 	}
 	return 0, fmt.Errorf("%q is not a size, such as 64KiB or 1500", word)
 }
 
-// unknown returns an error that names the nearest known word.
-func unknown(what, word string, known ...string) error {
+// unknownWordError returns the error for an unknown word of the given kind, such as "role". It suggests the closest
+// known word, or lists all of them if none is close.
+func unknownWordError(kind, word string, known ...string) error {
 	if best := spec.Nearest(word, known); best != "" {
-		return fmt.Errorf("unknown %s %s: did you mean %s?", what, word, best)
+		return fmt.Errorf("unknown %s %s: did you mean %s?", kind, word, best)
 	}
-	return fmt.Errorf("unknown %s %s: there are %s", what, word, strings.Join(known, ", "))
+	return fmt.Errorf("unknown %s %s: there are %s", kind, word, strings.Join(known, ", "))
 }

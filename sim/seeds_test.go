@@ -8,14 +8,15 @@ import (
 	"weir/internal/tier"
 )
 
-// TestSeeds repeats runs that found a bug. A seed does not fix the order of goroutines. So each bug also has the test that is
-// named here, which always fails without the fix. The e2e tier repeats only the run with the most kinds of faults.
+// TestSeeds repeats runs that have found a bug. A seed does not determine the order of goroutines, so such a run may
+// pass despite the bug. Each bug therefore also has a regression test, named here, which always fails without the fix.
+// The e2e tier repeats only the run with the most kinds of faults.
 func TestSeeds(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	runs := []struct {
 		test string
 		text string
-		file string // of the scenario, instead of text
+		file string // a file in testdata with the scenario, instead of text
 		seed uint64
 	}{
 		{test: "mux.TestLaterStartEndsLinks", file: "seed-medium-204.txt", seed: 204},
@@ -34,31 +35,31 @@ func TestSeeds(t *testing.T) {
 				}
 				text = string(b)
 			}
-			held(t, Run(Config{Scenario: parsed(t, r.test, text, Shape{Nodes: 9}), Seed: r.seed}))
+			checkHeld(t, Run(Config{Scenario: mustParse(t, r.test, text, Shape{Nodes: 9}), Seed: r.seed}))
 		})
 	}
 }
 
-// Keys that share a slot catch up after many faults: see stream.TestKeysOfASlotDoNotTakeTurns.
+// Keys that share a slot catch up after many faults. See also stream.TestKeysOfASlotDoNotTakeTurns.
 func TestKeysCatchUp(t *testing.T) {
 	tier.In(t, tier.Soak)
 	const seed = 9310080
-	allAcked(t, Run(Config{Scenario: chaos(t, LevelHigh, seed, 0), Seed: seed}))
+	checkAllAcked(t, Run(Config{Scenario: mustChaos(t, LevelHigh, seed, 0), Seed: seed}))
 }
 
-// These seeds of high chaos have found the bugs of the named tests.
+// These seeds at LevelHigh have found the bugs for which the named regression tests exist.
 func TestHighSeeds(t *testing.T) {
 	tier.In(t, tier.Soak)
 	for test, seed := range map[string]uint64{"stream.TestRetryMakesNoRoomForNewRecords": 410252, "stream.TestNodeBreaksAtALastAttempt": 9580046} {
-		t.Run(test, func(t *testing.T) { held(t, Run(Config{Scenario: chaos(t, LevelHigh, seed, 0), Seed: seed})) })
+		t.Run(test, func(t *testing.T) { checkHeld(t, Run(Config{Scenario: mustChaos(t, LevelHigh, seed, 0), Seed: seed})) })
 	}
 }
 
-// A node dies while its links drain. Its peers must notice that by a heartbeat, though the node has left the roster: the idle
-// timeout of QUIC is 10 s.
+// A node dies while its links are draining. Its peers must detect that by heartbeats, even though the node has left the
+// roster, because QUIC's idle timeout is as long as 10 s.
 func TestNodeDiesWhileItDrains(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	text := "nodes 7\nrole work nodes 2\nrate 100\nlength 20s\nat 5s stall work-1 for 12s\nat 6s drain work-1 for 3s"
-	allAcked(t, Run(Config{Scenario: parsed(t, "drain", text, Shape{}), Seed: 1}))
+	checkAllAcked(t, Run(Config{Scenario: mustParse(t, "drain", text, Shape{}), Seed: 1}))
 }

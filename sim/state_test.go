@@ -26,8 +26,9 @@ const (
 	userSums   = "aggregate: {by: {user: .user}, into: {ms: sum(.ms)}}"
 )
 
-// runState runs in -> work -> out, where work has the nodes b and c. The tap is endless if work has a key late.
-func runState(t *testing.T, work, steps string, bug stream.Bug) *Result {
+// runStatefulRole simulates in -> work -> out with real roles. work is the YAML of the stateful role, which runs on the
+// nodes b and c. The input is unbounded if work has the setting "late".
+func runStatefulRole(t *testing.T, work, steps string, bug stream.Bug) *Result {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "users.csv"), []byte("id,name\n1,Ada\n2,Bo\n"), 0o600); err != nil {
@@ -43,37 +44,37 @@ func runState(t *testing.T, work, steps string, bug stream.Bug) *Result {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sample := simmodel.Sample{Text: drawEvents(rand.New(rand.NewPCG(1, 1)), "in")}
+	sample := simmodel.Sample{Text: generateEvents(rand.New(rand.NewPCG(1, 1)), "in")}
 	p, err := simmodel.New(t.Context(), f, simmodel.Options{Samples: map[string][]simmodel.Sample{"in": {sample}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	const cluster = "node a roles in out\nnode b roles work\nnode c roles work\ndisks\nrate 30\nlength 16s\n"
-	res := Run(Config{Scenario: parsed(t, "state", cluster+steps, RealShape(p)), Seed: 1, plant: planting(bug)})
+	res := Run(Config{Scenario: mustParse(t, "state", cluster+steps, RealShape(p)), Seed: 1, plantBug: withBug(bug)})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
 	return res
 }
 
-func planting(bug stream.Bug) func(*member, *node.Config) {
+func withBug(bug stream.Bug) func(*member, *node.Config) {
 	return func(_ *member, cfg *node.Config) { cfg.Hooks.Bug = bug }
 }
 
-// exact fails the test unless the sinks hold the lines of the undisturbed run.
-func exact(t *testing.T, res *Result) {
+// checkExact fails the test unless the sinks hold the same lines as in the reference run, which has no faults.
+func checkExact(t *testing.T, res *Result) {
 	t.Helper()
-	held(t, res)
+	checkHeld(t, res)
 	if res.Held() && (res.Verdict() != VerdictExact || res.Outcome.Compared == 0) {
 		t.Errorf("seed %d: %d lines compared, findings %v; want an exact run", res.Seed, res.Outcome.Compared, res.Outcome.Findings)
 	}
 }
 
-func rowsDiffer(res *Result) bool {
+func hasWrongOutput(res *Result) bool {
 	return slices.ContainsFunc(res.Violations, func(v check.Violation) bool { return v.Rule == "U1" })
 }
 
-func TestStateOutlivesItsNode(t *testing.T) {
+func TestStateSurvivesNodeLoss(t *testing.T) {
 	tier.Slow(t)
 	for name, work := range map[string]string{
 		"window":         liveWindow,
@@ -84,8 +85,8 @@ func TestStateOutlivesItsNode(t *testing.T) {
 		"lookup, server": "lookup: {postgres: {url: '${NO_SUCH_URL}', table: users}, key: .id, match: .user, into: account}",
 	} {
 		t.Run(name, func(t *testing.T) {
-			res := runState(t, work, "bare 3\nat 5s wipe b\nat 10s wipe random c", "")
-			exact(t, res)
+			res := runStatefulRole(t, work, "bare 3\nat 5s wipe b\nat 10s wipe random c", "")
+			checkExact(t, res)
 			if res.Nodes != 8 {
 				t.Errorf("%d nodes, want two fresh ones beside the six: %v", res.Nodes, res.Timeline.Faults)
 			}
@@ -93,8 +94,8 @@ func TestStateOutlivesItsNode(t *testing.T) {
 	}
 }
 
-// TestStateFindings has the settings and faults under which the rows may differ.
-func TestStateFindings(t *testing.T) {
+// Under these settings and faults the output may differ from the reference run, and a finding must explain why.
+func TestStateRisksAreReported(t *testing.T) {
 	tier.Slow(t)
 	for name, c := range map[string]struct{ work, steps, finding string }{
 		"one copy":    {dedupeIDs + ", copies: 1", "at 5s wipe owner", "has its state only on the disk of .*copies: 2"},
@@ -102,8 +103,8 @@ func TestStateFindings(t *testing.T) {
 		"idle":        {strings.Replace(liveWindow, "late:", "idle: 1s, late:", 1), "at 5s stall in for 8s", "raise idle"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			res := runState(t, c.work, c.steps, "")
-			held(t, res)
+			res := runStatefulRole(t, c.work, c.steps, "")
+			checkHeld(t, res)
 			if found := res.Outcome.Findings; len(found) != 1 || !regexp.MustCompile(c.finding).MatchString(found[0].String()) {
 				t.Errorf("findings %v, want %s", found, c.finding)
 			}
@@ -111,7 +112,8 @@ func TestStateFindings(t *testing.T) {
 	}
 }
 
-// stateBugs has the faults that expose each planted bug. The old owner still reaches the tap and the sink, but not the voters.
+// stateBugs maps each planted bug to the steps that expose it. In the partition, the previous owner still reaches the
+// tap and the sink, but not the voters.
 var stateBugs = map[stream.Bug]string{
 	shardhost.BugAckBeforeCopy: "at 5s cut owner -> backup for 1s\nat 5.9s wipe owner",
 	shardhost.BugOldOwnerEmits: "bare 3\nlength 20s\nat 5s partition a owner | rest",
@@ -122,8 +124,8 @@ func TestPlantedStateBugs(t *testing.T) {
 	tier.Slow(t)
 	for bug, steps := range stateBugs {
 		t.Run(string(bug), func(t *testing.T) {
-			exact(t, runState(t, liveWindow, steps, ""))
-			if res := runState(t, liveWindow, steps, bug); !rowsDiffer(res) {
+			checkExact(t, runStatefulRole(t, liveWindow, steps, ""))
+			if res := runStatefulRole(t, liveWindow, steps, bug); !hasWrongOutput(res) {
 				t.Errorf("the bug is not found: violations %v, findings %v", res.Violations, res.Outcome.Findings)
 			}
 		})
@@ -140,54 +142,55 @@ func statefulChaos(t *testing.T, seed uint64) Scenario {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return parsed(t, "chaos", text, shape)
+	return mustParse(t, "chaos", text, shape)
 }
 
-func TestStatefulSeedsDrawAllSteps(t *testing.T) {
+func TestStatefulSeedsCoverAllSteps(t *testing.T) {
 	tier.Slow(t)
-	drawn := make(map[string]bool)
-	done := make(map[string]bool) // by verb
+	replicated := make(map[string]bool)
+	seen := make(map[string]bool) // by verb
 	for seed := range uint64(20) {
 		s := statefulChaos(t, seed)
-		done[wordEphemeral] = done[wordEphemeral] || s.ephemeral != nil
+		seen[keywordEphemeral] = seen[keywordEphemeral] || s.ephemeral != nil
 		for _, st := range s.steps {
-			done[st.act.verb] = true
+			seen[st.action.verb] = true
 		}
 		for _, role := range s.Graph.Roles() {
-			drawn[role] = s.Real.Copied(role)
+			replicated[role] = s.Real.Copied(role)
 		}
-		if !s.Real.File.Roles["perurl"].Stateful() || !slices.ContainsFunc(s.steps, func(st step) bool { return st.act.verb == verbWipe }) {
+		if !s.Real.File.Roles["perurl"].Stateful() || !slices.ContainsFunc(s.steps, func(st scenarioStep) bool { return st.action.verb == verbWipe }) {
 			t.Errorf("seed %d has no live window, or loses no node", seed)
 		}
 	}
-	for _, word := range []string{wordEphemeral, verbReinstall, verbLag, verbFull, verbRecover} {
-		if !done[word] {
+	for _, word := range []string{keywordEphemeral, verbReinstall, verbLag, verbFull, verbRecover} {
+		if !seen[word] {
 			t.Errorf("no seed has %s", word)
 		}
 	}
-	if !drawn["fresh"] || !drawn["busiest"] || !drawn["peruser"] {
-		t.Errorf("the roles, and whether they have a copy: %v", drawn)
+	if !replicated["fresh"] || !replicated["busiest"] || !replicated["peruser"] {
+		t.Errorf("the roles, and whether they have a copy: %v", replicated)
 	}
 }
 
-func TestStatefulSeeds(t *testing.T) {
+func TestStatefulSeedsHold(t *testing.T) {
 	tier.In(t, tier.Soak)
 	for seed := uint64(1); seed <= 300; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			res := Run(Config{Scenario: statefulChaos(t, seed), Seed: seed})
-			held(t, res)
+			checkHeld(t, res)
 			t.Logf("%s on %d nodes in %v", res.Verdict(), res.Nodes, res.Virtual)
 		})
 	}
 }
 
-// Random faults must expose planted bugs too, or seeds that hold would show little. The old owner needs a longer partition than they draw.
+// Random faults must expose planted bugs too, or passing seeds would prove little. The bug in which a previous owner
+// keeps emitting is left out, because it needs a longer partition than the seeds generate.
 func TestStatefulSeedsFindBugs(t *testing.T) {
 	tier.In(t, tier.Soak)
 	for _, bug := range []stream.Bug{shardhost.BugAckBeforeCopy, window.BugWatermarkAhead} {
 		t.Run(string(bug), func(t *testing.T) {
 			for seed := uint64(1); seed <= 100; seed++ {
-				if rowsDiffer(Run(Config{Scenario: statefulChaos(t, seed), Seed: seed, plant: planting(bug)})) {
+				if hasWrongOutput(Run(Config{Scenario: statefulChaos(t, seed), Seed: seed, plantBug: withBug(bug)})) {
 					t.Logf("seed %d finds it", seed)
 					return
 				}

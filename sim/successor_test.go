@@ -17,32 +17,33 @@ import (
 	"weir/topology"
 )
 
-// inFormedFleet runs f with the nodes n1 to n3, which vote.
-func inFormedFleet(t *testing.T, f func(*fleet)) {
-	inFleet(t, 3, 3, func(fl *fleet) {
+// withThreeVoters calls f with a cluster whose nodes n1 to n3 are the voters.
+func withThreeVoters(t *testing.T, f func(*expectCluster)) {
+	withExpectCluster(t, 3, 3, func(fl *expectCluster) {
 		for i := range fl.size {
-			fl.up(i + 1)
+			fl.startNth(i + 1)
 		}
-		fl.whole()
+		fl.waitForOneCluster()
 		f(fl)
 	})
 }
 
-// namesake starts a node with the name of node i at address at. dir is its data dir, or "".
-func (f *fleet) namesake(i, at int, dir string) *labNode {
-	f.up(at, func(cfg *node.Config) {
-		cfg.ID = topology.NodeID(fleetName(i))
+// startNamesake starts a node that has the ID of node i, but the address of node number addr. The harness tracks it
+// under that second number. dir is its data directory, or empty for none.
+func (f *expectCluster) startNamesake(i, addr int, dir string) *testNode {
+	f.startNth(addr, func(cfg *node.Config) {
+		cfg.ID = topology.NodeID(nthNodeName(i))
 		cfg.DataDir = dir
 	})
-	return f.nodes[fleetName(at)]
+	return f.nodes[nthNodeName(addr)]
 }
 
-// ends waits for the end of a node, and checks its exit code.
-func (f *fleet) ends(i, code int) {
+// waitForExit waits for node i to exit with a node.DuplicateError, and checks its exit code.
+func (f *expectCluster) waitForExit(i, code int) {
 	f.t.Helper()
 	select {
-	case err := <-f.nodes[fleetName(i)].done:
-		delete(f.nodes, fleetName(i))
+	case err := <-f.nodes[nthNodeName(i)].done:
+		delete(f.nodes, nthNodeName(i))
 		duplicate, ok := errors.AsType[*node.DuplicateError](err)
 		if !ok {
 			f.t.Fatalf("the node ends with %v", err)
@@ -59,46 +60,47 @@ func (f *fleet) ends(i, code int) {
 	}
 }
 
-// serves waits until the others call a node alive at its address, and it votes.
-func (f *fleet) serves(n *labNode, other string) {
+// waitForVoter waits until observer sees n as alive at its address, and as a voter.
+func (f *expectCluster) waitForVoter(n *testNode, observer string) {
 	f.t.Helper()
-	f.until(other, "the node is alive and votes", func(st api.Status) bool {
+	f.waitFor(observer, "the node is alive and votes", func(st api.Status) bool {
 		return st.Quorum && len(n.View().Voters) == 3 && n.View().Stands && slices.ContainsFunc(st.Nodes, func(m api.Node) bool {
 			return m.ID == string(n.ID()) && m.Addr == n.Addr() && m.State == "alive" && m.Voter
 		})
 	})
 }
 
-// A node with an empty disk, or none, takes the name of one that has gone in any way.
-func TestSuccessor(t *testing.T) {
+// A successor is a node with an empty disk, or none, that takes the name of an earlier node. That works however the
+// earlier node was removed.
+func TestSuccessorTakesOverName(t *testing.T) {
 	tier.Slow(t)
-	ways := map[string]func(f *fleet, name, other string){
-		"left":        func(f *fleet, name, _ string) { f.leave(name) },
-		"just killed": func(f *fleet, name, _ string) { f.kill(name) },
-		"evicted": func(f *fleet, name, other string) {
+	removals := map[string]func(f *expectCluster, name, other string){
+		"left":        func(f *expectCluster, name, _ string) { f.leave(name) },
+		"just killed": func(f *expectCluster, name, _ string) { f.kill(name) },
+		"evicted": func(f *expectCluster, name, other string) {
 			f.kill(name)
-			f.until(other, "it is dead", func(st api.Status) bool { return dead(st, name) })
+			f.waitFor(other, "it is dead", func(st api.Status) bool { return isDead(st, name) })
 			if _, err := f.nodes[other].Evict(f.t.Context(), api.Evict{Node: name}); err != nil {
 				f.t.Fatal(err)
 			}
 		},
 	}
-	for way, remove := range ways {
+	for name, remove := range removals {
 		for _, moves := range []bool{false, true} {
-			t.Run(fmt.Sprint(way, ", moves ", moves), func(t *testing.T) {
-				inFormedFleet(t, func(f *fleet) {
-					f.kill("n3") // It has had more starts than its successor.
-					f.up(3)
-					f.serves(f.nodes["n3"], "n1")
+			t.Run(fmt.Sprint(name, ", moves ", moves), func(t *testing.T) {
+				withThreeVoters(t, func(f *expectCluster) {
+					f.kill("n3") // A restart gives n3 more starts than its successor will have.
+					f.startNth(3)
+					f.waitForVoter(f.nodes["n3"], "n1")
 					remove(f, "n3", "n1")
 					at, dir := 3, f.t.TempDir()
 					if moves {
 						at, dir = 4, ""
 					}
-					f.serves(f.namesake(3, at, dir), "n1")
-					f.kill("n2") // The quorum needs the new vote.
+					f.waitForVoter(f.startNamesake(3, at, dir), "n1")
+					f.kill("n2") // The quorum then depends on the successor's vote.
 					time.Sleep(5 * time.Second)
-					f.until("n1", "a quorum", func(st api.Status) bool { return st.Quorum })
+					f.waitFor("n1", "a quorum", func(st api.Status) bool { return st.Quorum })
 					f.wantClusters(1)
 				})
 			})
@@ -106,36 +108,36 @@ func TestSuccessor(t *testing.T) {
 	}
 }
 
-// A second living node of a name is refused, and the first one notices nothing.
-func TestNamesakeOfALivingNode(t *testing.T) {
-	inFormedFleet(t, func(f *fleet) {
-		f.up(4) // It is no seed.
-		f.whole()
+// A second node with the name of a running one is rejected, and the running one is not affected.
+func TestDuplicateNameIsRejected(t *testing.T) {
+	withThreeVoters(t, func(f *expectCluster) {
+		f.startNth(4) // n4 is not among the join addresses.
+		f.waitForOneCluster()
 		before := f.nodes["n1"].View()
 		dir := f.t.TempDir()
 		for _, name := range []int{4, 4, 1} {
-			f.namesake(name, 5, dir)
-			f.ends(5, 78)
-			if name == 4 && len(f.logs[5].with("joined")) > 0 {
+			f.startNamesake(name, 5, dir)
+			f.waitForExit(5, 78)
+			if name == 4 && len(f.logs[5].linesContaining("joined")) > 0 {
 				f.t.Error("it has spoken under the name")
 			}
 			dir = ""
 		}
 		time.Sleep(30 * time.Second)
-		f.whole()
+		f.waitForOneCluster()
 		if now := f.nodes["n1"].View(); now.Epoch != before.Epoch || now.Term != before.Term {
 			f.t.Errorf("the cluster was %+v, and is %+v", before, now)
 		}
 	})
 }
 
-// A node that was cut off ends if it was evicted or replaced meanwhile.
-func TestNoNodeStaysUpAsDead(t *testing.T) {
+// A node that was partitioned exits if it was evicted or replaced in the meantime.
+func TestEvictedOrReplacedNodeExits(t *testing.T) {
 	tier.Slow(t)
-	inFormedFleet(t, func(f *fleet) {
+	withThreeVoters(t, func(f *expectCluster) {
 		cutOff := func() (lift func()) {
 			lift = f.net.Impose(fault.Cut{}, fault.Scope{From: []string{"n3"}, Both: true})
-			f.until("n1", "it is dead", func(st api.Status) bool { return st.Quorum && dead(st, "n3") })
+			f.waitFor("n1", "it is dead", func(st api.Status) bool { return st.Quorum && isDead(st, "n3") })
 			return lift
 		}
 		lift := cutOff()
@@ -143,55 +145,55 @@ func TestNoNodeStaysUpAsDead(t *testing.T) {
 			f.t.Fatal(err)
 		}
 		lift()
-		f.ends(3, 78)
-		f.up(3)
-		f.serves(f.nodes["n3"], "n1")
+		f.waitForExit(3, 78)
+		f.startNth(3)
+		f.waitForVoter(f.nodes["n3"], "n1")
 
 		lift = cutOff()
-		successor := f.namesake(3, 4, f.t.TempDir())
-		f.serves(successor, "n1")
+		successor := f.startNamesake(3, 4, f.t.TempDir())
+		f.waitForVoter(successor, "n1")
 		lift()
-		f.ends(3, 78)
-		f.serves(successor, "n1")
+		f.waitForExit(3, 78)
+		f.waitForVoter(successor, "n1")
 		f.leave("n4")
-		f.up(3)
-		f.ends(3, 78)
-		if err := os.RemoveAll(filepath.Join(f.disks, "n3")); err != nil {
+		f.startNth(3)
+		f.waitForExit(3, 78)
+		if err := os.RemoveAll(filepath.Join(f.dataRoot, "n3")); err != nil {
 			f.t.Fatal(err)
 		}
-		f.up(3)
-		f.serves(f.nodes["n3"], "n1")
+		f.startNth(3)
+		f.waitForVoter(f.nodes["n3"], "n1")
 	})
 }
 
-// The cluster gives an ephemeral node up by itself, so its exit code asks for a restart.
-func TestForgottenNodeMayRestart(t *testing.T) {
-	inFormedFleet(t, func(f *fleet) {
-		f.up(4, func(cfg *node.Config) { cfg.Ephemeral = true })
-		f.whole()
+// The cluster evicts ephemeral nodes automatically, so the exit code of such a node asks its supervisor for a restart.
+func TestEvictedEphemeralNodeMayRestart(t *testing.T) {
+	withThreeVoters(t, func(f *expectCluster) {
+		f.startNth(4, func(cfg *node.Config) { cfg.Ephemeral = true })
+		f.waitForOneCluster()
 		lift := f.net.Impose(fault.Cut{}, fault.Scope{From: []string{"n4"}, Both: true})
-		f.until("n1", "it is dead", func(st api.Status) bool { return dead(st, "n4") })
+		f.waitFor("n1", "it is dead", func(st api.Status) bool { return isDead(st, "n4") })
 		if _, err := f.nodes["n1"].Evict(f.t.Context(), api.Evict{Node: "n4"}); err != nil {
 			f.t.Fatal(err)
 		}
 		lift()
-		f.ends(4, 75)
+		f.waitForExit(4, 75)
 	})
 }
 
-// The first boot number of a successor is too low if its clock is behind. Its next start joins.
-func TestSuccessorWithAnEarlyClock(t *testing.T) {
-	inFormedFleet(t, func(f *fleet) {
+// The first boot number of a successor is too low if its clock is behind. Its next start succeeds in joining.
+func TestSuccessorWithLaggingClock(t *testing.T) {
+	withThreeVoters(t, func(f *expectCluster) {
 		dir := f.t.TempDir()
-		f.namesake(3, 4, dir)
-		f.ends(4, 78)
+		f.startNamesake(3, 4, dir)
+		f.waitForExit(4, 78)
 		f.wipe(3)
 		time.Sleep(time.Second)
-		f.up(3)
-		f.serves(f.nodes["n3"], "n1")
+		f.startNth(3)
+		f.waitForVoter(f.nodes["n3"], "n1")
 		f.kill("n3")
-		f.namesake(3, 4, dir)
-		f.ends(4, 75)
-		f.serves(f.namesake(3, 4, dir), "n1")
+		f.startNamesake(3, 4, dir)
+		f.waitForExit(4, 75)
+		f.waitForVoter(f.startNamesake(3, 4, dir), "n1")
 	})
 }

@@ -9,123 +9,126 @@ import (
 	"time"
 )
 
-// Timeline shows a run on one time axis: its faults, its leaders and the flow of records.
+// Timeline records the faults, the leader elections and the flow of records of a run over time. "weir sim" prints it as
+// a chart, so that a user can see how each fault affected the throughput.
 type Timeline struct {
 	End       time.Duration
-	Samples   []Sample // by time, sampleEvery apart
+	Samples   []Sample // in time order, sampleInterval apart
 	Elections []Election
-	Faults    []Span // in the order they began
+	Faults    []Span // in the order in which they started
 }
 
-// Sample is the progress of a run at one time.
+// Sample is the progress of a run at one moment.
 type Sample struct {
 	At    time.Duration
-	Acked uint64 // records, end to end
-	Held  int64  // bytes in the sender windows of all nodes
-	Led   bool   // a node leads
+	Acked uint64 // records acked end to end so far
+	Held  int64  // bytes in the send windows of all nodes
+	Led   bool   // the cluster has a leader
 }
 
-// Election says that a node began to lead.
+// Election records that a node became the leader.
 type Election struct {
 	At     time.Duration
 	Leader string
 	Term   uint64
 }
 
-// Span is a fault. From and To are equal if it was over at once.
+// Span is the period of one fault. From and To are equal if the fault had no duration.
 type Span struct {
-	Step     string // its text in the scenario
-	Text     string // the same with the nodes that it met
+	Step     string // the step's text in the scenario
+	Text     string // the label in the chart: the step with the nodes that it hit
 	From, To time.Duration
 }
 
-// sampleEvery is the time between samples. A minute fills a terminal with one sample for each column.
-const sampleEvery = 500 * time.Millisecond
+// sampleInterval is the time between samples. With one sample per column, a minute fills the width of a terminal.
+const sampleInterval = 500 * time.Millisecond
 
 const (
-	// labelWide is the width of the labels before the axis, in letters.
-	labelWide = 36
-	// axisLeast is the narrowest axis worth drawing, in columns.
-	axisLeast = 30
-	// faultRowsMax is how many faults are drawn. A chaotic run has more than a screen shows.
-	faultRowsMax = 24
+	// labelWidth is the width of the labels to the left of the chart, in characters.
+	labelWidth = 36
+	// minAxisWidth is the width of the narrowest useful chart, in columns.
+	minAxisWidth = 30
+	// maxFaultRows limits the faults that are shown. A random scenario has more than fit on a screen.
+	maxFaultRows = 24
 )
 
-// Write draws the timeline, at most width letters wide.
+// Write renders the timeline as a text chart that is at most width characters wide, unless that is too narrow for the
+// labels and a minimal chart.
 func (t *Timeline) Write(w io.Writer, width int) error {
-	a := axis{end: max(t.End, time.Second), wide: max(width-labelWide-1, axisLeast)}
+	a := timeAxis{end: max(t.End, time.Second), width: max(width-labelWidth-1, minAxisWidth)}
 	b := new(strings.Builder)
-	a.row(b, "", a.scale())
-	rates, held := t.columns(a)
-	a.row(b, fmt.Sprintf("records/s, at most %.0f", slices.Max(rates)), bars(rates, fullBar*median(rates)))
-	a.row(b, "held, at most "+sizeText(slices.Max(held)), bars(held, slices.Max(held)))
-	a.row(b, fmt.Sprintf("leaders, %d", len(t.Elections)), a.elections(t.Elections))
+	a.writeRow(b, "", a.formatScale())
+	rates, held := t.columnValues(a)
+	a.writeRow(b, fmt.Sprintf("records/s, at most %.0f", slices.Max(rates)), sparkline(rates, fullBarMedians*positiveMedian(rates)))
+	a.writeRow(b, "held, at most "+formatBytes(slices.Max(held)), sparkline(held, slices.Max(held)))
+	a.writeRow(b, fmt.Sprintf("leaders, %d", len(t.Elections)), a.formatElections(t.Elections))
 	for i, s := range t.Faults {
-		if i == faultRowsMax {
+		if i == maxFaultRows {
 			fmt.Fprintf(b, "and %d more faults\n", len(t.Faults)-i)
 			break
 		}
-		a.row(b, s.Text, a.bar(s))
+		a.writeRow(b, s.Text, a.formatSpan(s))
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-// columns returns the records a second and the held bytes of each column.
-func (t *Timeline) columns(a axis) (rates, held []float64) {
-	rates, held = make([]float64, a.wide), make([]float64, a.wide)
-	times := make([]float64, a.wide)
+// columnValues returns, for each column of the chart, the acked records per second and the peak of the held bytes.
+func (t *Timeline) columnValues(a timeAxis) (rates, held []float64) {
+	rates, held = make([]float64, a.width), make([]float64, a.width)
+	seconds := make([]float64, a.width)
 	var last Sample
 	for _, s := range t.Samples {
 		i := a.column(s.At)
 		rates[i] += float64(s.Acked - min(last.Acked, s.Acked))
-		times[i] += (s.At - last.At).Seconds()
+		seconds[i] += (s.At - last.At).Seconds()
 		held[i] = max(held[i], float64(s.Held))
 		last = s
 	}
 	for i := range rates {
 		switch {
-		case times[i] > 0:
-			rates[i] /= times[i]
-		case i > 0: // between two samples
+		case seconds[i] > 0:
+			rates[i] /= seconds[i]
+		case i > 0: // a column without a sample repeats the previous one
 			rates[i], held[i] = rates[i-1], held[i-1]
 		}
 	}
 	return rates, held
 }
 
-// axis maps times to columns.
-type axis struct {
-	end  time.Duration
-	wide int
+// timeAxis maps the times from 0 to end onto the columns of a chart.
+type timeAxis struct {
+	end   time.Duration
+	width int
 }
 
-func (a axis) column(at time.Duration) int {
-	return min(max(int(int64(at)*int64(a.wide)/int64(a.end)), 0), a.wide-1)
+func (a timeAxis) column(at time.Duration) int {
+	return min(max(int(int64(at)*int64(a.width)/int64(a.end)), 0), a.width-1)
 }
 
-func (a axis) row(b *strings.Builder, label, drawing string) {
-	if letters := []rune(label); len(letters) > labelWide {
-		label = string(letters[:labelWide-1]) + "…"
+// writeRow writes one line of the chart. A label that is too long is truncated.
+func (a timeAxis) writeRow(b *strings.Builder, label, drawing string) {
+	if runes := []rune(label); len(runes) > labelWidth {
+		label = string(runes[:labelWidth-1]) + "…"
 	}
-	fmt.Fprintf(b, "%-*s %s\n", labelWide, label, strings.TrimRight(drawing, " "))
+	fmt.Fprintf(b, "%-*s %s\n", labelWidth, label, strings.TrimRight(drawing, " "))
 }
 
-// scale returns the line of times, one about every twelve columns.
-func (a axis) scale() string {
-	line := []rune(strings.Repeat(" ", a.wide))
-	step := niceStep(a.end / time.Duration(max(a.wide/12, 1)))
+// formatScale returns the row of time labels, with one label about every twelve columns.
+func (a timeAxis) formatScale() string {
+	line := []rune(strings.Repeat(" ", a.width))
+	step := roundTickInterval(a.end / time.Duration(max(a.width/12, 1)))
 	for at := time.Duration(0); at <= a.end; at += step {
-		text := []rune(shortTime(at))
-		if i := a.column(at); i+len(text) <= a.wide {
+		text := []rune(formatDuration(at))
+		if i := a.column(at); i+len(text) <= a.width {
 			copy(line[i:], text)
 		}
 	}
 	return string(line)
 }
 
-// niceStep rounds a time up to a round number of seconds, minutes or hours.
-func niceStep(d time.Duration) time.Duration {
+// roundTickInterval rounds d up to a round number of seconds, minutes or hours.
+func roundTickInterval(d time.Duration) time.Duration {
 	for _, s := range []time.Duration{1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800} {
 		if s *= time.Second; d <= s {
 			return s
@@ -134,15 +137,17 @@ func niceStep(d time.Duration) time.Duration {
 	return d.Round(time.Hour) + time.Hour
 }
 
-func (a axis) elections(es []Election) string {
-	line := []rune(strings.Repeat("─", a.wide))
+// formatElections returns a row with a marker at each election.
+func (a timeAxis) formatElections(es []Election) string {
+	line := []rune(strings.Repeat("─", a.width))
 	for _, e := range es {
 		line[a.column(e.At)] = '▲'
 	}
 	return string(line)
 }
 
-func (a axis) bar(s Span) string {
+// formatSpan returns a row with a bar that covers the period of a fault.
+func (a timeAxis) formatSpan(s Span) string {
 	from, to := a.column(s.From), a.column(s.To)
 	mark := "█"
 	if s.To == s.From {
@@ -151,36 +156,36 @@ func (a axis) bar(s Span) string {
 	return strings.Repeat(" ", from) + strings.Repeat(mark, to-from+1)
 }
 
-// fullBar is the height of a full bar, in medians. Otherwise the peak after an outage would make all other bars look
-// empty.
-const fullBar = 2
+// fullBarMedians is the rate that a full-height bar represents, as a multiple of the median rate. Scaling to the
+// maximum would let the peak after an outage make all other bars look empty.
+const fullBarMedians = 2
 
-// median returns the median of the numbers above 0.
-func median(xs []float64) float64 {
-	some := slices.DeleteFunc(slices.Clone(xs), func(x float64) bool { return x <= 0 })
-	if len(some) == 0 {
+// positiveMedian returns the median of the values above 0, or 0 if there are none.
+func positiveMedian(xs []float64) float64 {
+	positive := slices.DeleteFunc(slices.Clone(xs), func(x float64) bool { return x <= 0 })
+	if len(positive) == 0 {
 		return 0
 	}
-	slices.Sort(some)
-	return some[len(some)/2]
+	slices.Sort(positive)
+	return positive[len(positive)/2]
 }
 
-// bars draws numbers as bars of eight heights. Numbers from most on are full bars; only 0 is no bar.
-func bars(xs []float64, most float64) string {
+// sparkline renders values as bars of eight heights. Values of at least full get the highest bar, and only 0 gets none.
+func sparkline(xs []float64, full float64) string {
 	const heights = "▁▂▃▄▅▆▇█"
 	out := new(strings.Builder)
 	for _, x := range xs {
-		if x <= 0 || most <= 0 {
+		if x <= 0 || full <= 0 {
 			out.WriteByte(' ')
 			continue
 		}
-		i := min(int(math.Round(x/most*8)), 8)
+		i := min(int(math.Round(x/full*8)), 8)
 		out.WriteRune([]rune(heights)[max(i-1, 0)])
 	}
 	return out.String()
 }
 
-func sizeText(bytes float64) string {
+func formatBytes(bytes float64) string {
 	switch {
 	case bytes >= 1<<20:
 		return fmt.Sprintf("%.1f MiB", bytes/(1<<20))

@@ -17,23 +17,23 @@ import (
 )
 
 const (
-	// DefaultHandlerTime is the default time that a step or a program takes for a batch.
+	// DefaultHandlerTime is the default virtual time that a step or a program takes for a batch.
 	DefaultHandlerTime = time.Millisecond
-	// excerptBytes is how much of a line a report quotes.
-	excerptBytes = 60
+	// maxExcerptBytes is how much of a line a report quotes.
+	maxExcerptBytes = 60
 )
 
 var errBroken = errors.New("the scenario has broken this node")
 
-// A delivery names a record at a role. It is the same on redelivery, and in all runs.
-type delivery struct {
+// A deliveryKey identifies a record at a role. Unlike the record's ID, it is the same on redelivery and in all runs.
+type deliveryKey struct {
 	role string
-	root
-	path, sum uint64
+	sourceRecord
+	path, sum uint64 // the path from the record's ID, and hashRecord of the record
 }
 
-// sumOf returns a hash of the body of a record, and of its parts.
-func sumOf(r *stream.Record) uint64 {
+// hashRecord returns a hash of the bodies of a record and of its parts.
+func hashRecord(r *stream.Record) uint64 {
 	table := crc64.MakeTable(crc64.ECMA)
 	sum := crc64.Checksum(r.Body, table)
 	for i := range r.Parts {
@@ -42,19 +42,21 @@ func sumOf(r *stream.Record) uint64 {
 	return sum
 }
 
-// handler runs the handler of a role at the pace of its node, and watches what it emits.
-type handler struct {
-	seat
-	inner   stream.Handler
-	program bool // inner runs in real time
+// observedHandler wraps the handler of a role on a simulated node. It applies the faults that the scenario injects,
+// such as stalls and slowdowns, and records all outputs in order to detect a role that is not deterministic.
+type observedHandler struct {
+	roleInstance
+	inner     stream.Handler
+	isProgram bool // inner runs an external program, and must be called in real time
 }
 
-// Run runs the processes of a program that stays.
-func (h *handler) Run(ctx context.Context) error {
+// Run runs the background work of the inner handler, such as the processes of a long-running program, until ctx is
+// done.
+func (h *observedHandler) Run(ctx context.Context) error {
 	runner, ok := h.inner.(stream.HandlerRunner)
 	switch {
-	case ok && h.program:
-		defer h.run.cfg.RealTime.start(runner.Run)()
+	case ok && h.isProgram:
+		defer h.run.cfg.RealTime.startBackground(runner.Run)()
 	case ok:
 		return runner.Run(ctx)
 	}
@@ -62,29 +64,31 @@ func (h *handler) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-func (h *handler) Handle(ctx context.Context, b *stream.Batch) error {
+func (h *observedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	return h.pace.Work(ctx, func() error {
-		h.beginCalls(b.Records)
-		if err := wait.Sleep(ctx, h.takes); err != nil {
+		h.countCalls(b.Records)
+		if err := wait.Sleep(ctx, h.serviceTime); err != nil {
 			return err
 		}
 		if h.pace.Broken() {
 			return errBroken
 		}
-		return h.handle(ctx, b)
+		return h.handleAndRecord(ctx, b)
 	})
 }
 
-func (h *handler) handle(ctx context.Context, b *stream.Batch) (err error) {
-	recorders := make([]recorder, b.Len())
+// handleAndRecord calls the inner handler with a recordingEmitter for each record, and checks the outputs of the
+// records that succeed.
+func (h *observedHandler) handleAndRecord(ctx context.Context, b *stream.Batch) (err error) {
+	recorders := make([]recordingEmitter, b.Len())
 	emitters := make([]stream.Emitter, b.Len())
 	for i := range recorders {
-		recorders[i] = recorder{emitter: b.To(i).(emitter), defers: h.program}
+		recorders[i] = recordingEmitter{fullEmitter: b.To(i).(fullEmitter), buffered: h.isProgram}
 		emitters[i] = &recorders[i]
 	}
 	nacked := b.Divert(emitters, func() {
-		if h.program {
-			err = h.run.cfg.RealTime.call(ctx, func(ctx context.Context) error { return h.inner.Handle(ctx, b) })
+		if h.isProgram {
+			err = h.run.cfg.RealTime.callWithContext(ctx, func(ctx context.Context) error { return h.inner.Handle(ctx, b) })
 		} else {
 			err = h.inner.Handle(ctx, b)
 		}
@@ -93,93 +97,96 @@ func (h *handler) handle(ctx context.Context, b *stream.Batch) (err error) {
 		if failed := recorders[i].flush(ctx); failed != nil {
 			b.Nack(i, failed)
 		} else if err == nil && ctx.Err() == nil && !nacked[i] {
-			h.compare(&b.Records[i], recorders[i].text)
+			h.checkDeterminism(&b.Records[i], recorders[i].text)
 		}
 		if recorders[i].outputs > 1 {
 			h.run.mu.Lock()
-			h.run.divided = true
+			h.run.sawMultipleOutputs = true
 			h.run.mu.Unlock()
 		}
 	}
 	return err
 }
 
-// compare notes what the role has made of a record, and whether it has made something else of it before.
-func (h *handler) compare(record *stream.Record, output []byte) {
+// checkDeterminism stores the role's output for a record. If the role has produced a different output for the same
+// record before, in this run or in the reference run without faults, the role is marked as nondeterministic.
+func (h *observedHandler) checkDeterminism(record *stream.Record, output []byte) {
 	r := h.run
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	of := r.rootLocked(record.ID)
-	r.note(check.EventHandled, h.life, h.role, of, record)
-	key := delivery{h.role, of, record.ID.Path, sumOf(record)}
-	h.endCallLocked(key)
-	before, known := r.outputs[key]
+	src := r.sourceRecordLocked(record.ID)
+	r.addEventLocked(check.EventHandled, h.node, h.role, src, record)
+	key := deliveryKey{h.role, src, record.ID.Path, hashRecord(record)}
+	h.cacheResponseLocked(key)
+	prev, known := r.outputs[key]
 	if !known && r.cfg.Reference != nil {
-		before, known = r.cfg.Reference.outputs[key]
+		prev, known = r.cfg.Reference.outputs[key]
 	}
 	switch {
 	case !known:
-		r.outputs[key] = r.textLocked(output)
-		r.progress = time.Now()
-	case before != string(output) && r.unsteady[h.role] == "":
-		r.unsteady[h.role] = contrast(before, string(output))
+		r.outputs[key] = r.internLocked(output)
+		r.lastProgressAt = time.Now()
+	case prev != string(output) && r.nondeterministic[h.role] == "":
+		r.nondeterministic[h.role] = quoteDifference(prev, string(output))
 	}
 }
 
-// contrast quotes two texts where they first differ.
-func contrast(a, b string) string {
+// quoteDifference quotes two texts around the point where they first differ.
+func quoteDifference(a, b string) string {
 	same := 0
 	for same < min(len(a), len(b)) && a[same] == b[same] {
 		same++
 	}
-	from := max(strings.LastIndexByte(a[:same], '\n')+1, same-excerptBytes/2)
-	return excerpt(a[from:]) + ", then " + excerpt(b[from:])
+	from := max(strings.LastIndexByte(a[:same], '\n')+1, same-maxExcerptBytes/2)
+	return quoteExcerpt(a[from:]) + ", then " + quoteExcerpt(b[from:])
 }
 
-// excerpt quotes the beginning of a text's first line.
-func excerpt(text string) string {
+// quoteExcerpt quotes the beginning of the first line of text.
+func quoteExcerpt(text string) string {
 	line, _, _ := strings.Cut(text, "\n")
-	return fmt.Sprintf("%#.*q", excerptBytes, line)
+	return fmt.Sprintf("%#.*q", maxExcerptBytes, line)
 }
 
-// emitter has all methods that handlers look for in their stream.Emitter.
-type emitter interface {
+// fullEmitter has all the optional methods that handlers look for on their stream.Emitter.
+type fullEmitter interface {
 	stream.Emitter
 	stream.Noter
 	ForkLines() (lines, filled int)
 	Branch(part int) int
 }
 
-// A recorder notes the outputs of one record.
-type recorder struct {
-	emitter
-	defers bool // The outputs wait for flush, since a goroutine in real time must not touch a link.
+// A recordingEmitter forwards the outputs of one record, and keeps their text for comparison.
+type recordingEmitter struct {
+	fullEmitter
+	buffered bool // outputs are held until flush, because a goroutine in real time must not touch a link
 
+	// mu protects the fields below.
 	mu       sync.Mutex
-	text     []byte // all outputs but stderr, which may differ
-	outputs  int    // in text
-	deferred []output
+	text     []byte           // all outputs except those on the stderr port, which may differ between attempts
+	outputs  int              // number of outputs in text
+	deferred []bufferedOutput // the outputs that wait for flush
 }
 
-type output struct {
+// bufferedOutput holds the arguments of a call to Emit or EmitNoted.
+type bufferedOutput struct {
 	stream.Out
-	note  []byte
-	noted bool
+	note    []byte // the annotation passed to EmitNoted
+	hasNote bool
 }
 
-func (r *recorder) Emit(ctx context.Context, o stream.Out) error {
-	return r.record(output{Out: o}, func() error { return r.emitter.Emit(ctx, o) })
+func (r *recordingEmitter) Emit(ctx context.Context, o stream.Out) error {
+	return r.record(bufferedOutput{Out: o}, func() error { return r.fullEmitter.Emit(ctx, o) })
 }
 
-func (r *recorder) EmitNoted(ctx context.Context, o stream.Out, note []byte) error {
-	return r.record(output{o, note, true}, func() error { return r.emitter.EmitNoted(ctx, o, note) })
+func (r *recordingEmitter) EmitNoted(ctx context.Context, o stream.Out, note []byte) error {
+	return r.record(bufferedOutput{o, note, true}, func() error { return r.fullEmitter.EmitNoted(ctx, o, note) })
 }
 
-func (r *recorder) Offer(o stream.Out) error {
-	return r.record(output{Out: o}, func() error { return r.emitter.Offer(o) })
+func (r *recordingEmitter) Offer(o stream.Out) error {
+	return r.record(bufferedOutput{Out: o}, func() error { return r.fullEmitter.Offer(o) })
 }
 
-func (r *recorder) EmitBatch(ctx context.Context, outs []stream.Out) error {
+func (r *recordingEmitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
 	for _, o := range outs {
 		if err := r.Emit(ctx, o); err != nil {
 			return err
@@ -188,8 +195,9 @@ func (r *recorder) EmitBatch(ctx context.Context, outs []stream.Out) error {
 	return nil
 }
 
-func (r *recorder) record(o output, emit func() error) error {
-	if !r.defers {
+// record adds o to the recorded text. It calls emit first, or saves a copy of o for flush if the emitter is buffered.
+func (r *recordingEmitter) record(o bufferedOutput, emit func() error) error {
+	if !r.buffered {
 		if err := emit(); err != nil {
 			return err
 		}
@@ -203,7 +211,7 @@ func (r *recorder) record(o output, emit func() error) error {
 		r.text = append(append(r.text, o.Body...), '\n')
 		r.outputs++
 	}
-	if r.defers {
+	if r.buffered {
 		o.Out = stream.Out{Body: bytes.Clone(o.Body), Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port}
 		o.note = bytes.Clone(o.note)
 		r.deferred = append(r.deferred, o)
@@ -211,15 +219,15 @@ func (r *recorder) record(o output, emit func() error) error {
 	return nil
 }
 
-// flush emits the deferred outputs, after the handler has returned.
-func (r *recorder) flush(ctx context.Context) (err error) {
+// flush emits the buffered outputs. It must be called in virtual time, after the handler has returned.
+func (r *recordingEmitter) flush(ctx context.Context) (err error) {
 	for _, o := range r.deferred {
-		if o.noted {
-			err = r.emitter.EmitNoted(ctx, o.Out, o.note)
+		if o.hasNote {
+			err = r.fullEmitter.EmitNoted(ctx, o.Out, o.note)
 		} else {
-			err = r.emitter.Emit(ctx, o.Out)
+			err = r.fullEmitter.Emit(ctx, o.Out)
 		}
-		if unwanted := o.Port == stream.PortErr && errors.Is(err, stream.ErrNoEdge); err != nil && !unwanted {
+		if ignorable := o.Port == stream.PortErr && errors.Is(err, stream.ErrNoEdge); err != nil && !ignorable {
 			return err
 		}
 	}

@@ -5,14 +5,17 @@ import (
 	"sync"
 )
 
-// RealTime runs programs for a simulation. Virtual time passes only while all its goroutines wait for each other, so one that reads the
-// pipe of an idle process would stop it for ever. Such goroutines therefore run outside, and virtual time stands still during each call.
+// RealTime lets a simulation in virtual time run external programs.
+//
+// Virtual time (testing/synctest) advances only while all goroutines in its bubble are blocked on each other. A
+// goroutine that reads the pipe of an idle process would therefore stop it forever. RealTime runs such code on
+// goroutines outside the bubble, and virtual time stands still for the duration of each call.
 type RealTime struct{ calls chan func() }
 
-// NewRealTime must be called in real time, and so must Run.
+// NewRealTime returns a RealTime. Both NewRealTime and Run must be called outside virtual time.
 func NewRealTime() *RealTime { return &RealTime{calls: make(chan func())} }
 
-// Run starts a goroutine for each call until ctx is done. The callers wait for them.
+// Run starts a goroutine for each call, until ctx is done. Each caller waits for its own goroutine.
 func (t *RealTime) Run(ctx context.Context) {
 	for {
 		select {
@@ -24,8 +27,9 @@ func (t *RealTime) Run(ctx context.Context) {
 	}
 }
 
-// do calls f in real time. It waits by a mutex, since a channel or a WaitGroup that is made here would belong to virtual time.
-func (t *RealTime) do(f func()) {
+// execute calls f in real time, and waits for it. It waits on a mutex, because a channel or a WaitGroup that is created
+// here would belong to the bubble.
+func (t *RealTime) execute(f func()) {
 	var running sync.Mutex
 	running.Lock()
 	t.calls <- func() {
@@ -35,24 +39,25 @@ func (t *RealTime) do(f func()) {
 	running.Lock()
 }
 
-// call calls f in real time, with a context that ends when ctx does.
-func (t *RealTime) call(ctx context.Context, f func(context.Context) error) (err error) {
-	outer, cancel := context.WithCancel(context.WithoutCancel(ctx)) // Its channel is made at the first use, which is f's.
-	defer t.do(cancel)
-	defer context.AfterFunc(ctx, func() { t.do(cancel) })()
-	t.do(func() { err = f(outer) })
+// callWithContext calls f in real time, with a context that is canceled when ctx is.
+func (t *RealTime) callWithContext(ctx context.Context, f func(context.Context) error) (err error) {
+	realCtx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // Its Done channel is created on first use, outside the bubble.
+	defer t.execute(cancel)
+	defer context.AfterFunc(ctx, func() { t.execute(cancel) })()
+	t.execute(func() { err = f(realCtx) })
 	return err
 }
 
-// start runs f in real time while virtual time passes. stop ends it, and waits for it.
-func (t *RealTime) start(f func(context.Context) error) (stop func()) {
+// startBackground starts f in real time, and returns without waiting, so that virtual time advances while f runs. stop
+// cancels f and waits for it.
+func (t *RealTime) startBackground(f func(context.Context) error) (stop func()) {
 	var running sync.WaitGroup
-	outer, cancel := context.WithCancel(context.Background()) // stop ends it.
-	t.do(func() {
-		running.Go(func() { _ = f(outer) }) // Its error is that of the context.
+	realCtx, cancel := context.WithCancel(context.Background()) // canceled by stop
+	t.execute(func() {
+		running.Go(func() { _ = f(realCtx) }) // the error is only that of the canceled context
 	})
 	return func() {
-		t.do(cancel)
-		t.do(running.Wait)
+		t.execute(cancel)
+		t.execute(running.Wait)
 	}
 }

@@ -4,12 +4,14 @@ import (
 	"weir/internal/connector/kinds"
 )
 
-// This file chooses among remedies, so that none leads to a file that lint refuses. It is pure.
+// When a simulation shows that losing a node stops a pipeline or loses data, its report suggests a remedy. This file
+// chooses the remedy, so that following it never leads to a pipeline file that lint rejects. All functions are pure.
 
-// restartRemedy is for a role that only one node can serve.
+// restartRemedy is the remedy for a role that only one node can serve.
 const restartRemedy = "only one node can serve it, so keep its --data-dir on a disk that outlives the machine"
 
-// acceptsTwoNodes reports whether a role may have nodes: 2, and with shared also shared: true.
+// acceptsTwoNodes reports whether the role would be valid with "nodes: 2", and also with "shared: true" if shared is
+// set.
 func (p *Pipeline) acceptsTwoNodes(name string, shared bool) bool {
 	r := p.File.Roles[name]
 	r.Nodes = max(r.Nodes, 2)
@@ -17,14 +19,14 @@ func (p *Pipeline) acceptsTwoNodes(name string, shared bool) bool {
 	return p.plan.AcceptsRole(name, r)
 }
 
-// spareRemedy says how a role can outlive its last node.
-func (p *Pipeline) spareRemedy(name string) string {
+// redundancyRemedy returns advice on how a role can survive the loss of its only node.
+func (p *Pipeline) redundancyRemedy(name string) string {
 	r := p.File.Roles[name]
 	switch sink := kinds.SinkTraits(r.Sink); {
 	case p.acceptsTwoNodes(name, false):
 		return "serve it on two nodes (nodes: 2)"
 	case kinds.TapTraits(r.Tap).Sharable:
-		return p.sharingRemedy(name)
+		return p.sharedInputRemedy(name)
 	case r.Order && !p.WritesLocally(name):
 		return "start a second node with this role, which stands by"
 	case sink.Clash != "" && !r.Order:
@@ -33,16 +35,16 @@ func (p *Pipeline) spareRemedy(name string) string {
 	return restartRemedy
 }
 
-// sharingRemedy says how the input of a tap of files can outlive a node.
-func (p *Pipeline) sharingRemedy(name string) string {
+// sharedInputRemedy returns advice on how the input of a file tap can stay readable after the loss of a node.
+func (p *Pipeline) sharedInputRemedy(name string) string {
 	if p.acceptsTwoNodes(name, true) {
 		return "serve it on two nodes, with shared: true"
 	}
 	return restartRemedy
 }
 
-// copyRemedy says how the state of a role can get a second copy.
-func (p *Pipeline) copyRemedy(name string) string {
+// replicationRemedy returns advice on how the state of a role can get a second replica.
+func (p *Pipeline) replicationRemedy(name string) string {
 	if p.acceptsTwoNodes(name, false) {
 		return "serve it on two nodes with copies: 2"
 	}

@@ -9,8 +9,9 @@ import (
 	"weir/node/spec"
 )
 
-// TestRemedies follows each remedy that changes the nodes of a role, and sees that the file can run.
-func TestRemedies(t *testing.T) {
+// TestRemediesLeadToValidFiles applies each remedy that changes the nodes of a role, and checks that lint accepts the
+// resulting pipeline file.
+func TestRemediesLeadToValidFiles(t *testing.T) {
 	const (
 		stdin  = "tap: stdin"
 		cat    = "sh: cat"
@@ -22,22 +23,22 @@ func TestRemedies(t *testing.T) {
 		role          string
 		remedy        func(*Pipeline, string) string
 		want          string
-		followed      string // what the role is then; "": the file stays as it is
+		fixed         string // the role's settings after the remedy; empty if the file stays unchanged
 	}{
-		{stdin, cat, stdout, "work", (*Pipeline).spareRemedy, "(nodes: 2)", cat + ", nodes: 2"},
-		{stdin, cat, "sink: {file: out}", "out", (*Pipeline).spareRemedy, "(nodes: 2), with {node}", "sink: {file: 'out-{node}'}, nodes: 2"},
-		{stdin, cat, "sink: {file: out}, order: source", "out", (*Pipeline).spareRemedy, restartRemedy, ""},
-		{stdin, cat, "sink: {sqlite: {file: db, " + table + "}}", "out", (*Pipeline).spareRemedy, restartRemedy, ""},
-		{stdin, cat, "sink: {postgres: {url: 'postgres://h/db', " + table + "}}", "out", (*Pipeline).spareRemedy, "stands by", ""},
-		{stdin, cat + ", order: source", stdout, "work", (*Pipeline).spareRemedy, "stands by", ""},
-		{stdin, cat, stdout, "in", (*Pipeline).spareRemedy, restartRemedy, ""},
-		{"tap: {glob: 'in/*'}", cat, stdout, "in", (*Pipeline).spareRemedy, "shared: true", "tap: {glob: 'in/*'}, nodes: 2, shared: true"},
-		{"tap: {glob: 'in/*', watch: true}", "aggregate: {by: {k: .k}, window: {size: 1m, time: .t}}", stdout, "in", (*Pipeline).sharingRemedy, restartRemedy, ""},
-		{stdin, "dedupe: {key: .}", stdout, "work", (*Pipeline).copyRemedy, "on two nodes with copies: 2", "dedupe: {key: .}, nodes: 2, copies: 2"},
-		{stdin, "sh: sort, mode: whole", stdout, "work", (*Pipeline).copyRemedy, "give it copies: 2", "sh: sort, mode: whole, copies: 2"},
+		{stdin, cat, stdout, "work", (*Pipeline).redundancyRemedy, "(nodes: 2)", cat + ", nodes: 2"},
+		{stdin, cat, "sink: {file: out}", "out", (*Pipeline).redundancyRemedy, "(nodes: 2), with {node}", "sink: {file: 'out-{node}'}, nodes: 2"},
+		{stdin, cat, "sink: {file: out}, order: source", "out", (*Pipeline).redundancyRemedy, restartRemedy, ""},
+		{stdin, cat, "sink: {sqlite: {file: db, " + table + "}}", "out", (*Pipeline).redundancyRemedy, restartRemedy, ""},
+		{stdin, cat, "sink: {postgres: {url: 'postgres://h/db', " + table + "}}", "out", (*Pipeline).redundancyRemedy, "stands by", ""},
+		{stdin, cat + ", order: source", stdout, "work", (*Pipeline).redundancyRemedy, "stands by", ""},
+		{stdin, cat, stdout, "in", (*Pipeline).redundancyRemedy, restartRemedy, ""},
+		{"tap: {glob: 'in/*'}", cat, stdout, "in", (*Pipeline).redundancyRemedy, "shared: true", "tap: {glob: 'in/*'}, nodes: 2, shared: true"},
+		{"tap: {glob: 'in/*', watch: true}", "aggregate: {by: {k: .k}, window: {size: 1m, time: .t}}", stdout, "in", (*Pipeline).sharedInputRemedy, restartRemedy, ""},
+		{stdin, "dedupe: {key: .}", stdout, "work", (*Pipeline).replicationRemedy, "on two nodes with copies: 2", "dedupe: {key: .}, nodes: 2, copies: 2"},
+		{stdin, "sh: sort, mode: whole", stdout, "work", (*Pipeline).replicationRemedy, "give it copies: 2", "sh: sort, mode: whole, copies: 2"},
 	} {
 		roles := map[string]string{"in": tc.in, "work": tc.work, "out": tc.out}
-		accepted := func() *spec.File {
+		parseAndLint := func() *spec.File {
 			text := "pipeline: p\ngraph: in -> work -> out\nroles:\n"
 			for name, role := range roles {
 				text += "  " + name + ": {" + role + "}\n"
@@ -53,13 +54,13 @@ func TestRemedies(t *testing.T) {
 			}
 			return f
 		}
-		f := accepted()
+		f := parseAndLint()
 		if got := tc.remedy(&Pipeline{File: f, plan: PlanOf(f)}, tc.role); !strings.Contains(got, tc.want) {
 			t.Errorf("%s:\n got %s\nwant %s", roles[tc.role], got, tc.want)
 		}
-		if tc.followed != "" {
-			roles[tc.role] = tc.followed
-			accepted()
+		if tc.fixed != "" {
+			roles[tc.role] = tc.fixed
+			parseAndLint()
 		}
 	}
 }

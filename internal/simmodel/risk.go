@@ -8,40 +8,48 @@ import (
 	"weir/node/spec"
 )
 
-// Risk says what the traits of a role with so many nodes allow when one of them dies: a loss if the finding Loses, or else duplicates.
-// It returns false if they allow neither.
+// Risk reports what can happen in principle when one node of a role dies, judging only by the kind of its tap or sink.
+// A single simulated run may be lucky and not show it. nodes is the number of nodes of the role, and durable says
+// whether they have data directories.
+//
+// If the finding has Loses set, the risk is data loss, and otherwise it is duplicates. Risk returns false if neither
+// can happen.
 func (p *Pipeline) Risk(name string, nodes int, durable bool) (Finding, bool) {
-	role, unstarted := p.File.Roles[name], &Run{p: p}
+	role, emptyRun := p.File.Roles[name], &Run{pipeline: p}
 	sink := kinds.SinkTraits(role.Sink)
 	switch {
-	case role.Tap != nil && recoveryOf(role.Tap) == retries:
+	case role.Tap != nil && recoveryModeOf(role.Tap) == recoverByRetry:
 		if p.plan.ReachesAppendingSink(name) {
-			return unstarted.tapRepeats(name).Finding, true
+			return emptyRun.tapDuplicatesCause(name).Finding, true
 		}
-	case recuts(role) && (!durable || role.Shared && nodes > 1):
-		return recutting(name), true
+	case mayReframeBlocks(role) && (!durable || role.Shared && nodes > 1):
+		return reframingFinding(name), true
 	case role.Tap != nil:
-		if c := unstarted.tapForgets(name); c != nil {
+		if c := emptyRun.tapLossCause(name); c != nil {
 			return c.Finding, true
 		}
 	case role.Sink == nil, sink.Upserts, sink.Repeats == connector.DuplicatesNever:
 	case sink.Repeats != connector.DuplicatesOnOtherNode || nodes > 1:
-		return unstarted.sinkRepeats(name).Finding, true
+		return emptyRun.sinkDuplicatesCause(name).Finding, true
 	}
 	return Finding{}, false
 }
 
-// recuts reports whether a tap needs its data directory to cut the same blocks again. The modelled tap always cuts the same.
-func recuts(r spec.Role) bool { return kinds.TapTraits(r.Tap).Follows && r.Records == "block" }
+// mayReframeBlocks reports whether a tap needs its data directory to split its input into the same blocks after a
+// restart. The simulation cannot show this, because the modelled tap always produces the same blocks.
+func mayReframeBlocks(r spec.Role) bool {
+	return kinds.TapTraits(r.Tap).Follows && r.Records == "block"
+}
 
-func recutting(name string) Finding {
+// reframingFinding describes the risk that mayReframeBlocks detects.
+func reframingFinding(name string) Finding {
 	return Finding{
 		Role: name, Text: "role " + name + " follows a file in blocks, and repeats lines if it resumes without its data directory",
 		Remedy: "use records: line, or serve it on one node with --data-dir",
 	}
 }
 
-// WritesLocally reports whether a role is a sink that needs room on its node's disk.
+// WritesLocally reports whether a role is a sink that needs space on its node's disk.
 func (p *Pipeline) WritesLocally(name string) bool {
 	t := kinds.SinkTraits(p.File.Roles[name].Sink)
 	return cmp.Or(t.File, t.Directory, t.Database) != ""

@@ -18,111 +18,119 @@ import (
 	"weir/topology"
 )
 
-// patienceMin is how long a run may make no progress after its last fault: an eviction, a takeover and an election, one after the other.
-const patienceMin = 30 * time.Second
+// minStuckTimeout is the minimum time without progress, after the last fault, before a run counts as stuck. It allows
+// for an eviction, a partition takeover and an election, one after the other.
+const minStuckTimeout = 30 * time.Second
 
-// Load says how much the taps read.
+// Load describes how much input the taps read.
 type Load struct {
-	Rate   int // lines a second, of all taps together
+	Rate   int // lines per second, of all taps together
 	Length time.Duration
-	Nodes  map[string][]string // by role: the names of its nodes at the start
+	Nodes  map[string][]string // by role: the names of its nodes at the start of the run
 }
 
-// Config says what a run is.
+// Config configures a Run.
 type Config struct {
 	Load
-	Roles     []load.Role // They have the capacities and service times.
+	Roles     []load.Role // supplies the capacities and service times
 	History   *check.History
 	RealTime  *RealTime
-	Reference *Run // nil: this is the undisturbed run
+	Reference *Run // the run without faults to compare with; nil if this is that run
 }
 
-// A Run is the world outside the nodes of one simulation: the inputs and the stores. It is safe for concurrent use.
+// A Run models everything outside the nodes during one simulation: the inputs that the taps read, and the stores that
+// the sinks write. These outlive the nodes, which the simulator kills and restarts.
+//
+// The simulator calls Equip before each start of a node, End when a node stops, and Judge at the end. In between, the
+// Run records which lines each source record has produced at each destination. A Run is safe for concurrent use.
 type Run struct {
-	p     *Pipeline
-	cfg   Config
-	began time.Time
+	pipeline  *Pipeline
+	cfg       Config
+	startedAt time.Time
 
-	mu       sync.Mutex
-	inputs   []*input
-	lives    []*life
-	readers  map[source]*reader
-	stores   map[string]*store
-	stored   map[place]*holding
-	texts    map[string]string // Equal lines share their bytes.
-	kept     int               // lines in stored
-	outputs  map[delivery]string
-	printed  map[string]map[string]string // by whole role, and node or shard: the last result of its program
-	unsteady map[string]string            // by role: how two of its outputs have differed
-	newest   map[sequence]uint64          // the highest Seq that has arrived
-	dealt    map[string]map[delivery]bool // by role after a split: the records that it got
-	called   map[delivery]bool            // of costly roles: its call has begun; true: its answer is stored
-	calls    map[string]api.RoleCalls     // by costly role
-	divided  bool                         // A role has given several outputs for one record.
-	acked    uint64                       // lines
-	progress time.Time
-	patience time.Duration
-	end      Ending
+	// mu protects the fields below.
+	mu                 sync.Mutex
+	inputs             []*inputPartition
+	incarnations       []*incarnation                 // of all nodes, in the order of their starts
+	readers            map[sourceGen]*partitionReader // the reader that has produced the records of each source
+	stores             map[string]*sinkStore          // by the name that modelSink.storeLocked returns
+	stored             map[destination]*storedLines
+	interned           map[string]string               // lets equal lines share their memory
+	storedLineCount    int                             // total number of lines in stored
+	outputs            map[deliveryKey]string          // the first output of each role for each record
+	wholeResults       map[string]map[string]string    // by whole-input role, then node or shard: the last result
+	nondeterministic   map[string]string               // by role: an example of two outputs for the same input
+	highestSeq         map[orderedSource]uint64        // the highest sequence number that has arrived
+	splitDeliveries    map[string]map[deliveryKey]bool // by role directly after "send: split": the records received
+	responseCached     map[deliveryKey]bool            // for costly roles: false once the call has started, true once cached
+	calls              map[string]api.RoleCalls        // by costly role (see isCostly)
+	sawMultipleOutputs bool                            // some role has emitted several outputs for one record
+	ackedLines         uint64
+	lastProgressAt     time.Time
+	stuckTimeout       time.Duration
+	endState           Ending
 }
 
-// A source is one numbering of records.
-type source struct{ id, gen uint64 }
+// A sourceGen is a source and one of its generations, within which records have consecutive sequence numbers.
+type sourceGen struct{ id, gen uint64 }
 
-// A sequence is the records of one source at a role with order.
-type sequence struct {
+// An orderedSource identifies the records of one source at one ordered role.
+type orderedSource struct {
 	role string
-	source
+	sourceGen
 }
 
-// A root is a record of a tap, and is the same in all runs. The zero value stands for all that whole roles emit.
-type root struct{ input, record int }
+// A sourceRecord identifies a record that a tap has read, by its inputPartition.number and its index in that partition.
+// Unlike a stream.ID, it is the same in all runs. The zero value stands for all output of whole-input roles, which
+// derives from no single record.
+type sourceRecord struct{ input, record int }
 
-// A life is one run of a node. The Run's mu guards the fields below the blank line.
-type life struct {
+// An incarnation is one run of a node process, from start to exit. Run.mu protects the fields below the blank line.
+type incarnation struct {
 	id      topology.NodeID
 	name    string
 	roles   []string
 	disk    *fault.Mount
-	durable bool // It has a data directory.
+	durable bool // the node has a data directory
 
-	ended   bool
-	readers map[string]*reader         // the newest of each partition
-	spools  map[string]stream.SpoolTap // by whole role
-	held    map[string]bool            // by whole role: it had input when the node ended
-	owned   map[string]bool            // by role: it has run a shard
+	stopped    bool
+	readers    map[string]*partitionReader // by partition: the newest reader
+	spools     map[string]stream.SpoolTap  // by whole-input role
+	heldInput  map[string]bool             // by whole-input role: it still held input when the node stopped
+	ownedShard map[string]bool             // by role: the node has run one of its shards
 }
 
-// NewRun begins a run now.
+// NewRun returns a Run whose input starts to become available now.
 func (p *Pipeline) NewRun(cfg Config) *Run {
 	r := &Run{
-		p: p, cfg: cfg, began: time.Now(), progress: time.Now(), patience: patienceMin,
-		readers: make(map[source]*reader), stores: make(map[string]*store), stored: make(map[place]*holding),
-		texts: make(map[string]string), outputs: make(map[delivery]string), unsteady: make(map[string]string),
-		printed: make(map[string]map[string]string), newest: make(map[sequence]uint64), dealt: make(map[string]map[delivery]bool),
-		called: make(map[delivery]bool), calls: make(map[string]api.RoleCalls),
+		pipeline: p, cfg: cfg, startedAt: time.Now(), lastProgressAt: time.Now(), stuckTimeout: minStuckTimeout,
+		readers: make(map[sourceGen]*partitionReader), stores: make(map[string]*sinkStore), stored: make(map[destination]*storedLines),
+		interned: make(map[string]string), outputs: make(map[deliveryKey]string), nondeterministic: make(map[string]string),
+		wholeResults: make(map[string]map[string]string), highestSeq: make(map[orderedSource]uint64), splitDeliveries: make(map[string]map[deliveryKey]bool),
+		responseCached: make(map[deliveryKey]bool), calls: make(map[string]api.RoleCalls),
 	}
-	r.inputs = p.inputs(cfg.Load)
+	r.inputs = p.createInputs(cfg.Load)
 	for name, role := range p.File.Roles {
 		for _, e := range p.plan.OutEdges(name) {
 			if role.Send == topology.SendSplit {
-				r.dealt[e.To] = make(map[delivery]bool)
+				r.splitDeliveries[e.To] = make(map[deliveryKey]bool)
 			}
 		}
-		r.patience += max(role.Takeover, 0)
+		r.stuckTimeout += max(role.Takeover, 0)
 		if role.Backoff.Max > 0 || role.Attempts > 0 {
-			r.patience += stream.Backoff(role.Backoff).OrDefault().Max
+			r.stuckTimeout += stream.Backoff(role.Backoff).OrDefault().Max
 		}
 		if role.Rate > 0 {
-			r.patience += time.Duration(float64(time.Second) / role.Rate)
+			r.stuckTimeout += time.Duration(float64(time.Second) / role.Rate)
 		}
 	}
 	return r
 }
 
-// Pipeline returns the pipeline that the nodes run. The modelled taps stand for weir put and the queue of jobs too.
+// Pipeline returns the pipeline for the simulated nodes. The modelled taps also replace "weir put" and the job queue.
 func (r *Run) Pipeline() topology.Pipeline {
-	p := r.p.File.Pipeline
-	p.Schedule = topology.Schedule{} // One run is simulated.
+	p := r.pipeline.File.Pipeline
+	p.Schedule = topology.Schedule{} // Only a single run is simulated.
 	p.Roles = slices.Clone(p.Roles)
 	for i := range p.Roles {
 		role := &p.Roles[i]
@@ -130,9 +138,9 @@ func (r *Run) Pipeline() topology.Pipeline {
 		role.Origin = false
 		role.CSV = false
 		role.Jobs = nil
-		role.Needs = nil // The scenario places the roles.
+		role.Needs = nil // The scenario assigns the roles to nodes.
 	}
-	if len(r.p.opt.Samples) == 0 { // Numbers lack the fields of the user's keys.
+	if len(r.pipeline.opt.Samples) == 0 { // Generated numbers do not have the fields that the user's keys refer to.
 		p.Keys = slices.Clone(p.Keys)
 		for i, k := range p.Keys {
 			if !k.Key.Gathers() {
@@ -143,160 +151,166 @@ func (r *Run) Pipeline() topology.Pipeline {
 	return p
 }
 
-// Equip gives a node that is about to start its roles, each with its pace, and watches it by the hooks that cfg has.
+// Equip configures a node that is about to start. It adds to cfg each role that has an entry in paces, through which
+// the scenario injects faults into the role's work, and installs the hooks by which the Run observes the node.
 func (r *Run) Equip(cfg *node.Config, paces map[string]*load.Pace, disk *fault.Mount) error {
-	l := &life{
+	inc := &incarnation{
 		id: cfg.ID, name: check.NameOf(cfg.ID), disk: disk, durable: cfg.DataDir != "",
-		readers: make(map[string]*reader), spools: make(map[string]stream.SpoolTap), held: make(map[string]bool), owned: make(map[string]bool),
+		readers: make(map[string]*partitionReader), spools: make(map[string]stream.SpoolTap), heldInput: make(map[string]bool), ownedShard: make(map[string]bool),
 	}
-	cfg.Machine = l.name
+	cfg.Machine = inc.name
 	for _, role := range r.cfg.Roles {
 		pace := paces[role.Name]
-		if pace == nil && kinds.TapTraits(r.p.File.Roles[role.Name].Tap).Unserved { // Any node takes its records.
+		if pace == nil && kinds.TapTraits(r.pipeline.File.Roles[role.Name].Tap).Unserved { // Every node accepts records from "weir put".
 			pace = load.NewPace()
 		}
 		if pace == nil {
 			continue
 		}
-		made, err := (&seat{run: r, life: l, role: role.Name, pace: pace, takes: role.Takes}).assemble(cfg)
+		built, err := (&roleInstance{run: r, node: inc, role: role.Name, pace: pace, serviceTime: role.Takes}).build(cfg)
 		if err != nil {
 			return err
 		}
-		made.Capacity = cmp.Or(role.Capacity, made.Capacity)
-		cfg.Roles = append(cfg.Roles, made)
-		l.roles = append(l.roles, role.Name)
+		built.Capacity = cmp.Or(role.Capacity, built.Capacity)
+		cfg.Roles = append(cfg.Roles, built)
+		inc.roles = append(inc.roles, role.Name)
 	}
 	watch := cfg.Hooks.Watch
 	cfg.Hooks.Watch = func(e stream.Event) {
 		if e.Kind == stream.EventSource {
-			r.noteSource(l, e)
+			r.registerSource(inc, e)
 		}
 		watch(e)
 	}
-	cfg.Hooks.Letter = func(letter stream.Letter) { r.noteLetter(l, &letter) }
+	cfg.Hooks.Letter = func(deadLetter stream.Letter) { r.recordDeadLetter(inc, &deadLetter) }
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lives = append(r.lives, l)
+	r.incarnations = append(r.incarnations, inc)
 	return nil
 }
 
-// A seat is one role in one life of a node.
-type seat struct {
-	run   *Run
-	life  *life
-	role  string
-	pace  *load.Pace
-	takes time.Duration // for a batch
+// A roleInstance is one role in one incarnation of a node. The modelled taps, sinks and handlers embed it.
+type roleInstance struct {
+	run         *Run
+	node        *incarnation
+	role        string
+	pace        *load.Pace
+	serviceTime time.Duration // per batch
 }
 
-func (s *seat) assemble(cfg *node.Config) (made node.Role, err error) {
-	p := s.run.p
-	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Whole: s}
-	build := func() { made, err = p.assemble(s.role, env) }
-	if p.castOf(s.role) == castProgram && p.File.Roles[s.role].Mode != topology.KindWhole {
-		s.run.cfg.RealTime.do(build) // Its channels must not belong to virtual time.
+// build builds the role for the node that cfg describes, and wraps it for the simulation.
+func (ri *roleInstance) build(cfg *node.Config) (built node.Role, err error) {
+	p := ri.run.pipeline
+	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Whole: ri}
+	build := func() { built, err = p.buildRole(ri.role, env) }
+	if p.implOf(ri.role) == implRealProgram && p.File.Roles[ri.role].Mode != topology.KindWhole {
+		ri.run.cfg.RealTime.execute(build) // The program's channels must not belong to virtual time.
 	} else {
 		build()
 	}
 	if err == nil {
-		s.wrap(&made)
+		ri.wrap(&built)
 	}
-	return made, err
+	return built, err
 }
 
-// wrap puts the models in place, and has the run watch all else.
-func (s seat) wrap(made *node.Role) {
-	s.role = made.Name
-	made.Cut = nil
-	switch cast := s.run.p.castOf(s.role); {
-	case cast == castTap:
-		made.Tap = &tap{s}
-	case cast == castSink:
-		made.Sink = s.run.p.refusals(s.role).WrapStub(&sink{s})
-	case made.Handler != nil:
-		made.Handler = &handler{seat: s, inner: made.Handler, program: cast == castProgram}
+// wrap replaces the tap or sink of a built role with its model, and wraps any other role so that the Run observes it.
+// It does the same for the roles in built.With.
+func (ri roleInstance) wrap(built *node.Role) {
+	ri.role = built.Name
+	built.Cut = nil
+	switch impl := ri.run.pipeline.implOf(ri.role); {
+	case impl == implModelTap:
+		built.Tap = &modelTap{ri}
+	case impl == implModelSink:
+		built.Sink = ri.run.pipeline.rejectFunc(ri.role).WrapStub(&modelSink{ri})
+	case built.Handler != nil:
+		built.Handler = &observedHandler{roleInstance: ri, inner: built.Handler, isProgram: impl == implRealProgram}
 	default:
-		s.watchWhole(made)
+		ri.observeStatefulRole(built)
 	}
-	for i := range made.With {
-		s.wrap(&made.With[i])
+	for i := range built.With {
+		ri.wrap(&built.With[i])
 	}
 }
 
-// noteSource learns which reader numbers the records of a source.
-func (r *Run) noteSource(l *life, e stream.Event) {
+// registerSource records which reader produces the records of the source that e announces.
+func (r *Run) registerSource(inc *incarnation, e stream.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	partition := e.Text[strings.LastIndexByte(e.Text, ':')+1:] // The node may have put its own name in front.
-	r.readers[source{e.Lo, e.Generation}] = l.readers[partition]
+	partition := e.Text[strings.LastIndexByte(e.Text, ':')+1:] // The node may have prefixed its own name.
+	r.readers[sourceGen{e.Lo, e.Generation}] = inc.readers[partition]
 }
 
-// rootLocked returns the record of a tap from which a record was made.
-func (r *Run) rootLocked(id stream.ID) root {
-	switch from := r.readers[source{id.Source, id.Gen}]; {
-	case from == nil:
-		return root{}
-	case from.in.recovery == resumes:
-		return root{from.in.number, int(id.Seq)}
+// sourceRecordLocked returns the source record from which the record with this ID derives. The caller must hold r.mu.
+func (r *Run) sourceRecordLocked(id stream.ID) sourceRecord {
+	switch reader := r.readers[sourceGen{id.Source, id.Gen}]; {
+	case reader == nil:
+		return sourceRecord{}
+	case reader.in.recovery == recoverByResume:
+		return sourceRecord{reader.in.number, int(id.Seq)}
 	default:
-		return root{from.in.number, from.given[id.Seq]}
+		return sourceRecord{reader.in.number, reader.emitted[id.Seq]}
 	}
 }
 
-// note adds an event about a record to the history, which knows it by its first line. The caller has mu.
-func (r *Run) note(kind check.EventKind, l *life, role string, of root, record *stream.Record) {
-	if dealt := r.dealt[role]; dealt != nil {
-		dealt[delivery{role, of, record.ID.Path, sumOf(record)}] = true
+// addEventLocked adds an event about a record to the history, which identifies source records by their first line. It
+// also tracks the deliveries that follow a "send: split". The caller must hold r.mu.
+func (r *Run) addEventLocked(kind check.EventKind, inc *incarnation, role string, src sourceRecord, record *stream.Record) {
+	if deliveries := r.splitDeliveries[role]; deliveries != nil {
+		deliveries[deliveryKey{role, src, record.ID.Path, hashRecord(record)}] = true
 	}
-	if of.input > 0 {
-		line := r.inputs[of.input-1].firstLine(of.record)
-		r.cfg.History.Add(check.Event{Kind: kind, Node: l.id, Record: line, N: uint64(record.Attempt), M: record.ID.Gen, Text: role})
+	if src.input > 0 {
+		line := r.inputs[src.input-1].firstLine(src.record)
+		r.cfg.History.Add(check.Event{Kind: kind, Node: inc.id, Record: line, N: uint64(record.Attempt), M: record.ID.Gen, Text: role})
 	}
 }
 
-// End says that the node with this disk was killed, or has left. From now on it reads and stores nothing. r may be nil.
+// End reports that the node with this disk was killed or has shut down. From now on, the node reads and stores nothing.
+// r may be nil.
 func (r *Run) End(disk *fault.Mount, killed bool) {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, l := range r.lives {
-		if l.disk != disk || l.ended {
+	for _, inc := range r.incarnations {
+		if inc.disk != disk || inc.stopped {
 			continue
 		}
-		l.ended = true
-		for role, spool := range l.spools {
-			open, cut := spool.Holds()
-			l.held[role] = open || cut
+		inc.stopped = true
+		for role, spool := range inc.spools {
+			open, closed := spool.Holds()
+			inc.heldInput[role] = open || closed
 		}
-		for _, from := range l.readers {
-			if in := from.in; killed && in.recovery == forgets { // What it has read ahead dies too.
-				in.next = min(in.next+max(in.burst/in.block, 1), len(in.acked))
+		for _, reader := range inc.readers {
+			if in := reader.in; killed && in.recovery == noRecovery { // The input that the node has read ahead is lost too.
+				in.next = min(in.next+max(in.burstLines/in.blockLines, 1), len(in.acked))
 			}
 		}
 	}
 }
 
-// Acked returns how many different lines were acked to their taps.
+// Acked returns the number of distinct lines that have been acked to their taps.
 func (r *Run) Acked() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.acked
+	return r.ackedLines
 }
 
-// Drained reports whether all records are acked, but those that a tap cannot read again.
+// Drained reports whether all input has been read and acked, except for records that their tap cannot read again.
 func (r *Run) Drained() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !slices.ContainsFunc(r.inputs, func(in *input) bool {
-		return in.next < len(in.acked) || in.recovery != forgets && slices.Contains(in.acked, false)
+	return !slices.ContainsFunc(r.inputs, func(in *inputPartition) bool {
+		return in.next < len(in.acked) || in.recovery != noRecovery && slices.Contains(in.acked, false)
 	})
 }
 
-// Stuck reports whether no record has moved for too long, where the last fault has ended so long ago.
-func (r *Run) Stuck(quiet time.Duration) bool {
+// Stuck reports whether the pipeline has made no progress for too long. Only the time since the end of the last fault
+// counts.
+func (r *Run) Stuck(sinceLastFault time.Duration) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return min(quiet, time.Since(r.progress)) > r.patience
+	return min(sinceLastFault, time.Since(r.lastProgressAt)) > r.stuckTimeout
 }

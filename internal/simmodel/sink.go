@@ -19,17 +19,18 @@ import (
 )
 
 const (
-	// DefaultSinkTime is the default time from a sink's write to its ack. So most faults meet records that are stored and not acked, as they
-	// do under a full load.
-	DefaultSinkTime = readEvery * 3 / 4
-	// catchUpFor is how long after such a write the next ones take no time, so that the sink keeps up with any rate.
-	catchUpFor = readEvery / 8
-	// keptMax is how many lines the stores of a run may hold: some hundred MiB.
-	keptMax = 10_000_000
+	// DefaultSinkTime is the default time from a sink's write to its ack. It is long enough that most faults hit
+	// records which are stored but not yet acked, as they would under full load.
+	DefaultSinkTime = burstInterval * 3 / 4
+	// catchUpPeriod is how long after such a slow write further writes take no time, so that the sink keeps up with any
+	// rate.
+	catchUpPeriod = burstInterval / 8
+	// maxStoredLines limits the lines that all sinks of a run hold together, to a few hundred MiB.
+	maxStoredLines = 10_000_000
 )
 
-// sinkText describes the model of a sink.
-func sinkText(r spec.Role) string {
+// describeSink describes the model of a sink, for a report.
+func describeSink(r spec.Role) string {
 	switch t := kinds.SinkTraits(r.Sink); {
 	case t.Upserts:
 		return "a sink that upserts"
@@ -41,67 +42,70 @@ func sinkText(r spec.Role) string {
 	return "a sink that may repeat lines"
 }
 
-// refusals returns the checks of the real sink. There are none if it gets other lines than in a real run.
-func (p *Pipeline) refusals(name string) connector.RejectFunc {
-	for above := range p.plan.Upstream(name) {
-		if p.castOf(above) == castPass || !p.HasInput() {
+// rejectFunc returns the checks by which the real sink rejects lines. It returns nil if the sink would get different
+// lines than in a real run, because the input is generated or a stub is upstream.
+func (p *Pipeline) rejectFunc(name string) connector.RejectFunc {
+	for upstream := range p.plan.Upstream(name) {
+		if p.implOf(upstream) == implPassThrough || !p.HasInput() {
 			return nil
 		}
 	}
-	refusals, err := kinds.RejectFuncOf(p.File.Roles[name].Sink, kinds.UnknownHeaders)
-	if err != nil { // Its header has a variable without a value.
+	reject, err := kinds.RejectFuncOf(p.File.Roles[name].Sink, kinds.UnknownHeaders)
+	if err != nil { // The sink's header refers to a variable that is not set.
 		return nil
 	}
-	return refusals
+	return reject
 }
 
-// A store is what a sink knows beyond the life of its node.
-type store struct {
-	seen   map[uint64][]byte // by source
-	lastAt time.Time         // when its last slow write ended
+// A sinkStore is the state of a sink that survives a restart of its node.
+type sinkStore struct {
+	seen           map[uint64][]byte // by source: the encoded dedup set
+	slowWriteEndAt time.Time         // when the last write with a delay ended
 }
 
-// A place is where the lines that come of one root end: in a role, or among its dead letters.
-type place struct {
+// A destination identifies where lines that derive from one source record end up: in a role (a sink, or the input of a
+// stateful role), or among the role's dead letters. Runs are compared destination by destination.
+type destination struct {
 	role string
 	dead bool
-	root
+	sourceRecord
 }
 
-// A holding is the lines at a place.
-type holding struct {
-	lines []string
-	ids   map[stream.ID]string // the store that has each record first
-	from  source               // of the first record
+// storedLines holds the lines that have arrived at one destination.
+type storedLines struct {
+	lines       []string
+	ids         map[stream.ID]string // by record: the name of the first store that received it
+	firstSource sourceGen            // the source of the first record
 
-	again     int  // lines of records that came with an ID that was there
-	elsewhere int  // those of them that came to another store
-	renamed   bool // The root has come under several IDs.
-	late      bool // It has first come after a later record, though the role has order.
+	redelivered   int  // lines of records whose ID was already there
+	inOtherStore  int  // those redelivered lines that went to a different store
+	hasSeveralIDs bool // the source record has arrived from more than one source or generation
+	outOfOrder    bool // the role is ordered, but a later source record arrived before this one
 }
 
-// isOrdered reports whether the lines of a place must come in the order of their tap.
-func (r *Run) isOrdered(at place) bool {
-	return at.input > 0 && !at.dead && r.p.File.Roles[at.role].Order
+// isOrdered reports whether the lines at dest must arrive in the order in which their tap read them.
+func (r *Run) isOrdered(dest destination) bool {
+	return dest.input > 0 && !dest.dead && r.pipeline.File.Roles[dest.role].Order
 }
 
-// keepLocked adds a record to a place. With once, it drops one whose ID is there.
-func (r *Run) keepLocked(at place, record *stream.Record, store string, once bool) {
+// storeRecordLocked adds the lines of a record to dest. With dedup, it drops a record whose ID is already there. The
+// caller must hold r.mu.
+func (r *Run) storeRecordLocked(dest destination, record *stream.Record, store string, dedup bool) {
 	id := record.ID
-	id.Sum = sumOf(record)
-	from := source{id.Source, id.Gen}
-	h := r.stored[at]
-	if h == nil {
-		h = &holding{ids: make(map[stream.ID]string), from: from}
-		r.stored[at] = h
-		if r.isOrdered(at) {
-			of := sequence{at.role, from}
-			h.late = id.Seq < r.newest[of]
-			r.newest[of] = max(r.newest[of], id.Seq)
+	id.Sum = hashRecord(record)
+	from := sourceGen{id.Source, id.Gen}
+	stored := r.stored[dest]
+	if stored == nil {
+		stored = &storedLines{ids: make(map[stream.ID]string), firstSource: from}
+		r.stored[dest] = stored
+		if r.isOrdered(dest) {
+			key := orderedSource{dest.role, from}
+			stored.outOfOrder = id.Seq < r.highestSeq[key]
+			r.highestSeq[key] = max(r.highestSeq[key], id.Seq)
 		}
 	}
-	first, known := h.ids[id]
-	if known && once {
+	first, known := stored.ids[id]
+	if known && dedup {
 		return
 	}
 	lines := [][]byte{record.Body}
@@ -109,67 +113,72 @@ func (r *Run) keepLocked(at place, record *stream.Record, store string, once boo
 		lines = bytes.Split(record.Body, []byte("\n"))
 	}
 	for _, line := range lines {
-		h.lines = append(h.lines, r.textLocked(line))
+		stored.lines = append(stored.lines, r.internLocked(line))
 	}
-	r.kept += len(lines)
-	h.renamed = h.renamed || h.from != from && at.input > 0
+	r.storedLineCount += len(lines)
+	stored.hasSeveralIDs = stored.hasSeveralIDs || stored.firstSource != from && dest.input > 0
 	if !known {
-		h.ids[id] = store
-		r.progress = time.Now()
+		stored.ids[id] = store
+		r.lastProgressAt = time.Now()
 		return
 	}
-	h.again += len(lines)
+	stored.redelivered += len(lines)
 	if first != store {
-		h.elsewhere += len(lines)
+		stored.inOtherStore += len(lines)
 	}
 }
 
-// textLocked returns bytes as a string that shares its memory with all equal ones.
-func (r *Run) textLocked(b []byte) string {
-	text, ok := r.texts[string(b)]
+// internLocked returns b as a string that shares its memory with all equal ones. The caller must hold r.mu.
+func (r *Run) internLocked(b []byte) string {
+	text, ok := r.interned[string(b)]
 	if !ok {
 		text = string(b)
-		r.texts[text] = text
+		r.interned[text] = text
 	}
 	return text
 }
 
-func (r *Run) noteLetter(l *life, letter *stream.Letter) {
+// recordDeadLetter stores a record that a node has reported as a dead letter.
+func (r *Run) recordDeadLetter(inc *incarnation, deadLetter *stream.Letter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	of := r.rootLocked(letter.Record.ID)
-	r.keepLocked(place{letter.Role, true, of}, &letter.Record, "", true)
-	r.note(check.EventLetter, l, letter.Role, of, &letter.Record)
+	src := r.sourceRecordLocked(deadLetter.Record.ID)
+	r.storeRecordLocked(destination{deadLetter.Role, true, src}, &deadLetter.Record, "", true)
+	r.addEventLocked(check.EventLetter, inc, deadLetter.Role, src, &deadLetter.Record)
 }
 
-// sink is a modelled sink on one node.
-type sink struct{ seat }
+// modelSink replaces a pipeline's sink on one simulated node. It stores the lines in the Run, where they are compared
+// with those of a run without faults. It drops duplicates only as far as the real connector would, according to its
+// traits.
+type modelSink struct{ roleInstance }
 
-func (s *sink) traits() connector.SinkTraits {
-	return kinds.SinkTraits(s.run.p.File.Roles[s.role].Sink)
+func (s *modelSink) traits() connector.SinkTraits {
+	return kinds.SinkTraits(s.run.pipeline.File.Roles[s.role].Sink)
 }
 
-// storeLocked returns the store of the sink's machine, and its name. A file that is named after the node changes with the node's ID.
-func (s *sink) storeLocked() (*store, string) {
-	name := s.role + "/" + s.life.name
+// storeLocked returns the store of the sink's node, and the store's name. If the sink's path contains {node}, a new
+// node ID selects a new store. The caller must hold Run.mu.
+func (s *modelSink) storeLocked() (*sinkStore, string) {
+	name := s.role + "/" + s.node.name
 	if t := s.traits(); strings.Contains(t.File+t.Directory, "{node}") {
-		name = s.role + "/" + string(s.life.id)
+		name = s.role + "/" + string(s.node.id)
 	}
 	if s.run.stores[name] == nil {
-		s.run.stores[name] = &store{seen: make(map[uint64][]byte)}
+		s.run.stores[name] = &sinkStore{seen: make(map[uint64][]byte)}
 	}
 	return s.run.stores[name], name
 }
 
-func (s *sink) Load(_ context.Context, source uint64) ([]byte, error) {
+func (s *modelSink) Load(_ context.Context, source uint64) ([]byte, error) {
 	s.run.mu.Lock()
 	defer s.run.mu.Unlock()
 	st, _ := s.storeLocked()
 	return bytes.Clone(st.seen[source]), nil
 }
 
-// Write succeeds if it is abandoned only after the store has the records, since it cannot take them back.
-func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+// Write stores the records, and then delays the ack. If the write is abandoned after the records were stored, it still
+// succeeds, because the sink cannot take them back.
+func (s *modelSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	stored := false
 	err := s.pace.Work(ctx, func() error {
 		if t := s.traits(); cmp.Or(t.File, t.Directory, t.Database) != "" {
@@ -177,12 +186,12 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.S
 				return stream.Retry(0, err)
 			}
 		}
-		takes, err := s.store(records, seen)
+		ackDelay, err := s.storeBatch(records, seen)
 		if err != nil {
 			return err
 		}
 		stored = true
-		return wait.Sleep(ctx, takes)
+		return wait.Sleep(ctx, ackDelay)
 	})
 	if stored && errors.Is(err, health.ErrAbandoned) {
 		return nil
@@ -190,13 +199,13 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.S
 	return err
 }
 
-// touchDisk writes and syncs a byte, so that a full or slow disk holds the role up.
-func (s seat) touchDisk() error {
-	f, err := s.life.disk.Open("/" + s.role)
+// touchDisk writes and syncs one byte on the simulated disk, so that a full or slow disk affects the role.
+func (ri roleInstance) touchDisk() error {
+	f, err := ri.node.disk.Open("/" + ri.role)
 	if err != nil {
 		return err
 	}
-	defer f.Close() // Nobody reads it.
+	defer f.Close() // the error does not matter, because nothing reads the file
 	size, err := f.Size()
 	if err == nil {
 		_, err = f.WriteAt([]byte{0}, size)
@@ -207,22 +216,22 @@ func (s seat) touchDisk() error {
 	return f.Sync()
 }
 
-// store keeps records, and returns how long their ack takes.
-func (s *sink) store(records []stream.Record, seen stream.Seen) (time.Duration, error) {
+// storeBatch stores the records and their dedup set, and returns how long the ack must be delayed.
+func (s *modelSink) storeBatch(records []stream.Record, seen stream.Seen) (time.Duration, error) {
 	r, repeats := s.run, s.traits().Repeats
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case s.life.ended:
+	case s.node.stopped:
 		return 0, stream.Retry(0, context.Canceled)
-	case r.kept > keptMax:
-		return 0, &stream.ConfigError{Err: fmt.Errorf("the sinks get more than %d lines: lower the scenario's rate or length", keptMax)}
+	case r.storedLineCount > maxStoredLines:
+		return 0, &stream.ConfigError{Err: fmt.Errorf("the sinks get more than %d lines: lower the scenario's rate or length", maxStoredLines)}
 	}
 	st, name := s.storeLocked()
 	for i := range records {
-		of := r.rootLocked(records[i].ID)
-		r.keepLocked(place{s.role, false, of}, &records[i], name, repeats == connector.DuplicatesNever)
-		r.note(check.EventSunk, s.life, s.role, of, &records[i])
+		src := r.sourceRecordLocked(records[i].ID)
+		r.storeRecordLocked(destination{s.role, false, src}, &records[i], name, repeats == connector.DuplicatesNever)
+		r.addEventLocked(check.EventSunk, s.node, s.role, src, &records[i])
 	}
 	if repeats >= connector.DuplicatesOnOtherNode {
 		if seen.Whole {
@@ -230,11 +239,11 @@ func (s *sink) store(records []stream.Record, seen stream.Seen) (time.Duration, 
 		}
 		st.seen[seen.Source] = append(st.seen[seen.Source], seen.Bytes...)
 	}
-	if time.Since(st.lastAt) < catchUpFor {
+	if time.Since(st.slowWriteEndAt) < catchUpPeriod {
 		return 0, nil
 	}
-	st.lastAt = time.Now().Add(s.takes)
-	return s.takes, nil
+	st.slowWriteEndAt = time.Now().Add(s.serviceTime)
+	return s.serviceTime, nil
 }
 
-func (s *sink) Close() error { return nil }
+func (s *modelSink) Close() error { return nil }

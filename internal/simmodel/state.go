@@ -15,34 +15,35 @@ import (
 	"weir/topology"
 )
 
-// This file is about roles with state: how a run watches them, and when their rows may differ.
+// This file covers stateful roles. It observes their input, and lists the causes that allow their output to differ from
+// that of the reference run, which has no faults. The methods of Run in this file require Run.mu to be held.
 
-// HasState reports whether a role is a whole role, an aggregate or another step with state.
+// HasState reports whether a role is a whole-input role, an aggregate, or another stateful step.
 func (p *Pipeline) HasState(role string) bool { return p.plan.Kind(p.plan.StateOwner(role)).HasState() }
 
-// Copied reports whether the state of a role has a copy if a second node serves it.
+// IsReplicated reports whether the state of a role is replicated when a second node serves the role.
 func (p *Pipeline) Copied(role string) bool { return p.plan.IsReplicated(role) }
 
-// Portable reports whether a node on another machine can continue the work of a role.
+// Portable reports whether a node on another machine can take over the work of a role.
 func (p *Pipeline) Portable(role string) bool {
 	if r := p.File.Roles[role]; r.Tap != nil {
-		return r.Shared || recoveryOf(r.Tap) == retries
+		return r.Shared || recoveryModeOf(r.Tap) == recoverByRetry
 	}
 	return !p.HasState(role) || p.Copied(role)
 }
 
-// watchShards has the run watch what each shard of a role takes.
-func (s seat) watchShards(open host.Open) host.Open {
-	return func(st keyed.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
+// observeShards wraps the function that opens a role's shards, so that the Run records the input of each shard.
+func (ri roleInstance) observeShards(open shardhost.Open) shardhost.Open {
+	return func(st keyed.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
 		tap, sink, err := open(st, shard)
 		if err != nil {
 			return nil, nil, err
 		}
-		s.run.mu.Lock()
-		defer s.run.mu.Unlock()
-		s.life.owned[s.role] = true
-		input := &wholeInput{Sink: sink, seat: s, stored: true}
-		if s.run.p.plan.Kind(s.role) != plan.KindOperator {
+		ri.run.mu.Lock()
+		defer ri.run.mu.Unlock()
+		ri.node.ownedShard[ri.role] = true
+		input := &observedInput{Sink: sink, roleInstance: ri, sharded: true}
+		if ri.run.pipeline.plan.Kind(ri.role) != plan.KindOperator {
 			return tap, input, nil
 		}
 		return tap, struct {
@@ -52,118 +53,125 @@ func (s seat) watchShards(open host.Open) host.Open {
 	}
 }
 
-// passer stands in for a step with state where the input lacks the fields that it reads.
-type passer struct{}
+// passThroughStep is a stub for a stateful step, which emits its input unchanged. It is used when the input does not
+// have the fields that the real step reads.
+type passThroughStep struct{}
 
-func openPasser(st keyed.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
-	return operator.New(st, passer{}, operator.Config{Role: shard.Role, Kept: shard.Kept, HasEdge: func(string) bool { return false }})
+func openPassThroughShard(st keyed.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
+	return operator.New(st, passThroughStep{}, operator.Config{Role: shard.Role, Kept: shard.Kept, HasEdge: func(string) bool { return false }})
 }
 
-func (passer) Apply(_ context.Context, tx *operator.Tx, records []stream.Record) error {
+func (passThroughStep) Apply(_ context.Context, tx *operator.Tx, records []stream.Record) error {
 	for i := range records {
 		tx.Emit(stream.Out{Body: records[i].Body})
 	}
 	return nil
 }
 
-func (passer) Advance(context.Context, *operator.Tx) (bool, error) { return false, nil }
+func (passThroughStep) Advance(context.Context, *operator.Tx) (bool, error) { return false, nil }
 
-// runs reports whether a node with that ID is up. A node keeps its ID exactly if it keeps its data directory.
-func (r *Run) runs(id topology.NodeID) bool {
-	return slices.ContainsFunc(r.lives, func(l *life) bool { return l.id == id && !l.ended })
+// isRunning reports whether a node with that ID is up. A node keeps its ID across a restart if and only if it keeps its
+// data directory.
+func (r *Run) isRunning(id topology.NodeID) bool {
+	return slices.ContainsFunc(r.incarnations, func(inc *incarnation) bool { return inc.id == id && !inc.stopped })
 }
 
-// stateLost is about a role whose only copy of some state has gone with its node.
-func (r *Run) stateLost(role string) (c *cause) {
-	for _, l := range r.lives {
-		if r.runs(l.id) || c != nil && c.Loses {
+// stateLossCause allows differences downstream of a role if the only replica of some of its state was lost with a node.
+// It returns nil if no state was lost.
+func (r *Run) stateLossCause(role string) (c *differenceCause) {
+	for _, inc := range r.incarnations {
+		if r.isRunning(inc.id) || c != nil && c.Loses {
 			continue
 		}
-		orphaned := slices.ContainsFunc(r.end.Shards, func(sh consensus.Shard) bool {
-			return sh.Role == role && sh.Owner.Node == l.id && sh.Owner.Store != 0 && !r.runs(sh.Backup.Node)
+		orphaned := slices.ContainsFunc(r.endState.Shards, func(sh consensus.Shard) bool {
+			return sh.Role == role && sh.Owner.Node == inc.id && sh.Owner.Store != 0 && !r.isRunning(sh.Backup.Node)
 		})
-		forgotten := l.owned[role] && r.end.Anew
-		held, spooled := l.held[role]
-		if !orphaned && !forgotten && !spooled {
+		clusterReset := inc.ownedShard[role] && r.endState.Anew
+		held, spooled := inc.heldInput[role]
+		if !orphaned && !clusterReset && !spooled {
 			continue
 		}
-		rows := r.downstream(role)
-		c = r.lostWith(l, role)
+		isDownstream := r.downstreamOfRole(role)
+		c = r.describeStateLoss(inc, role)
 		c.allows = func(d *difference) bool {
-			// A shard that the log knows never starts again empty. So its run stops, and no row is wrong.
-			return d.input == 0 && rows(d) && (spooled || forgotten || d.Lost > 0 && r.end.Stuck != "")
+			// A shard that the Raft log knows is never restarted empty. The pipeline stops instead, so rows may be
+			// missing, but none may be wrong.
+			return d.input == 0 && isDownstream(d) && (spooled || clusterReset || d.Lost > 0 && r.endState.Stuck != "")
 		}
-		c.stops = true
+		c.mayBlock = true
 		c.Loses = held || !spooled
-		c.shown = c.Loses
+		c.reported = c.Loses
 	}
 	return c
 }
 
-// stateOutdated is about a pipeline that has failed because a recovery has made an old copy of its state the current one.
-func (r *Run) stateOutdated() *cause {
+// outdatedStateCause applies if the pipeline has failed because a cluster recovery has made an outdated replica of some
+// state the current one. Otherwise it returns nil.
+func (r *Run) outdatedStateCause() *differenceCause {
 	finding := Finding{Text: "a recovery has lost the last move of a role's state", Remedy: "recover on the node with the newest log", Loses: true}
-	// The old owner has dropped its copy if the move that the log has lost was complete.
-	outdated := strings.Contains(r.end.Stuck, "outdated copy of its state") || strings.Contains(r.end.Stuck, "the last copy of its state is lost")
+	// If the shard move that the log has lost was complete, the previous owner has deleted its replica.
+	outdated := strings.Contains(r.endState.Stuck, "outdated copy of its state") || strings.Contains(r.endState.Stuck, "the last copy of its state is lost")
 	switch {
-	case r.end.Rewound && outdated:
-	case r.end.Split && outdated:
+	case r.endState.Rewound && outdated:
+	case r.endState.Split && outdated:
 		finding.Text = "after a recovery, the old log and the new one have both moved a role's state"
 		finding.Remedy = "start the lost voters only where they reach the recovered node"
 	default:
 		return nil
 	}
 	afterState := func(d *difference) bool {
-		return slices.ContainsFunc(r.p.plan.Roles(), func(role string) bool { return r.p.HasState(role) && r.downstream(role)(d) })
+		return slices.ContainsFunc(r.pipeline.plan.Roles(), func(role string) bool { return r.pipeline.HasState(role) && r.downstreamOfRole(role)(d) })
 	}
-	return &cause{
-		Finding: finding,
-		allows:  func(d *difference) bool { return afterState(d) || d.Lost > 0 && !r.isAcked(d.root) },
-		shown:   true,
-		stops:   true,
+	return &differenceCause{
+		Finding:  finding,
+		allows:   func(d *difference) bool { return afterState(d) || d.Lost > 0 && !r.isAcked(d.sourceRecord) },
+		reported: true,
+		mayBlock: true,
 	}
 }
 
-// lostWith says why the state of a role has not outlived a node.
-func (r *Run) lostWith(l *life, role string) *cause {
+// describeStateLoss returns a cause that explains why the state of a role did not survive the incarnation inc.
+func (r *Run) describeStateLoss(inc *incarnation, role string) *differenceCause {
 	const inMemory = "loses its state when its node ends without a data directory"
-	orCopy := ", or " + r.p.copyRemedy(r.p.written(role))
-	switch name := r.p.written(role); {
-	case l.durable && r.p.Copied(name) && len(r.cfg.Nodes[name]) > 1:
-		return r.about(role, "has lost the last copy of its state", "replace a lost node before the next one fails", nil)
-	case l.durable:
-		return r.about(role, "has its state only on the disk of "+l.name, "keep its --data-dir on a disk that outlives the machine"+orCopy, nil)
-	case !r.isUp(l.name):
-		return r.about(role, inMemory, "give its node a --data-dir, on a disk that outlives the machine"+orCopy, nil)
+	orCopy := ", or " + r.pipeline.replicationRemedy(r.pipeline.declaredName(role))
+	switch name := r.pipeline.declaredName(role); {
+	case inc.durable && r.pipeline.Copied(name) && len(r.cfg.Nodes[name]) > 1:
+		return r.newRoleCause(role, "has lost the last copy of its state", "replace a lost node before the next one fails", nil)
+	case inc.durable:
+		return r.newRoleCause(role, "has its state only on the disk of "+inc.name, "keep its --data-dir on a disk that outlives the machine"+orCopy, nil)
+	case !r.isNodeUp(inc.name):
+		return r.newRoleCause(role, inMemory, "give its node a --data-dir, on a disk that outlives the machine"+orCopy, nil)
 	}
-	return r.about(role, inMemory, dataDirRemedy, nil)
+	return r.newRoleCause(role, inMemory, dataDirRemedy, nil)
 }
 
-// stateRaces is about a step with state whose result depends on when its lines come.
-func (r *Run) stateRaces(name string) *cause {
-	p := r.p.plan
-	if p.Kind(name) != plan.KindOperator || r.p.castOf(name) != castStep {
+// stateTimingCause allows differences downstream of a stateful step whose result depends on when its lines arrive. It
+// returns nil for other roles.
+func (r *Run) stateTimingCause(name string) *differenceCause {
+	p := r.pipeline.plan
+	if p.Kind(name) != plan.KindOperator || r.pipeline.implOf(name) != implRealStep {
 		return nil
 	}
 	upstream := p.Upstream(name)
-	inputs := slices.DeleteFunc(slices.Clone(r.inputs), func(in *input) bool { return !upstream[in.role] })
+	inputs := slices.DeleteFunc(slices.Clone(r.inputs), func(in *inputPartition) bool { return !upstream[in.role] })
 	partitions := len(inputs) + p.ExtraPartitions(name)
-	rows := r.downstream(name)
+	isDownstream := r.downstreamOfRole(name)
 	switch traits := p.StepTraits(name); {
 	case traits.DropsRepeats && partitions > 1:
 		const remedy = "give lines with one key to one partition, or choose one with min_by in an aggregate"
-		return r.about(name, "passes whichever line of a key comes first from its partitions", remedy, func(d *difference) bool {
-			// Unless keys expire, each one passes exactly once.
+		return r.newRoleCause(name, "passes whichever line of a key comes first from its partitions", remedy, func(d *difference) bool {
+			// Unless keys expire, each key passes exactly once, so the number of lines directly downstream must not
+			// change.
 			counted := !traits.Forgets && slices.ContainsFunc(p.OutEdges(name), func(e plan.OutEdge) bool { return e.To == d.role })
-			return rows(d) && (!counted || d.dead || len(d.got.lines) == d.wanted)
+			return isDownstream(d) && (!counted || d.dead || len(d.got.lines) == d.wantLines)
 		})
 	case traits.Window == nil && partitions > 1:
-		return r.about(name, "takes the lines of its partitions as they come", "give lines with one key to one partition", rows)
+		return r.newRoleCause(name, "takes the lines of its partitions as they come", "give lines with one key to one partition", isDownstream)
 	case traits.Window == nil:
 	case traits.Window.Idle > 0:
-		return r.about(name, "takes a partition that a fault delays for idle", "raise idle", rows)
-	case slices.ContainsFunc(inputs, func(in *input) bool { return in.recovery != resumes && in.opens > 1 }):
-		return r.about(name, "begins a new watermark when a tap that cannot resume starts again", "use a tap that resumes, such as file or kafka", rows)
+		return r.newRoleCause(name, "takes a partition that a fault delays for idle", "raise idle", isDownstream)
+	case slices.ContainsFunc(inputs, func(in *inputPartition) bool { return in.recovery != recoverByResume && in.openCount > 1 }):
+		return r.newRoleCause(name, "begins a new watermark when a tap that cannot resume starts again", "use a tap that resumes, such as file or kafka", isDownstream)
 	}
 	return nil
 }

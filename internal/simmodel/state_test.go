@@ -10,20 +10,21 @@ import (
 	"weir/stream"
 )
 
-// A node finds the abilities of a sink by its methods, so one that state.StepSink lacks would silently not be simulated.
+// A node discovers the capabilities of a sink from its methods. The simulation wraps the sink of a stateful step in
+// state.StepSink, so a method that this interface lacks would silently not be simulated.
 func TestStepSinkHasAllMethods(t *testing.T) {
 	st := keyed.OpenInMemory()
 	defer st.Close()
-	_, sink, err := openPasser(st, shardhost.Shard{Role: "work", Kept: func() bool { return true }})
+	_, sink, err := openPassThroughShard(st, shardhost.Shard{Role: "work", Kept: func() bool { return true }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer sink.Close()
-	watched := reflect.TypeFor[interface {
+	wrapper := reflect.TypeFor[interface {
 		stream.Sink
 		state.StepSink
 	}]()
-	if real := reflect.TypeOf(sink); !real.Implements(watched) || real.NumMethod() != watched.NumMethod() {
-		t.Errorf("%v has other methods than %v", real, watched)
+	if real := reflect.TypeOf(sink); !real.Implements(wrapper) || real.NumMethod() != wrapper.NumMethod() {
+		t.Errorf("%v has other methods than %v", real, wrapper)
 	}
 }

@@ -16,59 +16,62 @@ import (
 	"weir/stream"
 )
 
-// readEvery is the time between two bursts of a tap. They come half of it before each whole second, so a fault then meets their records.
-const readEvery = 200 * time.Millisecond
+// burstInterval is the time between two bursts of reads by a tap. One burst comes half an interval before each full
+// second, so that a fault at a full second hits records in flight.
+const burstInterval = 200 * time.Millisecond
 
-// A recovery says what becomes of the unacked records of a tap whose node dies.
-type recovery int
+// A recoveryMode says what happens to a tap's unacked records when its node dies.
+type recoveryMode int
 
 const (
-	resumes recovery = iota // The tap reads them again.
-	retries                 // A client sends them again, to any node of the role.
-	forgets                 // They are lost.
+	recoverByResume recoveryMode = iota // the tap reads them again from its checkpoint
+	recoverByRetry                      // a client sends them again, to any node of the role
+	noRecovery                          // the records are lost
 )
 
-var tapTexts = [...]string{
-	resumes: "a tap that resumes at its checkpoint",
-	retries: "a tap whose client retries what was not acked",
-	forgets: "a tap that cannot read a line again",
+var tapDescriptions = [...]string{
+	recoverByResume: "a tap that resumes at its checkpoint",
+	recoverByRetry:  "a tap whose client retries what was not acked",
+	noRecovery:      "a tap that cannot read a line again",
 }
 
-func recoveryOf(tap *kinds.Tap) recovery {
+func recoveryModeOf(tap *kinds.Tap) recoveryMode {
 	switch t := kinds.TapTraits(tap); {
 	case t.Resumes:
-		return resumes
+		return recoverByResume
 	case t.Listens, t.Unserved:
-		return retries
+		return recoverByRetry
 	}
-	return forgets
+	return noRecovery
 }
 
-// An input is a partition of a tap: its sample, over and over. The Run's mu guards the fields below the blank line.
-type input struct {
-	number    int // from 1
-	role      string
-	partition string
-	node      string // that alone sees it; "" = all nodes of the role do
-	recovery  recovery
-	sample    []stream.Out
-	numbered  bool
-	gap       time.Duration // between lines
-	burst     int           // lines
-	block     int           // lines of a record
+// An inputPartition is one partition of a modelled tap. Its content is the tap's sample, repeated as often as
+// necessary. Run.mu protects the fields below the blank line.
+type inputPartition struct {
+	number       int // index in Run.inputs, plus 1
+	role         string
+	partition    string
+	node         string // the only node that sees the partition; empty if all nodes of the role do
+	recovery     recoveryMode
+	sample       []stream.Out
+	numbered     bool // blocks have a header with the number of their first line
+	lineInterval time.Duration
+	burstLines   int // lines per burst
+	blockLines   int // lines per record
 
-	acked  []bool // by record
-	next   int    // All records before it were read.
-	opens  uint64
-	client *reader // It gets the records of a client that retries.
+	acked        []bool // by record; its length is the number of records in the partition
+	next         int    // all records before this index have been read
+	openCount    uint64
+	clientTarget *partitionReader // with recoverByRetry: the reader to which the client currently sends
 }
 
-// readersOf returns the node of each input of a role, or "" for an input that all its nodes see.
-func (p *Pipeline) readersOf(role string, l Load) []string {
+// partitionNodes returns one entry for each partition of a tap: the name of the only node that sees it, or "" if all
+// nodes of the role do.
+func (p *Pipeline) partitionNodes(role string, l Load) []string {
 	switch r := p.File.Roles[role]; {
 	case len(p.samples[role]) == 0:
 		return nil
-	case recoveryOf(r.Tap) == retries:
+	case recoveryModeOf(r.Tap) == recoverByRetry:
 		return []string{""}
 	case r.Shared:
 		return make([]string, r.Nodes)
@@ -76,61 +79,65 @@ func (p *Pipeline) readersOf(role string, l Load) []string {
 	return l.Nodes[role]
 }
 
-// inputs divides a load among the taps.
-func (p *Pipeline) inputs(l Load) (all []*input) {
-	for _, role := range p.roles() {
-		for i, node := range p.readersOf(role, l) {
-			all = append(all, &input{
+// createInputs creates the partitions of all taps, and divides the load evenly among them.
+func (p *Pipeline) createInputs(l Load) (all []*inputPartition) {
+	for _, role := range p.declaredRoles() {
+		for i, node := range p.partitionNodes(role, l) {
+			all = append(all, &inputPartition{
 				number: len(all) + 1, role: role, partition: fmt.Sprintf("%s/%d", role, i+1), node: node,
-				recovery: recoveryOf(p.File.Roles[role].Tap), sample: p.samples[role], numbered: p.File.Numbers(role), block: 1,
+				recovery: recoveryModeOf(p.File.Roles[role].Tap), sample: p.samples[role], numbered: p.File.Numbers(role), blockLines: 1,
 			})
 		}
 	}
 	for _, in := range all {
-		in.gap = time.Second * time.Duration(len(all)) / time.Duration(l.Rate)
-		in.burst = max(int(readEvery/in.gap), 1)
+		in.lineInterval = time.Second * time.Duration(len(all)) / time.Duration(l.Rate)
+		in.burstLines = max(int(burstInterval/in.lineInterval), 1)
 		if p.File.Roles[in.role].Records == "block" {
 			longest := slices.MaxFunc(in.sample, func(a, b stream.Out) int { return len(a.Body) - len(b.Body) })
-			room := cmp.Or(p.File.Pipeline.RecordMax, stream.RecordBytesMax) / 2 // A program may print more than it reads.
-			in.block = max(min(in.burst, room/(len(longest.Body)+1)), 1)
+			maxBytes := cmp.Or(p.File.Pipeline.RecordMax, stream.RecordBytesMax) / 2 // A program may emit more than it reads.
+			in.blockLines = max(min(in.burstLines, maxBytes/(len(longest.Body)+1)), 1)
 		}
-		in.acked = make([]bool, max(int(l.Length/in.gap)/in.block, 1))
+		in.acked = make([]bool, max(int(l.Length/in.lineInterval)/in.blockLines, 1))
 	}
 	return all
 }
 
-// firstLine returns the number that the history has for the first line of a record.
-func (in *input) firstLine(record int) uint64 {
-	return uint64(in.number-1)<<check.RecordBits | uint64(record*in.block)
+// firstLine returns the number by which the history identifies the first line of a record.
+func (in *inputPartition) firstLine(record int) uint64 {
+	return uint64(in.number-1)<<check.RecordBits | uint64(record*in.blockLines)
 }
 
-// record returns the nth record.
-func (in *input) record(n int) stream.Out {
-	if in.block == 1 {
+// record returns the content of the nth record.
+func (in *inputPartition) record(n int) stream.Out {
+	if in.blockLines == 1 {
 		return in.sample[n%len(in.sample)]
 	}
 	var out stream.Out
-	for i := range in.block {
-		out.Body = append(append(out.Body, in.sample[(n*in.block+i)%len(in.sample)].Body...), '\n')
+	for i := range in.blockLines {
+		out.Body = append(append(out.Body, in.sample[(n*in.blockLines+i)%len(in.sample)].Body...), '\n')
 	}
 	out.Body = out.Body[:len(out.Body)-1]
 	if in.numbered {
-		out.Header = map[string]string{stream.HeaderAt: strconv.Itoa(n*in.block + 1)}
+		out.Header = map[string]string{stream.HeaderAt: strconv.Itoa(n*in.blockLines + 1)}
 	}
 	return out
 }
 
-// tap is a modelled tap on one node.
-type tap struct{ seat }
+// modelTap replaces a pipeline's tap on one simulated node. It emits the sample input at a fixed rate. After the death
+// of a node it behaves like the real connector, as described by its recoveryMode.
+type modelTap struct{ roleInstance }
 
-func (t *tap) Shared() bool { return t.run.p.File.Roles[t.role].Shared }
+func (t *modelTap) Shared() bool { return t.run.pipeline.File.Roles[t.role].Shared }
 
-func (t *tap) Replayable() bool { return recoveryOf(t.run.p.File.Roles[t.role].Tap) == resumes }
+func (t *modelTap) Replayable() bool {
+	return recoveryModeOf(t.run.pipeline.File.Roles[t.role].Tap) == recoverByResume
+}
 
-// Partitions names the inputs that the node sees, or else an empty one. The undisturbed run has each tap on one node.
-func (t *tap) Partitions(context.Context) (names []string, err error) {
+// Partitions lists the partitions that the node sees, or a single empty one if there are none. In the reference run,
+// which has no faults and only one node, that node sees all partitions.
+func (t *modelTap) Partitions(context.Context) (names []string, err error) {
 	for _, in := range t.run.inputs {
-		if in.role == t.role && (in.node == "" || in.node == t.life.name || t.run.cfg.Reference == nil) {
+		if in.role == t.role && (in.node == "" || in.node == t.node.name || t.run.cfg.Reference == nil) {
 			names = append(names, in.partition)
 		}
 	}
@@ -140,53 +147,53 @@ func (t *tap) Partitions(context.Context) (names []string, err error) {
 	return names, nil
 }
 
-func (t *tap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
+func (t *modelTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
 	t.run.mu.Lock()
 	defer t.run.mu.Unlock()
-	r := &reader{seat: t.seat, in: new(input)}
-	if i := slices.IndexFunc(t.run.inputs, func(in *input) bool { return in.partition == partition }); i >= 0 {
+	r := &partitionReader{roleInstance: t.roleInstance, in: new(inputPartition)}
+	if i := slices.IndexFunc(t.run.inputs, func(in *inputPartition) bool { return in.partition == partition }); i >= 0 {
 		r.in = t.run.inputs[i]
 	}
 	switch {
-	case r.in.recovery == forgets:
+	case r.in.recovery == noRecovery:
 		r.next = r.in.next
-	case r.in.recovery == resumes && len(at) > 0:
+	case r.in.recovery == recoverByResume && len(at) > 0:
 		r.next = int(binary.BigEndian.Uint64(at))
 	}
-	r.in.opens++
-	r.opens = r.in.opens
-	t.life.readers[partition] = r
+	r.in.openCount++
+	r.openNumber = r.in.openCount
+	t.node.readers[partition] = r
 	return r, nil
 }
 
-// Again opens an input at its start. It is never replaced.
-func (t *tap) Again(ctx context.Context, partition string, _ stream.Position) (stream.Reader, error) {
+// Again opens a partition at its start. The input of a modelled tap is never replaced, so the position is not checked.
+func (t *modelTap) Again(ctx context.Context, partition string, _ stream.Position) (stream.Reader, error) {
 	return t.Open(ctx, partition, nil)
 }
 
-// reader reads an input. The Run's mu guards the fields below the blank line.
-type reader struct {
-	seat
-	in    *input
-	opens uint64
+// partitionReader reads one inputPartition. Run.mu protects the fields below the blank line.
+type partitionReader struct {
+	roleInstance
+	in         *inputPartition
+	openNumber uint64 // how often the partition had been opened, including for this reader
 
-	next   int
-	given  []int // the records that it has read, in order
-	closed bool
+	next    int   // index of the next record
+	emitted []int // the indexes of the records returned so far, in order
+	closed  bool
 }
 
-func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	for {
 		if err := r.pace.Wait(ctx); err != nil {
 			return stream.Out{}, nil, err
 		}
-		n, pause, err := r.take()
-		if err == nil && pause == 0 {
-			r.noteLines(check.EventRead, n)
+		n, delay, err := r.nextRecord()
+		if err == nil && delay == 0 {
+			r.addLineEvents(check.EventRead, n)
 			return r.in.record(n), binary.BigEndian.AppendUint64(nil, uint64(n+1)), nil
 		}
 		if err == nil {
-			err = wait.Sleep(ctx, pause)
+			err = wait.Sleep(ctx, delay)
 		}
 		if err != nil {
 			return stream.Out{}, nil, err
@@ -194,70 +201,71 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 	}
 }
 
-// take returns the next record, or how long to wait before asking again, or io.EOF.
-func (r *reader) take() (record int, pause time.Duration, err error) {
+// nextRecord returns the index of the next record, or else how long to wait before trying again, or io.EOF.
+func (r *partitionReader) nextRecord() (record int, delay time.Duration, err error) {
 	r.run.mu.Lock()
 	defer r.run.mu.Unlock()
 	in := r.in
-	if in.recovery == retries {
+	if in.recovery == recoverByRetry {
 		for r.next < len(in.acked) && in.acked[r.next] {
 			r.next++
 		}
 	}
 	switch {
-	case r.life.ended:
-		return 0, readEvery, nil
+	case r.node.stopped:
+		return 0, burstInterval, nil
 	case r.next >= len(in.acked):
 		return 0, 0, io.EOF
-	case in.recovery == retries && !r.hasClientLocked():
-		return 0, readEvery, nil
+	case in.recovery == recoverByRetry && !r.isClientTargetLocked():
+		return 0, burstInterval, nil
 	}
-	due := (time.Duration(r.next*in.block) * in.gap).Round(time.Millisecond).Truncate(readEvery) + readEvery/2
-	if pause = due - time.Since(r.run.began); pause > 0 {
-		return 0, pause, nil
+	due := (time.Duration(r.next*in.blockLines) * in.lineInterval).Round(time.Millisecond).Truncate(burstInterval) + burstInterval/2
+	if delay = due - time.Since(r.run.startedAt); delay > 0 {
+		return 0, delay, nil
 	}
-	r.given = append(r.given, r.next)
+	r.emitted = append(r.emitted, r.next)
 	r.next++
 	in.next = max(in.next, r.next)
 	return r.next - 1, 0, nil
 }
 
-// hasClientLocked reports whether the client sends to this reader. It prefers the nodes that the scenario has given the role, and
-// stays with one until that ends.
-func (r *reader) hasClientLocked() bool {
-	if c := r.in.client; c != nil && !c.closed && !c.life.ended {
+// isClientTargetLocked reports whether the simulated client sends its records to this reader. The client prefers the
+// nodes that the scenario has assigned to the role, and stays with one reader until it closes or its node stops. The
+// caller must hold Run.mu.
+func (r *partitionReader) isClientTargetLocked() bool {
+	if c := r.in.clientTarget; c != nil && !c.closed && !c.node.stopped {
 		return c == r
 	}
-	preferred := func(l *life) bool { return !l.ended && slices.Contains(r.run.cfg.Nodes[r.role], l.name) }
-	if preferred(r.life) || !slices.ContainsFunc(r.run.lives, preferred) {
-		r.in.client = r
+	preferred := func(inc *incarnation) bool { return !inc.stopped && slices.Contains(r.run.cfg.Nodes[r.role], inc.name) }
+	if preferred(r.node) || !slices.ContainsFunc(r.run.incarnations, preferred) {
+		r.in.clientTarget = r
 	}
-	return r.in.client == r
+	return r.in.clientTarget == r
 }
 
-func (r *reader) Done(at stream.Position, _ error) {
+func (r *partitionReader) Done(at stream.Position, _ error) {
 	n := int(binary.BigEndian.Uint64(at)) - 1
 	r.run.mu.Lock()
 	defer r.run.mu.Unlock()
-	if r.life.ended {
+	if r.node.stopped {
 		return
 	}
-	r.noteLines(check.EventAcked, n)
+	r.addLineEvents(check.EventAcked, n)
 	if !r.in.acked[n] {
 		r.in.acked[n] = true
-		r.run.acked += uint64(r.in.block)
-		r.run.progress = time.Now()
+		r.run.ackedLines += uint64(r.in.blockLines)
+		r.run.lastProgressAt = time.Now()
 	}
 }
 
-// noteLines adds an event for each line of a record to the history.
-func (r *reader) noteLines(kind check.EventKind, record int) {
-	for i := range uint64(r.in.block) {
-		r.run.cfg.History.Add(check.Event{Kind: kind, Node: r.life.id, Record: r.in.firstLine(record) + i, N: r.opens, Text: r.in.partition})
+// addLineEvents adds an event for each line of a record to the history.
+func (r *partitionReader) addLineEvents(kind check.EventKind, record int) {
+	for i := range uint64(r.in.blockLines) {
+		r.run.cfg.History.Add(check.Event{Kind: kind, Node: r.node.id, Record: r.in.firstLine(record) + i, N: r.openNumber, Text: r.in.partition})
 	}
 }
 
-func (r *reader) Close() error {
+func (r *partitionReader) Close() error {
 	r.run.mu.Lock()
 	defer r.run.mu.Unlock()
 	r.closed = true

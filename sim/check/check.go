@@ -1,6 +1,11 @@
-// Package check, which programs that use weir do not need, keeps the history of a simulated run and finds in it the promises that were
-// broken. It runs no nodes. History may be used concurrently; all else is pure. Violation.Rule, which reports show, is the code of a
-// Property.
+// Package check records the history of a simulated run and finds violations of weir's guarantees in it.
+//
+// The simulator's nodes, workload and fault injector append events to a History. After the run, Verify passes the
+// events to a set of checkers, each of which covers a few properties. A property has a code such as "I1", which
+// reports show as Violation.Rule; see Property.
+//
+// The package runs no nodes. A History is safe for concurrent use, and everything else is pure. Programs that use weir
+// do not need this package.
 package check
 
 import (
@@ -12,32 +17,55 @@ import (
 	"weir/topology"
 )
 
-// Expect says what a run promised. A zero field switches its check off.
+// Expect describes the pipeline and the limits against which a run is checked. A zero field disables the checks that
+// depend on it.
 type Expect struct {
-	Outcomes map[string]Outcome                                 // by tap: what must happen to its records
-	Fate     func(role string, record uint64, path string) Fate // of a record at a role
-	Capacity map[string]int                                     // by role: how many records a node works on at once
-	Tagged   map[string]int                                     // by role: only its first so many nodes work for it; 0 = all
-	Live     map[string]bool                                    // by tap: it cannot read a record again
-	Whole    map[string]bool                                    // by role: it needs its whole input
-	Merges   map[string]bool                                    // by role: it is a merge
-	Keys     uint64                                             // how many keys the records have, if they keep their order
-	Ordered  map[string]map[uint64]int                          // by role that keeps order, and leaf: its place among those of a record
-	Late     map[string]bool                                    // by role: a lossy edge leads there, so records come late
-	Lossy    []topology.Edge                                    // the lossy edges from a tap to a sink
-	Once     bool                                               // a sink's file has a record once
-	Ledgers  bool                                               // taps know what earlier runs have read
-	Fails    float64                                            // share of attempts that the workload lets fail
-	Attempts uint64                                             // the most of a record
-	Memory   uint64                                             // the most bytes of records in a node's memory
-	Settle   time.Duration                                      // after the last fault and read all is acked within this time
-	Flows    []Flow                                             // the least throughput at certain times
-	Nodes    map[string][]string                                // by role: the names of its nodes; nil = they are named after it
+	// Outcomes says, by tap, where each of its records must end up.
+	Outcomes map[string]Outcome
+	// Fate returns the planned behavior of a record at a role. path lists the roles that the record has passed.
+	Fate func(role string, record uint64, path string) Fate
+	// Capacity is, by role, the number of records that one node processes concurrently.
+	Capacity map[string]int
+	// Tagged is, by role, the number of its first nodes that have the tag that the role needs. 0 means all nodes.
+	Tagged map[string]int
+	// Live marks the taps that cannot read a record a second time.
+	Live map[string]bool
+	// Whole marks the whole-input roles (mode: whole).
+	Whole map[string]bool
+	// Merges marks the roles that are merges.
+	Merges map[string]bool
+	// Keys is the number of distinct record keys, if the records of a key must keep their order.
+	Keys uint64
+	// Ordered has an entry for each role that restores the tap's order. The entry maps a leaf (see Outcome.Leaf) to
+	// its rank among the outputs of one source record.
+	Ordered map[string]map[uint64]int
+	// Late marks the roles downstream of a lossy edge, where records may arrive late.
+	Late map[string]bool
+	// Lossy lists the lossy edges that lead directly from a tap to a sink.
+	Lossy []topology.Edge
+	// Once demands that a sink's file holds a record only once for each generation that read it.
+	Once bool
+	// Ledgers is set if taps keep a read history, so that a run must not read what an earlier run has read.
+	Ledgers bool
+	// Fails is the fraction of attempts that the workload fails on purpose.
+	Fails float64
+	// Attempts is the maximum number of attempts for a record.
+	Attempts uint64
+	// Memory is the maximum number of bytes of records in a node's memory.
+	Memory uint64
+	// Settle is the time after the last fault and the last read within which all records must be acked.
+	Settle time.Duration
+	// Flows demands a minimum throughput in certain periods.
+	Flows []Flow
+	// Nodes lists, by role, the names of its nodes. If it is nil, nodes are named after their role, as in work-1.
+	Nodes map[string][]string
 
-	Ephemeral []string // These are the names of the nodes that must never vote.
+	// Ephemeral lists the names of the nodes that must never vote.
+	Ephemeral []string
 }
 
-// fateOf returns the fate of the record of a dead letter; false if the graph has no such path.
+// fateOf returns the planned fate of the record in a dead-letter event. It returns false if the graph has no path that
+// leads to such a dead letter.
 func (x *Expect) fateOf(e *Event) (Fate, bool) {
 	for _, o := range x.Outcomes {
 		if found := o.Find(e.Leaf); found != nil && x.Fate != nil {
@@ -47,212 +75,165 @@ func (x *Expect) fateOf(e *Event) (Fate, bool) {
 	return Fate{}, false
 }
 
-// Violation is a promise that was not kept.
+// Violation describes one case in which a run broke a property.
 type Violation struct {
-	Rule string // as in Property
+	Rule string // the code of the property, as in Property.Rule
 	At   time.Duration
 	Text string  // what happened, in a sentence
-	Part []Event // the events that show it
+	Part []Event // the events that serve as evidence
 
-	subject subject
+	filter eventFilter
 }
 
-// subject says which events show a violation: those since a time that concern any of these. Zero values
-// match nothing.
-type subject struct {
-	from   time.Duration
+// eventFilter selects the events that serve as evidence for a violation: those at or after since that concern the
+// record, one of the link incarnations, or one of the nodes. A zero field selects nothing, except for kinds.
+type eventFilter struct {
+	since  time.Duration
 	record *uint64
-	lives  []LifeID
+	links  []LifeID
 	nodes  []topology.NodeID
-	kinds  []EventKind // of the events of nodes and lives; nil = all events of lives
+	// kinds restricts the events selected by links and nodes. If it is nil, all events of the links are selected.
+	kinds []EventKind
 }
 
 const (
-	// violationsMax is how many violations of one rule are kept. One is enough to find the cause.
-	violationsMax = 10
-	// partMax is how many events are shown of a violation: a screen.
-	partMax = 40
+	// maxViolationsPerRule is the number of violations of one property that are kept. One is enough to find the cause.
+	maxViolationsPerRule = 10
+	// maxEvidenceEvents is the number of events shown with a violation: about one screen.
+	maxEvidenceEvents = 40
 )
 
-// rule checks a run. It gets all events in order.
-type rule interface{ see(e *Event) }
+// A checker verifies some properties of a run. It observes every event, in order.
+type checker interface{ observe(e *Event) }
 
-// endRule is a rule that also checks the end of a run.
-type endRule interface{ end(at time.Duration) }
+// A finisher is a checker that also verifies the state at the end of the run.
+type finisher interface{ finish(now time.Duration) }
 
-// Check returns the violations in a history.
+// Check returns the violations in a history, ordered by time.
 func Check(h *History, x Expect) []Violation {
 	found, _ := Verify(h, x)
 	return found
 }
 
-// Verify is Check, and also returns how often each property was checked.
+// Verify is like Check, but also reports how often each property was checked.
 func Verify(h *History, x Expect) ([]Violation, []Property) {
-	c := newCheck(h, x)
-	quiet := newQuiet()
-	return c.verify(
-		quiet,
-		newRecordRules(c, quiet), newAttemptRules(c), newMarkRules(c), newSeenRules(c), newLinkRules(c, quiet), newFenceRules(c),
-		newDeathRules(c), newControlRules(c), newTrafficRules(c, quiet), newPauseRules(c, quiet), newOrderRules(c), newOwnerRules(c),
-		newLossyRules(c, quiet), newReplayRules(c, quiet), newFlowRules(c),
+	run := newCheckedRun(h, x)
+	faults := newFaultTracker()
+	return run.verify(
+		faults,
+		newRecordChecker(run, faults), newAttemptChecker(run), newLowWaterChecker(run), newDedupChecker(run), newLinkChecker(run, faults), newFencingChecker(run),
+		newDetectionChecker(run), newConsensusChecker(run), newTrafficChecker(run, faults), newPauseChecker(run, faults), newOrderChecker(run), newKeyOwnerChecker(run),
+		newLossyEdgeChecker(run, faults), newReplayChecker(run, faults), newThroughputChecker(run),
 	)
 }
 
-// VerifyNodes is Verify for records whose fates are not known in advance. It checks the log and the throughput, and the links if
-// the pipeline has finished. Those of one that waits are rightly blocked.
+// VerifyNodes is like Verify, for runs in which the outcome of each record is not known in advance. It checks fencing,
+// the Raft log and the throughput. It checks the links only if the pipeline has finished, because the links of a
+// waiting pipeline are blocked for good reason. Properties that were never checked are left out of the result.
 func VerifyNodes(h *History, x Expect, finished bool) ([]Violation, []Property) {
-	c := newCheck(h, x)
-	quiet := newQuiet()
-	rules := []rule{quiet, newFenceRules(c), newControlRules(c), newFlowRules(c)}
+	run := newCheckedRun(h, x)
+	faults := newFaultTracker()
+	checkers := []checker{faults, newFencingChecker(run), newConsensusChecker(run), newThroughputChecker(run)}
 	if finished {
-		rules = append(rules, newLinkRules(c, quiet))
+		checkers = append(checkers, newLinkChecker(run, faults))
 	}
-	found, all := c.verify(rules...)
+	found, all := run.verify(checkers...)
 	return found, slices.DeleteFunc(all, func(p Property) bool { return p.Checks == 0 && p.Violations == 0 })
 }
 
-// WithPath returns a violation with the events of the record that it is about.
+// WithPath returns a copy of v whose evidence (Part) consists of the events of the given record.
 func (h *History) WithPath(v Violation, record uint64) Violation {
-	v.subject = aboutRecord(record)
-	v.Part = h.part(&v)
+	v.filter = recordFilter(record)
+	v.Part = h.evidence(&v)
 	return v
 }
 
-func (c *check) verify(rules ...rule) ([]Violation, []Property) {
-	h := c.h
-	var end time.Duration
-	for e := range h.run {
-		for _, r := range rules {
-			r.see(e)
+// verify passes every event to the checkers, lets them check the end of the run, and attaches evidence to the
+// violations that they have reported.
+func (r *checkedRun) verify(checkers ...checker) ([]Violation, []Property) {
+	h := r.history
+	var endAt time.Duration
+	for e := range h.runEvents {
+		for _, c := range checkers {
+			c.observe(e)
 		}
-		if e.Kind != EventKept {
-			end = e.At
-		}
-	}
-	for _, r := range rules {
-		if r, ok := r.(endRule); ok {
-			r.end(end)
+		if e.Kind != EventKept { // scans for dead letters continue after the run
+			endAt = e.At
 		}
 	}
-	slices.SortStableFunc(c.found, func(a, b Violation) int { return cmp.Compare(a.At, b.At) })
-	for i := range c.found {
-		c.found[i].Part = h.part(&c.found[i])
-	}
-	return c.found, c.properties()
-}
-
-// check is the state that all rules share.
-type check struct {
-	h      *History
-	x      Expect
-	found  []Violation
-	count  map[string]int    // by rule: its violations
-	checks map[string]uint64 // by rule: what it has checked, in the unit of its property
-}
-
-func newCheck(h *History, x Expect) *check {
-	return &check{h: h, x: x, count: make(map[string]int), checks: make(map[string]uint64)}
-}
-
-// violated notes a violation, unless the rule has violationsMax already.
-func (c *check) violated(name string, at time.Duration, s subject, format string, args ...any) {
-	c.count[name]++
-	if c.count[name] <= violationsMax {
-		c.found = append(c.found, Violation{Rule: name, At: at, Text: fmt.Sprintf(format, args...), subject: s})
-	}
-}
-
-// quiet knows when the last fault ended and which ones go on.
-type quiet struct {
-	last   time.Duration
-	on     int                      // number of faults that go on
-	up     map[topology.NodeID]bool // started
-	down   map[topology.NodeID]bool // killed, stopped or frozen
-	frozen map[topology.NodeID]bool
-	paused map[string]bool // roles; "" = all taps
-}
-
-func newQuiet() *quiet {
-	return &quiet{
-		down: make(map[topology.NodeID]bool), up: make(map[topology.NodeID]bool), frozen: make(map[topology.NodeID]bool),
-		paused: make(map[string]bool),
-	}
-}
-
-func (q *quiet) see(e *Event) {
-	switch e.Kind {
-	case EventFaultBegin:
-		q.on++
-	case EventFaultEnd:
-		q.on--
-	case EventFrozen:
-		q.down[e.Node], q.frozen[e.Node] = true, true
-	case EventThawed:
-		delete(q.down, e.Node)
-		delete(q.frozen, e.Node)
-	case EventKilled, EventStopped:
-		q.down[e.Node] = true
-		delete(q.frozen, e.Node)
-	case EventStarted:
-		q.up[e.Node] = true
-		delete(q.down, e.Node)
-	case EventPauseAsked:
-		q.paused[e.Text] = true
-	case EventResumed:
-		delete(q.paused, e.Text)
-	case EventPaused:
-	default:
-		return
-	}
-	q.last = e.At
-}
-
-// disturbed reports whether a fault goes on.
-func (q *quiet) disturbed() bool { return q.on > 0 || len(q.frozen) > 0 || len(q.paused) > 0 }
-
-// lasts reports whether there was no fault for d.
-func (q *quiet) lasts(d, now time.Duration) bool { return !q.disturbed() && now-q.last >= d }
-
-// serves reports whether a living node works for the role. If the role is tagged, only its first nodes count.
-func (q *quiet) serves(role string, x *Expect) bool {
-	tagged := x.Tagged[role]
-	for id := range q.up {
-		if n := x.number(role, id); !q.down[id] && n > 0 && (tagged == 0 || n <= tagged) {
-			return true
+	for _, c := range checkers {
+		if f, ok := c.(finisher); ok {
+			f.finish(endAt)
 		}
 	}
-	return false
+	slices.SortStableFunc(r.violations, func(a, b Violation) int { return cmp.Compare(a.At, b.At) })
+	for i := range r.violations {
+		r.violations[i].Part = h.evidence(&r.violations[i])
+	}
+	return r.violations, r.properties()
 }
 
-// part returns the last events that show a violation, partMax at most.
-func (h *History) part(v *Violation) (part []Event) {
+// checkedRun is the state that all checkers of one run share: their input and their findings.
+type checkedRun struct {
+	history         *History
+	expect          Expect
+	violations      []Violation
+	violationCounts map[string]int    // by property code, including violations that were not kept
+	checkCounts     map[string]uint64 // by property code, in the unit of that property
+}
+
+func newCheckedRun(h *History, x Expect) *checkedRun {
+	return &checkedRun{history: h, expect: x, violationCounts: make(map[string]int), checkCounts: make(map[string]uint64)}
+}
+
+// report records a violation of the property with the code rule. Beyond maxViolationsPerRule it only counts it.
+func (r *checkedRun) report(rule string, at time.Duration, filter eventFilter, format string, args ...any) {
+	r.violationCounts[rule]++
+	if r.violationCounts[rule] <= maxViolationsPerRule {
+		r.violations = append(r.violations, Violation{Rule: rule, At: at, Text: fmt.Sprintf(format, args...), filter: filter})
+	}
+}
+
+// evidence returns the last events up to the violation that match its filter, at most maxEvidenceEvents.
+func (h *History) evidence(v *Violation) (events []Event) {
 	for _, e := range h.All {
 		if e.At > v.At {
 			break
 		}
-		if e.At >= v.subject.from && v.subject.matches(e) {
-			part = append(part, *e)
+		if e.At >= v.filter.since && v.filter.matches(e) {
+			events = append(events, *e)
 		}
 	}
-	return part[max(0, len(part)-partMax):]
+	return events[max(0, len(events)-maxEvidenceEvents):]
 }
 
-func (s *subject) matches(e *Event) bool {
+// matches reports whether the filter selects e, regardless of its time. It depends on the order of the EventKind
+// constants. Operator actions are always selected. Faults are selected if the filter has a start time or names their
+// node.
+func (f *eventFilter) matches(e *Event) bool {
 	switch {
 	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed, e.Kind == EventSalvaged, e.Kind == EventGivenUp:
-		return s.record != nil && e.Record == *s.record
+		return f.record != nil && e.Record == *f.record
 	case e.Kind == EventWithdrawn:
-		return slices.Contains(s.lives, e.Life)
+		return slices.Contains(f.links, e.Life)
 	case e.Kind > EventOver:
 		return true
 	case e.Kind >= EventStarted: // a fault
-		return s.from > 0 || slices.Contains(s.nodes, e.Node)
-	case s.record != nil && e.Record == *s.record && e.Kind >= EventRead && e.Kind <= EventStored:
+		return f.since > 0 || slices.Contains(f.nodes, e.Node)
+	case f.record != nil && e.Record == *f.record && e.Kind >= EventRead && e.Kind <= EventStored:
 		return true
-	case e.Life != 0 && slices.Contains(s.lives, e.Life):
-		return s.kinds == nil || slices.Contains(s.kinds, e.Kind)
+	case e.Life != 0 && slices.Contains(f.links, e.Life):
+		return f.kinds == nil || slices.Contains(f.kinds, e.Kind)
 	}
-	return slices.Contains(s.nodes, e.Node) && slices.Contains(s.kinds, e.Kind)
+	return slices.Contains(f.nodes, e.Node) && slices.Contains(f.kinds, e.Kind)
 }
 
 func (v *Violation) String() string { return fmt.Sprintf("%s at %v: %s", v.Rule, v.At, v.Text) }
+
+// recordFilter selects the events of record n.
+func recordFilter(n uint64) eventFilter { return eventFilter{record: &n} }
+
+// nodeFilter selects the events that have the same node and the same kind as e.
+func nodeFilter(e *Event) eventFilter {
+	return eventFilter{nodes: []topology.NodeID{e.Node}, kinds: []EventKind{e.Kind}}
+}

@@ -10,79 +10,84 @@ import (
 	"weir/topology"
 )
 
-// In these histories records pass source, work and sink.
+// In the test histories, records pass through the roles source, work and sink.
 const (
-	tapNode   = topology.NodeID("source-1")
-	workNode  = topology.NodeID("work-1")
-	sinkNode  = topology.NodeID("sink-1")
-	part      = "source/source-1"
-	wholePath = "source>work>sink"
+	tapNode       = topology.NodeID("source-1")
+	workNode      = topology.NodeID("work-1")
+	sinkNode      = topology.NodeID("sink-1")
+	testPartition = "source/source-1"
+	fullPath      = "source>work>sink"
 )
 
-// script makes a history. Each step is an event, a time to wait, or a list of steps.
-type script struct {
-	h  History
-	at time.Duration
+// historyBuilder builds a history from a script, with a clock of its own.
+type historyBuilder struct {
+	h   History
+	now time.Duration
 }
 
-func (s *script) add(steps ...any) *script {
+// add runs the steps of a script. Each step is an event to append, a duration to wait, or a list of steps.
+func (b *historyBuilder) add(steps ...any) *historyBuilder {
 	for _, step := range steps {
 		switch x := step.(type) {
 		case time.Duration:
-			s.at += x
+			b.now += x
 		case Event:
-			x.At = s.at
-			s.h.Add(x)
+			x.At = b.now
+			b.h.Add(x)
 		case []any:
-			s.add(x...)
+			b.add(x...)
 		}
 	}
-	return s
+	return b
 }
 
-// life returns a life of the link from work to sink.
-func (s *script) life(generation uint64) LifeID {
+// newLink returns the ID of an incarnation of the link from work to sink.
+func (b *historyBuilder) newLink(generation uint64) LifeID {
 	l := topology.Link{Pipeline: "sim", Edge: topology.Edge{From: "work", To: "sink"}, From: workNode, To: sinkNode}
-	return s.h.LifeID(Life{l, 1, generation})
+	return b.h.LifeID(Life{l, 1, generation})
 }
 
-func begins() []any {
+// startupEvents starts the three nodes and opens the test partition, as generation 5 of source 77.
+func startupEvents() []any {
 	var all []any
 	for _, id := range []topology.NodeID{tapNode, workNode, sinkNode} {
 		all = append(all, Event{Kind: EventStarted, Node: id})
 	}
-	return append(all, Event{Kind: EventOpened, Node: tapNode, Text: part, N: 1}, Event{Kind: EventSource, Node: tapNode, Record: 77, N: 5, Text: part}, readAll())
+	return append(all, Event{Kind: EventOpened, Node: tapNode, Text: testPartition, N: 1}, Event{Kind: EventSource, Node: tapNode, Record: 77, N: 5, Text: testPartition}, readAll())
 }
 
-func read(n uint64) Event { return Event{Kind: EventRead, Node: tapNode, Text: part, Record: n, N: 1} }
-func readAll() Event      { return Event{Kind: EventReadAll, Node: tapNode, Record: 9, N: 1} }
+func read(n uint64) Event {
+	return Event{Kind: EventRead, Node: tapNode, Text: testPartition, Record: n, N: 1}
+}
+func readAll() Event { return Event{Kind: EventReadAll, Node: tapNode, Record: 9, N: 1} }
 func acked(n uint64) Event {
-	return Event{Kind: EventAcked, Node: tapNode, Text: part, Record: n, N: 1}
+	return Event{Kind: EventAcked, Node: tapNode, Text: testPartition, Record: n, N: 1}
 }
-func mark(n uint64) Event {
-	return Event{Kind: EventLowWater, Node: tapNode, Text: part, Record: 77, N: 5, M: n}
+func lowWater(n uint64) Event {
+	return Event{Kind: EventLowWater, Node: tapNode, Text: testPartition, Record: 77, N: 5, M: n}
 }
-func sunk(n uint64, path string) Event {
+func written(n uint64, path string) Event {
 	return Event{Kind: EventSunk, Node: sinkNode, Text: "sink", Record: n, Leaf: draw.Hash(path), N: 1}
 }
 
-// through returns the events of records [lo, hi) from their reading to their acks.
-func through(lo, hi uint64) (all []any) {
+// deliverRange returns the events in which records [lo, hi) are read, written and acked.
+func deliverRange(lo, hi uint64) (all []any) {
 	for n := lo; n < hi; n++ {
-		all = append(all, read(n), sunk(n, wholePath), acked(n))
+		all = append(all, read(n), written(n, fullPath), acked(n))
 	}
 	return all
 }
 
-// seen says that the sink remembers so many roots, all below past.
-func seen(roots uint32, past uint64) Event {
-	return Event{Kind: EventSeen, Node: sinkNode, Record: 77, N: 5, M: past, Roots: roots}
+// dedupSize returns the event in which the sink reports the size of its dedup set, and a bound on the records in it.
+func dedupSize(roots uint32, below uint64) Event {
+	return Event{Kind: EventSeen, Node: sinkNode, Record: 77, N: 5, M: below, Roots: roots}
 }
 
 func claimed(claim uint64) Event {
 	return Event{Kind: EventClaimed, Node: workNode, Record: 77, N: claim}
 }
 
+// linkEvent returns an event of link l, on the sender or the receiver as its kind requires.
 func linkEvent(k EventKind, l LifeID, n, m uint64) Event {
 	id := sinkNode
 	if k <= EventFreed {
@@ -91,20 +96,20 @@ func linkEvent(k EventKind, l LifeID, n, m uint64) Event {
 	return Event{Kind: k, Node: id, Life: l, N: n, M: m}
 }
 
-// expected is what these histories must keep.
+// expected returns the expectations against which the test histories are checked.
 func expected() Expect {
 	return Expect{
-		Outcomes: map[string]Outcome{"source": {All: []Outcome{{All: []Outcome{{Path: wholePath, Leaf: draw.Hash(wholePath)}}}}}},
+		Outcomes: map[string]Outcome{"source": {All: []Outcome{{All: []Outcome{{Path: fullPath, Leaf: draw.Hash(fullPath)}}}}}},
 		Capacity: map[string]int{"work": 10, "sink": 10}, Tagged: map[string]int{"tagged": 2}, Attempts: 3, Memory: 1000, Settle: 10 * time.Second,
 		Whole: map[string]bool{"whole": true}, Keys: 400,
 	}
 }
 
-// Each rule must report a broken promise, and nothing else.
-func TestRules(t *testing.T) {
+// Each scripted history must yield the violations planted in it, and no others.
+func TestCheckersReportExactViolations(t *testing.T) {
 	const after = 11 * time.Second
-	s := new(script)
-	one, two := s.life(1), s.life(2)
+	s := new(historyBuilder)
+	one, two := s.newLink(1), s.newLink(2)
 	open := []any{linkEvent(EventLinkAccept, one, 0, 1), linkEvent(EventLinkOpen, one, 0, 1)}
 	flows := []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventTaken, one, 1, 21), linkEvent(EventGranted, one, 1, 21)}
 	fault := []any{Event{Kind: EventFaultBegin}, Event{Kind: EventFaultEnd}}
@@ -120,57 +125,57 @@ func TestRules(t *testing.T) {
 	pause := func(k EventKind, role string) Event { return Event{Kind: k, Text: role} }
 	pauses := func(role string) []any { return []any{pause(EventPauseAsked, role), pause(EventPaused, role)} }
 	source := func(gen, next uint64) Event {
-		return Event{Kind: EventSource, Node: tapNode, Record: 77, N: gen, M: next, Text: part}
+		return Event{Kind: EventSource, Node: tapNode, Record: 77, N: gen, M: next, Text: testPartition}
 	}
 	node := func(k EventKind, id topology.NodeID) Event { return Event{Kind: k, Node: id} }
 	spooled := func(id topology.NodeID, n uint64) []any {
-		return []any{read(n), Event{Kind: EventSunk, Node: id, Text: "whole", Record: n, Leaf: draw.Hash(wholePath), N: 1}, acked(n)}
+		return []any{read(n), Event{Kind: EventSunk, Node: id, Text: "whole", Record: n, Leaf: draw.Hash(fullPath), N: 1}, acked(n)}
 	}
 	for _, test := range []struct {
 		name  string
 		steps []any
-		want  []string // rules, each once
+		want  []string // the property code of each violation, sorted
 	}{
-		{"a record arrives and is acked", []any{read(0), sunk(0, wholePath), acked(0), mark(1), after}, nil},
+		{"a record arrives and is acked", []any{read(0), written(0, fullPath), acked(0), lowWater(1), after}, nil},
 		{"acked before it is durable", []any{read(0), acked(0)}, []string{"I1"}},
 		{"acked and never read", []any{acked(3)}, []string{"I1"}},
-		{"written twice is allowed", []any{read(0), sunk(0, wholePath), sunk(0, wholePath), acked(0)}, nil},
-		{"written by a path that the graph does not have", []any{read(0), sunk(0, "source>sink")}, []string{"I2"}},
-		{"written and never read", []any{sunk(0, wholePath)}, []string{"I2"}},
+		{"written twice is allowed", []any{read(0), written(0, fullPath), written(0, fullPath), acked(0)}, nil},
+		{"written by a path that the graph does not have", []any{read(0), written(0, "source>sink")}, []string{"I2"}},
+		{"written and never read", []any{written(0, fullPath)}, []string{"I2"}},
 		{"a body that nobody sent", []any{Event{Kind: EventBroken, Text: "nonsense"}}, []string{"I2"}},
 		{"a merge has other parts", []any{Event{Kind: EventParts, Node: workNode, Text: "nonsense"}}, []string{"I20"}},
 		{"two nodes of a whole role", []any{spooled("whole-1", 1), spooled("whole-2", 2), spooled("whole-1", 401)}, nil},
 		{"two nodes of a whole role with one key", []any{spooled("whole-1", 1), spooled("whole-2", 401)}, []string{"I18"}},
-		{"a mark over a gap", []any{read(0), read(1), sunk(1, wholePath), acked(1), mark(2), time.Millisecond, sunk(0, wholePath), acked(0)}, []string{"I3"}},
-		{"a mark a moment before its ack", []any{read(0), sunk(0, wholePath), mark(1), acked(0)}, nil},
-		{"an ack from before its tap opened again", []any{through(0, 2), Event{Kind: EventOpened, Node: tapNode, Text: part, Record: 2, N: 2}, acked(1)}, nil},
-		{"a last mark, and the same generation again", []any{read(0), sunk(0, wholePath), acked(0), mark(1), Event{Kind: EventOpened, Node: tapNode, Text: part, N: 2}, source(5, 0)}, nil},
-		{"a mark that falls", []any{read(0), sunk(0, wholePath), acked(0), mark(1), time.Millisecond, mark(0)}, []string{"I3"}},
-		{"a sink remembers what was not acked", []any{through(0, 300), seen(300, 300)}, nil},
-		{"a sink forgets by pages", []any{through(0, 300), mark(250), mark(250), through(300, 301), seen(51+63, 301)}, nil},
-		{"a sink does not forget", []any{through(0, 300), mark(250), mark(250), through(300, 301), seen(51+64, 301)}, []string{"I15"}},
-		{"a sink that got no record since a mark", []any{through(0, 300), mark(250), mark(250), seen(300, 300)}, nil},
-		{"a mark that was not sent yet", []any{through(0, 300), mark(250), through(300, 301), seen(301, 301)}, nil},
-		{"a sink remembers what its tap read again", []any{through(0, 300), mark(250), mark(250), through(300, 301), source(5, 20), seen(301, 301)}, []string{"I15"}},
-		{"a sink remembers what its tap had read before", []any{through(0, 300), mark(20), mark(20), through(300, 301), source(5, 20), through(20, 300), mark(250), mark(250), through(300, 301), seen(281, 301)}, nil},
-		{"a sink remembers an older generation", []any{through(0, 300), mark(250), mark(250), through(300, 301), source(6, 0), seen(301, 301)}, nil},
-		{"a fourth attempt", []any{read(0), Event{Kind: EventHandled, Node: workNode, Text: "work", N: 4}, sunk(0, wholePath), acked(0)}, []string{"I9"}},
-		{"a node without the tag works", []any{read(0), Event{Kind: EventHandled, Node: "tagged-3.2", Text: "tagged", N: 1}, sunk(0, wholePath), acked(0)}, []string{"A25"}},
-		{"a node with the tag works", []any{read(0), Event{Kind: EventHandled, Node: "tagged-2.3", Text: "tagged", N: 1}, sunk(0, wholePath), acked(0)}, nil},
+		{"a mark over a gap", []any{read(0), read(1), written(1, fullPath), acked(1), lowWater(2), time.Millisecond, written(0, fullPath), acked(0)}, []string{"I3"}},
+		{"a mark a moment before its ack", []any{read(0), written(0, fullPath), lowWater(1), acked(0)}, nil},
+		{"an ack from before its tap opened again", []any{deliverRange(0, 2), Event{Kind: EventOpened, Node: tapNode, Text: testPartition, Record: 2, N: 2}, acked(1)}, nil},
+		{"a last mark, and the same generation again", []any{read(0), written(0, fullPath), acked(0), lowWater(1), Event{Kind: EventOpened, Node: tapNode, Text: testPartition, N: 2}, source(5, 0)}, nil},
+		{"a mark that falls", []any{read(0), written(0, fullPath), acked(0), lowWater(1), time.Millisecond, lowWater(0)}, []string{"I3"}},
+		{"a sink remembers what was not acked", []any{deliverRange(0, 300), dedupSize(300, 300)}, nil},
+		{"a sink forgets by pages", []any{deliverRange(0, 300), lowWater(250), lowWater(250), deliverRange(300, 301), dedupSize(51+63, 301)}, nil},
+		{"a sink does not forget", []any{deliverRange(0, 300), lowWater(250), lowWater(250), deliverRange(300, 301), dedupSize(51+64, 301)}, []string{"I15"}},
+		{"a sink that got no record since a mark", []any{deliverRange(0, 300), lowWater(250), lowWater(250), dedupSize(300, 300)}, nil},
+		{"a mark that was not sent yet", []any{deliverRange(0, 300), lowWater(250), deliverRange(300, 301), dedupSize(301, 301)}, nil},
+		{"a sink remembers what its tap read again", []any{deliverRange(0, 300), lowWater(250), lowWater(250), deliverRange(300, 301), source(5, 20), dedupSize(301, 301)}, []string{"I15"}},
+		{"a sink remembers what its tap had read before", []any{deliverRange(0, 300), lowWater(20), lowWater(20), deliverRange(300, 301), source(5, 20), deliverRange(20, 300), lowWater(250), lowWater(250), deliverRange(300, 301), dedupSize(281, 301)}, nil},
+		{"a sink remembers an older generation", []any{deliverRange(0, 300), lowWater(250), lowWater(250), deliverRange(300, 301), source(6, 0), dedupSize(301, 301)}, nil},
+		{"a fourth attempt", []any{read(0), Event{Kind: EventHandled, Node: workNode, Text: "work", N: 4}, written(0, fullPath), acked(0)}, []string{"I9"}},
+		{"a node without the tag works", []any{read(0), Event{Kind: EventHandled, Node: "tagged-3.2", Text: "tagged", N: 1}, written(0, fullPath), acked(0)}, []string{"A25"}},
+		{"a node with the tag works", []any{read(0), Event{Kind: EventHandled, Node: "tagged-2.3", Text: "tagged", N: 1}, written(0, fullPath), acked(0)}, nil},
 		{"never acked", []any{read(0), after}, []string{"I13"}},
 		{"not acked yet", []any{read(0), 5 * time.Second}, nil},
 		{"not acked yet since a fault", []any{read(0), after, node(EventFrozen, workNode), node(EventThawed, workNode), 5 * time.Second}, nil},
 		{"never acked, a frozen node died", []any{read(0), node(EventFrozen, workNode), node(EventKilled, workNode), node(EventStarted, workNode), after}, []string{"I13"}},
 		{"never acked, its tap is dead", []any{read(0), node(EventKilled, tapNode), after}, nil},
 		{"never acked, a role has no node", []any{read(0), node(EventKilled, workNode), after}, nil},
-		{"its tap does not read", []any{Event{Kind: EventOpened, Node: tapNode, Text: part, N: 2}, after}, []string{"I13"}},
-		{"its tap does not read, it is paused", []any{pauses("source"), Event{Kind: EventOpened, Node: tapNode, Text: part, N: 2}, after}, nil},
-		{"its tap does not read, and was resumed", []any{pauses(""), Event{Kind: EventOpened, Node: tapNode, Text: part, N: 2}, pause(EventResumed, ""), after}, []string{"I13"}},
+		{"its tap does not read", []any{Event{Kind: EventOpened, Node: tapNode, Text: testPartition, N: 2}, after}, []string{"I13"}},
+		{"its tap does not read, it is paused", []any{pauses("source"), Event{Kind: EventOpened, Node: tapNode, Text: testPartition, N: 2}, after}, nil},
+		{"its tap does not read, and was resumed", []any{pauses(""), Event{Kind: EventOpened, Node: tapNode, Text: testPartition, N: 2}, pause(EventResumed, ""), after}, []string{"I13"}},
 		{"never acked, a role is paused", []any{read(0), pauses("work"), after}, nil},
 		{"never acked since a pause", []any{read(0), pauses("work"), pause(EventResumed, "work"), after}, []string{"I13"}},
-		{"a paused tap reads one record more", []any{pauses(""), after, read(0), sunk(0, wholePath), acked(0)}, nil},
-		{"a paused tap reads on", []any{pauses("source"), after, read(0), read(1), sunk(0, wholePath), sunk(1, wholePath), acked(0), acked(1)}, []string{"A6"}},
-		{"the taps of a paused pipeline read on", []any{pauses(""), after, read(0), read(1), sunk(0, wholePath), sunk(1, wholePath), acked(0), acked(1)}, []string{"A6"}},
+		{"a paused tap reads one record more", []any{pauses(""), after, read(0), written(0, fullPath), acked(0)}, nil},
+		{"a paused tap reads on", []any{pauses("source"), after, read(0), read(1), written(0, fullPath), written(1, fullPath), acked(0), acked(1)}, []string{"A6"}},
+		{"the taps of a paused pipeline read on", []any{pauses(""), after, read(0), read(1), written(0, fullPath), written(1, fullPath), acked(0), acked(1)}, []string{"A6"}},
 		{"a paused role takes records", []any{open, linkEvent(EventSent, one, 0, 1), pauses("sink"), after, linkEvent(EventTaken, one, 1, 21), linkEvent(EventGranted, one, 1, 21)}, []string{"A6"}},
 		{"a role takes records just after the pause", []any{open, linkEvent(EventSent, one, 0, 1), pauses("sink"), time.Millisecond, linkEvent(EventTaken, one, 1, 21), linkEvent(EventGranted, one, 1, 21)}, nil},
 		{"a role takes records after the request to pause", []any{open, linkEvent(EventSent, one, 0, 1), pause(EventPauseAsked, "sink"), after, linkEvent(EventTaken, one, 1, 21), linkEvent(EventGranted, one, 1, 21)}, nil},
@@ -193,7 +198,7 @@ func TestRules(t *testing.T) {
 		{"acked and not taken", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventDone, one, 0, 1)}, []string{"I6"}},
 		{"taken at the time of its ack", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventDone, one, 0, 1), linkEvent(EventTaken, one, 1, 21), linkEvent(EventGranted, one, 1, 21), after}, nil},
 		{"credit does not come back", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventTaken, one, 1, 20)}, []string{"I7"}},
-		{"more credit than there is", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventTaken, one, 1, 2*creditFarMax+9)}, []string{"I7"}},
+		{"more credit than there is", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventTaken, one, 1, 2*maxDistantCredit+9)}, []string{"I7"}},
 		{"a limit that never arrives", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventTaken, one, 1, 21), after}, []string{"I7"}},
 		{"a limit from the end of a fault, on its way", []any{lost, 9 * time.Second}, nil},
 		{"a limit from the end of a fault that never arrives", []any{lost, after}, []string{"I7"}},
@@ -229,10 +234,10 @@ func TestRules(t *testing.T) {
 		{"much is sent again after a fault", []any{linkEvent(EventLinkAccept, one, 0, 4000), linkEvent(EventLinkOpen, one, 0, 4000), Event{Kind: EventSent, Node: workNode, Life: one, M: 2000, Again: 300}}, nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			s := new(script)
-			s.life(1)
-			s.life(2)
-			s.add(time.Second, begins(), test.steps, Event{Kind: EventHeld, Node: workNode})
+			s := new(historyBuilder)
+			s.newLink(1)
+			s.newLink(2)
+			s.add(time.Second, startupEvents(), test.steps, Event{Kind: EventHeld, Node: workNode})
 			var got []string
 			for _, v := range Check(&s.h, expected()) {
 				got = append(got, v.Rule)
@@ -246,11 +251,11 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// A story has a line for each event of the record, and no others.
-func TestStory(t *testing.T) {
-	s := new(script)
-	s.add(begins(), time.Second, read(0), read(1), time.Millisecond,
-		Event{Kind: EventHandled, Node: workNode, Record: 1, N: 1, Text: "work"}, acked(1), sunk(0, wholePath), acked(0))
+// The story of a violation has a line for each event of its record, and no others.
+func TestStoryShowsOnlyEventsOfRecord(t *testing.T) {
+	s := new(historyBuilder)
+	s.add(startupEvents(), time.Second, read(0), read(1), time.Millisecond,
+		Event{Kind: EventHandled, Node: workNode, Record: 1, N: 1, Text: "work"}, acked(1), written(0, fullPath), acked(0))
 	vs := Check(&s.h, expected())
 	if len(vs) != 1 {
 		t.Fatalf("%d violations, want one: %v", len(vs), vs)
@@ -265,30 +270,29 @@ func TestStory(t *testing.T) {
 	}
 }
 
-// The format of each kind of event fits its values.
-func TestLines(t *testing.T) {
-	s := new(script)
+func TestEventFormatsMatchArguments(t *testing.T) {
+	s := new(historyBuilder)
 	for k := EventOpened; k <= EventFaultEnd; k++ {
-		line := s.h.line(&Event{Kind: k, Node: "n1", Life: s.life(1), Text: "text", N: 2, M: 3, State: &StateSeen{}})
+		line := s.h.formatEvent(&Event{Kind: k, Node: "n1", Life: s.newLink(1), Text: "text", N: 2, M: 3, State: &StateSeen{}})
 		if strings.Contains(line, "%!") || !strings.Contains(line, "n1 ") {
 			t.Errorf("kind %d: %q", k, line)
 		}
 	}
 }
 
-// A rule that is broken very often keeps only some violations.
+// Only a few violations are kept of a property that is violated very often.
 func TestViolationsAreBounded(t *testing.T) {
-	s := new(script)
-	s.add(begins())
+	s := new(historyBuilder)
+	s.add(startupEvents())
 	for n := range uint64(1000) {
 		s.add(read(n), acked(n))
 	}
 	vs := Check(&s.h, expected())
-	if len(vs) != violationsMax {
-		t.Errorf("%d violations are kept, want %d", len(vs), violationsMax)
+	if len(vs) != maxViolationsPerRule {
+		t.Errorf("%d violations are kept, want %d", len(vs), maxViolationsPerRule)
 	}
 	for _, v := range vs {
-		if len(v.Part) == 0 || len(v.Part) > partMax {
+		if len(v.Part) == 0 || len(v.Part) > maxEvidenceEvents {
 			t.Errorf("a violation is shown by %d events", len(v.Part))
 		}
 	}

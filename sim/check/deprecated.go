@@ -1,6 +1,6 @@
 package check
 
-// Len is the number of events.
+// Len returns the number of events in the history.
 //
 // Deprecated: Count the events of [History.All].
 func (h *History) Len() int {

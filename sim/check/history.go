@@ -8,88 +8,95 @@ import (
 	"weir/topology"
 )
 
-// EventKind says what happened, and what the other fields of an Event mean.
+// EventKind says what happened in an Event, and determines what the event's other fields mean.
 type EventKind uint8
 
-// The kinds of events. Fields that a kind does not mention are zero.
+// The kinds of events. The capitalized words in their comments are fields of Event, and fields that a kind does not
+// mention are zero.
 const (
 	_ EventKind = iota
 
-	// Records, from the workload. Record is the number of the root. Leaf is the number of the path that it came
-	// by, as Outcome.Leaf and Outcome.Letter have it.
-	EventOpened  // a tap opened partition Text for the Nth time, to read from Record on
-	EventRead    // a tap read Record; N = which opening of partition Text
-	EventAcked   // the tap got the ack of Record
-	EventHandled // a handler of role Text got Record; N = attempt, M = generation of its source
-	EventLate    // a handler of role Text was stopped while it had Record
-	EventCrashed // Record ended the node
-	EventSunk    // role Text wrote Record durably; M = generation of its source
-	EventLetter  // Record is a durable dead letter of role Text; N = attempt, M = a hash of its ID
-	EventStored  // at the end of the run Record is in the file of role Text
-	EventReadAll // a tap has read all records before Record, and there will be no more; N = which opening
-	EventBroken  // a record had a body that nobody sent: Text
-	EventParts   // a merge was given other parts than those of Record: Text
+	// Events about records, reported by the workload. Record is the number of the source record. Leaf identifies the
+	// path through the graph by which it came, as in Outcome.Leaf and Outcome.Letter.
+	EventOpened  // a tap opened partition Text for the Nth time, starting at Record
+	EventRead    // a tap read Record, in its Nth opening of partition Text
+	EventAcked   // the tap received the ack of Record
+	EventHandled // a handler of role Text received Record; N = attempt, M = source generation
+	EventLate    // a handler of role Text was canceled while it processed Record
+	EventCrashed // Record crashed the node
+	EventSunk    // sink role Text wrote Record durably; M = source generation
+	EventLetter  // role Text dead-lettered Record durably; N = attempt, M = hash of the record ID
+	EventStored  // at the end of the run, Record is in the file of role Text
+	EventReadAll // a tap reached the end of its input before Record; N = which opening
+	EventBroken  // a record arrived with a corrupt body, or a scan failed; Text describes it
+	EventParts   // a merge received the wrong parts for Record; Text describes them
 
-	// Links, seen by the sender. Life says which life of which link.
-	EventLinkOpen  // the receiver accepted the link; M = limit
-	EventLinkClose // the link ended; its records that are not acked go to other links
-	EventSent      // link seqs [N, M) were sent; Again = how many of them were sent before
-	EventGranted   // the receiver has taken the records below N, and M is the new limit
+	// Events about links, reported by the sender. Life identifies the link incarnation. Each incarnation numbers its
+	// records in sequence. The credit limit is the first sequence number that may not be sent yet.
+	EventLinkOpen  // the receiver accepted the link; M = credit limit
+	EventLinkClose // the link closed, and its unacked records go to other links
+	EventSent      // sequence numbers [N, M) were sent; Again = how many of these are resends
+	EventGranted   // the receiver has dequeued the records below N; M = new credit limit
 	EventDropped   // the lossy edge Text dropped N records
-	EventFreed     // link seqs [N, M) are acked
+	EventFreed     // sequence numbers [N, M) are acked, and the sender has released them
 
-	// Links, seen by the receiver.
-	EventLinkAccept // it reads this life from now on; M = limit
-	EventLinkEnd    // it does not read this life any more
-	EventTaken      // handlers have taken the records below N; M = limit
-	EventDone       // link seqs [N, M) are acked to the sender
+	// Events about links, reported by the receiver.
+	EventLinkAccept // the receiver starts to read this incarnation; M = credit limit
+	EventLinkEnd    // the receiver no longer reads this incarnation
+	EventTaken      // handlers have dequeued the records below N; M = credit limit
+	EventDone       // the receiver acked sequence numbers [N, M)
 
-	EventSource   // source Record reads partition Text in generation N; M = number of its next record
-	EventClaimed  // the node takes records of source Record under claim N
-	EventLowWater // source Record is acked below M in generation N
-	EventSeen     // the node's sink remembers Roots roots of source Record in generation N, all below M
-	EventHeld     // the node holds N bytes of records, more than ever before
-	EventLeft     // at the end of the run they still hold N bytes
+	EventSource   // source Record starts generation N of partition Text; M = number of its next record
+	EventClaimed  // the node accepts records of source Record under claim N
+	EventLowWater // the low-water mark of source Record in generation N is M: all below are acked
+	EventSeen     // the sink's dedup set holds Roots records of source Record in generation N, all below M
+	EventHeld     // the node holds N bytes of records, which is a new peak
+	EventLeft     // at the end of the run, the node still holds N bytes of records
 
-	// Control, from the nodes.
-	EventElected // the node leads in term N
-	EventState   // the node has applied the state of index N
-	EventLayout  // the node follows the links of State.Layout, of epoch N
+	// Events of the control plane, reported by the nodes.
+	EventElected // the node is the leader in term N
+	EventState   // the node has applied the state at log index N
+	EventLayout  // the node follows the links in State.Layout, which belong to epoch N
 
-	// Faults, from the scenario.
+	// Faults, reported by the scenario that injects them.
 	EventStarted    // the node started for the Nth time
 	EventKilled     // the node was killed
-	EventStopped    // the node has left in good order
-	EventFrozen     // the node stands still
-	EventThawed     // the node goes on
-	EventPauseAsked // the cluster is asked to pause role Text; "" = the whole pipeline
+	EventStopped    // the node shut down gracefully
+	EventFrozen     // the node was suspended, as if by SIGSTOP
+	EventThawed     // the frozen node was resumed
+	EventPauseAsked // the cluster was asked to pause role Text; "" = the entire pipeline
 	EventPaused     // the cluster has paused role Text
-	EventResumed    // the cluster is asked to resume role Text
-	EventFaultBegin // a fault starts; Text = its line in the scenario; without Node it is one of the network
+	EventResumed    // the cluster was asked to resume role Text
+	EventFaultBegin // fault Text, a line of the scenario, starts; Node is empty if it hits no single node
 	EventFaultEnd   // the fault Text ends
-	EventOver       // the run is over; N = 1: an EventKept follows for each dead letter that is left
+	EventOver       // the run has ended; if N is 1, an EventKept follows for each remaining dead letter
 
-	// What an operator does, and what comes of it.
-	EventAppended    // the next run finds more in partition Text, from Record on
-	EventRecovered   // the node has begun a new log
-	EventReplayAsked // the node is asked to replay all dead letters; N = which call
-	EventReplayEnded // call N has ended; Text = why it is not complete
-	EventReplayed    // role Text got Record by a replay; Leaf and N are those of its EventKept, M = a hash of its new ID
-	EventKept        // a scan finds Record as dead letter N of role Text on the node; M = the dead letter whose replay made it, if any
+	// Operator actions and their results.
+	EventAppended    // partition Text has more input for the next run, starting at Record
+	EventRecovered   // the node has started a new log, in a recovery from the loss of the quorum
+	EventReplayAsked // the node was asked to replay all dead letters; N = number of the call
+	EventReplayEnded // replay call N has ended; Text = why it is incomplete, or ""
+	// EventReplayed says that a replay delivered Record to role Text. Leaf and N are those of the dead letter's
+	// EventKept, and M is a hash of the record's new ID.
+	EventReplayed
+	// EventKept says that a scan of the node's store found Record as dead letter N of role Text. If a replay failed
+	// again and so produced this dead letter, M is the one that was replayed.
+	EventKept
 
-	EventWithdrawn // the sender takes link seqs [N, M) from the link without an ack
+	EventWithdrawn // the sender removed sequence numbers [N, M) from the link without an ack
 	EventFailed    // a handler of role Text failed Record because its node is broken; N = attempt
-	EventSalvaged  // at its start, role Text found Record of an interrupted write in its file, and synced it
+	EventSalvaged  // on startup, role Text found Record from an interrupted write in its file, and synced it
 
-	// EventGivenUp says that role Text begins the last attempt of a hopeless Record.
+	// EventGivenUp says that role Text starts the last attempt of a Record that cannot succeed.
 	//
 	// Deprecated: No run adds it, and no check reads it. [EventKept] shows which dead letters are stored.
 	EventGivenUp
 )
 
-// Event is one thing that happened at one place.
+// Event is one thing that happened in a simulated run, usually on one node. The meaning of the fields after Kind
+// depends on the kind; see the EventKind constants.
 type Event struct {
-	At     time.Duration // since the run began, in virtual time
+	At     time.Duration // virtual time since the start of the run
 	Node   topology.NodeID
 	Kind   EventKind
 	Again  uint32
@@ -102,10 +109,10 @@ type Event struct {
 	State  *StateSeen
 }
 
-// LifeID numbers the lives of links in a History, from 1; 0 is none.
+// LifeID identifies a link incarnation (a Life) within a History. IDs start at 1, and 0 means none.
 type LifeID uint32
 
-// Life is one life of a link, from a HELLO to its end.
+// Life is one incarnation of a link, from the HELLO frame that opens it until it closes.
 type Life struct {
 	Link             topology.Link
 	Boot, Generation uint64 // of the sender
@@ -113,44 +120,48 @@ type Life struct {
 
 // StateSeen describes the state that a node has applied.
 type StateSeen struct {
-	Index, Epoch, LogID, Term uint64
-	Hash                      uint64     // of the whole state
-	Layout                    []LinkSeen // EventLayout: what the node follows
+	Index, Epoch, LogID, Term uint64     // the log index, the layout epoch, the ID of the log and the Raft term
+	Hash                      uint64     // hash of the entire state
+	Layout                    []LinkSeen // for EventLayout: the links that the node follows
 
 	Voters []topology.NodeID
 }
 
-// LinkSeen describes a link. Equal links of one history have equal hashes.
+// LinkSeen describes a link in a node's layout. Within one history, equal links have equal hashes.
 type LinkSeen struct {
 	Hash     uint64
 	From, To topology.NodeID
 }
 
-// RecordBits is how many bits of a record's number count within its partition; the bits above number the
-// partition. 2^40 records are two weeks of a million records a second.
+// RecordBits is the number of low bits of a record number that hold the offset within the partition. The high bits
+// hold the index of the partition. 2^40 records are two weeks at a million records a second.
 const RecordBits = 40
 
-// eventsChunk is how many events of a history are allocated together: 10 ms of a busy run.
-const eventsChunk = 4096
+// eventsPerChunk is the number of events that a History allocates together: about 10 ms of a busy run.
+const eventsPerChunk = 4096
 
-// History is what happened in one run. A cause always comes before its effect, because an event is added before
-// others can learn of it. It is safe for concurrent use. Hooks may call it under locks.
+// History is the append-only event log of one simulated run. The nodes, the workload and the scenario add events during
+// the run, and Verify checks them afterwards.
+//
+// A cause always precedes its effect in the log, because an event is added before anything else can learn of it.
+// A History is safe for concurrent use, and hooks may call it while they hold locks.
 type History struct {
-	now    func() time.Duration // nil = events have their times already
-	hashes maphash.Seed         // of links
+	now      func() time.Duration // the clock; if nil, Add keeps the time that an event already has
+	hashSeed maphash.Seed         // for LinkHash
 
-	mu      sync.Mutex
-	chunks  []*[eventsChunk]Event
-	count   int
-	lives   []Life
-	lifeOf  map[Life]LifeID
-	reached map[string]uint64 // by rare branch of the product: how often
+	// mu protects the fields below. Events never move or change once they are added, so All reads them without mu.
+	mu             sync.Mutex
+	chunks         []*[eventsPerChunk]Event
+	count          int    // number of events in chunks
+	incarnations   []Life // indexed by LifeID-1
+	incarnationIDs map[Life]LifeID
+	reached        map[string]uint64 // by rare branch of weir's code: how many times it was taken
 }
 
-// NewHistory makes a history that starts now and sets the times of its events.
+// NewHistory returns a history that starts now and timestamps the events that are added to it.
 func NewHistory() *History {
 	start := time.Now()
-	return &History{now: func() time.Duration { return time.Since(start) }, hashes: maphash.MakeSeed()}
+	return &History{now: func() time.Duration { return time.Since(start) }, hashSeed: maphash.MakeSeed()}
 }
 
 // Add appends an event.
@@ -160,57 +171,57 @@ func (h *History) Add(e Event) {
 	if h.now != nil {
 		e.At = h.now()
 	}
-	if h.count == len(h.chunks)*eventsChunk {
-		h.chunks = append(h.chunks, new([eventsChunk]Event))
+	if h.count == len(h.chunks)*eventsPerChunk {
+		h.chunks = append(h.chunks, new([eventsPerChunk]Event))
 	}
-	h.chunks[h.count/eventsChunk][h.count%eventsChunk] = e
+	h.chunks[h.count/eventsPerChunk][h.count%eventsPerChunk] = e
 	h.count++
 }
 
-// LifeID returns the number of a link's life. Both ends of the link get the same one.
+// LifeID returns the ID of a link incarnation, and assigns one on first use. Both ends of the link get the same ID.
 func (h *History) LifeID(l Life) LifeID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if id := h.lifeOf[l]; id != 0 {
+	if id := h.incarnationIDs[l]; id != 0 {
 		return id
 	}
-	if h.lifeOf == nil {
-		h.lifeOf = make(map[Life]LifeID)
+	if h.incarnationIDs == nil {
+		h.incarnationIDs = make(map[Life]LifeID)
 	}
-	h.lives = append(h.lives, l)
-	h.lifeOf[l] = LifeID(len(h.lives))
-	return h.lifeOf[l]
+	h.incarnations = append(h.incarnations, l)
+	h.incarnationIDs[l] = LifeID(len(h.incarnations))
+	return h.incarnationIDs[l]
 }
 
-// Life returns the life of a number.
+// Life returns the link incarnation with the given ID.
 func (h *History) Life(id LifeID) Life {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.lives[id-1]
+	return h.incarnations[id-1]
 }
 
-// All ranges over the present events, in order.
+// All iterates in order over the events that were added before the call.
 func (h *History) All(yield func(int, *Event) bool) {
 	h.mu.Lock()
 	count, chunks := h.count, h.chunks
 	h.mu.Unlock()
 	for i := range count {
-		if !yield(i, &chunks[i/eventsChunk][i%eventsChunk]) {
+		if !yield(i, &chunks[i/eventsPerChunk][i%eventsPerChunk]) {
 			return
 		}
 	}
 }
 
-// run ranges over the events up to the end of the run, and over the dead letters that were found after it.
-func (h *History) run(yield func(*Event) bool) {
-	over := false
+// runEvents iterates over the events up to EventOver, and then over the dead letters that the final scan found.
+func (h *History) runEvents(yield func(*Event) bool) {
+	ended := false
 	for _, e := range h.All {
-		if (!over || e.Kind == EventKept) && !yield(e) {
+		if (!ended || e.Kind == EventKept) && !yield(e) {
 			return
 		}
-		over = over || e.Kind == EventOver
+		ended = ended || e.Kind == EventOver
 	}
 }
 
-// LinkHash returns the number of a link, which is the same within one history.
-func (h *History) LinkHash(l topology.Link) uint64 { return maphash.Comparable(h.hashes, l) }
+// LinkHash returns a hash of l that is stable within this history.
+func (h *History) LinkHash(l topology.Link) uint64 { return maphash.Comparable(h.hashSeed, l) }

@@ -8,9 +8,9 @@ import (
 	"weir/topology"
 )
 
-// Several goroutines add events while another reads. It sees only whole events, in the order of their times.
-func TestHistoryConcurrently(t *testing.T) {
-	const nodes, each = 4, 3 * eventsChunk
+// Several goroutines add events while another reads. The reader sees only complete events, and times never decrease.
+func TestHistoryConcurrentAddAndRead(t *testing.T) {
+	const nodes, each = 4, 3 * eventsPerChunk
 	h := NewHistory()
 	var group sync.WaitGroup
 	for range nodes {
@@ -45,7 +45,7 @@ func TestHistoryConcurrently(t *testing.T) {
 	}
 }
 
-func TestLives(t *testing.T) {
+func TestLinkIncarnationIDsAreStable(t *testing.T) {
 	var h History
 	a := Life{topology.Link{From: "n1", To: "n2"}, 1, 1}
 	b := Life{topology.Link{From: "n1", To: "n2"}, 1, 2}

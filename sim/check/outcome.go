@@ -5,26 +5,46 @@ import (
 	"strings"
 )
 
-// Outcome says what must happen to a record at a role. A sink writes it. A whole role writes it to its spool, and what its program
-// makes of it goes on later. From any other role it goes on to all
-// of the next outcomes, or to one of them. At each role a dead letter may take the place of all this.
+// Outcome is a node in the tree that describes where a source record must end up. The tree starts at a tap and has a
+// node for each path through the graph. The checkers compare it with what sinks and dead-letter stores really hold.
+//
+// What must happen depends on the role at the end of the path:
+//
+//   - A sink writes the record.
+//   - A whole-input role writes the record to its spool. The output of its program continues later.
+//   - Any other role passes the record to all of the next roles (All) or to one of them (One).
+//
+// At every role, a dead letter may take the place of all this.
 type Outcome struct {
-	Path   string // the roles up to here
-	Leaf   uint64 // the number of the record that a sink or the spool of a whole role writes; 0 = the role is neither
-	Letter uint64 // the number of the dead letter
-	All    []Outcome
-	One    []Outcome           // where the role splits its records
-	Lossy  bool                // a lossy edge leads to the role: the record may be missing, or there twice after a fault
-	Detour bool                // an optional role is before the role: a record that comes again by the other way has another ID
-	Second *Outcome            // of the second record that the role makes of one
-	Paired func(n uint64) bool // whether the role makes two records of record n
-	Mixed  bool                // it makes them in an order that changes
+	// Path lists the roles up to and including this one, as in "source>work>sink".
+	Path string
+	// Leaf is the ID of the output that a sink or the spool of a whole-input role writes. It is 0 for other roles.
+	Leaf uint64
+	// Letter is the ID of the dead letter that the role may create instead.
+	Letter uint64
+	// All holds the next outcomes if the role copies each record to all its edges.
+	All []Outcome
+	// One holds the next outcomes if the role sends each record along just one of its edges.
+	One []Outcome
+	// Lossy is set if a lossy edge leads to the role. The record may then be missing, or duplicated after a fault.
+	Lossy bool
+	// Detour is set if an optional role directly precedes this one. A record that is resent after that role was added
+	// or removed has a different ID, so it may be duplicated.
+	Detour bool
+	// Second is the outcome of the second output, if the role emits two outputs for some inputs.
+	Second *Outcome
+	// Paired reports whether the role emits two outputs for record n.
+	Paired func(n uint64) bool
+	// Mixed is set if the order of the two outputs varies between attempts.
+	Mixed bool
 
-	// Nothing reports whether the role gives nothing for record n, where these are dead letters. nil: it always gives something.
-	Nothing func(n uint64, letters []uint64) bool
+	// Nothing reports whether the role emits nothing for record n, given the IDs of the record's dead letters. If it
+	// is nil, the role always emits something.
+	Nothing func(n uint64, deadLetters []uint64) bool
 }
 
-// Missing returns the path of an outcome of record n that is not in got, or "" if all are there.
+// Missing returns the path of a required output of record n that is absent from got, or "" if none is. got holds the
+// IDs of the leaves and dead letters that exist for the record.
 func (o *Outcome) Missing(n uint64, got []uint64) string {
 	switch {
 	case o.Lossy, slices.Contains(got, o.Letter), o.Leaf != 0 && slices.Contains(got, o.Leaf):
@@ -48,25 +68,25 @@ func (o *Outcome) Missing(n uint64, got []uint64) string {
 	return ""
 }
 
-// Find returns the outcome with a number, that of a leaf or of a dead letter, or nil.
-func (o *Outcome) Find(number uint64) *Outcome {
-	if o.Leaf != 0 && o.Leaf == number || o.Letter == number {
+// Find returns the outcome in the tree whose Leaf or Letter is id, or nil.
+func (o *Outcome) Find(id uint64) *Outcome {
+	if o.Leaf != 0 && o.Leaf == id || o.Letter == id {
 		return o
 	}
 	for _, next := range [][]Outcome{o.All, o.One} {
 		for i := range next {
-			if found := next[i].Find(number); found != nil {
+			if found := next[i].Find(id); found != nil {
 				return found
 			}
 		}
 	}
 	if o.Second != nil {
-		return o.Second.Find(number)
+		return o.Second.Find(id)
 	}
 	return nil
 }
 
-// Rank adds the places of the leaves that a role writes among those of a record.
+// Rank adds to ranks each leaf that the role writes, with its rank in the order of a source record's outputs.
 func (o *Outcome) Rank(role string, ranks map[uint64]int) {
 	if o.Leaf != 0 && strings.HasSuffix(o.Path, ">"+role) {
 		ranks[o.Leaf] = len(ranks)
@@ -81,41 +101,43 @@ func (o *Outcome) Rank(role string, ranks map[uint64]int) {
 	}
 }
 
-// repeats reports whether a file may have a leaf of record n more than once. That is so behind a lossy edge or a detour, and after a role
-// that makes two records of one in an order that changes: a repeated attempt gives them other IDs, and no sink can tell.
-func (o *Outcome) repeats(n, leaf uint64) bool {
+// mayRepeat reports whether a sink's file may legitimately hold a leaf of record n more than once. That is so
+// downstream of a lossy edge, of an optional role, and of a role that emits two outputs in varying order. In the last
+// two cases a retry gives the outputs different IDs, so that no sink can recognize the duplicate.
+func (o *Outcome) mayRepeat(n, leaf uint64) bool {
 	if (o.Lossy || o.Detour || o.Mixed && o.Paired(n)) && o.Find(leaf) != nil {
 		return true
 	}
 	for _, next := range [][]Outcome{o.All, o.One} {
 		for i := range next {
-			if next[i].repeats(n, leaf) {
+			if next[i].mayRepeat(n, leaf) {
 				return true
 			}
 		}
 	}
-	return o.Second != nil && o.Second.repeats(n, leaf)
+	return o.Second != nil && o.Second.mayRepeat(n, leaf)
 }
 
-// mixes reports whether a role before a leaf or a dead letter makes two records of record n, in an order that changes.
-func (o *Outcome) mixes(n, number uint64) bool {
-	if o.Find(number) == nil {
+// maySwap reports whether a role on the path to a leaf or dead letter emits two outputs for record n in varying order.
+func (o *Outcome) maySwap(n, id uint64) bool {
+	if o.Find(id) == nil {
 		return false
 	}
-	mixed := func(next Outcome) bool { return next.mixes(n, number) }
-	return o.Mixed && o.Paired(n) || slices.ContainsFunc(o.All, mixed) || slices.ContainsFunc(o.One, mixed) || o.Second != nil && mixed(*o.Second)
+	swaps := func(next Outcome) bool { return next.maySwap(n, id) }
+	return o.Mixed && o.Paired(n) || slices.ContainsFunc(o.All, swaps) || slices.ContainsFunc(o.One, swaps) || o.Second != nil && swaps(*o.Second)
 }
 
-// Fate is what happens to a record at a role. It follows from the seed, the record and the path it came by.
+// Fate is the behavior that the simulated workload plans for a record at a role. It is a function of the seed, the
+// record and its path, so the checkers know it in advance.
 type Fate struct {
 	Poison bool // every attempt fails
-	AtOnce bool // the first attempt says that the others will fail too
-	Hangs  bool // no attempt ends by itself
-	Kills  bool // each attempt ends its node
-	Fails  int  // number of attempts that fail
-	None   bool // no record is made of it
-	Pair   bool // two records are made of it
+	AtOnce bool // the first failure declares the record poison, so it is not retried
+	Hangs  bool // every attempt blocks until it is canceled
+	Kills  bool // every attempt crashes its node
+	Fails  int  // the number of attempts that fail before one succeeds
+	None   bool // the role emits no output
+	Pair   bool // the role emits two outputs
 }
 
-// Hopeless reports whether the record must end as a dead letter.
+// Hopeless reports whether no attempt can succeed, so that the record must end as a dead letter.
 func (f Fate) Hopeless() bool { return f.Poison || f.Hangs || f.Kills }

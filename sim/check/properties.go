@@ -1,16 +1,16 @@
 package check
 
-// Property is a promise, with how often a run has checked it.
+// Property is one of weir's guarantees that the simulator checks, with the results of checking it in one run.
 type Property struct {
-	Rule       string `json:"rule"` // its code, such as I1
-	Promise    string `json:"promise"`
-	Checks     uint64 `json:"checks"` // 0 = the run had no occasion to check it
-	Unit       string `json:"unit"`   // what Checks counts: a noun whose plural adds an s
+	Rule       string `json:"rule"`    // the property's code, such as I1
+	Promise    string `json:"promise"` // the guarantee, as a sentence
+	Checks     uint64 `json:"checks"`  // 0 if the run had no occasion to check it
+	Unit       string `json:"unit"`    // what Checks counts: a noun whose plural adds an s
 	Violations int    `json:"violations"`
 }
 
-// promises lists all rules.
-var promises = []struct{ rule, unit, text string }{
+// propertySpecs lists every property: its code, the unit in which its checks are counted, and its description.
+var propertySpecs = []struct{ rule, unit, text string }{
 	{"I1", "ack", "a record is acked to its tap when all its sinks have it durably, or when it is a dead letter"},
 	{"I2", "output", "a sink has only records that a tap read, by paths of the graph; its file has each once a generation"},
 	{"I3", "mark", "a low-water mark never falls and never passes a record that is not acked"},
@@ -42,17 +42,18 @@ var promises = []struct{ rule, unit, text string }{
 	{"A25", "record", "only nodes with a role's tag work for it"},
 }
 
-// countIf counts one check of a rule, if the rule applies.
-func (c *check) countIf(rule string, applies bool) {
+// countCheckIf counts one check of the property with the code rule, if the property applies.
+func (r *checkedRun) countCheckIf(rule string, applies bool) {
 	if applies {
-		c.checks[rule]++
+		r.checkCounts[rule]++
 	}
 }
 
-func (c *check) properties() []Property {
-	all := make([]Property, len(promises))
-	for i, p := range promises {
-		all[i] = Property{Rule: p.rule, Promise: p.text, Checks: c.checks[p.rule], Unit: p.unit, Violations: c.count[p.rule]}
+// properties returns all properties with their counts for this run.
+func (r *checkedRun) properties() []Property {
+	all := make([]Property, len(propertySpecs))
+	for i, p := range propertySpecs {
+		all[i] = Property{Rule: p.rule, Promise: p.text, Checks: r.checkCounts[p.rule], Unit: p.unit, Violations: r.violationCounts[p.rule]}
 	}
 	return all
 }

@@ -2,50 +2,51 @@ package check
 
 import "slices"
 
-// Tally counts the records of a run.
+// Tally summarizes what became of the records of a simulated run.
 type Tally struct {
-	Read, Acked uint64
-	Lost        uint64 // acked, but missing in a sink's file and no dead letter
-	Duplicates  uint64 // further copies in the files of sinks
-	Letters     uint64 // dead letters, each counted once, with those that were replayed
+	Read, Acked uint64 // distinct source records
+	Lost        uint64 // acked records with an output that is neither in a sink's file nor a dead letter
+	Duplicates  uint64 // extra copies in the files of sinks
+	Letters     uint64 // distinct dead letters, including those that were later replayed
 }
 
-// Count counts the records of a history. The outcomes are those of each tap.
+// Count tallies the records of a history. outcomes says, by tap, where its records must end up.
 func Count(h *History, outcomes map[string]Outcome) (t Tally) {
-	tapOf := make(map[uint64]string) // by record
-	there := make(map[uint64][]uint64)
+	tapOf := make(map[uint64]string)    // by record
+	stored := make(map[uint64][]uint64) // by record: the IDs of its stored outputs and dead letters
 	acked := make(map[uint64]bool)
-	letters := make(map[placeInOrder]bool)
-	begins := func(e *Event) bool { // A whole role begins no records: it reads what its program printed.
+	deadLetters := make(map[recordLeaf]bool) // true if the dead letter is still stored
+	// A whole-input role also reports reads and acks, but those are of its program's output, not of source records.
+	fromTap := func(e *Event) bool {
 		_, isTap := outcomes[TapOf(e.Text)]
 		return isTap
 	}
-	for e := range h.run {
+	for e := range h.runEvents {
 		switch {
-		case e.Kind == EventRead && begins(e):
+		case e.Kind == EventRead && fromTap(e):
 			tapOf[e.Record] = TapOf(e.Text)
-		case e.Kind == EventAcked && begins(e):
+		case e.Kind == EventAcked && fromTap(e):
 			acked[e.Record] = true
-		case e.Kind == EventStored && slices.Contains(there[e.Record], e.Leaf):
+		case e.Kind == EventStored && slices.Contains(stored[e.Record], e.Leaf):
 			t.Duplicates++
 		case e.Kind == EventStored:
-			there[e.Record] = append(there[e.Record], e.Leaf)
+			stored[e.Record] = append(stored[e.Record], e.Leaf)
 		case e.Kind == EventLetter, e.Kind == EventKept:
-			letters[placeInOrder{e.Record, e.Leaf}] = true
-		case e.Kind == EventOver && e.N > 0:
-			for l := range letters {
-				letters[l] = false
+			deadLetters[recordLeaf{e.Record, e.Leaf}] = true
+		case e.Kind == EventOver && e.N > 0: // a final scan follows, and only the dead letters that it finds are stored
+			for l := range deadLetters {
+				deadLetters[l] = false
 			}
 		}
 	}
-	for l, kept := range letters {
+	for l, kept := range deadLetters {
 		if kept {
-			there[l.record] = append(there[l.record], l.leaf)
+			stored[l.record] = append(stored[l.record], l.leaf)
 		}
 	}
-	t.Letters = uint64(len(letters))
+	t.Letters = uint64(len(deadLetters))
 	for record := range acked {
-		if o := outcomes[tapOf[record]]; o.Missing(record, there[record]) != "" {
+		if o := outcomes[tapOf[record]]; o.Missing(record, stored[record]) != "" {
 			t.Lost++
 		}
 	}

@@ -1,11 +1,14 @@
-// Package draw, which programs that use weir do not need, makes the random numbers of the simulator. They follow from a seed and from
-// names, not from the order of calls, so that two runs of a seed draw the same. It is pure.
+// Package draw generates the simulator's pseudo-random numbers. A number is a hash of the seed and of names, and does
+// not depend on the order of calls. Two runs with the same seed therefore get the same numbers, however their
+// goroutines are scheduled. All functions are pure.
+//
+// Programs that use weir do not need this package.
 package draw
 
 import "hash/fnv"
 
-// Mix makes one number of two. Each bit of the result depends on all bits of both (the finalizer of
-// SplitMix64; Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014).
+// Mix hashes two numbers into one. Each bit of the result depends on all bits of both. It uses the finalizer of
+// SplitMix64 (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014).
 func Mix(a, b uint64) uint64 {
 	x := a + 0x9e3779b97f4a7c15*(b+1)
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
@@ -13,10 +16,10 @@ func Mix(a, b uint64) uint64 {
 	return x ^ x>>31
 }
 
-// Hash returns the number of a name.
+// Hash returns the 64-bit FNV-1a hash of a name.
 func Hash(name string) uint64 {
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(name)) // never fails (hash.Hash)
+	_, _ = h.Write([]byte(name)) // a hash.Hash never fails
 	return h.Sum64()
 }
 

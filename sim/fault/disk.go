@@ -14,312 +14,328 @@ import (
 	"weir/sim/draw"
 )
 
-// Disk holds the files of a machine's sinks. It outlives the nodes of the machine. After a power cut any part
-// of what was not synced may be there: some writes, half a write, later writes without earlier ones, a size
-// without the bytes. It is safe for concurrent use.
+// Disk is the simulated, in-memory disk on which the sinks of one machine write their files. It outlives the nodes of
+// the machine, each of which accesses it through a Mount.
+//
+// Disk exists to test that sinks sync before they ack. It logs every change that is not yet synced, and a power cut
+// (Cut) preserves an arbitrary part of them: some writes, half a write, later writes without earlier ones, or a new
+// file size without the data. A Disk is safe for concurrent use.
 type Disk struct {
-	NoSync bool // Sync does nothing: a planted bug, which the checks must find
+	NoSync bool // makes syncs ineffective: a planted bug that the simulator's checks must find
 
-	seed  uint64
-	fills atomic.Int64 // faults that leave no room
+	seed       uint64
+	fullFaults atomic.Int64 // number of active disk-full faults
 
-	mu    sync.Mutex
-	names map[string]*inode   // as programs see them
-	past  []map[string]*inode // the names before each change since the last SyncDir
-	lag   time.Duration       // of each sync
-	draws uint64              // random numbers drawn so far
-	cuts  int                 // of the power, so far
+	// mu protects the fields below, and all inodes.
+	mu           sync.Mutex
+	files        map[string]*inode   // by path, as programs see them
+	dirSnapshots []map[string]*inode // copies of files from before each change since the last SyncDir
+	syncDelay    time.Duration       // how long each sync takes
+	randCount    uint64              // random numbers generated so far
+	powerCuts    int                 // power cuts so far
 }
 
-// inode is the bytes of a file.
+// inode holds the contents of a file.
 type inode struct {
-	data  []byte   // as programs see them
-	dirty []change // since the last Sync
-	owner *diskFile
+	data       []byte       // as programs see them
+	dirty      []fileChange // the changes since the last Sync, oldest first
+	lockHolder *diskFile
 }
 
-// change is one write to a file, or a change of its size.
-type change struct {
-	at       int64
+// fileChange is one write or truncation, with the information needed to undo it.
+type fileChange struct {
+	offset   int64
 	bytes    []byte
-	truncate bool   // to at
-	size     int64  // of the file before
-	before   []byte // the bytes that it replaces
+	truncate bool   // the change sets the file's size to offset
+	oldSize  int64  // the file's size before the change
+	oldBytes []byte // the bytes that the change overwrites or removes
 }
 
+// NewDisk returns an empty disk. The seed determines what survives its power cuts.
 func NewDisk(seed uint64) *Disk {
-	return &Disk{seed: seed, names: make(map[string]*inode)}
+	return &Disk{seed: seed, files: make(map[string]*inode)}
 }
 
-// Fill adds to the number of faults that leave no room.
-func (d *Disk) Fill(by int) { d.fills.Add(int64(by)) }
+// Fill adds delta to the number of active disk-full faults. While there are any, writes that grow a file fail.
+func (d *Disk) Fill(delta int) { d.fullFaults.Add(int64(delta)) }
 
-// Lag adds to the time that a sync takes. This also affects the syncs that have begun.
-func (d *Disk) Lag(by time.Duration) {
+// Lag adds delta to the time that a sync takes. It also affects the syncs that are in progress.
+func (d *Disk) Lag(delta time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.lag += by
+	d.syncDelay += delta
 }
 
-// draw returns the next random number from [0, 1).
-func (d *Disk) draw() float64 {
-	d.draws++
-	return draw.Unit(draw.Mix(d.seed, d.draws))
+// random returns the next random number in [0, 1). The caller must hold d.mu.
+func (d *Disk) random() float64 {
+	d.randCount++
+	return draw.Unit(draw.Mix(d.seed, d.randCount))
 }
 
-// Cut cuts the power.
+// Cut simulates a power cut. The directory reverts to its state at a random moment since the last SyncDir. In each
+// file, the unsynced changes are undone, and then each is independently lost, torn, zeroed or applied in full.
 func (d *Disk) Cut() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.cuts++
-	if kept := int(d.draw() * float64(len(d.past)+1)); kept < len(d.past) {
-		d.names = d.past[kept] // the disk keeps the order of changes of names
+	d.powerCuts++
+	if kept := int(d.random() * float64(len(d.dirSnapshots)+1)); kept < len(d.dirSnapshots) {
+		d.files = d.dirSnapshots[kept] // directory changes reach the disk in order
 	}
-	d.past = nil
-	for _, path := range slices.Sorted(maps.Keys(d.names)) {
-		f := d.names[path]
+	d.dirSnapshots = nil
+	for _, path := range slices.Sorted(maps.Keys(d.files)) {
+		f := d.files[path]
 		dirty := f.dirty
 		for _, c := range slices.Backward(dirty) {
 			f.undo(&c)
 		}
 		f.dirty = nil
 		for _, c := range dirty {
-			switch int(d.draw() * 4) {
+			switch int(d.random() * 4) {
 			case 0: // lost
 				continue
 			case 1: // torn
-				c.bytes = c.bytes[:int(d.draw()*float64(len(c.bytes)))]
-			case 2: // the size without the bytes
+				c.bytes = c.bytes[:int(d.random()*float64(len(c.bytes)))]
+			case 2: // the file grows, but the data is zero
 				clear(c.bytes)
 			}
-			f.do(&c)
+			f.apply(&c)
 		}
 	}
 }
 
-// do makes a change. Bytes that nobody wrote are zero.
-func (f *inode) do(c *change) {
-	end := c.at + int64(len(c.bytes))
-	if have := int64(len(f.data)); have < end {
-		f.data = append(f.data, make([]byte, end-have)...)
+// apply makes a change to the file. Any gap that it leaves is filled with zeros.
+func (f *inode) apply(c *fileChange) {
+	end := c.offset + int64(len(c.bytes))
+	if size := int64(len(f.data)); size < end {
+		f.data = append(f.data, make([]byte, end-size)...)
 	}
-	copy(f.data[c.at:], c.bytes)
+	copy(f.data[c.offset:], c.bytes)
 	if c.truncate {
-		f.data = f.data[:c.at]
+		f.data = f.data[:c.offset]
 	}
 }
 
-// undo undoes the last change.
-func (f *inode) undo(c *change) {
-	if c.truncate && c.at < c.size {
-		f.data = append(f.data, c.before...)
+// undo reverts c, which must be the last change applied.
+func (f *inode) undo(c *fileChange) {
+	if c.truncate && c.offset < c.oldSize {
+		f.data = append(f.data, c.oldBytes...)
 		return
 	}
-	copy(f.data[c.at:], c.before)
-	f.data = f.data[:c.size]
+	copy(f.data[c.offset:], c.oldBytes)
+	f.data = f.data[:c.oldSize]
 }
 
-// Mount is the access of one run of a node to a disk. End closes it, so that a dead node writes nothing.
+// Mount is the access of one node process to a Disk, and implements sink.Disk. End revokes it, so that the remaining
+// goroutines of a dead node cannot write.
 type Mount struct {
-	d    *Disk
-	cuts int      // of the disk, when it was mounted
-	gone bool     // guarded by the disk's mu
-	torn *tornLog // set by Commit; nil = no write met a power cut
+	disk        *Disk
+	cutsAtMount int      // disk.powerCuts when the disk was mounted
+	ended       bool     // protected by disk.mu
+	torn        *tornLog // set by Commit; nil if no write to the Raft log has followed a power cut
 }
 
-// diskFile is an open file.
+// diskFile is an open file on a Disk. It implements sink.File.
 type diskFile struct {
-	m    *Mount
-	path string
-	f    *inode
+	mount *Mount
+	path  string
+	inode *inode
 }
 
+// Mount returns a new access to the disk, for a node that is starting.
 func (d *Disk) Mount() *Mount {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &Mount{d: d, cuts: d.cuts}
+	return &Mount{disk: d, cutsAtMount: d.powerCuts}
 }
 
-// End ends the access of a dead node and releases its locks.
+// End revokes the access of a dead node and releases its file locks.
 func (m *Mount) End() {
-	m.d.mu.Lock()
-	defer m.d.mu.Unlock()
-	m.gone = true
+	m.disk.mu.Lock()
+	defer m.disk.mu.Unlock()
+	m.ended = true
 }
 
-// lagStep is how soon a slow sync notices that its disk is fast again, or that its node is dead.
-const lagStep = 50 * time.Millisecond
+// syncPollInterval is how often a slow sync checks whether the disk is fast again or its node has died.
+const syncPollInterval = 50 * time.Millisecond
 
-// AwaitSync takes as long as a sync does.
+// AwaitSync blocks for as long as a sync takes on this disk, or until the mount has ended.
 func (m *Mount) AwaitSync() {
 	for start := time.Now(); ; {
-		m.d.mu.Lock()
-		left := m.d.lag - time.Since(start)
-		gone := m.gone
-		m.d.mu.Unlock()
-		if left <= 0 || gone {
+		m.disk.mu.Lock()
+		remaining := m.disk.syncDelay - time.Since(start)
+		ended := m.ended
+		m.disk.mu.Unlock()
+		if remaining <= 0 || ended {
 			return
 		}
-		time.Sleep(min(left, lagStep))
+		time.Sleep(min(remaining, syncPollInterval))
 	}
 }
 
-// fails returns the error of an operation of a dead node, or nil if the node lives.
-func (m *Mount) fails(op, path string) error {
-	if m.gone {
+// checkAlive returns an I/O error for the operation if the mount has ended. The caller must hold disk.mu.
+func (m *Mount) checkAlive(op, path string) error {
+	if m.ended {
 		return &fs.PathError{Op: op, Path: path, Err: syscall.EIO}
 	}
 	return nil
 }
 
-// renaming notes the names before they change.
-func (m *Mount) renaming() { m.d.past = append(m.d.past, maps.Clone(m.d.names)) }
+// snapshotDir saves the directory before a change, so that a power cut can revert to it. The caller must hold disk.mu.
+func (m *Mount) snapshotDir() {
+	m.disk.dirSnapshots = append(m.disk.dirSnapshots, maps.Clone(m.disk.files))
+}
 
+// Open opens the file at path, and creates it if necessary.
 func (m *Mount) Open(path string) (sink.File, error) {
-	m.d.mu.Lock()
-	defer m.d.mu.Unlock()
-	if err := m.fails("open", path); err != nil {
+	m.disk.mu.Lock()
+	defer m.disk.mu.Unlock()
+	if err := m.checkAlive("open", path); err != nil {
 		return nil, err
 	}
-	f := m.d.names[path]
+	f := m.disk.files[path]
 	if f == nil {
 		f = new(inode)
-		m.renaming()
-		m.d.names[path] = f
+		m.snapshotDir()
+		m.disk.files[path] = f
 	}
 	return &diskFile{m, path, f}, nil
 }
 
 func (m *Mount) Rename(from, to string) error {
-	m.d.mu.Lock()
-	defer m.d.mu.Unlock()
-	if err := m.fails("rename", from); err != nil {
+	m.disk.mu.Lock()
+	defer m.disk.mu.Unlock()
+	if err := m.checkAlive("rename", from); err != nil {
 		return err
 	}
-	f := m.d.names[from]
+	f := m.disk.files[from]
 	if f == nil {
 		return &fs.PathError{Op: "rename", Path: from, Err: fs.ErrNotExist}
 	}
-	m.renaming()
-	delete(m.d.names, from)
-	m.d.names[to] = f
+	m.snapshotDir()
+	delete(m.disk.files, from)
+	m.disk.files[to] = f
 	return nil
 }
 
 func (m *Mount) Remove(path string) error {
-	m.d.mu.Lock()
-	defer m.d.mu.Unlock()
-	if err := m.fails("remove", path); err != nil {
+	m.disk.mu.Lock()
+	defer m.disk.mu.Unlock()
+	if err := m.checkAlive("remove", path); err != nil {
 		return err
 	}
-	if m.d.names[path] == nil {
+	if m.disk.files[path] == nil {
 		return &fs.PathError{Op: "remove", Path: path, Err: fs.ErrNotExist}
 	}
-	m.renaming()
-	delete(m.d.names, path)
+	m.snapshotDir()
+	delete(m.disk.files, path)
 	return nil
 }
 
+// SyncDir makes all creations, renames and removals durable. The disk has a single directory, so dir serves only for
+// the error message.
 func (m *Mount) SyncDir(dir string) error {
-	m.d.mu.Lock()
-	defer m.d.mu.Unlock()
-	if err := m.fails("sync", dir); err != nil {
+	m.disk.mu.Lock()
+	defer m.disk.mu.Unlock()
+	if err := m.checkAlive("sync", dir); err != nil {
 		return err
 	}
-	if !m.d.NoSync {
-		m.d.past = nil
+	if !m.disk.NoSync {
+		m.disk.dirSnapshots = nil
 	}
 	return nil
 }
 
 func (f *diskFile) Size() (int64, error) {
-	f.m.d.mu.Lock()
-	defer f.m.d.mu.Unlock()
-	return int64(len(f.f.data)), f.m.fails("stat", f.path)
+	f.mount.disk.mu.Lock()
+	defer f.mount.disk.mu.Unlock()
+	return int64(len(f.inode.data)), f.mount.checkAlive("stat", f.path)
 }
 
-func (f *diskFile) ReadAt(p []byte, at int64) (int, error) {
-	f.m.d.mu.Lock()
-	defer f.m.d.mu.Unlock()
-	if err := f.m.fails("read", f.path); err != nil {
+func (f *diskFile) ReadAt(p []byte, off int64) (int, error) {
+	f.mount.disk.mu.Lock()
+	defer f.mount.disk.mu.Unlock()
+	if err := f.mount.checkAlive("read", f.path); err != nil {
 		return 0, err
 	}
-	n := copy(p, f.f.data[min(at, int64(len(f.f.data))):])
+	n := copy(p, f.inode.data[min(off, int64(len(f.inode.data))):])
 	if n < len(p) {
 		return n, io.EOF
 	}
 	return n, nil
 }
 
-// WriteAt writes half of p if the disk is full.
-func (f *diskFile) WriteAt(p []byte, at int64) (int, error) {
-	f.m.d.mu.Lock()
-	defer f.m.d.mu.Unlock()
-	if err := f.m.fails("write", f.path); err != nil {
+// WriteAt writes p at off. If the disk is full and the write would grow the file, it writes half of p and fails.
+func (f *diskFile) WriteAt(p []byte, off int64) (int, error) {
+	f.mount.disk.mu.Lock()
+	defer f.mount.disk.mu.Unlock()
+	if err := f.mount.checkAlive("write", f.path); err != nil {
 		return 0, err
 	}
-	size := int64(len(f.f.data))
+	size := int64(len(f.inode.data))
 	var err error
-	if f.m.d.fills.Load() > 0 && at+int64(len(p)) > size {
+	if f.mount.disk.fullFaults.Load() > 0 && off+int64(len(p)) > size {
 		p, err = p[:len(p)/2], &fs.PathError{Op: "write", Path: f.path, Err: syscall.ENOSPC}
 	}
-	gone := f.f.data[min(at, size):min(at+int64(len(p)), size)]
-	f.change(change{at: at, bytes: slices.Clone(p), size: size, before: slices.Clone(gone)})
+	old := f.inode.data[min(off, size):min(off+int64(len(p)), size)]
+	f.applyUnsynced(fileChange{offset: off, bytes: slices.Clone(p), oldSize: size, oldBytes: slices.Clone(old)})
 	return len(p), err
 }
 
 func (f *diskFile) Truncate(size int64) error {
-	f.m.d.mu.Lock()
-	defer f.m.d.mu.Unlock()
-	if err := f.m.fails("truncate", f.path); err != nil {
+	f.mount.disk.mu.Lock()
+	defer f.mount.disk.mu.Unlock()
+	if err := f.mount.checkAlive("truncate", f.path); err != nil {
 		return err
 	}
-	have := int64(len(f.f.data))
-	if size != have {
-		f.change(change{at: size, truncate: true, size: have, before: slices.Clone(f.f.data[min(size, have):])})
+	oldSize := int64(len(f.inode.data))
+	if size != oldSize {
+		f.applyUnsynced(fileChange{offset: size, truncate: true, oldSize: oldSize, oldBytes: slices.Clone(f.inode.data[min(size, oldSize):])})
 	}
 	return nil
 }
 
-func (f *diskFile) change(c change) {
-	f.f.dirty = append(f.f.dirty, c)
-	f.f.do(&c)
+// applyUnsynced applies a change and logs it as not yet synced. The caller must hold the disk's mu.
+func (f *diskFile) applyUnsynced(c fileChange) {
+	f.inode.dirty = append(f.inode.dirty, c)
+	f.inode.apply(&c)
 }
 
 func (f *diskFile) Sync() error {
-	f.m.AwaitSync()
-	f.m.d.mu.Lock()
-	defer f.m.d.mu.Unlock()
-	if err := f.m.fails("sync", f.path); err != nil {
+	f.mount.AwaitSync()
+	f.mount.disk.mu.Lock()
+	defer f.mount.disk.mu.Unlock()
+	if err := f.mount.checkAlive("sync", f.path); err != nil {
 		return err
 	}
-	if !f.m.d.NoSync {
-		f.f.dirty = nil
+	if !f.mount.disk.NoSync {
+		f.inode.dirty = nil
 	}
 	return nil
 }
 
+// Lock takes an exclusive lock on the file. It fails if another open file of a running node holds the lock.
 func (f *diskFile) Lock() error {
-	f.m.d.mu.Lock()
-	defer f.m.d.mu.Unlock()
-	if o := f.f.owner; o != nil && o != f && !o.m.gone {
+	f.mount.disk.mu.Lock()
+	defer f.mount.disk.mu.Unlock()
+	if o := f.inode.lockHolder; o != nil && o != f && !o.mount.ended {
 		return &sink.LockedError{Path: f.path}
 	}
-	f.f.owner = f
-	return f.m.fails("lock", f.path)
+	f.inode.lockHolder = f
+	return f.mount.checkAlive("lock", f.path)
 }
 
+// Named reports whether the path under which the file was opened still refers to it.
 func (f *diskFile) Named() bool {
-	f.m.d.mu.Lock()
-	defer f.m.d.mu.Unlock()
-	return f.m.d.names[f.path] == f.f
+	f.mount.disk.mu.Lock()
+	defer f.mount.disk.mu.Unlock()
+	return f.mount.disk.files[f.path] == f.inode
 }
 
 func (f *diskFile) Close() error {
-	f.m.d.mu.Lock()
-	defer f.m.d.mu.Unlock()
-	if f.f.owner == f {
-		f.f.owner = nil
+	f.mount.disk.mu.Lock()
+	defer f.mount.disk.mu.Unlock()
+	if f.inode.lockHolder == f {
+		f.inode.lockHolder = nil
 	}
 	return nil
 }

@@ -11,24 +11,24 @@ import (
 	"weir/node/sink"
 )
 
-// inodeAt opens a file and returns it with its inode.
-func inodeAt(t *testing.T, m *Mount, path string) (sink.File, *inode) {
+// openWithInode opens a file and returns it with its inode.
+func openWithInode(t *testing.T, m *Mount, path string) (sink.File, *inode) {
 	t.Helper()
 	f, err := m.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return f, f.(*diskFile).f
+	return f, f.(*diskFile).inode
 }
 
-// A power cut does not change synced bytes. All changes since the last Sync can be undone and done again.
+// A power cut does not change synced bytes. All changes since the last Sync can be undone and reapplied.
 func TestDiskKeepsWhatIsSynced(t *testing.T) {
 	torn := 0
 	for seed := range uint64(500) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		d := NewDisk(seed)
 		m := d.Mount()
-		f, under := inodeAt(t, m, "/f")
+		f, ino := openWithInode(t, m, "/f")
 		if err := m.SyncDir("/"); err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestDiskKeepsWhatIsSynced(t *testing.T) {
 				_ = f.Truncate(r.Int64N(size + 10))
 			case 1:
 				_ = f.Sync()
-				durable = bytes.Clone(under.data)
+				durable = bytes.Clone(ino.data)
 			default:
 				b := bytes.Repeat([]byte{byte(1 + r.IntN(255))}, 1+r.IntN(20))
 				if n, err := f.WriteAt(b, r.Int64N(size+10)); n != len(b) || err != nil {
@@ -48,25 +48,25 @@ func TestDiskKeepsWhatIsSynced(t *testing.T) {
 				}
 			}
 		}
-		clean := len(under.dirty) == 0
-		seen := bytes.Clone(under.data)
-		for i := range under.dirty {
-			under.undo(&under.dirty[len(under.dirty)-1-i])
+		clean := len(ino.dirty) == 0
+		visible := bytes.Clone(ino.data)
+		for i := range ino.dirty {
+			ino.undo(&ino.dirty[len(ino.dirty)-1-i])
 		}
-		if !bytes.Equal(under.data, durable) {
-			t.Fatalf("seed %d: %q after all changes were undone, want %q", seed, under.data, durable)
+		if !bytes.Equal(ino.data, durable) {
+			t.Fatalf("seed %d: %q after all changes were undone, want %q", seed, ino.data, durable)
 		}
-		for i := range under.dirty {
-			under.do(&under.dirty[i])
+		for i := range ino.dirty {
+			ino.apply(&ino.dirty[i])
 		}
-		if !bytes.Equal(under.data, seen) {
-			t.Fatalf("seed %d: %q after all changes were done again, want %q", seed, under.data, seen)
+		if !bytes.Equal(ino.data, visible) {
+			t.Fatalf("seed %d: %q after all changes were done again, want %q", seed, ino.data, visible)
 		}
 		d.Cut()
-		if !bytes.Equal(under.data, seen) {
+		if !bytes.Equal(ino.data, visible) {
 			torn++
 			if clean {
-				t.Fatalf("seed %d: %q after a power cut, though %q was synced", seed, under.data, seen)
+				t.Fatalf("seed %d: %q after a power cut, though %q was synced", seed, ino.data, visible)
 			}
 		}
 	}
@@ -75,19 +75,19 @@ func TestDiskKeepsWhatIsSynced(t *testing.T) {
 	}
 }
 
-// With NoSync a power cut also changes synced bytes.
-func TestDiskWithoutSync(t *testing.T) {
+// With NoSync, a power cut also changes synced bytes.
+func TestNoSyncLosesSyncedData(t *testing.T) {
 	lost := 0
 	for seed := range uint64(100) {
 		d := NewDisk(seed)
 		d.NoSync = true
 		m := d.Mount()
-		f, under := inodeAt(t, m, "/f")
+		f, ino := openWithInode(t, m, "/f")
 		_, _ = f.WriteAt([]byte("text"), 0)
 		if err := errors.Join(f.Sync(), m.SyncDir("/")); err != nil {
 			t.Fatal(err)
 		}
-		if d.Cut(); d.names["/f"] == nil || string(under.data) != "text" {
+		if d.Cut(); d.files["/f"] == nil || string(ino.data) != "text" {
 			lost++
 		}
 	}
@@ -96,16 +96,16 @@ func TestDiskWithoutSync(t *testing.T) {
 	}
 }
 
-// After a power cut the names are those of some moment since the last SyncDir.
-func TestDiskNames(t *testing.T) {
+// After a power cut, the directory is as it was at some moment since the last SyncDir.
+func TestPowerCutRevertsUnsyncedRename(t *testing.T) {
 	found := make(map[string]int)
 	for seed := range uint64(100) {
 		d := NewDisk(seed)
 		m := d.Mount()
-		f, _ := inodeAt(t, m, "/old")
+		f, _ := openWithInode(t, m, "/old")
 		_, _ = f.WriteAt([]byte("old"), 0)
 		_ = errors.Join(f.Sync(), m.SyncDir("/"))
-		g, _ := inodeAt(t, m, "/new")
+		g, _ := openWithInode(t, m, "/new")
 		_, _ = g.WriteAt([]byte("new"), 0)
 		if err := errors.Join(g.Sync(), m.Rename("/new", "/old")); err != nil {
 			t.Fatal(err)
@@ -114,7 +114,7 @@ func TestDiskNames(t *testing.T) {
 			t.Error("a file still has the name that another file took")
 		}
 		d.Cut()
-		h, _ := inodeAt(t, d.Mount(), "/old")
+		h, _ := openWithInode(t, d.Mount(), "/old")
 		text, _ := io.ReadAll(io.NewSectionReader(h, 0, 100))
 		found[string(text)]++
 	}
@@ -123,15 +123,16 @@ func TestDiskNames(t *testing.T) {
 	}
 }
 
-func TestDiskOfADeadNode(t *testing.T) {
+// An ended mount cannot write, and loses its locks. A full disk allows overwrites, but no write that grows a file.
+func TestEndedMountAndFullDisk(t *testing.T) {
 	d := NewDisk(1)
 	m := d.Mount()
-	f, _ := inodeAt(t, m, "/f")
+	f, _ := openWithInode(t, m, "/f")
 	if err := f.Lock(); err != nil {
 		t.Fatal(err)
 	}
 	other := d.Mount()
-	g, _ := inodeAt(t, other, "/f")
+	g, _ := openWithInode(t, other, "/f")
 	if _, ok := errors.AsType[*sink.LockedError](g.Lock()); !ok {
 		t.Error("two nodes have the lock")
 	}

@@ -1,7 +1,8 @@
-// Package fault, which programs that use weir do not need, simulates what nodes run on, and breaks it: a UDP network that loses, delays and
-// repeats packets, and disks that lose writes when the power is cut.
+// Package fault simulates the hardware that nodes run on, and injects faults into it. It provides a UDP network that
+// loses, delays and duplicates packets, and disks that lose unsynced writes when the power is cut.
 //
-// It knows nothing of scenarios. Network.Run is its only goroutine; the caller starts it and ends it.
+// The package knows nothing of scenarios. Network.Run is its only goroutine, which the caller starts and stops.
+// Programs that use weir do not need this package.
 package fault
 
 import (
@@ -11,60 +12,62 @@ import (
 	"weir/sim/draw"
 )
 
-// fate says what happens to one packet. The faults in force change it one after the other, the oldest first.
-type fate struct {
-	// given
-	from, to string // names of ports
-	bytes    int    // with IP and UDP headers
+// packetDecision describes what the network does with one packet. The active faults modify it in turn, oldest first.
+type packetDecision struct {
+	// Inputs, which the network sets.
+	from, to string // port names
+	bytes    int    // size, including the IP and UDP headers
 	now      time.Duration
-	key      uint64 // hash of the seed, the pair of ports and the packet's number; all draws use it
+	key      uint64 // hash of the seed, the two ports and the packet's number; the source of all randomness
 
-	// decided
+	// Results, which the faults set.
 	lost      bool
-	delay     time.Duration // until it arrives
-	overtakes bool          // it may arrive before packets that were sent earlier
-	copies    int           // how often it arrives
+	delay     time.Duration // until the packet arrives
+	unordered bool          // the packet is exempt from the FIFO order between its two ports
+	copies    int           // how many times the packet arrives
 }
 
-// draw returns the packet's random number from [0, 1) for one decision.
-func (f *fate) draw(decision string) float64 { return draw.Unit(draw.Mix(f.key, draw.Hash(decision))) }
+// random returns a number in [0, 1) that depends only on the packet and the purpose.
+func (d *packetDecision) random(purpose string) float64 {
+	return draw.Unit(draw.Mix(d.key, draw.Hash(purpose)))
+}
 
-// Fault is one thing that a network does to packets. The network calls apply under its lock, packet by packet,
-// and never for a packet that an older fault has lost.
+// Fault is a network fault, such as loss or delay. The network calls apply under its lock for each packet in the
+// fault's scope, except for packets that an older fault has already dropped.
 type Fault interface {
-	apply(*fate)
+	apply(*packetDecision)
 }
 
-// Scope says which packets a fault concerns: those from any port of From to any port of To. A nil list
-// means all ports.
+// Scope selects the packets that a fault affects: those from any port in From to any port in To. A nil list means all
+// ports.
 type Scope struct {
 	From, To []string
-	Both     bool // also the packets in the other direction
+	Both     bool // also select the packets in the opposite direction
 }
 
 func (s Scope) covers(from, to string) bool {
-	return s.oneWay(from, to) || s.Both && s.oneWay(to, from)
+	return s.coversDirection(from, to) || s.Both && s.coversDirection(to, from)
 }
 
-func (s Scope) oneWay(from, to string) bool {
+func (s Scope) coversDirection(from, to string) bool {
 	return (s.From == nil || slices.Contains(s.From, from)) && (s.To == nil || slices.Contains(s.To, to))
 }
 
-// faultInForce is a fault that acts now.
-type faultInForce struct {
+// activeFault is a fault that is currently imposed, with its scope.
+type activeFault struct {
 	Fault
 	Scope
 }
 
-// Impose starts a fault. The returned function ends it.
+// Impose starts a fault on the packets in a scope. The returned function ends it.
 func (n *Network) Impose(f Fault, s Scope) (lift func()) {
-	x := &faultInForce{f, s}
+	added := &activeFault{f, s}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.faults = append(n.faults, x)
+	n.faults = append(n.faults, added)
 	return func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.faults = slices.DeleteFunc(n.faults, func(y *faultInForce) bool { return y == x })
+		n.faults = slices.DeleteFunc(n.faults, func(other *activeFault) bool { return other == added })
 	}
 }

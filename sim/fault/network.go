@@ -15,67 +15,72 @@ import (
 )
 
 const (
-	// grain is the tick of the network's clock. All packets of one tick are delivered together, which halves
-	// the cost of virtual time. It is far below the latency of any link.
-	grain = 50 * time.Microsecond
-	// receiveBytes is the size of a socket's receive buffer; what does not fit is lost. It is a Linux machine
-	// with net.core.rmem_max of 4 MiB; quic-go asks for 7 MiB.
-	receiveBytes = 4 << 20
-	// ipBytes is what IPv4 and UDP put before each packet, in bytes.
-	ipBytes = 28
+	// tickInterval is the resolution of the network's clock. All packets of one tick are delivered together, which
+	// halves the cost of simulating virtual time. It is far below the latency of any link.
+	tickInterval = 50 * time.Microsecond
+	// receiveBufferBytes is the size of a socket's receive buffer. Packets that do not fit are dropped. The value
+	// models a Linux machine with a net.core.rmem_max of 4 MiB; quic-go asks for 7 MiB.
+	receiveBufferBytes = 4 << 20
+	// headerBytes is the size of the IPv4 and UDP headers of a packet.
+	headerBytes = 28
 )
 
-// Network carries packets between the ports of one simulated network. What happens to a packet is decided
-// when it is sent, by the faults in force. It depends on the seed, the pair of ports and the packet's
-// number: fate of the k-th packet a -> b = hash(seed, a, b, k).
+// Network is a simulated UDP network that carries packets between its ports, which are the sockets of the nodes.
 //
-// Run delivers the packets. Ports may be used concurrently, and closed while others send to them.
+//  1. When a packet is sent, the active faults decide whether it is dropped, delayed or duplicated.
+//  2. The packet waits in a queue that is ordered by arrival time.
+//  3. Run moves it to the receive buffer of its destination when it is due.
+//
+// The random choices for the k-th packet from a to b derive from hash(seed, a, b, k), so they do not depend on the
+// traffic between other ports. Ports may be used concurrently, and may be closed while others send to them.
 type Network struct {
 	seed  uint64
 	start time.Time
-	wake  chan struct{} // a flag: a packet is due before the one that Run waits for
+	wake  chan struct{} // tells Run that a packet is due earlier than the one it waits for
 
-	mu     sync.Mutex
-	ports  map[netip.AddrPort]*Port
-	paths  map[pair]*path
-	faults []*faultInForce
-	queue  packetHeap
-	next   time.Duration
-	spare  []*packet // delivered, to be used again
-	sent   uint64    // packets
-	fate   fate      // of the packet that is being sent; a local variable would escape to the heap
+	// mu protects the fields below, and the mutable state of all ports.
+	mu       sync.Mutex
+	ports    map[netip.AddrPort]*Port
+	paths    map[portPair]*pathState
+	faults   []*activeFault // oldest first
+	queue    packetHeap     // packets in transit
+	nextDue  time.Duration  // when Run wakes next, or math.MaxInt64
+	freeList []*packet      // packets to be reused
+	sent     uint64         // number of packets sent
+	decision packetDecision // scratch space for send; a local variable would escape to the heap
 }
 
-// Packets returns how many packets were sent so far.
+// Packets returns the number of packets sent so far.
 func (n *Network) Packets() uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.sent
 }
 
-// pair is a direction between two ports, by their names.
-type pair struct{ from, to string }
+// portPair identifies one direction between two ports, by their names.
+type portPair struct{ from, to string }
 
-// path is what the network remembers about a pair.
-type path struct {
-	key    uint64        // hash of seed, from and to
-	sent   uint64        // the k of the next packet
-	newest time.Duration // when the last packet in order is due
+// pathState is the state of one direction between two ports.
+type pathState struct {
+	key     uint64        // hash of the seed and the two port names
+	sent    uint64        // number of packets sent, which is the seq of the next one
+	lastDue time.Duration // arrival time of the last packet that keeps FIFO order
 }
 
+// packet is a datagram in transit or in a receive buffer.
 type packet struct {
-	due      time.Duration
+	due      time.Duration // arrival time, on the network's clock
 	from, to *Port
-	k        uint64
-	b        []byte
+	seq      uint64 // its number among the packets between these two ports
+	data     []byte
 }
 
-// NewNetwork makes a network without faults; its clock starts now.
+// NewNetwork returns a network without faults, whose clock starts now.
 func NewNetwork(seed uint64) *Network {
 	return &Network{
 		seed: seed, start: time.Now(), wake: make(chan struct{}, 1),
-		ports: make(map[netip.AddrPort]*Port), paths: make(map[pair]*path),
-		next: math.MaxInt64,
+		ports: make(map[netip.AddrPort]*Port), paths: make(map[portPair]*pathState),
+		nextDue: math.MaxInt64,
 	}
 }
 
@@ -85,9 +90,9 @@ func (n *Network) Now() time.Duration { return time.Since(n.start) }
 // Run delivers packets until ctx is done.
 func (n *Network) Run(ctx context.Context) error {
 	for {
-		// Each wait has a new timer. When a timer that was reset comes due, Go scans the timers of all nodes.
+		// Each wait uses a new timer. When a timer that was reset comes due, the Go runtime scans the timers of all nodes.
 		var due <-chan time.Time
-		if next := n.deliver(); next < math.MaxInt64 {
+		if next := n.deliverDue(); next < math.MaxInt64 {
 			due = time.After(next - n.Now())
 		}
 		select {
@@ -99,107 +104,109 @@ func (n *Network) Run(ctx context.Context) error {
 	}
 }
 
-// deliver delivers all packets that are due. It returns when the next one is due.
-func (n *Network) deliver() time.Duration {
+// deliverDue delivers all packets that are due. It returns when the next one is due, or math.MaxInt64 if there is none.
+func (n *Network) deliverDue() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := n.Now()
 	for len(n.queue) > 0 && n.queue[0].due <= now {
-		n.arrive(heap.Pop(&n.queue).(*packet))
+		n.deliverPacket(heap.Pop(&n.queue).(*packet))
 	}
-	n.next = math.MaxInt64
+	n.nextDue = math.MaxInt64
 	if len(n.queue) > 0 {
-		n.next = n.queue[0].due
+		n.nextDue = n.queue[0].due
 	}
-	return n.next
+	return n.nextDue
 }
 
-// arrive puts a packet into its port's receive buffer. It is lost if the buffer is full.
-func (n *Network) arrive(p *packet) {
-	to := n.ports[p.to.at] // who listens there now
-	if to.dead || to.inBytes+len(p.b) > receiveBytes {
-		n.spare = append(n.spare, p)
+// deliverPacket puts a packet into the receive buffer of its destination. It drops the packet if the buffer is full
+// or the port is dead. The caller must hold n.mu.
+func (n *Network) deliverPacket(p *packet) {
+	to := n.ports[p.to.addrPort] // a restarted node may have bound the address since the packet was sent
+	if to.dead || to.inboxBytes+len(p.data) > receiveBufferBytes {
+		n.freeList = append(n.freeList, p)
 		return
 	}
-	to.in = append(to.in, p)
-	to.inBytes += len(p.b)
+	to.inbox = append(to.inbox, p)
+	to.inboxBytes += len(p.data)
 	if !to.frozen {
 		wait.Notify(to.ready)
 	}
 }
 
-// send decides what happens to a packet.
+// send applies the active faults to a packet, and queues it unless it is dropped. The caller must hold n.mu.
 func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 	n.sent++
 	to := n.ports[addr]
 	if to == nil {
 		return
 	}
-	way := n.path(from.name, to.name)
-	f := &n.fate
-	*f = fate{
-		from: from.name, to: to.name, bytes: len(b) + ipBytes, now: n.Now(),
-		key: draw.Mix(way.key, way.sent), copies: 1,
+	path := n.pathOf(from.name, to.name)
+	d := &n.decision
+	*d = packetDecision{
+		from: from.name, to: to.name, bytes: len(b) + headerBytes, now: n.Now(),
+		key: draw.Mix(path.key, path.sent), copies: 1,
 	}
-	k := way.sent
-	way.sent++
-	for _, x := range n.faults {
-		if x.covers(from.name, to.name) {
-			x.apply(f)
+	seq := path.sent
+	path.sent++
+	for _, f := range n.faults {
+		if f.covers(from.name, to.name) {
+			f.apply(d)
 		}
-		if f.lost {
+		if d.lost {
 			return
 		}
 	}
-	due := f.now + f.delay
-	if !f.overtakes { // jitter does not change the order of a path's packets
-		due = max(due, way.newest)
-		way.newest = due
+	due := d.now + d.delay
+	if !d.unordered { // jitter does not reorder the packets of a path
+		due = max(due, path.lastDue)
+		path.lastDue = due
 	}
-	for i := range f.copies {
-		n.push(n.packet(due+time.Duration(i)*duplicateApart, from, to, k, b))
+	for i := range d.copies {
+		n.enqueue(n.newPacket(due+time.Duration(i)*duplicateDelay, from, to, seq, b))
 	}
 }
 
-func (n *Network) path(from, to string) *path {
-	way := n.paths[pair{from, to}]
-	if way == nil {
-		way = &path{key: draw.Mix(draw.Mix(n.seed, draw.Hash(from)), draw.Hash(to))}
-		n.paths[pair{from, to}] = way
+func (n *Network) pathOf(from, to string) *pathState {
+	path := n.paths[portPair{from, to}]
+	if path == nil {
+		path = &pathState{key: draw.Mix(draw.Mix(n.seed, draw.Hash(from)), draw.Hash(to))}
+		n.paths[portPair{from, to}] = path
 	}
-	return way
+	return path
 }
 
-// packet makes a packet with a copy of b, because the sender reuses b.
-func (n *Network) packet(due time.Duration, from, to *Port, k uint64, b []byte) *packet {
+// newPacket returns a packet with a copy of b, because the sender reuses b. It rounds due up to the next tick.
+func (n *Network) newPacket(due time.Duration, from, to *Port, seq uint64, b []byte) *packet {
 	var p *packet
-	if last := len(n.spare) - 1; last >= 0 {
-		p, n.spare = n.spare[last], n.spare[:last]
+	if last := len(n.freeList) - 1; last >= 0 {
+		p, n.freeList = n.freeList[last], n.freeList[:last]
 	} else {
-		p = &packet{b: make([]byte, 0, 1500)} // bytes: an Ethernet frame
+		p = &packet{data: make([]byte, 0, 1500)} // the payload of an Ethernet frame
 	}
-	due = (due + grain - 1).Truncate(grain)
-	p.due, p.from, p.to, p.k, p.b = due, from, to, k, append(p.b[:0], b...)
+	due = (due + tickInterval - 1).Truncate(tickInterval)
+	p.due, p.from, p.to, p.seq, p.data = due, from, to, seq, append(p.data[:0], b...)
 	return p
 }
 
-// before orders packets, also those that are due at the same time, so that every run has the same order.
+// before orders packets by arrival time. It breaks ties deterministically, so that every run has the same order.
 func (p *packet) before(q *packet) bool {
 	if p.due != q.due {
 		return p.due < q.due
 	}
-	return cmp.Or(cmp.Compare(p.to.name, q.to.name), cmp.Compare(p.from.name, q.from.name), cmp.Compare(p.k, q.k)) < 0
+	return cmp.Or(cmp.Compare(p.to.name, q.to.name), cmp.Compare(p.from.name, q.from.name), cmp.Compare(p.seq, q.seq)) < 0
 }
 
-func (n *Network) push(p *packet) {
+// enqueue adds a packet to the queue, and wakes Run if the packet is the next one due.
+func (n *Network) enqueue(p *packet) {
 	heap.Push(&n.queue, p)
-	if p.due < n.next {
-		n.next = p.due
+	if p.due < n.nextDue {
+		n.nextDue = p.due
 		wait.Notify(n.wake)
 	}
 }
 
-// packetHeap is a heap.Interface whose first packet is due next.
+// packetHeap implements heap.Interface, with the packet that is due next on top.
 type packetHeap []*packet
 
 func (h packetHeap) Len() int           { return len(h) }
@@ -213,7 +220,7 @@ func (h *packetHeap) Pop() any {
 	return last
 }
 
-// Listen binds addr for the node of that name. An older port with the same address is dead from then on.
+// Listen binds addr for the named node. An older port with the same address is dead from then on.
 func (n *Network) Listen(name string, addr netip.AddrPort) *Port {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -221,7 +228,7 @@ func (n *Network) Listen(name string, addr netip.AddrPort) *Port {
 		old.dead = true
 	}
 	p := &Port{
-		net: n, name: name, at: addr, addr: net.UDPAddrFromAddrPort(addr),
+		net: n, name: name, addrPort: addr, addr: net.UDPAddrFromAddrPort(addr),
 		ready: make(chan struct{}, 1), closed: make(chan struct{}),
 	}
 	n.ports[addr] = p

@@ -10,28 +10,30 @@ import (
 	"weir/internal/base/wait"
 )
 
-// Port is one node's socket.
+// Port is one node's UDP socket on a simulated Network. It implements net.PacketConn, so the node's real QUIC and
+// gossip code runs over it. The simulator uses Crash, Freeze and Thaw to make the node look dead or suspended to its
+// peers.
 type Port struct {
-	net    *Network
-	name   string
-	at     netip.AddrPort
-	addr   *net.UDPAddr  // the same
-	ready  chan struct{} // a flag: in, frozen or deadline changed
-	closed chan struct{}
-	once   sync.Once
+	net       *Network
+	name      string
+	addrPort  netip.AddrPort
+	addr      *net.UDPAddr  // addrPort as a net.Addr
+	ready     chan struct{} // wakes ReadFrom when inbox, frozen or deadline has changed
+	closed    chan struct{}
+	closeOnce sync.Once
 
-	// guarded by net.mu
-	in       []*packet // the receive buffer
-	inBytes  int
-	deadline time.Time
-	dead     bool
-	frozen   bool
-	held     []heldPacket // sent while frozen
+	// The fields below are protected by net.mu.
+	inbox      []*packet // the receive buffer
+	inboxBytes int
+	deadline   time.Time // for reads
+	dead       bool      // the port is closed, crashed or replaced, and drops all packets
+	frozen     bool
+	deferred   []deferredPacket // packets written while frozen, which Thaw sends
 }
 
 var _ net.PacketConn = (*Port)(nil)
 
-// WriteTo sends b. As with UDP, it may get lost.
+// WriteTo sends b. As with UDP, success does not mean that the packet arrives.
 func (p *Port) WriteTo(b []byte, to net.Addr) (int, error) {
 	udp, ok := to.(*net.UDPAddr)
 	if !ok {
@@ -47,30 +49,30 @@ func (p *Port) WriteTo(b []byte, to net.Addr) (int, error) {
 	switch {
 	case p.dead:
 	case p.frozen:
-		p.hold(b, addr)
+		p.deferPacket(b, addr)
 	default:
 		p.net.send(p, b, addr)
 	}
 	return len(b), nil
 }
 
-// ReadFrom waits for a packet.
+// ReadFrom blocks until a packet arrives, the read deadline passes or the port is closed.
 func (p *Port) ReadFrom(b []byte) (int, net.Addr, error) {
 	for {
-		size, from, deadline := p.take(b)
+		size, from, deadline := p.dequeue(b)
 		if from != nil {
 			return size, from, nil
 		}
-		var late <-chan time.Time
+		var timeout <-chan time.Time
 		if !deadline.IsZero() {
-			late = time.After(time.Until(deadline))
+			timeout = time.After(time.Until(deadline))
 		}
 		if wait.Poll(p.closed) {
 			return 0, nil, net.ErrClosed
 		}
 		select {
-		case <-p.ready: // or the deadline moved
-		case <-late:
+		case <-p.ready: // a packet may have arrived, or the deadline changed
+		case <-timeout:
 			return 0, nil, os.ErrDeadlineExceeded
 		case <-p.closed:
 			return 0, nil, net.ErrClosed
@@ -78,27 +80,28 @@ func (p *Port) ReadFrom(b []byte) (int, net.Addr, error) {
 	}
 }
 
-// take moves the oldest received packet into b. from is nil if there is none.
-func (p *Port) take(b []byte) (size int, from *net.UDPAddr, deadline time.Time) {
+// dequeue copies the oldest received packet into b, and also returns the read deadline. from is nil if no packet can
+// be read.
+func (p *Port) dequeue(b []byte) (size int, from *net.UDPAddr, deadline time.Time) {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
-	if len(p.in) == 0 || p.frozen || p.dead {
+	if len(p.inbox) == 0 || p.frozen || p.dead {
 		return 0, nil, p.deadline
 	}
-	got := p.in[0]
-	if len(p.in) == 1 {
-		p.in = p.in[:0] // The next packet needs no new array.
+	pkt := p.inbox[0]
+	if len(p.inbox) == 1 {
+		p.inbox = p.inbox[:0] // keep the array for the next packet
 	} else {
-		p.in = p.in[1:]
+		p.inbox = p.inbox[1:]
 	}
-	p.inBytes -= len(got.b)
-	p.net.spare = append(p.net.spare, got)
-	return copy(b, got.b), got.from.addr, p.deadline
+	p.inboxBytes -= len(pkt.data)
+	p.net.freeList = append(p.net.freeList, pkt)
+	return copy(b, pkt.data), pkt.from.addr, p.deadline
 }
 
 // Close makes ReadFrom and WriteTo fail.
 func (p *Port) Close() error {
-	p.once.Do(func() { close(p.closed) })
+	p.closeOnce.Do(func() { close(p.closed) })
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
 	p.dead = true
@@ -116,55 +119,56 @@ func (p *Port) SetReadDeadline(t time.Time) error {
 
 func (p *Port) LocalAddr() net.Addr              { return p.addr }
 func (p *Port) SetDeadline(t time.Time) error    { return p.SetReadDeadline(t) }
-func (p *Port) SetWriteDeadline(time.Time) error { return nil } // it never waits
-func (p *Port) SetReadBuffer(int) error          { return nil } // quic-go calls it; the size is receiveBytes
+func (p *Port) SetWriteDeadline(time.Time) error { return nil } // writes never block
+func (p *Port) SetReadBuffer(int) error          { return nil } // quic-go calls it; the size is fixed
 func (p *Port) SetWriteBuffer(int) error         { return nil }
 
-// Crash disconnects a port at once. What waits in it is lost, and it sends nothing any more. Its node is not
-// told. A restarted node listens at the same address again.
+// Crash disconnects the port immediately, without notifying its node. Buffered packets are lost, and the port sends
+// nothing from then on. A restarted node listens at the same address again.
 func (p *Port) Crash() {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
 	p.dead = true
-	p.in, p.inBytes, p.held = nil, 0, nil
+	p.inbox, p.inboxBytes, p.deferred = nil, 0, nil
 }
 
-// heldBytesMax is how much a frozen node may hold back to send later, in bytes. The rest is lost: a stopped
-// process would not have sent it.
-const heldBytesMax = 256 << 10
+// maxDeferredBytes limits the packets that a frozen node may buffer to send later. The rest is dropped, since a
+// stopped process would not have sent it.
+const maxDeferredBytes = 256 << 10
 
-type heldPacket struct {
-	b  []byte
-	to netip.AddrPort
+// deferredPacket is a packet that a node wrote while it was frozen.
+type deferredPacket struct {
+	data []byte
+	to   netip.AddrPort
 }
 
-// Freeze makes a node look to others as if it had got SIGSTOP: it sends and receives nothing, and packets for it
-// wait in its socket. The node's timers go on, because a goroutine cannot be stopped from outside.
+// Freeze makes a node look to its peers as if it had received SIGSTOP: it sends and receives nothing, and packets for
+// it wait in its socket. The node's timers keep running, because a goroutine cannot be suspended from outside.
 func (p *Port) Freeze() {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
 	p.frozen = true
 }
 
-// Thaw ends a freeze: the node receives what waits, and what it wanted to send is sent.
+// Thaw ends a freeze. The node can read the packets that have been waiting, and its deferred packets are sent.
 func (p *Port) Thaw() {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
 	p.frozen = false
-	for _, h := range p.held {
-		p.net.send(p, h.b, h.to)
+	for _, pkt := range p.deferred {
+		p.net.send(p, pkt.data, pkt.to)
 	}
-	p.held = nil
+	p.deferred = nil
 	wait.Notify(p.ready)
 }
 
-// hold keeps a packet of a frozen node until Thaw.
-func (p *Port) hold(b []byte, to netip.AddrPort) {
+// deferPacket buffers a packet of a frozen node until Thaw. The caller must hold net.mu.
+func (p *Port) deferPacket(b []byte, to netip.AddrPort) {
 	total := len(b)
-	for _, h := range p.held {
-		total += len(h.b)
+	for _, pkt := range p.deferred {
+		total += len(pkt.data)
 	}
-	if total <= heldBytesMax {
-		p.held = append(p.held, heldPacket{append([]byte(nil), b...), to})
+	if total <= maxDeferredBytes {
+		p.deferred = append(p.deferred, deferredPacket{append([]byte(nil), b...), to})
 	}
 }

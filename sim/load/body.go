@@ -12,68 +12,74 @@ import (
 	"weir/topology"
 )
 
-// body returns the body of a record that came by path. The role that made it may expand it.
-func (w *Workload) body(number uint64, path string) []byte {
-	var line [lineBytes]byte
+// makeBody returns the body of a simulated record. Bodies describe and verify themselves, so that any role can tell
+// which record it has and whether weir has corrupted it. The format is "NUMBER PATH SUM", padded with dots:
+//
+//   - NUMBER is the number of the source record.
+//   - PATH lists the roles that the record has passed, as in "source>work".
+//   - SUM is a checksum of both and of the seed.
+func (w *Workload) makeBody(number uint64, path string) []byte {
+	var line [lineBufferBytes]byte
 	b := w.appendLine(line[:0], number, path)
-	body := bytes.Repeat([]byte("."), max(len(b), w.sizeOf(path)))
+	body := bytes.Repeat([]byte("."), max(len(b), w.minBodySize(path)))
 	copy(body, b)
 	return body
 }
 
-// sizeOf returns the least size of a body that came by path.
-func (w *Workload) sizeOf(path string) int {
-	maker := strings.TrimSuffix(path[strings.LastIndexByte(path, '>')+1:], second)
-	return max(w.size, w.roles[maker].Expands)
+// minBodySize returns the size to which a body with this path is padded. The last role of the path, which produced the
+// body, may demand more than the workload's size (Role.Expands).
+func (w *Workload) minBodySize(path string) int {
+	producer := strings.TrimSuffix(path[strings.LastIndexByte(path, '>')+1:], secondOutputSuffix)
+	return max(w.bodySize, w.roles[producer].Expands)
 }
 
-// lineBytes is enough for most lines, so that they need no allocation.
-const lineBytes = 128
+// lineBufferBytes is enough for most unpadded bodies, so that they need no allocation.
+const lineBufferBytes = 128
 
-// appendLine appends the body without the points that fill it up. A sink writes this line.
+// appendLine appends the body without its padding to b. This is the line that a sink writes.
 func (w *Workload) appendLine(b []byte, number uint64, path string) []byte {
 	b = strconv.AppendUint(b, number, 10)
 	b = append(append(append(b, ' '), path...), ' ')
 	return strconv.AppendUint(b, draw.Mix(w.seed, draw.Mix(number, draw.Hash(path))), 16)
 }
 
-// keyHeader is the header that has the key of a record.
+// keyHeader is the name of the header that holds a record's key.
 const keyHeader = "key"
 
-// header returns the headers of a record: its key, if records have any.
-func (w *Workload) header(number uint64) map[string]string {
-	if w.keys == 0 {
+// makeHeader returns the headers of a record: its key, or nil if the workload has no keys.
+func (w *Workload) makeHeader(number uint64) map[string]string {
+	if w.numKeys == 0 {
 		return nil
 	}
-	return map[string]string{keyHeader: strconv.FormatUint(check.KeyOf(number, w.keys), 10)}
+	return map[string]string{keyHeader: strconv.FormatUint(check.KeyOf(number, w.numKeys), 10)}
 }
 
-var errBody = errors.New("the body is not what was sent")
+var errCorruptBody = errors.New("the body is not what was sent")
 
-// parse reads a body and checks it.
-func (w *Workload) parse(body []byte) (number uint64, path string, err error) {
+// parseBody returns the record number and the path in a body, after verifying its checksum and its padding.
+func (w *Workload) parseBody(body []byte) (number uint64, path string, err error) {
 	line := bytes.TrimRight(body, ".")
 	number, path, err = w.parseLine(line)
-	if err != nil || len(body) != max(len(line), w.sizeOf(path)) {
-		return 0, "", errBody
+	if err != nil || len(body) != max(len(line), w.minBodySize(path)) {
+		return 0, "", errCorruptBody
 	}
 	return number, path, nil
 }
 
-// parseLine reads a line of a sink's file and checks it.
+// parseLine is like parseBody for a line of a sink's file, which has no padding.
 func (w *Workload) parseLine(line []byte) (number uint64, path string, err error) {
 	digits, rest, _ := bytes.Cut(line, []byte(" "))
-	way, _, _ := bytes.Cut(rest, []byte(" "))
-	path = string(way)
+	rawPath, _, _ := bytes.Cut(rest, []byte(" "))
+	path = string(rawPath)
 	number, err = strconv.ParseUint(string(digits), 10, 64)
-	var want [lineBytes]byte
+	var want [lineBufferBytes]byte
 	if err != nil || !bytes.Equal(w.appendLine(want[:0], number, path), line) {
-		return 0, "", errBody
+		return 0, "", errCorruptBody
 	}
 	return number, path, nil
 }
 
-// broken notes a body that nobody sent.
-func (w *Workload) broken(id topology.NodeID, role string, body []byte) {
+// reportCorrupt records in the history that a role received a body that the workload never produced.
+func (w *Workload) reportCorrupt(id topology.NodeID, role string, body []byte) {
 	w.history.Add(check.Event{Kind: check.EventBroken, Node: id, Text: fmt.Sprintf("%s was given %.60q", role, body)})
 }

@@ -8,90 +8,99 @@ import (
 	"weir/topology"
 )
 
-// This file is pure.
+// This file plans what happens to each record, as pure functions of the seed, the record's number and its path. A path
+// lists the roles that the record has passed, as in "source>work". The handlers act on the plan, and the checks get the
+// same plan through Workload.Expect.
 
-// second marks the path of the second record that a role makes of one.
-const second = "+"
+// secondOutputSuffix follows a role's name in the path of its second output for one input, as in "source>work+".
+const secondOutputSuffix = "+"
 
-// fate decides what happens to a record that came by path, at the last role of that path.
-func (w *Workload) fate(r Role, number uint64, path string) (f check.Fate) {
-	if r.Gather == topology.GatherParts && w.lacks(r, number, path, nil) == tombstoneNothing {
+// planFate decides whether a record fails, hangs, crashes its node, is dropped or is doubled at role r, which is the
+// last role of path.
+func (w *Workload) planFate(r Role, number uint64, path string) (f check.Fate) {
+	// A merge dead-letters a record immediately if a branch that it needs has dropped the record.
+	if r.Gather == topology.GatherParts && w.mergeTombstone(r, number, path, nil) == tombstoneDropped {
 		return check.Fate{Poison: true, AtOnce: true}
 	}
-	chance := draw.Mix(draw.Mix(w.seed, number), draw.Hash(path))
-	run := draw.Mix(draw.Mix(w.seed, number/uint64(max(r.Runs, 1))), draw.Hash(path))
-	switch u := draw.Unit(draw.Mix(run, 1)); {
-	case u < r.Fails: // it passes in the end
-		f.Fails = 1 + int(draw.Mix(chance, 2)%(attemptsMax-1))
+	recordHash := draw.Mix(draw.Mix(w.seed, number), draw.Hash(path))
+	runHash := draw.Mix(draw.Mix(w.seed, number/uint64(max(r.Runs, 1))), draw.Hash(path))
+	switch u := draw.Unit(draw.Mix(runHash, 1)); {
+	case u < r.Fails: // a transient failure: a later attempt succeeds
+		f.Fails = 1 + int(draw.Mix(recordHash, 2)%(maxAttempts-1))
 	case u < r.Fails+r.Poisons:
 		f.Poison = true
-		f.AtOnce = r.Kind == topology.KindSink || draw.Mix(chance, 4)%3 == 0
+		f.AtOnce = r.Kind == topology.KindSink || draw.Mix(recordHash, 4)%3 == 0
 	case u < r.Fails+r.Poisons+r.Hangs:
 		f.Hangs = true
 	case u < r.Fails+r.Poisons+r.Hangs+r.Kills:
 		f.Kills = true
 	default:
-		f.Pair = draw.Unit(draw.Mix(chance, 3)) < r.Pairs
+		f.Pair = draw.Unit(draw.Mix(recordHash, 3)) < r.Pairs
 	}
-	f.None = r.Drops > 0 && w.dropper(number) == r.Name && !f.Hopeless()
+	f.None = r.Drops > 0 && w.droppingRole(number) == r.Name && !f.Hopeless()
 	return f
 }
 
-// dropper returns the role that makes nothing of a record, or "". No other role drops the record. Otherwise the dead letter of a merge
-// could be without a body, which says what record it was.
-func (w *Workload) dropper(number uint64) string {
-	chance := draw.Mix(w.seed, draw.Mix(number, draw.Hash("drop")))
-	r := w.pipeline.Roles[chance%uint64(len(w.pipeline.Roles))]
-	if draw.Unit(draw.Mix(chance, 1)) < w.roles[r.Name].Drops*float64(len(w.roles)) {
+// droppingRole returns the one role that emits nothing for a record, or "" if there is none. If several roles could
+// drop the same record, a merge might get no part at all, and its dead letter would lack the body that identifies the
+// record.
+func (w *Workload) droppingRole(number uint64) string {
+	hash := draw.Mix(w.seed, draw.Mix(number, draw.Hash("drop")))
+	r := w.pipeline.Roles[hash%uint64(len(w.pipeline.Roles))]
+	if draw.Unit(draw.Mix(hash, 1)) < w.roles[r.Name].Drops*float64(len(w.roles)) {
 		return r.Name
 	}
 	return ""
 }
 
-// outcomes returns what must happen to the records of each tap.
-func (w *Workload) outcomes() map[string]check.Outcome {
-	made := make(map[string]check.Outcome)
+// expectedOutcomes returns, by tap, the tree that describes where its records must end up.
+func (w *Workload) expectedOutcomes() map[string]check.Outcome {
+	byTap := make(map[string]check.Outcome)
 	for _, r := range w.pipeline.Roles {
 		if r.Kind == topology.KindTap {
-			made[r.Name] = w.outcome(r, r.Name)
+			byTap[r.Name] = w.roleOutcome(r, r.Name)
 		}
 	}
-	return made
+	return byTap
 }
 
-// letterOf returns the number of the dead letter of a record that came by path.
-func letterOf(path string) uint64 { return draw.Hash("dead " + path) }
+// deadLetterID returns the ID (check.Outcome.Letter) of a dead letter that the last role of path creates.
+func deadLetterID(path string) uint64 { return draw.Hash("dead " + path) }
 
-func (w *Workload) outcome(r topology.Role, path string) check.Outcome {
-	o := w.made(r, path)
+// roleOutcome returns what must happen to a record that reaches role r, which is the last role of path. It covers the
+// cases in which r emits no output or two outputs.
+func (w *Workload) roleOutcome(r topology.Role, path string) check.Outcome {
+	o := w.outputOutcome(r, path)
 	role := w.roles[r.Name]
 	if role.Drops > 0 || r.Gather == topology.GatherParts {
-		o.Nothing = func(n uint64, letters []uint64) bool {
-			return w.fate(role, n, path).None || r.Gather == topology.GatherParts && w.lacks(role, n, path, letters) == tombstoneLetter
+		o.Nothing = func(n uint64, deadIDs []uint64) bool {
+			return w.planFate(role, n, path).None || r.Gather == topology.GatherParts && w.mergeTombstone(role, n, path, deadIDs) == tombstoneDeadLetter
 		}
 	}
 	if role.Pairs > 0 {
-		o.Mixed = w.mixes
-		second := w.made(r, path+second)
+		o.Mixed = w.swapsOutputs
+		second := w.outputOutcome(r, path+secondOutputSuffix)
 		o.Second = &second
-		o.Paired = func(n uint64) bool { return w.fate(role, n, path).Pair }
+		o.Paired = func(n uint64) bool { return w.planFate(role, n, path).Pair }
 	}
 	return o
 }
 
-// made returns what must happen to one record that a role makes or a sink writes.
-func (w *Workload) made(r topology.Role, path string) check.Outcome {
-	o := check.Outcome{Path: path, Letter: letterOf(path)}
+// outputOutcome returns what must happen to one output of role r, or to one record that r writes if it is a sink.
+func (w *Workload) outputOutcome(r topology.Role, path string) check.Outcome {
+	o := check.Outcome{Path: path, Letter: deadLetterID(path)}
 	if r.Kind == topology.KindSink || r.Kind == topology.KindWhole {
 		o.Leaf = draw.Hash(path)
 	}
 	var next []check.Outcome
-	for _, name := range w.next(r.Name, "") {
+	for _, name := range w.nextRoles(r.Name, "") {
 		to, _ := w.pipeline.Role(name)
-		o := w.outcome(to, path+">"+name)
+		o := w.roleOutcome(to, path+">"+name)
 		edge := topology.Edge{From: r.Name, To: name}
 		o.Lossy = w.pipeline.LossyOf(edge) != ""
-		o.Detour = w.forks[name] == "" && !slices.Contains(w.pipeline.Graph.Edges, edge) // what a merge makes has the ID of its fork
+		// An edge that the full graph lacks bypasses an optional role. That does not matter at a merge, whose output
+		// always has the ID of its fork.
+		o.Detour = w.forkOf[name] == "" && !slices.Contains(w.pipeline.Graph.Edges, edge)
 		next = append(next, o)
 	}
 	if r.Send == topology.SendSplit {

@@ -13,63 +13,66 @@ import (
 	"weir/topology"
 )
 
-// handler is the handler of a role. It makes one output of each record, or two.
-type handler struct {
-	w     *Workload
-	id    topology.NodeID
-	role  Role
-	pace  *Pace
-	emits bool
+// roleHandler is the stream.Handler of a simulated processing role. For each record it reports the attempt to the
+// history, sleeps for a service time, and then acts out the record's planned fate (check.Fate): it fails, hangs,
+// crashes the node, or emits up to two outputs.
+type roleHandler struct {
+	w          *Workload
+	id         topology.NodeID
+	role       Role
+	pace       *Pace // applies the scenario's faults, such as a slow or stalled node
+	hasOutputs bool  // the role has outgoing edges
 }
 
-func (h *handler) Handle(ctx context.Context, b *stream.Batch) error {
-	err := h.pace.Work(ctx, func() error { return stream.Each(h.one).Handle(ctx, b) })
-	if ctx.Err() != nil { // its deadline or the end of its node stopped the handler
-		h.late(b)
+func (h *roleHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	err := h.pace.Work(ctx, func() error { return stream.Each(h.handleRecord).Handle(ctx, b) })
+	if ctx.Err() != nil { // the deadline has passed, or the node is stopping
+		h.reportCanceled(b)
 	}
 	return err
 }
 
 var (
-	errPlanned = errors.New("the workload has it fail")
-	errBroken  = errors.New("the scenario has broken this node")
+	errPlannedFailure = errors.New("the workload has it fail")
+	errBrokenNode     = errors.New("the scenario has broken this node")
 )
 
-func (h *handler) one(ctx context.Context, r stream.Record, e stream.Emitter) error {
-	number, path, err := h.w.origin(h.role.Name, &r)
+// handleRecord makes one attempt at one record.
+func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e stream.Emitter) error {
+	number, path, err := h.w.identifyRecord(h.role.Name, &r)
 	if err != nil {
-		h.w.broken(h.id, h.role.Name, r.Body)
+		h.w.reportCorrupt(h.id, h.role.Name, r.Body)
 		return err
 	}
 	h.checkParts(number, path, r.Parts)
 	h.w.history.Add(check.Event{
 		Kind: check.EventHandled, Node: h.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), M: r.ID.Gen, Text: h.role.Name,
 	})
-	before := path
+	inputPath := path
 	path += ">" + h.role.Name
-	fate := h.w.meet(h.id, h.role, &r, number, path)
+	fate := h.w.fateOnArrival(h.id, h.role, &r, number, path)
 	if h.pace.Broken() {
 		h.w.history.Add(check.Event{Kind: check.EventFailed, Node: h.id, Record: number, N: uint64(r.Attempt), Text: h.role.Name})
-		return errBroken
+		return errBrokenNode
 	}
-	chance := draw.Mix(draw.Mix(h.w.seed, number), draw.Hash(path))
-	if err := wait.Sleep(ctx, h.w.takes(h.role, number, chance)); err != nil {
+	hash := draw.Mix(draw.Mix(h.w.seed, number), draw.Hash(path))
+	if err := wait.Sleep(ctx, h.w.serviceTime(h.role, number, hash)); err != nil {
 		return err
 	}
 	switch {
 	case fate.Poison:
-		return poisoned(fate, chance)
+		return failPoison(fate, hash)
 	case fate.Hangs, fate.Kills:
 		if fate.Kills {
-			h.w.crash(ctx, Crash{h.id, number})
+			h.w.requestCrash(ctx, Crash{h.id, number})
 		}
 		<-ctx.Done()
 		return context.Cause(ctx)
 	case r.Attempt <= fate.Fails:
-		return errPlanned
+		return errPlannedFailure
 	case h.role.Optional:
-		return h.passOn(ctx, r, e, number, before)
-	case !h.emits, fate.None:
+		return h.passThrough(ctx, r, e, number, inputPath)
+	case !h.hasOutputs, fate.None:
 		return nil
 	}
 	outs, header := []string{path}, r.Header
@@ -77,64 +80,66 @@ func (h *handler) one(ctx context.Context, r stream.Record, e stream.Emitter) er
 		header = r.Parts[0].Header
 	}
 	if fate.Pair {
-		outs = append(outs, path+second)
-		if h.w.mixes && draw.Mix(chance, uint64(time.Now().UnixNano()))&1 == 0 { // the order changes from attempt to attempt
+		outs = append(outs, path+secondOutputSuffix)
+		if h.w.swapsOutputs && draw.Mix(hash, uint64(time.Now().UnixNano()))&1 == 0 { // vary the order between attempts
 			outs[0], outs[1] = outs[1], outs[0]
 		}
 	}
 	for _, path := range outs {
-		if err := e.Emit(ctx, stream.Out{Body: h.w.body(number, path), Header: header}); err != nil {
+		if err := e.Emit(ctx, stream.Out{Body: h.w.makeBody(number, path), Header: header}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// late notes the records of a batch whose handler was stopped.
-func (h *handler) late(b *stream.Batch) {
+// reportCanceled adds an EventLate to the history for each record of a batch whose handler was canceled.
+func (h *roleHandler) reportCanceled(b *stream.Batch) {
 	for i := range b.Records {
-		if number, path, err := h.w.origin(h.role.Name, &b.Records[i]); err == nil {
+		if number, path, err := h.w.identifyRecord(h.role.Name, &b.Records[i]); err == nil {
 			h.w.history.Add(check.Event{Kind: check.EventLate, Node: h.id, Record: number, Leaf: draw.Hash(path), Text: h.role.Name})
 		}
 	}
 }
 
-// poisoned ends an attempt at a poison record: with stream.Poison, with another error or with a panic. It is the same
-// at each attempt.
-func poisoned(f check.Fate, chance uint64) error {
+// failPoison fails an attempt at a poison record: with stream.Poison, with a panic, or with a plain error. A record
+// fails in the same manner on every attempt.
+func failPoison(f check.Fate, hash uint64) error {
 	switch {
 	case f.AtOnce:
-		return stream.Poison(errPlanned)
-	case draw.Mix(chance, 5)%2 == 0:
-		panic(fmt.Sprintf("planned, for a poison record: %v", errPlanned))
+		return stream.Poison(errPlannedFailure)
+	case draw.Mix(hash, 5)%2 == 0:
+		panic(fmt.Sprintf("planned, for a poison record: %v", errPlannedFailure))
 	}
-	return errPlanned
+	return errPlannedFailure
 }
 
-// Crash is a record that ends the node that handles it.
+// Crash is a request to kill a node, because it is handling a record that is planned to crash it.
 type Crash struct {
 	Node   topology.NodeID
 	Record uint64
 }
 
-// crash asks the director to end the node. It returns when the director has taken the request.
-func (w *Workload) crash(ctx context.Context, c Crash) {
+// requestCrash asks the simulator to kill the node. It returns when the request has been received from
+// Workload.Crashes, or when ctx is done.
+func (w *Workload) requestCrash(ctx context.Context, c Crash) {
 	select {
 	case w.crashes <- c:
 	case <-ctx.Done():
 	}
 }
 
-// takes returns the service time of a record: 0.5 to 1.5 times the role's average. All records of a block take the
-// same time, except in one of takesMixed blocks. Role.Varies makes a few records far dearer.
-func (w *Workload) takes(r Role, number, chance uint64) time.Duration {
-	if r.Varies > 0 && draw.Mix(chance, 6)%uint64(r.Varies) == 0 {
+// serviceTime returns how long a record takes at role r: 0.5 to 1.5 times the role's average. The records that a tap
+// reads in one burst all take the same time, except in one of mixedBurstPeriod bursts. Role.Varies makes a few records
+// far slower.
+func (w *Workload) serviceTime(r Role, number, hash uint64) time.Duration {
+	if r.Varies > 0 && draw.Mix(hash, 6)%uint64(r.Varies) == 0 {
 		return r.Takes * time.Duration(r.Varies)
 	}
 	p, n := number>>check.RecordBits, number&(1<<check.RecordBits-1)
-	block := draw.Mix(draw.Mix(w.seed, p), draw.Mix(draw.Hash(r.Name), uint64(time.Duration(n)*w.gap/w.every)))
-	if block%takesMixed != 0 {
-		chance = block
+	burst := draw.Mix(draw.Mix(w.seed, p), draw.Mix(draw.Hash(r.Name), uint64(time.Duration(n)*w.recordInterval/w.burstInterval)))
+	if burst%mixedBurstPeriod != 0 {
+		hash = burst
 	}
-	return time.Duration((0.5 + draw.Unit(chance)) * float64(r.Takes)).Round(max(r.Takes/takesGrains, 1))
+	return time.Duration((0.5 + draw.Unit(hash)) * float64(r.Takes)).Round(max(r.Takes/serviceTimeSteps, 1))
 }

@@ -11,42 +11,47 @@ import (
 	"weir/topology"
 )
 
-// Merges. What a merge makes of the copies of a record has the path of their fork, and the merge behind it: source>join. So the path does
-// not say which branches there are.
+// This file predicts and checks what merges receive in the simulated workload. A fork copies a record to several
+// branches, and a merge joins the results of the branches, which are called parts.
+//
+// Each body has a path, which lists the roles that the record has passed. The output of a merge has the path of the fork
+// followed by the merge, as in "source>join". The path thus does not depend on which branches there are.
 
-// origin returns the number of the record that a role got, and the path by which the record came. Of parts it is that of their fork.
-func (w *Workload) origin(role string, r *stream.Record) (number uint64, path string, err error) {
-	fork := w.forks[role]
+// identifyRecord returns the source record number and the path of a record that a role has received. For the parts
+// that a merge receives, it returns the path up to their fork.
+func (w *Workload) identifyRecord(role string, r *stream.Record) (number uint64, path string, err error) {
+	fork := w.forkOf[role]
 	if fork == "" {
-		return w.parse(r.Body)
+		return w.parseBody(r.Body)
 	}
-	body, _, _ := bytes.Cut(r.Body, []byte("\n")) // a dead letter has the parts on lines of their own
+	body, _, _ := bytes.Cut(r.Body, []byte("\n")) // the dead letter of a merge has one part on each line
 	if len(r.Parts) > 0 {
 		body = r.Parts[0].Body
 	}
-	if number, path, err = w.parse(body); err != nil {
+	if number, path, err = w.parseBody(body); err != nil {
 		return 0, "", err
 	}
 	roles := strings.Split(path, ">")
-	at := slices.IndexFunc(roles, func(r string) bool { return strings.TrimSuffix(r, second) == fork })
-	return number, strings.Join(roles[:at+1], ">"), nil
+	forkIndex := slices.IndexFunc(roles, func(r string) bool { return strings.TrimSuffix(r, secondOutputSuffix) == fork })
+	return number, strings.Join(roles[:forkIndex+1], ">"), nil
 }
 
-// checkParts notes if a merge was given other parts than those of one fork.
-func (h *handler) checkParts(number uint64, fork string, parts []stream.Record) {
+// checkParts adds an EventParts to the history unless a merge has received exactly the expected parts of one fork, in
+// the order of the branches. A merge with Role.Any may lack some of them.
+func (h *roleHandler) checkParts(number uint64, forkPath string, parts []stream.Record) {
 	if parts == nil {
 		return
 	}
-	want, why := h.w.parts(h.role.Name, h.w.forks[h.role.Name], number, fork, nil)
+	want, reason := h.w.partsFrom(h.role.Name, h.w.forkOf[h.role.Name], number, forkPath, nil)
 	next := 0
-	right := h.role.Any || why == 0
-	for _, p := range h.w.required(number, fork, parts) {
-		n, path, err := h.w.parse(p.Body)
+	ok := h.role.Any || reason == 0
+	for _, p := range h.w.requiredParts(number, forkPath, parts) {
+		n, path, err := h.w.parseBody(p.Body)
 		i := slices.Index(want[next:], path)
-		right = right && err == nil && n == number && i >= 0 && (i == 0 || h.role.Any)
+		ok = ok && err == nil && n == number && i >= 0 && (i == 0 || h.role.Any)
 		next += i + 1
 	}
-	if !right || !h.role.Any && next < len(want) {
+	if !ok || !h.role.Any && next < len(want) {
 		bodies := make([]string, len(parts))
 		for i, p := range parts {
 			bodies[i] = fmt.Sprintf("%.60s", p.Body)
@@ -55,78 +60,83 @@ func (h *handler) checkParts(number uint64, fork string, parts []stream.Record) 
 	}
 }
 
-// tombstone says why a branch gives a merge nothing. The highest counts.
+// tombstone is the reason why a branch delivers no part to a merge, or 0 if it delivers. If there are several reasons,
+// the highest value wins.
 type tombstone int
 
 const (
-	tombstoneNothing tombstone = iota + 1 // a role dropped the record
-	tombstoneLetter                       // it is a dead letter
+	tombstoneDropped    tombstone = iota + 1 // a role dropped the record
+	tombstoneDeadLetter                      // the record became a dead letter
 )
 
-// lacks returns why a merge cannot merge the copies of record n, whose path ends with the merge. These are dead letters.
-func (w *Workload) lacks(merge Role, n uint64, path string, letters []uint64) tombstone {
-	parts, why := w.parts(merge.Name, w.forks[merge.Name], n, strings.TrimSuffix(path, ">"+merge.Name), letters)
+// mergeTombstone returns the reason why a merge emits nothing for record n, or 0 if it can merge the parts. path ends
+// with the merge. deadIDs holds the IDs of the dead letters that the record is known to have.
+func (w *Workload) mergeTombstone(merge Role, n uint64, path string, deadIDs []uint64) tombstone {
+	parts, reason := w.partsFrom(merge.Name, w.forkOf[merge.Name], n, strings.TrimSuffix(path, ">"+merge.Name), deadIDs)
 	if merge.Any && len(parts) > 0 {
 		return 0
 	}
-	if merge.Any && why > 0 {
-		return tombstoneLetter // it makes no dead letter of its own
+	if merge.Any && reason > 0 {
+		return tombstoneDeadLetter // such a merge creates no dead letter of its own
 	}
-	return why
+	return reason
 }
 
-// parts returns the paths of what comes to a merge of record n, which a role hands on by path.
-func (w *Workload) parts(merge, role string, n uint64, path string, letters []uint64) (parts []string, why tombstone) {
-	for _, to := range w.next(role, merge) {
+// partsFrom returns the paths of the parts that reach a merge when role emits record n with the given path. worst is
+// the highest tombstone among the branches that deliver nothing.
+func (w *Workload) partsFrom(merge, role string, n uint64, path string, deadIDs []uint64) (parts []string, worst tombstone) {
+	for _, to := range w.nextRoles(role, merge) {
 		switch {
 		case to == merge:
 			parts = append(parts, path)
-		case w.leads(to, merge):
-			more, reason := w.through(merge, w.roles[to], n, path+">"+to, letters)
-			parts, why = append(parts, more...), max(why, reason)
+		case w.reachesMerge(to, merge):
+			more, reason := w.partsThrough(merge, w.roles[to], n, path+">"+to, deadIDs)
+			parts, worst = append(parts, more...), max(worst, reason)
 		}
 	}
-	return parts, why
+	return parts, worst
 }
 
-// through returns the same for a record that a role gets. The path ends with that role.
-func (w *Workload) through(merge string, r Role, n uint64, path string, letters []uint64) (parts []string, why tombstone) {
+// partsThrough is like partsFrom for a record that role r receives, and may still drop, double or dead-letter. path
+// ends with r.
+func (w *Workload) partsThrough(merge string, r Role, n uint64, path string, deadIDs []uint64) (parts []string, worst tombstone) {
 	if r.Gather == topology.GatherParts {
-		if why = w.lacks(r, n, path, letters); why == tombstoneLetter {
-			return nil, why
+		if worst = w.mergeTombstone(r, n, path, deadIDs); worst == tombstoneDeadLetter {
+			return nil, worst
 		}
 	}
-	fate := w.fate(r, n, path)
+	fate := w.planFate(r, n, path)
 	switch {
-	case fate.Hopeless(), slices.Contains(letters, letterOf(path)):
-		return nil, tombstoneLetter
+	case fate.Hopeless(), slices.Contains(deadIDs, deadLetterID(path)):
+		return nil, tombstoneDeadLetter
 	case fate.None:
-		return nil, tombstoneNothing
+		return nil, tombstoneDropped
 	}
-	parts, why = w.parts(merge, r.Name, n, path, letters)
+	parts, worst = w.partsFrom(merge, r.Name, n, path, deadIDs)
 	if fate.Pair {
-		more, reason := w.parts(merge, r.Name, n, path+second, letters)
-		parts, why = append(parts, more...), max(why, reason)
+		more, reason := w.partsFrom(merge, r.Name, n, path+secondOutputSuffix, deadIDs)
+		parts, worst = append(parts, more...), max(worst, reason)
 	}
-	return parts, why
+	return parts, worst
 }
 
-// next returns the roles that handle what a role makes. A merge is behind its fork, but this one is behind the ends of its branches.
-func (w *Workload) next(role, merge string) (roles []string) {
-	for _, e := range w.least.Graph.Out(role) {
-		if e.Port == "" && (w.forks[e.To] == "" || e.To == merge) { // the workload uses no ports
+// nextRoles returns the roles that handle the output of a role, in the graph without optional roles. As in paths, a
+// merge counts as directly following its fork. The exception is the named merge, which follows the ends of its branches.
+func (w *Workload) nextRoles(role, merge string) (roles []string) {
+	for _, e := range w.minimal.Graph.Out(role) {
+		if e.Port == "" && (w.forkOf[e.To] == "" || e.To == merge) { // the workload uses no ports
 			roles = append(roles, e.To)
 		}
 	}
 	for _, r := range w.pipeline.Roles {
-		if w.forks[r.Name] == role && r.Name != merge {
+		if w.forkOf[r.Name] == role && r.Name != merge {
 			roles = append(roles, r.Name)
 		}
 	}
 	return roles
 }
 
-// leads reports whether a merge gets parts of what a role makes.
-func (w *Workload) leads(role, merge string) bool {
-	return slices.ContainsFunc(w.next(role, merge), func(to string) bool { return to == merge || w.leads(to, merge) })
+// reachesMerge reports whether the output of a role reaches the merge as parts.
+func (w *Workload) reachesMerge(role, merge string) bool {
+	return slices.ContainsFunc(w.nextRoles(role, merge), func(to string) bool { return to == merge || w.reachesMerge(to, merge) })
 }

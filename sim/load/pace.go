@@ -11,31 +11,34 @@ import (
 	"weir/stream"
 )
 
-// Pace controls how fast the handlers, the tap and the sink of one node work. It is safe for concurrent use.
+// Pace injects faults into the work of one simulated node. The node's handlers, tap and sink consult it, and a scenario
+// uses it to stall them (Hold), slow them down (Stretch), make them defer records (Refuse), or make the handlers fail
+// (Break). Faults may overlap, so each kind is counted. A Pace is safe for concurrent use.
 type Pace struct {
-	refusals atomic.Int64
-	breaks   atomic.Int64
+	busyFaults  atomic.Int64 // active faults that make work fail with a request to retry later
+	breakFaults atomic.Int64 // active faults that make the handlers fail every record
 
-	mu     sync.Mutex
-	holds  int
-	open   chan struct{} // closed while holds is 0
-	factor float64
-	moved  chan struct{} // closed and replaced when factor changes
+	// mu protects the fields below.
+	mu              sync.Mutex
+	holds           int           // calls to Hold that are not yet released
+	released        chan struct{} // closed while holds is 0
+	slowdown        float64       // the factor by which work takes longer
+	slowdownChanged chan struct{} // closed and replaced when slowdown changes
 }
 
-// NewPace returns a pace that changes nothing.
+// NewPace returns a Pace without faults.
 func NewPace() *Pace {
-	p := &Pace{open: make(chan struct{}), factor: 1, moved: make(chan struct{})}
-	close(p.open)
+	p := &Pace{released: make(chan struct{}), slowdown: 1, slowdownChanged: make(chan struct{})}
+	close(p.released)
 	return p
 }
 
-// Hold stops all new work until Release was called as often.
+// Hold blocks all new work until each call to Hold has been matched by a call to Release.
 func (p *Pace) Hold() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.holds++; p.holds == 1 {
-		p.open = make(chan struct{})
+		p.released = make(chan struct{})
 	}
 }
 
@@ -44,70 +47,71 @@ func (p *Pace) Release() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.holds--; p.holds == 0 {
-		close(p.open)
+		close(p.released)
 	}
 }
 
-// Stretch multiplies the time that work takes.
+// Stretch multiplies the time that work takes by factor. It also affects work that is in progress.
 func (p *Pace) Stretch(factor float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.factor *= factor
-	close(p.moved)
-	p.moved = make(chan struct{})
+	p.slowdown *= factor
+	close(p.slowdownChanged)
+	p.slowdownChanged = make(chan struct{})
 }
 
-// Refuse adds to the number of faults that make all work fail for now. While it is not 0, records are to be tried later.
-func (p *Pace) Refuse(by int) { p.refusals.Add(int64(by)) }
+// Refuse adds delta to the number of active busy faults. While there are any, work fails with a request to retry later.
+func (p *Pace) Refuse(delta int) { p.busyFaults.Add(int64(delta)) }
 
-// Break adds to the number of faults that make the handlers fail every record.
-func (p *Pace) Break(by int) { p.breaks.Add(int64(by)) }
+// Break adds delta to the number of active faults that make the handlers fail every record.
+func (p *Pace) Break(delta int) { p.breakFaults.Add(int64(delta)) }
 
-// Broken reports whether the handlers fail every record now.
-func (p *Pace) Broken() bool { return p.breaks.Load() > 0 }
+// Broken reports whether the handlers must currently fail every record.
+func (p *Pace) Broken() bool { return p.breakFaults.Load() > 0 }
 
-var errRefused = errors.New("the scenario has it refused")
+var errBusy = errors.New("the scenario has it refused")
 
-// ready blocks while there are holds. It fails if the work is to be tried later.
-func (p *Pace) ready(ctx context.Context) error {
+// admit blocks while work is on hold. It then returns a retryable error if a busy fault is active.
+func (p *Pace) admit(ctx context.Context) error {
 	if err := p.Wait(ctx); err != nil {
 		return err
 	}
-	if p.refusals.Load() > 0 {
-		return stream.Retry(0, errRefused)
+	if p.busyFaults.Load() > 0 {
+		return stream.Retry(0, errBusy)
 	}
 	return nil
 }
 
-// Wait blocks while there are holds.
+// Wait blocks while work is on hold, or until ctx is done.
 func (p *Pace) Wait(ctx context.Context) error {
 	for {
 		p.mu.Lock()
-		held, open := p.holds > 0, p.open
+		held, released := p.holds > 0, p.released
 		p.mu.Unlock()
 		if !held {
 			return nil
 		}
-		if err := wait.For(ctx, open); err != nil {
+		if err := wait.For(ctx, released); err != nil {
 			return err
 		}
 	}
 }
 
-// linger makes work that began at start take longer, by the present factor. Then it waits until there are no holds.
-func (p *Pace) linger(ctx context.Context, start time.Time) error {
-	took := time.Since(start)
+// applySlowdown sleeps until the work that began at start, and has just finished, has taken slowdown times as long. It
+// then blocks while work is on hold.
+func (p *Pace) applySlowdown(ctx context.Context, start time.Time) error {
+	workTime := time.Since(start)
 	for {
 		p.mu.Lock()
-		more := time.Duration(p.factor*float64(took)) - time.Since(start)
-		moved := p.moved
+		remaining := time.Duration(p.slowdown*float64(workTime)) - time.Since(start)
+		changed := p.slowdownChanged
 		p.mu.Unlock()
-		if more <= 0 {
+		if remaining <= 0 {
 			return p.Wait(ctx)
 		}
 		select {
-		case <-time.After(more):
-		case <-moved:
+		case <-time.After(remaining):
+		case <-changed:
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {
@@ -116,14 +120,14 @@ func (p *Pace) linger(ctx context.Context, start time.Time) error {
 	}
 }
 
-// Work calls do at this pace.
+// Work calls do under the current faults. It may block or fail before the call, and may block after a successful one.
 func (p *Pace) Work(ctx context.Context, do func() error) error {
-	if err := p.ready(ctx); err != nil {
+	if err := p.admit(ctx); err != nil {
 		return err
 	}
 	start := time.Now()
 	if err := do(); err != nil {
 		return err
 	}
-	return p.linger(ctx, start)
+	return p.applySlowdown(ctx, start)
 }

@@ -9,39 +9,41 @@ import (
 	"weir/topology"
 )
 
-// Second runs. The input of a run ends where EndInput says. The records that are due later are appended to it for the next run.
-// Under a schedule the inputs grow all the time, and a tap reads what is there when it opens one.
+// This file simulates running a pipeline again over input that has grown. Each record of a simulated partition becomes
+// available ("due") at a fixed time. EndInput ends the input of the current run, and Append hands the records that are
+// due later to the next run. Under a cron schedule the inputs grow all the time, and a tap reads the records that are
+// due when it opens a partition.
 
-// EndInput makes the taps of this run end: they read only records that are due already.
+// EndInput ends the input of the current run: its taps read only the records that are already due.
 func (w *Workload) EndInput() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.cut = time.Now()
+	w.inputEndAt = time.Now()
 }
 
-// Append adds to the inputs what became due since EndInput. No tap may be reading.
+// Append extends the inputs by the records that have become due since EndInput. No tap may be reading.
 func (w *Workload) Append() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.cut = time.Time{}
+	w.inputEndAt = time.Time{}
 	grown := false
 	for _, p := range w.partitions {
-		if w.roles[check.TapOf(p.name)].Kind == topology.KindTap && w.hasLocked(w.dueAt(p, p.read, w.gap)) {
+		if w.roles[check.TapOf(p.name)].Kind == topology.KindTap && w.inInputLocked(w.dueAt(p, p.readEnd, w.recordInterval)) {
 			p.ended, grown = false, true
-			w.history.Add(check.Event{Kind: check.EventAppended, Record: p.number(p.read), Text: p.name})
+			w.history.Add(check.Event{Kind: check.EventAppended, Record: p.recordNumber(p.readEnd), Text: p.name})
 		}
 	}
 	for _, p := range w.partitions {
 		if grown && w.roles[check.TapOf(p.name)].Kind == topology.KindWhole {
-			p.ended = false // its program has more to print
+			p.ended = false // the whole-input role will have more output
 		}
 	}
 }
 
-// scheduled reports whether the taps read only during the runs of a schedule.
-func (w *Workload) scheduled() bool { return w.pipeline.Schedule.Reads() }
+// isScheduled reports whether the taps read only during the runs of a schedule.
+func (w *Workload) isScheduled() bool { return w.pipeline.Schedule.Reads() }
 
-// Undelivered returns a partition with a record that was there before a time, and is not acked; "" = there is none.
+// Undelivered returns the name of a partition with an unacked record that was due before the given time, or "".
 func (w *Workload) Undelivered(before time.Time) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -49,83 +51,94 @@ func (w *Workload) Undelivered(before time.Time) string {
 		if p.replaced || w.roles[check.TapOf(p.name)].Kind != topology.KindTap {
 			continue
 		}
-		if due := w.dueAt(p, p.acked.firstMissing(), w.gap); due.Before(before) && w.hasLocked(due) {
+		if due := w.dueAt(p, p.acked.firstMissing(), w.recordInterval); due.Before(before) && w.inInputLocked(due) {
 			return p.name
 		}
 	}
 	return ""
 }
 
-// rereadTap is a tap that each run goes on with. Its ledger is the position behind the last record of the earlier runs.
+// rereadTap is a tap with which each run continues where the previous one ended. It implements stream.RereadTap. Its
+// read history, which that interface calls a ledger, is the position after the last record of the earlier runs.
 type rereadTap struct {
-	*tap
-	ledger []byte
+	*generatorTap
+	readHistory []byte
 }
 
-func (t rereadTap) Beyond(ledger []byte) stream.Tap { return rereadTap{t.tap, ledger} }
+// Beyond returns a tap that skips the records that the given read history covers.
+func (t rereadTap) Beyond(readHistory []byte) stream.Tap {
+	return rereadTap{t.generatorTap, readHistory}
+}
 
 func (t rereadTap) Input(string) stream.Input { return stream.Input{} }
 
-// start returns where a generation begins: behind the ledger, unless that is of another input.
-func (t rereadTap) start(name string, ledger []byte) (p *partition, at stream.Position) {
+// resumePosition returns the partition and the position at which a new generation starts, according to a read history.
+// It returns nil for both if the history is empty or belongs to an input that has been replaced.
+func (t rereadTap) resumePosition(name string, readHistory []byte) (p *partition, pos stream.Position) {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
-	if p = t.w.partitions[name]; p == nil || p.replaced || len(ledger) == 0 {
+	if p = t.w.partitions[name]; p == nil || p.replaced || len(readHistory) == 0 {
 		return nil, nil
 	}
-	if index, _ := readPosition(ledger); index != p.index {
+	if index, _ := decodePosition(readHistory); index != p.index {
 		return nil, nil
 	}
-	return p, ledger
+	return p, readHistory
 }
 
-func (t rereadTap) Unread(_ context.Context, name string, ledger []byte) (bool, error) {
-	p, at := t.start(name, ledger)
+// Unread reports whether the partition may have records that the read history does not cover.
+func (t rereadTap) Unread(_ context.Context, name string, readHistory []byte) (bool, error) {
+	p, pos := t.resumePosition(name, readHistory)
 	if p == nil {
 		return true, nil
 	}
-	_, next := readPosition(at)
+	_, next := decodePosition(pos)
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
-	due := t.w.dueAt(p, next, t.gap)
-	if t.w.scheduled() && due.After(time.Now()) {
+	due := t.w.dueAt(p, next, t.interval)
+	if t.w.isScheduled() && due.After(time.Now()) {
 		return false, nil
 	}
-	return t.w.hasLocked(due), nil
+	return t.w.inInputLocked(due), nil
 }
 
-func (t rereadTap) Ledger(_ context.Context, _ string, ledger []byte, at stream.Position) ([]byte, error) {
-	if len(at) == 0 {
-		return ledger, nil
+// Ledger returns the read history after reading up to pos.
+func (t rereadTap) Ledger(_ context.Context, _ string, readHistory []byte, pos stream.Position) ([]byte, error) {
+	if len(pos) == 0 {
+		return readHistory, nil
 	}
-	return at, nil
+	return pos, nil
 }
 
-func (t rereadTap) Open(ctx context.Context, name string, at stream.Position) (stream.Reader, error) {
-	if at == nil {
-		_, at = t.start(name, t.ledger)
+// Open opens a partition at pos, or at the end of the read history if pos is nil.
+func (t rereadTap) Open(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
+	if pos == nil {
+		_, pos = t.resumePosition(name, t.readHistory)
 	}
-	r, err := t.tap.Open(ctx, name, at)
+	r, err := t.generatorTap.Open(ctx, name, pos)
 	if err != nil {
 		return nil, err
 	}
-	return ledgerReader{r.(*reader), t.ledger}, nil
+	return historyReader{r.(*partitionReader), t.readHistory}, nil
 }
 
-// Again opens a partition where the generation began, if the position belongs to this input.
+// Again reopens a partition at the first record of the generation, which ends at the position first. It fails with
+// stream.ErrReset if that position belongs to another input.
 func (t rereadTap) Again(ctx context.Context, name string, first stream.Position) (stream.Reader, error) {
-	index, next := readPosition(first)
+	index, next := decodePosition(first)
 	return t.Open(ctx, name, (&partition{index: index}).position(next-1))
 }
 
-type ledgerReader struct {
-	*reader
-	ledger []byte
+// historyReader is the reader of a rereadTap. It implements stream.LedgerReader.
+type historyReader struct {
+	*partitionReader
+	readHistory []byte
 }
 
-func (r ledgerReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
+// Ledger returns the read history, which advances only when all records are acked (done).
+func (r historyReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
 	if done {
 		return r.p.position(r.next), nil
 	}
-	return r.ledger, nil
+	return r.readHistory, nil
 }

@@ -18,38 +18,40 @@ import (
 	"weir/topology"
 )
 
-// fileSink is the product's sink of a file.
+// fileSink is the interface of weir's real file sink.
 type fileSink interface {
 	stream.Sink
 	stream.FileSink
 }
 
-// checkedSink is the product's file sink on a simulated disk. It checks each record. Role.Takes is added to the time of
-// each write.
+// checkedSink is the sink of a simulated pipeline. It wraps weir's real file sink, on a simulated disk. It verifies the
+// body of each record, rejects the records that are planned to be poison, and reports durable writes to the history.
+// Each write takes an extra Role.Takes.
 type checkedSink struct {
 	fileSink
 	w    *Workload
 	id   topology.NodeID
 	role Role
-	pace *Pace
-	disk *fault.Mount // nil for the spool of a whole role
+	pace *Pace        // applies the scenario's faults, such as a slow or stalled node
+	disk *fault.Mount // nil for the spool of a whole-input role
 
-	rs []stream.Record // reused by each Write
+	unpadded []stream.Record // scratch space, reused by each Write
 }
 
-// StoreOf returns the path of the file of a node's sink.
+// StoreOf returns the path of the file that a sink role writes on a node's simulated disk.
 func StoreOf(role string, id topology.NodeID) string { return "/" + role + "." + string(id) }
 
-// openStore opens the file of a sink.
-func openStore(path string, m *fault.Mount) (fileSink, error) {
+// openFileSink opens weir's file sink for path on a simulated disk.
+func openFileSink(path string, m *fault.Mount) (fileSink, error) {
 	s, err := sink.OpenFile(sink.FileConfig{Path: path, Disk: m})
 	if err != nil {
 		return nil, fmt.Errorf("open the sink's file: %w", err)
 	}
-	return s.(fileSink), nil // with a Disk, OpenFile returns such a sink
+	return s.(fileSink), nil // OpenFile returns such a sink whenever Disk is set
 }
 
-// Begin notes what the sink has kept of a write during which its node died. Those records are synced now, and are not written again.
+// Begin starts the file sink. If the node died during a write, the sink may have kept some of those records. They are
+// synced at this point and will not be written again, so Begin reports them to the history as EventSalvaged.
 func (s *checkedSink) Begin(ctx context.Context, fresh bool) error {
 	if err := s.fileSink.Begin(ctx, fresh); err != nil || s.disk == nil {
 		return err
@@ -58,7 +60,7 @@ func (s *checkedSink) Begin(ctx context.Context, fresh bool) error {
 	if unsynced == nil {
 		return nil
 	}
-	return s.w.eachStored(StoreOf(s.role.Name, s.id), s.disk, func(e check.Event) {
+	return s.w.scanFile(StoreOf(s.role.Name, s.id), s.disk, func(e check.Event) {
 		if slices.ContainsFunc(unsynced, func(u check.Event) bool { return u.Record == e.Record && u.Leaf == e.Leaf }) {
 			e.Kind = check.EventSalvaged
 			s.w.history.Add(e)
@@ -66,21 +68,21 @@ func (s *checkedSink) Begin(ctx context.Context, fresh bool) error {
 	})
 }
 
-// swapUnsynced notes the records of a node's last failed write, and returns those that were noted before.
+// swapUnsynced stores the events for the records of a node's last failed write, and returns those stored before.
 func (w *Workload) swapUnsynced(id topology.NodeID, events []check.Event) []check.Event {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	before := w.unsynced[id]
+	previous := w.unsynced[id]
 	w.unsynced[id] = events
-	return before
+	return previous
 }
 
-// Write succeeds if the file has the records, even where it is abandoned in the pause that follows. An error would say that they were
-// taken back.
+// Write writes the records under the node's current faults. Once the file has the records, Write succeeds even if it is
+// abandoned during the simulated delay that follows, because an error would claim that they were rolled back.
 func (s *checkedSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	stored := false
 	err := s.pace.Work(ctx, func() error {
-		err := s.write(ctx, rs, seen)
+		err := s.verifyAndWrite(ctx, rs, seen)
 		stored = err == nil
 		return err
 	})
@@ -90,29 +92,29 @@ func (s *checkedSink) Write(ctx context.Context, rs []stream.Record, seen stream
 	return err
 }
 
-// write writes the bodies without the points that fill them up.
-func (s *checkedSink) write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+// verifyAndWrite verifies the bodies, writes them without their padding, and adds an EventSunk for each to the history.
+func (s *checkedSink) verifyAndWrite(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	if err := wait.Sleep(ctx, s.role.Takes); err != nil {
 		return err
 	}
-	s.rs = append(s.rs[:0], rs...)
+	s.unpadded = append(s.unpadded[:0], rs...)
 	events := make([]check.Event, 0, len(rs))
 	for i, r := range rs {
-		number, path, err := s.w.parse(r.Body)
+		number, path, err := s.w.parseBody(r.Body)
 		if err != nil {
-			s.w.broken(s.id, s.role.Name, r.Body)
+			s.w.reportCorrupt(s.id, s.role.Name, r.Body)
 			return err
 		}
 		path += ">" + s.role.Name
-		if s.w.meet(s.id, s.role, &r, number, path).Poison {
-			return stream.Poison(errPlanned)
+		if s.w.fateOnArrival(s.id, s.role, &r, number, path).Poison {
+			return stream.Poison(errPlannedFailure)
 		}
-		s.rs[i].Body = bytes.TrimRight(r.Body, ".")
+		s.unpadded[i].Body = bytes.TrimRight(r.Body, ".")
 		events = append(events, check.Event{
 			Kind: check.EventSunk, Node: s.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), M: r.ID.Gen, Text: s.role.Name,
 		})
 	}
-	if err := s.fileSink.Write(ctx, s.rs, seen); err != nil {
+	if err := s.fileSink.Write(ctx, s.unpadded, seen); err != nil {
 		s.w.swapUnsynced(s.id, events)
 		return err
 	}
@@ -122,10 +124,11 @@ func (s *checkedSink) write(ctx context.Context, rs []stream.Record, seen stream
 	return nil
 }
 
-// Stored adds the records in a sink's file to the history. It opens the file as a restarted node does.
+// Stored adds an EventStored to the history for each record in a sink's file. It first opens the file as a restarted
+// node would, so that the sink's crash recovery runs.
 func (w *Workload) Stored(path string, d *fault.Disk) error {
 	m := d.Mount()
-	s, err := openStore(path, m)
+	s, err := openFileSink(path, m)
 	if err != nil {
 		return err
 	}
@@ -133,11 +136,11 @@ func (w *Workload) Stored(path string, d *fault.Disk) error {
 	if err := s.Begin(context.Background(), false); err != nil {
 		return err
 	}
-	return w.eachStored(path, m, w.history.Add)
+	return w.scanFile(path, m, w.history.Add)
 }
 
-// eachStored calls found with an EventStored for each record in a sink's file.
-func (w *Workload) eachStored(path string, m *fault.Mount, found func(check.Event)) error {
+// scanFile calls visit with an EventStored for each record in a sink's file. path must be a result of StoreOf.
+func (w *Workload) scanFile(path string, m *fault.Mount, visit func(check.Event)) error {
 	f, err := m.Open(path)
 	if err != nil {
 		return err
@@ -148,13 +151,13 @@ func (w *Workload) eachStored(path string, m *fault.Mount, found func(check.Even
 	}
 	role, id, _ := bytes.Cut([]byte(path[1:]), []byte("."))
 	for line := range bytes.Lines(text) {
-		number, way, err := w.parseLine(bytes.TrimSuffix(line, []byte("\n")))
+		number, recordPath, err := w.parseLine(bytes.TrimSuffix(line, []byte("\n")))
 		if err != nil {
-			w.broken(topology.NodeID(id), string(role), line)
+			w.reportCorrupt(topology.NodeID(id), string(role), line)
 			continue
 		}
-		leaf := draw.Hash(way + ">" + string(role))
-		found(check.Event{Kind: check.EventStored, Node: topology.NodeID(id), Record: number, Leaf: leaf, Text: string(role)})
+		leaf := draw.Hash(recordPath + ">" + string(role))
+		visit(check.Event{Kind: check.EventStored, Node: topology.NodeID(id), Record: number, Leaf: leaf, Text: string(role)})
 	}
 	return nil
 }

@@ -9,18 +9,18 @@ import (
 	"weir/stream"
 )
 
-// afterWrite is a file that stores all, and then calls a function.
-type afterWrite struct {
+// callbackSink is a stub file sink whose writes call onWrite and always succeed.
+type callbackSink struct {
 	fileSink
-	then func()
+	onWrite func()
 }
 
-func (f afterWrite) Write(context.Context, []stream.Record, stream.Seen) error {
-	f.then()
+func (f callbackSink) Write(context.Context, []stream.Record, stream.Seen) error {
+	f.onWrite()
 	return nil
 }
 
-// A sink that reported an error for stored records would get them again, and have them twice.
+// A sink that reported an error for stored records would receive them again, and store them twice.
 func TestAbandonedWriteFailsOnlyIfNothingIsStored(t *testing.T) {
 	for _, stores := range []bool{true, false} {
 		ctx, abandon := context.WithCancelCause(t.Context())
@@ -34,7 +34,7 @@ func TestAbandonedWriteFailsOnlyIfNothingIsStored(t *testing.T) {
 			stall()
 			want = health.ErrAbandoned
 		}
-		s := &checkedSink{fileSink: afterWrite{then: stall}, pace: pace}
+		s := &checkedSink{fileSink: callbackSink{onWrite: stall}, pace: pace}
 		if err := s.Write(ctx, nil, stream.Seen{}); !errors.Is(err, want) {
 			t.Errorf("stored: %t, and Write returns %v", stores, err)
 		}

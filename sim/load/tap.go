@@ -12,21 +12,23 @@ import (
 	"weir/topology"
 )
 
-// partition is what a tap reads. It outlives the tap. The workload's mu guards it.
+// partition is a simulated input: a sequence of numbered records that become available ("due") at a fixed rate. It
+// belongs to the Workload, so like a real file or topic it outlives the nodes that read it. A partition may be opened
+// many times, for example after restarts, and these openings are numbered from 1. Workload.mu protects the fields.
 type partition struct {
-	name     string
-	index    uint64
-	since    time.Time // when it was first opened; record n is due n gaps later
-	opens    uint64
-	replaced bool      // the next opening makes another input of this name
-	ended    bool      // all records were read
-	acked    recordSet // records, by any opening
-	again    recordSet // records, by the last opening
-	first    uint64    // record that the last opening began with
-	read     uint64    // one more than the last record read
+	name           string
+	index          uint64    // unique among all partitions of the run, including replaced ones
+	startedAt      time.Time // when it was first opened; record n is due n intervals later
+	openCount      uint64
+	replaced       bool      // the next opening from the start creates a new input with this name
+	ended          bool      // the last opening has read all records
+	acked          recordSet // records acked to any opening
+	ackedSinceOpen recordSet // records acked to the last opening
+	first          uint64    // offset at which the last opening started
+	readEnd        uint64    // offset after the last record read
 }
 
-// recordSet is a set of the records of one partition.
+// recordSet is a set of record offsets within one partition.
 type recordSet struct {
 	has   []bool
 	count uint64
@@ -49,39 +51,41 @@ func (s *recordSet) firstMissing() (n uint64) {
 	return n
 }
 
-// number returns the number of the partition's nth record among the records of all partitions.
-func (p *partition) number(n uint64) uint64 { return p.index<<check.RecordBits | n }
+// recordNumber returns the number that identifies the record at offset n among the records of all partitions.
+func (p *partition) recordNumber(n uint64) uint64 { return p.index<<check.RecordBits | n }
 
-// position returns the position before the partition's nth record.
+// position encodes the position before the record at offset n: the partition's index, followed by n.
 func (p *partition) position(n uint64) stream.Position {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, p.index), n)
 }
 
-// positionBytes is the length of a position.
+// positionBytes is the length of an encoded position.
 const positionBytes = 16
 
-// readPosition returns the partition and the record of a position.
-func readPosition(at stream.Position) (index, n uint64) {
-	return binary.BigEndian.Uint64(at), binary.BigEndian.Uint64(at[8:])
+// decodePosition returns the partition index and the record offset in a position.
+func decodePosition(pos stream.Position) (index, n uint64) {
+	return binary.BigEndian.Uint64(pos), binary.BigEndian.Uint64(pos[8:])
 }
 
-// tap is a tap as one node has it.
-type tap struct {
-	w    *Workload
-	id   topology.NodeID
-	role Role
-	pace *Pace
-	gap  time.Duration // between records of one partition
+// generatorTap is the stream.Tap of a simulated tap role on one node. It generates the records of its partitions, and
+// reports each opening, read and ack to the history.
+type generatorTap struct {
+	w        *Workload
+	id       topology.NodeID
+	role     Role
+	pace     *Pace         // applies the scenario's faults, such as a stalled node
+	interval time.Duration // between records of one partition
 }
 
 // Shared reports whether all nodes of the role see the same partitions.
-func (t *tap) Shared() bool { return t.role.Shared }
+func (t *generatorTap) Shared() bool { return t.role.Shared }
 
-// Replayable reports whether what was read can be read again.
-func (t *tap) Replayable() bool { return !t.role.Live }
+// Replayable reports whether records can be read again.
+func (t *generatorTap) Replayable() bool { return !t.role.Live }
 
-// Partitions returns names made of the tap's name and the node's name. Shared partitions have only the tap's name.
-func (t *tap) Partitions(context.Context) (names []string, err error) {
+// Partitions returns names of the form TAP/NODE, or TAP/shared for shared partitions. If there are several, each has
+// its number appended.
+func (t *generatorTap) Partitions(context.Context) (names []string, err error) {
 	name := t.role.Name + "/" + check.NameOf(t.id)
 	if t.role.Shared {
 		name = t.role.Name + "/shared"
@@ -95,52 +99,54 @@ func (t *tap) Partitions(context.Context) (names []string, err error) {
 	return names, nil
 }
 
-func (t *tap) Open(_ context.Context, name string, at stream.Position) (stream.Reader, error) {
-	p, first, err := t.w.open(name, t.role.Live, at)
+func (t *generatorTap) Open(_ context.Context, name string, pos stream.Position) (stream.Reader, error) {
+	p, first, err := t.w.openPartition(name, t.role.Live, pos)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{tap: t, p: p, opens: p.opens, next: first, opened: time.Now()}
-	t.w.history.Add(check.Event{Kind: check.EventOpened, Node: t.id, Text: name, Record: p.number(r.next), N: r.opens})
+	r := &partitionReader{generatorTap: t, p: p, opening: p.openCount, next: first, openedAt: time.Now()}
+	t.w.history.Add(check.Event{Kind: check.EventOpened, Node: t.id, Text: name, Record: p.recordNumber(r.next), N: r.opening})
 	return r, nil
 }
 
-// Again opens a partition at its start, if the position belongs to this input.
-func (t *tap) Again(ctx context.Context, name string, at stream.Position) (stream.Reader, error) {
-	index, _ := readPosition(at)
+// Again reopens a partition at its start. It fails with stream.ErrReset if pos belongs to another input.
+func (t *generatorTap) Again(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
+	index, _ := decodePosition(pos)
 	return t.Open(ctx, name, (&partition{index: index}).position(0))
 }
 
-// open starts to read a partition.
-func (w *Workload) open(name string, live bool, at stream.Position) (p *partition, first uint64, err error) {
+// openPartition starts a new opening of a partition, which it creates if necessary, and returns the offset to read
+// from. A live tap cannot reread, so it always continues after the last record read.
+func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p *partition, first uint64, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p = w.partitions[name]
-	if p == nil || p.replaced && at == nil {
-		p = &partition{name: name, index: w.inputs, since: time.Now()}
+	if p == nil || p.replaced && pos == nil {
+		p = &partition{name: name, index: w.numPartitions, startedAt: time.Now()}
 		w.partitions[name] = p
-		w.inputs++
+		w.numPartitions++
 	}
-	if at != nil {
+	if pos != nil {
 		var index uint64
-		if index, first = readPosition(at); p.replaced || index != p.index {
+		if index, first = decodePosition(pos); p.replaced || index != p.index {
 			return nil, 0, fmt.Errorf("%w: another input has the name %s", stream.ErrReset, name)
 		}
 	}
 	if live {
-		first = p.read
+		first = p.readEnd
 	}
-	p.opens++
+	p.openCount++
 	p.ended = false
 	p.first = first
-	p.read = first
-	p.again = recordSet{}
+	p.readEnd = first
+	p.ackedSinceOpen = recordSet{}
 	return p, first, nil
 }
 
-// Replace gives the tap of a node other inputs, from its next start on. A role that is no tap reads nothing.
+// Replace replaces the inputs of a tap on the named node, as if its files had been swapped for others. This takes
+// effect when the tap next opens them. Replace does nothing if the role is not a tap.
 func (w *Workload) Replace(role, name string) {
-	t := &tap{w: w, id: topology.NodeID(name), role: w.roles[role]}
+	t := &generatorTap{w: w, id: topology.NodeID(name), role: w.roles[role]}
 	if t.role.Kind != topology.KindTap {
 		return
 	}
@@ -154,111 +160,113 @@ func (w *Workload) Replace(role, name string) {
 	}
 }
 
-// due waits until the next record is due. It returns false if the record is due after the end.
-func (r *reader) due(ctx context.Context) (bool, error) {
-	if r.w.scheduled() && r.w.dueAt(r.p, r.next, r.gap).After(r.opened) {
+// waitNext waits until the next record is due. It returns false if the input ends before that record.
+func (r *partitionReader) waitNext(ctx context.Context) (bool, error) {
+	if r.w.isScheduled() && r.w.dueAt(r.p, r.next, r.interval).After(r.openedAt) {
 		return false, nil
 	}
-	at, err := r.await(ctx, r.w.stopped)
+	dueAt, err := r.sleepUntilDue(ctx, r.w.stopped)
 	if err != nil {
 		return false, err
 	}
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
-	return r.w.hasLocked(at), nil
+	return r.w.inInputLocked(dueAt), nil
 }
 
-// dueAt returns when the nth record of a partition is due.
-func (w *Workload) dueAt(p *partition, n uint64, gap time.Duration) time.Time {
-	return p.since.Add((time.Duration(n) * gap).Truncate(w.every))
+// dueAt returns when the record at offset n is due. The time is rounded down, so that records come in bursts.
+func (w *Workload) dueAt(p *partition, n uint64, interval time.Duration) time.Time {
+	return p.startedAt.Add((time.Duration(n) * interval).Truncate(w.burstInterval))
 }
 
-// hasLocked reports whether the input of this run has the records that are due at a time.
-func (w *Workload) hasLocked(at time.Time) bool {
-	return (w.end.IsZero() || !at.After(w.end)) && (w.cut.IsZero() || !at.After(w.cut))
+// inInputLocked reports whether a record that is due at dueAt belongs to the input of the current run. The caller must
+// hold w.mu.
+func (w *Workload) inInputLocked(dueAt time.Time) bool {
+	return (w.stoppedAt.IsZero() || !dueAt.After(w.stoppedAt)) && (w.inputEndAt.IsZero() || !dueAt.After(w.inputEndAt))
 }
 
-// await waits for the time of the next record, or until stopped is closed.
-func (r *reader) await(ctx context.Context, stopped <-chan struct{}) (at time.Time, err error) {
-	at = r.w.dueAt(r.p, r.next, r.gap)
-	if wait := time.Until(at); wait > 0 {
+// sleepUntilDue sleeps until the next record is due, stopped is closed or ctx is done. It returns the due time.
+func (r *partitionReader) sleepUntilDue(ctx context.Context, stopped <-chan struct{}) (dueAt time.Time, err error) {
+	dueAt = r.w.dueAt(r.p, r.next, r.interval)
+	if wait := time.Until(dueAt); wait > 0 {
 		select {
 		case <-time.After(wait):
 		case <-stopped:
 		case <-ctx.Done():
 		}
 	}
-	return at, context.Cause(ctx)
+	return dueAt, context.Cause(ctx)
 }
 
-// note notes that the next record was read, or that there is none, and returns the record's number.
-func (r *reader) note(there bool) (number uint64) {
-	number = r.p.number(r.next)
-	r.w.read(r.p, r.opens, r.next, there)
-	if !there {
-		r.w.history.Add(check.Event{Kind: check.EventReadAll, Node: r.id, Record: number, N: r.opens})
+// recordRead reports that the next record was read, or that it does not exist because the input has ended. It advances
+// the reader in the first case, and returns the record's number.
+func (r *partitionReader) recordRead(exists bool) (number uint64) {
+	number = r.p.recordNumber(r.next)
+	r.w.trackRead(r.p, r.opening, r.next, exists)
+	if !exists {
+		r.w.history.Add(check.Event{Kind: check.EventReadAll, Node: r.id, Record: number, N: r.opening})
 		return number
 	}
 	r.next++
-	r.w.history.Add(check.Event{Kind: check.EventRead, Node: r.id, Record: number, N: r.opens, Text: r.p.name})
+	r.w.history.Add(check.Event{Kind: check.EventRead, Node: r.id, Record: number, N: r.opening, Text: r.p.name})
 	return number
 }
 
-// read notes whether record n is there, for the reader with that opening.
-func (w *Workload) read(p *partition, opens, n uint64, there bool) {
+// trackRead updates the partition after the given opening has read the record at offset n, or found the end there.
+func (w *Workload) trackRead(p *partition, opening, n uint64, exists bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if p.opens == opens { // no other reader has opened it since
-		p.ended = !there
-		p.read = max(p.read, n)
+	if p.openCount == opening { // no other reader has opened the partition since
+		p.ended = !exists
+		p.readEnd = max(p.readEnd, n)
 	}
-	if there {
-		w.last = time.Now()
-		if p.opens == opens {
-			p.read = n + 1
+	if exists {
+		w.lastReadAt = time.Now()
+		if p.openCount == opening {
+			p.readEnd = n + 1
 		}
 	}
 }
 
-// ack notes the ack of record n, for the reader with that opening.
-func (w *Workload) ack(p *partition, opens, n uint64) {
+// trackAck updates the partition after the given opening has received the ack for the record at offset n.
+func (w *Workload) trackAck(p *partition, opening, n uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p.acked.add(n)
-	if p.opens == opens {
-		p.again.add(n)
+	if p.openCount == opening {
+		p.ackedSinceOpen.add(n)
 	}
 }
 
-// reader reads a partition. Record n is due n gaps after the partition was first opened, so that a tap that starts
-// late finds all records that it missed.
-type reader struct {
-	*tap
-	p      *partition
-	opens  uint64
-	next   uint64
-	opened time.Time
+// partitionReader is the stream.Reader for one opening of a partition. Due times count from the partition's first
+// opening, so a tap that restarts late catches up on all records that it has missed.
+type partitionReader struct {
+	*generatorTap
+	p        *partition
+	opening  uint64 // the number of this opening
+	next     uint64 // offset of the next record
+	openedAt time.Time
 }
 
-func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if err := r.pace.Wait(ctx); err != nil {
 		return stream.Out{}, nil, err
 	}
-	there, err := r.due(ctx)
+	exists, err := r.waitNext(ctx)
 	if err != nil {
 		return stream.Out{}, nil, err
 	}
-	number := r.note(there)
-	if !there {
+	number := r.recordRead(exists)
+	if !exists {
 		return stream.Out{}, nil, io.EOF
 	}
-	return stream.Out{Body: r.w.body(number, check.TapOf(r.p.name)), Header: r.w.header(number)}, r.p.position(r.next), nil
+	return stream.Out{Body: r.w.makeBody(number, check.TapOf(r.p.name)), Header: r.w.makeHeader(number)}, r.p.position(r.next), nil
 }
 
-func (r *reader) Done(at stream.Position, _ error) {
-	_, n := readPosition(at)
-	r.w.history.Add(check.Event{Kind: check.EventAcked, Node: r.id, Record: r.p.number(n - 1), N: r.opens, Text: r.p.name})
-	r.w.ack(r.p, r.opens, n-1)
+func (r *partitionReader) Done(pos stream.Position, _ error) {
+	_, n := decodePosition(pos)
+	r.w.history.Add(check.Event{Kind: check.EventAcked, Node: r.id, Record: r.p.recordNumber(n - 1), N: r.opening, Text: r.p.name})
+	r.w.trackAck(r.p, r.opening, n-1)
 }
 
-func (r *reader) Close() error { return nil }
+func (r *partitionReader) Close() error { return nil }

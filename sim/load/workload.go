@@ -1,8 +1,11 @@
-// Package load, which programs that use weir do not need, is the work of simulated nodes: taps that read numbered records, handlers that
-// take time and fail, sinks that write to simulated disks. It tells the history what the nodes do with the records.
+// Package load provides the synthetic workload of simulated nodes: taps that generate numbered records, handlers that
+// take time and fail, and sinks that write to simulated disks. It reports what the nodes do with the records to a
+// check.History.
 //
-// What happens to a record follows from the seed, the record and its path, never from the order of calls. So the
-// checks know it in advance (Workload.Expect). The package starts no goroutines.
+// What happens to a record depends only on the seed, the record and its path through the graph, never on the order of
+// calls. The checks therefore know it in advance (Workload.Expect). The package starts no goroutines.
+//
+// Programs that use weir do not need this package.
 package load
 
 import (
@@ -18,180 +21,185 @@ import (
 	"weir/topology"
 )
 
-// pipelineName is the name of a simulated pipeline.
+// pipelineName is the name of the simulated pipeline.
 const pipelineName = "sim"
 
 const (
-	// readEvery is the shortest time between two reads of a tap. A tap reads records in blocks, because the cost of
-	// virtual time is the number of packets: single records cost ten times as much. In a large cluster the time
-	// is longer, up to readEveryMax, so that a block has readFor records for each node of the largest role.
-	readEvery    = 200 * time.Millisecond
-	readEveryMax = time.Second
-	readFor      = 10
-	// takesGrains is how many different service times there are, from 0.5 to 1.5 times the average. Records that end
-	// together are acked in one packet.
-	takesGrains = 2
-	// takesMixed: in one of so many blocks each record has its own service time, so that records end out of order.
-	// In the other blocks all records take the same time.
-	takesMixed = 4
+	// A tap reads records in bursts, because the cost of a simulation grows with the number of packets, and single
+	// records cost ten times as much. The time between bursts is at least minBurstInterval. In a large cluster it grows,
+	// up to maxBurstInterval, so that a burst has burstRecordsPerNode records for each node of the largest role.
+	minBurstInterval    = 200 * time.Millisecond
+	maxBurstInterval    = time.Second
+	burstRecordsPerNode = 10
+	// serviceTimeSteps is the number of steps between 0.5 and 1.5 times the average service time, which gives three
+	// distinct times. Records that finish together are acked in one packet.
+	serviceTimeSteps = 2
+	// mixedBurstPeriod says that in one of this many bursts, each record has its own service time, so that records
+	// finish out of order. In the other bursts all records take the same time.
+	mixedBurstPeriod = 4
 )
 
-// Workload makes the roles of the nodes in one run. The body of a record is "NUMBER PATH SUM": the root's number, the
-// roles that it passed, and a checksum of these and the seed, which shows a wrong body. Points fill it up to
-// its size.
+// Workload creates the taps, handlers and sinks for the nodes of one simulated run, and holds the inputs, which outlive
+// the nodes.
+//
+// The body of a record is "NUMBER PATH SUM", padded with dots. It holds the number of the source record, the roles that
+// the record has passed, and a checksum of both and the seed, which reveals corruption. Each record of a partition
+// becomes available ("due") at a fixed time.
 type Workload struct {
-	seed     uint64
-	pipeline topology.Pipeline
-	least    topology.Pipeline // without the optional roles
-	roles    map[string]Role
-	size     int               // of a body, at least
-	keys     uint64            // how many keys records have; 0 = none
-	forks    map[string]string // by merge: the role whose copies it merges
-	mixes    bool              // roles that make two records of one do so in an order that changes
-	memory   uint64            // that a node's windows may hold
-	reruns   bool
-	history  *check.History
-	rate     int           // records a second, of all taps together
-	gap      time.Duration // between records of one partition
-	every    time.Duration // between reads of a tap
-	stopped  chan struct{}
-	crashes  chan Crash
+	seed           uint64
+	pipeline       topology.Pipeline
+	minimal        topology.Pipeline // pipeline without the optional roles
+	roles          map[string]Role
+	bodySize       int               // minimum size of a body, in bytes
+	numKeys        uint64            // number of distinct record keys; 0 if records have none
+	forkOf         map[string]string // by merge: the role whose copies it merges
+	swapsOutputs   bool              // roles that emit two outputs for an input vary their order between attempts
+	memoryLimit    uint64            // bytes of records that a node's send windows may hold
+	reruns         bool              // the pipeline runs more than once, so taps keep a read history
+	history        *check.History
+	rate           int           // records per second, of all taps together
+	recordInterval time.Duration // average time between records of one partition
+	burstInterval  time.Duration // time between a tap's bursts of reads
+	stopped        chan struct{} // closed by Stop
+	crashes        chan Crash
 
-	mu         sync.Mutex
-	partitions map[string]*partition // by name, as they are now
-	inputs     uint64                // number of partitions so far, with replaced ones
-	end        time.Time             // taps read no records that are due later; zero = not stopped
-	cut        time.Time             // nor do those of this run; zero = it is the last one
-	last       time.Time             // when the last record was read
+	// mu protects the fields below, and all partitions.
+	mu            sync.Mutex
+	partitions    map[string]*partition // the current partition of each name
+	numPartitions uint64                // partitions created so far, including replaced ones
+	stoppedAt     time.Time             // set by Stop; taps read no records that are due later
+	inputEndAt    time.Time             // set by EndInput; records due later belong to the next run
+	lastReadAt    time.Time             // when a tap last read a record
 
-	unsynced map[topology.NodeID][]check.Event // by sink: the records of its last failed write
+	unsynced map[topology.NodeID][]check.Event // by sink node: the records of its last failed write
 
-	dataDirs       string          // the argument of the last ScanLetters; "" = there was none
-	scannedLetters map[uint64]bool // the IDs of the dead letters that it found
+	dataDirs       string          // the argument of the last ScanLetters, or "" if there was none
+	scannedLetters map[uint64]bool // the IDs of the dead letters that this scan found
 }
 
 // Config describes a workload.
 type Config struct {
 	Graph   topology.Graph
-	Roles   []Role // those of the graph
-	Rate    int    // records a second, of all taps together
-	Size    int    // bytes of a record, at least
-	Keys    int    // how many keys records have; 0 = the edges have none
+	Roles   []Role // one for each role of the graph
+	Rate    int    // records per second, of all taps together
+	Size    int    // minimum size of a record, in bytes
+	Keys    int    // number of distinct record keys; 0 if the edges are not keyed
 	Lossy   []topology.EdgeLossy
-	Memory  int  // bytes that a node's windows may hold; 0 = the product's default
-	Reruns  bool // there are several runs, so taps keep a ledger
+	Memory  int  // bytes that a node's send windows may hold; 0 selects weir's default
+	Reruns  bool // the pipeline runs more than once, so taps keep a read history
 	Seed    uint64
 	History *check.History
 
-	Schedule string // a cron line; "" = the taps read all the time
+	Schedule string // a cron expression; if empty, the taps read all the time
 }
 
-// New makes a workload.
-func New(s Config) *Workload {
+// New returns the workload that cfg describes.
+func New(cfg Config) *Workload {
 	w := &Workload{
-		seed: s.Seed, history: s.History, stopped: make(chan struct{}), crashes: make(chan Crash),
-		reruns: s.Reruns || s.Schedule != "", size: s.Size, keys: uint64(s.Keys), memory: uint64(cmp.Or(s.Memory, stream.MemoryDefault)),
-		pipeline: topology.Pipeline{Name: pipelineName, Graph: s.Graph, Lossy: s.Lossy, Schedule: topology.Schedule{Cron: s.Schedule}},
-		roles:    make(map[string]Role), forks: make(map[string]string), mixes: true, partitions: make(map[string]*partition),
+		seed: cfg.Seed, history: cfg.History, stopped: make(chan struct{}), crashes: make(chan Crash),
+		reruns: cfg.Reruns || cfg.Schedule != "", bodySize: cfg.Size, numKeys: uint64(cfg.Keys), memoryLimit: uint64(cmp.Or(cfg.Memory, stream.MemoryDefault)),
+		pipeline: topology.Pipeline{Name: pipelineName, Graph: cfg.Graph, Lossy: cfg.Lossy, Schedule: topology.Schedule{Cron: cfg.Schedule}},
+		roles:    make(map[string]Role), forkOf: make(map[string]string), swapsOutputs: true, partitions: make(map[string]*partition),
 		unsynced: make(map[topology.NodeID][]check.Event),
 	}
-	parts, most, optional := 0, 0, make(map[string]bool)
-	for _, r := range s.Roles {
-		most = max(most, r.Nodes)
+	partitions, maxNodes, optional := 0, 0, make(map[string]bool)
+	for _, r := range cfg.Roles {
+		maxNodes = max(maxNodes, r.Nodes)
 		w.roles[r.Name], optional[r.Name] = r, r.Optional
 		w.pipeline.Roles = append(w.pipeline.Roles, topology.Role{
-			Name: r.Name, Kind: r.Kind, Nodes: r.wholeNodes(), Send: r.Send, Needs: r.needs(), Shared: r.Shared, Takeover: r.Takeover,
+			Name: r.Name, Kind: r.Kind, Nodes: r.wholeInputNodes(), Send: r.Send, Needs: r.requiredTags(), Shared: r.Shared, Takeover: r.Takeover,
 			Gather: r.Gather,
 		})
-		w.mixes = w.mixes && r.Gather == ""
-		parts += r.inputs()
+		w.swapsOutputs = w.swapsOutputs && r.Gather == ""
+		partitions += r.partitionCount()
 	}
 	slices.SortFunc(w.pipeline.Roles, func(a, b topology.Role) int { return cmp.Compare(a.Name, b.Name) })
-	for _, r := range s.Roles {
+	for _, r := range cfg.Roles {
 		if r.Gather == topology.GatherParts {
-			w.forks[r.Name] = w.pipeline.ForkOf(r.Name)
+			w.forkOf[r.Name] = w.pipeline.ForkOf(r.Name)
 		}
 	}
-	w.pipeline.Keys = w.keysOf(s.Graph)
-	w.least = w.Without(optional)
-	w.rate = max(s.Rate, 1)
-	w.gap = w.gapOf(max(parts, 1))
-	w.every = time.Second * time.Duration(most*readFor) / time.Duration(max(s.Rate, 1))
-	w.every = min(max(w.every.Truncate(readEvery), readEvery), readEveryMax)
+	w.pipeline.Keys = w.edgeKeys(cfg.Graph)
+	w.minimal = w.Without(optional)
+	w.rate = max(cfg.Rate, 1)
+	w.recordInterval = w.intervalFor(max(partitions, 1))
+	w.burstInterval = time.Second * time.Duration(maxNodes*burstRecordsPerNode) / time.Duration(max(cfg.Rate, 1))
+	w.burstInterval = min(max(w.burstInterval.Truncate(minBurstInterval), minBurstInterval), maxBurstInterval)
 	return w
 }
 
-// keysOf returns the keys of the edges, if records have keys. The product has its own for edges to a role that gathers.
-func (w *Workload) keysOf(g topology.Graph) (keys []topology.EdgeKey) {
+// edgeKeys returns the key configuration for the edges of g, if records have keys. Edges into a merge or an ordered
+// role are left out, because weir keys those itself.
+func (w *Workload) edgeKeys(g topology.Graph) (keys []topology.EdgeKey) {
 	for _, e := range g.Edges {
-		if w.keys > 0 && w.roles[e.To].Gather == "" {
+		if w.numKeys > 0 && w.roles[e.To].Gather == "" {
 			keys = append(keys, topology.EdgeKey{Edge: e, Key: topology.Key{Kind: topology.KeyHeader, Name: keyHeader}})
 		}
 	}
 	return keys
 }
 
-// gapOf returns the time between records of one partition, where so many are read at the workload's rate.
-func (w *Workload) gapOf(parts int) time.Duration {
-	return time.Second * time.Duration(parts) / time.Duration(w.rate)
+// intervalFor returns the time between records of one partition, if this many partitions share the workload's rate.
+func (w *Workload) intervalFor(partitions int) time.Duration {
+	return time.Second * time.Duration(partitions) / time.Duration(w.rate)
 }
 
 // Pipeline returns the pipeline that the nodes run.
 func (w *Workload) Pipeline() topology.Pipeline { return w.pipeline }
 
-// Memory returns how many bytes a node's windows may hold.
-func (w *Workload) Memory() int64 { return int64(w.memory) }
+// Memory returns how many bytes a node's send windows may hold.
+func (w *Workload) Memory() int64 { return int64(w.memoryLimit) }
 
-// Crashes delivers records that crash their nodes. The receiver must end the node.
+// Crashes delivers a request whenever a record is planned to crash its node. The receiver must kill the node.
 func (w *Workload) Crashes() <-chan Crash { return w.crashes }
 
-// Tags returns the tags of a role's node. The node's name decides whether it has them.
+// Tags returns the tags of the named node of a role. Only the first Role.Tagged nodes have any.
 func (w *Workload) Tags(role, name string) []string {
 	if r := w.roles[role]; check.NumberOf(name) <= r.Tagged {
-		return r.needs()
+		return r.requiredTags()
 	}
 	return nil
 }
 
-// Role makes a role for a node, which works at the given pace. Its sink writes to the disk m, a whole role to files in dir. Its tap reads
-// partitions that are named after the node.
+// Role creates the named role for a node, subject to the faults in pace. A sink writes to the disk m, and a whole-input
+// role to files in dir. A tap reads partitions that are named after the node, unless they are shared.
 func (w *Workload) Role(name string, id topology.NodeID, m *fault.Mount, dir string, pace *Pace) (node.Role, error) {
 	r := w.roles[name]
-	made := node.Role{Name: name, Capacity: r.Capacity, Attempts: attemptsMax, Deadline: r.Deadline, Gather: r.gather()}
-	made.Backoff = stream.Backoff{Min: backoffMin, Max: backoffMax}
+	role := node.Role{Name: name, Capacity: r.Capacity, Attempts: maxAttempts, Deadline: r.Deadline, Gather: r.assembleConfig()}
+	role.Backoff = stream.Backoff{Min: minBackoff, Max: maxBackoff}
 	switch r.Kind {
 	case topology.KindTap:
-		t := &tap{w, id, r, pace, w.gap}
-		if made.Tap = t; w.reruns && !r.Live {
-			made.Tap = rereadTap{tap: t}
+		t := &generatorTap{w, id, r, pace, w.recordInterval}
+		if role.Tap = t; w.reruns && !r.Live {
+			role.Tap = rereadTap{generatorTap: t}
 		}
 	case topology.KindWhole:
 		var err error
-		made.Tap, made.Sink, err = w.whole(r, id, m, dir, pace)
-		return made, err
+		role.Tap, role.Sink, err = w.newWholeInputRole(r, id, m, dir, pace)
+		return role, err
 	case topology.KindSink:
-		file, err := openStore(StoreOf(name, id), m)
+		file, err := openFileSink(StoreOf(name, id), m)
 		if err != nil {
-			return made, err
+			return role, err
 		}
-		made.Sink = &checkedSink{fileSink: file, w: w, id: id, role: r, pace: pace, disk: m}
+		role.Sink = &checkedSink{fileSink: file, w: w, id: id, role: r, pace: pace, disk: m}
 	default:
-		made.Handler = &handler{w: w, id: id, role: r, pace: pace, emits: len(w.pipeline.Graph.Out(name)) > 0}
+		role.Handler = &roleHandler{w: w, id: id, role: r, pace: pace, hasOutputs: len(w.pipeline.Graph.Out(name)) > 0}
 	}
-	return made, nil
+	return role, nil
 }
 
-// Stop makes the taps end: they read only records that are due already.
+// Stop ends the input for good: the taps read only the records that are already due.
 func (w *Workload) Stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.end.IsZero() {
-		w.end = time.Now()
+	if w.stoppedAt.IsZero() {
+		w.stoppedAt = time.Now()
 		close(w.stopped)
 	}
 }
 
-// Acked returns how many different records were acked to their taps.
+// Acked returns the number of distinct records that have been acked to their taps.
 func (w *Workload) Acked() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -206,22 +214,23 @@ func (w *Workload) Acked() uint64 {
 func (w *Workload) LastRead() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.last
+	return w.lastReadAt
 }
 
-// Settled reports whether all taps have read all their records, and got all acks. So must have the whole roles for what they print.
+// Settled reports whether all taps have read all their records and received all acks. The same must hold for the
+// output of every node of a whole-input role.
 func (w *Workload) Settled() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	begun := make(map[string]int)
+	opened := make(map[string]int)
 	for _, p := range w.partitions {
-		if !p.ended || p.again.count+p.first < p.read {
+		if !p.ended || p.ackedSinceOpen.count+p.first < p.readEnd {
 			return false
 		}
-		begun[check.TapOf(p.name)]++
+		opened[check.TapOf(p.name)]++
 	}
 	for _, r := range w.roles {
-		if begun[r.Name] < r.wholeNodes() {
+		if opened[r.Name] < r.wholeInputNodes() {
 			return false
 		}
 	}
@@ -229,57 +238,59 @@ func (w *Workload) Settled() bool {
 }
 
 const (
-	// attemptsMax is how often a record may be tried.
-	attemptsMax = 3
-	// backoffMin and backoffMax bound the pause between two attempts: short, since a record that fails holds up its key.
-	backoffMin, backoffMax = 2 * time.Millisecond, 5 * time.Millisecond
-	// settleMax is how long after the last fault and the last read all must be acked, if no role takes longer.
-	settleMax = 10 * time.Second
-	// takeoverMax is how long a shared partition waits for its node by default (as in package node).
-	takeoverMax = 10 * time.Second
-	// evictMax is how long it takes until the cluster has given up a dead node.
-	evictMax = 10 * time.Second
-	// wholeMax is how long it takes until a whole role knows that all of its input is there.
-	wholeMax = 5 * time.Second
-	// edgeSlack is how far an edge may exceed the node's memory, in bytes: a few batches, which are being written or wait for their slots.
-	edgeSlack = 512 << 10
-	// sinkCapacity is how many records a sink works on at once. It gets the largest credit.
+	// maxAttempts is the number of times that a record may be tried.
+	maxAttempts = 3
+	// minBackoff and maxBackoff bound the pause between two attempts. It is short, since a failing record blocks its key.
+	minBackoff, maxBackoff = 2 * time.Millisecond, 5 * time.Millisecond
+	// baseSettleTimeout is the time after the last fault and the last read within which all records must be acked,
+	// before Settle adds the allowances for the roles.
+	baseSettleTimeout = 10 * time.Second
+	// defaultTakeoverDelay is how long a shared partition waits for its node by default, as in package node.
+	defaultTakeoverDelay = 10 * time.Second
+	// maxEvictionDelay is how long the cluster may take to evict a dead node.
+	maxEvictionDelay = 10 * time.Second
+	// maxEndOfInputDelay is how long a whole-input role may take to learn that its input is complete.
+	maxEndOfInputDelay = 5 * time.Second
+	// edgeSlackBytes is how far each edge may exceed the node's memory limit: a few batches that are being written or
+	// are waiting for their slots.
+	edgeSlackBytes = 512 << 10
+	// sinkCapacity is the number of records that a sink works on concurrently. A sink grants the maximum credit.
 	sinkCapacity = check.CreditMax
 )
 
 // Settle returns the time after the last fault and the last read within which all records must be acked. Quarantine,
-// deadlines and the takeover of partitions make it longer.
+// handler deadlines, eviction, whole-input roles and the takeover of partitions each extend it.
 func (w *Workload) Settle() time.Duration {
-	all := settleMax
+	total := baseSettleTimeout
 	for _, r := range w.roles {
 		if r.Hangs > 0 {
-			all += attemptsMax * r.Deadline
+			total += maxAttempts * r.Deadline
 		}
-		if r.Kind == topology.KindGo { // quarantine: the records of a dead node are handled one by one
-			all += time.Duration(cmp.Or(r.Capacity, stream.CapacityDefault)) * 3 * r.Takes / 2
+		if r.Kind == topology.KindGo { // in quarantine, the records of a dead node are handled one at a time
+			total += time.Duration(cmp.Or(r.Capacity, stream.CapacityDefault)) * 3 * r.Takes / 2
 		}
-		if w.keys > 0 || r.Gather != "" { // the slots of a dead node wait until it is evicted
-			all += evictMax
+		if w.numKeys > 0 || r.Gather != "" { // the slots of a dead node wait until it is evicted
+			total += maxEvictionDelay
 		}
 		if r.Kind == topology.KindWhole {
-			all += wholeMax + 3*r.Takes/2
+			total += maxEndOfInputDelay + 3*r.Takes/2
 		}
 		if r.Shared {
-			all += cmp.Or(r.Takeover, takeoverMax)
+			total += cmp.Or(r.Takeover, defaultTakeoverDelay)
 		}
 	}
-	return all
+	return total
 }
 
-// Expect returns what must be true of a run.
+// Expect returns the expectations against which a run of this workload is checked.
 func (w *Workload) Expect() check.Expect {
 	x := check.Expect{
-		Outcomes: w.outcomes(),
-		Fate:     func(role string, n uint64, path string) check.Fate { return w.fate(w.roles[role], n, path) },
+		Outcomes: w.expectedOutcomes(),
+		Fate:     func(role string, n uint64, path string) check.Fate { return w.planFate(w.roles[role], n, path) },
 		Capacity: make(map[string]int), Tagged: make(map[string]int), Live: make(map[string]bool), Whole: make(map[string]bool),
 		Ordered:  make(map[string]map[uint64]int),
-		Attempts: attemptsMax, Once: true, Ledgers: w.reruns, Settle: w.Settle(),
-		Memory: w.memory + edgeSlack*uint64(len(w.pipeline.Graph.Edges)),
+		Attempts: maxAttempts, Once: true, Ledgers: w.reruns, Settle: w.Settle(),
+		Memory: w.memoryLimit + edgeSlackBytes*uint64(len(w.pipeline.Graph.Edges)),
 		Late:   make(map[string]bool), Merges: make(map[string]bool),
 	}
 	for _, l := range w.pipeline.Lossy {
@@ -287,8 +298,8 @@ func (w *Workload) Expect() check.Expect {
 			x.Lossy = append(x.Lossy, l.Edge)
 		}
 	}
-	if len(w.forks) == 0 { // several nodes of a merge share a key
-		x.Keys = w.keys
+	if len(w.forkOf) == 0 { // a merge spreads a key over several nodes, so key order is not checked then
+		x.Keys = w.numKeys
 	}
 	for name, r := range w.roles {
 		if r.Gather == topology.GatherOrder {
@@ -299,7 +310,7 @@ func (w *Workload) Expect() check.Expect {
 		}
 		x.Fails += r.Fails
 		x.Tagged[name] = r.Tagged
-		_, x.Merges[name] = w.forks[name]
+		_, x.Merges[name] = w.forkOf[name]
 		x.Whole[name] = r.Kind == topology.KindWhole
 		x.Late[name] = w.pipeline.BehindLossy(name)
 		switch r.Kind {

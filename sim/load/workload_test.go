@@ -16,8 +16,8 @@ import (
 	"weir/topology"
 )
 
-// loadOf makes the workload of a graph. Its tap is called source.
-func loadOf(t *testing.T, graph string, rate int, source Role) (*Workload, *check.History) {
+// newTestWorkload returns a workload for a graph whose tap is called "source".
+func newTestWorkload(t *testing.T, graph string, rate int, source Role) (*Workload, *check.History) {
 	t.Helper()
 	g, err := topology.Parse(graph)
 	if err != nil {
@@ -38,7 +38,7 @@ func loadOf(t *testing.T, graph string, rate int, source Role) (*Workload, *chec
 	return New(cfg), cfg.History
 }
 
-func TestOutcomes(t *testing.T) {
+func TestExpectedOutcomesFollowGraph(t *testing.T) {
 	a, b := "source>a>sink", "source>b>sink"
 	for _, test := range []struct {
 		graph   string
@@ -54,14 +54,14 @@ func TestOutcomes(t *testing.T) {
 		{"source -> a, b -> sink", true, []string{b}, ""},
 		{"source -> a, b -> sink", true, nil, a},
 	} {
-		w, _ := loadOf(t, test.graph, 1000, Role{})
+		w, _ := newTestWorkload(t, test.graph, 1000, Role{})
 		for i, r := range w.pipeline.Roles {
 			if r.Name == "source" && test.split {
 				w.pipeline.Roles[i].Send = topology.SendSplit
 			}
 		}
 		var leaves []uint64
-		o := w.outcomes()["source"]
+		o := w.expectedOutcomes()["source"]
 		for _, path := range test.leaves {
 			leaves = append(leaves, draw.Hash(path))
 			if o.Find(draw.Hash(path)) == nil {
@@ -77,35 +77,35 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// parse finds every change of a body.
+// parseBody detects every change to a body.
 func FuzzBody(f *testing.F) {
 	w := &Workload{seed: 7}
 	f.Add([]byte("1 source 2"))
 	f.Add([]byte("01 source>work 0"))
-	f.Add(w.body(3, "source>work"))
+	f.Add(w.makeBody(3, "source>work"))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		number, path, err := w.parse(body)
-		if err == nil && string(w.body(number, path)) != string(body) {
+		number, path, err := w.parseBody(body)
+		if err == nil && string(w.makeBody(number, path)) != string(body) {
 			t.Errorf("%q was taken for record %d of %s", body, number, path)
 		}
 	})
 }
 
-func TestBodyOfAnotherSeed(t *testing.T) {
+func TestBodyOfAnotherSeedIsRejected(t *testing.T) {
 	w, other := &Workload{seed: 1}, &Workload{seed: 2}
-	if _, _, err := w.parse(w.body(5, "source>work")); err != nil {
+	if _, _, err := w.parseBody(w.makeBody(5, "source>work")); err != nil {
 		t.Errorf("its own body: %v", err)
 	}
-	if _, _, err := w.parse(other.body(5, "source>work")); !errors.Is(err, errBody) {
+	if _, _, err := w.parseBody(other.makeBody(5, "source>work")); !errors.Is(err, errCorruptBody) {
 		t.Errorf("the body of another seed: %v, want errBody", err)
 	}
 }
 
-// A tap reads at its rate, catches up when it is opened again, and ends when it is told to stop.
-func TestTap(t *testing.T) {
+// A tap reads at its rate, catches up when it is reopened, and ends after Stop.
+func TestTapPacesCatchesUpAndStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, h := loadOf(t, "source -> work -> sink", 1, Role{})
-		tap := roleOn(t, w, "source-1.2").Tap
+		w, h := newTestWorkload(t, "source -> work -> sink", 1, Role{})
+		tap := sourceRole(t, w, "source-1.2").Tap
 		ctx := t.Context()
 		parts, _ := tap.Partitions(ctx)
 		if len(parts) != 1 || parts[0] != "source/source-1" {
@@ -115,31 +115,31 @@ func TestTap(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
+		start := time.Now()
 		var positions []stream.Position
 		for range 21 {
-			_, at, err := r.Next(ctx)
+			_, pos, err := r.Next(ctx)
 			if err != nil {
 				t.Fatal(err)
 			}
-			positions = append(positions, at)
+			positions = append(positions, pos)
 		}
-		if d := time.Since(began); d != 20*time.Second {
+		if d := time.Since(start); d != 20*time.Second {
 			t.Errorf("21 records took %v, want 20s", d)
 		}
-		for _, m := range positions[:20] {
-			r.Done(m, nil)
-			r.Done(m, nil) // a repeated ack is counted once
+		for _, pos := range positions[:20] {
+			r.Done(pos, nil)
+			r.Done(pos, nil) // a repeated ack is counted once
 		}
 		if w.Acked() != 20 || w.Settled() {
 			t.Errorf("%d acked, settled %v", w.Acked(), w.Settled())
 		}
 		r, _ = tap.Open(ctx, parts[0], nil)
-		began = time.Now()
+		start = time.Now()
 		for range 21 {
 			_, _, _ = r.Next(ctx)
 		}
-		if d := time.Since(began); d != 0 {
+		if d := time.Since(start); d != 0 {
 			t.Errorf("the second reading took %v, want no time", d)
 		}
 		w.Stop()
@@ -149,8 +149,8 @@ func TestTap(t *testing.T) {
 		if w.Settled() {
 			t.Error("settled, though the second opening has no acks")
 		}
-		for _, m := range positions {
-			r.Done(m, nil)
+		for _, pos := range positions {
+			r.Done(pos, nil)
 		}
 		if !w.Settled() || w.Acked() != 21 {
 			t.Errorf("all acked: settled %v, %d acked", w.Settled(), w.Acked())
@@ -159,14 +159,14 @@ func TestTap(t *testing.T) {
 		for range h.All {
 			events++
 		}
-		if want := 2 + 42 + 41 + 20 + 1; events != want { // opened, read, acked, and the end
+		if want := 2 + 42 + 41 + 20 + 1; events != want { // openings, reads, acks, repeated acks, end of input
 			t.Errorf("%d events, want %d", events, want)
 		}
 	})
 }
 
-// roleOn returns the role source of a node.
-func roleOn(t *testing.T, w *Workload, id topology.NodeID) node.Role {
+// sourceRole creates the role "source" for a node.
+func sourceRole(t *testing.T, w *Workload, id topology.NodeID) node.Role {
 	t.Helper()
 	r, err := w.Role("source", id, nil, "", NewPace())
 	if err != nil {
@@ -177,9 +177,9 @@ func roleOn(t *testing.T, w *Workload, id topology.NodeID) node.Role {
 
 func TestTapCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _ := loadOf(t, "source -> work -> sink", 1, Role{})
+		w, _ := newTestWorkload(t, "source -> work -> sink", 1, Role{})
 		ctx, cancel := context.WithCancel(t.Context())
-		r, _ := roleOn(t, w, "source-1").Tap.Open(ctx, "source/source-1", nil)
+		r, _ := sourceRole(t, w, "source-1").Tap.Open(ctx, "source/source-1", nil)
 		_, _, _ = r.Next(ctx)
 		go func() { time.Sleep(time.Millisecond); cancel() }()
 		if _, _, err := r.Next(ctx); !errors.Is(err, context.Canceled) {
@@ -188,21 +188,22 @@ func TestTapCancelled(t *testing.T) {
 	})
 }
 
-// A tap reads on from its position. After a replacement the position is invalid, and the new input is read from its start.
-func TestTapReadsOn(t *testing.T) {
+// A tap resumes from its position. After a replacement the position is invalid, and the new input is read from its
+// start.
+func TestTapResumesUnlessInputIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _ := loadOf(t, "source -> work -> sink", 10, Role{Nodes: 2, Shared: true, Partitions: 2})
+		w, _ := newTestWorkload(t, "source -> work -> sink", 10, Role{Nodes: 2, Shared: true, Partitions: 2})
 		ctx := t.Context()
-		one, two := roleOn(t, w, "source-1").Tap, roleOn(t, w, "source-2").Tap
+		one, two := sourceRole(t, w, "source-1").Tap, sourceRole(t, w, "source-2").Tap
 		parts, _ := one.Partitions(ctx)
 		if others, _ := two.Partitions(ctx); !slices.Equal(parts, []string{"source/shared/1", "source/shared/2"}) || !slices.Equal(others, parts) {
 			t.Fatalf("partitions %q and %q", parts, others)
 		}
 		r, _ := one.Open(ctx, parts[0], nil)
-		first, at, _ := r.Next(ctx)
+		first, pos, _ := r.Next(ctx)
 		_, _, _ = r.Next(ctx)
-		r.Done(at, nil)
-		s, err := two.Open(ctx, parts[0], at)
+		r.Done(pos, nil)
+		s, err := two.Open(ctx, parts[0], pos)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -210,17 +211,17 @@ func TestTapReadsOn(t *testing.T) {
 			t.Errorf("it reads %q after %q", second.Body, first.Body)
 		}
 		w.Replace("source", "source-2")
-		if _, err := one.Open(ctx, parts[0], at); !errors.Is(err, stream.ErrReset) {
+		if _, err := one.Open(ctx, parts[0], pos); !errors.Is(err, stream.ErrReset) {
 			t.Errorf("the position in another input: %v", err)
 		}
 		if s, err = one.Open(ctx, parts[0], nil); err != nil {
 			t.Fatal(err)
 		}
 		fresh, _, _ := s.Next(ctx)
-		if number, _, _ := w.parse(fresh.Body); number != 1<<check.RecordBits {
+		if number, _, _ := w.parseBody(fresh.Body); number != 1<<check.RecordBits {
 			t.Errorf("the other input begins with record %#x", number)
 		}
-		if _, err := two.Open(ctx, parts[0], at); !errors.Is(err, stream.ErrReset) {
+		if _, err := two.Open(ctx, parts[0], pos); !errors.Is(err, stream.ErrReset) {
 			t.Errorf("the position in a replaced input: %v", err)
 		}
 	})

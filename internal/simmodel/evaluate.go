@@ -1,0 +1,288 @@
+package simmodel
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/connector/kinds"
+	"weir/node/api"
+	"weir/sim/check"
+)
+
+// The codes of the properties that Run.Judge checks, in addition to those of package check.
+const (
+	ruleSameOutput = "U1"
+	ruleFinishes   = "U2"
+)
+
+// maxViolations limits the differences that are reported as violations. One is enough to find the bug.
+const maxViolations = 10
+
+// Counts says by how many lines the sinks differ from those of the reference run, which has no faults.
+type Counts struct {
+	Repeated uint64 `json:"repeated"`
+	Lost     uint64 `json:"lost"`
+	Waiting  uint64 `json:"waiting"` // missing, but would arrive if a node returned or dead letters were replayed
+	Changed  uint64 `json:"changed"`
+}
+
+// Add adds other to c.
+func (c *Counts) Add(other Counts) {
+	c.Repeated += other.Repeated
+	c.Lost += other.Lost
+	c.Waiting += other.Waiting
+	c.Changed += other.Changed
+}
+
+// String lists the counts that are not zero.
+func (c Counts) String() string {
+	var parts []string
+	for i, n := range []uint64{c.Lost, c.Repeated, c.Changed, c.Waiting} {
+		if n > 0 {
+			parts = append(parts, formatLineCount(n)+" "+[]string{"lost", "repeated", "changed", "waiting"}[i])
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// A Finding describes a difference from the reference run that the pipeline's own settings allow, and how to avoid it.
+type Finding struct {
+	Counts
+	Role    string `json:"role"` // empty if the finding concerns the cluster
+	Text    string `json:"cause"`
+	Example string `json:"example,omitempty"`
+	Remedy  string `json:"remedy"`
+	Loses   bool   `json:"loses"` // the setting can lose data, even if this run has lost none
+}
+
+func (f Finding) String() string {
+	text := f.Text
+	if f.Example != "" {
+		text += " (" + f.Example + ")"
+	}
+	if f.Counts != (Counts{}) {
+		text += ": " + f.Counts.String()
+	}
+	return text + "; remedy: " + f.Remedy
+}
+
+// An Outcome summarizes how a run compares with the reference run.
+type Outcome struct {
+	Counts
+	Compared uint64 // lines of output in the reference run
+	Unused   uint64 // lines of the longest sample that the run was too short to read
+	Stuck    string // why the pipeline has not finished; empty if it has
+	Findings []Finding
+	Calls    []api.RoleCalls
+}
+
+// An Ending describes the state of the cluster at the end of a run.
+type Ending struct {
+	Stuck      string // see Outcome.Stuck
+	Leaderless bool
+	Anew       bool // the only node has restarted without a data directory, and thus created a new cluster
+	Shards     []consensus.Shard
+	Rewound    bool // a recovery has rolled the Raft log back to before a change of a shard
+	Split      bool // split brain: voters have returned after a recovery, and extended their old log
+}
+
+// A Judgment is the complete result of the evaluation by Run.Judge.
+type Judgment struct {
+	Outcome
+	Tally      check.Tally
+	Violations []check.Violation
+	Properties []check.Property
+}
+
+// A difference is one way in which the lines at a destination differ from those in the reference run. Exactly one of
+// its counts is set.
+type difference struct {
+	destination
+	Counts
+	got        *storedLines
+	wantLines  int    // number of lines at the destination in the reference run
+	unexpected bool   // the destination has lines that it does not have in the reference run
+	reordered  bool   // only the order of the lines differs
+	example    string // one of the affected lines
+}
+
+// Judge evaluates the run by comparing it with the reference run, which has no faults:
+//
+//  1. For each source record, it compares the lines that have reached each destination. A lost line of one record
+//     therefore cannot cancel out a duplicate of another.
+//  2. It attributes each difference to the first cause that allows it. Such causes are reported as findings.
+//  3. It reports a violation for each difference without a cause, and for a pipeline that is stuck without one.
+func (r *Run) Judge(end Ending) Judgment {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.endState = end
+	j := Judgment{Outcome: Outcome{Stuck: end.Stuck, Calls: r.callCountsLocked()}}
+	now := time.Since(r.startedAt)
+	differences := r.findDifferences(&j)
+	causes := r.possibleCauses(differences)
+	for _, d := range differences {
+		i := slices.IndexFunc(causes, func(c *differenceCause) bool { return c.explains(&d) })
+		switch {
+		case i >= 0:
+			causes[i].attribute(&d)
+		case end.Stuck != "" && d.Lost > 0 && !r.isAcked(d.sourceRecord):
+			d.Counts = Counts{Waiting: d.Lost}
+		case len(j.Violations) < maxViolations:
+			j.Violations = append(j.Violations, r.newViolation(&d, now))
+		}
+		if !r.isResult(d.destination) {
+			continue
+		}
+		j.Add(d.Counts)
+		if i >= 0 {
+			causes[i].Add(d.Counts)
+		}
+	}
+	same := check.Property{Rule: ruleSameOutput, Checks: j.Compared, Unit: "line", Violations: len(j.Violations)}
+	same.Promise = "the sinks hold what an undisturbed run gives, as far as the taps and sinks allow"
+	finishes := check.Property{Rule: ruleFinishes, Promise: "the pipeline finishes, unless it has lost a node that it needs", Checks: 1, Unit: "run"}
+	if end.Stuck != "" && !slices.ContainsFunc(causes, func(c *differenceCause) bool { return c.mayBlock }) {
+		finishes.Violations++
+		j.Violations = append(j.Violations, check.Violation{Rule: ruleFinishes, At: now, Text: "the pipeline has not finished: " + end.Stuck})
+	}
+	j.Properties = []check.Property{same, finishes}
+	for _, c := range causes {
+		if c.reported || c.mayBlock && end.Stuck != "" {
+			j.Findings = append(j.Findings, c.Finding)
+		}
+	}
+	j.Tally.Acked = r.ackedLines
+	j.Tally.Lost = j.Lost
+	j.Tally.Duplicates = j.Repeated
+	for _, in := range r.inputs {
+		j.Tally.Read += uint64(in.next * in.blockLines)
+		if !r.pipeline.opt.Exact { // With Exact, the samples are generated, so unused lines do not matter.
+			j.Unused = max(j.Unused, uint64(max(len(in.sample)-len(in.acked)*in.blockLines, 0)))
+		}
+	}
+	return j
+}
+
+// isResult reports whether the lines at dest count as the pipeline's result. That is true for sinks. It is true for the
+// input of a whole-input role only if the role is periodic, because its output cannot be compared then.
+func (r *Run) isResult(dest destination) bool {
+	role := r.pipeline.File.Roles[dest.role]
+	return !dest.dead && (role.Sink != nil || role.Every > 0)
+}
+
+// isAcked reports whether a source record has been acked to its tap.
+func (r *Run) isAcked(src sourceRecord) bool {
+	return src.input > 0 && r.inputs[src.input-1].acked[src.record]
+}
+
+// findDifferences compares all destinations with the reference run, and adds the compared lines and the dead letters to
+// the counts in j. Differences that belong to a source record come first. The others follow in the order of the graph.
+func (r *Run) findDifferences(j *Judgment) (all []difference) {
+	p := r.pipeline.plan
+	depth := make(map[string]int)
+	for _, name := range p.Roles() {
+		depth[name] = len(p.Upstream(name))
+	}
+	clocked := p.ClockDependentRoles()
+	dests := maps.Clone(r.stored)
+	maps.Copy(dests, r.cfg.Reference.stored)
+	empty := new(storedLines)
+	for dest := range dests {
+		want, got := cmp.Or(r.cfg.Reference.stored[dest], empty), cmp.Or(r.stored[dest], empty)
+		if dest.dead {
+			j.Tally.Letters += uint64(len(got.ids))
+		}
+		// Output downstream of a periodic role depends on the clock, so it cannot be compared with the reference run.
+		// It still must not contain duplicates.
+		if dest.input == 0 && clocked[dest.role] {
+			all = append(all, difference{destination: dest, Counts: Counts{Repeated: uint64(got.redelivered)}, got: got})
+			continue
+		}
+		if dest.input == 0 && !dest.dead && p.HasTimingDependentInput(dest.role) { // Timing decides how rows are grouped into these partial sums.
+			continue
+		}
+		if r.isResult(dest) {
+			j.Compared += uint64(len(want.lines))
+		}
+		if !slices.Equal(want.lines, got.lines) {
+			all = append(all, diffLines(dest, want.lines, got)...)
+		}
+		if got.outOfOrder || r.isOrdered(dest) && isShuffled(want.lines, got.lines) {
+			all = append(all, difference{destination: dest, Counts: Counts{Changed: uint64(len(got.lines))}, got: got, reordered: true, example: got.lines[0]})
+		}
+	}
+	all = slices.DeleteFunc(all, func(d difference) bool {
+		harmless := d.Repeated > 0 && !d.unexpected && (d.dead || kinds.SinkTraits(r.pipeline.File.Roles[d.role].Sink).Upserts)
+		return d.Counts == Counts{} || harmless
+	})
+	slices.SortStableFunc(all, func(a, b difference) int {
+		return cmp.Or(b.input-a.input, depth[a.role]-depth[b.role], strings.Compare(a.role, b.role), a.record-b.record)
+	})
+	return all
+}
+
+// isShuffled reports whether two lists differ, but only in their order.
+func isShuffled(a, b []string) bool {
+	return !slices.Equal(a, b) && slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
+
+// diffLines compares the lines at dest, ignoring their order. A missing line and an unexpected line together count as
+// one changed line. Some of the returned differences may have no counts.
+func diffLines(dest destination, want []string, got *storedLines) []difference {
+	lost := difference{destination: dest, got: got, wantLines: len(want)}
+	repeated, changed := lost, lost
+	remaining := make(map[string]int)
+	for _, line := range want {
+		remaining[line]++
+	}
+	var unexpected uint64
+	for _, line := range got.lines {
+		switch n, known := remaining[line]; {
+		case !known:
+			unexpected++
+			changed.example = line
+		case n == 0:
+			repeated.Repeated++
+			repeated.example = line
+		default:
+			remaining[line]--
+		}
+	}
+	for _, line := range want {
+		if remaining[line] > 0 {
+			remaining[line]--
+			lost.Lost++
+			lost.example = line
+		}
+	}
+	changed.unexpected = true
+	surplus := changed
+	changed.Changed = min(unexpected, lost.Lost)
+	lost.Lost -= changed.Changed
+	surplus.Repeated = unexpected - changed.Changed
+	return []difference{lost, repeated, changed, surplus}
+}
+
+// newViolation describes a difference that no cause allows. If it belongs to a source record, the violation includes
+// that record's path through the history.
+func (r *Run) newViolation(d *difference, now time.Duration) check.Violation {
+	v := check.Violation{Rule: ruleSameOutput, At: now}
+	where := "role " + r.pipeline.declaredName(d.role)
+	if d.dead {
+		where = "the dead letters of " + where
+	}
+	what := d.Counts.String()
+	if d.reordered {
+		what = formatLineCount(d.Changed) + " out of order"
+	}
+	v.Text = fmt.Sprintf("%s in %s, such as %s", what, where, quoteExcerpt(d.example))
+	if d.input == 0 {
+		return v
+	}
+	return r.cfg.History.WithPath(v, r.inputs[d.input-1].firstLine(d.record))
+}

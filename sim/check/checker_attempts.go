@@ -1,0 +1,180 @@
+package check
+
+import (
+	"maps"
+	"strings"
+	"time"
+
+	"weir/topology"
+)
+
+// attemptChecker checks retries and dead letters in the history of a simulated run:
+//
+//   - No record exceeds the attempt limit, and a record becomes a dead letter only with cause (property I9).
+//   - A record that crashes its node takes down only a few nodes before quarantine stops it (property F24).
+//
+// The workload plans in advance how each record fares at each role (see Fate). Injected faults can use up the attempts
+// of a good record too, so the checker also works out how many attempts they can account for.
+type attemptChecker struct {
+	run *checkedRun
+	// crashCounts counts, by record, the nodes that it has crashed since the last fault or since its partition was
+	// last opened.
+	crashCounts map[uint64]uint64
+	openedAt    map[uint64]time.Duration // by partition index: when it was last opened
+	crashedNode topology.NodeID          // the node that a record has just crashed
+	replayed    map[uint64]bool          // records that a dead-letter replay has delivered
+	// busyFaults counts the active "busy" faults, which make nodes defer records. Deferring a record clears it of
+	// suspicion, so crashes are not counted while such a fault is active.
+	busyFaults int
+	broken     *brokenNodeTracker
+}
+
+func newAttemptChecker(run *checkedRun) *attemptChecker {
+	return &attemptChecker{
+		run: run, broken: newBrokenNodeTracker(run.history),
+		crashCounts: make(map[uint64]uint64), openedAt: make(map[uint64]time.Duration), replayed: make(map[uint64]bool),
+	}
+}
+
+func (c *attemptChecker) observe(e *Event) {
+	c.broken.observe(e)
+	limit := c.run.expect.Attempts
+	switch e.Kind {
+	case EventHandled, EventSunk:
+		c.run.countCheckIf("I9", limit > 0)
+		if limit > 0 && e.N > limit {
+			c.run.report("I9", e.At, recordFilter(e.Record), "record %s is at attempt %d, %d is the most", recordName(e.Record), e.N, limit)
+		}
+	case EventLetter:
+		c.checkDeadLetter(e)
+	case EventReplayed:
+		c.replayed[e.Record] = true
+	case EventCrashed:
+		// The first crash makes a record a suspect. At the second crash the node may have held other records too. Each
+		// later crash counts as an attempt of this record, which gives the bound of limit+2. A crash caused by a copy
+		// from an earlier opening of the partition is not counted.
+		if c.crashedNode = e.Node; c.busyFaults > 0 || c.receivedAt(e) < c.openedAt[e.Record>>RecordBits] {
+			return
+		}
+		c.run.checkCounts["F24"]++
+		if c.crashCounts[e.Record]++; limit > 0 && c.crashCounts[e.Record] > (limit+2)*c.upstreamCopies(e) {
+			c.run.report("F24", e.At, recordFilter(e.Record), "record %s has ended %d nodes", recordName(e.Record), c.crashCounts[e.Record])
+		}
+	case EventOpened: // the new reader counts attempts from zero
+		c.openedAt[e.Record>>RecordBits] = e.At
+		maps.DeleteFunc(c.crashCounts, func(record, _ uint64) bool { return record>>RecordBits == e.Record>>RecordBits })
+	case EventFaultBegin, EventFaultEnd, EventFrozen, EventKilled, EventStopped: // attempt counts may be lost with a node
+		if strings.HasPrefix(e.Text, "busy ") {
+			c.busyFaults += map[EventKind]int{EventFaultBegin: 1, EventFaultEnd: -1}[e.Kind]
+		}
+		if e.Kind != EventKilled || e.Node != c.crashedNode {
+			clear(c.crashCounts)
+		}
+		c.crashedNode = ""
+	}
+}
+
+// upstreamCopies returns how many times upstream roles had handled the record by the time of the crash, and at least
+// 1. Each time yields a copy, and each copy goes through quarantine separately.
+func (c *attemptChecker) upstreamCopies(crash *Event) (n uint64) {
+	upstream := make(map[string]bool)
+	for _, e := range c.run.history.All {
+		switch {
+		case e.Kind == EventLinkAccept && e.Node == crash.Node:
+			upstream[c.run.history.Life(e.Life).Link.Edge.From] = true
+		case e.Kind == EventHandled && e.Record == crash.Record && upstream[e.Text] && e.At <= crash.At:
+			n++
+		}
+	}
+	return max(n, 1)
+}
+
+// receivedAt returns when the crashed node last received the record that crashed it.
+func (c *attemptChecker) receivedAt(crash *Event) (at time.Duration) {
+	at = crash.At
+	for _, e := range c.run.history.All {
+		if e.At > crash.At {
+			break
+		}
+		if e.Kind == EventHandled && e.Record == crash.Record && e.Node == crash.Node {
+			at = e.At
+		}
+	}
+	return at
+}
+
+// checkDeadLetter checks that the record of an EventLetter deserved to become a dead letter, and that it had all its
+// attempts first.
+func (c *attemptChecker) checkDeadLetter(e *Event) {
+	fate, ok := c.run.expect.fateOf(e)
+	switch {
+	case !ok:
+		return // the graph has no such path, which recordChecker reports
+	case fate.AtOnce: // the handler declared the record poison, so one attempt is enough
+	case c.run.expect.Whole[e.Text] && c.replayed[e.Record]: // it may arrive after the end of the role's input
+	case c.inheritsDeadLetter(e), c.broken.tooFewKeysToDetect(e, c.run.expect.Keys):
+	case !fate.Hopeless() && c.justifiedAttempts(e, fate) < c.run.expect.Attempts:
+		c.run.report("I9", e.At, recordFilter(e.Record), "record %s is a dead letter of %s, but its handler can handle it",
+			recordName(e.Record), e.Text)
+	case e.N < c.run.expect.Attempts:
+		c.run.report("I9", e.At, recordFilter(e.Record), "record %s is a dead letter of %s at attempt %d of %d",
+			recordName(e.Record), e.Text, e.N, c.run.expect.Attempts)
+	}
+}
+
+// inheritsDeadLetter reports whether a keyed record was dead-lettered in place of its sibling. A role that emits two
+// outputs for one input may swap them on a retry. Once a node has dead-lettered the record at some position in a key's
+// sequence, that position stays dead-lettered, whichever body arrives there later.
+func (c *attemptChecker) inheritsDeadLetter(deadLetter *Event) bool {
+	swappable := false
+	for _, o := range c.run.expect.Outcomes {
+		swappable = swappable || o.maySwap(deadLetter.Record, deadLetter.Leaf)
+	}
+	if !swappable || c.run.expect.Keys == 0 || deadLetter.N == 1 {
+		return false
+	}
+	for _, e := range c.run.history.All {
+		same := e.Kind == EventLetter && e.Record == deadLetter.Record && e.Node == deadLetter.Node && e.Text == deadLetter.Text
+		if same && e.At < deadLetter.At && e.Leaf != deadLetter.Leaf {
+			return true
+		}
+	}
+	return false
+}
+
+// justifiedAttempts returns how many attempts may legitimately have been charged to a good record before it became a
+// dead letter. The following count:
+//
+//   - failures that the workload planned;
+//   - failures on a broken node, but only if no other node could take the record;
+//   - attempts that a fault made too slow;
+//   - links that closed while they carried the record, except the first, which only makes the record a suspect.
+func (c *attemptChecker) justifiedAttempts(deadLetter *Event, fate Fate) uint64 {
+	var handledBy topology.NodeID // the node that currently has the record
+	failed, timedOut, linksLost := 0, 0, 0
+	var handledAt time.Duration
+	for _, e := range c.run.history.All {
+		if e.At > deadLetter.At {
+			break
+		}
+		switch {
+		case e.Kind == EventHandled && e.Record == deadLetter.Record && e.Text == deadLetter.Text:
+			handledBy, handledAt = e.Node, e.At
+			if e.N <= uint64(fate.Fails) {
+				failed++
+			}
+		case e.Kind == EventFailed && e.Record == deadLetter.Record && e.Text == deadLetter.Text:
+			if e.N > uint64(fate.Fails) && c.broken.unavoidable[e] {
+				failed++
+			}
+		case e.Kind == EventLate && e.Record == deadLetter.Record && e.Text == deadLetter.Text:
+			timedOut++
+		case e.Kind == EventLinkClose && handledBy != "" && e.At >= handledAt:
+			if l := c.run.history.Life(e.Life).Link; l.To == handledBy && l.Edge.To == deadLetter.Text {
+				linksLost++
+				handledBy = ""
+			}
+		}
+	}
+	return uint64(failed + timedOut + max(linksLost-1, 0))
+}

@@ -1,0 +1,154 @@
+package check
+
+import (
+	"slices"
+	"time"
+
+	"weir/topology"
+)
+
+// consensusChecker checks what all nodes of a simulated cluster must agree on:
+//
+//   - A Raft term has one leader, and a log index has one state (property I11).
+//   - Both ends of a link compute the same layout for an epoch (property I12).
+//   - All nodes follow the same log (property I14).
+//   - An ephemeral node is never a voter (property I26).
+type consensusChecker struct {
+	run        *checkedRun
+	leaders    map[logScoped]topology.NodeID // by term
+	states     map[uint64]*Event             // by log index: the first report of that state
+	firstState *Event                        // the first report of any state with a log ID
+	epochs     map[logScoped]*epochLayout
+	logOfNode  map[topology.NodeID]uint64 // by node: the number of the log that it follows
+	// pending holds election and layout events until time advances. The state that tells which log they belong to may
+	// come later in the history, with the same timestamp.
+	pending []*Event
+}
+
+// logScoped is a term or an epoch n, qualified by the number of its log. A recovery from the loss of the quorum starts
+// a new log, and the old voters may continue with theirs until they learn of the new one.
+type logScoped struct{ log, n uint64 }
+
+// logIndexBits is the number of low bits of an index that count within one log. A recovery skips at least 2^32
+// indexes (consensus/state/recover.go), so the high bits serve as the number of the log.
+const logIndexBits = 32
+
+// epochLayout holds the links of one epoch, as the nodes report them.
+type epochLayout struct {
+	links     map[topology.NodeID]map[uint64]bool // by node: the hashes of the links that it reports
+	peerLinks map[topology.NodeID][]LinkSeen      // by node: its links as the other ends report them
+}
+
+func newConsensusChecker(run *checkedRun) *consensusChecker {
+	return &consensusChecker{
+		run: run, leaders: make(map[logScoped]topology.NodeID), states: make(map[uint64]*Event), epochs: make(map[logScoped]*epochLayout),
+		logOfNode: make(map[topology.NodeID]uint64),
+	}
+}
+
+func (c *consensusChecker) observe(e *Event) {
+	if len(c.pending) > 0 && c.pending[0].At < e.At {
+		c.checkPending()
+	}
+	switch e.Kind {
+	case EventElected, EventLayout:
+		c.pending = append(c.pending, e)
+	// The election of a recovering node belongs to the new log. If the node is killed at this moment, it never reports
+	// a state of that log, so its election is not checked.
+	case EventRecovered:
+		c.pending = slices.DeleteFunc(c.pending, func(p *Event) bool { return p.Kind == EventElected && p.Node == e.Node })
+	case EventState:
+		c.logOfNode[e.Node] = e.State.Index >> logIndexBits
+		c.checkState(e)
+	}
+}
+
+// checkPending checks the pending elections and layouts, each within the log that its node follows.
+func (c *consensusChecker) checkPending() {
+	for _, e := range c.pending {
+		key := logScoped{c.logOfNode[e.Node], e.N}
+		if e.Kind == EventLayout {
+			c.checkLayout(e, key)
+			continue
+		}
+		if other, ok := c.leaders[key]; ok && other != e.Node {
+			c.report("I11", e, other, "%s and %s both lead in term %d", e.Node, other, e.N)
+		}
+		c.leaders[key] = e.Node
+	}
+	c.pending = c.pending[:0]
+}
+
+// checkState checks a state that a node has applied against those that other nodes have reported.
+func (c *consensusChecker) checkState(e *Event) {
+	s := e.State
+	if s.LogID == 0 {
+		return // the node belongs to no cluster yet
+	}
+	if c.firstState == nil {
+		c.firstState = e
+	}
+	c.run.checkCounts["I14"]++
+	if s.LogID != c.firstState.State.LogID {
+		c.report("I14", e, c.firstState.Node, "%s follows another log than %s", e.Node, c.firstState.Node)
+		return
+	}
+	c.run.checkCounts["I11"]++
+	first := c.states[s.Index]
+	if first == nil {
+		c.states[s.Index] = e
+		c.checkVoters(e)
+	} else if first.State.Hash != s.Hash {
+		c.report("I11", e, first.Node, "%s and %s hold different states of index %d", e.Node, first.Node, s.Index)
+	}
+}
+
+// checkVoters checks that no ephemeral node is among the voters of a state.
+func (c *consensusChecker) checkVoters(e *Event) {
+	c.run.countCheckIf("I26", len(c.run.expect.Ephemeral) > 0)
+	for _, id := range e.State.Voters {
+		if slices.Contains(c.run.expect.Ephemeral, NameOf(id)) {
+			c.report("I26", e, id, "%s is ephemeral, and votes in the state of index %d", id, e.State.Index)
+		}
+	}
+}
+
+// checkLayout checks that both ends of a link have it in their layout, once both follow the epoch. A node without
+// links is skipped: its pipeline may have failed, which the epoch does not show.
+func (c *consensusChecker) checkLayout(e *Event, epoch logScoped) {
+	layout := c.epochs[epoch]
+	if layout == nil {
+		layout = &epochLayout{make(map[topology.NodeID]map[uint64]bool), make(map[topology.NodeID][]LinkSeen)}
+		c.epochs[epoch] = layout
+	}
+	if len(e.State.Layout) == 0 || layout.links[e.Node] != nil {
+		return
+	}
+	c.run.checkCounts["I12"]++
+	ours := make(map[uint64]bool, len(e.State.Layout))
+	for _, l := range e.State.Layout {
+		ours[l.Hash] = true
+		other := l.From
+		if other == e.Node {
+			other = l.To
+		}
+		layout.peerLinks[other] = append(layout.peerLinks[other], l)
+		if theirs := layout.links[other]; theirs != nil && !theirs[l.Hash] {
+			c.report("I12", e, other, "in epoch %d %s has a link from %s to %s that the other end has not", e.N, e.Node, l.From, l.To)
+		}
+	}
+	for _, l := range layout.peerLinks[e.Node] {
+		if !ours[l.Hash] {
+			c.report("I12", e, l.From, "in epoch %d %s has no link from %s to %s, and the other end has", e.N, e.Node, l.From, l.To)
+		}
+	}
+	layout.links[e.Node] = ours
+}
+
+// report records a violation whose evidence is the events of e's kind on e's node and on the other node.
+func (c *consensusChecker) report(rule string, e *Event, other topology.NodeID, format string, args ...any) {
+	filter := eventFilter{nodes: []topology.NodeID{e.Node, other}, kinds: []EventKind{e.Kind}}
+	c.run.report(rule, e.At, filter, format, args...)
+}
+
+func (c *consensusChecker) finish(time.Duration) { c.checkPending() }

@@ -1,0 +1,146 @@
+package check
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"weir/topology"
+)
+
+const (
+	// maxDetectionDelay is how long a link may outlive its receiver. Heartbeats detect a dead node within 1.2 s, and
+	// the rest allows for packet loss.
+	maxDetectionDelay = 3 * time.Second
+	// maxHandshakeTime is the longest time until the first heartbeat of a new link is answered. The handshake timeout
+	// in stream/mux is this long, and a dead peer is detected only after the handshake.
+	maxHandshakeTime = 3 * time.Second
+)
+
+// detectionChecker checks failure detection: senders must close their links to a dead or frozen node promptly, so that
+// the records on those links go to other nodes (property F3).
+//
+// When a node fails, the checker schedules two checks: one for established links, and a later one for young links that
+// may still have been in their handshake. A node without records in flight sends no heartbeats, so for a link that is
+// empty at the failure, the clock starts with its next record.
+type detectionChecker struct {
+	run *checkedRun
+	// openedAt holds the open link incarnations of each receiver, with the time when each was opened.
+	openedAt map[topology.NodeID]map[LifeID]time.Duration
+	down     map[topology.NodeID]bool          // nodes that are dead or frozen
+	failedAt map[topology.NodeID]time.Duration // when each node last died or froze
+	inFlight map[LifeID]*inFlightRecords
+	// pendingOld and pendingYoung queue the failures that are yet to be checked, oldest first. pendingYoung is for the
+	// links that were younger than maxHandshakeTime at the failure, and pendingOld for the others.
+	pendingOld   []nodeFailure
+	pendingYoung []nodeFailure
+}
+
+// nodeFailure is the moment from which senders should notice that a node is dead or frozen.
+type nodeFailure struct {
+	node topology.NodeID
+	at   time.Duration
+	link LifeID // the only link to check, or 0 for all links to the node
+}
+
+// inFlightRecords holds the sequence numbers of the unacked records on a link.
+type inFlightRecords struct {
+	seqs       map[uint64]bool
+	nonEmptyAt time.Duration // when the link last ceased to be empty
+}
+
+func newDetectionChecker(run *checkedRun) *detectionChecker {
+	return &detectionChecker{
+		run: run, openedAt: make(map[topology.NodeID]map[LifeID]time.Duration), down: make(map[topology.NodeID]bool),
+		failedAt: make(map[topology.NodeID]time.Duration), inFlight: make(map[LifeID]*inFlightRecords),
+	}
+}
+
+func (c *detectionChecker) observe(e *Event) {
+	c.checkDue(e.At)
+	switch e.Kind {
+	case EventKilled, EventFrozen:
+		c.run.checkCounts["F3"]++
+		c.down[e.Node] = true
+		c.failedAt[e.Node] = e.At
+		c.scheduleCheck(nodeFailure{node: e.Node, at: e.At})
+	case EventThawed: // links to the node may stay open
+		delete(c.failedAt, e.Node)
+		delete(c.down, e.Node)
+		ofNode := func(f nodeFailure) bool { return f.node == e.Node }
+		c.pendingOld, c.pendingYoung = slices.DeleteFunc(c.pendingOld, ofNode), slices.DeleteFunc(c.pendingYoung, ofNode)
+	case EventStarted: // the links that its previous process opened ended without an event
+		delete(c.down, e.Node)
+		for _, links := range c.openedAt {
+			maps.DeleteFunc(links, func(id LifeID, _ time.Duration) bool { return c.run.history.Life(id).Link.From == e.Node })
+		}
+	case EventLinkOpen:
+		to := c.run.history.Life(e.Life).Link.To
+		if c.openedAt[to] == nil {
+			c.openedAt[to] = make(map[LifeID]time.Duration)
+		}
+		c.openedAt[to][e.Life], c.inFlight[e.Life] = e.At, &inFlightRecords{seqs: make(map[uint64]bool)}
+	case EventSent:
+		c.trackSent(e)
+	case EventFreed, EventWithdrawn:
+		if l := c.inFlight[e.Life]; l != nil {
+			maps.DeleteFunc(l.seqs, func(seq uint64, _ bool) bool { return e.N <= seq && seq < e.M })
+		}
+	case EventLinkClose:
+		delete(c.openedAt[c.run.history.Life(e.Life).Link.To], e.Life)
+		delete(c.inFlight, e.Life)
+	}
+}
+
+func (c *detectionChecker) scheduleCheck(f nodeFailure) {
+	c.pendingOld, c.pendingYoung = append(c.pendingOld, f), append(c.pendingYoung, f)
+}
+
+// trackSent adds records to those in flight on a link. If the link was empty and has outlived its receiver, its clock
+// starts now.
+func (c *detectionChecker) trackSent(e *Event) {
+	l, to := c.inFlight[e.Life], c.run.history.Life(e.Life).Link.To
+	if l == nil {
+		return
+	}
+	if len(l.seqs) == 0 {
+		l.nonEmptyAt = e.At
+		if failedAt, ok := c.failedAt[to]; ok && c.openedAt[to][e.Life] <= failedAt {
+			c.scheduleCheck(nodeFailure{to, e.At, e.Life})
+		}
+	}
+	for seq := e.N; seq < e.M; seq++ {
+		l.seqs[seq] = true
+	}
+}
+
+// checkDue checks the failures whose detection deadline has passed.
+func (c *detectionChecker) checkDue(now time.Duration) {
+	for len(c.pendingOld) > 0 && now > c.pendingOld[0].at+maxDetectionDelay {
+		c.checkLinksClosed(c.pendingOld[0], maxDetectionDelay, func(age time.Duration) bool { return age >= maxHandshakeTime })
+		c.pendingOld = c.pendingOld[1:]
+	}
+	for len(c.pendingYoung) > 0 && now > c.pendingYoung[0].at+maxHandshakeTime+maxDetectionDelay {
+		c.checkLinksClosed(c.pendingYoung[0], maxHandshakeTime+maxDetectionDelay, func(age time.Duration) bool { return age >= 0 && age < maxHandshakeTime })
+		c.pendingYoung = c.pendingYoung[1:]
+	}
+}
+
+// checkLinksClosed reports each link to the failed node that is still open, delay after the failure. It considers
+// only links that have a running sender, have had records in flight since the failure, and whose age at the failure
+// satisfies ageMatches.
+func (c *detectionChecker) checkLinksClosed(f nodeFailure, delay time.Duration, ageMatches func(age time.Duration) bool) {
+	for id, opened := range c.openedAt[f.node] {
+		from := c.run.history.Life(id).Link.From
+		if c.down[from] || !ageMatches(f.at-opened) || f.link != 0 && f.link != id {
+			continue
+		}
+		if l := c.inFlight[id]; len(l.seqs) == 0 || l.nonEmptyAt > f.at {
+			continue
+		}
+		c.run.report("F3", f.at+delay, eventFilter{links: []LifeID{id}, since: f.at},
+			"%s is still there %v after its receiver fell silent", c.run.history.linkName(id), delay)
+	}
+}
+
+func (c *detectionChecker) finish(now time.Duration) { c.checkDue(now) }

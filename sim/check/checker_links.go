@@ -1,0 +1,238 @@
+package check
+
+import (
+	"maps"
+	"math/big"
+	"time"
+
+	"weir/topology"
+)
+
+// linkChecker checks flow control by comparing what the sender and the receiver of a link report:
+//
+//   - The sender numbers its records without gaps, and stays within the credit that it was granted (property I4).
+//   - The sender keeps each record until the receiver has acked it (property I6).
+//   - No credit is lost, and a receiver grants no more than its limit (property I7).
+//
+// Sequence numbers and credit start afresh with each incarnation (Life) of a link. Credit is expressed as a limit: the
+// first sequence number that the sender may not send yet.
+type linkChecker struct {
+	run    *checkedRun
+	faults *faultTracker
+	links  []linkState                 // indexed by LifeID
+	roles  map[receiverKey]*roleCredit // of the receiving roles
+}
+
+// linkState is what the sender and the receiver have reported about one link incarnation.
+type linkState struct {
+	// sent is the sender's next sequence number, and limit is the credit limit that the sender knows of.
+	sent, limit uint64
+	accepted    bool
+	// taken is the number of records that the receiver has dequeued, and granted is the limit that it has granted.
+	taken, granted uint64
+	// acked has a bit for each sequence number that the receiver has acked.
+	acked big.Int
+	// earlyAck is an ack for a record that the receiver has not yet reported as dequeued. That is legal if the report
+	// follows at the same instant, as when a merge acks a part that it has received before.
+	earlyAck                   *Event
+	senderEnded, receiverEnded bool
+	acceptedAt, lastEventAt    time.Duration
+}
+
+// receiverKey identifies a role on a node.
+type receiverKey struct {
+	node topology.NodeID
+	role string
+}
+
+// roleCredit counts the open incoming links of a role on a node, and the unused credit on all of them together.
+type roleCredit struct{ links, unused uint64 }
+
+// CreditMax is the maximum credit, in records, that a role on a node grants. Links that have gone silent may keep
+// unused credit in addition, up to the same amount (stream/inlet_credit.go).
+const CreditMax = 4096
+
+// maxDistantCredit replaces CreditMax when a sender has a long round-trip time, as it does after a fault that delays
+// packets (stream/link_distance.go).
+const maxDistantCredit = 32 * CreditMax
+
+// DeliveryMax is the longest time that a frame may take from one end of a link to the other when there are no faults.
+const DeliveryMax = time.Second
+
+// maxRetransmitDelay replaces DeliveryMax for a frame that was sent before the last fault ended, on a link that was
+// at most this old at the time. A connection that starts during packet loss overestimates its round-trip time, and
+// retransmits late: of 8,300 connections in 60 seeds, 31 would have waited 1 to 7 s (RFC 9002, 5.3 and 6.2.1). The
+// idle timeout is 10 s.
+const maxRetransmitDelay = 10 * time.Second
+
+func newLinkChecker(run *checkedRun, faults *faultTracker) *linkChecker {
+	return &linkChecker{run: run, faults: faults, roles: make(map[receiverKey]*roleCredit)}
+}
+
+func (c *linkChecker) observe(e *Event) {
+	if e.Kind == EventStarted {
+		c.endLinksOf(e.Node)
+	}
+	if e.Life == 0 {
+		return
+	}
+	for len(c.links) <= int(e.Life) {
+		c.links = append(c.links, linkState{})
+	}
+	l := &c.links[e.Life]
+	l.lastEventAt = e.At
+	c.checkEarlyAck(l, e.At)
+	switch e.Kind {
+	case EventLinkAccept:
+		l.accepted, l.granted, l.acceptedAt = true, e.M, e.At
+		role := c.creditOf(e)
+		role.links++
+		role.unused += e.M
+	case EventLinkEnd:
+		l.receiverEnded = true
+		role := c.creditOf(e)
+		role.links--
+		role.unused -= l.granted - l.taken
+	case EventLinkClose:
+		l.senderEnded = true
+	case EventSent:
+		c.checkSent(e, l)
+	case EventLinkOpen, EventGranted:
+		c.checkGrant(e, l)
+	case EventFreed:
+		c.checkReleased(e, l)
+	case EventTaken:
+		c.checkDequeued(e, l)
+	case EventDone:
+		c.trackAck(e, l)
+	}
+}
+
+// endLinksOf marks a restarted node's end of all its earlier links as closed, and discards the credit it had granted.
+func (c *linkChecker) endLinksOf(id topology.NodeID) {
+	for i := 1; i < len(c.links); i++ { // 0 is not a valid LifeID
+		link := c.run.history.Life(LifeID(i)).Link
+		c.links[i].senderEnded = c.links[i].senderEnded || link.From == id
+		c.links[i].receiverEnded = c.links[i].receiverEnded || link.To == id
+	}
+	maps.DeleteFunc(c.roles, func(k receiverKey, _ *roleCredit) bool { return k.node == id })
+}
+
+// creditOf returns the credit of the role that receives on the link of e.
+func (c *linkChecker) creditOf(e *Event) *roleCredit {
+	key := receiverKey{e.Node, c.run.history.Life(e.Life).Link.Edge.To}
+	if c.roles[key] == nil {
+		c.roles[key] = new(roleCredit)
+	}
+	return c.roles[key]
+}
+
+// checkGrant checks a credit limit that has reached the sender. It must not fall, or exceed what the receiver granted.
+func (c *linkChecker) checkGrant(e *Event, l *linkState) {
+	switch {
+	case e.M < l.limit:
+		c.report("I4", e, "the limit of %s fell from %d to %d", l.limit, e.M)
+	case e.M > l.granted:
+		c.report("I4", e, "%s was granted %d records and counts %d", l.granted, e.M)
+	}
+	l.limit = e.M
+}
+
+// checkSent checks that newly sent records continue the sequence and stay within the credit limit.
+func (c *linkChecker) checkSent(e *Event, l *linkState) {
+	c.run.checkCounts["I4"]++
+	switch {
+	case e.N != l.sent:
+		c.report("I4", e, "%s sends link seq %d where %d is the next", e.N, l.sent)
+	case e.M > l.limit:
+		c.report("I4", e, "%s sends up to link seq %d and may send below %d", e.M-1, l.limit)
+	}
+	l.sent = e.M
+}
+
+// checkDequeued checks the receiver's report of dequeued records and of its new credit limit. The unused credit of the
+// receiving role must be enough to keep its handlers busy, and must stay below the maximum.
+func (c *linkChecker) checkDequeued(e *Event, l *linkState) {
+	c.run.checkCounts["I7"]++
+	switch {
+	case e.N > l.sent:
+		c.report("I4", e, "the receiver of %s has taken %d records, and %d were sent", e.N, l.sent)
+	case e.M < l.granted:
+		c.report("I4", e, "the receiver of %s takes its limit back from %d to %d", l.granted, e.M)
+	}
+	if l.earlyAck != nil && e.N >= l.earlyAck.M {
+		l.earlyAck = nil
+	}
+	role := c.creditOf(e)
+	role.unused += e.M - e.N - (l.granted - l.taken)
+	l.taken, l.granted = e.N, e.M
+	minCredit := min(2*uint64(c.run.expect.Capacity[c.run.history.Life(e.Life).Link.Edge.To]), CreditMax)
+	switch maxCredit := 2*maxDistantCredit + role.links; {
+	case e.N == 0, l.receiverEnded: // the link has carried nothing yet, or is closed
+	case role.unused < minCredit:
+		c.report("I7", e, "the receiver of %s lets %d records be sent over all its links: it has place for %d", role.unused, minCredit)
+	case role.unused > maxCredit:
+		c.report("I7", e, "the receiver of %s lets %d records be sent over all its links: %d are the most", role.unused, maxCredit)
+	}
+}
+
+// trackAck records the sequence numbers that the receiver has acked.
+func (c *linkChecker) trackAck(e *Event, l *linkState) {
+	if e.M > l.taken {
+		l.earlyAck = e
+	}
+	for seq := e.N; seq < e.M; seq++ {
+		l.acked.SetBit(&l.acked, int(seq), 1)
+	}
+}
+
+// checkEarlyAck reports an acked record that was not dequeued by the end of the instant of its ack.
+func (c *linkChecker) checkEarlyAck(l *linkState, now time.Duration) {
+	if l.earlyAck != nil && now > l.earlyAck.At {
+		c.report("I6", l.earlyAck, "the receiver of %s acks link seq %d and has taken what is below %d", l.earlyAck.M-1, l.taken)
+		l.earlyAck = nil
+	}
+}
+
+// checkReleased checks that the sender releases only records that the receiver has acked.
+func (c *linkChecker) checkReleased(e *Event, l *linkState) {
+	c.run.checkCounts["I6"]++
+	for seq := e.N; seq < e.M; seq++ {
+		if l.acked.Bit(int(seq)) == 0 {
+			c.report("I6", e, "the sender of %s let link seq %d go, which the receiver has not acked (of those up to %d)", seq, e.M-1)
+			return
+		}
+	}
+}
+
+// report records a violation on the link of e. The arguments for format are the name of the link, a and b.
+func (c *linkChecker) report(rule string, e *Event, format string, a, b uint64) {
+	c.run.report(rule, e.At, eventFilter{links: []LifeID{e.Life}}, format, c.run.history.linkName(e.Life), a, b)
+}
+
+// finish checks that the two ends of each open link agree on its records and its credit. It skips a link unless both
+// the link and the faults have been idle long enough for all frames to arrive.
+func (c *linkChecker) finish(now time.Duration) {
+	for i := range c.links {
+		l := &c.links[i]
+		c.checkEarlyAck(l, now+1)
+		timeout := DeliveryMax
+		if faultEnd := c.faults.changedAt; l.lastEventAt <= faultEnd && faultEnd-l.acceptedAt <= maxRetransmitDelay {
+			timeout = maxRetransmitDelay
+		}
+		if i == 0 || !l.accepted || l.senderEnded || l.receiverEnded || now-l.lastEventAt < timeout || !c.faults.undisturbedFor(timeout, now) {
+			continue
+		}
+		incarnation := c.run.history.Life(LifeID(i))
+		if c.faults.down[incarnation.Link.From] || c.faults.down[incarnation.Link.To] {
+			continue
+		}
+		e := &Event{At: now, Life: LifeID(i)}
+		switch {
+		case l.sent != l.taken:
+			c.report("I7", e, "%s is idle, %d records were sent and %d taken", l.sent, l.taken)
+		case l.limit != l.granted:
+			c.report("I7", e, "%s is idle, its receiver grants %d and its sender has heard of %d", l.granted, l.limit)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package check
+
+import (
+	"time"
+
+	"weir/topology"
+)
+
+// lossyEdgeChecker checks that a lossy edge counts every record that it drops (property I21). It covers the lossy edges
+// that lead directly from a tap to a sink. On these the tap sends each record once, so the records read must equal the
+// records acked plus the records dropped.
+//
+// The check is skipped if any partition was opened twice, because a tap that stops does not report what it had in
+// flight.
+type lossyEdgeChecker struct {
+	run     *checkedRun
+	faults  *faultTracker
+	read    map[nodePartition]uint64 // by node and tap; the key's partition field holds the tap's name
+	acked   map[senderEdge]uint64
+	dropped map[senderEdge]uint64
+	// opened holds the names of the partitions opened so far. The opening count in Event.N cannot serve instead,
+	// because it restarts when an input is replaced.
+	opened   map[string]bool
+	reopened bool // some partition was opened a second time
+}
+
+// senderEdge identifies an edge of the graph on one sending node.
+type senderEdge struct {
+	node topology.NodeID
+	edge string
+}
+
+func newLossyEdgeChecker(run *checkedRun, faults *faultTracker) *lossyEdgeChecker {
+	return &lossyEdgeChecker{
+		run: run, faults: faults, read: make(map[nodePartition]uint64), acked: make(map[senderEdge]uint64), dropped: make(map[senderEdge]uint64),
+		opened: make(map[string]bool),
+	}
+}
+
+func (c *lossyEdgeChecker) observe(e *Event) {
+	switch e.Kind {
+	case EventOpened:
+		c.reopened = c.reopened || c.opened[e.Text]
+		c.opened[e.Text] = true
+	case EventRead:
+		c.read[nodePartition{e.Node, TapOf(e.Text)}]++
+	case EventFreed:
+		c.acked[senderEdge{e.Node, c.run.history.Life(e.Life).Link.Edge.String()}] += e.M - e.N
+	case EventDropped:
+		c.dropped[senderEdge{e.Node, e.Text}] += e.N
+	}
+}
+
+func (c *lossyEdgeChecker) finish(now time.Duration) {
+	if c.reopened || !c.faults.undisturbedFor(maxRetransmitDelay, now) {
+		return
+	}
+	for _, edge := range c.run.expect.Lossy {
+		c.run.checkCounts["I21"]++
+		for reader, read := range c.read {
+			id := reader.node
+			key := senderEdge{id, edge.String()}
+			acked, dropped := c.acked[key], c.dropped[key]
+			if reader == (nodePartition{id, edge.From}) && !c.faults.down[id] && acked+dropped != read {
+				c.run.report("I21", now, eventFilter{nodes: []topology.NodeID{id}, kinds: []EventKind{EventDropped}},
+					"%s read %d records; of %s %d are acked and %d dropped", id, read, edge, acked, dropped)
+			}
+		}
+	}
+}

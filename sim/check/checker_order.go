@@ -1,0 +1,117 @@
+package check
+
+import "cmp"
+
+// KeyOf returns the key of a record in a workload with numKeys keys: its offset in its partition, modulo numKeys.
+func KeyOf(number, numKeys uint64) uint64 { return number & (1<<RecordBits - 1) % numKeys }
+
+// orderChecker checks that records arrive in the order in which the tap read them. That is guaranteed for the records
+// of one key at a sink (property I17), and for all records of one source generation at an ordered role (property I19).
+//
+// These cases are not violations:
+//
+//   - A record may be delivered again at any time. Only its first write counts.
+//   - Records that a live tap (one that cannot reread) read before its last start are not ordered relative to those
+//     that it has read since.
+//   - A record that a dead-letter replay delivers arrives late.
+//   - At an ordered role, a dead letter stands in for its record. If the ack is lost, a later attempt may succeed, and
+//     then arrives late too. On a keyed edge this is allowed only if the attempt runs on another node, because a node
+//     remembers the dead letters that it has created, even across a restart.
+type orderChecker struct {
+	run         *checkedRun
+	written     map[recordLeaf]bool
+	deadLetters map[uint64]*Event         // by record: its first dead letter
+	mayBeLate   map[uint64]bool           // records that were replayed, or retried on another node after their dead letter
+	newest      map[orderScope]recordLeaf // the furthest record that has arrived in each scope
+	liveStart   map[uint64]uint64         // by partition index: the first record since a live tap last started
+}
+
+// recordLeaf identifies one output of a source record: the record's number, and the ID of its path through the graph.
+type recordLeaf struct{ record, leaf uint64 }
+
+// orderScope identifies a set of records that must arrive in order. For keyed records, these are the records of a
+// partition that share a key and a path (leaf). At an ordered role, they are all records of a partition's generation.
+type orderScope struct {
+	partition, key, leaf uint64
+	role                 string
+	gen                  uint64
+}
+
+func newOrderChecker(run *checkedRun) *orderChecker {
+	return &orderChecker{
+		run: run, written: make(map[recordLeaf]bool), newest: make(map[orderScope]recordLeaf), liveStart: make(map[uint64]uint64),
+		deadLetters: make(map[uint64]*Event), mayBeLate: make(map[uint64]bool),
+	}
+}
+
+func (c *orderChecker) observe(e *Event) {
+	if e.Kind == EventOpened && c.run.expect.Live[TapOf(e.Text)] {
+		c.liveStart[e.Record>>RecordBits] = e.Record
+	}
+	deadLetter := c.deadLetters[e.Record]
+	if e.Kind == EventLetter && deadLetter == nil {
+		c.deadLetters[e.Record] = e
+	}
+	if e.Kind == EventReplayed || e.Kind == EventHandled && deadLetter != nil && e.Text == deadLetter.Text && e.Node != deadLetter.Node {
+		c.mayBeLate[e.Record] = true
+	}
+	ranks, ordered := c.run.expect.Ordered[e.Text]
+	current := recordLeaf{e.Record, e.Leaf}
+	if e.Kind == EventSalvaged { // the record was written before its node died
+		c.written[current] = true
+	}
+	if applies := e.Kind == EventSunk && (ordered || c.run.expect.Keys > 0) || e.Kind == EventHandled && ordered; !applies || c.written[current] {
+		return
+	}
+	c.written[current] = true
+	if c.mayBeLate[e.Record] || ordered && deadLetter != nil || !ordered && e.Record < c.liveStart[e.Record>>RecordBits] {
+		return
+	}
+	scope, rule, detail := orderScope{partition: e.Record >> RecordBits}, "I17", "which has the same key"
+	if ordered {
+		scope.role, scope.gen = e.Text, e.M
+		rule, detail = "I19", "which comes later"
+	} else {
+		scope.key, scope.leaf = KeyOf(e.Record, c.run.expect.Keys), e.Leaf
+	}
+	c.run.checkCounts[rule]++
+	newest, ok := c.newest[scope]
+	if ok && cmp.Or(cmp.Compare(current.record, newest.record), cmp.Compare(ranks[current.leaf], ranks[newest.leaf])) < 0 {
+		c.run.report(rule, e.At, recordFilter(e.Record), "%s gets record %s after record %s, %s",
+			e.Node, recordName(e.Record), recordName(newest.record), detail)
+		return
+	}
+	c.newest[scope] = current
+}
+
+// keyOwnerChecker checks that all records of a key reach the same node of a whole-input role (property I18). Otherwise
+// a program that counts by key would print two counts for one key.
+type keyOwnerChecker struct {
+	run    *checkedRun
+	owners map[roleKey]string // the name of the node that got the key first
+}
+
+// roleKey identifies a record key at a whole-input role.
+type roleKey struct {
+	role string
+	key  uint64
+}
+
+func newKeyOwnerChecker(run *checkedRun) *keyOwnerChecker {
+	return &keyOwnerChecker{run: run, owners: make(map[roleKey]string)}
+}
+
+func (c *keyOwnerChecker) observe(e *Event) {
+	if e.Kind != EventSunk || !c.run.expect.Whole[e.Text] || c.run.expect.Keys == 0 {
+		return
+	}
+	c.run.checkCounts["I18"]++
+	key, node := roleKey{e.Text, KeyOf(e.Record, c.run.expect.Keys)}, NameOf(e.Node)
+	if c.owners[key] == "" {
+		c.owners[key] = node
+	}
+	if owner := c.owners[key]; owner != node {
+		c.run.report("I18", e.At, recordFilter(e.Record), "%s has record %s of key %d, and %s has other records of that key",
+			e.Node, recordName(e.Record), key.key, owner)
+	}
+}

@@ -1,0 +1,57 @@
+package check
+
+import (
+	"time"
+
+	"weir/topology"
+)
+
+// pauseChecker checks that a paused role neither reads nor dequeues records once all nodes know of the pause (property
+// A6). It checks only while no other fault is active, because a partitioned node cannot learn of the pause.
+// recordChecker checks that the role works again after it is resumed.
+type pauseChecker struct {
+	run         *checkedRun
+	faults      *faultTracker
+	paused      map[string]bool            // roles that the cluster has paused; "" stands for the entire pipeline
+	dequeued    map[LifeID]uint64          // by link incarnation: records that handlers have dequeued
+	pausedReads map[topology.NodeID]uint64 // by node: records that its tap has read while paused; one is allowed
+}
+
+func newPauseChecker(run *checkedRun, faults *faultTracker) *pauseChecker {
+	return &pauseChecker{
+		run: run, faults: faults,
+		paused: make(map[string]bool), dequeued: make(map[LifeID]uint64), pausedReads: make(map[topology.NodeID]uint64),
+	}
+}
+
+func (c *pauseChecker) observe(e *Event) {
+	switch e.Kind {
+	case EventPaused:
+		c.run.checkCounts["A6"]++
+		c.paused[e.Text] = true
+		clear(c.pausedReads)
+	case EventResumed:
+		delete(c.paused, e.Text)
+	case EventRead:
+		tap := TapOf(e.Text)
+		if !c.hasPropagated(e.At) || !c.paused[tap] && !c.paused[""] {
+			return
+		}
+		if c.pausedReads[e.Node]++; c.pausedReads[e.Node] > 1 {
+			c.run.report("A6", e.At, recordFilter(e.Record), "%s reads record %s while %s is paused", e.Node, recordName(e.Record), tap)
+		}
+	case EventTaken:
+		previous := c.dequeued[e.Life]
+		c.dequeued[e.Life] = e.N
+		if role := c.run.history.Life(e.Life).Link.Edge.To; c.hasPropagated(e.At) && c.paused[role] && e.N > previous {
+			c.run.report("A6", e.At, eventFilter{links: []LifeID{e.Life}, kinds: []EventKind{EventTaken}},
+				"%s takes %d records while %s is paused", e.Node, e.N-previous, role)
+		}
+	}
+}
+
+// hasPropagated reports whether all nodes have had time to learn of a pause, with no fault in the way.
+func (c *pauseChecker) hasPropagated(now time.Duration) bool {
+	f := c.faults
+	return f.active == 0 && len(f.frozen) == 0 && now-f.changedAt >= DeliveryMax
+}

@@ -1,0 +1,308 @@
+package check
+
+import (
+	"slices"
+	"time"
+
+	"weir/topology"
+)
+
+// recordChecker follows each source record from the tap to the files of the sinks, and checks weir's end-to-end
+// guarantees:
+//
+//   - A record is acked only when all its outputs, or dead letters in their place, are durable (property I1).
+//   - Sinks hold only records that a tap has read, and hold each once per generation (property I2).
+//   - A tap never resumes past an unacked record (property I3), and a later run does not reread input (property I24).
+//   - After the last fault, all records are acked in time (property I13) and no node still holds any (property I22).
+//   - A merge gets the right parts (property I20), and only nodes with a role's tag work for it (property A25).
+//
+// An output is identified by its leaf, which is the ID of its path through the graph (see Outcome). A tap may open a
+// partition several times, for example after a restart, and these openings are numbered from 1.
+type recordChecker struct {
+	run        *checkedRun
+	faults     *faultTracker
+	partitions []*partitionState          // by partition index
+	fileIDs    map[topology.NodeID]uint32 // by node: a number for its sink's file, from 1
+	gens       map[nodePartition]uint64   // the current generation of each source
+	leftovers  []*Event                   // the EventLeft of each node that holds records at the end
+	runEnd     *Event                     // the EventOver, once it is observed
+	recovered  bool                       // a recovery from quorum loss may have rolled back the Raft log
+}
+
+// partitionState tracks one partition of a tap.
+type partitionState struct {
+	name       string
+	lastOpen   *Event // the last EventOpened, or nil if another input has replaced this one
+	openCount  uint64
+	readAll    bool // the last opening has reached the end of the input
+	outcome    Outcome
+	records    []recordState // by offset
+	lastReadAt time.Duration
+}
+
+// recordState tracks one source record.
+type recordState struct {
+	leaves      []uint64     // IDs of the outputs that sinks wrote and of its dead letters, without repeats
+	stored      []storedCopy // its copies in the files of sinks at the end of the run
+	deadLetters []uint64     // IDs of its dead letters that nodes store at the end of the run
+	gens        []uint64     // source generations that read it, and hashed IDs under which it was replayed
+	readOpening uint64       // the last opening that read it, or 0
+	ackOpening  uint64       // the last opening that received its ack, or 0
+}
+
+// storedCopy is one occurrence of a record in a sink's file.
+type storedCopy struct {
+	leaf   uint64
+	fileID uint32
+}
+
+func newRecordChecker(run *checkedRun, faults *faultTracker) *recordChecker {
+	return &recordChecker{run: run, faults: faults, fileIDs: make(map[topology.NodeID]uint32), gens: make(map[nodePartition]uint64)}
+}
+
+func (c *recordChecker) observe(e *Event) {
+	switch e.Kind {
+	case EventOpened:
+		c.checkOpen(e)
+	case EventRead:
+		c.checkRead(e)
+	case EventAppended:
+		p, _ := c.lookup(e)
+		p.readAll = false
+	case EventRecovered:
+		c.recovered = true
+	case EventSource:
+		c.gens[nodePartition{e.Node, e.Text}] = e.N
+	case EventReadAll:
+		p, _ := c.lookup(e)
+		p.readAll = p.readAll || e.N == p.openCount
+	case EventHandled:
+		c.run.countCheckIf("I20", c.run.expect.Merges[e.Text])
+		c.run.countCheckIf("A25", c.run.expect.Tagged[e.Text] > 0)
+		if tagged := c.run.expect.Tagged[e.Text]; tagged > 0 && c.run.expect.nodeNumber(e.Text, e.Node) > tagged {
+			c.run.report("A25", e.At, recordFilter(e.Record), "%s works on record %s for %s without the tag",
+				e.Node, recordName(e.Record), e.Text)
+		}
+	case EventSunk, EventSalvaged, EventLetter:
+		c.checkWrite(e)
+	case EventAcked:
+		c.checkAck(e)
+	case EventStored:
+		c.checkStoredCopy(e)
+	case EventBroken:
+		c.run.report("I2", e.At, eventFilter{}, "%s", e.Text)
+	case EventParts:
+		c.run.report("I20", e.At, recordFilter(e.Record), "%s was given %s", e.Node, e.Text)
+	case EventLeft:
+		c.leftovers = append(c.leftovers, e)
+	case EventOver:
+		c.runEnd = e
+	case EventKept:
+		if c.runEnd != nil { // only the final scan counts: a replay may delete what earlier scans found
+			_, rec := c.lookup(e)
+			rec.deadLetters = append(rec.deadLetters, e.Leaf)
+		}
+	case EventReplayed:
+		if _, rec := c.lookup(e); !slices.Contains(rec.gens, e.M) {
+			rec.gens = append(rec.gens, e.M)
+		}
+	}
+}
+
+// checkRead records the generation that read a record. Sinks deduplicate only within a generation, so a tap with a
+// read history (Expect.Ledgers) must not read a record again in another one.
+func (c *recordChecker) checkRead(e *Event) {
+	c.run.countCheckIf("I24", c.run.expect.Ledgers && !c.recovered)
+	p, rec := c.lookup(e)
+	rec.readOpening, p.lastReadAt = max(rec.readOpening, e.N), e.At
+	gen := c.gens[nodePartition{e.Node, e.Text}]
+	if slices.Contains(rec.gens, gen) {
+		return
+	}
+	if x := &c.run.expect; x.Ledgers && len(rec.gens) > 0 && !c.recovered && !x.Whole[TapOf(e.Text)] {
+		c.run.report("I24", e.At, recordFilter(e.Record), "%s reads record %s again, in another generation", e.Node, recordName(e.Record))
+	}
+	rec.gens = append(rec.gens, gen)
+}
+
+// checkOpen tracks a new opening of a partition, and checks that it does not skip an unacked record. A live tap is
+// exempt, since it cannot read a record again.
+func (c *recordChecker) checkOpen(e *Event) {
+	i := int(e.Record >> RecordBits)
+	for len(c.partitions) <= i {
+		c.partitions = append(c.partitions, &partitionState{})
+	}
+	p := c.partitions[i]
+	for _, other := range c.partitions {
+		if other != p && other.name == e.Text {
+			other.lastOpen = nil // another input has replaced it, so its records no longer need acks
+		}
+	}
+	p.name, p.lastOpen = e.Text, e
+	p.openCount = e.N
+	p.readAll = false
+	p.outcome = c.run.expect.Outcomes[TapOf(e.Text)]
+	if c.run.expect.Live[TapOf(e.Text)] {
+		return
+	}
+	first := int(e.Record & (1<<RecordBits - 1))
+	for n := range min(first, len(p.records)) {
+		if p.records[n].ackOpening == 0 {
+			number := e.Record - uint64(first-n)
+			c.run.report("I3", e.At, recordFilter(number), "%s reads %s on behind record %s, which is not acked", e.Node, e.Text, recordName(number))
+			break
+		}
+	}
+}
+
+// lookup returns the partition and the record that e is about. If the partition was never opened, it returns blank
+// values, which describe a record that was never read.
+func (c *recordChecker) lookup(e *Event) (*partitionState, *recordState) {
+	i, n := int(e.Record>>RecordBits), int(e.Record&(1<<RecordBits-1))
+	if i >= len(c.partitions) {
+		return &partitionState{}, &recordState{}
+	}
+	p := c.partitions[i]
+	for len(p.records) <= n {
+		p.records = append(p.records, recordState{})
+	}
+	return p, &p.records[n]
+}
+
+// checkWrite checks that a written output or a dead letter stems from a record that was read, by a path of the graph.
+func (c *recordChecker) checkWrite(e *Event) {
+	p, rec := c.lookup(e)
+	if slices.Contains(rec.leaves, e.Leaf) {
+		return // a repeated write is fine; checkStoredCopy looks for duplicates in the file
+	}
+	rec.leaves = append(rec.leaves, e.Leaf)
+	c.run.checkCounts["I2"]++
+	switch {
+	case rec.readOpening == 0:
+		c.run.report("I2", e.At, recordFilter(e.Record), "%s has record %s, which no tap has read", e.Node, recordName(e.Record))
+	case p.outcome.Find(e.Leaf) == nil:
+		c.run.report("I2", e.At, recordFilter(e.Record), "%s has record %s by a path that the graph does not have", e.Node, recordName(e.Record))
+	}
+}
+
+// checkAck checks that all outputs of a record are durable when its tap receives the ack.
+func (c *recordChecker) checkAck(e *Event) {
+	c.run.checkCounts["I1"]++
+	p, rec := c.lookup(e)
+	rec.ackOpening = max(rec.ackOpening, e.N)
+	if rec.readOpening == 0 {
+		c.run.report("I1", e.At, recordFilter(e.Record), "record %s was acked and never read", recordName(e.Record))
+		return
+	}
+	if path := p.outcome.Missing(e.Record, rec.leaves); path != "" {
+		c.run.report("I1", e.At, recordFilter(e.Record), "record %s was acked to its tap before it was durable as %s", recordName(e.Record), path)
+	}
+}
+
+// checkStoredCopy checks that a file holds an output at most once for each generation that read or replayed its record.
+func (c *recordChecker) checkStoredCopy(e *Event) {
+	p, rec := c.lookup(e)
+	if c.fileIDs[e.Node] == 0 {
+		c.fileIDs[e.Node] = uint32(len(c.fileIDs) + 1)
+	}
+	rec.stored = append(rec.stored, storedCopy{e.Leaf, c.fileIDs[e.Node]})
+	n := 0
+	for _, k := range rec.stored {
+		if k == rec.stored[len(rec.stored)-1] {
+			n++
+		}
+	}
+	if limit := max(len(rec.gens), 1); c.run.expect.Once && n > limit && !p.outcome.mayRepeat(e.Record, e.Leaf) {
+		c.run.report("I2", e.At, recordFilter(e.Record), "the file of %s has record %s %d times, and it was read or replayed in %d generations",
+			e.Node, recordName(e.Record), n, limit)
+	}
+}
+
+// checkNoneLost checks that at the end of the run, each output of each acked record is in a sink's file or has a dead
+// letter in its place.
+func (c *recordChecker) checkNoneLost(runEnd *Event) {
+	if runEnd == nil || len(c.fileIDs) == 0 {
+		return // the files were not scanned
+	}
+	for i, p := range c.partitions {
+		for n := range p.records {
+			rec := &p.records[n]
+			if rec.ackOpening == 0 {
+				continue
+			}
+			got := slices.Clone(rec.deadLetters)
+			for _, k := range rec.stored {
+				got = append(got, k.leaf)
+			}
+			// Without a final scan of the dead-letter stores (runEnd.N is 0), the dead letters reported during the run count.
+			for _, leaf := range rec.leaves {
+				if o := p.outcome.Find(leaf); runEnd.N == 0 && o != nil && o.Letter == leaf {
+					got = append(got, leaf)
+				}
+			}
+			number := uint64(i)<<RecordBits | uint64(n)
+			if path := p.outcome.Missing(number, got); path != "" {
+				c.run.report("I1", runEnd.At, recordFilter(number), "record %s was acked and is in no sink's file as %s", recordName(number), path)
+			}
+		}
+	}
+}
+
+// finish checks that no record was lost. It also checks that all records were read and acked within Expect.Settle
+// after the last fault and the last read, provided that the tap's node is up and every role has a running node.
+func (c *recordChecker) finish(now time.Duration) {
+	c.checkNoneLost(c.runEnd)
+	for role := range c.run.expect.Capacity {
+		if !c.faults.hasLiveNode(role, &c.run.expect) {
+			return
+		}
+	}
+	c.checkNoneHeld(now)
+	for _, p := range c.partitions {
+		first, unacked := -1, 0
+		var read uint64
+		for i := range p.records {
+			rec := &p.records[i]
+			if rec.readOpening > 0 {
+				read++
+			}
+			if rec.readOpening == p.openCount && rec.ackOpening != p.openCount {
+				if unacked++; first < 0 {
+					first = i
+				}
+			}
+		}
+		since := max(p.lastReadAt, c.faults.changedAt)
+		excused := c.faults.isDisturbed() || now-since < c.run.expect.Settle || p.lastOpen == nil || c.faults.down[p.lastOpen.Node]
+		settled := p.readAll && unacked == 0 // such a run ends before the deadline, and has met the guarantee
+		if c.run.expect.Settle == 0 || excused && !settled {
+			continue
+		}
+		c.run.checkCounts["I13"] += read
+		if !p.readAll {
+			c.run.report("I13", now, nodeFilter(p.lastOpen), "%s has not read all of %s and reads nothing, %v after the last fault and read",
+				p.lastOpen.Node, p.name, now-since)
+		}
+		if unacked > 0 {
+			number := p.lastOpen.Record&^(1<<RecordBits-1) | uint64(first)
+			c.run.report("I13", now, recordFilter(number), "%d records of %s are not acked %v after the last fault and read; the first is %s",
+				unacked, p.name, now-since, recordName(number))
+		}
+	}
+}
+
+// checkNoneHeld checks that no node still holds a record Expect.Settle after the last fault and the last read.
+func (c *recordChecker) checkNoneHeld(now time.Duration) {
+	since := c.faults.changedAt
+	for _, p := range c.partitions {
+		since = max(since, p.lastReadAt)
+	}
+	tooEarly := c.faults.isDisturbed() || now-since < c.run.expect.Settle
+	if c.run.expect.Settle == 0 || tooEarly && len(c.leftovers) > 0 {
+		return
+	}
+	c.run.checkCounts["I22"]++
+	for _, e := range c.leftovers {
+		c.run.report("I22", now, nodeFilter(e), "%s holds %d bytes of records, %v after the last fault and read", e.Node, e.N, now-since)
+	}
+}

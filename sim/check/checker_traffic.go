@@ -1,0 +1,50 @@
+package check
+
+import "time"
+
+const (
+	// maxResendFraction is the largest fraction of records that may be resent while there is no fault. The failures
+	// that the workload plans (Expect.Fails) come on top of it.
+	maxResendFraction = 0.10
+	// minResendSample is the number of records that must have been sent for that fraction to be checked.
+	minResendSample = 1000
+	// steadyStateDelay is how long the traffic takes to become steady after a fault.
+	steadyStateDelay = 10 * time.Second
+)
+
+// trafficChecker checks the resource use of a simulated run. A node must stay within its memory limit for records
+// (property I8), and few records may be resent while there is no fault (property I16).
+type trafficChecker struct {
+	run          *checkedRun
+	faults       *faultTracker
+	sent, resent uint64 // records, counted only in the steady state
+}
+
+func newTrafficChecker(run *checkedRun, faults *faultTracker) *trafficChecker {
+	return &trafficChecker{run: run, faults: faults}
+}
+
+func (c *trafficChecker) observe(e *Event) {
+	switch e.Kind {
+	case EventHeld:
+		c.run.countCheckIf("I8", c.run.expect.Memory > 0)
+		if limit := c.run.expect.Memory; limit > 0 && e.N > limit {
+			c.run.report("I8", e.At, nodeFilter(e), "%s holds %d bytes of records, %d is the most", e.Node, e.N, limit)
+		}
+	case EventSent:
+		if c.faults.undisturbedFor(max(steadyStateDelay, c.run.expect.Settle), e.At) { // until then, the fault still causes resends
+			c.sent += e.M - e.N
+			c.resent += uint64(e.Again)
+		}
+	}
+}
+
+func (c *trafficChecker) finish(now time.Duration) {
+	if c.sent < minResendSample {
+		return
+	}
+	c.run.checkCounts["I16"] += c.sent
+	if fraction := float64(c.resent) / float64(c.sent); fraction > maxResendFraction+c.run.expect.Fails {
+		c.run.report("I16", now, eventFilter{}, "while nothing disturbed the run %d of %d records were sent again", c.resent, c.sent)
+	}
+}

@@ -1,0 +1,76 @@
+package check
+
+import (
+	"time"
+
+	"weir/topology"
+)
+
+// faultTracker tracks which injected faults are active and when the last one ended. Many guarantees apply only after
+// the cluster has been left alone for a while, and their checkers consult the tracker for that. Frozen nodes and
+// paused roles count as active faults. The tracker must observe each event before those checkers do.
+type faultTracker struct {
+	changedAt time.Duration            // time of the last event about a fault, a pause, or a node's start or stop
+	active    int                      // number of faults that have begun and not ended
+	started   map[topology.NodeID]bool // nodes that have started at least once
+	down      map[topology.NodeID]bool // nodes that are killed, stopped or frozen
+	frozen    map[topology.NodeID]bool
+	paused    map[string]bool // by role; "" stands for all taps
+}
+
+func newFaultTracker() *faultTracker {
+	return &faultTracker{
+		down: make(map[topology.NodeID]bool), started: make(map[topology.NodeID]bool), frozen: make(map[topology.NodeID]bool),
+		paused: make(map[string]bool),
+	}
+}
+
+func (t *faultTracker) observe(e *Event) {
+	switch e.Kind {
+	case EventFaultBegin:
+		t.active++
+	case EventFaultEnd:
+		t.active--
+	case EventFrozen:
+		t.down[e.Node], t.frozen[e.Node] = true, true
+	case EventThawed:
+		delete(t.down, e.Node)
+		delete(t.frozen, e.Node)
+	case EventKilled, EventStopped:
+		t.down[e.Node] = true
+		delete(t.frozen, e.Node)
+	case EventStarted:
+		t.started[e.Node] = true
+		delete(t.down, e.Node)
+	case EventPauseAsked:
+		t.paused[e.Text] = true
+	case EventResumed:
+		delete(t.paused, e.Text)
+	case EventPaused:
+	default:
+		return
+	}
+	t.changedAt = e.At
+}
+
+// isDisturbed reports whether a fault is active, a node is frozen or a role is paused.
+func (t *faultTracker) isDisturbed() bool {
+	return t.active > 0 || len(t.frozen) > 0 || len(t.paused) > 0
+}
+
+// undisturbedFor reports whether the run has been free of faults for at least d at time now.
+func (t *faultTracker) undisturbedFor(d, now time.Duration) bool {
+	return !t.isDisturbed() && now-t.changedAt >= d
+}
+
+// hasLiveNode reports whether a running node serves the role. If the role needs a tag, only its first nodes count,
+// since only they have the tag.
+func (t *faultTracker) hasLiveNode(role string, x *Expect) bool {
+	tagged := x.Tagged[role]
+	for id := range t.started {
+		if n := x.nodeNumber(role, id); !t.down[id] && n > 0 && (tagged == 0 || n <= tagged) {
+			return true
+		}
+	}
+	return false
+}

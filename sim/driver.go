@@ -1,0 +1,468 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"weir/sim/check"
+	"weir/sim/draw"
+	"weir/sim/fault"
+	"weir/sim/load"
+)
+
+// scenarioDriver executes the steps of a scenario against a simCluster.
+//
+// It is a single-threaded event loop over a queue of timed tasks. Starting a step injects its fault, and queues a task
+// that undoes the fault. Periodic work, such as sampling or retrying an API call, queues itself again until finished is
+// set, and the loop ends when the queue is empty. All times are offsets from the start of the run.
+//
+// Only the goroutine of simRun.run may use a scenarioDriver, except for its atomic field.
+type scenarioDriver struct {
+	scenario        *Scenario
+	cluster         *simCluster
+	net             *fault.Network
+	tasks           []timedTask                // sorted with the next task last, where most insertions happen
+	lastFaultEndAt  time.Duration              // when the last fault ended
+	lastUnackedAt   time.Duration              // when the run was last seen with unacked records; 0 before the first check
+	finished        bool                       // periodic tasks stop queueing themselves
+	rerunPending    bool                       // a "rerun" step is waiting for the current pipeline run to end
+	requests        map[string]*pendingRequest // by subject: the API requests that have not succeeded yet
+	omitted         map[string]bool            // the roles that "omit" steps have currently removed from the graph
+	maybePaused     bool                       // the cluster may have the whole pipeline paused
+	lostShardChange bool                       // a recovery has rolled the log back to before a change of a shard
+	activeReplays   atomic.Int64               // dead-letter replays in progress
+
+	timeline *Timeline
+	schedule *scheduleChecker // nil if the pipeline has no cron schedule
+}
+
+// timedTask is a function that the driver calls at a given time.
+type timedTask struct {
+	at time.Duration
+	do func() error
+}
+
+// runAt queues do for the given time. Tasks with the same time run in the order in which they were queued.
+func (d *scenarioDriver) runAt(at time.Duration, do func() error) {
+	i := sort.Search(len(d.tasks), func(i int) bool { return d.tasks[i].at <= at })
+	d.tasks = slices.Insert(d.tasks, i, timedTask{at, do})
+}
+
+// runTasks runs the queued tasks until none is left, one fails, or ctx is done. While it waits for the next task, it
+// kills the nodes that a record of the workload crashes.
+func (d *scenarioDriver) runTasks(ctx context.Context) error {
+	for len(d.tasks) > 0 {
+		next := d.tasks[len(d.tasks)-1]
+		if wait := next.at - d.net.Now(); wait > 0 {
+			select {
+			case <-time.After(wait):
+			case c := <-d.cluster.workload.Crashes():
+				d.handleCrash(c)
+			case <-ctx.Done():
+			}
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			continue
+		}
+		d.tasks = d.tasks[:len(d.tasks)-1]
+		if err := next.do(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// handleCrash kills the node that a record has crashed, and restarts it after restartDelay, as a process supervisor
+// would.
+func (d *scenarioDriver) handleCrash(c load.Crash) {
+	for _, m := range d.cluster.runningMembers() {
+		if m.current.id == c.Node {
+			d.cluster.history.Add(check.Event{Kind: check.EventCrashed, Node: c.Node, Record: c.Record})
+			d.cluster.kill(m)
+			d.runAt(d.net.Now()+restartDelay, func() error { return d.restartMember(m) })
+		}
+	}
+}
+
+// queueScenario queues the first start of every node, beginning with the bootstrap node, and the start of every step.
+func (d *scenarioDriver) queueScenario() {
+	bootstrap := d.cluster.bootstrap
+	at := time.Duration(0)
+	for i, m := range append([]*member{bootstrap}, d.cluster.members...) {
+		if i > 0 && m == bootstrap {
+			continue
+		}
+		d.runAt(at, func() error { return d.cluster.startNode(m) })
+		at += time.Duration(draw.Unit(draw.Mix(d.cluster.seed, draw.Hash(m.name))) * float64(maxStartInterval))
+	}
+	for i, st := range d.scenario.steps {
+		d.runAt(st.at, func() error { return d.startStep(i, st) })
+	}
+}
+
+// startStep starts st, which is step i of the scenario, and queues the task that undoes it.
+func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
+	groups := d.resolveGroups(i, st)
+	var first []*member
+	if len(groups) > 0 {
+		first = groups[0]
+	}
+	if len(first) == 0 && st.action.groups != nil {
+		if !d.postponeWipe(i, st) {
+			d.addToTimeline(st, ": there is no such node now", true)
+		}
+		return nil
+	}
+	if st.action.verb == verbRerun {
+		d.startRerun(i, st)
+		return nil
+	}
+	end := d.scenario.Length
+	if st.duration > 0 {
+		end = min(end, st.at+st.duration)
+	}
+	var undo func() error
+	switch st.action.verb {
+	case verbKill, verbDrain, verbRestart, verbCrash, verbMove:
+		undo, end = d.stopNodes(st, first, end)
+	case verbLose:
+		groups[0] = d.cluster.colocatedMembers(first)
+		undo, end = d.stopNodes(st, groups[0], end)
+	case verbWipe, verbReinstall:
+		undo, end = d.startWipe(st, first)
+	case verbExpect: // Nothing to inject: the checks get the expectation from the scenario.
+		undo = func() error { return nil }
+	case verbAdd:
+		d.addNodes(st)
+	case verbReplace:
+		for _, m := range first {
+			for _, role := range m.roles {
+				d.cluster.workload.Replace(role, m.name)
+			}
+		}
+	case verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag:
+		undo = d.degradeNodes(st, first)
+	case verbOmit:
+		undo = d.startOmit(st)
+	case verbPause:
+		undo = d.startPause(st)
+	case verbRecover:
+		undo = d.startRecovery(st, first[0])
+	case verbRotate:
+		d.startRotation(i, st)
+	case verbReplay:
+		d.startReplay(i)
+	default:
+		undo = d.startNetworkFault(st, groups)
+	}
+	row := d.addToTimeline(st, formatChosenNodes(st, groups), undo == nil)
+	if undo != nil {
+		d.runAt(end, func() error {
+			d.lastFaultEndAt = d.net.Now()
+			d.timeline.Faults[row].To = d.lastFaultEndAt
+			return undo()
+		})
+	}
+	return nil
+}
+
+// addToTimeline adds a step to the timeline, and returns its index in Timeline.Faults. Unless the step is instant, its
+// end time is set later.
+func (d *scenarioDriver) addToTimeline(st scenarioStep, suffix string, instant bool) (row int) {
+	text, _, _ := strings.Cut(st.text, " for ") // the bar in the timeline shows the duration
+	span := Span{Step: st.text, Text: text + suffix, From: d.net.Now(), To: -1}
+	if instant {
+		span.To = span.From
+	}
+	d.timeline.Faults = append(d.timeline.Faults, span)
+	return len(d.timeline.Faults) - 1
+}
+
+// stopNodes kills or drains the nodes of members. The caller must call undo at restartAt to start them again. undo is
+// nil if they stay down for good.
+func (d *scenarioDriver) stopNodes(st scenarioStep, members []*member, end time.Duration) (undo func() error, restartAt time.Duration) {
+	for _, m := range members {
+		if st.action.verb == verbDrain {
+			d.cluster.drain(m)
+			continue
+		}
+		d.cluster.kill(m)
+		if st.action.verb == verbCrash || st.action.verb == verbLose {
+			m.disk.Cut()
+		}
+	}
+	switch {
+	case st.action.verb == verbRestart, st.action.verb == verbMove:
+		end = min(d.scenario.Length, st.at+restartDelay)
+	case st.duration == 0:
+		d.lastFaultEndAt = d.net.Now() // from now on the remaining nodes must do the work
+		return nil, 0
+	}
+	return func() error {
+		for _, m := range members {
+			if st.action.verb == verbMove {
+				d.cluster.changeAddress(m)
+			}
+		}
+		d.restartMembers(members)
+		return nil
+	}, end
+}
+
+// restartMembers queues the starts of the members' nodes. Several nodes start in random order within maxBootSpread.
+func (d *scenarioDriver) restartMembers(members []*member) {
+	now := d.net.Now()
+	for _, m := range members {
+		at := now
+		if len(members) > 1 {
+			at += time.Duration(draw.Unit(draw.Mix(draw.Mix(d.cluster.seed, uint64(now)), draw.Hash(m.name))) * float64(maxBootSpread))
+		}
+		d.runAt(at, func() error { return d.restartMember(m) })
+	}
+}
+
+// restartMember starts a member's node, unless another step has already started it or is keeping it down.
+func (d *scenarioDriver) restartMember(m *member) error {
+	d.lastFaultEndAt = d.net.Now()
+	if m.startPending = m.startBlockers > 0; m.startPending || m.current != nil {
+		return nil
+	}
+	if now := d.net.Now(); now < d.scenario.Length && d.cluster.isDataDirBusy(m) { // Blocking here would delay the other steps.
+		d.cluster.forceStop(m)
+		d.runAt(now+settlePollInterval, func() error { return d.restartMember(m) })
+		return nil
+	}
+	return d.cluster.startNode(m)
+}
+
+// addNodes executes an "add" step: it creates new members, and queues the starts of their nodes.
+func (d *scenarioDriver) addNodes(st scenarioStep) {
+	n := len(d.cluster.nodesByRole()[st.action.role])
+	for i := range st.action.count {
+		name := nodeName(st.action.role, n+i+1)
+		m := d.cluster.addMember(name, d.scenario.rolesOf(name))
+		m.ephemeral = d.scenario.isEphemeral(name)
+		at := d.net.Now() + time.Duration(i)*maxStartInterval/time.Duration(st.action.count)
+		d.runAt(at, func() error { return d.cluster.startNode(m) })
+	}
+}
+
+// startNetworkFault imposes the network fault that st describes on the given groups of members.
+func (d *scenarioDriver) startNetworkFault(st scenarioStep, sides [][]*member) (undo func() error) {
+	a := st.action
+	scope := fault.Scope{Both: a.bidirectional}
+	if len(sides) > 0 {
+		scope.From = memberNames(sides[0])
+	}
+	if len(sides) > 1 {
+		scope.To = memberNames(sides[1])
+	}
+	var f fault.Fault
+	switch a.verb {
+	case verbPartition:
+		groups := make([][]string, len(sides))
+		for i, side := range sides {
+			groups[i] = memberNames(side)
+		}
+		f, scope = fault.NewPartition(groups), fault.Scope{}
+	case verbCut:
+		f = fault.Cut{}
+	case verbLoss:
+		f = fault.Loss{Share: a.fraction}
+		if a.burst > 0 {
+			f = fault.NewBurst(a.fraction, a.burst)
+		}
+	case verbDuplicate:
+		f = fault.Duplicate{Share: a.fraction}
+	case verbReorder:
+		f = fault.Reorder{Share: a.fraction, By: a.delay}
+	case verbDelay:
+		f = fault.Delay{Base: a.delay, Jitter: a.jitter}
+	case verbBandwidth:
+		f = fault.NewBandwidth(float64(a.bytes), a.queueBytes)
+	case verbMTU:
+		f = fault.MTU{Bytes: a.bytes}
+	}
+	lift := d.net.Impose(f, scope)
+	d.cluster.history.Add(check.Event{Kind: check.EventFaultBegin, Text: st.text})
+	return func() error {
+		lift()
+		d.cluster.history.Add(check.Event{Kind: check.EventFaultEnd, Text: st.text})
+		return nil
+	}
+}
+
+// resolveGroups returns the members that step i targets, with one list for each group of targets. No member is in more
+// than one group by name or class.
+func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (sides [][]*member) {
+	var rest []int // indexes of the groups with the target "rest": all members that no target selects
+	named := make(map[*member]bool)
+	for k, g := range st.action.groups {
+		var side []*member
+		for j, t := range g {
+			if t.word == "rest" {
+				rest = append(rest, k)
+				continue
+			}
+			for _, m := range d.resolveTarget(st, t, draw.Mix(draw.Mix(d.cluster.seed, uint64(i)), uint64(j))) {
+				if !named[m] {
+					named[m] = true
+					side = append(side, m)
+				}
+			}
+		}
+		sides = append(sides, side)
+	}
+	for _, k := range rest {
+		for _, m := range d.cluster.members {
+			if !named[m] && !m.wiped {
+				sides[k] = append(sides[k], m)
+			}
+		}
+	}
+	return sides
+}
+
+// resolveTarget returns the members that one target selects now. Steps that act on a node skip members that are down.
+// For a random target, the hash value random picks one member among those whose failure the cluster must survive.
+func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uint64) (found []*member) {
+	removes := slices.Contains(nodeRemovalVerbs, st.action.verb)
+	wipes := slices.Contains(diskLossVerbs, st.action.verb)
+	permanent := removes && st.duration == 0 && st.action.verb != verbRestart && st.action.verb != verbMove && !wipes
+	needsNode := removes || st.action.verb == verbRecover || slices.Contains(degradationVerbs, st.action.verb)
+	leader, _ := d.cluster.leader()
+	voters, _ := d.cluster.voters()
+	for _, m := range d.cluster.members {
+		matches := m.name == t.word || slices.Contains(m.roles, t.word)
+		switch t.word {
+		case "leader":
+			matches = m == leader
+		case "voter":
+			matches = slices.Contains(voters, m)
+		case "follower":
+			matches = m != leader && slices.Contains(voters, m)
+		default:
+			matches = matches || slices.Contains(d.scenario.staticNodes(stepTarget{word: t.word}), m.name) || d.scenario.isReplacementInClass(m, t.word)
+		}
+		if t.isReplica {
+			matches = d.cluster.isReplica(m, t.word)
+		}
+		if !matches || m.wiped || needsNode && m.current == nil || t.random && removes && !d.cluster.canLoseVote(m) {
+			continue
+		}
+		if t.random && wipes && !d.canWipe(m) {
+			continue
+		}
+		if t.random && permanent && d.scenario.isIrreplaceable(m) {
+			continue // the pipeline would legitimately wait for this node forever
+		}
+		if t.random && st.action.verb == verbBreak && !d.cluster.hasHealthyPeer(m, d.scenario.affectedRoles(st, m.name)) {
+			continue // all records would legitimately become dead letters
+		}
+		found = append(found, m)
+	}
+	if t.random && len(found) > 1 {
+		k := int(draw.Unit(random) * float64(len(found)))
+		found = found[k : k+1]
+	}
+	return found
+}
+
+// isIrreplaceable reports whether a random fault must not remove m for good. That is the case if m serves a whole-input
+// role, or if nodes share roles and one of m's roles cannot work without it.
+func (s *Scenario) isIrreplaceable(m *member) bool {
+	if s.placement != nil {
+		return s.rolesDisabledBy(m.name) != nil
+	}
+	return len(m.roles) > 0 && slices.Contains(s.wholeInputRoles(), m.roles[0])
+}
+
+func memberNames(members []*member) []string {
+	names := make([]string, 0, len(members)) // never nil, because nil means all nodes in a fault.Scope
+	for _, m := range members {
+		names = append(names, m.name)
+	}
+	return names
+}
+
+// formatChosenNodes returns the names of the nodes that were selected at run time, by chance or by their status in the
+// cluster, as a suffix for the step's text.
+func formatChosenNodes(st scenarioStep, sides [][]*member) string {
+	var chosen []string
+	for i, g := range st.action.groups {
+		if slices.ContainsFunc(g, func(t stepTarget) bool { return t.random || t.isReplica || slices.Contains(raftClasses, t.word) }) {
+			chosen = append(chosen, strings.Join(memberNames(sides[i]), " "))
+		}
+	}
+	if len(chosen) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (%s)", strings.Join(chosen, " | "))
+}
+
+// degradeNodes injects a fault that leaves the nodes running: it freezes them, fills or slows their disks, or applies
+// applyWorkFault to their roles.
+func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo func() error) {
+	targets := make([]*incarnation, len(members))
+	var restores []func()
+	for i, m := range members {
+		targets[i] = m.current
+		switch st.action.verb {
+		case verbFreeze:
+			d.cluster.freeze(m.current)
+			continue
+		case verbFull:
+			m.disk.Fill(1)
+		case verbLag:
+			m.disk.Lag(st.action.delay)
+		default:
+			for _, role := range d.scenario.affectedRoles(st, m.name) {
+				restores = append(restores, applyWorkFault(m.current.paces[role], st.action))
+			}
+		}
+		d.cluster.history.Add(check.Event{Kind: check.EventFaultBegin, Node: m.current.id, Text: st.text})
+	}
+	return func() error {
+		for _, restore := range restores {
+			restore()
+		}
+		for i, inc := range targets {
+			switch st.action.verb {
+			case verbFreeze:
+				if members[i].current == inc { // the node was not killed in the meantime
+					d.cluster.thaw(inc)
+				}
+				continue
+			case verbFull:
+				members[i].disk.Fill(-1)
+			case verbLag:
+				members[i].disk.Lag(-st.action.delay)
+			}
+			d.cluster.history.Add(check.Event{Kind: check.EventFaultEnd, Node: inc.id, Text: st.text})
+		}
+		return nil
+	}
+}
+
+// applyWorkFault stalls, slows down or breaks one role of a node, or makes it ask for its records to be retried later.
+func applyWorkFault(pace *load.Pace, a stepAction) (restore func()) {
+	switch a.verb {
+	case verbStall:
+		pace.Hold()
+		return pace.Release
+	case verbSlow:
+		pace.Stretch(a.factor)
+		return func() { pace.Stretch(1 / a.factor) }
+	case verbBusy:
+		pace.Refuse(1)
+		return func() { pace.Refuse(-1) }
+	}
+	pace.Break(1)
+	return func() { pace.Break(-1) }
+}

@@ -1,0 +1,115 @@
+package fault
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"weir/sim/draw"
+)
+
+// This file simulates power cuts for a node's Raft log. The log must be a real file, because bbolt maps it into
+// memory, so a simulated power cut cannot interrupt a write. Instead the write finishes, and after the node has
+// stopped, the file is replaced by what the power cut would have left.
+
+const (
+	// sectorBytes is the unit that a disk writes atomically.
+	sectorBytes = 512
+	// metaPages is the number of pages at the start of the file that bbolt writes only after it has synced the others.
+	metaPages = 2
+)
+
+// tornLog is the state in which a power cut has left a Raft log.
+type tornLog struct {
+	path    string
+	content []byte
+	// backlogs holds the log's backlog files by path. They are saved too, because later writes remove them.
+	backlogs map[string][]byte
+}
+
+// Commit calls write, which must make one transaction on the log at path. The first transaction after a power cut is
+// torn, and later ones are lost. Both take effect only in Unmount. Calls must not overlap.
+func (m *Mount) Commit(path string, write func() error) error {
+	m.disk.mu.Lock()
+	powerCuts := m.disk.powerCuts
+	m.disk.mu.Unlock()
+	if powerCuts == m.cutsAtMount || m.torn != nil {
+		return write()
+	}
+	before, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	backlogs, err := readBacklogs(path)
+	if err != nil {
+		return err
+	}
+	if err := write(); err != nil {
+		return err
+	}
+	after, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	m.torn = &tornLog{path, tearTransaction(before, after, draw.Mix(m.disk.seed, uint64(powerCuts))), backlogs}
+	return nil
+}
+
+// readBacklogs reads the backlog files next to the log at path, in which it stores waiting jobs.
+func readBacklogs(path string) (map[string][]byte, error) {
+	files, err := os.ReadDir(filepath.Dir(path))
+	backlogs := make(map[string][]byte)
+	for _, file := range files {
+		if !strings.HasPrefix(file.Name(), filepath.Base(path)+".backlog-") {
+			continue
+		}
+		name := filepath.Join(filepath.Dir(path), file.Name())
+		if content, err := os.ReadFile(name); err == nil {
+			backlogs[name] = content
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return backlogs, err
+}
+
+// Unmount restores the log to the state in which a power cut left it, if there was one. Call it after the node has
+// stopped.
+func (m *Mount) Unmount() error {
+	if m.torn == nil {
+		return nil
+	}
+	for path, content := range m.torn.backlogs {
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			return err
+		}
+	}
+	return os.WriteFile(m.torn.path, m.torn.content, 0o600)
+}
+
+// tearTransaction returns the contents of a bbolt file after an interrupted transaction, given its contents before and
+// after the transaction. In one case of four, the entire transaction has reached the disk. Otherwise the meta pages are
+// the old ones, and each other changed sector is old, new or zeroed.
+func tearTransaction(before, after []byte, seed uint64) []byte {
+	if seed%4 == 0 {
+		return after
+	}
+	torn := make([]byte, len(after))
+	copy(torn, before)
+	for off := metaPages * os.Getpagesize(); off < len(after); off += sectorBytes {
+		end := min(off+sectorBytes, len(after))
+		if bytes.Equal(torn[off:end], after[off:end]) {
+			continue
+		}
+		switch draw.Mix(seed, uint64(off)) % 3 {
+		case 0:
+			copy(torn[off:end], after[off:end])
+		case 1:
+			clear(torn[off:end])
+		}
+	}
+	return torn
+}

@@ -1,0 +1,66 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"weir/stream"
+	"weir/topology"
+)
+
+// This file implements optional roles, which test graph changes while records flow. An optional role sits in a branch
+// between a fork and its merge, and a scenario removes it from the graph for a while. It passes records on unchanged,
+// so the expected outcome of a record is the same under every version of the graph.
+
+// Without returns the pipeline without the given optional roles. If a role is an entire branch, its edges are removed
+// with it. Otherwise a single edge replaces the role.
+func (w *Workload) Without(omitted map[string]bool) topology.Pipeline {
+	p := w.pipeline
+	p.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return omitted[r.Name] })
+	p.Graph.Edges = nil
+	for _, e := range w.pipeline.Graph.Edges {
+		to := e.To
+		for omitted[e.To] {
+			e.To = w.pipeline.Graph.Out(e.To)[0].To
+		}
+		if emptyBranch := e.To != to && w.forkOf[e.To] == e.From; !omitted[e.From] && !emptyBranch {
+			p.Graph.Edges = append(p.Graph.Edges, e)
+		}
+	}
+	p.Keys = w.edgeKeys(p.Graph)
+	return p
+}
+
+// CheckOptional returns an error if removing all optional roles would make the graph invalid, or change the fork that
+// a merge belongs to.
+func (w *Workload) CheckOptional() error {
+	for merge, fork := range w.forkOf {
+		if w.minimal.Validate() != nil || w.minimal.ForkOf(merge) != fork {
+			return errors.New("a merge must keep two branches of its fork, and no edge may be there twice")
+		}
+	}
+	return nil
+}
+
+// passThrough handles a record at an optional role by emitting it unchanged. If the role is an entire branch, it emits
+// nothing when the merge would emit nothing without this branch, so that the branch does not change the outcome.
+func (h *roleHandler) passThrough(ctx context.Context, r stream.Record, e stream.Emitter, number uint64, path string) error {
+	merge := h.w.pipeline.Graph.Out(h.role.Name)[0].To
+	upstream := strings.TrimSuffix(path[strings.LastIndex(path, ">")+1:], secondOutputSuffix)
+	if h.w.forkOf[merge] == upstream && h.w.mergeTombstone(h.w.roles[merge], number, path+">"+merge, nil) > 0 {
+		return nil
+	}
+	return e.Emit(ctx, r.Out)
+}
+
+// requiredParts returns the parts that a merge has received, without the first part from each optional branch.
+func (w *Workload) requiredParts(number uint64, forkPath string, parts []stream.Record) []stream.Record {
+	seenFrom := make(map[string]bool)
+	return slices.DeleteFunc(slices.Clone(parts), func(p stream.Record) bool {
+		optional := w.roles[p.From].Optional && !seenFrom[p.From] && slices.Equal(p.Body, w.makeBody(number, forkPath))
+		seenFrom[p.From] = true
+		return optional
+	})
+}

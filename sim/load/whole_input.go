@@ -1,0 +1,166 @@
+package load
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/node/whole"
+	"weir/sim/fault"
+	"weir/stream"
+	"weir/topology"
+)
+
+// outputWrites is the number of writes into which the simulated program splits its output, so that a fault can strike
+// between two of them.
+const outputWrites = 8
+
+// newWholeInputRole builds a simulated whole-input role (mode: whole) from weir's real implementation. Such a role has
+// two halves: a sink that spools all input, and a tap that reads the output of a program run over the spool. Both keep
+// their files in dir. The program is simulated by sortProgram.
+func (w *Workload) newWholeInputRole(r Role, id topology.NodeID, m *fault.Mount, dir string, pace *Pace) (stream.Tap, stream.Sink, error) {
+	out, in, err := whole.New(whole.Config{
+		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: maxAttempts,
+		Disk: m.System(),
+		Print: func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+			return pace.Work(ctx, func() error { return w.sortProgram(ctx, id, r, stdin, stdout) })
+		},
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	spool := r
+	spool.Takes = 0 // the service time applies to the program, not to spool writes
+	checked := &checkedSink{fileSink: in.(fileSink), w: w, id: id, role: spool, pace: pace}
+	return &resultTap{out.(stream.SpoolTap), &generatorTap{w, id, r, pace, w.intervalFor(r.Nodes)}}, checked, nil
+}
+
+// sortProgram is the program of a whole-input role. It prints one line for each input line, sorted by record number.
+func (w *Workload) sortProgram(ctx context.Context, id topology.NodeID, r Role, stdin io.Reader, stdout io.Writer) error {
+	text, err := io.ReadAll(stdin)
+	if err != nil {
+		return err
+	}
+	type record struct {
+		number uint64
+		path   string
+	}
+	var records []record
+	for line := range bytes.Lines(text) {
+		number, path, err := w.parseLine(bytes.TrimSuffix(line, []byte("\n")))
+		if err != nil {
+			w.reportCorrupt(id, r.Name, line)
+			continue
+		}
+		records = append(records, record{number, path + ">" + r.Name})
+	}
+	slices.SortStableFunc(records, func(a, b record) int { return cmp.Compare(a.number, b.number) })
+	for part := range outputWrites {
+		var out []byte
+		for _, rec := range records[part*len(records)/outputWrites : (part+1)*len(records)/outputWrites] {
+			out = append(append(out, w.makeBody(rec.number, rec.path)...), '\n')
+		}
+		if err := wait.Sleep(ctx, r.Takes/outputWrites); err != nil {
+			return err
+		}
+		if _, err := stdout.Write(out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resultTap is the tap half of a whole-input role. It reads the program's output from weir's real SpoolTap, and mirrors
+// each line as a record of a simulated partition, so that the checks for taps apply to it too.
+//
+// Its positions consist of a position in the simulated partition, followed by one of the SpoolTap.
+type resultTap struct {
+	stream.SpoolTap
+	*generatorTap
+}
+
+func (t *resultTap) Partitions(ctx context.Context) ([]string, error) {
+	return t.generatorTap.Partitions(ctx)
+}
+
+func (t *resultTap) Forget(pos stream.Position) {
+	if len(pos) > positionBytes {
+		t.SpoolTap.Forget(pos[positionBytes:])
+	}
+}
+
+// Open opens both the program's output and the simulated partition that mirrors it.
+func (t *resultTap) Open(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
+	var spoolPos stream.Position
+	if pos != nil {
+		spoolPos = pos[positionBytes:]
+	}
+	lines, err := t.SpoolTap.Open(ctx, "result", spoolPos)
+	if err != nil {
+		return nil, err
+	}
+	tracker, err := t.generatorTap.Open(ctx, name, pos)
+	if err != nil {
+		_ = lines.Close() // nothing was read
+		return nil, err
+	}
+	return &resultReader{tracker.(*partitionReader), lines}, nil
+}
+
+// Again reopens the output at its start, provided that pos belongs to this output.
+func (t *resultTap) Again(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
+	lines, err := t.SpoolTap.Open(ctx, "result", pos[positionBytes:])
+	if err == nil {
+		err = lines.Close()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t.Open(ctx, name, nil)
+}
+
+// resultReader is the reader of a resultTap.
+type resultReader struct {
+	*partitionReader
+	lines stream.Reader // the real reader of the program's output
+}
+
+// Next returns the next line of output. It paces the lines like the records of a simulated tap, so that faults can
+// strike while they are in flight.
+func (r *resultReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if err := r.pace.Wait(ctx); err != nil {
+		return stream.Out{}, nil, err
+	}
+	out, spoolPos, err := r.lines.Next(ctx)
+	if err != nil && err != io.EOF {
+		return out, spoolPos, err
+	}
+	if r.next == 0 { // the reader has been waiting for the program, so pacing starts here
+		r.p.startedAt = time.Now()
+	}
+	if _, err := r.sleepUntilDue(ctx, nil); err != nil {
+		return stream.Out{}, nil, err
+	}
+	r.recordRead(err == nil)
+	if err != nil {
+		return out, nil, err
+	}
+	record, _, err := r.w.parseBody(out.Body)
+	if err != nil {
+		r.w.reportCorrupt(r.id, r.role.Name, out.Body)
+	}
+	out.Header = r.w.makeHeader(record)
+	return out, append(r.p.position(r.next), spoolPos...), nil
+}
+
+func (r *resultReader) Done(pos stream.Position, err error) {
+	r.partitionReader.Done(pos, err)
+	r.lines.Done(pos[positionBytes:], err)
+}
+
+func (r *resultReader) Close() error { return r.lines.Close() }

@@ -1,0 +1,167 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"weir/internal/simmodel"
+	"weir/node/api"
+	"weir/sim/check"
+)
+
+// This file runs a scenario with the real roles of a user's pipeline file, instead of synthetic work. The correct
+// output of such roles is not known in advance. The pipeline therefore first runs without faults (the reference run, or
+// undisturbed run), and the sinks of the run with faults are compared with those of the reference run.
+
+const (
+	// statusPollInterval is how often a run checks whether its pipeline has finished.
+	statusPollInterval = 500 * time.Millisecond
+	// stubCheckAt is when the reference run has read a short sample. It is aborted then if the stubs that replace
+	// some roles have caused all input to be rejected.
+	stubCheckAt = 2 * time.Second
+	// referenceClockOffset is how much later in virtual time the reference run starts. Every field of its date and
+	// time differs from the other run's, which exposes a step that reads any of them.
+	referenceClockOffset = 400*24*time.Hour + 13*time.Hour + 31*time.Minute + 7*time.Second
+)
+
+// The results of Result.Verdict.
+const (
+	VerdictExact    = "exact"    // The sinks hold the same lines as in the reference run.
+	VerdictAllowed  = "allowed"  // The sinks differ, but only as the pipeline's own settings allow.
+	VerdictViolated = "violated" // A guarantee was violated.
+)
+
+// ErrUndisturbed means that the reference run has failed. The pipeline cannot be simulated until it is fixed.
+var ErrUndisturbed = errors.New("the pipeline fails even without faults")
+
+// Verdict classifies a run that has an Outcome, as one of the Verdict constants.
+func (r *Result) Verdict() string {
+	switch {
+	case !r.Held():
+		return VerdictViolated
+	case r.Outcome != nil && len(r.Outcome.Findings) > 0:
+		return VerdictAllowed
+	}
+	return VerdictExact
+}
+
+// realRoles is the additional state of a run with real roles. In the reference run, cfg.Reference is nil.
+type realRoles struct {
+	cfg      simmodel.Config
+	modelRun *simmodel.Run
+	endState simmodel.Ending
+}
+
+// runWithRealRoles implements Run for a scenario with real roles. It performs the reference run first, unless one with
+// the same load is cached.
+func runWithRealRoles(cfg Config) *Result {
+	s := &cfg.Scenario
+	start := time.Now()
+	modelCfg := simmodel.Config{Roles: s.Roles, RealTime: simmodel.NewRealTime()}
+	modelCfg.Load = simmodel.Load{Rate: s.Rate, Length: s.Length, Nodes: make(map[string][]string)}
+	for _, r := range s.Roles {
+		modelCfg.Nodes[r.Name] = s.nodeNames(r.Name)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var programs sync.WaitGroup
+	programs.Go(func() { modelCfg.RealTime.Run(ctx) }) // stopped by cancel
+	defer programs.Wait()
+	defer cancel()
+	reference, err := s.Real.Reference(modelCfg.Load, func() (*simmodel.Run, error) {
+		ref := &realRoles{cfg: modelCfg}
+		if err := runSimulation(Config{Scenario: s.referenceScenario(), Log: cfg.Log, Progress: cfg.Progress}, ref).Err; err != nil {
+			reason, _, _ := strings.Cut(err.Error(), "\n")
+			return nil, fmt.Errorf("%w: %s", ErrUndisturbed, strings.TrimSuffix(reason, ":"))
+		}
+		return ref.modelRun, nil
+	})
+	if err != nil {
+		return &Result{Seed: cfg.Seed, Err: err}
+	}
+	modelCfg.Reference = reference
+	res := runSimulation(cfg, &realRoles{cfg: modelCfg})
+	res.Real = time.Since(start)
+	return res
+}
+
+// executeReal executes the scenario with real roles, verifies the result, and stops the nodes.
+func (r *simRun) executeReal(ctx context.Context, d *scenarioDriver) error {
+	c := d.cluster
+	defer c.close()
+	d.runAt(d.scenario.Length+statusPollInterval, func() error { return r.pollUntilEnded(ctx, d) })
+	if r.real.cfg.Reference == nil {
+		d.runAt(min(stubCheckAt, d.scenario.Length), c.modelRun.Miscast)
+	}
+	err := errors.Join(d.runTasks(ctx), c.checkRotationDone())
+	r.finishResult(d, c.history)
+	if err != nil {
+		return err
+	}
+	return r.verifyReal(c)
+}
+
+// pollUntilEnded records the state of the pipeline, and queues itself again until the pipeline has finished, has
+// failed, or is stuck.
+func (r *simRun) pollUntilEnded(ctx context.Context, d *scenarioDriver) error {
+	c, now := d.cluster, d.net.Now()
+	p, hasLeader := c.pipelineStatus(ctx)
+	r.real.endState = simmodel.Ending{Leaderless: !hasLeader, Shards: c.shards(), Anew: c.dataRoot == "" && len(c.members) == 1 && c.bootstrap.startCount > 1}
+	r.real.endState.Rewound = d.lostShardChange
+	r.real.endState.Split = p.State == "failed" && c.hadSplitBrain()
+	if p.State != "finished" {
+		r.real.endState.Stuck = cmp.Or(p.Reason, "its records do not move")
+	}
+	idle := c.checkRotationDone() == nil && len(c.heldRecordEvents()) == 0 && now > d.lastFaultEndAt
+	d.finished = p.State == "finished" && idle && c.modelRun.Drained() || p.State == "failed" || c.modelRun.Stuck(now-max(d.lastFaultEndAt, d.scenario.Length))
+	if d.finished && !c.modelRun.Drained() {
+		r.real.endState.Stuck = cmp.Or(r.real.endState.Stuck, "some of its input is not delivered")
+	}
+	if !d.finished {
+		d.runAt(d.net.Now()+statusPollInterval, func() error { return r.pollUntilEnded(ctx, d) })
+	}
+	return nil
+}
+
+// pipelineStatus returns the pipeline as "weir status" shows it, and whether the cluster has a leader.
+func (c *simCluster) pipelineStatus(ctx context.Context) (p api.Pipeline, hasLeader bool) {
+	up := c.runningMembers()
+	if len(up) == 0 {
+		return api.Pipeline{Reason: "no node is left"}, true
+	}
+	leader, _ := c.leader()
+	st, err := cmp.Or(leader, up[0]).current.node.Status(ctx)
+	if err != nil || len(st.Pipelines) == 0 {
+		return api.Pipeline{Reason: "no node knows it"}, leader != nil
+	}
+	return st.Pipelines[0], leader != nil
+}
+
+// verifyReal compares the sinks with those of the reference run, and checks the history of the links and the Raft log.
+// For the reference run itself, it only checks that the run is usable. The nodes are still running.
+func (r *simRun) verifyReal(c *simCluster) error {
+	if r.real.cfg.Reference == nil {
+		if reason := r.real.endState.Stuck; reason != "" {
+			return errors.New(reason)
+		}
+		return c.modelRun.Miscast()
+	}
+	j := r.real.modelRun.Judge(r.real.endState)
+	res := r.result
+	res.Outcome = &j.Outcome
+	res.Tally = j.Tally
+	res.Violations = j.Violations
+	res.Properties = j.Properties
+	if r.real.endState.Anew {
+		return nil // Each restart has legitimately created a new cluster, so the checks of the log do not apply.
+	}
+	expect := check.Expect{Flows: r.cfg.Scenario.expectedFlows(), Ephemeral: c.ephemeralNames()}
+	violations, properties := check.VerifyNodes(c.history, expect, j.Stuck == "")
+	res.Violations = append(res.Violations, violations...)
+	res.Properties = append(res.Properties, properties...)
+	return nil
+}

@@ -1,0 +1,134 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/sim/check"
+	"weir/topology"
+)
+
+// This file finds scenario steps that conflict with earlier ones, such as freezing a node that is dead. The parser
+// rejects them, so that the user gets an error with a line number instead of a misleading run. All functions are pure.
+
+// staticNodes returns the names of the nodes that a target always selects. The result is empty if the selection is only
+// known at run time, because it depends on chance, on the Raft log, or on the step's other groups.
+func (s *Scenario) staticNodes(t stepTarget) (names []string) {
+	if t.random || t.isReplica || t.word == "rest" || slices.Contains(raftClasses, t.word) {
+		return nil
+	}
+	if names = s.nodeNames(t.word); names != nil {
+		return names
+	}
+	switch t.word {
+	case "all":
+		return s.allNames()
+	case "tap", "sink", "worker":
+		for _, r := range s.Roles {
+			if classOf(r.Kind) == t.word {
+				names = append(names, s.nodeNames(r.Name)...)
+			}
+		}
+		return names
+	}
+	return []string{t.word}
+}
+
+// outage is the period in which a step keeps a node down.
+type outage struct {
+	step *scenarioStep
+	end  time.Duration // 0 if the node never returns
+}
+
+func (o outage) isActiveAt(at time.Duration) bool { return o.step != nil && (o.end == 0 || at < o.end) }
+
+// checkConflicts returns an error for the first step that cannot be executed: one that targets a node which is down,
+// one that leaves a role without a node for good, or one that changes a setting which an earlier step still controls.
+//
+// mayLoseRoles permits the second case. It is set for a cluster that the user has described, because the run then shows
+// what losing the role costs.
+func (s *Scenario) checkConflicts(mayLoseRoles bool) error {
+	outages := make(map[string]outage)
+	nodesLeft := make(map[string]int) // by role: the nodes that are not down for good
+	for _, r := range s.Roles {
+		if mayLoseRoles {
+			break
+		}
+		nodesLeft[r.Name] = r.Nodes
+		if r.Kind == topology.KindWhole { // each node of a whole-input role has input that no other node has
+			nodesLeft[r.Name] = 1
+		}
+	}
+	for i := range s.steps {
+		st := &s.steps[i]
+		if st.action.verb == verbAdd && !mayLoseRoles && !slices.Contains(s.wholeInputRoles(), st.action.role) {
+			nodesLeft[st.action.role] += st.action.count
+		}
+		if err := s.checkOverlappingSetting(i); err != nil {
+			return &ScenarioError{s.Name, st.line, err.Error()}
+		}
+		if !slices.Contains(nodeRemovalVerbs, st.action.verb) && !slices.Contains(degradationVerbs, st.action.verb) {
+			continue
+		}
+		for _, t := range st.action.groups[0] {
+			for _, name := range s.staticNodes(t) {
+				if name != t.word && outages[name].isActiveAt(st.at) {
+					continue // a class or a role selects only the nodes that are running
+				}
+				if err := recordOutage(st, name, outages, nodesLeft); err != nil {
+					return &ScenarioError{s.Name, st.line, err.Error()}
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// recordOutage checks that the node which st targets is running. If st takes the node down, it updates outages and
+// nodesLeft, and fails if the node's role has no node left.
+func recordOutage(st *scenarioStep, name string, outages map[string]outage, nodesLeft map[string]int) error {
+	if o := outages[name]; o.isActiveAt(st.at) {
+		return fmt.Errorf("%s at %v: %s has been away since %v (line %d)", st.text, st.at, name, o.step.at, o.step.line)
+	}
+	if !slices.Contains([]string{verbKill, verbDrain, verbCrash, verbLose, verbWipe, verbReinstall}, st.action.verb) {
+		return nil
+	}
+	if st.action.verb == verbReinstall {
+		outages[name] = outage{st, st.at + cmp.Or(st.duration, defaultReplaceDelay)}
+		return nil
+	}
+	if st.duration > 0 && st.action.verb != verbWipe {
+		outages[name] = outage{st, st.at + st.duration}
+		return nil
+	}
+	outages[name] = outage{step: st}
+	role := check.RoleOf(name)
+	if nodesLeft[role]--; nodesLeft[role] == 0 && role != bareName {
+		return fmt.Errorf("%s leaves role %s without a node for good: add a time, as in %q", st.text, role, st.text+" for 10s")
+	}
+	return nil
+}
+
+// checkOverlappingSetting returns an error if step i starts while an earlier step with the same verb still applies to
+// the whole network, or to one of the same roles.
+func (s *Scenario) checkOverlappingSetting(i int) error {
+	st := &s.steps[i]
+	if st.action.verb != verbPause && st.action.verb != verbOmit && !slices.Contains(networkVerbs, st.action.verb) || st.action.groups != nil {
+		return nil
+	}
+	for k := range s.steps[:i] {
+		other := &s.steps[k]
+		end := other.at + cmp.Or(other.duration, s.Length)
+		if other.action.verb == st.action.verb && other.action.groups == nil && st.at < end && rolesOverlap(other.action.roles, st.action.roles) {
+			return fmt.Errorf("%s at %v contradicts %s of line %d", st.text, st.at, other.text, other.line)
+		}
+	}
+	return nil
+}
+
+// rolesOverlap reports whether two lists have a role in common. An empty list means all roles.
+func rolesOverlap(a, b []string) bool {
+	return len(a) == 0 || len(b) == 0 || slices.ContainsFunc(a, func(role string) bool { return slices.Contains(b, role) })
+}

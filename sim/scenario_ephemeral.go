@@ -1,0 +1,61 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// This file implements the scenario statement "ephemeral", which starts some nodes with --ephemeral. Such nodes never
+// become voters.
+
+const keywordEphemeral = "ephemeral"
+
+// parseEphemeral parses the arguments of "ephemeral NODES". Each word is a node, a role, or one of the classes worker,
+// tap and sink.
+func (p *scenarioParser) parseEphemeral(words []string) error {
+	if len(words) == 0 {
+		return errors.New("want: ephemeral NODES, as in: ephemeral work")
+	}
+	known := slices.Concat(p.s.allNames(), p.s.Graph.Roles(), []string{"worker", "tap", "sink"})
+	for _, word := range words {
+		word = p.s.resolveNodeName(word)
+		switch {
+		case !slices.Contains(known, word):
+			return unknownWordError("node", word, known...)
+		case word == p.s.bootstrapNode():
+			return fmt.Errorf("%s begins the cluster, so it cannot be ephemeral", word)
+		}
+		p.s.ephemeral = append(p.s.ephemeral, word)
+	}
+	return nil
+}
+
+// bootstrapNode returns the name of the node whose first start creates the cluster. It prefers a node without a role,
+// as operators do.
+func (s *Scenario) bootstrapNode() string {
+	names := s.allNames()
+	if last := names[len(names)-1]; len(s.rolesOf(last)) == 0 {
+		return last
+	}
+	return names[0]
+}
+
+// isEphemeral reports whether the named node is started with --ephemeral. A role or a class includes the nodes that are
+// added during the run, but never the bootstrap node.
+func (s *Scenario) isEphemeral(name string) bool {
+	isListed := func(role string) bool {
+		return slices.Contains(s.ephemeral, role) || slices.Contains(s.ephemeral, classOf(findRole(s.Roles, role).Kind))
+	}
+	return slices.Contains(s.ephemeral, name) || name != s.bootstrapNode() && slices.ContainsFunc(s.rolesOf(name), isListed)
+}
+
+// ephemeralNames returns the names of the ephemeral members.
+func (c *simCluster) ephemeralNames() (names []string) {
+	for _, m := range c.members {
+		if m.ephemeral {
+			names = append(names, m.name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,153 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+
+	"weir/internal/plan"
+	"weir/internal/simmodel"
+	"weir/node/spec"
+	"weir/sim/check"
+	"weir/sim/load"
+	"weir/topology"
+)
+
+// This file adapts scenarios, which are written for their own graph, to the graph of a user's pipeline file. All
+// functions are pure.
+
+// Fit rewrites the text of a scenario for the graph of shape, which may not have the roles that the text names.
+//
+// Every role belongs to a class: tap, worker or sink. In a step, a role is replaced by its class. Where a single role
+// is needed (in a node name, an "add" step or a "role" statement), the first role of that class in shape is used. Lines
+// that cannot apply to the new graph are dropped or commented out.
+func Fit(text string, shape Shape) string {
+	if len(shape.Roles) == 0 {
+		return text
+	}
+	first := make(map[string]string) // by class: its first role in shape
+	for _, r := range shape.Roles {
+		if class := classOf(r.Kind); first[class] == "" && r.Kind != topology.KindWhole {
+			first[class] = r.Name
+		}
+	}
+	classes, described := roleClasses(text), make(map[string]bool)
+	hasAssembler := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Gather != "" })
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		words := strings.Fields(line)
+		if len(words) == 0 || words[0] == "about" {
+			b.WriteString(line)
+			continue
+		}
+		if words[0] == "graph" || words[0] == "nodes" || slices.Contains(words, verbOmit) || words[0] == "role" && slices.ContainsFunc(words, isStructuralOption) {
+			continue // shape determines the graph, the nodes, and which roles merge, keep order or need their whole input
+		}
+		if slices.Contains(words, verbExpect) && slices.Contains(words, "within") {
+			continue // a different graph has a different throughput
+		}
+		if hasAssembler && isReplayStep(words) {
+			continue
+		}
+		for i := 1; i < len(words); i++ {
+			word := words[i]
+			class, node := classes[word], ""
+			if class == "" {
+				class, node = classes[check.RoleOf(word)], strings.TrimPrefix(word, check.RoleOf(word))
+			}
+			name := first[class]
+			needsRole := words[i-1] == "role" || i > 1 && words[i-2] == "add"
+			switch {
+			case class == "":
+			case name == "" && (needsRole || words[i-1] == "pause"):
+				words[0] = "# no " + class + " in this graph: " + words[0]
+			case name == "" && node != "":
+				words[i] = "random " + class // the timeline will report that there is no such node
+			case needsRole || node != "":
+				words[i] = name + node
+			default:
+				words[i] = class
+			}
+		}
+		if words[0] == "role" {
+			if described[words[1]] {
+				continue // an earlier line about a role of the same class has configured this role
+			}
+			described[words[1]] = true
+		}
+		b.WriteString(strings.Join(words, " ") + "\n")
+	}
+	if shape.Real != nil {
+		return adaptToRealRoles(b.String(), shape.Real)
+	}
+	return b.String()
+}
+
+// isStructuralOption reports whether a role option makes the role wait for several records: for its whole input, for
+// the parts of a merge, or for earlier records.
+func isStructuralOption(word string) bool {
+	return word == "mode" || word == "merges" || word == "keeps"
+}
+
+// isReplayStep reports whether a line is a "replay" step, in which nothing but a time precedes the verb.
+func isReplayStep(words []string) bool {
+	n := len(words)
+	_, err := parseDuration(words[max(n-2, 0)])
+	return words[n-1] == verbReplay && (n == 1 || err == nil)
+}
+
+// roleClasses returns the class of each role in the graph of a scenario text. Each class also maps to itself.
+func roleClasses(text string) map[string]string {
+	graph := defaultGraph
+	for line := range strings.Lines(text) {
+		if rest, ok := strings.CutPrefix(line, "graph "); ok {
+			graph = rest
+		}
+	}
+	g, _ := topology.Parse(graph) // ParseScenario reports syntax errors
+	classes := map[string]string{"tap": "tap", "worker": "worker", "sink": "sink"}
+	for _, name := range g.Roles() {
+		classes[name] = classOf(inferKind(g, name))
+	}
+	return classes
+}
+
+// classOf returns the class for a kind of role: tap, worker or sink.
+func classOf(kind topology.Kind) string {
+	if kind == topology.KindGo || kind == topology.KindWhole {
+		return "worker"
+	}
+	return string(kind)
+}
+
+// ShapeOf returns the shape for simulating a pipeline file with synthetic work. It keeps the graph, but taps read
+// numbered records, and simulated workers replace the programs. It also simplifies:
+//
+//   - If any edge has a key, all edges do.
+//   - A merge accepts whichever parts arrive, because dead letters would need disks.
+//   - Every route of a step gets all records.
+//   - The role that computes the total of an aggregate has its own nodes.
+func ShapeOf(f *spec.File) Shape {
+	s := Shape{About: simmodel.DescribeSynthetic(f)}
+	p := simmodel.PlanOf(f)
+	s.Graph, s.Lossy = p.StubGraph()
+	if len(f.Pipeline.Keys) > 0 {
+		s.Keys = defaultKeys
+	}
+	for _, name := range f.Pipeline.Graph.Roles() {
+		roleSpec := f.Roles[name]
+		kind := roleSpec.Kind()
+		if !slices.Contains([]topology.Kind{topology.KindTap, topology.KindSink, topology.KindWhole}, kind) {
+			kind = topology.KindGo
+		}
+		role, _ := f.Pipeline.Role(name)
+		if p.Kind(name) == plan.KindOperator { // Like a worker, a stateful step emits while input still arrives.
+			kind = topology.KindGo
+			role.Gather = ""
+		}
+		s.Roles = append(s.Roles, load.Role{
+			Name: name, Kind: kind, Nodes: roleSpec.Nodes, Capacity: roleSpec.Capacity, Send: roleSpec.Send, Takes: defaultServiceTime(kind), Every: roleSpec.Every,
+			Gather: role.Gather, Any: role.Gather == topology.GatherParts, // the simulated workers emit an output for each record
+		})
+	}
+	return s
+}

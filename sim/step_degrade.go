@@ -1,0 +1,71 @@
+package sim
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"weir/sim/check"
+)
+
+// This file supports the scenario steps that degrade or power off machines ("lag", "break" and "lose"), and the step
+// "expect", which demands a minimum throughput in the meantime.
+
+// parseLag parses the arguments of "lag NODES TIME".
+func (p *scenarioParser) parseLag(a *stepAction, words []string) (err error) {
+	if len(words) < 2 {
+		return errors.New("want: lag NODES 700ms")
+	}
+	last := len(words) - 1
+	a.delay, err = parseDuration(words[last])
+	if err != nil || a.delay == 0 || a.delay > maxLength {
+		return fmt.Errorf("lag %s: want a time above 0s and up to %s", words[last], formatDuration(maxLength))
+	}
+	a.groups, err = p.parseGroups(words[:last], "|", 1)
+	return err
+}
+
+// parseExpect parses the arguments of "expect PERCENT within TIME".
+func (p *scenarioParser) parseExpect(a *stepAction, words []string) error {
+	if len(words) != 3 || words[1] != "within" {
+		return errors.New("want: expect 95% within 2s")
+	}
+	var shareErr, timeErr error
+	a.fraction, shareErr = parsePercent(words[0])
+	a.delay, timeErr = parseDuration(words[2])
+	return cmp.Or(shareErr, timeErr)
+}
+
+// expectedFlows converts the "expect" steps into throughput requirements for the checks.
+func (s *Scenario) expectedFlows() (flows []check.Flow) {
+	for _, st := range s.steps {
+		if st.action.verb == verbExpect {
+			duration := min(cmp.Or(st.duration, s.Length), s.Length-st.at)
+			records := int(st.action.fraction * float64(s.Rate) * duration.Seconds())
+			flows = append(flows, check.Flow{From: st.at, To: st.at + duration, Within: st.action.delay, Records: records})
+		}
+	}
+	return flows
+}
+
+// colocatedMembers returns all running members on the machines of the given members.
+func (c *simCluster) colocatedMembers(members []*member) []*member {
+	return slices.DeleteFunc(c.runningMembers(), func(m *member) bool {
+		return !slices.ContainsFunc(members, func(other *member) bool { return other.machine == m.machine })
+	})
+}
+
+// hasHealthyPeer reports whether each of the roles has a running node, other than m, that no "break" step affects.
+func (c *simCluster) hasHealthyPeer(m *member, roles []string) bool {
+	for _, role := range roles {
+		isHealthyPeer := func(other *member) bool {
+			pace := other.current.paces[role]
+			return other != m && pace != nil && !pace.Broken()
+		}
+		if !slices.ContainsFunc(c.runningMembers(), isHealthyPeer) {
+			return false
+		}
+	}
+	return true
+}

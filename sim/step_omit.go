@@ -1,0 +1,64 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"weir/node"
+	"weir/node/api"
+	"weir/sim/check"
+	"weir/sim/load"
+	"weir/topology"
+)
+
+// parseOmit parses the argument of the scenario step "omit ROLE", and marks the role as optional. The step tests graph
+// changes under load: it removes a role from a branch of a merge, and restores it when the step ends.
+func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
+	if len(words) != 1 {
+		return nil, errors.New("want: omit ROLE")
+	}
+	s, name := &p.s, words[0]
+	i := slices.IndexFunc(s.Roles, func(r load.Role) bool { return r.Name == name })
+	if i < 0 {
+		return nil, unknownWordError("role", name, s.Graph.Roles()...)
+	}
+	r := &s.Roles[i]
+	switch {
+	case r.Gather != "" || len(s.Graph.In(name)) != 1 || len(s.Graph.Out(name)) != 1 || s.validationWorkload().Pipeline().MergeOf(name) == "":
+		return nil, fmt.Errorf("omit %s: want a role in a branch of a merge, with one role before it and one behind it", name)
+	case r.Poisons+r.Hangs+r.Kills+r.Pairs+r.Drops > 0:
+		return nil, fmt.Errorf("omit %s: the role must give one record for each: take away poisons, hangs, kills, pairs and drops", name)
+	}
+	r.Optional = true
+	if err := s.validationWorkload().CheckOptional(); err != nil {
+		return nil, fmt.Errorf("omit %s: %w", name, err)
+	}
+	return words, nil
+}
+
+// startOmit requests a change to a graph without the step's role. For the checks, the fault lasts until undo requests
+// the role back.
+func (d *scenarioDriver) startOmit(st scenarioStep) (undo func() error) {
+	change := func(kind check.EventKind, omitted bool) {
+		d.cluster.history.Add(check.Event{Kind: kind, Text: st.text})
+		d.omitted[st.action.roles[0]] = omitted
+		p := d.cluster.workload.Without(d.omitted)
+		d.submitCommand(verbOmit, adminCommand{call: func(n *node.Node) error { return applyPipeline(n, p) }})
+	}
+	change(check.EventFaultBegin, true)
+	return func() error {
+		change(check.EventFaultEnd, false)
+		return nil
+	}
+}
+
+// applyPipeline replaces the running pipeline through the node n, as "weir apply" does.
+func applyPipeline(n *node.Node, p topology.Pipeline) error {
+	plan, err := n.Plan(context.Background(), api.Revision{Pipeline: p})
+	if err == nil {
+		_, err = n.Apply(context.Background(), api.Revision{Pipeline: p, Version: plan.Version})
+	}
+	return err
+}

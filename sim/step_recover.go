@@ -1,0 +1,153 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"weir/node"
+	"weir/node/api"
+	"weir/sim/check"
+	"weir/sim/fault"
+)
+
+// parseRecover parses the arguments of the scenario step "recover NODE [behind TIME]".
+func (p *scenarioParser) parseRecover(a *stepAction, words []string) (err error) {
+	if n := len(words); n > 2 && words[n-2] == "behind" {
+		if a.delay, err = parseDuration(words[n-1]); err != nil {
+			return err
+		}
+		words = words[:n-2]
+	}
+	if a.groups, err = p.parseGroups(words, "|", 1); err != nil {
+		return err
+	}
+	if t := a.groups[0][0]; len(a.groups) > 1 || len(a.groups[0]) > 1 || len(p.s.staticNodes(t)) > 1 ||
+		!t.random && slices.Contains([]string{"voter", "follower", "rest"}, t.word) {
+		return errors.New("recover takes one node, as in: recover random follower behind 5s")
+	}
+	return nil
+}
+
+// startRecovery executes a "recover" step, which simulates the loss of the quorum and its repair by "weir cluster
+// recover":
+//
+//  1. survivor is partitioned from the voters for the step's "behind" time, so that its Raft log falls behind.
+//  2. All other voters are killed.
+//  3. survivor is asked to start a new log. The request is retried, because a node rejects it if it has recently heard
+//     from a leader.
+//
+// undo heals the partition and, if the step has a duration, restarts the killed voters. If they have disks, they return
+// with their old log.
+func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo func() error) {
+	c := d.cluster
+	c.history.Add(check.Event{Kind: check.EventFaultBegin, Text: st.text})
+	lift := d.net.Impose(fault.Cut{}, fault.Scope{From: []string{survivor.name}, To: memberNames(c.possibleVoters(survivor)), Both: true})
+	var lost []*member
+	var ended atomic.Bool
+	d.runAt(st.at+st.action.delay, func() error {
+		if ended.Load() {
+			return nil
+		}
+		lost = c.possibleVoters(survivor)
+		d.lostShardChange = d.lostShardChange || c.missesShardChange(survivor)
+		for _, m := range lost {
+			c.forceStop(m)
+			if m.startBlockers++; m.current != nil {
+				m.startPending = true
+				c.kill(m)
+			}
+		}
+		d.submitCommand(verbRecover, adminCommand{target: survivor, call: func(n *node.Node) error {
+			if ended.Load() {
+				return nil
+			}
+			_, err := n.Recover(context.Background(), api.Recover{Cluster: n.Cluster()})
+			if err == nil {
+				c.history.Add(check.Event{Kind: check.EventRecovered, Node: n.ID()})
+			}
+			return err
+		}})
+		return nil
+	})
+	return func() error {
+		ended.Store(true)
+		lift()
+		c.history.Add(check.Event{Kind: check.EventFaultEnd, Text: st.text})
+		if st.duration == 0 {
+			return nil
+		}
+		for _, m := range lost {
+			m.startBlockers--
+		}
+		d.restartMembers(slices.DeleteFunc(lost, func(m *member) bool { return !m.startPending }))
+		return nil
+	}
+}
+
+// missesShardChange reports whether any node has seen a newer change of a shard than survivor has.
+func (c *simCluster) missesShardChange(survivor *member) bool {
+	newestEpoch := func(m *member) (epoch uint64) {
+		for _, sh := range m.latest.node.View().Shards {
+			epoch = max(epoch, sh.Epoch)
+		}
+		return epoch
+	}
+	return slices.ContainsFunc(c.members, func(m *member) bool { return m.latest != nil && newestEpoch(m) > newestEpoch(survivor) })
+}
+
+// recoveryIndexGap is the minimum number of log indexes that a recovery skips. All indexes of the original log are
+// below it.
+const recoveryIndexGap = 1 << 32
+
+// hasOldLog reports whether m still follows a log that a recovery has replaced. Its view of the voters and of the shard
+// replicas is then unreliable.
+func (c *simCluster) hasOldLog(m *member) bool {
+	var own, newest uint64
+	for _, e := range c.history.All {
+		if e.Kind == check.EventState {
+			newest = max(newest, e.State.Index)
+			if e.Node == m.latest.id {
+				own = e.State.Index
+			}
+		}
+	}
+	return newest-own >= recoveryIndexGap
+}
+
+// hadSplitBrain reports whether the original log has grown after a recovery, which means that the returning voters have
+// elected a leader of their own.
+func (c *simCluster) hadSplitBrain() bool {
+	recovered, last := false, uint64(0)
+	for _, e := range c.history.All {
+		switch {
+		case e.Kind == check.EventRecovered:
+			recovered = true
+		case e.Kind != check.EventState || e.State.Index >= recoveryIndexGap || e.State.Index <= last:
+		case recovered:
+			return true
+		default:
+			last = e.State.Index
+		}
+	}
+	return false
+}
+
+// possibleVoters returns the members, other than except, that any running node considers to be voters. If all nodes are
+// down, it uses their last views.
+func (c *simCluster) possibleVoters(except *member) (voters []*member) {
+	sources := c.runningMembers()
+	if len(sources) == 0 {
+		sources = slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.latest == nil })
+	}
+	for _, source := range sources {
+		ids := source.latest.node.View().Voters
+		for _, m := range c.members {
+			if m != except && m.latest != nil && slices.Contains(ids, m.latest.id) && !slices.Contains(voters, m) {
+				voters = append(voters, m)
+			}
+		}
+	}
+	return voters
+}

@@ -1,0 +1,82 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"weir/node/api"
+	"weir/sim/check"
+	"weir/sim/draw"
+	"weir/sim/load"
+)
+
+// validateReplay checks that the scenario step "replay" has no arguments, and that the scenario supports it.
+func (p *scenarioParser) validateReplay(words []string) error {
+	switch {
+	case len(words) > 0:
+		return fmt.Errorf("replay: %q has no meaning here", words[0])
+	case !p.s.Disks:
+		return errors.New("replay needs dead letters, which need disks: add a line \"disks\"")
+	case slices.ContainsFunc(p.s.Roles, func(r load.Role) bool { return r.Gather != "" }):
+		return errors.New("replay cannot be checked where a role merges or keeps an order")
+	}
+	return nil
+}
+
+// startReplay executes step i, a "replay" step. It asks a random running node, once, to send all dead letters to their
+// roles again, as "weir dead replay --all" does. The run does not end until the node has responded or exited.
+//
+// The checks need three scans of the dead-letter stores. The scan before the request finds what the replay must
+// deliver. The scans at its start and at its end find what it may deliver.
+func (d *scenarioDriver) startReplay(i int) {
+	up, h := d.cluster.runningMembers(), d.cluster.history
+	if len(up) == 0 {
+		return
+	}
+	m := up[draw.Mix(d.cluster.seed, uint64(i))%uint64(len(up))]
+	inc := m.current
+	d.cluster.scanDeadLetters()
+	h.Add(check.Event{Kind: check.EventReplayAsked, Node: inc.id, N: uint64(i)})
+	d.cluster.scanDeadLetters()
+	d.activeReplays.Add(1)
+	m.goroutines.Go(func() { // returns when the node responds or exits; joined by simCluster.close
+		defer d.activeReplays.Add(-1)
+		var last api.Replayed
+		err := inc.node.ReplayDead(inc.ctx, api.Pick{}, func(rs ...api.Replayed) error { last = rs[len(rs)-1]; return nil })
+		ended := check.Event{Kind: check.EventReplayEnded, Node: inc.id, N: uint64(i)}
+		if err != nil {
+			ended.Text = err.Error()
+		} else if last.Partial || len(last.Silent)+len(last.Notes) > 0 {
+			ended.Text = fmt.Sprintf("%+v", last)
+		}
+		d.cluster.scanDeadLetters()
+		h.Add(ended)
+	})
+}
+
+// scanDeadLetters adds the dead letters that are currently stored to the history. An error fails the run. Any goroutine
+// may call it.
+func (c *simCluster) scanDeadLetters() {
+	if err := c.workload.ScanLetters(c.dataRoot); err != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.errs = append(c.errs, err)
+	}
+}
+
+// recordFinalDeadLetters adds the dead letters in the data directories to the history. All nodes must have exited.
+func (c *simCluster) recordFinalDeadLetters() error {
+	for _, m := range c.members {
+		path := filepath.Join(c.dataRoot, m.dirName, "dead.db")
+		if _, err := os.Stat(path); c.dataRoot == "" || err != nil {
+			continue // the member has no dead-letter store
+		}
+		if err := c.workload.Kept(m.latest.id, path); err != nil {
+			return fmt.Errorf("read the dead letters of %s: %w", m.name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,91 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/sim/check"
+	"weir/sim/draw"
+)
+
+// shutdownTimeout is how long the nodes of a finished pipeline run may take to stop. "weir up" kills them after that.
+const shutdownTimeout = 3 * time.Second
+
+// validateRerun checks that the scenario step "rerun" has no arguments, and that the nodes have disks.
+func (p *scenarioParser) validateRerun(words []string) error {
+	switch {
+	case len(words) > 0:
+		return fmt.Errorf("rerun: %q has no meaning here", words[0])
+	case !p.s.Disks:
+		return errors.New("rerun needs the data dirs of the first run: add a line \"disks\"")
+	}
+	return nil
+}
+
+// hasRerun reports whether the scenario runs the pipeline more than once.
+func (s *Scenario) hasRerun() bool {
+	return slices.ContainsFunc(s.steps, func(st scenarioStep) bool { return st.action.verb == verbRerun })
+}
+
+// startRerun executes step i, a "rerun" step, which simulates a user who runs a finished pipeline again over input that
+// has grown. It ends the input of the current run. Once all records have been acked for check.DeliveryMax, it calls
+// restartPipeline.
+func (d *scenarioDriver) startRerun(i int, st scenarioStep) {
+	if d.rerunPending {
+		d.addToTimeline(st, ": the last run has not ended yet", true)
+		return
+	}
+	d.rerunPending = true
+	d.cluster.workload.EndInput()
+	row, unackedAt := d.addToTimeline(st, "", false), d.net.Now()
+	var poll func() error
+	poll = func() error {
+		now := d.net.Now()
+		if !d.cluster.workload.Settled() || d.activeReplays.Load() > 0 {
+			unackedAt = now
+		}
+		switch {
+		case d.finished:
+		case now-unackedAt > check.DeliveryMax:
+			d.restartPipeline(row, draw.Mix(d.cluster.seed, uint64(i))%2 == 0)
+		default:
+			d.runAt(now+settlePollInterval, poll)
+		}
+		return nil
+	}
+	d.runAt(unackedAt, poll)
+}
+
+// restartPipeline drains or kills all nodes, appends to the inputs, and starts the nodes again. row is the index of the
+// step in the timeline.
+func (d *scenarioDriver) restartPipeline(row int, graceful bool) {
+	c, delay := d.cluster, restartDelay
+	members := c.runningMembers()
+	for _, m := range members {
+		if graceful {
+			c.drain(m)
+			delay = shutdownTimeout
+		} else {
+			c.kill(m)
+		}
+	}
+	everyone := slices.Clone(c.members)
+	for _, m := range everyone {
+		m.startBlockers++
+	}
+	d.lastFaultEndAt = d.net.Now()
+	d.runAt(d.net.Now()+delay, func() error {
+		for _, m := range everyone {
+			c.forceStop(m)
+			if m.startBlockers--; m.startPending && !slices.Contains(members, m) {
+				members = append(members, m)
+			}
+		}
+		c.workload.Append()
+		d.rerunPending, d.timeline.Faults[row].To = false, d.net.Now()
+		d.restartMembers(members)
+		return nil
+	})
+}

@@ -1,0 +1,180 @@
+package sim
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/sim/check"
+	"weir/sim/draw"
+	"weir/topology"
+)
+
+// This file implements the scenario steps "wipe" and "reinstall", which destroy a node together with its disk and start
+// a fresh one. It also implements the targets that select the replicas of a stateful role's shards.
+
+const (
+	// defaultReplaceDelay is the default time from a wipe until the fresh node starts.
+	defaultReplaceDelay = time.Second
+	// wipeRetryInterval is how often a random wipe tries again to find a node that the cluster can afford to lose.
+	wipeRetryInterval = 250 * time.Millisecond
+	// drainSettleDelay is how long after the end of a drain the leader may still remove that node from the voters.
+	drainSettleDelay = 3 * time.Second
+)
+
+// These targets select the nodes that hold the primary or the backup replica of a shard. A role or a node with the same
+// name takes precedence.
+const (
+	classOwner  = "owner"
+	classBackup = "backup"
+)
+
+// parseWipe parses the arguments of "wipe NODES" and "reinstall NODES". The checks of synthetic work cannot tell which
+// records are legitimately lost with a disk. With synthetic work the target must therefore be random, so that the run
+// can choose a node whose loss is harmless.
+func (p *scenarioParser) parseWipe(a *stepAction, words []string) (err error) {
+	a.groups, err = p.parseGroups(words, "|", 1)
+	isFixed := func(t stepTarget) bool { return !t.random }
+	switch {
+	case err != nil:
+		return err
+	case p.s.Real == nil && slices.ContainsFunc(a.groups[0], isFixed):
+		return fmt.Errorf("%s needs real roles, or a random node: name a pipeline file with input, or write %s random worker", a.verb, a.verb)
+	case a.verb == verbReinstall && !p.s.Disks:
+		return errors.New("reinstall needs nodes that keep their names: add a line \"disks\"")
+	}
+	return nil
+}
+
+// startWipe kills the members for good. The caller must call replace at replaceAt, which starts a fresh node with an
+// empty disk and the same roles for each of them.
+func (d *scenarioDriver) startWipe(st scenarioStep, members []*member) (replace func() error, replaceAt time.Duration) {
+	for _, m := range members {
+		d.cluster.kill(m)
+		m.wiped = true
+		m.startBlockers++
+	}
+	return func() error {
+		for _, m := range members {
+			name := m.name
+			if st.action.verb == verbWipe {
+				name = d.scenario.registerReplacement(m)
+			}
+			fresh := d.cluster.addMember(name, m.roles)
+			fresh.ephemeral = m.ephemeral
+			if name == m.name {
+				fresh.dirName = m.dirName + "+"
+			}
+			if draw.Mix(d.cluster.seed, draw.Hash(fresh.dirName))%2 == 0 { // Half of the time, only the disk was replaced.
+				fresh.addr = m.addr
+				fresh.machine = m.machine
+			}
+			if err := d.cluster.startNode(fresh); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, min(d.scenario.Length, d.net.Now()+cmp.Or(st.duration, defaultReplaceDelay))
+}
+
+// postponeWipe is called when step i has found no node. If the step is a random wipe or reinstall, and the scenario has
+// time left, it queues the step again and returns true.
+func (d *scenarioDriver) postponeWipe(i int, st scenarioStep) bool {
+	next := d.net.Now() + wipeRetryInterval
+	if !slices.Contains(diskLossVerbs, st.action.verb) || !st.action.groups[0][0].random || next >= d.scenario.Length {
+		return false
+	}
+	d.runAt(next, func() error { return d.startStep(i, st) })
+	return true
+}
+
+// registerReplacement adds a node with the roles of m to the scenario, and returns its new name. Modifying the scenario
+// is safe because each run has its own copy.
+func (s *Scenario) registerReplacement(m *member) string {
+	prefix := "new"
+	for slices.ContainsFunc(s.allNames(), func(name string) bool { return check.RoleOf(name) == prefix }) {
+		prefix += "-new"
+	}
+	name := nodeName(prefix, len(s.replacements)+1)
+	s.replacements = append(s.replacements, nodeSpec{name: name, roles: m.roles})
+	return name
+}
+
+// isReplacementInClass reports whether m has replaced a wiped node, and belongs to a class such as "all" or "sink".
+func (s *Scenario) isReplacementInClass(m *member, word string) bool {
+	if !slices.ContainsFunc(s.replacements, func(n nodeSpec) bool { return n.name == m.name }) || slices.Contains(s.Graph.Roles(), word) {
+		return false
+	}
+	return word == "all" || slices.ContainsFunc(m.roles, func(role string) bool { return classOf(findRole(s.Roles, role).Kind) == word })
+}
+
+// canWipe reports whether the pipeline survives the loss of m and its disk. That requires that m has no input that only
+// it can read, no last replica of any state, and no vote that the quorum needs.
+func (d *scenarioDriver) canWipe(m *member) bool {
+	c := d.cluster
+	if slices.ContainsFunc(m.roles, func(role string) bool { return !d.scenario.isPortable(role) }) || d.hasPendingRecovery() {
+		return false
+	}
+	leader, view := c.leader()
+	if leader == nil || !view.Quorum || c.hasOldLog(leader) {
+		return false
+	}
+	// survives reports whether the node with this ID can be counted on after the wipe. A node that is down returns if
+	// it has a disk. Two kinds of nodes do not count, because the leader's view of them may be outdated: a reinstalled
+	// node no longer has what its old disk had, and a draining node is giving up its vote.
+	survives := func(id topology.NodeID) bool {
+		return slices.ContainsFunc(c.members, func(other *member) bool {
+			hasOriginalDisk := !other.wiped && other.dirName == other.name
+			isDraining := other.draining != nil || d.net.Now() < other.drainSettledAt
+			return other != m && other.latest != nil && other.latest.id == id && hasOriginalDisk && !isDraining && (other.current != nil || c.dataRoot != "")
+		})
+	}
+	lostVoters := slices.DeleteFunc(slices.Clone(view.Voters), survives)
+	if 2*len(lostVoters) >= len(view.Voters) || m.current.node.View().Stands && !slices.Contains(view.Voters, m.current.id) {
+		return false
+	}
+	// A replica on an evicted node does not count, because the leader is about to remove it.
+	isSafe := func(r consensus.Replica) bool { return survives(r.Node) && slices.Contains(view.Roster, r.Node) }
+	return !slices.ContainsFunc(view.Shards, func(sh consensus.Shard) bool { return !isSafe(sh.Owner) && !isSafe(sh.Backup) })
+}
+
+// isPortable reports whether a node with an empty disk can take over the work of a role.
+func (s *Scenario) isPortable(role string) bool {
+	if s.Real != nil {
+		return s.Real.Portable(role)
+	}
+	r := findRole(s.Roles, role)
+	return r.Kind == topology.KindGo && r.Tagged == 0
+}
+
+// hasPendingRecovery reports whether the scenario has a "recover" step that has not ended yet. Such a step needs the
+// voters that it kills to return.
+func (d *scenarioDriver) hasPendingRecovery() bool {
+	return slices.ContainsFunc(d.scenario.steps, func(st scenarioStep) bool {
+		return st.action.verb == verbRecover && d.net.Now() <= st.at+cmp.Or(st.duration, d.scenario.Length)
+	})
+}
+
+// shards returns the shards as the leader sees them. Without a leader, it uses the node with the most recent state.
+func (c *simCluster) shards() []consensus.Shard {
+	leader, best := c.leader()
+	for _, m := range c.members {
+		if leader != nil || m.latest == nil {
+			continue
+		}
+		if v := m.latest.node.View(); cmp.Or(cmp.Compare(v.Term, best.Term), cmp.Compare(v.Epoch, best.Epoch)) > 0 {
+			best = v
+		}
+	}
+	return best.Shards
+}
+
+// isReplica reports whether m is the owner (for classOwner) or the backup (for classBackup) of any shard.
+func (c *simCluster) isReplica(m *member, class string) bool {
+	return m.latest != nil && slices.ContainsFunc(c.shards(), func(sh consensus.Shard) bool {
+		return class == classOwner && sh.Owner.Node == m.latest.id || class == classBackup && sh.Backup.Node == m.latest.id
+	})
+}

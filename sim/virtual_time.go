@@ -1,0 +1,80 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+// runInVirtualTime runs f in a testing/synctest bubble, which lets a simulation of minutes finish in seconds. The clock
+// stands still while any goroutine of f runs, and jumps to the next timer when all are blocked. The call returns when f
+// and all its goroutines have exited. If a goroutine blocks forever, the error shows its stack.
+//
+// Go does not promise that synctest.Test works with a zero testing.T outside of tests. TestRunInVirtualTime checks that
+// it does, and Config.Realtime avoids it.
+func runInVirtualTime(f func() error) error {
+	done := make(chan error, 1)
+	go func() { // joined below; the testing package may end this goroutine with runtime.Goexit
+		err := errors.New("virtual time: the testing package ended the run")
+		defer func() {
+			if p := recover(); p != nil {
+				err = fmt.Errorf("virtual time: %v\n%s", p, filterBubbleStacks(dumpStacks()))
+			}
+			done <- err
+		}()
+		var result error
+		synctest.Test(new(testing.T), func(*testing.T) { result = catchPanic(f) })
+		err = result
+	}()
+	return <-done
+}
+
+// catchPanic calls f and turns a panic into an error. Otherwise the testing package would terminate the process.
+func catchPanic(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, dumpStacks())
+		}
+	}()
+	return f()
+}
+
+// maxStackDumpBytes limits a dump of all goroutines. It is enough for a few hundred of them.
+const maxStackDumpBytes = 1 << 20
+
+// dumpStacks returns the stacks of all goroutines.
+func dumpStacks() string {
+	b := make([]byte, maxStackDumpBytes)
+	return string(b[:runtime.Stack(b, true)])
+}
+
+// filterBubbleStacks returns the stacks in a dump whose goroutines run in virtual time. Of several stacks with the same
+// source locations, it keeps only the first.
+func filterBubbleStacks(dump string) string {
+	var kept []string
+	seen := make(map[string]bool)
+	for stack := range strings.SplitSeq(dump, "\n\n") {
+		head, body, _ := strings.Cut(stack, "\n")
+		if !strings.Contains(head, "synctest bubble") || seen[stackLocations(body)] {
+			continue
+		}
+		seen[stackLocations(body)] = true
+		kept = append(kept, stack)
+	}
+	return strings.Join(kept, "\n\n")
+}
+
+// stackLocations returns the file names and line numbers of one stack, concatenated.
+func stackLocations(body string) string {
+	var files []string
+	for line := range strings.Lines(body) {
+		if strings.HasPrefix(line, "\t") {
+			file, _, _ := strings.Cut(line, " +0x")
+			files = append(files, file)
+		}
+	}
+	return strings.Join(files, "")
+}
