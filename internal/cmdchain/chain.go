@@ -1,5 +1,7 @@
-// Package cmdchain runs commands that pipes join, as a shell does. A Handler runs such a chain on each block of `weir pipe`, in that process
-// or on the nodes of a cluster. Run has a goroutine for each step, and waits for them all.
+// Package cmdchain runs a chain of commands that are connected by pipes, as a shell does.
+//
+// `weir pipe` parallelizes a shell pipeline by splitting its input into blocks of lines. A Handler runs the chain once
+// for each block, either in the `weir pipe` process or on the nodes of a cluster.
 package cmdchain
 
 import (
@@ -20,27 +22,31 @@ import (
 	"weir/stream"
 )
 
-// Step is a part of a chain.
+// Step is one element of a chain: an external command, or a Go function that behaves like one.
 type Step struct {
-	// Run reads in and writes out, and closes neither.
+	// Run reads from in and writes to out. It must close neither.
 	Run func(ctx context.Context, in, out *os.File) error
-	// Pure says that the step does nothing but print. It is stopped as soon as the next step has ended. Any other step learns that
-	// from its next write, as in a shell.
+	// Pure marks a step whose only effect is its output. Such a step is canceled as soon as the next step has finished. Any
+	// other step finds out when its next write fails, as in a shell.
 	Pure bool
 
-	access access
-	ended  chan struct{} // a flag, or nil: the step before this one has ended and closed its pipe
+	pipeMode     pipeMode      // how the step's ends of its pipes are set up
+	upstreamDone chan struct{} // signaled when the previous step has finished and closed its pipe; may be nil
 }
 
-// Run runs the steps at once, joined by pipes, until all have ended. It returns the error of the first step that has one. An error
-// does not count if the next step had ended before, as head does, unless there was no program to run.
+// Run runs the steps concurrently, each on its own goroutine and connected by pipes, and waits until all have finished.
+// The first step reads from in, and the last one writes to out.
+//
+// Run returns the error of the earliest step in the chain that failed. A step's error is ignored if the next step had
+// already finished, as head does when it has read enough. The exception is an error that means that the step's program
+// could not be run at all.
 func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 	ins, outs := []*os.File{in}, []*os.File(nil)
 	for i, reader := range steps[1:] {
-		r, w, err := newPipe(reader.access, steps[i].access)
+		r, w, err := newPipe(reader.pipeMode, steps[i].pipeMode)
 		if err != nil {
 			for _, f := range slices.Concat(ins[1:], outs) {
-				_ = f.Close() // it was not used
+				_ = f.Close() // The pipe was never used.
 			}
 			return stream.Retry(0, err)
 		}
@@ -48,107 +54,111 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 	}
 	outs = append(outs, out)
 
-	var all sync.WaitGroup
-	errs, ended := make([]error, len(steps)), make([]atomic.Bool, len(steps)+1)
+	var wg sync.WaitGroup
+	errs, finished := make([]error, len(steps)), make([]atomic.Bool, len(steps)+1)
 	stopUpstream := func() {}
 	for i, step := range steps {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
-		done := stopUpstream
+		stopPrevious := stopUpstream
 		if stopUpstream = func() {}; step.Pure {
 			stopUpstream = stop
 		}
-		all.Go(func() {
+		wg.Go(func() {
 			err := step.Run(ctx, ins[i], outs[i])
-			if _, missing := errors.AsType[*stream.ConfigError](err); missing || !ended[i+1].Load() {
+			if _, notRunnable := errors.AsType[*stream.ConfigError](err); notRunnable || !finished[i+1].Load() {
 				errs[i] = err
 			}
-			ended[i].Store(true) // before the neighbours can notice
-			if done(); i > 0 {
-				_ = ins[i].Close() // it was only read
+			finished[i].Store(true) // Set this before closing the pipes lets the neighboring steps notice.
+			if stopPrevious(); i > 0 {
+				_ = ins[i].Close() // A read end has nothing to flush.
 			}
 			if i < len(steps)-1 {
-				_ = outs[i].Close() // a pipe has all that was written
-				wait.Notify(steps[i+1].ended)
+				_ = outs[i].Close() // Everything that was written is already in the pipe.
+				wait.Notify(steps[i+1].upstreamDone)
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	return cmp.Or(context.Cause(ctx), cmp.Or(errs...))
 }
 
-// once returns a step that runs a command once, by sh -c. Its error is a *Failure if the command fails.
-func once(cfg worker.Config) (Step, error) {
+// newCommandStep returns a step that runs the command of cfg once. If the command fails, the step returns a
+// *CommandError.
+func newCommandStep(cfg worker.Config) (Step, error) {
 	run, err := worker.Reads(cfg)
-	return Step{access: inherited, Run: func(ctx context.Context, in, out *os.File) error {
+	return Step{pipeMode: pipeInherited, Run: func(ctx context.Context, in, out *os.File) error {
 		pipes.Grow(out)
 		err := run(ctx, in, out)
-		exit, ok := errors.AsType[*worker.ExitError](err)
+		exitErr, ok := errors.AsType[*worker.ExitError](err)
 		if !ok {
 			return err
 		}
-		exit.Name = cfg.Role // not sh
-		if _, missing := errors.AsType[*stream.ConfigError](err); missing {
+		exitErr.Name = cfg.Role // Name the user's command in messages, rather than sh.
+		if _, notRunnable := errors.AsType[*stream.ConfigError](err); notRunnable {
 			return err
 		}
-		if exit.Code < 0 {
-			return &CommandError{Code: exitSignal + int(exit.Signal), Reason: exit.Error()}
+		if exitErr.Code < 0 {
+			return &CommandError{Code: exitSignalBase + int(exitErr.Signal), Reason: exitErr.Error()}
 		}
-		return &CommandError{Code: exit.Code, Reason: exit.Error(), silent: exit.Last == ""}
+		return &CommandError{Code: exitErr.Code, Reason: exitErr.Error(), silent: exitErr.Last == ""}
 	}}, err
 }
 
-// piped returns a step of once for which exit code 1 without a message is no failure. That is how diff and programs like grep give a
-// result, and a shell ignores it before a |.
-func piped(step Step) Step {
-	return Step{access: step.access, Run: func(ctx context.Context, in, out *os.File) error {
+// ignoreSilentExit1 wraps a command's step, so that exit code 1 with nothing on stderr counts as success. Programs such
+// as diff and grep report a result that way, and a shell ignores the exit code of a command that is followed by a |.
+func ignoreSilentExit1(step Step) Step {
+	return Step{pipeMode: step.pipeMode, Run: func(ctx context.Context, in, out *os.File) error {
 		err := step.Run(ctx, in, out)
-		if f, ok := errors.AsType[*CommandError](err); ok && f.Code == exitFailed && f.silent {
+		if cmdErr, ok := errors.AsType[*CommandError](err); ok && cmdErr.Code == exitFailed && cmdErr.silent {
 			return nil
 		}
 		return err
 	}}
 }
 
-// CopyStep returns a step that passes its input on. A command runs in a process group of its own, so it needs one to read a terminal.
+// CopyStep returns a step that copies its input to its output. Commands run in their own process groups, where they
+// cannot read from a terminal, so a chain that reads a terminal must start with this step.
 func CopyStep() Step {
 	return Step{Pure: true, Run: func(ctx context.Context, in, out *os.File) error {
 		return tap.NewCutter(in, tap.Config{}).Rest(ctx, out)
 	}}
 }
 
-// Exit codes that mean something to a shell, or by sysexits.h.
+// These exit codes have a conventional meaning in shells or in sysexits.h.
 const (
-	exitFailed   = 1
-	exitData     = 65
-	exitTempfail = 75
-	exitSignal   = 128 // and the number of the signal
-	exitNoReader = exitSignal + int(syscall.SIGPIPE)
+	exitFailed     = 1
+	exitBadData    = 65
+	exitTempfail   = 75
+	exitSignalBase = 128 // plus the number of the signal that killed the process
+	exitBrokenPipe = exitSignalBase + int(syscall.SIGPIPE)
 )
 
-// CommandError says that a command has failed.
+// CommandError reports that a command exited with a failure code, or was killed by a signal.
 type CommandError struct {
-	Code   int // as a shell has it in $?
+	Code   int // as a shell reports it in $?
 	Reason string
 
-	silent bool // it wrote nothing to stderr
+	silent bool // the command wrote nothing to stderr
 }
 
-func (f *CommandError) Error() string { return f.Reason }
+func (e *CommandError) Error() string { return e.Reason }
 
-// ExitCode is that of weir. It is the command's only where both mean the same by it.
-func (f *CommandError) ExitCode() int {
-	if f.Code == exitData || f.Code == exitNoReader {
-		return f.Code
+// ExitCode returns the code with which weir should exit. The command's own code is passed through only if it has the
+// same meaning for weir.
+func (e *CommandError) ExitCode() int {
+	if e.Code == exitBadData || e.Code == exitBrokenPipe {
+		return e.Code
 	}
 	return exitFailed
 }
 
-// WithLineRange adds which lines of its input the command had. The numbers in its own message count from the first of them.
-func (f *CommandError) WithLineRange(first, last int64) *CommandError {
+// WithLineRange returns a copy of e whose message names the input lines that the command was given. Users need this,
+// because line numbers in the command's own message are relative to the first of those lines.
+func (e *CommandError) WithLineRange(first, last int64) *CommandError {
 	lines := fmt.Sprintf("lines %d to %d", first, last)
 	if first == last {
 		lines = fmt.Sprintf("line %d", first)
 	}
-	return &CommandError{Code: f.Code, Reason: fmt.Sprintf("on %s: %s", lines, f.Reason)}
+	return &CommandError{Code: e.Code, Reason: fmt.Sprintf("on %s: %s", lines, e.Reason)}
 }

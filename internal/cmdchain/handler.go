@@ -17,137 +17,155 @@ import (
 	"weir/stream"
 )
 
-// The headers of a piece of a block's output. Only the last piece has an exit code and a reason.
+// A block's output is emitted as a sequence of chunks, each of which is a record with these headers. Only the last
+// chunk has an exit code and a reason.
 const (
-	headerPiece  = "piece"  // its number, from 0
-	headerExit   = "exit"   // the exit code of the commands
-	headerReason = "reason" // why they failed
+	headerChunkIndex = "piece"  // position within the block's output, from 0
+	headerExitCode   = "exit"   // exit code of the commands
+	headerReason     = "reason" // the error message, if they failed
 )
 
 const (
-	// ChunkBytes is the size of each piece of a block's output but the last, which is smaller. A piece ends anywhere, also within a line.
-	// So another attempt that prints the same makes the same pieces, and the sink drops those that it has.
+	// ChunkBytes is the size of every chunk of a block's output except the last, which is smaller. Chunks are split at
+	// fixed offsets, even within a line. A retry that prints the same output therefore produces the same chunks, and the
+	// sink can drop those that it already has.
 	ChunkBytes = 512 << 10
-	// firstBytes is the size of the first buffer for output. Thousands of small blocks may run at once.
-	firstBytes = 32 << 10
-	// holdMin is how much output is held back at least, in bytes, so that a block can be retried. Of a large block it is twice its size.
-	holdMin = 1 << 20
-	// pacedMin is the smallest block whose pipes are paced, in bytes: four times what a plain pipe holds.
-	pacedMin = 256 << 10
-	// reasonMax is the most bytes of headerReason: the headers of a record have 4 KiB together.
-	reasonMax = 3 << 10
+	// initialBufferBytes is the size of a block's first output buffer. It is small, because thousands of small blocks may
+	// run concurrently.
+	initialBufferBytes = 32 << 10
+	// minHoldBackBytes is the minimum amount of output that is held back before any is emitted, so that a failed block can
+	// still be retried. For a large block, twice its size is held back.
+	minHoldBackBytes = 1 << 20
+	// minPacedBlockBytes is the size of the smallest block whose pipes use pipePaced. It is four times the capacity of an
+	// ordinary pipe.
+	minPacedBlockBytes = 256 << 10
+	// maxReasonBytes limits the value of headerReason, because all headers of a record must fit into 4 KiB.
+	maxReasonBytes = 3 << 10
 )
 
-// Handler runs commands on blocks, and emits what they print in pieces.
+// Handler is the stream.Handler behind `weir pipe`. Each record is a block of input lines. The handler feeds the block
+// to a fresh run of the commands, and emits their output in chunks of ChunkBytes. It holds the output back as long as
+// it reasonably can, because a failed block can be retried only if none of its output has been emitted.
 type Handler struct {
-	Commands  []Step      // follow each other on each block
-	Spans     bool        // a value may span blocks, so the output of a failure is dropped, and the caller runs the rest once
-	RecordMax int         // bytes of a line
-	End       func(error) // is told of an error that ends the run; nil: the node judges each error
+	// Commands is the chain that runs on each block.
+	Commands []Step
+	// Spans indicates that a JSON value may span lines, so a failure may only mean that a block ended within a value. The
+	// output of a failed block is then dropped, and the caller runs the commands once over all the remaining input.
+	Spans bool
+	// RecordMax is the maximum length of a line, in bytes.
+	RecordMax int
+	// End is called with an error that must stop the run. It is nil on a cluster, where the node classifies each error.
+	End func(error)
 
-	// Begin is called before each attempt at a block, and end after it. It may be nil.
+	// Begin, if not nil, is called before each attempt at a block. The function that it returns is called afterwards.
 	Begin func(block uint64) (end func())
-	// Pace is called before each piece of a block's output is emitted, and may delay it. It may be nil.
+	// Pace, if not nil, is called before each chunk is emitted. It may block to apply backpressure.
 	Pace func(ctx context.Context, block uint64)
 }
 
-// pieces has the memory of full pieces, as *[ChunkBytes]byte. Output is held in such, since a buffer that grows would leave garbage.
-var pieces = sync.Pool{New: func() any { return new([ChunkBytes]byte) }}
+// chunkPool holds buffers of type *[ChunkBytes]byte. Output is stored in fixed-size buffers, because a growing buffer
+// would produce garbage.
+var chunkPool = sync.Pool{New: func() any { return new([ChunkBytes]byte) }}
 
-// NewChunk returns an empty piece with room for ChunkBytes.
-func NewChunk() []byte { return pieces.Get().(*[ChunkBytes]byte)[:0] }
+// NewChunk returns an empty buffer with a capacity of ChunkBytes.
+func NewChunk() []byte { return chunkPool.Get().(*[ChunkBytes]byte)[:0] }
 
-// FreeChunk lets NewChunk use the memory of a piece again, if it has that size.
-func FreeChunk(piece []byte) {
-	if cap(piece) == ChunkBytes {
-		pieces.Put((*[ChunkBytes]byte)(piece[:ChunkBytes]))
+// FreeChunk returns a buffer to the pool of NewChunk. It ignores buffers of any other capacity.
+func FreeChunk(chunk []byte) {
+	if cap(chunk) == ChunkBytes {
+		chunkPool.Put((*[ChunkBytes]byte)(chunk[:ChunkBytes]))
 	}
 }
 
-// MaxBlockBytes is the most bytes of a block, its final newline included.
-func MaxBlockBytes(recordMax int) int { return max(tap.BlockBytesMax, recordMax) + 1 }
+// MaxBlockBytes returns the maximum size of a block, including its final newline.
+func MaxBlockBytes(maxRecordBytes int) int { return max(tap.BlockBytesMax, maxRecordBytes) + 1 }
 
-// BlockMax is that of the blocks that the handler takes.
+// BlockMax returns the maximum size, in bytes, of a block that the handler accepts.
 func (h *Handler) BlockMax() int { return MaxBlockBytes(h.RecordMax) }
 
-// ParseChunkHeaders returns the number of a piece, whether it is the last of its block, and how the commands failed then; nil: they did not.
-func ParseChunkHeaders(r *stream.Record) (number int, last bool, failed *CommandError) {
-	number, _ = strconv.Atoi(r.Header[headerPiece])
-	exit, last := r.Header[headerExit]
-	if code, _ := strconv.Atoi(exit); code != 0 {
-		failed = &CommandError{Code: code, Reason: r.Header[headerReason]}
+// ParseChunkHeaders returns the index of an output chunk, and whether it is the last one of its block. cmdErr is not
+// nil if it is the last chunk and the commands failed.
+func ParseChunkHeaders(r *stream.Record) (index int, last bool, cmdErr *CommandError) {
+	index, _ = strconv.Atoi(r.Header[headerChunkIndex])
+	exitCode, last := r.Header[headerExitCode]
+	if code, _ := strconv.Atoi(exitCode); code != 0 {
+		cmdErr = &CommandError{Code: code, Reason: r.Header[headerReason]}
 	}
-	return number, last, failed
+	return index, last, cmdErr
 }
 
-// Handle runs them on one block after the other.
+// Handle implements stream.Handler. It processes the blocks of a batch sequentially.
 func (h *Handler) Handle(ctx context.Context, b *stream.Batch) error {
 	return stream.Each(h.HandleBlock).Handle(ctx, b)
 }
 
-// HandleBlock runs the commands on a block. If they fail, the block is retried, unless that cannot help or some of its output is on its way.
-// After the last attempt its output goes downstream all the same, with the failure.
+// HandleBlock makes one attempt at running the commands on a block.
+//
+// If they fail, it returns an error so that the block is retried, unless a retry cannot help or some output has already
+// been emitted. When no retry follows, it returns nil: the output is emitted anyway, and its last chunk reports the
+// failure.
 func (h *Handler) HandleBlock(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.Begin != nil {
 		defer h.Begin(r.ID.Seq)()
 	}
-	p := &printed{em: em, pace: h.Pace, block: r.ID.Seq, buf: make([]byte, 0, firstBytes), hold: max(holdMin, 2*len(r.Body))}
-	defer func() { FreeChunk(p.buf) }()
-	err := h.run(ctx, r.Body, p)
-	header := map[string]string{headerExit: "0"}
-	switch f, failed := errors.AsType[*CommandError](err); {
+	output := &blockOutput{emitter: em, throttle: h.Pace, blockSeq: r.ID.Seq, current: make([]byte, 0, initialBufferBytes), holdBackBytes: max(minHoldBackBytes, 2*len(r.Body))}
+	defer func() { FreeChunk(output.current) }()
+	err := h.runCommands(ctx, r.Body, output)
+	header := map[string]string{headerExitCode: "0"}
+	switch cmdErr, commandFailed := errors.AsType[*CommandError](err); {
 	case err == nil:
-	case !failed:
-		if _, retry := stream.RetryAfter(err); h.End != nil && (!retry || p.sent > 0) {
+	case !commandFailed:
+		if _, retry := stream.RetryAfter(err); h.End != nil && (!retry || output.emittedChunks > 0) {
 			h.End(err)
 		}
 		return err
-	case h.Spans && h.End == nil && p.sent == 0 && r.Attempt < stream.AttemptsDefault && wholeValues(r.Body):
-		return errors.New(f.Reason) // The cut is not to blame, so this node of the cluster may be.
+	case h.Spans && h.End == nil && output.emittedChunks == 0 && r.Attempt < stream.AttemptsDefault && isCompleteJSON(r.Body):
+		return errors.New(cmdErr.Reason) // The block was split correctly, so this node may be at fault.
 	case h.Spans:
-		header[headerExit] = strconv.Itoa(f.Code)
-		p.full, p.buf = nil, p.buf[:0]
-	case p.sent == 0 && f.Code == exitTempfail:
+		header[headerExitCode] = strconv.Itoa(cmdErr.Code)
+		output.fullChunks, output.current = nil, output.current[:0]
+	case output.emittedChunks == 0 && cmdErr.Code == exitTempfail:
 		return stream.Retry(0, err)
-	case p.sent == 0 && f.Code != exitData && r.Attempt < stream.AttemptsDefault:
-		return errors.New(f.Reason) // without its exit code, which the node would take for its own
+	case output.emittedChunks == 0 && cmdErr.Code != exitBadData && r.Attempt < stream.AttemptsDefault:
+		return errors.New(cmdErr.Reason) // Hide the exit code, which the node would interpret as its own.
 	default:
-		header[headerExit], header[headerReason] = strconv.Itoa(f.Code), f.Reason[:min(len(f.Reason), reasonMax)]
+		header[headerExitCode], header[headerReason] = strconv.Itoa(cmdErr.Code), cmdErr.Reason[:min(len(cmdErr.Reason), maxReasonBytes)]
 	}
-	if err := p.emitFull(ctx); err != nil {
+	if err := output.emitFullChunks(ctx); err != nil {
 		return err
 	}
-	return p.emit(ctx, p.buf, header)
+	return output.emitChunk(ctx, output.current, header)
 }
 
-// run feeds a block to the commands, and collects their output. Pacing pays only for a large block, and would delay a small one.
-func (h *Handler) run(ctx context.Context, block []byte, p *printed) error {
-	how := polled
-	if len(block) >= pacedMin {
+// runCommands feeds a block to the commands, and collects their output. It uses paced pipes only for a large block,
+// since the pauses would delay a small one.
+func (h *Handler) runCommands(ctx context.Context, block []byte, output *blockOutput) error {
+	mode := pipePolled
+	if len(block) >= minPacedBlockBytes {
 		if lease := pipes.Take(); lease != nil {
 			defer lease.Release()
-			how = paced
+			mode = pipePaced
 		}
 	}
-	feed := Step{Pure: true, access: how, Run: func(ctx context.Context, _, out *os.File) error {
+	feed := Step{Pure: true, pipeMode: mode, Run: func(ctx context.Context, _, out *os.File) error {
 		defer InterruptOnCancel(ctx, out)()
-		var pace pacer
+		var pace pipePacer
 		for len(block) > 0 {
 			n, err := out.Write(block)
-			if err := pace.after(ctx, nil, n, err); err != nil {
+			if err := pace.afterIO(ctx, nil, n, err); err != nil {
 				return err
 			}
 			block = block[n:]
 		}
 		return nil
 	}}
-	collect := Step{access: how, ended: make(chan struct{}, 1)}
-	collect.Run = func(ctx context.Context, in, _ *os.File) error { return p.collect(ctx, in, collect.ended) }
+	collect := Step{pipeMode: mode, upstreamDone: make(chan struct{}, 1)}
+	collect.Run = func(ctx context.Context, in, _ *os.File) error { return output.collect(ctx, in, collect.upstreamDone) }
 	return Run(ctx, nil, nil, slices.Concat([]Step{feed}, h.Commands, []Step{collect})...)
 }
 
-// wholeValues reports whether a block is a sequence of complete JSON values.
-func wholeValues(block []byte) bool {
+// isCompleteJSON reports whether a block is a sequence of complete JSON values.
+func isCompleteJSON(block []byte) bool {
 	values := json.NewDecoder(bytes.NewReader(block))
 	var value json.RawMessage
 	for {
@@ -157,39 +175,40 @@ func wholeValues(block []byte) bool {
 	}
 }
 
-// InterruptOnCancel ends reads and writes of our end of a pipe with ctx. A process that a command left behind may hold the other end.
+// InterruptOnCancel makes reads and writes on our end of a pipe fail once ctx is done. Killing the command is not
+// enough, because a process that it left behind may keep the other end open.
 func InterruptOnCancel(ctx context.Context, pipe *os.File) (stop func() bool) {
-	return context.AfterFunc(ctx, func() { _ = pipe.SetDeadline(time.Unix(1, 0)) }) // it may be closed by now
+	return context.AfterFunc(ctx, func() { _ = pipe.SetDeadline(time.Unix(1, 0)) }) // The pipe may already be closed.
 }
 
-// printed is the output of one attempt.
-type printed struct {
-	em    stream.Emitter
-	pace  func(context.Context, uint64)
-	block uint64
-	full  [][]byte // pieces that were not emitted yet
-	buf   []byte   // the piece behind these
-	hold  int      // bytes
-	sent  int      // pieces that were emitted
+// blockOutput buffers the output of one attempt at a block, and emits it in chunks.
+type blockOutput struct {
+	emitter       stream.Emitter
+	throttle      func(context.Context, uint64) // Handler.Pace; may be nil
+	blockSeq      uint64
+	fullChunks    [][]byte // not emitted yet
+	current       []byte   // the chunk being filled, which follows fullChunks
+	holdBackBytes int      // nothing is emitted while less than this is buffered
+	emittedChunks int
 }
 
-// collect reads a pipe to its end. It emits only what is too much to hold.
-func (p *printed) collect(ctx context.Context, in *os.File, ended <-chan struct{}) error {
+// collect reads a pipe until EOF. It emits chunks only when the buffered output reaches holdBackBytes.
+func (o *blockOutput) collect(ctx context.Context, in *os.File, upstreamDone <-chan struct{}) error {
 	defer InterruptOnCancel(ctx, in)()
-	var pace pacer
+	var pace pipePacer
 	for {
-		n, err := in.Read(p.buf[len(p.buf):cap(p.buf)])
-		err = pace.after(ctx, ended, n, err)
-		p.buf = p.buf[:len(p.buf)+n]
-		switch len(p.buf) {
+		n, err := in.Read(o.current[len(o.current):cap(o.current)])
+		err = pace.afterIO(ctx, upstreamDone, n, err)
+		o.current = o.current[:len(o.current)+n]
+		switch len(o.current) {
 		case ChunkBytes:
-			p.full = append(p.full, p.buf)
-			p.buf = NewChunk()
-		case cap(p.buf):
-			p.buf = append(NewChunk(), p.buf...)
+			o.fullChunks = append(o.fullChunks, o.current)
+			o.current = NewChunk()
+		case cap(o.current):
+			o.current = append(NewChunk(), o.current...)
 		}
-		if err == nil && len(p.full)*ChunkBytes+len(p.buf) >= p.hold {
-			err = p.emitFull(ctx)
+		if err == nil && len(o.fullChunks)*ChunkBytes+len(o.current) >= o.holdBackBytes {
+			err = o.emitFullChunks(ctx)
 		}
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -199,24 +218,24 @@ func (p *printed) collect(ctx context.Context, in *os.File, ended <-chan struct{
 	}
 }
 
-// emitFull sends the full pieces of what is held downstream.
-func (p *printed) emitFull(ctx context.Context) error {
-	for ; len(p.full) > 0; p.full = p.full[1:] {
-		piece := p.full[0]
-		if err := p.emit(ctx, piece, map[string]string{}); err != nil {
+// emitFullChunks emits all buffered chunks that are full, and frees them.
+func (o *blockOutput) emitFullChunks(ctx context.Context) error {
+	for ; len(o.fullChunks) > 0; o.fullChunks = o.fullChunks[1:] {
+		chunk := o.fullChunks[0]
+		if err := o.emitChunk(ctx, chunk, map[string]string{}); err != nil {
 			return err
 		}
-		FreeChunk(piece)
+		FreeChunk(chunk)
 	}
 	return nil
 }
 
-// emit sends the next piece downstream.
-func (p *printed) emit(ctx context.Context, piece []byte, header map[string]string) error {
-	header[headerPiece] = strconv.Itoa(p.sent)
-	p.sent++
-	if p.pace != nil {
-		p.pace(ctx, p.block)
+// emitChunk numbers a chunk, and sends it downstream.
+func (o *blockOutput) emitChunk(ctx context.Context, chunk []byte, header map[string]string) error {
+	header[headerChunkIndex] = strconv.Itoa(o.emittedChunks)
+	o.emittedChunks++
+	if o.throttle != nil {
+		o.throttle(ctx, o.blockSeq)
 	}
-	return p.em.Emit(ctx, stream.Out{Body: piece, Header: header})
+	return o.emitter.Emit(ctx, stream.Out{Body: chunk, Header: header})
 }

@@ -8,14 +8,15 @@ import (
 	"weir/stream"
 )
 
-// discard drops what a handler emits.
-type discard struct{ stream.Emitter }
+// discardEmitter drops everything that a handler emits.
+type discardEmitter struct{ stream.Emitter }
 
-func (discard) Emit(context.Context, stream.Out) error { return nil }
+func (discardEmitter) Emit(context.Context, stream.Out) error { return nil }
 
-// TestFailureWhereValuesSpan checks which failed blocks another node gets. After any other, the caller does all the work alone.
-func TestFailureWhereValuesSpan(t *testing.T) {
-	fails := Step{Run: func(context.Context, *os.File, *os.File) error {
+// With Handler.Spans, a failed block is retried on another node only if it holds complete JSON values. After any other
+// failure, the caller processes the remaining input by itself.
+func TestSpanningBlockIsRetriedOnlyIfJSONIsComplete(t *testing.T) {
+	failingStep := Step{Run: func(context.Context, *os.File, *os.File) error {
 		return &CommandError{Code: 3, Reason: "no such function"}
 	}}
 	for name, c := range map[string]struct {
@@ -29,10 +30,10 @@ func TestFailureWhereValuesSpan(t *testing.T) {
 		"last attempt":   {"1\n", stream.AttemptsDefault, nil, false},
 		"no cluster":     {"1\n", 1, func(error) {}, false},
 	} {
-		h := &Handler{Commands: []Step{fails}, Spans: true, End: c.end}
+		h := &Handler{Commands: []Step{failingStep}, Spans: true, End: c.end}
 		r := stream.Record{Attempt: c.attempt}
 		r.Body = []byte(c.block)
-		if err := h.HandleBlock(t.Context(), r, discard{}); (err != nil) != c.retried {
+		if err := h.HandleBlock(t.Context(), r, discardEmitter{}); (err != nil) != c.retried {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

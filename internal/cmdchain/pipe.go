@@ -1,7 +1,10 @@
 package cmdchain
 
-// Go's poller wakes this process for each read and write at a pipe that it knows, even where no goroutine waits for that pipe. Tools write
-// 4 KiB at a time, so that costs more than the copies. Therefore the poller learns only of the ends that need it.
+// This file creates the pipes between the steps of a chain, and keeps them out of Go's network poller where possible.
+//
+// The poller wakes this process for every read and write on a pipe that is registered with it, even if no goroutine is
+// waiting for that pipe. Unix tools write 4 KiB at a time, so these wakeups cost more than copying the data. Therefore
+// only the pipe ends that need the poller are registered.
 
 import (
 	"cmp"
@@ -15,19 +18,24 @@ import (
 	"weir/node/pipes"
 )
 
-// access is how a step uses its end of a pipe.
-type access int
+// pipeMode describes how a step uses its end of a pipe.
+type pipeMode int
 
 const (
-	polled    access = iota // A goroutine waits for it, and deadlines work.
-	inherited               // A process gets it.
-	paced                   // As polled, unless the pipe can be enlarged. Then a call that would wait returns EAGAIN: see pacer.
+	// pipePolled is an end that a goroutine blocks on. It is registered with the poller, so deadlines work.
+	pipePolled pipeMode = iota
+	// pipeInherited is an end that is passed to a child process. It stays in blocking mode.
+	pipeInherited
+	// pipePaced is an end that a goroutine services at intervals, without the poller: a call that would block returns
+	// EAGAIN, and a pipePacer sleeps. This needs an enlarged pipe. If the pipe cannot be enlarged, the end behaves like
+	// pipePolled.
+	pipePaced
 )
 
-// newPipe returns a pipe for such a reader and writer.
-func newPipe(reader, writer access) (r, w *os.File, err error) {
+// newPipe returns a pipe whose read end and write end have the given modes.
+func newPipe(reader, writer pipeMode) (r, w *os.File, err error) {
 	var fds [2]int
-	syscall.ForkLock.RLock() // No child may inherit them meanwhile.
+	syscall.ForkLock.RLock() // No child may be forked before close-on-exec is set.
 	if err = syscall.Pipe(fds[:]); err == nil {
 		syscall.CloseOnExec(fds[0])
 		syscall.CloseOnExec(fds[1])
@@ -36,46 +44,50 @@ func newPipe(reader, writer access) (r, w *os.File, err error) {
 	if err != nil {
 		return nil, nil, os.NewSyscallError("pipe", err)
 	}
-	large := (reader == paced || writer == paced) && platform.GrowPipe(uintptr(fds[0]), pipes.Size)
-	return pipeEnd(fds[0], reader, large), pipeEnd(fds[1], writer, large), nil
+	enlarged := (reader == pipePaced || writer == pipePaced) && platform.GrowPipe(uintptr(fds[0]), pipes.Size)
+	return wrapPipeEnd(fds[0], reader, enlarged), wrapPipeEnd(fds[1], writer, enlarged), nil
 }
 
-// pipeEnd relies on os.NewFile, which polls a descriptor only if that is non-blocking at the time. Setting the flag of a new pipe cannot fail.
-func pipeEnd(fd int, how access, large bool) *os.File {
-	_ = syscall.SetNonblock(fd, how == polled || how == paced && !large)
+// wrapPipeEnd returns fd as a file with the given mode. It relies on os.NewFile, which registers a descriptor with the
+// poller only if the descriptor is non-blocking at that moment. Setting the flag on a new pipe cannot fail.
+func wrapPipeEnd(fd int, mode pipeMode, enlarged bool) *os.File {
+	_ = syscall.SetNonblock(fd, mode == pipePolled || mode == pipePaced && !enlarged)
 	f := os.NewFile(uintptr(fd), "pipe")
-	_ = syscall.SetNonblock(fd, how != inherited)
+	_ = syscall.SetNonblock(fd, mode != pipeInherited)
 	return f
 }
 
-// The pauses of a pacer. The fastest tools need the shortest one for a large pipe.
+// These constants bound the pauses of a pipePacer. The fastest tools get through an enlarged pipe so quickly that they
+// need the shortest pause.
 const (
-	pauseMin = time.Millisecond
-	pauseMax = 32 * time.Millisecond
+	minPacerPause = time.Millisecond
+	maxPacerPause = 32 * time.Millisecond
 )
 
-// pacer pauses between the reads or writes at a paced end, for about as long as the command takes for a quarter of the pipe.
-type pacer struct {
-	pause time.Duration
-	moved int // bytes since the last pause
+// pipePacer sleeps between the reads or writes on a pipePaced end. It adapts the pause to roughly the time in which the
+// command at the other end transfers a quarter of the pipe's capacity.
+type pipePacer struct {
+	pause           time.Duration
+	bytesSincePause int
 }
 
-// after takes the result of a read or write. For EAGAIN it pauses, or until ended has a value, and returns nil unless ctx is done.
-func (p *pacer) after(ctx context.Context, ended <-chan struct{}, n int, err error) error {
-	p.moved += n
+// afterIO must be called with the result of each read or write, and returns the error that the caller should act on.
+// For EAGAIN, it sleeps until the pause is over or upstreamDone is signaled, and then returns nil unless ctx is done.
+func (p *pipePacer) afterIO(ctx context.Context, upstreamDone <-chan struct{}, n int, err error) error {
+	p.bytesSincePause += n
 	if !errors.Is(err, syscall.EAGAIN) {
 		return cmp.Or(err, context.Cause(ctx))
 	}
-	if p.moved < pipes.Size/4 {
+	if p.bytesSincePause < pipes.Size/4 {
 		p.pause *= 2
 	} else {
 		p.pause /= 2
 	}
-	p.pause = min(max(p.pause, pauseMin), pauseMax)
-	p.moved = 0
+	p.pause = min(max(p.pause, minPacerPause), maxPacerPause)
+	p.bytesSincePause = 0
 	select {
 	case <-time.After(p.pause):
-	case <-ended:
+	case <-upstreamDone:
 		p.pause = 0
 	case <-ctx.Done():
 	}

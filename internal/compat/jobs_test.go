@@ -11,7 +11,7 @@ import (
 
 var jobRoles = []string{"in", "work", "out"}
 
-// jobsPipeline has a worker that waits for the file "go".
+// jobsPipeline returns a pipeline whose worker blocks until the file "go" exists.
 func jobsPipeline(tap string) string {
 	return `pipeline: p
 graph: in -> work -> out
@@ -22,32 +22,32 @@ roles:
 `
 }
 
-// at runs a command of a member's program at that member. It must succeed.
-func (c *cluster) at(m *member, args ...string) string {
+// runAt runs a command against m, using the same binary that m runs. The command must succeed.
+func (c *testCluster) runAt(m *member, args ...string) string {
 	c.t.Helper()
 	return c.run(m.program, append(args, "--addr", "unix:"+c.socket(m))...)
 }
 
-// submit submits a job whose ID and document are a number.
-func (c *cluster) submit(m *member, job int, flags ...string) {
+// submit submits a job whose ID and document are both the given number.
+func (c *testCluster) submit(m *member, job int, flags ...string) {
 	c.t.Helper()
-	c.at(m, append([]string{"submit", "p", fmt.Sprint(job), "--id", fmt.Sprint(job)}, flags...)...)
+	c.runAt(m, append([]string{"submit", "p", fmt.Sprint(job), "--id", fmt.Sprint(job)}, flags...)...)
 }
 
-func (c *cluster) finishes(m *member, jobs ...int) {
+func (c *testCluster) checkJobsFinish(m *member, jobs ...int) {
 	c.t.Helper()
 	for _, job := range jobs {
-		if got := c.at(m, "jobs", "wait", fmt.Sprint(job)); got != fmt.Sprintln(job) {
+		if got := c.runAt(m, "jobs", "wait", fmt.Sprint(job)); got != fmt.Sprintln(job) {
 			c.t.Errorf("job %d has the result %q", job, got)
 		}
 	}
 }
 
-// needsUpgrade checks that a command of the current program fails with one sentence.
-func (c *cluster) needsUpgrade(m *member, args ...string) {
+// checkNeedsUpgrade checks that a command of the current binary fails with a one-sentence error.
+func (c *testCluster) checkNeedsUpgrade(m *member, args ...string) {
 	c.t.Helper()
 	var stderr strings.Builder
-	cmd := c.command(current, append(args, "--addr", "unix:"+c.socket(m))...)
+	cmd := c.command(currentBinary, append(args, "--addr", "unix:"+c.socket(m))...)
 	cmd.Stderr = &stderr
 	err := cmd.Run()
 	if text := stderr.String(); err == nil || strings.Count(text, "\n") != 1 || !strings.Contains(text, ": upgrade ") {
@@ -55,84 +55,84 @@ func (c *cluster) needsUpgrade(m *member, args ...string) {
 	}
 }
 
-func (c *cluster) kill(m *member) {
-	m.process.leaving = true
+func (c *testCluster) kill(m *member) {
+	m.process.exitExpected = true
 	must(c.t, m.process.cmd.Process.Kill())
 	<-m.process.done
 }
 
-// The limits in these files are those whose stored form is close to the defaults, which 0.4.0 has raised.
+// These pipelines use limits whose stored form is close to that of the defaults, which release 0.4.0 raised.
 func TestOpenJobsSurviveAnUpgrade(t *testing.T) {
 	tier.In(t, tier.Soak)
-	old := programOf(t, "0.3.0")
+	old := releaseBinary(t, "0.3.0")
 	for tap, needsApply := range map[string]bool{"jobs": false, "{jobs: {bytes: 4MiB}}": false, "{jobs: {max: 10000}}": true} {
 		t.Run(tap, func(t *testing.T) {
-			c := clusterOf(t, old, jobsPipeline(tap), jobRoles)
+			c := startCluster(t, old, jobsPipeline(tap), jobRoles)
 			m := c.members[0]
 			for job := range 3 {
 				c.submit(m, job)
 			}
 			c.kill(m)
-			m.program = current
+			m.program = currentBinary
 			c.join(m)
-			c.await("the newest rules", func() bool { return c.ask(m).Rules == consensus.RulesQueue })
+			c.await("the newest rules", func() bool { return c.statusOf(m).Rules == consensus.RulesQueue })
 			c.submit(m, 3, "--delay", "1ms")
-			c.at(m, "apply", "p.yaml")
-			if version := c.ask(m).Pipelines[0].Version; version > 1 != needsApply {
+			c.runAt(m, "apply", "p.yaml")
+			if version := c.statusOf(m).Pipelines[0].Version; version > 1 != needsApply {
 				t.Errorf("the unchanged file gives version %d", version)
 			}
 			c.write("go", "")
-			c.finishes(m, 0, 1, 2, 3)
+			c.checkJobsFinish(m, 0, 1, 2, 3)
 		})
 	}
 }
 
 func TestJobsOnMixedReleases(t *testing.T) {
 	tier.In(t, tier.Soak)
-	old := programOf(t, "0.3.0")
-	c := clusterOf(t, old, jobsPipeline("jobs"), jobRoles, jobRoles, jobRoles)
+	old := releaseBinary(t, "0.3.0")
+	c := startCluster(t, old, jobsPipeline("jobs"), jobRoles, jobRoles, jobRoles)
 	c.write("go", "")
 	n1, n2, n3 := c.members[0], c.members[1], c.members[2]
-	c.replace(n1, current)
-	c.replace(n2, current)
+	c.replace(n1, currentBinary)
+	c.replace(n2, currentBinary)
 	for job, m := range c.members {
 		c.submit(m, job)
 	}
-	c.finishes(n1, 0, 1, 2)
-	c.at(n1, "jobs", "retry", "0")
-	c.finishes(n3, 0, 1, 2)
+	c.checkJobsFinish(n1, 0, 1, 2)
+	c.runAt(n1, "jobs", "retry", "0")
+	c.checkJobsFinish(n3, 0, 1, 2)
 	for _, m := range []*member{n1, n3} {
-		c.needsUpgrade(m, "submit", "p", "9", "--delay", "1h")
-		c.needsUpgrade(m, "submit", "p", "9", "--priority", "1")
+		c.checkNeedsUpgrade(m, "submit", "p", "9", "--delay", "1h")
+		c.checkNeedsUpgrade(m, "submit", "p", "9", "--priority", "1")
 	}
 	for _, tap := range []string{"{jobs: {bytes: 4MiB}}", "{jobs: {max: 10000}}"} {
 		c.write("next.yaml", jobsPipeline(tap))
-		c.at(n1, "apply", "next.yaml")
+		c.runAt(n1, "apply", "next.yaml")
 	}
 	for _, tap := range []string{"{jobs: {max: 10, bytes: 5MiB}}", "{jobs: {max: 10001}}"} {
 		c.write("next.yaml", jobsPipeline(tap))
-		c.needsUpgrade(n1, "apply", "next.yaml")
+		c.checkNeedsUpgrade(n1, "apply", "next.yaml")
 	}
 	c.write("next.yaml", "pipeline: nightly\nschedule: '0 3 * * *'\ngraph: in -> out\nroles: {in: {tap: {file: in.txt}}, out: {sink: discard}}\n")
-	c.needsUpgrade(n1, "apply", "next.yaml")
-	c.needsUpgrade(n3, "apply", "next.yaml")
-	c.await("equal states under the old rules", c.equal)
+	c.checkNeedsUpgrade(n1, "apply", "next.yaml")
+	c.checkNeedsUpgrade(n3, "apply", "next.yaml")
+	c.await("equal states under the old rules", c.statesEqual)
 
-	c.at(n1, "pause", "p")
+	c.runAt(n1, "pause", "p")
 	c.submit(n3, 3)
-	c.replace(n3, current)
+	c.replace(n3, currentBinary)
 	c.submit(n3, 4, "--delay", "1ms", "--priority", "1")
 	c.write("next.yaml", jobsPipeline("{jobs: {max: 10001}}"))
-	c.at(n3, "apply", "next.yaml")
-	c.at(n3, "resume", "p")
-	c.finishes(n2, 3, 4)
-	c.refuses(old)
+	c.runAt(n3, "apply", "next.yaml")
+	c.runAt(n3, "resume", "p")
+	c.checkJobsFinish(n2, 3, 4)
+	c.checkOldNodeRejected(old)
 }
 
-// After a restart, no living node has seen the dead voter's release in gossip.
+// After a restart, no live node has seen the dead voter's release in gossip.
 func TestFirstDelayWithADeadVoter(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
-	c := clusterOf(t, current, jobsPipeline("jobs"), jobRoles, jobRoles, jobRoles)
+	c := startCluster(t, currentBinary, jobsPipeline("jobs"), jobRoles, jobRoles, jobRoles)
 	c.write("go", "")
 	for _, m := range c.members {
 		c.kill(m)
@@ -140,7 +140,7 @@ func TestFirstDelayWithADeadVoter(t *testing.T) {
 	n1, n2 := c.members[0], c.members[1]
 	c.join(n1)
 	c.join(n2)
-	c.await("a leader", func() bool { return c.ask(n1).Quorum })
+	c.await("a leader", func() bool { return c.statusOf(n1).Quorum })
 	c.submit(n1, 0, "--delay", "100ms")
-	c.finishes(n1, 0)
+	c.checkJobsFinish(n1, 0)
 }

@@ -1,4 +1,5 @@
-// Package compat tests that what was written against a release, or by one, works with the current program.
+// Package compat tests backward compatibility: the current program must work with whatever was written for, or by, an
+// earlier release.
 package compat
 
 import (
@@ -17,33 +18,33 @@ import (
 	"weir/node/api"
 )
 
-// releases are those that users have, the oldest first.
+// releases lists the published releases, oldest first.
 var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"}
 
-// commits are the sources of the releases.
-var commits = map[string]string{"0.1.0": "e7801f5", "0.2.0": "f705d50", "0.3.0": "9a24762", "0.4.0": "1ff89cc8", "0.5.0": "1298d723"}
+// releaseCommits maps each release to the git commit that it was built from.
+var releaseCommits = map[string]string{"0.1.0": "e7801f5", "0.2.0": "f705d50", "0.3.0": "9a24762", "0.4.0": "1ff89cc8", "0.5.0": "1298d723"}
 
-// current is the program of this tree: TestMain puts it on the PATH.
-const current = "weir"
+// currentBinary is the weir binary built from this tree. TestMain puts it on the PATH.
+const currentBinary = "weir"
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){current: cli.Main})
+	testscript.Main(m, map[string]func(){currentBinary: cli.Main})
 }
 
-// site is a directory in which a test runs nodes and commands. They see no other nodes.
-type site struct {
+// sandbox is a directory in which a test runs nodes and commands, isolated from all other nodes.
+type sandbox struct {
 	t       *testing.T
 	dir     string
-	sockets string
-	env     []string // more variables for its commands
+	sockets string   // directory for the nodes' Unix sockets
+	env     []string // extra environment variables for commands
 	nodes   []*process
 }
 
-func newSite(t *testing.T) *site {
-	sockets, err := os.MkdirTemp("", "weir-run") // short, as the paths of sockets must be
+func newSandbox(t *testing.T) *sandbox {
+	sockets, err := os.MkdirTemp("", "weir-run") // socket paths must be short
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(sockets) })
-	return &site{t: t, dir: t.TempDir(), sockets: sockets}
+	return &sandbox{t: t, dir: t.TempDir(), sockets: sockets}
 }
 
 func must(t *testing.T, err error) {
@@ -53,15 +54,15 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
+func (s *sandbox) path(name string) string { return filepath.Join(s.dir, name) }
 
-func (s *site) write(name, text string) {
+func (s *sandbox) write(name, text string) {
 	s.t.Helper()
 	must(s.t, os.WriteFile(s.path(name), []byte(text), 0o600))
 }
 
-// read returns the text of a file, or "" if there is none.
-func (s *site) read(name string) string {
+// read returns the contents of a file, or "" if it does not exist.
+func (s *sandbox) read(name string) string {
 	s.t.Helper()
 	text, err := os.ReadFile(s.path(name))
 	if !os.IsNotExist(err) {
@@ -70,7 +71,7 @@ func (s *site) read(name string) string {
 	return string(text)
 }
 
-func (s *site) command(program string, args ...string) *exec.Cmd {
+func (s *sandbox) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
 	cmd.Dir = s.dir
 	cmd.Env = append(cmd.Environ(), "XDG_RUNTIME_DIR="+s.sockets)
@@ -79,7 +80,7 @@ func (s *site) command(program string, args ...string) *exec.Cmd {
 }
 
 // run runs a command that must succeed, and returns its stdout.
-func (s *site) run(program string, args ...string) string {
+func (s *sandbox) run(program string, args ...string) string {
 	s.t.Helper()
 	var stderr strings.Builder
 	cmd := s.command(program, args...)
@@ -91,8 +92,8 @@ func (s *site) run(program string, args ...string) string {
 	return string(out)
 }
 
-// status asks a node. It is empty if none answers, and the test ends if a pipeline has failed.
-func (s *site) status(program string, args ...string) (st api.Status) {
+// status returns a node's status, or the zero value if no node responds. It fails the test if a pipeline has failed.
+func (s *sandbox) status(program string, args ...string) (st api.Status) {
 	s.t.Helper()
 	if out, _ := s.command(program, append([]string{"status", "--json"}, args...)...).Output(); len(out) > 0 {
 		must(s.t, json.Unmarshal(out, &st))
@@ -105,33 +106,33 @@ func (s *site) status(program string, args ...string) (st api.Status) {
 	return st
 }
 
-// await waits for a state. It gives up when a node has ended by itself, or shortly before go test does, which would leave the
-// nodes running.
-func (s *site) await(what string, there func() bool) {
+// await polls until cond is true. It fails the test if a node exits unexpectedly, or shortly before the go test
+// timeout, which would leave the nodes running.
+func (s *sandbox) await(what string, cond func() bool) {
 	s.t.Helper()
-	for !there() {
+	for !cond() {
 		for _, p := range s.nodes {
-			if !p.leaving && p.ended() {
+			if !p.exitExpected && p.hasExited() {
 				s.t.Fatalf("waiting for %s: %s ended: %v", what, p.cmd, p.cmd.ProcessState)
 			}
 		}
 		if end, ok := s.t.Deadline(); ok && time.Until(end) < 10*time.Second {
 			s.t.Fatalf("waited in vain for %s", what)
 		}
-		time.Sleep(100 * time.Millisecond) // between two looks
+		time.Sleep(100 * time.Millisecond) // poll interval
 	}
 }
 
-// process is weir start or weir up.
+// process is a running weir start or weir up.
 type process struct {
-	cmd     *exec.Cmd
-	log     string // the file that has what it prints
-	done    chan struct{}
-	leaving bool // the test expects its end
+	cmd          *exec.Cmd
+	log          string // the file that receives its output
+	done         chan struct{}
+	exitExpected bool
 }
 
-// start starts a process that ends with the test at the latest. A test that fails shows what it printed.
-func (s *site) start(program string, args ...string) *process {
+// start starts a process that is killed at the end of the test. If the test fails, the process's output is logged.
+func (s *sandbox) start(program string, args ...string) *process {
 	s.t.Helper()
 	name := fmt.Sprintf("process-%d.log", len(s.nodes))
 	log, err := os.Create(s.path(name))
@@ -142,10 +143,10 @@ func (s *site) start(program string, args ...string) *process {
 	must(s.t, p.cmd.Start())
 	go func() {
 		defer close(p.done)
-		_ = p.cmd.Wait() // ProcessState has the result
+		_ = p.cmd.Wait() // the result is in ProcessState
 	}()
 	s.t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // it may have ended
+		_ = p.cmd.Process.Kill() // it may have exited already
 		<-p.done
 		if s.t.Failed() {
 			s.t.Logf("%s:\n%s", p.cmd, s.read(name))
@@ -155,7 +156,7 @@ func (s *site) start(program string, args ...string) *process {
 	return p
 }
 
-func (p *process) ended() bool {
+func (p *process) hasExited() bool {
 	select {
 	case <-p.done:
 		return true
@@ -164,25 +165,25 @@ func (p *process) ended() bool {
 	}
 }
 
-// wait waits until a process has ended, which it must do with exit code 0.
-func (s *site) wait(p *process) {
+// wait waits until a process has exited, and checks that its exit code is 0.
+func (s *sandbox) wait(p *process) {
 	s.t.Helper()
-	p.leaving = true
-	s.await("the end of "+p.cmd.String(), p.ended)
+	p.exitExpected = true
+	s.await("the end of "+p.cmd.String(), p.hasExited)
 	if !p.cmd.ProcessState.Success() {
 		s.t.Fatalf("%s: %v", p.cmd, p.cmd.ProcessState)
 	}
 }
 
-// stop has a node finish what is in flight and leave.
-func (s *site) stop(p *process) {
+// stop makes a node drain and leave.
+func (s *sandbox) stop(p *process) {
 	s.t.Helper()
 	must(s.t, p.cmd.Process.Signal(os.Interrupt))
 	s.wait(p)
 }
 
-// eachOnce checks that a text has line(1) to line(n) once each, in any order, and nothing else.
-func eachOnce(t *testing.T, text string, n int, line func(int) string) {
+// checkEachLineOnce checks that text consists of line(1) to line(n), each exactly once, in any order.
+func checkEachLineOnce(t *testing.T, text string, n int, line func(int) string) {
 	t.Helper()
 	count := make(map[string]int)
 	for l := range strings.Lines(text) {

@@ -20,7 +20,8 @@ import (
 	"weir/node/servertest"
 )
 
-// releasesEnv may name a directory with the programs of the releases, as weir-0.3.0. Without it they are built.
+// releasesEnv is the environment variable that may name a directory with the binaries of the releases, such as
+// weir-0.3.0. If it is unset, they are built from the git history.
 const releasesEnv = "TEST_RELEASES"
 
 const rollingPipeline = `pipeline: p
@@ -34,49 +35,50 @@ roles:
 
 const rollingCompressed = rollingPipeline + "edges: {in -> work: {compress: zstd}, work -> out: {compress: s2}}\n"
 
-// TestRollingUpgrade upgrades three voters one after the other, as the manual says, while lines are written to the input.
-// Meanwhile an edge is removed and added again, and an old node seems dead for a while. The lines come in bursts that are large
-// enough for compress: auto, so upgraded nodes may compress for each other and must not for those before 0.3.0.
+// TestRollingUpgrade upgrades three voters one at a time, as the manual describes, while lines are appended to the
+// input. Meanwhile an edge is removed and added again, and an old node is frozen for a while. The lines arrive in
+// bursts that are large enough to trigger `compress: auto`. Upgraded nodes may therefore compress for each other, but
+// must not do so for nodes before 0.3.0.
 func TestRollingUpgrade(t *testing.T) {
 	tier.In(t, tier.Soak)
 	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
-			old := programOf(t, release)
+			old := releaseBinary(t, release)
 			c := newCluster(t, old)
-			sameRules := slices.Contains(releases[2:], release)
-			stop := c.load()
-			c.flows()
+			sameFeatures := slices.Contains(releases[2:], release)
+			stop := c.startLoad()
+			c.waitForProgress()
 			n1, n2, n3 := c.members[0], c.members[1], c.members[2]
-			c.restart(n1, current)
+			c.restart(n1, currentBinary)
 			c.apply(n1, strings.NewReplacer(", spare", "", "  spare: {sink: discard}\n", "").Replace(rollingPipeline))
 			c.freeze(n2)
-			c.restart(n2, current)
-			c.apply(n3, rollingPipeline) // by the old program
-			if sameRules {
-				c.await("equal states on both releases", c.equal)
+			c.restart(n2, currentBinary)
+			c.apply(n3, rollingPipeline) // using the old binary
+			if sameFeatures {
+				c.await("equal states on both releases", c.statesEqual)
 			} else {
-				c.refusesCompress(n1)
+				c.checkCompressRejected(n1)
 			}
-			c.restart(n3, current)
-			c.await("the new rules", c.equal)
+			c.restart(n3, currentBinary)
+			c.await("the new rules", c.statesEqual)
 			c.apply(n1, rollingCompressed)
 			c.await("compressed batches", func() bool {
-				return slices.ContainsFunc(c.ask(n1).Edges, func(e api.Edge) bool { return e.CompressionRatio > 1.1 })
+				return slices.ContainsFunc(c.statusOf(n1).Edges, func(e api.Edge) bool { return e.CompressionRatio > 1.1 })
 			})
-			if sameRules {
+			if sameFeatures {
 				c.restart(n2, old) // A node can roll back.
 			}
 			lines := stop()
 			c.await("the last line, and equal states under the new rules", func() bool {
-				return strings.Contains(c.read("out.txt"), rollingLine(lines)) && c.agrees() && c.equal()
+				return strings.Contains(c.read("out.txt"), rollingLine(lines)) && c.epochsAgree() && c.statesEqual()
 			})
-			if !sameRules {
-				c.refuses(old)
+			if !sameFeatures {
+				c.checkOldNodeRejected(old)
 			}
 			for _, m := range c.members { // the tap first, so that nothing is in flight
 				c.stop(m.process)
 			}
-			eachOnce(t, c.read("out.txt"), lines, rollingLine)
+			checkEachLineOnce(t, c.read("out.txt"), lines, rollingLine)
 			t.Logf("%d lines", lines)
 		})
 	}
@@ -86,8 +88,8 @@ func rollingLine(i int) string {
 	return "line " + strconv.Itoa(i) + strings.Repeat(" of text", 16) + "\n"
 }
 
-// programOf returns the program of a release.
-func programOf(t *testing.T, release string) string {
+// releaseBinary returns the path of a release's binary, and builds it if necessary.
+func releaseBinary(t *testing.T, release string) string {
 	if dir := os.Getenv(releasesEnv); dir != "" {
 		program, err := filepath.Abs(filepath.Join(dir, "weir-"+release))
 		must(t, err)
@@ -97,9 +99,9 @@ func programOf(t *testing.T, release string) string {
 	dir := t.TempDir()
 	sources, program := filepath.Join(dir, "sources.tar"), filepath.Join(dir, "weir-"+release)
 	for _, args := range [][]string{
-		{"git", "-C", filepath.Join("..", ".."), "archive", "-o", sources, commits[release]},
+		{"git", "-C", filepath.Join("..", ".."), "archive", "-o", sources, releaseCommits[release]},
 		{"tar", "-C", dir, "-xf", sources},
-		// Without -trimpath, the build cache has nothing for sources in a new directory.
+		// Without -trimpath, the build cache does not apply to sources in a new directory.
 		{"go", "-C", dir, "build", "-buildvcs=false", "-trimpath", "-o", program, "./cmd/node"},
 	} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
@@ -109,26 +111,26 @@ func programOf(t *testing.T, release string) string {
 	return program
 }
 
-// cluster is up to three nodes with data directories.
-type cluster struct {
-	*site
+// testCluster is a cluster of up to three node processes with data directories.
+type testCluster struct {
+	*sandbox
 	members []*member
 }
 
 type member struct {
 	id, addr string
 	roles    []string
-	program  string // that it runs, and with which it is asked
+	program  string // the binary that it runs, which is also used to query it
 	process  *process
 }
 
-func newCluster(t *testing.T, program string) *cluster {
-	return clusterOf(t, program, rollingPipeline, []string{"in", "work"}, []string{"work"}, []string{"work", "out", "spare"})
+func newCluster(t *testing.T, program string) *testCluster {
+	return startCluster(t, program, rollingPipeline, []string{"in", "work"}, []string{"work"}, []string{"work", "out", "spare"})
 }
 
-// clusterOf starts a node for each list of roles.
-func clusterOf(t *testing.T, program, pipeline string, nodes ...[]string) *cluster {
-	c := &cluster{site: newSite(t)}
+// startCluster starts one node for each list of roles.
+func startCluster(t *testing.T, program, pipeline string, nodes ...[]string) *testCluster {
+	c := &testCluster{sandbox: newSandbox(t)}
 	c.write("p.yaml", pipeline)
 	c.write("in.txt", "")
 	c.write("secret", c.run(program, "cluster", "secret"))
@@ -137,12 +139,12 @@ func clusterOf(t *testing.T, program, pipeline string, nodes ...[]string) *clust
 		c.members = append(c.members, m)
 		c.join(m)
 	}
-	c.await("all voters and the pipeline", func() bool { return c.complete(c.members[0]) && len(c.ask(c.members[0]).Pipelines) == 1 })
+	c.await("all voters and the pipeline", func() bool { return c.seesAllVoters(c.members[0]) && len(c.statusOf(c.members[0]).Pipelines) == 1 })
 	return c
 }
 
-// join starts a node. The first one makes the cluster.
-func (c *cluster) join(m *member) {
+// join starts a node. The first one bootstraps the cluster.
+func (c *testCluster) join(m *member) {
 	args := []string{
 		"start", "--id", m.id, "--listen", m.addr, "--socket", c.socket(m), "--secret-file", "secret", "--data-dir", m.id, "--file", "p.yaml",
 	}
@@ -157,88 +159,89 @@ func (c *cluster) join(m *member) {
 	m.process = c.start(m.program, args...)
 }
 
-func (c *cluster) socket(m *member) string { return filepath.Join(c.sockets, m.id+".sock") }
+func (c *testCluster) socket(m *member) string { return filepath.Join(c.sockets, m.id+".sock") }
 
-func (c *cluster) ask(m *member) api.Status {
+func (c *testCluster) statusOf(m *member) api.Status {
 	return c.status(m.program, "--addr", "unix:"+c.socket(m))
 }
 
-// restart replaces a node's program, and waits until lines flow again.
-func (c *cluster) restart(m *member, program string) {
+// restart replaces a node's binary, and waits until lines flow again.
+func (c *testCluster) restart(m *member, program string) {
 	c.replace(m, program)
-	c.flows()
+	c.waitForProgress()
 }
 
-// replace drains a node, and starts another program with its data directory.
-func (c *cluster) replace(m *member, program string) {
-	m.process.leaving = true
+// replace drains a node, and starts another binary with the same data directory.
+func (c *testCluster) replace(m *member, program string) {
+	m.process.exitExpected = true
 	c.run(m.program, "drain", m.id, "--addr", "unix:"+c.socket(m))
 	c.wait(m.process)
 	m.program = program
 	c.join(m)
-	c.await("three voters with the new "+m.id, func() bool { return c.complete(m) })
+	c.await("three voters with the new "+m.id, func() bool { return c.seesAllVoters(m) })
 }
 
-// apply changes the pipeline at a node, and waits until all nodes run the new version and nothing else.
-func (c *cluster) apply(m *member, pipeline string) {
-	version := c.ask(m).Pipelines[0].Version + 1
+// apply changes the pipeline through m, and waits until all nodes run only the new version.
+func (c *testCluster) apply(m *member, pipeline string) {
+	version := c.statusOf(m).Pipelines[0].Version + 1
 	c.write("next.yaml", pipeline)
 	c.run(m.program, "apply", "next.yaml", "--addr", "unix:"+c.socket(m))
 	c.await("the new version, and one epoch", func() bool {
-		return c.agrees() && !slices.ContainsFunc(c.members, func(m *member) bool {
-			ps := c.ask(m).Pipelines
+		return c.epochsAgree() && !slices.ContainsFunc(c.members, func(m *member) bool {
+			ps := c.statusOf(m).Pipelines
 			return len(ps) != 1 || ps[0].Version != version || len(ps[0].Ending) > 0
 		})
 	})
-	c.flows()
+	c.waitForProgress()
 }
 
-// freeze stops a worker until its records have gone to other nodes as suspects, and all that was read by then has arrived.
-func (c *cluster) freeze(m *member) {
+// freeze suspends a worker with SIGSTOP until its records have been redelivered to other nodes as suspects, and
+// everything that had been read by then has arrived.
+func (c *testCluster) freeze(m *member) {
 	must(c.t, m.process.cmd.Process.Signal(syscall.SIGSTOP))
-	c.flows()
+	c.waitForProgress()
 	lines := strings.Count(c.read("in.txt"), "\n")
 	c.await("the lines that "+m.id+" had", func() bool { return strings.Count(c.read("out.txt"), "\n") > lines })
 	must(c.t, m.process.cmd.Process.Signal(syscall.SIGCONT))
-	c.await("three voters with "+m.id+" again", func() bool { return c.complete(c.members[0]) && c.agrees() })
-	c.flows()
+	c.await("three voters with "+m.id+" again", func() bool { return c.seesAllVoters(c.members[0]) && c.epochsAgree() })
+	c.waitForProgress()
 }
 
-// complete reports whether a node sees that all are alive and vote.
-func (c *cluster) complete(m *member) bool {
-	st := c.ask(m)
+// seesAllVoters reports whether m sees every member as a live voter.
+func (c *testCluster) seesAllVoters(m *member) bool {
+	st := c.statusOf(m)
 	return st.Quorum && len(st.Nodes) == len(c.members) &&
 		!slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.State != "alive" || !n.Voter })
 }
 
-// agrees reports whether all nodes have their votes, and the same epoch.
-func (c *cluster) agrees() bool {
-	epoch := c.ask(c.members[0]).Epoch
+// epochsAgree reports whether all nodes have their votes and the same epoch.
+func (c *testCluster) epochsAgree() bool {
+	epoch := c.statusOf(c.members[0]).Epoch
 	return !slices.ContainsFunc(c.members, func(m *member) bool {
-		st := c.ask(m)
-		return st.Epoch != epoch || m.program == current && len(st.VotersThere) != len(c.members)
+		st := c.statusOf(m)
+		return st.Epoch != epoch || m.program == currentBinary && len(st.VotersThere) != len(c.members)
 	})
 }
 
-// equal reports whether the cluster uses the current rules, and all nodes have the same State.
-func (c *cluster) equal() bool {
-	st := c.ask(c.members[0])
+// statesEqual reports whether the cluster uses the current feature version, and all nodes have the same cluster state.
+func (c *testCluster) statesEqual() bool {
+	st := c.statusOf(c.members[0])
 	return st.Rules == consensus.RulesNow && len(st.Nodes) == len(c.members) &&
 		!slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.StateHash == "" || n.StateHash != st.Nodes[0].StateHash })
 }
 
-// refuses checks that a node of an older program ends by itself, and says why.
-func (c *cluster) refuses(program string) {
+// checkOldNodeRejected checks that a joining node with an older binary exits, and reports why.
+func (c *testCluster) checkOldNodeRejected(program string) {
 	p := c.start(program, "start", "--id", "late", "--listen", servertest.FreeAddr(), "--secret-file", "secret", "--join", c.members[0].addr)
-	p.leaving = true
-	c.await("the end of an old node that joins", p.ended)
+	p.exitExpected = true
+	c.await("the end of an old node that joins", p.hasExited)
 	if p.cmd.ProcessState.Success() || !strings.Contains(c.read(p.log), "run a newer program") {
 		c.t.Errorf("an old node that joins after the upgrade ends with %v", p.cmd.ProcessState)
 	}
 }
 
-// refusesCompress checks that an upgraded node does not store compress while an old one would drop it.
-func (c *cluster) refusesCompress(m *member) {
+// checkCompressRejected checks that an upgraded node rejects the compress setting while an old node would drop it.
+func (c *testCluster) checkCompressRejected(m *member) {
 	c.write("next.yaml", rollingCompressed)
 	out, err := exec.Command(m.program, "apply", c.path("next.yaml"), "--addr", "unix:"+c.socket(m)).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "upgrade all nodes first") {
@@ -246,8 +249,8 @@ func (c *cluster) refusesCompress(m *member) {
 	}
 }
 
-// load appends some 2,000 lines a second to the input. stop ends that, and returns their number.
-func (c *cluster) load() (stop func() int) {
+// startLoad appends about 2,000 lines a second to the input. stop ends that, and returns the number of lines written.
+func (c *testCluster) startLoad() (stop func() int) {
 	f, err := os.OpenFile(c.path("in.txt"), os.O_WRONLY|os.O_APPEND, 0)
 	must(c.t, err)
 	ctx, cancel := context.WithCancel(c.t.Context())
@@ -275,8 +278,8 @@ func (c *cluster) load() (stop func() int) {
 	}
 }
 
-// flows waits until a line has arrived that is not yet written.
-func (c *cluster) flows() {
+// waitForProgress waits until a line that has not been written yet arrives at the sink.
+func (c *testCluster) waitForProgress() {
 	line := rollingLine(strings.Count(c.read("in.txt"), "\n") + 2000)
 	c.await("new lines at the sink", func() bool { return strings.Contains(c.read("out.txt"), line) })
 }

@@ -20,56 +20,58 @@ import (
 	"weir/node/servertest"
 )
 
-// The fixtures of testdata/stored are what a release left when it was killed. make.sh there makes them, and says what each holds.
+// The fixtures in testdata/stored are the files that an earlier release left behind when it was killed. The tests
+// have the current program finish those runs. The script make.sh in that directory generates the fixtures, and
+// describes each.
 
-// pipelineFile is the path by which the releases got the pipeline file. The log names files by their absolute paths, and below
-// this one they are the same in each directory.
+// pipelineFile is the path under which the releases were given the pipeline file. The Raft log names files by absolute
+// path, and paths under /proc/self/cwd are the same in every directory.
 const pipelineFile = "/proc/self/cwd/p.yaml"
 
-// inputTime is the time that make.sh gives the input of weir run and up, which refuse a file whose time has changed. Other files get
-// no old time, since tar has cut it to whole seconds.
+// inputTime is the modification time that make.sh sets on the input of weir run and weir up, which reject a file whose
+// time has changed. The times of other files are not restored, because tar has truncated them to seconds.
 var inputTime = time.Unix(1_700_000_000, 0)
 
-// startNode is the command line of a fixture's one node.
-var startNode = []string{
+// startArgs is the command line of a fixture's single node.
+var startArgs = []string{
 	"start", "--listen", "127.0.0.1:0", "--secret-file", "secret", "--data-dir", "d", "--file", pipelineFile,
 	"--role", "in", "--role", "work", "--role", "out",
 }
 
-// runPipeline is the command line of a fixture of weir run.
-var runPipeline = []string{"run", pipelineFile, "--data-dir", "d"}
+// runArgs is the command line for a fixture of weir run.
+var runArgs = []string{"run", pipelineFile, "--data-dir", "d"}
 
-// storedRun is a run over numbered lines that was killed half way. Two lines are dead letters, the tap's position is before the
-// line in the middle, and lines behind that one have arrived unless the run is stalled.
+// storedRun describes a run over numbered lines that was killed halfway. Two lines are dead letters. The tap's
+// position is before the middle line, and some lines after that one have already arrived, unless the run is stalled.
 type storedRun struct {
-	name     string
-	releases []string
-	lines    int
-	spool    bool        // what has arrived is in the spool of a whole role or an aggregate, and not in out.txt
-	endless  bool        // the tap waits for more input
-	stalled  bool        // no line behind the position has arrived, since weir does not promise to drop those in such a run
-	rows     bool        // each line is in a row of a table, which the tap emits as JSON
-	roles    []string    // beside those of startNode
-	prepare  func(*site) // runs before the node starts; may be nil
+	name      string
+	releases  []string
+	lines     int
+	spooled   bool           // the arrived lines are in the spool of a `mode: whole` role or an aggregate, not in out.txt
+	unbounded bool           // the tap waits for more input
+	stalled   bool           // no line after the position has arrived, since weir does not promise to deduplicate those here
+	rows      bool           // each line is a table row, which the tap emits as JSON
+	roles     []string       // in addition to those in startArgs
+	prepare   func(*sandbox) // runs before the node starts; may be nil
 }
 
 var storedRuns = []storedRun{
 	{name: "start", releases: releases, lines: 60},
-	{name: "follow", releases: releases, lines: 60, endless: true},
+	{name: "follow", releases: releases, lines: 60, unbounded: true},
 	{name: "glob", releases: releases, lines: 60},
-	{name: "whole", releases: releases[1:], lines: 60, spool: true, roles: []string{"all"}},
-	{name: "ledger", releases: releases[2:], lines: 60, endless: true, stalled: true},
-	{name: "backup", releases: releases[2:], lines: 60, stalled: true, prepare: restore},
-	{name: "sums", releases: releases[2:], lines: 60, spool: true, roles: []string{"fields", "sums", "text"}},
+	{name: "whole", releases: releases[1:], lines: 60, spooled: true, roles: []string{"all"}},
+	{name: "ledger", releases: releases[2:], lines: 60, unbounded: true, stalled: true},
+	{name: "backup", releases: releases[2:], lines: 60, stalled: true, prepare: restoreBackup},
+	{name: "sums", releases: releases[2:], lines: 60, spooled: true, roles: []string{"fields", "sums", "text"}},
 }
 
-// restore makes a data directory of a backup and the dead letters.
-func restore(s *site) {
-	s.run(current, "cluster", "restore", "backup", "--data-dir", "d")
+// restoreBackup builds a data directory from the fixture's backup and dead letters.
+func restoreBackup(s *sandbox) {
+	s.run(currentBinary, "cluster", "restore", "backup", "--data-dir", "d")
 	must(s.t, os.Rename(s.path("dead.db"), s.path("d/dead.db")))
 }
 
-// line is that of make.sh.
+// line returns line i as make.sh generates it.
 func (r storedRun) line(i int) string {
 	word := "good"
 	switch {
@@ -98,43 +100,43 @@ func finishAll(t *testing.T, runs []storedRun) {
 		for _, release := range r.releases {
 			t.Run(release+"-"+r.name, func(t *testing.T) {
 				t.Parallel()
-				r.finish(unpack(t, release+"-"+r.name))
+				r.finish(unpackFixture(t, release+"-"+r.name))
 			})
 		}
 	}
 }
 
-// finish has the current program finish the run.
-func (r storedRun) finish(s *site) {
+// finish has the current program finish the run, and checks the output.
+func (r storedRun) finish(s *sandbox) {
 	t := s.t
-	before, position := r.progress(s)
+	before, position := r.storedProgress(s)
 	if r.prepare != nil {
 		r.prepare(s)
 	}
-	args := slices.Clone(startNode)
+	args := slices.Clone(startArgs)
 	for _, role := range r.roles {
 		args = append(args, "--role", role)
 	}
 
-	s.write("held", "") // so that the run is not over before the letters are replayed
-	p := s.start(current, args...)
-	s.await("the pipeline to run", func() bool { return state(s) == "running" && s.read("worked") != "" })
-	r.checkLetters(s)
-	s.run(current, "dead", "replay", "--all", "p")
-	if left := letters(s); len(left) > 0 {
+	s.write("held", "") // keeps the run from finishing before the dead letters are replayed
+	p := s.start(currentBinary, args...)
+	s.await("the pipeline to run", func() bool { return pipelineState(s) == "running" && s.read("worked") != "" })
+	r.checkDeadLetters(s)
+	s.run(currentBinary, "dead", "replay", "--all", "p")
+	if left := listDeadLetters(s); len(left) > 0 {
 		t.Errorf("letters are left after the replay: %+v", left)
 	}
 	must(t, os.Remove(s.path("held")))
-	if r.endless {
+	if r.unbounded {
 		s.await("the last line", func() bool { return strings.Contains(s.read("out.txt"), r.line(r.lines)) })
 	} else {
-		s.await("the pipeline to finish", func() bool { return state(s) == "finished" })
+		s.await("the pipeline to finish", func() bool { return pipelineState(s) == "finished" })
 	}
 	s.stop(p)
 
 	out := s.read("out.txt")
-	eachOnce(t, out, r.lines, r.line)
-	if !r.spool && !strings.HasPrefix(out, before) {
+	checkEachLineOnce(t, out, r.lines, r.line)
+	if !r.spooled && !strings.HasPrefix(out, before) {
 		t.Error("the sink did not write on behind what the release had written")
 	}
 	for _, field := range strings.Fields(s.read("worked")) {
@@ -146,8 +148,8 @@ func (r storedRun) finish(s *site) {
 	}
 }
 
-// TestStoredUp finishes a run of weir up, whose records are blocks. The tap's node has no vote, so it may begin at an older position
-// while the voters elect a leader: then only the sink's journal keeps lines from being there twice.
+// TestStoredUp finishes a run of weir up, whose records are blocks. The tap's node is not a voter, so it may start
+// from an older position while the voters elect a leader. Only the sink's journal then prevents duplicate lines.
 func TestStoredUp(t *testing.T) {
 	tier.In(t, tier.Gate)
 	t.Parallel()
@@ -155,13 +157,13 @@ func TestStoredUp(t *testing.T) {
 	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
-			s := unpack(t, release+"-up")
-			before, _ := r.progress(s)
-			r.checkLetters(s, "--data-dir", "d")
+			s := unpackFixture(t, release+"-up")
+			before, _ := r.storedProgress(s)
+			r.checkDeadLetters(s, "--data-dir", "d")
 			s.write("bad", "")
-			s.wait(s.start(current, "up", pipelineFile, "--data-dir", "d"))
+			s.wait(s.start(currentBinary, "up", pipelineFile, "--data-dir", "d"))
 			out := s.read("out.txt")
-			eachOnce(t, out+r.checkLetters(s, "--data-dir", "d"), r.lines, r.line)
+			checkEachLineOnce(t, out+r.checkDeadLetters(s, "--data-dir", "d"), r.lines, r.line)
 			if !strings.HasPrefix(out, before) {
 				t.Error("the sink did not write on behind what the release had written")
 			}
@@ -169,10 +171,11 @@ func TestStoredUp(t *testing.T) {
 	}
 }
 
-// progress returns what had arrived, and the first line that was not acked.
-func (r storedRun) progress(s *site) (arrived string, position int) {
+// storedProgress returns the output that had arrived when the release was killed, and the first line that was not
+// acked.
+func (r storedRun) storedProgress(s *sandbox) (arrived string, position int) {
 	pattern := "out.txt"
-	if r.spool {
+	if r.spooled {
 		pattern = "d/whole/p/*/input.0"
 	}
 	paths, _ := filepath.Glob(s.path(pattern))
@@ -188,21 +191,21 @@ func (r storedRun) progress(s *site) (arrived string, position int) {
 	for has(position) {
 		position++
 	}
-	// Lines behind the position come again, and only the sink's journal keeps them from being there twice.
+	// Lines after the position are sent again, and only the sink's journal prevents duplicates.
 	if position > r.lines/2 || has(r.lines*7/10) == r.stalled || has(r.lines) {
 		s.t.Fatalf("the fixture is not of a run that was killed half way: line %d is the first that it lacks", position)
 	}
 	return string(text), position
 }
 
-// checkLetters checks the two dead letters, and returns their lines.
-func (r storedRun) checkLetters(s *site, flags ...string) string {
+// checkDeadLetters checks the two dead letters, and returns their lines.
+func (r storedRun) checkDeadLetters(s *sandbox, flags ...string) string {
 	var bodies, want []string
-	for _, l := range letters(s, flags...) {
+	for _, l := range listDeadLetters(s, flags...) {
 		if l.Pipeline != "p" || l.Role != "work" || l.Reason != "sh: exit 65: a bad line" {
 			s.t.Errorf("letter %+v is not one that role work refused", l)
 		}
-		bodies = append(bodies, strings.TrimSpace(s.run(current, append([]string{"dead", "show", l.ID, "--body"}, flags...)...)))
+		bodies = append(bodies, strings.TrimSpace(s.run(currentBinary, append([]string{"dead", "show", l.ID, "--body"}, flags...)...)))
 	}
 	for _, i := range []int{r.lines / 10, r.lines / 4} {
 		want = append(want, strings.TrimSpace(r.line(i)))
@@ -215,21 +218,22 @@ func (r storedRun) checkLetters(s *site, flags ...string) string {
 	return strings.Join(bodies, "\n") + "\n"
 }
 
-// TestStoredJobs opens jobs and tokens. Those whose names end in 1 are in a snapshot, and the others in entries behind it.
+// TestStoredJobs reads stored jobs and tokens. Those whose names end in 1 are in a Raft snapshot, and the others are
+// in log entries after it.
 func TestStoredJobs(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	for _, release := range releases[1:] {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
-			s := unpack(t, release+"-jobs")
+			s := unpackFixture(t, release+"-jobs")
 			addr := servertest.FreeAddr()
-			p := s.start(current, slices.Concat(startNode, []string{"--http", addr})...)
-			s.await("the pipeline to run", func() bool { return state(s) == "running" })
+			p := s.start(currentBinary, slices.Concat(startArgs, []string{"--http", addr})...)
+			s.await("the pipeline to run", func() bool { return pipelineState(s) == "running" })
 			for _, n := range []string{"1", "2"} {
 				checkJobs(s, addr, n)
 			}
-			if got := letters(s); len(got) != 2 {
+			if got := listDeadLetters(s); len(got) != 2 {
 				t.Errorf("the letters of the two failed jobs are %+v", got)
 			}
 			worked := strings.Fields(s.read("worked"))
@@ -242,22 +246,22 @@ func TestStoredJobs(t *testing.T) {
 	}
 }
 
-func checkJobs(s *site, addr, n string) {
+func checkJobs(s *sandbox, addr, n string) {
 	result := func(name string) {
-		if got, want := s.run(current, "jobs", "wait", name+n), fmt.Sprintf("{%q:%s}\n", name, n); got != want {
+		if got, want := s.run(currentBinary, "jobs", "wait", name+n), fmt.Sprintf("{%q:%s}\n", name, n); got != want {
 			s.t.Errorf("job %s%s has the result %q, want %q", name, n, got, want)
 		}
 	}
 	result("held")
 	result("good")
-	if failed := s.run(current, "jobs", "show", "bad"+n); !strings.Contains(failed, "failed") || !strings.Contains(failed, "a bad line") {
+	if failed := s.run(currentBinary, "jobs", "show", "bad"+n); !strings.Contains(failed, "failed") || !strings.Contains(failed, "a bad line") {
 		s.t.Errorf("job bad%s has lost its failure:\n%s", n, failed)
 	}
-	s.run(current, "jobs", "retry", "bad"+n)
+	s.run(currentBinary, "jobs", "retry", "bad"+n)
 	result("bad")
 
 	for token, want := range map[string]int{"kept": 0, "revoked": 77} {
-		cmd := s.command(current, "jobs", "show", "good"+n, "--addr", addr)
+		cmd := s.command(currentBinary, "jobs", "show", "good"+n, "--addr", addr)
 		cmd.Env = append(cmd.Env, "WEIR_TOKEN="+strings.TrimSpace(s.read(token+n+".token")))
 		if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want {
 			s.t.Errorf("with token %s%s: %v, want exit code %d\n%s", token, n, err, want, out)
@@ -265,25 +269,26 @@ func checkJobs(s *site, addr, n string) {
 	}
 }
 
-// state is that of the one pipeline, or "" until the cluster has a leader.
-func state(s *site) string {
+// pipelineState returns the state of the only pipeline, or "" until the cluster has a leader.
+func pipelineState(s *sandbox) string {
 	s.t.Helper()
-	if st := s.status(current); st.Quorum && len(st.Pipelines) == 1 {
+	if st := s.status(currentBinary); st.Quorum && len(st.Pipelines) == 1 {
 		return st.Pipelines[0].State
 	}
 	return ""
 }
 
-func letters(s *site, flags ...string) []dead.Letter {
+func listDeadLetters(s *sandbox, flags ...string) []dead.Letter {
 	s.t.Helper()
 	var list struct{ Letters []dead.Letter }
-	must(s.t, json.Unmarshal([]byte(s.run(current, append([]string{"dead", "list", "--json"}, flags...)...)), &list))
+	must(s.t, json.Unmarshal([]byte(s.run(currentBinary, append([]string{"dead", "list", "--json"}, flags...)...)), &list))
 	return list.Letters
 }
 
-// unpack makes a site of a fixture, and deletes its receipts, as a user may. With them the tap would skip the acked records after its
-// checkpoint, and no test would notice a sink or a role with state that has forgotten those records.
-func unpack(t *testing.T, name string) *site {
+// unpackFixture unpacks a fixture into a new sandbox, and deletes its ack receipts, as a user may do. With the
+// receipts, the tap would skip the acked records after its checkpoint, and no test would notice a sink or stateful
+// role that no longer recognizes those records.
+func unpackFixture(t *testing.T, name string) *sandbox {
 	s := unpackWithReceipts(t, name)
 	for _, pattern := range []string{"d/receipts", "d/*/receipts"} {
 		dirs, err := filepath.Glob(s.path(pattern))
@@ -295,12 +300,12 @@ func unpack(t *testing.T, name string) *site {
 	return s
 }
 
-// unpackWithReceipts makes a site of all files of a fixture.
-func unpackWithReceipts(t *testing.T, name string) *site {
+// unpackWithReceipts unpacks all files of a fixture into a new sandbox.
+func unpackWithReceipts(t *testing.T, name string) *sandbox {
 	if _, err := os.Stat(filepath.Dir(pipelineFile)); err != nil {
 		t.Skipf("the fixtures name their files by a path of Linux: %v", err)
 	}
-	s := newSite(t)
+	s := newSandbox(t)
 	f, err := os.Open(filepath.Join("testdata", "stored", name+".tar.gz"))
 	must(t, err)
 	defer f.Close()

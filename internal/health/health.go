@@ -1,5 +1,6 @@
-// Package health decides whether a node works, by comparing it with its peers. If all nodes do equally badly, none is sick:
-// then the cause is the input, the program or the store. The rules are pure functions, and their callers have the clock.
+// Package health detects unhealthy nodes by comparing each with its peers. If all nodes do equally badly, none of them
+// is unhealthy, because the cause must then be the input, the program or the store. The rules are pure functions, and
+// their callers supply the time.
 package health
 
 import (
@@ -7,36 +8,37 @@ import (
 	"time"
 )
 
-// Cause is what is wrong with a node.
+// Cause classifies what is wrong with a node.
 type Cause string
 
-// The causes.
+// The causes for which a node can be reported.
 const (
-	CauseFailing Cause = "failing" // It fails records that other nodes handle.
-	CauseHung    Cause = "hung"    // A write of its sink does not return.
-	CauseSlow    Cause = "slow"    // It is far slower than its peers.
+	CauseFailing Cause = "failing" // it fails records that other nodes process successfully
+	CauseHung    Cause = "hung"    // a write to its sink does not return
+	CauseSlow    Cause = "slow"    // it is far slower than its peers
 )
 
-// Finding is what a sender has found out about a node downstream. It is kept after the node has recovered, for summaries.
+// Finding is a sender's diagnosis of a problem with a downstream node. It is retained after the node has recovered, so
+// that summaries can show it.
 type Finding struct {
 	Node     string    `json:"node"`
 	Cause    Cause     `json:"cause"`
 	Evidence string    `json:"evidence"`
 	Since    time.Time `json:"since"`
-	Out      bool      `json:"out,omitempty"`   // The node gets only probes.
-	Over     bool      `json:"over,omitempty"`  // The node has recovered.
-	Times    int       `json:"times,omitempty"` // So often it was taken out.
-	Move     bool      `json:"move,omitempty"`  // It owns slots of a keyed edge, and these should move now.
+	Out      bool      `json:"out,omitempty"`   // the node is ejected, and receives only probes
+	Over     bool      `json:"over,omitempty"`  // the node has recovered
+	Times    int       `json:"times,omitempty"` // how many times the node was ejected
+	Move     bool      `json:"move,omitempty"`  // the node owns slots of a keyed edge, which should be reassigned
 }
 
-// MarkLocal marks an error whose cause may be this machine alone, such as a missing program or a broken disk.
-// Nothing that was acked may be in doubt, since the run continues if another node can do the work.
+// MarkLocal marks an error whose cause may be specific to this machine, such as a missing program or a broken disk. The
+// run continues if another node can do the work, so the error must not put any acked data in doubt.
 func MarkLocal(err error) error { return scopedError{err, true} }
 
-// MarkNonLocal undoes Local for an error that has left damaged output, which no other node can repair.
+// MarkNonLocal overrides MarkLocal for an error that has left damaged output, which no other node can repair.
 func MarkNonLocal(err error) error { return scopedError{err, false} }
 
-// IsLocal reports whether Local has marked an error.
+// IsLocal reports whether err was marked by MarkLocal, and not overridden.
 func IsLocal(err error) bool {
 	e, _ := errors.AsType[scopedError](err)
 	return e.local
@@ -49,18 +51,20 @@ type scopedError struct {
 
 func (e scopedError) Unwrap() error { return e.error }
 
-// ErrAbandoned ends the context of a write whose records go to other nodes. A sink takes back what it can of that write.
+// ErrAbandoned is the cause with which the context of a write is cancelled when its records are rerouted to other
+// nodes. A sink should then undo as much of that write as it can.
 var ErrAbandoned = errors.New("the write is abandoned, since the node is taken out of its role")
 
-// MarkWorkStarted marks a Local error of a record that has one attempt, and on which work may have begun. No node may run it again.
-func MarkWorkStarted(err error) error { return begunError{err} }
+// MarkWorkStarted marks a local error for a record that has only one attempt, and whose processing may have started. No
+// node may run that record again.
+func MarkWorkStarted(err error) error { return workStartedError{err} }
 
-// IsWorkStarted reports whether Begun has marked an error.
+// IsWorkStarted reports whether err was marked by MarkWorkStarted.
 func IsWorkStarted(err error) bool {
-	_, ok := errors.AsType[begunError](err)
+	_, ok := errors.AsType[workStartedError](err)
 	return ok
 }
 
-type begunError struct{ error }
+type workStartedError struct{ error }
 
-func (e begunError) Unwrap() error { return e.error }
+func (e workStartedError) Unwrap() error { return e.error }

@@ -7,100 +7,110 @@ import (
 	"time"
 )
 
-// Standing is a sender's verdict on a node of the role downstream. Links carry its values.
+// Standing is the health status that a sender assigns to a node of the downstream role. Its values are sent over links,
+// so they must not change.
 type Standing uint8
 
-// The standings.
+// The health statuses, in order of severity. A probe is an occasional record that tests whether a node works.
 const (
-	Unrated          Standing = iota // The node has no peer to be compared with, or its work cannot move.
-	Healthy                          // Nothing speaks against it.
-	FailingLikePeers                 // It fails, and no peer does better.
-	Suspect                          // It fails, and a peer does not. It gets only probes, until there is evidence.
-	Ejected                          // It is at fault. It gets only probes, and its failures use no attempts.
+	Unrated          Standing = iota // it has no peer to be compared with, or its work cannot move
+	Healthy                          // there is no evidence against it
+	FailingLikePeers                 // it fails, but no peer does better
+	Suspect                          // it fails while a peer does not, and gets only probes until there is evidence
+	Ejected                          // it is at fault; it gets only probes, and its failures use up no attempts
 )
 
 const (
-	// MinFailureStreak is how many failures in a row raise a doubt.
+	// MinFailureStreak is the number of consecutive failures from which a node can become suspect.
 	MinFailureStreak = 2
-	// doubtChance and outChance are how unlikely a streak must be, at a peer's rate of failures, for a doubt and for a verdict.
-	doubtChance = 1e-4
-	outChance   = 1e-8
-	// keysChance takes the place of doubtChance for an owner that fails MinFailedKeys keys. It may have no more, so its streak cannot grow.
-	keysChance = 1e-2
-	// rescuedMin is how many of a node's failed records must succeed elsewhere.
-	rescuedMin = 2
-	// probesMin is how many probes must fail where a record has one attempt, so that none can succeed elsewhere.
-	probesMin = 4
-	// A key's records cannot be tried elsewhere either. Their owner must fail MinFailedKeys keys while a peer works on. Beside idle peers
-	// it must fail keysMany, or pass nothing for keysWait.
-	MinFailedKeys = 3
-	keysMany      = 8
-	keysWait      = 5 * time.Second
-	// lag is the time that peers get to fail alike, and alikeWithin is how much earlier their streak may have ended.
-	lag         = time.Second
-	alikeWithin = 5 * time.Second
-	// A peer's streak excuses one that is less than alikeFactor times as long. Short ones are common where some records fail.
-	alikeFactor = 4
+	// suspectProbability and ejectProbability are how improbable a streak must be, at a peer's failure rate, for the
+	// node to become suspect and to be ejected.
+	suspectProbability = 1e-4
+	ejectProbability   = 1e-8
+	// keyedSuspectProbability replaces suspectProbability for a node that fails MinFailedKeys of its keys. It may own
+	// no further keys, in which case its streak cannot grow.
+	keyedSuspectProbability = 1e-2
+	// minRescuedRecords is how many of a node's failed records must succeed elsewhere to prove that the node is at
+	// fault.
+	minRescuedRecords = 2
+	// minFailedProbes is how many probes must fail instead if records have only one attempt, and so cannot be tried
+	// elsewhere.
+	minFailedProbes = 4
+	// Keyed records cannot be tried elsewhere either. Their owner must fail MinFailedKeys keys while a peer keeps
+	// succeeding. If the peers are idle, it must fail manyFailedKeys, or have no success for keyedStallTimeout.
+	MinFailedKeys     = 3
+	manyFailedKeys    = 8
+	keyedStallTimeout = 5 * time.Second
+	// peerLagAllowance is the time that peers get to run into the same failures. similarStreakWindow is how much
+	// earlier a peer's streak may have ended and still count as the same.
+	peerLagAllowance    = time.Second
+	similarStreakWindow = 5 * time.Second
+	// A peer's streak explains a node's streak only if the latter is less than similarStreakFactor times as long. Short
+	// streaks are common when some records are bad.
+	similarStreakFactor = 4
 
-	// A write hangs after HungWriteTimeout if a peer has written meanwhile, and after hungAfterIdle if the peers had nothing to write.
-	// A probe gets hungProbe. In each case the write must also have lasted hungFactor times as long as the peer's slowest.
-	HungWriteTimeout = 10 * time.Second
-	hungAfterIdle    = 30 * time.Second
-	hungProbe        = 2 * time.Second
-	hungFactor       = 4
+	// A write counts as hung after HungWriteTimeout if a peer has completed a write meanwhile, and after
+	// hungTimeoutIdlePeers if the peers had nothing to write. For a probe, the limit is hungProbeTimeout. In every
+	// case, the write must also have lasted hungFactor times as long as the peer's slowest.
+	HungWriteTimeout     = 10 * time.Second
+	hungTimeoutIdlePeers = 30 * time.Second
+	hungProbeTimeout     = 2 * time.Second
+	hungFactor           = 4
 
-	// The pause between two probes doubles from pauseMin to pauseMax. It grows to pauseMaxOnce if each failed probe costs a dead letter.
-	pauseMin     = 100 * time.Millisecond
-	pauseMax     = 30 * time.Second
-	pauseMaxOnce = 10 * time.Minute
+	// The delay between two probes doubles from minProbeDelay to maxProbeDelay. If records have one attempt, each
+	// failed probe costs a dead letter, and the delay grows to maxSingleAttemptProbeDelay.
+	minProbeDelay              = 100 * time.Millisecond
+	maxProbeDelay              = 30 * time.Second
+	maxSingleAttemptProbeDelay = 10 * time.Minute
 )
 
-// Vitals is what a node says about its work in a role. It counts calls of the handler and not records, since one bad record can fail
-// its whole batch.
+// Vitals are the health stats that a node reports about its work in a role. They count handler calls instead of
+// records, because one bad record can fail its entire batch.
 type Vitals struct {
 	Passed, Failed uint64
-	Streak         uint64  // So many calls have failed since the last one passed. On a keyed edge a key counts once.
-	Rate           float64 // This part of the recent calls has failed.
-	BlameRate      float64 // This part of them has used an attempt.
-	Later          bool    // The last failure asked for a retry, which uses no attempt.
-	Reason         string  // This is why the last call failed, or why a write is retried.
+	Streak         uint64  // failed calls since the last success; on a keyed edge, each key counts once
+	Rate           float64 // fraction of recent calls that failed
+	BlameRate      float64 // fraction of recent calls that used up an attempt
+	Later          bool    // the last failure requested a retry, which uses no attempt
+	Reason         string  // why the last call failed, or why a write is being retried
 
-	Stored  uint64        // A sink has completed so many writes.
-	Slowest time.Duration // The slowest recent one took so long.
-	Hung    time.Duration // The present write has lasted so long. It is 0 for the first second.
-	Refused bool          // That write is retried, for a reason that may be the store's.
+	Stored  uint64        // number of writes that a sink has completed
+	Slowest time.Duration // duration of the slowest recent write
+	Hung    time.Duration // duration of the current write so far; 0 during its first second
+	Refused bool          // that write is being retried, for a reason that may lie with the store
 }
 
-// Troubled reports whether the vitals call for a comparison with the peers.
+// Troubled reports whether the stats show a failure streak or a hung write, which calls for a comparison with the
+// peers.
 func (v *Vitals) Troubled() bool { return v.Streak >= MinFailureStreak || v.Hung > 0 }
 
-// blames reports whether the node has a streak that uses up the attempts of records.
-func (v *Vitals) blames() bool { return v.Streak >= MinFailureStreak && !v.Later }
+// consumesAttempts reports whether the node has a failure streak that uses up the attempts of records.
+func (v *Vitals) consumesAttempts() bool { return v.Streak >= MinFailureStreak && !v.Later }
 
-// FailsKeys reports whether the owner of keys fails so much that it may be taken out.
+// FailsKeys reports whether a node on a keyed edge has failed enough keys that it may be ejected.
 func (v *Vitals) FailsKeys() bool {
 	return v.Streak >= MinFailedKeys || v.Streak >= MinFailureStreak && v.Passed == 0
 }
 
-// NodeState is what a sender knows about a node. All times are by the sender's clock.
+// NodeState is what a sender tracks about one downstream node. All times are from the sender's clock.
 type NodeState struct {
 	Vitals
 	Name     string
 	Standing Standing
-	Probes   int    // So many probes it has had during its streak.
-	Rescued  int    // So many records that it failed alone during its streak have succeeded elsewhere.
-	Longest  uint64 // This is its longest recent streak. A shorter one replaces it after alikeWithin.
+	Probes   int    // probes sent to it during its current streak
+	Rescued  int    // records that failed individually on it during this streak, and then succeeded elsewhere
+	Longest  uint64 // its longest recent streak; a shorter one replaces it after similarStreakWindow
 
-	FailingSince time.Time // Its streak began then.
-	StreakAt     time.Time // It was last known to have a streak of MinFailureStreak.
-	BlamedAt     time.Time // It was last known to have such a streak, and to use attempts.
-	longestAt    time.Time // It was last known to have a streak of Longest.
+	FailingSince time.Time // start of the current streak
+	StreakAt     time.Time // when it last had a streak of at least MinFailureStreak
+	BlamedAt     time.Time // when it last had such a streak that used up attempts
+	longestAt    time.Time // when it last had a streak of Longest
 	PassedAt     time.Time
 	StoredAt     time.Time
-	Through      time.Time // It has handled all records that were sent before.
+	Through      time.Time // it has handled all records that were sent before this time
 }
 
-// Update takes a node's newest vitals.
+// Update records a node's latest health stats.
 func (n *NodeState) Update(v Vitals, now time.Time) {
 	if v.Passed > n.Passed {
 		n.PassedAt = now
@@ -112,12 +122,12 @@ func (n *NodeState) Update(v Vitals, now time.Time) {
 	}
 	if streak := max(v.Streak, n.Streak); streak >= MinFailureStreak {
 		n.StreakAt = now
-		if streak >= n.Longest || now.Sub(n.longestAt) > alikeWithin {
+		if streak >= n.Longest || now.Sub(n.longestAt) > similarStreakWindow {
 			n.Longest = streak
 			n.longestAt = now
 		}
 	}
-	if v.blames() || n.blames() {
+	if v.consumesAttempts() || n.consumesAttempts() {
 		n.BlamedAt = now
 	}
 	if v.Stored > n.Stored {
@@ -126,130 +136,137 @@ func (n *NodeState) Update(v Vitals, now time.Time) {
 	n.Vitals = v
 }
 
-// EdgeTraits says which evidence an edge can give.
+// EdgeTraits describes the properties of an edge that limit the available evidence.
 type EdgeTraits struct {
-	Keyed bool // Only the owner of its key gets a record.
-	Once  bool // A record has one attempt.
+	Keyed bool // a record goes only to the owner of its key
+	Once  bool // a record has only one attempt
 }
 
-// Evaluation is the result of Judge. Only Out has a cause and evidence.
+// Evaluation is the result of Evaluate. Cause and Evidence are set only for Ejected.
 type Evaluation struct {
 	Standing Standing
 	Cause    Cause
 	Evidence string
 }
 
-// Evaluate compares a node with the nodes of its role, which may include it. One peer that works is enough to convict it.
-func Evaluate(n *NodeState, role []*NodeState, edge EdgeTraits, now time.Time) Evaluation {
-	verdict := Evaluation{Standing: Healthy}
+// Evaluate determines the health status of n by comparing it with the nodes of its role. peers may include n itself.
+//
+// Failures alone prove nothing, because the records may be bad. A node becomes Suspect if its failure streak would be
+// very improbable at the failure rate of some peer. It is Ejected if there is also direct evidence, such as its records
+// succeeding elsewhere, or a write that hangs while the peer's do not. One working peer is enough for either.
+func Evaluate(n *NodeState, peers []*NodeState, edge EdgeTraits, now time.Time) Evaluation {
+	result := Evaluation{Standing: Healthy}
 	if !n.Troubled() {
-		return verdict
+		return result
 	}
-	if n.blames() {
-		verdict.Standing = FailingLikePeers
+	if n.consumesAttempts() {
+		result.Standing = FailingLikePeers
 	}
-	second := slices.ContainsFunc(role, func(peer *NodeState) bool { return peer != n && peer.Standing == Ejected })
-	for _, peer := range role {
+	otherEjected := slices.ContainsFunc(peers, func(peer *NodeState) bool { return peer != n && peer.Standing == Ejected })
+	for _, peer := range peers {
 		if peer == n || peer.Standing == Ejected {
 			continue
 		}
-		if blamesAlone(n, peer, edge) {
-			verdict.Standing = Suspect
+		if aloneConsumesAttempts(n, peer, edge) {
+			result.Standing = Suspect
 		}
 		if peer.Streak >= MinFailureStreak {
 			continue
 		}
-		if evidence := hangs(n, peer, second, now); evidence != "" {
-			return Evaluation{Ejected, CauseHung, evidence + n.because()}
+		if evidence := hangEvidence(n, peer, otherEjected, now); evidence != "" {
+			return Evaluation{Ejected, CauseHung, evidence + n.reasonSuffix()}
 		}
-		chance := math.Pow(peer.Rate, float64(n.Streak))
-		if n.Streak < MinFailureStreak || peer.Hung > 0 || chance >= n.doubtBelow(edge) || edge.Keyed && failedAlike(n, peer, peer.StreakAt) {
+		probability := math.Pow(peer.Rate, float64(n.Streak))
+		if n.Streak < MinFailureStreak || peer.Hung > 0 || probability >= n.suspectThreshold(edge) || edge.Keyed && peerFailedSimilarly(n, peer, peer.StreakAt) {
 			continue
 		}
-		verdict.Standing = Suspect
-		if evidence := fails(n, peer, edge, now); evidence != "" && (chance < outChance || n.stuck(edge, now)) {
-			return Evaluation{Ejected, CauseFailing, evidence + n.because()}
+		result.Standing = Suspect
+		if evidence := failureEvidence(n, peer, edge, now); evidence != "" && (probability < ejectProbability || n.isStuck(edge, now)) {
+			return Evaluation{Ejected, CauseFailing, evidence + n.reasonSuffix()}
 		}
 	}
-	return verdict
+	return result
 }
 
-// doubtBelow returns how unlikely the node's streak must be for a doubt.
-func (n *NodeState) doubtBelow(edge EdgeTraits) float64 {
+// suspectThreshold returns the probability below which the node's streak makes it suspect.
+func (n *NodeState) suspectThreshold(edge EdgeTraits) float64 {
 	if edge.Keyed && n.Streak >= MinFailedKeys {
-		return keysChance
+		return keyedSuspectProbability
 	}
-	return doubtChance
+	return suspectProbability
 }
 
-// stuck reports whether the owner of keys has passed nothing for long. Its records wait for the verdict, so no more evidence will come.
-func (n *NodeState) stuck(edge EdgeTraits, now time.Time) bool {
-	return edge.Keyed && !n.Later && now.Sub(n.FailingSince) >= keysWait
+// isStuck reports whether a node on a keyed edge has had no success for keyedStallTimeout. Its records are waiting for
+// the decision, so no further evidence will arrive.
+func (n *NodeState) isStuck(edge EdgeTraits, now time.Time) bool {
+	return edge.Keyed && !n.Later && now.Sub(n.FailingSince) >= keyedStallTimeout
 }
 
-func (n *NodeState) because() string {
+func (n *NodeState) reasonSuffix() string {
 	if n.Reason == "" {
 		return ""
 	}
 	return ": " + n.Reason
 }
 
-// hangs returns the evidence that a node's write hangs, or "". If it would be the second node to go, an idle peer proves nothing:
-// the same records may hang wherever they are written.
-func hangs(n, peer *NodeState, second bool, now time.Time) string {
+// hangEvidence describes the evidence that a node's write is hung, or returns "". If another node is already ejected,
+// an idle peer proves nothing: the same records may hang wherever they are written.
+func hangEvidence(n, peer *NodeState, otherEjected bool, now time.Time) string {
 	if n.Hung <= hungFactor*max(peer.Slowest, peer.Hung) {
 		return ""
 	}
 	lasted := n.Hung.Truncate(time.Second)
 	switch {
-	case n.Hung >= HungWriteTimeout && peer.StoredAt.After(now.Add(lag-n.Hung)):
+	case n.Hung >= HungWriteTimeout && peer.StoredAt.After(now.Add(peerLagAllowance-n.Hung)):
 		return fmt.Sprintf("a write has lasted %v, while %s kept writing", lasted, peer.Name)
 	case peer.Hung > 0:
-	case n.Hung >= hungAfterIdle && !n.Refused && !second, n.Hung >= hungProbe && n.Standing == Ejected:
+	case n.Hung >= hungTimeoutIdlePeers && !n.Refused && !otherEjected, n.Hung >= hungProbeTimeout && n.Standing == Ejected:
 		return fmt.Sprintf("a write has lasted %v, while %s had none waiting", lasted, peer.Name)
 	}
 	return ""
 }
 
-// blamesAlone reports whether a node uses up attempts, and a peer does not. A peer that waits for a service proves nothing against the
-// node, but neither does it show that the records are bad.
-func blamesAlone(n, peer *NodeState, edge EdgeTraits) bool {
-	// On a keyed edge, a moment without the doubt would release all last attempts that wait for the verdict.
-	excused := peer.blames() && (!edge.Keyed || n.Streak < alikeFactor*peer.Streak)
-	if !n.blames() || excused || edge.Keyed && failedAlike(n, peer, peer.BlamedAt) {
+// aloneConsumesAttempts reports whether a node uses up attempts while the peer does not. A peer that is waiting for a
+// service proves nothing against the node, but it does not show that the records are bad either.
+func aloneConsumesAttempts(n, peer *NodeState, edge EdgeTraits) bool {
+	// On a keyed edge, records on their last attempt wait for the decision, and even a brief lapse of the suspicion
+	// would release them all.
+	excused := peer.consumesAttempts() && (!edge.Keyed || n.Streak < similarStreakFactor*peer.Streak)
+	if !n.consumesAttempts() || excused || edge.Keyed && peerFailedSimilarly(n, peer, peer.BlamedAt) {
 		return false
 	}
-	return math.Pow(peer.BlameRate, float64(n.Streak)) < n.doubtBelow(edge)
+	return math.Pow(peer.BlameRate, float64(n.Streak)) < n.suspectThreshold(edge)
 }
 
-// failedAlike reports whether a peer's streak lasted until about the same time, as in a run of bad records, and it has not worked long since.
-func failedAlike(n, peer *NodeState, until time.Time) bool {
-	recent := until.After(n.FailingSince.Add(-alikeWithin)) && !peer.PassedAt.After(until.Add(alikeWithin))
-	return recent && n.Streak < alikeFactor*peer.Longest
+// peerFailedSimilarly reports whether the peer had a comparable streak at about the same time, as happens in a run of
+// bad records, and has not been succeeding for long since. until is when the peer's streak was last seen.
+func peerFailedSimilarly(n, peer *NodeState, until time.Time) bool {
+	recent := until.After(n.FailingSince.Add(-similarStreakWindow)) && !peer.PassedAt.After(until.Add(similarStreakWindow))
+	return recent && n.Streak < similarStreakFactor*peer.Longest
 }
 
-// fails returns the evidence that a node is to blame for its streak, or "".
-func fails(n, peer *NodeState, edge EdgeTraits, now time.Time) string {
-	if n.Rescued >= rescuedMin {
+// failureEvidence describes the evidence that the node itself is the cause of its streak, or returns "".
+func failureEvidence(n, peer *NodeState, edge EdgeTraits, now time.Time) string {
+	if n.Rescued >= minRescuedRecords {
 		return fmt.Sprintf("it failed %d times in a row, on records that then succeeded on other nodes", n.Streak)
 	}
-	// Without a second opinion on the same record, the peer must have come through the same part of the input.
-	later := n.FailingSince.Add(lag)
-	if now.Before(later) || peer.Through.Before(later) || peer.Streak > 0 || failedAlike(n, peer, peer.StreakAt) {
+	// Since no record was tried on both nodes, the peer must at least have processed the same part of the input.
+	cutoff := n.FailingSince.Add(peerLagAllowance)
+	if now.Before(cutoff) || peer.Through.Before(cutoff) || peer.Streak > 0 || peerFailedSimilarly(n, peer, peer.StreakAt) {
 		return ""
 	}
-	worksOn := peer.PassedAt.After(later)
-	lasts := n.Passed == 0 || n.Streak >= keysMany || n.stuck(edge, now)
-	if edge.Keyed && n.FailsKeys() && (worksOn || lasts) || edge.Once && worksOn && n.Probes >= probesMin {
+	peerWorks := peer.PassedAt.After(cutoff)
+	persistent := n.Passed == 0 || n.Streak >= manyFailedKeys || n.isStuck(edge, now)
+	if edge.Keyed && n.FailsKeys() && (peerWorks || persistent) || edge.Once && peerWorks && n.Probes >= minFailedProbes {
 		return fmt.Sprintf("it failed %d times in a row, while %s did not", n.Streak, peer.Name)
 	}
 	return ""
 }
 
-// NextProbeDelay returns the pause before a node's next probe. last is the pause before, or 0.
+// NextProbeDelay returns the delay before a node's next probe. last is the previous delay, or 0.
 func NextProbeDelay(last time.Duration, edge EdgeTraits) time.Duration {
 	if edge.Once {
-		return min(max(2*last, pauseMin), pauseMaxOnce)
+		return min(max(2*last, minProbeDelay), maxSingleAttemptProbeDelay)
 	}
-	return min(max(2*last, pauseMin), pauseMax)
+	return min(max(2*last, minProbeDelay), maxProbeDelay)
 }

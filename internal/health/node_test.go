@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestJudge(t *testing.T) {
+func TestEvaluate(t *testing.T) {
 	const s = time.Second
 	now := time.Unix(1000, 0)
 	ago := func(d time.Duration) time.Time { return now.Add(-d) }
@@ -66,7 +66,7 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestHungWriteMovesOnceBesideIdlePeers(t *testing.T) {
+func TestIdlePeersCannotEjectSecondHungNode(t *testing.T) {
 	n := &NodeState{Vitals: Vitals{Hung: time.Minute}}
 	if got := Evaluate(n, []*NodeState{{Standing: Ejected}, n, {}}, EdgeTraits{}, time.Unix(1000, 0)); got.Standing != Healthy {
 		t.Errorf("%+v", got)

@@ -7,108 +7,116 @@ import (
 	"time"
 )
 
-// A node is slow if even its quickest records take far longer than the average ones of most peers. Costly records raise the
-// peers' averages too, and any cheap one ends the suspicion.
+// This file detects slow nodes. The difficulty is that some records simply cost more than others. A node therefore
+// counts as slow only if even its fastest records take far longer than the average records of most peers. Expensive
+// records raise the peers' averages too, and any cheap record clears the suspicion.
 
 const (
-	// slowFactor is how many times longer a slow node takes. A node of a quarter of the speed is still a good help.
+	// slowFactor is how many times longer than its peers a slow node takes. A node with a quarter of their speed is
+	// still useful.
 	slowFactor = 6
-	// slowLeast is the time for a record below which a difference may be the scheduler's.
-	slowLeast = 5 * time.Millisecond
-	// samplesKept is how many samples make the average of a peer.
-	samplesKept = 16
-	// lagsAfter is how many slow samples in a row make a node lag, and how many others end a finding.
-	lagsAfter = 3
-	// slowAfter is how many slow samples in a row make a finding. Two are enough from beyondCosts on, a factor that records
-	// whose costs vary a hundredfold do not explain.
-	slowAfter   = 10
-	beyondCosts = 150
-	// Samples of rareFrom come too seldom to wait for so many. Fewer do if the peers have had steadyAfter, all of about the same time.
-	rareFrom    = 100 * time.Millisecond
-	steadyAfter = 32
-	// tailShare is the part of a batch's time, as a divisor, by which a lagging node may delay its end.
-	tailShare = 10
-	// restFactor is for how many of its records' times a lagging node rests at most, for each slow sample up to lagsAfter.
-	restFactor = 4
+	// minSlowRecordTime is the time per record below which differences may be caused by the scheduler.
+	minSlowRecordTime = 5 * time.Millisecond
+	// maxRecentSamples is how many samples go into a peer's average.
+	maxRecentSamples = 16
+	// laggingSamples is how many consecutive slow samples mark a node as lagging, and how many normal ones clear a
+	// report.
+	laggingSamples = 3
+	// slowSamplesToReport is how many consecutive slow samples cause a node to be reported. Two suffice from
+	// extremeSlowFactor on, which even records whose costs vary a hundredfold cannot explain.
+	slowSamplesToReport = 10
+	extremeSlowFactor   = 150
+	// Samples of rareSampleTime or more arrive too rarely to wait for slowSamplesToReport. Fewer suffice if the peers
+	// have had minSteadySamples, all of about the same duration.
+	rareSampleTime   = 100 * time.Millisecond
+	minSteadySamples = 32
+	// A lagging node may delay the end of a batch by 1/tailDelayDivisor of the batch's duration.
+	tailDelayDivisor = 10
+	// coolDownFactor limits the cool-down of a lagging node to this multiple of its time per record, for each slow
+	// sample up to laggingSamples.
+	coolDownFactor = 4
 )
 
-// SpeedSample says how long a node's handlers took for each of some records.
+// SpeedSample is a measurement of a node's handlers over some records.
 type SpeedSample struct {
-	Mean, Least time.Duration
-	Bytes       uint64 // of an average record
-	Width       uint64 // how many handlers the node has
+	Mean, Least time.Duration // average and minimum time per record
+	Bytes       uint64        // average size of a record
+	Width       uint64        // number of concurrent handlers on the node
 }
 
-// SpeedTracker is what is known about the speed of a node. Its zero value knows nothing.
+// SpeedTracker holds the recent speed samples of one node, and its comparison with its peers. The zero value is ready
+// to use.
 type SpeedTracker struct {
-	first    SpeedSample // It includes the start of the program.
-	recent   []SpeedSample
-	count    uint64
-	worst    time.Duration // This is the highest mean since the programs have started,
-	best     time.Duration // and this is the lowest.
-	slow     int           // samples in a row
-	fine     int           // samples in a row
-	evidence string
+	first        SpeedSample // includes the program's start-up time
+	recent       []SpeedSample
+	count        uint64
+	maxMean      time.Duration // highest Mean since the programs finished starting
+	minMean      time.Duration // lowest Mean since then
+	slowStreak   int           // consecutive slow samples
+	normalStreak int           // consecutive samples that were not slow
+	evidence     string
 }
 
-// AddSample adds a sample, and compares it with those of the node's peers.
-func (s *SpeedTracker) AddSample(now SpeedSample, peers []*SpeedTracker) {
+// AddSample records a sample, and compares it with the samples of the node's peers.
+func (s *SpeedTracker) AddSample(sample SpeedSample, peers []*SpeedTracker) {
 	if s.count == 0 {
-		s.first = now
+		s.first = sample
 	}
 	s.count++
-	if s.count > now.Width {
-		s.worst = max(s.worst, now.Mean)
-		s.best = min(cmp.Or(s.best, now.Mean), now.Mean)
+	if s.count > sample.Width {
+		s.maxMean = max(s.maxMean, sample.Mean)
+		s.minMean = min(cmp.Or(s.minMean, sample.Mean), sample.Mean)
 	}
-	if len(s.recent) == samplesKept {
+	if len(s.recent) == maxRecentSamples {
 		s.recent = slices.Delete(s.recent, 0, 1)
 	}
-	s.recent = append(s.recent, now)
+	s.recent = append(s.recent, sample)
 
-	usual := usualTime(now, s.count <= now.Width, peers)
-	if usual == 0 || now.Least < slowLeast || now.Least/usual < slowFactor {
-		s.slow = 0
-		s.fine++
-		if s.fine >= lagsAfter {
+	peerTime := medianPeerTime(sample, s.count <= sample.Width, peers)
+	if peerTime == 0 || sample.Least < minSlowRecordTime || sample.Least/peerTime < slowFactor {
+		s.slowStreak = 0
+		s.normalStreak++
+		if s.normalStreak >= laggingSamples {
 			s.evidence = ""
 		}
 		return
 	}
-	s.fine = 0
-	s.slow++
-	lasts := uint64(s.slow) == s.count || s.slow >= slowAfter/2 // By then the peers have had a part of a run of costly lines.
-	plain := now.Least/usual >= beyondCosts || lasts && unmatched(now, peers)
-	if s.evidence == "" && (s.slow >= slowAfter || s.slow > 1 && plain) {
-		s.evidence = fmt.Sprintf("it takes %v for a record, %d times as long as its peers", now.Least.Round(time.Millisecond), now.Least/usual)
+	s.normalStreak = 0
+	s.slowStreak++
+	sustained := uint64(s.slowStreak) == s.count || s.slowStreak >= slowSamplesToReport/2 // by then, the peers would have had their part of a run of expensive lines
+	conclusive := sample.Least/peerTime >= extremeSlowFactor || sustained && peersAreSteady(sample, peers)
+	if s.evidence == "" && (s.slowStreak >= slowSamplesToReport || s.slowStreak > 1 && conclusive) {
+		s.evidence = fmt.Sprintf("it takes %v for a record, %d times as long as its peers", sample.Least.Round(time.Millisecond), sample.Least/peerTime)
 	}
 }
 
-// unmatched reports whether the peers have had many records, and never a costly one that could explain the sample.
-func unmatched(of SpeedSample, peers []*SpeedTracker) bool {
+// peersAreSteady reports whether the peers have processed many records, and never an expensive one that could explain
+// the sample. It applies only to samples of at least rareSampleTime.
+func peersAreSteady(sample SpeedSample, peers []*SpeedTracker) bool {
 	var samples uint64
 	for _, p := range peers {
-		if p.worst > 2*p.best {
+		if p.maxMean > 2*p.minMean {
 			return false
 		}
 		samples += p.count
 	}
-	return of.Least >= rareFrom && samples >= steadyAfter
+	return sample.Least >= rareSampleTime && samples >= minSteadySamples
 }
 
-// usualTime is how long the median peer would take for a record of the sample, or 0 if that is not known. cold says that the sample
-// may include the start of a program. A node with more handlers than a peer may take longer in proportion.
-func usualTime(of SpeedSample, cold bool, peers []*SpeedTracker) time.Duration {
+// medianPeerTime returns how long the median peer would take for a record like those of the sample, or 0 if unknown.
+// cold indicates that the sample may include the start of a program. A node with more handlers than a peer is allowed
+// proportionally more time.
+func medianPeerTime(sample SpeedSample, cold bool, peers []*SpeedTracker) time.Duration {
 	var times []time.Duration
 	for _, p := range peers {
 		if p.count == 0 {
 			continue
 		}
-		took := p.timeFor(of.Bytes)
+		took := p.meanTimeForSize(sample.Bytes)
 		if cold {
 			took = max(took, p.first.Mean)
 		}
-		times = append(times, scaledUp(took, of.Width, p.first.Width))
+		times = append(times, scaleUp(took, sample.Width, p.first.Width))
 	}
 	if len(times) == 0 {
 		return 0
@@ -117,29 +125,30 @@ func usualTime(of SpeedSample, cold bool, peers []*SpeedTracker) time.Duration {
 	return max(times[len(times)/2], 1)
 }
 
-// timeFor is the average time of recent records of about that size. If there were none, it is an upper bound.
-func (s *SpeedTracker) timeFor(bytes uint64) time.Duration {
-	var all, alike, count time.Duration
+// meanTimeForSize returns the average time for recent records of about the given size. If there were none, it returns
+// an upper bound.
+func (s *SpeedTracker) meanTimeForSize(bytes uint64) time.Duration {
+	var total, similar, count time.Duration
 	for _, r := range s.recent {
-		took := scaledUp(r.Mean, bytes, r.Bytes)
-		all += took
+		took := scaleUp(r.Mean, bytes, r.Bytes)
+		total += took
 		if r.Bytes <= 2*bytes && bytes <= 2*r.Bytes {
-			alike += took
+			similar += took
 			count++
 		}
 	}
 	if count > 0 {
-		return alike / count
+		return similar / count
 	}
-	return all / time.Duration(len(s.recent))
+	return total / time.Duration(len(s.recent))
 }
 
-// scaledUp multiplies a time by a/b if that is above 1, up to a day.
-func scaledUp(d time.Duration, a, b uint64) time.Duration {
+// scaleUp multiplies d by a/b if that ratio exceeds 1. The result is capped at one day.
+func scaleUp(d time.Duration, a, b uint64) time.Duration {
 	return time.Duration(min(float64(d)*max(1, float64(a)/float64(max(b, 1))), float64(24*time.Hour)))
 }
 
-// LatestMean is the time for a record in the last sample, or 0 if there is none.
+// LatestMean returns the time per record in the latest sample, or 0 if there is none.
 func (s *SpeedTracker) LatestMean() time.Duration {
 	if s.count == 0 {
 		return 0
@@ -147,19 +156,21 @@ func (s *SpeedTracker) LatestMean() time.Duration {
 	return s.recent[len(s.recent)-1].Mean
 }
 
-// IsLagging reports whether the node seems slow. That is enough to plan by, and not enough to report.
+// IsLagging reports whether the node appears to be slow. That is enough evidence for scheduling, but not for a report
+// to the user.
 func (s *SpeedTracker) IsLagging() bool {
-	return s.slow >= lagsAfter || s.slow > 0 && uint64(s.slow) == s.count
+	return s.slowStreak >= laggingSamples || s.slowStreak > 0 && uint64(s.slowStreak) == s.count
 }
 
-// CoolDown is for how long the node should get no record, in a batch that has lasted so long. Any record may be the batch's last.
-func (s *SpeedTracker) CoolDown(lasted time.Duration) time.Duration {
+// CoolDown returns how long the node should receive no records, in a batch that has been running for elapsed. Any
+// record may be the batch's last, and would then delay its end.
+func (s *SpeedTracker) CoolDown(elapsed time.Duration) time.Duration {
 	if !s.IsLagging() {
 		return 0
 	}
-	most := s.LatestMean() * restFactor * time.Duration(min(s.slow, lagsAfter))
-	return max(0, min(tailShare*s.LatestMean()-lasted, most))
+	limit := s.LatestMean() * coolDownFactor * time.Duration(min(s.slowStreak, laggingSamples))
+	return max(0, min(tailDelayDivisor*s.LatestMean()-elapsed, limit))
 }
 
-// Evidence says why the node is slow. It is empty if the node is not.
+// Evidence describes why the node is considered slow. It is empty if the node is not.
 func (s *SpeedTracker) Evidence() string { return s.evidence }

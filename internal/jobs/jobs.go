@@ -1,9 +1,14 @@
-// Package jobs runs the jobs of a pipeline as ordinary records. Tap reads them from the cluster's log, and Sink commits their results.
+// Package jobs runs the jobs of a pipeline as ordinary records. A job is a JSON document that a client has submitted,
+// and that is stored in the cluster's Raft log. Tap reads jobs from the log, and Sink commits their results to it.
 //
 //	queue ──> backlog ── admit ──> open jobs ──> Tap ──> roles ──> Sink ──> results ──> queue
 //
-// Package queue answers clients, admit decides how many jobs are open, and processor calls HTTP workers that register themselves.
-// The state machine is in consensus/state. A reader of Tap has three goroutines, which its Close ends: tellEnded, wake and resize.
+// A job waits in the backlog until it is opened, which assigns it a number and makes it visible to the tap. Package
+// queue serves clients, package admit decides how many jobs may be open, and package processor calls HTTP workers that
+// register themselves. The state machine is in consensus/state.
+//
+// Each reader of a Tap has three goroutines, which its Close stops. They report ended jobs (reportEndsLoop), release
+// jobs that are due (releaseDueJobs), and adjust the limit on open jobs (adjustWindow).
 package jobs
 
 import (
@@ -21,29 +26,32 @@ import (
 	"weir/topology"
 )
 
-// Headers of the records of a job.
+// Headers that tie a record to its job.
 const (
-	HeaderJob    = "weir-job"            // its ID
-	headerNumber = HeaderJob + "-number" // of its attempt
-	headerStep   = brokermsg.HeaderJobStepPrefix
+	HeaderJob    = "weir-job"                    // the job's ID
+	headerNumber = HeaderJob + "-number"         // the number of the job's attempt
+	headerStep   = brokermsg.HeaderJobStepPrefix // prefix of the headers that record per-role timings
 )
 
-// partition is the only one: a sink writes records of one partition at a time, and each Write waits for the log.
-const partition = "jobs"
+// jobsPartition is the name of the tap's only partition. More would split the batched commits, because a sink writes
+// the records of one partition at a time, and each Write waits for the log.
+const jobsPartition = "jobs"
 
-// Log is what the package needs of the cluster's log.
+// Log is the part of the cluster's Raft log that this package uses.
 type Log interface {
 	State() *consensus.State
+	// Moved returns a channel that is closed on the next change of the State, including changes to jobs.
 	Moved() <-chan struct{}
 	Propose(context.Context, consensus.Command) error
 }
 
-// HasJobTap reports whether a pipeline takes jobs.
+// HasJobTap reports whether a pipeline accepts jobs.
 func HasJobTap(p topology.Pipeline) bool {
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
 }
 
-// BacklogLen returns how many jobs of a pipeline its tap has not been given. They never start once the tap is gone.
+// BacklogLen returns the number of a pipeline's jobs that have not been opened yet. They never start if the job tap is
+// removed.
 func BacklogLen(p consensus.Pipeline) int {
 	if p.Jobs == nil {
 		return 0
@@ -51,87 +59,94 @@ func BacklogLen(p consensus.Pipeline) int {
 	return p.Jobs.Backlog.Len()
 }
 
-// NumberOf returns the number of a record's job; 0: it is of none.
+// NumberOf returns the number of the job that a record belongs to, or 0 if it belongs to none.
 func NumberOf(r *stream.Record) uint64 {
 	n, _ := strconv.ParseUint(r.Header[headerNumber], 10, 64)
 	return n
 }
 
-// over reports whether a job has ended. A node may not know the newest jobs yet.
-func over(jobs *consensus.Jobs, number uint64) bool {
+// hasEnded reports whether the job with this number has ended. It returns false for a number that this node has not
+// seen yet, because the node's State may lag.
+func hasEnded(jobs *consensus.Jobs, number uint64) bool {
 	return number > 0 && jobs != nil && number <= jobs.Last && jobs.OpenAt(number) == nil
 }
 
-// tellAgain is the pause after a proposal that no leader took.
-const tellAgain = 100 * time.Millisecond
+// proposeRetryDelay is the pause before a failed proposal is repeated.
+const proposeRetryDelay = 100 * time.Millisecond
 
-// tell brings news to the log. It tries until ctx is done. It drops the news of a pipeline that is gone.
-func tell(ctx context.Context, log Log, pipeline string, news []consensus.News) error {
-	var full time.Time // since when the log has no room for the next results
-	for len(news) > 0 {
-		some := news[:fit(news)]
-		err := log.Propose(ctx, consensus.Tell(pipeline, some...))
+// proposeUpdates commits job updates (results, failures and ends) to the log, in batches. It retries until ctx is done.
+// Updates that the log rejects permanently, as for a deleted pipeline, are dropped. If the log has no space for a batch
+// of results within spaceTimeout, their jobs fail instead.
+func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []consensus.News) error {
+	var fullSince time.Time // when the log first had no space for the current batch
+	for len(updates) > 0 {
+		batch := updates[:updateBatchLen(updates)]
+		err := log.Propose(ctx, consensus.Tell(pipeline, batch...))
 		if errors.Is(err, consensus.ErrBusy) {
-			if full = cmp.Or(full, time.Now()); !awaitRoom(ctx, log, &full) && ctx.Err() == nil {
-				for i, n := range some { // the log always takes failures
-					some[i] = consensus.News{Number: n.Number, Failure: &consensus.JobFailure{Reason: consensus.NoRoom}}
+			if fullSince = cmp.Or(fullSince, time.Now()); !awaitResultSpace(ctx, log, &fullSince) && ctx.Err() == nil {
+				for i, n := range batch { // the log always accepts failures
+					batch[i] = consensus.News{Number: n.Number, Failure: &consensus.JobFailure{Reason: consensus.NoRoom}}
 				}
 			}
-		} else if _, refused := errors.AsType[consensus.Refusal](err); err == nil || refused {
-			full = time.Time{}
-			news = news[len(some):]
+		} else if _, rejected := errors.AsType[consensus.Refusal](err); err == nil || rejected {
+			fullSince = time.Time{}
+			updates = updates[len(batch):]
 			continue
 		}
-		if err := wait.Sleep(ctx, tellAgain); err != nil {
+		if err := wait.Sleep(ctx, proposeRetryDelay); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// roomWait is how long results wait for room in the log. Jobs that end make room, but all of them may wait for this very sink.
-const roomWait = 30 * time.Second
+// spaceTimeout is how long results wait for space in the log. Space becomes free when jobs end, but all open jobs may be
+// waiting for this same sink, so an unbounded wait could deadlock.
+const spaceTimeout = 30 * time.Second
 
-// awaitRoom reports whether the log has room for results within roomWait after full. While callbacks take room it moves full on: they
-// end without this sink.
-func awaitRoom(ctx context.Context, log Log, full *time.Time) bool {
-	for ctx.Err() == nil && time.Since(*full) < roomWait {
-		moved, s := log.Moved(), log.State()
+// awaitResultSpace waits until the log has space for results, and returns false if it has none within spaceTimeout of
+// *fullSince. While pending callbacks occupy space, it keeps resetting *fullSince, because those finish independently
+// of this sink.
+func awaitResultSpace(ctx context.Context, log Log, fullSince *time.Time) bool {
+	for ctx.Err() == nil && time.Since(*fullSince) < spaceTimeout {
+		changed, s := log.Moved(), log.State()
 		if s.HasRoomForResults() {
 			return true
 		}
 		select {
-		case <-moved:
-		case <-time.After(roomWait - time.Since(*full)):
+		case <-changed:
+		case <-time.After(spaceTimeout - time.Since(*fullSince)):
 		case <-ctx.Done():
 		}
 		if s.CallbacksTakeRoom() {
-			*full = time.Now()
+			*fullSince = time.Now()
 		}
 	}
 	return false
 }
 
-// newsBytes is how many bytes of results a command has, if it has more than one. With another result it fits into an entry.
-const newsBytes = 512 << 10
+// maxUpdateBatchBytes is the size at which a batch of updates is closed. A batch can exceed it by one result, and still
+// fits into a log entry.
+const maxUpdateBatchBytes = 512 << 10
 
-// WriteBytes is how many bytes of results a Write of the Sink should get. In base64 and with their steps they fit into one command.
-const WriteBytes = newsBytes / 2
+// WriteBytes is the recommended size of the results in one Sink.Write. That much fits into one command, even in base64
+// and with step timings.
+const WriteBytes = maxUpdateBatchBytes / 2
 
-// fit returns how many of the first news go into one command.
-func fit(news []consensus.News) (n int) {
-	for bytes := 0; n < min(len(news), consensus.NewsMax) && bytes < newsBytes; n++ {
-		bytes += news[n].Bytes()
+// updateBatchLen returns how many of the leading updates fit into one command.
+func updateBatchLen(updates []consensus.News) (n int) {
+	for bytes := 0; n < min(len(updates), consensus.NewsMax) && bytes < maxUpdateBatchBytes; n++ {
+		bytes += updates[n].Bytes()
 	}
 	return n
 }
 
-// StripJobs returns a copy of a State that has no jobs. It may be kept for long, since it pins no backlog.
+// StripJobs returns a copy of a State without its jobs. The copy is cheap to retain, because it keeps no backlog alive.
 func StripJobs(s *consensus.State) *consensus.State {
-	kept := *s
-	kept.Pipelines = slices.Clone(s.Pipelines)
-	for i := range kept.Pipelines {
-		kept.Pipelines[i].Jobs = nil
+	stripped := *s
+	stripped.Pipelines = slices.Clone(s.Pipelines)
+	for i := range stripped.Pipelines {
+		stripped.Pipelines[i].Jobs = nil
 	}
-	return &kept
+	return &stripped
 }

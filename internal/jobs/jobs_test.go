@@ -13,64 +13,65 @@ import (
 	"weir/stream/wire"
 )
 
-// What is made of a job's record belongs to the job, also if a program gives it other headers, and has the steps of all parts.
-func TestStamp(t *testing.T) {
-	began := time.Now().Add(-time.Minute)
-	of := func(header map[string]string) *stream.Record { return &stream.Record{Out: stream.Out{Header: header}} }
-	first := of(map[string]string{HeaderJob: "a", headerNumber: "7", "mine": "1"})
+// The outputs of a job's record belong to that job, even if the program sets other headers. A merged record has the
+// steps of all its parts.
+func TestStampPropagatesJobHeaders(t *testing.T) {
+	start := time.Now().Add(-time.Minute)
+	record := func(header map[string]string) *stream.Record { return &stream.Record{Out: stream.Out{Header: header}} }
+	first := record(map[string]string{HeaderJob: "a", headerNumber: "7", "mine": "1"})
 	var merged stream.Record
 	for i, role := range []string{"right", "left"} {
-		made := of(Stamp(role, "node-1")(first, map[string]string{"mine": "2"}, began.Add(time.Duration(i)*time.Second)))
-		merged.Parts = append(merged.Parts, *made)
+		output := record(Stamp(role, "node-1")(first, map[string]string{"mine": "2"}, start.Add(time.Duration(i)*time.Second)))
+		merged.Parts = append(merged.Parts, *output)
 	}
-	last := of(Stamp("both", "node-2")(&merged, nil, began.Add(time.Hour)))
+	last := record(Stamp("both", "node-2")(&merged, nil, start.Add(time.Hour)))
 	if last.Header[HeaderJob] != "a" || NumberOf(last) != 7 || last.Header["mine"] != "" {
 		t.Errorf("the merged record has the headers %v", last.Header)
 	}
-	said := ""
-	for _, s := range stepsOf(last) {
-		said += fmt.Sprintf("%s %s %d ", s.Role, s.Node, (s.StartMS-began.UnixMilli())/1000)
+	got := ""
+	for _, s := range parseSteps(last) {
+		got += fmt.Sprintf("%s %s %d ", s.Role, s.Node, (s.StartMS-start.UnixMilli())/1000)
 	}
-	if want := "right node-1 0 left node-1 1 both node-2 3600 "; said != want {
-		t.Errorf("its steps are %s; want %s", said, want)
+	if want := "right node-1 0 left node-1 1 both node-2 3600 "; got != want {
+		t.Errorf("its steps are %s; want %s", got, want)
 	}
-	if took := stepsOf(&merged.Parts[0])[0].TookMS; took < 60_000 || took > 90_000 {
+	if took := parseSteps(&merged.Parts[0])[0].TookMS; took < 60_000 || took > 90_000 {
 		t.Errorf("a step of a minute took %d ms", took)
 	}
-	if header := Stamp("x", "node-1")(of(nil), map[string]string{"mine": "3"}, began); len(header) != 1 {
+	if header := Stamp("x", "node-1")(record(nil), map[string]string{"mine": "3"}, start); len(header) != 1 {
 		t.Errorf("a record of no job has the headers %v", header)
 	}
 }
 
-// Large results go in several commands, since an entry of the log has a most.
-func TestFit(t *testing.T) {
+// Large results are split over several commands, because a log entry has a maximum size.
+func TestUpdateBatchLen(t *testing.T) {
 	large, small := make([]consensus.News, 100), make([]consensus.News, 1000)
 	for i := range large {
 		large[i].Result = &consensus.JobResult{Body: make([]byte, consensus.JobBytesMax)}
 	}
-	if n := fit(large); n != 6 {
+	if n := updateBatchLen(large); n != 6 {
 		t.Errorf("%d large results go into one command", n)
 	}
-	if n := fit(small); n != consensus.NewsMax {
+	if n := updateBatchLen(small); n != consensus.NewsMax {
 		t.Errorf("%d news without a result go into one command", n)
 	}
 }
 
-// A record of a long pipeline loses its oldest steps, not its job.
-func TestStampOfManySteps(t *testing.T) {
+// In a long pipeline, a record loses its oldest step headers, but not the headers that identify its job.
+func TestStampDropsOldestSteps(t *testing.T) {
 	r := &stream.Record{Out: stream.Out{Header: map[string]string{HeaderJob: "a", headerNumber: "7"}}}
 	for i := range 40 {
 		r.Header = Stamp(fmt.Sprint("role-", i), "node")(r, nil, time.UnixMilli(int64(i)))
 	}
-	if err := (&wire.Record{Header: r.Header}).Check(); err != nil || NumberOf(r) != 7 || stepsOf(r)[0].Role != "role-10" {
+	if err := (&wire.Record{Header: r.Header}).Check(); err != nil || NumberOf(r) != 7 || parseSteps(r)[0].Role != "role-10" {
 		t.Errorf("%v: the record has the headers %v", err, r.Header)
 	}
 }
 
-// fullLog has no room for results until a time.
+// fullLog is a Log that rejects results with ErrBusy until a given time.
 type fullLog struct {
-	until time.Time
-	news  []consensus.News
+	until   time.Time
+	updates []consensus.News
 }
 
 func (*fullLog) State() *consensus.State { return new(consensus.State) }
@@ -80,25 +81,25 @@ func (l *fullLog) Propose(_ context.Context, c consensus.Command) error {
 	if c.News[0].Result != nil && time.Now().Before(l.until) {
 		return consensus.ErrBusy
 	}
-	l.news = slices.Concat(l.news, c.News)
+	l.updates = slices.Concat(l.updates, c.News)
 	return nil
 }
 
-// A result waits for room. If none comes, its job fails.
-func TestResultWithoutRoom(t *testing.T) {
+// A result waits for space in the log. If none becomes free in time, its job fails.
+func TestResultWaitsForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, full := range []time.Duration{roomWait / 2, 2 * roomWait} {
+		for _, full := range []time.Duration{spaceTimeout / 2, 2 * spaceTimeout} {
 			log := &fullLog{until: time.Now().Add(full)}
-			err := tell(t.Context(), log, "p", []consensus.News{{Number: 1, Result: new(consensus.JobResult)}})
-			if err != nil || len(log.news) != 1 || (log.news[0].Failure != nil) != (full > roomWait) {
-				t.Errorf("full for %v: %v, the log has %+v", full, err, log.news)
+			err := proposeUpdates(t.Context(), log, "p", []consensus.News{{Number: 1, Result: new(consensus.JobResult)}})
+			if err != nil || len(log.updates) != 1 || (log.updates[0].Failure != nil) != (full > spaceTimeout) {
+				t.Errorf("full for %v: %v, the log has %+v", full, err, log.updates)
 			}
 		}
 	})
 }
 
-// Each JSON value of a record is a result with an ID of its own.
-func TestResultsOfARecord(t *testing.T) {
+// Each JSON value in a record is a result with its own ID.
+func TestEachJSONValueIsAResult(t *testing.T) {
 	for body, want := range map[string]string{
 		"\ufeff{\"n\":1}\r\n\r\n[\n2]\n1234567890123456789": "{\"n\":1}|[\n2]|1234567890123456789|",
 		"\r":          "",
@@ -110,7 +111,7 @@ func TestResultsOfARecord(t *testing.T) {
 		if err := new(Sink).In(log, "p").Write(t.Context(), []stream.Record{r}, stream.Seen{}); stream.IsPoison(err) {
 			got = err.Error()
 		}
-		for _, n := range log.news {
+		for _, n := range log.updates {
 			if n.Result != nil && !ids[n.Result.ID] {
 				got, ids[n.Result.ID] = got+string(n.Result.Body)+"|", true
 			}

@@ -14,27 +14,29 @@ import (
 	"weir/topology"
 )
 
-// idStride is how far apart the IDs of the results of one record are. It is 2^64 over the golden ratio, so they are far from the IDs
-// of other records too.
-const idStride = 0x9e3779b97f4a7c15
+// resultIDStride is the distance between the IDs of the results that come from one record. It is 2^64 divided by the
+// golden ratio, which also keeps them far from the IDs of other records.
+const resultIDStride = 0x9e3779b97f4a7c15
 
-// Sink brings results to the log.
+// Sink is the last role of a pipeline that processes jobs. It commits each record that it receives to the cluster's
+// Raft log, as results of the job that the record belongs to. Clients read the results from there.
 type Sink struct {
 	log      Log
 	pipeline string
 }
 
-// In returns the sink as it gets the results of a pipeline. The zero value only says that a role is such a sink.
+// In returns a Sink that is bound to a log and a pipeline. The zero Sink is only a placeholder, which marks a role as
+// the sink for results.
 func (*Sink) In(log Log, pipeline string) *Sink { return &Sink{log, pipeline} }
 
-// Load returns nothing: the log knows a result that comes again.
+// Load returns no stored state. The sink needs none, because the log deduplicates redelivered results by their IDs.
 func (s *Sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
-// Write returns when the results are committed. Each JSON value of a record is a result. A record with anything else, or one that is
-// too large, is a Poison.
-func (s *Sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
-	var news []consensus.News
-	for _, r := range rs {
+// Write commits the records as results, and returns once the log has them. Each JSON value in a record is one result. A
+// record that is not JSON, or is too large, causes a stream.Poison error.
+func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
+	var updates []consensus.News
+	for _, r := range records {
 		number := NumberOf(&r)
 		switch {
 		case number == 0:
@@ -49,67 +51,69 @@ func (s *Sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) err
 		if !ok {
 			return stream.Poison(fmt.Errorf("the result is no JSON: %.80q%s", r.Body, jsonl.ErrorHint(r.Body)))
 		}
-		steps, role := stepsOf(&r), ""
+		steps, role := parseSteps(&r), ""
 		if len(steps) > 0 {
 			role = steps[len(steps)-1].Role
 		}
-		first := len(news)
+		first := len(updates)
 		for i, value := range values {
-			news = append(news, consensus.News{Number: number, Result: &consensus.JobResult{ID: r.ID.Path + uint64(i)*idStride, Body: value, Role: role}})
+			updates = append(updates, consensus.News{Number: number, Result: &consensus.JobResult{ID: r.ID.Path + uint64(i)*resultIDStride, Body: value, Role: role}})
 		}
 		if len(values) == 0 {
-			news = append(news, consensus.News{Number: number})
+			updates = append(updates, consensus.News{Number: number})
 		}
-		news[first].Steps = steps
+		updates[first].Steps = steps
 	}
-	return tell(ctx, s.log, s.pipeline, news)
+	return proposeUpdates(ctx, s.log, s.pipeline, updates)
 }
 
 // Close does nothing.
 func (s *Sink) Close() error { return nil }
 
-// numberByID returns the number of a record's job by the ID of its root; 0: it is of none. The tap makes one root for each number. A merge
-// that got nothing from any branch has no headers, but this ID.
-func numberByID(p consensus.Pipeline, id stream.ID) uint64 {
+// numberFromRecordID derives a record's job number from its ID, or returns 0 if the record belongs to no job. This works
+// because the tap emits one source record for each job number. It is needed for a merge that received nothing from any
+// branch, whose output has the ID but no headers.
+func numberFromRecordID(p consensus.Pipeline, id stream.ID) uint64 {
 	for _, r := range p.Whole().Roles {
-		if r.Jobs == nil || id.Source != stream.SourceID(p.Name, r.Name, partition) {
+		if r.Jobs == nil || id.Source != stream.SourceID(p.Name, r.Name, jobsPartition) {
 			continue
 		}
-		if c, known := p.Claim(r.Name, partition); known && c.Gen != id.Gen && p.Jobs.Base() > 0 {
-			return p.Jobs.Base() // the record is of an earlier series, and no job has this number
+		if c, ok := p.Claim(r.Name, jobsPartition); ok && c.Gen != id.Gen && p.Jobs.Base() > 0 {
+			return p.Jobs.Base() // the record predates a recovery, so return a number that no job has
 		}
 		return p.Jobs.Base() + id.Seq + 1
 	}
 	return 0
 }
 
-// Failed returns a function that keeps dead letters as next does, and notes the failure of their jobs. Without next, or without a node
-// that has a disk, the failure is all that is kept. Nothing is kept of a job that has ended.
+// Failed wraps next, a function that stores dead letters, so that a dead letter is also committed as the failure of its
+// job. If next is nil, or no node has a data directory, only the failure is stored. A dead letter of a job that has
+// already ended is discarded.
 func Failed(log Log, node string, next func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
-	return func(ctx context.Context, l stream.Letter) error {
-		p, _ := log.State().Pipeline(l.Pipeline)
-		number := cmp.Or(NumberOf(&l.Record), numberByID(p, l.Record.ID))
+	return func(ctx context.Context, letter stream.Letter) error {
+		p, _ := log.State().Pipeline(letter.Pipeline)
+		number := cmp.Or(NumberOf(&letter.Record), numberFromRecordID(p, letter.Record.ID))
 		if number == 0 && next == nil {
-			return fmt.Errorf("%s, and nobody keeps dead letters", l.Reason)
+			return fmt.Errorf("%s, and nobody keeps dead letters", letter.Reason)
 		}
-		if over(p.Jobs, number) {
+		if hasEnded(p.Jobs, number) {
 			return nil
 		}
 		if number > 0 {
-			f := consensus.JobFailure{Role: l.Role, Node: node, Attempts: l.Record.Attempt, Reason: cut(l.Reason), Stderr: cut(l.Stderr)}
-			if err := tell(ctx, log, l.Pipeline, []consensus.News{{Number: number, Failure: &f, Steps: stepsOf(&l.Record)}}); err != nil {
+			f := consensus.JobFailure{Role: letter.Role, Node: node, Attempts: letter.Record.Attempt, Reason: truncateToTail(letter.Reason), Stderr: truncateToTail(letter.Stderr)}
+			if err := proposeUpdates(ctx, log, letter.Pipeline, []consensus.News{{Number: number, Failure: &f, Steps: parseSteps(&letter.Record)}}); err != nil {
 				return err
 			}
 		}
 		if next == nil || number > 0 && !slices.ContainsFunc(log.State().Roster, func(n topology.Node) bool { return n.Disk }) {
 			return nil
 		}
-		return next(ctx, l)
+		return next(ctx, letter)
 	}
 }
 
-// cut returns the end of a text, which says most.
-func cut(text string) string { return text[max(0, len(text)-reasonMax):] }
+// truncateToTail returns the last maxReasonBytes of text, since the end of an error output is the most informative part.
+func truncateToTail(text string) string { return text[max(0, len(text)-maxReasonBytes):] }
 
-// reasonMax is how many bytes of a reason the log keeps, and of what a program wrote to stderr.
-const reasonMax = 2 << 10
+// maxReasonBytes limits the failure reason, and separately the program's stderr, that the log stores for a job.
+const maxReasonBytes = 2 << 10

@@ -14,80 +14,90 @@ import (
 	"weir/stream"
 )
 
-// Tap is a shared tap that reads the jobs of a pipeline, in the order in which they leave the backlog.
+// Tap is the first role of a pipeline that processes jobs. It emits one record for each job in the cluster's Raft log.
+//
+//  1. The log opens a job: it moves the job out of the backlog, and gives it the next job number.
+//  2. The tap reads the open jobs in the order of their numbers. A job's number is also its position.
+//  3. When all records that derive from a job are acked, or its timeout passes, the tap commits the job's end.
+//
+// All nodes see the same jobs, so another node can take over the tap's single partition at any time.
 type Tap struct {
 	log      Log
 	pipeline string
 }
 
-// In returns the tap as it reads the jobs of a pipeline. The zero value only says that a role is such a tap.
+// In returns a Tap that is bound to a log and a pipeline. The zero Tap is only a placeholder, which marks a role as the
+// job tap.
 func (*Tap) In(log Log, pipeline string) stream.Tap { return &Tap{log, pipeline} }
 
-// Shared says that all nodes of the role see the same jobs.
+// Shared returns true, because all nodes of the role see the same jobs.
 func (t *Tap) Shared() bool { return true }
 
-// Partitions returns the one that there is.
-func (t *Tap) Partitions(context.Context) ([]string, error) { return []string{partition}, nil }
+// Partitions returns the tap's only partition.
+func (t *Tap) Partitions(context.Context) ([]string, error) { return []string{jobsPartition}, nil }
 
-// Open reads the jobs after a position, which is the number of a job.
+// Open returns a reader for the jobs after a position, which is a job number in 8 big-endian bytes.
 func (t *Tap) Open(_ context.Context, _ string, after stream.Position) (stream.Reader, error) {
 	if len(after) != 0 && len(after) != 8 {
 		return nil, stream.ErrReset
 	}
-	running, cancel := context.WithCancel(context.Background())
-	r := &reader{tap: t, last: t.jobs().Base(), cancel: cancel, some: make(chan struct{}, 1)}
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &jobReader{tap: t, lastRead: t.currentJobs().Base(), cancel: cancel, ackSignal: make(chan struct{}, 1)}
 	if len(after) > 0 {
-		r.last = binary.BigEndian.Uint64(after)
+		r.lastRead = binary.BigEndian.Uint64(after)
 	}
-	r.sent.Store(r.last)
-	r.group.Go(func() { r.tellEnded(running) })   // ended by Close
-	r.group.Go(func() { r.releaseLoop(running) }) // likewise
+	r.lastSent.Store(r.lastRead)
+	r.group.Go(func() { r.reportEndsLoop(ctx) }) // stopped by Close
+	r.group.Go(func() { r.runReleaser(ctx) })    // stopped by Close
 	return r, nil
 }
 
-// Again reads the jobs from the first one on: the log is the input that it was. Without Again the runner would compare the inputs by an
-// Open behind the first job, and that says that this job has ended.
+// Again rereads the jobs from the first one, since the log is always the same input. Without this method, the runner
+// would verify the input by opening it after the first job, which would imply that this job has ended.
 func (t *Tap) Again(ctx context.Context, partition string, _ stream.Position) (stream.Reader, error) {
 	return t.Open(ctx, partition, nil)
 }
 
-// jobs returns the jobs of the pipeline.
-func (t *Tap) jobs() *consensus.Jobs {
+// currentJobs returns the pipeline's jobs in the current State. The result is never nil.
+func (t *Tap) currentJobs() *consensus.Jobs {
 	if p, _ := t.log.State().Pipeline(t.pipeline); p.Jobs != nil {
 		return p.Jobs
 	}
 	return new(consensus.Jobs)
 }
 
-// reader reads the jobs.
-type reader struct {
-	tap      *Tap
-	last     uint64 // the number of the job that was read last
-	position [8]byte
-	cancel   context.CancelFunc
-	group    sync.WaitGroup
-	some     chan struct{} // a flag: there are ends to tell
+// jobReader is the stream.Reader of a Tap.
+type jobReader struct {
+	tap       *Tap
+	lastRead  uint64 // number of the most recently read job
+	position  [8]byte
+	cancel    context.CancelFunc
+	group     sync.WaitGroup
+	ackSignal chan struct{} // wakes reportEndsLoop
 
-	sent   atomic.Uint64 // the number of the last job that the outlet has taken
-	acked  atomic.Uint64 // jobs so far
-	untold atomic.Int64  // jobs that are acked, while the log does not know it
+	lastSent   atomic.Uint64 // number of the last job that the outlet has accepted from Next
+	ackedCount atomic.Uint64 // total number of acked jobs
+	unreported atomic.Int64  // acked jobs whose ends are not in the log yet
 
-	mu    sync.Mutex
-	ended []uint64 // jobs whose records are all acked
+	mu        sync.Mutex
+	ackedJobs []uint64 // numbers of fully acked jobs that await reporting; guarded by mu
 }
 
-func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	r.sent.Store(r.last)
+// Next blocks until the next job is open, and returns it as a record. If that job has already ended, for example by
+// cancellation, Next returns its position with stream.ErrGone.
+func (r *jobReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	r.lastSent.Store(r.lastRead)
 	for {
 		changed := r.tap.log.Moved()
-		jobs := r.tap.jobs()
-		switch job := jobs.OpenAt(r.last + 1); {
-		case job != nil && overdue(job, time.Now()):
-			wait.Notify(r.some) // It must end first: a job that is stepped over counts as done.
-		case r.last < jobs.Last:
-			r.last++
-			binary.BigEndian.PutUint64(r.position[:], r.last)
-			if job == nil { // it has ended
+		jobs := r.tap.currentJobs()
+		switch job := jobs.OpenAt(r.lastRead + 1); {
+		case job != nil && isOverdue(job, time.Now()):
+			// Have the timeout committed before skipping the job, because a skipped job would be reported as done.
+			wait.Notify(r.ackSignal)
+		case r.lastRead < jobs.Last:
+			r.lastRead++
+			binary.BigEndian.PutUint64(r.position[:], r.lastRead)
+			if job == nil { // the job has already ended
 				return stream.Out{}, r.position[:], stream.ErrGone
 			}
 			header := map[string]string{HeaderJob: job.ID, headerNumber: strconv.FormatUint(job.Number, 10)}
@@ -96,78 +106,80 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			}
 			return stream.Out{Body: job.Doc, Header: header}, r.position[:], nil
 		}
-		fed := stream.Starved(ctx)
+		resume := stream.Starved(ctx) // count the wait as idle time, not as reading
 		_ = wait.For(ctx, changed)
-		fed()
+		resume()
 		if ctx.Err() != nil {
 			return stream.Out{}, nil, context.Cause(ctx)
 		}
 	}
 }
 
-// Done notes that all that came of a job is acked.
-func (r *reader) Done(p stream.Position, _ error) {
-	r.untold.Add(1)
-	r.acked.Add(1)
+// Done is called once all records that derive from a job are acked. It queues the job's end for reportEndsLoop.
+func (r *jobReader) Done(p stream.Position, _ error) {
+	r.unreported.Add(1)
+	r.ackedCount.Add(1)
 	r.mu.Lock()
-	r.ended = append(r.ended, binary.BigEndian.Uint64(p))
+	r.ackedJobs = append(r.ackedJobs, binary.BigEndian.Uint64(p))
 	r.mu.Unlock()
-	wait.Notify(r.some)
+	wait.Notify(r.ackSignal)
 }
 
-// tellEnded brings the ends of jobs to the log, many in one command, until ctx is done.
-func (r *reader) tellEnded(ctx context.Context) {
-	for look := time.Tick(lookEvery); ; {
+// reportEndsLoop commits the ends of acked and timed-out jobs to the log, in batches, until ctx is done.
+func (r *jobReader) reportEndsLoop(ctx context.Context) {
+	for tick := time.Tick(jobCheckInterval); ; {
 		select {
-		case <-r.some:
-		case <-look:
+		case <-r.ackSignal:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}
 		r.mu.Lock()
-		ended := r.ended
-		r.ended = nil
+		acked := r.ackedJobs
+		r.ackedJobs = nil
 		r.mu.Unlock()
-		slices.Sort(ended)
-		if err := tell(ctx, r.tap.log, r.tap.pipeline, r.ends(ended, time.Now())); err != nil {
+		slices.Sort(acked)
+		if err := proposeUpdates(ctx, r.tap.log, r.tap.pipeline, r.endUpdates(acked, time.Now())); err != nil {
 			return
 		}
-		r.untold.Add(-int64(len(ended)))
+		r.unreported.Add(-int64(len(acked)))
 	}
 }
 
-// ends returns the ends of the jobs that are done, sorted by number, and of those that have taken too long. Others were acked, and the
-// node that read them died before it said so.
-func (r *reader) ends(done []uint64, now time.Time) (news []consensus.News) {
+// endUpdates returns an update for each open job that should end now. A job is done if its number is in the sorted
+// slice done. It is also done if the partition's checkpoint covers it, which means that the previous reader died
+// between the ack and the report. Any other job ends if its timeout has passed.
+func (r *jobReader) endUpdates(done []uint64, now time.Time) (updates []consensus.News) {
 	p, _ := r.tap.log.State().Pipeline(r.tap.pipeline)
-	acked := uint64(0)
+	checkpoint := uint64(0)
 	for _, c := range p.Claims {
-		if c.Partition == partition && c.Next > 0 && len(c.Position) == 8 {
-			acked = binary.BigEndian.Uint64(c.Position)
+		if c.Partition == jobsPartition && c.Next > 0 && len(c.Position) == 8 {
+			checkpoint = binary.BigEndian.Uint64(c.Position)
 		}
 	}
-	for _, job := range r.tap.jobs().Open {
-		_, ended := slices.BinarySearch(done, job.Number)
+	for _, job := range r.tap.currentJobs().Open {
+		_, isDone := slices.BinarySearch(done, job.Number)
 		switch {
-		case ended || job.Number <= acked:
-			news = append(news, consensus.News{Number: job.Number, Ended: consensus.JobDone, AtMS: now.UnixMilli()})
-		case overdue(job, now):
-			news = append(news, consensus.News{Number: job.Number, Ended: consensus.JobTimedOut, AtMS: now.UnixMilli()})
+		case isDone || job.Number <= checkpoint:
+			updates = append(updates, consensus.News{Number: job.Number, Ended: consensus.JobDone, AtMS: now.UnixMilli()})
+		case isOverdue(job, now):
+			updates = append(updates, consensus.News{Number: job.Number, Ended: consensus.JobTimedOut, AtMS: now.UnixMilli()})
 		}
 	}
-	return news
+	return updates
 }
 
-// overdue reports whether the timeout of a job has passed.
-func overdue(job *consensus.Job, now time.Time) bool {
+// isOverdue reports whether a job's timeout has passed.
+func isOverdue(job *consensus.Job, now time.Time) bool {
 	return job.TimeoutMS > 0 && max(job.AcceptedMS, job.AtMS)+job.TimeoutMS <= now.UnixMilli()
 }
 
-func (r *reader) Close() error {
+func (r *jobReader) Close() error {
 	r.cancel()
 	r.group.Wait()
 	return nil
 }
 
-// lookEvery is how often a tap looks for jobs that have taken too long.
-const lookEvery = 100 * time.Millisecond
+// jobCheckInterval is how often the tap checks for timeouts, and how often a running handler's jobs are checked for
+// having ended.
+const jobCheckInterval = 100 * time.Millisecond

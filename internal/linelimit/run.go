@@ -13,15 +13,18 @@ import (
 	"weir/internal/exitcode"
 )
 
-// Run has the quotas of a run's taps, and the notes of its data directory.
+// Run holds the state of --limit for one run of a pipeline: the limit itself, and the log of line caps in the data
+// directory. A line cap is the most lines that a block was allowed to have. It is logged so that a later run, which may
+// read the block again, ends the block at the same line.
 type Run struct {
-	limit  int64 // It is 0 in a run that only follows the notes of earlier ones.
-	pinned bool  // Blocks without a note may be in flight, so none is cut short.
-	notes  notes
+	limit            int64 // lines per tap; 0 in a run that only applies the caps of earlier runs
+	boundariesPinned bool  // Blocks without a logged cap may be in flight, so no new block may be shortened.
+	caps             capLog
 }
 
-// Open returns the quotas of a run, or nil if it has neither a limit nor notes. path is the file of the notes, or "" if nothing is kept.
-// inFlight says that sinks may have records of an earlier run which its taps will read again.
+// Open loads the cap log at path, rewrites it in compact form, and returns the Run. It returns nil if there is neither
+// a limit nor a log. An empty path means that nothing is stored. inFlight means that sinks may already have records
+// from an earlier run which the taps will read again.
 func Open(path string, limit int64, inFlight bool) (*Run, error) {
 	data, err := os.ReadFile(path)
 	missing := errors.Is(err, fs.ErrNotExist)
@@ -31,33 +34,34 @@ func Open(path string, limit int64, inFlight bool) (*Run, error) {
 	case missing && limit == 0:
 		return nil, nil
 	}
-	r := &Run{limit: limit, notes: notes{lines: make(map[sourceID]map[uint64]int64), inFlight: inFlight, begun: make(map[sourceID]bool)}}
-	unnoted := r.notes.load(data)
-	r.pinned = inFlight && (missing || unnoted)
+	r := &Run{limit: limit, caps: capLog{bySource: make(map[sourceID]map[uint64]int64), inFlight: inFlight, openedSources: make(map[sourceID]bool)}}
+	hasUnlogged := r.caps.load(data)
+	r.boundariesPinned = inFlight && (missing || hasUnlogged)
 	if path == "" {
 		return r, nil
 	}
-	if err := atomicfile.Replace(path, r.notes.encode(r.pinned || limit == 0), true); err != nil {
+	if err := atomicfile.Replace(path, r.caps.encode(r.boundariesPinned || limit == 0), true); err != nil {
 		return nil, diskError(err)
 	}
-	r.notes.file, err = os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	r.caps.file, err = os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 	return r, diskError(err)
 }
 
-// HasUnloggedBlocksInFlight reports whether a run without a limit has left records in flight.
-func (r *Run) HasUnloggedBlocksInFlight() bool { return r.pinned }
+// HasUnloggedBlocksInFlight reports whether an earlier run without a limit has left records in flight.
+func (r *Run) HasUnloggedBlocksInFlight() bool { return r.boundariesPinned }
 
-// NewTap returns the quota of a tap. blocks says that its records are blocks of lines.
-func (r *Run) NewTap(blocks, endless bool) *Tap {
-	t := &Tap{run: r, blocks: blocks, endless: endless && r.limit > 0}
-	t.spent, t.spend = context.WithCancel(context.Background())
+// NewTap returns the quota for one tap. countsLines means that the tap's records are blocks of lines, and unbounded
+// that its input never ends.
+func (r *Run) NewTap(countsLines, unbounded bool) *Tap {
+	t := &Tap{run: r, countsLines: countsLines, unbounded: unbounded && r.limit > 0}
+	t.exhaustedCtx, t.markExhausted = context.WithCancel(context.Background())
 	return t
 }
 
-// Close closes the notes. No source may use them any more.
+// Close closes the cap log. No source may use the Run afterwards.
 func (r *Run) Close() {
-	if r != nil && r.notes.file != nil {
-		_ = r.notes.file.Close() // Each note was synced.
+	if r != nil && r.caps.file != nil {
+		_ = r.caps.file.Close() // Every entry has already been synced.
 	}
 }
 
@@ -70,99 +74,105 @@ func diskError(err error) error {
 
 type sourceID struct{ source, gen uint64 }
 
-// note says how many lines a block may have. With 0 lines, it withdraws the notes of its source from that number on.
-// The zero note says that a run has sent blocks without notes.
-type note struct {
+// capEntry is an entry of the cap log. It sets the line cap of the block with sequence number seq. Two forms are
+// special:
+//
+//   - A lineCap of 0 deletes the caps of the source from seq onwards.
+//   - The all-zero entry records that a run has sent blocks without logging their caps.
+type capEntry struct {
 	sourceID
-	seq   uint64
-	lines int64
+	seq     uint64
+	lineCap int64
 }
 
-// noteBytes is the size of a note on disk: four numbers, in little-endian order.
-const noteBytes = 32
+// capEntryBytes is the size of a capEntry on disk: four little-endian 64-bit integers.
+const capEntryBytes = 32
 
-func (n note) append(b []byte) []byte {
-	for _, number := range [...]uint64{n.source, n.gen, n.seq, uint64(n.lines)} {
+func (e capEntry) appendTo(b []byte) []byte {
+	for _, number := range [...]uint64{e.source, e.gen, e.seq, uint64(e.lineCap)} {
 		b = binary.LittleEndian.AppendUint64(b, number)
 	}
 	return b
 }
 
-// notes is a file of notes, and what they amount to.
-type notes struct {
-	inFlight bool
+// capLog is an append-only file of capEntry values, together with the caps that result from applying them.
+type capLog struct {
+	inFlight bool // Sinks may have records of an earlier run, so their caps must be retained.
 
-	mu    sync.Mutex
-	file  *os.File // It is nil if nothing is kept.
-	lines map[sourceID]map[uint64]int64
-	begun map[sourceID]bool // This run has opened these sources.
+	mu            sync.Mutex                    // protects the fields below
+	file          *os.File                      // nil if nothing is stored
+	bySource      map[sourceID]map[uint64]int64 // the line caps of each source, by sequence number
+	openedSources map[sourceID]bool             // the sources that this run has opened
 }
 
-// load reads a file, and reports whether it has the zero note. The block of a torn note was never sent.
-func (ns *notes) load(data []byte) (unnoted bool) {
-	number := binary.LittleEndian.Uint64
-	for ; len(data) >= noteBytes; data = data[noteBytes:] {
-		n := note{sourceID{number(data), number(data[8:])}, number(data[16:]), int64(number(data[24:]))}
-		unnoted = unnoted || n == note{}
-		ns.apply(n)
+// load applies the entries in data, and reports whether the all-zero entry is among them. It ignores a torn entry at
+// the end, because the block of that entry was never sent.
+func (l *capLog) load(data []byte) (hasUnlogged bool) {
+	readUint64 := binary.LittleEndian.Uint64
+	for ; len(data) >= capEntryBytes; data = data[capEntryBytes:] {
+		e := capEntry{sourceID{readUint64(data), readUint64(data[8:])}, readUint64(data[16:]), int64(readUint64(data[24:]))}
+		hasUnlogged = hasUnlogged || e == capEntry{}
+		l.apply(e)
 	}
-	return unnoted
+	return hasUnlogged
 }
 
-func (ns *notes) encode(unnoted bool) (data []byte) {
-	if unnoted {
-		data = note{}.append(data)
+// encode returns the current caps as a compacted log, which begins with the all-zero entry if hasUnlogged is set.
+func (l *capLog) encode(hasUnlogged bool) (data []byte) {
+	if hasUnlogged {
+		data = capEntry{}.appendTo(data)
 	}
-	for id, blocks := range ns.lines {
+	for id, blocks := range l.bySource {
 		for seq, lines := range blocks {
-			data = note{id, seq, lines}.append(data)
+			data = capEntry{id, seq, lines}.appendTo(data)
 		}
 	}
 	return data
 }
 
-// apply reports whether a note changes anything.
-func (ns *notes) apply(n note) (changed bool) {
-	blocks := ns.lines[n.sourceID]
-	if n.lines <= 0 {
+// apply updates the caps in memory. It returns false for a deletion that found nothing to delete.
+func (l *capLog) apply(e capEntry) (changed bool) {
+	blocks := l.bySource[e.sourceID]
+	if e.lineCap <= 0 {
 		before := len(blocks)
-		maps.DeleteFunc(blocks, func(seq uint64, _ int64) bool { return seq >= n.seq })
+		maps.DeleteFunc(blocks, func(seq uint64, _ int64) bool { return seq >= e.seq })
 		return len(blocks) < before
 	}
 	if blocks == nil {
 		blocks = make(map[uint64]int64)
-		ns.lines[n.sourceID] = blocks
+		l.bySource[e.sourceID] = blocks
 	}
-	blocks[n.seq] = n.lines
+	blocks[e.seq] = e.lineCap
 	return true
 }
 
-// add returns when a note is on the disk.
-func (ns *notes) add(n note) error {
-	ns.mu.Lock()
-	defer ns.mu.Unlock()
-	if !ns.apply(n) || ns.file == nil {
+// add applies an entry, and returns once the entry is durable.
+func (l *capLog) add(e capEntry) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.apply(e) || l.file == nil {
 		return nil
 	}
-	_, err := ns.file.Write(n.append(nil))
-	return diskError(errors.Join(err, ns.file.Sync()))
+	_, err := l.file.Write(e.appendTo(nil))
+	return diskError(errors.Join(err, l.file.Sync()))
 }
 
-// begin withdraws the notes of blocks that a source has yet to read, if no sink has these.
-func (ns *notes) begin(id sourceID, next uint64) error {
-	ns.mu.Lock()
-	first := !ns.begun[id]
-	ns.begun[id] = true
-	ns.mu.Unlock()
-	if !first || ns.inFlight {
+// openSource deletes the caps of the blocks that a source has yet to read, unless a sink may already have those blocks.
+// It does so only the first time that this run opens the source.
+func (l *capLog) openSource(id sourceID, nextSeq uint64) error {
+	l.mu.Lock()
+	first := !l.openedSources[id]
+	l.openedSources[id] = true
+	l.mu.Unlock()
+	if !first || l.inFlight {
 		return nil
 	}
-	return ns.add(note{id, next, 0})
+	return l.add(capEntry{id, nextSeq, 0})
 }
 
-// most returns the lines that are noted for a block, or 0.
-func (ns *notes) most(id sourceID, seq uint64) int64 {
-	ns.mu.Lock()
-	defer ns.mu.Unlock()
-	return ns.lines[id][seq]
+// lookup returns the logged line cap of a block, or 0 if there is none.
+func (l *capLog) lookup(id sourceID, seq uint64) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.bySource[id][seq]
 }

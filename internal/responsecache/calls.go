@@ -5,15 +5,16 @@ import (
 	"sync/atomic"
 )
 
-// Calls counts the work of a program or an endpoint in the unit of its rate: requests of an endpoint without batch, and otherwise lines.
+// Calls counts the work of a program or an endpoint, in the same unit as its rate limit: requests for an endpoint
+// without batch, and lines otherwise.
 type Calls struct {
 	Made       uint64 `json:"made,omitempty"`
 	Repeated   uint64 `json:"repeated,omitempty"`   // Repeated is counted as Repeats describes, and includes Reused.
 	Reused     uint64 `json:"reused,omitempty"`     // Reused counts discarded calls whose result a retry could use after all.
-	Remembered uint64 `json:"remembered,omitempty"` // These were not made, since a Memory or a Journal had the answer.
+	Remembered uint64 `json:"remembered,omitempty"` // calls that were saved by the response cache or the output journal
 }
 
-// Plus returns the sum of two counts.
+// Plus returns the sum of c and o.
 func (c Calls) Plus(o Calls) Calls {
 	return Calls{c.Made + o.Made, c.Repeated + o.Repeated, c.Reused + o.Reused, c.Remembered + o.Remembered}
 }

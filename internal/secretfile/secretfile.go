@@ -1,5 +1,5 @@
-// Package secretfile reads and writes the file of a cluster's secret. It has a line of 64 hex digits, and during a rotation a second one
-// with the new secret. Several processes may share a file.
+// Package secretfile reads and writes the file that holds a cluster's secret. The file has one line of 64 hex digits.
+// During a secret rotation it has a second line with the new secret. Several processes may share one file.
 package secretfile
 
 import (
@@ -17,14 +17,14 @@ import (
 const (
 	// SecretBytes is the length of a secret.
 	SecretBytes = 32
-	// textMax is the most that is read of a file, in bytes: any more is no secret.
-	textMax = 4 << 10
+	// maxFileBytes is how much of a file is read. A longer file is not a secret file.
+	maxFileBytes = 4 << 10
 )
 
-// ErrReadOnly says that a file is not meant to be written by this process.
+// ErrReadOnly is returned by Rewrite if this process cannot or should not write the file.
 var ErrReadOnly = errors.New("the secret file is read-only")
 
-// Parse returns the one or two different secrets of a text, or nil if the text is anything else.
+// Parse returns the secrets in text, which must be one secret or two different ones. It returns nil for anything else.
 func Parse(text string) (secrets [][]byte) {
 	for word := range strings.FieldsSeq(text) {
 		secret, err := hex.DecodeString(word)
@@ -36,14 +36,14 @@ func Parse(text string) (secrets [][]byte) {
 	return secrets
 }
 
-// Read returns the text of an open file. It never sees half of a Rewrite.
+// Read returns the contents of an open file. It takes a shared lock, so it never sees a partial Rewrite.
 func Read(f *os.File) (string, error) {
-	_ = syscall.Flock(int(f.Fd()), syscall.LOCK_SH) // pipes and some file systems have no locks
-	text, err := io.ReadAll(io.LimitReader(f, textMax))
+	_ = syscall.Flock(int(f.Fd()), syscall.LOCK_SH) // Best effort: pipes and some file systems do not support locks.
+	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
 	return string(text), err
 }
 
-// TryLoad returns the secrets of a regular file, or nil if it has none or cannot be read.
+// TryLoad returns the secrets in a regular file, or nil if the file has none or cannot be read.
 func TryLoad(path string) [][]byte {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return nil
@@ -53,15 +53,18 @@ func TryLoad(path string) [][]byte {
 		return nil
 	}
 	defer f.Close()
-	text, _ := Read(f) // a part of the text is no secret
+	text, _ := Read(f) // After a read error, Parse rejects a partial secret.
 	return Parse(text)
 }
 
-// Rewrite replaces the secrets of a file in place. So the file keeps its owner, mode and links, and its directory need not be writable.
-// One write within the first sector makes the change, and pads what is then cut off, so a crash leaves the old or the new secrets.
+// Rewrite replaces the secrets in a file. It writes in place, so the file keeps its owner, mode and links, and its
+// directory need not be writable.
+//
+// A crash leaves either the old or the new secrets. The change is a single write within the first sector, which also
+// overwrites any surplus old text with newlines. Those are truncated afterwards.
 func Rewrite(path string, secrets [][]byte) error {
 	info, err := os.Stat(path)
-	if err == nil && info.Mode().Perm()&0o222 == 0 { // root could write it all the same
+	if err == nil && info.Mode().Perm()&0o222 == 0 { // Check the mode explicitly, because root could write the file anyway.
 		return ErrReadOnly
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -70,14 +73,14 @@ func Rewrite(path string, secrets [][]byte) error {
 	} else if err != nil {
 		return fmt.Errorf("secret file: %w", err)
 	}
-	_ = syscall.Flock(int(f.Fd()), syscall.LOCK_EX) // as in Read
+	_ = syscall.Flock(int(f.Fd()), syscall.LOCK_EX) // Best effort, as in Read.
 	var text []byte
 	for _, secret := range secrets {
 		text = append(hex.AppendEncode(text, secret), '\n')
 	}
 	size, err := f.Seek(0, io.SeekEnd)
 	if err == nil {
-		_, err = f.WriteAt(append(text, bytes.Repeat([]byte{'\n'}, max(0, min(int(size), textMax)-len(text)))...), 0)
+		_, err = f.WriteAt(append(text, bytes.Repeat([]byte{'\n'}, max(0, min(int(size), maxFileBytes)-len(text)))...), 0)
 	}
 	if err == nil {
 		err = f.Sync()

@@ -1,12 +1,15 @@
-// Package sendsplit decides how a role with send: split keeps the IDs of its records repeatable. It is pure.
+// Package sendsplit keeps record IDs deterministic downstream of a role with "send: split", which sends each record
+// to just one of several branches. All of its functions are pure.
 //
-// A record's ID names the roles that it has passed. If a redelivered record took another branch, it would arrive with another ID, and be
-// stored or counted twice. There are two ways to prevent that:
+// A record's ID depends on the roles that it has passed through. If a redelivered record took a different branch,
+// it would arrive with a different ID, escape deduplication, and be stored or counted twice. There are two ways to
+// prevent that:
 //
-//   - Branches that are twins give their outputs the same IDs. A record may then take whichever is free.
-//   - Otherwise the record's ID chooses the branch, so each attempt takes the same one.
+//   - Interchangeable branches give their outputs the same IDs, so a record may take whichever branch has capacity.
+//   - Otherwise the record's ID selects the branch, so that every attempt takes the same one.
 //
-// Branches that never meet, and lead to no role with state, need neither: their sinks could not drop each other's duplicates anyway.
+// Branches that never converge, and that lead to no stateful role, need neither. Their sinks could not drop each
+// other's duplicates anyway.
 package sendsplit
 
 import (
@@ -15,20 +18,21 @@ import (
 	"weir/topology"
 )
 
-// MustRouteByID reports whether a record's ID must choose between an edge and the others of its port.
+// MustRouteByID reports whether a record's ID must select among e and the other edges that start at the same port
+// (output) of its role.
 func MustRouteByID(p topology.Pipeline, e topology.Edge) bool {
 	if from, _ := p.Role(e.From); from.Send != topology.SendSplit {
 		return false
 	}
-	x := p.Index()
-	heads := branches(x, e)
-	if len(heads) < 2 || areTwins(p, x, heads) {
+	index := p.Index()
+	branchRoles := portTargets(index, e)
+	if len(branchRoles) < 2 || areInterchangeable(p, index, branchRoles) {
 		return false
 	}
 	reached := make(map[string]bool)
-	for _, head := range heads {
-		roles := x.Downstream(nil, head)
-		roles[head] = true
+	for _, branch := range branchRoles {
+		roles := index.Downstream(nil, branch)
+		roles[branch] = true
 		for name := range roles {
 			if r, _ := p.Role(name); reached[name] || r.Kind == topology.KindWhole {
 				return true
@@ -39,7 +43,8 @@ func MustRouteByID(p topology.Pipeline, e topology.Edge) bool {
 	return false
 }
 
-// CanonicalRole returns the role whose name the IDs of a role's outputs have. That is the role itself unless it has twins.
+// CanonicalRole returns the name from which the IDs of a role's outputs are derived. For interchangeable branches
+// of a split, that is the alphabetically first of them. For any other role, it is the role's own name.
 func CanonicalRole(p topology.Pipeline, role string) string {
 	in := p.Graph.In(role)
 	if len(in) != 1 {
@@ -48,34 +53,35 @@ func CanonicalRole(p topology.Pipeline, role string) string {
 	if from, _ := p.Role(in[0].From); from.Send != topology.SendSplit {
 		return role
 	}
-	x := p.Index()
-	heads := branches(x, in[0])
-	if !areTwins(p, x, heads) {
+	index := p.Index()
+	branchRoles := portTargets(index, in[0])
+	if !areInterchangeable(p, index, branchRoles) {
 		return role
 	}
-	return slices.Min(heads)
+	return slices.Min(branchRoles)
 }
 
-// branches returns the roles to which the edges of e's port lead.
-func branches(x *topology.Index, e topology.Edge) (heads []string) {
-	for _, other := range x.Out(e.From) {
+// portTargets returns the targets of all edges that start at the same port as e.
+func portTargets(index *topology.Index, e topology.Edge) (targets []string) {
+	for _, other := range index.Out(e.From) {
 		if other.Port == e.Port {
-			heads = append(heads, other.To)
+			targets = append(targets, other.To)
 		}
 	}
-	return heads
+	return targets
 }
 
-// areTwins reports whether each role is a branch by itself, and all send to the same roles. No two of them get the same record, so
+// areInterchangeable reports whether each role is a complete branch by itself: it has a single input, does not
+// terminate records, and has the same outbound edges as the others. No two such roles receive the same record, so
 // their outputs can share IDs.
-func areTwins(p topology.Pipeline, x *topology.Index, roles []string) bool {
+func areInterchangeable(p topology.Pipeline, index *topology.Index, roles []string) bool {
 	for _, name := range roles {
-		if r, _ := p.Role(name); r.Kind.Ends() || len(x.In(name)) != 1 || len(x.Out(name)) != len(x.Out(roles[0])) {
+		if r, _ := p.Role(name); r.Kind.Ends() || len(index.In(name)) != 1 || len(index.Out(name)) != len(index.Out(roles[0])) {
 			return false
 		}
-		for _, e := range x.Out(name) {
+		for _, e := range index.Out(name) {
 			e.From = roles[0]
-			if !x.Has(e) {
+			if !index.Has(e) {
 				return false
 			}
 		}

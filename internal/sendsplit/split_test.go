@@ -7,12 +7,12 @@ import (
 	"weir/topology"
 )
 
-// In these graphs, deal splits, out is a sink, and sum has state.
-func TestHowASplitKeepsIDs(t *testing.T) {
+// In these graphs, "deal" has send: split, "out" is a sink, and "sum" is stateful.
+func TestSplitKeepsIDsDeterministic(t *testing.T) {
 	for _, tt := range []struct {
-		graph string
-		byID  bool
-		twin  string // of role b
+		graph     string
+		byID      bool
+		canonical string // expected CanonicalRole of b
 	}{
 		{"deal -> a, b; a, b -> out", false, "a"},
 		{"deal -> a, b; a, b -> sum, out", false, "a"},
@@ -44,8 +44,8 @@ func TestHowASplitKeepsIDs(t *testing.T) {
 		if got := MustRouteByID(p, topology.Edge{From: "deal", To: "b"}); got != tt.byID {
 			t.Errorf("%s: ByID is %v, want %v", tt.graph, got, tt.byID)
 		}
-		if got := CanonicalRole(p, "b"); got != tt.twin {
-			t.Errorf("%s: the first twin of b is %s, want %s", tt.graph, got, tt.twin)
+		if got := CanonicalRole(p, "b"); got != tt.canonical {
+			t.Errorf("%s: the first twin of b is %s, want %s", tt.graph, got, tt.canonical)
 		}
 	}
 }

@@ -13,167 +13,176 @@ import (
 	"weir/internal/base/platform"
 )
 
-// Bundle is a set of files as Pack saw them. They stay where they are. Its methods may be called concurrently.
+// Bundle is a set of local files to ship to other nodes, as Pack found them. The files are not copied, so the user
+// may edit one before it is sent. A Bundle detects that by comparing file metadata, and by hashing the file again
+// if necessary. Its methods may be called concurrently.
 type Bundle struct {
-	Hash  string // of the manifest, which has the names, sizes, executable bits and hashes
-	Bytes int64  // of the files; equal ones count once
+	Hash  string // hash of the manifest, which lists names, sizes, executable bits and file hashes
+	Bytes int64  // total size of the files; identical files count once
 
 	dir      string
 	manifest *manifest
-	checking sync.Mutex // lets one check read at a time
+	rehashMu sync.Mutex // serializes rehash calls
 
 	mu      sync.Mutex
-	origins map[string]origin // by hash
-	err     error
+	sources map[string]sourceFile // by content hash
+	err     error                 // see Err
 }
 
-// origin is the file that has a content, and how it looked when it was hashed.
-type origin struct {
+// sourceFile is a local file that provides some content, with its metadata at the time it was hashed.
+type sourceFile struct {
 	name string
 	info fs.FileInfo
 }
 
-// Err is nil until a node needs a file that has changed since Pack, and has found it on no other node. Then it names the file in one
-// sentence, and matches ErrRejected.
+// Err returns nil until a node needs a file that has changed since Pack, and cannot get it from any other node.
+// From then on, it returns an error that names the file in one sentence and matches ErrRejected.
 func (b *Bundle) Err() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.err
 }
 
-// FileHashes returns the hashes of the files, for Store.CachedHashes.
+// FileHashes returns the content hashes of the files, to be passed to Store.CachedHashes.
 func (b *Bundle) FileHashes() (hashes []string) {
-	for _, e := range b.manifest.files {
+	for _, e := range b.manifest.uniqueFiles {
 		hashes = append(hashes, e.hash)
 	}
 	return hashes
 }
 
-// WriteWithout writes the bundle for Store.Import, without the files that Store.CachedHashes has named. If a file has changed, the error is that of Err.
+// WriteWithout writes the bundle in the format that Store.Import reads, and returns the number of bytes written. It
+// omits the files with the given hashes, which are those that Store.CachedHashes has reported. If a file has
+// changed, it returns the same error as Err.
 func (b *Bundle) WriteWithout(w io.Writer, hashes []string) (int64, error) {
 	omitted := make(map[string]bool)
 	for _, hash := range hashes {
 		omitted[hash] = true
 	}
-	counted := &counter{w: w}
-	out := bufio.NewWriterSize(counted, bufferBytes)
+	counter := &countingWriter{w: w}
+	out := bufio.NewWriterSize(counter, streamBufferBytes)
 	if err := b.manifest.writeTo(out); err != nil {
-		return counted.n, err
+		return counter.n, err
 	}
-	for _, e := range b.manifest.files {
+	for _, e := range b.manifest.uniqueFiles {
 		if omitted[e.hash] {
-			_ = out.WriteByte(no) // Flush returns the error
+			_ = out.WriteByte(statusMissing) // Flush returns the error
 			continue
 		}
-		sound := func() bool { return b.unchanged(e.hash) || b.check(e.hash) == nil }
-		err := b.send(out, want{Hash: e.hash, Size: e.size}, sound)
-		if err != nil && counted.err == nil {
-			_ = b.check(e.hash) // the file has become shorter
+		isIntact := func() bool { return b.isUnchanged(e.hash) || b.rehash(e.hash) == nil }
+		err := b.sendFile(out, fileRequest{Hash: e.hash, Size: e.size}, isIntact)
+		if err != nil && counter.err == nil {
+			_ = b.rehash(e.hash) // the write did not fail, so the file may have been truncated; this sets Err
 		}
-		if failed := b.Err(); failed != nil {
-			return counted.n, failed
+		if bundleErr := b.Err(); bundleErr != nil {
+			return counter.n, bundleErr
 		} else if err != nil {
-			return counted.n, err
+			return counter.n, err
 		}
 	}
 	err := out.Flush()
-	return counted.n, err
+	return counter.n, err
 }
 
-type counter struct {
+// countingWriter counts the bytes written to w, and records the error of the last write.
+type countingWriter struct {
 	w   io.Writer
 	n   int64
 	err error
 }
 
-func (c *counter) Write(p []byte) (n int, err error) {
+func (c *countingWriter) Write(p []byte) (n int, err error) {
 	n, c.err = c.w.Write(p)
 	c.n += int64(n)
 	return n, c.err
 }
 
-// send writes a file of the bundle. It asks sound before and after.
-func (b *Bundle) send(out *bufio.Writer, w want, sound func() bool) error {
-	o, ok := b.origin(w.Hash)
+// sendFile writes the response for one requested file. It calls isIntact before and after the content, and reports
+// statusChanged if that returns false.
+func (b *Bundle) sendFile(out *bufio.Writer, req fileRequest, isIntact func() bool) error {
+	src, ok := b.lookupSource(req.Hash)
 	if !ok {
-		return out.WriteByte(no)
+		return out.WriteByte(statusMissing)
 	}
-	if !sound() {
-		return out.WriteByte(changed)
+	if !isIntact() {
+		return out.WriteByte(statusChanged)
 	}
-	f, err := b.open(o.name)
+	f, err := b.openFile(src.name)
 	if err != nil {
-		return errors.Join(out.WriteByte(changed), err)
+		return errors.Join(out.WriteByte(statusChanged), err)
 	}
 	defer f.Close()
-	return sendFile(out, f, w, sound)
+	return writeFileContent(out, f, req, isIntact)
 }
 
-func (b *Bundle) origin(hash string) (origin, bool) {
+func (b *Bundle) lookupSource(hash string) (sourceFile, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	o, ok := b.origins[hash]
-	return o, ok
+	src, ok := b.sources[hash]
+	return src, ok
 }
 
-// unchanged reports whether a file looks as it did when it was hashed.
-func (b *Bundle) unchanged(hash string) bool {
-	o, ok := b.origin(hash)
-	return ok && b.looksAs(o)
+// isUnchanged reports whether the file with the given hash still has the metadata that it had when it was hashed.
+func (b *Bundle) isUnchanged(hash string) bool {
+	src, ok := b.lookupSource(hash)
+	return ok && b.statMatches(src)
 }
 
-func (b *Bundle) looksAs(o origin) bool {
-	now, err := os.Lstat(filepath.Join(b.dir, o.name))
-	return err == nil && os.SameFile(now, o.info) && now.Size() == o.info.Size() && now.ModTime().Equal(o.info.ModTime()) &&
-		platform.ChangeTime(now) == platform.ChangeTime(o.info)
+// statMatches reports whether a file's inode, size, mtime and ctime are still those recorded in src.
+func (b *Bundle) statMatches(src sourceFile) bool {
+	info, err := os.Lstat(filepath.Join(b.dir, src.name))
+	return err == nil && os.SameFile(info, src.info) && info.Size() == src.info.Size() && info.ModTime().Equal(src.info.ModTime()) &&
+		platform.ChangeTime(info) == platform.ChangeTime(src.info)
 }
 
-// check hashes a file again, and fails the bundle if the content is another. A file that was only touched is good again.
-func (b *Bundle) check(hash string) error {
-	b.checking.Lock()
-	defer b.checking.Unlock()
-	o, ok := b.origin(hash)
+// rehash hashes a file again, and marks the bundle as failed if the content differs. If the file was only touched,
+// rehash records its new metadata, so that it counts as unchanged again.
+func (b *Bundle) rehash(hash string) error {
+	b.rehashMu.Lock()
+	defer b.rehashMu.Unlock()
+	src, ok := b.lookupSource(hash)
 	if err := b.Err(); err != nil || !ok {
 		return err
 	}
-	now, got, err := b.read(o.name)
+	current, got, err := b.hashFile(src.name)
 	if err == nil && got != hash {
-		err = hasChanged(o.name)
+		err = fileChangedError(src.name)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.err = err; err == nil {
-		b.origins[hash] = now
+		b.sources[hash] = current
 	}
 	return err
 }
 
-// read hashes a file.
-func (b *Bundle) read(name string) (origin, string, error) {
-	f, err := b.open(name)
+// hashFile returns the metadata and the hash of a file. It fails if the file changes while it is being read.
+func (b *Bundle) hashFile(name string) (sourceFile, string, error) {
+	f, err := b.openFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return origin{}, "", hasChanged(name)
+		return sourceFile{}, "", fileChangedError(name)
 	} else if err != nil {
-		return origin{}, "", unreadable(name, err)
+		return sourceFile{}, "", unreadableError(name, err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() {
-		return origin{}, "", hasChanged(name)
+		return sourceFile{}, "", fileChangedError(name)
 	}
-	hash, size, err := hashAll(io.LimitReader(f, info.Size()+1))
+	hash, size, err := hashReader(io.LimitReader(f, info.Size()+1))
 	if err != nil {
-		return origin{}, "", unreadable(name, err)
+		return sourceFile{}, "", unreadableError(name, err)
 	}
-	o := origin{name, info}
-	if size != info.Size() || !b.looksAs(o) {
-		return origin{}, "", hasChanged(name)
+	src := sourceFile{name, info}
+	if size != info.Size() || !b.statMatches(src) {
+		return sourceFile{}, "", fileChangedError(name)
 	}
-	return o, hash, nil
+	return src, hash, nil
 }
 
-// open neither leaves the directory nor blocks, also if a link or a pipe has taken the place of the file.
-func (b *Bundle) open(name string) (*os.File, error) {
+// openFile opens a file of the bundle. It neither escapes the directory nor blocks, even if the file has been
+// replaced by a symlink or a named pipe.
+func (b *Bundle) openFile(name string) (*os.File, error) {
 	root, err := os.OpenRoot(b.dir)
 	if err != nil {
 		return nil, err
@@ -182,6 +191,6 @@ func (b *Bundle) open(name string) (*os.File, error) {
 	return root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 }
 
-func hasChanged(name string) error {
-	return refuse("cannot ship %q: it changed while it was being sent, so try again when nothing writes to it", name)
+func fileChangedError(name string) error {
+	return rejectf("cannot ship %q: it changed while it was being sent, so try again when nothing writes to it", name)
 }

@@ -17,14 +17,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cache is the absolute name of a cache's directory. DESIGN.md shows what it holds.
-type cache string
+// cacheDir is the absolute path of a content-addressed cache of shipped files. Verified files and manifests are
+// stored in files/, named by their hash. work/ holds the working copies, and the lease files that protect bundles
+// from eviction. Several processes may share a cache, so all of its state is in file names and flock(2) locks.
+// DESIGN.md has the details.
+type cacheDir string
 
-// partSuffix ends the name of a file that has not arrived whole.
-const partSuffix = ".part"
+// partialSuffix is appended to the name of a file whose download is incomplete.
+const partialSuffix = ".part"
 
-// cache finds the directory, and makes it if asked. It looks each time, since users remove caches.
-func (s *Store) cache(create bool) (c cache, err error) {
+// locateCache returns the cache directory, and creates it if create is set. The result is not memoized, because
+// users may delete a cache at any time.
+func (s *Store) locateCache(create bool) (c cacheDir, err error) {
 	dirs := []string{s.cfg.Dir}
 	if s.cfg.Dir == "" {
 		dirs = []string{filepath.Join(os.TempDir(), fmt.Sprintf("weir-ship-%d", os.Geteuid()))}
@@ -40,7 +44,9 @@ func (s *Store) cache(create bool) (c cache, err error) {
 	return "", fmt.Errorf("open the cache of shipped files: %w", err)
 }
 
-func openCache(dir string, create bool) (cache, error) {
+// openCache checks that dir belongs to the current user. It creates the directory and its subdirectories if create
+// is set.
+func openCache(dir string, create bool) (cacheDir, error) {
 	dir, err := filepath.Abs(dir)
 	if err == nil && create {
 		err = os.MkdirAll(dir, 0o700)
@@ -48,7 +54,7 @@ func openCache(dir string, create bool) (cache, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, stat := range []func(string) (os.FileInfo, error){os.Lstat, os.Stat} { // a link must be the user's too
+	for _, stat := range []func(string) (os.FileInfo, error){os.Lstat, os.Stat} { // a symlink must belong to the user too
 		info, err := stat(dir)
 		if err != nil {
 			return "", err
@@ -57,42 +63,43 @@ func openCache(dir string, create bool) (cache, error) {
 			return "", fmt.Errorf("%s belongs to another user", dir)
 		}
 	}
-	c := cache(dir)
-	if !create { // a directory that cannot be written is not the one in use
+	c := cacheDir(dir)
+	if !create { // if it is not writable, downloads go to the fallback directory
 		return c, unix.Access(dir, unix.W_OK)
 	}
-	return c, cmp.Or(os.Chmod(dir, 0o700), os.MkdirAll(c.file(""), 0o700), os.MkdirAll(c.work(""), 0o700))
+	return c, cmp.Or(os.Chmod(dir, 0o700), os.MkdirAll(c.filePath(""), 0o700), os.MkdirAll(c.workPath(""), 0o700))
 }
 
-func (c cache) file(name string) string { return filepath.Join(string(c), "files", name) }
-func (c cache) work(name string) string { return filepath.Join(string(c), "work", name) }
+func (c cacheDir) filePath(name string) string { return filepath.Join(string(c), "files", name) }
+func (c cacheDir) workPath(name string) string { return filepath.Join(string(c), "work", name) }
 
-// size is that of a file in the cache; -1: it is not there.
-func (c cache) size(name string) int64 {
-	info, err := os.Lstat(c.file(name))
+// fileSize returns the size of a cached file, or -1 if it does not exist.
+func (c cacheDir) fileSize(name string) int64 {
+	info, err := os.Lstat(c.filePath(name))
 	if err != nil {
 		return -1
 	}
 	return info.Size()
 }
 
-// verify reports whether a file is there and has its hash. It removes one that has another.
-func (c cache) verify(hash string) bool {
-	f, err := os.Open(c.file(hash))
+// verifyOrRemove reports whether a file is cached and its content matches its hash. It removes a corrupt file.
+func (c cacheDir) verifyOrRemove(hash string) bool {
+	f, err := os.Open(c.filePath(hash))
 	if err != nil {
 		return false
 	}
 	defer f.Close()
-	if got, _, err := hashAll(f); err != nil || got != hash {
-		_ = os.Remove(f.Name()) // the next use finds it again
+	if got, _, err := hashReader(f); err != nil || got != hash {
+		_ = os.Remove(f.Name()) // if this fails, the next use detects the corruption again
 		return false
 	}
 	return true
 }
 
-// sync makes a file durable; "" is the directory of the files. Only Take needs it: any other file has a copy on another node.
-func (c cache) sync(hash string) error {
-	f, err := os.Open(c.file(hash))
+// syncFile makes a cached file durable. An empty hash syncs the directory of the files. Only Store.Import needs
+// this, because every other cached file has a copy on another node.
+func (c cacheDir) syncFile(hash string) error {
+	f, err := os.Open(c.filePath(hash))
 	if err != nil {
 		return err
 	}
@@ -100,34 +107,36 @@ func (c cache) sync(hash string) error {
 	return f.Sync()
 }
 
-// manifest returns a manifest from the cache, or nil.
-func (c cache) manifest(hash string) *manifest {
-	if c.size(hash) > manifestBytesMax || !c.verify(hash) {
+// loadManifest returns a verified manifest from the cache, or nil.
+func (c cacheDir) loadManifest(hash string) *manifest {
+	if c.fileSize(hash) > maxManifestBytes || !c.verifyOrRemove(hash) {
 		return nil
 	}
-	text, _ := os.ReadFile(c.file(hash)) // parse refuses what an error leaves
-	m, _ := parse(text)
+	text, _ := os.ReadFile(c.filePath(hash)) // after a read error, parsing fails too
+	m, _ := parseManifest(text)
 	return m
 }
 
-// putManifest comes after the files. So a cache that has a manifest is worth asking for them.
-func (c cache) putManifest(ctx context.Context, m *manifest, durable bool) error {
-	c.verify(m.hash)
-	p, err := c.await(ctx, entry{hash: m.hash, size: int64(len(m.text))})
+// storeManifest writes a manifest to the cache. It must be called after the files have been stored, because peers
+// take the presence of a manifest to mean that the cache has the bundle.
+func (c cacheDir) storeManifest(ctx context.Context, m *manifest, durable bool) error {
+	c.verifyOrRemove(m.hash)
+	p, err := c.lockPartial(ctx, manifestEntry{hash: m.hash, size: int64(len(m.encoded))})
 	if p != nil {
 		defer p.close()
 		if err = p.reset(); err == nil {
-			err = p.receive(io.MultiReader(bytes.NewReader(m.text), bytes.NewReader([]byte{yes})))
+			err = p.receive(io.MultiReader(bytes.NewReader(m.encoded), bytes.NewReader([]byte{statusOK})))
 		}
 	}
 	if err != nil || !durable {
 		return err
 	}
-	return errors.Join(c.sync(m.hash), c.sync(""))
+	return errors.Join(c.syncFile(m.hash), c.syncFile(""))
 }
 
-// explain words the error of a full disk.
-func (c cache) explain(err error) error {
+// wrapDiskFull replaces a disk-full or quota error with one that names the cache directory. It returns other errors
+// unchanged.
+func (c cacheDir) wrapDiskFull(err error) error {
 	for _, full := range []error{syscall.ENOSPC, syscall.EDQUOT} {
 		if errors.Is(err, full) {
 			return fmt.Errorf("the shipped files do not fit on the disk of %s: %w", c, full)
@@ -136,42 +145,44 @@ func (c cache) explain(err error) error {
 	return err
 }
 
-// part is a file that is arriving. Its lock keeps the other Stores of the machine from asking for it too. What has arrived outlives
-// the sender and this process.
-type part struct {
-	entry
-	c    cache
-	f    *os.File
-	have int64
-	sum  hash.Hash // of have bytes
-	done bool
+// partialFile is a download in progress. Its file lock stops other Stores on the machine from downloading the same
+// file. The received bytes stay on disk if the sender or this process dies, so that the download can resume.
+type partialFile struct {
+	manifestEntry
+	cache    cacheDir
+	f        *os.File
+	received int64     // bytes so far
+	hasher   hash.Hash // has consumed the received bytes
+	complete bool      // verified, and renamed to its final name
 }
 
 var (
-	errLocked   = errors.New("another holds the lock")
-	errMismatch = errors.New("the content differs from its hash")
+	errLocked       = errors.New("another holds the lock")
+	errHashMismatch = errors.New("the content differs from its hash")
 )
 
-// diskError is the fault of this machine, and not of the sender.
+// diskError marks a failure of the local machine, as opposed to one of the sender. Trying another peer would not
+// help.
 type diskError struct{ error }
 
 func (e diskError) Unwrap() error { return e.error }
 
-// claim returns the part of a file, nil if the file is whole, or errLocked.
-func (c cache) claim(e entry) (*part, error) {
-	if c.size(e.hash) == e.size {
+// tryLockPartial opens and locks the partial file for e, and hashes any bytes that an earlier attempt received. It
+// returns nil if the file is already complete, and errLocked if another download holds the lock.
+func (c cacheDir) tryLockPartial(e manifestEntry) (*partialFile, error) {
+	if c.fileSize(e.hash) == e.size {
 		return nil, nil
 	}
-	f, err := lock(c.file(e.hash+partSuffix), os.O_CREATE|os.O_APPEND)
+	f, err := tryLockFile(c.filePath(e.hash+partialSuffix), os.O_CREATE|os.O_APPEND)
 	if err != nil {
 		return nil, err
 	}
-	p := &part{entry: e, c: c, f: f, sum: sha256.New()}
-	if c.size(e.hash) == e.size { // the last holder has just finished
+	p := &partialFile{manifestEntry: e, cache: c, f: f, hasher: sha256.New()}
+	if c.fileSize(e.hash) == e.size { // the previous lock holder has just finished
 		p.close()
 		return nil, nil
 	}
-	if p.have, err = io.Copy(p.sum, f); err != nil || p.have > e.size {
+	if p.received, err = io.Copy(p.hasher, f); err != nil || p.received > e.size {
 		err = p.reset()
 	}
 	if err != nil {
@@ -181,61 +192,65 @@ func (c cache) claim(e entry) (*part, error) {
 	return p, nil
 }
 
-// await is claim that waits for the lock.
-func (c cache) await(ctx context.Context, e entry) (*part, error) {
+// lockPartial is like tryLockPartial, but waits for the lock.
+func (c cacheDir) lockPartial(ctx context.Context, e manifestEntry) (*partialFile, error) {
 	for {
-		if p, err := c.claim(e); !errors.Is(err, errLocked) {
+		if p, err := c.tryLockPartial(e); !errors.Is(err, errLocked) {
 			return p, err
 		}
-		if err := pause(ctx); err != nil {
+		if err := waitForLockRetry(ctx); err != nil {
 			return nil, err
 		}
 	}
 }
 
-func (p *part) Write(b []byte) (int, error) {
+func (p *partialFile) Write(b []byte) (int, error) {
 	if _, err := p.f.Write(b); err != nil {
-		_ = p.reset() // a full disk gets its room back
+		_ = p.reset() // free the space, in case the disk is full
 		return 0, diskError{err}
 	}
-	p.have += int64(len(b))
-	return p.sum.Write(b)
+	p.received += int64(len(b))
+	return p.hasher.Write(b)
 }
 
-// receive reads the rest of the file and the sender's last word on it. If both are right, the file gets its name.
-func (p *part) receive(in io.Reader) error {
-	if _, err := io.CopyN(p, in, p.size-p.have); err != nil {
+// receive reads the rest of the file, followed by the sender's final status byte. If the status and the hash are
+// both correct, it renames the file to its final name.
+func (p *partialFile) receive(in io.Reader) error {
+	if _, err := io.CopyN(p, in, p.size-p.received); err != nil {
 		return err
 	}
 	var status [1]byte
 	if _, err := io.ReadFull(in, status[:]); err != nil {
 		return err
 	}
-	if status[0] != yes || hex.EncodeToString(p.sum.Sum(nil)) != p.hash {
-		return errors.Join(errMismatch, p.reset())
+	if status[0] != statusOK || hex.EncodeToString(p.hasher.Sum(nil)) != p.hash {
+		return errors.Join(errHashMismatch, p.reset())
 	}
-	if err := os.Rename(p.f.Name(), p.c.file(p.hash)); err != nil {
+	if err := os.Rename(p.f.Name(), p.cache.filePath(p.hash)); err != nil {
 		return diskError{err}
 	}
-	p.done = true
+	p.complete = true
 	return nil
 }
 
-func (p *part) reset() error {
-	p.have = 0
-	p.sum.Reset()
+// reset discards the received bytes.
+func (p *partialFile) reset() error {
+	p.received = 0
+	p.hasher.Reset()
 	return p.f.Truncate(0)
 }
 
-func (p *part) close() {
-	if !p.done && p.have == 0 {
-		_ = os.Remove(p.f.Name()) // else it is evicted
+// close releases the lock, and removes the partial file if it is empty.
+func (p *partialFile) close() {
+	if !p.complete && p.received == 0 {
+		_ = os.Remove(p.f.Name()) // if this fails, the file is evicted later
 	}
-	unlock(p.f)
+	unlockFile(p.f)
 }
 
-// lock opens and locks a file, or returns errLocked. The kernel unlocks it when the process dies.
-func lock(name string, flag int) (*os.File, error) {
+// tryLockFile opens a file and locks it exclusively, or returns errLocked. The kernel releases the lock if the
+// process dies.
+func tryLockFile(name string, flag int) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|flag, 0o600)
 	if err != nil {
 		return nil, err
@@ -247,16 +262,18 @@ func lock(name string, flag int) (*os.File, error) {
 		}
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
-	held, err := f.Stat()
-	if named, gone := os.Stat(name); err != nil || gone != nil || !os.SameFile(held, named) { // the last holder has moved it
-		unlock(f)
+	lockedInfo, err := f.Stat()
+	// The previous lock holder may have renamed or removed the file between our open and our lock.
+	if pathInfo, statErr := os.Stat(name); err != nil || statErr != nil || !os.SameFile(lockedInfo, pathInfo) {
+		unlockFile(f)
 		return nil, errLocked
 	}
 	return f, nil
 }
 
-// unlock does not rely on Close, since a child that is being started may share the descriptor.
-func unlock(f *os.File) {
+// unlockFile unlocks and closes f. Closing alone is not enough, because a child process between fork and exec may
+// share the descriptor.
+func unlockFile(f *os.File) {
 	_ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN)
 	f.Close()
 }

@@ -20,113 +20,129 @@ import (
 )
 
 const (
-	// probesMax is how many peers are asked at once whether they have a bundle, so that a few dead ones delay nothing.
-	probesMax = 16
-	// repairsMax is how often damaged files of the cache are fetched again in one call.
-	repairsMax = 2
-	// sentenceBytesMax holds a refusal with a quoted name.
-	sentenceBytesMax = 8 << 10
+	// maxConcurrentProbes is how many peers are queried for a bundle concurrently, so that a few dead peers cause no
+	// delay.
+	maxConcurrentProbes = 16
+	// maxRepairAttempts is how many times one call downloads files again after finding them corrupt in the cache.
+	maxRepairAttempts = 2
+	// maxErrorTextBytes bounds the error message from a peer. It is enough for a sentence with a quoted file name.
+	maxErrorTextBytes = 8 << 10
 )
 
-// download is one call of Fetch or Keep.
-type download struct {
+// bundleDownload is the state of one Store.Fetch or Store.Pin call, which copies a bundle (a manifest and its
+// files) from peers into the local cache. The download proceeds in rounds:
+//
+//  1. Query all peers for the bundle (findSources).
+//  2. Get the manifest from a peer that has it, and reserve space in the cache (fetchManifest).
+//  3. Download the missing files from one peer after another, resuming any partial files (downloadFrom).
+//  4. If files are still missing, have each peer that sent a bad file verify its copy.
+//
+// Rounds repeat with backoff until the bundle is complete, or until there has been no progress for Config.Patience.
+type bundleDownload struct {
 	*Store
-	c      cache
-	hash   string
-	copied bool
+	cache            cacheDir
+	hash             string
+	needsWorkingCopy bool
 
-	lease *lease                     // nil until the manifest is known
-	bad   map[topology.NodeID][]want // what the sources of this round have sent wrong
-	last  error                      // of a source
+	lease       *bundleLease                      // protects the files from eviction; nil until the manifest is known
+	badFiles    map[topology.NodeID][]fileRequest // by peer, the files that were corrupt or changed in this round
+	lastPeerErr error                             // for the error message if the download stalls
 }
 
-func (s *Store) download(ctx context.Context, hash string, copied bool) (*lease, error) {
+// acquireBundle completes a bundle in the cache, and returns a lease that protects it from eviction. If
+// needsWorkingCopy is set, it also creates a working copy. That verifies the cached files, and any corrupt ones are
+// downloaded again.
+func (s *Store) acquireBundle(ctx context.Context, hash string, needsWorkingCopy bool) (*bundleLease, error) {
 	if !isHash(hash) {
-		return nil, refuse("%.80q is not the hash of shipped files", hash)
+		return nil, rejectf("%.80q is not the hash of shipped files", hash)
 	}
-	c, err := s.cache(true)
+	c, err := s.locateCache(true)
 	if err != nil {
 		return nil, err
 	}
-	d := &download{Store: s, c: c, hash: hash, copied: copied}
-	if m := c.manifest(hash); m != nil {
-		if d.lease, err = s.admit(ctx, c, m, copied); err != nil {
+	d := &bundleDownload{Store: s, cache: c, hash: hash, needsWorkingCopy: needsWorkingCopy}
+	if m := c.loadManifest(hash); m != nil {
+		if d.lease, err = s.acquireLease(ctx, c, m, needsWorkingCopy); err != nil {
 			return nil, err
 		}
 	}
-	for range 1 + repairsMax {
-		if err = d.fill(ctx); err == nil && copied {
-			err = d.lease.unpack(ctx)
+	for range 1 + maxRepairAttempts {
+		if err = d.downloadMissing(ctx); err == nil && needsWorkingCopy {
+			err = d.lease.createWorkingCopy(ctx)
 		}
-		if !errors.Is(err, errMismatch) {
+		if !errors.Is(err, errHashMismatch) {
 			break
 		}
 	}
 	if err != nil && d.lease != nil {
 		d.lease.release()
 	}
-	return d.lease, c.explain(err)
+	return d.lease, c.wrapDiskFull(err)
 }
 
-// fill asks all sources in turn, round after round, until the cache has the bundle.
-func (d *download) fill(ctx context.Context) error {
+// downloadMissing runs rounds until the cache has all files of the bundle, and then stores the manifest.
+func (d *bundleDownload) downloadMissing(ctx context.Context) error {
 	backoff := wait.Backoff{Min: 20 * time.Millisecond, Max: time.Second}
-	least, since := int64(math.MaxInt64), time.Now()
-	for d.lacks() > 0 {
-		if err := d.round(ctx); err != nil {
+	minMissing, progressAt := int64(math.MaxInt64), time.Now()
+	for d.missingBytes() > 0 {
+		if err := d.tryAllSources(ctx); err != nil {
 			return err
 		}
-		lacks := d.lacks()
+		missing := d.missingBytes()
 		switch {
-		case lacks == 0:
+		case missing == 0:
 			continue
-		case lacks < least:
-			least, since = lacks, time.Now()
+		case missing < minMissing:
+			minMissing, progressAt = missing, time.Now()
 			backoff.Reset()
-		case time.Since(since) >= d.cfg.Patience && d.last != nil:
-			return fmt.Errorf("no node sends the shipped files %.12s: %v", d.hash, d.last)
-		case time.Since(since) >= d.cfg.Patience:
+		case time.Since(progressAt) >= d.cfg.Patience && d.lastPeerErr != nil:
+			return fmt.Errorf("no node sends the shipped files %.12s: %v", d.hash, d.lastPeerErr)
+		case time.Since(progressAt) >= d.cfg.Patience:
 			return fmt.Errorf("no node that is alive has the shipped files %.12s: start one that had them, or ship them again", d.hash)
 		}
 		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
 		}
 	}
-	return d.c.putManifest(ctx, d.lease.m, false)
+	return d.cache.storeManifest(ctx, d.lease.manifest, false)
 }
 
-// IsUnavailableMessage reports whether a text has the sentence of a node that could get the bundle from no other.
+// IsUnavailableMessage reports whether text contains the error message of a node that could not get this bundle
+// from any peer.
 func (b *Bundle) IsUnavailableMessage(text string) bool {
 	return strings.Contains(text, fmt.Sprintf("the shipped files %.12s: ", b.Hash))
 }
 
-func (d *download) lacks() int64 {
+// missingBytes returns the number of bytes that remain to be downloaded, or math.MaxInt64 while the manifest is
+// unknown.
+func (d *bundleDownload) missingBytes() int64 {
 	if d.lease == nil {
 		return math.MaxInt64
 	}
-	return d.c.lacks(d.lease.m.files)
+	return d.cache.missingBytes(d.lease.manifest.uniqueFiles)
 }
 
-// round returns only the errors that end the download. If no source had a sound file, those that sent a wrong one must hash it. So
-// an edit fails an offer only when the file is needed from there.
-func (d *download) round(ctx context.Context) error {
-	d.bad = make(map[topology.NodeID][]want)
-	for id := range d.sources(ctx) {
-		err := d.from(ctx, id)
-		if _, local := errors.AsType[diskError](err); local || errors.Is(err, ErrRejected) {
+// tryAllSources runs one round, and returns only errors that must end the download. Peers that sent a bad file are
+// told to rehash it only if the bundle is still incomplete after all peers were tried. Editing an offered file
+// therefore fails its bundle only when no other node can supply that file.
+func (d *bundleDownload) tryAllSources(ctx context.Context) error {
+	d.badFiles = make(map[topology.NodeID][]fileRequest)
+	for id := range d.findSources(ctx) {
+		err := d.downloadFrom(ctx, id)
+		if _, isLocal := errors.AsType[diskError](err); isLocal || errors.Is(err, ErrRejected) {
 			return err
 		}
 		if err != nil && ctx.Err() == nil {
-			d.last = fmt.Errorf("%s: %w", id, err)
+			d.lastPeerErr = fmt.Errorf("%s: %w", id, err)
 			d.cfg.Log.Warn("shipped files did not arrive, other nodes are asked", "peer", id, "err", err)
 		}
-		if d.lacks() == 0 {
+		if d.missingBytes() == 0 {
 			return nil
 		}
 	}
-	for id, wants := range d.bad {
-		for batch := range slices.Chunk(wants, wantsMax) {
-			if err := d.ask(ctx, id, opCheck, batch, readVerdict); errors.Is(err, ErrRejected) {
+	for id, files := range d.badFiles {
+		for batch := range slices.Chunk(files, maxFilesPerRequest) {
+			if err := d.roundTrip(ctx, id, opCheck, batch, readCheckResponse); errors.Is(err, ErrRejected) {
 				return err
 			}
 		}
@@ -134,31 +150,34 @@ func (d *download) round(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-func readVerdict(in *bufio.Reader) error {
-	text, err := io.ReadAll(io.LimitReader(in, sentenceBytesMax))
-	if err == nil && len(text) > 1 && text[0] == changed {
-		return refusal(text[1:])
+// readCheckResponse reads the response to opCheck. It returns a permanent error if the peer reports that a file has
+// changed.
+func readCheckResponse(in *bufio.Reader) error {
+	text, err := io.ReadAll(io.LimitReader(in, maxErrorTextBytes))
+	if err == nil && len(text) > 1 && text[0] == statusChanged {
+		return rejectionError(text[1:])
 	}
 	return err
 }
 
-// sources yields the peers that have the bundle, as they answer. The order is random, which spreads the load.
-func (d *download) sources(ctx context.Context) iter.Seq[topology.NodeID] {
+// findSources yields the peers that have the bundle, in the order in which they respond. Peers are queried in
+// random order, which spreads the load.
+func (d *bundleDownload) findSources(ctx context.Context) iter.Seq[topology.NodeID] {
 	return func(yield func(topology.NodeID) bool) {
 		peers := d.cfg.Peers()
-		asked, found := make(chan topology.NodeID, len(peers)), make(chan topology.NodeID) // asked holds all peers
+		toProbe, found := make(chan topology.NodeID, len(peers)), make(chan topology.NodeID) // toProbe can buffer all peers
 		for _, i := range rand.Perm(len(peers)) {
-			asked <- peers[i]
+			toProbe <- peers[i]
 		}
-		close(asked)
+		close(toProbe)
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		var group sync.WaitGroup
-		for range min(probesMax, len(peers)) {
-			group.Go(func() { // ended by the last peer, or by cancel
-				for id := range asked {
-					if ctx.Err() == nil && d.has(ctx, id) {
-						found <- id // the loop below reads to the end
+		for range min(maxConcurrentProbes, len(peers)) {
+			group.Go(func() { // exits when toProbe is empty; after cancel it skips the rest
+				for id := range toProbe {
+					if ctx.Err() == nil && d.peerHasBundle(ctx, id) {
+						found <- id // cannot block forever: the loop below drains found
 					}
 				}
 			})
@@ -172,42 +191,43 @@ func (d *download) sources(ctx context.Context) iter.Seq[topology.NodeID] {
 	}
 }
 
-func (d *download) has(ctx context.Context, id topology.NodeID) bool {
+func (d *bundleDownload) peerHasBundle(ctx context.Context, id topology.NodeID) bool {
 	var status byte
-	err := d.ask(ctx, id, opHas, nil, func(in *bufio.Reader) (err error) {
+	err := d.roundTrip(ctx, id, opHas, nil, func(in *bufio.Reader) (err error) {
 		status, err = in.ReadByte()
 		return err
 	})
-	return err == nil && status == yes
+	return err == nil && status == statusOK
 }
 
-// from gets from one source all that it has and the cache lacks. It waits for the files that another Store is getting.
-func (d *download) from(ctx context.Context, id topology.NodeID) error {
+// downloadFrom downloads all missing files that one peer has. It waits for files that another Store on this machine
+// is already downloading.
+func (d *bundleDownload) downloadFrom(ctx context.Context, id topology.NodeID) error {
 	if d.lease == nil {
-		if err := d.begin(ctx, id); err != nil {
+		if err := d.fetchManifest(ctx, id); err != nil {
 			return err
 		}
 	}
-	for files := d.lease.m.files; len(files) > 0; {
-		var parts []*part
-		var locked []entry
+	for files := d.lease.manifest.uniqueFiles; len(files) > 0; {
+		var partials []*partialFile
+		var locked []manifestEntry
 		var err error
-		for ; len(files) > 0 && len(parts) < wantsMax && err == nil; files = files[1:] {
-			switch p, failed := d.c.claim(files[0]); {
-			case errors.Is(failed, errLocked):
+		for ; len(files) > 0 && len(partials) < maxFilesPerRequest && err == nil; files = files[1:] {
+			switch p, lockErr := d.cache.tryLockPartial(files[0]); {
+			case errors.Is(lockErr, errLocked):
 				locked = append(locked, files[0])
-			case failed != nil:
-				err = diskError{failed}
+			case lockErr != nil:
+				err = diskError{lockErr}
 			case p != nil:
-				parts = append(parts, p)
+				partials = append(partials, p)
 			}
 		}
-		if err == nil && len(parts) > 0 {
-			err = d.receive(ctx, id, parts)
+		if err == nil && len(partials) > 0 {
+			err = d.fetchFiles(ctx, id, partials)
 		} else if err == nil && len(locked) > 0 {
-			err = pause(ctx)
+			err = waitForLockRetry(ctx)
 		}
-		for _, p := range parts {
+		for _, p := range partials {
 			p.close()
 		}
 		if err != nil {
@@ -218,21 +238,21 @@ func (d *download) from(ctx context.Context, id topology.NodeID) error {
 	return nil
 }
 
-// begin gets the manifest, and the room for its files.
-func (d *download) begin(ctx context.Context, id topology.NodeID) error {
+// fetchManifest downloads and verifies the manifest, and acquires a lease that reserves space for its files.
+func (d *bundleDownload) fetchManifest(ctx context.Context, id topology.NodeID) error {
 	var text []byte
-	err := d.ask(ctx, id, opManifest, nil, func(in *bufio.Reader) (err error) {
-		if text, err = readText(in); errors.Is(err, ErrRejected) || err == nil && hashOf(text) != d.hash {
-			return errMismatch
+	err := d.roundTrip(ctx, id, opManifest, nil, func(in *bufio.Reader) (err error) {
+		if text, err = readManifestBytes(in); errors.Is(err, ErrRejected) || err == nil && hashBytes(text) != d.hash {
+			return errHashMismatch
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	m, err := parse(text)
+	m, err := parseManifest(text)
 	if err == nil {
-		d.lease, err = d.admit(ctx, d.c, m, d.copied)
+		d.lease, err = d.acquireLease(ctx, d.cache, m, d.needsWorkingCopy)
 	}
 	if err != nil {
 		return diskError{err}
@@ -240,24 +260,26 @@ func (d *download) begin(ctx context.Context, id topology.NodeID) error {
 	return nil
 }
 
-func (d *download) receive(ctx context.Context, id topology.NodeID, parts []*part) error {
-	var wants []want
-	for _, p := range parts {
-		wants = append(wants, want{p.hash, p.size, p.have})
+// fetchFiles downloads the remainder of each partial file in one request. It records changed or corrupt files in
+// d.badFiles.
+func (d *bundleDownload) fetchFiles(ctx context.Context, id topology.NodeID, partials []*partialFile) error {
+	var files []fileRequest
+	for _, p := range partials {
+		files = append(files, fileRequest{p.hash, p.size, p.received})
 	}
-	return d.ask(ctx, id, opFiles, wants, func(in *bufio.Reader) error {
+	return d.roundTrip(ctx, id, opFiles, files, func(in *bufio.Reader) error {
 		var bytes int64
-		for i, p := range parts {
+		for i, p := range partials {
 			status, err := in.ReadByte()
-			if err == nil && status == yes {
+			if err == nil && status == statusOK {
 				err = p.receive(in)
 			}
-			if status == changed || errors.Is(err, errMismatch) {
-				d.bad[id] = append(d.bad[id], wants[i])
+			if status == statusChanged || errors.Is(err, errHashMismatch) {
+				d.badFiles[id] = append(d.badFiles[id], files[i])
 			} else if err != nil {
 				return err
-			} else if p.done {
-				bytes += p.size - wants[i].From
+			} else if p.complete {
+				bytes += p.size - files[i].From
 			}
 		}
 		d.cfg.Log.Debug("shipped files received", "peer", id, "bundle", d.hash, "bytes", bytes)
@@ -265,18 +287,18 @@ func (d *download) receive(ctx context.Context, id topology.NodeID, parts []*par
 	})
 }
 
-// ask sends one request on a stream of its own, and lets read take the answer.
-func (d *download) ask(ctx context.Context, id topology.NodeID, op string, wants []want, read func(*bufio.Reader) error) error {
+// roundTrip sends one request to a peer on a new stream, and calls readResponse to consume the response.
+func (d *bundleDownload) roundTrip(ctx context.Context, id topology.NodeID, op string, files []fileRequest, readResponse func(*bufio.Reader) error) error {
 	conn, err := d.cfg.Open(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	c := watched{conn, ctx.Err}
-	text, _ := json.Marshal(request{op, d.hash, wants}) // strings and numbers cannot fail
+	c := timeoutConn{conn, ctx.Err}
+	text, _ := json.Marshal(shipRequest{op, d.hash, files}) // encoding strings and numbers cannot fail
 	if _, err := c.Write(text); err != nil {
 		return err
 	}
-	return read(bufio.NewReaderSize(c, bufferBytes))
+	return readResponse(bufio.NewReaderSize(c, streamBufferBytes))
 }

@@ -18,10 +18,11 @@ import (
 	"weir/topology"
 )
 
-// tree describes files by name. A text that begins with "->" is a link, one with "#!" a program, and "/" is a directory.
-type tree map[string]string
+// fileTree maps paths to contents. Content that starts with "->" denotes a symlink, "#!" an executable, and "/" a
+// directory.
+type fileTree map[string]string
 
-func (files tree) write(t testing.TB) string {
+func (files fileTree) write(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range files {
@@ -41,10 +42,10 @@ func (files tree) write(t testing.TB) string {
 	return dir
 }
 
-// check compares all but the directories that hold something.
-func (files tree) check(t testing.TB, dir string) {
+// check compares dir with the tree. It ignores directories unless they are empty.
+func (files fileTree) check(t testing.TB, dir string) {
 	t.Helper()
-	got := make(tree)
+	got := make(fileTree)
 	must(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		must(t, err)
 		name, _ := filepath.Rel(dir, path)
@@ -66,7 +67,7 @@ func (files tree) check(t testing.TB, dir string) {
 	}
 }
 
-func (files tree) pack(t testing.TB) *Bundle {
+func (files fileTree) pack(t testing.TB) *Bundle {
 	t.Helper()
 	b, err := Pack(files.write(t), []string{"."})
 	must(t, err)
@@ -80,28 +81,28 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func wantRefusal(t testing.TB, err error, text string) {
+func wantRejection(t testing.TB, err error, text string) {
 	t.Helper()
 	if !errors.Is(err, ErrRejected) || !strings.Contains(err.Error(), text) || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %v, want a refusal of one line with %q", err, text)
 	}
 }
 
-// cluster joins Stores by pipes.
-type cluster struct {
-	t       testing.TB
-	sent    atomic.Int64
-	onWrite func(sent int64) error // is called before each write of an answer
+// testCluster connects Stores through in-memory pipes.
+type testCluster struct {
+	t         testing.TB
+	sentBytes atomic.Int64
+	onWrite   func(sent int64) error // called before each write of a response
 
 	mu     sync.Mutex
 	stores map[topology.NodeID]*Store
 }
 
-func newCluster(t testing.TB) *cluster {
-	return &cluster{t: t, stores: make(map[topology.NodeID]*Store), onWrite: func(int64) error { return nil }}
+func newTestCluster(t testing.TB) *testCluster {
+	return &testCluster{t: t, stores: make(map[topology.NodeID]*Store), onWrite: func(int64) error { return nil }}
 }
 
-func (c *cluster) add(id topology.NodeID, cfg Config) *Store {
+func (c *testCluster) add(id topology.NodeID, cfg Config) *Store {
 	if cfg.Dir == "" {
 		cfg.Dir = filepath.Join(c.t.TempDir(), "cache")
 	}
@@ -112,48 +113,48 @@ func (c *cluster) add(id topology.NodeID, cfg Config) *Store {
 	return c.stores[id]
 }
 
-func (c *cluster) remove(id topology.NodeID) {
+func (c *testCluster) remove(id topology.NodeID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stores[id] = nil
 }
 
-func (c *cluster) peers() []topology.NodeID {
+func (c *testCluster) peers() []topology.NodeID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Collect(maps.Keys(c.stores))
 }
 
-func (c *cluster) open(ctx context.Context, id topology.NodeID) (net.Conn, error) {
+func (c *testCluster) open(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 	c.mu.Lock()
 	s := c.stores[id]
 	c.mu.Unlock()
 	if s == nil {
 		return nil, errors.New("the node is dead")
 	}
-	here, there := net.Pipe()
-	go func() { // ended by the Close of here
-		defer there.Close()
-		s.Handle(ctx, metered{there, c})
+	client, server := net.Pipe()
+	go func() { // exits when client is closed
+		defer server.Close()
+		s.Handle(ctx, meteredConn{server, c})
 	}()
-	return here, nil
+	return client, nil
 }
 
-type metered struct {
+type meteredConn struct {
 	net.Conn
-	c *cluster
+	c *testCluster
 }
 
-func (m metered) Write(p []byte) (int, error) {
-	if err := m.c.onWrite(m.c.sent.Load()); err != nil {
+func (m meteredConn) Write(p []byte) (int, error) {
+	if err := m.c.onWrite(m.c.sentBytes.Load()); err != nil {
 		return 0, err
 	}
-	m.c.sent.Add(int64(len(p)))
+	m.c.sentBytes.Add(int64(len(p)))
 	return m.Conn.Write(p)
 }
 
-// fetch checks what arrives, and releases it.
-func fetch(t testing.TB, s *Store, b *Bundle, want tree) {
+// fetchAndCheck fetches a bundle, compares the working copy with want, and releases it.
+func fetchAndCheck(t testing.TB, s *Store, b *Bundle, want fileTree) {
 	t.Helper()
 	dir, release, err := s.Fetch(t.Context(), b.Hash)
 	if err != nil {
@@ -169,12 +170,12 @@ func fetch(t testing.TB, s *Store, b *Bundle, want tree) {
 
 const modelBytes = 1 << 20
 
-func model(letter string) string { return strings.Repeat(letter, modelBytes) }
+func modelContent(letter string) string { return strings.Repeat(letter, modelBytes) }
 
-// wantSent checks that so many models were sent, and little else.
-func (c *cluster) wantSent(models int64) {
+// wantSent checks that the total traffic amounts to the given number of model files, plus little overhead.
+func (c *testCluster) wantSent(models int64) {
 	c.t.Helper()
-	if sent := c.sent.Load(); sent < models*modelBytes || sent > models*modelBytes+modelBytes/4 {
+	if sent := c.sentBytes.Load(); sent < models*modelBytes || sent > models*modelBytes+modelBytes/4 {
 		c.t.Errorf("%d bytes were sent, want %d models of %d", sent, models, modelBytes)
 	}
 }

@@ -21,225 +21,243 @@ import (
 )
 
 const (
-	// leaseSuffix ends the name of a lease's file, which has the manifest and is locked while the bundle is in use.
+	// leaseSuffix ends the name of a lease file. That file contains the bundle's manifest, and is locked for as long as
+	// the bundle is in use.
 	leaseSuffix = ".lease"
-	// blockBytes is the unit in which most file systems store a file.
-	blockBytes = 4096
-	// copyBytes is how much of a file is copied between two looks at the context.
-	copyBytes = 64 << 20
+	// diskBlockBytes is the allocation unit of most file systems.
+	diskBlockBytes = 4096
+	// copyChunkBytes is how much of a file is copied between two checks for cancellation.
+	copyChunkBytes = 64 << 20
 )
 
-// lease reserves the room for a bundle, and keeps its files from eviction.
-type lease struct {
-	c   cache
-	m   *manifest
-	f   *os.File
-	dir string // of the working copy
+// bundleLease reserves space in the cache for a bundle (a manifest and its files), and protects those files from
+// eviction.
+//
+// Several processes may share a cache, so a lease is a locked file that contains the manifest. Any process can read
+// it to find out which files are in use. If the owner crashes, the kernel releases the lock, and the next
+// scanLeases removes the lease and its working copy.
+type bundleLease struct {
+	cache    cacheDir
+	manifest *manifest
+	lockFile *os.File
+	workDir  string // path of the working copy, if one is created
 }
 
-// admit makes room for a bundle, and on the disk also for its working copy if there will be one.
-func (s *Store) admit(ctx context.Context, c cache, m *manifest, copied bool) (*lease, error) {
-	own := m.sizes()
-	if need := onDisk(own); need > s.cfg.BytesMax {
-		return nil, refuse("the shipped files take %s, but the node caches at most %s: raise --ship-cache", rounded(need), size.Bytes(s.cfg.BytesMax))
+// acquireLease evicts files until a bundle fits into the cache, and returns a lease for it. If needsWorkingCopy is
+// set, the disk must also have space for a working copy. It holds the cache-wide lock throughout, so that
+// concurrent downloads together respect the size limit.
+func (s *Store) acquireLease(ctx context.Context, c cacheDir, m *manifest, needsWorkingCopy bool) (*bundleLease, error) {
+	bundleSizes := m.sizesByHash()
+	if need := diskUsage(bundleSizes); need > s.cfg.BytesMax {
+		return nil, rejectf("the shipped files take %s, but the node caches at most %s: raise --ship-cache", roundUpToMiB(need), bytesize.Bytes(s.cfg.BytesMax))
 	}
-	all, err := lock(filepath.Join(string(c), "lock"), os.O_CREATE)
+	cacheLock, err := tryLockFile(filepath.Join(string(c), "lock"), os.O_CREATE)
 	for errors.Is(err, errLocked) {
-		if err = pause(ctx); err == nil {
-			all, err = lock(filepath.Join(string(c), "lock"), os.O_CREATE)
+		if err = waitForLockRetry(ctx); err == nil {
+			cacheLock, err = tryLockFile(filepath.Join(string(c), "lock"), os.O_CREATE)
 		}
 	}
 	if err != nil {
-		return nil, c.explain(err)
+		return nil, c.wrapDiskFull(err)
 	}
-	defer unlock(all)
-	used, err := c.sweep()
+	defer unlockFile(cacheLock)
+	pinned, err := c.scanLeases()
 	if err != nil {
 		return nil, err
 	}
-	maps.Copy(used, own)
-	room := s.cfg.BytesMax - onDisk(used)
-	if room < 0 {
+	maps.Copy(pinned, bundleSizes)
+	capacityLeft := s.cfg.BytesMax - diskUsage(pinned)
+	if capacityLeft < 0 {
 		return nil, fmt.Errorf("the shipped files of all pipelines take %s, but the node caches at most %s: raise --ship-cache, or remove a pipeline",
-			rounded(onDisk(used)), size.Bytes(s.cfg.BytesMax))
+			roundUpToMiB(diskUsage(pinned)), bytesize.Bytes(s.cfg.BytesMax))
 	}
-	need := c.lacks(m.files) + 2*blocks(int64(len(m.text)))
+	// The manifest counts twice, because it is stored in both the cache and the lease file.
+	need := c.missingBytes(m.uniqueFiles) + 2*roundUpToBlocks(int64(len(m.encoded)))
 	for _, e := range m.entries {
-		if copied {
-			need += blocks(e.size)
+		if needsWorkingCopy {
+			need += roundUpToBlocks(e.size)
 		}
 	}
-	if err := c.evict(used, room, need-s.freeBytes(string(c))); err != nil {
-		return nil, c.explain(err)
+	if err := c.evict(pinned, capacityLeft, need-s.diskFreeBytes(string(c))); err != nil {
+		return nil, c.wrapDiskFull(err)
 	}
-	l := &lease{c: c, m: m, dir: c.work(rand.Text())}
-	if l.f, err = lock(l.dir+leaseSuffix, os.O_CREATE|os.O_EXCL); err != nil {
-		return nil, c.explain(err)
+	l := &bundleLease{cache: c, manifest: m, workDir: c.workPath(rand.Text())}
+	if l.lockFile, err = tryLockFile(l.workDir+leaseSuffix, os.O_CREATE|os.O_EXCL); err != nil {
+		return nil, c.wrapDiskFull(err)
 	}
-	if _, err := l.f.Write(m.text); err != nil {
+	if _, err := l.lockFile.Write(m.encoded); err != nil {
 		l.release()
-		return nil, c.explain(err)
+		return nil, c.wrapDiskFull(err)
 	}
 	l.touch()
 	return l, nil
 }
 
-// sweep removes what dead processes have left, and returns the sizes of the files that are in use, by hash.
-func (c cache) sweep() (map[string]int64, error) {
-	list, err := os.ReadDir(c.work(""))
-	used := make(map[string]int64)
+// scanLeases removes the leases and working copies of dead processes. It returns the sizes of the files that live
+// leases protect, by hash.
+func (c cacheDir) scanLeases() (map[string]int64, error) {
+	list, err := os.ReadDir(c.workPath(""))
+	pinned := make(map[string]int64)
 	for _, e := range list {
 		name, isLease := strings.CutSuffix(e.Name(), leaseSuffix)
-		switch f, err := lock(c.work(name+leaseSuffix), 0); {
-		case err == nil:
-			unlock(f)
-			removeAll(c.work(e.Name()))
-		case errors.Is(err, fs.ErrNotExist):
-			removeAll(c.work(e.Name()))
+		switch f, err := tryLockFile(c.workPath(name+leaseSuffix), 0); {
+		case err == nil: // nobody holds the lease
+			unlockFile(f)
+			forceRemoveAll(c.workPath(e.Name()))
+		case errors.Is(err, fs.ErrNotExist): // a working copy without a lease
+			forceRemoveAll(c.workPath(e.Name()))
 		case isLease:
-			text, _ := os.ReadFile(c.work(e.Name())) // it fails if the lease has just ended
-			if m, err := parse(text); err == nil {
-				maps.Copy(used, m.sizes())
+			text, _ := os.ReadFile(c.workPath(e.Name())) // fails if the lease has just been released
+			if m, err := parseManifest(text); err == nil {
+				maps.Copy(pinned, m.sizesByHash())
 			}
 		}
 	}
-	return used, err
+	return pinned, err
 }
 
-// evict removes unused files, the least recently used first, until they fit into room and short bytes of the disk were freed.
-func (c cache) evict(used map[string]int64, room, short int64) error {
-	list, err := os.ReadDir(c.file(""))
+// evict removes files that are not pinned, least recently used first. It stops when the remaining unpinned files
+// fit into capacityLeft, and at least diskShortfall bytes have been freed. If it cannot free that many bytes, it
+// removes nothing and returns ENOSPC.
+func (c cacheDir) evict(pinned map[string]int64, capacityLeft, diskShortfall int64) error {
+	list, err := os.ReadDir(c.filePath(""))
 	if err != nil {
 		return err
 	}
 	var unused []fs.FileInfo
 	var total int64
 	for _, e := range list {
-		if _, ok := used[strings.TrimSuffix(e.Name(), partSuffix)]; ok {
+		if _, ok := pinned[strings.TrimSuffix(e.Name(), partialSuffix)]; ok {
 			continue
 		}
 		if info, err := e.Info(); err == nil {
-			unused, total = append(unused, info), total+blocks(info.Size())
+			unused, total = append(unused, info), total+roundUpToBlocks(info.Size())
 		}
 	}
-	if short > total {
+	if diskShortfall > total {
 		return syscall.ENOSPC
 	}
 	slices.SortFunc(unused, func(a, b fs.FileInfo) int { return a.ModTime().Compare(b.ModTime()) })
-	for excess := max(total-room, short); excess > 0; unused = unused[1:] {
-		if err := os.RemoveAll(c.file(unused[0].Name())); err != nil {
+	for excess := max(total-capacityLeft, diskShortfall); excess > 0; unused = unused[1:] {
+		if err := os.RemoveAll(c.filePath(unused[0].Name())); err != nil {
 			return err
 		}
-		excess -= blocks(unused[0].Size())
+		excess -= roundUpToBlocks(unused[0].Size())
 	}
 	return nil
 }
 
-// lacks is how many bytes of the files have yet to arrive. A file counts at least 1 until it is whole.
-func (c cache) lacks(files []entry) (bytes int64) {
+// missingBytes returns how many bytes of the files have yet to be downloaded. An incomplete file counts as at least
+// 1 byte.
+func (c cacheDir) missingBytes(files []manifestEntry) (bytes int64) {
 	for _, e := range files {
-		if c.size(e.hash) != e.size {
-			bytes += max(e.size-max(c.size(e.hash+partSuffix), 0), 1)
+		if c.fileSize(e.hash) != e.size {
+			bytes += max(e.size-max(c.fileSize(e.hash+partialSuffix), 0), 1)
 		}
 	}
 	return bytes
 }
 
-// unpack makes the working copy. It removes the files of the cache that turn out to be damaged, and then returns errMismatch.
-func (l *lease) unpack(ctx context.Context) (damaged error) {
-	removeAll(l.dir)
-	if err := os.Mkdir(l.dir, 0o700); err != nil {
+// createWorkingCopy copies the bundle from the cache into l.workDir. If cached files turn out to be corrupt, it
+// removes them from the cache, and returns errHashMismatch at the end.
+func (l *bundleLease) createWorkingCopy(ctx context.Context) (corruptErr error) {
+	forceRemoveAll(l.workDir)
+	if err := os.Mkdir(l.workDir, 0o700); err != nil {
 		return err
 	}
-	root, err := os.OpenRoot(l.dir)
+	root, err := os.OpenRoot(l.workDir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	for _, e := range l.m.entries {
+	for _, e := range l.manifest.entries {
 		switch e.kind {
 		case kindDir:
 			err = root.Mkdir(e.name, 0o700)
-		case kindLink:
-			target, _ := filepath.Rel(path.Dir(e.name), e.target) // both are local
+		case kindSymlink:
+			target, _ := filepath.Rel(path.Dir(e.name), e.target) // cannot fail: both paths are relative to the bundle's root
 			err = root.Symlink(target, e.name)
 		default:
-			err = l.copy(ctx, root, e)
+			err = l.copyAndVerify(ctx, root, e)
 		}
 		switch {
-		case errors.Is(err, errMismatch):
-			_ = os.Remove(l.c.file(e.hash)) // the next try finds it again
-			damaged = fmt.Errorf("read %q from the cache of shipped files in %s: %w", e.name, l.c, err)
+		case errors.Is(err, errHashMismatch):
+			_ = os.Remove(l.cache.filePath(e.hash)) // if this fails, the next attempt detects the corruption again
+			corruptErr = fmt.Errorf("read %q from the cache of shipped files in %s: %w", e.name, l.cache, err)
 		case errors.Is(err, fs.ErrExist):
-			return refuse("cannot ship %q: the node's file system does not tell it from another name", e.name)
+			return rejectf("cannot ship %q: the node's file system does not tell it from another name", e.name)
 		case err != nil:
 			return err
 		}
 	}
-	return damaged
+	return corruptErr
 }
 
-// copy lets the kernel copy, which shares the blocks where the file system can, and then hashes the copy.
-func (l *lease) copy(ctx context.Context, root *os.Root, e entry) error {
-	from, err := os.Open(l.c.file(e.hash))
+// copyAndVerify copies one file into the working copy, and verifies the hash of the result. The kernel does the
+// copying, and shares blocks between the two files if the file system supports that.
+func (l *bundleLease) copyAndVerify(ctx context.Context, root *os.Root, e manifestEntry) error {
+	src, err := os.Open(l.cache.filePath(e.hash))
 	if errors.Is(err, fs.ErrNotExist) {
-		return errMismatch
+		return errHashMismatch
 	} else if err != nil {
 		return err
 	}
-	defer from.Close()
+	defer src.Close()
 	mode := fs.FileMode(0o600)
-	if e.kind == kindProgram {
+	if e.kind == kindExecutable {
 		mode = 0o700
 	}
-	to, err := root.OpenFile(e.name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	dst, err := root.OpenFile(e.name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
 	for err == nil {
 		if err = context.Cause(ctx); err == nil {
-			_, err = io.CopyN(to, from, copyBytes)
+			_, err = io.CopyN(dst, src, copyChunkBytes)
 		}
 	}
 	if err == io.EOF {
 		err = nil
 	}
-	// A child that is being started shares the descriptor, and meanwhile the file cannot be executed (ETXTBSY). The second lock
-	// waits until the last copy of the descriptor is closed.
-	_ = syscall.Flock(int(to.Fd()), syscall.LOCK_EX)
-	if err := errors.Join(err, to.Close()); err != nil {
+	// A child process between fork and exec shares the writable descriptor, and until it execs, the file cannot be
+	// executed (ETXTBSY). So lock the file through this descriptor. The shared lock below then blocks until the last
+	// duplicate of the descriptor is closed.
+	_ = syscall.Flock(int(dst.Fd()), syscall.LOCK_EX)
+	if err := errors.Join(err, dst.Close()); err != nil {
 		return err
 	}
 	written, err := root.Open(e.name)
 	if err != nil {
 		return err
 	}
-	defer unlock(written)
+	defer unlockFile(written)
 	_ = syscall.Flock(int(written.Fd()), syscall.LOCK_SH)
-	hash, _, err := hashAll(written)
+	hash, _, err := hashReader(written)
 	if err == nil && hash != e.hash {
-		return errMismatch
+		return errHashMismatch
 	}
 	return err
 }
 
-// touch marks the files as used now.
-func (l *lease) touch() {
+// touch updates the mtime of the bundle's files, which determines the eviction order.
+func (l *bundleLease) touch() {
 	now := time.Now()
-	for hash := range l.m.sizes() {
-		_ = os.Chtimes(l.c.file(hash), now, now) // it may not have arrived
+	for hash := range l.manifest.sizesByHash() {
+		_ = os.Chtimes(l.cache.filePath(hash), now, now) // the file may not have been downloaded yet
 	}
 }
 
-func (l *lease) release() {
+// release removes the working copy and the lease file. The cached files remain, but may be evicted.
+func (l *bundleLease) release() {
 	l.touch()
-	removeAll(l.dir)
-	removeAll(l.f.Name())
-	unlock(l.f)
+	forceRemoveAll(l.workDir)
+	forceRemoveAll(l.lockFile.Name())
+	unlockFile(l.lockFile)
 }
 
-// removeAll also removes the directories that a program has made read-only. The next sweep tries what is left.
-func removeAll(name string) {
+// forceRemoveAll is like os.RemoveAll, but also removes directories that a program has made read-only. It ignores
+// errors, because the next scanLeases retries whatever remains.
+func forceRemoveAll(name string) {
 	if os.RemoveAll(name) == nil {
 		return
 	}
@@ -252,8 +270,9 @@ func removeAll(name string) {
 	_ = os.RemoveAll(name)
 }
 
-// freeBytes is the room on the disk of a directory. It is without limit where the file system does not tell.
-func freeBytes(dir string) int64 {
+// diskFreeBytes returns the free space on the file system of dir, or math.MaxInt64 if the file system does not
+// report it.
+func diskFreeBytes(dir string) int64 {
 	var st syscall.Statfs_t
 	if syscall.Statfs(dir, &st) != nil || st.Blocks == 0 {
 		return math.MaxInt64
@@ -261,19 +280,22 @@ func freeBytes(dir string) int64 {
 	return int64(min(float64(st.Bavail)*float64(st.Bsize), math.MaxInt64/2))
 }
 
-func blocks(bytes int64) int64 { return (bytes + blockBytes - 1) / blockBytes * blockBytes }
+func roundUpToBlocks(bytes int64) int64 {
+	return (bytes + diskBlockBytes - 1) / diskBlockBytes * diskBlockBytes
+}
 
-func onDisk(sizes map[string]int64) (bytes int64) {
+// diskUsage returns the disk space that files of the given sizes occupy.
+func diskUsage(sizes map[string]int64) (bytes int64) {
 	for _, n := range sizes {
-		bytes += blocks(n)
+		bytes += roundUpToBlocks(n)
 	}
 	return bytes
 }
 
-// rounded rounds a large size up to whole MiB.
-func rounded(bytes int64) size.Bytes {
+// roundUpToMiB rounds a size above 1 MiB up to a multiple of 1 MiB, for error messages.
+func roundUpToMiB(bytes int64) bytesize.Bytes {
 	if bytes > 1<<20 {
 		bytes = (bytes + 1<<20 - 1) >> 20 << 20
 	}
-	return size.Bytes(bytes)
+	return bytesize.Bytes(bytes)
 }

@@ -13,79 +13,82 @@ import (
 	"weir/internal/base/glob"
 )
 
-// Pack reads and hashes what the patterns name below dir. A pattern is a relative name or a glob. A directory brings all that it
-// holds, and a link brings what it leads to. Each error is one sentence, and matches ErrRejected.
+// Pack builds a Bundle, the set of files to ship with a pipeline, by reading and hashing everything under dir that
+// the patterns match. A pattern is a relative path or a glob. A directory includes all of its contents, and a
+// symlink includes its target. Every error is one sentence for the user, and matches ErrRejected.
 func Pack(dir string, patterns []string) (*Bundle, error) {
 	abs, err := filepath.Abs(dir)
 	if err == nil {
 		abs, err = filepath.EvalSymlinks(abs)
 	}
 	if err != nil {
-		return nil, unreadable(dir, err)
+		return nil, unreadableError(dir, err)
 	}
-	p := packer{abs, make(map[string]entry), make(map[string]bool)}
+	collector := entryCollector{abs, make(map[string]manifestEntry), make(map[string]bool)}
 	for _, pattern := range patterns {
-		if err := p.addPattern(pattern); err != nil {
+		if err := collector.addPattern(pattern); err != nil {
 			return nil, err
 		}
 	}
-	b := &Bundle{dir: abs, origins: make(map[string]origin)}
-	var entries []entry
-	for _, name := range slices.Sorted(maps.Keys(p.entries)) {
-		e := p.entries[name]
-		if e.kind == kindFile || e.kind == kindProgram {
-			o, hash, err := b.read(name)
+	b := &Bundle{dir: abs, sources: make(map[string]sourceFile)}
+	var entries []manifestEntry
+	for _, name := range slices.Sorted(maps.Keys(collector.entries)) {
+		e := collector.entries[name]
+		if e.kind == kindFile || e.kind == kindExecutable {
+			src, hash, err := b.hashFile(name)
 			if err != nil {
 				return nil, err
 			}
-			e.hash, e.size = hash, o.info.Size()
-			if _, known := b.origins[hash]; !known {
-				b.origins[hash], b.Bytes = o, b.Bytes+e.size
+			e.hash, e.size = hash, src.info.Size()
+			if _, known := b.sources[hash]; !known {
+				b.sources[hash], b.Bytes = src, b.Bytes+e.size
 			}
 		}
 		entries = append(entries, e)
 	}
-	if b.manifest, err = parse(encode(entries)); err != nil {
+	if b.manifest, err = parseManifest(encodeManifest(entries)); err != nil {
 		return nil, err
 	}
 	b.Hash = b.manifest.hash
 	return b, nil
 }
 
-// packer collects entries. The names that it keeps pass through no link.
-type packer struct {
-	dir     string // absolute, and without links
-	entries map[string]entry
-	listed  map[string]bool // the directories that are shipped whole
+// entryCollector collects the manifest entries for Pack. It resolves symlinks as it goes, so no stored name passes
+// through a symlink.
+type entryCollector struct {
+	dir        string                   // absolute, with symlinks resolved
+	entries    map[string]manifestEntry // by name
+	walkedDirs map[string]bool          // directories whose entire contents are included
 }
 
-func (p packer) addPattern(pattern string) error {
-	if err := checkName(pattern); err != nil {
+// addPattern adds everything that a pattern matches. Each alternative of the pattern must match at least one file.
+func (c entryCollector) addPattern(pattern string) error {
+	if err := validatePath(pattern); err != nil {
 		return err
 	}
 	if err := glob.Validate(pattern); err != nil {
-		return refuse("cannot ship %q: %v", pattern, err)
+		return rejectf("cannot ship %q: %v", pattern, err)
 	}
-	texts, _ := glob.ExpandBraces(pattern) // Check has seen its error
-	for _, text := range texts {
-		if err := checkName(text); err != nil {
+	alternatives, _ := glob.ExpandBraces(pattern) // glob.Validate has already reported any error
+	for _, text := range alternatives {
+		if err := validatePath(text); err != nil {
 			return err
 		}
 	}
-	prefix := strings.TrimSuffix(p.dir, "/") + "/"
-	words, err := glob.Find(glob.Quote(prefix) + pattern)
+	prefix := strings.TrimSuffix(c.dir, "/") + "/"
+	matches, err := glob.Find(glob.Quote(prefix) + pattern)
 	if err != nil {
-		return refuse("cannot ship %q: %v", pattern, err)
+		return rejectf("cannot ship %q: %v", pattern, err)
 	}
-	for _, w := range words {
-		if len(w.Unlisted) > 0 {
-			return unreadable(strings.TrimPrefix(w.Unlisted[0].Path, prefix), w.Unlisted[0])
+	for _, match := range matches {
+		if len(match.Unlisted) > 0 {
+			return unreadableError(strings.TrimPrefix(match.Unlisted[0].Path, prefix), match.Unlisted[0])
 		}
-		if len(w.Paths) == 0 {
-			return refuse("cannot ship %q: no file in %s matches it", strings.TrimPrefix(w.Text, glob.Quote(prefix)), p.dir)
+		if len(match.Paths) == 0 {
+			return rejectf("cannot ship %q: no file in %s matches it", strings.TrimPrefix(match.Text, glob.Quote(prefix)), c.dir)
 		}
-		for _, found := range w.Paths {
-			if err := p.add(strings.TrimPrefix(found, prefix)); err != nil {
+		for _, found := range match.Paths {
+			if err := c.addTree(strings.TrimPrefix(found, prefix)); err != nil {
 				return err
 			}
 		}
@@ -93,85 +96,89 @@ func (p packer) addPattern(pattern string) error {
 	return nil
 }
 
-// add adds a name, and all that is below it.
-func (p packer) add(name string) error {
-	if err := checkName(name); err != nil {
+// addTree adds a path and, if it leads to a directory, everything below it.
+func (c entryCollector) addTree(name string) error {
+	if err := validatePath(name); err != nil {
 		return err
 	}
-	name, err := p.reach(path.Clean(name))
-	if err != nil || p.listed[name] || name != "." && p.entries[name].kind != kindDir {
+	name, err := c.addPath(path.Clean(name))
+	if err != nil || c.walkedDirs[name] || name != "." && c.entries[name].kind != kindDir {
 		return err
 	}
-	p.listed[name] = true
-	list, err := os.ReadDir(filepath.Join(p.dir, name))
+	c.walkedDirs[name] = true
+	list, err := os.ReadDir(filepath.Join(c.dir, name))
 	if err != nil {
-		return unreadable(name, err)
+		return unreadableError(name, err)
 	}
 	for _, e := range list {
-		if err := p.add(path.Join(name, e.Name())); err != nil {
+		if err := c.addTree(path.Join(name, e.Name())); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// reach adds a name with the directories and links on the way to it. It returns the name that this leads to.
-func (p packer) reach(name string) (string, error) {
+// addPath adds an entry for a path, and for each directory and symlink along it. It returns the path with all
+// symlinks resolved.
+func (c entryCollector) addPath(name string) (string, error) {
 	if name == "." {
 		return name, nil
 	}
-	parent, err := p.reach(path.Dir(name))
+	parent, err := c.addPath(path.Dir(name))
 	if err != nil {
 		return "", err
 	}
 	name = path.Join(parent, path.Base(name))
-	e, known := p.entries[name]
+	e, known := c.entries[name]
 	if !known {
-		if e, err = p.look(name); err != nil {
+		if e, err = c.statEntry(name); err != nil {
 			return "", err
 		}
-		if p.entries[name] = e; len(p.entries) > entriesMax {
-			return "", errTooMany
+		if c.entries[name] = e; len(c.entries) > maxEntries {
+			return "", errTooManyEntries
 		}
 	}
-	if e.kind == kindLink {
-		return p.reach(e.target)
+	if e.kind == kindSymlink {
+		return c.addPath(e.target)
 	}
 	return name, nil
 }
 
-// look makes the entry of a name, but for the size and hash of a file.
-func (p packer) look(name string) (entry, error) {
-	full := filepath.Join(p.dir, name)
+// statEntry builds the manifest entry for a path, except for the size and hash of a file. It rejects special files,
+// and symlinks that are dangling or point outside the directory.
+func (c entryCollector) statEntry(name string) (manifestEntry, error) {
+	full := filepath.Join(c.dir, name)
 	info, err := os.Lstat(full)
 	switch {
 	case err != nil:
-		return entry{}, unreadable(name, err)
+		return manifestEntry{}, unreadableError(name, err)
 	case info.IsDir():
-		return entry{kind: kindDir, name: name}, nil
-	case info.Mode().IsRegular() && info.Size() > fileBytesMax:
-		return entry{}, refuse("cannot ship %q: it is larger than %d GiB", name, fileBytesMax>>30)
+		return manifestEntry{kind: kindDir, name: name}, nil
+	case info.Mode().IsRegular() && info.Size() > maxFileBytes:
+		return manifestEntry{}, rejectf("cannot ship %q: it is larger than %d GiB", name, maxFileBytes>>30)
 	case info.Mode().IsRegular() && info.Mode()&0o111 != 0:
-		return entry{kind: kindProgram, name: name}, nil
+		return manifestEntry{kind: kindExecutable, name: name}, nil
 	case info.Mode().IsRegular():
-		return entry{kind: kindFile, name: name}, nil
+		return manifestEntry{kind: kindFile, name: name}, nil
 	case info.Mode()&fs.ModeSymlink == 0:
-		return entry{}, refuse("cannot ship %q: it is a device, a pipe or a socket", name)
+		return manifestEntry{}, rejectf("cannot ship %q: it is a device, a pipe or a socket", name)
 	}
 	resolved, err := filepath.EvalSymlinks(full)
 	if err != nil {
-		return entry{}, refuse("cannot ship %q: it is a link that leads to no file", name)
+		return manifestEntry{}, rejectf("cannot ship %q: it is a link that leads to no file", name)
 	}
-	target, err := filepath.Rel(p.dir, resolved)
+	target, err := filepath.Rel(c.dir, resolved)
 	if err != nil || !filepath.IsLocal(target) {
-		return entry{}, refuse("cannot ship %q: it is a link that leads out of the directory of the pipeline, to %q", name, resolved)
+		return manifestEntry{}, rejectf("cannot ship %q: it is a link that leads out of the directory of the pipeline, to %q", name, resolved)
 	}
-	return entry{kind: kindLink, name: name, target: target}, nil
+	return manifestEntry{kind: kindSymlink, name: name, target: target}, nil
 }
 
-func unreadable(name string, err error) error {
-	if failed, ok := errors.AsType[*fs.PathError](err); ok {
-		err = failed.Err
+// unreadableError returns the permanent error for a file that cannot be read. It unwraps a PathError, so that the
+// message names the file only once.
+func unreadableError(name string, err error) error {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		err = pathErr.Err
 	}
-	return refuse("cannot ship %q: %v", name, err)
+	return rejectf("cannot ship %q: %v", name, err)
 }

@@ -11,166 +11,180 @@ import (
 )
 
 const (
-	// wantsMax is how many files one request may name. Each is an open file at the receiver, and each request costs a round trip.
-	wantsMax = 128
-	// requestBytesMax holds wantsMax files.
-	requestBytesMax = 32 << 10
-	// bufferBytes is the buffer of a stream.
-	bufferBytes = 64 << 10
-	// stallMax is how long a read or write of a stream may block. It is twice the time after which QUIC gives up on a dead peer.
-	stallMax = 20 * time.Second
+	// maxFilesPerRequest balances open files against round trips: the downloader keeps each requested file open, and
+	// each request costs a round trip.
+	maxFilesPerRequest = 128
+	// maxRequestBytes is enough for a request with maxFilesPerRequest files.
+	maxRequestBytes = 32 << 10
+	// streamBufferBytes is the size of the read and write buffers of a stream.
+	streamBufferBytes = 64 << 10
+	// streamStallTimeout is how long one read or write may block. It is twice the time after which QUIC declares a
+	// silent peer dead.
+	streamStallTimeout = 20 * time.Second
 )
 
-// What a request asks for, and what the answer is.
+// The operations of the protocol with which nodes download bundles (a manifest and its files) from each other. Each
+// stream carries one JSON request and its binary response.
 const (
-	opHas      = "has"      // yes or no
-	opManifest = "manifest" // the manifest behind its length
-	opFiles    = "files"    // for each file no, changed, or else yes, its bytes, and yes or changed
-	opCheck    = "check"    // yes after the files were hashed again, or changed and a sentence
+	// opHas queries whether the peer has the bundle. The response is statusOK or statusMissing.
+	opHas = "has"
+	// opManifest requests the manifest, which is returned with a length prefix.
+	opManifest = "manifest"
+	// opFiles requests file contents. For each file, the response is statusMissing, statusChanged, or statusOK followed
+	// by the content and a final statusOK or statusChanged.
+	opFiles = "files"
+	// opCheck has the peer hash files again. The response is statusOK, or statusChanged followed by an error message.
+	opCheck = "check"
 )
 
-// The status bytes of an answer.
-const yes, no, changed byte = 'y', 'n', 'c'
+// The status bytes of a response. statusChanged means that an offered file has been modified since it was packed.
+const statusOK, statusMissing, statusChanged byte = 'y', 'n', 'c'
 
-// request is all that the asking side writes to a stream.
-type request struct {
-	Op     string `json:"op"`
-	Bundle string `json:"bundle"`
-	Files  []want `json:"files,omitempty"`
+// shipRequest is the only message that the downloading side writes to a stream.
+type shipRequest struct {
+	Op     string        `json:"op"`
+	Bundle string        `json:"bundle"` // hash of the manifest
+	Files  []fileRequest `json:"files,omitempty"`
 }
 
-type want struct {
+// fileRequest identifies one requested file by its content hash.
+type fileRequest struct {
 	Hash string `json:"hash"`
 	Size int64  `json:"size"`
-	From int64  `json:"from,omitempty"` // the bytes that the asking side has
+	From int64  `json:"from,omitempty"` // offset at which to resume, which is the number of bytes already received
 }
 
-func (q request) valid() bool {
-	for _, w := range q.Files {
-		if !isHash(w.Hash) || w.From < 0 || w.From > w.Size {
+func (r shipRequest) isValid() bool {
+	for _, file := range r.Files {
+		if !isHash(file.Hash) || file.From < 0 || file.From > file.Size {
 			return false
 		}
 	}
-	return isHash(q.Bundle) && len(q.Files) <= wantsMax
+	return isHash(r.Bundle) && len(r.Files) <= maxFilesPerRequest
 }
 
-// Handle answers one stream of a peer. The caller closes it.
+// Handle serves one request from a peer, from an offered bundle if there is one, and otherwise from the cache. The
+// caller must close conn.
 func (s *Store) Handle(ctx context.Context, conn net.Conn) {
-	c := watched{conn, ctx.Err}
-	var q request
-	if err := json.NewDecoder(io.LimitReader(c, requestBytesMax)).Decode(&q); err != nil || !q.valid() {
+	c := timeoutConn{conn, ctx.Err}
+	var req shipRequest
+	if err := json.NewDecoder(io.LimitReader(c, maxRequestBytes)).Decode(&req); err != nil || !req.isValid() {
 		s.cfg.Log.Debug("request for shipped files not read", "err", err)
 		return
 	}
-	out := bufio.NewWriterSize(c, bufferBytes)
+	out := bufio.NewWriterSize(c, streamBufferBytes)
 	var err error
-	if b := s.offered(q.Bundle); b != nil {
-		err = b.answer(out, q)
-	} else if cached, missing := s.cache(false); missing == nil {
-		err = cached.answer(out, q)
+	if b := s.findOffer(req.Bundle); b != nil {
+		err = b.serveRequest(out, req)
+	} else if cache, cacheErr := s.locateCache(false); cacheErr == nil {
+		err = cache.serveRequest(out, req)
 	} else {
-		err = out.WriteByte(no)
+		err = out.WriteByte(statusMissing)
 	}
-	if flushed := out.Flush(); err != nil || flushed != nil {
-		s.cfg.Log.Debug("shipped files not sent", "bundle", q.Bundle, "err", err, "flush", flushed)
+	if flushErr := out.Flush(); err != nil || flushErr != nil {
+		s.cfg.Log.Debug("shipped files not sent", "bundle", req.Bundle, "err", err, "flush", flushErr)
 	}
 }
 
-func (b *Bundle) answer(out *bufio.Writer, q request) error {
-	switch q.Op {
+// serveRequest responds from the bundle's original files.
+func (b *Bundle) serveRequest(out *bufio.Writer, req shipRequest) error {
+	switch req.Op {
 	case opHas:
-		return out.WriteByte(yes)
+		return out.WriteByte(statusOK)
 	case opManifest:
 		return b.manifest.writeTo(out)
 	case opFiles:
-		for _, w := range q.Files {
-			if err := b.send(out, w, func() bool { return b.unchanged(w.Hash) }); err != nil {
+		for _, file := range req.Files {
+			if err := b.sendFile(out, file, func() bool { return b.isUnchanged(file.Hash) }); err != nil {
 				return err
 			}
 		}
 	case opCheck:
-		for _, w := range q.Files {
-			if failed := b.check(w.Hash); failed != nil {
-				_, err := out.WriteString(string(changed) + failed.Error())
+		for _, file := range req.Files {
+			if checkErr := b.rehash(file.Hash); checkErr != nil {
+				_, err := out.WriteString(string(statusChanged) + checkErr.Error())
 				return err
 			}
 		}
-		return out.WriteByte(yes)
+		return out.WriteByte(statusOK)
 	}
 	return nil
 }
 
-func (c cache) answer(out *bufio.Writer, q request) error {
-	switch q.Op {
+// serveRequest responds from the cache. For opCheck, it removes corrupt files and always reports statusOK.
+func (c cacheDir) serveRequest(out *bufio.Writer, req shipRequest) error {
+	switch req.Op {
 	case opHas:
-		if c.size(q.Bundle) < 0 {
-			return out.WriteByte(no)
+		if c.fileSize(req.Bundle) < 0 {
+			return out.WriteByte(statusMissing)
 		}
-		return out.WriteByte(yes)
+		return out.WriteByte(statusOK)
 	case opManifest:
-		if m := c.manifest(q.Bundle); m != nil {
+		if m := c.loadManifest(req.Bundle); m != nil {
 			return m.writeTo(out)
 		}
 	case opFiles:
-		for _, w := range q.Files {
-			if err := c.send(out, w); err != nil {
+		for _, file := range req.Files {
+			if err := c.sendFile(out, file); err != nil {
 				return err
 			}
 		}
 	case opCheck:
-		for _, w := range q.Files {
-			c.verify(w.Hash)
+		for _, file := range req.Files {
+			c.verifyOrRemove(file.Hash)
 		}
-		return out.WriteByte(yes)
+		return out.WriteByte(statusOK)
 	}
 	return nil
 }
 
-func (c cache) send(out *bufio.Writer, w want) error {
-	if c.size(w.Hash) != w.Size {
-		return out.WriteByte(no)
+func (c cacheDir) sendFile(out *bufio.Writer, req fileRequest) error {
+	if c.fileSize(req.Hash) != req.Size {
+		return out.WriteByte(statusMissing)
 	}
-	f, err := os.Open(c.file(w.Hash))
+	f, err := os.Open(c.filePath(req.Hash))
 	if err != nil {
-		return out.WriteByte(no)
+		return out.WriteByte(statusMissing)
 	}
 	defer f.Close()
-	return sendFile(out, f, w, func() bool { return true })
+	return writeFileContent(out, f, req, func() bool { return true })
 }
 
-// sendFile asks sound after the last byte. It does not hash, since the receiver does.
-func sendFile(out *bufio.Writer, f *os.File, w want, sound func() bool) error {
-	_ = out.WriteByte(yes) // the next write returns the error
-	if _, err := io.CopyN(out, io.NewSectionReader(f, w.From, w.Size-w.From), w.Size-w.From); err != nil {
+// writeFileContent writes statusOK and the requested range of f, and then a final status that depends on isIntact.
+// It does not hash the content, because the receiver does.
+func writeFileContent(out *bufio.Writer, f *os.File, req fileRequest, isIntact func() bool) error {
+	_ = out.WriteByte(statusOK) // the next write returns the error
+	if _, err := io.CopyN(out, io.NewSectionReader(f, req.From, req.Size-req.From), req.Size-req.From); err != nil {
 		return err
 	}
-	if !sound() {
-		return out.WriteByte(changed)
+	if !isIntact() {
+		return out.WriteByte(statusChanged)
 	}
-	return out.WriteByte(yes)
+	return out.WriteByte(statusOK)
 }
 
-// watched is a stream that fails when it stalls, or when ended says so.
-type watched struct {
+// timeoutConn is a connection whose reads and writes fail if they stall for streamStallTimeout, or once ctxErr
+// returns an error.
+type timeoutConn struct {
 	net.Conn
-	ended func() error
+	ctxErr func() error
 }
 
-func (c watched) Read(p []byte) (int, error) {
-	if err := c.renew(); err != nil {
+func (c timeoutConn) Read(p []byte) (int, error) {
+	if err := c.extendDeadline(); err != nil {
 		return 0, err
 	}
 	return c.Conn.Read(p)
 }
 
-func (c watched) Write(p []byte) (int, error) {
-	if err := c.renew(); err != nil {
+func (c timeoutConn) Write(p []byte) (int, error) {
+	if err := c.extendDeadline(); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(p)
 }
 
-func (c watched) renew() error {
-	_ = c.SetDeadline(time.Now().Add(stallMax)) // it fails on a closed stream, and so does what follows
-	return c.ended()
+func (c timeoutConn) extendDeadline() error {
+	_ = c.SetDeadline(time.Now().Add(streamStallTimeout)) // fails only on a closed stream, where the next read or write fails too
+	return c.ctxErr()
 }

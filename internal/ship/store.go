@@ -17,31 +17,34 @@ import (
 	"weir/topology"
 )
 
-// DefaultCacheBytes is the default bound of a cache: room for two versions of a model of 4 GB.
+// DefaultCacheBytes is the default size limit of a cache. It is enough for two versions of a 4 GB model.
 const DefaultCacheBytes = 10 << 30
 
-// Config says where a Store keeps files, and how it reaches other nodes.
+// Config specifies where a Store caches files, and how it reaches other nodes.
 type Config struct {
-	// Dir is a directory for the cache alone. Stores of any process of the user may share it. "" = weir/ship in the user's cache
-	// directory, or a directory of the user in os.TempDir if that cannot be made.
+	// Dir is a directory reserved for the cache. Stores in any process of the same user may share it. If it is empty,
+	// the Store uses weir/ship in the user's cache directory, or a per-user directory in os.TempDir if that cannot be
+	// created.
 	Dir      string
-	BytesMax int64                                                    // 0 = DefaultCacheBytes
-	Peers    func() []topology.NodeID                                 // the nodes to ask, this one included; nil = none
-	Open     func(context.Context, topology.NodeID) (net.Conn, error) // a stream to the Handle of a node's Store
-	Patience time.Duration                                            // how long Fetch and Keep try without progress; 0 = 15 s
-	Log      *slog.Logger                                             // nil = discard
+	BytesMax int64                                                    // size limit of the cache; 0 means DefaultCacheBytes
+	Peers    func() []topology.NodeID                                 // the nodes to download from, including this one; may be nil
+	Open     func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to a node's Store.Handle
+	Patience time.Duration                                            // timeout for Fetch and Pin without progress; 0 means 15 s
+	Log      *slog.Logger                                             // nil discards the log
 }
 
-// Store is the cache of a node, and what the node offers. Its methods may be called concurrently.
+// Store gives a node access to bundles, the sets of files that are shipped with pipelines. It downloads bundles
+// from peers into a size-limited cache on disk, and serves both cached and locally offered bundles to peers. Its
+// methods may be called concurrently.
 type Store struct {
-	cfg       Config
-	freeBytes func(dir string) int64
+	cfg           Config
+	diskFreeBytes func(dir string) int64 // replaced in tests
 
 	mu     sync.Mutex
 	offers []*Bundle
 }
 
-// New makes a Store. It touches no file.
+// New creates a Store. It does not access the file system.
 func New(cfg Config) *Store {
 	cfg.BytesMax, cfg.Patience = cmp.Or(cfg.BytesMax, DefaultCacheBytes), cmp.Or(cfg.Patience, 15*time.Second)
 	if cfg.Peers == nil {
@@ -50,10 +53,11 @@ func New(cfg Config) *Store {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Store{cfg: cfg, freeBytes: freeBytes}
+	return &Store{cfg: cfg, diskFreeBytes: diskFreeBytes}
 }
 
-// Offer serves b to peers from where its files are, without a copy, until withdraw is called.
+// Offer serves b to peers directly from its original files, without copying them to the cache, until withdraw is
+// called.
 func (s *Store) Offer(b *Bundle) (withdraw func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,8 +70,8 @@ func (s *Store) Offer(b *Bundle) (withdraw func()) {
 	})
 }
 
-// offered returns the latest offer of a hash, or nil.
-func (s *Store) offered(hash string) *Bundle {
+// findOffer returns the most recently offered bundle with the given hash, or nil.
+func (s *Store) findOffer(hash string) *Bundle {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, b := range slices.Backward(s.offers) {
@@ -78,110 +82,113 @@ func (s *Store) offered(hash string) *Bundle {
 	return nil
 }
 
-// Fetch is Keep, and also makes a directory with a verified copy of the bundle. The copy is the caller's own, and programs may
-// write to it. release removes it.
+// Fetch is like Pin, but also creates a directory with a verified working copy of the bundle. The copy is private
+// to the caller, and programs may write to it. release removes it.
 func (s *Store) Fetch(ctx context.Context, hash string) (dir string, release func(), err error) {
-	l, err := s.download(ctx, hash, true)
+	l, err := s.acquireBundle(ctx, hash, true)
 	if err != nil {
 		return "", nil, err
 	}
-	return l.dir, sync.OnceFunc(l.release), nil
+	return l.workDir, sync.OnceFunc(l.release), nil
 }
 
-// Pin brings into the cache what that lacks of a bundle, from any nodes that have it. The bundle is not evicted until release is
-// called or the process ends. See ErrRejected for the errors.
+// Pin downloads any missing files of a bundle into the cache, from whichever nodes have them. The bundle is
+// protected from eviction until release is called or the process exits. ErrRejected describes which errors are
+// permanent.
 func (s *Store) Pin(ctx context.Context, hash string) (release func(), err error) {
-	l, err := s.download(ctx, hash, false)
+	l, err := s.acquireBundle(ctx, hash, false)
 	if err != nil {
 		return nil, err
 	}
 	return sync.OnceFunc(l.release), nil
 }
 
-// Import is Keep for a bundle that Bundle.WriteWithout has written to r. It returns the bundle's hash when the files are on the disk. The
-// caller ends a Read that blocks.
+// Import is like Pin, but reads the bundle from r, in the format of Bundle.WriteWithout. It returns the bundle's
+// hash once the files are durable. ctx does not interrupt a blocked read from r, so the caller must do that.
 func (s *Store) Import(ctx context.Context, r io.Reader) (hash string, release func(), err error) {
 	defer func() {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			err = errors.New("the shipped files end too early: send them again")
 		}
 	}()
-	in := bufio.NewReaderSize(r, bufferBytes)
-	text, err := readText(in)
+	in := bufio.NewReaderSize(r, streamBufferBytes)
+	text, err := readManifestBytes(in)
 	if err != nil {
 		return "", nil, err
 	}
-	m, err := parse(text)
+	m, err := parseManifest(text)
 	if err != nil {
 		return "", nil, err
 	}
-	c, err := s.cache(true)
+	c, err := s.locateCache(true)
 	if err != nil {
 		return "", nil, err
 	}
-	l, err := s.admit(ctx, c, m, false)
+	l, err := s.acquireLease(ctx, c, m, false)
 	if err != nil {
 		return "", nil, err
 	}
-	for _, e := range m.files {
-		if err = c.take(ctx, in, e); err != nil {
+	for _, e := range m.uniqueFiles {
+		if err = c.importFile(ctx, in, e); err != nil {
 			break
 		}
 	}
 	if err == nil {
-		err = c.putManifest(ctx, m, true)
+		err = c.storeManifest(ctx, m, true)
 	}
 	if err != nil {
 		l.release()
-		return "", nil, c.explain(err)
+		return "", nil, c.wrapDiskFull(err)
 	}
 	return m.hash, sync.OnceFunc(l.release), nil
 }
 
-// take reads the next file of Take.
-func (c cache) take(ctx context.Context, in *bufio.Reader, e entry) error {
+// importFile reads the next file of an upload, and makes it durable. A file that the uploader has omitted must
+// already be in the cache.
+func (c cacheDir) importFile(ctx context.Context, in *bufio.Reader, e manifestEntry) error {
 	status, err := in.ReadByte()
 	switch {
 	case err != nil:
 		return err
-	case status == no && c.verify(e.hash):
-		return c.sync(e.hash)
-	case status == no:
+	case status == statusMissing && c.verifyOrRemove(e.hash):
+		return c.syncFile(e.hash)
+	case status == statusMissing:
 		return fmt.Errorf("%q is no longer in the cache of shipped files: send it again", e.name)
-	case status != yes:
-		return hasChanged(e.name)
+	case status != statusOK:
+		return fileChangedError(e.name)
 	}
-	c.verify(e.hash)
-	p, err := c.await(ctx, e)
+	c.verifyOrRemove(e.hash)
+	p, err := c.lockPartial(ctx, e)
 	if err != nil {
 		return err
 	}
 	if p == nil {
-		_, err = io.CopyN(io.Discard, in, e.size+1)
+		_, err = io.CopyN(io.Discard, in, e.size+1) // already cached: skip the content and the status byte
 	} else {
 		defer p.close()
 		if err = p.reset(); err == nil {
 			err = p.receive(in)
 		}
 	}
-	if errors.Is(err, errMismatch) {
-		return hasChanged(e.name)
+	if errors.Is(err, errHashMismatch) {
+		return fileChangedError(e.name)
 	} else if err != nil {
 		return err
 	}
-	return c.sync(e.hash)
+	return c.syncFile(e.hash)
 }
 
-// CachedHashes returns those of the hashes whose files are in the cache, for Bundle.WriteWithout.
-func (s *Store) CachedHashes(hashes []string) (has []string) {
-	c, err := s.cache(false)
+// CachedHashes returns the subset of hashes whose files are in the cache, to be passed to Bundle.WriteWithout.
+func (s *Store) CachedHashes(hashes []string) (cached []string) {
+	c, err := s.locateCache(false)
 	for _, hash := range hashes {
-		if err == nil && isHash(hash) && c.size(hash) >= 0 {
-			has = append(has, hash)
+		if err == nil && isHash(hash) && c.fileSize(hash) >= 0 {
+			cached = append(cached, hash)
 		}
 	}
-	return has
+	return cached
 }
 
-// pause waits for another holder of a lock. flock(2) cannot be interrupted, so locks are polled.
-func pause(ctx context.Context) error { return wait.Sleep(ctx, 20*time.Millisecond) }
+// waitForLockRetry sleeps between two attempts to take a file lock. Locks are polled, because a blocking flock(2)
+// cannot be canceled.
+func waitForLockRetry(ctx context.Context) error { return wait.Sleep(ctx, 20*time.Millisecond) }

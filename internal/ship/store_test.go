@@ -21,11 +21,11 @@ import (
 )
 
 func TestAFileIsSentOnceToAMachine(t *testing.T) {
-	c, shared := newCluster(t), Config{Dir: t.TempDir()}
+	c, shared := newTestCluster(t), Config{Dir: t.TempDir()}
 	caller := c.add("caller", Config{})
 	for run, script := range []string{"#!1", "#!1", "#!2"} {
-		files := tree{"model": model("m"), "copy": model("m"), "run": script}
-		for i := range wantsMax + 2 {
+		files := fileTree{"model": modelContent("m"), "copy": modelContent("m"), "run": script}
+		for i := range maxFilesPerRequest + 2 {
 			files[fmt.Sprint("lib/", i)] = fmt.Sprint(i)
 		}
 		b := files.pack(t)
@@ -33,7 +33,7 @@ func TestAFileIsSentOnceToAMachine(t *testing.T) {
 		var group sync.WaitGroup
 		for i := range 2 {
 			s := c.add(topology.NodeID(fmt.Sprint(run, "-", i)), shared)
-			group.Go(func() { fetch(t, s, b, files) })
+			group.Go(func() { fetchAndCheck(t, s, b, files) })
 		}
 		group.Wait()
 		withdraw()
@@ -44,14 +44,14 @@ func TestAFileIsSentOnceToAMachine(t *testing.T) {
 	}
 }
 
-func TestAnotherSourceGoesOnWhereOneDied(t *testing.T) {
-	c, files := newCluster(t), tree{"model": model("m")}
+func TestDownloadResumesFromAnotherPeer(t *testing.T) {
+	c, files := newTestCluster(t), fileTree{"model": modelContent("m")}
 	b := files.pack(t)
 	c.add("caller", Config{}).Offer(b)
 	second := c.add("second", Config{})
-	fetch(t, second, b, files)
+	fetchAndCheck(t, second, b, files)
 	c.remove("second")
-	c.sent.Store(0)
+	c.sentBytes.Store(0)
 	dying := c.add("third", Config{})
 	var once sync.Once
 	c.onWrite = func(sent int64) (err error) {
@@ -64,29 +64,29 @@ func TestAnotherSourceGoesOnWhereOneDied(t *testing.T) {
 		}
 		return err
 	}
-	fetch(t, dying, b, files)
+	fetchAndCheck(t, dying, b, files)
 	c.wantSent(1)
 }
 
 func TestNoSource(t *testing.T) {
-	s := newCluster(t).add("a", Config{})
-	if _, err := s.Pin(t.Context(), hashOf(nil)); err == nil || errors.Is(err, ErrRejected) || !strings.Contains(err.Error(), "no node") {
+	s := newTestCluster(t).add("a", Config{})
+	if _, err := s.Pin(t.Context(), hashBytes(nil)); err == nil || errors.Is(err, ErrRejected) || !strings.Contains(err.Error(), "no node") {
 		t.Errorf("got %v", err)
 	}
 	s.cfg.Patience = time.Hour
 	ctx, cancel := context.WithCancel(t.Context())
 	s.cfg.Peers = func() []topology.NodeID { cancel(); return nil }
-	if _, err := s.Pin(ctx, hashOf(nil)); !errors.Is(err, context.Canceled) {
+	if _, err := s.Pin(ctx, hashBytes(nil)); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestAChangedFileIsRefused(t *testing.T) {
-	write := func(at int64) func(string) error {
+func TestChangedFileIsRejected(t *testing.T) {
+	write := func(offset int64) func(string) error {
 		return func(name string) error {
 			f, err := os.OpenFile(name, os.O_WRONLY, 0)
 			if err == nil {
-				_, err = f.WriteAt([]byte("x"), at)
+				_, err = f.WriteAt([]byte("x"), offset)
 			}
 			return errors.Join(err, f.Close(), os.Chtimes(name, time.Time{}, time.Unix(1, 0)))
 		}
@@ -98,7 +98,7 @@ func TestAChangedFileIsRefused(t *testing.T) {
 	} {
 		for _, after := range []int64{0, modelBytes / 2} {
 			t.Run(fmt.Sprint(name, after), func(t *testing.T) {
-				c, b := newCluster(t), tree{"model": model("m")}.pack(t)
+				c, b := newTestCluster(t), fileTree{"model": modelContent("m")}.pack(t)
 				c.add("caller", Config{}).Offer(b)
 				once := sync.OnceValue(func() error { return change(filepath.Join(b.dir, "model")) })
 				c.onWrite = func(sent int64) error {
@@ -109,39 +109,39 @@ func TestAChangedFileIsRefused(t *testing.T) {
 				}
 				s := c.add("a", Config{})
 				_, _, err := s.Fetch(t.Context(), b.Hash)
-				wantRefusal(t, err, `"model": it changed`)
-				wantRefusal(t, b.Err(), `"model": it changed`)
+				wantRejection(t, err, `"model": it changed`)
+				wantRejection(t, b.Err(), `"model": it changed`)
 			})
 		}
 	}
 }
 
-func TestAnEditThatHarmsNobodyIsAllowed(t *testing.T) {
-	c, files := newCluster(t), tree{"run": "#!1"}
+func TestEditIsAllowedIfPeerHasOriginal(t *testing.T) {
+	c, files := newTestCluster(t), fileTree{"run": "#!1"}
 	b := files.pack(t)
 	c.add("caller", Config{}).Offer(b)
 	must(t, os.Chtimes(filepath.Join(b.dir, "run"), time.Time{}, time.Unix(1, 0)))
-	fetch(t, c.add("a", Config{}), b, files)
+	fetchAndCheck(t, c.add("a", Config{}), b, files)
 	must(t, os.WriteFile(filepath.Join(b.dir, "run"), []byte("#!22"), 0o755))
 	for _, id := range []topology.NodeID{"b", "c", "d"} {
-		fetch(t, c.add(id, Config{}), b, files)
+		fetchAndCheck(t, c.add(id, Config{}), b, files)
 	}
 	must(t, b.Err())
 }
 
-func TestDamageIsRepaired(t *testing.T) {
-	c, files := newCluster(t), tree{"a": "1", "b": "2", "c": "3"}
+func TestCorruptCacheIsRepaired(t *testing.T) {
+	c, files := newTestCluster(t), fileTree{"a": "1", "b": "2", "c": "3"}
 	b := files.pack(t)
 	caller, s := c.add("caller", Config{}), c.add("a", Config{})
 	withdraw := caller.Offer(b)
-	fetch(t, s, b, files)
+	fetchAndCheck(t, s, b, files)
 	damage := func(text string) {
-		must(t, os.WriteFile(cache(s.cfg.Dir).file(hashOf([]byte(text))), []byte("x"), 0o600))
+		must(t, os.WriteFile(cacheDir(s.cfg.Dir).filePath(hashBytes([]byte(text))), []byte("x"), 0o600))
 	}
 	damage("1")
 	damage("2")
-	damage(string(b.manifest.text))
-	fetch(t, s, b, files)
+	damage(string(b.manifest.encoded))
+	fetchAndCheck(t, s, b, files)
 
 	withdraw()
 	damage("3")
@@ -153,9 +153,9 @@ func TestDamageIsRepaired(t *testing.T) {
 	}
 }
 
-func TestProgramsCannotSpoilTheCache(t *testing.T) {
+func TestProgramsCannotModifyCache(t *testing.T) {
 	tier.NotRoot(t)
-	c, files := newCluster(t), tree{"model": model("m"), "run": "#!/bin/sh\necho x >>model; : >../beside"}
+	c, files := newTestCluster(t), fileTree{"model": modelContent("m"), "run": "#!/bin/sh\necho x >>model; : >../beside"}
 	b := files.pack(t)
 	s := c.add("a", Config{})
 	withdraw := s.Offer(b)
@@ -167,9 +167,9 @@ func TestProgramsCannotSpoilTheCache(t *testing.T) {
 	must(t, run.Run())
 	must(t, os.MkdirAll(filepath.Join(dir, "d", "e"), 0o700))
 	must(t, os.Chmod(filepath.Join(dir, "d"), 0))
-	fetch(t, s, b, files)
+	fetchAndCheck(t, s, b, files)
 	release()
-	tree{}.check(t, cache(s.cfg.Dir).work(""))
+	fileTree{}.check(t, cacheDir(s.cfg.Dir).workPath(""))
 	if info, _ := os.Stat(s.cfg.Dir); info.Mode().Perm() != 0o700 {
 		t.Errorf("the cache has mode %v", info.Mode())
 	}
@@ -181,26 +181,26 @@ func TestDefaultDirectory(t *testing.T) {
 	t.Setenv("TMPDIR", temp)
 	for value, want := range map[string]string{home: home, "": temp, os.DevNull: temp} {
 		t.Setenv("HOME", value)
-		if c, err := New(Config{}).cache(true); err != nil || !strings.HasPrefix(string(c), want) {
+		if c, err := New(Config{}).locateCache(true); err != nil || !strings.HasPrefix(string(c), want) {
 			t.Errorf("HOME=%s: got %s, %v", value, c, err)
 		}
 	}
 	if os.Chown(home, os.Geteuid()+1, -1) == nil { // only root can
-		if _, err := New(Config{Dir: home}).cache(true); err == nil {
+		if _, err := New(Config{Dir: home}).locateCache(true); err == nil {
 			t.Error("the directory of another user was accepted")
 		}
 	}
 }
 
 func TestEviction(t *testing.T) {
-	c := newCluster(t)
+	c := newTestCluster(t)
 	s := c.add("a", Config{BytesMax: 3*modelBytes + modelBytes/2})
 	bundles := make(map[rune]*Bundle)
 	for _, name := range "abcde" {
-		bundles[name] = tree{"model": model(string(name))}.pack(t)
+		bundles[name] = fileTree{"model": modelContent(string(name))}.pack(t)
 		s.Offer(bundles[name])
 	}
-	keep := func(name rune, want string) func() {
+	pin := func(name rune, want string) func() {
 		t.Helper()
 		release, err := s.Pin(t.Context(), bundles[name].Hash)
 		must(t, err)
@@ -213,78 +213,79 @@ func TestEviction(t *testing.T) {
 		}
 		return release
 	}
-	defer keep('a', "a")()
-	keep('b', "ab")()
-	keep('c', "abc")()
-	keep('b', "abc")()
-	defer keep('d', "abd")()
-	defer keep('e', "ade")()
+	defer pin('a', "a")()
+	pin('b', "ab")()
+	pin('c', "abc")()
+	pin('b', "abc")()
+	defer pin('d', "abd")()
+	defer pin('e', "ade")()
 	if _, err := s.Pin(t.Context(), bundles['b'].Hash); err == nil || errors.Is(err, ErrRejected) {
 		t.Errorf("with all files in use: got %v, want an error that may pass", err)
 	}
-	large := tree{"model": strings.Repeat(model("l"), 4)}.pack(t)
+	large := fileTree{"model": strings.Repeat(modelContent("l"), 4)}.pack(t)
 	s.Offer(large)
 	_, err := s.Pin(t.Context(), large.Hash)
-	wantRefusal(t, err, "take 5MiB, but the node caches at most 3584KiB")
+	wantRejection(t, err, "take 5MiB, but the node caches at most 3584KiB")
 }
 
 func TestAFullDisk(t *testing.T) {
-	s, files := newCluster(t).add("a", Config{}), tree{"model": model("b")}
-	old, b := tree{"model": model("a")}.pack(t), files.pack(t)
+	s, files := newTestCluster(t).add("a", Config{}), fileTree{"model": modelContent("b")}
+	old, b := fileTree{"model": modelContent("a")}.pack(t), files.pack(t)
 	s.Offer(old)
 	s.Offer(b)
-	fetch(t, s, old, tree{"model": model("a")})
-	s.freeBytes = func(string) int64 { return 0 }
+	fetchAndCheck(t, s, old, fileTree{"model": modelContent("a")})
+	s.diskFreeBytes = func(string) int64 { return 0 }
 	if _, _, err := s.Fetch(t.Context(), b.Hash); !errors.Is(err, syscall.ENOSPC) || len(s.CachedHashes(old.FileHashes())) != 1 {
 		t.Errorf("got %v, want a full disk and no eviction in vain", err)
 	}
-	s.freeBytes = func(string) int64 { return modelBytes + modelBytes/2 }
-	fetch(t, s, b, files)
+	s.diskFreeBytes = func(string) int64 { return modelBytes + modelBytes/2 }
+	fetchAndCheck(t, s, b, files)
 	if len(s.CachedHashes(old.FileHashes())) != 0 {
 		t.Error("no room was made on the disk")
 	}
 }
 
-func TestTake(t *testing.T) {
-	c, files := newCluster(t), tree{"model": model("m"), "run": "#!", "empty": ""}
+func TestImport(t *testing.T) {
+	c, files := newTestCluster(t), fileTree{"model": modelContent("m"), "run": "#!", "empty": ""}
 	b, s := files.pack(t), c.add("a", Config{})
-	var whole, rest bytes.Buffer
-	if n, err := b.WriteWithout(&whole, nil); err != nil || n != int64(whole.Len()) {
-		t.Fatalf("wrote %d of %d bytes: %v", n, whole.Len(), err)
+	var full, delta bytes.Buffer
+	if n, err := b.WriteWithout(&full, nil); err != nil || n != int64(full.Len()) {
+		t.Fatalf("wrote %d of %d bytes: %v", n, full.Len(), err)
 	}
-	if _, _, err := s.Import(t.Context(), bytes.NewReader(whole.Bytes()[:modelBytes/2])); err == nil || !strings.Contains(err.Error(), "too early") {
+	if _, _, err := s.Import(t.Context(), bytes.NewReader(full.Bytes()[:modelBytes/2])); err == nil || !strings.Contains(err.Error(), "too early") {
 		t.Errorf("half a bundle: got %v", err)
 	}
-	_, _, err := s.Import(t.Context(), bytes.NewReader(bytes.Replace(whole.Bytes(), []byte("mmmm"), []byte("mmmx"), 1)))
-	wantRefusal(t, err, "changed")
-	take := func(r io.Reader) {
+	_, _, err := s.Import(t.Context(), bytes.NewReader(bytes.Replace(full.Bytes(), []byte("mmmm"), []byte("mmmx"), 1)))
+	wantRejection(t, err, "changed")
+	mustImport := func(r io.Reader) {
 		hash, release, err := s.Import(t.Context(), r)
 		if must(t, err); hash != b.Hash {
 			t.Errorf("took %s, want %s", hash, b.Hash)
 		}
 		release()
 	}
-	take(bytes.NewReader(whole.Bytes()))
-	take(&whole)
-	if n, err := b.WriteWithout(&rest, s.CachedHashes(b.FileHashes())); err != nil || n > 1000 {
+	mustImport(bytes.NewReader(full.Bytes()))
+	mustImport(&full)
+	if n, err := b.WriteWithout(&delta, s.CachedHashes(b.FileHashes())); err != nil || n > 1000 {
 		t.Errorf("wrote %d bytes to a node that has all files: %v", n, err)
 	}
-	take(&rest)
-	fetch(t, c.add("b", Config{}), b, files)
+	mustImport(&delta)
+	fetchAndCheck(t, c.add("b", Config{}), b, files)
 
 	must(t, os.Truncate(filepath.Join(b.dir, "model"), 1))
 	_, err = b.WriteWithout(io.Discard, nil)
-	wantRefusal(t, err, `"model": it changed`)
+	wantRejection(t, err, `"model": it changed`)
 }
 
-// TestKill kills a process that has a working copy of one bundle and half of another.
+// TestKill kills a process that holds a working copy of one bundle and has downloaded half of another. The download
+// must resume, and the leftovers must be removed.
 func TestKill(t *testing.T) {
-	c, files := newCluster(t), tree{"model": model("m")}
+	c, files := newTestCluster(t), fileTree{"model": modelContent("m")}
 	caller := c.add("caller", Config{})
 	b := files.pack(t)
 	caller.Offer(b)
 	if dir := os.Getenv("WEIR_TEST_CACHE"); dir != "" {
-		s, first := c.add("a", Config{Dir: dir}), tree{"a": "1"}.pack(t)
+		s, first := c.add("a", Config{Dir: dir}), fileTree{"a": "1"}.pack(t)
 		caller.Offer(first)
 		_, release, err := s.Fetch(t.Context(), first.Hash)
 		must(t, err)
@@ -296,7 +297,7 @@ func TestKill(t *testing.T) {
 			}
 			return nil
 		}
-		fetch(t, s, b, files)
+		fetchAndCheck(t, s, b, files)
 		return
 	}
 	s := c.add("a", Config{})
@@ -310,9 +311,9 @@ func TestKill(t *testing.T) {
 	if _ = child.Wait(); line != "half\n" {
 		t.Fatalf("the child says %q", line)
 	}
-	fetch(t, s, b, files)
-	if sent := c.sent.Load(); sent > modelBytes*3/4 {
+	fetchAndCheck(t, s, b, files)
+	if sent := c.sentBytes.Load(); sent > modelBytes*3/4 {
 		t.Errorf("%d bytes were sent, want the second half only", sent)
 	}
-	tree{}.check(t, cache(s.cfg.Dir).work(""))
+	fileTree{}.check(t, cacheDir(s.cfg.Dir).workPath(""))
 }

@@ -2,33 +2,38 @@ package state
 
 import "weir/stream"
 
-// NewSpoolRole returns the state of a role that has its input and its results in files of its node. in writes to the sink that belongs to the
-// tap. These two are the halves that node/whole makes, or wrappers of them.
+// NewSpoolRole returns the Role for a role that keeps its input and its results in spool files on its own node. Unlike
+// state in shards, such state cannot move to another node.
+//
+// in must write to the sink that is paired with tap. The two are the halves that package node/whole creates, or
+// wrappers around them.
 func NewSpoolRole(in Input, tap stream.WholeTap) Role {
 	if tap, ok := tap.(stream.SpoolTap); ok {
-		return spool{in, tap}
+		return spoolRole{in, tap}
 	}
-	return spool{in, oneEnd{tap}}
+	return spoolRole{in, singleEndTap{tap}}
 }
 
-type spool struct {
+// spoolRole implements Role with a single partition. It has no windows and drops no duplicates.
+type spoolRole struct {
 	Input
 	stream.SpoolTap
 }
 
-func (s spool) Tap(string) stream.SpoolTap { return s.SpoolTap }
-func (spool) Movable() bool                { return false }
-func (spool) Stalled() string              { return "" }
-func (spool) Dropped() uint64              { return 0 }
-func (spool) Watermark() *Watermark        { return nil }
+func (s spoolRole) Tap(string) stream.SpoolTap { return s.SpoolTap }
+func (spoolRole) Movable() bool                { return false }
+func (spoolRole) Stalled() string              { return "" }
+func (spoolRole) Dropped() uint64              { return 0 }
+func (spoolRole) Watermark() *Watermark        { return nil }
 
-// oneEnd is a tap that takes no input after its end, has no periods, and keeps no note.
-type oneEnd struct{ stream.WholeTap }
+// singleEndTap adapts a plain stream.WholeTap to stream.SpoolTap. Such a tap accepts no input after its end,
+// produces no periodic output and stores no metadata, so most of the added methods do nothing.
+type singleEndTap struct{ stream.WholeTap }
 
-func (t oneEnd) Ending() func()        { return t.End }
-func (oneEnd) Late() <-chan struct{}   { return nil }
-func (oneEnd) Holds() (open, cut bool) { return false, false }
-func (oneEnd) Periodic() bool          { return false }
-func (oneEnd) Cut()                    {}
-func (oneEnd) Note([]byte) error       { return nil }
-func (oneEnd) Noted() []byte           { return nil }
+func (t singleEndTap) Ending() func()        { return t.End }
+func (singleEndTap) Late() <-chan struct{}   { return nil }
+func (singleEndTap) Holds() (open, cut bool) { return false, false }
+func (singleEndTap) Periodic() bool          { return false }
+func (singleEndTap) Cut()                    {}
+func (singleEndTap) Note([]byte) error       { return nil }
+func (singleEndTap) Noted() []byte           { return nil }

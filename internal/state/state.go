@@ -1,11 +1,15 @@
-// Package state is the contract between a node and a role that keeps state, such as an aggregate, a dedupe or a program with mode: whole.
+// Package state defines the contract between a node and a role that keeps state, such as an aggregate, a dedupe
+// step or a program with `mode: whole`. Such a role has two halves: an input that stores records, and taps that
+// read its output.
 //
 //	records ──> Input ──> one commit: the records' IDs, the state, the output ──> a tap for each partition ──> records
 //
-// So a record has its effect once, and an output has the same ID whichever start of the role emits it. Package operator does exactly
-// that. A whole role commits its input with the IDs, and later each result before any of it is emitted.
+// Because of the single commit, a record takes effect exactly once, and an output has the same ID no matter which
+// incarnation of the role emits it. Package operator follows this scheme exactly. A whole-input role first commits its
+// input together with the IDs, and later commits each result before it emits any part of it.
 //
-// Shards (package host) and spool files (Spool) implement the contract. How they store is their own matter: see DESIGN.md.
+// There are two implementations: replicated shards (package shardhost) and local spool files (NewSpoolRole). The
+// contract does not cover their storage formats: see DESIGN.md.
 package state
 
 import (
@@ -17,70 +21,76 @@ import (
 	"weir/stream/wire"
 )
 
-// Input is the half of a role that stores records. A sink has only this half. Any goroutine may call its methods.
+// Input is the half of a role that stores incoming records. A sink has only this half. Its methods are safe for
+// concurrent use.
 type Input interface {
-	// Attach makes it the handler of an inlet, which may run once Begin has returned.
+	// Attach makes the input the handler of an inlet, the role's receiving end. The inlet may run once Begin has returned.
 	Attach(*stream.InletConfig)
-	// Begin waits until records can be stored. Commits last as long as ctx.
+	// Begin blocks until records can be stored. ctx also bounds all later commits.
 	Begin(ctx context.Context) error
-	// Run does the work between records, until ctx is done or that fails. It follows Begin.
+	// Run does the input's background work until ctx is done or that work fails. It must be called after Begin.
 	Run(ctx context.Context) error
-	// TakeLate is that of [stream.SinkHandler].
+	// TakeLate sets whether records may arrive after their source records were acked, as they can over a lossy edge.
+	// See [stream.SinkHandler].
 	TakeLate(on bool)
-	// Handlers returns one for each partition, for their counts. There may be none until Begin has returned.
+	// Handlers returns the handler of each partition, for its statistics. It may return none until Begin has returned.
 	Handlers() []*stream.SinkHandler
-	// Missing counts the lines that lack a field.
+	// Missing returns, by field, how many lines lacked a field that the role needs.
 	Missing() []fieldpath.Count
-	// Close ends both halves. What is stored stays.
+	// Close closes both halves. The stored state is retained.
 	Close() error
 }
 
-// Role is the state of a role on one node. Any goroutine may call its methods.
+// Role is the state of a role on one node: its input, and the taps that read its output. Its methods are safe for
+// concurrent use.
 type Role interface {
 	Input
 
-	// Tap returns what has the output of a partition. It may be nil until Begin has returned.
+	// Tap returns the tap that reads the output of a partition. It may return nil until Begin has returned.
 	Tap(partition string) stream.SpoolTap
 
-	// These are the methods of [stream.SpoolTap], for all partitions together.
-	Kept() bool
-	Waits() (bytes int64, when, fault string)
-	Late() <-chan struct{}
-	Holds() (open, cut bool)
-	Periodic() bool
-	Cut()
+	// The methods in this group are those of [stream.SpoolTap], combined over all partitions.
+	Kept() bool                                     // the state survives a restart of the node
+	Waits() (bytes int64, schedule, failure string) // the queued input, when it is processed, and any error being retried
+	Late() <-chan struct{}                          // signaled when records arrive after the end of the input
+	Holds() (openInput, unreadOutput bool)          // input is still being collected; output is yet to be read
+	Periodic() bool                                 // the role produces output before its input ends
+	Cut()                                           // ends the current period, so that its result is produced
 
-	// Movable reports whether the leader may give the state to another node. If so, the names of its partitions are those of the log.
+	// Movable reports whether the orchestrator may assign the state to another node. If so, the partitions have the
+	// names that the Raft log gives them.
 	Movable() bool
-	// Stalled says for what the state has waited unusually long, or returns "".
+	// Stalled describes what the state has been waiting for unusually long, or returns "".
 	Stalled() string
-	// Watermark returns nil unless the role closes windows by the time of its lines.
+	// Watermark returns the role's event-time watermark, or nil if the role does not close windows by event time.
 	Watermark() *Watermark
-	// Dropped counts the lines that a dedupe has dropped since this start of the role.
+	// Dropped returns how many duplicate lines a dedupe step has dropped since the role last started.
 	Dropped() uint64
 }
 
-// Watermark says how far the windows of a role are closed, and why not further.
+// Watermark describes up to which event time the windows of a role are closed, and what keeps that time from advancing.
 type Watermark struct {
-	Time   time.Time // zero: there is none yet
-	HeldBy string    // "": all input has ended or is idle
-	Silent bool      // No line has come from there.
-	Late   uint64    // lines
+	Time   time.Time // zero if there is no watermark yet
+	HeldBy string    // the input that holds the watermark back; "" if all input has ended or is idle
+	Silent bool      // no line has arrived from HeldBy
+	Late   uint64    // how many lines have arrived too late for their window
 }
 
-// StepSink is what the sink of an operator has beside the methods of any sink. A wrapper of that sink embeds it.
+// StepSink is the set of methods that the sink half of a stateful step has in addition to those of a stream.Sink.
+// A wrapper around such a sink must embed it.
 type StepSink interface {
-	stream.HandlerRunner // Run works beside the sink, and its error fails the pipeline.
+	stream.HandlerRunner // Run works in the background, and its error fails the pipeline.
 	fieldpath.MissingCounter
-	// LowWater gets each new mark, and does not block.
+	// LowWater receives each new low-water mark, below which all records of a source are acked. It must not block.
 	LowWater(wire.LowWater)
-	// Watermark is that of Role.
+	// Watermark is as in Role.
 	Watermark() *Watermark
-	// Dropped is that of Role.
+	// Dropped is as in Role.
 	Dropped() uint64
 
-	// A [stream.SinkHandler] calls these, and package stream describes them.
-	Prepare(at []string, letters bool)
+	// A [stream.SinkHandler] calls the remaining methods to collect the step's dead letters, and to delay the acks of
+	// its input until the output is acked. Package stream documents them.
+	Prepare(origins []string, canDeadLetter bool)
 	Failed(stream.ID) (stream.FailedLines, error)
 	HoldsAcks() bool
 	AfterOutput(ack func())

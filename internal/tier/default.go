@@ -2,5 +2,6 @@
 
 package tier
 
-// Running is the tier that the build tags select. .ci/tier sets it in the linker instead, so that no test is compiled again.
+// Running is the tier that the build tags select. The script .ci/tier overrides it with a linker flag instead of a
+// tag, so that no test has to be recompiled.
 var Running = Default

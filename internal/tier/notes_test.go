@@ -1,6 +1,6 @@
 package tier_test
 
-// These tests check the design notes. They only read the repository, so they are in a package that links quickly.
+// These tests check the DESIGN.md files. They only read the repository, so they live in a package that links quickly.
 
 import (
 	"go/ast"
@@ -32,8 +32,9 @@ var (
 	dottedName    = regexp.MustCompile(`[A-Za-z]\w*(\.\w+)*`)
 )
 
-// TestNotesNameWhatExists checks each link of a note, and each path or name in backticks. A path starts at the note's folder or at the
-// root. Other text in backticks, such as a command, is not checked.
+// TestNotesNameWhatExists checks that every link in a DESIGN.md, and every path or identifier in backticks, refers to
+// something that exists. A path is relative to the file's directory or to the repository root. Other text in
+// backticks, such as a command, is not checked.
 func TestNotesNameWhatExists(t *testing.T) {
 	tier.Slow(t)
 	known := namesInCode(t)
@@ -42,7 +43,7 @@ func TestNotesNameWhatExists(t *testing.T) {
 		for _, match := range codeSpan.FindAllStringSubmatch(text, -1) {
 			span := match[1]
 			if fileOrPackage.MatchString(span) {
-				if !exists(path.Join(path.Dir(note), span)) && !exists(path.Clean(span)) {
+				if !fileExists(path.Join(path.Dir(note), span)) && !fileExists(path.Clean(span)) {
 					t.Errorf("%s names %s, which is no file or package", note, span)
 				}
 			} else if dottedName.FindString(span) == span && !known[span] {
@@ -54,7 +55,7 @@ func TestNotesNameWhatExists(t *testing.T) {
 			if match[1] != "" {
 				target = path.Join(path.Dir(note), match[1])
 			}
-			if !exists(target) {
+			if !fileExists(target) {
 				t.Errorf("%s links to %s, which does not exist", note, target)
 			} else if anchor := match[2]; anchor != "" && !hasHeading(readFile(t, target), anchor) {
 				t.Errorf("%s links to %s#%s, which is no heading", note, target, anchor)
@@ -63,7 +64,7 @@ func TestNotesNameWhatExists(t *testing.T) {
 	}
 }
 
-func exists(name string) bool {
+func fileExists(name string) bool {
 	_, err := fs.Stat(repository, name)
 	return err == nil
 }
@@ -78,13 +79,13 @@ func hasHeading(page, anchor string) bool {
 	return false
 }
 
-// names is the set of names that a note may use.
-type names map[string]bool
+// nameSet is the set of names that a DESIGN.md may use.
+type nameSet map[string]bool
 
-// namesInCode returns all declared names, and the words in the product's strings, which include keys and the names of stored files.
-// Comments do not count, since they can be as stale as a note.
-func namesInCode(t *testing.T) names {
-	known := make(names)
+// namesInCode returns all declared identifiers, and the words in the string literals of non-test code, which include
+// configuration keys and the names of stored files. Comments do not count, since they can be as stale as a DESIGN.md.
+func namesInCode(t *testing.T) nameSet {
+	known := make(nameSet)
 	for name, text := range readFiles(t, sourcePath) {
 		file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.SkipObjectResolution)
 		if err != nil {
@@ -117,8 +118,9 @@ func namesInCode(t *testing.T) names {
 	return known
 }
 
-// declare adds identifiers with and without their qualifiers. The owner is the type of a field or method, and otherwise empty.
-func (n names) declare(pkg, owner string, idents ...*ast.Ident) {
+// declare adds identifiers, both with and without their qualifiers. owner is the type of a field or method, and is
+// otherwise empty.
+func (n nameSet) declare(pkg, owner string, idents ...*ast.Ident) {
 	for _, ident := range idents {
 		member := strings.TrimPrefix(owner+"."+ident.Name, ".")
 		n[ident.Name] = true
@@ -139,7 +141,7 @@ func receiverType(f *ast.FuncDecl) string {
 	return ""
 }
 
-// readFiles returns the texts of the matching files by their paths. It skips test data and hidden folders.
+// readFiles returns the contents of the matching files, keyed by path. It skips test data and hidden directories.
 func readFiles(t *testing.T, paths *regexp.Regexp) map[string]string {
 	t.Helper()
 	texts := make(map[string]string)

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// FreshSeeds returns n random seeds in the soak tier, and none elsewhere. WEIR_SEED=N gives that one seed instead.
+// FreshSeeds returns n random seeds in the soak tier, and none in other tiers. To reproduce a failure, set
+// WEIR_SEED=N, which makes N the only seed.
 func FreshSeeds(t testing.TB, n int) []uint64 {
 	t.Helper()
 	if Running != Soak {
@@ -29,14 +30,15 @@ func FreshSeeds(t testing.TB, n int) []uint64 {
 	return seeds
 }
 
-// SeedRapid gives the property-based tests of a package a fixed seed. In the soak tier they draw ten times as many
-// cases from a random seed, which a failure prints. Call it in init, so that the flags of rapid still count.
+// SeedRapid gives a package's property-based tests (pgregory.net/rapid) a fixed seed. In the soak tier they instead
+// generate ten times as many cases from a random seed, which is printed on failure. Call it from init, so that rapid's
+// command-line flags can still override it.
 func SeedRapid() {
 	name, value := "rapid.seed", "1"
 	if Running == Soak {
 		name, value = "rapid.checks", "1000"
 	}
 	if err := flag.Set(name, value); err != nil {
-		panic(err) // the package does not import rapid
+		panic(err) // the calling package does not import rapid
 	}
 }

@@ -1,13 +1,13 @@
-// Package tier sorts tests by what they need. Only tests import it.
+// Package tier divides tests into tiers by the time and tools that they need. Only tests import it.
 //
-//	go test ./...   pure tests, virtual time, fixed seeds, a few smoke scripts: Go and a shell. -short skips the slow ones.
-//	make gate       the default tier, the README's examples, all stored data, one kill for each connector
-//	make e2e        real clusters under all faults, the other scripts and docs, a browser
-//	make soak       random seeds, mayhem, planted bugs, rolling upgrades
-//	make figures    every promise about time or memory, printed beside its target
+//	go test ./...  pure tests, virtual time, fixed seeds and a few smoke scripts; needs only Go and a shell
+//	make gate      also the slow tests that -short skips, the README's examples, all stored data, one kill per connector
+//	make e2e       real clusters under all faults, the remaining scripts and docs, a browser
+//	make soak      random seeds, chaos tests, injected bugs, rolling upgrades
+//	make figures   benchmarks: every documented time or memory figure, printed beside its target
 //
-// A build tag of the same name selects the tier. A test without a call of In is in the default tier.
-// All tests compile under every one of these tags, so one run of a checker sees them all.
+// A build tag with the tier's name selects it. A test that does not call In belongs to the default tier. All tests
+// compile under each of these tags, so a single run of a linter sees them all.
 package tier
 
 import (
@@ -20,10 +20,10 @@ import (
 	"testing"
 )
 
-// Tier is a set of tests that run together. It is an alias, since the linker can only set a plain string.
+// Tier names a set of tests that run together. It is an alias, because the linker can only set a plain string.
 type Tier = string
 
-// The tiers, by their build tags.
+// The tiers, named by their build tags.
 const (
 	Default Tier = "default"
 	Gate    Tier = "gate"
@@ -32,8 +32,8 @@ const (
 	Figures Tier = "figures"
 )
 
-// In skips the test unless one of the tiers is running. The gate tier includes the default one.
-// Call In in the test function itself, on one line: .ci/tier finds the tests of a tier by that line.
+// In skips the test unless one of the given tiers is running. The gate tier includes the default tier.
+// Call In directly in the test function, on a single line: the script .ci/tier finds a tier's tests by that line.
 func In(t testing.TB, tiers ...Tier) {
 	t.Helper()
 	test, _, _ := strings.Cut(t.Name(), "/")
@@ -46,8 +46,8 @@ func In(t testing.TB, tiers ...Tier) {
 	}
 }
 
-// Slow skips a test of the default tier under -short, which the README's test command has. Call it in a test that takes about half a
-// second or more. The gate tier runs these tests.
+// Slow skips a test of the default tier under -short, which the README's test command uses. Call it in any test that
+// takes about half a second or more. The gate tier runs these tests.
 func Slow(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
@@ -55,7 +55,7 @@ func Slow(t testing.TB) {
 	}
 }
 
-// Size is small, but large in the tiers that have time for it: soak and figures.
+// Size returns large in the tiers that have time for it, soak and figures, and small in the others.
 func Size[T any](small, large T) T {
 	if Running == Soak || Running == Figures {
 		return large
@@ -63,7 +63,7 @@ func Size[T any](small, large T) T {
 	return small
 }
 
-// Need ends a test for which a program is not on the PATH, as Missing does.
+// Need calls Missing if one of the programs is not on the PATH.
 func Need(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, program := range programs {
@@ -73,7 +73,8 @@ func Need(t testing.TB, programs ...string) {
 	}
 }
 
-// Missing ends a test for lack of a tool. It fails where the variable CI is set, and skips elsewhere.
+// Missing stops a test because a tool is not installed. It fails the test if the environment variable CI is set, and
+// skips it otherwise.
 func Missing(t testing.TB, tool string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {
@@ -82,23 +83,24 @@ func Missing(t testing.TB, tool string) {
 	t.Skipf("%s is not installed", tool)
 }
 
-// AtMost reports a measurement beside its target. Only make figures fails on a miss, since it has the machine to itself.
-func AtMost[T cmp.Ordered](t testing.TB, what string, got, target T) {
+// AtMost logs a measurement beside its upper target. A missed target fails the test only in the figures tier, the only
+// one that has the machine to itself.
+func AtMost[T cmp.Ordered](t testing.TB, name string, got, target T) {
 	t.Helper()
-	report(t, got <= target, what, got, "at most", target)
+	reportMeasurement(t, got <= target, name, got, "at most", target)
 }
 
-// AtLeast is AtMost for a lower bound.
-func AtLeast[T cmp.Ordered](t testing.TB, what string, got, target T) {
+// AtLeast is like AtMost, for a lower target.
+func AtLeast[T cmp.Ordered](t testing.TB, name string, got, target T) {
 	t.Helper()
-	report(t, got >= target, what, got, "at least", target)
+	reportMeasurement(t, got >= target, name, got, "at least", target)
 }
 
-func report(t testing.TB, met bool, what string, got any, bound string, target any) {
+func reportMeasurement(t testing.TB, met bool, name string, got any, bound string, target any) {
 	t.Helper()
 	if met || Running != Figures {
-		t.Logf("figure: %s: %v (target: %s %v)", what, got, bound, target)
+		t.Logf("figure: %s: %v (target: %s %v)", name, got, bound, target)
 		return
 	}
-	t.Errorf("figure: %s: %v (MISSED: %s %v)", what, got, bound, target)
+	t.Errorf("figure: %s: %v (MISSED: %s %v)", name, got, bound, target)
 }

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// NotRoot makes file permissions count until the test ends: root becomes the user nobody. That holds for the whole
-// process, so the test must not be parallel. Call it before the test makes its files.
+// NotRoot makes file permissions apply until the test ends: if the process runs as root, it switches its effective
+// user to nobody. That affects the entire process, so the test must not be parallel. Call NotRoot before the test
+// creates its files.
 func NotRoot(t testing.TB) {
 	t.Helper()
 	const nobody = 65534

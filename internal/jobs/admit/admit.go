@@ -1,11 +1,13 @@
-// Package admit decides how many jobs of a pipeline may be open. It is pure.
+// Package admit decides how many jobs of a pipeline may be open, that is, released from the priority backlog into the
+// pipeline. The package is pure: the job tap feeds it load samples, and applies the limits that it returns.
 //
-// An open job cannot be overtaken, so none should wait for a worker, and no worker should wait for a job:
+// A job with a higher priority cannot overtake an open job. Ideally, then, no open job waits for a worker, and no worker
+// waits for a job:
 //
-//	limit = open jobs + free workers - jobs that wait for a worker + what ends during a few commits
+//	limit = open jobs + free workers - jobs queued for a worker + jobs that finish during a few log commits
 //
-// A job that waits for anything else, such as a retry, a merge or a dead node, leaves a worker free. So it raises the limit, and nobody
-// has to know what it waits for.
+// A job that is blocked on anything else, such as a retry backoff, a merge or a dead node, leaves a worker free. That
+// raises the limit by itself, so the package does not need to know what the job is waiting for.
 package admit
 
 import (
@@ -15,101 +17,108 @@ import (
 	"weir/topology"
 )
 
-// rateOver is the least time over which ends are counted. They come in bursts, one for each commit.
-const rateOver = 100 * time.Millisecond
+// minRateInterval is the shortest period over which the completion rate is measured. Jobs finish in bursts, one for each
+// log commit.
+const minRateInterval = 100 * time.Millisecond
 
-// Load is a role on one node. Nodes exchange it as JSON.
+// Load is the load of one role on one node. Nodes exchange it as JSON.
 type Load struct {
 	Role string
 	stream.Occupancy
-	Age    time.Duration  // how long its handlers have had their records, in the median
-	Queued map[string]int // its outputs that wait for a handler, by role
+	Age    time.Duration  // median time for which the handlers have held their current records
+	Queued map[string]int // outputs of this role that wait for a handler, by receiving role
 }
 
-// Sample is what a tap sees at one time.
+// Sample is a snapshot of a pipeline's load, as the job tap observes it.
 type Sample struct {
 	At       time.Time
 	Pipeline topology.Pipeline
 	Loads    []Load
-	Flying   int           // open jobs that the tap has sent, and that are not acked
-	Waiting  bool          // the backlog has jobs that are due
-	Ended    uint64        // jobs that the tap has seen acked
-	Ahead    time.Duration // how much work may wait for the workers, so that they do not wait for the log
+	Flying   int           // jobs in flight: emitted by the tap and not yet acked
+	Waiting  bool          // the backlog has jobs that are ready to start
+	Ended    uint64        // total number of jobs that the tap has seen acked
+	Ahead    time.Duration // lookahead: how much work may queue up, so that workers do not wait for the log
 }
 
-// Sizer turns a series of looks into limits. The zero value is ready for use.
+// Sizer computes the limit on open jobs from a series of samples. The zero value is ready to use.
 type Sizer struct {
-	wanted    int // at the last look, without the jobs ahead
-	aside     int // open jobs that no worker had, when last no worker lacked one
-	could     int // jobs that the roles could do in Sample.Ahead, at the last look
-	perSecond float64
-	countedAt time.Time
-	counted   uint64          // Sample.Ended at countedAt
-	lastWork  map[string]mark // by role
+	prevWanted      int     // limit that the previous sample called for, without lookahead
+	blockedBaseline int     // open jobs without a worker when rampUp was last reset
+	prevLookahead   int     // jobs that the roles could process within Sample.Ahead, at the previous sample
+	completionRate  float64 // jobs per second
+	rateSampledAt   time.Time
+	rateSampleCount uint64                  // Sample.Ended at rateSampledAt
+	lastActivity    map[string]roleActivity // by role
 }
 
-// mark is when a role was last seen to take or finish a record.
-type mark struct {
+// roleActivity holds a role's counters from the last time that it was seen to start or finish a record.
+type roleActivity struct {
 	busy           int
-	handled, ended uint64
+	handled, ended uint64 // ended is Sample.Ended at that time
 }
 
-// Next returns the limit, which is at least 1. steady says that another look would give the same, unless the loads change.
-func (s *Sizer) Next(l Sample) (limit int, steady bool) {
-	first := s.countedAt.IsZero()
-	s.count(l)
-	g := newGraph(l, s.perSecond)
-	s.noteBypasses(g, l.Ended)
-	room := g.room(0)
-	// Slow jobs that end together look like a high rate, and idle quick roles could do any number. So both must agree.
-	// One slow record makes its role seem slow, so the last look counts too.
-	could := g.room(l.Ahead) - room
-	ahead := min(max(could, s.could), int(s.perSecond*l.Ahead.Seconds()))
-	s.could = could
-	wanted := l.Flying + room + s.boost(l, room)
-	sure := wanted
-	if l.Flying > 0 && !first { // A worker is also free while the end of its job is committed, which opens the next job anyway.
-		sure = min(wanted, s.wanted)
+// Next consumes a sample, and returns the new limit, which is at least 1. steady means that another sample with the
+// same loads would give the same limit.
+func (s *Sizer) Next(sample Sample) (limit int, steady bool) {
+	isFirst := s.rateSampledAt.IsZero()
+	s.updateRate(sample)
+	g := newLoadGraph(sample, s.completionRate)
+	s.countBypasses(g, sample.Ended)
+	spare := g.spareCapacity(0)
+	// The lookahead is the smaller of two estimates, because each can be too high by itself. Slow jobs that finish together
+	// inflate the measured rate, and idle, fast roles appear to have unlimited capacity. The capacity estimate also uses
+	// the previous sample, because a single slow record makes its role appear slow.
+	lookahead := g.spareCapacity(sample.Ahead) - spare
+	extra := min(max(lookahead, s.prevLookahead), int(s.completionRate*sample.Ahead.Seconds()))
+	s.prevLookahead = lookahead
+	wanted := sample.Flying + spare + s.rampUp(sample, spare)
+	confirmed := wanted
+	// Raise the limit only if two samples in a row call for it. A worker also appears free while the end of its job is
+	// being committed, and that commit opens the next job anyway.
+	if sample.Flying > 0 && !isFirst {
+		confirmed = min(wanted, s.prevWanted)
 	}
-	s.wanted = wanted
-	return max(sure+ahead, 1), sure == wanted && ahead == 0
+	s.prevWanted = wanted
+	return max(confirmed+extra, 1), confirmed == wanted && extra == 0
 }
 
-// boost raises the limit exponentially while new jobs leave the workers free, as when most fail at once or have one key.
-func (s *Sizer) boost(l Sample, room int) int {
-	aside := l.Flying
-	for _, load := range l.Loads {
-		aside = max(aside-load.Busy, 0)
+// rampUp returns an increment that grows the limit exponentially while newly opened jobs leave the workers free. That
+// happens when most jobs fail immediately and back off, or when they all wait for the same key.
+func (s *Sizer) rampUp(sample Sample, spare int) int {
+	blocked := sample.Flying
+	for _, load := range sample.Loads {
+		blocked = max(blocked-load.Busy, 0)
 	}
-	if room <= 0 || !l.Waiting || aside < s.aside {
-		s.aside = aside
+	if spare <= 0 || !sample.Waiting || blocked < s.blockedBaseline {
+		s.blockedBaseline = blocked
 	}
-	return max(aside-s.aside-max(room, 0), 0)
+	return max(blocked-s.blockedBaseline-max(spare, 0), 0)
 }
 
-// count measures how fast jobs end.
-func (s *Sizer) count(l Sample) {
-	took := l.At.Sub(s.countedAt)
-	if took < max(rateOver, l.Ahead) {
+// updateRate updates the completion rate, if enough time has passed since the last measurement.
+func (s *Sizer) updateRate(sample Sample) {
+	elapsed := sample.At.Sub(s.rateSampledAt)
+	if elapsed < max(minRateInterval, sample.Ahead) {
 		return
 	}
-	if !s.countedAt.IsZero() {
-		s.perSecond = float64(max(l.Ended, s.counted)-s.counted) / took.Seconds()
+	if !s.rateSampledAt.IsZero() {
+		s.completionRate = float64(max(sample.Ended, s.rateSampleCount)-s.rateSampleCount) / elapsed.Seconds()
 	}
-	s.countedAt = l.At
-	s.counted = l.Ended
+	s.rateSampledAt = sample.At
+	s.rateSampleCount = sample.Ended
 }
 
-// noteBypasses counts for each role the jobs that have ended since it last took or finished a record.
-func (s *Sizer) noteBypasses(g *graph, ended uint64) {
-	marks := make(map[string]mark, len(g.roles))
+// countBypasses sets the bypassed count of each role: the number of jobs that have finished since the role last started
+// or finished a record.
+func (s *Sizer) countBypasses(g *loadGraph, ended uint64) {
+	activity := make(map[string]roleActivity, len(g.roles))
 	for name, r := range g.roles {
-		m, known := s.lastWork[name]
-		if !known || m.busy != r.busy || m.handled != r.handled || m.ended > ended {
-			m = mark{r.busy, r.handled, ended}
+		last, known := s.lastActivity[name]
+		if !known || last.busy != r.busy || last.handled != r.handled || last.ended > ended {
+			last = roleActivity{r.busy, r.handled, ended}
 		}
-		marks[name] = m
-		r.bypassed = int(min(ended-m.ended, unlimited))
+		activity[name] = last
+		r.bypassed = int(min(ended-last.ended, unlimited))
 	}
-	s.lastWork = marks
+	s.lastActivity = activity
 }

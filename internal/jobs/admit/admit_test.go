@@ -8,7 +8,8 @@ import (
 	"weir/topology"
 )
 
-func pipelineOf(t *testing.T, graph string) topology.Pipeline {
+// parsePipeline builds a pipeline from a graph. The role names in, out, split and keyed select special behavior.
+func parsePipeline(t *testing.T, graph string) topology.Pipeline {
 	g, err := topology.Parse(graph)
 	if err != nil {
 		t.Fatal(err)
@@ -31,69 +32,71 @@ func pipelineOf(t *testing.T, graph string) topology.Pipeline {
 	return p
 }
 
-func slow(role string, busy, free, queued int) Load {
+// slowLoad returns the load of a role that takes one second per record.
+func slowLoad(role string, busy, free, queued int) Load {
 	o := stream.Occupancy{Busy: busy, Free: free, Handled: 1, Service: time.Second}
 	return Load{Role: role, Occupancy: o, Queued: map[string]int{role: queued}}
 }
 
-func quick(role string, busy, free int) Load {
-	l := slow(role, busy, free, 0)
+// fastLoad returns the load of a role that takes 10 microseconds per record.
+func fastLoad(role string, busy, free int) Load {
+	l := slowLoad(role, busy, free, 0)
 	l.Service = 10 * time.Microsecond
 	return l
 }
 
-func TestOneLook(t *testing.T) {
+func TestLimitFromOneSample(t *testing.T) {
 	for _, c := range []struct {
-		name, graph  string
-		flying, want int
-		loads        []Load
+		name, graph    string
+		inFlight, want int
+		loads          []Load
 	}{
 		{"no node", "in -> w -> out", 0, 1, nil},
-		{"only a sink", "in -> out", 0, sinkRecords, nil},
-		{"two nodes", "in -> w -> out", 0, 5, []Load{slow("w", 0, 2, 0), slow("w", 0, 3, 0), slow("unknown", 0, 9, 0)}},
-		{"queued", "in -> w -> out", 30, 2, []Load{slow("w", 2, 0, 28)}},
-		{"in backoff", "in -> w -> out", 30, 32, []Load{slow("w", 0, 2, 0)}},
-		{"behind their key", "in -> keyed -> out", 30, 31, []Load{slow("keyed", 1, 1, 29)}},
-		{"keys enough", "in -> keyed -> out", 30, 2, []Load{slow("keyed", 2, 0, 28)}},
-		{"quick first", "in -> a -> w -> out", 2, 2, []Load{quick("a", 1, 49), slow("w", 1, 1, 0)}},
-		{"narrow first", "in -> a -> w -> out", 0, 200, []Load{quick("a", 0, 2), slow("w", 0, 200, 0)}},
-		{"quick last", "in -> w -> a -> out", 0, 50, []Load{slow("w", 0, 50, 0), quick("a", 0, 1)}},
-		{"both slow", "in -> a -> w -> out", 2, 4, []Load{slow("a", 0, 2, 0), slow("w", 2, 0, 0)}},
-		{"copies", "in -> a, w -> out", 0, 2, []Load{slow("a", 0, 9, 0), slow("w", 0, 2, 0)}},
-		{"split", "in -> split -> a, w -> out", 0, 11, []Load{quick("split", 0, 50), slow("a", 0, 9, 0), slow("w", 0, 2, 0)}},
-		{"full branch", "in -> a -> w -> out; a.x -> b -> out", 9, 11, []Load{quick("a", 6, 44), slow("b", 1, 0, 2), slow("w", 0, 2, 0)}},
-		{"port dead", "in -> a -> w -> out; a.dead -> out", 0, 2, []Load{quick("a", 0, 50), slow("w", 0, 2, 0)}},
+		{"only a sink", "in -> out", 0, sinkBatchRecords, nil},
+		{"two nodes", "in -> w -> out", 0, 5, []Load{slowLoad("w", 0, 2, 0), slowLoad("w", 0, 3, 0), slowLoad("unknown", 0, 9, 0)}},
+		{"queued", "in -> w -> out", 30, 2, []Load{slowLoad("w", 2, 0, 28)}},
+		{"in backoff", "in -> w -> out", 30, 32, []Load{slowLoad("w", 0, 2, 0)}},
+		{"behind their key", "in -> keyed -> out", 30, 31, []Load{slowLoad("keyed", 1, 1, 29)}},
+		{"keys enough", "in -> keyed -> out", 30, 2, []Load{slowLoad("keyed", 2, 0, 28)}},
+		{"quick first", "in -> a -> w -> out", 2, 2, []Load{fastLoad("a", 1, 49), slowLoad("w", 1, 1, 0)}},
+		{"narrow first", "in -> a -> w -> out", 0, 200, []Load{fastLoad("a", 0, 2), slowLoad("w", 0, 200, 0)}},
+		{"quick last", "in -> w -> a -> out", 0, 50, []Load{slowLoad("w", 0, 50, 0), fastLoad("a", 0, 1)}},
+		{"both slow", "in -> a -> w -> out", 2, 4, []Load{slowLoad("a", 0, 2, 0), slowLoad("w", 2, 0, 0)}},
+		{"copies", "in -> a, w -> out", 0, 2, []Load{slowLoad("a", 0, 9, 0), slowLoad("w", 0, 2, 0)}},
+		{"split", "in -> split -> a, w -> out", 0, 11, []Load{fastLoad("split", 0, 50), slowLoad("a", 0, 9, 0), slowLoad("w", 0, 2, 0)}},
+		{"full branch", "in -> a -> w -> out; a.x -> b -> out", 9, 11, []Load{fastLoad("a", 6, 44), slowLoad("b", 1, 0, 2), slowLoad("w", 0, 2, 0)}},
+		{"port dead", "in -> a -> w -> out; a.dead -> out", 0, 2, []Load{fastLoad("a", 0, 50), slowLoad("w", 0, 2, 0)}},
 	} {
-		got, _ := new(Sizer).Next(Sample{At: time.Unix(1, 0), Pipeline: pipelineOf(t, c.graph), Loads: c.loads, Flying: c.flying})
+		got, _ := new(Sizer).Next(Sample{At: time.Unix(1, 0), Pipeline: parsePipeline(t, c.graph), Loads: c.loads, Flying: c.inFlight})
 		if got != c.want {
 			t.Errorf("%s: the limit is %d, want %d", c.name, got, c.want)
 		}
 	}
 }
 
-func TestSeriesOfLooks(t *testing.T) {
+func TestLimitOverSeriesOfSamples(t *testing.T) {
 	var s Sizer
-	l := Sample{At: time.Unix(1, 0), Pipeline: pipelineOf(t, "in -> w -> out"), Ahead: 50 * time.Millisecond, Waiting: true}
+	sample := Sample{At: time.Unix(1, 0), Pipeline: parsePipeline(t, "in -> w -> out"), Ahead: 50 * time.Millisecond, Waiting: true}
 	for _, c := range []struct {
-		name                string
-		load                Load
-		flying, ended, want int
+		name                  string
+		load                  Load
+		inFlight, ended, want int
 	}{
-		{"idle", quick("w", 0, 2), 0, 0, 2},
-		{"10,000 a second", quick("w", 2, 0), 2, 1000, 502},
-		{"one is slow", slow("w", 2, 0, 500), 502, 1000, 502},
-		{"jobs turn slow", slow("w", 2, 0, 500), 502, 1000, 2},
-		{"an end is committed", slow("w", 1, 1, 0), 2, 0, 2},
-		{"the next has started", slow("w", 2, 0, 0), 2, 1, 2},
-		{"both fail", slow("w", 0, 2, 0), 2, 0, 2},
-		{"they stay away", slow("w", 0, 2, 0), 2, 0, 4},
-		{"the next fail too", slow("w", 0, 2, 0), 4, 0, 4},
-		{"it doubles", slow("w", 0, 2, 0), 4, 0, 8},
+		{"idle", fastLoad("w", 0, 2), 0, 0, 2},
+		{"10,000 a second", fastLoad("w", 2, 0), 2, 1000, 502},
+		{"one is slow", slowLoad("w", 2, 0, 500), 502, 1000, 502},
+		{"jobs turn slow", slowLoad("w", 2, 0, 500), 502, 1000, 2},
+		{"an end is committed", slowLoad("w", 1, 1, 0), 2, 0, 2},
+		{"the next has started", slowLoad("w", 2, 0, 0), 2, 1, 2},
+		{"both fail", slowLoad("w", 0, 2, 0), 2, 0, 2},
+		{"they stay away", slowLoad("w", 0, 2, 0), 2, 0, 4},
+		{"the next fail too", slowLoad("w", 0, 2, 0), 4, 0, 4},
+		{"it doubles", slowLoad("w", 0, 2, 0), 4, 0, 8},
 	} {
-		l.At = l.At.Add(rateOver)
-		l.Ended += uint64(c.ended)
-		l.Loads, l.Flying = []Load{c.load}, c.flying
-		if got, _ := s.Next(l); got != c.want {
+		sample.At = sample.At.Add(minRateInterval)
+		sample.Ended += uint64(c.ended)
+		sample.Loads, sample.Flying = []Load{c.load}, c.inFlight
+		if got, _ := s.Next(sample); got != c.want {
 			t.Errorf("%s: the limit is %d, want %d", c.name, got, c.want)
 		}
 	}

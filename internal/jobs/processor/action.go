@@ -16,10 +16,13 @@ import (
 	"weir/topology"
 )
 
-// completeWait is how long the node that called a processor may take to hear that the work is complete.
-const completeWait = 5 * time.Second
+// completeTimeout bounds the forwarding of a completion to the node that called the processor.
+const completeTimeout = 5 * time.Second
 
-// action is what POST /action takes.
+// action is the body of POST /action. An action passes a JSON document through a list of processors, which are external
+// HTTP workers. It runs as a job in a pipeline that has one role for each of them.
+//
+// The names of the types action, Outcome and step are part of the OpenAPI document.
 type action struct {
 	ID       string          `json:"action_id,omitempty" doc:"what comes twice with one id is one action; default: a random id"`
 	Jobs     []string        `json:"jobs" doc:"the names of processors, in their order"`
@@ -34,95 +37,98 @@ type actionRequest struct {
 	Body action
 }
 
-// actionAnswer has status 202 where the action has not ended.
-type actionAnswer struct {
+// actionResponse is the response to POST /action. Its status is 202 if the client did not wait for the action to end.
+type actionResponse struct {
 	Status   int
 	Location string `header:"Location" doc:"where the action is shown, as a job"`
 	Body     Outcome
 }
 
-// Outcome is what became of an action.
+// Outcome is the status and the result of an action.
 type Outcome struct {
 	ID     string          `json:"action_id"`
-	State  string          `json:"state"` // as that of a job
+	State  string          `json:"state"` // the state of its job
 	Result json.RawMessage `json:"result,omitempty"`
 	Error  string          `json:"error,omitempty"`
-	Steps  []step          `json:"steps,omitempty"` // that are done
+	Steps  []step          `json:"steps,omitempty"` // the completed steps
 }
 
+// step reports how long one processor took. Job is the processor's name.
 type step struct {
 	Job    string `json:"job"`
 	TookMS int64  `json:"took_ms"`
 }
 
-// act submits an action. With ?wait=1 it answers when the action has ended.
-func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer, error) {
+// submitAction handles POST /action. It creates the pipeline for the list of processors if necessary, and submits the
+// action as a job. With ?wait=1, it responds only when the action has ended.
+func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*actionResponse, error) {
 	in, s := r.Body, ps.cfg.Log.State()
-	if err := in.check(s.Processors); err != nil {
+	if err := in.validate(s.Processors); err != nil {
 		return nil, err
 	}
-	random := in.ID == ""
+	isRandomID := in.ID == ""
 	in.ID = cmp.Or(in.ID, api.NewJobID())
-	p := chain(in.Jobs, in.Partial)
+	p := buildPipeline(in.Jobs, in.Partial)
 	submit := api.Submit{
 		Pipeline: p.Name, ID: in.ID, Doc: in.Data, Timeout: time.Duration(in.Timeout * float64(time.Second)), Callback: in.Response,
-		RandomID: random,
+		RandomID: isRandomID,
 	}
-	if err := submit.Check(); err != nil { // before the pipeline is made
+	if err := submit.Check(); err != nil { // validate before creating the pipeline
 		return nil, err
 	}
-	has := func(s *consensus.State) bool { _, has := s.Pipeline(p.Name); return has }
-	if !has(s) {
-		if err := cmp.Or(ps.proposer.Propose(ctx, consensus.Create(p), has), context.Cause(ctx)); err != nil {
+	exists := func(s *consensus.State) bool { _, ok := s.Pipeline(p.Name); return ok }
+	if !exists(s) {
+		if err := cmp.Or(ps.proposer.Propose(ctx, consensus.Create(p), exists), context.Cause(ctx)); err != nil {
 			return nil, err
 		}
 	}
+	// Register before submitting, so that the outcome is captured even if the job leaves the history immediately.
 	defer ps.cfg.Log.Await(p.Name, in.ID)()
 	job, err := ps.cfg.Jobs.Submit(ctx, submit)
 	if err != nil {
 		return nil, err
 	}
-	at := api.Path("/v1/jobs/%s?pipeline=%s", job.ID, p.Name)
+	location := api.Path("/v1/jobs/%s?pipeline=%s", job.ID, p.Name)
 	if !r.Wait {
-		return &actionAnswer{http.StatusAccepted, at, Outcome{ID: job.ID, State: job.State}}, nil
+		return &actionResponse{http.StatusAccepted, location, Outcome{ID: job.ID, State: job.State}}, nil
 	}
-	if !job.Gone {
+	if !job.Gone { // Gone means that an earlier job with this ID has left the history
 		_, err = ps.cfg.Jobs.Wait(ctx, p.Name+"/"+job.ID)
 	}
 	if err != nil {
 		return nil, err
 	}
-	now, _ := ps.cfg.Log.State().Pipeline(p.Name)
-	ended := cmp.Or(now.Jobs.Find(job.ID), ps.cfg.Log.Awaited(p.Name, job.ID))
+	current, _ := ps.cfg.Log.State().Pipeline(p.Name)
+	ended := cmp.Or(current.Jobs.Find(job.ID), ps.cfg.Log.Awaited(p.Name, job.ID))
 	if ended == nil {
 		return nil, api.Errorf(http.StatusGone, 1, "action %s has ended, and later ones have pushed its outcome out of the history", job.ID)
 	}
-	return &actionAnswer{http.StatusOK, at, OutcomeOf(p, ended)}, nil
+	return &actionResponse{http.StatusOK, location, OutcomeOf(p, ended)}, nil
 }
 
-// check returns an error for what no processors can do.
-func (in action) check(known []consensus.Processor) error {
-	if len(in.Jobs) == 0 || len(in.Jobs) > stepsMax {
-		return api.Invalid.Errorf("jobs: name 1 to %d processors", stepsMax)
+// validate returns an error if the action names an unregistered processor, or exceeds a limit.
+func (in action) validate(registered []consensus.Processor) error {
+	if len(in.Jobs) == 0 || len(in.Jobs) > maxSteps {
+		return api.Invalid.Errorf("jobs: name 1 to %d processors", maxSteps)
 	}
 	for _, name := range in.Jobs {
-		if !slices.ContainsFunc(known, func(p consensus.Processor) bool { return p.Name == name }) {
+		if !slices.ContainsFunc(registered, func(p consensus.Processor) bool { return p.Name == name }) {
 			return api.NotFound.Errorf("jobs: no processor %.64q has registered", name)
 		}
 	}
-	if in.Timeout < 0 || in.Timeout > timeoutMax.Seconds() {
-		return api.Invalid.Errorf("timeout: it is a number of seconds, at most %.0f", timeoutMax.Seconds())
+	if in.Timeout < 0 || in.Timeout > maxTimeout.Seconds() {
+		return api.Invalid.Errorf("timeout: it is a number of seconds, at most %.0f", maxTimeout.Seconds())
 	}
 	return nil
 }
 
-// OutcomeOf returns what became of a job of a chain. The result is that of the last step that is done.
+// OutcomeOf converts a job of a processor pipeline into an Outcome. The result is that of the last completed step.
 func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
 	out := Outcome{ID: j.ID, State: string(j.State)}
 	if f := j.Failure; f != nil {
 		out.Error = f.Role + ": " + f.Reason
 	}
-	for _, e := range p.Graph.Edges { // in the order of the steps
+	for _, e := range p.Graph.Edges { // the edges are in the order of the steps
 		for _, r := range j.Results {
 			if r.Role == e.From {
 				out.Result = jsonl.FixUnicode(r.Body)
@@ -137,14 +143,16 @@ func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
 	return out
 }
 
-// complete hands what a processor has made to the node that called it. Nothing happens if nobody waits for it any more.
-func (ps *Processors) complete(ctx context.Context, r *struct{ Body item }) (*api.Answer[struct{}], error) {
-	token := r.Body.Token // process makes it of its node, a dot and a random text
+// forwardCompletion handles POST /complete, with which a processor delivers the result of a call that it accepted with
+// status 202. Any node can receive the request, and forwards it to the node that made the call. It has no effect if that
+// call is no longer waiting.
+func (ps *Processors) forwardCompletion(ctx context.Context, r *struct{ Body item }) (*api.Answer[struct{}], error) {
+	token := r.Body.Token // callProcessor builds it as NODE.RANDOM
 	node := topology.NodeID(token[:max(strings.LastIndex(token, "."), 0)])
-	if _, there := ps.cfg.Log.State().Node(node); !there {
+	if _, inRoster := ps.cfg.Log.State().Node(node); !inRoster {
 		return api.Reply(struct{}{}, nil)
 	}
-	ctx, cancel := context.WithTimeout(ctx, completeWait)
+	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 	defer cancel()
 	out, err := peers.AskOne[struct{}](ctx, ps.cfg.Peers, node, "processor/complete", r.Body)
 	if err != nil {
@@ -153,14 +161,14 @@ func (ps *Processors) complete(ctx context.Context, r *struct{ Body item }) (*ap
 	return api.Reply(out, nil)
 }
 
-// completed ends the call of an item, if this node waits for it.
-func (ps *Processors) completed(_ context.Context, it item) (struct{}, error) {
+// deliverCompletion passes a forwarded result to the call with the same token, if that call is still waiting.
+func (ps *Processors) deliverCompletion(_ context.Context, it item) (struct{}, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if c := ps.calls[it.Token]; c != nil {
 		select {
-		case c.data <- it.Data:
-		default: // it has come before
+		case c.completion <- it.Data:
+		default: // duplicate completion
 		}
 	}
 	return struct{}{}, nil

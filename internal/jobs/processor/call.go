@@ -25,140 +25,150 @@ import (
 )
 
 const (
-	// lookEvery is how often the calls are compared with the log.
-	lookEvery = 250 * time.Millisecond
-	// again is the pause after a processor could not be reached.
-	again = 100 * time.Millisecond
-	// failedKept is how long another processor is preferred to one that failed.
-	failedKept = 5 * time.Second
-	// dataBytesMax is the longest answer of a processor, in bytes.
-	dataBytesMax = consensus.JobBytesMax + 1<<10
+	// callCheckInterval is how often active calls are checked against the State, to cancel those that are obsolete.
+	callCheckInterval = 250 * time.Millisecond
+	// dialRetryDelay is the pause before a retry when a connection to a processor could not be opened.
+	dialRetryDelay = 100 * time.Millisecond
+	// failurePenalty is how long other processors are preferred over one whose call has failed.
+	failurePenalty = 5 * time.Second
+	// maxResponseBytes is the maximum size of a processor's response body.
+	maxResponseBytes = consensus.JobBytesMax + 1<<10
 )
 
-// item is what POST /process gets, and POST /complete.
+// item is the body of POST /process, which weir sends to a processor, and of POST /complete, which a processor sends
+// back. The type's name is part of the OpenAPI document.
 type item struct {
 	Action string          `json:"action_id" required:"false"`
-	Job    string          `json:"job" required:"false"` // the name of the processor
+	Job    string          `json:"job" required:"false"` // the processor's name
 	Data   json.RawMessage `json:"data"`
-	Token  string          `json:"token"` // of this call
+	Token  string          `json:"token"` // identifies the call
 }
 
-// call is the work on a record. It ends when its job does, or when its processor is away.
-type call struct {
-	pipeline  string
-	number    uint64              // of its job
-	processor consensus.Processor // zero: none is chosen yet
-	cancel    context.CancelCauseFunc
-	data      chan json.RawMessage // from POST /complete; length 1: nobody may wait yet
+// activeCall is one record that a processor is working on. It is cancelled if the record's job ends, or if the processor
+// becomes unreachable.
+type activeCall struct {
+	pipeline   string
+	jobNumber  uint64
+	processor  consensus.Processor // zero until one is picked; guarded by Processors.mu
+	cancel     context.CancelCauseFunc
+	completion chan json.RawMessage // result from POST /complete; buffered, since it may precede the receiver
 }
 
 var (
-	errURL   = errors.New("its URL cannot be used")
-	errEnded = errors.New("the action has ended")
-	errAway  = errors.New("it does not answer GET /meta any more")
+	errInvalidURL  = errors.New("its URL cannot be used")
+	errActionEnded = errors.New("the action has ended")
+	errUnreachable = errors.New("it does not answer GET /meta any more")
 )
 
-// Handler returns the handler of a role of a pipeline: it posts records to the processors that the role names.
+// Handler returns the handler for a role whose work is done by processors, the external HTTP workers that have
+// registered under the name r.Processor. For each record, the handler:
+//
+//  1. picks the least busy processor of that name, and waits if there is none;
+//  2. sends the record to it with POST /process;
+//  3. emits the data in the response or, after status 202, the data that later arrives with POST /complete.
 func (ps *Processors) Handler(p topology.Pipeline, r topology.Role) stream.Handler {
-	var judge endpoint.BlameTracker
+	var classifier endpoint.BlameTracker // distinguishes bad records from a processor that fails for all records
 	return stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
-		request := judge.Start(rec.ID, "")
-		data, err := ps.process(ctx, p.Name, r.Processor, &rec)
-		if errors.Is(err, errEnded) {
+		request := classifier.Start(rec.ID, "")
+		data, err := ps.callProcessor(ctx, p.Name, r.Processor, &rec)
+		if errors.Is(err, errActionEnded) {
 			return nil
 		}
-		if err = judge.Finish(request, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
+		if err = classifier.Finish(request, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
 			return err
 		}
 		return em.Emit(ctx, stream.Out{Body: data, Header: rec.Header})
 	})
 }
 
-// process has a processor work on a record. It waits while none of that name is there.
-func (ps *Processors) process(ctx context.Context, pipeline, name string, r *stream.Record) ([]byte, error) {
+// callProcessor has a processor of the given name process a record, and returns the resulting data. It updates the
+// processor's statistics.
+func (ps *Processors) callProcessor(ctx context.Context, pipeline, name string, r *stream.Record) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	c := &call{pipeline: pipeline, number: jobs.NumberOf(r), cancel: cancel, data: make(chan json.RawMessage, 1)}
+	c := &activeCall{pipeline: pipeline, jobNumber: jobs.NumberOf(r), cancel: cancel, completion: make(chan json.RawMessage, 1)}
 	token := string(ps.cfg.Self) + "." + rand.Text()
 	ps.mu.Lock()
 	ps.calls[token] = c
 	ps.mu.Unlock()
-	wait.Notify(ps.called)
+	wait.Notify(ps.callStarted)
 	defer func() {
 		ps.mu.Lock()
 		defer ps.mu.Unlock()
 		delete(ps.calls, token)
 	}()
-	p, err := ps.pick(ctx, c, name)
+	p, err := ps.pickProcessor(ctx, c, name)
 	if err != nil {
 		return nil, err
 	}
-	began := time.Now()
-	data, err := ps.post(ctx, p, c, item{r.Header[jobs.HeaderJob], name, r.Body, token})
+	start := time.Now()
+	data, err := ps.postItem(ctx, p, c, item{r.Header[jobs.HeaderJob], name, r.Body, token})
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	f := ps.of(keyOf(p))
-	f.calls--
-	if errors.Is(err, errEnded) {
+	stats := ps.statsLocked(keyOf(p))
+	stats.activeCalls--
+	if errors.Is(err, errActionEnded) {
 		return nil, err
 	}
 	if err != nil {
-		f.failed = time.Now()
+		stats.failedAt = time.Now()
 		return nil, fmt.Errorf("processor %s at %s: %w", p.ID, urltemplate.Redact(p.URL), err)
 	}
-	f.items++
-	f.took += time.Since(began)
+	stats.items++
+	stats.totalTime += time.Since(start)
 	return data, nil
 }
 
-// pick waits for a processor, and takes the one with the fewest calls.
-func (ps *Processors) pick(ctx context.Context, c *call, name string) (consensus.Processor, error) {
-	var there []consensus.Processor
+// pickProcessor waits until a processor of the given name is reachable, and assigns one to c. It avoids processors that
+// have failed recently, and otherwise picks the one with the fewest active calls.
+func (ps *Processors) pickProcessor(ctx context.Context, c *activeCall, name string) (consensus.Processor, error) {
+	var available []consensus.Processor
 	if err := wait.Until(ctx, ps.cfg.Log.Changed, func() bool {
-		there = slices.DeleteFunc(slices.Clone(ps.cfg.Log.State().Processors), func(p consensus.Processor) bool {
+		available = slices.DeleteFunc(slices.Clone(ps.cfg.Log.State().Processors), func(p consensus.Processor) bool {
 			return p.Name != name || p.AwayMS > 0
 		})
-		return len(there) > 0
+		return len(available) > 0
 	}); err != nil {
 		return consensus.Processor{}, err
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	c.processor = slices.MinFunc(there, func(a, b consensus.Processor) int {
-		f, g := ps.of(keyOf(a)), ps.of(keyOf(b))
-		if time.Since(f.failed) < failedKept || time.Since(g.failed) < failedKept {
-			return f.failed.Compare(g.failed)
+	c.processor = slices.MinFunc(available, func(a, b consensus.Processor) int {
+		sa, sb := ps.statsLocked(keyOf(a)), ps.statsLocked(keyOf(b))
+		if time.Since(sa.failedAt) < failurePenalty || time.Since(sb.failedAt) < failurePenalty {
+			return sa.failedAt.Compare(sb.failedAt)
 		}
-		return cmp.Or(cmp.Compare(f.calls, g.calls), cmp.Compare(f.items, g.items))
+		return cmp.Or(cmp.Compare(sa.activeCalls, sb.activeCalls), cmp.Compare(sa.items, sb.items))
 	})
-	ps.of(keyOf(c.processor)).calls++
+	ps.statsLocked(keyOf(c.processor)).activeCalls++
 	return c.processor, nil
 }
 
-// post posts an item to a processor, and returns the new data. If the processor answers 202, the data comes by POST /complete.
-func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, it item) ([]byte, error) {
+// postItem sends an item to a processor, and returns the resulting data. If the processor responds with status 202,
+// postItem waits for the data to arrive through POST /complete.
+func (ps *Processors) postItem(ctx context.Context, p consensus.Processor, c *activeCall, it item) ([]byte, error) {
 	body, err := json.Marshal(it)
 	if err != nil {
 		return nil, stream.Poison(err)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.URL+"/process", bytes.NewReader(body))
 	if err != nil {
-		return nil, errURL
+		return nil, errInvalidURL
 	}
 	req.Header.Set("Content-Type", "application/json")
 	secrets := urltemplate.CollectSecrets(p.URL)
 	resp, err := ps.client.Do(req)
 	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
-		return nil, stream.Retry(again, dial) // the record has not been there
+		return nil, stream.Retry(dialRetryDelay, dial) // the processor never received the record
 	}
 	if err != nil {
 		return nil, secrets.RedactError(err)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, dataBytesMax+1))
+	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read the answer: %w", err)
@@ -166,48 +176,49 @@ func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, 
 		return nil, stream.Poison(fmt.Errorf("%s: a redirect is not followed", resp.Status))
 	case resp.StatusCode == http.StatusAccepted:
 		select {
-		case data := <-c.data:
-			return compact(data)
+		case data := <-c.completion:
+			return compactJSON(data)
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
-	if err := (endpoint.StatusPolicy{Secrets: secrets}).Classify(resp, answer); err != nil {
+	if err := (endpoint.StatusPolicy{Secrets: secrets}).Classify(resp, respBody); err != nil {
 		return nil, err
 	}
-	var made struct {
+	var result struct {
 		Data json.RawMessage `json:"data"`
 	}
-	if len(answer) > dataBytesMax {
-		return nil, stream.Poison(fmt.Errorf("the answer has more than %d bytes: keep the data in a store, and give its place", dataBytesMax))
+	if len(respBody) > maxResponseBytes {
+		return nil, stream.Poison(fmt.Errorf("the answer has more than %d bytes: keep the data in a store, and give its place", maxResponseBytes))
 	}
-	if err := json.Unmarshal(jsonl.Trim(answer), &made); err != nil || made.Data == nil {
-		return nil, fmt.Errorf(`the answer is not {"data": …}: %.100q`, secrets.Redact(string(answer)))
+	if err := json.Unmarshal(jsonl.Trim(respBody), &result); err != nil || result.Data == nil {
+		return nil, fmt.Errorf(`the answer is not {"data": …}: %.100q`, secrets.Redact(string(respBody)))
 	}
-	return compact(made.Data)
+	return compactJSON(result.Data)
 }
 
-// compact returns JSON in one line.
-func compact(data json.RawMessage) ([]byte, error) {
+// compactJSON returns data on a single line.
+func compactJSON(data json.RawMessage) ([]byte, error) {
 	var line bytes.Buffer
 	err := json.Compact(&line, data)
 	return line.Bytes(), err
 }
 
-// look ends the calls whose jobs have ended, and those whose processors are away. It reports whether there are calls.
-func (ps *Processors) look(s *consensus.State) bool {
+// cancelStaleCalls cancels the calls whose jobs have ended, and those whose processors are unreachable, unregistered or
+// have a new URL. It reports whether any call is active.
+func (ps *Processors) cancelStaleCalls(s *consensus.State) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, c := range ps.calls {
-		if p, _ := s.Pipeline(c.pipeline); p.Jobs.OpenAt(c.number) == nil {
-			c.cancel(errEnded)
+		if p, _ := s.Pipeline(c.pipeline); p.Jobs.OpenAt(c.jobNumber) == nil {
+			c.cancel(errActionEnded)
 		}
 		if c.processor.Name == "" {
 			continue
 		}
-		i, known := slices.BinarySearchFunc(s.Processors, c.processor, consensus.Processor.Compare)
-		if !known || s.Processors[i].AwayMS > 0 || s.Processors[i].URL != c.processor.URL {
-			c.cancel(errAway)
+		i, registered := slices.BinarySearchFunc(s.Processors, c.processor, consensus.Processor.Compare)
+		if !registered || s.Processors[i].AwayMS > 0 || s.Processors[i].URL != c.processor.URL {
+			c.cancel(errUnreachable)
 		}
 	}
 	return len(ps.calls) > 0

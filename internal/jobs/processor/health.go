@@ -15,28 +15,28 @@ import (
 )
 
 const (
-	// askEvery is how often a processor is asked for its health, and askWait how long its answer may take.
-	askEvery, askWait = 2 * time.Second, 2 * time.Second
-	// missesMax is how many questions in a row a processor may leave without an answer. Then it is away.
-	missesMax = 3
-	// metaBytesMax is the longest answer to GET /meta, in bytes.
-	metaBytesMax = 16 << 10
+	// healthCheckInterval is how often a processor's health is checked, and healthCheckTimeout bounds each check.
+	healthCheckInterval, healthCheckTimeout = 2 * time.Second, 2 * time.Second
+	// maxMissedChecks is the number of consecutive failed checks after which a processor is marked as unreachable.
+	maxMissedChecks = 3
+	// maxMetaBytes is the maximum size of a response to GET /meta.
+	maxMetaBytes = 16 << 10
 )
 
-// meta is what a processor says of itself.
-type meta struct {
+// metaResponse is a processor's description of itself, which it returns for GET /meta.
+type metaResponse struct {
 	Name  string          `json:"name"`
 	ID    string          `json:"id"`
-	Usage json.RawMessage `json:"usage"` // of resources, in any form
+	Usage json.RawMessage `json:"usage"` // resource usage, in any format
 }
 
-// metaOf asks a processor who it is.
-func (ps *Processors) metaOf(ctx context.Context, url string) (m meta, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askWait)
+// fetchMeta requests GET /meta from the processor at url.
+func (ps *Processors) fetchMeta(ctx context.Context, url string) (m metaResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, healthCheckTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/meta", http.NoBody)
 	if err != nil {
-		return m, errURL
+		return m, errInvalidURL
 	}
 	resp, err := ps.client.Do(req)
 	if err != nil {
@@ -46,12 +46,12 @@ func (ps *Processors) metaOf(ctx context.Context, url string) (m meta, err error
 	if resp.StatusCode != http.StatusOK {
 		return m, errors.New(resp.Status)
 	}
-	b, err := io.ReadAll(io.LimitReader(resp.Body, metaBytesMax+1))
+	b, err := io.ReadAll(io.LimitReader(resp.Body, maxMetaBytes+1))
 	switch {
 	case err != nil:
 		return m, err
-	case len(b) > metaBytesMax:
-		return m, fmt.Errorf("the answer has more than %d bytes", metaBytesMax)
+	case len(b) > maxMetaBytes:
+		return m, fmt.Errorf("the answer has more than %d bytes", maxMetaBytes)
 	}
 	if err := json.Unmarshal(b, &m); err != nil {
 		return m, fmt.Errorf(`the answer is not {"name": …, "id": …}: %w`, err)
@@ -59,40 +59,45 @@ func (ps *Processors) metaOf(ctx context.Context, url string) (m meta, err error
 	return m, nil
 }
 
-// mayAsk reports whether the last question is over.
-func (ps *Processors) mayAsk(p consensus.Processor) bool {
+// tryStartHealthCheck marks a health check of p as in progress. It returns false if the previous one is still running.
+func (ps *Processors) tryStartHealthCheck(p consensus.Processor) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	f := ps.of(keyOf(p))
-	free := !f.asks
-	f.asks = true
-	return free
+	stats := ps.statsLocked(keyOf(p))
+	idle := !stats.checking
+	stats.checking = true
+	return idle
 }
 
-// ask asks a processor for its health, and tells the log when it goes or comes back.
-func (ps *Processors) ask(ctx context.Context, p consensus.Processor) {
-	m, err := ps.metaOf(ctx, p.URL)
+// checkHealth runs one health check of a processor, an external HTTP worker. Each processor is checked by one node.
+// The check passes if GET /meta returns the registered name and ID.
+//
+// Only transitions are committed to the cluster's log: a processor becomes unreachable after maxMissedChecks failures,
+// and reachable after one success. All nodes then stop or resume calling it. The caller must have called
+// tryStartHealthCheck.
+func (ps *Processors) checkHealth(ctx context.Context, p consensus.Processor) {
+	m, err := ps.fetchMeta(ctx, p.URL)
 	if err == nil && (m.Name != p.Name || m.ID != p.ID) {
 		err = fmt.Errorf("it is %s %s now", m.Name, m.ID)
 	}
 	ps.mu.Lock()
-	f := ps.of(keyOf(p))
-	f.misses++
+	stats := ps.statsLocked(keyOf(p))
+	stats.missedChecks++
 	if err == nil {
-		f.misses, f.usage = 0, jsonl.FixUnicode(m.Usage)
+		stats.missedChecks, stats.usage = 0, jsonl.FixUnicode(m.Usage)
 	}
-	away := f.misses >= missesMax
+	down := stats.missedChecks >= maxMissedChecks
 	ps.mu.Unlock()
-	if now := time.Now().UnixMilli(); ctx.Err() == nil && (away && p.AwayMS == 0 || err == nil && p.AwayMS > 0) {
-		if p.AwayMS = now; !away {
+	if now := time.Now().UnixMilli(); ctx.Err() == nil && (down && p.AwayMS == 0 || err == nil && p.AwayMS > 0) {
+		if p.AwayMS = now; !down {
 			p.AwayMS, p.SinceMS = 0, now
 		}
-		ps.cfg.Slog.Info("processor has gone or is back", "processor", p.Name, "id", p.ID, "away", away, "err", err)
+		ps.cfg.Slog.Info("processor has gone or is back", "processor", p.Name, "id", p.ID, "away", down, "err", err)
 		if err := ps.cfg.Log.Propose(ctx, consensus.Register(p)); err != nil {
-			ps.cfg.Slog.Info("the log does not know that yet", "processor", p.Name, "err", err) // the next question tells it again
+			ps.cfg.Slog.Info("the log does not know that yet", "processor", p.Name, "err", err) // the next check proposes it again
 		}
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	f.asks = false
+	stats.checking = false
 }

@@ -1,12 +1,14 @@
-// Package processor has the processors of the cluster: HTTP endpoints that register themselves, and do the work of roles.
+// Package processor lets external HTTP workers, called processors, do the work of pipeline roles. A processor registers
+// itself under a name. A client then submits an action, which passes a document through a list of such names.
 //
-//	POST /register ──> log: which there are ──> one node asks each for GET /meta, every 2 s ──> log: which are away
-//	POST /action   ──> a job of the pipeline jobs -> double -> inc -> result ──> POST /process to a processor of the role's name
+//	POST /register ──> registry in the log ──> one node polls GET /meta every 2 s ──> reachability in the log
+//	POST /action   ──> a job in the pipeline jobs -> double -> inc -> result ──> POST /process for each role
 //
-// The log has the processors and the pipelines, so any node takes these calls. All roles of such a pipeline run on one node, its Home.
+// The registry and the pipelines are in the cluster's Raft log, so any node can serve these requests. All roles of such
+// a pipeline run on a single node, its Home.
 //
-// Run has a goroutine that looks after the calls to processors, and one for each question to a processor. A call to a processor runs in the
-// goroutine of the role, and an answer in that of its request.
+// Run supervises the active calls, and starts a goroutine for each health check. A call to a processor runs in the
+// goroutine of its role, and an API handler runs in the goroutine of its request.
 package processor
 
 import (
@@ -27,22 +29,23 @@ import (
 	"weir/topology"
 )
 
-// Log is what the package needs of the cluster's log.
+// Log is the part of the cluster's Raft log that this package uses.
 type Log interface {
 	State() *consensus.State
 	Changed() <-chan struct{}
+	// Await makes the node capture the outcome of a job until release is called, and Awaited returns that outcome.
 	Await(pipeline, id string) (release func())
 	Awaited(pipeline, id string) *consensus.Job
 	Propose(context.Context, consensus.Command) error
 }
 
-// Jobs is what submits jobs and waits for them.
+// Jobs submits jobs and waits for them to end.
 type Jobs interface {
 	Submit(context.Context, api.Submit) (api.Job, error)
 	Wait(ctx context.Context, name string) (api.Job, error)
 }
 
-// Config is what the processors use of their node.
+// Config holds the services of the node that Processors depends on.
 type Config struct {
 	Self  topology.NodeID
 	Log   Log
@@ -51,91 +54,94 @@ type Config struct {
 	Slog  *slog.Logger
 }
 
-// Processors calls the processors of the cluster for a node. Its methods may be called concurrently.
+// Processors calls and monitors the cluster's processors on behalf of one node. It is safe for concurrent use.
 type Processors struct {
-	cfg      Config
-	client   *http.Client
-	proposer proposal.Proposer
-	called   chan struct{} // a flag: a call has begun
+	cfg         Config
+	client      *http.Client
+	proposer    proposal.Proposer
+	callStarted chan struct{} // wakes Run when a call starts
 
-	mu      sync.Mutex
-	figures map[key]*figures // of the processors that this node has called or asked
-	calls   map[string]*call // by token
+	mu    sync.Mutex                       // guards the fields below
+	stats map[processorKey]*processorStats // for the processors that this node has called or checked
+	calls map[string]*activeCall           // by token
 }
 
-// key names a processor.
-type key struct{ name, id string }
+// processorKey identifies a processor.
+type processorKey struct{ name, id string }
 
-func keyOf(p consensus.Processor) key { return key{p.Name, p.ID} }
+func keyOf(p consensus.Processor) processorKey { return processorKey{p.Name, p.ID} }
 
-// figures is what this node knows of a processor.
-type figures struct {
-	calls  int           // now
-	failed time.Time     // the last call that did
-	items  uint64        // processed
-	took   time.Duration // for all items
-	asks   bool          // this node asks for its health now
-	misses int           // questions without an answer, one after the other
-	usage  json.RawMessage
+// processorStats holds this node's observations of one processor. It is guarded by Processors.mu.
+type processorStats struct {
+	activeCalls  int
+	failedAt     time.Time       // time of the last failed call
+	items        uint64          // number of items processed
+	totalTime    time.Duration   // processing time of all items
+	checking     bool            // a health check is in progress
+	missedChecks int             // consecutive failed health checks
+	usage        json.RawMessage // resource usage that the processor last reported
 }
 
 const (
-	// showWait is how long a request waits until this node sees the change that the leader made.
-	showWait = 5 * time.Second
-	// connectWait is how long a connection may take to open.
-	connectWait = time.Second
-	// idleMax is how many idle connections to a processor are kept.
-	idleMax = 50
-	// headerBytesMax is the longest header of an answer, in bytes.
-	headerBytesMax = 16 << 10
+	// visibilityTimeout is how long a request waits for a committed change to appear in this node's State.
+	visibilityTimeout = 5 * time.Second
+	// connectTimeout bounds the dial, and separately the TLS handshake, of a connection to a processor.
+	connectTimeout = time.Second
+	// maxIdleConns is the number of idle connections that are kept for each processor host.
+	maxIdleConns = 50
+	// maxHeaderBytes is the maximum size of a response's headers.
+	maxHeaderBytes = 16 << 10
 )
 
-// New makes the processors of a node. Run looks after them.
+// New returns the Processors of a node. The caller must call Run.
 func New(cfg Config) *Processors {
-	dialer := net.Dialer{Timeout: connectWait}
+	dialer := net.Dialer{Timeout: connectTimeout}
 	return &Processors{
-		called: make(chan struct{}, 1),
-		cfg:    cfg, figures: make(map[key]*figures), calls: make(map[string]*call),
+		callStarted: make(chan struct{}, 1),
+		cfg:         cfg, stats: make(map[processorKey]*processorStats), calls: make(map[string]*activeCall),
 		proposer: proposal.Proposer{
-			Log: cfg.Log, Changed: func() <-chan struct{} { return cfg.Log.Changed() }, Wait: showWait,
+			Log: cfg.Log, Changed: func() <-chan struct{} { return cfg.Log.Changed() }, Wait: visibilityTimeout,
 			Explain: func(err error) error { return api.Unavailable.Errorf("%v", err) },
 		},
 		client: &http.Client{
-			// With a dialer of its own it speaks HTTP/1.1 only, where a call that is given up takes its connection along. So it needs no pings.
+			// With a custom dialer, the transport speaks only HTTP/1.1. An abandoned call then closes its connection, so dead
+			// connections need not be detected by pings.
 			Transport: &http.Transport{
-				DialContext: dialer.DialContext, TLSHandshakeTimeout: connectWait, MaxIdleConnsPerHost: idleMax, IdleConnTimeout: time.Minute,
-				MaxResponseHeaderBytes: headerBytesMax,
+				DialContext: dialer.DialContext, TLSHandshakeTimeout: connectTimeout, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: time.Minute,
+				MaxResponseHeaderBytes: maxHeaderBytes,
 			},
-			// The address that a redirect names has not registered.
+			// Do not follow redirects, because their target has not registered.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	}
 }
 
-// Run asks the processors of this node for their health, and ends the calls that nobody waits for, until ctx is done.
+// Run checks the health of the processors that are assigned to this node, and cancels calls that have become obsolete.
+// It returns when ctx is done.
 func (ps *Processors) Run(ctx context.Context) error {
 	defer ps.client.CloseIdleConnections()
 	var group sync.WaitGroup
 	defer group.Wait()
-	ask, tick := time.Tick(askEvery), time.Tick(lookEvery)
+	healthTick, callTick := time.Tick(healthCheckInterval), time.Tick(callCheckInterval)
 	for {
 		changed := ps.cfg.Log.Changed()
 		s := ps.cfg.Log.State()
-		look, called := tick, ps.called
-		if ps.look(s) {
-			called = nil
+		// Poll while there are active calls. Otherwise, sleep until one starts.
+		checkCalls, callStarted := callTick, ps.callStarted
+		if ps.cancelStaleCalls(s) {
+			callStarted = nil
 		} else {
-			look = nil
+			checkCalls = nil
 		}
 		select {
 		case <-changed:
-		case <-called:
-		case <-look:
-		case <-ask:
-			ps.forget(s)
+		case <-callStarted:
+		case <-checkCalls:
+		case <-healthTick:
+			ps.pruneStats(s)
 			for _, p := range s.Processors {
-				if p.Node == ps.cfg.Self && ps.mayAsk(p) {
-					group.Go(func() { ps.ask(ctx, p) }) // ended by askWait
+				if p.Node == ps.cfg.Self && ps.tryStartHealthCheck(p) {
+					group.Go(func() { ps.checkHealth(ctx, p) }) // bounded by healthCheckTimeout
 				}
 			}
 		case <-ctx.Done():
@@ -144,35 +150,35 @@ func (ps *Processors) Run(ctx context.Context) error {
 	}
 }
 
-// of returns the figures of a processor. The caller holds mu.
-func (ps *Processors) of(k key) *figures {
-	f := ps.figures[k]
-	if f == nil {
-		f = new(figures)
-		ps.figures[k] = f
+// statsLocked returns the statistics of a processor, and creates them if necessary. The caller must hold ps.mu.
+func (ps *Processors) statsLocked(k processorKey) *processorStats {
+	stats := ps.stats[k]
+	if stats == nil {
+		stats = new(processorStats)
+		ps.stats[k] = stats
 	}
-	return f
+	return stats
 }
 
-// forget drops the figures of processors that the log does not have, and that nothing uses.
-func (ps *Processors) forget(s *consensus.State) {
+// pruneStats drops the statistics of unregistered processors that have no call or health check in progress.
+func (ps *Processors) pruneStats(s *consensus.State) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	maps.DeleteFunc(ps.figures, func(k key, f *figures) bool {
-		return f.calls == 0 && !f.asks && !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == k })
+	maps.DeleteFunc(ps.stats, func(k processorKey, stats *processorStats) bool {
+		return stats.activeCalls == 0 && !stats.checking && !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == k })
 	})
 }
 
-// Routes adds the calls over HTTP to the table.
+// Routes adds the package's HTTP endpoints to the API table.
 func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /register", "Register a processor", ps.register)
-	api.Add(t, api.RightSubmit, "POST /action", "Pass data through a list of processors, in order", ps.act)
-	api.Add(t, api.RightSubmit, "POST /complete", "Complete a step that a processor answered with 202", ps.complete)
-	api.Add(t, api.RightLook, "GET /meta", "List processors", ps.meta)
+	api.Add(t, api.RightSubmit, "POST /action", "Pass data through a list of processors, in order", ps.submitAction)
+	api.Add(t, api.RightSubmit, "POST /complete", "Complete a step that a processor answered with 202", ps.forwardCompletion)
+	api.Add(t, api.RightLook, "GET /meta", "List processors", ps.listProcessors)
 	api.Add(t, api.RightAdmin, "DELETE /v1/processors/{name}/{id}", "Unregister a processor", ps.unregister)
 }
 
-// Answers are the calls of peers.
+// Answers returns the handlers for requests from other nodes, by request name.
 func (ps *Processors) Answers() map[string]peers.Answer {
-	return map[string]peers.Answer{"processor/complete": peers.Once(ps.completed), "processor/figures": peers.Once(ps.ownFigures)}
+	return map[string]peers.Answer{"processor/complete": peers.Once(ps.deliverCompletion), "processor/figures": peers.Once(ps.localStats)}
 }

@@ -19,33 +19,36 @@ import (
 )
 
 const (
-	// urlBytesMax is the longest URL of a processor, in bytes. The log has it.
-	urlBytesMax = 1 << 10
-	// idBytesMax is the longest ID of a processor, in bytes.
-	idBytesMax = 64
-	// figuresWait is how long nodes may take to say what they know of processors.
-	figuresWait = time.Second
+	// maxURLBytes is the maximum length of a processor's URL, which is stored in the log.
+	maxURLBytes = 1 << 10
+	// maxIDBytes is the maximum length of a processor's ID.
+	maxIDBytes = 64
+	// statsTimeout is how long GET /meta waits for the other nodes to report their statistics.
+	statsTimeout = time.Second
 )
 
-// registration is what POST /register takes.
+// registration is the body of POST /register, with which a processor (an external HTTP worker) joins the cluster's
+// registry. The registry is in the Raft log, so every node can call every processor.
+//
+// The names of the types registration, shown, usage and manager are part of the OpenAPI document.
 type registration struct {
 	Name string   `json:"name"`
 	ID   string   `json:"id"`
 	URL  string   `json:"url" doc:"below which the processor answers GET /meta and POST /process"`
-	_    struct{} `additionalProperties:"true"` // a processor may send all of its /meta
+	_    struct{} `additionalProperties:"true"` // lets a processor send its entire /meta document
 }
 
-// check returns an error for what cannot be a processor.
-func (in registration) check() error {
+// validate returns an error if the name, the ID or the URL is invalid.
+func (in registration) validate() error {
 	if err := topology.CheckName(in.Name); err != nil {
 		return api.Invalid.Errorf("name: %v", err)
 	}
-	if in.ID == "" || len(in.ID) > idBytesMax {
-		return api.Invalid.Errorf("id: give each processor of a name its own, of 1 to %d bytes", idBytesMax)
+	if in.ID == "" || len(in.ID) > maxIDBytes {
+		return api.Invalid.Errorf("id: give each processor of a name its own, of 1 to %d bytes", maxIDBytes)
 	}
 	u, err := url.Parse(in.URL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
-		u.RawQuery != "" || u.Fragment != "" || len(in.URL) > urlBytesMax {
+		u.RawQuery != "" || u.Fragment != "" || len(in.URL) > maxURLBytes {
 		return api.Invalid.Errorf("url: write the address of the processor as http://HOST:PORT")
 	}
 	if u.User != nil {
@@ -54,14 +57,15 @@ func (in registration) check() error {
 	return nil
 }
 
-// register asks a processor who it is, and notes it in the log.
+// register handles POST /register. It verifies that the processor is reachable and reports the same name and ID, and
+// then commits it to the log.
 func (ps *Processors) register(ctx context.Context, r *struct{ Body registration }) (*api.Answer[registration], error) {
 	in := r.Body
 	in.URL = strings.TrimRight(in.URL, "/")
-	if err := in.check(); err != nil {
+	if err := in.validate(); err != nil {
 		return nil, err
 	}
-	m, err := ps.metaOf(ctx, in.URL)
+	m, err := ps.fetchMeta(ctx, in.URL)
 	switch {
 	case err != nil:
 		return nil, api.NoAnswer.Errorf("processor %s does not answer: %v", in.Name, err)
@@ -77,45 +81,45 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 	})
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.of(keyOf(p)).usage = jsonl.FixUnicode(m.Usage)
+	ps.statsLocked(keyOf(p)).usage = jsonl.FixUnicode(m.Usage)
 	return api.Reply(in, err)
 }
 
-type processorName struct {
+type unregisterRequest struct {
 	Name string `path:"name"`
 	ID   string `path:"id"`
 }
 
-// unregister takes a processor out. Other processors get its items.
-func (ps *Processors) unregister(ctx context.Context, in *processorName) (*struct{}, error) {
-	gone := func(s *consensus.State) bool {
-		return !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == key{in.Name, in.ID} })
+// unregister removes a processor from the registry. Its active calls are retried on other processors.
+func (ps *Processors) unregister(ctx context.Context, in *unregisterRequest) (*struct{}, error) {
+	isUnregistered := func(s *consensus.State) bool {
+		return !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == processorKey{in.Name, in.ID} })
 	}
-	if gone(ps.cfg.Log.State()) {
+	if isUnregistered(ps.cfg.Log.State()) {
 		return nil, api.NotFound.Errorf("there is no processor %.64q with the id %.64q: GET /meta lists them", in.Name, in.ID)
 	}
-	return nil, ps.proposer.Propose(ctx, consensus.Unregister(in.Name, in.ID), gone)
+	return nil, ps.proposer.Propose(ctx, consensus.Unregister(in.Name, in.ID), isUnregistered)
 }
 
-// shown is what GET /meta says of a processor.
+// shown is the entry for one processor in the response to GET /meta.
 type shown struct {
 	Name      string          `json:"name"`
 	ID        string          `json:"id"`
-	URL       string          `json:"url"` // a path is /***
+	URL       string          `json:"url"` // with any path redacted as /***
 	Available bool            `json:"available"`
 	Connected time.Time       `json:"connected_on"`
-	Usage     json.RawMessage `json:"usage"` // as the processor says
+	Usage     json.RawMessage `json:"usage"` // as reported by the processor
 	Items     uint64          `json:"items_processed"`
-	AverageMS float64         `json:"average_ms"` // of an item
+	AverageMS float64         `json:"average_ms"` // mean processing time per item
 }
 
-// usage is what this process has used.
+// usage is the resource usage of this weir process.
 type usage struct {
 	CPUSeconds float64 `json:"cpu_seconds"`
 	RSSMax     int64   `json:"rss_max_bytes"`
 }
 
-// manager is the answer to GET /meta.
+// manager is the response to GET /meta. It describes this node, and lists all processors.
 type manager struct {
 	Name       string          `json:"name"`
 	ID         topology.NodeID `json:"id"`
@@ -123,34 +127,34 @@ type manager struct {
 	Processors []shown         `json:"processors"`
 }
 
-// meta shows the usage of this node, and all processors.
-func (ps *Processors) meta(ctx context.Context, _ *struct{}) (*api.Answer[manager], error) {
-	nodes, _ := peers.AskAll[[]figure](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, figuresWait)
+// listProcessors handles GET /meta. It sums each processor's statistics over all nodes that respond in time.
+func (ps *Processors) listProcessors(ctx context.Context, _ *struct{}) (*api.Answer[manager], error) {
+	nodes, _ := peers.AskAll[[]statsReport](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, statsTimeout)
 	list := []shown{}
 	for _, p := range ps.cfg.Log.State().Processors {
-		one := shown{Name: p.Name, ID: p.ID, URL: urltemplate.Redact(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
-		var took time.Duration
-		for node, all := range nodes {
-			for _, f := range all {
-				if f.Name != p.Name || f.ID != p.ID {
+		entry := shown{Name: p.Name, ID: p.ID, URL: urltemplate.Redact(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
+		var totalTime time.Duration
+		for node, reports := range nodes {
+			for _, report := range reports {
+				if report.Name != p.Name || report.ID != p.ID {
 					continue
 				}
-				one.Items += f.Items
-				took += f.Took
-				if f.Usage != nil && (node == p.Node || one.Usage == nil) { // p.Node has the newest
-					one.Usage = f.Usage
+				entry.Items += report.Items
+				totalTime += report.Took
+				if report.Usage != nil && (node == p.Node || entry.Usage == nil) { // p.Node runs the health checks, so its value is the newest
+					entry.Usage = report.Usage
 				}
 			}
 		}
-		one.AverageMS = float64(took.Microseconds()) / 1000 / float64(max(one.Items, 1))
-		list = append(list, one)
+		entry.AverageMS = float64(totalTime.Microseconds()) / 1000 / float64(max(entry.Items, 1))
+		list = append(list, entry)
 	}
 	used := usage{platform.CPUTime().Seconds(), platform.PeakResidentBytes()}
 	return api.Reply(manager{"weir", ps.cfg.Self, used, list}, nil)
 }
 
-// figure is what one node knows of a processor.
-type figure struct {
+// statsReport is one node's statistics for one processor, as sent between nodes.
+type statsReport struct {
 	Name  string          `json:"name"`
 	ID    string          `json:"id"`
 	Usage json.RawMessage `json:"usage,omitempty"`
@@ -158,12 +162,12 @@ type figure struct {
 	Took  time.Duration   `json:"took"`
 }
 
-// ownFigures returns what this node knows.
-func (ps *Processors) ownFigures(context.Context, struct{}) (all []figure, err error) {
+// localStats returns this node's statistics for all processors.
+func (ps *Processors) localStats(context.Context, struct{}) (reports []statsReport, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	for k, f := range ps.figures {
-		all = append(all, figure{k.name, k.id, f.usage, f.items, f.took})
+	for k, s := range ps.stats {
+		reports = append(reports, statsReport{k.name, k.id, s.usage, s.items, s.totalTime})
 	}
-	return all, nil
+	return reports, nil
 }

@@ -14,146 +14,153 @@ import (
 )
 
 const (
-	// bulkMax is how many jobs one entry of the log retries or cancels.
-	bulkMax = 512
-	// bulkPause is the pause while there is no room for a single job.
-	bulkPause = 250 * time.Millisecond
+	// maxBulkBatch is the maximum number of jobs that one log entry retries or cancels.
+	maxBulkBatch = 512
+	// bulkRetryDelay is the pause before the next attempt while the log has no space for even a single job.
+	bulkRetryDelay = 250 * time.Millisecond
 )
 
-// bulk is a change of all jobs in a state.
-type bulk struct {
-	verb        string
-	states      []string
+// bulkOp describes an operation, retry or cancel, on all jobs of a pipeline that are in one state. There may be millions
+// of them, so Manager.runBulk selects the jobs once, and then changes them in batches of one log entry each.
+type bulkOp struct {
+	name        string
+	states      []string // job states that the operation accepts
 	newestFirst bool
-	patience    time.Duration // how long it waits for room
+	busyTimeout time.Duration // how long to wait for space in the log without progress
 	command     func(pipeline string, nowMS int64, jobs ...state.Job) state.Command
-	// applies reports whether the command would change a job that is still in the attempt that was picked.
-	applies func(picked string, now *state.Job) bool
-	// changed reports whether it was the command that made applies false. now is nil if the job is unknown or in a later attempt.
-	changed func(now *state.Job) bool
+	// isPending reports whether the command would still change a job that is in the selected attempt.
+	isPending func(selectedState string, current *state.Job) bool
+	// tookEffect reports whether it was this command, and not some other event, that made isPending false. current is nil if
+	// the job is unknown or in a later attempt.
+	tookEffect func(current *state.Job) bool
 }
 
-var retryAll = bulk{
-	verb: "retry", states: []string{"scheduled", "done", "failed", "timed out", "cancelled"}, command: state.Requeue,
-	applies: func(picked string, now *state.Job) bool { return string(now.State) == picked },
-	changed: func(*state.Job) bool { return true },
+var bulkRetry = bulkOp{
+	name: "retry", states: []string{"scheduled", "done", "failed", "timed out", "cancelled"}, command: state.Requeue,
+	isPending:  func(selectedState string, job *state.Job) bool { return string(job.State) == selectedState },
+	tookEffect: func(*state.Job) bool { return true },
 }
 
-// cancelAll begins far from the workers, which would otherwise start one doomed job after the other. It waits for callbacks to make room.
-var cancelAll = bulk{
-	verb: "cancel", states: []string{"scheduled", "accepted", api.JobRunning}, command: state.Cancel,
-	newestFirst: true, patience: 10 * time.Second,
-	applies: func(_ string, now *state.Job) bool { return !now.Ended() },
-	changed: func(now *state.Job) bool { return now == nil || !now.Ended() || now.State == state.JobCancelled },
+// bulkCancel starts with the newest jobs, which are furthest from the workers. In the opposite order, the workers would
+// keep starting jobs that are about to be cancelled. It waits for pending callbacks to free space in the log.
+var bulkCancel = bulkOp{
+	name: "cancel", states: []string{"scheduled", "accepted", api.JobRunning}, command: state.Cancel,
+	newestFirst: true, busyTimeout: 10 * time.Second,
+	isPending:  func(_ string, job *state.Job) bool { return !job.Ended() },
+	tookEffect: func(job *state.Job) bool { return job == nil || !job.Ended() || job.State == state.JobCancelled },
 }
 
-// jobRef names an attempt of a job in little memory: there may be millions.
+// jobRef identifies an attempt of a job. It is small, because an operation may select millions.
 type jobRef struct {
 	id      string
 	attempt int
 }
 
-// RetryAll retries the jobs of a pipeline that are in a state now, the oldest first. It returns how many, also with an error.
-func (m *Manager) RetryAll(ctx context.Context, pipeline, in string) (int, error) {
-	return m.changeAll(ctx, retryAll, pipeline, in, func(...api.JobsChanged) error { return nil })
+// RetryAll retries the jobs of a pipeline that are currently in the given state, oldest first. It returns the number of
+// retried jobs, even with an error.
+func (m *Manager) RetryAll(ctx context.Context, pipeline, jobState string) (int, error) {
+	return m.runBulk(ctx, bulkRetry, pipeline, jobState, func(...api.JobsChanged) error { return nil })
 }
 
-// CancelAll cancels the jobs of a pipeline that are in a state now. It returns how many, also with an error.
-func (m *Manager) CancelAll(ctx context.Context, pipeline, in string) (int, error) {
-	return m.changeAll(ctx, cancelAll, pipeline, in, func(...api.JobsChanged) error { return nil })
+// CancelAll cancels the jobs of a pipeline that are currently in the given state. It returns the number of cancelled
+// jobs, even with an error.
+func (m *Manager) CancelAll(ctx context.Context, pipeline, jobState string) (int, error) {
+	return m.runBulk(ctx, bulkCancel, pipeline, jobState, func(...api.JobsChanged) error { return nil })
 }
 
-// changeAll picks its jobs once, so it ends however many come into the state meanwhile. It tells its progress after each entry.
-func (m *Manager) changeAll(ctx context.Context, b bulk, pipeline, in string, tell func(...api.JobsChanged) error) (int, error) {
-	left, err := m.pickAll(ctx, b, pipeline, in)
+// runBulk runs op, and calls report after each log entry. It selects the jobs only once, so it terminates even if more
+// jobs keep entering the state. The batch size is halved while the log is out of space, and doubled after a success.
+func (m *Manager) runBulk(ctx context.Context, op bulkOp, pipeline, jobState string, report func(...api.JobsChanged) error) (int, error) {
+	remaining, err := m.selectJobs(ctx, op, pipeline, jobState)
 	if err != nil {
 		return 0, err
 	}
-	progress := api.JobsChanged{Of: len(left)}
-	for size, moved := bulkMax, time.Now(); len(left) > 0; {
-		size = min(size, len(left))
-		changed, err := m.changeSome(ctx, b, pipeline, in, left[:size])
+	progress := api.JobsChanged{Of: len(remaining)}
+	for size, progressAt := maxBulkBatch, time.Now(); len(remaining) > 0; {
+		size = min(size, len(remaining))
+		changed, err := m.runBulkBatch(ctx, op, pipeline, jobState, remaining[:size])
 		switch busy := errors.Is(err, api.ErrBusy); {
 		case busy && size > 1:
 			size /= 2
 			continue
-		case busy && time.Since(moved) < b.patience:
-			err = wait.Sleep(ctx, bulkPause)
+		case busy && time.Since(progressAt) < op.busyTimeout:
+			err = wait.Sleep(ctx, bulkRetryDelay)
 		case err == nil:
-			left = left[size:]
-			size, moved = min(2*size, bulkMax), time.Now()
+			remaining = remaining[size:]
+			size, progressAt = min(2*size, maxBulkBatch), time.Now()
 			progress.Changed += changed
-			err = tell(progress)
+			err = report(progress)
 		}
 		if err != nil {
 			return progress.Changed, err
 		}
 	}
 	progress.Done = true
-	return progress.Changed, tell(progress)
+	return progress.Changed, report(progress)
 }
 
-// pickAll returns the jobs that a list would show in a state, in the order in which b changes them.
-func (m *Manager) pickAll(ctx context.Context, b bulk, pipeline, in string) (picked []jobRef, err error) {
+// selectJobs returns the jobs that a listing would show for the given state, in the order in which op changes them.
+func (m *Manager) selectJobs(ctx context.Context, op bulkOp, pipeline, jobState string) (selected []jobRef, err error) {
 	s := m.log.State()
-	p, err := pipelineOf(s, pipeline)
+	p, err := jobPipeline(s, pipeline)
 	switch {
-	case !slices.Contains(b.states, in):
-		return nil, api.Invalid.Errorf("cannot %s jobs in the state %.40q: choose %s", b.verb, in, strings.Join(b.states, ", "))
+	case !slices.Contains(op.states, jobState):
+		return nil, api.Invalid.Errorf("cannot %s jobs in the state %.40q: choose %s", op.name, jobState, strings.Join(op.states, ", "))
 	case err != nil:
 		return nil, err
-	case !m.hasBacklogs(s):
+	case !m.supportsBacklog(s):
 		return nil, api.NotYet.Errorf("retry and cancel by state need release 0.4.0 on all nodes: upgrade them first")
 	case p.Jobs == nil:
 		return nil, nil
 	}
-	if slices.Contains(waitingStates, state.JobState(in)) {
-		for job := range p.Jobs.Backlog.NewestIn(state.JobState(in), math.MaxInt64, math.MaxUint64) {
-			picked = append(picked, jobRef{job.ID, job.Attempt})
+	if slices.Contains(waitingStates, state.JobState(jobState)) {
+		for job := range p.Jobs.Backlog.NewestIn(state.JobState(jobState), math.MaxInt64, math.MaxUint64) {
+			selected = append(selected, jobRef{job.ID, job.Attempt})
 		}
 	}
-	running, _ := m.runningIn(ctx, []state.Pipeline{p})
-	numbered, _ := newPage(api.PickJobs{State: in}) // it has no cursor
-	numbered.addNumbered(p, running)
-	for _, r := range numbered.sorted() {
-		picked = append(picked, jobRef{r.job.ID, r.job.Attempt})
+	running, _ := m.runningJobs(ctx, []state.Pipeline{p})
+	listing, _ := newPageBuilder(api.PickJobs{State: jobState}) // cannot fail without a cursor
+	listing.addOpenAndEnded(p, running)
+	for _, r := range listing.sortedRows() {
+		selected = append(selected, jobRef{r.job.ID, r.job.Attempt})
 	}
-	if !b.newestFirst {
-		slices.Reverse(picked)
+	if !op.newestFirst {
+		slices.Reverse(selected)
 	}
-	return picked, nil
+	return selected, nil
 }
 
-// changeSome changes jobs by one entry of the log, and returns how many.
-func (m *Manager) changeSome(ctx context.Context, b bulk, pipeline, in string, some []jobRef) (changed int, err error) {
-	jobs := make([]state.Job, len(some))
-	for i, a := range some {
-		jobs[i] = state.Job{ID: a.id, Attempt: a.attempt, State: state.JobState(in)}
-		defer m.log.Await(pipeline, a.id)()
+// runBulkBatch changes a batch of jobs with one log entry, and returns the number of jobs that it changed.
+func (m *Manager) runBulkBatch(ctx context.Context, op bulkOp, pipeline, jobState string, refs []jobRef) (changed int, err error) {
+	jobs := make([]state.Job, len(refs))
+	for i, ref := range refs {
+		jobs[i] = state.Job{ID: ref.id, Attempt: ref.attempt, State: state.JobState(jobState)}
+		defer m.log.Await(pipeline, ref.id)()
 	}
-	now := m.attemptsIn(m.log.State(), pipeline, jobs)
-	applies := func(job state.Job) bool { return now[job.ID] != nil && b.applies(in, now[job.ID]) }
-	jobs = slices.DeleteFunc(jobs, func(job state.Job) bool { return !applies(job) })
+	current := m.findAttempts(m.log.State(), pipeline, jobs)
+	isPending := func(job state.Job) bool { return current[job.ID] != nil && op.isPending(jobState, current[job.ID]) }
+	jobs = slices.DeleteFunc(jobs, func(job state.Job) bool { return !isPending(job) })
 	if len(jobs) == 0 {
 		return 0, context.Cause(ctx)
 	}
-	err = m.proposer.Propose(ctx, b.command(pipeline, time.Now().UnixMilli(), jobs...), func(s *state.State) bool {
-		now = m.attemptsIn(s, pipeline, jobs)
-		return !slices.ContainsFunc(jobs, applies)
+	err = m.proposer.Propose(ctx, op.command(pipeline, time.Now().UnixMilli(), jobs...), func(s *state.State) bool {
+		current = m.findAttempts(s, pipeline, jobs)
+		return !slices.ContainsFunc(jobs, isPending)
 	})
 	if err != nil {
 		return 0, err
 	}
 	for _, job := range jobs {
-		if b.changed(now[job.ID]) {
+		if op.tookEffect(current[job.ID]) {
 			changed++
 		}
 	}
 	return changed, nil
 }
 
-// attemptsIn returns, by their IDs, those of the awaited jobs that are still in the same attempt.
-func (m *Manager) attemptsIn(s *state.State, pipeline string, jobs []state.Job) map[string]*state.Job {
+// findAttempts returns, by ID, the current form of those jobs that are still in the same attempt. The caller must have
+// registered the jobs with Await, so that jobs that have just left the history are found too.
+func (m *Manager) findAttempts(s *state.State, pipeline string, jobs []state.Job) map[string]*state.Job {
 	p, _ := s.Pipeline(pipeline)
 	if p.Jobs == nil {
 		return nil
@@ -163,7 +170,7 @@ func (m *Manager) attemptsIn(s *state.State, pipeline string, jobs []state.Job) 
 		if found[job.ID] == nil {
 			found[job.ID] = m.log.Awaited(pipeline, job.ID)
 		}
-		if now := found[job.ID]; now != nil && now.Attempt != job.Attempt {
+		if current := found[job.ID]; current != nil && current.Attempt != job.Attempt {
 			delete(found, job.ID)
 		}
 	}

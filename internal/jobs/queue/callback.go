@@ -24,109 +24,120 @@ import (
 )
 
 const (
-	// callbacksMax is how many jobs are being posted at once, and hostCallbacksMax how many of them to one host. A job that waits for
-	// its next try has no place.
-	callbacksMax, hostCallbacksMax = 1024, 64
-	// callbackTries is how often a job is posted before its callback is given up: for some four minutes.
-	callbackTries = 8
-	// callbackPause is the pause after the first try. Each pause is twice as long as the one before.
-	callbackPause = 2 * time.Second
-	// callbackWait is how long one answer may take.
-	callbackWait = 10 * time.Second
-	// callbackLook is how often the leader looks for jobs that have ended.
-	callbackLook = 250 * time.Millisecond
+	// maxCallbacks and maxCallbacksPerHost limit the concurrent requests, in total and to one host. A delivery that is
+	// waiting for its next attempt does not count.
+	maxCallbacks, maxCallbacksPerHost = 1024, 64
+	// maxCallbackAttempts is the number of attempts after which a delivery is abandoned. They span about four minutes.
+	maxCallbackAttempts = 8
+	// callbackRetryDelay is the pause after the first attempt. It doubles after each further one.
+	callbackRetryDelay = 2 * time.Second
+	// callbackTimeout bounds one attempt.
+	callbackTimeout = 10 * time.Second
+	// callbackScanInterval is how often the leader scans for ended jobs with pending callbacks.
+	callbackScanInterval = 250 * time.Millisecond
 )
 
-// callbackLog is what callbacks need of the cluster's log.
+// callbackLog is the part of the cluster's Raft log that Callbacks uses.
 type callbackLog interface {
 	proposal.Log
 	IsLeader() bool
 	Moved() <-chan struct{}
 }
 
-// Callbacks posts jobs. Each job has a goroutine until it has had its tries, so the limits of the State bound their number.
+// Callbacks delivers webhooks: it posts each ended job to the callback URL that its submitter gave.
+//
+//  1. The leader scans the State for ended jobs whose callbacks have no outcome.
+//  2. It starts a goroutine for each, which posts the job with retries.
+//  3. It commits the outcome to the log, after which the State no longer has to retain the job.
+//
+// Delivery is at least once, because a new leader starts over with every callback that has no committed outcome. The
+// limits on jobs in the State bound the number of goroutines.
 type Callbacks struct {
-	log    callbackLog
-	slog   *slog.Logger
-	client *http.Client
-	places chan struct{} // a semaphore
-	some   chan struct{} // a flag: there are outcomes
+	log          callbackLog
+	slog         *slog.Logger
+	client       *http.Client
+	slots        chan struct{} // semaphore with maxCallbacks slots
+	outcomeReady chan struct{} // wakes Run when a delivery finishes
 
-	mu    sync.Mutex
-	begun map[attempt]string       // the outcome of each, until the State has it; "" = there is none yet
-	hosts map[string]*callbackHost // those that have jobs without an outcome
+	mu         sync.Mutex               // guards the fields below
+	deliveries map[attemptKey]string    // outcomes that are not committed yet; "" while in progress
+	hosts      map[string]*callbackHost // hosts with deliveries in progress
 }
 
-// attempt names an attempt of a job. A pipeline that is made again gives the same numbers to other jobs.
-type attempt struct {
+// attemptKey identifies an attempt of a job. It includes the pipeline's creation index, because a recreated pipeline
+// reuses job numbers.
+type attemptKey struct {
 	pipeline        string
 	created, number uint64
 }
 
+// callbackHost limits the concurrent requests to one host.
 type callbackHost struct {
-	name   string
-	places chan struct{} // a semaphore
-	jobs   int
+	name    string
+	slots   chan struct{} // semaphore with maxCallbacksPerHost slots
+	pending int           // deliveries in progress; guarded by Callbacks.mu
 }
 
-// NewCallbacks makes the Callbacks of a node.
+// NewCallbacks returns the Callbacks of a node. The caller must call Run.
 func NewCallbacks(log callbackLog, slog *slog.Logger) *Callbacks {
 	return &Callbacks{
-		log: log, slog: slog, places: make(chan struct{}, callbacksMax), some: make(chan struct{}, 1),
-		begun: make(map[attempt]string), hosts: make(map[string]*callbackHost),
+		log: log, slog: slog, slots: make(chan struct{}, maxCallbacks), outcomeReady: make(chan struct{}, 1),
+		deliveries: make(map[attemptKey]string), hosts: make(map[string]*callbackHost),
 		client: &http.Client{
-			Transport: endpoint.NewTransport(callbackWait), Timeout: callbackWait,
-			// No redirect is followed, as it would lose the body.
+			Transport: endpoint.NewTransport(callbackTimeout), Timeout: callbackTimeout,
+			// Do not follow redirects, which would drop the request body.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	}
 }
 
-// Run posts ended jobs while this node leads, until ctx is done.
+// Run starts deliveries while this node is the leader, and commits their outcomes. It returns when ctx is done.
 func (cs *Callbacks) Run(ctx context.Context) error {
 	var posts sync.WaitGroup
 	defer cs.client.CloseIdleConnections()
 	defer posts.Wait()
-	for look := time.Tick(callbackLook); ; {
-		if moved := cs.log.Moved(); !cs.due() {
-			_ = wait.For(ctx, moved)
+	for tick := time.Tick(callbackScanInterval); ; {
+		if changed := cs.log.Moved(); !cs.hasWork() {
+			_ = wait.For(ctx, changed)
 		}
 		select {
-		case <-look:
-		case <-cs.some:
+		case <-tick:
+		case <-cs.outcomeReady:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 		cs.mu.Lock()
-		outcomes := maps.Clone(cs.begun)
+		outcomes := maps.Clone(cs.deliveries)
 		cs.mu.Unlock()
-		leads := cs.log.IsLeader()
-		if !leads && len(outcomes) == 0 {
+		isLeader := cs.log.IsLeader()
+		if !isLeader && len(outcomes) == 0 {
 			continue
 		}
 		for _, p := range cs.log.State().Pipelines {
-			var news []consensus.News
+			var updates []consensus.News
 			for job := range p.Jobs.Uncalled() {
-				key := attempt{p.Name, p.Created, job.Number}
-				switch called, begun := outcomes[key]; {
-				case called != "":
-					news = append(news, consensus.News{Number: job.Number, Called: called})
-				case !begun && leads:
-					host, p := cs.begin(key, job), p.Pipeline                         // without its jobs, which a slow callback would keep in memory
-					posts.Go(func() { cs.end(key, host, cs.try(ctx, host, p, job)) }) // ended by ctx, or callbackTries
+				key := attemptKey{p.Name, p.Created, job.Number}
+				switch outcome, started := outcomes[key]; {
+				case outcome != "":
+					updates = append(updates, consensus.News{Number: job.Number, Called: outcome})
+				case !started && isLeader:
+					// Pass only the pipeline's definition, or a slow delivery would keep all of the pipeline's jobs in memory.
+					host, p := cs.startDelivery(key, job), p.Pipeline
+					posts.Go(func() { cs.finishDelivery(key, host, cs.deliver(ctx, host, p, job)) }) // bounded by ctx and maxCallbackAttempts
 				}
 				delete(outcomes, key)
 			}
-			cs.tell(ctx, p.Name, news)
+			cs.proposeOutcomes(ctx, p.Name, updates)
 		}
 		cs.mu.Lock()
-		maps.DeleteFunc(cs.begun, func(key attempt, _ string) bool { return outcomes[key] != "" }) // the State awaits them no more
+		// What is left in outcomes is no longer pending in the State, so the finished deliveries among it can be dropped.
+		maps.DeleteFunc(cs.deliveries, func(key attemptKey, _ string) bool { return outcomes[key] != "" })
 		cs.mu.Unlock()
 	}
 }
 
-// due reports whether a job awaits its callback, or one has begun here.
-func (cs *Callbacks) due() bool {
+// hasWork reports whether any job has a pending callback, or this node still tracks a delivery.
+func (cs *Callbacks) hasWork() bool {
 	for _, p := range cs.log.State().Pipelines {
 		for range p.Jobs.Uncalled() {
 			return true
@@ -134,84 +145,85 @@ func (cs *Callbacks) due() bool {
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	return len(cs.begun) > 0
+	return len(cs.deliveries) > 0
 }
 
-// tell brings outcomes to the log. The next look finds those that the log has not taken.
-func (cs *Callbacks) tell(ctx context.Context, pipeline string, news []consensus.News) {
-	for some := range slices.Chunk(news, consensus.NewsMax) {
-		if err := cs.log.Propose(ctx, consensus.Tell(pipeline, some...)); err != nil {
+// proposeOutcomes commits the outcomes of callbacks to the log. After an error, the next scan proposes the rest again.
+func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updates []consensus.News) {
+	for batch := range slices.Chunk(updates, consensus.NewsMax) {
+		if err := cs.log.Propose(ctx, consensus.Tell(pipeline, batch...)); err != nil {
 			cs.slog.Debug("outcomes of callbacks not proposed, trying again", "pipeline", pipeline, "err", err)
 			return
 		}
 	}
 }
 
-// begin notes that a job is being posted, and returns its host.
-func (cs *Callbacks) begin(key attempt, job *consensus.Job) *callbackHost {
-	name := "" // where the URL cannot be used, which post reports
+// startDelivery records that a job's delivery is in progress, and returns the limiter for its host.
+func (cs *Callbacks) startDelivery(key attemptKey, job *consensus.Job) *callbackHost {
+	name := "" // stays empty for an invalid URL, which postOnce reports
 	if u, err := neturl.Parse(job.Callback); err == nil {
 		name = u.Host
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.hosts[name] == nil {
-		cs.hosts[name] = &callbackHost{name: name, places: make(chan struct{}, hostCallbacksMax)}
+		cs.hosts[name] = &callbackHost{name: name, slots: make(chan struct{}, maxCallbacksPerHost)}
 	}
-	cs.begun[key] = ""
-	cs.hosts[name].jobs++
+	cs.deliveries[key] = ""
+	cs.hosts[name].pending++
 	return cs.hosts[name]
 }
 
-// end notes the outcome of a job.
-func (cs *Callbacks) end(key attempt, host *callbackHost, called string) {
+// finishDelivery records the outcome of a delivery, and wakes Run to commit it.
+func (cs *Callbacks) finishDelivery(key attemptKey, host *callbackHost, outcome string) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	cs.begun[key] = called
-	if host.jobs--; host.jobs == 0 {
+	cs.deliveries[key] = outcome
+	if host.pending--; host.pending == 0 {
 		delete(cs.hosts, host.name)
 	}
-	wait.Notify(cs.some)
+	wait.Notify(cs.outcomeReady)
 }
 
-// try posts a job until the URL takes it, and returns the outcome; "": ctx is done, and the next leader begins anew.
-func (cs *Callbacks) try(ctx context.Context, host *callbackHost, p topology.Pipeline, job *consensus.Job) string {
-	var end any = jobOf(p.Name, job, true)
+// deliver posts a job until the receiver accepts it or the attempts are used up, and returns the outcome to store. It
+// returns "" if ctx is done first, in which case the next leader starts over.
+func (cs *Callbacks) deliver(ctx context.Context, host *callbackHost, p topology.Pipeline, job *consensus.Job) string {
+	var payload any = toAPIJob(p.Name, job, true)
 	if p.HasProcessors() {
-		end = processor.OutcomeOf(p, job)
+		payload = processor.OutcomeOf(p, job)
 	}
-	body, err := json.Marshal(end)
+	body, err := json.Marshal(payload)
 	if err != nil {
-		return cutText("it cannot be posted: " + err.Error())
+		return truncateOutcome("it cannot be posted: " + err.Error())
 	}
-	for try, pause := 1, callbackPause; ; try, pause = try+1, 2*pause {
-		called, taken := cs.postInTurn(ctx, host, job.Callback, body)
+	for attempt, delay := 1, callbackRetryDelay; ; attempt, delay = attempt+1, 2*delay {
+		status, delivered := cs.postLimited(ctx, host, job.Callback, body)
 		switch {
-		case taken:
-			return called
+		case delivered:
+			return status
 		case ctx.Err() != nil:
 			return ""
-		case try == callbackTries:
-			cs.slog.Warn("a callback is given up", "pipeline", p.Name, "job", job.ID, "err", called)
-			return fmt.Sprintf("given up after %d tries: %s", try, called)
+		case attempt == maxCallbackAttempts:
+			cs.slog.Warn("a callback is given up", "pipeline", p.Name, "job", job.ID, "err", status)
+			return fmt.Sprintf("given up after %d tries: %s", attempt, status)
 		}
-		_ = wait.Sleep(ctx, pause) // the next round sees the end of ctx
+		_ = wait.Sleep(ctx, delay) // the next iteration checks ctx
 	}
 }
 
-// postInTurn is post, as soon as the host and this node have a place.
-func (cs *Callbacks) postInTurn(ctx context.Context, host *callbackHost, url string, body []byte) (answer string, taken bool) {
-	for _, places := range []chan struct{}{host.places, cs.places} {
-		if wait.Acquire(ctx, places) != nil {
+// postLimited calls postOnce while it holds a semaphore slot of the host and one of this node.
+func (cs *Callbacks) postLimited(ctx context.Context, host *callbackHost, url string, body []byte) (status string, delivered bool) {
+	for _, slots := range []chan struct{}{host.slots, cs.slots} {
+		if wait.Acquire(ctx, slots) != nil {
 			return "", false
 		}
-		defer func() { <-places }()
+		defer func() { <-slots }()
 	}
-	return post(ctx, cs.client, url, body)
+	return postOnce(ctx, cs.client, url, body)
 }
 
-// post posts a job once. It returns the answer, and whether the URL took the job.
-func post(ctx context.Context, client *http.Client, url string, body []byte) (answer string, taken bool) {
+// postOnce makes one delivery attempt. It returns the HTTP status or the error text, and whether the status was 2xx.
+func postOnce(ctx context.Context, client *http.Client, url string, body []byte) (status string, delivered bool) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return "the URL cannot be used", false
@@ -219,15 +231,15 @@ func post(ctx context.Context, client *http.Client, url string, body []byte) (an
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := client.Do(req)
 	if err != nil {
-		if of, ok := errors.AsType[*neturl.Error](err); ok {
-			err = of.Err // without the URL, which may have a password
+		if urlErr, ok := errors.AsType[*neturl.Error](err); ok {
+			err = urlErr.Err // omit the URL, which may contain a password
 		}
-		return cutText(err.Error()), false
+		return truncateOutcome(err.Error()), false
 	}
 	defer resp.Body.Close()
-	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10) // so that the connection can be used again
-	return cutText(resp.Status), resp.StatusCode/100 == 2
+	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10) // drain the body, so that the connection can be reused
+	return truncateOutcome(resp.Status), resp.StatusCode/100 == 2
 }
 
-// cutText returns the beginning of a text that is kept in the log.
-func cutText(s string) string { return s[:min(len(s), 200)] }
+// truncateOutcome shortens a text that will be stored in the log.
+func truncateOutcome(s string) string { return s[:min(len(s), 200)] }

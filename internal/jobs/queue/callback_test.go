@@ -17,83 +17,83 @@ import (
 	"weir/topology"
 )
 
-// endedJobs is a log with ended jobs. It is also the host of their callbacks.
-type endedJobs struct {
-	status      int
-	leads, deaf atomic.Bool // deaf: proposals fail
+// fakeCallbackLog is a log that contains ended jobs. It is also the http.RoundTripper that receives their callbacks.
+type fakeCallbackLog struct {
+	status                  int
+	isLeader, failProposals atomic.Bool
 
-	mu     sync.Mutex
-	jobs   []*consensus.Job
-	posts  map[string]int // by path
-	called map[uint64]string
+	mu       sync.Mutex
+	jobs     []*consensus.Job
+	posts    map[string]int // by path
+	outcomes map[uint64]string
 }
 
-func (l *endedJobs) IsLeader() bool { return l.leads.Load() }
+func (l *fakeCallbackLog) IsLeader() bool { return l.isLeader.Load() }
 
-func (l *endedJobs) Moved() <-chan struct{} { return nil }
+func (l *fakeCallbackLog) Moved() <-chan struct{} { return nil }
 
-func (l *endedJobs) State() *consensus.State {
+func (l *fakeCallbackLog) State() *consensus.State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	jobs := slices.DeleteFunc(slices.Clone(l.jobs), func(job *consensus.Job) bool { return l.called[job.Number] != "" })
+	jobs := slices.DeleteFunc(slices.Clone(l.jobs), func(job *consensus.Job) bool { return l.outcomes[job.Number] != "" })
 	return &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Name: "p"}, Jobs: &consensus.Jobs{Calling: jobs}}}}
 }
 
-func (l *endedJobs) Propose(_ context.Context, c consensus.Command) error {
-	if l.deaf.Load() {
+func (l *fakeCallbackLog) Propose(_ context.Context, c consensus.Command) error {
+	if l.failProposals.Load() {
 		return consensus.ErrNoLeader
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, n := range c.News {
-		l.called[n.Number] = n.Called
+		l.outcomes[n.Number] = n.Called
 	}
 	return nil
 }
 
-func (l *endedJobs) RoundTrip(r *http.Request) (*http.Response, error) {
+func (l *fakeCallbackLog) RoundTrip(r *http.Request) (*http.Response, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.posts[r.URL.Path]++
 	return &http.Response{StatusCode: l.status, Status: http.StatusText(l.status), Body: http.NoBody}, nil
 }
 
-// A node that becomes the leader gives each job its tries, all within the time of one. It posts no job again because the log did not
-// take the outcome at once.
-func TestCallbacksHaveTheirTries(t *testing.T) {
+// A node that becomes the leader makes all attempts for all jobs, in no more time than a single job needs. It does not
+// post a job again just because the log failed to accept the outcome at first.
+func TestCallbacksRetryConcurrently(t *testing.T) {
 	for _, c := range []struct {
 		status, posts int
-		called        string
-	}{{http.StatusOK, 1, "OK"}, {http.StatusBadGateway, callbackTries, "given up after 8 tries"}} {
+		outcome       string
+	}{{http.StatusOK, 1, "OK"}, {http.StatusBadGateway, maxCallbackAttempts, "given up after 8 tries"}} {
 		synctest.Test(t, func(t *testing.T) {
-			l := &endedJobs{status: c.status, posts: make(map[string]int), called: make(map[uint64]string)}
-			for i := range uint64(3 * hostCallbacksMax) {
+			l := &fakeCallbackLog{status: c.status, posts: make(map[string]int), outcomes: make(map[uint64]string)}
+			for i := range uint64(3 * maxCallbacksPerHost) {
 				l.jobs = append(l.jobs, &consensus.Job{Number: i + 1, Callback: fmt.Sprint("http://hook.invalid/", i+1)})
 			}
 			cs := NewCallbacks(l, slog.New(slog.DiscardHandler))
 			cs.client.Transport = l
 			ctx, stop := context.WithCancel(t.Context())
 			var group sync.WaitGroup
-			group.Go(func() { _ = cs.Run(ctx) }) // ended by stop
-			time.Sleep(time.Second)              // virtual
+			group.Go(func() { _ = cs.Run(ctx) }) // exits when stop is called
+			time.Sleep(time.Second)              // virtual time
 			if l.mu.Lock(); len(l.posts) > 0 {
 				t.Error("a node posts that does not lead")
 			}
 			l.mu.Unlock()
-			l.deaf.Store(true)
-			l.leads.Store(true)
+			l.failProposals.Store(true)
+			l.isLeader.Store(true)
 			time.Sleep(time.Minute)
-			l.deaf.Store(false)
+			l.failProposals.Store(false)
 			time.Sleep(4 * time.Minute)
 			stop()
 			group.Wait()
 			for _, job := range l.jobs {
-				if posts := l.posts[fmt.Sprint("/", job.Number)]; posts != c.posts || !strings.HasPrefix(l.called[job.Number], c.called) {
-					t.Fatalf("job %d was posted %d times, and its outcome is %q", job.Number, posts, l.called[job.Number])
+				if posts := l.posts[fmt.Sprint("/", job.Number)]; posts != c.posts || !strings.HasPrefix(l.outcomes[job.Number], c.outcome) {
+					t.Fatalf("job %d was posted %d times, and its outcome is %q", job.Number, posts, l.outcomes[job.Number])
 				}
 			}
-			if len(cs.begun)+len(cs.hosts) > 0 {
-				t.Errorf("%d jobs and %d hosts are not forgotten", len(cs.begun), len(cs.hosts))
+			if len(cs.deliveries)+len(cs.hosts) > 0 {
+				t.Errorf("%d jobs and %d hosts are not forgotten", len(cs.deliveries), len(cs.hosts))
 			}
 		})
 	}

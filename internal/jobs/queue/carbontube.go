@@ -10,21 +10,24 @@ import (
 	"weir/topology"
 )
 
-// Monitor asks the nodes of the cluster how they are.
+// Monitor collects status reports from the nodes of the cluster.
 type Monitor interface {
 	Status(context.Context) (api.Status, error)
 	Reports(context.Context, []topology.NodeID) map[topology.NodeID]report.Node
 }
 
-// carbontube serves the four pages of JSON of carbontube's web server. There a phase or job type is a role, and a worker is a role on a node.
-type carbontube struct {
+// carbontubeAPI serves the four read-only JSON endpoints of carbontube, another job pipeline system, for users who
+// migrate from it. What carbontube calls a phase or a job type is a role in weir, and a worker is a role on one node.
+//
+// The response types below have the prefix "tube". Their names are part of the OpenAPI document.
+type carbontubeAPI struct {
 	*Manager
 	monitor Monitor
 }
 
-// CarbontubeRoutes adds the pages of carbontube to the table.
+// CarbontubeRoutes adds the carbontube-compatible endpoints to the API table.
 func (m *Manager) CarbontubeRoutes(t *api.Table, monitor Monitor) {
-	c := carbontube{m, monitor}
+	c := carbontubeAPI{m, monitor}
 	api.Add(t, api.RightLook, "GET /api/pipelines", "List the pipelines that take jobs, as carbontube does", c.listPipelines)
 	api.Add(t, api.RightLook, "GET /api/queues", "Count the records queued for each role, as carbontube does", c.listQueues)
 	api.Add(t, api.RightLook, "GET /api/workers/available", "List the roles of the live nodes, as carbontube does", c.listWorkers)
@@ -36,7 +39,7 @@ type tubePipeline struct {
 	Phases []string `json:"phases"`
 }
 
-func (c carbontube) listPipelines(context.Context, *struct{}) (*api.Answer[[]tubePipeline], error) {
+func (c carbontubeAPI) listPipelines(context.Context, *struct{}) (*api.Answer[[]tubePipeline], error) {
 	all := []tubePipeline{}
 	for _, p := range c.log.State().Pipelines {
 		if jobs.HasJobTap(p.Pipeline) {
@@ -47,6 +50,7 @@ func (c carbontube) listPipelines(context.Context, *struct{}) (*api.Answer[[]tub
 	return api.Reply(all, nil)
 }
 
+// isPhase reports whether carbontube would call a role of this kind a phase: any role but a tap or a sink.
 func isPhase(k topology.Kind) bool { return k != topology.KindTap && k != topology.KindSink }
 
 type tubeQueue struct {
@@ -56,7 +60,7 @@ type tubeQueue struct {
 	Enqueued int64  `json:"enqueued" doc:"records that were sent, and that no handler has taken"`
 }
 
-func (c carbontube) listQueues(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeQueue], error) {
+func (c carbontubeAPI) listQueues(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeQueue], error) {
 	st, err := c.monitor.Status(ctx)
 	all := []tubeQueue{}
 	for _, e := range st.Edges {
@@ -74,7 +78,7 @@ type tubeWorker struct {
 	Failed   uint64 `json:"failed_count"`
 }
 
-func (c carbontube) listWorkers(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeWorker], error) {
+func (c carbontubeAPI) listWorkers(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeWorker], error) {
 	s, reports, all := c.log.State(), c.monitor.Reports(ctx, c.peers.Roster()), []tubeWorker{}
 	for _, node := range s.Roster {
 		for _, r := range reports[node.ID].Roles {
@@ -87,7 +91,8 @@ func (c carbontube) listWorkers(ctx context.Context, _ *struct{}) (*api.Answer[[
 	return api.Reply(all, ctx.Err())
 }
 
-// tubeJobs has the jobs of each state by job type: the role that works on a job or has failed on it, else its pipeline.
+// tubeJobs groups jobs by state, and then by job type. A job's type is the role that is processing it or that it failed
+// in, and otherwise the name of its pipeline.
 type tubeJobs struct {
 	Enqueued   map[string][]api.Job `json:"enqueued"`
 	Running    map[string][]api.Job `json:"running"`
@@ -97,23 +102,23 @@ type tubeJobs struct {
 	Sink       []api.Job            `json:"sink" doc:"the jobs that have ended"`
 }
 
-func (c carbontube) listJobs(ctx context.Context, in *api.PickJobs) (*api.Answer[tubeJobs], error) {
+func (c carbontubeAPI) listJobs(ctx context.Context, in *api.PickJobs) (*api.Answer[tubeJobs], error) {
 	type byType = map[string][]api.Job
 	out := tubeJobs{byType{}, byType{}, byType{}, byType{}, []api.Job{}, []api.Job{}}
 	list, err := c.List(ctx, *in)
 	for _, job := range list.Jobs {
-		state, kind := out.Failed, job.Pipeline
+		group, jobType := out.Failed, job.Pipeline
 		switch {
 		case len(job.Running) > 0:
-			state, kind = out.Running, job.Running[0].Role
+			group, jobType = out.Running, job.Running[0].Role
 		case !job.Ended():
-			state = out.Enqueued
+			group = out.Enqueued
 		case job.Err() == nil:
-			state = out.Success
+			group = out.Success
 		case job.Failure != nil && job.Failure.Role != "":
-			kind = job.Failure.Role
+			jobType = job.Failure.Role
 		}
-		state[kind] = append(state[kind], job)
+		group[jobType] = append(group[jobType], job)
 		if job.Ended() {
 			out.Sink = append(out.Sink, job)
 		} else {

@@ -11,21 +11,23 @@ import (
 	"weir/node/api"
 )
 
-// overtakenMax is how many known jobs of a backlog are passed in search of a new one. A node whose clock lags puts its jobs behind those.
-const overtakenMax = 50_000
+// maxOldJobsScanned limits how many previously seen jobs acceptedSince skips in a backlog while it searches for new
+// ones. New jobs normally come first, but those from a node with a lagging clock sort among the old ones.
+const maxOldJobsScanned = 50_000
 
-// Events tells which jobs were accepted from one State to a later one, and then which have ended. It is pure.
-func Events(old, now *state.State) (es []api.Event) {
-	for _, p := range now.Pipelines {
+// Events derives the job events for the API's event stream by comparing two States. For each pipeline, it returns the
+// jobs that were accepted between old and current, followed by those that ended. It is a pure function.
+func Events(old, current *state.State) (events []api.Event) {
+	for _, p := range current.Pipelines {
 		before, _ := old.Pipeline(p.Name)
 		if p.Jobs == nil || p.Jobs == before.Jobs {
 			continue
 		}
-		was := cmp.Or(before.Jobs, &state.Jobs{})
+		prev := cmp.Or(before.Jobs, &state.Jobs{})
 		add := func(job *state.Job, atMS int64, text string) {
-			es = append(es, api.Event{Index: now.Index, Time: time.UnixMilli(atMS), Kind: "job", Name: p.Name + "/" + job.ID, Text: text})
+			events = append(events, api.Event{Index: current.Index, Time: time.UnixMilli(atMS), Kind: "job", Name: p.Name + "/" + job.ID, Text: text})
 		}
-		for _, job := range acceptedSince(was, p.Jobs) {
+		for _, job := range acceptedSince(prev, p.Jobs) {
 			text := "accepted"
 			if job.AtMS > job.AcceptedMS {
 				text = "scheduled for " + time.UnixMilli(job.AtMS).UTC().Format(time.RFC3339)
@@ -33,50 +35,53 @@ func Events(old, now *state.State) (es []api.Event) {
 			add(job, job.AcceptedMS, text)
 		}
 		for _, job := range p.Jobs.All() {
-			if job.Ended() && !endedIn(was, job) {
+			if job.Ended() && !hadEnded(prev, job) {
 				add(job, job.EndedMS, fmt.Sprintf("%s after %d ms", job.State, job.EndedMS-job.AcceptedMS))
 			}
 		}
 	}
-	return es
+	return events
 }
 
-// endedIn reports whether an ended job had ended already in was.
-func endedIn(was *state.Jobs, job *state.Job) bool {
-	if job.Number == 0 { // It has ended in the backlog.
-		return job.Ticket <= was.Tickets && !was.Backlog.Has(job.ID)
+// hadEnded reports whether job, which has ended, had already ended in the earlier snapshot prev.
+func hadEnded(prev *state.Jobs, job *state.Job) bool {
+	if job.Number == 0 { // the job ended while it was still in the backlog
+		return job.Ticket <= prev.Tickets && !prev.Backlog.Has(job.ID)
 	}
-	return job.Number <= was.Last && was.OpenAt(job.Number) == nil
+	return job.Number <= prev.Last && prev.OpenAt(job.Number) == nil
 }
 
-// acceptedSince returns the attempts that came after was, in their order.
-func acceptedSince(was, now *state.Jobs) (fresh []*state.Job) {
-	missing := now.Tickets - was.Tickets
-	for _, job := range now.All() {
+// acceptedSince returns the job attempts that were accepted after the snapshot prev, in the order of acceptance.
+//
+// Each attempt that enters the backlog gets the next sequence number (Job.Ticket). The difference of the two counters is
+// therefore the number of attempts to find, and the search of the backlog can stop as soon as it has them all.
+func acceptedSince(prev, current *state.Jobs) (accepted []*state.Job) {
+	missing := current.Tickets - prev.Tickets
+	for _, job := range current.All() {
 		switch {
-		case job.Ticket > was.Tickets:
+		case job.Ticket > prev.Tickets:
 			missing--
-			fresh = append(fresh, job)
-		case job.Ticket == 0 && job.Number > was.Last:
-			fresh = append(fresh, job)
+			accepted = append(accepted, job)
+		case job.Ticket == 0 && job.Number > prev.Last: // the job bypassed the backlog
+			accepted = append(accepted, job)
 		}
 	}
-	for _, in := range waitingStates {
-		passed := 0
-		for job := range now.Backlog.NewestIn(in, math.MaxInt64, math.MaxUint64) {
-			if missing == 0 || passed == overtakenMax {
+	for _, jobState := range waitingStates {
+		scanned := 0
+		for job := range current.Backlog.NewestIn(jobState, math.MaxInt64, math.MaxUint64) {
+			if missing == 0 || scanned == maxOldJobsScanned {
 				break
 			}
-			if job.Ticket <= was.Tickets {
-				passed++
+			if job.Ticket <= prev.Tickets {
+				scanned++
 				continue
 			}
 			missing--
-			fresh = append(fresh, new(job))
+			accepted = append(accepted, new(job))
 		}
 	}
-	slices.SortFunc(fresh, func(a, b *state.Job) int {
+	slices.SortFunc(accepted, func(a, b *state.Job) int {
 		return cmp.Or(cmp.Compare(a.Ticket, b.Ticket), cmp.Compare(a.Number, b.Number))
 	})
-	return fresh
+	return accepted
 }

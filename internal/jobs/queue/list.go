@@ -20,34 +20,36 @@ import (
 )
 
 const (
-	// jobsMax is the most jobs that a page has, and jobsDefault how many it has unless told.
-	jobsMax, jobsDefault = 1000, 100
-	// workWait is how long a node may take to say which jobs its roles work on.
-	workWait = 500 * time.Millisecond
+	// maxPageSize is the maximum number of jobs in a page, and defaultPageSize applies if the request sets no limit.
+	maxPageSize, defaultPageSize = 1000, 100
+	// workQueryTimeout is how long a node may take to report which jobs its roles are processing.
+	workQueryTimeout = 500 * time.Millisecond
 )
 
-// List returns a page of jobs, without their documents and results.
-func (m *Manager) List(ctx context.Context, p api.PickJobs) (api.Jobs, error) {
-	pipelines, err := withJobs(m.log.State(), p.Pipeline)
+// List returns one page of jobs, without their documents and results. The jobs come from this node's copy of the
+// replicated State. That does not record which jobs are running, so List queries the other nodes for this, and names
+// those that did not respond in the result.
+func (m *Manager) List(ctx context.Context, query api.PickJobs) (api.Jobs, error) {
+	pipelines, err := pipelinesWithJobs(m.log.State(), query.Pipeline)
 	if err != nil {
 		return api.Jobs{}, err
 	}
-	running, silent := m.runningIn(ctx, pipelines)
-	if p.ID != "" {
-		if err := wait.Acquire(ctx, m.searches); err != nil {
+	running, unresponsive := m.runningJobs(ctx, pipelines)
+	if query.ID != "" { // a search by ID scans entire backlogs, so only one runs at a time
+		if err := wait.Acquire(ctx, m.searchSlot); err != nil {
 			return api.Jobs{}, err
 		}
-		defer func() { <-m.searches }()
+		defer func() { <-m.searchSlot }()
 	}
-	list, err := pageOf(ctx, pipelines, running, p)
-	list.Silent = silent
+	list, err := listPage(ctx, pipelines, running, query)
+	list.Silent = unresponsive
 	return list, err
 }
 
-// withJobs returns the pipelines that have jobs: the one of that name, or all for "".
-func withJobs(s *consensus.State, name string) (found []consensus.Pipeline, err error) {
+// pipelinesWithJobs returns the pipelines that have job state, restricted to the named one unless name is "".
+func pipelinesWithJobs(s *consensus.State, name string) (found []consensus.Pipeline, err error) {
 	if name != "" {
-		if _, err := pipelineOf(s, name); err != nil {
+		if _, err := jobPipeline(s, name); err != nil {
 			return nil, err
 		}
 	}
@@ -59,12 +61,12 @@ func withJobs(s *consensus.State, name string) (found []consensus.Pipeline, err 
 	return found, nil
 }
 
-// waitingStates are the states of the jobs in a backlog.
+// waitingStates are the states that a job in the backlog can have.
 var waitingStates = []state.JobState{state.JobAccepted, state.JobScheduled}
 
 type jobKey struct{ pipeline, id string }
 
-// withRunning marks a job as running if roles work on it.
+// withRunning marks a job as running if steps lists any role that is processing it.
 func withRunning(job api.Job, steps []api.JobStep) api.Job {
 	if len(steps) > 0 {
 		job.State, job.Running = api.JobRunning, steps
@@ -72,16 +74,17 @@ func withRunning(job api.Job, steps []api.JobStep) api.Job {
 	return job
 }
 
-// runningIn is askRunning, but asks nobody if the pipelines have no open job.
-func (m *Manager) runningIn(ctx context.Context, pipelines []consensus.Pipeline) (running map[jobKey][]api.JobStep, silent []string) {
+// runningJobs is like queryRunningJobs, but skips the query if none of the pipelines has released a job to its tap.
+func (m *Manager) runningJobs(ctx context.Context, pipelines []consensus.Pipeline) (running map[jobKey][]api.JobStep, unresponsive []string) {
 	if !slices.ContainsFunc(pipelines, func(p consensus.Pipeline) bool { return len(p.Jobs.Open) > 0 }) {
 		return nil, nil
 	}
-	return m.askRunning(ctx)
+	return m.queryRunningJobs(ctx)
 }
 
-// askRunning asks all nodes which jobs their roles work on. It also returns the nodes that did not answer.
-func (m *Manager) askRunning(ctx context.Context) (running map[jobKey][]api.JobStep, silent []string) {
+// queryRunningJobs asks all live nodes which jobs their roles are processing. It also returns the nodes of the roster
+// that did not respond.
+func (m *Manager) queryRunningJobs(ctx context.Context) (running map[jobKey][]api.JobStep, unresponsive []string) {
 	running = make(map[jobKey][]api.JobStep)
 	var ids []topology.NodeID
 	for _, peer := range m.members.Members() {
@@ -89,8 +92,8 @@ func (m *Manager) askRunning(ctx context.Context) (running map[jobKey][]api.JobS
 			ids = append(ids, peer.ID)
 		}
 	}
-	work, _ := peers.AskAll[[]jobs.Work](ctx, m.peers, ids, "jobs/work", struct{}{}, workWait)
-	work[m.self] = m.running()
+	work, _ := peers.AskAll[[]jobs.Work](ctx, m.peers, ids, "jobs/work", struct{}{}, workQueryTimeout)
+	work[m.self] = m.localWork()
 	for _, node := range slices.Sorted(maps.Keys(work)) {
 		for _, w := range work[node] {
 			key := jobKey{w.Pipeline, w.Job}
@@ -100,44 +103,46 @@ func (m *Manager) askRunning(ctx context.Context) (running map[jobKey][]api.JobS
 		}
 	}
 	for _, id := range m.peers.Roster() {
-		if _, answered := work[id]; !answered {
-			silent = append(silent, string(id))
+		if _, responded := work[id]; !responded {
+			unresponsive = append(unresponsive, string(id))
 		}
 	}
-	return running, silent
+	return running, unresponsive
 }
 
-// HandleWorkQuery tells a peer which jobs the roles of this node work on.
+// HandleWorkQuery serves a peer's queryRunningJobs: it returns the jobs that the roles of this node are processing.
 func (m *Manager) HandleWorkQuery(context.Context, struct{}) ([]jobs.Work, error) {
-	return m.running(), nil
+	return m.localWork(), nil
 }
 
-// jobOf is a job as people see it. Unless it is whole, it has only names and figures: a list needs no token.
-func jobOf(pipeline string, j *consensus.Job, whole bool) api.Job {
+// toAPIJob converts a job to its API form. Unless detailed is set, it omits everything that may contain user data, such
+// as the document, the result and the failure text, because listing jobs requires no access token.
+func toAPIJob(pipeline string, j *consensus.Job, detailed bool) api.Job {
 	out := api.Job{
 		ID: j.ID, Pipeline: pipeline, State: string(j.State), Attempt: j.Attempt, AcceptedMS: j.AcceptedMS, EndedMS: j.EndedMS,
 		Partial: j.State == consensus.JobDone && j.Failure != nil, Skipped: j.Skipped, AtMS: j.AtMS, Priority: int(j.Priority),
 	}
 	if f := j.Failure; f != nil {
 		out.Failure = &api.JobFailure{Role: f.Role, Node: f.Node, Attempts: f.Attempts}
-		if whole {
+		if detailed {
 			out.Failure.Reason, out.Failure.Stderr = f.Reason, f.Stderr
 		}
 	}
-	if whole {
+	if detailed {
 		out.Doc, out.Callback, out.Called = jsonl.FixUnicode(j.Doc), j.Callback, j.Called
 		for _, s := range j.Steps {
 			out.Steps = append(out.Steps, api.JobStep(s))
 		}
 		if j.State == consensus.JobDone {
-			out.Result = jsonl.FixUnicode(resultOf(j.Results))
+			out.Result = jsonl.FixUnicode(combineResults(j.Results))
 		}
 	}
 	return out
 }
 
-// resultOf is one result, an array of several, or null.
-func resultOf(results []consensus.JobResult) json.RawMessage {
+// combineResults returns a job's results as one JSON value: null for none, the result itself for one, and otherwise an
+// array.
+func combineResults(results []consensus.JobResult) json.RawMessage {
 	switch len(results) {
 	case 0:
 		return json.RawMessage("null")

@@ -15,20 +15,20 @@ import (
 	"weir/topology"
 )
 
-// twoQueues returns a State in which the pipelines p and q take jobs.
-func twoQueues() *state.State {
+// stateWithTwoQueues returns a State in which the pipelines p and q accept jobs.
+func stateWithTwoQueues() *state.State {
 	roles := []topology.Role{{Name: "in", Kind: topology.KindTap, Jobs: &topology.Jobs{Max: 1 << 20, History: 1000}}}
 	return &state.State{Pipelines: []state.Pipeline{
 		{Pipeline: topology.Pipeline{Name: "p", Roles: roles}}, {Pipeline: topology.Pipeline{Name: "q", Roles: roles}},
 	}}
 }
 
-func after(t *testing.T, s *state.State, commands ...state.Command) *state.State {
+func mustApply(t *testing.T, s *state.State, commands ...state.Command) *state.State {
 	t.Helper()
 	for _, c := range commands {
-		text, unfit := json.Marshal(c)
-		next, refused, err := state.Next(s, &state.Entry{Index: s.Index + 1, Command: text})
-		if err := cmp.Or(unfit, refused, err); err != nil {
+		text, marshalErr := json.Marshal(c)
+		next, rejection, err := state.Next(s, &state.Entry{Index: s.Index + 1, Command: text})
+		if err := cmp.Or(marshalErr, rejection, err); err != nil {
 			t.Fatal(err)
 		}
 		s = next
@@ -36,41 +36,42 @@ func after(t *testing.T, s *state.State, commands ...state.Command) *state.State
 	return s
 }
 
-// mixedJobs returns the jobs Job-0 to Job-59 in both pipelines, in several states. Many share a millisecond, and some have no ticket.
-func mixedJobs(t *testing.T) *state.State {
-	draw := rand.New(rand.NewPCG(1, 0))
-	s := twoQueues()
+// stateWithMixedJobs returns a State with the jobs Job-0 to Job-59 in both pipelines, in various states. Many were
+// accepted in the same millisecond, and some bypassed the backlog.
+func stateWithMixedJobs(t *testing.T) *state.State {
+	rng := rand.New(rand.NewPCG(1, 0))
+	s := stateWithTwoQueues()
 	for n := range 60 {
-		job := state.Job{ID: fmt.Sprint("Job-", n), Doc: []byte("1"), AcceptedMS: 1 + draw.Int64N(5), AtMS: 100 * draw.Int64N(2)}
+		job := state.Job{ID: fmt.Sprint("Job-", n), Doc: []byte("1"), AcceptedMS: 1 + rng.Int64N(5), AtMS: 100 * rng.Int64N(2)}
 		for _, pipeline := range []string{"p", "q"} {
 			submit := state.Enqueue
 			if n < 10 {
 				submit = state.Submit
 			}
-			s = after(t, s, submit(pipeline, job))
-			if draw.IntN(4) == 0 {
-				s = after(t, s, state.Cancel(pipeline, 9, state.Job{ID: job.ID, Attempt: 1}))
+			s = mustApply(t, s, submit(pipeline, job))
+			if rng.IntN(4) == 0 {
+				s = mustApply(t, s, state.Cancel(pipeline, 9, state.Job{ID: job.ID, Attempt: 1}))
 			}
 		}
 	}
 	return s
 }
 
-// selected looks at each of mixedJobs, and returns the names that a list must have, and its counts.
-func selected(s *state.State, pick api.PickJobs) (names []string, counts map[string]int) {
+// expectedListing examines each job of stateWithMixedJobs, and returns the names and counts that a listing must have.
+func expectedListing(s *state.State, query api.PickJobs) (names []string, counts map[string]int) {
 	counts = make(map[string]int)
 	for n := range 120 {
 		p, id := s.Pipelines[n%2], fmt.Sprint("Job-", n/2)
-		name, in := p.Name+"/"+id, string(p.Jobs.Find(id).State)
+		name, jobState := p.Name+"/"+id, string(p.Jobs.Find(id).State)
 		searched := id
-		if strings.Contains(pick.ID, "/") {
+		if strings.Contains(query.ID, "/") {
 			searched = name
 		}
-		if !strings.Contains(strings.ToLower(searched), strings.ToLower(pick.ID)) {
+		if !strings.Contains(strings.ToLower(searched), strings.ToLower(query.ID)) {
 			continue
 		}
-		counts[in]++
-		if pick.State == "" || pick.State == in {
+		counts[jobState]++
+		if query.State == "" || query.State == jobState {
 			names = append(names, name)
 		}
 	}
@@ -78,49 +79,49 @@ func selected(s *state.State, pick api.PickJobs) (names []string, counts map[str
 	return names, counts
 }
 
-// The pages together have each job once, the newest first, though jobs leave the backlog between two pages. A job with the very id
-// that is searched for comes first.
+// The pages together contain each job exactly once, newest first, even though jobs leave the backlog between two pages.
+// A job whose ID matches the search exactly comes first.
 func TestPagesHaveEachJobOnce(t *testing.T) {
-	start := mixedJobs(t)
+	start := stateWithMixedJobs(t)
 	for _, id := range []string{"", "Job-1", "Job-11", "q/Job-2", "jOB-3", "p", ".*"} {
-		for _, in := range []string{"", "accepted", "scheduled", "cancelled", "done"} {
+		for _, jobState := range []string{"", "accepted", "scheduled", "cancelled", "done"} {
 			for _, limit := range []int{1, 7, 1000} {
-				checkPages(t, start, api.PickJobs{ID: id, State: in, Limit: limit})
+				checkPages(t, start, api.PickJobs{ID: id, State: jobState, Limit: limit})
 			}
 		}
 	}
 }
 
-func checkPages(t *testing.T, s *state.State, pick api.PickJobs) {
-	want, counts := selected(s, pick)
+func checkPages(t *testing.T, s *state.State, query api.PickJobs) {
+	want, counts := expectedListing(s, query)
 	var names []string
 	var ages []int64
-	for more := true; more; more = pick.After != "" {
-		list, err := pageOf(t.Context(), s.Pipelines, nil, pick)
+	for more := true; more; more = query.After != "" {
+		list, err := listPage(t.Context(), s.Pipelines, nil, query)
 		for _, job := range list.Jobs {
-			if job.ID == strings.TrimPrefix(pick.ID, "q/") {
+			if job.ID == strings.TrimPrefix(query.ID, "q/") {
 				job.AcceptedMS = 99
 			}
 			names = append(names, job.Pipeline+"/"+job.ID)
 			ages = append(ages, -job.AcceptedMS)
 		}
-		if err != nil || len(list.Jobs) > pick.Limit || list.More != len(want)-len(names) || !maps.Equal(list.Counts, counts) {
-			t.Fatalf("%+v: %v: after %d of %d jobs come %d more, and the counts are %v", pick, err, len(names), len(want), list.More, list.Counts)
+		if err != nil || len(list.Jobs) > query.Limit || list.More != len(want)-len(names) || !maps.Equal(list.Counts, counts) {
+			t.Fatalf("%+v: %v: after %d of %d jobs come %d more, and the counts are %v", query, err, len(names), len(want), list.More, list.Counts)
 		}
-		pick.After = list.Next
-		s = after(t, s, state.Release("p", len(names), 10))
+		query.After = list.Next
+		s = mustApply(t, s, state.Release("p", len(names), 10))
 	}
 	if !slices.Equal(slices.Sorted(slices.Values(names)), want) || !slices.IsSorted(ages) {
-		t.Errorf("%+v lists %v, want %v", pick, names, want)
+		t.Errorf("%+v lists %v, want %v", query, names, want)
 	}
 }
 
-// A job is accepted once, though it gets its number later, and though its node's clock lags.
+// Each job produces one "accepted" event, even though it gets its number later, and even if its node's clock lags.
 func TestEventsOfWaitingJobs(t *testing.T) {
 	job := func(id string, acceptedMS, atMS int64) state.Job {
 		return state.Job{ID: id, Doc: []byte("1"), AcceptedMS: acceptedMS, AtMS: atMS}
 	}
-	s := twoQueues()
+	s := stateWithTwoQueues()
 	for _, step := range []struct {
 		command state.Command
 		want    string
@@ -131,7 +132,7 @@ func TestEventsOfWaitingJobs(t *testing.T) {
 		{state.Cancel("p", 7, state.Job{ID: "b", Attempt: 1}), "p/b cancelled after 2 ms;"},
 		{state.Requeue("p", 8, state.Job{ID: "b", Attempt: 1, State: state.JobCancelled}), "p/b accepted;"},
 	} {
-		next, got := after(t, s, step.command), ""
+		next, got := mustApply(t, s, step.command), ""
 		for _, e := range Events(s, next) {
 			got += e.Name + " " + e.Text + ";"
 		}

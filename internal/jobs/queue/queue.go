@@ -1,8 +1,14 @@
-// Package queue accepts jobs (submit.go, named.go), waits for them, retries and cancels them (this file, bulk.go), lists them (list.go,
-// page.go), and posts those that have ended (callback.go). The cluster's log holds the jobs, so any node can do so. Package jobs runs
-// their records.
+// Package queue implements the client-facing side of jobs. A job is a JSON document that a pipeline processes, and that
+// is stored in the cluster's Raft log together with its outcome. Any node can therefore serve any request.
 //
-// Only Callbacks starts goroutines: one for each job that it posts.
+//	submit.go, submit_chosen_id.go   accept jobs
+//	queue.go, bulk.go                wait for, retry and cancel jobs
+//	list.go, list_page.go            list jobs
+//	callback.go                      post ended jobs to their callback URLs
+//	routes.go, carbontube.go         the HTTP endpoints
+//
+// Package jobs runs the jobs as records. In this package, only Callbacks starts goroutines: one for each job that it
+// delivers.
 package queue
 
 import (
@@ -27,56 +33,62 @@ import (
 )
 
 const (
-	// probesMax is how many calls ask the log for an unknown job at once. Each takes a stream to the leader, as a submit does.
-	probesMax = 8
-	// probeWait is how long such a call waits for its turn.
-	probeWait = 5 * time.Second
+	// maxConcurrentProbes limits the concurrent calls of probeJob. Like a submission, each takes a stream to the leader.
+	maxConcurrentProbes = 8
+	// probeSlotTimeout is how long probeJob waits for a semaphore slot.
+	probeSlotTimeout = 5 * time.Second
 )
 
-// Manager serves the jobs of the cluster on one node. Its methods may be called concurrently. A method that needs the end of a job awaits
-// it in the log before it proposes or waits, since one entry may end a job and drop it from the history.
+// Manager serves requests about the cluster's jobs on one node. It reads from the node's own State, and proposes changes
+// to the log. It is safe for concurrent use.
+//
+// The State keeps only a bounded history of ended jobs, and one log entry can both end a job and evict it. A method that
+// needs a job's outcome therefore calls log.Await before it proposes or waits, which makes the node capture the outcome.
 type Manager struct {
 	self        topology.NodeID
 	log         *consensus.Consensus
 	members     *gossip.Gossip
 	peers       *peers.Peers
-	running     func() []jobs.Work // the jobs that the roles of this node work on
+	localWork   func() []jobs.Work // returns the jobs that this node's roles are processing
 	proposer    proposal.Proposer
-	submissions *groupcommit.Queue[*submission]
-	probes      chan struct{} // a semaphore
-	searches    chan struct{} // length 1: held by the list that searches the backlogs, which needs no token and takes a core
+	submissions *groupcommit.Queue[*submission] // groups concurrent submissions into log entries
+	probeSlots  chan struct{}                   // semaphore for probeJob
+	// searchSlot allows one search by ID at a time. A search occupies a CPU core, and requires no access token.
+	searchSlot chan struct{}
 
-	waitedInVain atomic.Bool // for the releases of the other nodes
+	gossipTimedOut atomic.Bool // a wait for the other nodes' feature versions has timed out
 }
 
-// New makes the Manager of a node.
-func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip, ps *peers.Peers, running func() []jobs.Work) *Manager {
+// New returns the Manager of a node.
+func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip, ps *peers.Peers, localWork func() []jobs.Work) *Manager {
 	return &Manager{
-		self: self, log: log, members: members, peers: ps, running: running, proposer: proposal.New(log, members),
-		submissions: groupcommit.NewQueue(nextEntry), probes: make(chan struct{}, probesMax), searches: make(chan struct{}, 1),
+		self: self, log: log, members: members, peers: ps, localWork: localWork, proposer: proposal.New(log, members),
+		submissions: groupcommit.NewQueue(newBatchFilter), probeSlots: make(chan struct{}, maxConcurrentProbes), searchSlot: make(chan struct{}, 1),
 	}
 }
 
-// changeJob proposes a command about a job. It returns the job as this node then has it.
-func (m *Manager) changeJob(ctx context.Context, c consensus.Command, id string, shown func(*consensus.Job) bool) (api.Job, error) {
+// proposeJobChange proposes a command that concerns one job, and waits until isApplied is true of the job in this node's
+// State. It returns the job as it is then.
+func (m *Manager) proposeJobChange(ctx context.Context, c consensus.Command, id string, isApplied func(*consensus.Job) bool) (api.Job, error) {
 	defer m.log.Await(c.Name, id)()
 	var job *consensus.Job
 	err := m.proposer.Propose(ctx, c, func(s *consensus.State) bool {
-		job = m.awaitedJob(s, c.Name, id)
-		return job != nil && shown(job)
+		job = m.findAwaitedJob(s, c.Name, id)
+		return job != nil && isApplied(job)
 	})
 	switch {
 	case err != nil:
 		return api.Job{}, err
-	case job == nil || !shown(job):
-		return api.Job{}, notShown(id)
+	case job == nil || !isApplied(job):
+		return api.Job{}, notVisibleError(id)
 	}
-	return jobOf(c.Name, job, true), nil
+	return toAPIJob(c.Name, job, true), nil
 }
 
-// Wait returns a job, named "ID" or "PIPELINE/ID", when it has ended. When ctx is done first, it returns the job as it is, and the cause.
+// Wait blocks until a job has ended, and returns it. name is "ID" or "PIPELINE/ID". If ctx is done first, Wait returns
+// the job in its current state, together with the context's cause.
 func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
-	pipeline, job, err := m.knownJob(ctx, name)
+	pipeline, job, err := m.lookupJob(ctx, name)
 	if err != nil {
 		return api.Job{}, err
 	}
@@ -85,42 +97,43 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 		changed := m.log.Moved()
 		s := m.log.State()
 		p, _ := s.Pipeline(pipeline)
-		open := p.Jobs.OpenAt(job.Number) // the usual case, and fast: many may wait
-		if open == nil && p.Jobs != nil && p.Jobs.Backlog.Has(job.ID) {
-			open = job
+		pending := p.Jobs.OpenAt(job.Number) // fast path for the usual case, since there may be many waiters
+		if pending == nil && p.Jobs != nil && p.Jobs.Backlog.Has(job.ID) {
+			pending = job
 		}
 		switch {
-		case open == nil: // it has ended, or has another number now
-			if job = m.awaitedJob(s, pipeline, job.ID); job == nil {
-				return api.Job{}, noJob(name)
+		case pending == nil: // the job has ended, or has a new number
+			if job = m.findAwaitedJob(s, pipeline, job.ID); job == nil {
+				return api.Job{}, jobNotFoundError(name)
 			}
 			continue
 		case ctx.Err() != nil:
-			return jobOf(pipeline, cmp.Or(p.Jobs.Find(job.ID), open), true), context.Cause(ctx)
+			return toAPIJob(pipeline, cmp.Or(p.Jobs.Find(job.ID), pending), true), context.Cause(ctx)
 		case p.Failed != nil:
 			return api.Job{}, api.Conflict.Errorf(
 				"job %s waits until pipeline %s is applied again: the pipeline has failed: %s", job.ID, pipeline, p.Failed.Reason)
 		}
 		_ = wait.For(ctx, changed)
 	}
-	return jobOf(pipeline, job, true), nil
+	return toAPIJob(pipeline, job, true), nil
 }
 
-// knownJob finds a job by "ID" or "PIPELINE/ID". It waits a moment for an unknown one, which another node may have accepted just now.
-func (m *Manager) knownJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
+// lookupJob finds a job by "ID" or "PIPELINE/ID". Another node may have accepted the job just now, so it waits briefly
+// for an unknown job to appear, and then checks with the leader.
+func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
 	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait)
 	defer cancel()
-	of, id := splitJob(name)
+	scope, id := splitJobName(name)
 	for {
 		changed := m.log.Moved()
-		if pipeline, job, err = pickJob(m.log.State(), name); job != nil || err != nil {
+		if pipeline, job, err = findJob(m.log.State(), name); job != nil || err != nil {
 			return pipeline, job, err
 		}
-		switch job := m.log.Awaited(of, id); {
+		switch job := m.log.Awaited(scope, id); {
 		case job != nil:
-			return of, job, nil
+			return scope, job, nil
 		case !m.log.Quorum():
-			return "", nil, proposal.NoLeaderError(m.log, m.members) // the leader may know the job
+			return "", nil, proposal.NoLeaderError(m.log, m.members) // without a leader, the job's absence cannot be confirmed
 		case ctx.Err() != nil:
 			return m.probeJob(context.WithoutCancel(ctx), name)
 		}
@@ -128,38 +141,39 @@ func (m *Manager) knownJob(ctx context.Context, name string) (pipeline string, j
 	}
 }
 
-// probeJob asks the log for a job that this node does not have. A node may lag by seconds after a restart.
+// probeJob checks through the log whether a job exists that this node's State lacks. A node can lag by seconds after a
+// restart.
 func (m *Manager) probeJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
 	select {
-	case m.probes <- struct{}{}:
-		defer func() { <-m.probes }()
-	case <-time.After(probeWait):
+	case m.probeSlots <- struct{}{}:
+		defer func() { <-m.probeSlots }()
+	case <-time.After(probeSlotTimeout):
 		return "", nil, api.Unavailable.Errorf("too many ask this node for jobs that it does not know: try again")
 	}
-	of, id := splitJob(name)
-	switch refusal := m.proposer.Propose(ctx, consensus.Probe(of, id), func(s *consensus.State) bool {
-		pipeline, job, err = pickJob(s, name)
+	scope, id := splitJobName(name)
+	switch probeErr := m.proposer.Propose(ctx, consensus.Probe(scope, id), func(s *consensus.State) bool {
+		pipeline, job, err = findJob(s, name)
 		return job != nil || err != nil
 	}); {
-	case errors.Is(refusal, api.ErrBusy):
-		err = noJob(name)
-	case refusal != nil:
-		err = refusal
+	case errors.Is(probeErr, api.ErrBusy): // the log rejects a Probe with ErrBusy if the job does not exist
+		err = jobNotFoundError(name)
+	case probeErr != nil:
+		err = probeErr
 	case job == nil && err == nil:
 		err = api.Unavailable.Errorf("this node lags, and does not have job %s yet: try again", name)
 	}
 	return pipeline, job, err
 }
 
-// awaitedJob returns a job, or nil. It also finds an awaited job that the history has dropped.
-func (m *Manager) awaitedJob(s *consensus.State, pipeline, id string) *consensus.Job {
+// findAwaitedJob returns a job, or nil. It also finds a job that has left the history, if Await was called for it.
+func (m *Manager) findAwaitedJob(s *consensus.State, pipeline, id string) *consensus.Job {
 	p, _ := s.Pipeline(pipeline)
 	return cmp.Or(p.Jobs.Find(id), m.log.Awaited(pipeline, id))
 }
 
-// Retry has a pipeline work once more on a job that has ended, named "ID" or "PIPELINE/ID". It makes a scheduled job due now.
+// Retry runs an ended job again, or makes a scheduled job due immediately. name is "ID" or "PIPELINE/ID".
 func (m *Manager) Retry(ctx context.Context, name string) (api.Job, error) {
-	pipeline, job, err := m.knownJob(ctx, name)
+	pipeline, job, err := m.lookupJob(ctx, name)
 	if err != nil {
 		return api.Job{}, err
 	}
@@ -168,60 +182,62 @@ func (m *Manager) Retry(ctx context.Context, name string) (api.Job, error) {
 	}
 	nowMS := time.Now().UnixMilli()
 	c := consensus.Retry(pipeline, job.ID, job.Number, nowMS)
-	if m.hasBacklogs(m.log.State()) {
+	if m.supportsBacklog(m.log.State()) {
 		c = state.Requeue(pipeline, nowMS, *job)
 	}
-	return m.changeJob(ctx, c, job.ID, func(now *consensus.Job) bool { return now.Attempt > job.Attempt || now.State != job.State })
+	return m.proposeJobChange(ctx, c, job.ID, func(cur *consensus.Job) bool { return cur.Attempt > job.Attempt || cur.State != job.State })
 }
 
-// Cancel ends a job, named "ID" or "PIPELINE/ID". What comes of the job later is dropped.
+// Cancel ends a job as cancelled. name is "ID" or "PIPELINE/ID". Any results that the job produces later are dropped.
 func (m *Manager) Cancel(ctx context.Context, name string) (api.Job, error) {
-	pipeline, job, err := m.knownJob(ctx, name)
+	pipeline, job, err := m.lookupJob(ctx, name)
 	if err != nil {
 		return api.Job{}, err
 	}
 	if job.Ended() {
-		return api.Job{}, endedBefore(job.ID, string(job.State))
+		return api.Job{}, alreadyEndedError(job.ID, string(job.State))
 	}
-	news := consensus.News{Number: job.Number, Ended: consensus.JobCancelled, AtMS: time.Now().UnixMilli()}
-	c := consensus.Tell(pipeline, news)
-	if job.Number == 0 {
-		c = state.Cancel(pipeline, news.AtMS, *job)
+	update := consensus.News{Number: job.Number, Ended: consensus.JobCancelled, AtMS: time.Now().UnixMilli()}
+	c := consensus.Tell(pipeline, update)
+	if job.Number == 0 { // the job is still in the backlog
+		c = state.Cancel(pipeline, update.AtMS, *job)
 	}
-	now, err := m.changeJob(ctx, c, job.ID, func(now *consensus.Job) bool { return now.Attempt > job.Attempt || now.Ended() })
-	if err == nil && now.State != string(consensus.JobCancelled) {
-		return api.Job{}, endedBefore(now.ID, now.State)
+	result, err := m.proposeJobChange(ctx, c, job.ID, func(cur *consensus.Job) bool { return cur.Attempt > job.Attempt || cur.Ended() })
+	if err == nil && result.State != string(consensus.JobCancelled) {
+		return api.Job{}, alreadyEndedError(result.ID, result.State)
 	}
-	return now, err
+	return result, err
 }
 
-func notShown(id string) error {
+// notVisibleError is the error for a committed change that has not reached this node's State in time.
+func notVisibleError(id string) error {
 	return api.Unavailable.Errorf("the leader has the request, but this node does not know the outcome yet: see weir jobs show %s", id)
 }
 
-func endedBefore(id, state string) error {
+func alreadyEndedError(id, state string) error {
 	return api.Conflict.Errorf("job %s has ended before: %s", id, state)
 }
 
-func noJob(name string) error {
+func jobNotFoundError(name string) error {
 	return api.NotFound.Errorf("there is no job %s, or it ended long ago: weir jobs lists those that are kept", name)
 }
 
-// splitJob splits "ID" or "PIPELINE/ID".
-func splitJob(name string) (pipeline, id string) {
-	if pipeline, id, named := strings.Cut(name, "/"); named {
+// splitJobName splits "PIPELINE/ID". For a plain "ID", the pipeline is "".
+func splitJobName(name string) (pipeline, id string) {
+	if pipeline, id, ok := strings.Cut(name, "/"); ok {
 		return pipeline, id
 	}
 	return "", name
 }
 
-// pickJob finds a job by "ID" or "PIPELINE/ID"; nil: the State has none.
-func pickJob(s *consensus.State, name string) (pipeline string, job *consensus.Job, err error) {
-	of, id := splitJob(name)
+// findJob finds a job in s by "ID" or "PIPELINE/ID". It returns a nil job if there is none, and an error if the name is
+// ambiguous.
+func findJob(s *consensus.State, name string) (pipeline string, job *consensus.Job, err error) {
+	scope, id := splitJobName(name)
 	for _, p := range s.Pipelines {
 		found := p.Jobs.Find(id)
 		switch {
-		case found == nil || of != "" && p.Name != of:
+		case found == nil || scope != "" && p.Name != scope:
 		case job != nil:
 			return "", nil, api.Misplaced.Errorf("pipelines %s and %s both have a job %s: choose %[1]s/%[3]s or %[2]s/%[3]s",
 				pipeline, p.Name, id)
@@ -232,8 +248,8 @@ func pickJob(s *consensus.State, name string) (pipeline string, job *consensus.J
 	return pipeline, job, nil
 }
 
-// pipelineOf returns the pipeline of that name, if it takes jobs.
-func pipelineOf(s *consensus.State, name string) (p consensus.Pipeline, err error) {
+// jobPipeline returns the named pipeline, or an error if it does not exist or does not accept jobs.
+func jobPipeline(s *consensus.State, name string) (p consensus.Pipeline, err error) {
 	if err := names.Check(s, name); err != nil {
 		return p, err
 	}

@@ -13,23 +13,25 @@ import (
 )
 
 const (
-	// jobWaitMax is how long a call may wait for the end of a job. Who wants to wait longer calls again.
-	jobWaitMax = 10 * time.Minute
-	// jobWaitGap is how long a node keeps the end of a job for a caller whose wait has run out, and who may call again.
-	jobWaitGap = 5 * time.Second
+	// maxLongPoll is the longest that one request may wait for a job to end. A client that wants to wait longer polls again.
+	maxLongPoll = 10 * time.Minute
+	// repollGracePeriod is how long a node keeps capturing a job's outcome after a request has returned. It covers the gap
+	// until the client's next poll, during which the job could end and be evicted from the history of ended jobs.
+	repollGracePeriod = 5 * time.Second
 )
 
-// Routes adds the routes for jobs to the table.
+// Routes adds the HTTP endpoints that submit, list, show, retry and cancel jobs to the API table. The handlers in this
+// file only translate between HTTP and the methods of Manager.
 func (m *Manager) Routes(t *api.Table) {
-	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs", "Submit a job", m.postJob)
-	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/batch", "Submit many jobs", m.postBatch)
-	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/retry", "Retry all jobs in a state", m.postBulk(retryAll))
-	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/cancel", "Cancel all jobs in a state", m.postBulk(cancelAll))
+	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs", "Submit a job", m.handleSubmit)
+	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/batch", "Submit many jobs", m.handleBatch)
+	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/retry", "Retry all jobs in a state", m.bulkHandler(bulkRetry))
+	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/cancel", "Cancel all jobs in a state", m.bulkHandler(bulkCancel))
 	api.Add(t, api.RightLook, "GET /v1/jobs", "List jobs", func(ctx context.Context, in *api.PickJobs) (*api.Answer[api.Jobs], error) {
 		return api.Reply(m.List(ctx, *in))
 	})
-	api.Add(t, api.RightRead, "GET /v1/jobs/{job}", "Show a job", func(ctx context.Context, in *jobWait) (*api.Answer[api.Job], error) {
-		return api.Reply(m.waitFor(ctx, in.Name(), in.Wait))
+	api.Add(t, api.RightRead, "GET /v1/jobs/{job}", "Show a job", func(ctx context.Context, in *getJobRequest) (*api.Answer[api.Job], error) {
+		return api.Reply(m.longPoll(ctx, in.Name(), in.Wait))
 	})
 	api.Add(t, api.RightSubmit, "DELETE /v1/jobs/{job}", "Cancel a job", func(ctx context.Context, in *api.JobName) (*api.Answer[api.Job], error) {
 		return api.Reply(m.Cancel(ctx, in.Name()))
@@ -39,8 +41,8 @@ func (m *Manager) Routes(t *api.Table) {
 	})
 }
 
-// newJob is a document to be submitted.
-type newJob struct {
+// submitRequest is the request to submit one job.
+type submitRequest struct {
 	Pipeline string          `path:"pipeline"`
 	ID       string          `query:"id" doc:"the name of the job: what is submitted twice with one name is one job; the default is random"`
 	Timeout  api.Duration    `query:"timeout" doc:"how long the job may take, such as 90s; the pipeline has a default"`
@@ -55,17 +57,19 @@ type newJob struct {
 	Body     json.RawMessage `doc:"the document: any JSON of up to 64 KiB"`
 }
 
-// newJobAnswer has status 202 where the job has not ended.
-type newJobAnswer struct {
+// submitResponse is the response to a submitRequest. Its status is 202 if the job has not ended yet.
+type submitResponse struct {
 	Status   int
 	Location string `header:"Location" doc:"where the job is shown"`
 	Body     api.Job
 }
 
-func (m *Manager) postJob(ctx context.Context, in *newJob) (*newJobAnswer, error) {
+// handleSubmit submits one job, and optionally waits for it to end.
+func (m *Manager) handleSubmit(ctx context.Context, in *submitRequest) (*submitResponse, error) {
 	id := cmp.Or(in.ID, api.NewJobID())
+	// Capture the job's outcome for the duration of the request, even if the job leaves the history immediately.
 	defer m.log.Await(in.Pipeline, id)()
-	job, err := m.submit(ctx, id, api.Submit{
+	job, err := m.submitWithID(ctx, id, api.Submit{
 		Pipeline: in.Pipeline, ID: in.ID, Doc: in.Body, Timeout: in.Timeout.Duration, Callback: in.Callback, AllowPartial: in.Partial,
 		Delay: in.Delay.Duration, At: in.At, Priority: in.Priority, Replace: in.Replace, RandomID: in.RandomID,
 	})
@@ -73,47 +77,48 @@ func (m *Manager) postJob(ctx context.Context, in *newJob) (*newJobAnswer, error
 	case err != nil || in.Wait.Duration <= 0:
 	case job.Gone:
 		err = api.Errorf(http.StatusGone, 1, "job %s already exists (%s at %s), but its result has left the history: --replace runs it again",
-			job.ID, job.State, utc(job.EndedMS))
+			job.ID, job.State, formatUTC(job.EndedMS))
 	case !job.Ended():
 		existed := job.Existed
-		job, err = m.waitFor(ctx, job.Pipeline+"/"+job.ID, in.Wait)
+		job, err = m.longPoll(ctx, job.Pipeline+"/"+job.ID, in.Wait)
 		job.Existed = existed
 	}
 	if err != nil {
 		return nil, err
 	}
-	out := &newJobAnswer{Status: http.StatusOK, Location: api.Path("/v1/jobs/%s?pipeline=%s", job.ID, job.Pipeline), Body: job}
+	out := &submitResponse{Status: http.StatusOK, Location: api.Path("/v1/jobs/%s?pipeline=%s", job.ID, job.Pipeline), Body: job}
 	if !job.Ended() {
 		out.Status = http.StatusAccepted
 	}
 	return out, nil
 }
 
-// newJobs is documents to be submitted.
-type newJobs struct {
+// batchRequest is the request to submit several jobs.
+type batchRequest struct {
 	Pipeline string `path:"pipeline"`
 	Keep     bool   `query:"keep" doc:"this node keeps the results for 5 s, even if the history drops them, so that the caller can begin to wait"`
 	RandomID bool   `query:"random_id" doc:"the ids are not remembered after their jobs have left the history"`
 	Body     api.JobBatch
 }
 
-func (m *Manager) postBatch(ctx context.Context, in *newJobs) (*api.Answer[api.JobOutcomes], error) {
+// handleBatch submits jobs in order, and returns a separate outcome for each.
+func (m *Manager) handleBatch(ctx context.Context, in *batchRequest) (*api.Answer[api.JobOutcomes], error) {
 	if n := len(in.Body.Jobs); n == 0 || n > api.BatchJobsMax {
 		return nil, api.Invalid.Errorf("the batch has %d jobs: send from 1 to %d at once", n, api.BatchJobsMax)
 	}
-	if _, err := pipelineOf(m.log.State(), in.Pipeline); err != nil {
+	if _, err := jobPipeline(m.log.State(), in.Pipeline); err != nil {
 		return nil, err
 	}
 	all := make([]api.Submit, len(in.Body.Jobs))
 	for i, j := range in.Body.Jobs {
-		random := in.RandomID || j.ID == ""
+		isRandomID := in.RandomID || j.ID == ""
 		if in.Keep {
 			j.ID = cmp.Or(j.ID, api.NewJobID())
-			defer time.AfterFunc(jobWaitGap, m.log.Await(in.Pipeline, j.ID))
+			defer time.AfterFunc(repollGracePeriod, m.log.Await(in.Pipeline, j.ID))
 		}
 		all[i] = api.Submit{
 			Pipeline: in.Pipeline, ID: j.ID, Doc: j.Doc, Timeout: j.Timeout.Duration, Callback: j.Callback, AllowPartial: j.AllowPartial,
-			Delay: j.Delay.Duration, At: j.At, Priority: j.Priority, Replace: j.Replace, RandomID: random,
+			Delay: j.Delay.Duration, At: j.At, Priority: j.Priority, Replace: j.Replace, RandomID: isRandomID,
 		}
 	}
 	jobs, errs := m.SubmitAll(ctx, all)
@@ -127,40 +132,43 @@ func (m *Manager) postBatch(ctx context.Context, in *newJobs) (*api.Answer[api.J
 	return api.Reply(api.JobOutcomes{Outcomes: outcomes}, nil)
 }
 
-// jobsInState names all jobs of a pipeline that are in a state.
-type jobsInState struct {
+// bulkRequest selects all jobs of a pipeline that are in one state.
+type bulkRequest struct {
 	Pipeline string `path:"pipeline"`
 	State    string `query:"state" required:"true" doc:"scheduled, or a state of ended jobs for retry, or accepted or running for cancel"`
 }
 
-func (m *Manager) postBulk(b bulk) func(context.Context, *jobsInState, func(...api.JobsChanged) error) error {
-	return func(ctx context.Context, in *jobsInState, tell func(...api.JobsChanged) error) error {
-		_, err := m.changeAll(ctx, b, in.Pipeline, in.State, tell)
+// bulkHandler returns the handler for a bulk retry or cancel, which streams its progress to the client.
+func (m *Manager) bulkHandler(op bulkOp) func(context.Context, *bulkRequest, func(...api.JobsChanged) error) error {
+	return func(ctx context.Context, in *bulkRequest, report func(...api.JobsChanged) error) error {
+		_, err := m.runBulk(ctx, op, in.Pipeline, in.State, report)
 		return err
 	}
 }
 
-// jobWait names a job whose end may be waited for.
-type jobWait struct {
+// getJobRequest identifies a job, and says how long to wait for it to end.
+type getJobRequest struct {
 	api.JobName
 	Wait api.Duration `query:"wait" doc:"how long the answer may wait for the end of the job, such as 30s; at most 10m"`
 }
 
-// waitFor is Wait, but for a job that has not ended after some time it returns the job as it is.
-func (m *Manager) waitFor(ctx context.Context, name string, wait api.Duration) (api.Job, error) {
-	waiting, cancel := context.WithTimeout(ctx, min(wait.Duration, jobWaitMax))
+// longPoll waits for a job to end, for at most the given time. Unlike Wait, it treats a timeout as success, and returns
+// the job in its current state.
+func (m *Manager) longPoll(ctx context.Context, name string, wait api.Duration) (api.Job, error) {
+	waitCtx, cancel := context.WithTimeout(ctx, min(wait.Duration, maxLongPoll))
 	defer cancel()
-	release := m.log.Await(splitJob(name))
-	found, err := m.Wait(waiting, name)
+	release := m.log.Await(splitJobName(name))
+	job, err := m.Wait(waitCtx, name)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = nil
-		time.AfterFunc(jobWaitGap, release)
+		time.AfterFunc(repollGracePeriod, release)
 	} else {
 		release()
 	}
-	if err != nil || found.State != string(state.JobAccepted) || wait.Duration > 0 { // who waits for the end has no use for more
-		return found, err
+	// Query the nodes for the roles that are processing the job only if the client is not just waiting for its end.
+	if err != nil || job.State != string(state.JobAccepted) || wait.Duration > 0 {
+		return job, err
 	}
-	running, _ := m.askRunning(ctx)
-	return withRunning(found, running[jobKey{found.Pipeline, found.ID}]), nil
+	running, _ := m.queryRunningJobs(ctx)
+	return withRunning(job, running[jobKey{job.Pipeline, job.ID}]), nil
 }

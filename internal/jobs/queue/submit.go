@@ -24,111 +24,119 @@ import (
 )
 
 const (
-	// submitMax is how many jobs one entry of the log has at most.
-	submitMax = 1024
-	// fieldsBytes stands for the other fields of a job in submitBytes.
-	fieldsBytes = 200
-	// submitBytes is how many bytes of documents and URLs an entry has, if it has several. With one more, in base64, it has less than 1 MiB.
-	submitBytes = 512 << 10
+	// maxJobsPerEntry is the maximum number of jobs in one log entry.
+	maxJobsPerEntry = 1024
+	// jobOverhead is the size that is counted for a job's fields other than its document and its callback URL.
+	jobOverhead = 200
+	// maxBatchBytes is the size at which a batch of jobs is closed. A batch can exceed it by one job, and in base64 still
+	// stays below the 1 MiB limit of a log entry.
+	maxBatchBytes = 512 << 10
 )
 
-// submission is a job that somebody submits.
+// submission is a job on its way from a client into the cluster's Raft log. A log entry costs more than a job, so
+// concurrent submissions are committed as a group:
+//
+//  1. newSubmission validates the request.
+//  2. Manager.submissions collects the jobs of one pipeline into a batch, as far as newBatchFilter allows.
+//  3. submitBatch tries the batch against the local State, and rejects the jobs that do not fit.
+//  4. proposeJobs commits the others in one entry, and finishSubmissions wakes their callers.
 type submission struct {
-	pipeline string
-	job      consensus.Job
-	named    bool          // its caller chose the ID, and may have submitted it before
-	done     chan struct{} // closed when err is set
-	err      error
+	pipeline    string
+	job         consensus.Job
+	hasClientID bool          // the client supplied the ID, and may have submitted it before
+	done        chan struct{} // closed once err is set
+	err         error
 
-	previous *submission // It must not overtake this one; nil: none.
-	busy     bool        // It found no room.
+	previous     *submission // predecessor in SubmitAll, which this job must not overtake; may be nil
+	rejectedBusy bool        // the pipeline had no capacity for the job
 
-	replace  bool           // It takes the place of a job with its ID.
-	replaced *consensus.Job // It has taken the place of this one; nil: none.
+	replace  bool           // the job replaces any existing job with its ID
+	replaced *consensus.Job // the job that it replaced, or nil
 }
 
-// chosen reports whether the ID is to be remembered.
-func (one *submission) chosen() bool { return one.job.Nonce != 0 }
+// remembersID reports whether the job's ID should be kept for deduplication after the job has left the history.
+func (sub *submission) remembersID() bool { return sub.job.Nonce != 0 }
 
-// answer tells the callers what became of their jobs.
-func answer(err error, some ...*submission) {
-	for _, one := range some {
-		one.err, one.busy = err, errors.Is(err, api.ErrBusy)
-		close(one.done)
+// finishSubmissions completes submissions with err, which may be nil, and wakes their callers.
+func finishSubmissions(err error, subs ...*submission) {
+	for _, sub := range subs {
+		sub.err, sub.rejectedBusy = err, errors.Is(err, api.ErrBusy)
+		close(sub.done)
 	}
 }
 
-// Submit accepts a job: it checks the document, and proposes it with the jobs of other callers. It returns when the log has the job.
+// Submit validates a job, and proposes it together with the jobs of concurrent callers. It returns once the job is
+// committed.
 func (m *Manager) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
-	return m.submit(ctx, cmp.Or(j.ID, api.NewJobID()), j)
+	return m.submitWithID(ctx, cmp.Or(j.ID, api.NewJobID()), j)
 }
 
-// submit is Submit for a job whose ID is chosen. j.ID is still "" if the ID is a random one.
-func (m *Manager) submit(ctx context.Context, id string, j api.Submit) (api.Job, error) {
-	one, err := m.prepare(id, j)
+// submitWithID is like Submit, with the job's ID already determined. j.ID is still "" if id was generated.
+func (m *Manager) submitWithID(ctx context.Context, id string, j api.Submit) (api.Job, error) {
+	sub, err := m.newSubmission(id, j)
 	if err != nil {
 		return api.Job{}, err
 	}
 	defer m.log.Await(j.Pipeline, id)()
-	if !m.submissions.Do(ctx, one, one.done, func(some []*submission) { m.submitAll(context.WithoutCancel(ctx), some) }) {
+	if !m.submissions.Do(ctx, sub, sub.done, func(subs []*submission) { m.submitBatch(context.WithoutCancel(ctx), subs) }) {
 		return api.Job{}, context.Cause(ctx)
 	}
-	<-one.done // if ctx has ended, the job is on its way to the log, which answers within seconds
-	job, err := m.outcome(one)
-	if job.Existed != nil && !job.Existed.Replaced && holderOf(m.log.State(), one).Version().Open {
-		running, _ := m.askRunning(ctx)
+	<-sub.done // even if ctx is done: the job is being proposed, and the log responds within seconds
+	job, err := m.submitResult(sub)
+	if job.Existed != nil && !job.Existed.Replaced && existingJob(m.log.State(), sub).Version().Open {
+		running, _ := m.queryRunningJobs(ctx)
 		job.Existed.State = withRunning(job, running[jobKey{job.Pipeline, job.ID}]).State
 	}
 	return job, err
 }
 
-// SubmitAll accepts jobs in their order, and returns a job or an error for each. Once the log is full or unavailable, it tries no
-// further ones, so that a caller can keep their order.
+// SubmitAll submits jobs in order, and returns a job or an error for each. Once the log is full or unavailable, it does
+// not try the remaining jobs, so that the caller can retry them without breaking their order.
 func (m *Manager) SubmitAll(ctx context.Context, all []api.Submit) ([]api.Job, []error) {
 	jobs, errs := make([]api.Job, len(all)), make([]error, len(all))
 	prepared := make([]*submission, len(all))
-	var left []*submission
+	var remaining []*submission
 	var last *submission
 	for i, j := range all {
 		id := cmp.Or(j.ID, api.NewJobID())
-		if prepared[i], errs[i] = m.prepare(id, j); errs[i] == nil {
+		if prepared[i], errs[i] = m.newSubmission(id, j); errs[i] == nil {
 			defer m.log.Await(j.Pipeline, id)()
 			prepared[i].previous, last = last, prepared[i]
-			left = append(left, last)
+			remaining = append(remaining, last)
 		}
 	}
-	var stop error
-	for len(left) > 0 && stop == nil {
+	var stopErr error
+	for len(remaining) > 0 && stopErr == nil {
 		n := 0
-		for admit := nextEntry(); n < len(left) && admit(left[n]); {
+		for fits := newBatchFilter(); n < len(remaining) && fits(remaining[n]); {
 			n++
 		}
-		m.submitAll(context.WithoutCancel(ctx), left[:n])
-		stop = context.Cause(ctx)
-		for _, one := range left[:n] {
-			if one.err != nil && (errors.Is(one.err, api.ErrBusy) || !isRefusal(one.err)) {
-				stop = one.err
+		m.submitBatch(context.WithoutCancel(ctx), remaining[:n])
+		stopErr = context.Cause(ctx)
+		for _, sub := range remaining[:n] {
+			if sub.err != nil && (errors.Is(sub.err, api.ErrBusy) || !isRejection(sub.err)) {
+				stopErr = sub.err
 			}
 		}
-		left = left[n:]
+		remaining = remaining[n:]
 	}
-	answer(stop, left...)
-	for i, one := range prepared {
-		if one != nil {
-			jobs[i], errs[i] = m.outcome(one)
+	finishSubmissions(stopErr, remaining...)
+	for i, sub := range prepared {
+		if sub != nil {
+			jobs[i], errs[i] = m.submitResult(sub)
 		}
 	}
 	return jobs, errs
 }
 
-// isRefusal reports whether an error says for certain that the log does not have the job.
-func isRefusal(err error) bool {
-	refused, ok := errors.AsType[*api.Error](err)
-	return ok && refused.Status != http.StatusServiceUnavailable
+// isRejection reports whether err proves that the job was not committed, as opposed to leaving that unknown.
+func isRejection(err error) bool {
+	apiErr, ok := errors.AsType[*api.Error](err)
+	return ok && apiErr.Status != http.StatusServiceUnavailable
 }
 
-// prepare checks a job.
-func (m *Manager) prepare(id string, j api.Submit) (*submission, error) {
+// newSubmission validates a request, and converts it into a submission.
+func (m *Manager) newSubmission(id string, j api.Submit) (*submission, error) {
 	j.Doc = jsonl.Trim(j.Doc)
 	if err := j.Check(); err != nil {
 		return nil, err
@@ -136,59 +144,59 @@ func (m *Manager) prepare(id string, j api.Submit) (*submission, error) {
 	if !utf8.Valid(j.Doc) {
 		return nil, api.BadData.Errorf("the document is no JSON, since it is not UTF-8%s", jsonl.ErrorHint(j.Doc))
 	}
-	p, err := pipelineOf(m.log.State(), j.Pipeline)
+	p, err := jobPipeline(m.log.State(), j.Pipeline)
 	if err != nil {
 		return nil, err
 	}
-	if log := m.log; log.Age() > 0 && !log.Quorum() { // the proposal would look for a leader for seconds
+	if log := m.log; log.Age() > 0 && !log.Quorum() { // fail fast; a proposal would search for a leader for seconds
 		return nil, proposal.NoLeaderError(m.log, m.members)
 	}
-	var doc bytes.Buffer // in one line, as a program reads it
+	var doc bytes.Buffer // on a single line, because programs read one record per line
 	if err := json.Compact(&doc, j.Doc); err != nil {
 		return nil, err
 	}
-	if p.RecordMax > 0 && doc.Len() > p.RecordMax { // the tap could not read it, and the whole pipeline would fail
+	if p.RecordMax > 0 && doc.Len() > p.RecordMax { // the tap could not emit it, which would fail the entire pipeline
 		return nil, api.Errorf(http.StatusRequestEntityTooLarge, 65,
 			"the document has %d bytes, and pipeline %s has a record-max of %d", doc.Len(), p.Name, p.RecordMax)
 	}
 	now := time.Now()
-	one := &submission{pipeline: j.Pipeline, named: j.ID != "", replace: j.Replace, done: make(chan struct{}), job: consensus.Job{
+	sub := &submission{pipeline: j.Pipeline, hasClientID: j.ID != "", replace: j.Replace, done: make(chan struct{}), job: consensus.Job{
 		ID: id, Doc: doc.Bytes(), AcceptedMS: now.UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
 		Callback: j.Callback, AllowPartial: j.AllowPartial, AtMS: dueMS(j, now), Priority: int32(j.Priority),
 	}}
-	if one.named && !j.RandomID {
-		one.job.Nonce = 1 + rand.Uint32N(math.MaxUint32)
+	if sub.hasClientID && !j.RandomID {
+		sub.job.Nonce = 1 + rand.Uint32N(math.MaxUint32)
 	}
-	return one, nil
+	return sub, nil
 }
 
-// outcome returns what became of an awaited job that was answered.
-func (m *Manager) outcome(one *submission) (api.Job, error) {
-	if one.err != nil {
-		return api.Job{}, one.err
+// submitResult returns the API result of a finished submission. The caller must still hold its log.Await for the job.
+func (m *Manager) submitResult(sub *submission) (api.Job, error) {
+	if sub.err != nil {
+		return api.Job{}, sub.err
 	}
-	job := m.jobFor(m.log.State(), one)
-	if job == nil { // this node will show it
-		job = &one.job
+	job := m.resolveJob(m.log.State(), sub)
+	if job == nil { // committed, but not yet visible in this node's State
+		job = &sub.job
 		job.State, job.Attempt = consensus.JobAccepted, 1
 		if job.AtMS > 0 {
 			job.State = consensus.JobScheduled
 		}
 	}
-	gone := job.Doc == nil
-	out := jobOf(one.pipeline, job, !gone)
-	out.Gone = gone
+	evicted := job.Doc == nil
+	out := toAPIJob(sub.pipeline, job, !evicted)
+	out.Gone = evicted
 	switch {
-	case one.replaced != nil:
-		out.Existed = existingOf(one.replaced)
+	case sub.replaced != nil:
+		out.Existed = toExistingJob(sub.replaced)
 		out.Existed.Replaced = true
-	case one.chosen() && !one.replace && !one.made(job):
-		out.Existed = existingOf(job)
+	case sub.remembersID() && !sub.replace && !sub.created(job):
+		out.Existed = toExistingJob(job)
 	}
 	return out, nil
 }
 
-// dueMS returns the first millisecond in which a job may start; 0: at once.
+// dueMS returns the earliest start time of a job, rounded up to Unix milliseconds, or 0 if it may start immediately.
 func dueMS(j api.Submit, now time.Time) int64 {
 	at := j.At
 	if at.IsZero() {
@@ -200,137 +208,140 @@ func dueMS(j api.Submit, now time.Time) int64 {
 	return at.Add(time.Millisecond - 1).UnixMilli()
 }
 
-// nextEntry admits jobs of one pipeline that fit into one entry of the log. They are proposed together, since an entry costs more than a job.
-// A job that replaces another has an entry of its own.
-func nextEntry() func(*submission) bool {
+// newBatchFilter returns a stateful predicate that accepts submissions for as long as they belong to one pipeline and
+// fit into one log entry. A job that replaces another gets an entry of its own.
+func newBatchFilter() func(*submission) bool {
 	pipeline, count, size := "", 0, 0
-	return func(one *submission) bool {
-		if pipeline = cmp.Or(pipeline, one.pipeline); one.pipeline != pipeline || count == submitMax || size >= submitBytes {
+	return func(sub *submission) bool {
+		if pipeline = cmp.Or(pipeline, sub.pipeline); sub.pipeline != pipeline || count == maxJobsPerEntry || size >= maxBatchBytes {
 			return false
 		}
-		if one.replace {
+		if sub.replace {
 			first := count == 0
-			count = submitMax
+			count = maxJobsPerEntry
 			return first
 		}
 		count++
-		size += fieldsBytes + len(one.job.Doc) + len(`\u0026`)*len(one.job.Callback)
+		size += jobOverhead + len(sub.job.Doc) + len(`\u0026`)*len(sub.job.Callback)
 		return true
 	}
 }
 
-// submitAll submits jobs of one pipeline, and tells each caller what became of its job.
-func (m *Manager) submitAll(ctx context.Context, some []*submission) {
-	if some[0].replace {
-		answer(m.replace(ctx, some[0]), some[0])
+// submitBatch submits jobs of one pipeline, and finishes each submission with its outcome.
+func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
+	if subs[0].replace {
+		finishSubmissions(m.replaceJob(ctx, subs[0]), subs[0])
 		return
 	}
-	if slices.ContainsFunc(some, (*submission).chosen) {
-		_, err := m.rememberIDs(ctx) // With older nodes, an ID lasts as long as its job.
+	if slices.ContainsFunc(subs, (*submission).remembersID) {
+		_, err := m.enableIDRetention(ctx) // with older nodes, an ID is remembered only as long as its job
 		if err != nil {
-			answer(err, some...)
+			finishSubmissions(err, subs...)
 			return
 		}
 	}
-	pipeline, jobs := some[0].pipeline, make([]consensus.Job, len(some))
-	for i, one := range some {
-		jobs[i] = one.job
+	pipeline, jobs := subs[0].pipeline, make([]consensus.Job, len(subs))
+	for i, sub := range subs {
+		jobs[i] = sub.job
 	}
 	if slices.ContainsFunc(jobs, needsBacklog) {
-		m.awaitBacklogs(ctx)
+		m.awaitBacklogSupport(ctx)
 	}
 	s := m.log.State()
-	queued := m.hasBacklogs(s)
-	accepts, command := s.Accepts, consensus.Submit(pipeline)
-	if queued {
-		accepts, command = s.Enqueues, state.Enqueue(pipeline)
+	useBacklog := m.supportsBacklog(s)
+	dryRun, command := s.Accepts, consensus.Submit(pipeline)
+	if useBacklog {
+		dryRun, command = s.Enqueues, state.Enqueue(pipeline)
 	}
-	refusals, err := accepts(pipeline, jobs) // the log would say so too, and keep an entry for it
-	var fit, busy []*submission
-	for i, one := range some {
-		one.busy = err == nil && (errors.Is(refusals[i], consensus.ErrBusy) || one.previous != nil && one.previous.busy)
+	rejections, err := dryRun(pipeline, jobs) // the log would reject the same jobs, but at the cost of an entry
+	var accepted, busy []*submission
+	for i, sub := range subs {
+		sub.rejectedBusy = err == nil && (errors.Is(rejections[i], consensus.ErrBusy) || sub.previous != nil && sub.previous.rejectedBusy)
 		switch {
 		case err != nil:
-			answer(api.NotYet.Errorf("%v", err), one)
-		case !queued && needsBacklog(one.job):
-			answer(api.NotYet.Errorf("delays and priorities need release 0.4.0 on all nodes: upgrade them first"), one)
-		case one.busy && !one.named: // else the log may have it, though this node does not know that yet
-			answer(api.ErrBusy, one)
-		case one.busy:
-			busy = append(busy, one)
-		case refusals[i] != nil:
-			answer(otherDocument(refusals[i], holderOf(s, one)), one)
+			finishSubmissions(api.NotYet.Errorf("%v", err), sub)
+		case !useBacklog && needsBacklog(sub.job):
+			finishSubmissions(api.NotYet.Errorf("delays and priorities need release 0.4.0 on all nodes: upgrade them first"), sub)
+		case sub.rejectedBusy && !sub.hasClientID: // a job with a client ID may be in the log without this node knowing yet
+			finishSubmissions(api.ErrBusy, sub)
+		case sub.rejectedBusy:
+			busy = append(busy, sub)
+		case rejections[i] != nil:
+			finishSubmissions(docConflictError(rejections[i], existingJob(s, sub)), sub)
 		default:
-			fit = append(fit, one)
+			accepted = append(accepted, sub)
 		}
 	}
-	m.proposeJobs(ctx, command, fit)
-	m.refuseJobs(ctx, command, busy)
+	m.proposeJobs(ctx, command, accepted)
+	m.rejectUnlessKnown(ctx, command, busy)
 }
 
-// proposeJobs proposes jobs of one pipeline together. If the log refuses them, another node was faster, and some may still fit.
-func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, some []*submission) {
-	if len(some) == 0 {
+// proposeJobs proposes jobs of one pipeline in a single entry. If the log rejects the entry, another node has changed
+// the queue since the dry run. Some of the jobs may still fit, so each half is then submitted separately.
+func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, subs []*submission) {
+	if len(subs) == 0 {
 		return
 	}
 	c := command.Fenced(m.log.State())
-	var unseen []*submission // The last job stands for those with random IDs.
-	for i, one := range some {
-		c.Jobs = append(c.Jobs, one.job)
-		if one.chosen() || i == len(some)-1 {
-			unseen = append(unseen, one)
+	var awaited []*submission // jobs to wait for in the local State; the last one stands in for all with random IDs
+	for i, sub := range subs {
+		c.Jobs = append(c.Jobs, sub.job)
+		if sub.remembersID() || i == len(subs)-1 {
+			awaited = append(awaited, sub)
 		}
 	}
 	err := m.proposer.Propose(ctx, c, func(s *consensus.State) bool {
-		for len(unseen) > 0 && m.jobFor(s, unseen[0]) != nil {
-			unseen = unseen[1:]
+		for len(awaited) > 0 && m.resolveJob(s, awaited[0]) != nil {
+			awaited = awaited[1:]
 		}
-		return len(unseen) == 0
+		return len(awaited) == 0
 	})
-	if len(some) > 1 && isRefusal(err) {
-		m.submitAll(ctx, some[:len(some)/2])
-		m.submitAll(ctx, some[len(some)/2:])
+	if len(subs) > 1 && isRejection(err) {
+		m.submitBatch(ctx, subs[:len(subs)/2])
+		m.submitBatch(ctx, subs[len(subs)/2:])
 		return
 	}
-	answer(err, some...)
+	finishSubmissions(err, subs...)
 }
 
-// refuseJobs refuses named jobs of one pipeline for which this node sees no room, unless the log has them from an earlier call.
-func (m *Manager) refuseJobs(ctx context.Context, command consensus.Command, some []*submission) {
-	if len(some) == 0 {
+// rejectUnlessKnown handles jobs with client IDs for which this node sees no capacity. It rejects them with ErrBusy,
+// unless a probe shows that the log already has one of them from an earlier request.
+func (m *Manager) rejectUnlessKnown(ctx context.Context, command consensus.Command, subs []*submission) {
+	if len(subs) == 0 {
 		return
 	}
 	var ids []string
-	for _, one := range some {
-		ids = append(ids, one.job.ID)
+	for _, sub := range subs {
+		ids = append(ids, sub.job.ID)
 	}
-	probe := consensus.Probe(some[0].pipeline, ids...).Fenced(m.log.State())
+	probe := consensus.Probe(subs[0].pipeline, ids...).Fenced(m.log.State())
 	err := m.proposer.Propose(ctx, probe, func(*consensus.State) bool { return true })
 	if err == nil {
-		m.proposeJobs(ctx, command, some)
+		m.proposeJobs(ctx, command, subs)
 		return
 	}
-	answer(err, some...)
+	finishSubmissions(err, subs...)
 }
 
-// releasesWait is how long a job waits for this node to learn the releases of the others.
-const releasesWait = 3 * time.Second
+// featureWaitTimeout is how long a submission waits for this node to learn which feature versions the others support.
+const featureWaitTimeout = 3 * time.Second
 
-// hasBacklogs reports whether all nodes know backlogs. Until then jobs go straight to the tap, as older releases expect.
-func (m *Manager) hasBacklogs(s *consensus.State) bool {
+// supportsBacklog reports whether all nodes support job backlogs. Until they do, jobs go straight to the tap, as older
+// releases expect.
+func (m *Manager) supportsBacklog(s *consensus.State) bool {
 	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, m.members.Members(), false)
 }
 
-// needsBacklog reports whether older releases would ignore a part of a job.
+// needsBacklog reports whether a job has a delay or a priority, which releases without a backlog would ignore.
 func needsBacklog(j consensus.Job) bool { return j.AtMS != 0 || j.Priority != 0 }
 
-// awaitBacklogs gives the leader time to raise the rules, unless an older node lives. A node that has just started may not have heard of
-// all others yet.
-func (m *Manager) awaitBacklogs(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, releasesWait)
+// awaitBacklogSupport waits until the cluster supports backlogs, or until gossip shows a live node that does not. The
+// leader may need time to raise the feature version, and a node that has just started may not know all the others yet.
+func (m *Manager) awaitBacklogSupport(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, featureWaitTimeout)
 	defer cancel()
-	older := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.RulesQueue }
-	_ = wait.Until(ctx, m.log.Changed, func() bool { // the caller looks at the State
-		return m.hasBacklogs(m.log.State()) || slices.ContainsFunc(m.members.Members(), older)
+	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.RulesQueue }
+	_ = wait.Until(ctx, m.log.Changed, func() bool { // the caller checks the State again
+		return m.supportsBacklog(m.log.State()) || slices.ContainsFunc(m.members.Members(), isOutdated)
 	})
 }

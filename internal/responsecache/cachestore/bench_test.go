@@ -14,12 +14,12 @@ import (
 	"weir/internal/responsecache"
 )
 
-// BenchmarkRemember looks for and stores b.N answers of 200 bytes, 256 at a time, and then recalls all. On Linux it reports the peak memory
-// of the process. For ten million:
+// BenchmarkRemember looks up and stores b.N responses of 200 bytes, 256 at a time, and then reads them all back. On
+// Linux it reports the peak memory of the process. To run it with ten million:
 //
 //	go test ./internal/responsecache/cachestore -run '^$' -bench Remember -benchtime 10000000x -timeout 1h
 func BenchmarkRemember(b *testing.B) {
-	m := newCluster(b).start("a").memory("model", 1)
+	m := newTestCluster(b).start("a").cache("model", 1)
 	for _, known := range []bool{false, true} {
 		var next atomic.Int64
 		var callers sync.WaitGroup

@@ -9,36 +9,39 @@ import (
 )
 
 const (
-	// sweepEvery is the time between two sweeps. An answer expires on time all the same, since each read looks at its age.
-	sweepEvery = time.Hour
-	// A sweep reads sweepKeys answers and then waits for sweepPause, so ten million take under two minutes.
-	sweepKeys  = 1000
-	sweepPause = 10 * time.Millisecond
+	// gcInterval is the time between two garbage collection passes. Responses still expire on time, because every read
+	// checks their age.
+	gcInterval = time.Hour
+	// A pass reads gcKeysPerStep responses and then waits for gcStepDelay, so ten million take less than two minutes.
+	gcKeysPerStep = 1000
+	gcStepDelay   = 10 * time.Millisecond
 )
 
-// expiry frees the room of expired answers.
-type expiry struct {
-	store store.Store
-	next  []byte // The sweep goes on at this key. It is nil between two sweeps.
+// expiryCollector reclaims the disk space of expired responses. Cached responses are grouped by role fingerprint (a
+// digest of the role's definition and files), and each fingerprint has its own maximum age. The collector scans them in
+// small steps, so that it can run between the commits of a storeServer.
+type expiryCollector struct {
+	store     store.Store
+	resumeKey []byte // where the current pass continues; nil between passes
 }
 
-// step adds the removal of some answers to b, and returns the time until the next step.
-func (e *expiry) step(b *store.Batch, now time.Time) (time.Duration, error) {
-	from, maxAge, err := e.nextRange()
+// step scans some responses, adds the deletion of the expired ones to b, and returns the delay until the next step.
+func (c *expiryCollector) step(b *store.Batch, now time.Time) (time.Duration, error) {
+	from, maxAge, err := c.nextRange()
 	if err != nil || from == nil {
-		e.next = nil
-		return sweepEvery, err
+		c.resumeKey = nil
+		return gcInterval, err
 	}
-	to := store.PrefixEnd(from[:1+deciderBytes])
-	e.next = to
+	to := store.PrefixEnd(from[:1+digestBytes])
+	c.resumeKey = to
 	read := 0
-	return sweepPause, e.store.Scan(from, to, func(key, value []byte) bool {
-		if read == sweepKeys {
-			e.next = bytes.Clone(key)
+	return gcStepDelay, c.store.Scan(from, to, func(key, value []byte) bool {
+		if read == gcKeysPerStep {
+			c.resumeKey = bytes.Clone(key)
 			return false
 		}
 		read++
-		_, fresh := unstamp(value, now, maxAge)
+		_, fresh := decodeResponse(value, now, maxAge)
 		if !fresh {
 			b.Delete(key)
 		}
@@ -46,24 +49,25 @@ func (e *expiry) step(b *store.Batch, now time.Time) (time.Duration, error) {
 	})
 }
 
-// nextRange returns the least key from next on whose decider lets answers expire, or nil. Of several roles, the most patient counts.
-func (e *expiry) nextRange() (from []byte, maxAge time.Duration, err error) {
+// nextRange returns the smallest key at or after resumeKey whose fingerprint has a maximum age, or nil. If several
+// roles share a fingerprint, the longest age applies, and 0 means forever.
+func (c *expiryCollector) nextRange() (from []byte, maxAge time.Duration, err error) {
 	ages := make(map[string]time.Duration)
-	roles := tableRoles.key(nil)
-	err = e.store.Scan(roles, store.PrefixEnd(roles), func(key, value []byte) bool {
+	roles := prefixRoles.key(nil)
+	err = c.store.Scan(roles, store.PrefixEnd(roles), func(key, value []byte) bool {
 		age, _ := binary.Uvarint(value)
-		other, shared := ages[string(deciderOf(key))]
+		other, shared := ages[string(digestOfRoleKey(key))]
 		if !shared || age == 0 || other != 0 && time.Duration(age) > other {
-			ages[string(deciderOf(key))] = time.Duration(age)
+			ages[string(digestOfRoleKey(key))] = time.Duration(age)
 		}
 		return true
 	})
-	for decider, age := range ages {
-		start := tableAnswers.key([]byte(decider))
-		if bytes.HasPrefix(e.next, start) {
-			start = e.next
+	for digest, age := range ages {
+		start := prefixResponses.key([]byte(digest))
+		if bytes.HasPrefix(c.resumeKey, start) {
+			start = c.resumeKey
 		}
-		if age > 0 && bytes.Compare(start, e.next) >= 0 && (from == nil || bytes.Compare(start, from) < 0) {
+		if age > 0 && bytes.Compare(start, c.resumeKey) >= 0 && (from == nil || bytes.Compare(start, from) < 0) {
 			from, maxAge = start, age
 		}
 	}

@@ -11,55 +11,59 @@ import (
 	"weir/internal/state/store"
 )
 
-// This file has the keys and values of a store. DESIGN.md has a table of them.
+// This file defines the keys and values with which cached responses and output journals are stored in a key-value
+// store. DESIGN.md has a table of them.
 
 const (
 	formatVersion = "1"
 
-	deciderBytes = 16
-	// keyBytes is the length of a decider and the hash of a line.
-	keyBytes = deciderBytes + len(responsecache.Key{})
+	// digestBytes is the length of a role fingerprint, the digest of everything besides the line that determines a
+	// response.
+	digestBytes = 16
+	// cacheKeyBytes is the length of a cache key: a role fingerprint followed by the hash of a line.
+	cacheKeyBytes = digestBytes + len(responsecache.Key{})
 )
 
-// table is the first byte of a key.
-type table byte
+// keyPrefix is the first byte of a key, and identifies the kind of entry.
+type keyPrefix byte
 
 const (
-	tableAnswers table = 'a'
-	tableJournal table = 'j'
-	tableRoles   table = 'r'
-	tableVersion table = 'v'
+	prefixResponses keyPrefix = 'a' // cached responses
+	prefixJournal   keyPrefix = 'j' // chunks of output journals
+	prefixRoles     keyPrefix = 'r' // the fingerprints that each role has used
+	prefixVersion   keyPrefix = 'v' // formatVersion
 )
 
-func (t table) key(rest []byte) []byte { return slices.Concat([]byte{byte(t)}, rest) }
+func (p keyPrefix) key(rest []byte) []byte { return slices.Concat([]byte{byte(p)}, rest) }
 
-// checkFormat returns an error if a later release has written the store.
+// checkFormat returns an error if the store was written in the format of a later release.
 func checkFormat(s store.Store) error {
-	version, found, err := s.Get(tableVersion.key(nil))
+	version, found, err := s.Get(prefixVersion.key(nil))
 	if found && string(version) != formatVersion {
 		return exitcode.Errorf(exitcode.Config, "the stored answers have format %.8q, which this release cannot read: upgrade weir", version)
 	}
 	return err
 }
 
-// rolePrefix begins the keys of the deciders that a role has used.
-func rolePrefix(role string) []byte { return tableRoles.key(varint.AppendBytes(nil, role)) }
+// roleKeyPrefix returns the common prefix of the keys that list a role's fingerprints.
+func roleKeyPrefix(role string) []byte { return prefixRoles.key(varint.AppendBytes(nil, role)) }
 
-func deciderOf(roleKey []byte) []byte { return roleKey[len(roleKey)-deciderBytes:] }
+func digestOfRoleKey(roleKey []byte) []byte { return roleKey[len(roleKey)-digestBytes:] }
 
-// stamp returns the value of an answer that is stored now.
-func stamp(now time.Time, text []byte) []byte {
+// encodeResponse returns the stored value for a response: the time now, followed by text.
+func encodeResponse(now time.Time, text []byte) []byte {
 	return append(binary.AppendUvarint(nil, uint64(now.UnixMilli())), text...)
 }
 
-// unstamp returns the answer in a value, and whether it has not expired.
-func unstamp(value []byte, now time.Time, maxAge time.Duration) (text []byte, fresh bool) {
+// decodeResponse returns the response in a stored value, and whether it is still unexpired.
+func decodeResponse(value []byte, now time.Time, maxAge time.Duration) (text []byte, fresh bool) {
 	r := varint.Reader{Rest: value}
-	stored := time.UnixMilli(int64(r.Uvarint()))
-	return r.Rest, !r.Short && (maxAge == 0 || now.Sub(stored) < maxAge)
+	storedAt := time.UnixMilli(int64(r.Uvarint()))
+	return r.Rest, !r.Short && (maxAge == 0 || now.Sub(storedAt) < maxAge)
 }
 
-// journalKey returns the start of a key in the journal. The numbers are a source, its generation and a record, or the first of these.
+// journalKey returns a prefix of journal keys. numbers are the fields of a record's ID, starting with its source and
+// generation, or only the first of them.
 func journalKey(scope string, numbers ...uint64) []byte {
 	key := varint.AppendBytes(nil, scope)
 	for _, n := range numbers {
@@ -68,15 +72,16 @@ func journalKey(scope string, numbers ...uint64) []byte {
 	return key
 }
 
-func appendPiece(b []byte, p responsecache.Piece) []byte {
-	b = binary.AppendUvarint(b, uint64(p.First))
-	b = binary.AppendUvarint(b, uint64(p.Lines))
-	return varint.AppendBytes(b, p.Outputs)
+// appendChunk encodes a journal chunk: the outputs for some adjacent lines of a record.
+func appendChunk(b []byte, chunk responsecache.Piece) []byte {
+	b = binary.AppendUvarint(b, uint64(chunk.First))
+	b = binary.AppendUvarint(b, uint64(chunk.Lines))
+	return varint.AppendBytes(b, chunk.Outputs)
 }
 
-// parsePieces returns the pieces that b has, up to the first malformed one. They point into b.
-func parsePieces(b []byte) []responsecache.Piece {
-	var pieces []responsecache.Piece
+// parseChunks decodes the chunks in b, up to the first malformed one. They point into b.
+func parseChunks(b []byte) []responsecache.Piece {
+	var chunks []responsecache.Piece
 	r := varint.Reader{Rest: b}
 	for len(r.Rest) > 0 {
 		first := r.Uvarint()
@@ -85,7 +90,7 @@ func parsePieces(b []byte) []responsecache.Piece {
 		if r.Short || max(first, lines) > responsecache.MaxResponseBytes {
 			break
 		}
-		pieces = append(pieces, responsecache.Piece{First: int(first), Lines: int(lines), Outputs: outputs})
+		chunks = append(chunks, responsecache.Piece{First: int(first), Lines: int(lines), Outputs: outputs})
 	}
-	return pieces
+	return chunks
 }

@@ -15,160 +15,172 @@ import (
 )
 
 const (
-	// journalWait is how long a request waits for its store: enough for a node to be found dead, and for another one to open it.
-	journalWait = 5 * time.Second
-	// skipFor is how long Find does without a store that has let it wait in vain, unless a piece gets through.
-	skipFor = time.Minute
-	// addingBytesMax is the most that the pieces on their way from a node may have. Each counts with pieceBytes more, for its goroutine.
-	addingBytesMax = 2 * answer.MaxResponseBytes
-	pieceBytes     = 8 << 10
+	// journalTimeout is how long a request waits for its store. That is enough to detect that its owner has died, and
+	// for another node to open it.
+	journalTimeout = 5 * time.Second
+	// unreachableSkipPeriod is how long Find skips a store after a timeout, unless a write succeeds in the meantime.
+	unreachableSkipPeriod = time.Minute
+	// maxPendingChunkBytes limits the chunks that a node has in flight. Each is charged chunkOverheadBytes extra for
+	// its goroutine.
+	maxPendingChunkBytes = 2 * responsecache.MaxResponseBytes
+	chunkOverheadBytes   = 8 << 10
 )
 
-// journal implements responsecache.Journal.
-type journal struct {
-	service  *Service
-	pipeline string
-	scope    string
-	role     []byte // It has the role's name and digest.
+// outputJournal implements responsecache.Journal. It saves a slow role's outputs until their records are acked, so that a
+// record that is delivered again after a crash does not repeat its calls. The unit is a chunk (responsecache.Piece): the
+// outputs for some adjacent lines of a record.
+//
+// The journal is best effort. Add writes asynchronously and drops chunks under pressure, and Find treats an unreachable
+// store as empty.
+type outputJournal struct {
+	service    *Service
+	pipeline   string
+	scope      string // see Service.scope
+	roleSuffix []byte // the role's digest and name, as they appear in keys
 
-	mu      sync.Mutex
-	pending map[answer.Record][]*pending
-	skipped map[uint64]time.Time // By source, Find does not ask before that time.
+	mu        sync.Mutex // protects pending and skipUntil
+	pending   map[responsecache.Record][]*pendingChunk
+	skipUntil map[uint64]time.Time // by source ID, when Find may query the store again
 }
 
-// pending is a piece that is on its way.
-type pending struct {
-	piece answer.Piece
+// pendingChunk is a chunk that was added, but whose write has not finished.
+type pendingChunk struct {
+	chunk responsecache.Piece
 	done  chan struct{}
 }
 
-// Journal returns the journal of a role, or nil if no node can keep one. digest tells the versions of the role apart. The pipeline must be
-// in the State.
-func (s *Service) Journal(pipeline, role string, digest [16]byte) answer.Journal {
+// Journal returns the output journal of a role, or nil if no node can store one. digest distinguishes versions of the
+// role. The pipeline must exist in the cluster state.
+func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.Journal {
 	scope := s.scope(pipeline)
-	kept := s.cfg.OfRun || s.runStore(pipeline, false).node != ""
+	hasStore := s.cfg.OfRun || s.locateRunStore(pipeline, false).node != ""
 	if scope != "" {
-		kept = slices.ContainsFunc(s.cfg.Ledger.State().Roster, hasDisk)
+		hasStore = slices.ContainsFunc(s.cfg.Ledger.State().Roster, hasDisk)
 	}
-	if !kept {
+	if !hasStore {
 		return nil
 	}
-	return &journal{
-		service: s, pipeline: pipeline, scope: scope, role: varint.AppendBytes(digest[:], role),
-		pending: make(map[answer.Record][]*pending), skipped: make(map[uint64]time.Time),
+	return &outputJournal{
+		service: s, pipeline: pipeline, scope: scope, roleSuffix: varint.AppendBytes(digest[:], role),
+		pending: make(map[responsecache.Record][]*pendingChunk), skipUntil: make(map[uint64]time.Time),
 	}
 }
 
-// Passed removes the pieces of a source before record next of a generation, and those of its other generations. It does not wait.
+// Passed reports that a source's checkpoint has advanced to record next of generation gen. It deletes the journal
+// chunks before that record, and those of the source's other generations, in the background.
 func (s *Service) Passed(pipeline string, source, gen, next uint64) {
 	scope := s.scope(pipeline)
 	all := journalKey(scope, source)
-	s.drop(func() place { return s.journalStore(pipeline, source, false) },
-		message{op: opDrop, key: all, value: journalKey(scope, source, gen, next)},
-		message{op: opDrop, key: store.PrefixEnd(journalKey(scope, source, gen)), value: store.PrefixEnd(all)})
+	s.sendDeletes(func() storeLocation { return s.locateJournal(pipeline, source, false) },
+		message{op: opDeleteChunks, key: all, value: journalKey(scope, source, gen, next)},
+		message{op: opDeleteChunks, key: store.PrefixEnd(journalKey(scope, source, gen)), value: store.PrefixEnd(all)})
 }
 
-// Removed removes the pieces that this node has of a standing pipeline. It does not wait.
+// Removed reports that a long-running pipeline was removed. It deletes this node's journal chunks for the pipeline in
+// the background.
 func (s *Service) Removed(pipeline string) {
 	all := journalKey(pipeline)
-	s.drop(func() place { return place{node: s.dir.holder(false)} }, message{op: opDrop, key: all, value: store.PrefixEnd(all)})
+	s.sendDeletes(func() storeLocation { return storeLocation{node: s.dirStore.owner(false)} }, message{op: opDeleteChunks, key: all, value: store.PrefixEnd(all)})
 }
 
-func (s *Service) drop(route func() place, requests ...message) {
+// sendDeletes sends requests to the store in a new goroutine, and ignores failures.
+func (s *Service) sendDeletes(route func() storeLocation, requests ...message) {
 	if route().node == "" {
 		return
 	}
 	s.spawn(func() {
-		ctx, cancel := context.WithTimeout(s.life, journalWait)
+		ctx, cancel := context.WithTimeout(s.ctx, journalTimeout)
 		defer cancel()
 		for _, m := range requests {
-			_, _ = s.ask(ctx, route, m) // The next checkpoint removes what stays.
+			_, _ = s.sendWithRetry(ctx, route, m) // the next checkpoint deletes whatever remains
 		}
 	})
 }
 
-func (j *journal) key(r answer.Record) []byte {
-	return append(journalKey(j.scope, r.Source, r.Gen, r.Seq, r.Path, r.Sum), j.role...)
+func (j *outputJournal) key(r responsecache.Record) []byte {
+	return append(journalKey(j.scope, r.Source, r.Gen, r.Seq, r.Path, r.Sum), j.roleSuffix...)
 }
 
-func (j *journal) Find(ctx context.Context, r answer.Record) []answer.Piece {
-	var pieces []answer.Piece
+// Find returns the stored chunks of a record together with those still in flight, ordered by first line.
+func (j *outputJournal) Find(ctx context.Context, r responsecache.Record) []responsecache.Piece {
+	var chunks []responsecache.Piece
 	j.mu.Lock()
 	for _, p := range j.pending[r] {
-		pieces = append(pieces, p.piece)
+		chunks = append(chunks, p.chunk)
 	}
-	skipped := time.Now().Before(j.skipped[r.Source])
+	skipped := time.Now().Before(j.skipUntil[r.Source])
 	j.mu.Unlock()
 	if !skipped {
-		pieces = append(j.findStored(ctx, r), pieces...)
+		chunks = append(j.findStored(ctx, r), chunks...)
 	}
-	slices.SortStableFunc(pieces, func(a, b answer.Piece) int { return cmp.Compare(a.First, b.First) })
-	return pieces
+	slices.SortStableFunc(chunks, func(a, b responsecache.Piece) int { return cmp.Compare(a.First, b.First) })
+	return chunks
 }
 
-func (j *journal) findStored(ctx context.Context, r answer.Record) []answer.Piece {
+func (j *outputJournal) findStored(ctx context.Context, r responsecache.Record) []responsecache.Piece {
 	s := j.service
-	route := func() place { return s.journalStore(j.pipeline, r.Source, false) }
-	if route().node == "" && !(s.cfg.OfRun && s.dir.exists()) {
+	route := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, false) }
+	if route().node == "" && !(s.cfg.OfRun && s.dirStore.exists()) {
 		return nil
 	}
-	limited, cancel := context.WithTimeout(ctx, journalWait)
+	timeoutCtx, cancel := context.WithTimeout(ctx, journalTimeout)
 	defer cancel()
-	reply, err := s.ask(limited, route, message{op: opFind, key: j.key(r)})
+	reply, err := s.sendWithRetry(timeoutCtx, route, message{op: opFindChunks, key: j.key(r)})
 	if err != nil && ctx.Err() == nil {
 		j.mu.Lock()
-		j.skipped[r.Source] = time.Now().Add(skipFor)
+		j.skipUntil[r.Source] = time.Now().Add(unreachableSkipPeriod)
 		j.mu.Unlock()
 	}
-	return parsePieces(reply.value)
+	return parseChunks(reply.value)
 }
 
-func (j *journal) Add(r answer.Record, piece answer.Piece) {
+func (j *outputJournal) Add(r responsecache.Record, chunk responsecache.Piece) {
 	s := j.service
-	route := func() place { return s.journalStore(j.pipeline, r.Source, true) }
-	if len(piece.Outputs) > answer.MaxResponseBytes || !s.cfg.OfRun && route().node == "" {
+	route := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, true) }
+	if len(chunk.Outputs) > responsecache.MaxResponseBytes || !s.cfg.OfRun && route().node == "" {
 		return
 	}
-	size := int64(len(piece.Outputs) + pieceBytes)
-	p := &pending{piece: piece, done: make(chan struct{})}
+	size := int64(len(chunk.Outputs) + chunkOverheadBytes)
+	p := &pendingChunk{chunk: chunk, done: make(chan struct{})}
 	j.mu.Lock()
 	j.pending[r] = append(j.pending[r], p)
 	j.mu.Unlock()
 	finish := func(stored bool) {
-		s.adding.Add(-size)
-		j.finish(r, p, stored)
+		s.pendingChunkBytes.Add(-size)
+		j.completeAdd(r, p, stored)
 	}
 	send := func() {
-		key := binary.BigEndian.AppendUint32(j.key(r), uint32(piece.First))
-		key = binary.BigEndian.AppendUint32(key, uint32(piece.Lines))
-		ctx, cancel := context.WithTimeout(s.life, journalWait)
+		key := binary.BigEndian.AppendUint32(j.key(r), uint32(chunk.First))
+		key = binary.BigEndian.AppendUint32(key, uint32(chunk.Lines))
+		ctx, cancel := context.WithTimeout(s.ctx, journalTimeout)
 		defer cancel()
-		_, err := s.ask(ctx, route, message{op: opAdd, key: key, value: appendPiece(nil, piece)})
+		_, err := s.sendWithRetry(ctx, route, message{op: opAddChunk, key: key, value: appendChunk(nil, chunk)})
 		finish(err == nil)
 	}
-	if s.adding.Add(size) > addingBytesMax || !s.spawn(send) {
+	if s.pendingChunkBytes.Add(size) > maxPendingChunkBytes || !s.spawn(send) {
 		finish(false)
 	}
 }
 
-func (j *journal) finish(r answer.Record, p *pending, stored bool) {
+// completeAdd removes a chunk from the pending set, whether or not it was stored.
+func (j *outputJournal) completeAdd(r responsecache.Record, p *pendingChunk, stored bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.pending[r] = slices.DeleteFunc(j.pending[r], func(other *pending) bool { return other == p })
+	j.pending[r] = slices.DeleteFunc(j.pending[r], func(other *pendingChunk) bool { return other == p })
 	if len(j.pending[r]) == 0 {
 		delete(j.pending, r)
 	}
 	if stored {
-		delete(j.skipped, r.Source)
+		delete(j.skipUntil, r.Source)
 	}
 	close(p.done)
 }
 
-func (j *journal) Flush(ctx context.Context) error {
-	var all []*pending
+func (j *outputJournal) Flush(ctx context.Context) error {
+	var all []*pendingChunk
 	j.mu.Lock()
-	for _, some := range j.pending {
-		all = append(all, some...)
+	for _, chunks := range j.pending {
+		all = append(all, chunks...)
 	}
 	j.mu.Unlock()
 	for _, p := range all {

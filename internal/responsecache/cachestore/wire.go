@@ -12,49 +12,50 @@ import (
 	"weir/internal/responsecache"
 )
 
-// A stream begins with the caller's wireVersion and the number of a store. Then both ends send messages, each after its length in 4 bytes.
+// This file defines the protocol between a storeClient and a storeServer. A stream starts with two bytes from the
+// client: wireVersion and a storeKind. Both ends then send messages, each preceded by its length in 4 bytes.
 
 const (
 	wireVersion = 1
-	// messageBytesMax leaves room for a key and a name beside the largest answer.
-	messageBytesMax = responsecache.MaxResponseBytes + 4<<10
+	// maxMessageBytes allows for a key and a role name in addition to the largest response.
+	maxMessageBytes = responsecache.MaxResponseBytes + 4<<10
 )
 
-// op says what a message is.
-type op uint64
+// opcode is the type of a message. The first four address the response cache, the next three the output journal.
+type opcode uint64
 
 const (
-	opRecall  op = iota + 1 // The reply has the answer to key, or the caller holds key.
-	opStore                 // value is the answer to key. The reply has an earlier one, if there is one.
-	opRelease               // The hold on key ends. Nobody waits for a reply.
-	opForget                // The answers of role go, and those of the deciders in value.
-	opFind                  // The reply has the pieces whose keys begin with key.
-	opAdd                   // value is the piece of key.
-	opDrop                  // The pieces from key up to value go.
-	opFound                 // This reply has a value.
-	opNone                  // This reply has none.
-	opEnd
+	opLookup       opcode = iota + 1 // get the cached response for key; on a miss, the caller holds the key's lock
+	opStore                          // store value as the response for key; the reply has an earlier one, if any
+	opUnlock                         // release the lock on key; has no reply
+	opDeleteRole                     // delete the responses of role, and those under the fingerprints in value
+	opFindChunks                     // get the journal chunks whose keys start with key
+	opAddChunk                       // store value as the journal chunk for key
+	opDeleteChunks                   // delete the journal chunks in the range [key, value)
+	opFound                          // a reply with a value
+	opNotFound                       // a reply without a value
+	opEnd                            // one past the last valid opcode
 )
 
-// remembers reports whether a request needs the remembered answers.
-func (o op) remembers() bool { return o == opRecall || o == opStore || o == opForget }
+// needsCache reports whether a request needs the response cache to be available.
+func (o opcode) needsCache() bool { return o == opLookup || o == opStore || o == opDeleteRole }
 
-// creates reports whether a request needs a store even if there is none yet.
-func (o op) creates() bool { return o == opRecall || o == opStore || o == opAdd }
+// createsStore reports whether a request creates the store if it does not exist yet.
+func (o opcode) createsStore() bool { return o == opLookup || o == opStore || o == opAddChunk }
 
-// message is a request, or the reply to the request with the same id. Replies come in any order.
+// message is a request, or the reply to the request with the same id. Replies may arrive in any order.
 type message struct {
-	op     op
+	op     opcode
 	id     uint64
-	maxAge time.Duration // 0 means that answers never expire.
-	role   string        // It includes the pipeline, where a store has several.
+	maxAge time.Duration // 0 means that responses never expire
+	role   string        // includes the pipeline's name if the store holds several pipelines
 	key    []byte
 	value  []byte
 }
 
-var errMessage = errors.New("a message about answers is malformed")
+var errMalformedMessage = errors.New("a message about answers is malformed")
 
-func (m message) append(b []byte) []byte {
+func (m message) appendTo(b []byte) []byte {
 	start := len(b)
 	b = append(b, 0, 0, 0, 0)
 	b = binary.AppendUvarint(b, uint64(m.op))
@@ -74,8 +75,8 @@ func readMessage(r io.Reader) (message, error) {
 		return message{}, err
 	}
 	size := binary.BigEndian.Uint32(head[:])
-	if size > messageBytesMax {
-		return message{}, errMessage
+	if size > maxMessageBytes {
+		return message{}, errMalformedMessage
 	}
 	body := make([]byte, size)
 	_, err = io.ReadFull(r, body)
@@ -85,11 +86,11 @@ func readMessage(r io.Reader) (message, error) {
 	return parseMessage(body)
 }
 
-// parseMessage returns a message that points into body.
+// parseMessage decodes and validates a message. Its key and value point into body.
 func parseMessage(body []byte) (message, error) {
 	var m message
 	r := varint.Reader{Rest: body}
-	m.op = op(r.Uvarint())
+	m.op = opcode(r.Uvarint())
 	m.id = r.Uvarint()
 	m.maxAge = time.Duration(r.Uvarint())
 	m.role = string(r.Bytes())
@@ -97,46 +98,47 @@ func parseMessage(body []byte) (message, error) {
 	m.value = r.Rest
 	valid := !r.Short && m.op > 0 && m.op < opEnd && m.maxAge >= 0
 	switch m.op {
-	case opRecall, opStore, opRelease:
-		valid = valid && len(m.key) == keyBytes
-	case opForget:
-		valid = valid && len(m.value)%deciderBytes == 0
+	case opLookup, opStore, opUnlock:
+		valid = valid && len(m.key) == cacheKeyBytes
+	case opDeleteRole:
+		valid = valid && len(m.value)%digestBytes == 0
 	}
 	if !valid {
-		return message{}, errMessage
+		return message{}, errMalformedMessage
 	}
 	return m, nil
 }
 
-// outbox gathers the messages for a stream, so that a sender never waits, and many share a write. Each belongs to a call that is waiting.
-type outbox struct {
-	some chan struct{} // a flag: queued is not empty
+// sendQueue buffers the outgoing messages of a stream, so that senders never block and many messages share one write.
+// It needs no limit, because each message belongs to a call that is waiting.
+type sendQueue struct {
+	nonEmpty chan struct{} // signals that queued has data
 
 	mu     sync.Mutex
 	queued []byte
 }
 
-func newOutbox() *outbox { return &outbox{some: make(chan struct{}, 1)} }
+func newSendQueue() *sendQueue { return &sendQueue{nonEmpty: make(chan struct{}, 1)} }
 
-func (o *outbox) send(m message) {
-	o.mu.Lock()
-	o.queued = m.append(o.queued)
-	o.mu.Unlock()
-	wait.Notify(o.some)
+func (q *sendQueue) send(m message) {
+	q.mu.Lock()
+	q.queued = m.appendTo(q.queued)
+	q.mu.Unlock()
+	wait.Notify(q.nonEmpty)
 }
 
-// run writes to a stream until that fails, or done is closed.
-func (o *outbox) run(done <-chan struct{}, w io.Writer) {
+// writeLoop writes queued messages to w until a write fails or done is closed.
+func (q *sendQueue) writeLoop(done <-chan struct{}, w io.Writer) {
 	for {
 		select {
-		case <-o.some:
+		case <-q.nonEmpty:
 		case <-done:
 			return
 		}
-		o.mu.Lock()
-		queued := o.queued
-		o.queued = nil
-		o.mu.Unlock()
+		q.mu.Lock()
+		queued := q.queued
+		q.queued = nil
+		q.mu.Unlock()
 		if len(queued) == 0 {
 			continue
 		}

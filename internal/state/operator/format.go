@@ -1,6 +1,7 @@
 package operator
 
-// This file has the stored format, which DESIGN.md describes. It is pure.
+// This file defines how an operator's bookkeeping and output are encoded in its store. DESIGN.md has a table of the
+// keys. The code does no I/O.
 
 import (
 	"encoding/binary"
@@ -9,27 +10,27 @@ import (
 	"weir/stream"
 )
 
-// The first bytes of the keys of this package.
+// The first byte of each key that this package stores.
 const (
-	keyFormat = 1
-	keyNote   = 2
-	keyNext   = 3
-	keySeen   = 4
-	keyFailed = 5
-	keyOutbox = 6
+	keyFormat         = 1 // Config.Format
+	keyRunnerMetadata = 2 // opaque data that the runner stores with the state
+	keyNextEntry      = 3 // the number of the next outbox entry
+	keyDedupSet       = 4 // a segment of the set of records already seen
+	keyFailedLine     = 5 // a line that is to become a dead letter
+	keyOutbox         = 6 // a page of the outbox, the stored queue of output
 )
 
-// The kinds of entries in a page of the outbox.
+// The kinds of entries in an outbox page.
 const (
 	entryRecord = 0
-	entryStamp  = 1
+	entryStamp  = 1 // an annotation of later positions instead of a record; see Tx.Stamp
 )
 
-// ErrDamaged says that a store has something that no operator has written, or lacks something.
+// ErrDamaged means that a store has data that no operator has written, or lacks data that it should have.
 var ErrDamaged = errors.New("its stored state is damaged: start over with --from-start")
 
-// key makes a key that sorts by its numbers.
-func key(kind byte, numbers ...uint64) []byte {
+// makeKey builds a key from a kind and big-endian numbers, so that keys of one kind sort by their numbers.
+func makeKey(kind byte, numbers ...uint64) []byte {
 	k := []byte{kind}
 	for _, n := range numbers {
 		k = binary.BigEndian.AppendUint64(k, n)
@@ -37,53 +38,57 @@ func key(kind byte, numbers ...uint64) []byte {
 	return k
 }
 
-// numberOf returns how many entries of the outbox precede a position.
-func numberOf(at stream.Position) uint64 {
-	if len(at) < 8 {
+// entryNumber returns how many outbox entries precede a position. A position is that number in 8 bytes, followed by the
+// latest stamp.
+func entryNumber(pos stream.Position) uint64 {
+	if len(pos) < 8 {
 		return 0
 	}
-	return binary.BigEndian.Uint64(at)
+	return binary.BigEndian.Uint64(pos)
 }
 
-// StampOf returns the note of the last Tx.Stamp before a position of the tap half. It is empty if there was none.
-func StampOf(at stream.Position) []byte { return at[min(len(at), 8):] }
+// StampOf returns the annotation that the last Tx.Stamp before an output position has recorded. It is empty if
+// there was no such call.
+func StampOf(pos stream.Position) []byte { return pos[min(len(pos), 8):] }
 
-func appendText[T string | []byte](dst []byte, text T) []byte {
+// appendString appends text, preceded by its length as a uvarint.
+func appendString[T string | []byte](dst []byte, text T) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(text))), text...)
 }
 
-func appendOut(dst []byte, out stream.Out) []byte {
-	dst = appendText(dst, out.Port)
-	dst = appendText(dst, out.Key)
-	dst = appendText(dst, out.Body)
+// appendRecord appends the port, key, body and headers of a record.
+func appendRecord(dst []byte, out stream.Out) []byte {
+	dst = appendString(dst, out.Port)
+	dst = appendString(dst, out.Key)
+	dst = appendString(dst, out.Body)
 	dst = binary.AppendUvarint(dst, uint64(len(out.Header)))
 	for name, value := range out.Header {
-		dst = appendText(appendText(dst, name), value)
+		dst = appendString(appendString(dst, name), value)
 	}
 	return dst
 }
 
-// decoder reads a stored value. After an error it returns zeros.
-type decoder struct {
+// valueDecoder reads the fields of a stored value. After the first error, err is set and all reads return zero values.
+type valueDecoder struct {
 	rest []byte
 	err  error
 }
 
-func (d *decoder) number() uint64 {
+func (d *valueDecoder) readUvarint() uint64 {
 	n, size := binary.Uvarint(d.rest)
 	if size <= 0 {
-		*d = decoder{err: ErrDamaged}
+		*d = valueDecoder{err: ErrDamaged}
 		return 0
 	}
 	d.rest = d.rest[size:]
 	return n
 }
 
-// text returns a part of the value, or nil for an empty text.
-func (d *decoder) text() (text []byte) {
-	switch size := d.number(); {
+// readBytes reads a length-prefixed string. The result aliases the stored value, and is nil for an empty string.
+func (d *valueDecoder) readBytes() (text []byte) {
+	switch size := d.readUvarint(); {
 	case size > uint64(len(d.rest)):
-		*d = decoder{err: ErrDamaged}
+		*d = valueDecoder{err: ErrDamaged}
 	case size > 0:
 		text = d.rest[:size:size]
 		d.rest = d.rest[size:]
@@ -91,14 +96,15 @@ func (d *decoder) text() (text []byte) {
 	return text
 }
 
-func (d *decoder) out() stream.Out {
-	out := stream.Out{Port: string(d.text()), Key: d.text(), Body: d.text()}
-	for n := d.number(); n > 0 && d.err == nil; n-- {
+// readRecord reads what appendRecord has written.
+func (d *valueDecoder) readRecord() stream.Out {
+	out := stream.Out{Port: string(d.readBytes()), Key: d.readBytes(), Body: d.readBytes()}
+	for n := d.readUvarint(); n > 0 && d.err == nil; n-- {
 		if out.Header == nil {
 			out.Header = make(map[string]string)
 		}
-		name := string(d.text())
-		out.Header[name] = string(d.text())
+		name := string(d.readBytes())
+		out.Header[name] = string(d.readBytes())
 	}
 	return out
 }

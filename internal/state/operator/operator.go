@@ -1,11 +1,13 @@
-// Package operator runs a step with state as the two halves of a role:
+// Package operator runs a stateful step, such as dedupe or a window, with exactly-once effect. It wraps the step in the
+// two halves of a role: a sink that applies records, and a tap that reads the output from a stored queue, the outbox.
 //
 //	records ──> sink ──> Operator ──> one commit: the records' IDs, the state, the output, the failed lines
 //	                                                                              └──> tap ──> records
 //
-// So a record has its effect once, and an output has the same number whichever node emits it. DESIGN.md has the stored format.
+// Because of the single commit, a record takes effect once, and an output has the same sequence number no matter which
+// node emits it. DESIGN.md describes the stored format.
 //
-// Goroutines: the sink's Run advances the operator, and has one more goroutine, which sends the acks that were held.
+// Goroutines: the sink's Run advances the operator, and starts one more goroutine, which sends the delayed acks.
 package operator
 
 import (
@@ -23,170 +25,181 @@ import (
 	"weir/stream/wire"
 )
 
-// tickEvery is how often an operator advances without input, so that it can notice a silent or finished partition within half a second.
-const tickEvery = 100 * time.Millisecond
+// tickInterval is how often an operator advances without input. It lets the operator notice a silent or finished
+// partition within half a second.
+const tickInterval = 100 * time.Millisecond
 
-// An Operator is a step with state. Its methods are called one at a time, and each call has a Tx of its own. After an error it is not
-// called again, so what it keeps in memory may be ahead of the store.
+// An Operator is the logic of a stateful step. Its methods are called one at a time, each with its own transaction.
+// After an error it is never called again, so its in-memory state may safely run ahead of the store.
 type Operator interface {
-	// Apply takes new records of one source, in their order.
-	Apply(ctx context.Context, tx *Tx, rs []stream.Record) error
-	// Advance does a bounded piece of the work that is due, and is called again while it has more. It is the first call. It also follows
-	// each Apply, low-water mark and tick, and the end of the input.
+	// Apply processes new records of one source, in order.
+	Apply(ctx context.Context, tx *Tx, records []stream.Record) error
+	// Advance does a bounded amount of pending work, and is called again as long as it returns more. It is the first
+	// method called. It is also called after each Apply, low-water mark and tick, and at the end of the input.
 	Advance(ctx context.Context, tx *Tx) (more bool, err error)
 }
 
-// Windowed is an Operator that closes windows by the time of its lines. Any goroutine may call these methods.
+// Windowed is implemented by an Operator that closes windows by event time. Its methods may be called from any
+// goroutine.
 type Windowed interface {
 	Watermark() *state.Watermark
-	// WarnOfLoss is called when the role stops and its store will not outlast the node.
+	// WarnOfLoss is called when the role stops and its store is not durable, so that open windows will be lost.
 	WarnOfLoss()
 }
 
-// Config says where an operator runs. All fields but HoldAcks and UntilAck are needed.
+// Config describes the role in which an operator runs. All fields except HoldAcks and UntilAck are required.
 type Config struct {
 	Role     string
-	Format   string                 // names what the state means; a store with the state of another format is refused
-	HasEdge  func(port string) bool // whether an edge starts at a named port
-	Kept     func() bool            // whether the store outlasts this node
-	HoldAcks bool                   // A record is acked only when its output is, since the output may be lost with the store.
-	UntilAck string                 // the prefix of headers that are void once their record is acked; output keeps them only with HoldAcks
+	Format   string                 // identifies the meaning of the state; a store that was written with another format is rejected
+	HasEdge  func(port string) bool // reports whether an edge starts at the named output port
+	Kept     func() bool            // reports whether the store is durable, so that it survives this node
+	HoldAcks bool                   // ack a record only when its output is acked, because the output may be lost with the store
+	// UntilAck is the name prefix of headers that become invalid when their record is acked. The output keeps such headers
+	// only if HoldAcks is set.
+	UntilAck string
 }
 
-// instance is what both halves share.
+// instance is a running operator: the state that its sink and its tap share.
 type instance struct {
-	cfg      Config
-	store    store.Store
-	outbox   *outbox
-	failures *failures
-	dropped  atomic.Uint64 // the lines that committed transactions have dropped
+	cfg          Config
+	store        store.Store
+	outbox       *outbox
+	failedLines  *failedLineStore
+	droppedLines atomic.Uint64 // lines dropped as duplicates by committed transactions
 
-	life context.Context // It ends at the first error, and with Run. Note and Forget have no other context for their commits.
-	end  context.CancelCauseFunc
-	wake chan struct{} // a flag: the operator is due
-	late chan struct{} // a flag: records came after the end
+	// ctx is canceled by the first error, and when the sink's Run returns. The tap's methods that commit have no context
+	// parameter, and use this one.
+	ctx              context.Context
+	cancel           context.CancelCauseFunc
+	advanceRequested chan struct{} // signaled when needsAdvance is set
+	lateRecords      chan struct{} // signaled when records arrive after the end of the input
 
-	turn     chan struct{} // a lock of the two fields below, for which one can wait with a context
-	operator Operator
-	tx       Tx
+	// operatorLock protects operator and tx. It is a channel, so that waiting for it can be canceled.
+	operatorLock chan struct{}
+	operator     Operator
+	tx           Tx
 
-	mu     sync.Mutex
-	writes uint64
-	ended  bool
-	unseen bool                     // Records have taken the end back, and no reader has been opened since.
-	due    bool                     // Something has happened since the last Advance began.
-	marks  map[uint64]wire.LowWater // since then, by source
-	note   []byte
+	mu             sync.Mutex
+	writes         uint64                   // counts Write calls, to detect records that overtake the end of the input
+	inputEnded     bool                     // all input has arrived
+	inputReopened  bool                     // records have arrived after the end, and no reader has been opened since
+	needsAdvance   bool                     // something has happened since the last Advance started
+	newLowWater    map[uint64]wire.LowWater // low-water marks received since the last Advance started, by source
+	runnerMetadata []byte                   // cached copy of the value under keyRunnerMetadata
 }
 
-// errFormat refuses the state of a step with other settings.
-var errFormat = errors.New("it holds the state of a step with other settings: run with the earlier file and variables, or start over with --from-start")
+// errFormatMismatch rejects a store that holds the state of a step with different settings.
+var errFormatMismatch = errors.New("it holds the state of a step with other settings: run with the earlier file and variables, or start over with --from-start")
 
-// New makes the two halves of a role. The caller must run the sink's Run beside them, and give it the low-water marks.
+// New opens an operator over a store, and returns the tap and the sink of its role. The sink is a state.StepSink. The
+// caller must run its Run method in the background, and pass it the low-water marks.
 func New(st store.Store, op Operator, cfg Config) (stream.SpoolTap, stream.Sink, error) {
-	format, known, err := st.Get([]byte{keyFormat})
+	format, hasFormat, err := st.Get([]byte{keyFormat})
 	if err != nil {
 		return nil, nil, err
 	}
-	if known && string(format) != cfg.Format {
-		return nil, nil, &stream.ConfigError{Err: errFormat}
+	if hasFormat && string(format) != cfg.Format {
+		return nil, nil, &stream.ConfigError{Err: errFormatMismatch}
 	}
-	in := &instance{
-		cfg: cfg, store: st, operator: op, due: true, marks: make(map[uint64]wire.LowWater),
-		wake: make(chan struct{}, 1), late: make(chan struct{}, 1), turn: make(chan struct{}, 1),
+	inst := &instance{
+		cfg: cfg, store: st, operator: op, needsAdvance: true, newLowWater: make(map[uint64]wire.LowWater),
+		advanceRequested: make(chan struct{}, 1), lateRecords: make(chan struct{}, 1), operatorLock: make(chan struct{}, 1),
 	}
-	if in.outbox, err = openOutbox(st); err != nil {
+	if inst.outbox, err = openOutbox(st); err != nil {
 		return nil, nil, err
 	}
-	if in.failures, err = openFailures(st); err != nil {
+	if inst.failedLines, err = openFailedLineStore(st); err != nil {
 		return nil, nil, err
 	}
-	if in.note, _, err = st.Get([]byte{keyNote}); err != nil {
+	if inst.runnerMetadata, _, err = st.Get([]byte{keyRunnerMetadata}); err != nil {
 		return nil, nil, err
 	}
-	in.life, in.end = context.WithCancelCause(context.Background())
-	in.tx = Tx{in: in, next: in.outbox.next}
-	return &tap{in}, &sink{instance: in, formatted: known, parts: make(map[uint64]uint64)}, nil
+	inst.ctx, inst.cancel = context.WithCancelCause(context.Background())
+	inst.tx = Tx{inst: inst, nextEntry: inst.outbox.committed}
+	return &outboxTap{inst}, &operatorSink{instance: inst, formatStored: hasFormat, dedupSegments: make(map[uint64]uint64)}, nil
 }
 
-// inTurn lets work use the operator. An error ends the instance.
-func (in *instance) inTurn(ctx context.Context, work func(context.Context) error) error {
+// withOperatorLock calls work with exclusive access to the operator. An error from work stops the instance.
+func (inst *instance) withOperatorLock(ctx context.Context, work func(context.Context) error) error {
 	select {
-	case in.turn <- struct{}{}:
-		defer func() { <-in.turn }()
+	case inst.operatorLock <- struct{}{}:
+		defer func() { <-inst.operatorLock }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if in.life.Err() == nil {
-		if err := work(in.life); err != nil {
-			in.end(err)
+	if inst.ctx.Err() == nil {
+		if err := work(inst.ctx); err != nil {
+			inst.cancel(err)
 		}
 	}
-	return context.Cause(in.life)
+	return context.Cause(inst.ctx)
 }
 
-// advance calls Advance until it has no more to do, if it is due. The caller has the turn.
-func (in *instance) advance(ctx context.Context) error {
-	in.mu.Lock()
-	more, ended := in.due, in.ended
+// advanceIfNeeded calls Advance until it has no more work, provided that anything has happened since the last time.
+// The caller must hold operatorLock.
+func (inst *instance) advanceIfNeeded(ctx context.Context) error {
+	inst.mu.Lock()
+	more, ended := inst.needsAdvance, inst.inputEnded
 	var marks []wire.LowWater
-	for _, m := range in.marks {
+	for _, m := range inst.newLowWater {
 		marks = append(marks, m)
 	}
-	clear(in.marks)
-	in.due = false
-	in.mu.Unlock()
+	clear(inst.newLowWater)
+	inst.needsAdvance = false
+	inst.mu.Unlock()
 	for ; more; marks = nil {
-		err := in.transact(ctx, func(tx *Tx) (err error) {
-			tx.ended = ended
-			tx.marks = marks
-			in.failures.forget(&tx.batch, marks)
-			more, err = in.operator.Advance(ctx, tx)
+		err := inst.runTx(ctx, func(tx *Tx) (err error) {
+			tx.inputEnded = ended
+			tx.lowWater = marks
+			inst.failedLines.deleteAcked(&tx.batch, marks)
+			more, err = inst.operator.Advance(ctx, tx)
 			return err
 		})
 		if err != nil {
 			return err
 		}
 	}
-	in.outbox.setComplete(ended)
+	inst.outbox.setComplete(ended)
 	return nil
 }
 
-// transact waits for room in the outbox, and commits what fill does. The caller has the turn.
-func (in *instance) transact(ctx context.Context, fill func(*Tx) error) error {
-	if err := in.outbox.awaitRoom(ctx); err != nil {
+// runTx waits for capacity in the outbox, calls fn with a transaction, and commits the transaction unless it is empty.
+// The caller must hold operatorLock.
+func (inst *instance) runTx(ctx context.Context, fn func(*Tx) error) error {
+	if err := inst.outbox.awaitCapacity(ctx); err != nil {
 		return err
 	}
-	tx := &in.tx
+	tx := &inst.tx
 	defer tx.reset()
-	empty := tx.batch.Size()
-	if err := fill(tx); err != nil {
+	emptySize := tx.batch.Size()
+	if err := fn(tx); err != nil {
 		return err
 	}
-	tx.endPage()
-	if len(tx.pages) > 0 {
-		tx.batch.Set([]byte{keyNext}, binary.BigEndian.AppendUint64(nil, tx.next))
+	tx.sealPage()
+	if len(tx.sealedPages) > 0 {
+		tx.batch.Set([]byte{keyNextEntry}, binary.BigEndian.AppendUint64(nil, tx.nextEntry))
 	}
-	if tx.batch.Size() == empty {
+	if tx.batch.Size() == emptySize {
 		return nil
 	}
-	if err := in.store.Commit(ctx, &tx.batch); err != nil {
+	if err := inst.store.Commit(ctx, &tx.batch); err != nil {
 		return err
 	}
-	in.dropped.Add(tx.dropped)
-	in.outbox.add(tx.pages)
+	inst.droppedLines.Add(tx.droppedLines)
+	inst.outbox.addCommitted(tx.sealedPages)
 	return nil
 }
 
-// setDueLocked has the operator advance soon.
-func (in *instance) setDueLocked() {
-	in.due = true
-	wait.Notify(in.wake)
+// requestAdvanceLocked schedules a call of Advance. inst.mu must be held.
+func (inst *instance) requestAdvanceLocked() {
+	inst.needsAdvance = true
+	wait.Notify(inst.advanceRequested)
 }
 
-// halt ends the instance, and waits until its caller is stopped. Only Run reports the error, so that no record is blamed for it.
-func (in *instance) halt(ctx context.Context, err error) error {
-	in.end(err)
+// failAndWait stops the instance with err, and blocks until the caller's ctx is done. Only the sink's Run reports
+// err, so that no record is blamed for it.
+func (inst *instance) failAndWait(ctx context.Context, err error) error {
+	inst.cancel(err)
 	<-ctx.Done()
 	return context.Cause(ctx)
 }

@@ -15,12 +15,13 @@ import (
 	"weir/stream/wire"
 )
 
-// echo emits each record, and notes that it has. It fails the body bad, and makes a stamp of the body stamp.
-type echo struct{}
+// echoOperator emits each record unchanged, and writes a key to show that it has state. It fails the body "bad", and
+// calls Tx.Stamp for the body "stamp".
+type echoOperator struct{}
 
-func (echo) Advance(context.Context, *Tx) (bool, error) { return false, nil }
+func (echoOperator) Advance(context.Context, *Tx) (bool, error) { return false, nil }
 
-func (echo) Apply(_ context.Context, tx *Tx, rs []stream.Record) error {
+func (echoOperator) Apply(_ context.Context, tx *Tx, rs []stream.Record) error {
 	for i, r := range rs {
 		switch string(r.Body) {
 		case "bad":
@@ -35,191 +36,191 @@ func (echo) Apply(_ context.Context, tx *Tx, rs []stream.Record) error {
 	return nil
 }
 
-// rig runs echo over a store. Its context ends with Run, as that of a role does.
-type rig struct {
+// testHarness runs an echoOperator over a store. Like the context of a real role, its context ends when Run returns.
+type testHarness struct {
 	*testing.T
 	store store.Store
 	tap   stream.SpoolTap
-	sink  *sink
+	sink  *operatorSink
 	ctx   context.Context
 	seq   uint64
 }
 
-func inRig(t *testing.T, test func(*rig)) {
+func withHarness(t *testing.T, test func(*testHarness)) {
 	synctest.Test(t, func(t *testing.T) {
 		st := store.OpenInMemory()
 		defer st.Close()
-		r := &rig{T: t, store: st}
-		r.start()
-		defer r.stop()
-		test(r)
+		h := &testHarness{T: t, store: st}
+		h.start()
+		defer h.stop()
+		test(h)
 	})
 }
 
-func (r *rig) start() {
-	out, in, err := New(r.store, echo{}, Config{Format: "one", HasEdge: func(string) bool { return false }})
+func (h *testHarness) start() {
+	out, in, err := New(h.store, echoOperator{}, Config{Format: "one", HasEdge: func(string) bool { return false }})
 	if err != nil {
-		r.Fatal(err)
+		h.Fatal(err)
 	}
-	ctx, cancel := context.WithCancelCause(r.Context())
-	r.tap = out
-	r.sink = in.(*sink)
-	r.ctx = ctx
-	r.sink.Prepare(nil, true)
-	go func() { cancel(in.(*sink).Run(ctx)) }() // ended by stop
+	ctx, cancel := context.WithCancelCause(h.Context())
+	h.tap = out
+	h.sink = in.(*operatorSink)
+	h.ctx = ctx
+	h.sink.Prepare(nil, true)
+	go func() { cancel(in.(*operatorSink).Run(ctx)) }() // exits on stop
 }
 
-func (r *rig) stop() {
-	_ = r.sink.Close()
-	<-r.ctx.Done()
+func (h *testHarness) stop() {
+	_ = h.sink.Close()
+	<-h.ctx.Done()
 }
 
-func (r *rig) restart() {
-	r.stop()
-	r.start()
+func (h *testHarness) restart() {
+	h.stop()
+	h.start()
 }
 
-func (r *rig) write(seen stream.Seen, bodies ...string) error {
+func (h *testHarness) write(seen stream.Seen, bodies ...string) error {
 	var rs []stream.Record
 	for _, body := range bodies {
-		rs = append(rs, stream.Record{ID: stream.ID{Seq: r.seq}, Out: stream.Out{Body: []byte(body)}})
-		r.seq++
+		rs = append(rs, stream.Record{ID: stream.ID{Seq: h.seq}, Out: stream.Out{Body: []byte(body)}})
+		h.seq++
 	}
-	return r.sink.Write(r.ctx, rs, seen)
+	return h.sink.Write(h.ctx, rs, seen)
 }
 
-func (r *rig) put(bodies ...string) {
-	if err := r.write(stream.Seen{}, bodies...); err != nil {
-		r.Error(err)
+func (h *testHarness) mustWrite(bodies ...string) {
+	if err := h.write(stream.Seen{}, bodies...); err != nil {
+		h.Error(err)
 	}
 }
 
-func (r *rig) open(at stream.Position) stream.Reader {
-	reader, err := r.tap.Open(r.ctx, "", at)
+func (h *testHarness) openReader(pos stream.Position) stream.Reader {
+	reader, err := h.tap.Open(h.ctx, "", pos)
 	if err != nil {
-		r.Fatal(err)
+		h.Fatal(err)
 	}
 	return reader
 }
 
-func (r *rig) expect(reader stream.Reader, body string, want error) stream.Position {
-	r.Helper()
-	out, at, err := reader.Next(r.ctx)
+func (h *testHarness) expectNext(reader stream.Reader, body string, want error) stream.Position {
+	h.Helper()
+	out, pos, err := reader.Next(h.ctx)
 	if string(out.Body) != body || !errors.Is(err, want) {
-		r.Fatalf("read %.20q, %v; want %.20q, %v", out.Body, err, body, want)
+		h.Fatalf("read %.20q, %v; want %.20q, %v", out.Body, err, body, want)
 	}
-	return append(stream.Position(nil), at...)
+	return append(stream.Position(nil), pos...)
 }
 
-func (r *rig) count(kind byte) (n int) {
-	if err := r.store.Scan([]byte{kind}, []byte{kind + 1}, func(_, _ []byte) bool { n++; return true }); err != nil {
-		r.Fatal(err)
+func (h *testHarness) countKeys(kind byte) (n int) {
+	if err := h.store.Scan([]byte{kind}, []byte{kind + 1}, func(_, _ []byte) bool { n++; return true }); err != nil {
+		h.Fatal(err)
 	}
 	return n
 }
 
 func TestOutputContinuesAfterRestart(t *testing.T) {
-	inRig(t, func(r *rig) {
-		r.put("a")
-		r.put("stamp", "b", "c")
-		reader := r.open(nil)
-		r.expect(reader, "a", nil)
-		r.expect(reader, "", stream.ErrGap)
-		at := r.expect(reader, "b", nil)
-		r.tap.Forget(at)
-		r.restart()
-		r.put("d")
-		r.tap.End()
-		reader = r.open(at)
-		r.expect(reader, "c", nil)
-		at = r.expect(reader, "d", nil)
-		r.expect(reader, "", io.EOF)
-		r.tap.Forget(at)
-		if stamp, pages := StampOf(at), r.count(keyOutbox); string(stamp) != "stamp" || pages > 0 {
-			r.Errorf("the last position has the stamp %q, and %d pages are left", stamp, pages)
+	withHarness(t, func(h *testHarness) {
+		h.mustWrite("a")
+		h.mustWrite("stamp", "b", "c")
+		reader := h.openReader(nil)
+		h.expectNext(reader, "a", nil)
+		h.expectNext(reader, "", stream.ErrGap)
+		pos := h.expectNext(reader, "b", nil)
+		h.tap.Forget(pos)
+		h.restart()
+		h.mustWrite("d")
+		h.tap.End()
+		reader = h.openReader(pos)
+		h.expectNext(reader, "c", nil)
+		pos = h.expectNext(reader, "d", nil)
+		h.expectNext(reader, "", io.EOF)
+		h.tap.Forget(pos)
+		if stamp, pages := StampOf(pos), h.countKeys(keyOutbox); string(stamp) != "stamp" || pages > 0 {
+			h.Errorf("the last position has the stamp %q, and %d pages are left", stamp, pages)
 		}
-		if _, _, err := New(r.store, echo{}, Config{Format: "two"}); !errors.Is(err, errFormat) {
-			r.Errorf("another format: %v", err)
+		if _, _, err := New(h.store, echoOperator{}, Config{Format: "two"}); !errors.Is(err, errFormatMismatch) {
+			h.Errorf("another format: %v", err)
 		}
 	})
 }
 
-func TestRecordsTakeBackTheEnd(t *testing.T) {
-	inRig(t, func(r *rig) {
-		r.tap.End()
-		r.expect(r.open(nil), "", io.EOF)
-		overtaken := r.tap.Ending()
-		r.put("a")
-		overtaken()
-		<-r.tap.Late()
-		reader := r.open(nil)
-		r.expect(reader, "a", nil)
+func TestLateRecordsReopenTheInput(t *testing.T) {
+	withHarness(t, func(h *testHarness) {
+		h.tap.End()
+		h.expectNext(h.openReader(nil), "", io.EOF)
+		staleEnd := h.tap.Ending()
+		h.mustWrite("a")
+		staleEnd()
+		<-h.tap.Late()
+		reader := h.openReader(nil)
+		h.expectNext(reader, "a", nil)
 		go func() {
 			synctest.Wait()
-			r.put("b")
+			h.mustWrite("b")
 		}()
-		r.expect(reader, "b", nil)
+		h.expectNext(reader, "b", nil)
 		synctest.Wait()
 	})
 }
 
-func TestSeenOutlastsRestart(t *testing.T) {
-	inRig(t, func(r *rig) {
+func TestDedupSetSurvivesRestart(t *testing.T) {
+	withHarness(t, func(h *testHarness) {
 		for _, want := range []string{"a", "ab", "abc", "D", "De"} {
-			err := r.write(stream.Seen{Source: 7, Bytes: []byte(want[len(want)-1:]), Whole: want == "D"}, "line")
-			r.restart()
-			if got, _ := r.sink.Load(r.ctx, 7); err != nil || string(got) != want {
-				r.Fatalf("loaded %q after %v, want %q", got, err, want)
+			err := h.write(stream.Seen{Source: 7, Bytes: []byte(want[len(want)-1:]), Whole: want == "D"}, "line")
+			h.restart()
+			if got, _ := h.sink.Load(h.ctx, 7); err != nil || string(got) != want {
+				h.Fatalf("loaded %q after %v, want %q", got, err, want)
 			}
 		}
 	})
 }
 
 func TestFailedLinesStayUntilAcked(t *testing.T) {
-	inRig(t, func(r *rig) {
-		r.put("bad", "a", "bad")
-		r.restart()
-		r.sink.LowWater(wire.LowWater{Next: 2})
+	withHarness(t, func(h *testHarness) {
+		h.mustWrite("bad", "a", "bad")
+		h.restart()
+		h.sink.LowWater(wire.LowWater{Next: 2})
 		synctest.Wait()
-		lines, err := r.sink.Failed(stream.ID{Seq: 2})
-		if err != nil || len(lines) != 1 || lines.Error() != "line 4 of it: it is bad" || r.count(keyFailed) != 1 {
-			r.Errorf("got %v, %v, and %d are stored; want only the second", lines, err, r.count(keyFailed))
+		lines, err := h.sink.Failed(stream.ID{Seq: 2})
+		if err != nil || len(lines) != 1 || lines.Error() != "line 4 of it: it is bad" || h.countKeys(keyFailedLine) != 1 {
+			h.Errorf("got %v, %v, and %d are stored; want only the second", lines, err, h.countKeys(keyFailedLine))
 		}
 	})
 }
 
-func TestLetterWithoutPlaceCommitsNothing(t *testing.T) {
-	inRig(t, func(r *rig) {
-		r.sink.Prepare(nil, false)
-		err := r.write(stream.Seen{}, "a", "bad")
-		if why := context.Cause(r.ctx); err != context.Canceled || stream.ExitCode(why) != 65 || r.count(keyOutbox)+r.count(keySeen) > 0 {
-			r.Errorf("Write returned %v, Run ended with %v, %d pages", err, why, r.count(keyOutbox))
+func TestFailedLineWithoutDeadLetterStoreCommitsNothing(t *testing.T) {
+	withHarness(t, func(h *testHarness) {
+		h.sink.Prepare(nil, false)
+		err := h.write(stream.Seen{}, "a", "bad")
+		if cause := context.Cause(h.ctx); err != context.Canceled || stream.ExitCode(cause) != 65 || h.countKeys(keyOutbox)+h.countKeys(keyDedupSet) > 0 {
+			h.Errorf("Write returned %v, Run ended with %v, %d pages", err, cause, h.countKeys(keyOutbox))
 		}
 	})
 }
 
-func TestBackpressureAndHeldAcks(t *testing.T) {
-	inRig(t, func(r *rig) {
-		large := strings.Repeat("x", unreadBytesMax)
+func TestBackpressureAndDelayedAcks(t *testing.T) {
+	withHarness(t, func(h *testHarness) {
+		large := strings.Repeat("x", maxUnreadBytes)
 		var acked, written atomic.Bool
-		r.put(large)
-		r.sink.AfterOutput(func() { acked.Store(true) })
+		h.mustWrite(large)
+		h.sink.AfterOutput(func() { acked.Store(true) })
 		go func() {
-			r.put("b")
+			h.mustWrite("b")
 			written.Store(true)
 		}()
 		if synctest.Wait(); written.Load() {
-			r.Error("a full outbox has taken more")
+			h.Error("a full outbox has taken more")
 		}
-		reader := r.open(nil)
-		at := r.expect(reader, large, nil)
-		r.expect(reader, "b", nil)
+		reader := h.openReader(nil)
+		pos := h.expectNext(reader, large, nil)
+		h.expectNext(reader, "b", nil)
 		if synctest.Wait(); acked.Load() {
-			r.Error("the input is acked before its output")
+			h.Error("the input is acked before its output")
 		}
-		reader.(stream.AckedReader).Acked(at)
+		reader.(stream.AckedReader).Acked(pos)
 		if synctest.Wait(); !acked.Load() {
-			r.Error("the input is not acked")
+			h.Error("the input is not acked")
 		}
 	})
 }
@@ -228,27 +229,28 @@ func FuzzOut(f *testing.F) {
 	f.Add([]byte("\x01p\x01k\x02a\n\x01\x01h\x01v"))
 	f.Add([]byte("\x00\x00\x00\xff\xff\xff\xff\x0f"))
 	f.Fuzz(func(t *testing.T, value []byte) {
-		d := decoder{rest: value}
-		want := d.out()
-		d = decoder{rest: appendOut(nil, want)}
-		if got := d.out(); d.err != nil || len(d.rest) > 0 || !reflect.DeepEqual(got, want) {
+		d := valueDecoder{rest: value}
+		want := d.readRecord()
+		d = valueDecoder{rest: appendRecord(nil, want)}
+		if got := d.readRecord(); d.err != nil || len(d.rest) > 0 || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, %v; want %+v", got, d.err, want)
 		}
 	})
 }
 
-// A window has no output for such a record until the next end. So only Holds can tell the node to wait for that end.
+// A window has no output for a record that arrives after the end, until the input ends again. So the tap must report
+// open input, or the node would not wait for that second end.
 func TestRecordAfterTheEndIsOpenInput(t *testing.T) {
-	inRig(t, func(r *rig) {
-		r.tap.End()
-		r.expect(r.open(nil), "", io.EOF)
-		r.put("bad")
-		if open, cut := r.tap.Holds(); !open || cut {
-			r.Errorf("after the end the tap holds open input: %v, output: %v; want only the first", open, cut)
+	withHarness(t, func(h *testHarness) {
+		h.tap.End()
+		h.expectNext(h.openReader(nil), "", io.EOF)
+		h.mustWrite("bad")
+		if openInput, unreadOutput := h.tap.Holds(); !openInput || unreadOutput {
+			h.Errorf("after the end the tap holds open input: %v, output: %v; want only the first", openInput, unreadOutput)
 		}
-		r.open(nil)
-		if open, _ := r.tap.Holds(); open {
-			r.Error("the input is still open when a reader waits for the next end")
+		h.openReader(nil)
+		if open, _ := h.tap.Holds(); open {
+			h.Error("the input is still open when a reader waits for the next end")
 		}
 	})
 }

@@ -10,74 +10,79 @@ import (
 	"weir/stream"
 )
 
-// unreadBytesMax is how much output may wait for the tap before the operator does, in bytes: two of a sink's largest batches. Output that
-// was read and is not acked does not count. The tap's window bounds that, and a sink that buffers may want more before it acks.
-const unreadBytesMax = 8 << 20
+// maxUnreadBytes is how much committed output may wait for the tap before the operator blocks. It equals two of a
+// sink's largest batches. Output that has been read but not acked does not count: the tap's window already bounds it,
+// and a buffering sink may need more records before it acks.
+const maxUnreadBytes = 8 << 20
 
-// outbox knows how far the stored output is committed, read and acked. Its entries are numbered from 0.
+// outbox tracks the queue of an operator's output. The operator commits entries to the store together with its state,
+// and the tap reads them from there. The outbox holds no entries itself. It records how far they have been committed,
+// read, acked and deleted, applies backpressure to the operator, and wakes the reader. Entries are numbered from 0.
 type outbox struct {
-	news chan struct{} // a flag for the reader
-	room chan struct{} // a flag for the operator
-	acks chan struct{} // a flag for sendAcks
+	readable    chan struct{} // signals the reader
+	spaceFreed  chan struct{} // signals the operator
+	acksChanged chan struct{} // signals runAckLoop
 
-	mu        sync.Mutex
-	next      uint64 // All entries below it are committed,
-	read      uint64 // handed on,
-	acked     uint64 // acked,
-	forgotten uint64 // or deleted.
-	awaited   uint64 // A role upstream waits for the acks of the entries below it; 0: none does.
-	complete  bool   // The input has ended, and all its output is committed.
-	unread    []page
-	bytes     int // of unread
-	held      []heldAck
+	mu          sync.Mutex
+	committed   uint64       // all entries below this number are committed
+	read        uint64       // all entries below this number have been read by the tap
+	acked       uint64       // all entries below this number are acked
+	deleted     uint64       // all entries below this number may have been deleted
+	flushAt     uint64       // an upstream role waits for the acks of the entries below this number; 0 if none does
+	complete    bool         // the input has ended, and all its output is committed
+	unread      []pageInfo   // the pages that were committed by this instance and not completely read
+	unreadBytes int          // the total size of unread
+	delayedAcks []delayedAck // in order of their end
 }
 
-// page is some entries under one key.
-type page struct {
-	end   uint64 // the number after its last entry
+// pageInfo describes a page: consecutive entries that are stored under one key.
+type pageInfo struct {
+	end   uint64 // the number that follows the page's last entry
 	bytes int
 }
 
-// heldAck acks input whose output is below an entry.
-type heldAck struct {
+// delayedAck is an ack of input records that is sent once all entries below end are acked.
+type delayedAck struct {
 	end uint64
 	ack func()
 }
 
 func openOutbox(st store.Store) (*outbox, error) {
-	next, _, err := st.Get([]byte{keyNext})
-	return &outbox{next: numberOf(next), news: make(chan struct{}, 1), room: make(chan struct{}, 1), acks: make(chan struct{}, 1)}, err
+	next, _, err := st.Get([]byte{keyNextEntry})
+	return &outbox{committed: entryNumber(next), readable: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), acksChanged: make(chan struct{}, 1)}, err
 }
 
-func (o *outbox) awaitRoom(ctx context.Context) error {
+// awaitCapacity blocks until less than maxUnreadBytes of output is unread, or ctx is done.
+func (o *outbox) awaitCapacity(ctx context.Context) error {
 	for {
-		if bytes, _ := o.backlog(); bytes < unreadBytesMax {
+		if bytes, _ := o.backlog(); bytes < maxUnreadBytes {
 			return context.Cause(ctx)
 		}
 		select {
-		case <-o.room:
+		case <-o.spaceFreed:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// backlog returns the size of what this instance has committed and not read, and whether any entry is unread.
-func (o *outbox) backlog() (bytes int, some bool) {
+// backlog returns how many bytes this instance has committed that are still unread, and whether any entry is unread,
+// including those of earlier instances.
+func (o *outbox) backlog() (bytes int, hasUnread bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.bytes, o.read < o.next
+	return o.unreadBytes, o.read < o.committed
 }
 
-// add notes pages that are committed.
-func (o *outbox) add(pages []page) {
+// addCommitted records newly committed pages, and wakes the reader.
+func (o *outbox) addCommitted(pages []pageInfo) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, p := range pages {
 		o.unread = append(o.unread, p)
-		o.bytes += p.bytes
-		o.next = p.end
-		wait.Notify(o.news)
+		o.unreadBytes += p.bytes
+		o.committed = p.end
+		wait.Notify(o.readable)
 	}
 }
 
@@ -86,108 +91,111 @@ func (o *outbox) setComplete(complete bool) {
 	defer o.mu.Unlock()
 	o.complete = complete
 	if complete {
-		wait.Notify(o.news)
+		wait.Notify(o.readable)
 	}
 }
 
-// askFlush has the reader pass on that somebody waits for acks, once it has read what there is now.
-func (o *outbox) askFlush() {
+// requestFlush records that an upstream role is waiting for acks. Once the reader has read all current entries, it asks
+// the downstream sinks to flush their buffers.
+func (o *outbox) requestFlush() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.awaited == 0 {
-		o.awaited = o.next
+	if o.flushAt == 0 {
+		o.flushAt = o.committed
 	}
-	wait.Notify(o.news)
+	wait.Notify(o.readable)
 }
 
-// await notes that the entries below n are handed on, and waits for entry n. It returns io.EOF if none will come.
-func (o *outbox) await(ctx context.Context, n uint64) error {
+// awaitEntry records that the entries below n have been read, and waits until entry n is committed. It returns
+// io.EOF if the output is complete without it.
+func (o *outbox) awaitEntry(ctx context.Context, n uint64) error {
 	for {
 		o.mu.Lock()
 		o.setReadLocked(n)
-		there, complete := n < o.next, o.complete
-		due := o.awaited > 0 && n >= o.awaited
-		if due {
-			o.awaited = 0
+		available, complete := n < o.committed, o.complete
+		shouldFlush := o.flushAt > 0 && n >= o.flushAt
+		if shouldFlush {
+			o.flushAt = 0
 		}
 		o.mu.Unlock()
-		if due {
+		if shouldFlush {
 			stream.AskFlush(ctx)
 		}
 		switch {
-		case there:
+		case available:
 			return nil
 		case complete:
 			return io.EOF
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		}
-		fed := stream.Starved(ctx)
+		doneWaiting := stream.Starved(ctx)
 		select {
-		case <-o.news:
+		case <-o.readable:
 		case <-ctx.Done():
 		}
-		fed()
+		doneWaiting()
 	}
 }
 
 func (o *outbox) setReadLocked(n uint64) {
 	o.read = n
 	for len(o.unread) > 0 && o.unread[0].end <= n {
-		o.bytes -= o.unread[0].bytes
+		o.unreadBytes -= o.unread[0].bytes
 		o.unread = o.unread[1:]
-		wait.Notify(o.room)
+		wait.Notify(o.spaceFreed)
 	}
 }
 
-// seek notes that a reader begins at entry n. It reports false if the outbox has never been so far.
+// seek records that a reader starts at entry n. It returns false if n is beyond the committed entries.
 func (o *outbox) seek(n uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.setReadLocked(n)
-	return n <= o.next
+	return n <= o.committed
 }
 
-// forget returns which entries can go if no reader begins below n again. The present reader may have begun there.
-func (o *outbox) forget(n uint64) (from, to uint64) {
+// markDeleted is told that no future reader starts below entry n, and returns the range of entries that the caller may
+// delete. It spares entries that the current reader has not read yet, because that reader may have started below n.
+func (o *outbox) markDeleted(n uint64) (from, to uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	from = o.forgotten
-	o.forgotten = max(from, min(n, o.read))
-	return from, o.forgotten
+	from = o.deleted
+	o.deleted = max(from, min(n, o.read))
+	return from, o.deleted
 }
 
 func (o *outbox) setAcked(n uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.acked = max(o.acked, n)
-	wait.Notify(o.acks)
+	wait.Notify(o.acksChanged)
 }
 
-// hold has sendAcks call ack when all present entries are acked.
-func (o *outbox) hold(ack func()) {
+// delayAck makes runAckLoop call ack once all entries committed so far are acked.
+func (o *outbox) delayAck(ack func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.held = append(o.held, heldAck{o.next, ack})
-	wait.Notify(o.acks)
+	o.delayedAcks = append(o.delayedAcks, delayedAck{o.committed, ack})
+	wait.Notify(o.acksChanged)
 }
 
-// sendAcks calls the held acks as they become due, until ctx is done.
-func (o *outbox) sendAcks(ctx context.Context) {
+// runAckLoop sends the delayed acks as their output is acked, until ctx is done.
+func (o *outbox) runAckLoop(ctx context.Context) {
 	for {
 		select {
-		case <-o.acks:
+		case <-o.acksChanged:
 		case <-ctx.Done():
 			return
 		}
-		var due []func()
+		var ready []func()
 		o.mu.Lock()
-		for len(o.held) > 0 && o.held[0].end <= o.acked {
-			due = append(due, o.held[0].ack)
-			o.held = o.held[1:]
+		for len(o.delayedAcks) > 0 && o.delayedAcks[0].end <= o.acked {
+			ready = append(ready, o.delayedAcks[0].ack)
+			o.delayedAcks = o.delayedAcks[1:]
 		}
 		o.mu.Unlock()
-		for _, ack := range due {
+		for _, ack := range ready {
 			ack()
 		}
 	}

@@ -14,67 +14,73 @@ import (
 	"weir/stream/wire"
 )
 
-// sink is the half that takes records. It is a stream.Sink and a state.StepSink.
-type sink struct {
+// operatorSink is the input half of a stateful step. Each Write passes records to the Operator, and commits their
+// effect atomically with the dedup set (stream.Seen), by which redelivered records are recognized. It implements
+// stream.Sink and state.StepSink.
+type operatorSink struct {
 	*instance
-	formatted bool              // The store has Config.Format.
-	parts     map[uint64]uint64 // how many parts of stream.Seen are stored, by source
+	formatStored  bool              // the store contains Config.Format
+	dedupSegments map[uint64]uint64 // how many segments of the dedup set are stored, by source
 
-	// Of the next Write.
-	at      []string
-	letters bool
+	// Prepare sets the two fields below for the next Write.
+	origins       []string
+	canDeadLetter bool
 }
 
 // Run advances the operator until ctx is done, or the operator or the store fails.
-func (s *sink) Run(ctx context.Context) error {
-	defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
+func (s *operatorSink) Run(ctx context.Context) error {
+	defer context.AfterFunc(ctx, func() { s.cancel(context.Cause(ctx)) })()
 	var group sync.WaitGroup
 	defer group.Wait()
-	group.Go(func() { s.outbox.sendAcks(s.life) }) // ended by life
-	tick := time.NewTicker(tickEvery)
+	group.Go(func() { s.outbox.runAckLoop(s.ctx) }) // exits when s.ctx is done
+	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
-	for s.inTurn(s.life, s.advance) == nil {
+	for s.withOperatorLock(s.ctx, s.advanceIfNeeded) == nil {
 		select {
 		case <-tick.C:
 			s.mu.Lock()
-			s.due = true
+			s.needsAdvance = true
 			s.mu.Unlock()
-		case <-s.wake:
-		case <-s.life.Done():
+		case <-s.advanceRequested:
+		case <-s.ctx.Done():
 		}
 	}
-	return context.Cause(s.life)
+	return context.Cause(s.ctx)
 }
 
-func (s *sink) Load(ctx context.Context, source uint64) (seen []byte, err error) {
-	prefix := key(keySeen, source)
-	s.parts[source] = 0
-	err = s.store.Scan(prefix, store.PrefixEnd(prefix), func(_, part []byte) bool {
-		seen = append(seen, part...)
-		s.parts[source]++
+// Load returns the stored dedup set of a source, which is the concatenation of its segments.
+func (s *operatorSink) Load(ctx context.Context, source uint64) (seen []byte, err error) {
+	prefix := makeKey(keyDedupSet, source)
+	s.dedupSegments[source] = 0
+	err = s.store.Scan(prefix, store.PrefixEnd(prefix), func(_, segment []byte) bool {
+		seen = append(seen, segment...)
+		s.dedupSegments[source]++
 		return true
 	})
 	if err != nil {
-		return nil, stream.Retry(0, s.halt(ctx, err))
+		return nil, stream.Retry(0, s.failAndWait(ctx, err))
 	}
 	return seen, nil
 }
 
-func (s *sink) Prepare(at []string, letters bool) {
-	s.at = at
-	s.letters = letters
+// Prepare precedes each Write. It provides the input location (stream.HeaderAt) of each record, and whether there is
+// somewhere to store dead letters.
+func (s *operatorSink) Prepare(origins []string, canDeadLetter bool) {
+	s.origins = origins
+	s.canDeadLetter = canDeadLetter
 }
 
-func (s *sink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	err := s.inTurn(ctx, func(ctx context.Context) error {
-		if err := s.advance(ctx); err != nil {
+// Write applies the records in one transaction. If that fails, it blocks until ctx is done.
+func (s *operatorSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	err := s.withOperatorLock(ctx, func(ctx context.Context) error {
+		if err := s.advanceIfNeeded(ctx); err != nil {
 			return err
 		}
 		s.outbox.setComplete(false)
-		if err := s.transact(ctx, func(tx *Tx) error { return s.apply(ctx, tx, rs, seen) }); err != nil {
+		if err := s.runTx(ctx, func(tx *Tx) error { return s.applyRecords(ctx, tx, records, seen) }); err != nil {
 			return err
 		}
-		s.written()
+		s.afterWrite()
 		return nil
 	})
 	if err != nil {
@@ -84,88 +90,96 @@ func (s *sink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 	return nil
 }
 
-// apply puts the effect of records into tx.
-func (s *sink) apply(ctx context.Context, tx *Tx, rs []stream.Record, seen stream.Seen) error {
-	tx.records = rs
-	tx.at = s.at
-	if err := s.operator.Apply(ctx, tx, rs); err != nil {
+// applyRecords adds to tx the effect of the records and the update of the dedup set.
+func (s *operatorSink) applyRecords(ctx context.Context, tx *Tx, records []stream.Record, seen stream.Seen) error {
+	tx.records = records
+	tx.origins = s.origins
+	if err := s.operator.Apply(ctx, tx, records); err != nil {
 		return err
 	}
-	if tx.letter != nil && !s.letters {
-		return stream.Poison(tx.letter) // Nothing is committed, so the run can continue when the input is mended.
+	if tx.firstLineErr != nil && !s.canDeadLetter {
+		return stream.Poison(tx.firstLineErr) // Nothing is committed, so the run can resume once the input is fixed.
 	}
-	if tx.sets && !s.formatted { // If all lines have failed, the settings can still be corrected.
+	if tx.wroteState && !s.formatStored { // As long as every line has failed, the user can still correct the settings.
 		tx.batch.Set([]byte{keyFormat}, []byte(s.cfg.Format))
-		s.formatted = true
+		s.formatStored = true
 	}
-	part := s.parts[seen.Source]
-	for seen.Whole && part > 0 {
-		part--
-		tx.batch.Delete(key(keySeen, seen.Source, part))
+	segment := s.dedupSegments[seen.Source]
+	// A complete dedup set replaces all stored segments. A partial one is appended to them.
+	for seen.Whole && segment > 0 {
+		segment--
+		tx.batch.Delete(makeKey(keyDedupSet, seen.Source, segment))
 	}
-	tx.batch.Set(key(keySeen, seen.Source, part), seen.Bytes)
-	s.parts[seen.Source] = part + 1
+	tx.batch.Set(makeKey(keyDedupSet, seen.Source, segment), seen.Bytes)
+	s.dedupSegments[seen.Source] = segment + 1
 	return nil
 }
 
-// written notes a Write, which takes back the end of the input.
-func (s *sink) written() {
+// afterWrite records a successful Write and schedules an Advance. If the input had ended, it is open again.
+func (s *operatorSink) afterWrite() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writes++
-	if s.ended {
-		s.ended = false
-		s.unseen = true
+	if s.inputEnded {
+		s.inputEnded = false
+		s.inputReopened = true
 		s.outbox.setComplete(false)
-		wait.Notify(s.late)
+		wait.Notify(s.lateRecords)
 	}
-	s.setDueLocked()
+	s.requestAdvanceLocked()
 }
 
-func (s *sink) Failed(id stream.ID) (stream.FailedLines, error) {
-	lines, err := s.failures.of(id)
+// Failed returns the lines of a written record that must become dead letters.
+func (s *operatorSink) Failed(id stream.ID) (stream.FailedLines, error) {
+	lines, err := s.failedLines.lookup(id)
 	if err != nil {
-		s.end(err)
+		s.cancel(err)
 		return nil, stream.Retry(0, err)
 	}
 	return lines, nil
 }
 
-func (s *sink) HoldsAcks() bool        { return s.cfg.HoldAcks }
-func (s *sink) AfterOutput(ack func()) { s.outbox.hold(ack) }
-func (s *sink) AskFlush()              { s.outbox.askFlush() }
+// HoldsAcks reports whether a record is acked only when its output is.
+func (s *operatorSink) HoldsAcks() bool { return s.cfg.HoldAcks }
 
-// LowWater keeps a mark for the next Advance.
-func (s *sink) LowWater(m wire.LowWater) {
-	m.Position = bytes.Clone(m.Position)
+// AfterOutput calls ack once all output committed so far is acked.
+func (s *operatorSink) AfterOutput(ack func()) { s.outbox.delayAck(ack) }
+
+// AskFlush passes on an upstream role's request for acks, so that downstream sinks flush their buffers.
+func (s *operatorSink) AskFlush() { s.outbox.requestFlush() }
+
+// LowWater stores a low-water mark, below which all records of a source are acked, for the next Advance.
+func (s *operatorSink) LowWater(mark wire.LowWater) {
+	mark.Position = bytes.Clone(mark.Position)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.marks[m.Source] = m
-	s.setDueLocked()
+	s.newLowWater[mark.Source] = mark
+	s.requestAdvanceLocked()
 }
 
-// Watermark returns that of the operator, if it has one.
-func (s *sink) Watermark() *state.Watermark {
+// Watermark returns the operator's event-time watermark, or nil if it has no windows.
+func (s *operatorSink) Watermark() *state.Watermark {
 	if op, ok := s.operator.(Windowed); ok {
 		return op.Watermark()
 	}
 	return nil
 }
 
-func (s *sink) Dropped() uint64 { return s.dropped.Load() }
+func (s *operatorSink) Dropped() uint64 { return s.droppedLines.Load() }
 
-// Missing implements fieldpath.MissingCounter.
-func (s *sink) Missing() []fieldpath.Count {
+// Missing implements fieldpath.MissingCounter. It returns the operator's counts of lines that lacked a field.
+func (s *operatorSink) Missing() []fieldpath.Count {
 	if counter, ok := s.operator.(fieldpath.MissingCounter); ok {
 		return counter.Missing()
 	}
 	return nil
 }
 
-// Close lets an operator warn of what is lost with its store, unless bad input has ended the run.
-func (s *sink) Close() error {
-	s.end(context.Canceled)
-	if op, ok := s.operator.(Windowed); ok && !s.cfg.Kept() && !stream.IsPoison(context.Cause(s.life)) {
+// Close stops the instance. If the store is not durable, it lets a windowed operator warn about the state that is lost,
+// unless bad input has ended the run.
+func (s *operatorSink) Close() error {
+	s.cancel(context.Canceled)
+	if op, ok := s.operator.(Windowed); ok && !s.cfg.Kept() && !stream.IsPoison(context.Cause(s.ctx)) {
 		op.WarnOfLoss()
 	}
 	return nil

@@ -10,153 +10,165 @@ import (
 	"weir/stream"
 )
 
-// tap is the half that reads the outbox. It is a stream.SpoolTap.
-type tap struct{ *instance }
+// outboxTap is the output half of a stateful step. It reads the outbox, the queue of output that the operator has
+// committed to its store. Since it reads only committed entries, a new owner of the store emits the same records under
+// the same sequence numbers. It implements stream.SpoolTap.
+type outboxTap struct{ *instance }
 
-func (t *tap) Partitions(context.Context) ([]string, error) { return []string{"output"}, nil }
+func (t *outboxTap) Partitions(context.Context) ([]string, error) { return []string{"output"}, nil }
 
-func (t *tap) Open(_ context.Context, _ string, at stream.Position) (stream.Reader, error) {
-	n := numberOf(at)
+func (t *outboxTap) Open(_ context.Context, _ string, pos stream.Position) (stream.Reader, error) {
+	n := entryNumber(pos)
 	if !t.outbox.seek(n) {
 		return nil, ErrDamaged
 	}
 	t.outbox.setAcked(n)
 	t.Cut()
-	return &reader{instance: t.instance, next: n, at: append(make([]byte, 8), StampOf(at)...)}, nil
+	return &outboxReader{instance: t.instance, next: n, pos: append(make([]byte, 8), StampOf(pos)...)}, nil
 }
 
-func (t *tap) End() { t.Ending()() }
+// End signals that all input has arrived.
+func (t *outboxTap) End() { t.Ending()() }
 
-func (t *tap) Ending() func() {
+// Ending returns a function that signals the end of the input, unless the sink has received records since this call.
+func (t *outboxTap) Ending() func() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	writes := t.writes
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if !t.ended && t.writes == writes {
-			t.ended = true
-			t.unseen = false
-			t.setDueLocked()
+		if !t.inputEnded && t.writes == writes {
+			t.inputEnded = true
+			t.inputReopened = false
+			t.requestAdvanceLocked()
 		}
 	}
 }
 
-func (t *tap) Late() <-chan struct{} { return t.late }
-func (t *tap) Kept() bool            { return t.cfg.Kept() }
+// Late returns a channel that is signaled when records arrive after the end of the input.
+func (t *outboxTap) Late() <-chan struct{} { return t.lateRecords }
 
-// Periodic is true, so that a node that leaves reads the outbox to its end.
-func (t *tap) Periodic() bool { return true }
+// Kept reports whether the store is durable.
+func (t *outboxTap) Kept() bool { return t.cfg.Kept() }
 
-// Cut has no period to end, so it only makes Holds forget the open input.
-func (t *tap) Cut() {
+// Periodic returns true, so that a departing node reads the outbox to its end.
+func (t *outboxTap) Periodic() bool { return true }
+
+// Cut would end the current period, but an operator has no periods. It only clears the flag for reopened input.
+func (t *outboxTap) Cut() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.unseen = false
+	t.inputReopened = false
 }
 
-// Holds calls records after the end open input, even without output. A window emits their rows only at the next end.
-func (t *tap) Holds() (open, cut bool) {
-	_, cut = t.outbox.backlog()
+// Holds reports whether there is open input, and whether there is unread output. Records that arrived after the end
+// count as open input even if they have no output yet, because a window emits their rows only at the next end.
+func (t *outboxTap) Holds() (openInput, unreadOutput bool) {
+	_, unreadOutput = t.outbox.backlog()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.unseen, cut
+	return t.inputReopened, unreadOutput
 }
 
-// Waits returns nothing, since no input waits for a program.
-func (t *tap) Waits() (bytes int64, when, fault string) { return 0, "", "" }
+// Waits returns zero values, because an operator applies its input immediately and none is queued for a program.
+func (t *outboxTap) Waits() (bytes int64, schedule, failure string) { return 0, "", "" }
 
-func (t *tap) Forget(at stream.Position) {
-	t.outbox.setAcked(numberOf(at))
-	if from, to := t.outbox.forget(numberOf(at)); from < to {
+// Forget deletes the outbox pages before a position, from which no reader will start again.
+func (t *outboxTap) Forget(pos stream.Position) {
+	t.outbox.setAcked(entryNumber(pos))
+	if from, to := t.outbox.markDeleted(entryNumber(pos)); from < to {
 		var b store.Batch
-		b.DeleteRange(key(keyOutbox, from+1), key(keyOutbox, to+1))
-		_ = t.commit(&b) // Run reports the error.
+		b.DeleteRange(makeKey(keyOutbox, from+1), makeKey(keyOutbox, to+1))
+		_ = t.commitOrStop(&b) // The sink's Run reports the error.
 	}
 }
 
-func (t *tap) Note(note []byte) error {
+// Note durably stores a small piece of metadata for the runner, together with the state.
+func (t *outboxTap) Note(metadata []byte) error {
 	var b store.Batch
-	b.Set([]byte{keyNote}, note)
-	if err := t.commit(&b); err != nil {
+	b.Set([]byte{keyRunnerMetadata}, metadata)
+	if err := t.commitOrStop(&b); err != nil {
 		return err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.note = bytes.Clone(note)
+	t.runnerMetadata = bytes.Clone(metadata)
 	return nil
 }
 
-func (t *tap) Noted() []byte {
+// Noted returns the runner's stored metadata, or nil.
+func (t *outboxTap) Noted() []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.note
+	return t.runnerMetadata
 }
 
-func (t *tap) commit(b *store.Batch) error {
-	err := t.store.Commit(t.life, b)
+// commitOrStop commits a batch outside of the operator's transactions, and stops the instance if that fails.
+func (t *outboxTap) commitOrStop(b *store.Batch) error {
+	err := t.store.Commit(t.ctx, b)
 	if err != nil {
-		t.end(err)
+		t.cancel(err)
 	}
 	return err
 }
 
-// reader reads the outbox page by page.
-type reader struct {
+// outboxReader reads the outbox page by page. A page holds consecutive entries under one key.
+type outboxReader struct {
 	*instance
-	next   uint64
-	at     stream.Position // the number of the next entry, and the last stamp
-	buffer []byte
-	page   decoder // of buffer, at the next entry
+	next   uint64          // the number of the next entry
+	pos    stream.Position // next in 8 bytes, followed by the latest stamp (see Tx.Stamp)
+	buffer []byte          // the current page
+	page   valueDecoder    // decodes buffer, and is positioned at the next entry
 }
 
-func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+func (r *outboxReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if len(r.page.rest) == 0 {
-		if err := r.outbox.await(ctx, r.next); err != nil {
+		if err := r.outbox.awaitEntry(ctx, r.next); err != nil {
 			return stream.Out{}, nil, err
 		}
-		if err := r.load(); err != nil {
-			return stream.Out{}, nil, r.halt(ctx, err)
+		if err := r.loadPage(); err != nil {
+			return stream.Out{}, nil, r.failAndWait(ctx, err)
 		}
 	}
-	kind := r.page.number()
-	out := r.page.out()
+	kind := r.page.readUvarint()
+	out := r.page.readRecord()
 	if r.page.err != nil {
 		return stream.Out{}, nil, r.page.err
 	}
 	r.next++
-	binary.BigEndian.PutUint64(r.at, r.next)
+	binary.BigEndian.PutUint64(r.pos, r.next)
 	if kind == entryStamp {
-		r.at = append(r.at[:8], out.Body...)
-		return stream.Out{}, r.at, stream.ErrGap
+		r.pos = append(r.pos[:8], out.Body...)
+		return stream.Out{}, r.pos, stream.ErrGap
 	}
 	if out.Port != "" && !r.cfg.HasEdge(out.Port) { // The graph has changed since the commit.
-		return stream.Out{}, r.at, stream.ErrGap
+		return stream.Out{}, r.pos, stream.ErrGap
 	}
-	return out, r.at, nil
+	return out, r.pos, nil
 }
 
-// load reads the page that has the next entry.
-func (r *reader) load() error {
+// loadPage reads the page that contains the next entry, and skips the entries before that one.
+func (r *outboxReader) loadPage() error {
 	r.buffer = r.buffer[:0]
-	err := r.store.Scan(key(keyOutbox, r.next+1), []byte{keyOutbox + 1}, func(_, value []byte) bool {
+	err := r.store.Scan(makeKey(keyOutbox, r.next+1), []byte{keyOutbox + 1}, func(_, value []byte) bool {
 		r.buffer = append(r.buffer, value...)
 		return false
 	})
-	r.page = decoder{rest: r.buffer}
-	n := r.page.number()
+	r.page = valueDecoder{rest: r.buffer}
+	n := r.page.readUvarint()
 	if n > r.next {
 		return ErrDamaged
 	}
 	for ; n < r.next && r.page.err == nil; n++ {
-		r.page.number()
-		r.page.out()
+		r.page.readUvarint()
+		r.page.readRecord()
 	}
 	return cmp.Or(err, r.page.err)
 }
 
 // Acked implements stream.AckedReader.
-func (r *reader) Acked(at stream.Position) { r.outbox.setAcked(numberOf(at)) }
+func (r *outboxReader) Acked(pos stream.Position) { r.outbox.setAcked(entryNumber(pos)) }
 
-func (r *reader) Done(stream.Position, error) {}
-func (r *reader) Close() error                { return nil }
+func (r *outboxReader) Done(stream.Position, error) {}
+func (r *outboxReader) Close() error                { return nil }

@@ -11,142 +11,153 @@ import (
 )
 
 const (
-	// pageBytes ends a page of the outbox. Single lines share a page, so that they do not cost a key each.
-	pageBytes = 64 << 10
-	// reasonBytesMax is how much of its reason a line has that leaves by the port dead. All headers have 4 KiB.
-	reasonBytesMax = 1 << 10
+	// targetPageBytes is the size at which a page of output is sealed. Small outputs share a page, so that they do not
+	// cost one key each.
+	targetPageBytes = 64 << 10
+	// maxReasonBytes limits the reason header of a line that is emitted on the port `dead`. All headers of a record
+	// together are limited to 4 KiB.
+	maxReasonBytes = 1 << 10
 )
 
-// Tx gathers what one call of an Operator does. All of it is committed together when the call returns.
+// Tx is the transaction of one call to an Operator. It collects the state changes, the output and the failed lines of
+// that call, which are committed atomically when the call returns.
 //
-// Reads see only what earlier calls have committed. An operator's keys begin with a byte of 'A' or more. All arguments are copied.
-// Get, Scan, At and HasEdge are safe for concurrent use.
+// Reads see only what earlier transactions have committed, not this one's writes. An operator's keys must begin with a
+// byte of 'A' or greater, because lower ones are reserved for this package. All arguments are copied. Get, Scan, At and
+// HasEdge are safe for concurrent use.
 type Tx struct {
-	in    *instance
-	batch store.Batch
-	sets  bool // The operator has stored something.
+	inst       *instance
+	batch      store.Batch
+	wroteState bool // the operator has called Set
 
-	next  uint64 // the number of the next output
-	page  []byte // the outputs that are not in batch yet
-	pages []page // those that are
+	nextEntry   uint64     // the number of the next output entry
+	openPage    []byte     // the encoded output that has not been added to batch yet
+	sealedPages []pageInfo // the pages of output in batch
 
-	records []stream.Record
-	at      []string
-	letter  error // the reason of the first dead letter
-	letters uint64
-	dropped uint64
-	ended   bool
-	marks   []wire.LowWater
+	records      []stream.Record // the records passed to Apply
+	origins      []string        // the stream.HeaderAt of each record
+	firstLineErr error           // the reason of the first failed line that was stored
+	failedLines  uint64          // how many failed lines were stored
+	droppedLines uint64
+	inputEnded   bool
+	lowWater     []wire.LowWater
 }
 
 // Get returns the value of a key.
-func (tx *Tx) Get(key []byte) (value []byte, found bool, err error) { return tx.in.store.Get(key) }
+func (tx *Tx) Get(key []byte) (value []byte, found bool, err error) { return tx.inst.store.Get(key) }
 
-// Scan lends yield the keys from from up to to, in order, until it returns false.
+// Scan calls yield for each key in [from, to), in order, until yield returns false. The slices are valid only
+// during the call.
 func (tx *Tx) Scan(from, to []byte, yield func(key, value []byte) bool) error {
-	return tx.in.store.Scan(from, to, yield)
+	return tx.inst.store.Scan(from, to, yield)
 }
 
-// Set gives a key a value.
+// Set sets the value of a key.
 func (tx *Tx) Set(key, value []byte) {
 	tx.batch.Set(key, value)
-	tx.sets = true
+	tx.wroteState = true
 }
 
 // Delete removes a key.
 func (tx *Tx) Delete(key []byte) { tx.batch.Delete(key) }
 
-// DeleteRange removes the keys from from up to to.
+// DeleteRange removes the keys in [from, to).
 func (tx *Tx) DeleteRange(from, to []byte) { tx.batch.DeleteRange(from, to) }
 
-// Size is how many bytes there are to commit.
-func (tx *Tx) Size() int { return tx.batch.Size() + len(tx.page) }
+// Size returns how many bytes the transaction would commit.
+func (tx *Tx) Size() int { return tx.batch.Size() + len(tx.openPage) }
 
-// At returns the stream.HeaderAt of record i of Apply; "": it has none.
+// At returns where in the input the i-th record of Apply begins (its stream.HeaderAt), or "" if that is unknown.
 func (tx *Tx) At(i int) string {
-	if i < len(tx.at) {
-		return tx.at[i]
+	if i < len(tx.origins) {
+		return tx.origins[i]
 	}
 	return ""
 }
 
-// InputEnded reports, in Advance, whether all input is there. A second run or a replay takes that back.
-func (tx *Tx) InputEnded() bool { return tx.ended }
+// InputEnded reports, during Advance, whether all input has arrived. A second run or a replay can reopen the input.
+func (tx *Tx) InputEnded() bool { return tx.inputEnded }
 
-// LowWaterMarks returns, in Advance, the newest low-water mark of each source that has sent one since the last Advance.
-func (tx *Tx) LowWaterMarks() []wire.LowWater { return tx.marks }
+// LowWaterMarks returns, during Advance, the latest low-water mark of each source that has sent one since the previous
+// Advance. All records of a source below its mark are acked.
+func (tx *Tx) LowWaterMarks() []wire.LowWater { return tx.lowWater }
 
-// HasEdge reports whether an edge starts at a named port.
-func (tx *Tx) HasEdge(port string) bool { return tx.in.cfg.HasEdge(port) }
+// HasEdge reports whether an edge starts at the named output port.
+func (tx *Tx) HasEdge(port string) bool { return tx.inst.cfg.HasEdge(port) }
 
-// Emit adds a record to the output. It must be within the limits of a record.
+// Emit adds a record to the output. The record must be within weir's size limits.
 func (tx *Tx) Emit(out stream.Out) {
-	if cfg := &tx.in.cfg; cfg.UntilAck != "" && !cfg.HoldAcks {
+	if cfg := &tx.inst.cfg; cfg.UntilAck != "" && !cfg.HoldAcks {
 		out.Header = maps.Clone(out.Header)
 		maps.DeleteFunc(out.Header, func(name, _ string) bool { return strings.HasPrefix(name, cfg.UntilAck) })
 	}
-	tx.add(entryRecord, out)
+	tx.appendEntry(entryRecord, out)
 }
 
-// CountDropped counts lines that the operator has dropped as repeats.
-func (tx *Tx) CountDropped(lines uint64) { tx.dropped += lines }
+// CountDropped counts lines that the operator has dropped as duplicates.
+func (tx *Tx) CountDropped(lines uint64) { tx.droppedLines += lines }
 
-// Stamp adds a gap to the output. Its position and all later ones carry the note, of at most 1 KiB: see StampOf.
-func (tx *Tx) Stamp(note []byte) { tx.add(entryStamp, stream.Out{Body: note}) }
+// Stamp attaches an annotation of at most 1 KiB to the output stream. It adds an entry without a record, whose position
+// and all later positions carry the annotation. Downstream roles extract it with StampOf.
+func (tx *Tx) Stamp(annotation []byte) { tx.appendEntry(entryStamp, stream.Out{Body: annotation}) }
 
-// FailLine makes a dead letter of a line of record i of Apply. It leaves by the port dead if that has an edge.
-func (tx *Tx) FailLine(i int, l stream.FailedLine) {
+// FailLine makes a dead letter of a line of the i-th record of Apply. If the port `dead` has an edge, the line is
+// emitted there. Otherwise it is stored until its record is acked.
+func (tx *Tx) FailLine(i int, line stream.FailedLine) {
 	r := &tx.records[i]
 	if tx.HasEdge(stream.PortDead) {
-		tx.Emit(stream.Out{Body: l.Body, Key: r.Key, Header: tx.letterHeader(r, l), Port: stream.PortDead})
+		tx.Emit(stream.Out{Body: line.Body, Key: r.Key, Header: tx.deadLetterHeaders(r, line), Port: stream.PortDead})
 		return
 	}
-	if tx.letter == nil {
-		tx.letter = l.Err
+	if tx.firstLineErr == nil {
+		tx.firstLineErr = line.Err
 	}
-	tx.in.failures.add(&tx.batch, r.ID, tx.letters, l)
-	tx.letters++
+	tx.inst.failedLines.add(&tx.batch, r.ID, tx.failedLines, line)
+	tx.failedLines++
 }
 
-// letterHeader returns the headers of a line that leaves by the port dead. They include its own if there is room.
-func (tx *Tx) letterHeader(r *stream.Record, l stream.FailedLine) map[string]string {
-	reason := l.Err.Error()
-	why := map[string]string{
-		stream.HeaderRole:     tx.in.cfg.Role,
+// deadLetterHeaders returns the headers for a line that is emitted on the port `dead`. They describe the failure, and
+// include the headers of the record and of the line if all of them fit the size limit.
+func (tx *Tx) deadLetterHeaders(r *stream.Record, line stream.FailedLine) map[string]string {
+	reason := line.Err.Error()
+	diagnostics := map[string]string{
+		stream.HeaderRole:     tx.inst.cfg.Role,
 		stream.HeaderAttempts: "1",
-		stream.HeaderReason:   reason[:min(len(reason), reasonBytesMax)],
+		stream.HeaderReason:   reason[:min(len(reason), maxReasonBytes)],
 	}
-	all := wire.Record{Header: make(map[string]string)}
-	for _, header := range []map[string]string{r.Header, l.Header, why} {
-		maps.Copy(all.Header, header)
+	merged := wire.Record{Header: make(map[string]string)}
+	for _, header := range []map[string]string{r.Header, line.Header, diagnostics} {
+		maps.Copy(merged.Header, header)
 	}
-	if all.Check() != nil {
-		return why
+	if merged.Check() != nil {
+		return diagnostics
 	}
-	return all.Header
+	return merged.Header
 }
 
-func (tx *Tx) add(kind uint64, out stream.Out) {
-	if len(tx.page) == 0 {
-		tx.page = binary.AppendUvarint(tx.page, tx.next)
+// appendEntry adds an entry to the open page. A page begins with the number of its first entry.
+func (tx *Tx) appendEntry(kind uint64, out stream.Out) {
+	if len(tx.openPage) == 0 {
+		tx.openPage = binary.AppendUvarint(tx.openPage, tx.nextEntry)
 	}
-	tx.page = appendOut(binary.AppendUvarint(tx.page, kind), out)
-	tx.next++
-	if len(tx.page) >= pageBytes {
-		tx.endPage()
-	}
-}
-
-func (tx *Tx) endPage() {
-	if len(tx.page) > 0 {
-		tx.batch.Set(key(keyOutbox, tx.next), tx.page)
-		tx.pages = append(tx.pages, page{tx.next, len(tx.page)})
-		tx.page = tx.page[:0]
+	tx.openPage = appendRecord(binary.AppendUvarint(tx.openPage, kind), out)
+	tx.nextEntry++
+	if len(tx.openPage) >= targetPageBytes {
+		tx.sealPage()
 	}
 }
 
-// reset readies tx for the next call.
+// sealPage adds the open page to the batch, keyed by the number that follows its last entry.
+func (tx *Tx) sealPage() {
+	if len(tx.openPage) > 0 {
+		tx.batch.Set(makeKey(keyOutbox, tx.nextEntry), tx.openPage)
+		tx.sealedPages = append(tx.sealedPages, pageInfo{tx.nextEntry, len(tx.openPage)})
+		tx.openPage = tx.openPage[:0]
+	}
+}
+
+// reset prepares tx for the next call, and keeps its buffers.
 func (tx *Tx) reset() {
 	tx.batch.Reset()
-	*tx = Tx{in: tx.in, batch: tx.batch, next: tx.next, page: tx.page[:0], pages: tx.pages[:0]}
+	*tx = Tx{inst: tx.inst, batch: tx.batch, nextEntry: tx.nextEntry, openPage: tx.openPage[:0], sealedPages: tx.sealedPages[:0]}
 }

@@ -7,40 +7,43 @@ import (
 	"io"
 )
 
-var errStale = errors.New("the shard has a later epoch")
+var errStaleEpoch = errors.New("the shard has a later epoch")
 
-// session is a stream from an owner.
-type session struct {
-	end     context.CancelFunc
-	copying bool
+// followerSession is the receiving end of a replication stream from a shard's owner. A follower (the backup, or a
+// candidate to become the backup) applies frames from only one session at a time, so a new owner fences off the old
+// one.
+type followerSession struct {
+	cancel  context.CancelFunc
+	copying bool // a full copy is in progress, so writes go to the store's staging area
 }
 
-// Serve applies what an owner sends, until the stream or ctx ends, or another takes its place. It closes conn.
+// Serve runs the follower's side of the protocol: it completes the handshake, and applies what the owner sends. It
+// returns when the stream fails, ctx is done, or another stream replaces this one. It closes conn.
 func (r *Replica) Serve(ctx context.Context, conn io.ReadWriteCloser) error {
 	defer conn.Close()
-	open, end := context.WithCancel(ctx)
-	defer end()
-	defer context.AfterFunc(open, func() { _ = conn.Close() })()
-	s := &session{end: end}
+	sessionCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(sessionCtx, func() { _ = conn.Close() })()
+	s := &followerSession{cancel: cancel}
 	in := bufio.NewReader(conn)
-	hello, err := expect(in, frameHello)
+	hello, err := expectFrame(in, frameHello)
 	if err != nil {
 		return err
 	}
-	welcome, err := r.welcome(ctx, s, hello)
+	welcome, err := r.acceptOwner(ctx, s, hello)
 	if err != nil {
 		return err
 	}
-	if err := welcome.write(conn); err != nil {
+	if err := welcome.writeTo(conn); err != nil {
 		return err
 	}
 	for {
 		f, err := readFrame(in)
 		if err == nil {
-			err = r.follow(ctx, s, f)
+			err = r.applyFrame(ctx, s, f)
 		}
 		if err == nil && f.Type == frameFlush {
-			err = f.write(conn)
+			err = f.writeTo(conn)
 		}
 		if err != nil {
 			return err
@@ -48,13 +51,15 @@ func (r *Replica) Serve(ctx context.Context, conn io.ReadWriteCloser) error {
 	}
 }
 
-// Reject is Serve for a node whose disk takes no writes. The owner then has it dropped without waiting. Refuse returns when conn has ended.
+// Reject replaces Serve on a node whose disk accepts no writes. It declines the handshake, so that the owner has
+// this node dropped from the replica group without waiting for a timeout. Reject returns when the owner has closed
+// conn.
 func Reject(conn io.ReadWriter) error {
-	_, err := expect(conn, frameHello)
+	_, err := expectFrame(conn, frameHello)
 	if err != nil {
 		return err
 	}
-	err = frame{head: head{Type: frameRefuse}}.write(conn)
+	err = frame{frameHeader: frameHeader{Type: frameReject}}.writeTo(conn)
 	if err != nil {
 		return err
 	}
@@ -62,13 +67,14 @@ func Reject(conn io.ReadWriter) error {
 	return err
 }
 
-// welcome makes this node a follower, unless it knows of a later epoch. It trusts an owner whose view of the log is ahead of its own.
-func (r *Replica) welcome(ctx context.Context, s *session, hello frame) (_ frame, err error) {
-	r.writing.Lock()
-	defer r.writing.Unlock()
-	r.change(func() {
+// acceptOwner handles an owner's hello, and returns the welcome frame. Unless the hello has an outdated epoch, this
+// node becomes a follower and stores the epoch. It trusts an owner whose view of the Raft log is ahead of its own.
+func (r *Replica) acceptOwner(ctx context.Context, s *followerSession, hello frame) (_ frame, err error) {
+	r.writeMu.Lock()
+	defer r.writeMu.Unlock()
+	r.updateAndNotify(func() {
 		if hello.Number < max(r.group.Epoch, r.meta.Epoch) {
-			err = errStale
+			err = errStaleEpoch
 			return
 		}
 		err = r.err
@@ -77,43 +83,44 @@ func (r *Replica) welcome(ctx context.Context, s *session, hello frame) (_ frame
 	if err != nil {
 		return frame{}, err
 	}
-	r.admit(s)
-	answer := frame{head: head{Type: frameWelcome, Number: r.self.Store, From: hello.To, To: r.meta.Version}}
-	if r.last.leads(answer.From, answer.To) {
-		answer.batch = r.last.batch
+	r.replaceSession(s)
+	welcome := frame{frameHeader: frameHeader{Type: frameWelcome, Number: r.self.Store, From: hello.To, To: r.meta.Version}}
+	// If the owner lacks exactly the last commit, send that commit back.
+	if r.lastCommit.isCommitBetween(welcome.From, welcome.To) {
+		welcome.batch = r.lastCommit.batch
 	}
-	return answer, r.enter(ctx, hello.Number)
+	return welcome, r.persistEpoch(ctx, hello.Number)
 }
 
-// admit ends the present session in favour of s, which may be nil. The caller holds writing.
-func (r *Replica) admit(s *session) {
+// replaceSession cancels the current session and makes s, which may be nil, the current one. r.writeMu must be held.
+func (r *Replica) replaceSession(s *followerSession) {
 	if r.session != nil {
-		r.session.end()
+		r.session.cancel()
 	}
 	r.session = s
 }
 
-// follow applies one frame.
-func (r *Replica) follow(ctx context.Context, s *session, f frame) error {
-	r.writing.Lock()
-	defer r.writing.Unlock()
+// applyFrame applies one frame from the owner to the store, provided that s is still the current session.
+func (r *Replica) applyFrame(ctx context.Context, s *followerSession, f frame) error {
+	r.writeMu.Lock()
+	defer r.writeMu.Unlock()
 	switch {
 	case r.session != s:
-		return errStale
+		return errStaleEpoch
 	case f.Type == frameFlush:
 		return nil
-	case f.Type == frameCommit && s.copying, f.Type == framePiece && s.copying:
-		return r.fail(r.cfg.Local.WriteStaging(ctx, f.batch))
+	case f.Type == frameCommit && s.copying, f.Type == frameCopyChunk && s.copying:
+		return r.stopOnError(r.cfg.Local.WriteStaging(ctx, f.batch))
 	case f.Type == frameCommit && f.From == r.meta.Version:
-		return r.apply(ctx, f)
-	case f.Type == frameBegin:
+		return r.applyCommit(ctx, f)
+	case f.Type == frameCopyBegin:
 		s.copying = true
-		return r.fail(r.cfg.Local.ClearStaging(ctx))
-	case f.Type == frameEnd && s.copying:
+		return r.stopOnError(r.cfg.Local.ClearStaging(ctx))
+	case f.Type == frameCopyEnd && s.copying:
 		s.copying = false
 		meta := r.meta
 		meta.Version = f.To
-		return r.written(r.cfg.Local.PromoteStaging(ctx, meta))
+		return r.afterWrite(r.cfg.Local.PromoteStaging(ctx, meta))
 	}
 	return errProtocol
 }

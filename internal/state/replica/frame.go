@@ -9,43 +9,49 @@ import (
 	"weir/internal/state/store"
 )
 
-// frame is a message between an owner and a follower: its head, big-endian, and then its batch.
+// frame is a message of the replication protocol between a shard's owner and a follower. On the wire it is the
+// header in big-endian order, followed by the batch.
+//
+// The owner opens a stream with a hello, and the follower answers with a welcome. If one side lacks only a commit
+// that the other still has in memory, that commit is passed on. If they differ otherwise, the owner sends a full copy.
+// After that it sends each new commit. The owner ends every group of frames with a flush, whose echo acknowledges the
+// group.
 type frame struct {
-	head
-	batch *store.Batch // nil = empty
+	frameHeader
+	batch *store.Batch // nil means empty
 }
 
-type head struct {
+type frameHeader struct {
 	Type     frameType
-	Number   uint64 // the epoch in a hello, and the store's ID in a welcome
+	Number   uint64 // in a hello, the owner's epoch; in a welcome, the ID of the follower's store
 	From, To store.Version
 	Size     uint32 // of the batch, in bytes
 }
 
-// frameType says what a frame means. Another version of the protocol begins with another type.
+// frameType is the kind of a frame. A future version of the protocol must begin with a different type.
 type frameType uint8
 
 const (
-	frameHello   frameType = iota + 1 // The owner has version To.
-	frameWelcome                      // The follower has version To. A batch is the commit that the owner lacks.
-	frameCommit                       // The batch leads from version From to version To.
-	frameBegin                        // A copy begins.
-	framePiece                        // The batch belongs to the copy.
-	frameEnd                          // The copy is complete, and has version To.
-	frameFlush                        // The follower sends this back when it has applied all before it.
-	frameRefuse                       // The follower sends this in the place of a welcome while its disk takes no writes.
+	frameHello     frameType = iota + 1 // The owner has version To.
+	frameWelcome                        // The follower has version To. A batch, if present, is the commit that the owner lacks.
+	frameCommit                         // The batch changes version From into version To.
+	frameCopyBegin                      // A full copy of the store begins.
+	frameCopyChunk                      // The batch is a part of the copy.
+	frameCopyEnd                        // The copy is complete, and has version To.
+	frameFlush                          // The follower echoes this frame once it has applied all earlier ones.
+	frameReject                         // The follower sends this instead of a welcome while its disk accepts no writes.
 )
 
-// allocateMax is the most memory that a frame gets before its bytes have come.
-const allocateMax = 4 << 20
+// maxPreallocBytes is how much memory is allocated for a frame before its bytes have arrived.
+const maxPreallocBytes = 4 << 20
 
 var errProtocol = errors.New("the other replica has sent an unexpected frame")
 
-func (f frame) write(w io.Writer) error {
+func (f frame) writeTo(w io.Writer) error {
 	if f.batch != nil {
 		f.Size = uint32(f.batch.Size())
 	}
-	if err := binary.Write(w, binary.BigEndian, f.head); err != nil || f.Size == 0 {
+	if err := binary.Write(w, binary.BigEndian, f.frameHeader); err != nil || f.Size == 0 {
 		return err
 	}
 	_, err := w.Write(f.batch.Bytes())
@@ -53,13 +59,13 @@ func (f frame) write(w io.Writer) error {
 }
 
 func readFrame(r io.Reader) (f frame, err error) {
-	if err := binary.Read(r, binary.BigEndian, &f.head); err != nil {
+	if err := binary.Read(r, binary.BigEndian, &f.frameHeader); err != nil {
 		return f, err
 	}
 	if f.Size > store.MaxBatchBytes {
 		return f, errProtocol
 	}
-	body := bytes.NewBuffer(make([]byte, 0, min(f.Size, allocateMax)+bytes.MinRead))
+	body := bytes.NewBuffer(make([]byte, 0, min(f.Size, maxPreallocBytes)+bytes.MinRead))
 	if _, err := io.CopyN(body, r, int64(f.Size)); err != nil {
 		return f, err
 	}
@@ -67,8 +73,8 @@ func readFrame(r io.Reader) (f frame, err error) {
 	return f, err
 }
 
-// expect reads a frame of one type.
-func expect(r io.Reader, want frameType) (frame, error) {
+// expectFrame reads a frame, and returns errProtocol unless it has the given type.
+func expectFrame(r io.Reader, want frameType) (frame, error) {
 	f, err := readFrame(r)
 	if err == nil && f.Type != want {
 		err = errProtocol
@@ -76,7 +82,7 @@ func expect(r io.Reader, want frameType) (frame, error) {
 	return f, err
 }
 
-// leads reports whether f is the commit between two versions.
-func (f frame) leads(from, to store.Version) bool {
+// isCommitBetween reports whether f is the commit that changes version from into version to.
+func (f frame) isCommitBetween(from, to store.Version) bool {
 	return f.Type == frameCommit && f.From == from && f.To == to
 }

@@ -1,41 +1,44 @@
 package replica
 
-// Member is a replica as the log names it. The zero value is nobody.
+// Member identifies a replica in the Raft log, by its node and its store. A node that returns with an empty disk has a
+// new store, and so is a different member. The zero value means no member.
 type Member struct {
 	Node  string
-	Store uint64 // the ID of its store; 0 only for the owner of a new shard
+	Store uint64 // the store's random ID; 0 only for the owner of a new shard
 }
 
-// Group is what the log says of a shard.
+// Group is the replica group of a shard, as recorded in the cluster's Raft log. The owner (the primary) serves
+// reads and commits. The backup has every commit that has returned, so the log may promote it at any time.
 type Group struct {
-	Epoch     uint64 // grows with every change
+	Epoch     uint64 // increases with every change
 	Owner     Member
 	Backup    Member
-	Candidate string // the node that gets a new copy; "": none
+	Candidate string // the node that is receiving a copy in order to become the backup; "" if there is none
 }
 
-// Change is what a replica asks of the log. The log applies it only if Epoch is still the group's.
+// Change is a change to a Group that a replica proposes. It is a compare-and-swap: the log applies it only if the
+// group's epoch is still Epoch.
 type Change struct {
 	Kind   ChangeKind
 	Epoch  uint64
 	Member Member
 }
 
-// ChangeKind says what a Change does.
+// ChangeKind specifies what a Change does.
 type ChangeKind uint8
 
 const (
-	// BindStore names the store of a new shard's owner. Nothing is committed before.
+	// BindStore records the store ID of a new shard's owner. Nothing is committed before that.
 	BindStore ChangeKind = iota + 1
-	// CopyComplete makes the candidate the backup, in place of any other.
+	// CopyComplete makes the candidate the backup, and replaces any previous backup.
 	CopyComplete
-	// DropFollower removes the backup or candidate on Member.Node, which the owner cannot use.
+	// DropFollower removes the backup or the candidate on Member.Node, because the owner cannot replicate to it.
 	DropFollower
-	// StateLost says that Member, the owner or the backup, no longer has its state.
+	// StateLost reports that Member, which is the owner or the backup, no longer has the shard's state.
 	StateLost
 )
 
-// follows reports whether the owner sends its commits to a node.
-func (g Group) follows(node string) bool {
+// isFollower reports whether a node is the backup or the candidate, so that the owner sends it commits.
+func (g Group) isFollower(node string) bool {
 	return node != "" && (node == g.Backup.Node || node == g.Candidate)
 }

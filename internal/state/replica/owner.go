@@ -10,31 +10,45 @@ import (
 	"weir/internal/state/store"
 )
 
-// ErrDeposed says that an Owner is done. Its user discards what it holds in memory, and calls Own again.
+// ErrDeposed means that an Owner is no longer valid. Its user must discard all state that it has derived from the
+// store, and call AwaitOwnership again.
 var ErrDeposed = errors.New("this node no longer owns the state")
 
-// Owner is the store.Store of a shard for as long as nobody else can have changed it. It outlasts changes of backup and candidate.
+// Owner is the store.Store of a shard on its primary node. It is valid for as long as no other node can have
+// changed the shard, and remains valid across changes of the followers (the backup, and a candidate to become the
+// backup).
+//
+// One commit is in flight at a time:
+//
+//  1. The owner pins the view that reads use, which hides the commit from them.
+//  2. It queues the batch for each follower, and writes the batch to its own store.
+//  3. It waits until every follower that the Raft log could promote has acknowledged the batch.
+//  4. It unpins the view.
+//
+// So reads see only commits that would survive a failover. If a commit fails or is abandoned, the owner steps down.
 type Owner struct {
-	r    *Replica
-	done chan struct{}
-	turn chan struct{} // is full during a commit
+	r          *Replica
+	done       chan struct{}
+	commitSlot chan struct{} // a semaphore with one slot, which is taken during a commit
 
-	// The replica's mu guards these.
-	ready bool // The backup has agreed, so the content may be read.
-	peers map[string]*peer
+	// The fields below are protected by r.mu.
+	ready bool             // the backup is known to have the same content, so the store may be used
+	peers map[string]*peer // by node
 }
 
 func newOwner(r *Replica) *Owner {
-	return &Owner{r: r, done: make(chan struct{}), turn: make(chan struct{}, 1), peers: make(map[string]*peer)}
+	return &Owner{r: r, done: make(chan struct{}), commitSlot: make(chan struct{}, 1), peers: make(map[string]*peer)}
 }
 
-// Done is closed when another node owns the shard, a commit was given up, or the replica has ended.
+// Done returns a channel that is closed when another node owns the shard, a commit was abandoned, or the replica
+// has stopped.
 func (o *Owner) Done() <-chan struct{} { return o.done }
 
 // Get implements store.Store.
 func (o *Owner) Get(key []byte) ([]byte, bool, error) {
 	value, found, err := o.r.cfg.Local.Get(key)
-	if err := cmp.Or(o.err(), o.r.fail(err)); err != nil { // A check before the read would not cover it.
+	// Check ownership after the read, because it could be lost during the read.
+	if err := cmp.Or(o.deposedErr(), o.r.stopOnError(err)); err != nil {
 		return nil, false, err
 	}
 	return value, found, nil
@@ -42,29 +56,29 @@ func (o *Owner) Get(key []byte) ([]byte, bool, error) {
 
 // Scan implements store.Store.
 func (o *Owner) Scan(from, to []byte, yield func(key, value []byte) bool) error {
-	err := o.r.cfg.Local.Scan(from, to, func(key, value []byte) bool { return o.err() == nil && yield(key, value) })
-	return cmp.Or(o.err(), o.r.fail(err))
+	err := o.r.cfg.Local.Scan(from, to, func(key, value []byte) bool { return o.deposedErr() == nil && yield(key, value) })
+	return cmp.Or(o.deposedErr(), o.r.stopOnError(err))
 }
 
-// Commit implements store.Store. This node and its backup write at the same time. A write that waits for the disk outlasts
-// the call, so that a role can end meanwhile.
+// Commit implements store.Store. This node and its backup write concurrently. A write that is blocked on the disk
+// continues in the background after Commit has returned, so that the calling role can stop in the meantime.
 func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
-	if err := cmp.Or(o.err(), b.Validate()); err != nil || b.Size() == 0 {
+	if err := cmp.Or(o.deposedErr(), b.Validate()); err != nil || b.Size() == 0 {
 		return err
 	}
 	select {
-	case o.turn <- struct{}{}:
+	case o.commitSlot <- struct{}{}:
 	case <-o.done:
 		return ErrDeposed
 	case <-ctx.Done():
-		o.resign()
+		o.stepDown()
 		return context.Cause(ctx)
 	}
 	b = b.Clone()
 	result := make(chan error, 1)
-	go func() { // It ends with the commit, and lead waits for its turn.
-		result <- o.commitUnseen(ctx, b)
-		<-o.turn
+	go func() { // exits with the commit; run waits for that by taking commitSlot
+		result <- o.commitHidden(ctx, b)
+		<-o.commitSlot
 	}()
 	select {
 	case err := <-result:
@@ -72,54 +86,56 @@ func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
 	case <-o.done:
 		return ErrDeposed
 	case <-ctx.Done():
-		o.resign()
+		o.stepDown()
 		return context.Cause(ctx)
 	}
 }
 
-// commitUnseen hides a batch from reads until all copies have it.
-func (o *Owner) commitUnseen(ctx context.Context, b *store.Batch) error {
+// commitHidden commits a batch, and hides it from reads until all required copies have it.
+func (o *Owner) commitHidden(ctx context.Context, b *store.Batch) error {
 	err := o.r.cfg.Local.PinView()
 	if err != nil {
-		return o.r.fail(err)
+		return o.r.stopOnError(err)
 	}
 	defer o.r.cfg.Local.UnpinView()
-	err = o.commit(ctx, b)
+	err = o.replicateAndWait(ctx, b)
 	if err != nil {
-		o.resign() // This comes before the Release, so that nobody reads the batch.
+		o.stepDown() // This must precede UnpinView, so that nobody reads the batch.
 	}
 	return err
 }
 
-func (o *Owner) commit(ctx context.Context, b *store.Batch) error {
-	if err := o.await(ctx, o.admitsLocked); err != nil {
+// replicateAndWait writes a batch locally and to the followers, and waits for the acknowledgments that are required.
+func (o *Owner) replicateAndWait(ctx context.Context, b *store.Batch) error {
+	if err := o.waitUntil(ctx, o.canCommitLocked); err != nil {
 		return err
 	}
-	err := o.exclusive(func() error {
+	err := o.withWriteLock(func() error {
 		from := o.r.meta.Version
-		return o.append(ctx, b, store.Version{Commits: from.Commits + 1, Tag: rand.Uint64()})
+		return o.appendCommit(ctx, b, store.Version{Commits: from.Commits + 1, Tag: rand.Uint64()})
 	})
 	if err != nil || o.r.cfg.Bugs.AckBeforeCopy {
 		return err
 	}
-	return o.await(ctx, o.agreedLocked)
+	return o.waitUntil(ctx, o.followersInSyncLocked)
 }
 
-// append queues a commit for the peers, and writes it to the store. The caller holds writing.
-func (o *Owner) append(ctx context.Context, b *store.Batch, to store.Version) error {
-	commit := frame{head{Type: frameCommit, From: o.r.meta.Version, To: to}, b}
-	o.r.change(func() {
+// appendCommit queues a commit for the peers, and writes it to the local store. r.writeMu must be held.
+func (o *Owner) appendCommit(ctx context.Context, b *store.Batch, to store.Version) error {
+	commit := frame{frameHeader{Type: frameCommit, From: o.r.meta.Version, To: to}, b}
+	o.r.updateAndNotify(func() {
 		for _, p := range o.peers {
-			p.pushLocked(commit)
+			p.enqueueLocked(commit)
 		}
 	})
-	return o.r.apply(ctx, commit)
+	return o.r.applyCommit(ctx, commit)
 }
 
-// admitsLocked reports whether a commit may begin. The first waits for a candidate, so that even a short run has two copies.
-func (o *Owner) admitsLocked() bool {
+// canCommitLocked reports whether a commit may start, which it may not while a follower lags too far behind. The first
+// commit of a shard also waits for the candidate to become the backup, so that even a short run has two copies.
+func (o *Owner) canCommitLocked() bool {
 	for _, p := range o.peers {
-		if p.link.queuedBytes > queueBytesMax {
+		if p.stream.queuedBytes > maxQueuedBytes {
 			return false
 		}
 	}
@@ -127,8 +143,10 @@ func (o *Owner) admitsLocked() bool {
 	return o.r.meta.Version.Commits > 0 || g.Backup.Node != "" || g.Candidate == ""
 }
 
-// neededLocked returns the store on a node that must have each commit, since the log may promote it; 0: there is none.
-func (o *Owner) neededLocked(node string) uint64 {
+// requiredStoreLocked returns the ID of the store on a node that must have every commit, because the log may
+// promote it. That is the backup's store, or that of a candidate which may already have been proposed as the
+// backup. It returns 0 if the node has no such store.
+func (o *Owner) requiredStoreLocked(node string) uint64 {
 	g, meta := o.r.group, o.r.meta
 	switch {
 	case node == g.Backup.Node:
@@ -139,78 +157,81 @@ func (o *Owner) neededLocked(node string) uint64 {
 	return 0
 }
 
-// agreedLocked reports whether all needed stores have the content of this one.
-func (o *Owner) agreedLocked() bool {
+// followersInSyncLocked reports whether all required stores have the same version as the local one.
+func (o *Owner) followersInSyncLocked() bool {
 	for _, node := range []string{o.r.group.Backup.Node, o.r.group.Candidate} {
-		var l link
+		var stream streamState
 		if p := o.peers[node]; p != nil {
-			l = p.link
+			stream = p.stream
 		}
-		needed := o.neededLocked(node)
-		if needed == 0 || o.r.cfg.Bugs.OldOwnerEmits && l.store == 0 {
+		required := o.requiredStoreLocked(node)
+		if required == 0 || o.r.cfg.Bugs.OldOwnerEmits && stream.storeID == 0 {
 			continue
 		}
-		if l.store != needed || l.has != o.r.meta.Version {
+		if stream.storeID != required || stream.ackedVersion != o.r.meta.Version {
 			return false
 		}
 	}
 	return true
 }
 
-// lead keeps a peer for each follower, until the owner is deposed or ctx ends.
-func (o *Owner) lead(ctx context.Context) {
+// run maintains a peer for each follower, and marks the owner as ready once they are in sync. It returns when the
+// owner is deposed or ctx is done.
+func (o *Owner) run(ctx context.Context) {
 	var peers sync.WaitGroup
 	ctx, cancel := context.WithCancel(ctx)
-	var seen Group
-	var agreed bool
-	due := func() bool {
-		agreed = !o.ready && o.agreedLocked()
-		return agreed || seen != o.r.group
+	var lastGroup Group
+	var inSync bool
+	hasWork := func() bool {
+		inSync = !o.ready && o.followersInSyncLocked()
+		return inSync || lastGroup != o.r.group
 	}
-	for o.await(ctx, due) == nil {
-		o.r.change(func() {
-			seen = o.r.group
-			o.regroupLocked(ctx, &peers)
+	for o.waitUntil(ctx, hasWork) == nil {
+		o.r.updateAndNotify(func() {
+			lastGroup = o.r.group
+			o.reconcilePeersLocked(ctx, &peers)
 		})
-		if agreed {
-			o.r.writing.Lock() // No peer is adopting a commit meanwhile.
-			o.r.change(func() { o.ready = o.agreedLocked() })
-			o.r.writing.Unlock()
+		if inSync {
+			o.r.writeMu.Lock() // Keeps peers from adopting a follower's commit in the meantime.
+			o.r.updateAndNotify(func() { o.ready = o.followersInSyncLocked() })
+			o.r.writeMu.Unlock()
 		}
 	}
-	o.resign()
+	o.stepDown()
 	cancel()
 	peers.Wait()
-	o.turn <- struct{}{} // The last commit has released the store, and none follows.
+	o.commitSlot <- struct{}{} // Waits until the last commit has released the store, and blocks any further one.
 }
 
-func (o *Owner) regroupLocked(ctx context.Context, peers *sync.WaitGroup) {
+// reconcilePeersLocked starts and stops peers until there is one for each follower in the group.
+func (o *Owner) reconcilePeersLocked(ctx context.Context, peers *sync.WaitGroup) {
 	g := o.r.group
 	for node, p := range o.peers {
-		if !g.follows(node) {
+		if !g.isFollower(node) {
 			p.stop()
 			delete(o.peers, node)
 		}
 	}
 	for _, node := range []string{g.Backup.Node, g.Candidate} {
-		if node != "" && o.peers[node] == nil && o.err() == nil {
+		if node != "" && o.peers[node] == nil && o.deposedErr() == nil {
 			ctx, stop := context.WithCancel(ctx)
 			p := &peer{o: o, r: o.r, node: node, stop: stop}
 			o.peers[node] = p
-			peers.Go(func() { p.run(ctx) }) // It ends with ctx.
+			peers.Go(func() { p.run(ctx) }) // exits when ctx is done
 		}
 	}
 }
 
-func (o *Owner) resign() {
-	o.r.change(func() {
+// stepDown deposes this owner, unless that has already happened.
+func (o *Owner) stepDown() {
+	o.r.updateAndNotify(func() {
 		if o.r.owner == o {
 			o.r.deposeLocked()
 		}
 	})
 }
 
-func (o *Owner) err() error {
+func (o *Owner) deposedErr() error {
 	select {
 	case <-o.done:
 		return ErrDeposed
@@ -219,18 +240,18 @@ func (o *Owner) err() error {
 	}
 }
 
-// exclusive calls do while it holds writing, unless the owner is deposed.
-func (o *Owner) exclusive(do func() error) error {
-	o.r.writing.Lock()
-	defer o.r.writing.Unlock()
-	if err := o.err(); err != nil {
+// withWriteLock calls fn with r.writeMu held. If the owner is deposed, it returns ErrDeposed instead.
+func (o *Owner) withWriteLock(fn func() error) error {
+	o.r.writeMu.Lock()
+	defer o.r.writeMu.Unlock()
+	if err := o.deposedErr(); err != nil {
 		return err
 	}
-	return do()
+	return fn()
 }
 
-// await is that of the replica, and also ends when the owner is deposed.
-func (o *Owner) await(ctx context.Context, done func() bool) error {
-	err := o.r.await(ctx, func() bool { return o.err() != nil || done() })
-	return cmp.Or(o.err(), err)
+// waitUntil is like Replica.waitUntil, but also returns, with ErrDeposed, when the owner is deposed.
+func (o *Owner) waitUntil(ctx context.Context, cond func() bool) error {
+	err := o.r.waitUntil(ctx, func() bool { return o.deposedErr() != nil || cond() })
+	return cmp.Or(o.deposedErr(), err)
 }

@@ -13,99 +13,111 @@ import (
 )
 
 const (
-	// patience is how long a follower may make no progress before the owner asks the log to drop it. The orchestrator drops a dead
-	// node sooner, and a node with a sick disk refuses, so this is mainly for a network that fails between the two alone.
-	patience = 15 * time.Second
-	// progressBytes is how much of a large frame counts as progress when it is sent.
-	progressBytes = 256 << 10
-	// redialMin and redialMax bound the pauses between two streams. A follower may learn of its part a little later than the owner.
-	redialMin = 10 * time.Millisecond
-	redialMax = 500 * time.Millisecond
-	// pieceBytes is how much of a copy is read at a time, while commits wait.
-	pieceBytes = 1 << 20
-	// queueBytesMax is how far a candidate may lag before it causes backpressure.
-	queueBytesMax = 8 << 20
+	// followerTimeout is how long a follower may make no progress before the owner proposes to drop it. The orchestrator
+	// drops a dead node sooner, and a node with a stalled disk rejects the stream. So the timeout mainly covers a network
+	// failure between just these two nodes.
+	followerTimeout = 15 * time.Second
+	// watchdogChunkBytes is how much of a large frame must be sent to count as progress.
+	watchdogChunkBytes = 256 << 10
+	// minRedialDelay and maxRedialDelay bound the backoff between two streams. A follower may see its assignment in the
+	// Raft log slightly later than the owner.
+	minRedialDelay = 10 * time.Millisecond
+	maxRedialDelay = 500 * time.Millisecond
+	// copyChunkBytes is how much of the store is read at a time for a full copy. Commits are blocked during each read.
+	copyChunkBytes = 1 << 20
+	// maxQueuedBytes is how far a candidate may lag before it causes backpressure.
+	maxQueuedBytes = 8 << 20
 )
 
 var (
-	errOtherStore = errors.New("it has another store than the log names")
-	errOutdated   = errors.New("it has commits that this node has lost")
-	errRefused    = errors.New("its disk is full or hangs")
+	errWrongStore          = errors.New("it has another store than the log names")
+	errOwnerOutdated       = errors.New("it has commits that this node has lost")
+	errFollowerDiskStalled = errors.New("its disk is full or hangs")
 )
 
-// peer sends an owner's commits to one follower.
+// peer replicates an owner's commits to one follower: the shard's backup, or the candidate to become the backup.
+// For each stream that it opens, it does the following:
+//
+//  1. The handshake finds the follower's version. From then on, the owner queues its commits for the follower.
+//  2. If a single commit cannot bring the two into sync, the peer sends a full copy, interleaved with the
+//     queued commits.
+//  3. The peer forwards the queued commits. Once a candidate has caught up, it is proposed as the backup.
+//
+// A failed stream is redialed. After followerTimeout without progress, the peer proposes to drop the follower.
 type peer struct {
 	o    *Owner
 	r    *Replica
 	node string
 	stop context.CancelFunc
 
-	// These belong to run.
+	// The fields below are used only by the goroutine of run.
 	conn     io.ReadWriteCloser
 	out      *bufio.Writer
-	watchdog *time.Timer // runs while the follower is waited for
+	watchdog *time.Timer // enforces followerTimeout; stopped while there is nothing to send
 	redial   wait.Backoff
 
-	// The replica's mu guards these.
-	link  link
-	wants Change // counts only in its epoch
+	// The fields below are protected by r.mu.
+	stream   streamState
+	proposal Change // the change of the group that this peer needs; valid only in its epoch
 }
 
-// link is what is known by one stream. It is zero while there is none.
-type link struct {
-	store       uint64        // the follower's ID
-	has         store.Version // what it has durably
-	queue       []frame       // the commits that are yet to be sent
-	queuedBytes int
+// streamState is what a peer knows about its follower through the current stream. It is zero while there is no stream.
+type streamState struct {
+	storeID      uint64        // the ID of the follower's store
+	ackedVersion store.Version // the version that the follower has stored durably
+	queue        []frame       // the commits that have not been sent yet
+	queuedBytes  int
 }
 
-func (p *peer) pushLocked(commit frame) {
-	if p.link.store != 0 {
-		p.link.queue = append(p.link.queue, commit)
-		p.link.queuedBytes += commit.batch.Size()
+// enqueueLocked queues a commit for the follower, if there is a stream whose handshake is complete.
+func (p *peer) enqueueLocked(commit frame) {
+	if p.stream.storeID != 0 {
+		p.stream.queue = append(p.stream.queue, commit)
+		p.stream.queuedBytes += commit.batch.Size()
 	}
 }
 
-// take empties the queue.
-func (p *peer) take() (queue []frame, bytes int) {
-	p.r.change(func() {
-		queue, bytes = p.link.queue, p.link.queuedBytes
-		p.link = link{store: p.link.store, has: p.link.has}
+// drainQueue removes and returns the queued commits and their total size.
+func (p *peer) drainQueue() (queue []frame, bytes int) {
+	p.r.updateAndNotify(func() {
+		queue, bytes = p.stream.queue, p.stream.queuedBytes
+		p.stream = streamState{storeID: p.stream.storeID, ackedVersion: p.stream.ackedVersion}
 	})
 	return queue, bytes
 }
 
-// run keeps the follower up to date until ctx ends.
+// run keeps the follower up to date until ctx is done.
 func (p *peer) run(ctx context.Context) {
-	p.redial = wait.Backoff{Min: redialMin, Max: redialMax}
+	p.redial = wait.Backoff{Min: minRedialDelay, Max: maxRedialDelay}
 	for {
-		patient, giveUp := context.WithCancel(ctx)
-		p.watchdog = time.AfterFunc(patience, giveUp)
+		attemptCtx, cancelAttempt := context.WithCancel(ctx)
+		p.watchdog = time.AfterFunc(followerTimeout, cancelAttempt)
 		var err error
-		for patient.Err() == nil {
-			err = p.stream(patient)
-			p.r.change(func() { p.link = link{} })
-			_ = wait.Sleep(patient, p.redial.Next()) // The loop ends if patient has.
+		for attemptCtx.Err() == nil {
+			err = p.runStream(attemptCtx)
+			p.r.updateAndNotify(func() { p.stream = streamState{} })
+			_ = wait.Sleep(attemptCtx, p.redial.Next()) // The loop condition checks attemptCtx.
 		}
 		p.watchdog.Stop()
 		if ctx.Err() != nil {
 			return
 		}
 		p.r.cfg.Log.Warn("a copy of state makes no progress", "peer", p.node, "err", err)
-		p.r.change(p.dropLocked)
+		p.r.updateAndNotify(p.proposeDropLocked)
 	}
 }
 
-// dropLocked wants the follower dropped, unless it is known to have more than the owner.
-func (p *peer) dropLocked() {
-	if p.wants.Kind == StateLost {
+// proposeDropLocked requests that the follower be dropped from the group, unless the follower is known to have
+// commits that the owner has lost.
+func (p *peer) proposeDropLocked() {
+	if p.proposal.Kind == StateLost {
 		return
 	}
-	p.wants = Change{DropFollower, p.r.group.Epoch, Member{p.node, p.o.neededLocked(p.node)}}
+	p.proposal = Change{DropFollower, p.r.group.Epoch, Member{p.node, p.o.requiredStoreLocked(p.node)}}
 }
 
-// stream uses one stream until it fails.
-func (p *peer) stream(ctx context.Context) error {
+// runStream dials the follower, and replicates over that stream until it fails.
+func (p *peer) runStream(ctx context.Context) error {
 	conn, err := p.r.cfg.Dial(ctx, p.node)
 	if err != nil {
 		return err
@@ -114,197 +126,206 @@ func (p *peer) stream(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	p.conn = conn
 	p.out = bufio.NewWriter(p)
-	differs, err := p.greet(ctx)
-	if err == nil && differs {
-		err = p.copy()
+	needsCopy, err := p.handshake(ctx)
+	if err == nil && needsCopy {
+		err = p.sendFullCopy()
 	}
 	for err == nil {
-		err = p.forward(ctx)
+		err = p.forwardCommits(ctx)
 	}
 	return err
 }
 
-// greet learns what the follower has, and reports whether it needs a copy. From then on, commits are queued for it.
-func (p *peer) greet(ctx context.Context) (differs bool, err error) {
+// handshake exchanges versions with the follower, and reports whether the follower needs a full copy. After it has
+// succeeded, commits are queued for the follower.
+func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
 	r := p.r
 	r.mu.Lock()
-	hello := frame{head: head{Type: frameHello, Number: r.group.Epoch, To: r.meta.Version}}
-	err = p.o.err() // The epoch must be one in which this node is the owner.
+	hello := frame{frameHeader: frameHeader{Type: frameHello, Number: r.group.Epoch, To: r.meta.Version}}
+	err = p.o.deposedErr() // The hello must carry an epoch in which this node is the owner.
 	r.mu.Unlock()
 	if err != nil {
 		return false, err
 	}
-	if err := hello.write(p.conn); err != nil {
+	if err := hello.writeTo(p.conn); err != nil {
 		return false, err
 	}
 	welcome, err := readFrame(p.conn)
 	switch {
 	case err != nil:
 		return false, err
-	case welcome.Type == frameRefuse:
-		return false, p.o.exclusive(func() error { // So an owner whose own write waits keeps its follower.
-			r.change(p.dropLocked)
-			return errRefused
+	case welcome.Type == frameReject:
+		return false, p.o.withWriteLock(func() error { // With the lock, an owner whose own write is blocked keeps its follower.
+			r.updateAndNotify(p.proposeDropLocked)
+			return errFollowerDiskStalled
 		})
 	case welcome.Type != frameWelcome:
 		return false, errProtocol
 	}
-	err = p.o.exclusive(func() (err error) {
+	err = p.o.withWriteLock(func() (err error) {
 		var adopt bool
-		r.change(func() { adopt, err = p.judgeLocked(welcome) })
+		r.updateAndNotify(func() { adopt, err = p.validateFollowerLocked(welcome) })
 		if adopt {
-			err = p.o.append(ctx, welcome.batch, welcome.To)
+			err = p.o.appendCommit(ctx, welcome.batch, welcome.To)
 		}
 		if err != nil {
 			return err
 		}
-		r.change(func() {
-			p.link = link{store: welcome.Number, has: welcome.To}
-			if r.last.leads(welcome.To, r.meta.Version) {
-				p.pushLocked(r.last)
+		r.updateAndNotify(func() {
+			p.stream = streamState{storeID: welcome.Number, ackedVersion: welcome.To}
+			if r.lastCommit.isCommitBetween(welcome.To, r.meta.Version) {
+				p.enqueueLocked(r.lastCommit)
 			} else {
-				differs = welcome.To != r.meta.Version
+				needsCopy = welcome.To != r.meta.Version
 			}
 		})
 		return nil
 	})
-	return differs, err
+	return needsCopy, err
 }
 
-// judgeLocked checks a follower that the log may promote. It reports whether the owner takes over a commit that only the follower has,
-// as after a swap. That commit never returned, but to undo it would take a copy.
-func (p *peer) judgeLocked(welcome frame) (adopt bool, err error) {
-	own := p.r.meta.Version
-	switch needed := p.o.neededLocked(p.node); {
-	case needed == 0:
+// validateFollowerLocked checks the welcome of a follower that the log may promote. It reports whether the owner
+// must adopt a commit that only the follower has, as happens after owner and backup were swapped. That commit never
+// returned to its caller, but undoing it would require a full copy.
+func (p *peer) validateFollowerLocked(welcome frame) (adopt bool, err error) {
+	local := p.r.meta.Version
+	switch required := p.o.requiredStoreLocked(p.node); {
+	case required == 0:
 		return false, nil
-	case needed != welcome.Number:
-		p.dropLocked()
-		return false, errOtherStore
-	case welcome.To.Commits > own.Commits+1: // This node's files were damaged, or replaced by older ones.
-		p.wants = Change{StateLost, p.r.group.Epoch, p.r.self}
-		return false, errOutdated
+	case required != welcome.Number:
+		p.proposeDropLocked()
+		return false, errWrongStore
+	case welcome.To.Commits > local.Commits+1: // This node's files were damaged, or replaced by older ones.
+		p.proposal = Change{StateLost, p.r.group.Epoch, p.r.self}
+		return false, errOwnerOutdated
 	}
-	p.wants = Change{}
-	return !p.o.ready && welcome.Size > 0 && welcome.From == own, nil
+	p.proposal = Change{}
+	return !p.o.ready && welcome.Size > 0 && welcome.From == local, nil
 }
 
-// copy sends the whole store. Each piece follows the commits that were made before it was read, so the follower ends with the same content.
-func (p *peer) copy() error {
-	frames := []frame{{head: head{Type: frameBegin}}}
+// sendFullCopy sends the entire store, without taking a snapshot. Each chunk is sent after the commits that
+// preceded its read, so the follower ends up with the same content as the owner.
+func (p *peer) sendFullCopy() error {
+	frames := []frame{{frameHeader: frameHeader{Type: frameCopyBegin}}}
 	var from []byte
 	for {
 		var version store.Version
-		err := p.o.exclusive(func() error {
-			commits, bytes := p.take()
-			piece, next, err := p.r.cfg.Local.ReadChunk(from, pieceBytes+2*min(bytes, queueBytesMax)) // It outruns commits that append.
-			frames = append(append(frames, commits...), frame{head{Type: framePiece}, piece})
+		err := p.o.withWriteLock(func() error {
+			commits, bytes := p.drainQueue()
+			// The chunk grows with the queued commits, so that the copy outpaces commits that append keys.
+			chunk, next, err := p.r.cfg.Local.ReadChunk(from, copyChunkBytes+2*min(bytes, maxQueuedBytes))
+			frames = append(append(frames, commits...), frame{frameHeader{Type: frameCopyChunk}, chunk})
 			from = next
 			version = p.r.meta.Version
-			return p.r.fail(err)
+			return p.r.stopOnError(err)
 		})
 		if err != nil {
 			return err
 		}
 		if from == nil {
-			return p.deliver(append(frames, frame{head: head{Type: frameEnd, To: version}}))
+			return p.sendAndAdvance(append(frames, frame{frameHeader: frameHeader{Type: frameCopyEnd, To: version}}))
 		}
-		if err := p.exchange(frames); err != nil {
+		if err := p.sendAndWait(frames); err != nil {
 			return err
 		}
 		frames = nil
 	}
 }
 
-// forward waits for commits and sends them. It also has a candidate made the backup.
-func (p *peer) forward(ctx context.Context) error {
-	var copied Change
-	var promotes bool
+// forwardCommits waits for queued commits and sends them. If the follower is the candidate, it also proposes it as
+// the backup.
+func (p *peer) forwardCommits(ctx context.Context) error {
+	var promotion Change
+	var shouldPromote bool
 	p.watchdog.Stop()
-	err := p.o.await(ctx, func() bool {
-		copied = Change{CopyComplete, p.r.group.Epoch, Member{p.node, p.link.store}}
-		promotes = p.r.group.Candidate == p.node && p.wants != copied
-		return promotes || len(p.link.queue) > 0 || p.replacedLocked()
+	err := p.o.waitUntil(ctx, func() bool {
+		promotion = Change{CopyComplete, p.r.group.Epoch, Member{p.node, p.stream.storeID}}
+		shouldPromote = p.r.group.Candidate == p.node && p.proposal != promotion
+		return shouldPromote || len(p.stream.queue) > 0 || p.hasWrongStoreLocked()
 	})
-	p.watchdog.Reset(patience)
+	p.watchdog.Reset(followerTimeout)
 	if err != nil {
 		return err
 	}
 	p.r.mu.Lock()
-	replaced := p.replacedLocked()
+	wrongStore := p.hasWrongStoreLocked()
 	p.r.mu.Unlock()
-	if replaced {
-		return errOtherStore
+	if wrongStore {
+		return errWrongStore
 	}
-	if promotes { // Commits after the promise wait for the candidate, and those before it are in the queue.
-		if err := p.o.exclusive(func() error { return p.promise(ctx, copied) }); err != nil {
+	if shouldPromote { // Commits after persistPromotion wait for the candidate, and earlier ones are in the queue.
+		if err := p.o.withWriteLock(func() error { return p.persistPromotion(ctx, promotion) }); err != nil {
 			return err
 		}
 	}
-	commits, _ := p.take()
-	if err := p.deliver(commits); err != nil {
+	commits, _ := p.drainQueue()
+	if err := p.sendAndAdvance(commits); err != nil {
 		return err
 	}
-	if promotes {
-		p.r.change(func() { p.wants = copied })
+	if shouldPromote {
+		p.r.updateAndNotify(func() { p.proposal = promotion })
 	}
 	return nil
 }
 
-// replacedLocked reports whether the log names another store than the stream leads to.
-func (p *peer) replacedLocked() bool {
-	needed := p.o.neededLocked(p.node)
-	return needed != 0 && needed != p.link.store
+// hasWrongStoreLocked reports whether the log names a different store on the follower's node than the one on this
+// stream.
+func (p *peer) hasWrongStoreLocked() bool {
+	required := p.o.requiredStoreLocked(p.node)
+	return required != 0 && required != p.stream.storeID
 }
 
-// promise stores that the candidate may become the backup. The caller holds writing.
-func (p *peer) promise(ctx context.Context, copied Change) error {
+// persistPromotion durably records that the candidate may become the backup. From then on, every commit waits for
+// the candidate. The record must be durable because the proposal may be applied after this node has crashed.
+// r.writeMu must be held.
+func (p *peer) persistPromotion(ctx context.Context, promotion Change) error {
 	meta := p.r.meta
-	if copied.Epoch < meta.Epoch { // A later candidate has the promise.
-		return errStale
+	if promotion.Epoch < meta.Epoch { // A later epoch is already stored, possibly with another candidate.
+		return errStaleEpoch
 	}
-	meta.Epoch = copied.Epoch
-	meta.Promised = copied.Member.Store
-	return p.r.written(p.r.cfg.Local.Write(ctx, new(store.Batch), meta))
+	meta.Epoch = promotion.Epoch
+	meta.Promised = promotion.Member.Store
+	return p.r.afterWrite(p.r.cfg.Local.Write(ctx, new(store.Batch), meta))
 }
 
-// deliver is exchange for frames that leave the follower with the version of the last.
-func (p *peer) deliver(frames []frame) error {
-	if err := p.exchange(frames); err != nil || len(frames) == 0 {
+// sendAndAdvance sends frames like sendAndWait, and then records that the follower has the version of the last frame.
+func (p *peer) sendAndAdvance(frames []frame) error {
+	if err := p.sendAndWait(frames); err != nil || len(frames) == 0 {
 		return err
 	}
-	p.r.change(func() { p.link.has = frames[len(frames)-1].To })
+	p.r.updateAndNotify(func() { p.stream.ackedVersion = frames[len(frames)-1].To })
 	return nil
 }
 
-// exchange sends frames, and waits until the follower has applied them.
-func (p *peer) exchange(frames []frame) error {
-	for _, f := range append(frames, frame{head: head{Type: frameFlush}}) {
-		if err := f.write(p.out); err != nil {
+// sendAndWait sends frames, and waits until the follower has applied them.
+func (p *peer) sendAndWait(frames []frame) error {
+	for _, f := range append(frames, frame{frameHeader: frameHeader{Type: frameFlush}}) {
+		if err := f.writeTo(p.out); err != nil {
 			return err
 		}
 	}
 	if err := p.out.Flush(); err != nil {
 		return err
 	}
-	if _, err := expect(p.conn, frameFlush); err != nil {
+	if _, err := expectFrame(p.conn, frameFlush); err != nil {
 		return err
 	}
-	p.watchdog.Reset(patience)
+	p.watchdog.Reset(followerTimeout)
 	p.redial.Reset()
 	return nil
 }
 
-// Write writes to the stream, and keeps the watchdog from ending a large frame on a slow network.
+// Write writes to the stream in chunks, and resets the watchdog after each full chunk. So a large frame on a slow
+// network does not time out.
 func (p *peer) Write(b []byte) (written int, _ error) {
-	for part := range slices.Chunk(b, progressBytes) {
-		n, err := p.conn.Write(part)
+	for chunk := range slices.Chunk(b, watchdogChunkBytes) {
+		n, err := p.conn.Write(chunk)
 		written += n
 		if err != nil {
 			return written, err
 		}
-		if n == progressBytes {
-			p.watchdog.Reset(patience)
+		if n == watchdogChunkBytes {
+			p.watchdog.Reset(followerTimeout)
 		}
 	}
 	return written, nil

@@ -1,10 +1,14 @@
-// Package replica keeps the store of a shard on two nodes, by primary and backup. ../DESIGN.md has the invariants.
+// Package replica keeps the store of a shard on two nodes by primary-backup replication. The primary is called the
+// owner. Its followers are the backup and, at times, a candidate that is receiving a copy in order to become the
+// backup. ../DESIGN.md lists the invariants.
 //
 //	Commit ──> Owner ──> this node's store
 //	             └──> peer ── a stream ──> Serve ──> the store of the backup or the candidate
 //
-// It never decides who owns a shard: the log does. Run has one goroutine that proposes changes to the log, one that leads while this
-// node is the owner, and one for each peer.
+// The package never decides who owns a shard. The cluster's Raft log does, and gives every change a higher epoch.
+//
+// Goroutines: Run has one that proposes changes to the log, one that runs the Owner while this node owns the shard,
+// and one for each peer.
 package replica
 
 import (
@@ -21,76 +25,81 @@ import (
 )
 
 const (
-	// proposeMin and proposeMax bound the pauses between two proposals of one change.
-	proposeMin = 200 * time.Millisecond
-	proposeMax = 2 * time.Second
-	// proposeTimeout ends a proposal to a leader that has gone.
+	// minProposeDelay and maxProposeDelay bound the backoff between two proposals of the same change.
+	minProposeDelay = 200 * time.Millisecond
+	maxProposeDelay = 2 * time.Second
+	// proposeTimeout abandons a proposal to a Raft leader that has disappeared.
 	proposeTimeout = 5 * time.Second
 )
 
-// Config connects a replica to its store, its peers and the log. All but Log and Bugs are needed.
+// Config connects a replica to its store, its peers and the Raft log. All fields except Log and Bugs are required.
 type Config struct {
 	Node  string
 	Local *store.Local
-	// Dial opens a stream to Serve of the same shard on another node. Its Close must unblock Read and Write, and may be called twice.
+	// Dial opens a stream to Serve of the same shard on another node. Closing the stream must unblock Read and Write, and
+	// must be safe to do twice.
 	Dial func(ctx context.Context, node string) (io.ReadWriteCloser, error)
-	// Propose offers a change to the log. It is repeated until Update brings another epoch.
+	// Propose proposes a change to the log. The replica repeats the proposal until Update delivers another epoch.
 	Propose func(context.Context, Change) error
-	Log     *slog.Logger // nil = discard
+	Log     *slog.Logger // nil discards the log
 	Bugs    InjectedBugs
 }
 
-// InjectedBugs are planted to show that a checker finds them.
+// InjectedBugs are deliberate faults, with which tests show that their checks detect such bugs.
 type InjectedBugs struct {
 	AckBeforeCopy bool // A commit does not wait for the backup.
-	OldOwnerEmits bool // An owner that is cut off or replaced continues alone.
+	OldOwnerEmits bool // An owner that is partitioned off or replaced continues alone.
 }
 
-// Replica is this node's part in the group of one shard. It is safe for concurrent use.
+// Replica is this node's copy of one shard. It acts as the owner or as a follower, according to the replica group that
+// Update delivers. It is safe for concurrent use.
 type Replica struct {
 	cfg  Config
 	self Member
 
-	writing store.ChanMutex // is held while the store is written, but never while the network is waited for; it is taken before mu
-	last    frame           // the latest commit, for a replica that lacks only that
-	session *session        // the only stream that may write to the store; nil: none
+	// writeMu serializes writes to the store, and protects lastCommit and session. It is never held while waiting for the
+	// network. It must be acquired before mu.
+	writeMu    store.ChanMutex
+	lastCommit frame            // retained for a replica that lacks only this commit
+	session    *followerSession // the only stream that may write to the store, or nil
 
-	mu      sync.Mutex // also guards the Owner and its peers
+	mu      sync.Mutex // protects the fields below, and parts of the Owner and its peers
 	group   Group
-	meta    store.ReplicaMeta // is what the store has; it changes under both locks
-	owner   *Owner            // nil: this node does not lead
-	err     error             // why the replica has ended
-	changed chan struct{}     // is closed and replaced at each change
+	meta    store.ReplicaMeta // a copy of the store's metadata; changed only with both writeMu and mu held
+	owner   *Owner            // nil if this node is not acting as the owner
+	err     error             // why the replica has stopped
+	changed chan struct{}     // closed and replaced by updateAndNotify
 }
 
-// New returns a replica that is idle until Update names it.
+// New returns a replica, which is idle until Update delivers a group that includes this node.
 func New(cfg Config) *Replica {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	return &Replica{
-		cfg: cfg, self: Member{cfg.Node, cfg.Local.ID()}, writing: store.NewChanMutex(), meta: cfg.Local.Meta(), changed: make(chan struct{}),
+		cfg: cfg, self: Member{cfg.Node, cfg.Local.ID()}, writeMu: store.NewChanMutex(), meta: cfg.Local.Meta(), changed: make(chan struct{}),
 	}
 }
 
-// Run does what the group asks of this node, until ctx ends or the disk fails. It returns the cause.
+// Run acts as the owner whenever the group says so, and proposes the changes that this node needs. It returns the
+// cause when ctx is done or the disk fails.
 func (r *Replica) Run(ctx context.Context) error {
 	var proposer sync.WaitGroup
 	defer proposer.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	proposer.Go(func() { r.propose(ctx) }) // It ends with ctx.
+	proposer.Go(func() { r.runProposer(ctx) }) // exits when ctx is done
 	for {
-		if err := r.await(ctx, r.ownsLocked); err != nil {
-			return r.fail(err)
+		if err := r.waitUntil(ctx, r.isOwnerLocked); err != nil {
+			return r.stopOnError(err)
 		}
-		if o := r.takeOver(ctx); o != nil {
-			o.lead(ctx)
+		if o := r.becomeOwner(ctx); o != nil {
+			o.run(ctx)
 		}
 	}
 }
 
-// Update tells the replica what the log says. It ignores older epochs, and need not see each.
+// Update delivers the shard's replica group from the Raft log. Older epochs are ignored, and epochs may be skipped.
 func (r *Replica) Update(g Group) {
-	r.change(func() {
+	r.updateAndNotify(func() {
 		if g.Epoch < r.group.Epoch {
 			return
 		}
@@ -104,10 +113,11 @@ func (r *Replica) Update(g Group) {
 	})
 }
 
-// AwaitOwnership waits until this node is the owner and its backup has the same content. It returns the same Owner until that is done.
+// AwaitOwnership waits until this node is the owner and its backup has the same content. It returns the same Owner
+// until that Owner is deposed.
 func (r *Replica) AwaitOwnership(ctx context.Context) (*Owner, error) {
 	var o *Owner
-	err := r.await(ctx, func() bool {
+	err := r.waitUntil(ctx, func() bool {
 		o = r.owner
 		return o != nil && o.ready
 	})
@@ -117,16 +127,19 @@ func (r *Replica) AwaitOwnership(ctx context.Context) (*Owner, error) {
 	return o, nil
 }
 
-// ownsLocked reports whether this node is the owner, by a view of the log that is not known to be stale.
-func (r *Replica) ownsLocked() bool { return r.group.Owner == r.self && r.group.Epoch >= r.meta.Epoch }
+// isOwnerLocked reports whether this node is the owner, according to a view of the log that is not known to be stale.
+func (r *Replica) isOwnerLocked() bool {
+	return r.group.Owner == r.self && r.group.Epoch >= r.meta.Epoch
+}
 
-// takeOver shuts out earlier owners. It returns nil if this node is not the owner after all.
-func (r *Replica) takeOver(ctx context.Context) (o *Owner) {
-	r.writing.Lock()
-	defer r.writing.Unlock()
+// becomeOwner fences off earlier owners, stores the epoch, and discards any partial copy. It returns nil if this
+// node turns out not to be the owner, or if the store fails.
+func (r *Replica) becomeOwner(ctx context.Context) (o *Owner) {
+	r.writeMu.Lock()
+	defer r.writeMu.Unlock()
 	var epoch uint64
-	r.change(func() {
-		if r.ownsLocked() {
+	r.updateAndNotify(func() {
+		if r.isOwnerLocked() {
 			o = newOwner(r)
 			r.owner = o
 			epoch = r.group.Epoch
@@ -135,73 +148,78 @@ func (r *Replica) takeOver(ctx context.Context) (o *Owner) {
 	if o == nil {
 		return nil
 	}
-	r.admit(nil)
-	if r.enter(ctx, epoch) != nil || r.fail(r.cfg.Local.ClearStaging(ctx)) != nil {
+	r.replaceSession(nil)
+	if r.persistEpoch(ctx, epoch) != nil || r.stopOnError(r.cfg.Local.ClearStaging(ctx)) != nil {
 		return nil
 	}
 	return o
 }
 
-// enter stores an epoch, unless the store has it. The caller holds writing.
-func (r *Replica) enter(ctx context.Context, epoch uint64) error {
+// persistEpoch durably stores an epoch, unless the store already has it. r.writeMu must be held.
+func (r *Replica) persistEpoch(ctx context.Context, epoch uint64) error {
 	if epoch == r.meta.Epoch {
 		return nil
 	}
-	return r.written(r.cfg.Local.Write(ctx, new(store.Batch), store.ReplicaMeta{Epoch: epoch, Version: r.meta.Version}))
+	return r.afterWrite(r.cfg.Local.Write(ctx, new(store.Batch), store.ReplicaMeta{Epoch: epoch, Version: r.meta.Version}))
 }
 
-// apply writes a commit to the store. The caller holds writing.
-func (r *Replica) apply(ctx context.Context, commit frame) error {
+// applyCommit writes a commit to the local store. r.writeMu must be held.
+func (r *Replica) applyCommit(ctx context.Context, commit frame) error {
 	meta := r.meta
 	meta.Version = commit.To
-	r.last = commit
-	return r.written(r.cfg.Local.Write(ctx, commit.batch, meta))
+	r.lastCommit = commit
+	return r.afterWrite(r.cfg.Local.Write(ctx, commit.batch, meta))
 }
 
-// written takes note of the result of a write to the store. The caller holds writing.
-func (r *Replica) written(err error) error {
+// afterWrite refreshes r.meta after a write to the store, and stops the replica if the write has failed. r.writeMu
+// must be held.
+func (r *Replica) afterWrite(err error) error {
 	meta := r.cfg.Local.Meta()
-	r.change(func() { r.meta = meta })
-	return r.fail(err)
+	r.updateAndNotify(func() { r.meta = meta })
+	return r.stopOnError(err)
 }
 
-// propose offers the log each change that this node wants, until ctx ends.
-func (r *Replica) propose(ctx context.Context) {
+// runProposer proposes each change that this node needs, and repeats it with backoff while it is still needed. It
+// returns when ctx is done.
+func (r *Replica) runProposer(ctx context.Context) {
 	var last, want Change
-	pause := wait.Backoff{Min: proposeMin, Max: proposeMax}
-	wants := func() bool {
-		want = r.wantedLocked()
+	backoff := wait.Backoff{Min: minProposeDelay, Max: maxProposeDelay}
+	hasChange := func() bool {
+		want = r.neededChangeLocked()
 		return want != Change{}
 	}
-	for r.await(ctx, wants) == nil {
+	for r.waitUntil(ctx, hasChange) == nil {
 		if want != last {
-			pause.Reset()
+			backoff.Reset()
 		}
 		last = want
-		try, cancel := context.WithTimeout(ctx, proposeTimeout)
-		err := r.cfg.Propose(try, want)
+		proposeCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
+		err := r.cfg.Propose(proposeCtx, want)
 		cancel()
 		if err != nil && !errors.Is(err, context.Canceled) {
 			r.cfg.Log.Debug("a change of copies will be proposed again", "epoch", want.Epoch, "err", err)
 		}
-		idle, cancel := context.WithTimeout(ctx, pause.Next())
-		_ = r.await(idle, func() bool { return r.wantedLocked() != last }) // The loop ends if ctx has.
+		backoffCtx, cancel := context.WithTimeout(ctx, backoff.Next())
+		_ = r.waitUntil(backoffCtx, func() bool { return r.neededChangeLocked() != last }) // The loop condition checks ctx.
 		cancel()
 	}
 }
 
-// wantedLocked returns the change that this node wants; zero: none.
-func (r *Replica) wantedLocked() Change {
+// neededChangeLocked returns the change to the group that this node needs, or the zero Change.
+func (r *Replica) neededChangeLocked() Change {
 	g := r.group
 	if g.Owner == (Member{Node: r.self.Node}) {
 		return Change{BindStore, g.Epoch, r.self}
 	}
+	// If the log names this node with another store, the node has lost that store.
 	for _, m := range []Member{g.Owner, g.Backup} {
 		if m.Node == r.self.Node && m != r.self {
 			return Change{StateLost, g.Epoch, m}
 		}
 	}
-	// The log refuses this if it has gone on. If it has not, the owner of another log has written to the store, as after a recovery.
+	// The store has a later epoch than the group. If this node's view of the log is merely stale, the log rejects the
+	// change. Otherwise an owner under a different log has written to the store, as can happen after a cluster
+	// recovery.
 	if g.Owner == r.self && g.Epoch < r.meta.Epoch {
 		return Change{StateLost, g.Epoch, r.self}
 	}
@@ -209,13 +227,14 @@ func (r *Replica) wantedLocked() Change {
 		return Change{}
 	}
 	for _, node := range []string{g.Backup.Node, g.Candidate} {
-		if p := r.owner.peers[node]; p != nil && p.wants.Kind != 0 && p.wants.Epoch == g.Epoch {
-			return p.wants
+		if p := r.owner.peers[node]; p != nil && p.proposal.Kind != 0 && p.proposal.Epoch == g.Epoch {
+			return p.proposal
 		}
 	}
 	return Change{}
 }
 
+// deposeLocked invalidates the current Owner, if there is one.
 func (r *Replica) deposeLocked() {
 	if r.owner != nil {
 		close(r.owner.done)
@@ -223,10 +242,10 @@ func (r *Replica) deposeLocked() {
 	}
 }
 
-// fail ends the replica unless err is nil, and returns err.
-func (r *Replica) fail(err error) error {
+// stopOnError stops the replica if err is not nil. It returns err.
+func (r *Replica) stopOnError(err error) error {
 	if err != nil {
-		r.change(func() {
+		r.updateAndNotify(func() {
 			r.err = cmp.Or(r.err, err)
 			r.deposeLocked()
 		})
@@ -234,23 +253,24 @@ func (r *Replica) fail(err error) error {
 	return err
 }
 
-// change calls do under mu, and wakes all who wait.
-func (r *Replica) change(do func()) {
+// updateAndNotify calls update with r.mu held, and then wakes all callers of waitUntil.
+func (r *Replica) updateAndNotify(update func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	do()
+	update()
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
-// await returns nil when done, which is called under mu, reports true. It returns an error when ctx or the replica has ended.
-func (r *Replica) await(ctx context.Context, done func() bool) error {
+// waitUntil blocks until cond returns true, and calls cond with r.mu held. It returns an error if ctx is done or
+// the replica has stopped.
+func (r *Replica) waitUntil(ctx context.Context, cond func() bool) error {
 	for ctx.Err() == nil {
 		r.mu.Lock()
 		err, changed := r.err, r.changed
-		over := err != nil || done()
+		finished := err != nil || cond()
 		r.mu.Unlock()
-		if over {
+		if finished {
 			return err
 		}
 		select {

@@ -13,152 +13,153 @@ import (
 	"weir/internal/state/store"
 )
 
-// fill commits more than three pieces.
-func (w *world) fill(o *Owner) {
+// fillStore commits enough data that a full copy takes more than three chunks.
+func (c *testCluster) fillStore(o *Owner) {
 	for i := range 32 {
-		check(o.Commit(w.ctx, set(fmt.Sprint(i), strings.Repeat("x", pieceBytes/10))))
+		check(o.Commit(c.ctx, batchOf(fmt.Sprint(i), strings.Repeat("x", copyChunkBytes/10))))
 	}
 }
 
-func (w *world) same(a, b string) bool {
-	return maps.Equal(must(content(w.nodes[a].cfg.Local)), must(content(w.nodes[b].cfg.Local)))
+func (c *testCluster) haveSameContent(a, b string) bool {
+	return maps.Equal(must(readAll(c.nodes[a].cfg.Local)), must(readAll(c.nodes[b].cfg.Local)))
 }
 
 func TestFirstCommitHasTwoCopies(t *testing.T) {
-	var w world
-	w.run(t, 0, func() {
-		check(w.own("a").Commit(w.ctx, set("k", "v")))
-		if w.group().Backup.Node != "b" || !w.same("a", "b") {
-			t.Errorf("b has no copy: %+v", w.group())
+	var c testCluster
+	c.run(t, 0, func() {
+		check(c.awaitOwner("a").Commit(c.ctx, batchOf("k", "v")))
+		if c.currentGroup().Backup.Node != "b" || !c.haveSameContent("a", "b") {
+			t.Errorf("b has no copy: %+v", c.currentGroup())
 		}
 	})
 }
 
 func TestCopyDuringCommits(t *testing.T) {
-	var w world
-	w.run(t, 0, func() {
-		o := w.own("a")
-		w.fill(o)
-		w.regroup(func(g *Group) { g.Candidate = "c" })
+	var c testCluster
+	c.run(t, 0, func() {
+		o := c.awaitOwner("a")
+		c.fillStore(o)
+		c.changeGroup(func(g *Group) { g.Candidate = "c" })
 		n := 0
-		w.until("c is the backup", func() bool {
+		c.waitUntil("c is the backup", func() bool {
 			n++
-			b := set(fmt.Sprint("!", n), "before all pieces")
+			b := batchOf(fmt.Sprint("!", n), "before all pieces")
 			b.Set(fmt.Append(nil, "z", n), []byte("in the last piece"))
 			b.DeleteRange(fmt.Append(nil, n), fmt.Append(nil, n, "!"))
-			check(o.Commit(w.ctx, b))
-			return w.group().Backup.Node == "c"
+			check(o.Commit(c.ctx, b))
+			return c.currentGroup().Backup.Node == "c"
 		})
-		if !w.same("a", "c") {
+		if !c.haveSameContent("a", "c") {
 			t.Error("the copy differs")
 		}
 	})
 }
 
-// TestSwapNeedsNoCopy swaps while only the old owner has the latest commit.
+// TestSwapNeedsNoCopy swaps owner and backup while only the old owner has the latest commit.
 func TestSwapNeedsNoCopy(t *testing.T) {
-	var w world
-	w.run(t, 0, func() {
-		old := w.own("a")
-		w.fill(old)
-		w.locked(func() {
-			w.cut["a"] = true
-			w.sent = 0
+	var c testCluster
+	c.run(t, 0, func() {
+		old := c.awaitOwner("a")
+		c.fillStore(old)
+		c.withLock(func() {
+			c.partitioned["a"] = true
+			c.sentBytes = 0
 		})
-		time.AfterFunc(time.Second, func() { w.regroup(swap) })
-		commit := old.Commit(w.ctx, set("k", "v"))
+		time.AfterFunc(time.Second, func() { c.changeGroup(swapOwnerAndBackup) })
+		commit := old.Commit(c.ctx, batchOf("k", "v"))
 		if _, _, get := old.Get([]byte("k")); !errors.Is(commit, ErrDeposed) || !errors.Is(get, ErrDeposed) {
 			t.Errorf("the old owner: %v, %v", commit, get)
 		}
-		w.locked(func() { clear(w.cut) })
-		w.own("b")
-		w.locked(func() {
-			if w.sent > 10_000 || !w.same("a", "b") {
-				t.Errorf("after %d bytes, equal: %v", w.sent, w.same("a", "b"))
+		c.withLock(func() { clear(c.partitioned) })
+		c.awaitOwner("b")
+		c.withLock(func() {
+			if c.sentBytes > 10_000 || !c.haveSameContent("a", "b") {
+				t.Errorf("after %d bytes, equal: %v", c.sentBytes, c.haveSameContent("a", "b"))
 			}
 		})
 	})
 }
 
 func TestUnreachableBackupIsDropped(t *testing.T) {
-	var w world
-	w.run(t, 0, func() {
-		o := w.own("a")
-		check(o.Commit(w.ctx, set("k", "1")))
-		time.Sleep(2 * patience) // virtual: an idle backup stays
-		w.locked(func() { w.cut["b"] = true })
-		began := time.Now()
-		check(o.Commit(w.ctx, set("k", "2")))
-		if took := time.Since(began); took < patience || w.group().Backup.Node != "" {
-			t.Errorf("after %v: %+v", took, w.group())
+	var c testCluster
+	c.run(t, 0, func() {
+		o := c.awaitOwner("a")
+		check(o.Commit(c.ctx, batchOf("k", "1")))
+		time.Sleep(2 * followerTimeout) // Virtual time. An idle backup must not be dropped.
+		c.withLock(func() { c.partitioned["b"] = true })
+		start := time.Now()
+		check(o.Commit(c.ctx, batchOf("k", "2")))
+		if took := time.Since(start); took < followerTimeout || c.currentGroup().Backup.Node != "" {
+			t.Errorf("after %v: %+v", took, c.currentGroup())
 		}
 	})
 }
 
-func TestAbandonedCommitEndsTheOwner(t *testing.T) {
-	var w world
-	w.run(t, 0, func() {
-		o := w.own("a")
-		check(o.Commit(w.ctx, set("k", "1")))
-		w.locked(func() { w.cut["a"] = true })
-		ctx, cancel := context.WithTimeout(w.ctx, time.Second)
+func TestAbandonedCommitDeposesTheOwner(t *testing.T) {
+	var c testCluster
+	c.run(t, 0, func() {
+		o := c.awaitOwner("a")
+		check(o.Commit(c.ctx, batchOf("k", "1")))
+		c.withLock(func() { c.partitioned["a"] = true })
+		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
 		defer cancel()
-		if err := o.Commit(ctx, set("k", "2")); err == nil {
+		if err := o.Commit(ctx, batchOf("k", "2")); err == nil {
 			t.Error("it has committed alone")
 		}
-		w.locked(func() { clear(w.cut) })
-		if w.own("a") == o || !w.same("a", "b") {
+		c.withLock(func() { clear(c.partitioned) })
+		if c.awaitOwner("a") == o || !c.haveSameContent("a", "b") {
 			t.Error("the owner continues without its backup's agreement")
 		}
 	})
 }
 
-// TestOutdatedOwnerYields restores an owner from an old copy of its disk.
-func TestOutdatedOwnerYields(t *testing.T) {
-	var w world
-	w.run(t, 0, func() {
-		check(w.own("a").Commit(w.ctx, set("k", "1")))
-		old := w.kill("a")
-		w.start("a", w.kill("a"))
-		check(w.own("a").Commit(w.ctx, set("k", "2")))
-		check(w.own("a").Commit(w.ctx, set("k", "3")))
-		w.kill("a")
-		w.start("a", old)
-		if value, _, err := w.own("b").Get([]byte("k")); string(value) != "3" {
+// TestOutdatedOwnerStepsDown restores an owner from an old copy of its disk.
+func TestOutdatedOwnerStepsDown(t *testing.T) {
+	var c testCluster
+	c.run(t, 0, func() {
+		check(c.awaitOwner("a").Commit(c.ctx, batchOf("k", "1")))
+		old := c.crashNode("a")
+		c.startNode("a", c.crashNode("a"))
+		check(c.awaitOwner("a").Commit(c.ctx, batchOf("k", "2")))
+		check(c.awaitOwner("a").Commit(c.ctx, batchOf("k", "3")))
+		c.crashNode("a")
+		c.startNode("a", old)
+		if value, _, err := c.awaitOwner("b").Get([]byte("k")); string(value) != "3" {
 			t.Errorf("got %q, %v", value, err)
 		}
 	})
 }
 
-// The owner of a recovered log greets a node that still follows the old one. That node can never lead again under the old log.
-func TestOwnerWithTheEpochOfAnotherLogYields(t *testing.T) {
-	var w world
-	w.run(t, 0, func() {
-		check(w.own("a").Commit(w.ctx, set("k", "1")))
-		must(w.nodes["a"].welcome(w.ctx, &session{end: func() {}}, frame{head: head{Type: frameHello, Number: 1 << 32}}))
-		w.until("the backup takes over", func() bool { return w.group().Owner.Node == "b" })
+// An owner under a recovered Raft log connects to a node that still follows the old log. That node can never be the
+// owner under the old log again.
+func TestOwnerWithEpochOfAnotherLogStepsDown(t *testing.T) {
+	var c testCluster
+	c.run(t, 0, func() {
+		check(c.awaitOwner("a").Commit(c.ctx, batchOf("k", "1")))
+		must(c.nodes["a"].acceptOwner(c.ctx, &followerSession{cancel: func() {}}, frame{frameHeader: frameHeader{Type: frameHello, Number: 1 << 32}}))
+		c.waitUntil("the backup takes over", func() bool { return c.currentGroup().Owner.Node == "b" })
 	})
 }
 
-// TestEpochOutlastsARestart greets a replica that has not yet heard from the log.
-func TestEpochOutlastsARestart(t *testing.T) {
+// TestEpochSurvivesRestart sends hellos to a restarted replica that has not yet seen the Raft log.
+func TestEpochSurvivesRestart(t *testing.T) {
 	local := store.OpenInMemory()
 	defer local.Close()
-	greet := func(epoch uint64) error {
+	sendHello := func(epoch uint64) error {
 		r := New(Config{Node: "b", Local: local})
-		_, err := r.welcome(t.Context(), new(session), frame{head: head{Type: frameHello, Number: epoch}})
+		_, err := r.acceptOwner(t.Context(), new(followerSession), frame{frameHeader: frameHeader{Type: frameHello, Number: epoch}})
 		return err
 	}
-	check(greet(5))
-	if err := greet(4); !errors.Is(err, errStale) {
+	check(sendHello(5))
+	if err := sendHello(4); !errors.Is(err, errStaleEpoch) {
 		t.Errorf("an older owner: %v", err)
 	}
-	check(greet(5))
+	check(sendHello(5))
 }
 
 func FuzzFrame(f *testing.F) {
 	var seed bytes.Buffer
-	check(frame{head{Type: frameCommit}, set("k", "v")}.write(&seed))
+	check(frame{frameHeader{Type: frameCommit}, batchOf("k", "v")}.writeTo(&seed))
 	f.Add(seed.Bytes())
 	f.Add(bytes.Repeat([]byte{0x3f}, 50))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -167,7 +168,7 @@ func FuzzFrame(f *testing.F) {
 			return
 		}
 		var again bytes.Buffer
-		check(read.write(&again))
+		check(read.writeTo(&again))
 		if !bytes.HasPrefix(data, again.Bytes()) {
 			t.Errorf("%x is written as %x", data, again.Bytes())
 		}

@@ -1,11 +1,14 @@
-// Package shardhost runs the shards of keyed state on a node.
+// Package shardhost runs the shards of keyed state on one node. A shard is a part of a role's state. The cluster's Raft
+// log assigns each shard a replica group: an owner, a backup, and possibly a candidate that is receiving a copy.
 //
-//	log ──> Host ──> a replica of each shard whose group names this node <──> its peers
-//	                     │ where this node is the owner
+//	Raft log ──> Host ──> a replica of each shard whose group includes this node <──> its peers
+//	                        │ where this node is the owner
 //	records ──> Role ──> an Instance for each shard ──> records
 //
-// Host.Run has a goroutine for each replica, and Role.Run has three for each instance and one for the Flow.
-// The package never decides who has a shard.
+// The package follows the log, and never decides which node has a shard.
+//
+// Goroutines: Host.Run has one for each replica. Role.Run has three for each instance, and one that polls the progress
+// of upstream nodes.
 package shardhost
 
 import (
@@ -27,57 +30,61 @@ import (
 	"weir/topology"
 )
 
-// ClusterLog is the cluster's log.
+// ClusterLog is the node's view of the cluster's Raft log: the current state, a channel that is closed when that state
+// changes, and a way to propose entries.
 type ClusterLog interface {
 	State() *consensus.State
 	Changed() <-chan struct{}
 	Propose(context.Context, consensus.Command) error
 }
 
-// Config is what a Host needs of its node.
+// Config holds what a Host needs from its node.
 type Config struct {
 	Self   topology.Node
-	Dir    string // It has the stores. If it is empty, they end with the node.
+	Dir    string // the directory of the stores; if it is "", they are lost when the node stops
 	NoSync bool
-	Ledger ClusterLog
-	Dial   func(context.Context, topology.NodeID) (net.Conn, error) // It opens a stream to the Serve of another node.
+	Ledger ClusterLog                                               // the cluster's Raft log
+	Dial   func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to Host.Serve on another node
 	Hooks  *stream.Hooks
-	Fault  func() error // as in store.Config
+	Fault  func() error // injects disk errors in tests; see store.Config
 	Log    *slog.Logger
 
-	// AskFlow returns the Flow of a pipeline on this node, and on those of the others that answer within wait. It may be nil.
+	// AskFlow queries the progress of a pipeline's records on this node and on the given other nodes. It omits nodes
+	// that do not respond within wait. It may be nil.
 	AskFlow func(ctx context.Context, others []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID]state.Flow
 }
 
-// Host keeps the replicas of a node. Its methods may be called concurrently.
+// Host manages the shard replicas of one node. It starts and stops them as the Raft log assigns shards, removes stores
+// that are no longer needed, and tracks the health of the disk. It is safe for concurrent use.
 type Host struct {
 	cfg Config
-	db  *store.DB // It is nil until a store is needed. Only Run uses it.
+	db  *store.DB // nil until a store is needed; used only by Run
 
-	mu      sync.Mutex
-	members map[string]*member // The keys are the names of their stores.
-	broken  error
-	trouble store.Trouble
-	changed chan struct{} // It is closed and replaced when the fields above change, or a stream ends.
+	mu         sync.Mutex
+	replicas   map[string]*hostedReplica // by store name
+	diskErr    error                     // the error with which the disk has failed, or nil
+	diskStatus store.Trouble
+	changed    chan struct{} // closed and replaced when a field above changes or a replication stream ends
 }
 
-// New makes a host. It touches no file before Run.
+// New creates a host. It accesses no files before Run.
 func New(cfg Config) *Host {
-	return &Host{cfg: cfg, members: make(map[string]*member), changed: make(chan struct{})}
+	return &Host{cfg: cfg, replicas: make(map[string]*hostedReplica), changed: make(chan struct{})}
 }
 
-// Run follows the log until ctx is done. All roles must have ended by then. While the disk is full or hangs, Run may wait for it as the
-// replicas do: these need not see each State.
+// Run keeps the replicas in line with the Raft log until ctx is done. All roles must have stopped by then. While
+// the disk is full or hung, Run may block on it and miss states of the log. That is harmless, because a replica
+// needs only the latest one.
 func (h *Host) Run(ctx context.Context) error {
-	if _, err := os.Stat(h.cfg.Dir); err == nil { // It may have stores to remove.
-		h.fail(h.openDB(ctx))
+	if _, err := os.Stat(h.cfg.Dir); err == nil { // An existing directory may hold obsolete stores.
+		h.recordDiskError(h.openDB(ctx))
 	}
-	_ = wait.Until(ctx, h.cfg.Ledger.Changed, func() bool { // The end of ctx is no error.
-		h.follow(ctx, h.cfg.Ledger.State())
+	_ = wait.Until(ctx, h.cfg.Ledger.Changed, func() bool { // Cancellation is the normal way to stop.
+		h.reconcile(ctx, h.cfg.Ledger.State())
 		return false
 	})
-	for name := range h.all() {
-		h.stop(name)
+	for name := range h.snapshotReplicas() {
+		h.stopReplica(name)
 	}
 	if h.db == nil {
 		return nil
@@ -85,97 +92,101 @@ func (h *Host) Run(ctx context.Context) error {
 	return h.db.Close()
 }
 
-// Broken returns why this node's disk can keep no state, or nil. It stays so until the node restarts.
+// Broken returns the disk error that prevents this node from storing state, or nil. The error persists until the node
+// restarts.
 func (h *Host) Broken() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.broken
+	return h.diskErr
 }
 
-// Trouble returns why this node's disk takes no writes, or "".
+// Trouble returns the disk status: why this node's disk accepts no writes, or "" if it is healthy.
 func (h *Host) Trouble() store.Trouble {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.broken != nil {
+	if h.diskErr != nil {
 		return store.DiskFailed
 	}
-	return h.trouble
+	return h.diskStatus
 }
 
-// Waits reports whether the disk is full or hangs.
+// Waits reports whether writes are stalled because the disk is full or hung. Unlike a failure, those conditions can
+// clear.
 func (h *Host) Waits() bool {
-	trouble := h.Trouble()
-	return trouble != "" && trouble != store.DiskFailed
+	status := h.Trouble()
+	return status != "" && status != store.DiskFailed
 }
 
-// Changed returns a channel that is closed when Broken or Trouble may have changed.
+// Changed returns a channel that is closed when the result of Broken or Trouble may have changed.
 func (h *Host) Changed() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.changed
 }
 
+// openDB opens the node's database, unless it is already open.
 func (h *Host) openDB(ctx context.Context) (err error) {
 	if h.db == nil {
 		h.db, err = store.OpenDB(store.Config{
-			Dir: h.cfg.Dir, NoSync: h.cfg.NoSync, Log: h.cfg.Log, Until: ctx.Done(), Troubled: h.noteTrouble, Fault: h.cfg.Fault,
+			Dir: h.cfg.Dir, NoSync: h.cfg.NoSync, Log: h.cfg.Log, Until: ctx.Done(), Troubled: h.setDiskStatus, Fault: h.cfg.Fault,
 		})
 	}
 	return err
 }
 
-func (h *Host) noteTrouble(trouble store.Trouble) {
-	h.change(func() { h.trouble = trouble })
+func (h *Host) setDiskStatus(status store.Trouble) {
+	h.updateAndNotify(func() { h.diskStatus = status })
 }
 
-// storeName names the store of a shard on all nodes.
+// storeName returns the name of a shard's store, which is the same on all nodes.
 func storeName(pipeline string, sh consensus.Shard) string {
 	return fmt.Sprintf("%s/%s/%d/%d", pipeline, sh.Role, sh.Number, sh.Born)
 }
 
-// names reports whether a node is in the group of a shard.
-func names(sh consensus.Shard, id topology.NodeID) bool {
+// isInGroup reports whether a node is the owner, the backup or the candidate of a shard.
+func isInGroup(sh consensus.Shard, id topology.NodeID) bool {
 	return sh.Owner.Node == id || sh.Backup.Node == id || sh.Candidate == id
 }
 
-// follow makes the replicas of this node agree with s.
-func (h *Host) follow(ctx context.Context, s *consensus.State) {
-	running := h.all()
+// reconcile starts, updates and stops replicas until they match the cluster state s.
+func (h *Host) reconcile(ctx context.Context, s *consensus.State) {
+	running := h.snapshotReplicas()
 	shards := make(map[string]consensus.Shard)
 	for _, p := range s.Sharded() {
 		for _, sh := range p.Shards {
 			name := storeName(p.Name, sh)
 			shards[name] = sh
-			if m := running[name]; m != nil {
-				m.update(sh)
-			} else if names(sh, h.cfg.Self.ID) {
-				h.start(ctx, p.Name, sh)
+			if hosted := running[name]; hosted != nil {
+				hosted.updateGroup(sh)
+			} else if isInGroup(sh, h.cfg.Self.ID) {
+				h.startReplica(ctx, p.Name, sh)
 			}
 		}
 	}
 	for name := range running {
-		if !names(shards[name], h.cfg.Self.ID) {
-			h.stop(name)
+		if !isInGroup(shards[name], h.cfg.Self.ID) {
+			h.stopReplica(name)
 		}
 	}
-	// A State that was saved at an earlier start may lack shards that this node has.
-	if logged, _ := s.Node(h.cfg.Self.ID); h.db != nil && logged.Boot == h.cfg.Self.Boot && h.Broken() == nil {
-		h.fail(h.sweep(shards))
+	// Remove stores only once s includes the current boot of this node. A state that was saved during an earlier boot may
+	// lack shards that the node has.
+	if self, _ := s.Node(h.cfg.Self.ID); h.db != nil && self.Boot == h.cfg.Self.Boot && h.Broken() == nil {
+		h.recordDiskError(h.removeObsoleteStores(shards))
 	}
 }
 
-// sweep removes the stores whose shards are gone, or have moved to other nodes.
-func (h *Host) sweep(shards map[string]consensus.Shard) error {
+// removeObsoleteStores deletes the stores of shards that were deleted or have moved to other nodes.
+func (h *Host) removeObsoleteStores(shards map[string]consensus.Shard) error {
 	for _, name := range h.db.Names() {
 		sh, exists := shards[name]
-		if names(sh, h.cfg.Self.ID) {
+		if isInGroup(sh, h.cfg.Self.ID) {
 			continue
 		}
 		local, err := h.db.Store(name)
 		if err != nil {
 			return err
 		}
-		if exists && sh.Epoch <= local.Meta().Epoch { // An owner has written to it in an epoch that this node has yet to learn of.
+		if exists && sh.Epoch <= local.Meta().Epoch { // An owner has written to the store in an epoch that this node has not seen in the log yet.
 			continue
 		}
 		if err := h.db.Remove(name); err != nil {
@@ -186,26 +197,26 @@ func (h *Host) sweep(shards map[string]consensus.Shard) error {
 	return nil
 }
 
-// fail notes an error of the disk. err may be nil.
-func (h *Host) fail(err error) {
+// recordDiskError marks the disk as failed. It ignores nil and cancellation.
+func (h *Host) recordDiskError(err error) {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return
 	}
 	h.cfg.Log.Error("this node can keep no state until it restarts", "err", err)
-	h.change(func() { h.broken = err })
+	h.updateAndNotify(func() { h.diskErr = err })
 }
 
-// change calls edit under mu, and wakes all who wait for a change.
-func (h *Host) change(edit func()) {
+// updateAndNotify calls update with h.mu held, and then wakes everyone who waits on Changed.
+func (h *Host) updateAndNotify(update func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	edit()
+	update()
 	close(h.changed)
 	h.changed = make(chan struct{})
 }
 
-func (h *Host) all() map[string]*member {
+func (h *Host) snapshotReplicas() map[string]*hostedReplica {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return maps.Clone(h.members)
+	return maps.Clone(h.replicas)
 }

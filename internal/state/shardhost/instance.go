@@ -15,62 +15,66 @@ import (
 	"weir/stream/wire"
 )
 
-// Instance is a role over one shard.
+// Instance is the part of a stateful role that runs over one shard, on the node that owns the shard. Its sink applies
+// records to the shard's store, and its tap reads the committed output from that store.
 type Instance struct {
 	Tap     stream.SpoolTap
 	Sink    stream.Sink
-	Handler *stream.SinkHandler // Each shard has its own, since what a sink has seen moves with its state.
+	Handler *stream.SinkHandler // Each shard has its own, because the set of records already seen moves with the shard.
 
-	step   state.StepSink // It is Sink, or nil.
-	number int
-	store  *guarded
+	stepSink    state.StepSink // Sink, if that is the sink of a stateful step; otherwise nil
+	shardNumber int
+	store       *guardedStore
 }
 
-func (r *Role) open(ctx context.Context, sh consensus.Shard) (*Instance, error) {
+// openInstance waits until this node owns the shard and its disk accepts writes, and then opens the role's sink and tap
+// over the shard's store.
+func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance, error) {
 	cfg := &r.host.cfg
 	pipeline := r.cfg.Pipeline.Name
-	m, owner, err := r.host.own(ctx, storeName(pipeline, sh))
+	hosted, owner, err := r.host.awaitOwnedReplica(ctx, storeName(pipeline, sh))
 	if err != nil {
 		return nil, err
 	}
-	err = wait.Until(ctx, r.host.Changed, func() bool { return !r.host.Waits() }) // Open may make files of its own.
+	err = wait.Until(ctx, r.host.Changed, func() bool { return !r.host.Waits() }) // cfg.Open may create files of its own.
 	if err != nil {
 		return nil, err
 	}
 	log := cfg.Log.With("role", sh.Role, "shard", sh.Number)
-	in := &Instance{number: sh.Number, store: &guarded{owner: owner, local: m.local, role: ctx, moved: r.cfg.Moved}}
-	in.Tap, in.Sink, err = r.cfg.Open(in.store, Shard{
+	inst := &Instance{shardNumber: sh.Number, store: &guardedStore{owner: owner, local: hosted.local, roleCtx: ctx, onMoved: r.cfg.Moved}}
+	inst.Tap, inst.Sink, err = r.cfg.Open(inst.store, Shard{
 		Pipeline: pipeline,
 		Role:     sh.Role,
 		Index:    sh.Number,
 		Records:  r.cfg.Role.Records,
-		Kept:     func() bool { return r.host.keeps(*m.shard.Load()) },
+		Kept:     func() bool { return r.host.isDurable(*hosted.shard.Load()) },
 		Dead:     r.cfg.Dead,
 		State:    cfg.Ledger.State,
-		Flow:     r.flow.get,
+		Flow:     r.flow.snapshot,
 		Hooks:    cfg.Hooks,
 		Log:      log,
 	})
 	if err != nil {
 		return nil, err
 	}
-	in.step, _ = in.Sink.(state.StepSink)
-	in.Handler = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: in.Sink, Log: log, Hooks: cfg.Hooks})
-	return in, nil
+	inst.stepSink, _ = inst.Sink.(state.StepSink)
+	inst.Handler = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: inst.Sink, Log: log, Hooks: cfg.Hooks})
+	return inst, nil
 }
 
-// keeps reports whether the state of a shard outlasts this process.
-func (h *Host) keeps(sh consensus.Shard) bool {
+// isDurable reports whether the state of a shard would survive the end of this process.
+func (h *Host) isDurable(sh consensus.Shard) bool {
 	return h.cfg.Dir != "" || sh.Backup.Node != "" || sh.Owner.Node != h.cfg.Self.ID
 }
 
-// watch tells the role when an instance gets late records, or loses its store.
-func (r *Role) watch(ctx context.Context, in *Instance) error {
+// watchInstance notifies the role when an instance receives records after the end of its input, or when this node loses
+// ownership of the instance's shard.
+func (r *Role) watchInstance(ctx context.Context, inst *Instance) error {
 	for {
 		select {
-		case <-in.Tap.Late():
-			wait.Notify(r.late)
-		case <-in.store.owner.Done():
+		case <-inst.Tap.Late():
+			wait.Notify(r.lateRecords)
+		case <-inst.store.owner.Done():
 			r.cfg.Moved()
 			return ErrMoved
 		case <-ctx.Done():
@@ -79,68 +83,71 @@ func (r *Role) watch(ctx context.Context, in *Instance) error {
 	}
 }
 
-func (in *Instance) lowWater(m wire.LowWater) {
-	in.Handler.ForgetBelow(m)
-	if in.step != nil {
-		in.step.LowWater(m)
+// applyLowWater tells the instance that all records of a source below the mark are acked.
+func (inst *Instance) applyLowWater(mark wire.LowWater) {
+	inst.Handler.ForgetBelow(mark)
+	if inst.stepSink != nil {
+		inst.stepSink.LowWater(mark)
 	}
 }
 
-// guarded is the store of an instance. It ends the role before the instance learns that its node is deposed, so that this error never
-// fails a record or the pipeline.
-type guarded struct {
-	owner *replica.Owner
-	local *store.Local
-	role  context.Context
-	moved func()
+// guardedStore is the store.Store of an instance. When this node loses ownership of the shard, guardedStore stops the
+// role before it returns the error. That error therefore never fails a record or the pipeline.
+type guardedStore struct {
+	owner   *replica.Owner
+	local   *store.Local
+	roleCtx context.Context // bounds all commits
+	onMoved func()          // stops the role; see RoleConfig.Moved
 
-	commits atomic.Int32 // So many are under way.
-	since   atomic.Int64 // They have made no progress since this Unix time in nanoseconds.
+	activeCommits  atomic.Int32 // how many commits are in progress
+	lastProgressAt atomic.Int64 // when the active commits last made progress, in Unix nanoseconds
 }
 
-func (g *guarded) Get(key []byte) ([]byte, bool, error) {
+func (g *guardedStore) Get(key []byte) ([]byte, bool, error) {
 	value, found, err := g.owner.Get(key)
-	return value, found, g.check(err)
+	return value, found, g.stopRoleIfDeposed(err)
 }
 
-func (g *guarded) Scan(from, to []byte, yield func(key, value []byte) bool) error {
-	return g.check(g.owner.Scan(from, to, yield))
+func (g *guardedStore) Scan(from, to []byte, yield func(key, value []byte) bool) error {
+	return g.stopRoleIfDeposed(g.owner.Scan(from, to, yield))
 }
 
-// Commit ignores the caller's context. A commit that is given up deposes the owner, and a reader's context ends before that of its role.
-func (g *guarded) Commit(_ context.Context, b *store.Batch) error {
-	if g.commits.Load() == 0 {
-		g.since.Store(time.Now().UnixNano())
+// Commit uses the role's context instead of the caller's. Abandoning a commit deposes the owner, and the context of a
+// tap's reader is canceled before that of its role.
+func (g *guardedStore) Commit(_ context.Context, b *store.Batch) error {
+	if g.activeCommits.Load() == 0 {
+		g.lastProgressAt.Store(time.Now().UnixNano())
 	}
-	g.commits.Add(1)
-	err := g.owner.Commit(g.role, b)
-	g.since.Store(time.Now().UnixNano())
-	g.commits.Add(-1)
-	return g.check(err)
+	g.activeCommits.Add(1)
+	err := g.owner.Commit(g.roleCtx, b)
+	g.lastProgressAt.Store(time.Now().UnixNano())
+	g.activeCommits.Add(-1)
+	return g.stopRoleIfDeposed(err)
 }
 
-// CheckRoom is [store.Local.CheckRoom].
-func (g *guarded) CheckRoom() { g.local.CheckRoom() }
+// CheckRoom starts a check for a full disk. See [store.Local.CheckRoom].
+func (g *guardedStore) CheckRoom() { g.local.CheckRoom() }
 
-func (g *guarded) check(err error) error {
+// stopRoleIfDeposed returns err. If there is an error and this node has lost ownership, it first stops the role.
+func (g *guardedStore) stopRoleIfDeposed(err error) error {
 	if err == nil {
 		return nil
 	}
 	select {
 	case <-g.owner.Done():
-		g.moved()
+		g.onMoved()
 	default:
 		if errors.Is(err, replica.ErrDeposed) {
-			g.moved()
+			g.onMoved()
 		}
 	}
 	return err
 }
 
-// waited returns how long commits have made no progress.
-func (g *guarded) waited() time.Duration {
-	if g.commits.Load() == 0 {
+// stallDuration returns how long the active commits have made no progress, or 0 if there are none.
+func (g *guardedStore) stallDuration() time.Duration {
+	if g.activeCommits.Load() == 0 {
 		return 0
 	}
-	return time.Since(time.Unix(0, g.since.Load()))
+	return time.Since(time.Unix(0, g.lastProgressAt.Load()))
 }

@@ -10,28 +10,32 @@ import (
 	"weir/stream"
 )
 
-// Open makes the two halves of a role for one shard. A new run has an empty store. Closing the sink ends both halves.
+// Open is a factory for the two halves of a stateful role over one shard's store: a sink that applies records to
+// the store, and a tap that reads the committed output. The store is empty in a new run. Closing the sink closes
+// both halves.
 //
-// The tap has one partition, and keeps its note in the store. The sink may be a [weir/internal/state.StepSink].
-// Only the sink of an ordered role may be a [stream.BufferedSink], and only without a data directory or in the run of a command.
+// The tap has one partition, and keeps the metadata that the runner gives it in the store. The sink may be a
+// [weir/internal/state.StepSink]. Only the sink of a role with ordered input may be a [stream.BufferedSink], and only
+// if the node has no data directory or the pipeline is tied to a running command.
 type Open func(store.Store, Shard) (stream.SpoolTap, stream.Sink, error)
 
-// Shard tells an Open where it runs. Any goroutine may call its functions.
+// Shard describes the shard and the environment for which an Open function is called. Its functions are safe for
+// concurrent use.
 type Shard struct {
 	Pipeline, Role string
-	Index          int         // It counts from 0.
-	Records        string      // This is how the log says that the output is cut: "line", "block" or "".
-	Kept           func() bool // It reports whether a data directory or a backup has the state.
-	State          func() *consensus.State
-	Flow           func() *state.Flow // It returns the newest that is known, and has the nodes asked again. It may be nil.
+	Index          int                     // the shard's number within its role, from 0
+	Records        string                  // how the output is framed according to the Raft log: "line", "block" or ""
+	Kept           func() bool             // reports whether the state is durable, in a data directory or on a backup
+	State          func() *consensus.State // returns the current cluster state
+	Flow           func() *state.Flow      // returns the latest progress of upstream nodes, and triggers another poll; may be nil
 	Hooks          *stream.Hooks
 	Log            *slog.Logger
 
-	// Dead stores a dead letter that belongs to no record. It is nil if there is no place for it.
+	// Dead stores a dead letter that belongs to no input record. It is nil if there is nowhere to store dead letters.
 	Dead func(context.Context, stream.Letter) error
 }
 
-// These are bugs for the simulator to find.
+// Bugs that the simulator injects, to show that its checks detect them.
 const (
 	BugAckBeforeCopy stream.Bug = "ack before the copy"
 	BugOldOwnerEmits stream.Bug = "old owner emits"

@@ -17,171 +17,184 @@ import (
 	"weir/topology"
 )
 
-// errMisrouted refuses a record whose sender has another view of the owners.
+// errMisrouted rejects a record whose sender has a different view of which nodes own the shards.
 var errMisrouted = errors.New("another node owns the record's shard")
 
-// RoleConfig says which role runs over the shards that this node owns in Pipeline.
+// RoleConfig specifies a role to run over the shards that this node owns in Pipeline.
 type RoleConfig struct {
 	Pipeline consensus.Pipeline
 	Role     topology.Role
 	Open     Open
-	// Moved must end the context of Begin and Run before it returns. So no record is blamed for a commit that has failed.
+	// Moved is called when this node loses a shard. It must cancel the contexts of Begin and Run before it returns, so
+	// that no record is blamed for the failed commit.
 	Moved func()
-	// Misrouted must end the links to the role. A receiver retries a keyed record by itself, so nothing else brings it to its owner.
+	// Misrouted is called when a record arrives for a shard of another node. It must close the links to the role.
+	// Otherwise the receiver would retry the keyed record locally, and it would never reach the shard's owner.
 	Misrouted func()
-	// Dead is for Shard.Dead.
+	// Dead stores a dead letter that belongs to no input record. It is passed on as Shard.Dead.
 	Dead func(context.Context, stream.Letter) error
 }
 
-// Role is the state.Role, the handler and the tap of a role on one node. It has a fixed set of shards: when that changes, a new Role takes
-// its place. Handle, Run and Open may be called only after Begin, and the other methods at any time.
+// Role runs a stateful role over the shards that this node owns, with one Instance per shard. It implements state.Role,
+// dispatches incoming records to the instances, and is the tap that reads their output.
+//
+// The set of shards is fixed. When the node gains or loses a shard, a new Role replaces this one, and senders redeliver
+// their unacked records. Handle, Run and Open may be called only after Begin, and the other methods at any time.
 type Role struct {
-	cfg    RoleConfig
-	host   *Host
-	shards []consensus.Shard // These are the ones that this node owns.
-	index  []int             // It has the place in shards of each shard of the role, or -1.
-	made   time.Time
-	late   chan struct{} // a flag: an instance has got records after its end
-	flow   *flowWatch
-	begun  atomic.Pointer[[]*Instance]
+	cfg         RoleConfig
+	host        *Host
+	shards      []consensus.Shard // the shards that this node owns
+	shardIndex  []int             // maps a shard number to its index in shards, or to -1 if another node owns it
+	createdAt   time.Time
+	lateRecords chan struct{} // signaled when an instance receives records after the end of its input
+	flow        *flowPoller
+	instances   atomic.Pointer[[]*Instance] // parallel to shards; nil until Begin has returned
 
-	mu       sync.Mutex                  // It orders Begin with the calls whose effect must reach the instances.
-	marks    map[[2]uint64]wire.LowWater // These came before Begin had ended, by source and generation.
-	takeLate bool
+	// mu orders Begin with the calls whose effect must reach the instances, and protects the fields below.
+	mu            sync.Mutex
+	earlyLowWater map[[2]uint64]wire.LowWater // low-water marks received before Begin returned, by source and generation
+	acceptLate    bool
 }
 
-// Role makes a role. The previous one of that name must be closed before Begin.
+// Role creates a Role on this host. The previous Role with the same name must be closed before the new one is started.
 func (h *Host) Role(cfg RoleConfig) *Role {
-	cfg.Pipeline.Jobs = nil // The role would keep an old backlog alive.
-	r := &Role{cfg: cfg, host: h, made: time.Now(), late: make(chan struct{}, 1), marks: make(map[[2]uint64]wire.LowWater)}
-	r.flow = newFlowWatch()
-	r.shards = r.owned(cfg.Pipeline)
+	cfg.Pipeline.Jobs = nil // The role would otherwise keep an old backlog of jobs in memory.
+	r := &Role{cfg: cfg, host: h, createdAt: time.Now(), lateRecords: make(chan struct{}, 1), earlyLowWater: make(map[[2]uint64]wire.LowWater)}
+	r.flow = newFlowPoller()
+	r.shards = r.ownedShards(cfg.Pipeline)
 	for _, sh := range cfg.Pipeline.ShardsOf(cfg.Role.Name) {
-		r.index = append(r.index, slices.Index(r.shards, sh))
+		r.shardIndex = append(r.shardIndex, slices.Index(r.shards, sh))
 	}
 	return r
 }
 
-func (r *Role) owned(p consensus.Pipeline) []consensus.Shard {
+// ownedShards returns the role's shards that this node owns in p.
+func (r *Role) ownedShards(p consensus.Pipeline) []consensus.Shard {
 	foreign := func(sh consensus.Shard) bool { return sh.Owner.Node != r.host.cfg.Self.ID }
 	return slices.DeleteFunc(slices.Clone(p.ShardsOf(r.cfg.Role.Name)), foreign)
 }
 
-// Current reports whether this node owns the same shards in p, and no other node has owned one of them in between.
+// Current reports whether the role is still valid: this node still owns exactly the role's shards in p, and no
+// other node has owned one of them in between.
 func (r *Role) Current(p consensus.Pipeline) bool {
-	return slices.EqualFunc(r.shards, r.owned(p), func(a, b consensus.Shard) bool {
+	return slices.EqualFunc(r.shards, r.ownedShards(p), func(a, b consensus.Shard) bool {
 		return a.Number == b.Number && a.Born == b.Born && a.Term == b.Term
 	})
 }
 
-// Begin waits until the backups agree with this node, and opens an instance for each shard. All commits last as long as ctx.
+// Begin waits until the backups have the same content as this node, and opens an instance for each shard. ctx also
+// bounds all later commits.
 func (r *Role) Begin(ctx context.Context) error {
-	var all []*Instance
+	var instances []*Instance
 	for _, sh := range r.shards {
-		in, err := r.open(ctx, sh)
+		inst, err := r.openInstance(ctx, sh)
 		if errors.Is(err, ErrMoved) {
 			r.cfg.Moved()
 		}
 		if err != nil {
-			return errors.Join(err, closeAll(all))
+			return errors.Join(err, closeInstances(instances))
 		}
-		all = append(all, in)
+		instances = append(instances, inst)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, in := range all {
-		in.Handler.TakeLate(r.takeLate)
-		for _, m := range r.marks {
-			in.lowWater(m)
+	for _, inst := range instances {
+		inst.Handler.TakeLate(r.acceptLate)
+		for _, mark := range r.earlyLowWater {
+			inst.applyLowWater(mark)
 		}
 	}
-	r.marks = nil
-	r.begun.Store(&all)
+	r.earlyLowWater = nil
+	r.instances.Store(&instances)
 	return nil
 }
 
-// Instances returns those of all its shards, or none before Begin has ended.
+// Instances returns the instances of all owned shards, or nil before Begin has returned.
 func (r *Role) Instances() []*Instance {
-	if all := r.begun.Load(); all != nil {
-		return *all
+	if instances := r.instances.Load(); instances != nil {
+		return *instances
 	}
 	return nil
 }
 
-// Run does the instances' own work until ctx is done or one of them fails.
+// Run does the background work of the instances until ctx is done or one of them fails.
 func (r *Role) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { // ended by ctx
-		r.watchFlow(ctx)
+	group.Go(func() error { // exits when ctx is done
+		r.runFlowPoller(ctx)
 		return nil
 	})
-	for _, in := range r.Instances() { // ctx ends these goroutines.
-		group.Go(func() error { return in.Handler.Run(ctx) })
-		group.Go(func() error { return r.watch(ctx, in) })
-		if in.step != nil {
-			group.Go(func() error { return in.step.Run(ctx) })
+	for _, inst := range r.Instances() { // These goroutines exit when ctx is done.
+		group.Go(func() error { return inst.Handler.Run(ctx) })
+		group.Go(func() error { return r.watchInstance(ctx, inst) })
+		if inst.stepSink != nil {
+			group.Go(func() error { return inst.stepSink.Run(ctx) })
 		}
 	}
 	return group.Wait()
 }
 
-// Handle gives each record to the sink of its shard. The shards write at the same time, so they share the wait for disks and backups.
+// Handle dispatches each record to the sink of its shard. The shards write concurrently, so their waits for disks and
+// backups overlap.
 func (r *Role) Handle(ctx context.Context, b *stream.Batch) error {
-	all := r.Instances()
-	if len(r.index) == 1 {
-		return all[0].Handler.Handle(ctx, b)
+	instances := r.Instances()
+	if len(r.shardIndex) == 1 {
+		return instances[0].Handler.Handle(ctx, b)
 	}
-	parts := make([][]int, len(all))
+	recordsByShard := make([][]int, len(instances))
 	for i := range b.Records {
-		to := 0 // Any shard can take a record without a key.
+		target := 0 // Any shard can accept a record without a key.
 		if slot := b.Records[i].KeySlot; slot > 0 {
-			to = r.index[consensus.ShardOf(slot-1, len(r.index))]
+			target = r.shardIndex[consensus.ShardOf(slot-1, len(r.shardIndex))]
 		}
-		if to < 0 {
+		if target < 0 {
 			r.cfg.Misrouted()
 			return stream.Retry(0, errMisrouted)
 		}
-		parts[to] = append(parts[to], i)
+		recordsByShard[target] = append(recordsByShard[target], i)
 	}
 	var group errgroup.Group
-	for i, part := range parts {
-		if len(part) > 0 {
-			group.Go(func() error { return all[i].Handler.HandlePart(ctx, b, part) })
+	for i, indices := range recordsByShard {
+		if len(indices) > 0 {
+			group.Go(func() error { return instances[i].Handler.HandlePart(ctx, b, indices) })
 		}
 	}
 	return group.Wait()
 }
 
-// LowWater is the OnLowWater of the role's inlet.
-func (r *Role) LowWater(m wire.LowWater) {
+// LowWater passes a low-water mark, below which all records of a source are acked, to all instances. It is the
+// OnLowWater callback of the role's inlet.
+func (r *Role) LowWater(mark wire.LowWater) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if key := [2]uint64{m.Source, m.Gen}; r.marks != nil && m.Next >= r.marks[key].Next {
-		r.marks[key] = m
+	if key := [2]uint64{mark.Source, mark.Gen}; r.earlyLowWater != nil && mark.Next >= r.earlyLowWater[key].Next {
+		r.earlyLowWater[key] = mark
 	}
-	for _, in := range r.Instances() {
-		in.lowWater(m)
+	for _, inst := range r.Instances() {
+		inst.applyLowWater(mark)
 	}
 }
 
-// TakeLate is [stream.SinkHandler.TakeLate] for all shards.
+// TakeLate sets, for all shards, whether records may arrive after their source records were acked.
+// See [stream.SinkHandler.TakeLate].
 func (r *Role) TakeLate(on bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.takeLate = on
-	for _, in := range r.Instances() {
-		in.Handler.TakeLate(on)
+	r.acceptLate = on
+	for _, inst := range r.Instances() {
+		inst.Handler.TakeLate(on)
 	}
 }
 
-// Attach makes the role the handler of an inlet.
+// Attach makes the role the handler of an inlet, the receiving end of its links.
 func (r *Role) Attach(inlet *stream.InletConfig) {
 	inlet.Handler = r
 	inlet.OnLowWater = r.LowWater
 	inlet.OnFlush = r.OnFlush()
 }
 
-// OnFlush returns the OnFlush of the role's inlet. It is nil unless the sink may buffer: see [Open].
+// OnFlush returns the OnFlush callback for the role's inlet. It returns nil unless the role's sink may buffer records:
+// see [Open].
 func (r *Role) OnFlush() func() {
 	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""
 	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder {
@@ -196,29 +209,29 @@ func (r *Role) OnFlush() func() {
 	}
 }
 
-// Handlers returns that of each shard, or none before Begin has ended.
-func (r *Role) Handlers() (all []*stream.SinkHandler) {
-	for _, in := range r.Instances() {
-		all = append(all, in.Handler)
+// Handlers returns the handler of each shard, or nil before Begin has returned.
+func (r *Role) Handlers() (handlers []*stream.SinkHandler) {
+	for _, inst := range r.Instances() {
+		handlers = append(handlers, inst.Handler)
 	}
-	return all
+	return handlers
 }
 
 // HasStatefulStepDownstream reports whether a step with state may be downstream of a role.
 func HasStatefulStepDownstream(p topology.Pipeline, role string) bool {
-	below := p.Index().Downstream(nil, role)
+	downstream := p.Index().Downstream(nil, role)
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-		return below[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
+		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
 	})
 }
 
-// Close ends the instances. Their stores stay.
-func (r *Role) Close() error { return closeAll(r.Instances()) }
+// Close closes the instances. Their stores are retained.
+func (r *Role) Close() error { return closeInstances(r.Instances()) }
 
-func closeAll(all []*Instance) (err error) {
-	for _, in := range all {
-		if failed := in.Sink.Close(); failed != nil {
-			err = errors.Join(err, fmt.Errorf("close shard %d: %w", in.number, failed))
+func closeInstances(instances []*Instance) (err error) {
+	for _, inst := range instances {
+		if closeErr := inst.Sink.Close(); closeErr != nil {
+			err = errors.Join(err, fmt.Errorf("close shard %d: %w", inst.shardNumber, closeErr))
 		}
 	}
 	return err

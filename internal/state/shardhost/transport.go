@@ -13,19 +13,21 @@ import (
 	"weir/topology"
 )
 
-// A stream between two replicas begins with the length of their store's name, in two bytes, and that name.
+// This file connects the replicas of a shard across nodes. The shard's owner opens a replication stream to each of its
+// followers. The stream begins with the name of the store, preceded by its length in two bytes, so that the receiving
+// Host can find the right replica. The rest is the protocol of package replica.
 
 const (
-	// nameWait is how long that name may take to arrive.
-	nameWait = 10 * time.Second
-	// catchUp is how long a stream waits for this node to learn that it has the replica.
-	catchUp = 2 * time.Second
-	// lingerMax is how long a node that has left still serves as a backup. weir up kills a node after 5 s.
-	lingerMax = 3 * time.Second
+	// storeNameTimeout is how long the store name may take to arrive on a new stream.
+	storeNameTimeout = 10 * time.Second
+	// replicaLookupTimeout is how long a stream waits for this node to see in the Raft log that it has the replica.
+	replicaLookupTimeout = 2 * time.Second
+	// maxLingerDuration is how long a node that has left continues to serve as a backup. `weir up` kills a node after 5 s.
+	maxLingerDuration = 3 * time.Second
 )
 
-// dial opens a stream to the replica of a store on another node.
-func (h *Host) dial(ctx context.Context, to topology.NodeID, name string) (net.Conn, error) {
+// dialReplica opens a stream to the replica of the named store on another node.
+func (h *Host) dialReplica(ctx context.Context, to topology.NodeID, name string) (net.Conn, error) {
 	conn, err := h.cfg.Dial(ctx, to)
 	if err != nil {
 		return nil, err
@@ -38,11 +40,12 @@ func (h *Host) dial(ctx context.Context, to topology.NodeID, name string) (net.C
 	return conn, nil
 }
 
-// Serve hands a stream from another node to its replica, and closes it at the end.
+// Serve passes a replication stream from another node to the local replica, and closes the stream when it is done. It
+// rejects the stream while the disk is full or hung, so that the owner need not wait for this node.
 func (h *Host) Serve(ctx context.Context, conn net.Conn) {
 	defer conn.Close()
-	_ = conn.SetReadDeadline(time.Now().Add(nameWait)) // If the stream has ended, the read fails.
-	name, err := readName(conn)
+	_ = conn.SetReadDeadline(time.Now().Add(storeNameTimeout)) // If the stream is already closed, the read fails too.
+	name, err := readStoreName(conn)
 	if err != nil {
 		h.cfg.Log.Debug("stream of a replica not read", "err", err)
 		return
@@ -57,21 +60,21 @@ func (h *Host) Serve(ctx context.Context, conn net.Conn) {
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watcher.Go(func() { // ended by cancel
+	watcher.Go(func() { // exits on cancel
 		_ = wait.Until(ctx, h.Changed, h.Waits)
-		conn.Close() // The owner dials again, and is refused.
+		conn.Close() // If the disk has stalled, the owner dials again and is rejected.
 	})
-	m := h.attach(ctx, name)
-	if m == nil {
+	hosted := h.registerStream(ctx, name)
+	if hosted == nil {
 		return // The owner dials again.
 	}
-	defer m.users.Done()
-	defer h.change(func() { m.streams-- })
-	err = m.replica.Serve(m.ctx, conn)
+	defer hosted.running.Done()
+	defer h.updateAndNotify(func() { hosted.activeStreams-- })
+	err = hosted.replica.Serve(hosted.ctx, conn)
 	h.cfg.Log.Debug("stream of a replica ended", "store", name, "err", err)
 }
 
-func readName(r io.Reader) (string, error) {
+func readStoreName(r io.Reader) (string, error) {
 	var length uint16
 	if err := binary.Read(r, binary.BigEndian, &length); err != nil {
 		return "", err
@@ -81,38 +84,40 @@ func readName(r io.Reader) (string, error) {
 	return string(name), err
 }
 
-// attach counts a stream at the member that has a store. It returns nil if there is none within catchUp.
-func (h *Host) attach(ctx context.Context, name string) (found *member) {
-	ctx, cancel := context.WithTimeout(ctx, catchUp)
+// registerStream finds the replica of the named store, and counts a new stream on it. It returns nil if there is no
+// such replica within replicaLookupTimeout.
+func (h *Host) registerStream(ctx context.Context, name string) (found *hostedReplica) {
+	ctx, cancel := context.WithTimeout(ctx, replicaLookupTimeout)
 	defer cancel()
 	_ = wait.Until(ctx, h.Changed, func() bool { // After the timeout, found is nil.
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if m := h.members[name]; m != nil && m.replica != nil {
-			found = m
-			m.streams++
-			m.users.Add(1)
+		if hosted := h.replicas[name]; hosted != nil && hosted.replica != nil {
+			found = hosted
+			hosted.activeStreams++
+			hosted.running.Add(1)
 		}
 		return found != nil
 	})
 	return found
 }
 
-// Linger is the last step of a node that leaves, after its roles have ended. It waits until no owner uses this node as its backup.
-// When all nodes stop together, there is no leader to drop a backup, and owners could not commit their last output without it.
+// Linger waits until no owner uses this node as its backup, for at most maxLingerDuration. It is the last step
+// of a departing node, after its roles have stopped. When all nodes stop together, there is no orchestrator to drop a
+// backup from its group, so owners could not commit their last output if their backups left first.
 func (h *Host) Linger(ctx context.Context) {
-	for _, m := range h.all() {
-		if m.shard.Load().Backup.Node != h.cfg.Self.ID {
-			m.cancel(ErrMoved) // This releases the backups of its own shards.
+	for _, hosted := range h.snapshotReplicas() {
+		if hosted.shard.Load().Backup.Node != h.cfg.Self.ID {
+			hosted.cancel(ErrMoved) // This lets the backups of this node's own shards leave too.
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, lingerMax)
+	ctx, cancel := context.WithTimeout(ctx, maxLingerDuration)
 	defer cancel()
-	_ = wait.Until(ctx, h.Changed, func() bool { // After the timeout, owners wait for the log.
+	_ = wait.Until(ctx, h.Changed, func() bool { // After the timeout, owners must wait for the Raft log to drop this node.
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		for _, m := range h.members {
-			if m.streams > 0 {
+		for _, hosted := range h.replicas {
+			if hosted.activeStreams > 0 {
 				return false
 			}
 		}

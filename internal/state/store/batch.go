@@ -7,44 +7,47 @@ import (
 	"fmt"
 )
 
-// MaxBatchBytes is the greatest Size of a batch, in bytes. Pebble's own limit is 2 GiB on 32-bit machines.
+// MaxBatchBytes is the largest Size of a batch that can be committed. Pebble's own limit is 2 GiB on 32-bit machines.
 const MaxBatchBytes = 1 << 30
 
-// Batch is a list of changes, which are applied in order. Its methods copy their arguments. The zero value is empty.
+// Batch is a list of changes to a Store, which are committed atomically and applied in order. Its encoding is
+// independent of Pebble, and is also the form in which commits travel to replicas. Its methods copy their
+// arguments. The zero value is an empty batch.
 type Batch struct {
-	data []byte // For each change it has an op and two strings, each behind its length as a uvarint.
+	data []byte // for each change, an opKind and two strings, each preceded by its length as a uvarint
 }
 
-type op byte
+type opKind byte
 
 const (
-	opSet op = iota + 1
+	opSet opKind = iota + 1
 	opDelete
 	opDeleteRange
 )
 
-var errBatch = errors.New("a batch of state is malformed")
+var errMalformedBatch = errors.New("a batch of state is malformed")
 
-// ParseBatch returns the batch whose Bytes are data, which it keeps.
+// ParseBatch validates data as the result of Batch.Bytes, and returns that batch. The batch retains data.
 func ParseBatch(data []byte) (*Batch, error) {
 	b := &Batch{data}
-	return b, b.each(func(op, []byte, []byte) error { return nil })
+	return b, b.forEachOp(func(opKind, []byte, []byte) error { return nil })
 }
 
-// Set gives a key a value.
-func (b *Batch) Set(key, value []byte) { b.add(opSet, key, value) }
+// Set sets the value of a key.
+func (b *Batch) Set(key, value []byte) { b.appendOp(opSet, key, value) }
 
-// Delete removes a key, if it is there.
-func (b *Batch) Delete(key []byte) { b.add(opDelete, key, nil) }
+// Delete removes a key, if it exists.
+func (b *Batch) Delete(key []byte) { b.appendOp(opDelete, key, nil) }
 
-// DeleteRange removes the keys that Scan(from, to) yields. Each range slows reads for some seconds, so it is for many keys at once.
+// DeleteRange removes the keys in [from, to), where an empty to means no upper bound. Each range deletion slows
+// reads for a few seconds, so use it only to remove many keys together.
 func (b *Batch) DeleteRange(from, to []byte) {
-	if !emptyRange(from, to) {
-		b.add(opDeleteRange, from, to)
+	if !isEmptyRange(from, to) {
+		b.appendOp(opDeleteRange, from, to)
 	}
 }
 
-// Size returns the bytes of the changes; 0: there are none.
+// Size returns the encoded size of the batch in bytes. It is 0 for an empty batch.
 func (b *Batch) Size() int { return len(b.data) }
 
 // Bytes returns the encoded batch, which is valid until the batch changes.
@@ -64,23 +67,24 @@ func (b *Batch) Validate() error {
 	return nil
 }
 
-func (b *Batch) add(o op, key, value []byte) {
-	b.data = append(b.data, byte(o))
+func (b *Batch) appendOp(kind opKind, key, value []byte) {
+	b.data = append(b.data, byte(kind))
 	b.data = append(binary.AppendUvarint(b.data, uint64(len(key))), key...)
 	b.data = append(binary.AppendUvarint(b.data, uint64(len(value))), value...)
 }
 
-// each yields the changes. The value of a range is its end.
-func (b *Batch) each(yield func(o op, key, value []byte) error) error {
+// forEachOp calls yield for each change, and stops at the first error. For a range deletion, key and value are the
+// bounds.
+func (b *Batch) forEachOp(yield func(kind opKind, key, value []byte) error) error {
 	for data := b.data; len(data) > 0; {
-		o := op(data[0])
-		key, rest, hasKey := cutString(data[1:])
-		value, rest, hasValue := cutString(rest)
-		known := o == opSet || o == opDelete || o == opDeleteRange && !emptyRange(key, value)
-		if !hasKey || !hasValue || !known {
-			return errBatch
+		kind := opKind(data[0])
+		key, rest, hasKey := readLengthPrefixed(data[1:])
+		value, rest, hasValue := readLengthPrefixed(rest)
+		valid := kind == opSet || kind == opDelete || kind == opDeleteRange && !isEmptyRange(key, value)
+		if !hasKey || !hasValue || !valid {
+			return errMalformedBatch
 		}
-		if err := yield(o, key, value); err != nil {
+		if err := yield(kind, key, value); err != nil {
 			return err
 		}
 		data = rest
@@ -88,7 +92,8 @@ func (b *Batch) each(yield func(o op, key, value []byte) error) error {
 	return nil
 }
 
-func cutString(data []byte) (s, rest []byte, ok bool) {
+// readLengthPrefixed splits a string with a uvarint length prefix off the front of data.
+func readLengthPrefixed(data []byte) (s, rest []byte, ok bool) {
 	size, n := binary.Uvarint(data)
 	if n <= 0 || size > uint64(len(data)-n) {
 		return nil, nil, false
@@ -96,4 +101,4 @@ func cutString(data []byte) (s, rest []byte, ok bool) {
 	return data[n:][:size], data[n:][size:], true
 }
 
-func emptyRange(from, to []byte) bool { return len(to) > 0 && bytes.Compare(from, to) >= 0 }
+func isEmptyRange(from, to []byte) bool { return len(to) > 0 && bytes.Compare(from, to) >= 0 }

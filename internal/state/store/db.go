@@ -16,110 +16,115 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Config says where a DB is.
+// Config specifies where a DB is stored, and how it reacts to disk problems.
 type Config struct {
-	Dir    string       // "" = a temporary directory, which is never synced, and which Close removes
-	NoSync bool         // for a simulator: commits survive the process, but no power cut
-	FS     vfs.FS       // for tests; nil = this machine's
-	Log    *slog.Logger // nil = discard
+	Dir    string       // "" means a temporary directory, which is never synced and which Close removes
+	NoSync bool         // for simulations: commits survive a process crash, but not a power failure
+	FS     vfs.FS       // for tests; nil means the real file system
+	Log    *slog.Logger // nil discards the log
 
-	// Until makes all writes wait for a disk that is full or hangs until it is closed, whatever their context. Only a temporary DB still
-	// fails to open there.
+	// Until, if set, makes every write wait for a full or hung disk until the channel is closed, regardless of the write's
+	// context. The one exception is opening a temporary DB, which still fails on such a disk.
 	Until <-chan struct{}
-	// Troubled is told when the disk begins or ceases to be Full or Hung. It must not block, and may be nil.
+	// Troubled is called when the disk becomes full or hung, and when it recovers. It must not block, and may be nil.
 	Troubled func(Trouble)
-	// Fault is for tests, and needs Until. It is asked before each write, and again while it returns ENOSPC or EAGAIN.
+	// Fault injects errors in tests, and requires Until. It is called before each write, and again for as long as it
+	// returns ENOSPC or EAGAIN.
 	Fault func() error
 }
 
-// DB has all stores of a node. It is safe for concurrent use.
+// DB holds all stores of a node in one Pebble database, so that they share its cache and memtables. Each store has
+// its own key prefixes (see keyspace). DB is safe for concurrent use.
 type DB struct {
-	engine    engine
-	disk      *disk
-	temporary bool
-	users     sync.WaitGroup // counts the calls of Pebble that hold no lock
-	checking  atomic.Bool    // CheckRoom is at work.
+	engine        storageEngine
+	disk          *guardedFS
+	temporary     bool
+	activeCalls   sync.WaitGroup // counts the calls into Pebble that run without a lock
+	checkingSpace atomic.Bool    // a check for a full disk is running
 
-	mu     ChanMutex         // is taken before that of a store
-	stores map[string]*Local // nil: the DB is closed
-	last   space             // the greatest in use
+	mu           ChanMutex         // must be acquired before the mutex of a store
+	stores       map[string]*Local // by name; nil once the DB is closed
+	lastKeyspace keyspace          // the highest keyspace in use
 }
 
-// ChanMutex is a mutex that may be held while a write waits for the disk. Virtual time would stand still while somebody waits for a sync.Mutex.
+// ChanMutex is a mutex that may be held while a write waits for the disk. It is a channel because, under
+// testing/synctest, virtual time does not advance while a goroutine is blocked on a sync.Mutex.
 type ChanMutex chan struct{}
 
-// NewChanMutex returns a Lock that nobody holds.
+// NewChanMutex returns an unlocked ChanMutex.
 func NewChanMutex() ChanMutex { return make(ChanMutex, 1) }
 
-// Lock waits until the caller holds l.
-func (l ChanMutex) Lock() { l <- struct{}{} }
+// Lock blocks until the caller holds m.
+func (m ChanMutex) Lock() { m <- struct{}{} }
 
-// Unlock releases l.
-func (l ChanMutex) Unlock() { <-l }
+// Unlock releases m.
+func (m ChanMutex) Unlock() { <-m }
 
-// space begins each of Pebble's keys. A store has the spaces 2n and 2n+1.
-type space uint32
+// keyspace is the big-endian prefix of every key in Pebble. A store has the keyspaces 2n and 2n+1. One holds its
+// content, and the other is a staging area that receives full copies from another node.
+type keyspace uint32
 
 const (
-	spaceBytes = 4
-	// catalog has the header of each store under its name.
-	catalog space = 0
+	keyspacePrefixBytes = 4
+	// catalogKeyspace maps the name of each store to its storeHeader.
+	catalogKeyspace keyspace = 0
 )
 
-func (s space) append(dst, key []byte) []byte {
+func (s keyspace) appendKey(dst, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, uint32(s)), key...)
 }
 
-// spare returns the other space of the same store.
-func (s space) spare() space { return s ^ 1 }
+// staging returns the other keyspace of the same store.
+func (s keyspace) staging() keyspace { return s ^ 1 }
 
-// bounds returns Pebble's keys for a range as Scan takes it.
-func (s space) bounds(from, to []byte) (lower, upper []byte) {
+// bounds returns the Pebble keys for the range [from, to) in the keyspace. An empty to means the end of the keyspace.
+func (s keyspace) bounds(from, to []byte) (lower, upper []byte) {
 	if len(to) == 0 {
-		return s.append(nil, from), (s + 1).append(nil, nil)
+		return s.appendKey(nil, from), (s + 1).appendKey(nil, nil)
 	}
-	return s.append(nil, from), s.append(nil, to)
+	return s.appendKey(nil, from), s.appendKey(nil, to)
 }
 
 // OpenDB opens or creates a DB.
 func OpenDB(cfg Config) (*DB, error) {
 	db := &DB{temporary: cfg.Dir == "", mu: NewChanMutex(), stores: make(map[string]*Local)}
-	d := &disk{
-		FS:       cmp.Or(cfg.FS, vfs.Default),
-		dir:      cmp.Or(cfg.Dir, os.TempDir()),
-		noSync:   cfg.NoSync || db.temporary,
-		log:      cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
-		troubles: troubles{tell: cfg.Troubled},
-		failed:   make(chan struct{}),
+	d := &guardedFS{
+		FS:      cmp.Or(cfg.FS, vfs.Default),
+		dir:     cmp.Or(cfg.Dir, os.TempDir()),
+		noSync:  cfg.NoSync || db.temporary,
+		log:     cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+		monitor: diskMonitor{onChange: cfg.Troubled},
+		failed:  make(chan struct{}),
 	}
 	db.disk = d
 	if db.temporary {
 		dir, err := os.MkdirTemp("", "weir-")
 		if err != nil {
-			return nil, d.wrap(err)
+			return nil, d.wrapError(err)
 		}
 		d.dir = dir
 	} else {
-		d.until, d.fault = cfg.Until, cfg.Fault
+		d.waitUntil, d.injectFault = cfg.Until, cfg.Fault
 	}
-	if err := d.doNow(db.open); err != nil {
+	if err := d.runWriteNoWait(db.open); err != nil {
 		return nil, errors.Join(err, db.removeTemporary())
 	}
-	d.until, d.fault = cfg.Until, cfg.Fault
+	d.waitUntil, d.injectFault = cfg.Until, cfg.Fault
 	return db, nil
 }
 
+// open opens Pebble, and loads the catalog of stores.
 func (db *DB) open() (err error) {
 	db.engine, err = openPebble(db.disk, db.temporary)
 	if err != nil {
 		return err
 	}
 	var malformed error
-	err = db.scan(catalog, nil, func(name, value []byte) bool {
+	err = db.scanLatest(catalogKeyspace, nil, func(name, value []byte) bool {
 		l := &Local{db: db, name: string(name)}
 		_, malformed = binary.Decode(value, binary.BigEndian, &l.header)
 		db.stores[l.name] = l
-		db.last = max(db.last, l.header.Space)
+		db.lastKeyspace = max(db.lastKeyspace, l.header.Space)
 		return malformed == nil
 	})
 	if err := cmp.Or(err, malformed); err != nil {
@@ -128,7 +133,7 @@ func (db *DB) open() (err error) {
 	return nil
 }
 
-// Store returns the store of that name. If there is none, it creates one with a new ID.
+// Store returns the store with the given name. If there is none, it creates one with a new random ID.
 func (db *DB) Store(name string) (*Local, error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
@@ -138,23 +143,23 @@ func (db *DB) Store(name string) (*Local, error) {
 	if l := db.stores[name]; l != nil {
 		return l, nil
 	}
-	db.last += 2
-	l := &Local{db: db, name: name, header: header{ID: rand.Uint64() | 1, Space: db.last}}
-	if err := db.disk.doNow(db.prepare(true, l.describe(l.header))); err != nil {
+	db.lastKeyspace += 2
+	l := &Local{db: db, name: name, header: storeHeader{ID: rand.Uint64() | 1, Space: db.lastKeyspace}}
+	if err := db.disk.runWriteNoWait(db.prepareCommit(true, l.catalogUpdate(l.header))); err != nil {
 		return nil, err
 	}
 	db.stores[name] = l
 	return l, nil
 }
 
-// Names lists the stores, in order.
+// Names returns the sorted names of all stores.
 func (db *DB) Names() []string {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	return slices.Sorted(maps.Keys(db.stores))
 }
 
-// Remove deletes a store, if it is there. No write to it may be in flight.
+// Remove deletes a store, if it exists. No write to the store may be in flight.
 func (db *DB) Remove(name string) error {
 	db.mu.Lock()
 	defer db.mu.Unlock()
@@ -162,13 +167,13 @@ func (db *DB) Remove(name string) error {
 	if l == nil {
 		return nil
 	}
-	l.shut()
+	l.markClosed()
 	delete(db.stores, name)
-	db.refreshLocked()
+	db.dropViewsLocked()
 	var b Batch
 	b.Delete([]byte(name))
-	s := l.head().Space
-	return db.disk.doNow(db.prepare(true, part{catalog, &b}, erase(s), erase(s.spare())))
+	s := l.currentHeader().Space
+	return db.disk.runWriteNoWait(db.prepareCommit(true, keyspaceBatch{catalogKeyspace, &b}, deleteAll(s), deleteAll(s.staging())))
 }
 
 // Close closes all stores. It waits for the calls that are in flight.
@@ -181,10 +186,10 @@ func (db *DB) Close() error {
 		return nil
 	}
 	for _, l := range stores {
-		l.shut()
+		l.markClosed()
 	}
-	err := db.disk.doNow(func() error {
-		db.users.Wait()
+	err := db.disk.runWriteNoWait(func() error {
+		db.activeCalls.Wait()
 		return db.engine.Close()
 	})
 	return errors.Join(err, db.removeTemporary())
@@ -197,43 +202,45 @@ func (db *DB) removeTemporary() error {
 	return os.RemoveAll(db.disk.dir)
 }
 
-// part is the changes of one space.
-type part struct {
-	space space
-	batch *Batch
+// keyspaceBatch is a batch of changes to one keyspace.
+type keyspaceBatch struct {
+	keyspace keyspace
+	batch    *Batch
 }
 
-func erase(s space) part {
+// deleteAll returns the change that empties a keyspace.
+func deleteAll(s keyspace) keyspaceBatch {
 	var b Batch
 	b.DeleteRange(nil, nil)
-	return part{s, &b}
+	return keyspaceBatch{s, &b}
 }
 
-// prepare copies parts, and returns a call that applies them atomically.
-func (db *DB) prepare(durable bool, parts ...part) func() error {
-	return db.engine.prepare(durable && !db.temporary, parts)
+// prepareCommit copies the batches, and returns a function that applies them atomically.
+func (db *DB) prepareCommit(durable bool, batches ...keyspaceBatch) func() error {
+	return db.engine.prepareCommit(durable && !db.temporary, batches)
 }
 
-// write applies parts atomically.
-func (db *DB) write(ctx context.Context, durable bool, parts ...part) error {
-	err := db.disk.do(ctx, db.prepare(durable, parts...))
+// write applies the batches atomically, and syncs them if durable is set.
+func (db *DB) write(ctx context.Context, durable bool, batches ...keyspaceBatch) error {
+	err := db.disk.runWrite(ctx, db.prepareCommit(durable, batches...))
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	db.refreshLocked()
+	db.dropViewsLocked()
 	return err
 }
 
-// refreshLocked drops the views of all stores. That of an idle store would keep the old files and memtables of the others.
-func (db *DB) refreshLocked() {
+// dropViewsLocked discards the cached read views of all stores, except pinned ones. The view of an idle store would
+// otherwise keep the obsolete files and memtables of the other stores alive.
+func (db *DB) dropViewsLocked() {
 	for _, l := range db.stores {
 		l.mu.Lock()
-		l.refreshLocked()
+		l.dropViewLocked()
 		l.mu.Unlock()
 	}
 }
 
-// scan yields what was last written to a space, from a key on.
-func (db *DB) scan(s space, from []byte, yield func(key, value []byte) bool) error {
+// scanLatest yields the latest written keys of a keyspace, starting at from. It bypasses the store's read view.
+func (db *DB) scanLatest(s keyspace, from []byte, yield func(key, value []byte) bool) error {
 	it, err := db.engine.newIterator(s.bounds(from, nil))
 	if err != nil {
 		return err
@@ -241,11 +248,11 @@ func (db *DB) scan(s space, from []byte, yield func(key, value []byte) bool) err
 	return iterate(it, yield)
 }
 
-// iterate yields the keys of an iterator without their space, and closes it.
+// iterate yields the keys of an iterator without their keyspace prefix, and closes the iterator.
 func iterate(it iterator, yield func(key, value []byte) bool) error {
 	for ok := it.First(); ok; ok = it.Next() {
 		value, err := it.ValueAndErr()
-		if err != nil || !yield(it.Key()[spaceBytes:], value) {
+		if err != nil || !yield(it.Key()[keyspacePrefixBytes:], value) {
 			return cmp.Or(err, it.Close())
 		}
 	}

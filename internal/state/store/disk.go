@@ -19,53 +19,60 @@ import (
 )
 
 const (
-	// fullRetry is the pause between two writes to a full disk.
-	fullRetry = time.Second
-	// giveUpEvery is how often a call that must not wait looks whether the disk is full or hangs.
-	giveUpEvery = 100 * time.Millisecond
+	// writeRetryInterval is the pause between two attempts to write to a full disk.
+	writeRetryInterval = time.Second
+	// stallPollInterval is how often a canceled write checks whether the disk is full or hung.
+	stallPollInterval = 100 * time.Millisecond
 )
 
-// disk is Pebble's file system and logger. Pebble ends the process when a write fails, so disk never returns such an error. It retries
-// while the disk is full. After any other error it blocks Pebble's goroutine for good, which leaves the files as a crash would.
-type disk struct {
+// guardedFS is the file system and the logger that Pebble is given. Pebble exits the process when a write fails,
+// which would stop all of the node's pipelines, so guardedFS never returns such an error to it:
+//
+//   - While the disk is full, it retries the write.
+//   - After any other error, it marks the disk as failed and blocks Pebble's goroutine forever. That leaves the
+//     files as a crash would.
+//
+// Callers enter Pebble through runWrite, which returns the failure to them.
+type guardedFS struct {
 	vfs.FS
-	dir    string
-	noSync bool
-	log    *slog.Logger
-	until  <-chan struct{} // as in Config
-	fault  func() error    // likewise
+	dir         string
+	noSync      bool
+	log         *slog.Logger
+	waitUntil   <-chan struct{} // Config.Until
+	injectFault func() error    // Config.Fault
 
-	troubles troubles
+	monitor diskMonitor
 
-	once   sync.Once
-	failed chan struct{} // It is closed when err is set.
-	err    error
+	failOnce sync.Once
+	failed   chan struct{} // closed once err is set
+	err      error
 }
 
-// do runs a call of Pebble that writes, and returns early if the disk fails. A write cannot be taken back, so do outlasts ctx.
-// But if the disk is full or hangs then, that counts as its failure.
-func (d *disk) do(ctx context.Context, call func() error) error {
+// runWrite runs a Pebble call that writes, and returns early if the disk fails. A write cannot be undone, so
+// runWrite normally keeps waiting after cancellation, which is the closing of d.waitUntil if that is set, and the
+// end of ctx otherwise. But if the disk is full or hung after cancellation, runWrite marks it as failed.
+func (d *guardedFS) runWrite(ctx context.Context, call func() error) error {
 	if err := d.failure(); err != nil {
 		return err
 	}
-	if d.fault != nil {
-		_ = d.await(d.feign) // It only delays the call.
+	if d.injectFault != nil {
+		_ = d.retryTransient(d.injectedError) // An injected fault only delays the call.
 	}
 	done := make(chan error, 1)
-	go func() { done <- call() }() // It ends with the call.
-	ended := cmp.Or(d.until, ctx.Done())
-	var look <-chan time.Time
+	go func() { done <- call() }() // exits when the call returns
+	canceled := cmp.Or(d.waitUntil, ctx.Done())
+	var poll <-chan time.Time
 	for {
 		select {
 		case err := <-done:
-			return d.wrap(err)
+			return d.wrapError(err)
 		case <-d.failed:
 			return d.err
-		case <-ended:
-			ended = nil
-			look = time.Tick(giveUpEvery)
-		case <-look:
-			err := d.troubles.err()
+		case <-canceled:
+			canceled = nil
+			poll = time.Tick(stallPollInterval)
+		case <-poll:
+			err := d.monitor.stallError()
 			if err != nil {
 				d.fail(err)
 			}
@@ -73,23 +80,24 @@ func (d *disk) do(ctx context.Context, call func() error) error {
 	}
 }
 
-// feign returns the fault that a test has made.
-func (d *disk) feign() error {
-	if wait.Poll(d.until) {
+// injectedError returns the error that a test wants to inject, unless d.waitUntil is closed.
+func (d *guardedFS) injectedError() error {
+	if wait.Poll(d.waitUntil) {
 		return nil
 	}
-	return d.fault()
+	return d.injectFault()
 }
 
-// doNow is do for a call that waits for room only with Config.Until.
-func (d *disk) doNow(call func() error) error {
+// runWriteNoWait is runWrite with a canceled context. It waits for a full or hung disk only if Config.Until is set.
+func (d *guardedFS) runWriteNoWait(call func() error) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	return d.do(ctx, call)
+	return d.runWrite(ctx, call)
 }
 
-// wrap makes an error of Pebble one for the user.
-func (d *disk) wrap(err error) error {
+// wrapError turns a Pebble error into one for the user. Once the disk has failed, it returns that first failure
+// instead.
+func (d *guardedFS) wrapError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -102,19 +110,22 @@ func (d *disk) wrap(err error) error {
 	return health.MarkLocal(diskError{fmt.Errorf("keep state in %s: %w: check that disk, and start weir again", d.dir, err)})
 }
 
+// diskError gives an error the exit code for disk problems.
 type diskError struct{ error }
 
 func (e diskError) Unwrap() error { return e.error }
 func (diskError) ExitCode() int   { return exitcode.Disk }
 
-func (d *disk) fail(err error) {
-	d.once.Do(func() {
-		d.err = d.wrap(err)
+// fail marks the disk as permanently failed. Only the first error is retained.
+func (d *guardedFS) fail(err error) {
+	d.failOnce.Do(func() {
+		d.err = d.wrapError(err)
 		close(d.failed)
 	})
 }
 
-func (d *disk) failure() error {
+// failure returns the error with which the disk has failed, or nil.
+func (d *guardedFS) failure() error {
 	select {
 	case <-d.failed:
 		return d.err
@@ -123,120 +134,121 @@ func (d *disk) failure() error {
 	}
 }
 
-// halt fails the disk, and never returns.
-func (d *disk) halt(err error) {
+// failAndBlock marks the disk as failed, and never returns.
+func (d *guardedFS) failAndBlock(err error) {
 	d.fail(err)
 	select {}
 }
 
-// retry returns when write has succeeded.
-func (d *disk) retry(write func() error) {
-	err := d.await(write)
+// retryOrBlock returns once write has succeeded. After a permanent error it never returns.
+func (d *guardedFS) retryOrBlock(write func() error) {
+	err := d.retryTransient(write)
 	if err != nil {
-		d.halt(err)
+		d.failAndBlock(err)
 	}
 }
 
-// await repeats a write while it fails with an error that passes, and the disk has not failed.
-func (d *disk) await(write func() error) error {
-	end := d.troubles.watch()
-	defer func() { end() }()
+// retryTransient repeats write for as long as it fails with a transient error and the disk has not failed. It
+// reports a slow or full disk to the monitor.
+func (d *guardedFS) retryTransient(write func() error) error {
+	done := d.monitor.trackCall()
+	defer func() { done() }()
 	err := write()
-	if !passes(err) {
+	if !isTransient(err) {
 		return err
 	}
 	d.log.Warn("state cannot be written until there is room", "err", err)
 	if IsDiskFull(err) {
-		end()
-		end = d.troubles.lackRoom(err)
+		done()
+		done = d.monitor.trackFullDisk(err)
 	}
-	for passes(err) {
+	for isTransient(err) {
 		select {
 		case <-d.failed:
 			return err
-		case <-time.After(fullRetry):
+		case <-time.After(writeRetryInterval):
 		}
 		err = write()
 	}
 	return err
 }
 
-// IsDiskFull reports whether an error is that of a full disk.
+// IsDiskFull reports whether err means that a disk is full or a quota is exceeded.
 func IsDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-func passes(err error) bool {
+func isTransient(err error) bool {
 	return IsDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.EAGAIN)
 }
 
-func (d *disk) Infof(string, ...any) {}
+func (d *guardedFS) Infof(string, ...any) {}
 
-func (d *disk) Errorf(format string, args ...any) {
+func (d *guardedFS) Errorf(format string, args ...any) {
 	d.log.Warn("the store of state reports an error", "err", fmt.Sprintf(format, args...))
 }
 
-func (d *disk) Fatalf(format string, args ...any) { d.halt(fmt.Errorf(format, args...)) }
+func (d *guardedFS) Fatalf(format string, args ...any) { d.failAndBlock(fmt.Errorf(format, args...)) }
 
-// MkdirAll keeps other users out.
-func (d *disk) MkdirAll(dir string, _ fs.FileMode) error {
-	return d.await(func() error { return d.FS.MkdirAll(dir, 0o700) })
+// MkdirAll creates directories that other users cannot access.
+func (d *guardedFS) MkdirAll(dir string, _ fs.FileMode) error {
+	return d.retryTransient(func() error { return d.FS.MkdirAll(dir, 0o700) })
 }
 
-func (d *disk) Rename(old, name string) error {
-	return d.await(func() error { return d.FS.Rename(old, name) })
+func (d *guardedFS) Rename(old, name string) error {
+	return d.retryTransient(func() error { return d.FS.Rename(old, name) })
 }
 
-func (d *disk) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
-	defer d.troubles.watch()()
+func (d *guardedFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	defer d.monitor.trackCall()()
 	f, err := d.FS.Open(name, options...)
 	if err != nil {
 		return nil, err
 	}
-	return &file{f, d}, nil
+	return &guardedFile{f, d}, nil
 }
 
-func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	f := &file{disk: d}
-	d.retry(func() (err error) {
+func (d *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f := &guardedFile{disk: d}
+	d.retryOrBlock(func() (err error) {
 		f.File, err = d.FS.Create(name, category)
 		return err
 	})
 	if f.Fd() != vfs.InvalidFd {
-		_ = syscall.Fchmod(int(f.Fd()), 0o600) // Not all file systems have modes.
+		_ = syscall.Fchmod(int(f.Fd()), 0o600) // Not all file systems support permissions.
 	}
 	return f, nil
 }
 
-func (d *disk) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (d *guardedFS) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := d.FS.ReuseForWrite(old, name, category)
 	if err != nil {
 		return d.Create(name, category)
 	}
-	return &file{f, d}, nil
+	return &guardedFile{f, d}, nil
 }
 
-func (d *disk) OpenDir(name string) (vfs.File, error) {
+func (d *guardedFS) OpenDir(name string) (vfs.File, error) {
 	f, err := d.FS.OpenDir(name)
 	if err != nil {
 		return nil, err
 	}
-	return &file{f, d}, nil
+	return &guardedFile{f, d}, nil
 }
 
-// file is a file or directory of Pebble.
-type file struct {
+// guardedFile is a file or directory opened by Pebble. Like guardedFS, it never returns a write error.
+type guardedFile struct {
 	vfs.File
-	disk *disk
+	disk *guardedFS
 }
 
-func (f *file) ReadAt(p []byte, at int64) (int, error) {
-	defer f.disk.troubles.watch()()
-	return f.File.ReadAt(p, at)
+func (f *guardedFile) ReadAt(p []byte, offset int64) (int, error) {
+	defer f.disk.monitor.trackCall()()
+	return f.File.ReadAt(p, offset)
 }
 
-func (f *file) Write(p []byte) (written int, _ error) {
-	f.disk.retry(func() error {
+func (f *guardedFile) Write(p []byte) (written int, _ error) {
+	f.disk.retryOrBlock(func() error {
 		n, err := f.File.Write(p[written:])
 		written += n
 		return err
@@ -244,25 +256,25 @@ func (f *file) Write(p []byte) (written int, _ error) {
 	return written, nil
 }
 
-// Preallocate does nothing, so that little state takes little room.
-func (f *file) Preallocate(int64, int64) error { return nil }
+// Preallocate does nothing, so that a small state takes little disk space.
+func (f *guardedFile) Preallocate(int64, int64) error { return nil }
 
-// SyncTo is only a hint to begin writing, since it does not report a full sync.
-func (f *file) SyncTo(int64) (bool, error) { return false, nil }
+// SyncTo does nothing. That is allowed, because without reporting a full sync the call is only a hint to start writing.
+func (f *guardedFile) SyncTo(int64) (bool, error) { return false, nil }
 
-func (f *file) Sync() error     { return f.sync(f.File.Sync) }
-func (f *file) SyncData() error { return f.sync(f.File.SyncData) }
+func (f *guardedFile) Sync() error     { return f.sync(f.File.Sync) }
+func (f *guardedFile) SyncData() error { return f.sync(f.File.SyncData) }
 
-// sync does not retry: after a failed fsync, the kernel may have dropped the pages.
-func (f *file) sync(call func() error) error {
+// sync does not retry, because the kernel may have dropped the dirty pages after a failed fsync.
+func (f *guardedFile) sync(call func() error) error {
 	if f.disk.noSync {
 		return nil
 	}
-	end := f.disk.troubles.watch()
+	done := f.disk.monitor.trackCall()
 	err := call()
-	end()
+	done()
 	if err != nil {
-		f.disk.halt(err)
+		f.disk.failAndBlock(err)
 	}
 	return nil
 }

@@ -9,28 +9,31 @@ import (
 )
 
 const (
-	// cacheBytes is the memory of a DB. Up to three memtables count against it, and the rest holds the filters of 30 million keys.
+	// cacheBytes is the memory budget of a DB. Up to three memtables count against it, and the rest holds the Bloom filters
+	// of 30 million keys.
 	cacheBytes    = 96 << 20
 	memtableBytes = 16 << 20
-	// filterBits for each key let one lookup of an absent key in a hundred read a block.
-	filterBits = 10
-	// tableBytes is the size of a file. It keeps each file's filter much smaller than the cache.
-	tableBytes = 8 << 20
-	// openFilesMax leaves most of the usual 1,024 descriptors to the rest of the node.
-	openFilesMax = 256
-	// freeAfter is how soon the room of a deleted range begins to be freed, even if nothing more is written.
-	freeAfter = 10 * time.Second
+	// bloomBitsPerKey gives a false positive rate of 1%: one in a hundred lookups of an absent key reads a block.
+	bloomBitsPerKey = 10
+	// targetTableBytes is the size of an sstable. It keeps the filter of each file much smaller than the cache.
+	targetTableBytes = 8 << 20
+	// maxOpenFiles leaves most of the usual 1,024 file descriptors to the rest of the node.
+	maxOpenFiles = 256
+	// rangeDeleteFlushDelay is how soon the disk space of a deleted range starts to be reclaimed, even without further
+	// writes.
+	rangeDeleteFlushDelay = 10 * time.Second
 )
 
-// engine is the part of Pebble that a DB uses. Its only implementation is pebbleEngine.
+// storageEngine is the subset of Pebble that a DB uses. Its only implementation is pebbleEngine.
 //
-// The interface keeps the build quick. Go compiles the methods of a generic type again in each package that can reach the type through
-// fields and signatures. Pebble's DB and Iterator reach so many that each package above this one would take a second longer, so no
-// field or method of DB or Local may name them.
-type engine interface {
-	// prepare copies parts, and returns a call that applies them atomically.
-	prepare(sync bool, parts []part) func() error
-	// newIterator returns a consistent view of the keys from lower to before upper.
+// The interface exists to keep builds fast. Go recompiles the methods of a generic type in every package that can
+// reach the type through fields and signatures. Pebble's DB and Iterator reach so many generic types that every
+// package that imports this one would take a second longer to build. So no field or method of DB or Local may
+// mention those two types.
+type storageEngine interface {
+	// prepareCommit copies the batches, and returns a function that applies them atomically.
+	prepareCommit(sync bool, batches []keyspaceBatch) func() error
+	// newIterator returns a consistent view of the keys in [lower, upper).
 	newIterator(lower, upper []byte) (iterator, error)
 
 	EstimateDiskUsage(lower, upper []byte) (uint64, error)
@@ -38,9 +41,9 @@ type engine interface {
 	Close() error
 }
 
-// iterator is the part of Pebble's Iterator that a DB uses. See engine for the reason.
+// iterator is the subset of Pebble's Iterator that a DB uses. See storageEngine for the reason.
 type iterator interface {
-	// clone returns an iterator over the same view, with other bounds.
+	// clone returns an iterator over the same view, with different bounds.
 	clone(lower, upper []byte) (iterator, error)
 
 	First() bool
@@ -54,63 +57,63 @@ type iterator interface {
 
 type pebbleEngine struct{ *pebble.DB }
 
-func openPebble(d *disk, temporary bool) (engine, error) {
-	db, err := pebble.Open(d.dir, pebbleOptions(d, temporary))
+func openPebble(fs *guardedFS, temporary bool) (storageEngine, error) {
+	db, err := pebble.Open(fs.dir, pebbleOptions(fs, temporary))
 	if err != nil {
 		return nil, err
 	}
 	return pebbleEngine{db}, nil
 }
 
-func pebbleOptions(d *disk, temporary bool) *pebble.Options {
+func pebbleOptions(fs *guardedFS, temporary bool) *pebble.Options {
 	opt := &pebble.Options{
-		FS:                    d,
-		Logger:                d,
+		FS:                    fs,
+		Logger:                fs,
 		FormatMajorVersion:    pebble.FormatTableFormatV6,
 		DisableWAL:            temporary,
 		CacheSize:             cacheBytes,
 		MemTableSize:          memtableBytes,
-		MaxOpenFiles:          openFilesMax,
+		MaxOpenFiles:          maxOpenFiles,
 		MaxManifestFileSize:   1 << 20, // The manifest lists every file that ever existed, until it is rewritten at this size.
-		FlushDelayDeleteRange: freeAfter,
+		FlushDelayDeleteRange: rangeDeleteFlushDelay,
 		EventListener: &pebble.EventListener{
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
-				d.fail(errors.New(d.PathBase(info.Path) + " is lost or damaged"))
+				fs.fail(errors.New(fs.PathBase(info.Path) + " is lost or damaged"))
 			},
 			BackgroundError: func(err error) {
-				if d.failure() != nil {
-					d.halt(err) // Pebble would retry without a pause.
+				if fs.failure() != nil {
+					fs.failAndBlock(err) // Otherwise Pebble would retry in a tight loop.
 				}
-				d.log.Debug("the store of state retries", "err", err)
+				fs.log.Debug("the store of state retries", "err", err)
 			},
 		},
 	}
-	opt.Experimental.ReadSamplingMultiplier = -1 // Reads cause no compactions, since the filters make them cheap.
+	opt.Experimental.ReadSamplingMultiplier = -1 // Reads trigger no compactions, because the Bloom filters make them cheap.
 	opt.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	for i := range opt.Levels {
-		opt.Levels[i].FilterPolicy = bloom.FilterPolicy(filterBits)
-		opt.TargetFileSizes[i] = tableBytes
+		opt.Levels[i].FilterPolicy = bloom.FilterPolicy(bloomBitsPerKey)
+		opt.TargetFileSizes[i] = targetTableBytes
 	}
 	return opt
 }
 
-func (e pebbleEngine) prepare(sync bool, parts []part) func() error {
+func (e pebbleEngine) prepareCommit(sync bool, batches []keyspaceBatch) func() error {
 	size := 0
-	for _, p := range parts {
+	for _, p := range batches {
 		size += p.batch.Size()
 	}
-	batch := e.NewBatchWithSize(size + size/4) // The spaces make short keys that much longer.
-	var full []byte
-	for _, p := range parts {
-		err := p.batch.each(func(o op, key, value []byte) error {
-			full = p.space.append(full[:0], key)
-			switch o {
+	batch := e.NewBatchWithSize(size + size/4) // The keyspace prefixes make short keys about a quarter longer.
+	var prefixedKey []byte
+	for _, p := range batches {
+		err := p.batch.forEachOp(func(kind opKind, key, value []byte) error {
+			prefixedKey = p.keyspace.appendKey(prefixedKey[:0], key)
+			switch kind {
 			case opSet:
-				return batch.Set(full, value, nil)
+				return batch.Set(prefixedKey, value, nil)
 			case opDelete:
-				return batch.Delete(full, nil)
+				return batch.Delete(prefixedKey, nil)
 			}
-			lower, upper := p.space.bounds(key, value)
+			lower, upper := p.keyspace.bounds(key, value)
 			return batch.DeleteRange(lower, upper, nil)
 		})
 		if err != nil {

@@ -11,41 +11,45 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Local is a Store on this node alone. It is written either by Commit, or by a replica with the methods in copy.go.
+// Local is a Store that lives only on this node, as one part of the node's DB. It is written either through Commit,
+// or by package replica through the methods in replication.go.
+//
+// Reads go through a view: a cached Pebble iterator, which is a consistent snapshot. A write discards the view,
+// unless it is pinned. Pinning hides a commit from reads until it is durable, without blocking them.
 type Local struct {
-	db         *DB
-	name       string
-	ownsDB     bool
-	committing sync.Mutex
+	db       *DB
+	name     string
+	ownsDB   bool // Close closes db
+	commitMu sync.Mutex
 
-	mu     sync.Mutex
-	header header
-	view   iterator // is what reads see; nil: the next read makes one
-	held   bool     // The view stays, whatever is written.
-	closed bool
-	key    []byte // is Get's buffer
+	mu         sync.Mutex
+	header     storeHeader
+	view       iterator // the snapshot that reads see; if it is nil, the next read creates one
+	viewPinned bool     // writes do not discard the view
+	closed     bool
+	keyBuf     []byte // reused by Get
 }
 
-// header is what the catalog has of a store, big-endian. Later fields go to its end.
-type header struct {
+// storeHeader is a store's entry in the DB's catalog, encoded in big-endian order. New fields must be added at the end.
+type storeHeader struct {
 	ID    uint64
-	Space space
+	Space keyspace // the key prefix of the store's current content
 	Meta  ReplicaMeta
 }
 
-// Open opens a DB with one store. The directory is as in [Config].
-func Open(dir string) (*Local, error) { return openOne(Config{Dir: dir}) }
+// Open opens a DB with a single store, and returns that store. dir has the same meaning as in [Config].
+func Open(dir string) (*Local, error) { return openSingleStore(Config{Dir: dir}) }
 
-// OpenInMemory returns a store without files, for tests. It must be closed.
+// OpenInMemory returns a store without files, for tests. The caller must close it.
 func OpenInMemory() *Local {
-	l, err := openOne(Config{Dir: "memory", FS: vfs.NewMem()})
+	l, err := openSingleStore(Config{Dir: "memory", FS: vfs.NewMem()})
 	if err != nil {
 		panic(err) // No disk is involved.
 	}
 	return l
 }
 
-func openOne(cfg Config) (*Local, error) {
+func openSingleStore(cfg Config) (*Local, error) {
 	db, err := OpenDB(cfg)
 	if err != nil {
 		return nil, err
@@ -58,35 +62,37 @@ func openOne(cfg Config) (*Local, error) {
 	return l, nil
 }
 
-// ID tells the store from all others, also from an earlier one of its name. It is never 0.
-func (l *Local) ID() uint64 { return l.head().ID }
+// ID returns the random ID that distinguishes the store from all others, including earlier stores with the same
+// name. It is never 0.
+func (l *Local) ID() uint64 { return l.currentHeader().ID }
 
-// Get implements [Store]. It seeks in the view, since Pebble's own Get ignores the filters of the largest level.
+// Get implements [Store]. It seeks in the view, because Pebble's own Get ignores the Bloom filters of the largest
+// level.
 func (l *Local) Get(key []byte) ([]byte, bool, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.viewLocked(); err != nil {
+	if err := l.ensureViewLocked(); err != nil {
 		return nil, false, err
 	}
-	l.key = l.header.Space.append(l.key[:0], key)
-	if !l.view.SeekPrefixGE(l.key) {
-		return nil, false, l.db.disk.wrap(l.view.Error())
+	l.keyBuf = l.header.Space.appendKey(l.keyBuf[:0], key)
+	if !l.view.SeekPrefixGE(l.keyBuf) {
+		return nil, false, l.db.disk.wrapError(l.view.Error())
 	}
 	value, err := l.view.ValueAndErr()
-	return bytes.Clone(value), err == nil, l.db.disk.wrap(err)
+	return bytes.Clone(value), err == nil, l.db.disk.wrapError(err)
 }
 
 // Scan implements [Store].
 func (l *Local) Scan(from, to []byte, yield func(key, value []byte) bool) error {
-	if emptyRange(from, to) {
+	if isEmptyRange(from, to) {
 		return nil
 	}
-	return l.use(func(header) error {
+	return l.withOpenDB(func(storeHeader) error {
 		it, err := l.cloneView(from, to)
 		if err != nil {
 			return err
 		}
-		return l.db.disk.wrap(iterate(it, yield))
+		return l.db.disk.wrapError(iterate(it, yield))
 	})
 }
 
@@ -95,51 +101,55 @@ func (l *Local) Commit(ctx context.Context, b *Batch) error {
 	if err := b.Validate(); err != nil || b.Size() == 0 {
 		return err
 	}
-	l.committing.Lock()
-	defer l.committing.Unlock()
-	if err := l.PinView(); err != nil { // Pebble shows a batch before it has synced it.
+	l.commitMu.Lock()
+	defer l.commitMu.Unlock()
+	if err := l.PinView(); err != nil { // Pebble makes a batch visible before it has synced it.
 		return err
 	}
 	defer l.UnpinView()
-	return l.use(func(h header) error { return l.db.write(ctx, true, part{h.Space, b}) })
+	return l.withOpenDB(func(h storeHeader) error { return l.db.write(ctx, true, keyspaceBatch{h.Space, b}) })
 }
 
-// DiskUsage estimates the room that the store takes on disk, without its latest commits. It is 0 if that is unknown.
+// DiskUsage estimates how many bytes the store takes on disk, not counting its latest commits. It returns 0 if that
+// is unknown.
 func (l *Local) DiskUsage() int64 {
 	var size uint64
-	_ = l.use(func(h header) (err error) {
+	_ = l.withOpenDB(func(h storeHeader) (err error) {
 		size, err = l.db.engine.EstimateDiskUsage(h.Space.bounds(nil, nil))
 		return err
 	})
 	return int64(size)
 }
 
-// checkBytes is what CheckRoom writes. It is more than fits into the last block of a file.
-const checkBytes = 64 << 10
+// spaceProbeBytes is the size of the file that tests for free disk space. It is more than fits into the unused part
+// of a file's last block.
+const spaceProbeBytes = 64 << 10
 
-// CheckRoom finds out whether the disk is Full, and when that ends. It is for a user whose own files have found no room, and returns at once.
+// CheckRoom tests in the background whether the disk is full, and returns immediately. It writes a probe file until
+// that succeeds, so the DB reports DiskFull for as long as the condition lasts. It is for callers whose own files
+// have run out of space.
 func (l *Local) CheckRoom() {
 	db := l.db
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.errLocked() != nil || db.checking.Swap(true) {
+	if l.errLocked() != nil || db.checkingSpace.Swap(true) {
 		return
 	}
-	db.users.Go(func() { // ended by room, or by the failure of the disk
-		defer db.checking.Store(false)
+	db.activeCalls.Go(func() { // exits when there is space, or when the disk fails
+		defer db.checkingSpace.Store(false)
 		path := db.disk.PathJoin(db.disk.dir, "room")
-		_ = db.disk.await(func() error { // Only the wait matters.
+		_ = db.disk.retryTransient(func() error { // Only the effect on the disk status matters.
 			f, err := db.disk.FS.Create(path, vfs.WriteCategoryUnspecified)
 			if err != nil {
 				return err
 			}
-			_, err = f.Write(make([]byte, checkBytes))
+			_, err = f.Write(make([]byte, spaceProbeBytes))
 			return cmp.Or(err, f.Close(), db.disk.Remove(path))
 		})
 	})
 }
 
-// Close closes the DB that Open or Memory has made. It does nothing for a store of [DB.Store].
+// Close closes the DB that Open or OpenInMemory has created. It does nothing for a store that [DB.Store] has returned.
 func (l *Local) Close() error {
 	if !l.ownsDB {
 		return nil
@@ -147,32 +157,32 @@ func (l *Local) Close() error {
 	return l.db.Close()
 }
 
-func (l *Local) head() header {
+func (l *Local) currentHeader() storeHeader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.header
 }
 
-// describe returns the change that gives the store a header.
-func (l *Local) describe(h header) part {
-	value, _ := binary.Append(nil, binary.BigEndian, h) // Its size is fixed.
+// catalogUpdate returns the change that stores h as this store's header.
+func (l *Local) catalogUpdate(h storeHeader) keyspaceBatch {
+	value, _ := binary.Append(nil, binary.BigEndian, h) // This cannot fail for a fixed-size struct.
 	var b Batch
 	b.Set([]byte(l.name), value)
-	return part{catalog, &b}
+	return keyspaceBatch{catalogKeyspace, &b}
 }
 
-// use keeps the DB open during a call.
-func (l *Local) use(call func(header) error) error {
+// withOpenDB calls fn with the store's header, and keeps the DB from closing during the call.
+func (l *Local) withOpenDB(fn func(storeHeader) error) error {
 	l.mu.Lock()
 	if err := l.errLocked(); err != nil {
 		l.mu.Unlock()
 		return err
 	}
 	h := l.header
-	l.db.users.Add(1)
+	l.db.activeCalls.Add(1)
 	l.mu.Unlock()
-	defer l.db.users.Done()
-	return call(h)
+	defer l.db.activeCalls.Done()
+	return fn(h)
 }
 
 func (l *Local) errLocked() error {
@@ -182,8 +192,8 @@ func (l *Local) errLocked() error {
 	return l.db.disk.failure()
 }
 
-// viewLocked makes sure that there is a view.
-func (l *Local) viewLocked() (err error) {
+// ensureViewLocked creates the view if there is none.
+func (l *Local) ensureViewLocked() (err error) {
 	if err := l.errLocked(); err != nil || l.view != nil {
 		return err
 	}
@@ -191,31 +201,34 @@ func (l *Local) viewLocked() (err error) {
 	return err
 }
 
+// cloneView returns an iterator over the range [from, to) of the current view.
 func (l *Local) cloneView(from, to []byte) (iterator, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.viewLocked(); err != nil {
+	if err := l.ensureViewLocked(); err != nil {
 		return nil, err
 	}
 	return l.view.clone(l.header.Space.bounds(from, to))
 }
 
-// refreshLocked lets reads see what was written, unless the view is held.
-func (l *Local) refreshLocked() {
-	if l.view == nil || l.held {
+// dropViewLocked discards the view, so that the next read sees the latest writes. It does nothing while the view is
+// pinned.
+func (l *Local) dropViewLocked() {
+	if l.view == nil || l.viewPinned {
 		return
 	}
 	view := l.view
 	l.view = nil
-	// Closing may need a lock that Pebble holds while it waits for the disk. Get has returned the view's errors.
-	l.db.users.Go(func() { _ = view.Close() })
+	// Close the view in the background, because that may need a lock that Pebble holds while it waits for the disk. Its
+	// error can be ignored, because Get has already returned it.
+	l.db.activeCalls.Go(func() { _ = view.Close() })
 }
 
-// shut makes all further calls fail.
-func (l *Local) shut() {
+// markClosed makes all further calls fail with ErrClosed.
+func (l *Local) markClosed() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
-	l.held = false
-	l.refreshLocked()
+	l.viewPinned = false
+	l.dropViewLocked()
 }

@@ -34,13 +34,13 @@ func check(err error) {
 	}
 }
 
-func set(key, value string) *Batch {
+func batchOf(key, value string) *Batch {
 	var b Batch
 	b.Set([]byte(key), []byte(value))
 	return &b
 }
 
-func list(s Store, from, to string) (text string) {
+func dumpRange(s Store, from, to string) (text string) {
 	check(s.Scan([]byte(from), []byte(to), func(key, value []byte) bool {
 		text += fmt.Sprintf("%s=%s ", key, value)
 		return true
@@ -48,8 +48,9 @@ func list(s Store, from, to string) (text string) {
 	return text
 }
 
-// TestLikeMaps compares neighbouring stores with maps, through flushes, removals and power cuts. Pebble's pools outlive each bubble.
-func TestLikeMaps(t *testing.T) {
+// TestStoresMatchMapModel compares adjacent stores of one DB with maps, across flushes, removals and power
+// failures. It runs several synctest bubbles, because Pebble's pools outlive each one.
+func TestStoresMatchMapModel(t *testing.T) {
 	for seed := range uint64(3) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
@@ -71,7 +72,7 @@ func TestLikeMaps(t *testing.T) {
 						want += k + "=" + model[k] + " "
 					}
 				}
-				if got := list(l, from, to); got != want {
+				if got := dumpRange(l, from, to); got != want {
 					t.Fatalf("step %d: from %q to %q: got %q, want %q", step, from, to, got, want)
 				}
 				for range 6 {
@@ -112,32 +113,32 @@ func TestLikeMaps(t *testing.T) {
 	}
 }
 
-func TestHoldAndSpare(t *testing.T) {
+func TestPinnedViewAndStagingAreHiddenFromReads(t *testing.T) {
 	l := OpenInMemory()
 	defer l.Close()
 	expect := func(want string) {
 		t.Helper()
-		if got := list(l, "", ""); got != want {
+		if got := dumpRange(l, "", ""); got != want {
 			t.Fatalf("got %q, want %q", got, want)
 		}
 	}
 	check(l.PinView())
-	check(l.Write(t.Context(), set("a", "1"), ReplicaMeta{}))
+	check(l.Write(t.Context(), batchOf("a", "1"), ReplicaMeta{}))
 	expect("")
 	l.UnpinView()
-	check(l.WriteStaging(t.Context(), set("b", "2")))
+	check(l.WriteStaging(t.Context(), batchOf("b", "2")))
 	check(l.ClearStaging(t.Context()))
-	check(l.WriteStaging(t.Context(), set("c", "3")))
+	check(l.WriteStaging(t.Context(), batchOf("c", "3")))
 	expect("a=1 ")
 	check(l.PromoteStaging(t.Context(), ReplicaMeta{}))
 	expect("c=3 ")
 }
 
-func TestTemporary(t *testing.T) {
+func TestTemporaryDBIsRemovedOnClose(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	l := must(Open(""))
-	check(l.Commit(t.Context(), set("a", "1")))
+	check(l.Commit(t.Context(), batchOf("a", "1")))
 	check(l.Close())
 	if left := must(os.ReadDir(dir)); len(left) > 0 {
 		t.Errorf("left: %v", left)
@@ -152,20 +153,20 @@ func TestDeletedRangesAreFreed(t *testing.T) {
 		l := OpenInMemory()
 		defer l.Close()
 		for i := range 40 {
-			check(l.Commit(t.Context(), set(fmt.Sprint(i), strings.Repeat("x", 100_000))))
+			check(l.Commit(t.Context(), batchOf(fmt.Sprint(i), strings.Repeat("x", 100_000))))
 		}
 		check(l.db.engine.Flush())
 		before := l.DiskUsage()
-		check(l.Commit(t.Context(), erase(0).batch))
-		time.Sleep(2 * freeAfter) // virtual
+		check(l.Commit(t.Context(), deleteAll(0).batch))
+		time.Sleep(2 * rangeDeleteFlushDelay) // virtual time
 		if after := l.DiskUsage(); before < 1<<20 || after > 10_000 {
 			t.Errorf("%d bytes before, and %d after", before, after)
 		}
 	})
 }
 
-// faulty returns a store whose writes fail with an errno while that is not 0.
-func faulty() (*Local, *atomic.Uintptr) {
+// openFaultyStore returns a store and an errno. While the errno is not 0, file writes fail with it.
+func openFaultyStore() (*Local, *atomic.Uintptr) {
 	errno := new(atomic.Uintptr)
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if n := errno.Load(); n != 0 && op.Kind == errorfs.OpFileWrite {
@@ -173,48 +174,49 @@ func faulty() (*Local, *atomic.Uintptr) {
 		}
 		return nil
 	}))
-	return must(openOne(Config{Dir: "d", FS: fs})), errno
+	return must(openSingleStore(Config{Dir: "d", FS: fs})), errno
 }
 
-func TestFullDiskIsWaitedFor(t *testing.T) {
+func TestCommitWaitsWhileDiskIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, errno := faulty()
+		l, errno := openFaultyStore()
 		defer l.Close()
 		errno.Store(uintptr(syscall.ENOSPC))
 		done := make(chan error)
-		go func() { done <- l.Commit(t.Context(), set("a", "1")) }()
-		time.Sleep(time.Minute) // virtual
-		before := list(l, "", "")
+		go func() { done <- l.Commit(t.Context(), batchOf("a", "1")) }()
+		time.Sleep(time.Minute) // virtual time
+		before := dumpRange(l, "", "")
 		errno.Store(0)
 		check(<-done)
-		if after := list(l, "", ""); before != "" || after != "a=1 " {
+		if after := dumpRange(l, "", ""); before != "" || after != "a=1 " {
 			t.Errorf("%q while the disk is full, and %q after", before, after)
 		}
 	})
 }
 
-// With Until, a write outlasts its context, and so do Store and Remove. The disk's trouble is told, and ends by itself.
-func TestTroubleEnds(t *testing.T) {
-	for _, trouble := range []Trouble{DiskFull, DiskHung} {
+// With Config.Until, a write keeps waiting for the disk after its context is canceled, and so do Store and Remove.
+// The DB reports the disk's status, which clears when the disk recovers.
+func TestDiskStatusIsReportedAndClears(t *testing.T) {
+	for _, status := range []Trouble{DiskFull, DiskHung} {
 		synctest.Test(t, func(t *testing.T) {
-			var sick atomic.Bool
+			var unhealthy atomic.Bool
 			fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-				for sick.Load() && op.Kind == errorfs.OpFileWrite {
-					if trouble == DiskFull {
+				for unhealthy.Load() && op.Kind == errorfs.OpFileWrite {
+					if status == DiskFull {
 						return syscall.ENOSPC
 					}
-					time.Sleep(time.Second) // virtual
+					time.Sleep(time.Second) // virtual time
 				}
 				return nil
 			}))
-			told := make(chan Trouble, 100) // It never fills.
-			db := must(OpenDB(Config{Dir: "d", FS: fs, Until: t.Context().Done(), Troubled: func(now Trouble) { told <- now }}))
+			reported := make(chan Trouble, 100) // large enough never to block
+			db := must(OpenDB(Config{Dir: "d", FS: fs, Until: t.Context().Done(), Troubled: func(now Trouble) { reported <- now }}))
 			defer func() { check(db.Close()) }()
 			l := must(db.Store("a"))
-			ended, cancel := context.WithCancel(t.Context())
+			canceled, cancel := context.WithCancel(t.Context())
 			cancel()
 			calls := map[string]func() error{
-				"Commit": func() error { return l.Commit(ended, set("a", "1")) },
+				"Commit": func() error { return l.Commit(canceled, batchOf("a", "1")) },
 				"Store": func() error {
 					_, err := db.Store("b")
 					return err
@@ -226,16 +228,16 @@ func TestTroubleEnds(t *testing.T) {
 				},
 			}
 			for _, name := range []string{"Commit", "Store", "Remove", "CheckRoom"} {
-				sick.Store(true)
+				unhealthy.Store(true)
 				done := make(chan error, 1)
 				go func() { done <- calls[name]() }()
-				during := <-told
-				time.Sleep(time.Minute) // virtual
-				sick.Store(false)
-				after := <-told
+				during := <-reported
+				time.Sleep(time.Minute) // virtual time
+				unhealthy.Store(false)
+				after := <-reported
 				err := <-done
-				if during != trouble || after != "" || err != nil {
-					t.Errorf("%s: got %q, then %q and %v; want %q, then none", name, during, after, err, trouble)
+				if during != status || after != "" || err != nil {
+					t.Errorf("%s: got %q, then %q and %v; want %q, then none", name, during, after, err, status)
 				}
 			}
 		})
@@ -244,11 +246,11 @@ func TestTroubleEnds(t *testing.T) {
 
 func TestFailedDiskIsAnError(t *testing.T) {
 	for _, cause := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
-		l, errno := faulty()
+		l, errno := openFaultyStore()
 		errno.Store(uintptr(cause))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		commit := l.Commit(ctx, set("a", "1"))
+		commit := l.Commit(ctx, batchOf("a", "1"))
 		_, _, get := l.Get([]byte("a"))
 		for _, err := range []error{commit, get, l.Close()} {
 			if !errors.Is(err, cause) || !health.IsLocal(err) {
@@ -258,10 +260,10 @@ func TestFailedDiskIsAnError(t *testing.T) {
 	}
 }
 
-func TestDamageIsAnError(t *testing.T) {
+func TestCorruptionIsAnError(t *testing.T) {
 	dir := t.TempDir()
 	l := must(Open(dir))
-	check(l.Commit(t.Context(), set("a", "precious")))
+	check(l.Commit(t.Context(), batchOf("a", "precious")))
 	check(l.db.engine.Flush())
 	check(l.Close())
 	for _, path := range must(filepath.Glob(filepath.Join(dir, "*.sst"))) {
@@ -277,7 +279,7 @@ func TestDamageIsAnError(t *testing.T) {
 	}
 }
 
-func TestAfter(t *testing.T) {
+func TestPrefixEnd(t *testing.T) {
 	for prefix, want := range map[string]string{"": "", "\xff": "", "a": "b", "a\xff": "b", "ab": "ac"} {
 		if got := PrefixEnd([]byte(prefix)); string(got) != want {
 			t.Errorf("%q: got %q, want %q", prefix, got, want)
@@ -286,7 +288,7 @@ func TestAfter(t *testing.T) {
 }
 
 func FuzzParseBatch(f *testing.F) {
-	f.Add(set("a", "1").Bytes())
+	f.Add(batchOf("a", "1").Bytes())
 	f.Add([]byte("\x03\x01b\x01a"))
 	f.Add([]byte("\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"))
 	l := OpenInMemory()

@@ -21,42 +21,48 @@ import (
 )
 
 const (
-	// rowsMax is how many rows of a table are checked. Their hashes take some 100 MB.
-	rowsMax = 4 << 20
-	// keyBytesMax is how much of a key tells it from others, in bytes. Postgres indexes less.
-	keyBytesMax = 4 << 10
-	// stale stands for the source of a row that was found to be stale.
-	stale = 0
+	// maxRows is the size of the largest table that is checked. The hashes of that many keys take about 100 MB.
+	maxRows = 4 << 20
+	// maxKeyBytes is how much of a key is used to distinguish it from others. A Postgres index allows less.
+	maxKeyBytes = 4 << 10
+	// staleSource replaces the source of a row that has been found to be stale.
+	staleSource = 0
 )
 
-// ErrTooManyRows says that a table is not checked.
-var ErrTooManyRows = fmt.Errorf("it has more than %d rows", rowsMax)
+// ErrTooManyRows means that a table is too large to be checked.
+var ErrTooManyRows = fmt.Errorf("it has more than %d rows", maxRows)
 
-// RowLog is what a sink with upsert has written of totals. It has two files: one of the runs that were settled, and one of those since.
-// Each line of these has the source of a row, which is a partition of a total, and its key.
+// RowLog records which rows a sink with `upsert` has written to a table of totals (the results of an aggregate).
+// Upsert never deletes, so a row that a later result lacks stays in the table with an outdated value. The log finds
+// such stale rows.
+//
+// The log has two files. The sink appends to the "new" file, and FinishRun merges that into the "rows" file, which
+// covers all finished runs. Each line holds a row's key and its source, which is the partition of the aggregate
+// that produced it.
 type RowLog struct {
 	Dir   string
 	Role  string
-	Table string // It names the table and its key, since the rows of another one do not count.
+	Table string // identifies the table and its key columns, so that rows written to another table are ignored
 }
 
-func (r RowLog) path(which string) string {
-	return filepath.Join(r.Dir, fmt.Sprintf("%s.%016x.%s", r.Role, xxh3.HashString(r.Table), which))
+func (r RowLog) path(suffix string) string {
+	return filepath.Join(r.Dir, fmt.Sprintf("%s.%016x.%s", r.Role, xxh3.HashString(r.Table), suffix))
 }
 
-// appendRow begins with the newline, so that a torn line cannot spoil the next one. The line's last byte shows that it is whole.
+// appendRow appends the log line for a row. The newline comes first, so that a torn line cannot corrupt the next
+// one. The final semicolon shows that a line is complete.
 func appendRow(text []byte, source uint64, key []byte) []byte {
 	return fmt.Appendf(text, "\n%x %s;", source, key)
 }
 
-// parseRows calls each with all whole lines.
-func parseRows(from io.Reader, each func(source uint64, key []byte) error) error {
+// parseRows calls fn for each complete line, and skips torn ones.
+func parseRows(from io.Reader, fn func(source uint64, key []byte) error) error {
 	lines := bufio.NewScanner(from)
 	for lines.Scan() {
-		line, whole := bytes.CutSuffix(lines.Bytes(), []byte{';'})
+		line, complete := bytes.CutSuffix(lines.Bytes(), []byte{';'})
 		digits, key, _ := bytes.Cut(line, []byte{' '})
-		if source, err := strconv.ParseUint(string(digits), 16, 64); err == nil && whole {
-			if err := each(source, key); err != nil {
+		if source, err := strconv.ParseUint(string(digits), 16, 64); err == nil && complete {
+			if err := fn(source, key); err != nil {
 				return err
 			}
 		}
@@ -64,18 +70,19 @@ func parseRows(from io.Reader, each func(source uint64, key []byte) error) error
 	return lines.Err()
 }
 
-func (r RowLog) read(which string, each func(source uint64, key []byte) error) error {
-	f, err := os.Open(r.path(which))
+// readFile calls fn for each row in the log file with the given suffix. A missing file counts as empty.
+func (r RowLog) readFile(suffix string, fn func(source uint64, key []byte) error) error {
+	f, err := os.Open(r.path(suffix))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	defer f.Close() // It is only read.
-	return parseRows(f, each)
+	defer f.Close() // The file is only read, so the error does not matter.
+	return parseRows(f, fn)
 }
 
-// keySet has the hashes of keys.
+// keySet is a set of row keys, stored as hashes.
 type keySet map[uint64]struct{}
 
 func (s keySet) has(key []byte) bool {
@@ -84,102 +91,110 @@ func (s keySet) has(key []byte) bool {
 }
 
 func (s keySet) add(_ uint64, key []byte) error {
-	if s[xxh3.Hash(key)] = struct{}{}; len(s) > rowsMax {
+	if s[xxh3.Hash(key)] = struct{}{}; len(s) > maxRows {
 		return ErrTooManyRows
 	}
 	return nil
 }
 
-// FinishRun is called after a complete run. It returns the keys of the stale rows, and does so again until a result has them.
-// whole has the sources whose results are of all input; true says that the run has surely made one, though perhaps without a row.
-func (r RowLog) FinishRun(whole map[uint64]bool) (staleKeys []string, _ error) {
+// FinishRun is called after a complete run. It merges the run's rows into the log, and returns the keys of the
+// stale rows. Later calls return those keys again, until a result includes them.
+//
+// completeSources has an entry for each source whose result covers all input. The value is true if the run has
+// certainly produced a result for it, even one without rows. If it is false, a result is assumed only if the source
+// has written a row.
+func (r RowLog) FinishRun(completeSources map[uint64]bool) (staleKeys []string, _ error) {
 	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
-		return nil, diskFailed(err)
+		return nil, wrapDiskError(err)
 	}
-	written, renewed := make(keySet), make(map[uint64]bool)
+	written, recomputed := make(keySet), make(map[uint64]bool)
 	err := atomicfile.WriteFunc(r.path("rows"), func(file io.Writer) error {
 		w := bufio.NewWriter(file)
-		keep := func(source uint64, key []byte) error {
+		writeRow := func(source uint64, key []byte) error {
 			if written.has(key) {
 				return nil
 			}
-			_, _ = w.Write(appendRow(w.AvailableBuffer(), source, key)) // Flush has the error.
+			_, _ = w.Write(appendRow(w.AvailableBuffer(), source, key)) // Flush reports the error.
 			return written.add(source, key)
 		}
-		err := r.read("new", func(source uint64, key []byte) error {
-			_, renewed[source] = whole[source]
-			return keep(source, key)
+		err := r.readFile("new", func(source uint64, key []byte) error {
+			_, recomputed[source] = completeSources[source]
+			return writeRow(source, key)
 		})
 		if err != nil {
 			return err
 		}
-		err = r.read("rows", func(source uint64, key []byte) error {
-			if !written.has(key) && (source == stale || renewed[source] || whole[source]) {
-				source = stale
+		err = r.readFile("rows", func(source uint64, key []byte) error {
+			if !written.has(key) && (source == staleSource || recomputed[source] || completeSources[source]) {
+				source = staleSource
 				staleKeys = append(staleKeys, string(key))
 			}
-			return keep(source, key)
+			return writeRow(source, key)
 		})
 		return errors.Join(err, w.Flush())
 	})
 	if err != nil && !errors.Is(err, ErrTooManyRows) {
-		return nil, diskFailed(err)
+		return nil, wrapDiskError(err)
 	}
-	if gone := os.Remove(r.path("new")); gone != nil && !errors.Is(gone, fs.ErrNotExist) {
-		return nil, diskFailed(gone)
+	if removeErr := os.Remove(r.path("new")); removeErr != nil && !errors.Is(removeErr, fs.ErrNotExist) {
+		return nil, wrapDiskError(removeErr)
 	}
 	return staleKeys, err
 }
 
-// UnreportedKeys returns the keys of the rows that Settle has not yet found to be stale. --from-start is about to forget them.
+// UnreportedKeys returns the sorted keys of all logged rows that FinishRun has not reported as stale. It is called
+// before --from-start deletes the log.
 func (r RowLog) UnreportedKeys() (keys []string) {
 	add := func(source uint64, key []byte) error {
-		if source != stale && len(keys) < rowsMax {
+		if source != staleSource && len(keys) < maxRows {
 			keys = append(keys, string(key))
 		}
 		return nil
 	}
-	_ = errors.Join(r.read("rows", add), r.read("new", add)) // Damaged files must not keep a run from starting over.
+	_ = errors.Join(r.readFile("rows", add), r.readFile("new", add)) // Damaged files must not prevent a run from starting over.
 	slices.Sort(keys)
 	return slices.Compact(keys)
 }
 
-// MissingKeys returns those of the keys that the settled runs have not written. It returns none if it cannot tell.
+// MissingKeys returns those of the given keys that no finished run has written. It returns nil if the log cannot be
+// read.
 func (r RowLog) MissingKeys(keys []string) []string {
 	written := make(keySet)
-	if len(keys) == 0 || r.read("rows", written.add) != nil {
+	if len(keys) == 0 || r.readFile("rows", written.add) != nil {
 		return nil
 	}
 	return slices.DeleteFunc(keys, func(key string) bool { return written.has([]byte(key)) })
 }
 
-// A KeyFunc appends the key of the row that a line of a record becomes.
+// A KeyFunc appends to dst the key of the table row that a line of a record becomes.
 type KeyFunc = func(dst, line []byte, header map[string]string) []byte
 
-// WrapSink wraps the sink, so that it notes its rows. If one of the taps has given only a part, it refuses to replace an earlier row.
+// WrapSink returns a sink that logs the key of each row and then writes to sink. If one of the named taps has
+// delivered only a part of its earlier input, the sink fails instead of overwriting a row of an earlier run.
 func (r RowLog) WrapSink(sink stream.Sink, keyOf KeyFunc, taps []string) stream.Sink {
-	return &notedSink{Sink: sink, rows: r, keyOf: keyOf, taps: taps}
+	return &rowLoggingSink{Sink: sink, rows: r, keyOf: keyOf, taps: taps}
 }
 
-type notedSink struct {
+type rowLoggingSink struct {
 	stream.Sink
 	rows  RowLog
 	keyOf KeyFunc
 	taps  []string
 
-	file    *os.File // nil before the first Write
-	part    string   // This tap has given a part.
-	earlier keySet   // These rows must stay then.
-	text    []byte
-	key     []byte
+	file          *os.File // nil before the first Write
+	partialTap    string   // the tap that has delivered only partial input, or ""
+	protectedKeys keySet   // with partialTap: the rows of earlier runs, which must not be overwritten
+	lineBuf       []byte
+	keyBuf        []byte
 }
 
-// open is called at the first Write. A total has a result by then, so its taps have ended.
-func (s *notedSink) open() (err error) {
-	var part bool
-	if s.part, part = FindPartialInput(s.rows.Dir, s.taps); part {
-		s.earlier = make(keySet)
-		if err := s.rows.read("rows", s.earlier.add); err != nil && !errors.Is(err, ErrTooManyRows) {
+// open is called by the first Write. An aggregate has a result by then, so its taps have ended and stored their
+// samples.
+func (s *rowLoggingSink) open() (err error) {
+	var isPartial bool
+	if s.partialTap, isPartial = FindPartialInput(s.rows.Dir, s.taps); isPartial {
+		s.protectedKeys = make(keySet)
+		if err := s.rows.readFile("rows", s.protectedKeys.add); err != nil && !errors.Is(err, ErrTooManyRows) {
 			return err
 		}
 	}
@@ -190,40 +205,40 @@ func (s *notedSink) open() (err error) {
 	return err
 }
 
-// Write notes the rows before the table gets them.
-func (s *notedSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+// Write durably logs the rows before it writes them to the table.
+func (s *rowLoggingSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	if s.file == nil {
 		if err := s.open(); err != nil {
-			return &stream.ConfigError{Err: diskFailed(err)}
+			return &stream.ConfigError{Err: wrapDiskError(err)}
 		}
 	}
-	s.text = s.text[:0]
-	for i := range rs {
-		for line := range bytes.SplitSeq(rs[i].Body, []byte{'\n'}) {
+	s.lineBuf = s.lineBuf[:0]
+	for i := range records {
+		for line := range bytes.SplitSeq(records[i].Body, []byte{'\n'}) {
 			if fieldpath.IsBlank(line) {
 				continue
 			}
-			s.key = s.keyOf(s.key[:0], line, rs[i].Header)
-			key := oneLine(s.key)
-			if s.earlier.has(key) {
+			s.keyBuf = s.keyOf(s.keyBuf[:0], line, records[i].Header)
+			key := sanitizeKey(s.keyBuf)
+			if s.protectedKeys.has(key) {
 				return &stream.ConfigError{Err: fmt.Errorf("role %s has not given all earlier lines again, so upsert would replace the total of %s "+
-					"by a part: give all input to a run with --from-start", s.part, key)}
+					"by a part: give all input to a run with --from-start", s.partialTap, key)}
 			}
-			s.text = appendRow(s.text, rs[i].ID.Source, key)
+			s.lineBuf = appendRow(s.lineBuf, records[i].ID.Source, key)
 		}
 	}
-	if _, err := s.file.Write(s.text); err != nil {
-		return stream.Retry(0, diskFailed(err))
+	if _, err := s.file.Write(s.lineBuf); err != nil {
+		return stream.Retry(0, wrapDiskError(err))
 	}
 	if err := s.file.Sync(); err != nil {
-		return stream.Retry(0, diskFailed(err))
+		return stream.Retry(0, wrapDiskError(err))
 	}
-	return s.Sink.Write(ctx, rs, seen)
+	return s.Sink.Write(ctx, records, seen)
 }
 
-// oneLine cuts a key to keyBytesMax, and overwrites its control characters.
-func oneLine(key []byte) []byte {
-	key = key[:min(len(key), keyBytesMax)]
+// sanitizeKey truncates a key to maxKeyBytes and replaces its control characters in place, so that it fits on one line.
+func sanitizeKey(key []byte) []byte {
+	key = key[:min(len(key), maxKeyBytes)]
 	for i, c := range key {
 		if c < ' ' {
 			key[i] = '?'
@@ -232,17 +247,17 @@ func oneLine(key []byte) []byte {
 	return key
 }
 
-// Missing implements fieldpath.MissingCounter.
-func (s *notedSink) Missing() []fieldpath.Count {
+// Missing implements fieldpath.MissingCounter. It forwards the wrapped sink's counts of lines that lacked a field.
+func (s *rowLoggingSink) Missing() []fieldpath.Count {
 	if counter, ok := s.Sink.(fieldpath.MissingCounter); ok {
 		return counter.Missing()
 	}
 	return nil
 }
 
-func (s *notedSink) Close() error {
+func (s *rowLoggingSink) Close() error {
 	if s.file != nil {
-		_ = s.file.Close() // All of it is on the disk.
+		_ = s.file.Close() // Every write has been synced.
 		s.file = nil
 	}
 	return s.Sink.Close()

@@ -18,34 +18,39 @@ import (
 	"weir/stream"
 )
 
-// sampleMax is how many different lines a sample has at most. One of a large input has at least half as many, so it notices
-// with a chance of 99 % that one line in 400 is missing.
-const sampleMax = 4096
+// maxSampleHashes is the largest number of distinct lines in a sample. The sample of a large input has at least
+// half as many, so it has a 99% chance of detecting that one line in 400 is missing.
+const maxSampleHashes = 4096
 
-// sample describes the lines of an input, whatever their order. It is pure.
-type sample struct {
-	Lines  int64            `json:"lines"`
-	Limit  uint64           `json:"limit"`  // It has each line whose hash is at most this.
-	Counts map[uint64]int64 `json:"counts"` // It says how often each of these came, by hash.
-	Part   bool             `json:"part"`   // The last run's input lacked lines of an earlier one.
+// inputSample summarizes the lines of an input, independently of their order. It is used for taps that cannot
+// resume, such as stdin. If a later run gives such a tap only the new lines, upsert would overwrite complete totals
+// with partial ones. Comparing the input with the sample of earlier runs detects that.
+//
+// A line is in the sample if its hash is at most Limit, so every run samples the same lines.
+type inputSample struct {
+	Lines  int64            `json:"lines"`  // how many lines the input had
+	Limit  uint64           `json:"limit"`  // the highest hash that is sampled
+	Counts map[uint64]int64 `json:"counts"` // how often each sampled line occurred, by hash
+	Part   bool             `json:"part"`   // the last run's input was partial: it lacked lines of an earlier run
 }
 
-// comparison compares an input with the sample of earlier ones, and makes the sample of all.
-type comparison struct {
-	now     sample
-	earlier sample
-	missing map[uint64]int64 // how many more lines of each hash the earlier input had
+// sampleComparison compares the input of this run with the sample of earlier runs, and builds their combined
+// sample. It does no I/O.
+type sampleComparison struct {
+	current inputSample
+	earlier inputSample
+	missing map[uint64]int64 // by hash, how many of the earlier occurrences this run has not seen yet
 }
 
-func compare(earlier sample) *comparison {
+func newSampleComparison(earlier inputSample) *sampleComparison {
 	if earlier.Lines == 0 {
 		earlier.Limit = math.MaxUint64
 	}
-	return &comparison{now: sample{Limit: earlier.Limit, Counts: make(map[uint64]int64)}, earlier: earlier, missing: maps.Clone(earlier.Counts)}
+	return &sampleComparison{current: inputSample{Limit: earlier.Limit, Counts: make(map[uint64]int64)}, earlier: earlier, missing: maps.Clone(earlier.Counts)}
 }
 
-func (c *comparison) add(line []byte) {
-	c.now.Lines++
+func (c *sampleComparison) addLine(line []byte) {
+	c.current.Lines++
 	hash := xxh3.Hash(line)
 	if hash > c.earlier.Limit {
 		return
@@ -53,44 +58,46 @@ func (c *comparison) add(line []byte) {
 	if c.missing[hash] > 0 {
 		c.missing[hash]--
 	}
-	if hash <= c.now.Limit {
-		c.now.Counts[hash]++
-		c.now.thin()
+	if hash <= c.current.Limit {
+		c.current.Counts[hash]++
+		c.current.shrinkToLimit()
 	}
 }
 
-func (s *sample) thin() {
-	for len(s.Counts) > sampleMax {
+// shrinkToLimit halves Limit until the sample has at most maxSampleHashes entries.
+func (s *inputSample) shrinkToLimit() {
+	for len(s.Counts) > maxSampleHashes {
 		s.Limit /= 2
 		maps.DeleteFunc(s.Counts, func(hash uint64, _ int64) bool { return hash > s.Limit })
 	}
 }
 
-// end returns the sample of this input and the earlier ones together.
-func (c *comparison) end() sample {
-	all := c.now
-	all.Part = all.Lines < c.earlier.Lines
-	all.Lines = max(all.Lines, c.earlier.Lines)
+// finish returns the combined sample of this run and the earlier ones. Its Part field is the result of the comparison.
+func (c *sampleComparison) finish() inputSample {
+	merged := c.current
+	merged.Part = merged.Lines < c.earlier.Lines
+	merged.Lines = max(merged.Lines, c.earlier.Lines)
 	for hash, n := range c.missing {
-		all.Part = all.Part || n > 0
-		if hash <= all.Limit {
-			all.Counts[hash] += n
+		merged.Part = merged.Part || n > 0
+		if hash <= merged.Limit {
+			merged.Counts[hash] += n
 		}
 	}
-	all.thin()
-	return all
+	merged.shrinkToLimit()
+	return merged
 }
 
-// loadSample returns an empty sample if there is none.
-func loadSample(path string) (s sample) {
+// loadSample reads a stored sample. It returns an empty one if the file is missing or unreadable.
+func loadSample(path string) (s inputSample) {
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &s) != nil {
-		return sample{}
+		return inputSample{}
 	}
 	return s
 }
 
-// FindPartialInput reports whether the last input of one of these taps has lacked earlier lines, and returns that tap.
-func FindPartialInput(dir string, taps []string) (tap string, part bool) {
+// FindPartialInput returns the first of the named taps whose last input lacked lines of an earlier run, if there is
+// one.
+func FindPartialInput(dir string, taps []string) (tap string, found bool) {
 	for _, tap := range taps {
 		for _, path := range glob.FindIn(dir, glob.Quote(tap)+"@*.sample") {
 			if loadSample(path).Part {
@@ -101,48 +108,49 @@ func FindPartialInput(dir string, taps []string) (tap string, part bool) {
 	return "", false
 }
 
-// WrapTap wraps the tap of a role on a node. It must be one that starts over, and has no other abilities.
+// WrapTap returns a tap that stores a sample of its lines in dir, for the given role and node. The wrapped tap must
+// start over in every run, and must implement no optional interfaces, because the wrapper hides them.
 func WrapTap(tap stream.Tap, dir, role, node string) stream.Tap {
-	return sampledTap{tap, filepath.Join(dir, role+"@"+node+".sample")}
+	return samplingTap{tap, filepath.Join(dir, role+"@"+node+".sample")}
 }
 
-type sampledTap struct {
+type samplingTap struct {
 	stream.Tap
 	path string
 }
 
 // Replayable implements stream.ReplayableTap.
-func (sampledTap) Replayable() bool { return false }
+func (samplingTap) Replayable() bool { return false }
 
-func (t sampledTap) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
-	r, err := t.Tap.Open(ctx, partition, at)
+func (t samplingTap) Open(ctx context.Context, partition string, pos stream.Position) (stream.Reader, error) {
+	r, err := t.Tap.Open(ctx, partition, pos)
 	if err != nil {
 		return nil, err
 	}
-	return sampledReader{r, t.path, compare(loadSample(t.path))}, nil
+	return samplingReader{r, t.path, newSampleComparison(loadSample(t.path))}, nil
 }
 
-type sampledReader struct {
+type samplingReader struct {
 	stream.Reader
-	path  string
-	lines *comparison
+	path       string
+	comparison *sampleComparison
 }
 
-// Next stores the sample before it reports the end, and so before any total has a result.
-func (r sampledReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	out, at, err := r.Reader.Next(ctx)
+// Next stores the sample before it returns io.EOF, and so before any downstream aggregate has a result.
+func (r samplingReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	out, pos, err := r.Reader.Next(ctx)
 	if err == nil {
 		for line := range bytes.SplitSeq(out.Body, []byte{'\n'}) {
 			if len(line) > 0 {
-				r.lines.add(line)
+				r.comparison.addLine(line)
 			}
 		}
 	}
 	if errors.Is(err, io.EOF) {
-		text, _ := json.Marshal(r.lines.end()) // It has only numbers.
-		if failed := errors.Join(os.MkdirAll(filepath.Dir(r.path), 0o700), atomicfile.Replace(r.path, text, true)); failed != nil {
-			return out, nil, diskFailed(failed)
+		text, _ := json.Marshal(r.comparison.finish()) // This cannot fail for numbers and booleans.
+		if writeErr := errors.Join(os.MkdirAll(filepath.Dir(r.path), 0o700), atomicfile.Replace(r.path, text, true)); writeErr != nil {
+			return out, nil, wrapDiskError(writeErr)
 		}
 	}
-	return out, at, err
+	return out, pos, err
 }

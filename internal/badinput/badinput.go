@@ -1,0 +1,76 @@
+// Package badinput counts and logs the malformed items that an unbounded tap skips, so that one bad item does not stop
+// a stream. A bounded tap fails with exit code 65 instead, because its input can be corrected and read again.
+//
+// A skipped item is not a dead letter: it never became a record, so there is nothing to replay.
+package badinput
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// maxLoggedPerMinute limits how many skipped items of a partition are logged. All of them are counted.
+	maxLoggedPerMinute = 100
+	// maxReasonBytes limits the length of the reason that is shown in the status.
+	maxReasonBytes = 1 << 10
+)
+
+// Counter counts the items that were skipped in one partition. The zero value is ready to use. It is safe for
+// concurrent use.
+type Counter struct {
+	mu              sync.Mutex
+	total           uint64
+	lastReason      string
+	windowStartedAt time.Time // start of the current one-minute window for rate-limiting the log
+	windowCount     int       // items skipped in that window
+}
+
+type contextKey struct{}
+
+// NewContext returns a context for a reader. Items that the reader passes to Report are counted in c and logged to log.
+func (c *Counter) NewContext(ctx context.Context, log *slog.Logger) context.Context {
+	return context.WithValue(ctx, contextKey{}, func(reason error) {
+		switch recent := c.add(reason.Error(), time.Now()); {
+		case recent <= maxLoggedPerMinute:
+			log.Warn("a tap sets an item aside, and continues", "err", reason)
+		case recent == maxLoggedPerMinute+1:
+			log.Warn("a tap sets many items aside: for a minute, only weir status counts them")
+		}
+	})
+}
+
+// Report counts and logs an item that a reader skips. ctx is the context passed to the reader's Next method. reason
+// should state where the item is, what is wrong with it, and how to fix it.
+//
+// Next should then return stream.ErrGap with the position after the item. That way later records keep their IDs, and a
+// restart does not encounter the item again.
+func Report(ctx context.Context, reason error) {
+	if report, ok := ctx.Value(contextKey{}).(func(error)); ok {
+		report(reason)
+	}
+}
+
+// Stats returns how many items have been skipped, and the reason for the last one.
+func (c *Counter) Stats() (n uint64, lastReason string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.total, c.lastReason
+}
+
+// add counts an item, and returns the number of items in the current one-minute window.
+func (c *Counter) add(reason string, now time.Time) (recent int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now.Sub(c.windowStartedAt) >= time.Minute {
+		c.windowStartedAt = now
+		c.windowCount = 0
+	}
+	c.total++
+	c.windowCount++
+	c.lastReason = strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], "?")
+	return c.windowCount
+}

@@ -1,0 +1,124 @@
+// Package benchharness holds the code that `weir bench` shares with the programs in bench/: the protocol between a
+// benchmark and its child processes, and some statistics.
+//
+// A child reads one ChildConfig and then a series of Requests from stdin, as JSON, and writes a Response to stdout for
+// each. Earlier releases are benchmarked through the same protocol, so the JSON field names must not change.
+package benchharness
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"os/exec"
+	"slices"
+	"time"
+)
+
+// ChildSubcommand is the command-line argument that makes a program act as a benchmark child.
+const ChildSubcommand = "bench-node"
+
+// ChildConfig assigns a child its part in the benchmark pipeline, which is a chain from a tap to a sink.
+type ChildConfig struct {
+	Index  int // position in the chain: 0 is the tap, Hops is the sink, and the others copy records
+	Hops   int // number of edges in the chain
+	Size   int // record size in bytes
+	Secret []byte
+	Join   string // address of the first child; empty for the first child itself
+	HTTP   string // HTTP address of the first child; empty for none
+
+	Data     string // the kind of sample data that records are taken from
+	Compress string
+	Host     string // host to listen on; empty for loopback
+	Bulk     int    // record size in bytes on a second edge, from the first node to the last; 0 for no such edge
+	Corpus   bool   // The child only writes the sample data to stdout.
+}
+
+// Operations, the values of Request.Do.
+const (
+	OpCPU       = "cpu"     // Report the CPU time used.
+	OpRecords   = "records" // Send records for the duration For, and wait for their acks.
+	OpArrived   = "arrived" // Wait for Records records, and report how many arrived. For tools other than weir.
+	OpLatencies = "lags"    // Report the latencies since the previous such request.
+	OpQUIC      = "quic"    // Write a raw QUIC stream to Addr.
+	OpTLS       = "tls"     // Write a raw TLS stream to Addr.
+	OpProfile   = "profile" // Start a CPU profile in File, or stop it if File is empty.
+)
+
+// Request tells a child what to do next.
+type Request struct {
+	Do      string        // the operation
+	For     time.Duration // how long to send
+	Every   time.Duration // interval between records; 0 for no pause
+	Wait    time.Duration // time allowed beyond For; 0 for the child's default
+	Addr    string
+	File    string
+	Records uint64
+}
+
+// Response is the result of a Request. The response to a ChildConfig has the addresses on which the child listens.
+type Response struct {
+	Error           string        `json:",omitempty"`
+	Addr, QUIC, TLS string        `json:",omitempty"`
+	CPU             time.Duration `json:",omitempty"`
+	Records, Bulk   uint64        `json:",omitempty"` // record counts on the first and the second edge
+	Took, BulkTook  time.Duration `json:",omitempty"`
+	BytesPerSecond  float64       `json:",omitempty"`
+	P50, P99        time.Duration `json:",omitempty"`
+}
+
+// ErrChildExited is returned when a child exits without responding.
+var ErrChildExited = errors.New("a process ended early")
+
+// Child is the parent's end of the protocol. Closing Stdin makes the child exit.
+type Child struct {
+	Stdin     io.WriteCloser
+	responses *json.Decoder
+}
+
+// Attach connects c to the stdin and stdout of cmd, which must not have been started yet.
+func (c *Child) Attach(cmd *exec.Cmd) error {
+	stdin, inErr := cmd.StdinPipe()
+	stdout, outErr := cmd.StdoutPipe()
+	*c = Child{stdin, json.NewDecoder(stdout)}
+	return cmp.Or(inErr, outErr)
+}
+
+// Call sends a ChildConfig, a struct that embeds one, or a Request, and waits for the response.
+func (c *Child) Call(request any) (resp Response, err error) {
+	_ = json.NewEncoder(c.Stdin).Encode(request) // If the child has exited, the Decode below fails too.
+	if c.responses.Decode(&resp) != nil {
+		return resp, ErrChildExited
+	}
+	if resp.Error != "" {
+		return resp, errors.New(resp.Error)
+	}
+	return resp, nil
+}
+
+// LatencyResponse builds the response to OpLatencies. It sorts latencies in place.
+func LatencyResponse(latencies []time.Duration) Response {
+	if len(latencies) == 0 {
+		return Response{}
+	}
+	slices.Sort(latencies)
+	return Response{P50: latencies[len(latencies)/2], P99: latencies[len(latencies)*99/100]}
+}
+
+// Sorted extracts one metric from each run, and returns the values in ascending order.
+func Sorted[R any, F cmp.Ordered](runs []R, metric func(R) F) (values []F) {
+	for _, run := range runs {
+		values = append(values, metric(run))
+	}
+	slices.Sort(values)
+	return values
+}
+
+// Median returns the median of a metric over runs, which must not be empty. For an even number of runs it returns the
+// upper of the two middle values.
+func Median[R any, F cmp.Ordered](runs []R, metric func(R) F) F {
+	return Sorted(runs, metric)[len(runs)/2]
+}
+
+// Micros converts a duration to microseconds.
+func Micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }

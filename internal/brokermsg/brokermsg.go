@@ -1,0 +1,76 @@
+// Package brokermsg defines how a record represents a message from a broker such as Kafka. It holds the record headers
+// and conversions that taps, steps and sinks share. It does no I/O.
+package brokermsg
+
+import (
+	"bytes"
+
+	"weir/internal/base/jsonl"
+)
+
+const (
+	// HeaderValue is set if the message's value was not a plain line. It lets a sink reconstruct the original value.
+	HeaderValue = "weir-value"
+	// HeaderSingle marks a value that contains newlines but was a single line or a single JSON document. If a program
+	// turns it into several, each of them becomes a message.
+	HeaderSingle = "weir-single"
+	// HeaderFile holds the name of the file that a record came from. Taps set it only if a downstream filter uses it.
+	HeaderFile = "weir-file"
+	// HeaderMessages describes the messages that the lines of a record came from. Taps set it only if a downstream
+	// filter uses it.
+	HeaderMessages = "weir-messages"
+)
+
+// Records carry these headers only on their way to a window step over unbounded input.
+const (
+	// HeaderFiles holds the version that the file list of a followed glob had when the record was read.
+	HeaderFiles = "weir-files"
+	// HeaderSource holds the source and the generation that a record had upstream of a dedupe step.
+	HeaderSource = "weir-source"
+	// HeaderWindow holds the start and the end of the window whose result rows are in the record.
+	HeaderWindow = "weir-window"
+)
+
+// HeaderDeadLetterID is set on a replayed record, and holds the ID of its dead letter.
+const HeaderDeadLetterID = "weir-dead-id"
+
+// HeaderJobStepPrefix, followed by a role name, is the header that records when and on which node a job's record passed
+// through that role.
+const HeaderJobStepPrefix = "weir-job-step-"
+
+// IsOriginHeader reports whether a header only tells later steps where a record came from. Such a header is not part of
+// the message.
+func IsOriginHeader(name string) bool {
+	return name == HeaderFile || name == HeaderFiles || name == HeaderSource || name == HeaderWindow
+}
+
+// The values of HeaderValue.
+const (
+	ValueNull         = "null"  // The message is a tombstone, which deletes its key.
+	ValueMultiline    = "lines" // The value contains newlines.
+	ValueFinalNewline = "ended" // The value ended in a newline, which the record's body omits. It may contain others.
+)
+
+// IsTombstone reports whether a record is a tombstone.
+func IsTombstone(body []byte, header map[string]string) bool {
+	return len(body) == 0 && header[HeaderValue] == ValueNull
+}
+
+// FlattenDocuments returns a message value with each JSON document on a single line. A malformed document also becomes
+// a single line, so that it fails as a unit and no fragment of it is mistaken for a document. Other text is unchanged.
+func FlattenDocuments(value []byte) []byte {
+	newline := []byte{'\n'}
+	if bytes.IndexByte(value, '\n') < 0 {
+		return value
+	}
+	docs, ok := jsonl.Values(value)
+	if first, _, _ := bytes.Cut(jsonl.Trim(value), newline); !ok && jsonl.IsDocumentStart(first) && (first[0] == '{' || jsonl.IsBlank(first[1:])) {
+		return bytes.ReplaceAll(value, newline, []byte{'\t'}) // Use tabs: spaces would make a string with a raw newline valid.
+	} else if !ok {
+		return value
+	}
+	for i := range docs {
+		docs[i] = jsonl.ToSingleLine(docs[i])
+	}
+	return bytes.Join(docs, newline)
+}

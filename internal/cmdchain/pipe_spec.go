@@ -1,0 +1,97 @@
+package cmdchain
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"weir/node/worker"
+	"weir/stream"
+)
+
+// Command describes one command of the shell pipeline that `weir pipe` runs. It is JSON-encoded when it is sent to the
+// nodes of a cluster.
+type Command struct {
+	Text  string `json:"text"`            // the command line, for sh -c
+	Name  string `json:"name,omitempty"`  // used in messages
+	OK    []int  `json:"ok,omitempty"`    // exit codes besides 0 that count as success
+	Piped bool   `json:"piped,omitempty"` // the command is followed by a |
+
+	// Argv is equivalent to Text, and saves starting a shell when the command runs on this machine. It is nil if the
+	// command needs a shell.
+	Argv []string `json:"-"`
+}
+
+// NewStep returns a step that runs the command once. cfg identifies the pipeline and the node, and provides the logger.
+func (c Command) NewStep(cfg worker.Config) (Step, error) {
+	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
+	step, err := newCommandStep(cfg)
+	if c.Argv != nil {
+		cfg.Sh, cfg.Exec = "", c.Argv
+		if direct, err := newCommandStep(cfg); err == nil { // On an error, use the shell, which reports what is wrong.
+			step = withShellFallback(direct, step)
+		}
+	}
+	if c.Piped {
+		step = ignoreSilentExit1(step)
+	}
+	return step, err
+}
+
+// withShellFallback returns a step that runs direct, or shell if the program cannot be started directly. A shell can
+// also run a script that has no #! line.
+func withShellFallback(direct, shell Step) Step {
+	return Step{pipeMode: direct.pipeMode, Run: func(ctx context.Context, in, out *os.File) error {
+		err := direct.Run(ctx, in, out)
+		_, notRunnable := errors.AsType[*stream.ConfigError](err)
+		_, started := errors.AsType[*worker.ExitError](err)
+		if notRunnable && !started {
+			return shell.Run(ctx, in, out)
+		}
+		return err
+	}}
+}
+
+// PipeSpec tells the nodes of a cluster what to do with each block of `weir pipe` input. It reaches them through the
+// cluster's Raft log, as the Spec of a role.
+type PipeSpec struct {
+	Commands []Command `json:"commands"`
+	Spans    bool      `json:"spans,omitempty"` // see Handler.Spans
+	Procs    int       `json:"procs,omitempty"` // blocks that each node runs concurrently; 0 means one per CPU
+}
+
+// pipeSpecPrefix starts every encoded PipeSpec. The spec of a role from a pipeline file never starts with it.
+const pipeSpecPrefix = "#pipe "
+
+// Encode returns the text to use as the Spec of the role.
+func (s PipeSpec) Encode() string {
+	text, _ := json.Marshal(s) // Strings and numbers always encode.
+	return pipeSpecPrefix + string(text)
+}
+
+// IsPipeSpec reports whether the Spec of a role is an encoded PipeSpec.
+func IsPipeSpec(spec string) bool { return strings.HasPrefix(spec, pipeSpecPrefix) }
+
+// ParsePipeSpec decodes the result of PipeSpec.Encode.
+func ParsePipeSpec(spec string) (s PipeSpec, err error) {
+	if err := json.Unmarshal([]byte(strings.TrimPrefix(spec, pipeSpecPrefix)), &s); err != nil {
+		return s, fmt.Errorf("read the commands of weir pipe: %w", err)
+	}
+	return s, nil
+}
+
+// NewSteps returns a step for each command.
+func (s PipeSpec) NewSteps(cfg worker.Config) (steps []Step, err error) {
+	for _, c := range s.Commands {
+		step, err := c.NewStep(cfg)
+		if err != nil {
+			return nil, err
+		}
+		steps = append(steps, step)
+	}
+	return steps, nil
+}

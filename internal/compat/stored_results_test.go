@@ -1,0 +1,164 @@
+package compat
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+)
+
+// The fixtures in this file are data directories from earlier releases with results that must not be computed or
+// written again. Their input is the numbers from 1 up. The role work appends the word in the file "author" to each
+// number, and logs the number in the file "worked". That word was "release" for the release, and is "current" for the
+// current program, so each output shows which of the two computed it.
+
+// resultReleases are the releases that have such fixtures, and that store a plan.
+var resultReleases = releases[4:]
+
+// TestStoredResponseCache appends the release's input a second time, plus one new line. Only the new line may cause a
+// call. The appended records have new IDs, so neither an output journal nor an ack receipt can substitute for the
+// cached responses.
+func TestStoredResponseCache(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	const lines = 20
+	readNewInput := map[string]func(*sandbox){
+		"run": func(s *sandbox) { s.wait(s.start(currentBinary, runArgs...)) },
+		"start": func(s *sandbox) {
+			p := s.start(currentBinary, startArgs...)
+			s.awaitScheduledRuns()
+			s.run(currentBinary, "trigger", "p", "--wait")
+			s.stop(p)
+		},
+	}
+	for _, release := range resultReleases {
+		for subcommand, read := range readNewInput {
+			t.Run(release+"-"+subcommand, func(t *testing.T) {
+				t.Parallel()
+				s := unpackResultFixture(t, release+"-"+subcommand+"-answers")
+				before := s.read("out.txt")
+				checkEachLineOnce(t, before, lines, byRelease)
+				s.write("in.txt", strings.Repeat(s.read("in.txt"), 2)+fmt.Sprintln(lines+1))
+				read(s)
+				checkEachLineOnce(t, strings.TrimPrefix(s.read("out.txt"), before), lines+1, byReleaseExcept(lines+1))
+				s.checkCalls(lines + 1)
+			})
+		}
+	}
+}
+
+// TestStoredJournal finishes runs in which a slow role had journaled all its outputs, but none had reached the sink.
+func TestStoredJournal(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	const lines = 40
+	finishRun := map[string]func(*sandbox){
+		"run": func(s *sandbox) { s.wait(s.start(currentBinary, runArgs...)) },
+		"start": func(s *sandbox) {
+			p := s.start(currentBinary, slices.Concat(startArgs, []string{"--role", "gate"})...)
+			s.await("the pipeline to finish", func() bool { return pipelineState(s) == "finished" })
+			s.stop(p)
+		},
+	}
+	for _, release := range resultReleases {
+		for subcommand, finish := range finishRun {
+			t.Run(release+"-"+subcommand, func(t *testing.T) {
+				t.Parallel()
+				s := unpackResultFixture(t, release+"-"+subcommand+"-journal")
+				if out := s.read("out.txt"); out != "" {
+					t.Fatalf("the fixture's outputs are not only in its journal: the sink has %q", out)
+				}
+				finish(s)
+				checkEachLineOnce(t, s.read("out.txt"), lines, byRelease)
+				s.checkCalls()
+			})
+		}
+	}
+}
+
+// TestStoredReceipts finishes a run whose checkpoint is before line 1, while all other lines have ack receipts. The
+// tap must send only line 1.
+func TestStoredReceipts(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	const lines = 20
+	for _, release := range resultReleases {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			s := unpackResultFixture(t, release+"-run-receipts")
+			checkEachLineOnce(t, s.read("out.txt"), lines-1, func(i int) string { return byRelease(i + 1) })
+			must(t, os.RemoveAll(s.path("d/answers"))) // The output journal would hide a line that is sent again.
+			s.wait(s.start(currentBinary, runArgs...))
+			checkEachLineOnce(t, s.read("out.txt"), lines, byReleaseExcept(1))
+			s.checkCalls(1)
+		})
+	}
+}
+
+// TestStoredProgressChain finishes a run whose table sink stores its progress in a chain of rows. The fixture has
+// neither ack receipts nor an output journal, so every line gets a second result. The table's unique key would accept
+// that result, so only the chain can make the sink drop it.
+func TestStoredProgressChain(t *testing.T) {
+	tier.Slow(t)
+	tier.Need(t, "sqlite3")
+	t.Parallel()
+	const lines, minChainRows = 4000, 3
+	for _, release := range resultReleases {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			s := unpackResultFixture(t, release+"-run-chain")
+			query := func(sql string) string { return s.run("sqlite3", "out.db", sql) }
+			if chain := strings.Fields(query("SELECT source FROM weir_seen WHERE length(seen) > 0")); len(chain) < minChainRows {
+				t.Fatalf("the fixture has the progress rows %q, want at least %d", chain, minChainRows)
+			}
+			stored := make(map[string]bool)
+			for row := range strings.Lines(query("SELECT body FROM t")) {
+				stored[row] = true
+			}
+			s.wait(s.start(currentBinary, runArgs...))
+			checkEachLineOnce(t, query("SELECT body FROM t"), lines, func(i int) string {
+				if stored[byRelease(i)] {
+					return byRelease(i)
+				}
+				return byCurrent(i)
+			})
+			checkEachLineOnce(t, s.read("worked"), lines, func(i int) string { return fmt.Sprintln(i) })
+		})
+	}
+}
+
+// unpackResultFixture unpacks a fixture of this file, and prepares it for the current program.
+func unpackResultFixture(t *testing.T, name string) *sandbox {
+	s := unpackWithReceipts(t, name)
+	s.write("author", "current\n")
+	return s
+}
+
+func byRelease(i int) string { return fmt.Sprintln(i, "release") }
+func byCurrent(i int) string { return fmt.Sprintln(i, "current") }
+
+// byReleaseExcept returns the expected outputs of a run in which the current program computed only one line.
+func byReleaseExcept(computed int) func(int) string {
+	return func(i int) string {
+		if i == computed {
+			return byCurrent(i)
+		}
+		return byRelease(i)
+	}
+}
+
+// checkCalls checks that the role work was called for exactly these lines.
+func (s *sandbox) checkCalls(lines ...int) {
+	s.t.Helper()
+	var want []string
+	for _, i := range lines {
+		want = append(want, strconv.Itoa(i))
+	}
+	if got := strings.Fields(s.read("worked")); !slices.Equal(got, want) {
+		s.t.Errorf("role work was called for the lines %v, want %v", got, want)
+	}
+}

@@ -1,0 +1,86 @@
+// Package fieldprune lets the first roles of a pipeline omit the fields that no later step reads, an optimization also
+// known as projection pushdown. It applies to chains of this form:
+//
+//	tap -> [parse] -> [select ...] -> a jq filter or an aggregate that reads known fields
+//
+// The work is divided as follows:
+//
+//  1. The tap marks the blocks that may be pruned, so that every attempt at a block produces the same records.
+//  2. The first role that writes JSON prunes the marked blocks.
+//  3. The last step of the chain removes the marker.
+//
+// internal/plan finds such chains. This package starts no goroutines.
+package fieldprune
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/wait"
+)
+
+// Header is the record header that marks a block whose lines may lack fields.
+const Header = "weir-pruned"
+
+// ExcerptBytes is how much of a line an error message quotes if the line number is unknown. A pruned line retains
+// either that excerpt or its line number.
+const ExcerptBytes = 40
+
+// HasAllFields reports whether a JSON line has all the named members. Pruning of a block starts only after such a line,
+// because the warning about a misspelled field searches the other fields for a similar name.
+func HasAllFields(line []byte, names []string) bool {
+	missing := slices.Clone(names)
+	for member := range fieldpath.Members(line) {
+		missing = slices.DeleteFunc(missing, func(name string) bool { return name == string(member) })
+	}
+	return len(missing) == 0
+}
+
+// A Gate controls whether a tap may mark blocks for pruning, and counts the marked blocks that are not yet acked. It is
+// closed permanently when something needs complete lines, such as a new edge. It is safe for concurrent use.
+type Gate struct {
+	drained chan struct{} // closed once the gate is closed and inFlight is 0
+
+	mu          sync.Mutex // protects the fields below
+	inFlight    int        // marked blocks that are not yet acked or abandoned
+	closed      bool
+	prunedUntil map[string]int64 // the end of the pruned range of each Parquet file; see Extend
+}
+
+// NewGate returns an open Gate.
+func NewGate() *Gate { return &Gate{drained: make(chan struct{}), prunedUntil: make(map[string]int64)} }
+
+// Enter reports whether another block may be marked. If it returns true, the caller must call Leave later.
+func (g *Gate) Enter() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.closed {
+		g.inFlight++
+	}
+	return !g.closed
+}
+
+// Leave records that a marked block has been acked or abandoned.
+func (g *Gate) Leave() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.inFlight--
+	if g.closed && g.inFlight == 0 {
+		close(g.drained)
+	}
+}
+
+// Close prevents any further blocks from being marked.
+func (g *Gate) Close() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.closed && g.inFlight == 0 {
+		close(g.drained)
+	}
+	g.closed = true
+}
+
+// Wait blocks until the gate is closed and no marked block is in flight, or until ctx is done.
+func (g *Gate) Wait(ctx context.Context) error { return wait.For(ctx, g.drained) }

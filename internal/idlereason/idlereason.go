@@ -1,0 +1,35 @@
+// Package idlereason classifies the reasons why a role is not running on a node that serves it.
+//
+// A node reports the reason as an English sentence, and nodes of earlier releases report nothing but that sentence. The
+// texts below are therefore part of the protocol and must not change. Any other sentence means that the node has a
+// problem.
+package idlereason
+
+import "strings"
+
+// These reasons do not indicate a problem with the reporting node.
+const (
+	// AwaitingFiles and AwaitingPlacement are transient, and resolve without intervention.
+	AwaitingFiles     = "its files are on their way"
+	AwaitingPlacement = "it waits for the leader to place its state"
+	// NeedsUpgrade resolves when the other nodes have been upgraded.
+	NeedsUpgrade = "it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others"
+
+	// These are the endings of the errors from state.Pipeline.MayServe. The first two mean that the node is a standby
+	// for the role. Only the last is permanent: the role keeps the set of nodes that it started with.
+	standbySuffix      = ", and stands by"
+	takeoverSuffix     = ": this node takes over when that one is gone"
+	fixedNodeSetSuffix = " nodes that it began with"
+)
+
+// IsPermanent reports whether waiting cannot make the role run on that node. It returns false for the empty reason,
+// which means that the role is running.
+func IsPermanent(reason string) bool {
+	isStandby := strings.HasSuffix(reason, standbySuffix) || strings.HasSuffix(reason, takeoverSuffix)
+	return reason != "" && reason != AwaitingFiles && reason != AwaitingPlacement && !isStandby
+}
+
+// IsNodeFault reports whether the cause lies with the node itself, so that somebody has to fix that node.
+func IsNodeFault(reason string) bool {
+	return IsPermanent(reason) && reason != NeedsUpgrade && !strings.HasSuffix(reason, fixedNodeSetSuffix)
+}

@@ -1,0 +1,185 @@
+package admit
+
+import (
+	"slices"
+	"time"
+
+	"weir/topology"
+)
+
+const (
+	// unlimited exceeds any real limit on open jobs.
+	unlimited = 1 << 20
+	// sinkBatchRecords is the number of records that a sink is assumed to start concurrently, because they share one write.
+	sinkBatchRecords = 256
+	// defaultServiceTime is the assumed time per record for a role that has not handled any yet. With a lower value, jobs
+	// would pile up after a fast first step. With a higher one, a slow first step would take long to become busy.
+	defaultServiceTime = 200 * time.Millisecond
+	// maxUpstreamWait is how long a job may queue at a fast role that precedes a slow one. This allowance lets two fast
+	// workers fill a downstream batch of thousands of records without delay.
+	maxUpstreamWait = 50 * time.Millisecond
+)
+
+// loadGraph estimates how many more jobs a pipeline could start without making them queue for a worker. It is built
+// from one load Sample in three steps:
+//
+//  1. newLoadGraph sums the load of each role over all nodes.
+//  2. computeUpstream works out how long a new job takes to reach each role, and how many records will arrive before it.
+//  3. downstreamCapacity walks the graph from the tap, and finds the spare capacity of the bottleneck.
+type loadGraph struct {
+	roles map[string]*roleLoad
+	tap   *roleLoad
+}
+
+// roleLoad is the load of one role, summed over all its nodes.
+type roleLoad struct {
+	topology.Role
+	keyed  bool // records with the same key are processed one at a time
+	inputs []*roleLoad
+	ports  map[string][]*roleLoad // downstream roles, by output port
+
+	// busy, free and queued count records in handlers, free handlers and waiting records. bypassed counts the jobs that have
+	// finished since the role was last active.
+	busy, free, queued, bypassed int
+	handled                      uint64
+	throughput                   float64       // records per second that the role could handle
+	serviceTime                  time.Duration // time per record
+
+	visited        bool          // computeUpstream has run
+	upstreamTime   time.Duration // time for a new job to reach this role
+	downstreamTime time.Duration // time spent in downstream roles; set by downstreamCapacity
+	incoming       int           // records in upstream handlers that will arrive here
+}
+
+// newLoadGraph builds the graph for a sample. It omits failure edges and lossy edges, which never delay a job.
+// completionRate is the measured number of jobs that finish per second.
+func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
+	p := sample.Pipeline
+	g := &loadGraph{roles: make(map[string]*roleLoad), tap: new(roleLoad)}
+	for _, r := range p.Roles {
+		g.roles[r.Name] = &roleLoad{Role: r, ports: make(map[string][]*roleLoad)}
+		if r.Jobs != nil {
+			g.tap = g.roles[r.Name]
+		}
+	}
+	for _, e := range p.Graph.Edges {
+		if e.Port == topology.PortDead || e.Port == topology.PortErr || p.LossyOf(e) != "" {
+			continue
+		}
+		from, to := g.roles[e.From], g.roles[e.To]
+		from.ports[e.Port] = append(from.ports[e.Port], to)
+		to.inputs = append(to.inputs, from)
+		if _, keyed := p.Key(e); keyed && to.Gather == "" {
+			to.keyed = true
+		}
+	}
+	for _, load := range sample.Loads { // a node may be running another version of the pipeline
+		if r := g.roles[load.Role]; r != nil {
+			r.addLoad(load)
+		}
+		for name, n := range load.Queued {
+			if r := g.roles[name]; r != nil {
+				r.queued += n
+			}
+		}
+	}
+	for _, r := range g.roles {
+		r.computeUpstream()
+		if r.Kind.Ends() { // a sink's time per record falls as its batches grow
+			r.throughput = max(r.throughput, completionRate)
+		}
+	}
+	return g
+}
+
+// addLoad adds the role's load on one node.
+func (r *roleLoad) addLoad(l Load) {
+	r.busy += l.Busy
+	r.free += l.Free
+	r.queued += l.Lined
+	r.handled += l.Handled
+	r.serviceTime = max(r.serviceTime, l.Service, l.Age)
+	service := max(l.Service, time.Microsecond)
+	if l.Handled == 0 {
+		service = defaultServiceTime
+	}
+	working := l.Busy + min(l.Free, 0) // a negative Free counts busy records that are queued inside a program
+	rate := float64(max(l.Free, 0))/service.Seconds() + float64(working)/max(service, l.Age).Seconds()
+	if l.Rate > 0 {
+		rate = min(rate, l.Rate)
+	}
+	r.throughput += rate
+}
+
+// computeUpstream sets upstreamTime and incoming, for r and for all roles upstream of it.
+func (r *roleLoad) computeUpstream() {
+	if r.visited {
+		return
+	}
+	r.visited = true
+	for _, from := range r.inputs {
+		from.computeUpstream()
+		r.upstreamTime = max(r.upstreamTime, from.upstreamTime+from.serviceTime)
+		if len(from.ports) == 1 && from.Send != topology.SendSplit { // otherwise the records may all go to another branch
+			r.incoming = max(r.incoming, from.incoming+from.busy)
+		}
+	}
+}
+
+// spareCapacity returns how many more jobs could start without waiting longer than maxWait for a worker. A negative
+// result is the number of jobs that already wait longer.
+func (g *loadGraph) spareCapacity(maxWait time.Duration) int {
+	if len(g.tap.ports) == 0 {
+		return 0
+	}
+	return g.tap.downstreamCapacity(maxWait, make(map[*roleLoad]int))
+}
+
+// downstreamCapacity returns the spare capacity of r together with everything downstream of it. The targets of one port
+// add up if r splits its records between them, and otherwise the smallest counts. It is unknown which port a job will
+// take, so the port with the most capacity counts.
+func (r *roleLoad) downstreamCapacity(maxWait time.Duration, memo map[*roleLoad]int) int {
+	if spare, ok := memo[r]; ok {
+		return spare
+	}
+	memo[r] = unlimited
+	var ports []int
+	for _, targets := range r.ports {
+		least, sum := unlimited, 0
+		for _, to := range targets {
+			spare := to.downstreamCapacity(maxWait, memo)
+			least = min(least, spare)
+			sum += spare
+			if !to.Kind.Ends() {
+				r.downstreamTime = max(r.downstreamTime, to.downstreamTime+to.serviceTime)
+			}
+		}
+		if r.Send == topology.SendSplit {
+			ports = append(ports, sum)
+		} else {
+			ports = append(ports, least)
+		}
+	}
+	memo[r] = r.ownCapacity(maxWait + min(r.downstreamTime/2, maxUpstreamWait))
+	if len(ports) > 0 {
+		memo[r] = min(memo[r], slices.Max(ports))
+	}
+	return memo[r]
+}
+
+// ownCapacity returns how many of the role's workers will be free once a new job has reached the role and has waited
+// there for maxWait.
+func (r *roleLoad) ownCapacity(maxWait time.Duration) int {
+	freed := int(min(r.throughput*(r.upstreamTime+maxWait).Seconds(), unlimited))
+	switch {
+	case r.Kind == topology.KindTap:
+		return unlimited
+	case r.Kind.Ends():
+		return sinkBatchRecords + freed - r.queued
+	case r.keyed && r.free > 0: // queued records wait for their keys, and a new job may have another key
+		return r.free + freed - r.incoming
+	case r.upstreamTime > 0 && r.queued == 0 && r.bypassed > r.busy+r.free: // an upstream filter keeps most jobs away from this role
+		return r.free + freed - r.incoming + r.bypassed
+	}
+	return r.free + freed - r.queued - r.incoming
+}

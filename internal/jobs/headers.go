@@ -1,0 +1,84 @@
+package jobs
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/consensus"
+	"weir/stream"
+)
+
+// Stamp returns a hook that keeps a role's outputs tied to their job, whatever headers the role's program sets. The
+// hook receives the input record, the headers of an output, and the time at which processing started. It returns those
+// headers with two additions:
+//
+//   - the job headers of the input, and of its parts if it is a merged record;
+//   - a step header for this role, with the value "NODE START_MS DURATION_MS".
+//
+// The sink later reports the step headers as the job's timings. Records that belong to no job are left unchanged.
+func Stamp(role, node string) func(*stream.Record, map[string]string, time.Time) map[string]string {
+	return func(input *stream.Record, header map[string]string, start time.Time) map[string]string {
+		result := make(map[string]string, len(header)+1)
+		maps.Copy(result, header)
+		for _, r := range append(input.Parts[:len(input.Parts):len(input.Parts)], *input) {
+			for name, value := range r.Header {
+				if strings.HasPrefix(name, HeaderJob) {
+					result[name] = value
+				}
+			}
+		}
+		if result[HeaderJob] == "" {
+			return header
+		}
+		result[headerStep+role] = fmt.Sprint(node, " ", start.UnixMilli(), " ", time.Since(start).Milliseconds())
+		trimStepHeaders(result)
+		return result
+	}
+}
+
+// maxHeaders and maxHeaderBytes mirror the limits on the headers of a stream.Out.
+const maxHeaders, maxHeaderBytes = 32, 4 << 10
+
+// trimStepHeaders drops the oldest step headers until the headers are within the limits. Otherwise the record would lose
+// all its headers, including those that identify its job.
+func trimStepHeaders(header map[string]string) {
+	fits := func() bool {
+		bytes := 0
+		for name, value := range header {
+			bytes += len(name) + len(value)
+		}
+		return len(header) <= maxHeaders && bytes <= maxHeaderBytes
+	}
+	if fits() {
+		return
+	}
+	for steps := parseSteps(&stream.Record{Out: stream.Out{Header: header}}); len(steps) > 0 && !fits(); steps = steps[1:] {
+		delete(header, headerStep+steps[0].Role)
+	}
+}
+
+// parseSteps returns the steps that a record's headers describe, ordered by their start times.
+func parseSteps(r *stream.Record) (steps []consensus.JobStep) {
+	for name, value := range r.Header {
+		role, ok := strings.CutPrefix(name, headerStep)
+		if !ok {
+			continue
+		}
+		node, times, _ := strings.Cut(value, " ")
+		start, took, _ := strings.Cut(times, " ")
+		startMS, startErr := strconv.ParseInt(start, 10, 64)
+		tookMS, tookErr := strconv.ParseInt(took, 10, 64)
+		if startErr == nil && tookErr == nil {
+			steps = append(steps, consensus.JobStep{Role: role, Node: node, StartMS: startMS, TookMS: tookMS})
+		}
+	}
+	slices.SortFunc(steps, func(a, b consensus.JobStep) int {
+		return cmp.Or(cmp.Compare(a.StartMS, b.StartMS), cmp.Compare(a.Role, b.Role))
+	})
+	return steps
+}

@@ -1,0 +1,159 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/consensus/state"
+	"weir/gossip"
+	"weir/internal/base/wait"
+	"weir/node/api"
+	"weir/node/orchestrator"
+)
+
+// This file handles submissions whose job ID was chosen by the client. Such an ID is an idempotency key: a job with the
+// same ID may already exist, and the submission then either returns that job or replaces it.
+//
+// Each such submission puts a random Nonce into its job. By comparing nonces, it can tell whether the job in the State
+// is its own or an earlier one.
+
+// maxReplaceAttempts bounds the compare-and-swap retries of replaceJob while other nodes keep changing the job.
+const maxReplaceAttempts = 100
+
+// existingJob returns the job in s that has the submission's ID, or nil. If the job has left the history of ended jobs,
+// the result is a stub without a document.
+func existingJob(s *consensus.State, sub *submission) *consensus.Job {
+	p, _ := s.Pipeline(sub.pipeline)
+	return p.Jobs.Holder(&sub.job)
+}
+
+// resolveJob is like existingJob, but returns the complete job instead of a stub if this node captured it through Await.
+func (m *Manager) resolveJob(s *consensus.State, sub *submission) *consensus.Job {
+	job := existingJob(s, sub)
+	if job != nil && job.Doc != nil {
+		return job
+	}
+	ended := m.log.Awaited(sub.pipeline, sub.job.ID)
+	if job == nil || ended.Version() == job.Version() {
+		return ended
+	}
+	return job
+}
+
+// created reports whether job was created by this submission. Older feature versions drop the Nonce, in which case the
+// acceptance time is compared instead.
+func (sub *submission) created(job *consensus.Job) bool {
+	if job.Nonce == 0 {
+		return job.AcceptedMS == sub.job.AcceptedMS
+	}
+	return job.Nonce == sub.job.Nonce
+}
+
+// toExistingJob returns a job's state, together with the time that is relevant to that state.
+func toExistingJob(job *consensus.Job) *api.ExistingJob {
+	existing := &api.ExistingJob{State: string(job.State), TimeMS: job.AcceptedMS}
+	switch {
+	case job.State == consensus.JobScheduled:
+		existing.TimeMS = job.AtMS
+	case job.Ended():
+		existing.TimeMS = job.EndedMS
+	}
+	return existing
+}
+
+// describeState formats the result of toExistingJob for an error message.
+func describeState(job *consensus.Job) string {
+	existing := toExistingJob(job)
+	if job.State == consensus.JobScheduled {
+		return existing.State + " for " + formatUTC(existing.TimeMS)
+	}
+	return existing.State + " at " + formatUTC(existing.TimeMS)
+}
+
+func formatUTC(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+
+// docConflictError converts the rejection of a job whose ID exists with a different document into an API error.
+func docConflictError(rejection error, existing *consensus.Job) error {
+	if existing == nil { // the conflicting job is in the same batch
+		return api.Errorf(http.StatusConflict, 65, "%v: choose another id", rejection)
+	}
+	return api.Errorf(http.StatusConflict, 65, "%v, and was %s: choose another id, or use --replace", rejection, describeState(existing))
+}
+
+// enableIDRetention raises the cluster's feature version, if all nodes support it, so that IDs are remembered after
+// their jobs leave the history. It reports whether the cluster has that version.
+func (m *Manager) enableIDRetention(ctx context.Context) (bool, error) {
+	if m.log.State().RemembersIDs() {
+		return true, nil
+	}
+	if !m.awaitNewestFeatures(ctx) {
+		return false, nil
+	}
+	err := m.proposer.Propose(ctx, state.RememberIDs(), (*consensus.State).RemembersIDs)
+	return err == nil, err
+}
+
+// awaitNewestFeatures reports whether all nodes support the newest feature version. It waits for gossip, because a node
+// that has just started may not know all the others yet. After one timeout it never waits again, because gossip may
+// never report a dead node.
+func (m *Manager) awaitNewestFeatures(ctx context.Context) (supported bool) {
+	ctx, cancel := context.WithTimeout(ctx, featureWaitTimeout)
+	defer cancel()
+	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.NewestRules() }
+	err := wait.Until(ctx, m.members.Changed, func() bool {
+		members := m.members.Members()
+		supported = orchestrator.AllKnow(consensus.NewestRules(), m.log.State(), members, false)
+		return supported || m.gossipTimedOut.Load() || slices.ContainsFunc(members, isOutdated)
+	})
+	if err != nil {
+		m.gossipTimedOut.Store(true)
+	}
+	return supported
+}
+
+// replaceJob submits a job in place of the existing one with the same ID, which it stores in sub.replaced. It retries
+// if the existing job changes concurrently, and fails if that job has been released to the tap and has not ended.
+func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
+	upgraded, err := m.enableIDRetention(ctx)
+	if err != nil {
+		return err
+	}
+	if !upgraded {
+		return api.NotYet.Errorf("replacing a job needs release 0.5.0 on all nodes: upgrade them first")
+	}
+	for range maxReplaceAttempts {
+		s := m.log.State()
+		old := existingJob(s, sub)
+		version := old.Version()
+		if version.Open {
+			return api.Conflict.Errorf("job %s was %s, and is running or about to: wait for its end, or weir jobs cancel %s/%[1]s first",
+				old.ID, describeState(old), sub.pipeline)
+		}
+		sub.replaced = old
+		visible := false
+		err = m.proposer.Propose(ctx, state.Replace(sub.pipeline, sub.job, version).Fenced(s), func(s *consensus.State) bool {
+			visible = existingJob(s, sub).Version().Nonce != version.Nonce
+			return visible
+		})
+		if err == nil && !visible {
+			return notVisibleError(sub.job.ID)
+		}
+		if !isRejection(err) || errors.Is(err, api.ErrBusy) || !m.awaitVersionChange(ctx, sub, version) {
+			break
+		}
+	}
+	return err
+}
+
+// awaitVersionChange waits briefly for the job with the submission's ID to move on from the given version, and reports
+// whether it did. After a failed compare-and-swap, that happens as soon as this node has caught up with the log.
+func (m *Manager) awaitVersionChange(ctx context.Context, sub *submission, version state.JobVersion) bool {
+	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait)
+	defer cancel()
+	err := wait.Until(ctx, m.log.Moved, func() bool { return existingJob(m.log.State(), sub).Version() != version })
+	return err == nil
+}

@@ -1,0 +1,162 @@
+package jobs
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"weir/consensus"
+	"weir/consensus/state"
+	"weir/internal/base/wait"
+	"weir/internal/jobs/admit"
+	"weir/topology"
+)
+
+const (
+	// minPollInterval and maxPollInterval bound the time between two polls of the workers' load. The interval grows while
+	// the window stays the same.
+	minPollInterval, maxPollInterval = 25 * time.Millisecond, 200 * time.Millisecond
+	// minLookahead and maxLookahead bound how much work is opened in addition to what the workers are processing.
+	minLookahead, maxLookahead = 50 * time.Millisecond, 500 * time.Millisecond
+	// commitsPerJob is the number of log commits that a worker may have to wait for between two jobs: one for the result,
+	// one for the end of the job, and one that was already in progress.
+	commitsPerJob = 3
+	// minLoopInterval is the minimum time between two loop iterations, so that jobs that are due together share a log entry.
+	minLoopInterval = 5 * time.Millisecond
+	// maxLoopInterval is the maximum time between two loop iterations. It is short because the wall clock may jump.
+	maxLoopInterval = time.Second
+)
+
+// loadReporter is an optional interface of Log that polls the nodes for the load of their roles. Without it, only one
+// job is open at a time.
+type loadReporter interface {
+	Loads(context.Context, topology.Pipeline) []admit.Load
+}
+
+// releaser moves jobs from the backlog in the Raft log to the tap. The replicated state machine has no clock and knows
+// nothing about workers, so the node that runs the tap supplies both by proposing Release commands:
+//
+//   - releaseDueJobs sends the current time when a scheduled job is due or a waiting job has timed out.
+//   - adjustWindow sends the window, the number of jobs that may be open (handed to the tap and not yet ended).
+//
+// Each runs in its own goroutine, so that polling an unresponsive node does not delay a job that is due.
+type releaser struct {
+	*jobReader
+	window atomic.Int64 // the desired window, which Release stores as Jobs.Window
+
+	// The remaining fields belong to the adjustWindow goroutine.
+	sizer         admit.Sizer
+	steady        bool          // the sizer reported that the window has converged
+	lastProgress  queueProgress // progress at the last poll
+	polledAt      time.Time
+	pollInterval  time.Duration // time from polledAt to the next poll
+	commitLatency time.Duration // duration of the last Release, capped at twice the previous value
+}
+
+// queueProgress is a summary that changes when a job is opened or ends, and when nodes or roles change.
+type queueProgress struct {
+	epoch, lastNumber uint64
+	open              int
+}
+
+// runReleaser runs both loops of a releaser until ctx is done.
+func (r *jobReader) runReleaser(ctx context.Context) {
+	rel := &releaser{jobReader: r}
+	rel.window.Store(int64(r.tap.currentJobs().Window))
+	r.group.Go(func() { rel.runLoop(ctx, rel.releaseDueJobs) }) // stops with ctx
+	rel.runLoop(ctx, rel.adjustWindow)
+}
+
+// runLoop calls step whenever the State changes, or when the delay that step returned has passed. It stays idle until
+// the first job has entered the backlog, because before that the cluster may have older nodes that lack Release.
+func (r *releaser) runLoop(ctx context.Context, step func(context.Context, consensus.Pipeline) time.Duration) {
+	for ctx.Err() == nil {
+		changed := r.tap.log.Moved()
+		var timer <-chan time.Time
+		if p, _ := r.tap.log.State().Pipeline(r.tap.pipeline); p.Jobs != nil && p.Jobs.Tickets > 0 {
+			timer = time.After(step(ctx, p))
+		}
+		_ = wait.Sleep(ctx, minLoopInterval) // the loop condition checks ctx
+		select {
+		case <-changed:
+		case <-timer:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// releaseDueJobs proposes a Release if a timer in the backlog has expired. It returns the delay until its next call.
+func (r *releaser) releaseDueJobs(ctx context.Context, p consensus.Pipeline) time.Duration {
+	if waitMS := p.Jobs.Backlog.WakeMS() - time.Now().UnixMilli(); waitMS > 0 {
+		return time.Duration(min(waitMS, maxLoopInterval.Milliseconds())) * time.Millisecond
+	}
+	r.proposeRelease(ctx, p.Jobs)
+	return 0
+}
+
+// adjustWindow recomputes the window, and proposes it if it has changed enough. It polls no node while the queue is
+// idle. It returns the delay until its next call.
+func (r *releaser) adjustWindow(ctx context.Context, p consensus.Pipeline) time.Duration {
+	delay := maxLoopInterval
+	progress := queueProgress{r.tap.log.State().Epoch, p.Jobs.Last, len(p.Jobs.Open)}
+	if p.Jobs.Backlog.Ready() > 0 || progress != r.lastProgress || !r.steady {
+		if time.Since(r.polledAt) >= r.pollInterval {
+			r.computeWindow(ctx, p)
+			r.lastProgress, r.polledAt = progress, time.Now()
+		}
+		delay = r.pollInterval - time.Since(r.polledAt)
+	}
+	if jobs := r.tap.currentJobs(); shouldProposeWindow(jobs.Window, int(r.window.Load()), jobs.Backlog.Ready() > 0) {
+		start := time.Now()
+		r.proposeRelease(ctx, jobs)
+		// Cap the growth, so that one leader election is not mistaken for a slow log.
+		r.commitLatency = min(time.Since(start), 2*max(r.commitLatency, minLoopInterval))
+		return 0
+	}
+	return delay
+}
+
+// computeWindow polls the workers, and updates r.window and the poll interval.
+func (r *releaser) computeWindow(ctx context.Context, p consensus.Pipeline) {
+	commitGap := min(commitsPerJob*r.commitLatency, maxLookahead)
+	sample := admit.Sample{At: time.Now(), Pipeline: p.Whole(), Ended: r.ackedCount.Load(), Ahead: max(commitGap, minLookahead)}
+	sample.Waiting = p.Jobs.Backlog.Ready() > 0
+	sent := r.lastSent.Load()
+	for _, job := range p.Jobs.Open {
+		if job.Number <= sent {
+			sample.Flying++
+		}
+	}
+	sample.Flying = max(sample.Flying-int(r.unreported.Load()), 0)
+	if log, ok := r.tap.log.(loadReporter); ok {
+		sample.Loads = log.Loads(ctx, sample.Pipeline)
+	}
+	window, steady := r.sizer.Next(sample)
+	window = min(window, state.WindowMax)
+	if old := r.window.Swap(int64(window)); steady && int64(window) == old {
+		r.pollInterval = min(2*r.pollInterval, maxPollInterval)
+	} else {
+		r.pollInterval = max(commitGap, minPollInterval)
+	}
+	r.steady = steady
+}
+
+// shouldProposeWindow reports whether a new window is worth a log entry. A larger one is useful only if jobs are
+// waiting, and a smaller one only if it shrinks by more than an eighth.
+func shouldProposeWindow(old, wanted int, jobsWait bool) bool {
+	return wanted > old && jobsWait || wanted < old-old/8
+}
+
+// proposeRelease proposes the current window and time. It then waits briefly for the effect to appear in the local
+// State, which may lag behind the leader's. There is no effect if the cluster has no leader, or if there is no space to
+// end a job that has timed out.
+func (r *releaser) proposeRelease(ctx context.Context, before *consensus.Jobs) {
+	// The next iteration retries after an error.
+	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.window.Load()), time.Now().UnixMilli()))
+	ctx, cancel := context.WithTimeout(ctx, proposeRetryDelay)
+	defer cancel()
+	_ = wait.Until(ctx, r.tap.log.Moved, func() bool {
+		after := r.tap.currentJobs()
+		return after.Window != before.Window || after.Turns != before.Turns || after.Last != before.Last || after.Backlog.Len() < before.Backlog.Len()
+	})
+}

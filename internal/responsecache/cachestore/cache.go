@@ -1,0 +1,96 @@
+package cachestore
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"weir/internal/responsecache"
+	"weir/topology"
+)
+
+// roleCache implements responsecache.Memory, the response cache of one role with remember. It holds no data itself, but turns
+// each operation into a request to the node that owns the store.
+type roleCache struct {
+	service     *Service
+	route       func() storeLocation // returns the store's current location
+	role        string
+	fingerprint [digestBytes]byte // prefix of all cache keys
+	maxAge      time.Duration
+}
+
+// Memory returns the response cache of a role, or nil if its pipeline has nowhere to store one. For a long-running
+// pipeline, some node must have a data directory, and none may run a release without this package.
+//
+// fingerprint is a digest of everything besides the line that determines a response. Responses expire after maxAge,
+// unless it is 0. The pipeline must exist in the cluster state.
+func (s *Service) Memory(pipeline, role string, fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
+	route := s.cacheRoute(pipeline)
+	if route == nil {
+		return nil
+	}
+	return &roleCache{service: s, route: route, role: scopedRoleName(s.scope(pipeline), role), fingerprint: fingerprint, maxAge: maxAge}
+}
+
+// cacheRoute returns a function that locates a pipeline's response cache, or nil if it cannot have one. Long-running
+// pipelines use the replicated shard, and a single run uses its own directory.
+func (s *Service) cacheRoute(pipeline string) func() storeLocation {
+	roster := s.cfg.Ledger.State().Roster
+	older := func(n topology.Node) bool { return s.cfg.Older(n.ID) }
+	switch longRunning := s.scope(pipeline) != ""; {
+	case longRunning && slices.ContainsFunc(roster, hasDisk) && !slices.ContainsFunc(roster, older):
+		return s.shardStore.locate
+	case !longRunning && (s.cfg.OfRun || s.locateRunStore(pipeline, false).node != ""):
+		return func() storeLocation { return s.locateRunStore(pipeline, true) }
+	}
+	return nil
+}
+
+func hasDisk(n topology.Node) bool {
+	return n.Disk
+}
+
+// Forget deletes the cached responses of a role. It also deletes those under the given fingerprints, which the role may
+// have used under another name.
+func (s *Service) Forget(ctx context.Context, pipeline, role string, fingerprints ...[16]byte) error {
+	route := s.cacheRoute(pipeline)
+	if s.scope(pipeline) != "" {
+		route = s.shardStore.locate
+	}
+	if route == nil || s.scope(pipeline) != "" && s.cfg.Ledger.State().Answers == nil {
+		return nil
+	}
+	_, err := s.sendWithRetry(ctx, route, message{op: opDeleteRole, role: scopedRoleName(s.scope(pipeline), role), value: concatDigests(fingerprints)})
+	return err
+}
+
+func (c *roleCache) newRequest(o opcode, key responsecache.Key) message {
+	return message{op: o, role: c.role, maxAge: c.maxAge, key: slices.Concat(c.fingerprint[:], key[:])}
+}
+
+func (c *roleCache) Recall(ctx context.Context, key responsecache.Key) ([]byte, bool, error) {
+	reply, err := c.service.sendWithRetry(ctx, c.route, c.newRequest(opLookup, key))
+	return reply.value, reply.op == opFound, err
+}
+
+func (c *roleCache) Store(ctx context.Context, key responsecache.Key, text []byte) ([]byte, error) {
+	if len(text) > responsecache.MaxResponseBytes {
+		c.Release(key)
+		return nil, responsecache.ErrTooLarge
+	}
+	request := c.newRequest(opStore, key)
+	request.value = text
+	reply, err := c.service.sendWithRetry(ctx, c.route, request)
+	switch {
+	case err != nil:
+		c.Release(key)
+		return nil, err
+	case reply.op == opFound:
+		return reply.value, nil
+	}
+	return text, nil
+}
+
+func (c *roleCache) Release(key responsecache.Key) {
+	c.service.unlockKey(c.newRequest(opUnlock, key).key)
+}

@@ -1,0 +1,225 @@
+package cachestore
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/base/gctune"
+	"weir/internal/base/wait"
+	"weir/internal/responsecache"
+	"weir/internal/state/store"
+)
+
+// commitStallThreshold is how long a commit may take before replies to cache misses are delayed, so that no new call
+// starts. Such a commit is probably waiting for disk space or for a replica.
+const commitStallThreshold = 50 * time.Millisecond
+
+// storeServer serves the requests of all nodes for one store of cached responses and output journals. Reads run on the
+// goroutine of the requesting session. Writes are queued for commitLoop.
+//
+// The server also ensures that identical lines cause only one expensive call across the cluster:
+//
+//  1. A lookup that misses gives its session a lock on the key.
+//  2. Other lookups of that key wait while the lock's owner makes the call.
+//  3. The lock is released when the response is committed, the owner unlocks it, or the session ends. The waiting
+//     lookups then run again.
+type storeServer struct {
+	store       store.Store
+	writeQueued chan struct{}   // signals that writes is not empty
+	ctx         context.Context // done at the store's first error, which is its cause
+	cancel      context.CancelCauseFunc
+
+	mu              sync.Mutex // protects the fields below
+	keyLocks        map[string]*keyLock
+	writes          []request                // queued for the next commit
+	commitStartedAt time.Time                // zero if no commit is in progress
+	delayedMisses   []request                // lookups that missed, and get their reply after the current commit
+	knownRoles      map[string]time.Duration // the prefixRoles entries that this server has written, with their maximum age
+}
+
+// request is a message together with the session that receives its reply.
+type request struct {
+	message
+	session *session
+}
+
+func (r request) reply(value []byte, found bool) {
+	m := message{op: opNotFound, id: r.id}
+	if found {
+		m.op = opFound
+		m.value = value
+	}
+	r.session.outbox.send(m)
+}
+
+// keyLock marks a cache key whose response is being computed or stored.
+type keyLock struct {
+	owner   *session // nil once the response has arrived and awaits its commit
+	waiters []request
+}
+
+// newStoreServer returns a server for st that stops when ctx is done.
+func newStoreServer(ctx context.Context, st store.Store) *storeServer {
+	s := &storeServer{store: st, writeQueued: make(chan struct{}, 1), keyLocks: make(map[string]*keyLock), knownRoles: make(map[string]time.Duration)}
+	s.ctx, s.cancel = context.WithCancelCause(ctx)
+	s.stopOnError(checkFormat(st))
+	gctune.LimitHeapGrowth() // the store's block cache will be most of the heap
+	return s
+}
+
+// stopOnError stops the server and all its sessions if err is not nil. It reports whether err is nil.
+func (s *storeServer) stopOnError(err error) bool {
+	if err != nil {
+		s.cancel(err)
+	}
+	return err == nil
+}
+
+func (s *storeServer) handle(r request) {
+	switch r.op {
+	case opLookup:
+		s.handleLookup(r)
+	case opUnlock:
+		s.unlockKey(r.session, string(r.key))
+	case opFindChunks:
+		s.handleFindChunks(r)
+	default:
+		s.mu.Lock()
+		if r.op == opStore {
+			s.ensureKeyLockLocked(string(r.key)).owner = nil
+			s.trackRoleLocked(r.message)
+		}
+		s.writes = append(s.writes, r)
+		s.mu.Unlock()
+		wait.Notify(s.writeQueued)
+	}
+}
+
+func (s *storeServer) ensureKeyLockLocked(key string) *keyLock {
+	if s.keyLocks[key] == nil {
+		s.keyLocks[key] = new(keyLock)
+	}
+	return s.keyLocks[key]
+}
+
+// handleLookup serves an opLookup. It locks the key before it reads, so that no response can be stored between a miss
+// and the lock.
+func (s *storeServer) handleLookup(r request) {
+	if !s.tryLockKey(r) {
+		return
+	}
+	text, found, err := s.readResponse(r.message)
+	if !s.stopOnError(err) {
+		return
+	}
+	if found {
+		r.reply(text, true)
+		s.unlockKey(r.session, string(r.key))
+		return
+	}
+	s.mu.Lock()
+	stalled := !s.commitStartedAt.IsZero() && time.Since(s.commitStartedAt) > commitStallThreshold
+	if stalled {
+		s.delayedMisses = append(s.delayedMisses, r)
+	}
+	s.mu.Unlock()
+	if !stalled {
+		r.reply(nil, false)
+	}
+}
+
+// tryLockKey reports whether the lookup has acquired the lock on its key. If the key is already locked, the lookup is
+// queued, and runs again when the lock is released.
+func (s *storeServer) tryLockKey(r request) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.session.closed {
+		return false
+	}
+	s.trackRoleLocked(r.message)
+	lock := s.keyLocks[string(r.key)]
+	if lock != nil {
+		lock.waiters = append(lock.waiters, r)
+		return false
+	}
+	s.keyLocks[string(r.key)] = &keyLock{owner: r.session}
+	return true
+}
+
+// trackRoleLocked queues a write that records the role's use of its fingerprint, the digest at the start of the key.
+// Lookups do this too, because all of a role's responses may have been stored under another role name.
+func (s *storeServer) trackRoleLocked(m message) {
+	key := string(m.key[:digestBytes]) + m.role
+	maxAge, known := s.knownRoles[key]
+	if !known || maxAge != m.maxAge {
+		s.knownRoles[key] = m.maxAge
+		s.writes = append(s.writes, request{message: message{op: opLookup, maxAge: m.maxAge, role: m.role, key: m.key}})
+		wait.Notify(s.writeQueued)
+	}
+}
+
+func (s *storeServer) readResponse(m message) (text []byte, found bool, err error) {
+	value, found, err := s.store.Get(prefixResponses.key(m.key))
+	if !found {
+		return nil, false, err
+	}
+	text, found = decodeResponse(value, time.Now(), m.maxAge)
+	return text, found, nil
+}
+
+// unlockKey releases the lock on key if owner holds it, and reruns the lookups that were waiting.
+func (s *storeServer) unlockKey(owner *session, key string) {
+	s.mu.Lock()
+	lock := s.keyLocks[key]
+	owned := lock != nil && lock.owner == owner
+	if owned {
+		delete(s.keyLocks, key)
+	}
+	s.mu.Unlock()
+	if owned {
+		for _, r := range lock.waiters {
+			s.handleLookup(r)
+		}
+	}
+}
+
+// hasKeyLocks reports whether any response is being computed or stored.
+func (s *storeServer) hasKeyLocks() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.keyLocks) > 0
+}
+
+// closeSession releases the key locks of a session that has ended, and discards its waiting lookups.
+func (s *storeServer) closeSession(ses *session) {
+	var keys []string
+	s.mu.Lock()
+	ses.closed = true
+	for key, lock := range s.keyLocks {
+		lock.waiters = slices.DeleteFunc(lock.waiters, func(r request) bool { return r.session == ses })
+		if lock.owner == ses {
+			keys = append(keys, key)
+		}
+	}
+	s.mu.Unlock()
+	for _, key := range keys {
+		s.unlockKey(ses, key)
+	}
+}
+
+// handleFindChunks replies with the journal chunks whose keys start with r.key, as many as fit into a message.
+func (s *storeServer) handleFindChunks(r request) {
+	var chunks []byte
+	from := prefixJournal.key(r.key)
+	err := s.store.Scan(from, store.PrefixEnd(from), func(_, chunk []byte) bool {
+		if len(chunks)+len(chunk) <= responsecache.MaxResponseBytes {
+			chunks = append(chunks, chunk...)
+		}
+		return true
+	})
+	if s.stopOnError(err) {
+		r.reply(chunks, len(chunks) > 0)
+	}
+}

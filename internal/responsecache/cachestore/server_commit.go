@@ -1,0 +1,163 @@
+package cachestore
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/state/store"
+)
+
+// This file has the write path of a storeServer, which is a group commit: one goroutine commits all queued requests
+// together, and replies to them once they are durable.
+
+// targetCommitBytes is the size at which a commit stops accepting further requests.
+const targetCommitBytes = 4 << 20
+
+// commitLoop commits the requests that were queued during the previous commit. Between commits, it deletes expired
+// responses.
+func (s *storeServer) commitLoop() {
+	collector := expiryCollector{store: s.store}
+	gcTimer := time.NewTimer(gcStepDelay)
+	defer gcTimer.Stop()
+	for s.ctx.Err() == nil {
+		select {
+		case <-s.writeQueued:
+			s.stopOnError(s.applyWrites(s.takeWrites()))
+		case <-gcTimer.C:
+			var b store.Batch
+			pause, err := collector.step(&b, time.Now())
+			if s.stopOnError(err) && s.stopOnError(s.commit(&b)) {
+				gcTimer.Reset(pause)
+			}
+		case <-s.ctx.Done():
+		}
+	}
+}
+
+// takeWrites dequeues the requests for one commit. An opDeleteRole gets a commit of its own, because it reads what the
+// other requests write.
+func (s *storeServer) takeWrites() []request {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n, size := 0, 0
+	for n < len(s.writes) && size < targetCommitBytes && s.writes[n].op != opDeleteRole {
+		size += len(s.writes[n].key) + len(s.writes[n].value)
+		n++
+	}
+	if n == 0 && len(s.writes) > 0 {
+		n = 1
+		clear(s.knownRoles)
+	}
+	taken := slices.Clone(s.writes[:n])
+	s.writes = slices.Delete(s.writes, 0, n)
+	if len(s.writes) > 0 {
+		wait.Notify(s.writeQueued)
+	}
+	return taken
+}
+
+// applyWrites commits requests, and then replies to them. If a key already has a response, the first one wins, and is
+// returned to the caller that tried to store another.
+func (s *storeServer) applyWrites(requests []request) error {
+	var b store.Batch
+	stored := make(map[string][]byte)
+	existing := make(map[int][]byte) // by request index, the earlier response that wins over it
+	for i, r := range requests {
+		var err error
+		switch r.op {
+		case opLookup:
+			putRoleEntry(&b, r.message) // not a real lookup, but queued by trackRoleLocked
+		case opStore:
+			text, found := stored[string(r.key)]
+			if !found {
+				text, found, err = s.readResponse(r.message)
+			}
+			if found {
+				existing[i] = text
+				break
+			}
+			stored[string(r.key)] = r.value
+			b.Set(prefixResponses.key(r.key), encodeResponse(time.Now(), r.value))
+		case opDeleteRole:
+			err = deleteRoleResponses(s.store, &b, r.role, r.value)
+		case opAddChunk:
+			b.Set(prefixJournal.key(r.key), r.value)
+		case opDeleteChunks:
+			err = deleteRange(s.store, &b, prefixJournal.key(r.key), prefixJournal.key(r.value))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	err := s.commit(&b)
+	if err != nil {
+		return err
+	}
+	for i, r := range requests {
+		if r.session != nil {
+			text, found := existing[i]
+			r.reply(text, found)
+		}
+		if r.op == opStore {
+			s.unlockKey(nil, string(r.key))
+		}
+	}
+	return nil
+}
+
+// commit writes b durably, and blocks while the disk is full. Lookups that miss during a long commit get their reply
+// only after it.
+func (s *storeServer) commit(b *store.Batch) error {
+	if b.Size() == 0 {
+		return nil
+	}
+	b.Set(prefixVersion.key(nil), []byte(formatVersion))
+	s.mu.Lock()
+	s.commitStartedAt = time.Now()
+	s.mu.Unlock()
+	err := s.store.Commit(s.ctx, b)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.commitStartedAt = time.Time{}
+	stalled := s.delayedMisses
+	s.delayedMisses = nil
+	s.mu.Unlock()
+	for _, r := range stalled {
+		r.reply(nil, false)
+	}
+	return nil
+}
+
+// putRoleEntry records that a role uses a fingerprint, and the maximum age of its responses.
+func putRoleEntry(b *store.Batch, m message) {
+	b.Set(append(roleKeyPrefix(m.role), m.key[:digestBytes]...), binary.AppendUvarint(nil, uint64(m.maxAge)))
+}
+
+// deleteRoleResponses deletes the cached responses under every fingerprint that a role has used, and under the
+// additional fingerprints that are concatenated in digests.
+func deleteRoleResponses(s store.Store, b *store.Batch, role string, digests []byte) error {
+	prefix := roleKeyPrefix(role)
+	digests = slices.Clone(digests)
+	err := s.Scan(prefix, store.PrefixEnd(prefix), func(key, _ []byte) bool {
+		digests = append(digests, digestOfRoleKey(key)...)
+		return true
+	})
+	for digest := range slices.Chunk(digests, digestBytes) {
+		from := prefixResponses.key(digest)
+		b.DeleteRange(from, store.PrefixEnd(from))
+	}
+	return err
+}
+
+// deleteRange deletes the keys in [from, to), if there are any. The range tombstone starts at the first existing key,
+// because overlapping range tombstones slow down every read.
+func deleteRange(s store.Store, b *store.Batch, from, to []byte) error {
+	return s.Scan(from, to, func(first, _ []byte) bool {
+		b.DeleteRange(first, to)
+		return false
+	})
+}

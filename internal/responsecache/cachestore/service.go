@@ -1,0 +1,126 @@
+// Package cachestore stores the results of expensive calls, so that they are not paid for twice. It implements the two
+// interfaces of package responsecache: the response cache of a role with remember, and the output journal of a slow
+// role. DESIGN.md describes where the data is stored, and in which format.
+//
+// One node has each store open, and all nodes send it their requests:
+//
+//	role ──> Memory, Journal ──> storeClient ══ one stream ══> session ──> storeServer ──> store
+//
+// A role reaches a store on its own node in the same way. Service.Run waits for all goroutines: one for each
+// storeServer, three for each storeClient, and one for each journal chunk in flight. Serve has two of its own.
+package cachestore
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/state/shardhost"
+	"weir/internal/state/store"
+	"weir/topology"
+)
+
+// Config holds what a Service needs from its node.
+type Config struct {
+	Self topology.NodeID
+	// Dir is the directory of the store that this node may open. If it is empty, there is none.
+	Dir string
+	// OfRun indicates that Dir belongs to a single run, and holds its response cache as well as its journals. Several
+	// nodes on a machine may then share Dir: whichever locks it serves the others. Without OfRun, Dir holds only
+	// journals.
+	OfRun  bool
+	NoSync bool
+	Ledger shardhost.ClusterLog // the cluster's replicated log
+	Stores *shardhost.Host      // hosts the replicated shards of this node
+	// Dial opens a stream to Service.Serve on a node, which may be this one.
+	Dial func(context.Context, topology.NodeID) (net.Conn, error)
+	// Beat exchanges heartbeats with a node. It blocks while the node responds, and breaks its streams when it has
+	// died.
+	Beat func(context.Context, topology.NodeID) error
+	// Older reports whether a node runs a release that predates this package.
+	Older func(topology.NodeID) bool
+	// Upgraded reports whether all nodes are known to support the newest feature version, consensus.NewestRules.
+	Upgraded func() bool
+	Log      *slog.Logger
+}
+
+// Service gives a node access to the response caches and output journals of its cluster. It is both the client for the
+// node's roles and the server for any store that the node owns. Its methods are safe for concurrent use.
+type Service struct {
+	cfg               Config
+	dirStore          *directoryStore
+	shardStore        *shardStore
+	sourceReaders     atomic.Pointer[sourceIndex]
+	pendingChunkBytes atomic.Int64 // size of the journal chunks in flight
+
+	ctx    context.Context // done when Run returns; its cause may be a failure of the store
+	cancel context.CancelCauseFunc
+
+	mu       sync.Mutex // protects the fields below
+	clients  map[storeLocation]*storeClient
+	warnedAt time.Time      // when we last logged that calls are waiting
+	group    sync.WaitGroup // added to only under mu, and only until ctx is done
+}
+
+// New returns a Service. It does not touch any file until a store is needed.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg, clients: make(map[storeLocation]*storeClient)}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.dirStore = &directoryStore{service: s}
+	s.shardStore = &shardStore{service: s, creationNeeded: make(chan struct{}, 1)}
+	return s
+}
+
+// Run blocks until ctx is done, or until the response cache in Config.Dir turns out to be unusable. Roles must stop
+// before ctx is done.
+func (s *Service) Run(ctx context.Context) error {
+	for ctx.Err() == nil && s.ctx.Err() == nil {
+		select {
+		case <-s.shardStore.creationNeeded:
+			s.shardStore.proposeCreation(ctx)
+		case <-ctx.Done():
+		case <-s.ctx.Done():
+		}
+	}
+	err := context.Cause(s.ctx)
+	s.mu.Lock()
+	s.cancel(nil)
+	s.mu.Unlock()
+	s.group.Wait()
+	s.dirStore.close()
+	return err
+}
+
+// Trouble returns the disk problem on this node that is blocking a run's response cache, or "". It is always "" for a
+// store that holds only journals, because nothing waits for those.
+func (s *Service) Trouble() store.Trouble {
+	problem := s.dirStore.diskProblem.Load()
+	if problem == nil || !s.cfg.OfRun {
+		return ""
+	}
+	return *problem
+}
+
+// spawn starts a goroutine, which must exit when s.ctx is done. It returns false if the service has already stopped.
+func (s *Service) spawn(run func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.spawnLocked(run)
+}
+
+func (s *Service) spawnLocked(run func()) bool {
+	if s.ctx.Err() != nil {
+		return false
+	}
+	s.group.Go(run)
+	return true
+}
+
+const (
+	// minRetryDelay and maxRetryDelay bound the backoff between attempts to reach a store.
+	minRetryDelay = 5 * time.Millisecond
+	maxRetryDelay = 200 * time.Millisecond
+)

@@ -1,0 +1,235 @@
+package cachestore
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"weir/internal/exitcode"
+	"weir/internal/state/store"
+	"weir/topology"
+)
+
+// DirName is the name of the store's subdirectory in a data directory.
+const DirName = "answers"
+
+// DirPath returns the path of the store in a data directory, or "" if dataDir is empty.
+func DirPath(dataDir string) string {
+	if dataDir == "" {
+		return ""
+	}
+	return filepath.Join(dataDir, DirName)
+}
+
+// lockFileName is the file that the store's owner locks and writes its node ID to. The kernel releases the lock when
+// that node dies.
+const lockFileName = "holder"
+
+var errNotOwner = errors.New("this node does not have the store of answers")
+
+// directoryStore is the store of cached responses and output journals in Config.Dir. Several nodes on one machine may
+// share the directory, so they elect an owner with flock(2). The owner opens the database and serves the others. If it
+// dies, the next node that needs the store takes over. The store is opened on first use, and created on the first
+// write.
+type directoryStore struct {
+	service     *Service
+	diskProblem atomic.Pointer[store.Trouble] // nil until it is first set
+
+	mu      sync.Mutex // protects the fields below; held while the store opens, which all callers must wait for
+	lock    *os.File   // nil unless this node is the owner
+	db      *store.DB
+	server  *storeServer
+	openErr error // why the store could not be locked or opened
+}
+
+// owner returns the node that owns the store, and makes this node the owner if there is none. It returns "" if there is
+// no store and create is false, if the disk is full, or if another node is in the middle of taking over.
+func (d *directoryStore) owner(create bool) topology.NodeID {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.ownerLocked(create)
+}
+
+// exists reports whether the store has been created.
+func (d *directoryStore) exists() bool { return storeExists(d.service.cfg.Dir) }
+
+func storeExists(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, lockFileName))
+	return dir != "" && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR)
+}
+
+func (d *directoryStore) ownerLocked(create bool) topology.NodeID {
+	cfg := &d.service.cfg
+	if d.lock != nil || d.openErr != nil {
+		return cfg.Self
+	}
+	if cfg.Dir == "" || d.service.ctx.Err() != nil || !create && !d.exists() {
+		return ""
+	}
+	lock, err := lockDir(cfg.Dir, cfg.Self)
+	if !store.IsDiskFull(err) {
+		d.setDiskProblem("")
+	}
+	switch {
+	case errors.Is(err, syscall.EWOULDBLOCK):
+		name, _ := os.ReadFile(filepath.Join(cfg.Dir, lockFileName)) // on an error, the caller retries
+		return topology.NodeID(name)
+	case store.IsDiskFull(err):
+		d.setDiskProblem(store.DiskFull)
+		return ""
+	case err != nil:
+		d.openErr = exitcode.Errorf(exitcode.Disk, "keep answers: %w", err)
+	}
+	d.lock = lock
+	return cfg.Self
+}
+
+func (d *directoryStore) setDiskProblem(problem store.Trouble) { d.diskProblem.Store(&problem) }
+
+// lockDir creates and locks the lock file without blocking, and writes self to it. Closing the file releases the lock.
+func lockDir(dir string, self topology.NodeID) (*os.File, error) {
+	err := os.MkdirAll(dir, 0o700)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(filepath.Join(dir, lockFileName), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if err == nil {
+		_, err = f.WriteString(string(self))
+	}
+	if err == nil {
+		err = f.Truncate(int64(len(self)))
+	}
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// serverFor returns the server for a request, opening the store if necessary. It returns nil if no store exists and the
+// request does not create one.
+//
+// If the store has failed, the first request for the response cache stops the service, because calls would otherwise
+// wait forever. A journal request merely fails.
+func (d *directoryStore) serverFor(o opcode) (*storeServer, error) {
+	s := d.service
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !o.createsStore() && !d.exists() {
+		return nil, nil
+	}
+	if s.ctx.Err() != nil || d.ownerLocked(true) != s.cfg.Self || d.lock == nil && d.openErr == nil {
+		return nil, errNotOwner
+	}
+	if d.server == nil && d.openErr == nil {
+		d.openErr = d.openLocked()
+	}
+	err := d.openErr
+	if err == nil {
+		err = context.Cause(d.server.ctx)
+	}
+	if err != nil && o.needsCache() && s.cfg.OfRun {
+		s.cancel(err)
+	}
+	return d.server, err
+}
+
+func (d *directoryStore) openLocked() error {
+	s := d.service
+	db, local, err := openStore(store.Config{Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log, Troubled: d.setDiskProblem})
+	if err != nil {
+		s.cfg.Log.Warn("answers cannot be kept", "err", err)
+		return err
+	}
+	d.db = db
+	d.server = newStoreServer(s.ctx, local)
+	s.spawn(d.server.commitLoop)
+	return nil
+}
+
+func openStore(cfg store.Config) (*store.DB, *store.Local, error) {
+	db, err := store.OpenDB(cfg)
+	if err != nil {
+		return nil, nil, err
+	}
+	local, err := db.Store(DirName)
+	if err != nil {
+		return nil, nil, errors.Join(err, db.Close())
+	}
+	return db, local, nil
+}
+
+// close releases the store, so that another node can take it over. The service's goroutines must have exited.
+func (d *directoryStore) close() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.db != nil {
+		_ = d.db.Close() // every commit was already synced
+	}
+	if d.lock != nil {
+		d.lock.Close()
+	}
+}
+
+// DeleteResponses deletes a role's cached responses from the store of a run, which no node may have open. It also
+// deletes the responses under the given fingerprints, which the role may have used under another name.
+func DeleteResponses(dir, role string, digests ...[digestBytes]byte) error {
+	return updateOffline(dir, func(s store.Store, b *store.Batch) error {
+		return deleteRoleResponses(s, b, scopedRoleName("", role), concatDigests(digests))
+	})
+}
+
+// DeleteJournal deletes the output journal from the store of a run, which no node may have open. It keeps the cached
+// responses.
+func DeleteJournal(dir string) error {
+	all := prefixJournal.key(nil)
+	return updateOffline(dir, func(s store.Store, b *store.Batch) error { return deleteRange(s, b, all, store.PrefixEnd(all)) })
+}
+
+func concatDigests(digests [][digestBytes]byte) (all []byte) {
+	for _, digest := range digests {
+		all = slices.Concat(all, digest[:])
+	}
+	return all
+}
+
+// updateOffline locks and opens the store in dir, and commits the batch that change builds. It does nothing if there is
+// no store.
+func updateOffline(dir string, change func(store.Store, *store.Batch) error) error {
+	if !storeExists(dir) {
+		return nil
+	}
+	lock, err := lockDir(dir, "")
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return exitcode.Errorf(exitcode.Busy, "a node still uses the answers in %s: stop it first", dir)
+	}
+	if err != nil {
+		return exitcode.Errorf(exitcode.Disk, "open the stored answers: %w", err)
+	}
+	defer lock.Close()
+	db, local, err := openStore(store.Config{Dir: dir})
+	if err != nil {
+		return err
+	}
+	var b store.Batch
+	err = checkFormat(local)
+	if err == nil {
+		err = change(local, &b)
+	}
+	if err == nil {
+		cancelled, cancel := context.WithCancel(context.Background())
+		cancel() // the commit is still attempted, but does not wait for disk space
+		err = local.Commit(cancelled, &b)
+	}
+	return errors.Join(err, db.Close())
+}

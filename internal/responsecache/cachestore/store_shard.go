@@ -1,0 +1,108 @@
+package cachestore
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/base/wait"
+)
+
+// This file has the response cache of long-running pipelines. It is stored in one shard, which the leader assigns to a
+// node and package shardhost replicates.
+
+// ownershipTimeout is how long a stream waits for this node to learn that it owns the shard, and for its backup to
+// agree.
+const ownershipTimeout = 2 * time.Second
+
+// shardStore locates the response cache's shard, and runs its storeServer while this node is the owner.
+type shardStore struct {
+	service        *Service
+	creationNeeded chan struct{} // signals that a role needs the shard, and the cluster state has none
+
+	mu     sync.Mutex // protects server
+	server *storeServer
+}
+
+// cacheShard returns the response cache's shard in a cluster state, or the zero value if there is none.
+func cacheShard(state *consensus.State) consensus.Shard {
+	if state.Answers == nil || len(state.Answers.Shards) == 0 {
+		return consensus.Shard{}
+	}
+	return state.Answers.Shards[0]
+}
+
+// locate returns the location of the shard's owner. If the shard does not exist yet, it triggers its creation.
+func (sh *shardStore) locate() storeLocation {
+	state := sh.service.cfg.Ledger.State()
+	if state.Answers == nil {
+		wait.Notify(sh.creationNeeded)
+	}
+	return storeLocation{cacheShard(state).Owner.Node, storeShard}
+}
+
+// proposeCreation proposes the shard to the cluster's log. It does not retry, because a waiting role signals
+// creationNeeded again.
+func (sh *shardStore) proposeCreation(ctx context.Context) {
+	cfg := &sh.service.cfg
+	if cfg.Ledger.State().Answers == nil && cfg.Upgraded() {
+		err := cfg.Ledger.Propose(ctx, consensus.KeepAnswers())
+		cfg.Log.Debug("a shard for answers was proposed", "err", err)
+	}
+}
+
+// currentServer returns the server for this node's current ownership of the shard, and starts one if necessary. The
+// server stops when the ownership ends.
+func (sh *shardStore) currentServer(ctx context.Context) (*storeServer, error) {
+	s := sh.service
+	ctx, cancel := context.WithTimeout(ctx, ownershipTimeout)
+	defer cancel()
+	var assigned consensus.Shard
+	err := wait.Until(ctx, s.cfg.Ledger.Changed, func() bool {
+		assigned = cacheShard(s.cfg.Ledger.State())
+		return assigned.Owner.Node == s.cfg.Self
+	})
+	if err != nil {
+		return nil, errNotOwner
+	}
+	owner, err := s.cfg.Stores.Own(ctx, consensus.AnswersName, assigned)
+	if err != nil {
+		return nil, err
+	}
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if sh.server != nil && sh.server.store == owner {
+		return sh.server, context.Cause(sh.server.ctx)
+	}
+	srv := newStoreServer(s.ctx, owner)
+	s.spawn(srv.commitLoop)
+	s.spawn(func() {
+		err := wait.For(srv.ctx, owner.Done())
+		srv.cancel(errNotOwner)
+		if err != nil && s.ctx.Err() == nil && !wait.Poll(owner.Done()) {
+			s.cfg.Log.Error("remembered answers cannot be used", "err", err)
+		}
+	})
+	sh.server = srv
+	return srv, nil
+}
+
+const (
+	// maxLingerTime is how long a departing node waits for the responses to calls that other nodes have in flight.
+	maxLingerTime      = 10 * time.Second
+	lingerPollInterval = 20 * time.Millisecond
+)
+
+// Linger delays this node's shutdown until no call is in flight whose response only this node could store. That matters
+// when all nodes stop together, because none of them then takes over the shard.
+func (s *Service) Linger(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, maxLingerTime)
+	defer cancel()
+	s.shardStore.mu.Lock()
+	srv := s.shardStore.server
+	s.shardStore.mu.Unlock()
+	for srv != nil && srv.ctx.Err() == nil && srv.hasKeyLocks() && ctx.Err() == nil {
+		_ = wait.Sleep(ctx, lingerPollInterval) // the loop condition checks ctx
+	}
+}

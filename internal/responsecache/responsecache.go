@@ -1,0 +1,66 @@
+// Package responsecache defines the interfaces between roles that make expensive calls and the store that saves the
+// results of those calls. Package cachestore implements them.
+//
+// There are two kinds of storage. A [Memory] is the response cache of a role with the key remember. It is keyed by the
+// content of a line, and is persistent. A [Journal] is the output journal of any slow role. It is keyed by record ID,
+// and keeps outputs only until their records are acked.
+package responsecache
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// SlowLineThreshold is the processing time per line from which a role counts as slow, and gets a Journal. A journal on
+// the role's own node costs about a hundredth of that. Only tests change it, before any node starts, so that the
+// machine's load does not decide which roles are slow.
+var SlowLineThreshold = time.Millisecond
+
+// MaxResponseBytes limits the size of a cached response, and of all journal chunks of one record. It equals the size of
+// the largest record.
+const MaxResponseBytes = 64 << 20
+
+// ErrTooLarge is returned for a response of more than MaxResponseBytes.
+var ErrTooLarge = errors.New("an answer of more than 64 MiB cannot be remembered")
+
+// Key is the cache key of a line: a hash of its content.
+type Key [16]byte
+
+// Memory is the response cache of one role. Its methods are safe for concurrent use. They block during an outage of the
+// store, and fail only when ctx is done.
+type Memory interface {
+	// Recall looks up the response for a line. On a miss, the caller acquires a lock on the key, and must call Store or
+	// Release. Until then, Recall for the same key blocks on all nodes. The lock is released automatically if the
+	// caller's node is lost.
+	Recall(ctx context.Context, key Key) (response []byte, found bool, err error)
+	// Store saves the response for a line, and returns once it is on the disk of every replica. It releases the key
+	// lock, even on an error. The caller must continue with stored instead of response: a lock can be lost in an
+	// outage, and then the first of two responses wins. A response above MaxResponseBytes gives ErrTooLarge.
+	Store(ctx context.Context, key Key, response []byte) (stored []byte, err error)
+	// Release releases the key lock without storing a response. It does not block.
+	Release(key Key)
+}
+
+// Record identifies a record in a Journal by its ID and the hash of its body.
+type Record struct{ Source, Gen, Seq, Path, Sum uint64 }
+
+// Piece is a chunk of the output journal: a role's outputs for some adjacent lines of a record.
+type Piece struct {
+	First   int    // index of the first line
+	Lines   int    // number of lines, or 0 if the chunk covers the entire record
+	Outputs []byte // in an encoding that package stream defines
+}
+
+// Journal stores the outputs of one role for records that are not yet acked, so that a redelivered record does not
+// repeat its calls. Its methods are safe for concurrent use. The journal is only an optimization, and no result depends
+// on it: a chunk that it cannot reach or store counts as missing.
+type Journal interface {
+	// Find returns the chunks of a record, ordered by their first line. They may overlap.
+	Find(ctx context.Context, r Record) []Piece
+	// Add stores a chunk in the background, and takes ownership of it. Within 100 ms the chunk is safe from the crash
+	// of any process.
+	Add(r Record, p Piece)
+	// Flush blocks until all chunks added so far would survive a crash.
+	Flush(ctx context.Context) error
+}

@@ -1,0 +1,106 @@
+package operator
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"sync"
+
+	"weir/internal/state/store"
+	"weir/stream"
+	"weir/stream/wire"
+)
+
+// failedLineStore persists the lines on which an operator has failed, until their record is acked. The lines become
+// dead letters only after the commit, and a node may crash in between. The operator does not see the redelivered
+// record, because it is a duplicate, so the failed lines must be part of the commit.
+type failedLineStore struct {
+	store store.Store
+
+	mu     sync.Mutex
+	ranges map[sourceGeneration]seqRange // lets records without failures skip the store lookup
+}
+
+// sourceGeneration identifies one generation of a source, within which records have consecutive sequence numbers.
+type sourceGeneration struct{ source, gen uint64 }
+
+// seqRange is the inclusive range of sequence numbers that may have failed lines.
+type seqRange struct{ first, last uint64 }
+
+// openFailedLineStore scans the stored lines to rebuild the in-memory ranges.
+func openFailedLineStore(st store.Store) (*failedLineStore, error) {
+	f := &failedLineStore{store: st, ranges: make(map[sourceGeneration]seqRange)}
+	var damaged error
+	err := st.Scan([]byte{keyFailedLine}, []byte{keyFailedLine + 1}, func(k, _ []byte) bool {
+		var id stream.ID
+		if _, err := binary.Decode(k[1:], binary.BigEndian, &id); err != nil {
+			damaged = ErrDamaged
+		}
+		f.extendRange(id)
+		return true
+	})
+	return f, cmp.Or(err, damaged)
+}
+
+// extendRange extends the range of id's generation to include id.
+func (f *failedLineStore) extendRange(id stream.ID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	g := sourceGeneration{id.Source, id.Gen}
+	s, known := f.ranges[g]
+	if !known {
+		s.first = id.Seq
+	}
+	f.ranges[g] = seqRange{min(s.first, id.Seq), max(s.last, id.Seq)}
+}
+
+// add adds a failed line of a record to the batch. lookup returns the lines in the order of their ordinals.
+func (f *failedLineStore) add(b *store.Batch, id stream.ID, ordinal uint64, line stream.FailedLine) {
+	f.extendRange(id)
+	value := appendString(binary.AppendUvarint(nil, uint64(line.Index)), line.Err.Error())
+	value = appendRecord(value, stream.Out{Body: line.Body, Header: line.Header})
+	b.Set(makeKey(keyFailedLine, id.Source, id.Gen, id.Seq, id.Path, id.Sum, ordinal), value)
+}
+
+// lookup returns the failed lines of a record. It ignores id.Sum, because a redelivered record may have a different
+// body, and only the first delivery has taken effect.
+func (f *failedLineStore) lookup(id stream.ID) (lines stream.FailedLines, err error) {
+	f.mu.Lock()
+	s, known := f.ranges[sourceGeneration{id.Source, id.Gen}]
+	f.mu.Unlock()
+	if !known || id.Seq < s.first || id.Seq > s.last {
+		return nil, nil
+	}
+	var d valueDecoder
+	prefix := makeKey(keyFailedLine, id.Source, id.Gen, id.Seq, id.Path)
+	err = f.store.Scan(prefix, store.PrefixEnd(prefix), func(_, value []byte) bool {
+		d.rest = bytes.Clone(value)
+		index := int(d.readUvarint())
+		reason := errors.New(string(d.readBytes()))
+		out := d.readRecord()
+		lines = append(lines, stream.FailedLine{Index: index, Body: out.Body, Header: out.Header, Err: reason})
+		return d.err == nil
+	})
+	return lines, cmp.Or(err, d.err)
+}
+
+// deleteAcked adds to the batch the deletion of all lines whose records are below the low-water marks, and so are
+// acked.
+func (f *failedLineStore) deleteAcked(b *store.Batch, marks []wire.LowWater) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, mark := range marks {
+		g := sourceGeneration{mark.Source, mark.Gen}
+		s, known := f.ranges[g]
+		if !known || mark.Next <= s.first {
+			continue
+		}
+		b.DeleteRange(makeKey(keyFailedLine, mark.Source, mark.Gen, s.first), makeKey(keyFailedLine, mark.Source, mark.Gen, mark.Next))
+		if mark.Next > s.last {
+			delete(f.ranges, g)
+		} else {
+			f.ranges[g] = seqRange{mark.Next, s.last}
+		}
+	}
+}

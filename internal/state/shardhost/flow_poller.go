@@ -1,0 +1,74 @@
+package shardhost
+
+// A window with the `idle` setting must distinguish a silent partition from one whose lines are delayed on their way.
+// A signal sent along the links would be stuck behind those lines. So the window's node directly polls the nodes that
+// read the input, and combines their responses into a state.Flow, a snapshot of their progress.
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/state"
+	"weir/topology"
+)
+
+const (
+	// flowPollInterval is the pause between two polls. A partition is recognized as idle up to that much later.
+	flowPollInterval = 200 * time.Millisecond
+	// flowPollTimeout is how long a poll waits for a node. It covers a round trip between continents.
+	flowPollTimeout = 400 * time.Millisecond
+)
+
+// flowPoller caches the latest progress snapshot of the roles upstream of a role. Polling is on demand: it
+// continues only while the role keeps calling snapshot.
+type flowPoller struct {
+	pollRequested chan struct{} // signaled when another poll is needed
+	latest        atomic.Pointer[state.Flow]
+}
+
+func newFlowPoller() *flowPoller {
+	p := &flowPoller{pollRequested: make(chan struct{}, 1)}
+	p.latest.Store(new(state.Flow))
+	return p
+}
+
+// snapshot returns the result of the last poll without blocking, and requests another poll.
+func (p *flowPoller) snapshot() *state.Flow {
+	wait.Notify(p.pollRequested)
+	return p.latest.Load()
+}
+
+// runFlowPoller polls on request until ctx is done.
+func (r *Role) runFlowPoller(ctx context.Context) {
+	queryNodes := r.host.cfg.AskFlow
+	for queryNodes != nil && wait.For(ctx, r.flow.pollRequested) == nil {
+		flow := state.Flow{Asked: time.Now()}
+		for _, resp := range queryNodes(ctx, r.upstreamReaders(), r.cfg.Pipeline.Name, flowPollTimeout) {
+			flow.Heads = append(flow.Heads, resp.Heads...)
+			flow.Cursors = append(flow.Cursors, resp.Cursors...)
+		}
+		r.flow.latest.Store(&flow)
+		_ = wait.Sleep(ctx, flowPollInterval) // The loop condition checks ctx.
+	}
+}
+
+// upstreamReaders returns the other nodes that may be reading input for this role. If an upstream role is fed by
+// `weir put`, that is every node.
+func (r *Role) upstreamReaders() (others []topology.NodeID) {
+	s := r.host.cfg.Ledger.State()
+	p, _ := s.Pipeline(r.cfg.Pipeline.Name)
+	pipeline := p.Whole()
+	upstream := pipeline.Index().Upstream(nil, r.cfg.Role.Name)
+	for _, n := range s.Roster {
+		isReader := func(role topology.Role) bool {
+			return upstream[role.Name] && (role.Put || role.Kind.Reads() && pipeline.ServedBy(n, role.Name))
+		}
+		if n.ID != r.host.cfg.Self.ID && slices.ContainsFunc(pipeline.Roles, isReader) {
+			others = append(others, n.ID)
+		}
+	}
+	return others
+}

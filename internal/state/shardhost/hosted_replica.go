@@ -1,0 +1,169 @@
+package shardhost
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/base/wait"
+	"weir/internal/state/replica"
+	"weir/internal/state/store"
+	"weir/topology"
+)
+
+// leaveGroupRetryInterval is the pause between two attempts to hand over a replica whose disk has failed.
+const leaveGroupRetryInterval = 250 * time.Millisecond
+
+// ErrMoved means that this node has stopped owning a shard, possibly only for a moment. The shard's role must restart.
+var ErrMoved = errors.New("the owner of a shard has changed")
+
+// changeKinds maps each change that a replica can request to the corresponding change in the Raft log.
+var changeKinds = map[replica.ChangeKind]consensus.ShardChangeKind{
+	replica.BindStore:    consensus.ShardBind,
+	replica.CopyComplete: consensus.ShardCopied,
+	replica.DropFollower: consensus.ShardDrop,
+	replica.StateLost:    consensus.ShardLost,
+}
+
+// hostedReplica is this node's copy of one shard, whether as owner, backup or candidate (a future backup). It connects
+// a replica.Replica, which knows nothing of the cluster, to the node's disk, its network and the Raft log.
+type hostedReplica struct {
+	host     *Host
+	pipeline string
+	shard    atomic.Pointer[consensus.Shard] // the shard as last seen in the Raft log
+	replica  *replica.Replica                // nil if the store could not be opened
+	local    *store.Local                    // nil if the store could not be opened
+
+	ctx     context.Context // its cause is ErrMoved, or the error of a disk that holds the only copy
+	cancel  context.CancelCauseFunc
+	running sync.WaitGroup // counts the replica's goroutine and the streams being served
+
+	activeStreams int // replication streams from owners that are being served; protected by host.mu
+}
+
+// startReplica opens the store of a shard, and runs its replica in a new goroutine.
+func (h *Host) startReplica(ctx context.Context, pipeline string, sh consensus.Shard) {
+	name := storeName(pipeline, sh)
+	hr := &hostedReplica{host: h, pipeline: pipeline}
+	hr.ctx, hr.cancel = context.WithCancelCause(ctx)
+	err := hr.openStore(ctx, name)
+	hr.updateGroup(sh)
+	hr.running.Go(func() { // exits on stopReplica
+		if err == nil {
+			err = hr.replica.Run(hr.ctx)
+		}
+		if hr.ctx.Err() == nil {
+			h.recordDiskError(err)
+			hr.leaveGroup(err)
+		}
+	})
+	h.updateAndNotify(func() { h.replicas[name] = hr })
+}
+
+// stopReplica stops a replica, and waits until it no longer uses its store.
+func (h *Host) stopReplica(name string) {
+	var hr *hostedReplica
+	h.updateAndNotify(func() {
+		hr = h.replicas[name]
+		delete(h.replicas, name)
+	})
+	hr.cancel(ErrMoved)
+	hr.running.Wait()
+}
+
+// openStore opens or creates the shard's store, and creates the replica over it.
+func (hr *hostedReplica) openStore(ctx context.Context, name string) error {
+	h := hr.host
+	if err := h.openDB(ctx); err != nil {
+		return err
+	}
+	local, err := h.db.Store(name)
+	if err != nil {
+		return err
+	}
+	hr.local = local
+	hr.replica = replica.New(replica.Config{
+		Node:    string(h.cfg.Self.ID),
+		Local:   local,
+		Log:     h.cfg.Log.With("store", name),
+		Bugs:    replica.InjectedBugs{AckBeforeCopy: h.cfg.Hooks.Has(BugAckBeforeCopy), OldOwnerEmits: h.cfg.Hooks.Has(BugOldOwnerEmits)},
+		Propose: hr.proposeChange,
+		Dial: func(ctx context.Context, node string) (io.ReadWriteCloser, error) {
+			return h.dialReplica(ctx, topology.NodeID(node), name)
+		},
+	})
+	return nil
+}
+
+// updateGroup passes the shard's replica group from the Raft log to the replica, if the shard has changed.
+func (hr *hostedReplica) updateGroup(sh consensus.Shard) {
+	if old := hr.shard.Swap(&sh); hr.replica == nil || old != nil && *old == sh {
+		return
+	}
+	hr.replica.Update(replica.Group{
+		Epoch:     sh.Epoch,
+		Owner:     replica.Member{Node: string(sh.Owner.Node), Store: sh.Owner.Store},
+		Backup:    replica.Member{Node: string(sh.Backup.Node), Store: sh.Backup.Store},
+		Candidate: string(sh.Candidate),
+	})
+}
+
+// proposeChange proposes a change of the shard's replica group to the Raft log.
+func (hr *hostedReplica) proposeChange(ctx context.Context, c replica.Change) error {
+	sh := hr.shard.Load()
+	return hr.host.cfg.Ledger.Propose(ctx, consensus.Regroup(hr.pipeline, sh.Role, consensus.ShardChange{
+		Kind:    changeKinds[c.Kind],
+		Number:  sh.Number,
+		Epoch:   c.Epoch,
+		Replica: consensus.Replica{Node: topology.NodeID(c.Member.Node), Store: c.Member.Store},
+	}))
+}
+
+// leaveGroup asks the log to remove this node from the shard's replica group after a disk error. The only copy of a
+// shard is never abandoned, because the disk may be repaired. In that case the shard's role fails with cause instead.
+func (hr *hostedReplica) leaveGroup(cause error) {
+	self := hr.host.cfg.Self.ID
+	for hr.ctx.Err() == nil {
+		switch sh := hr.shard.Load(); {
+		case sh.Owner.Node != self || sh.Backup.Node != "":
+			lost := replica.Change{Kind: replica.StateLost, Epoch: sh.Epoch, Member: replica.Member{Node: string(self)}}
+			_ = hr.proposeChange(hr.ctx, lost) // The loop retries.
+		case sh.Owner.Store != 0 || sh.Candidate == "": // Otherwise nothing is stored yet, and the orchestrator picks another owner.
+			hr.cancel(cause)
+		}
+		_ = wait.Sleep(hr.ctx, leaveGroupRetryInterval) // The loop condition checks ctx.
+	}
+}
+
+// Own waits until this node owns a shard and may use its store, and returns that store. It is for shards that
+// belong to no role, such as the response cache.
+func (h *Host) Own(ctx context.Context, pipeline string, sh consensus.Shard) (*replica.Owner, error) {
+	_, owner, err := h.awaitOwnedReplica(ctx, storeName(pipeline, sh))
+	return owner, err
+}
+
+// awaitOwnedReplica waits until this node has a replica of the named store and is its owner.
+func (h *Host) awaitOwnedReplica(ctx context.Context, name string) (*hostedReplica, *replica.Owner, error) {
+	var hr *hostedReplica
+	err := wait.Until(ctx, h.Changed, func() bool {
+		hr = h.snapshotReplicas()[name]
+		return hr != nil
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(hr.ctx, func() { cancel(context.Cause(hr.ctx)) })()
+	if hr.replica != nil {
+		if owner, err := hr.replica.AwaitOwnership(ctx); err == nil {
+			return hr, owner, nil
+		}
+	}
+	<-ctx.Done() // After a disk error, leaveGroup decides whether the role moves or fails.
+	return nil, nil, context.Cause(ctx)
+}

@@ -1,0 +1,109 @@
+package store
+
+import (
+	"bytes"
+	"context"
+)
+
+// This file has the methods that package replica needs to keep a store on several nodes: writes that also record
+// replication metadata, a way to hide writes from reads, and the two ends of a full copy. A copy is received into a
+// staging area, which then replaces the store's content atomically.
+//
+// At most one of the methods that take a context may run at a time.
+
+// ReplicaMeta is the replication state that is stored together with the content of a store.
+type ReplicaMeta struct {
+	Epoch    uint64 // the latest epoch in which the replica has been an owner or a follower
+	Promised uint64 // the store ID of a candidate that it may have proposed as the backup in Epoch, or 0
+	Version  Version
+}
+
+// Version identifies the content of a store. The zero value is the version of a new store.
+type Version struct {
+	Commits uint64 // how many commits have been applied
+	Tag     uint64 // random, because two owners may each have started a commit with the same number
+}
+
+// Meta returns the replication state that was last written.
+func (l *Local) Meta() ReplicaMeta { return l.currentHeader().Meta }
+
+// PinView hides all further writes from Get and Scan, until UnpinView is called.
+func (l *Local) PinView() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.ensureViewLocked()
+	l.viewPinned = err == nil
+	return err
+}
+
+// UnpinView makes the writes since PinView visible.
+func (l *Local) UnpinView() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.viewPinned = false
+	l.dropViewLocked()
+}
+
+// Write applies a batch and stores m, atomically and durably.
+func (l *Local) Write(ctx context.Context, b *Batch, m ReplicaMeta) error {
+	return l.withOpenDB(func(h storeHeader) error {
+		return l.writeHeader(ctx, storeHeader{h.ID, h.Space, m}, keyspaceBatch{h.Space, b})
+	})
+}
+
+// ReadChunk returns a batch of about size bytes that sets the store's keys, starting at from. It reads the latest
+// written values, even while the view is pinned. The following chunk starts at next, which is nil after the last
+// chunk.
+func (l *Local) ReadChunk(from []byte, size int) (b *Batch, next []byte, err error) {
+	b = new(Batch)
+	err = l.withOpenDB(func(h storeHeader) error {
+		return l.db.disk.wrapError(l.db.scanLatest(h.Space, from, func(key, value []byte) bool {
+			if b.Size() > 0 && b.Size()+len(value) > size {
+				next = bytes.Clone(key)
+				return false
+			}
+			b.Set(key, value)
+			return true
+		}))
+	})
+	return b, next, err
+}
+
+// ClearStaging discards everything that WriteStaging has written.
+func (l *Local) ClearStaging(ctx context.Context) error {
+	return l.withOpenDB(func(h storeHeader) error {
+		empty := true
+		err := l.db.scanLatest(h.Space.staging(), nil, func(_, _ []byte) bool {
+			empty = false
+			return false
+		})
+		if err != nil || empty {
+			return l.db.disk.wrapError(err)
+		}
+		return l.db.write(ctx, false, deleteAll(h.Space.staging()))
+	})
+}
+
+// WriteStaging applies a batch to the staging area, which reads do not see. It does not sync.
+func (l *Local) WriteStaging(ctx context.Context, b *Batch) error {
+	return l.withOpenDB(func(h storeHeader) error { return l.db.write(ctx, false, keyspaceBatch{h.Space.staging(), b}) })
+}
+
+// PromoteStaging replaces the store's content with the staging area and stores m, atomically and durably.
+func (l *Local) PromoteStaging(ctx context.Context, m ReplicaMeta) error {
+	return l.withOpenDB(func(h storeHeader) error {
+		return l.writeHeader(ctx, storeHeader{h.ID, h.Space.staging(), m}, deleteAll(h.Space))
+	})
+}
+
+// writeHeader durably commits changes together with a new header, and then updates the header in memory.
+func (l *Local) writeHeader(ctx context.Context, h storeHeader, changes keyspaceBatch) error {
+	if err := l.db.write(ctx, true, changes, l.catalogUpdate(h)); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.header = h
+	l.dropViewLocked()
+	return nil
+}
