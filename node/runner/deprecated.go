@@ -4,6 +4,6 @@ package runner
 //
 // Deprecated: It serves only the deprecated method of the same name in package node.
 func (rn *Runner) Writable(key Key) bool {
-	r := rn.get(key)
+	r := rn.findRole(key)
 	return r != nil && r.outlet != nil && r.outlet.Writable()
 }

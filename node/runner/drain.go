@@ -15,233 +15,242 @@ import (
 )
 
 const (
-	// drainEvery is how often a node that leaves looks whether it has finished. It begins with drainFirst, since idle links end at once.
-	drainFirst = time.Millisecond
-	drainEvery = 20 * time.Millisecond
-	// DrainQuiet is how long a node that leaves waits for a role whose records are stuck. A node that restarts is mostly back by then.
-	// docker stop gives a node 10 s.
+	// A draining node checks whether it has finished with a backoff from minDrainPollInterval to drainPollInterval. The
+	// first interval is short because idle links close immediately.
+	minDrainPollInterval = time.Millisecond
+	drainPollInterval    = 20 * time.Millisecond
+	// DrainQuiet is how long a draining node waits for a role whose records are stuck because a node is missing. A node
+	// that restarts is usually back by then, and docker stop allows 10 s.
 	DrainQuiet = 8 * time.Second
-	// DrainIdle is how long the node waits while a role finishes no record, though none is stuck: as long as a program that stays may
-	// be silent. Other nodes read or send the records again.
+	// DrainIdle is how long a draining node waits for a role that is not stuck but finishes no record. It equals the
+	// time for which a long-running program may be silent. Afterwards, other nodes reread or resend the records.
 	DrainIdle = worker.DeadlineDefault
-	// DrainLost is the same for a tap that cannot read its records again, since they are lost then: as long as a program that runs for
-	// each record may be silent.
+	// DrainLost replaces DrainIdle for a tap that cannot reread its input, whose records would be lost. It equals the
+	// time for which a program that is started for each record may be silent.
 	DrainLost = worker.DeadlineEach
-	// drainLossy is how long a node that leaves waits for its lossy edges, when it has finished all else.
-	drainLossy = time.Second
-	// drainWarn is how often the log names a role that finishes nothing.
-	drainWarn = 5 * time.Second
-	// LeaveTimeout is how long a node waits for the log to take its leave: several elections, and less than the 5 s after which weir up
-	// kills a node.
+	// lossyDrainTimeout is how long a draining node waits for its lossy edges after it has finished everything else.
+	lossyDrainTimeout = time.Second
+	// drainWarnInterval is the time between two warnings about a role that makes no progress.
+	drainWarnInterval = 5 * time.Second
+	// LeaveTimeout is how long a node waits for the Raft log to accept its departure. It covers several elections, and
+	// is less than the 5 s after which weir up kills a node.
 	LeaveTimeout = 2 * time.Second
 )
 
-// Drain waits until all records that this node read are acked, and no other node sends to it. It does not wait for roles that it has
-// given up, nor for those that Block has named.
+// Drain finishes the node's work before a graceful shutdown. It returns when all records that this node has read are
+// acked, and no other node sends to it. It does not wait for roles that have timed out, nor for those named by Block.
 //
-// To get no more records, the node leaves the roster. While its taps have un-acked records, it does so only if other nodes can read on
-// and serve all its roles, since these records may come back here. After that it drains the links of each finished role: the node at the
-// other end may be leaving too, and wait for that.
+//  1. The node's shards move to other nodes.
+//  2. The node leaves the roster, so that it gets no more records. While its taps have unacked records, it does so only
+//     if other nodes can take over those taps and serve all its roles, because the records may be routed back here.
+//  3. The node drains the links of each finished role. The node at the other end may be leaving too, and be waiting
+//     for that.
 //
-// Shards move to other nodes first. A whole role with periods ends its period, and Drain waits for the result: see windows.
+// Meanwhile each whole-input role with periods closes its open window, and Drain waits for the result (see
+// flushWindows).
 //
-// If all nodes stop at the same time, there may be no leader to take the leave. Then Drain returns an error after LeaveTimeout, when the
-// nodes that send to this one have ended too.
+// If all nodes stop at the same time, there may be no leader to accept the departure. Drain then returns an error after
+// LeaveTimeout, by which time the nodes that send to this one have stopped too.
 func (rn *Runner) Drain(ctx context.Context) error {
-	rn.moveShards(ctx)
-	if len(rn.Consensus.State().Roster) > 1 { // else nobody is left to hear of it, and a failure would end the roles that can still finish
-		rn.failLost(ctx)
+	rn.awaitShardsMoved(ctx)
+	// The last node skips this: nobody is left to learn of a failure, which would only stop roles that can still finish.
+	if len(rn.Consensus.State().Roster) > 1 {
+		rn.failIfStateLost(ctx)
 	}
-	defer rn.failEmptied(ctx)
-	var stays error // why the log has not taken the leave
-	roles := make(map[*roleRun]*progress)
-	puts := newProgress(0)
+	defer rn.failIfWindowsLost(ctx)
+	var leaveErr error // why the Raft log did not accept the departure
+	roles := make(map[*roleRunner]*drainProgress)
+	putProgress := newDrainProgress(0)
 	ctx, cancel := context.WithCancel(ctx)
-	var leave sync.WaitGroup
-	defer leave.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
-	var left chan error // the result of Withdraw; nil: it does not run
-	pause := wait.Backoff{Min: drainFirst, Max: drainEvery}
+	var leaveResult chan error // nil unless Withdraw is running
+	backoff := wait.Backoff{Min: minDrainPollInterval, Max: drainPollInterval}
 	for {
 		s := rn.Consensus.State()
-		reads, fed, done := rn.unfinished(s, roles)
-		putting := rn.injections.busy() && puts.idle(rn.injections.acked()) <= DrainIdle
-		if putting {
-			puts.warn(rn.Log, "put", DrainIdle)
+		reading, receiving, done := rn.classifyRoles(s, roles)
+		injecting := rn.injections.isBusy() && putProgress.observe(rn.injections.ackedRecords()) <= DrainIdle
+		if injecting {
+			putProgress.warnIfStalled(rn.Log, "put", DrainIdle)
 		}
-		first, last := rn.windows(s, roles, reads, fed, putting, stays != nil)
-		if reads = append(reads, first...); len(last) == 0 && (stays != nil || len(reads) == 0 && len(fed) == 0 && !putting) {
-			return stays
+		leaveBlockers, flushing := rn.flushWindows(s, roles, reading, receiving, injecting, leaveErr != nil)
+		if reading = append(reading, leaveBlockers...); len(flushing) == 0 && (leaveErr != nil || len(reading) == 0 && len(receiving) == 0 && !injecting) {
+			return leaveErr
 		}
-		if _, in := s.Node(rn.Self.ID); !in {
-			rn.drainLinks(ctx, done)
-		} else if left == nil && stays == nil && len(fed) > 0 && !putting && (len(reads) == 0 || rn.handsOver(s, reads)) {
-			left = make(chan error, 1) // length 1: we may have returned
-			leave.Go(func() { left <- rn.Withdraw(ctx) })
+		if _, inRoster := s.Node(rn.Self.ID); !inRoster {
+			rn.requestLinkDrain(ctx, done)
+		} else if leaveResult == nil && leaveErr == nil && len(receiving) > 0 && !injecting && (len(reading) == 0 || rn.othersCanTakeOver(s, reading)) {
+			leaveResult = make(chan error, 1) // buffered, because Drain may have returned
+			wg.Go(func() { leaveResult <- rn.Withdraw(ctx) })
 		}
 		select {
-		case stays = <-left:
-			left = nil
-			pause.Reset()
-		case <-time.After(pause.Next()):
+		case leaveErr = <-leaveResult:
+			leaveResult = nil
+			backoff.Reset()
+		case <-time.After(backoff.Next()):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// unfinished returns taps with un-acked records, roles to which other nodes send, and roles that are finished or given up.
-func (rn *Runner) unfinished(s *consensus.State, roles map[*roleRun]*progress) (reads, fed, done []*roleRun) {
-	for _, rr := range rn.all() {
+// classifyRoles updates the progress of all roles and sorts them into three groups: taps with unacked records, roles
+// that other nodes still send to, and roles that have finished or timed out. A role may be in none of the groups.
+func (rn *Runner) classifyRoles(s *consensus.State, roles map[*roleRunner]*drainProgress) (reading, receiving, done []*roleRunner) {
+	for _, rr := range rn.allRoles() {
 		if roles[rr] == nil {
-			roles[rr] = newProgress(rr.finished())
+			roles[rr] = newDrainProgress(rr.finishedRecords())
 		}
-		isFed := rr.inlet != nil && rr.inlet.Fed(rn.Self.ID)
-		if isFed || rr.busy() {
-			roles[rr].worked = time.Now()
+		hasSenders := rr.inlet != nil && rr.inlet.Fed(rn.Self.ID)
+		if hasSenders || rr.isBusy() {
+			roles[rr].busyAt = time.Now()
 		}
-		lossy := time.Since(roles[rr].worked) < drainLossy && rr.holdsLossy()
+		lossy := time.Since(roles[rr].busyAt) < lossyDrainTimeout && rr.hasLossyInFlight()
 		switch {
-		case rn.givesUp(s, rr, roles[rr]):
+		case rn.shouldAbandon(s, rr, roles[rr]):
 			done = append(done, rr)
-		case rr.windowed():
-			if isFed {
-				fed = append(fed, rr)
+		case rr.emitsWindows():
+			if hasSenders {
+				receiving = append(receiving, rr)
 			}
-		case rr.cfg.Tap != nil && (rr.busy() || lossy):
-			reads = append(reads, rr)
-		case isFed || lossy:
-			fed = append(fed, rr)
-		case !rr.busy() && (rr.inlet == nil || !rr.inlet.Fed("")):
+		case rr.cfg.Tap != nil && (rr.isBusy() || lossy):
+			reading = append(reading, rr)
+		case hasSenders || lossy:
+			receiving = append(receiving, rr)
+		case !rr.isBusy() && (rr.inlet == nil || !rr.inlet.Fed("")):
 			done = append(done, rr)
 		}
 	}
-	for _, rr := range slices.Concat(reads, fed) {
-		if time.Since(roles[rr].last) >= time.Duration(rr.halt.awaits.Load()) {
-			roles[rr].warn(rn.Log, rr.key.Pipeline+"/"+rr.key.Role, rr.patience())
+	for _, rr := range slices.Concat(reading, receiving) {
+		if time.Since(roles[rr].progressAt) >= time.Duration(rr.halt.callTimeout.Load()) {
+			roles[rr].warnIfStalled(rn.Log, rr.key.Pipeline+"/"+rr.key.Role, rr.drainTimeout())
 		}
 	}
-	return reads, fed, done
+	return reading, receiving, done
 }
 
-// drainLinks drains the links that start at these roles.
-func (rn *Runner) drainLinks(ctx context.Context, roles []*roleRun) {
+// requestLinkDrain asks Runner.Run to drain the links that start at these roles.
+func (rn *Runner) requestLinkDrain(ctx context.Context, roles []*roleRunner) {
 	for _, rr := range roles {
 		select {
-		case rn.retire <- rr.key:
+		case rn.drainRequests <- rr.key:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// handsOver reports whether other nodes can read on what these taps read, and serve all roles of this node.
-func (rn *Runner) handsOver(s *consensus.State, reads []*roleRun) bool {
-	return !slices.ContainsFunc(reads, func(rr *roleRun) bool { return !rr.can.Shared }) &&
-		!slices.ContainsFunc(rn.all(), func(rr *roleRun) bool {
+// othersCanTakeOver reports whether other nodes can resume the partitions of these taps, and serve all roles of this
+// node.
+func (rn *Runner) othersCanTakeOver(s *consensus.State, taps []*roleRunner) bool {
+	return !slices.ContainsFunc(taps, func(rr *roleRunner) bool { return !rr.caps.Shared }) &&
+		!slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool {
 			p, _ := s.Pipeline(rr.key.Pipeline)
 			return rr.ctx.Err() == nil && !Served(s, p.Whole(), rr.key.Role, rn.Self.ID)
 		})
 }
 
-// progress is how far a role is while its node leaves.
-type progress struct {
-	finished uint64    // records
-	last     time.Time // when the last one was finished
-	stuck    bool
-	unstuck  time.Time // when its records were last not stuck
-	warned   time.Time // when the log last named the role
-	worked   time.Time // when it last had more than records on lossy edges
-	givenUp  bool
-	cut      bool      // its period was ended while other nodes still sent to it
-	until    time.Time // when the wait for the output of that period ends; zero: when it is acked
+// drainProgress tracks one role while its node drains.
+type drainProgress struct {
+	finished       uint64    // number of finished records
+	progressAt     time.Time // when finished last changed
+	stuck          bool
+	unstuckAt      time.Time // the last time at which the role was not stuck
+	warnedAt       time.Time
+	busyAt         time.Time // the last time at which the role had work other than records on lossy edges
+	abandoned      bool
+	windowClosed   bool      // the role's window was closed while other nodes still sent to it
+	outputDeadline time.Time // when to stop waiting for that window's output; zero means once it is acked
 }
 
-func newProgress(finished uint64) *progress {
+func newDrainProgress(finished uint64) *drainProgress {
 	now := time.Now()
-	return &progress{finished: finished, last: now, unstuck: now, warned: now, worked: now}
+	return &drainProgress{finished: finished, progressAt: now, unstuckAt: now, warnedAt: now, busyAt: now}
 }
 
-// idle returns for how long no record was finished.
-func (p *progress) idle(finished uint64) time.Duration {
+// observe records the current count of finished records, and returns for how long that count has not changed.
+func (p *drainProgress) observe(finished uint64) time.Duration {
 	if finished != p.finished {
 		before := *p
-		*p = *newProgress(finished)
-		p.worked = before.worked
-		p.cut = before.cut
-		p.until = before.until
+		*p = *newDrainProgress(finished)
+		p.busyAt = before.busyAt
+		p.windowClosed = before.windowClosed
+		p.outputDeadline = before.outputDeadline
 	}
-	return time.Since(p.last)
+	return time.Since(p.progressAt)
 }
 
-// warn logs every drainWarn that a role finishes nothing, and how long the node still waits.
-func (p *progress) warn(log *slog.Logger, role string, limit time.Duration) {
-	if time.Since(p.warned) < drainWarn {
+// warnIfStalled logs, once per drainWarnInterval, that a role makes no progress and how much longer the node will wait.
+func (p *drainProgress) warnIfStalled(log *slog.Logger, role string, limit time.Duration) {
+	if time.Since(p.warnedAt) < drainWarnInterval {
 		return
 	}
-	p.warned = time.Now()
-	idle := time.Since(p.last)
-	left := limit - idle
+	p.warnedAt = time.Now()
+	idle := time.Since(p.progressAt)
+	remaining := limit - idle
 	if p.stuck {
-		left = min(left, DrainQuiet-time.Since(p.unstuck))
+		remaining = min(remaining, DrainQuiet-time.Since(p.unstuckAt))
 	}
-	log.Warn("still draining: no record was finished", "role", role, "for", idle.Round(time.Second), "gives_up_in", left.Round(time.Second))
+	log.Warn("still draining: no record was finished", "role", role, "for", idle.Round(time.Second), "gives_up_in", remaining.Round(time.Second))
 }
 
-// givesUp reports whether the node no longer waits for a role.
-func (rn *Runner) givesUp(s *consensus.State, rr *roleRun, p *progress) bool {
-	idle := p.idle(rr.finished())
-	if p.stuck = rn.stuck(s, rr); !p.stuck {
-		p.unstuck = time.Now()
+// shouldAbandon updates p and reports whether the node stops waiting for the role.
+func (rn *Runner) shouldAbandon(s *consensus.State, rr *roleRunner, p *drainProgress) bool {
+	idle := p.observe(rr.finishedRecords())
+	if p.stuck = rn.isStuck(s, rr); !p.stuck {
+		p.unstuckAt = time.Now()
 	}
 	if rr.halt.blocked.Load() {
-		p.givenUp = true
+		p.abandoned = true
 		return true
 	}
-	before := p.givenUp
-	p.givenUp = idle > rr.patience() || time.Since(p.unstuck) > DrainQuiet
-	if p.givenUp && !before && rr.busy() {
-		rn.Log.Warn("given up with records in flight", "role", rr.key.Pipeline+"/"+rr.key.Role, "lost", rr.can.ReadsOnce)
+	wasAbandoned := p.abandoned
+	p.abandoned = idle > rr.drainTimeout() || time.Since(p.unstuckAt) > DrainQuiet
+	if p.abandoned && !wasAbandoned && rr.isBusy() {
+		rn.Log.Warn("given up with records in flight", "role", rr.key.Pipeline+"/"+rr.key.Role, "lost", rr.caps.ReadsOnce)
 	}
-	return p.givenUp
+	return p.abandoned
 }
 
-// patience returns how long a node that leaves waits while the role finishes no record.
-func (rr *roleRun) patience() time.Duration {
-	least := DrainIdle
-	if rr.can.ReadsOnce || rr.computes() {
-		least = DrainLost
+// drainTimeout returns how long a draining node waits while the role finishes no record.
+func (rr *roleRunner) drainTimeout() time.Duration {
+	base := DrainIdle
+	if rr.caps.ReadsOnce || rr.isComputingWindow() {
+		base = DrainLost
 	}
-	return max(least, rr.cfg.Deadline, rr.cfg.Patience, time.Duration(rr.halt.awaits.Load()))
+	return max(base, rr.cfg.Deadline, rr.cfg.Patience, time.Duration(rr.halt.callTimeout.Load()))
 }
 
-// stuck reports whether the records of a role wait for a node that is not there. Then an edge of the role, or of one behind it, has no
-// link or leads to a role without nodes. Records that cannot be sent or read again are never stuck: the node has to finish them.
+// isStuck reports whether the records of a role are waiting for a missing node. That is so if an edge of the role, or
+// of a role downstream, has no link or leads to a role that no node serves. Records that can be neither resent nor
+// reread never count as stuck, because this node has to finish them.
 //
-// This node may have left the roster and still have its links. Edges of port dead do not count, since few records take them.
-func (rn *Runner) stuck(s *consensus.State, rr *roleRun) bool {
-	if rr.inlet == nil && rr.can.ReadsOnce {
+// This node may have left the roster and still have its links. Edges from the port "dead" are ignored, because few
+// records take them.
+func (rn *Runner) isStuck(s *consensus.State, rr *roleRunner) bool {
+	if rr.inlet == nil && rr.caps.ReadsOnce {
 		return false
 	}
 	p, _ := s.Pipeline(rr.key.Pipeline)
-	whole := p.Whole()
-	served := func(role string) bool { return Served(s, whole, role, "") }
-	behind := []string{rr.key.Role}
-	for i := 0; i < len(behind); i++ {
-		here := rn.get(Key{p.Name, behind[i]})
-		if here != nil && here.outlet != nil && slices.ContainsFunc(here.outlet.Stats(), cutOff) {
+	full := p.Whole()
+	served := func(role string) bool { return Served(s, full, role, "") }
+	downstream := []string{rr.key.Role}
+	for i := 0; i < len(downstream); i++ {
+		local := rn.findRole(Key{p.Name, downstream[i]})
+		if local != nil && local.outlet != nil && slices.ContainsFunc(local.outlet.Stats(), isDisconnected) {
 			return true
 		}
-		if here != nil && here.state != nil && here.state.Stalled() != "" {
+		if local != nil && local.state != nil && local.state.Stalled() != "" {
 			return true
 		}
-		for _, e := range whole.Graph.Out(behind[i]) {
-			to := rn.get(Key{p.Name, e.To})
-			if i > 0 && e.Port != topology.PortDead && !served(e.To) && (here == nil || to == nil || served(e.From)) {
+		for _, e := range full.Graph.Out(downstream[i]) {
+			to := rn.findRole(Key{p.Name, e.To})
+			if i > 0 && e.Port != topology.PortDead && !served(e.To) && (local == nil || to == nil || served(e.From)) {
 				return true
 			}
-			if !slices.Contains(behind, e.To) {
-				behind = append(behind, e.To)
+			if !slices.Contains(downstream, e.To) {
+				downstream = append(downstream, e.To)
 			}
 		}
 	}
@@ -252,14 +261,14 @@ func (rn *Runner) stuck(s *consensus.State, rr *roleRun) bool {
 func (rn *Runner) Withdraw(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout)
 	defer cancel()
-	left := func(s *consensus.State) bool { _, in := s.Node(rn.Self.ID); return !in }
-	if err := rn.Consensus.ProposeUntil(ctx, consensus.Evict(true, rn.Self.ID), left); err != nil {
+	hasLeft := func(s *consensus.State) bool { _, inRoster := s.Node(rn.Self.ID); return !inRoster }
+	if err := rn.Consensus.ProposeUntil(ctx, consensus.Evict(true, rn.Self.ID), hasLeft); err != nil {
 		return fmt.Errorf("leave the roster: %w", err)
 	}
 	return nil
 }
 
-// Served reports whether any node of the roster serves a role, apart from the node except.
+// Served reports whether any node of the roster other than except serves a role.
 func Served(s *consensus.State, p topology.Pipeline, role string, except topology.NodeID) bool {
 	return slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return n.ID != except && p.ServedBy(n, role) })
 }

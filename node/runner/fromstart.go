@@ -10,12 +10,12 @@ import (
 	"weir/internal/connector"
 )
 
-// ForgetOutput is this node's part of weir apply --from-start, and only weir itself calls it. It waits until the roles of a removed
-// pipeline have ended. Then the taps and sinks of the given roles take back what they have outside the data directory.
-// It returns what they say of that.
-func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []string) (said []string, _ error) {
-	for rn.serves(pipeline) {
-		if err := wait.Sleep(ctx, retryMin); err != nil {
+// ForgetOutput is this node's part of weir apply --from-start, and only weir itself calls it. It waits until the roles
+// of the removed pipeline have exited. It then has the taps and sinks of the given roles delete what they have stored
+// outside the data directory, and returns their messages for the user.
+func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []string) (messages []string, _ error) {
+	for rn.hasPipeline(pipeline) {
+		if err := wait.Sleep(ctx, minRetryDelay); err != nil {
 			return nil, fmt.Errorf("pipeline %s has not ended: %w", pipeline, err)
 		}
 	}
@@ -24,33 +24,33 @@ func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []str
 		if i < 0 {
 			continue
 		}
-		end, ok := rn.Roles[i].Sink.(connector.StateClearer)
+		clearer, ok := rn.Roles[i].Sink.(connector.StateClearer)
 		if !ok {
-			end, ok = rn.Roles[i].Tap.(connector.StateClearer)
+			clearer, ok = rn.Roles[i].Tap.(connector.StateClearer)
 		}
 		inUse := func(p consensus.Pipeline) bool {
 			r, has := p.Whole().Role(name)
-			return has && rn.configured(p, r) == i
+			return has && rn.configuredIndex(p, r) == i
 		}
 		switch {
 		case !ok:
 		case slices.ContainsFunc(rn.Consensus.State().Pipelines, inUse):
-			return said, fmt.Errorf("role %s is at work for a pipeline, so its output stays", name)
+			return messages, fmt.Errorf("role %s is at work for a pipeline, so its output stays", name)
 		default:
-			if err := end.ClearState(ctx, func(sentence string) { said = append(said, "role "+name+" "+sentence) }); err != nil {
-				return said, fmt.Errorf("role %s: %w", name, err)
+			if err := clearer.ClearState(ctx, func(msg string) { messages = append(messages, "role "+name+" "+msg) }); err != nil {
+				return messages, fmt.Errorf("role %s: %w", name, err)
 			}
 		}
 	}
-	return said, nil
+	return messages, nil
 }
 
-// serves reports whether this node knows a pipeline, or a role of it has yet to end.
-func (rn *Runner) serves(pipeline string) bool {
+// hasPipeline reports whether the pipeline is still in this node's cluster state, or one of its roles has yet to exit.
+func (rn *Runner) hasPipeline(pipeline string) bool {
 	_, known := rn.Consensus.State().Pipeline(pipeline)
-	return known || slices.ContainsFunc(rn.all(), func(rr *roleRun) bool {
+	return known || slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool {
 		select {
-		case <-rr.ended:
+		case <-rr.exited:
 			return false
 		default:
 			return rr.key.Pipeline == pipeline

@@ -17,57 +17,62 @@ import (
 )
 
 const (
-	// haltLease is how long a role stays halted after the last request. The node that has asked takes less to leave, and then the run
-	// ends. If that node was stopped by itself, the role goes on.
-	haltLease = 15 * time.Second
-	// journalWait is how long a role that has halted waits for its journal in one round.
-	journalWait = 500 * time.Millisecond
+	// haltLeaseTimeout is how long a role stays halted after the last request. The requesting node needs less time than
+	// this to leave, and then the run ends. If only that node was stopped, the lease expires and the role resumes.
+	haltLeaseTimeout = 15 * time.Second
+	// journalSyncTimeout is how long one Halt request waits for halted roles to write their output journals.
+	journalSyncTimeout = 500 * time.Millisecond
 )
 
-// halt is the state of a role's halt.
-type halt struct {
-	blocked atomic.Bool  // Its records wait at a role that has halted, so Drain does not wait for them.
-	awaits  atomic.Int64 // The calls in flight may well take so many nanoseconds.
+// haltState tracks the halt of a role.
+//
+// A normal drain processes every record in flight, which takes too long for a role with slow or expensive calls, such
+// as requests to a model. Such a role halts instead: it finishes the calls that it has started, and starts no more.
+// Its remaining records go to other nodes, or are read again by the next run.
+type haltState struct {
+	blocked     atomic.Bool  // the role's records are waiting at a halted role, so Drain does not wait for them
+	callTimeout atomic.Int64 // how long the calls in flight may plausibly take, in nanoseconds
 
-	mu    sync.Mutex
-	lease *time.Timer // It is nil until the role is asked to halt.
-	ends  bool        // It was asked for the end of the whole run.
+	mu        sync.Mutex
+	lease     *time.Timer // nil until the first halt request; protected by mu
+	runEnding bool        // a request said that the entire run is ending; protected by mu
 }
 
-// Haltable returns the roles of a pipeline that may halt, since no record would be lost.
+// Haltable returns the roles of a pipeline that can halt without losing any record.
 func (rn *Runner) Haltable(p consensus.Pipeline) []string {
-	whole := p.Whole()
-	hasState := slices.ContainsFunc(whole.Roles, func(r topology.Role) bool { return r.Kind == topology.KindWhole })
-	takesJobs := jobs.HasJobTap(whole)
+	full := p.Whole()
+	hasState := slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Kind == topology.KindWhole })
+	takesJobs := jobs.HasJobTap(full)
 	hasDisk := rn.Self.Disk || slices.ContainsFunc(rn.Consensus.State().Roster, func(n topology.Node) bool { return n.Disk })
 	switch {
 	case p.Failed != nil:
 		return nil
-	case p.Owner != "" && (hasState || takesJobs): // These end with the command's run.
+	case p.Owner != "" && (hasState || takesJobs): // State and jobs are deleted when the command that runs the pipeline exits.
 		return nil
-	case takesJobs && !hasDisk: // The jobs are only in memory.
+	case takesJobs && !hasDisk: // The jobs exist only in memory.
 		return nil
 	}
-	return quiesce.HaltableRoles(whole, func(r topology.Role) bool {
-		claimed := len(p.Partitions(r.Name)) > 0 // A tap that cannot read again makes no claims.
+	return quiesce.HaltableRoles(full, func(r topology.Role) bool {
+		claimed := len(p.Partitions(r.Name)) > 0 // A tap that cannot reread its input makes no claims.
 		return claimed && (r.Kind != topology.KindWhole || rn.Self.Disk)
 	})
 }
 
-// Halt halts the slow ones among the roles of a request, and says how far the pipeline is on this node.
-func (rn *Runner) Halt(ctx context.Context, q quiesce.Halt) (a quiesce.Halted, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, journalWait)
+// Halt halts the slow roles among those that req names, and reports the pipeline's progress on this node. The
+// requesting node repeats the call until it exits.
+func (rn *Runner) Halt(ctx context.Context, req quiesce.Halt) (resp quiesce.Halted, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, journalSyncTimeout)
 	defer cancel()
-	roles := slices.DeleteFunc(rn.all(), func(rr *roleRun) bool { return rr.key.Pipeline != q.Pipeline || rr.ctx.Err() != nil })
+	roles := slices.DeleteFunc(rn.allRoles(), func(rr *roleRunner) bool { return rr.key.Pipeline != req.Pipeline || rr.ctx.Err() != nil })
 	for _, rr := range roles {
-		if slices.Contains(q.Roles, rr.key.Role) && (rr.cfg.Version != nil || q.Begun) {
-			rr.renewHalt(q.Ends)
+		if slices.Contains(req.Roles, rr.key.Role) && (rr.cfg.Version != nil || req.Begun) {
+			rr.renewHalt(req.Ends)
 		}
 	}
 	for _, rr := range roles {
-		a.Progress += rr.settled()
-		if rr.cfg.Tap != nil && rr.busy() {
-			a.Reading = append(a.Reading, rr.key.Role)
+		resp.Progress += rr.haltProgress()
+		if rr.cfg.Tap != nil && rr.isBusy() {
+			resp.Reading = append(resp.Reading, rr.key.Role)
 		}
 		if rr.inlet == nil {
 			continue
@@ -75,48 +80,50 @@ func (rn *Runner) Halt(ctx context.Context, q quiesce.Halt) (a quiesce.Halted, _
 		st := rr.inlet.HaltStatus(ctx)
 		switch st.Halt {
 		case stream.HaltHolding:
-			a.Holding = append(a.Holding, rr.key.Role)
+			resp.Holding = append(resp.Holding, rr.key.Role)
 		case stream.HaltReturning:
-			a.Returning = append(a.Returning, rr.key.Role)
+			resp.Returning = append(resp.Returning, rr.key.Role)
 		default:
-			a.Open = append(a.Open, rr.key.Role)
+			resp.Open = append(resp.Open, rr.key.Role)
 		}
-		a.Works = a.Works || st.Works
+		resp.Works = resp.Works || st.Works
 		if st.Works && st.Halt != stream.HaltNone {
-			a.Calls = true
+			resp.Calls = true
 			longest, _ := rr.inlet.LongestCall()
-			a.Longest = max(a.Longest, longest)
+			resp.Longest = max(resp.Longest, longest)
 		}
 		if rr.input != nil && slices.ContainsFunc(rr.input.Handlers(), func(h *stream.SinkHandler) bool { return h.RecordsUnstored() > 0 }) {
-			a.Buffers = true
-			if q.Stores {
+			resp.Buffers = true
+			if req.Stores {
 				rr.inlet.FlushBuffer()
 			}
 		}
 	}
-	return a, nil
+	return resp, nil
 }
 
-// renewHalt halts the role for haltLease, if it is slow.
-func (rr *roleRun) renewHalt(ends bool) {
+// renewHalt halts the role for another haltLeaseTimeout, if its calls are slow. The role returns its queued records to
+// their senders, unless the run is ending and no other node could take them.
+func (rr *roleRunner) renewHalt(runEnding bool) {
 	h := &rr.halt
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.lease == nil {
-		h.lease = time.AfterFunc(haltLease, func() { rr.inlet.Halt(stream.HaltNone) })
+		h.lease = time.AfterFunc(haltLeaseTimeout, func() { rr.inlet.Halt(stream.HaltNone) })
 		context.AfterFunc(rr.ctx, func() { h.lease.Stop() })
 	}
-	h.lease.Reset(haltLease)
-	h.ends = h.ends || ends
-	if h.ends {
+	h.lease.Reset(haltLeaseTimeout)
+	h.runEnding = h.runEnding || runEnding
+	if h.runEnding {
 		rr.inlet.Halt(stream.HaltHolding)
 	} else {
 		rr.inlet.Halt(stream.HaltReturning)
 	}
 }
 
-// settled adds up the records that the role has handled, and those of its sources that are acked. A record that comes back is neither.
-func (rr *roleRun) settled() (n uint64) {
+// haltProgress returns the number of records that the role has handled, plus the acked records of its sources. A record
+// that is returned to its sender counts as neither.
+func (rr *roleRunner) haltProgress() (n uint64) {
 	if rr.inlet != nil {
 		n = rr.inlet.Stats().Handled
 	}
@@ -128,60 +135,63 @@ func (rr *roleRun) settled() (n uint64) {
 	return n
 }
 
-// Reads reports whether this node has a tap, a role with state or a replay of a pipeline.
+// Reads reports whether records of a pipeline originate on this node: in a tap, a role with state, or a replay of dead
+// letters.
 func (rn *Runner) Reads(pipeline string) bool {
-	return rn.injections.some(func(in *Injection) bool { return in.replays(pipeline) }) ||
-		slices.ContainsFunc(rn.all(), func(rr *roleRun) bool { return rr.key.Pipeline == pipeline && rr.cfg.Tap != nil })
+	return rn.injections.anyRunning(func(in *Injection) bool { return in.isReplayInto(pipeline) }) ||
+		slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool { return rr.key.Pipeline == pipeline && rr.cfg.Tap != nil })
 }
 
-// Block tells Drain that it must not wait for these roles of a pipeline. sources has the taps and the roles with state among them, and
-// others the rest. longest is the time of the longest call so far.
+// Block tells Drain not to wait for some roles of a pipeline, because their records are held up by a halted role.
+// sources has the taps and the roles with state among them, and others has the rest. longest is the duration of the
+// longest call so far.
 func (rn *Runner) Block(pipeline string, sources, others map[string]bool, longest time.Duration) {
-	rn.injections.block(pipeline, sources)
-	for _, rr := range rn.all() {
+	rn.injections.markBlocked(pipeline, sources)
+	for _, rr := range rn.allRoles() {
 		if rr.key.Pipeline != pipeline {
 			continue
 		}
-		rr.halt.awaits.Store(int64(2 * longest))
+		rr.halt.callTimeout.Store(int64(2 * longest))
 		if sources[rr.key.Role] || rr.cfg.Tap == nil && others[rr.key.Role] {
 			rr.halt.blocked.Store(true)
 		}
 	}
 }
 
-// costly is what a role has whose calls may be costly. Only Runner.Run uses it.
-type costly struct {
-	version    func() [16]byte // It is the Version of the newest handler, or nil if the role is cheap.
-	journalled bool
+// callTracking is the setup of a role whose calls may be expensive. Only the goroutine of Runner.Run uses it.
+type callTracking struct {
+	fingerprint func() [16]byte // Role.Version of the newest handler; nil if calls are cheap
+	hasJournal  bool
 }
 
-// watchCalls lets a costly role halt, and gives it a journal as soon as some node can keep one.
-func (rr *roleRun) watchCalls() {
-	if rr.costly.version == nil || rr.costly.journalled {
+// trackCalls allows a role with expensive calls to halt. As soon as some node can store an output journal, it also
+// gives the role one, so that a redelivered record does not repeat its call.
+func (rr *roleRunner) trackCalls() {
+	if rr.calls.fingerprint == nil || rr.calls.hasJournal {
 		return
 	}
 	var journal responsecache.Journal
 	if !rr.cfg.Remembers && rr.Answers != nil && rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil {
-		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.costly.version()) // That reads the role's files.
+		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.calls.fingerprint()) // Computing the fingerprint reads the role's files.
 	}
-	rr.costly.journalled = journal != nil
+	rr.calls.hasJournal = journal != nil
 	quota, handler := rr.cfg.CallQuota, rr.cfg.Handler
 	rr.inlet.WatchCalls(journal, rr.cfg.Remembers || quota != nil)
 	if quota != nil {
 		rr.inlet.LimitCalls(func() int64 {
-			return quota.Left(int64(callsOf(handler).Made) - int64(rr.inlet.Repeats().Certain()))
+			return quota.Left(int64(callStats(handler).Made) - int64(rr.inlet.Repeats().Certain()))
 		})
 	}
 }
 
-// reportHalt adds what a run must know at its end to the report of a role with an inlet.
-func (rr *roleRun) reportHalt(out *report.Role) {
+// reportHalt adds to a role's report what a run needs to know about halts when it ends. The role must have an inlet.
+func (rr *roleRunner) reportHalt(out *report.Role) {
 	out.Calls = out.Calls.Plus(rr.inlet.Repeats().Calls())
 	out.Calls.Remembered += rr.inlet.Recalled()
 	out.Halted = rr.inlet.Halted()
 	out.Ahead = rr.inlet.Ahead()
 	longest, slow := rr.inlet.LongestCall()
 	if slow {
-		out.CallWait = max(rr.patience(), 2*longest)
+		out.CallWait = max(rr.drainTimeout(), 2*longest)
 	}
 }

@@ -18,9 +18,9 @@ const highWaterFileBytes = 16
 // trackHighWater has a source publish how far it has read, if its pipeline counts repeated calls. With a data directory the mark is also
 // kept in a file, for a crash of all nodes. Call stop when the source has returned: it removes the file, so only a crash leaves one.
 // The file is not synced and errors are ignored, since only a count depends on it.
-func (rr *roleRun) trackHighWater(cfg *stream.SourceConfig) (stop func()) {
+func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig) (stop func()) {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	if rr.can.ReadsOnce || !slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return report.MakesCalls(r.Kind) }) {
+	if rr.caps.ReadsOnce || !slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return report.MakesCalls(r.Kind) }) {
 		return func() {}
 	}
 	cfg.OnHighWater = func(uint64) {}

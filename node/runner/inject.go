@@ -21,103 +21,111 @@ import (
 )
 
 const (
-	// InjectionsMax is how many injections into one role a node runs at the same time. Each has a slot, whose name is used again:
-	// receivers remember each source and link for a while.
+	// InjectionsMax is how many injections into one role a node runs concurrently. Each occupies a slot. Slot names are
+	// reused, because receivers remember every source and link for a while.
 	InjectionsMax = 16
-	// injectionLinksMax is how many nodes of a role an injection opens links to.
-	injectionLinksMax = 8
-	// injectionEnd is how long the links may take to bring the last low water, after all records are acked.
-	injectionEnd = time.Second
-	// replayClaim is the claim of replayed letters. It fences nothing, and tells slow roles that the records may come again.
+	// maxInjectionLinks is the number of a role's nodes to which an injection opens links on an edge without a key.
+	maxInjectionLinks = 8
+	// finalLowWaterTimeout is how long the links may take to deliver the last low-water mark after all records are acked.
+	finalLowWaterTimeout = time.Second
+	// replayClaim is the claim number of replayed dead letters. It fences nothing, but tells slow roles that the
+	// records may be delivered again.
 	replayClaim = 1
 )
 
-// MergeAgain is the advice for dead letters whose merge lacks the other parts.
+// MergeAgain is the advice to users for dead letters that cannot be replayed because their merge lacks the other parts.
 const MergeAgain = "drop the letters and give their records to a tap again, or start over with --from-start"
 
-// forkReader is the Reader of an Injection that replays forks. Role is then their merge, and Pieces is as in stream.OutletConfig.
+// forkReader is implemented by the Reader of an Injection that replays forks, which are records that were copied to
+// several branches for a later merge. Injection.Role is then that merge. For Pieces, see stream.OutletConfig.
 type forkReader interface{ Pieces() []stream.Letter }
 
-// Injection brings records into a pipeline that do not come from a tap of a node: those of weir put and replayed dead letters.
+// Injection is a temporary source that brings records into a pipeline from outside its running taps: the records of
+// weir put, or replayed dead letters. It has its own outlet and links, and makes no checkpoints. Runner.Inject runs it.
 type Injection struct {
 	Pipeline string
-	Tap      string // the put tap whose edges the records take; "": they go to Role
+	Tap      string // the put tap whose edges the records take; if empty, they enter at Role
 	Role     string
 	Reader   stream.Reader
-	Partial  bool // Reader skips records that a later injection with the same ID will bring.
+	Partial  bool // Reader skips records that a later injection with the same ID will bring
 
-	// Resumable has the sources of interrupted injections. A new ID avoids them, since sinks remember only a few generations of each.
-	// It is a pointer, so that Injection stays comparable.
+	// Resumable has the source IDs of interrupted injections. A new ID avoids them, because sinks remember only a few
+	// generations of each source. It is a pointer so that Injection stays comparable.
 	Resumable *map[uint64]bool
 
-	// Inject sets these.
-	Port string    // of its edges: no other injection has the same at the same time
-	ID   stream.ID // of its source; a caller sets it to resume an earlier injection
+	// Port is the port of the injection's edges, and is unique among concurrent injections into a role. Inject sets it.
+	Port string
+	// ID identifies the injection's source. Inject generates one unless the caller sets it to resume an earlier injection.
+	ID stream.ID
 
-	outlet  *stream.Outlet // nil: not yet; the mu of injections guards outlet, source and blocked
+	// The remaining fields are protected by injectionRegistry.mu. outlet and source are nil until Inject has created them.
+	outlet  *stream.Outlet
 	source  *stream.Source
-	blocked bool // Its records wait at a role that has halted.
+	blocked bool // the records are waiting at a halted role
 }
 
-// injections runs the injections of a node.
-type injections struct {
-	*common
+// injectionRegistry tracks the injections of a node.
+type injectionRegistry struct {
+	*nodeEnv
 
+	// mu protects the fields below.
 	mu      sync.Mutex
-	slots   map[string]bool // those in use, by "pipeline/role#slot"
+	slots   map[string]bool // the slots in use, by "pipeline/role#slot"
 	running map[*Injection]context.CancelFunc
-	ended   bool                // the node leaves
-	past    map[Key]report.Role // totals of ended injections, by put tap
+	stopped bool                // the node is leaving, and accepts no more injections
+	totals  map[Key]report.Role // stats of finished injections, by put tap
 }
 
-func newInjections(c *common) *injections {
-	return &injections{
-		common: c, slots: make(map[string]bool), running: make(map[*Injection]context.CancelFunc), past: make(map[Key]report.Role),
+func newInjectionRegistry(env *nodeEnv) *injectionRegistry {
+	return &injectionRegistry{
+		nodeEnv: env, slots: make(map[string]bool), running: make(map[*Injection]context.CancelFunc), totals: make(map[Key]report.Role),
 	}
 }
 
-// stop ends the reading of all injections. Records that were read go on.
-func (is *injections) stop() {
-	is.mu.Lock()
-	defer is.mu.Unlock()
-	is.ended = true
-	for _, stop := range is.running {
+// stopReading stops the readers of all injections. Records that were already read keep flowing.
+func (reg *injectionRegistry) stopReading() {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	reg.stopped = true
+	for _, stop := range reg.running {
 		stop()
 	}
 }
 
-// busy reports whether any injection runs that is not blocked.
-func (is *injections) busy() bool {
-	return is.some(func(in *Injection) bool { return !in.blocked })
+// isBusy reports whether any injection is running and not blocked.
+func (reg *injectionRegistry) isBusy() bool {
+	return reg.anyRunning(func(in *Injection) bool { return !in.blocked })
 }
 
-// some reports whether f holds for a running injection. It calls f under mu.
-func (is *injections) some(f func(*Injection) bool) bool {
-	is.mu.Lock()
-	defer is.mu.Unlock()
-	return slices.ContainsFunc(slices.Collect(maps.Keys(is.running)), f)
+// anyRunning reports whether f is true for some running injection. It calls f with mu held.
+func (reg *injectionRegistry) anyRunning(f func(*Injection) bool) bool {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	return slices.ContainsFunc(slices.Collect(maps.Keys(reg.running)), f)
 }
 
-// replays reports whether the injection brings dead letters into a pipeline.
-func (in *Injection) replays(pipeline string) bool { return in.Pipeline == pipeline && in.Tap == "" }
+// isReplayInto reports whether the injection replays dead letters into a pipeline.
+func (in *Injection) isReplayInto(pipeline string) bool {
+	return in.Pipeline == pipeline && in.Tap == ""
+}
 
-// block notes that the replays which enter at these roles cannot finish.
-func (is *injections) block(pipeline string, roles map[string]bool) {
-	p, _ := is.Consensus.State().Pipeline(pipeline)
-	is.mu.Lock()
-	defer is.mu.Unlock()
-	for in := range is.running {
-		if in.replays(pipeline) && slices.ContainsFunc(in.roles(p), func(role string) bool { return roles[role] }) {
+// markBlocked records that the replays which enter at these roles cannot finish.
+func (reg *injectionRegistry) markBlocked(pipeline string, roles map[string]bool) {
+	p, _ := reg.Consensus.State().Pipeline(pipeline)
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	for in := range reg.running {
+		if in.isReplayInto(pipeline) && slices.ContainsFunc(in.entryRoles(p), func(role string) bool { return roles[role] }) {
 			in.blocked = true
 		}
 	}
 }
 
-// acked returns how many records of the running injections are acked.
-func (is *injections) acked() (n uint64) {
-	is.mu.Lock()
-	defer is.mu.Unlock()
-	for in := range is.running {
+// ackedRecords returns how many records of the running injections are acked.
+func (reg *injectionRegistry) ackedRecords() (n uint64) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	for in := range reg.running {
 		if in.source != nil {
 			n += in.source.Stats().Acked
 		}
@@ -125,33 +133,33 @@ func (is *injections) acked() (n uint64) {
 	return n
 }
 
-// reserve takes a slot for an injection. end gives the slot back.
-func (is *injections) reserve(in *Injection, stop context.CancelFunc) (end func(), err error) {
-	is.mu.Lock()
-	defer is.mu.Unlock()
-	if is.ended {
+// reserveSlot registers an injection in a free slot, and sets its Port and, if needed, its ID. release frees the slot.
+func (reg *injectionRegistry) reserveSlot(in *Injection, stop context.CancelFunc) (release func(), err error) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	if reg.stopped {
 		return nil, api.Unavailable.Errorf("this node is about to leave: ask another")
 	}
 	role := cmp.Or(in.Tap, in.Role)
 	for i := range InjectionsMax {
 		name := fmt.Sprintf("put-%d", i+1)
 		slot := in.Pipeline + "/" + role + "#" + name
-		if is.slots[slot] {
+		if reg.slots[slot] {
 			continue
 		}
-		is.slots[slot], is.running[in] = true, stop
+		reg.slots[slot], reg.running[in] = true, stop
 		in.Port = name
 		if in.ID == (stream.ID{}) {
-			in.ID = stream.ID{Source: stream.SourceID(in.Pipeline, role, string(is.Self.ID)+"#"+name), Gen: newGeneration()}
+			in.ID = stream.ID{Source: stream.SourceID(in.Pipeline, role, string(reg.Self.ID)+"#"+name), Gen: randomGeneration()}
 			for in.Resumable != nil && (*in.Resumable)[in.ID.Source] {
 				in.ID.Source++
 			}
 		}
 		return func() {
-			is.mu.Lock()
-			defer is.mu.Unlock()
-			delete(is.slots, slot)
-			delete(is.running, in)
+			reg.mu.Lock()
+			defer reg.mu.Unlock()
+			delete(reg.slots, slot)
+			delete(reg.running, in)
 		}, nil
 	}
 	return nil, api.Busy.Errorf(
@@ -159,33 +167,35 @@ func (is *injections) reserve(in *Injection, stop context.CancelFunc) (end func(
 }
 
 // edges returns the edges that the records take, with the injection's port.
-func (in *Injection) edges(p consensus.Pipeline) (es []topology.Edge) {
+func (in *Injection) edges(p consensus.Pipeline) (edges []topology.Edge) {
 	if in.Tap == "" {
-		for _, role := range in.roles(p) {
-			es = append(es, topology.Edge{Port: in.Port, To: role})
+		for _, role := range in.entryRoles(p) {
+			edges = append(edges, topology.Edge{Port: in.Port, To: role})
 		}
-		return es
+		return edges
 	}
 	for _, e := range p.Whole().Graph.Out(in.Tap) {
 		if !p.Closed(e) {
-			es = append(es, topology.Edge{From: in.Tap, Port: in.Port, To: e.To})
+			edges = append(edges, topology.Edge{From: in.Tap, Port: in.Port, To: e.To})
 		}
 	}
-	return es
+	return edges
 }
 
-// roles returns those at which the records enter, if there is no tap.
-func (in *Injection) roles(p consensus.Pipeline) []string {
+// entryRoles returns the roles at which the records of a replay enter. Replayed forks can enter at the merge, and at
+// any role on the branches that lead to it.
+func (in *Injection) entryRoles(p consensus.Pipeline) []string {
 	if _, forks := in.Reader.(forkReader); !forks {
 		return []string{in.Role}
 	}
 	fork := p.ForkOf(in.Role)
 	within := p.Index().Downstream(nil, fork)
-	before := slices.DeleteFunc(p.Upstream(in.Role), func(role string) bool { return !within[role] || role == fork })
-	return append(before, in.Role)
+	branchRoles := slices.DeleteFunc(p.Upstream(in.Role), func(role string) bool { return !within[role] || role == fork })
+	return append(branchRoles, in.Role)
 }
 
-// routes are those of its edges. Records that enter at a role go to the nodes that get them by a keyed edge.
+// routes returns the routes of the injection's edges. A record that enters at a role with a keyed edge goes to the same
+// node as it would over that edge.
 func (in *Injection) routes(s *consensus.State, p consensus.Pipeline) map[topology.Edge]topology.Route {
 	routes := make(map[topology.Edge]topology.Route)
 	if in.Tap != "" {
@@ -195,11 +205,11 @@ func (in *Injection) routes(s *consensus.State, p consensus.Pipeline) map[topolo
 		}
 		return routes
 	}
-	whole := p.Whole()
-	for _, role := range in.roles(p) {
-		route := topology.Route{Compress: whole.CompressInto(role)}
-		for _, e := range whole.Graph.In(role) {
-			if key, keyed := whole.Key(e); keyed {
+	full := p.Whole()
+	for _, role := range in.entryRoles(p) {
+		route := topology.Route{Compress: full.CompressInto(role)}
+		for _, e := range full.Graph.In(role) {
+			if key, keyed := full.Key(e); keyed {
 				route.Key, route.Owners = key, p.OwnersOf(role, s.Roster)
 			}
 		}
@@ -208,13 +218,13 @@ func (in *Injection) routes(s *consensus.State, p consensus.Pipeline) map[topolo
 	return routes
 }
 
-// fits returns an error if the pipeline does not take these records.
-func (in *Injection) fits(p consensus.Pipeline, known bool) error {
+// validate returns an error if the pipeline cannot accept the injection's records.
+func (in *Injection) validate(p consensus.Pipeline, exists bool) error {
 	role := cmp.Or(in.Tap, in.Role)
 	r, has := p.Role(role)
 	_, forks := in.Reader.(forkReader)
 	switch {
-	case !known:
+	case !exists:
 		return api.NotFound.Errorf("there is no pipeline %s", in.Pipeline)
 	case p.Failed != nil:
 		return api.NotYet.Errorf("pipeline %s failed: %s: mend that and apply it again first", in.Pipeline, p.Failed.Reason)
@@ -228,31 +238,31 @@ func (in *Injection) fits(p consensus.Pipeline, known bool) error {
 	return nil
 }
 
-// runStopped is why a pipeline failed.
-type runStopped struct {
-	reason string
-	exit   int
+// pipelineFailure is the error of an injection whose records have made the pipeline fail.
+type pipelineFailure struct {
+	reason   string
+	exitCode int
 }
 
-func (e *runStopped) Error() string { return e.reason }
+func (e *pipelineFailure) Error() string { return e.reason }
 
-// ExitCode is the exit code of the command that runs the pipeline.
-func (e *runStopped) ExitCode() int { return e.exit }
+// ExitCode returns the exit code for the command that runs the pipeline.
+func (e *pipelineFailure) ExitCode() int { return e.exitCode }
 
-// Inject reads records and brings them into a pipeline until the reader ends or the node leaves. It returns nil when all that were
-// read are acked. It waits while the pipeline is paused, or no node takes the records.
+// Inject reads records and sends them into a pipeline until the reader is exhausted or the node leaves. It returns nil
+// when all records that were read are acked. It waits while the pipeline is paused, or no node accepts the records.
 func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
-	is := rn.injections
-	work, cancel := context.WithCancelCause(ctx)
+	reg := rn.injections
+	workCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	reading, stopReading := context.WithCancel(work)
+	readCtx, stopReading := context.WithCancel(workCtx)
 	defer stopReading()
-	s := is.Consensus.State()
+	s := reg.Consensus.State()
 	p, known := s.Pipeline(in.Pipeline)
-	if err := in.fits(p, known); err != nil {
+	if err := in.validate(p, known); err != nil {
 		return err
 	}
-	release, err := is.reserve(in, stopReading)
+	release, err := reg.reserveSlot(in, stopReading)
 	if err != nil {
 		return err
 	}
@@ -262,108 +272,109 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 		pieces = r.Pieces
 	}
 	outlet := stream.NewOutlet(stream.OutletConfig{
-		Slack: is.Slack, Pieces: pieces,
-		Pipeline: in.Pipeline, Role: in.Tap, Budget: is.Budget, NoLowWater: in.Partial,
-		Share: is.Budget.Max() / int64(len(is.Roles)+1), RecordMax: p.RecordMax, Hooks: is.Hooks, OnHealth: is.onHealth(in.Pipeline),
-		Fail: func(reason string, exit int) { cancel(&runStopped{reason, exit}) },
+		Slack: reg.Slack, Pieces: pieces,
+		Pipeline: in.Pipeline, Role: in.Tap, Budget: reg.Budget, NoLowWater: in.Partial,
+		Share: reg.Budget.Max() / int64(len(reg.Roles)+1), RecordMax: p.RecordMax, Hooks: reg.Hooks, OnHealth: reg.healthCallback(in.Pipeline),
+		Fail: func(reason string, exit int) { cancel(&pipelineFailure{reason, exit}) },
 	})
-	cfg := stream.SourceConfig{ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: is.Budget}
-	if in.replays(p.Name) {
+	cfg := stream.SourceConfig{ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: reg.Budget}
+	if in.isReplayInto(p.Name) {
 		cfg.Claim = replayClaim
 	}
 	source := stream.NewSource(cfg)
-	source.Pause(true) // until follow has given the outlet its edges, and looked whether the pipeline is paused
-	is.show(in, outlet, source)
-	defer is.count(in)
-	set := is.Links.NewSet()
-	following, stopFollowing := context.WithCancel(work)
-	followed := make(chan struct{})
-	go func() { // ended by stopFollowing, or when the pipeline takes nothing more
-		defer close(followed)
-		if err := is.follow(work, following, in, set); err != nil {
+	source.Pause(true) // until syncLoop has set the outlet's edges and checked whether the pipeline is paused
+	reg.markStarted(in, outlet, source)
+	defer reg.addToTotals(in)
+	set := reg.Links.NewSet()
+	syncCtx, stopSync := context.WithCancel(workCtx)
+	syncDone := make(chan struct{})
+	go func() { // runs until stopSync, or until the pipeline accepts no more records
+		defer close(syncDone)
+		if err := reg.syncLoop(workCtx, syncCtx, in, set); err != nil {
 			cancel(err)
 		}
 	}()
-	err = source.Run(work, reading)
-	stopFollowing()
-	<-followed
-	if err == nil { // the links still have to bring the last low water
-		last, stop := context.WithTimeout(work, injectionEnd)
-		set.DrainAll(last)
+	err = source.Run(workCtx, readCtx)
+	stopSync()
+	<-syncDone
+	if err == nil { // The links still have to deliver the last low-water mark.
+		drainCtx, stop := context.WithTimeout(workCtx, finalLowWaterTimeout)
+		set.DrainAll(drainCtx)
 		stop()
 	}
-	if work.Err() != nil {
-		err = context.Cause(work)
+	if workCtx.Err() != nil {
+		err = context.Cause(workCtx)
 	}
 	cancel(nil)
 	set.Wait()
 	outlet.Close()
-	if stopped, ok := errors.AsType[*runStopped](err); ok {
-		is.proposeFailure(ctx, in.Pipeline, stopped.reason, stopped.exit)
+	if failure, ok := errors.AsType[*pipelineFailure](err); ok {
+		reg.proposeFailure(ctx, in.Pipeline, failure.reason, failure.exitCode)
 	}
 	return err
 }
 
-// follow opens and drains links as the State requires, until following is done or the pipeline takes no more records. The links
-// live until ctx is done.
-func (is *injections) follow(ctx, following context.Context, in *Injection, set *links.Set) error {
+// syncLoop keeps the injection's edges and links in line with the cluster state, until syncCtx is done or the pipeline
+// accepts no more records. The links stay open until ctx is done.
+func (reg *injectionRegistry) syncLoop(ctx, syncCtx context.Context, in *Injection, set *links.Set) error {
 	for {
-		changed := is.Consensus.Changed()
-		s := is.Consensus.State()
+		changed := reg.Consensus.Changed()
+		s := reg.Consensus.State()
 		p, known := s.Pipeline(in.Pipeline)
-		if err := in.fits(p, known); err != nil {
+		if err := in.validate(p, known); err != nil {
 			return err
 		}
-		if !in.revise(s, p, is.canEject(s)) {
-			return api.Unavailable.Errorf("%v: bring them again", errStranded)
+		if !in.updateEdges(s, p, reg.canEject(s)) {
+			return api.Unavailable.Errorf("%v: bring them again", errUndeliverable)
 		}
 		in.source.Pause(p.Paused || slices.Contains(p.PausedRoles, in.Tap))
-		set.Want(ctx, in.outlet, is.targets(s, p, in))
+		set.Want(ctx, in.outlet, reg.wantedLinks(s, p, in))
 		select {
 		case <-changed:
-		case <-following.Done():
+		case <-syncCtx.Done():
 			return nil
 		}
 	}
 }
 
-// revise gives the outlet the edges of a pipeline. It reports false if records are on an edge that has ended or changed.
-func (in *Injection) revise(s *consensus.State, p consensus.Pipeline, canEject bool) bool {
+// updateEdges gives the outlet the pipeline's current edges. It reports false if records remain on an edge that was
+// removed or changed.
+func (in *Injection) updateEdges(s *consensus.State, p consensus.Pipeline, canEject bool) bool {
 	from, _ := p.Role(in.Tap)
-	in.outlet.Route(pin(in.routes(s, p), s, p, canEject))
+	in.outlet.Route(pinRoutes(in.routes(s, p), s, p, canEject))
 	if !in.outlet.Revise(in.edges(p), from.Send) {
 		return false
 	}
 	closing := in.outlet.Closing()
 	for i := range closing {
-		closing[i].Port = "" // the port in the graph
+		closing[i].Port = "" // The graph has this edge without the injection's port.
 	}
-	return !stranded(closing, p)
+	return !hasUndeliverable(closing, p)
 }
 
-// targets returns the links that an injection needs: for each edge one to every node of its role, up to injectionLinksMax where the
-// edge has no key.
-func (is *injections) targets(s *consensus.State, p consensus.Pipeline, in *Injection) map[topology.Link]bool {
-	whole := p.Whole()
+// wantedLinks returns the links that an injection needs. A keyed edge needs one to every node of its role. Other edges
+// get at most maxInjectionLinks, chosen by rendezvous hashing.
+func (reg *injectionRegistry) wantedLinks(s *consensus.State, p consensus.Pipeline, in *Injection) map[topology.Link]bool {
+	full := p.Whole()
 	want, routes := make(map[topology.Link]bool), in.routes(s, p)
-	for _, st := range in.outlet.Stats() { // with the edges that end: they need links while they have records
+	for _, st := range in.outlet.Stats() { // includes closing edges, which need links while they hold records
 		e := st.Edge
-		if in.Tap != "" && !slices.Contains(whole.Graph.Edges, topology.Edge{From: e.From, To: e.To}) {
+		if in.Tap != "" && !slices.Contains(full.Graph.Edges, topology.Edge{From: e.From, To: e.To}) {
 			continue
 		}
 		var ids []topology.NodeID
 		for _, node := range s.Roster {
-			if whole.ServedBy(node, e.To) && !s.Spare(topology.Link{Pipeline: p.Name, Edge: e, To: node.ID}) {
+			if full.ServedBy(node, e.To) && !s.Spare(topology.Link{Pipeline: p.Name, Edge: e, To: node.ID}) {
 				ids = append(ids, node.ID)
 			}
 		}
-		score := func(id topology.NodeID) uint64 { return xxh3.HashString(string(is.Self.ID) + " " + string(id)) }
+		score := func(id topology.NodeID) uint64 { return xxh3.HashString(string(reg.Self.ID) + " " + string(id)) }
 		slices.SortFunc(ids, func(a, b topology.NodeID) int { return cmp.Compare(score(a), score(b)) })
 		if routes[e].Owners == nil {
-			ids = ids[:min(len(ids), injectionLinksMax)]
+			ids = ids[:min(len(ids), maxInjectionLinks)]
 		}
 		for _, id := range ids {
-			want[topology.Link{Pipeline: p.Name, Edge: e, From: is.Self.ID, To: id}] = true
+			want[topology.Link{Pipeline: p.Name, Edge: e, From: reg.Self.ID, To: id}] = true
 		}
 	}
 	return want

@@ -12,13 +12,15 @@ import (
 	"weir/topology"
 )
 
-// jobTap is a jobs.Tap, or a tap that wraps one. It stands for the tap that In makes, so it has no place in connector.TapCapabilities.
+// jobTap is implemented by jobs.Tap and by taps that wrap one. It is only a placeholder for the real tap that In
+// returns, so it is not part of connector.TapCapabilities.
 type jobTap interface {
 	In(log jobs.Log, pipeline string) stream.Tap
 }
 
-// withJobs gives a tap: jobs and a sink: result the log, and has the dead letters of jobs noted there.
-func (rn *Runner) withJobs(p consensus.Pipeline, cfg Role) Role {
+// bindJobs connects the ends of a pipeline that processes jobs to the Raft log, which is where jobs and their results
+// are stored. It applies to roles with "tap: jobs" or "sink: result", and returns other roles unchanged.
+func (rn *Runner) bindJobs(p consensus.Pipeline, cfg Role) Role {
 	if t, ok := cfg.Tap.(jobTap); ok {
 		cfg.Tap = t.In(jobLog{rn.Consensus, rn}, p.Name)
 	}
@@ -28,32 +30,37 @@ func (rn *Runner) withJobs(p consensus.Pipeline, cfg Role) Role {
 	return cfg
 }
 
-// stamp returns what notes the steps of the jobs of a pipeline; nil: the pipeline has no jobs.
-func (c *common) stamp(p consensus.Pipeline, role string) func(*stream.Record, map[string]string, time.Time) map[string]string {
+// jobStampFunc returns a function that records in a job's headers that it has passed this role. It returns nil if the
+// pipeline takes no jobs.
+func (env *nodeEnv) jobStampFunc(p consensus.Pipeline, role string) func(*stream.Record, map[string]string, time.Time) map[string]string {
 	if !jobs.HasJobTap(p.Pipeline) {
 		return nil
 	}
-	return jobs.Stamp(role, string(c.Self.ID))
+	return jobs.Stamp(role, string(env.Self.ID))
 }
 
-// handler returns the handler of a role, which may work on jobs.
-func (c *common) handler(p consensus.Pipeline, role string, h stream.Handler) stream.Handler {
+// wrapJobHandler wraps h so that the node tracks the jobs it works on. It returns h itself if the pipeline takes no
+// jobs.
+func (env *nodeEnv) wrapJobHandler(p consensus.Pipeline, role string, h stream.Handler) stream.Handler {
 	if h == nil || !jobs.HasJobTap(p.Pipeline) {
 		return h
 	}
-	return c.Jobs.Handler(c.Consensus, p.Name, role, h)
+	return env.Jobs.Handler(env.Consensus, p.Name, role, h)
 }
 
-// statefulBatchBytes ends a batch of a step with state. A dedupe needs about 200 bytes of memory for each line.
-const statefulBatchBytes = 1 << 20
+// maxStatefulBatchBytes limits the batches of a step with state. A dedupe needs about 200 bytes of memory for each
+// line.
+const maxStatefulBatchBytes = 1 << 20
 
-// batchOf returns the limits of a role's batches; 0: the default. A job cannot end before its whole batch is handed on, and the log has
-// room for few results of open jobs. So a handler gets one job at a time, and the result sink as many as one command holds.
-func batchOf(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
+// batchLimits returns the size limits of a role's batches, where 0 selects the default.
+//
+// A job cannot finish before its entire batch has been passed on, and the Raft log has space for only a few results of
+// open jobs. A handler therefore gets one job at a time, and the result sink as many as fit into one command.
+func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
 	if step.KindOfRole(r).Stateful {
-		return 0, statefulBatchBytes
+		return 0, maxStatefulBatchBytes
 	}
-	if _, results := cfg.Sink.(*jobs.Sink); results {
+	if _, isResultSink := cfg.Sink.(*jobs.Sink); isResultSink {
 		return consensus.NewsMax, jobs.WriteBytes
 	}
 	if cfg.Handler != nil && jobs.HasJobTap(p.Pipeline) {
@@ -62,17 +69,18 @@ func batchOf(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes in
 	return 0, 0
 }
 
-// deadOf returns what keeps the dead letters of a pipeline. Those of a caller's run have no other place than the caller.
-func (c *common) deadOf(p consensus.Pipeline) func(context.Context, stream.Letter) error {
+// deadLetterFunc returns the function that stores the dead letters of a pipeline, or nil if they cannot be stored. If a
+// command runs the pipeline (Pipeline.Owner), they can be stored only on that command's node.
+func (env *nodeEnv) deadLetterFunc(p consensus.Pipeline) func(context.Context, stream.Letter) error {
 	if p.Owner != "" {
-		owner, _ := c.Consensus.State().Node(p.Owner)
+		owner, _ := env.Consensus.State().Node(p.Owner)
 		if slices.Contains(owner.Tags, topology.TagKeeps) {
-			return c.DeadOfCaller
+			return env.DeadOfCaller
 		}
 		return nil
 	}
 	if jobs.HasJobTap(p.Pipeline) {
-		return jobs.Failed(c.Consensus, string(c.Self.ID), c.Dead)
+		return jobs.Failed(env.Consensus, string(env.Self.ID), env.Dead)
 	}
-	return c.Dead
+	return env.Dead
 }

@@ -2,26 +2,27 @@ package runner
 
 import "weir/node/internal/quiesce"
 
-// Quiesce says what this node has in flight of a paused pipeline or role, and has buffering sinks store it.
-func (rn *Runner) Quiesce(q quiesce.Question) quiesce.Answer {
-	a := quiesce.Answer{Behind: rn.followed.Load() < q.PausedAt, Records: make(map[string]int)}
-	for _, rr := range rn.all() {
-		if q.Covers(rr.key.Pipeline, rr.key.Role) && !isClosed(rr.ended) {
-			a.Records[rr.key.Role] = rr.quiesce(q.Role == "")
-			a.Progress += rr.finished()
+// Quiesce reports how many records of a paused pipeline or role are still in flight on this node, and has buffering
+// sinks flush theirs. The admin API polls it until all nodes report none.
+func (rn *Runner) Quiesce(req quiesce.Question) quiesce.Answer {
+	resp := quiesce.Answer{Behind: rn.reconciledIndex.Load() < req.PausedAt, Records: make(map[string]int)}
+	for _, rr := range rn.allRoles() {
+		if req.Covers(rr.key.Pipeline, rr.key.Role) && !isClosed(rr.exited) {
+			resp.Records[rr.key.Role] = rr.quiesce(req.Role == "")
+			resp.Progress += rr.finishedRecords()
 		}
 	}
-	for _, in := range rn.injections.begun() {
-		if q.Covers(in.Pipeline, in.Tap) {
-			a.Records[in.Tap] += max(in.outlet.Quiesce(), in.source.InFlight())
+	for _, in := range rn.injections.started() {
+		if req.Covers(in.Pipeline, in.Tap) {
+			resp.Records[in.Tap] += max(in.outlet.Quiesce(), in.source.InFlight())
 		}
 	}
-	return a
+	return resp
 }
 
-// quiesce returns how many records the role has in flight. The output of a step counts only where the whole pipeline is paused. Otherwise
-// it may wait at a merge for records that the pause holds back.
-func (rr *roleRun) quiesce(pipeline bool) (records int) {
+// quiesce returns how many records the role has in flight. The output of a role with an inlet counts only if the entire
+// pipeline is paused. Otherwise that output may be waiting at a merge for records that the pause holds back.
+func (rr *roleRunner) quiesce(pipelinePaused bool) (records int) {
 	if rr.inlet != nil {
 		records = rr.inlet.Quiesce()
 	}
@@ -30,14 +31,15 @@ func (rr *roleRun) quiesce(pipeline bool) (records int) {
 			records = max(records, h.RecordsUnstored())
 		}
 	}
-	if rr.outlet != nil && (pipeline || rr.inlet == nil) {
-		records = max(records, rr.outlet.Quiesce(), rr.unacked())
+	if rr.outlet != nil && (pipelinePaused || rr.inlet == nil) {
+		records = max(records, rr.outlet.Quiesce(), rr.unackedRecords())
 	}
 	return records
 }
 
-// unacked returns how many records the role's sources have in flight, including those that still wait for a link.
-func (rr *roleRun) unacked() (records int) {
+// unackedRecords returns how many records the role's sources have in flight, including those that still wait for a
+// link.
+func (rr *roleRunner) unackedRecords() (records int) {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	for _, p := range rr.partitions {
@@ -45,7 +47,7 @@ func (rr *roleRun) unacked() (records int) {
 		case p.run == nil || p.run.source == nil:
 		case rr.paused:
 			records += p.run.source.InFlight()
-		default: // It emits what a role with state has stored.
+		default: // The source emits the stored output of a role with state.
 			st := p.run.source.Stats()
 			records += int(st.Read - st.Acked)
 		}
@@ -53,11 +55,11 @@ func (rr *roleRun) unacked() (records int) {
 	return records
 }
 
-// begun returns the injections that have a source.
-func (is *injections) begun() (all []*Injection) {
-	is.mu.Lock()
-	defer is.mu.Unlock()
-	for in := range is.running {
+// started returns the injections whose source has been created.
+func (reg *injectionRegistry) started() (all []*Injection) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	for in := range reg.running {
 		if in.source != nil {
 			all = append(all, in)
 		}

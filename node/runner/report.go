@@ -14,32 +14,34 @@ import (
 	"weir/stream"
 )
 
-// Report fills in what the runner knows for the report of its node. A put tap is reported by the nodes that took a put.
+// Report fills in the runner's part of a node's status report: stats and wait reasons for each role. weir status merges
+// the reports of all nodes. No node serves a put tap, so it is reported by the nodes that have handled a weir put.
 func (rn *Runner) Report(r *report.Node) {
-	r.Epoch, r.Draining, r.Idle = rn.epoch.Load(), rn.leaving.Load(), rn.idles()
-	r.SickDisk = rn.sickDisk()
+	r.Epoch, r.Draining, r.Idle = rn.reconciledEpoch.Load(), rn.draining.Load(), rn.idleReasonsByName()
+	r.SickDisk = rn.diskProblem()
 	r.Programs = make(map[string]string)
 	for _, role := range rn.Roles {
 		if role.Program != "" {
 			r.Programs[role.Name] = role.Program
 		}
 	}
-	rn.adoptedPrograms(r.Programs)
-	for _, rr := range rn.all() {
-		if _, idle := r.Idle[rr.key.Pipeline+"/"+rr.key.Role]; !idle && !rr.leftOver() { // the end of the run does not wait for one that may not run
+	rn.addAdoptedPrograms(r.Programs)
+	for _, rr := range rn.allRoles() {
+		// Omit roles that are not allowed to run, so that the end of the run does not wait for them.
+		if _, idle := r.Idle[rr.key.Pipeline+"/"+rr.key.Role]; !idle && !rr.isFromFailedRun() {
 			r.Roles = append(r.Roles, rr.report())
 		}
 	}
 	r.Roles = append(r.Roles, rn.injections.report()...)
 }
 
-// succeeder is a handler that knows whether it has processed any line without an error.
-type succeeder interface{ Succeeded() bool }
+// successReporter is a handler that knows whether it has processed any line without an error.
+type successReporter interface{ Succeeded() bool }
 
-// interpreter is a handler that knows which parts of its jq filters are not compiled.
-type interpreter interface{ Interpreted() []string }
+// interpretedReporter is a handler that knows which parts of its jq filters are interpreted instead of compiled.
+type interpretedReporter interface{ Interpreted() []string }
 
-func (rr *roleRun) report() report.Role {
+func (rr *roleRunner) report() report.Role {
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
 		Round: rr.round, Remembers: rr.cfg.Remembers, StartedMS: rr.startedAt.UnixMilli(), Resumed: rr.resumed,
@@ -58,16 +60,16 @@ func (rr *roleRun) report() report.Role {
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
 		out.Waits = h.Waits()
 	}
-	if h, ok := rr.cfg.Handler.(succeeder); ok {
+	if h, ok := rr.cfg.Handler.(successReporter); ok {
 		out.NoSuccess = !h.Succeeded()
 	}
-	if h, ok := rr.cfg.Handler.(interpreter); ok {
+	if h, ok := rr.cfg.Handler.(interpretedReporter); ok {
 		out.Interpreted = h.Interpreted()
 	}
 	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
 		out.ErrLost = h.ErrLost()
 	}
-	out.Calls = callsOf(rr.cfg.Handler)
+	out.Calls = callStats(rr.cfg.Handler)
 	if c, ok := rr.cfg.Handler.(fieldpath.MissingCounter); ok {
 		out.Fields = c.Missing()
 	}
@@ -82,11 +84,11 @@ func (rr *roleRun) report() report.Role {
 		}
 		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests
 	}
-	if rr.can.Idle != nil {
-		out.Idle = rr.can.Idle()
+	if rr.caps.Idle != nil {
+		out.Idle = rr.caps.Idle()
 	}
-	if rr.can.Waits != nil {
-		out.Waits = cmp.Or(out.Waits, rr.can.Waits())
+	if rr.caps.Waits != nil {
+		out.Waits = cmp.Or(out.Waits, rr.caps.Waits())
 	}
 	if rr.state != nil {
 		rr.reportState(&out)
@@ -97,8 +99,8 @@ func (rr *roleRun) report() report.Role {
 	return out
 }
 
-// reportInput adds what the role has written to its report.
-func (rr *roleRun) reportInput(out *report.Role) {
+// reportInput adds to the report what a sink, or a role with state, has written.
+func (rr *roleRunner) reportInput(out *report.Role) {
 	out.Fields = rr.input.Missing()
 	for _, h := range rr.input.Handlers() {
 		st := h.Stats()
@@ -110,15 +112,15 @@ func (rr *roleRun) reportInput(out *report.Role) {
 		out.Written += h.BytesWritten()
 		out.Buffered += h.RecordsBuffered()
 		out.NoSuccess = out.Lines == 0 && out.Dups == 0
-		out.Begun = isClosed(rr.begun)
+		out.Begun = isClosed(rr.ready)
 	}
 }
 
-// reportState adds what the role has gathered to its report.
-func (rr *roleRun) reportState(out *report.Role) {
-	var fault string
-	out.Gathered, out.Gathers, fault = rr.state.Waits()
-	out.Waits = cmp.Or(out.Waits, fault)
+// reportState adds to the report how much input a role with state has collected, and what it is waiting for.
+func (rr *roleRunner) reportState(out *report.Role) {
+	var problem string
+	out.Gathered, out.Gathers, problem = rr.state.Waits()
+	out.Waits = cmp.Or(out.Waits, problem)
 	out.Deduped = rr.state.Dropped()
 	if mark := rr.state.Watermark(); mark != nil {
 		out.Watermark = &api.Watermark{HeldBy: mark.HeldBy, Silent: mark.Silent, Late: mark.Late}
@@ -128,57 +130,57 @@ func (rr *roleRun) reportState(out *report.Role) {
 	}
 }
 
-// reportTap adds what the role has read to its report.
-func (rr *roleRun) reportTap(out *report.Role) {
+// reportTap adds to the report what the role has read, in total and for each partition.
+func (rr *roleRunner) reportTap(out *report.Role) {
 	out.Times = out.Times.Plus(rr.outlet.Times())
-	out.Done, out.Over = rr.done(), rr.over()
+	out.Done, out.Over = rr.isInputDone(), rr.hasStoppedReading()
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
-	out.Waits = cmp.Or(out.Waits, rr.refused, rr.held)
-	if rr.lapsed && !rr.paused {
+	out.Waits = cmp.Or(out.Waits, rr.claimRejection, rr.blockedReason)
+	if rr.leaseExpired && !rr.paused {
 		out.Waits = cmp.Or(out.Waits, "no leader is heard, and another node may read its shared partitions by now")
 	}
-	out.Records += rr.retired.Read
-	out.Lines += rr.retired.Lines
-	out.Bytes += rr.retired.Bytes
+	out.Records += rr.retiredStats.Read
+	out.Lines += rr.retiredStats.Lines
+	out.Bytes += rr.retiredStats.Bytes
 	for _, p := range rr.partitions {
 		st := p.stats()
-		t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle}
-		if tap := rr.can.Rereads; tap != nil {
-			t.Files = p.counts.files(tap.Input(p.here))
+		tapStats := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle}
+		if tap := rr.caps.Rereads; tap != nil {
+			tapStats.Files = p.counts.corrected(tap.Input(p.localName))
 		}
-		if rr.can.Unreadable != nil {
-			t.Files.Unreadable, t.Unreadable = rr.can.Unreadable(p.here)
+		if rr.caps.Unreadable != nil {
+			tapStats.Files.Unreadable, tapStats.Unreadable = rr.caps.Unreadable(p.localName)
 		}
-		if rr.can.OpenBytes != nil && p.done {
-			t.OpenBytes = rr.can.OpenBytes()
+		if rr.caps.OpenBytes != nil && p.done {
+			tapStats.OpenBytes = rr.caps.OpenBytes()
 		}
-		t.SetAside, t.SetAsideReason = p.aside.Stats()
-		t.Lag, t.LagError = p.lag.lag(st, p.done)
-		if t.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.inFlight(st) {
-			t.Lag.Far = false
+		tapStats.SetAside, tapStats.SetAsideReason = p.skipped.Stats()
+		tapStats.Lag, tapStats.LagError = p.lag.status(st, p.done)
+		if tapStats.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.isLagInFlight(st) {
+			tapStats.Lag.Far = false
 		}
 		if p.run != nil {
 			out.Blocks = out.Blocks.Plus(p.lag.lastBlocks())
 		}
-		out.Taps = append(out.Taps, t)
+		out.Taps = append(out.Taps, tapStats)
 		out.Records += st.Read
 		out.Lines += st.Lines
 		out.Bytes += st.Bytes
 	}
 }
 
-// show adds an injection to the reports.
-func (is *injections) show(in *Injection, o *stream.Outlet, s *stream.Source) {
-	is.mu.Lock()
-	defer is.mu.Unlock()
+// markStarted sets the outlet and source of an injection, which makes it appear in reports.
+func (reg *injectionRegistry) markStarted(in *Injection, o *stream.Outlet, s *stream.Source) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
 	in.outlet, in.source = o, s
 }
 
-// count adds the totals of an ended injection to those of earlier ones.
-func (is *injections) count(in *Injection) {
+// addToTotals adds the counters of a finished injection to those of earlier ones, and discards its gauges.
+func (reg *injectionRegistry) addToTotals(in *Injection) {
 	if in.Tap == "" {
-		return // no graph has its edges
+		return // The edges of a replay are in no graph.
 	}
 	r := in.report()
 	for i := range r.Edges {
@@ -187,22 +189,22 @@ func (is *injections) count(in *Injection) {
 		r.Edges[i].Sick = healthreport.MarkRecovered(r.Edges[i].Sick)
 	}
 	key := Key{in.Pipeline, in.Tap}
-	is.mu.Lock()
-	defer is.mu.Unlock()
-	if before, known := is.past[key]; known {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	if before, known := reg.totals[key]; known {
 		r = before.Plus(r)
 	}
 	r.Over = true
-	is.past[key] = r
+	reg.totals[key] = r
 }
 
-// report returns the report of each put tap.
-func (is *injections) report() (rs []report.Role) {
-	is.mu.Lock()
-	all := maps.Clone(is.past)
-	running := slices.Collect(maps.Keys(is.running))
+// report returns a report for each put tap, covering finished and running injections.
+func (reg *injectionRegistry) report() (reports []report.Role) {
+	reg.mu.Lock()
+	all := maps.Clone(reg.totals)
+	running := slices.Collect(maps.Keys(reg.running))
 	running = slices.DeleteFunc(running, func(in *Injection) bool { return in.Tap == "" || in.outlet == nil })
-	is.mu.Unlock()
+	reg.mu.Unlock()
 	for _, in := range running {
 		key := Key{in.Pipeline, in.Tap}
 		r, known := all[key]
@@ -214,9 +216,9 @@ func (is *injections) report() (rs []report.Role) {
 		all[key] = r
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(all), Key.Compare) {
-		rs = append(rs, all[key])
+		reports = append(reports, all[key])
 	}
-	return rs
+	return reports
 }
 
 func (in *Injection) report() report.Role {
@@ -224,14 +226,15 @@ func (in *Injection) report() report.Role {
 	r := report.Role{Pipeline: in.Pipeline, Role: in.Tap, Tap: true, Records: st.Read, Lines: st.Lines, Bytes: st.Bytes}
 	r.Times, r.LacksMemory = in.outlet.Times(), in.outlet.LacksMemory()
 	for _, st := range in.outlet.Stats() {
-		st.Edge.Port = "" // the port in the graph
+		st.Edge.Port = "" // The graph has this edge without the injection's port.
 		r.Edges = append(r.Edges, report.NewEdge(in.Pipeline, st))
 	}
 	return r
 }
 
-// countFailed wraps the store of dead letters, if there is one, and counts their lines. One letter may have many.
-func (rr *roleRun) countFailed(store func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
+// countFailedLines wraps the function that stores dead letters, so that it counts their lines. One dead letter may have
+// many. It returns nil if store is nil.
+func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
 	if store == nil {
 		return nil
 	}
@@ -240,7 +243,7 @@ func (rr *roleRun) countFailed(store func(context.Context, stream.Letter) error)
 		if !l.Record.IsFile() {
 			lines = stream.Lines(l.Record.Body)
 		}
-		if err := rr.flawRun(ctx); err != nil {
+		if err := rr.markRunFlawed(ctx); err != nil {
 			return err
 		}
 		err := store(ctx, l)

@@ -11,69 +11,85 @@ import (
 	"weir/topology"
 )
 
-// Role is what a node does in a pipeline. Exactly one of Handler, Tap and Sink is set, or a Tap and a Sink that belong together
-// (node/whole).
+// Role configures what a node does for one stage of a pipeline. Exactly one of Handler, Tap and Sink is set. The
+// exception is a whole-input role (package node/whole), which has a Sink that stores its input and a Tap that emits its
+// results.
+//
+// Fields that are "set by the assembler" are filled in when weir builds the role from a pipeline file.
 type Role struct {
-	Name         string // "role" means that role of any pipeline, "pipeline/role" of one
-	Capacity     int    // records worked on at once; 0 = 50
-	HandlerLoops int    // calls of Handler at once; 0 = up to Capacity
-	Procs        int    // processes of Handler, where these work on several records at once; 0 = the calls of Handler work
-	Attempts     int    // how often a record may fail before it is a dead letter; 0 = 3
-	// Backoff is how long a record waits between two attempts; zero = 1.5 s to 10 s.
+	Name         string // "role" matches that role in any pipeline, and "pipeline/role" in only one
+	Capacity     int    // how many records are processed concurrently; 0 means 50
+	HandlerLoops int    // how many calls of Handler run concurrently; 0 means up to Capacity
+	// Procs is the number of processes behind Handler, if each of them works on several records concurrently. 0 means
+	// that the calls of Handler do the work themselves.
+	Procs    int
+	Attempts int // how often a record may fail before it becomes a dead letter; 0 means 3
+	// Backoff is how long a record waits between two attempts. The zero value means 1.5 s to 10 s.
 	Backoff stream.Backoff
-	// Pauses is how long a record may wait between its attempts in all roles together. A Tap that cannot read its records again
-	// waits so much longer for them when its node leaves.
+	// Pauses is the total time that a record may spend waiting between attempts, across all roles. When its node drains,
+	// a Tap that cannot reread its input waits this much longer for acks.
 	Pauses time.Duration
-	// Deadline is how long a Handler may make no progress before its records fail: see stream.InletConfig. 0 = for ever.
+	// Deadline is how long a Handler may make no progress before its records fail (see stream.InletConfig). 0 means no
+	// limit.
 	Deadline time.Duration
-	// Patience is how long a node that leaves waits while the role finishes no record. The least is 30 s.
+	// Patience is the drain timeout: how long a departing node waits while the role finishes no record. It is at least 30
+	// s.
 	Patience time.Duration
-	Linger   time.Duration  // of a Sink: see stream.InletConfig
-	Rate     stream.Rate    // of a Handler: the most that all nodes of the role take together; zero = no limit
-	Gather   *stream.Gather // of a Handler or Sink: which records it waits for; nil: none
-	Sharing  stream.Sharing // of a Handler: how other nodes may help with its records
-	Program  string         // a hash of what the role runs, by which plan compares nodes; "" = unknown
+	Linger   time.Duration  // for a Sink; see stream.InletConfig
+	Rate     stream.Rate    // for a Handler: the limit for all nodes of the role together; zero means none
+	Gather   *stream.Gather // for a Handler or Sink: which records it assembles, to merge or order them; may be nil
+	Sharing  stream.Sharing // for a Handler: how other nodes may steal its work
+	Program  string         // a hash of what the role runs, by which weir plan compares nodes; empty if unknown
 	Handler  stream.Handler
 	Tap      stream.Tap
 	Sink     stream.Sink
-	// Digests returns hashes of the files that its program is made of, by name, for plan; nil: it has none. Any goroutine may call it.
+	// Digests returns the hashes of the program's files by name, for weir plan. It is nil if there are no such files.
+	// Any goroutine may call it.
 	Digests func() map[string]string
-	// Remembers says that the Handler needs a store of answers. Assemble sets it.
+	// Remembers means that the Handler needs a response cache. It is set by the assembler.
 	Remembers bool
-	// Version returns a hash of all that decides the outputs of a Handler whose calls may be costly. Such a role has a journal, and halts
-	// when its node leaves. It is nil for any other. Assemble sets it.
+	// Version returns the role fingerprint, a hash of everything that determines the Handler's outputs. It is non-nil
+	// only if calls may be expensive. Such a role has an output journal, and halts when its node leaves. It is set by the
+	// assembler.
 	Version func() [16]byte
-	// Generation is the first generation of each partition of a Tap; 0 = a random one. With it, a further pass of a pipeline
-	// (topology.PassName) gives the same input the same IDs. It must be random itself, and the Tap must be replayable.
+	// Generation is the first generation of each partition of a Tap, or 0 for a random one. Fixing it lets a later pass
+	// of a pipeline (topology.PassName) give the same input the same record IDs. The value must itself be random, and
+	// the Tap must be replayable.
 	Generation uint64
-	// Counted says what the whole roles downstream of a Tap keep of its lines. Assemble sets it.
+	// Counted describes how the whole-input roles downstream of a Tap retain its lines. It is set by the assembler.
 	Counted connector.Counted
-	// Pruning lets the blocks of a Tap lose their unread fields; nil: they stay whole. Assemble sets it.
+	// Pruning allows unread fields to be removed from the blocks of a Tap. If it is nil, blocks stay complete. It is set
+	// by the assembler.
 	Pruning *fieldprune.Gate
-	// Quota has the lines that a Tap may read in a run with --limit; nil: any number.
+	// Quota limits the lines that a Tap may read in a run with --limit. nil means no limit.
 	Quota *linelimit.Tap
-	// CallQuota has the lines for which a Handler may make calls in such a run; nil: any number. The caller ends the run when it is spent.
+	// CallQuota limits the lines for which a Handler may make calls in a run with --limit. nil means no limit. The
+	// caller ends the run when the quota is used up.
 	CallQuota *linelimit.Calls
-	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
+	// With lists roles that every node of this role also serves, such as the one that adds up an aggregate's partial sums.
 	With []Role
-	// Dir is the directory of the pipeline file. A Sink continues its file there when the directory has moved. Assemble sets it.
+	// Dir is the directory of the pipeline file. If that directory is moved, a Sink keeps appending to its file there.
+	// It is set by the assembler.
 	Dir string
-	// Adopt returns the role as it runs in a pipeline, with that pipeline's settings; nil: it runs as it is. One goroutine calls it.
+	// Adopt returns the role configured with the settings that a pipeline has in the cluster. If it is nil, the role
+	// runs as it is. Only one goroutine calls it.
 	Adopt func(topology.Pipeline, topology.Role) (Role, error)
-	// Premises returns what the role concludes from a pipeline when it starts. It starts again when that changes. Assemble sets it.
+	// Premises returns the role's start-up dependencies: a summary of what it derives from a pipeline when it starts.
+	// The role restarts when the summary changes. It is set by the assembler.
 	Premises func(topology.Pipeline) string
-	// Cut returns Tap and Sink for records that are "line" or "block"; nil: the role has one way to cut its input. One goroutine calls it.
+	// Cut returns the Tap and Sink for a framing, which is "line" or "block". It is nil if the role has only one way to
+	// split its input into records. Only one goroutine calls it.
 	Cut func(records string) (stream.Tap, stream.Sink, error)
-	// Shard opens the role over a store of keyed state, which may have a copy. Tap and Sink are then optional, and used only where the role
-	// has begun without a store or runs beside older nodes. Assemble sets it.
+	// Shard opens the role over a store of keyed state, which may be replicated. Tap and Sink are then optional. They
+	// are used only if the role started without such a store, or runs alongside older nodes. It is set by the assembler.
 	Shard shardhost.Open
 }
 
-// cutAs has a tap cut its input as the log says, whatever the file of this node says. A merge relies on the lines of the log, and
-// positions on either cut.
-func (c *Role) cutAs(r topology.Role) (err error) {
-	if c.Cut != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(c.Tap).ReadsOnce) {
-		c.Tap, c.Sink, err = c.Cut(r.Records)
+// applyFraming makes a tap split its input into lines or blocks as the Raft log says, regardless of this node's
+// pipeline file. A merge relies on the line framing in the log, and stored positions are valid for only one framing.
+func (cfg *Role) applyFraming(r topology.Role) (err error) {
+	if cfg.Cut != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(cfg.Tap).ReadsOnce) {
+		cfg.Tap, cfg.Sink, err = cfg.Cut(r.Records)
 	}
 	return err
 }

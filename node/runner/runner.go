@@ -1,5 +1,22 @@
-// Package runner, which programs that use weir do not need, runs the roles of a node and opens their links. Runner.follow turns each new
-// State, such as one after weir apply, into roles that start and end, and links that open and drain.
+// Package runner runs a node's share of all pipelines: its roles, and the links that start at them. Programs that use
+// weir do not need this package.
+//
+// The runner works like a controller. Its input is the cluster state (consensus.State), which is the result of applying
+// the Raft log. For each new state, such as the one after weir apply, Runner.reconcile starts and stops roles, and
+// opens and drains links. In this package "the log" always means the Raft log.
+//
+// The files are grouped by prefix:
+//
+//	role_*        starting, reconfiguring and stopping one role
+//	tap_*         claiming and reading the partitions of a tap
+//	sink*         running a sink, and deciding whether its file starts empty
+//	state_*       roles with state: their shards and their output
+//	checkpoint_*  storing how far each partition is acked
+//	link_*        accepting links from other nodes
+//	health_*      moving work away from unhealthy nodes
+//	recovery_*    repairs after a cluster recovery has lost log entries
+//	drain*        graceful shutdown
+//	report*       status reports
 package runner
 
 import (
@@ -25,101 +42,114 @@ import (
 	"weir/topology"
 )
 
-// Config is what a Runner needs of its node.
+// Config holds what a Runner needs from its node.
 type Config struct {
-	Self      topology.Node
-	Owner     string // names the partitions that only this node sees; a node with the same owner may read them on
-	DataDir   string // "": the node has none
+	Self topology.Node
+	// Owner is the name that prefixes partitions which only this node can see, such as local files. A later node with
+	// the same Owner may resume them.
+	Owner     string
+	DataDir   string // empty if the node has no data directory
 	Roles     []Role
 	Consensus *consensus.Consensus
 	Links     *links.Opener
-	Stores    *shardhost.Host // nil: no role has a Shard
+	Stores    *shardhost.Host // hosts the shards of roles with state; nil if no role sets Shard
 	Budget    *stream.Budget
-	Slack     func() time.Duration
-	Dead      func(context.Context, stream.Letter) error // stores a dead letter; nil: the pipeline fails instead
-	DeadWaits func(pipeline, role string) string         // why dead letters of a role are not stored yet; "": none waits
-	Layout    func(epoch uint64, layout topology.Layout) // is called with each new layout
-	// DeadBefore returns the dead letters that a role has made before its start, the oldest first. nil: none are known.
+	// Slack returns how much to extend timeouts because this process is being scheduled late.
+	Slack func() time.Duration
+	// Dead stores a dead letter. If it is nil, the pipeline fails instead.
+	Dead func(context.Context, stream.Letter) error
+	// DeadWaits returns why dead letters of a role cannot be stored yet, or "" if none is waiting.
+	DeadWaits func(pipeline, role string) string
+	// Layout is called with each newly computed layout, which is the set of links that this node takes part in.
+	Layout func(epoch uint64, layout topology.Layout)
+	// DeadBefore returns the dead letters that a role produced before it started, oldest first. It may be nil.
 	DeadBefore func(pipeline, role string) []stream.Letter
-	// DeadOfCaller stores a dead letter on the caller that runs its pipeline.
+	// DeadOfCaller stores a dead letter on the pipeline's caller, which is the node of the command that runs it.
 	DeadOfCaller func(context.Context, stream.Letter) error
-	// PositionsFile is where the node of a caller keeps the positions of OwnPipeline; "": only the log has them.
+	// PositionsFile and OwnPipeline are set on a caller's node: the file stores the read positions of that pipeline.
+	// If PositionsFile is empty, only the Raft log has them.
 	PositionsFile, OwnPipeline string
-	// Answers has the remembered answers and the journals of roles. It may be nil.
+	// Answers stores the response caches (for `remember`) and the output journals of roles. It may be nil.
 	Answers *cachestore.Service
-	// Expected is as in node.Config.
+	// Expected has, by role, the number of nodes that start together with this one. See node.Config.
 	Expected map[string]int
-	// Older reports whether a node runs a release before 0.4.0. nil: none does.
+	// Older reports whether a node runs a release before 0.4.0. A nil function means that none does.
 	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes know consensus.RulesQueue, or with skipUnseen all that gossip has seen. nil: they do not.
+	// Upgraded reports whether all nodes support the feature version consensus.RulesQueue. With skipUnseen, it ignores
+	// nodes that gossip has not seen yet. A nil function means false.
 	Upgraded func(s *consensus.State, skipUnseen bool) bool
-	// KnowNewestRules reports whether all nodes know consensus.NewestRules. nil: they do not.
+	// KnowNewestRules reports whether all nodes support the newest feature version (consensus.NewestRules). A nil
+	// function means false.
 	KnowNewestRules func(*consensus.State) bool
-	// InputEnded reports whether a role has got all of its input.
+	// InputEnded reports whether a role has received all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
-	// AskLoads returns what other nodes answer by AnswerLoads. It leaves out those that take longer than wait.
+	// AskLoads calls AnswerLoads on other nodes. It omits the nodes that take longer than wait to respond.
 	AskLoads func(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]admit.Load
-	// Exec makes a role that the log has the command of. nil: this node runs no such commands.
+	// Exec builds a role whose shell command is stored in the Raft log. If it is nil, the node runs no such commands.
 	Exec func(topology.Pipeline, topology.Role) (Role, error)
-	// Receive gets what a role with a Spec needs, which may take long. The files stay until release is called. nil: this node runs no
-	// such roles.
+	// Receive fetches the files of a shipped role (one with a Spec), which may take a long time. The files remain until
+	// release is called. If Receive is nil, the node runs no shipped roles.
 	Receive func(context.Context, topology.Pipeline, topology.Role) (maker Maker, release func(), err error)
-	// Process makes a role of a pipeline whose Home is this node.
+	// Process builds a role of a pipeline that runs entirely on this node, because the node is the pipeline's Home.
 	Process func(topology.Pipeline, topology.Role) (Role, error)
-	Hooks   *stream.Hooks // nil: none
+	Hooks   *stream.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 }
 
-// BugEpochGen is a bug for the simulator to find: the version of a pipeline is used as the generation of its sources.
+// BugEpochGen is a planted bug that the simulator must find: sources use the pipeline's version as their generation.
 const BugEpochGen stream.Bug = "epoch for generation"
 
-// common is what the roles and injections of a node share.
-type common struct {
+// nodeEnv holds the configuration and services that all roles and injections of a node share.
+type nodeEnv struct {
 	Config
-	Jobs        jobs.Hands // what the roles have in hand
-	checkpoints *checkpoints
-	positions   *positions                        // nil: only the log has them
-	group       sync.WaitGroup                    // of roles and their proposals
-	claims      atomic.Pointer[map[uint64]uint64] // the numbers of the claims in the State, by source
-	ejects      atomic.Bool                       // what canEject said of the last State
-	findings    chan finding
-	again       chan struct{} // a flag: Runner.Run has news that is not in the State
+	Jobs            jobs.Hands // the jobs that this node's roles are working on
+	checkpoints     *checkpointProposer
+	positionFile    *positionFile                     // nil if only the Raft log stores positions
+	group           sync.WaitGroup                    // goroutines of roles and their proposals
+	claimNumbers    atomic.Pointer[map[uint64]uint64] // the current claim number of each partition, by source ID
+	ejectionEnabled atomic.Bool                       // the result of canEject for the last state
+	findings        chan healthFinding                // health findings that wait for NextFindings
+	reconcileDue    chan struct{}                     // wakes Runner.Run for a change that is not in the cluster state
 }
 
-// Runner runs the roles that a node serves, as the State has them. It opens the links that start at the node, and exchanges
-// heartbeats with the peers of all its links. Its exported methods may be called concurrently.
+// Runner makes the roles and links of one node match the cluster state, the result of the Raft log. It runs the roles
+// that the node serves, opens the links that start at the node, and exchanges heartbeats with the peers of all its
+// links. Its exported methods may be called concurrently.
 type Runner struct {
-	*common
-	injections *injections
+	*nodeEnv
+	injections *injectionRegistry
 
-	epoch    atomic.Uint64 // of the last State that roles and links agree with
-	followed atomic.Uint64 // the index of that State
-	leaving  atomic.Bool
-	retire   chan Key // tells Run to drain the links that start at the role
+	reconciledEpoch atomic.Uint64 // epoch of the last state that roles and links match
+	reconciledIndex atomic.Uint64 // log index of that state
+	draining        atomic.Bool   // set by StopReading
+	drainRequests   chan Key      // asks Run to drain the links that start at a role
 
-	proposing    atomic.Bool   // the commands of a review are on their way
-	offerDue     chan struct{} // a flag: offers or leaving has changed
-	offerOverdue atomic.Bool   // an offer has waited for releaseWait
-	diskRests    atomic.Bool   // the disk is full or hangs, or did a moment ago
+	proposing     atomic.Bool   // a proposal from reviewEjections is in flight
+	offersChanged chan struct{} // wakes offerLoop, which tells the leader what shards this node can host
+	offerOverdue  atomic.Bool   // an offer has waited for releaseDiscoveryTimeout
+	diskUnhealthy atomic.Bool   // the disk is full or hung, or was a moment ago
 
-	mu      sync.Mutex
-	roles   map[Key]*roleRun // ended ones too, for their counts, until their pipeline is removed
-	changed chan struct{}    // closed and replaced when roles changes
-	idle    map[Key]string   // why a role that this node serves does not run here
-	adopted map[Key]adoption // of the roles with Adopt
-	offers  map[Key]uint64   // the roles that it can run over shards, with the version of the pipeline that showed it
+	// mu protects the fields in this group.
+	mu sync.Mutex
+	// roles includes stopped roles, whose stats are reported until their pipeline is removed.
+	roles        map[Key]*roleRunner
+	rolesChanged chan struct{}           // closed and replaced when a role starts
+	idleReasons  map[Key]string          // why a role that this node serves is not running
+	settings     map[Key]settingsHistory // for the roles that set Role.Adopt
+	// shardOffers has the roles whose shards this node can host, each with the pipeline version that was checked.
+	shardOffers map[Key]uint64
 
-	// only Run uses these
-	last       *consensus.State
-	layout     topology.Layout
-	links      *links.Set
-	parcels    map[Key]*parcel
-	unable     map[Key]bool // the roles that could not start for the last State
-	probations map[Key]probation
-	tried      map[Key]uint64 // the last version of its pipeline in which a role has fitted this node
+	// The remaining fields are used only by the goroutine of Run.
+	lastState       *consensus.State
+	layout          topology.Layout
+	links           *links.Set
+	shipments       map[Key]*shipment
+	startFailed     map[Key]bool // the roles that could not start under the last state
+	backoffs        map[Key]ejectionBackoff
+	checkedVersions map[Key]uint64 // the last pipeline version in which this node could build the role
 }
 
-// Key names a role of a pipeline.
+// Key identifies a role of a pipeline.
 type Key struct{ Pipeline, Role string }
 
 // Compare orders keys by pipeline, then by role.
@@ -127,104 +157,105 @@ func (k Key) Compare(other Key) int {
 	return cmp.Or(cmp.Compare(k.Pipeline, other.Pipeline), cmp.Compare(k.Role, other.Role))
 }
 
-// New makes a runner. Run starts it.
+// New returns a Runner that does nothing until Run is called.
 func New(cfg Config) *Runner {
-	c := &common{
-		Config: cfg, checkpoints: newCheckpoints(cfg.proposeCheckpoints, cfg.Log),
-		findings: make(chan finding, findingsMax), again: make(chan struct{}, 1),
+	env := &nodeEnv{
+		Config: cfg, checkpoints: newCheckpointProposer(cfg.proposeCheckpoints, cfg.Log),
+		findings: make(chan healthFinding, maxQueuedFindings), reconcileDue: make(chan struct{}, 1),
 	}
-	c.positions = newPositions(cfg)
-	c.checkpoints.kept = c.positions
+	env.positionFile = newPositionFile(cfg)
+	env.checkpoints.file = env.positionFile
 	return &Runner{
-		common: c, injections: newInjections(c), links: cfg.Links.NewSet(),
-		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
-		adopted: make(map[Key]adoption), parcels: make(map[Key]*parcel), unable: make(map[Key]bool), probations: make(map[Key]probation),
-		offers: make(map[Key]uint64), offerDue: make(chan struct{}, 1), tried: make(map[Key]uint64),
-		last: jobs.StripJobs(cfg.Consensus.State()),
+		nodeEnv: env, injections: newInjectionRegistry(env), links: cfg.Links.NewSet(),
+		drainRequests: make(chan Key), roles: make(map[Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[Key]string),
+		settings: make(map[Key]settingsHistory), shipments: make(map[Key]*shipment), startFailed: make(map[Key]bool), backoffs: make(map[Key]ejectionBackoff),
+		shardOffers: make(map[Key]uint64), offersChanged: make(chan struct{}, 1), checkedVersions: make(map[Key]uint64),
+		lastState: jobs.StripJobs(cfg.Consensus.State()),
 	}
 }
 
-// Run follows the State until ctx is done. Then it waits for its goroutines: those of roles, links and checkpoints.
+// Run reconciles roles and links with each new cluster state until ctx is done. Before it returns, it waits for the
+// goroutines of roles, links and checkpoints.
 func (rn *Runner) Run(ctx context.Context) (err error) {
-	defer func() { err = cmp.Or(rn.positions.save(), err) }()
+	defer func() { err = cmp.Or(rn.positionFile.save(), err) }()
 	defer rn.group.Wait()
 	defer rn.links.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	rn.group.Go(func() { rn.checkpoints.run(ctx) }) // ended by cancel
+	rn.group.Go(func() { rn.checkpoints.run(ctx) }) // runs until cancel
 	if rn.Stores != nil {
-		rn.group.Go(func() { rn.offer(ctx) })     // ended by cancel
-		rn.group.Go(func() { rn.watchDisk(ctx) }) // likewise
+		rn.group.Go(func() { rn.offerLoop(ctx) }) // runs until cancel
+		rn.group.Go(func() { rn.watchDisk(ctx) }) // runs until cancel
 	}
 	for {
 		changed := rn.Consensus.Changed()
-		s, old := rn.Consensus.State(), rn.last
-		rn.last = jobs.StripJobs(s)
-		if s.Began != old.Began {
-			rn.witness(ctx, old)
-			rn.checkpoints.resend()
+		s, old := rn.Consensus.State(), rn.lastState
+		rn.lastState = jobs.StripJobs(s)
+		if s.Began != old.Began { // The cluster was recovered, so the log may have lost entries.
+			rn.checkRecoveredLog(ctx, old)
+			rn.checkpoints.resendCommitted()
 			continue
 		}
-		rn.follow(ctx, s)
-		var later <-chan time.Time
-		if rn.review(ctx, s) {
-			later = time.After(reviewEvery)
+		rn.reconcile(ctx, s)
+		var retry <-chan time.Time
+		if rn.reviewEjections(ctx, s) {
+			retry = time.After(ejectionReviewInterval)
 		}
 		select {
 		case <-changed:
-		case <-later:
-		case <-rn.again:
-		case key := <-rn.retire:
-			rn.endLinks(key)
+		case <-retry:
+		case <-rn.reconcileDue:
+		case key := <-rn.drainRequests:
+			rn.drainRoleLinks(key)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// endLinks drains the links that start at a role of this node.
-func (rn *Runner) endLinks(key Key) {
+// drainRoleLinks drains the links that start at a role of this node, and removes them from the layout.
+func (rn *Runner) drainRoleLinks(key Key) {
 	rn.layout.Links = slices.DeleteFunc(slices.Clone(rn.layout.Links), func(l topology.Link) bool {
-		ends := l.From == rn.Self.ID && l.Pipeline == key.Pipeline && l.Edge.From == key.Role
-		if ends {
+		matches := l.From == rn.Self.ID && l.Pipeline == key.Pipeline && l.Edge.From == key.Role
+		if matches {
 			rn.links.Drain(l)
 		}
-		return ends
+		return matches
 	})
 }
 
-// follow makes the roles and links of this node agree with s.
-func (rn *Runner) follow(ctx context.Context, s *consensus.State) {
-	defer rn.epoch.Store(s.Epoch)
-	defer rn.followed.Store(s.Index)
-	rn.claims.Store(claimsOf(s))
-	rn.ejects.Store(rn.canEject(s))
-	clear(rn.unable)
+// reconcile starts, updates and stops roles, and opens and drains links, so that this node matches s.
+func (rn *Runner) reconcile(ctx context.Context, s *consensus.State) {
+	defer rn.reconciledEpoch.Store(s.Epoch)
+	defer rn.reconciledIndex.Store(s.Index)
+	rn.claimNumbers.Store(claimNumbersOf(s))
+	rn.ejectionEnabled.Store(rn.canEject(s))
+	clear(rn.startFailed)
 	var live []topology.Pipeline
 	for _, p := range s.Pipelines {
-		whole := p.Whole()
+		full := p.Whole() // includes the parts of earlier versions that are still draining
 		if p.Failed != nil {
-			rn.stop(whole, errors.New(p.Failed.Reason))
+			rn.stopPipeline(full, errors.New(p.Failed.Reason))
 			continue
 		}
-		live = append(live, whole)
-		for _, r := range whole.Roles {
-			rn.start(ctx, s, p, r)
+		live = append(live, full)
+		for _, r := range full.Roles {
+			rn.reconcileRole(ctx, s, p, r)
 		}
-		rn.shareRates(s, whole)
-		rn.shareWork(whole, s.Roster)
-		rn.end(whole)
+		rn.updateRateLimits(s, full)
+		rn.updateWorkStealing(full, s.Roster)
+		rn.stopRemovedRoles(full)
 	}
-	rn.forget(s)
-	rn.cancelParcels(s)
-	if _, in := s.Node(rn.Self.ID); !in {
-		return // a node that leaves keeps its links until they are drained
+	rn.cleanUpRemoved(s)
+	rn.cancelUnusedShipments(s)
+	if _, inRoster := s.Node(rn.Self.ID); !inRoster {
+		return // A departing node keeps its links until they are drained.
 	}
 	layout := topology.ComputeFor(live, s.Roster, rn.Self.ID)
-	rn.Layout(s.Epoch, layout) // without the claims, which no epoch knows
+	rn.Layout(s.Epoch, layout) // reported before filtering by claims, which change within an epoch
 	layout.Links = slices.DeleteFunc(layout.Links, s.Spare)
 	open, drain := topology.Diff(rn.layout, layout)
-	if rn.leaving.Load() { // nodes that left the roster may be draining too, and need the links between us
+	if rn.draining.Load() { // Nodes that left the roster may be draining too, and still need their links with this one.
 		layout.Links = slices.Concat(layout.Links, drain)
 		slices.SortFunc(layout.Links, topology.Link.Compare)
 		drain = nil
@@ -234,7 +265,8 @@ func (rn *Runner) follow(ctx context.Context, s *consensus.State) {
 		rn.links.Drain(l)
 	}
 	for _, l := range open {
-		if l.From == rn.Self.ID && !rn.openLink(l) { // the next Diff shall open it, since its role may run by then
+		// Leave a link that cannot open out of the layout, so that the next Diff retries it. Its role may run by then.
+		if l.From == rn.Self.ID && !rn.openLink(l) {
 			rn.layout.Links = slices.DeleteFunc(slices.Clone(rn.layout.Links), func(m topology.Link) bool { return m == l })
 		}
 	}
@@ -245,32 +277,32 @@ func (rn *Runner) follow(ctx context.Context, s *consensus.State) {
 	rn.links.Beat(ctx, peers)
 }
 
-// openLink opens a link, and reports false if the role where it starts does not run here.
+// openLink opens a link. It reports false if the role at which the link starts is not running here.
 func (rn *Runner) openLink(l topology.Link) bool {
-	rr := rn.get(Key{l.Pipeline, l.Edge.From})
+	rr := rn.findRole(Key{l.Pipeline, l.Edge.From})
 	if rr == nil || rr.outlet == nil {
-		return false // start has logged why
+		return false // reconcileRole has logged the reason.
 	}
 	rn.links.Open(rr.ctx, rr.outlet, l)
 	return true
 }
 
-// idles returns a copy of idle, by "pipeline/role".
-func (rn *Runner) idles() map[string]string {
+// idleReasonsByName returns a copy of idleReasons, keyed by "pipeline/role".
+func (rn *Runner) idleReasonsByName() map[string]string {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
-	why := make(map[string]string, len(rn.idle))
-	for key, text := range rn.idle {
-		why[key.Pipeline+"/"+key.Role] = text
+	reasons := make(map[string]string, len(rn.idleReasons))
+	for key, text := range rn.idleReasons {
+		reasons[key.Pipeline+"/"+key.Role] = text
 	}
-	return why
+	return reasons
 }
 
-// claim returns the number of the newest claim on a source; 0: there is none.
-func (c *common) claim(source uint64) uint64 { return (*c.claims.Load())[source] }
+// claimNumber returns the number of the newest claim (fencing token) on a source, or 0 if there is none.
+func (env *nodeEnv) claimNumber(source uint64) uint64 { return (*env.claimNumbers.Load())[source] }
 
-// claimsOf returns the numbers of all claims, by source.
-func claimsOf(s *consensus.State) *map[uint64]uint64 {
+// claimNumbersOf returns the numbers of all claims in s, by source ID.
+func claimNumbersOf(s *consensus.State) *map[uint64]uint64 {
 	claims := make(map[uint64]uint64)
 	for _, p := range s.Pipelines {
 		for _, c := range p.Claims {
@@ -280,72 +312,75 @@ func claimsOf(s *consensus.State) *map[uint64]uint64 {
 	return &claims
 }
 
-// stop ends all roles of a pipeline.
-func (rn *Runner) stop(p topology.Pipeline, why error) {
+// stopPipeline cancels all roles of a pipeline.
+func (rn *Runner) stopPipeline(p topology.Pipeline, cause error) {
 	for _, r := range p.Roles {
-		if rr := rn.get(Key{p.Name, r.Name}); rr != nil {
-			rr.cancel(why)
+		if rr := rn.findRole(Key{p.Name, r.Name}); rr != nil {
+			rr.cancel(cause)
 		}
 	}
 }
 
-// end ends the roles that a pipeline no longer has, or that another node serves as its Home.
-func (rn *Runner) end(p topology.Pipeline) {
-	for _, rr := range rn.all() {
+// stopRemovedRoles cancels the roles that a pipeline no longer has. It cancels all of them if another node has become
+// the pipeline's Home, the one node that serves all its roles.
+func (rn *Runner) stopRemovedRoles(p topology.Pipeline) {
+	for _, rr := range rn.allRoles() {
 		if rr.key.Pipeline != p.Name || rr.ctx.Err() != nil {
 			continue
 		}
-		why := fmt.Errorf("node %s is the home of pipeline %s now", p.Home, p.Name)
+		cause := fmt.Errorf("node %s is the home of pipeline %s now", p.Home, p.Name)
 		if _, has := p.Role(rr.key.Role); !has {
-			why = fmt.Errorf("version %d of pipeline %s has no role %s", p.Version, p.Name, rr.key.Role)
+			cause = fmt.Errorf("version %d of pipeline %s has no role %s", p.Version, p.Name, rr.key.Role)
 		} else if p.Home == "" || p.Home == rn.Self.ID {
 			continue
 		}
 		rn.Log.Info("role ends", "pipeline", p.Name, "role", rr.key.Role)
-		rr.cancel(why)
+		rr.cancel(cause)
 	}
 }
 
-func (rn *Runner) get(key Key) *roleRun {
+// findRole returns the latest runner of a role, which may have stopped, or nil if there is none.
+func (rn *Runner) findRole(key Key) *roleRunner {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	return rn.roles[key]
 }
 
-func (rn *Runner) all() []*roleRun {
+// allRoles returns the runners of all roles, including stopped ones, sorted by key.
+func (rn *Runner) allRoles() []*roleRunner {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
-	return slices.SortedFunc(maps.Values(rn.roles), func(a, b *roleRun) int { return a.key.Compare(b.key) })
+	return slices.SortedFunc(maps.Values(rn.roles), func(a, b *roleRunner) int { return a.key.Compare(b.key) })
 }
 
-// StopReading makes all taps stop for good, before the node leaves. Records that were read go on. It reports whether this call was the
-// first.
+// StopReading permanently stops all taps before the node leaves. Records that were already read keep flowing. It
+// reports whether this was the first call.
 func (rn *Runner) StopReading() bool {
-	first := !rn.leaving.Swap(true)
-	for _, rr := range rn.all() {
-		if !rr.windowed() { // a role with a window to emit reads on
+	first := !rn.draining.Swap(true)
+	for _, rr := range rn.allRoles() {
+		if !rr.emitsWindows() { // A role with a window to emit keeps reading its own output.
 			rr.stopReading()
 		}
 	}
-	rn.injections.stop()
-	wait.Notify(rn.offerDue)
+	rn.injections.stopReading()
+	wait.Notify(rn.offersChanged)
 	return first
 }
 
 // Leaving reports whether StopReading was called.
-func (rn *Runner) Leaving() bool { return rn.leaving.Load() }
+func (rn *Runner) Leaving() bool { return rn.draining.Load() }
 
-// SaveCheckpoints brings the last checkpoints to the log. It gives up after LeaveTimeout.
+// SaveCheckpoints proposes the pending checkpoints to the Raft log. It gives up after LeaveTimeout.
 func (rn *Runner) SaveCheckpoints(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout)
 	defer cancel()
-	rn.checkpoints.save(ctx)
+	rn.checkpoints.flush(ctx)
 }
 
-// Peek shows the records that leave this node on an edge. The context ends with the role. The peek is nil if the role does not run
-// here, or does not have the edge yet.
+// Peek samples the records that leave this node on an edge. The returned context is canceled when the role stops. The
+// peek is nil if the role is not running here, or does not have the edge yet.
 func (rn *Runner) Peek(pipeline string, edge topology.Edge) (*stream.Peek, context.Context, error) {
-	rr := rn.get(Key{pipeline, edge.From})
+	rr := rn.findRole(Key{pipeline, edge.From})
 	if rr == nil || rr.outlet == nil || rr.ctx.Err() != nil {
 		return nil, nil, nil
 	}

@@ -12,27 +12,30 @@ import (
 	"weir/topology"
 )
 
-// For each run of a schedule all roles start again, so a run is what a restart of all nodes would be. After its end the taps read nothing,
-// and the other roles stay for replayed dead letters.
+// A pipeline with a schedule runs repeatedly, like a cron job. All roles restart for each run, so to connectors a run
+// looks like a restart of all nodes. Between runs the taps read nothing, while the other roles stay up to process
+// replayed dead letters.
 
 var errNextRun = errors.New("the pipeline begins another run")
 
-// awaitsRun reports whether a role must not start before the next run. A saved State may show a run that has long ended.
-func (rn *Runner) awaitsRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+// mustWaitForRun reports whether a role must not start before the next run. A tap also waits for an up-to-date cluster
+// state, because one loaded from disk may show a run that ended long ago.
+func (rn *Runner) mustWaitForRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
 	if !p.Schedule.Reads() {
 		return false
 	}
-	return len(p.Runs.Last) == 0 || r.Kind == topology.KindTap && (p.BetweenRuns() || !current(s, rn.Self))
+	return len(p.Runs.Last) == 0 || r.Kind == topology.KindTap && (p.BetweenRuns() || !isStateCurrent(s, rn.Self))
 }
 
-// makeRole calls a maker. It marks an error under a schedule, so that the leader ends the run if no other node can start the role.
-func (rn *Runner) makeRole(maker Maker, p consensus.Pipeline, r topology.Role) (Role, error) {
+// buildRole calls maker and attaches the role's response cache. In a scheduled pipeline it marks errors with a prefix,
+// so that the leader ends the run if no other node can start the role either.
+func (rn *Runner) buildRole(maker Maker, p consensus.Pipeline, r topology.Role) (Role, error) {
 	cfg, err := maker(p.Whole(), r)
 	if err == nil {
-		err = rn.remember(Key{p.Name, r.Name}, cfg)
+		err = rn.attachResponseCache(Key{p.Name, r.Name}, cfg)
 	}
 	switch {
-	case !p.Schedule.Reads(), errors.Is(err, errArriving):
+	case !p.Schedule.Reads(), errors.Is(err, errStillFetching):
 	case err != nil:
 		err = fmt.Errorf("%s: %w", report.CannotStart(p), err)
 	case r.Kind == topology.KindWhole && !rn.Self.Disk:
@@ -41,27 +44,29 @@ func (rn *Runner) makeRole(maker Maker, p consensus.Pipeline, r topology.Role) (
 	return cfg, err
 }
 
-// inRun reports whether the role is that of the run which a sender has, whose State has this epoch.
-func (rr *roleRun) inRun(s *consensus.State, epoch uint64) bool {
+// isInSameRun reports whether the role belongs to the same run as a sender whose cluster state has senderEpoch.
+func (rr *roleRunner) isInSameRun(s *consensus.State, senderEpoch uint64) bool {
 	p, _ := s.Pipeline(rr.key.Pipeline)
-	return rr.round == p.Round() && (!p.Schedule.Reads() || s.Epoch >= epoch)
+	return rr.round == p.Round() && (!p.Schedule.Reads() || s.Epoch >= senderEpoch)
 }
 
-// flawRun tells the log of the first dead letter of a run, since the counts of a node end with it.
-func (rr *roleRun) flawRun(ctx context.Context) error {
+// markRunFlawed records in the Raft log that the current run has produced a dead letter. The log needs this because a
+// node's own counters are lost when the node exits.
+func (rr *roleRunner) markRunFlawed(ctx context.Context) error {
 	if rr.round == 0 {
 		return nil
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	flaw := state.FlawRun(p, consensus.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
-	return rr.Consensus.ProposeUntil(ctx, flaw, func(s *consensus.State) bool {
-		now, _ := s.Pipeline(p.Name)
-		return now.Round() != rr.round || !now.Runs.Running() || now.Runs.Flaw.Reason != ""
+	cmd := state.FlawRun(p, consensus.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
+	return rr.Consensus.ProposeUntil(ctx, cmd, func(s *consensus.State) bool {
+		latest, _ := s.Pipeline(p.Name)
+		return latest.Round() != rr.round || !latest.Runs.Running() || latest.Runs.Flaw.Reason != ""
 	})
 }
 
-// leftOver reports whether the role has ended with a failure that is over, and nothing replaces it before the next run.
-func (rr *roleRun) leftOver() bool {
+// isFromFailedRun reports whether the role was stopped by a failure that has since been cleared, and will not be
+// replaced before the next run.
+func (rr *roleRunner) isFromFailedRun() bool {
 	if rr.ctx.Err() == nil {
 		return false
 	}

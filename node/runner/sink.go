@@ -12,14 +12,15 @@ import (
 	"weir/stream"
 )
 
-// sinkInput is the state.Input of a role with a Sink.
+// sinkInput adapts a role's Sink to state.Input, the interface through which a roleRunner stores records. It also
+// decides whether a file sink starts with an empty file, and withdraws the node from the role if the sink fails.
 type sinkInput struct {
 	*stream.SinkHandler
-	rr *roleRun
+	role *roleRunner
 }
 
-func newSinkInput(rr *roleRun) sinkInput {
-	cfg := stream.SinkHandlerConfig{Sink: withLocalFlush(rr.cfg.Sink), Log: rr.Log.With("role", rr.key.Role), Hooks: rr.Hooks}
+func newSinkInput(rr *roleRunner) sinkInput {
+	cfg := stream.SinkHandlerConfig{Sink: withLocalFlushErrors(rr.cfg.Sink), Log: rr.Log.With("role", rr.key.Role), Hooks: rr.Hooks}
 	return sinkInput{stream.NewSinkHandler(cfg), rr}
 }
 
@@ -31,55 +32,56 @@ func (in sinkInput) Attach(inlet *stream.InletConfig) {
 
 // Begin opens the file of the sink, if it has one.
 func (in sinkInput) Begin(context.Context) error {
-	if sink, ok := in.rr.cfg.Sink.(stream.FileSink); ok {
+	if sink, ok := in.role.cfg.Sink.(stream.FileSink); ok {
 		return in.openFile(sink)
 	}
 	return nil
 }
 
-// Run leaves the role to other nodes if the sink fails, and they can take it.
+// Run runs the sink's background work. If that fails and other nodes can take over, this node withdraws from the role.
 func (in sinkInput) Run(ctx context.Context) error {
 	err := in.SinkHandler.Run(ctx)
-	in.rr.withdraw(err)
+	in.role.tryWithdraw(err)
 	return err
 }
 
 func (in sinkInput) Handlers() []*stream.SinkHandler { return []*stream.SinkHandler{in.SinkHandler} }
 
 func (in sinkInput) Missing() []fieldpath.Count {
-	if counter, ok := in.rr.cfg.Sink.(fieldpath.MissingCounter); ok {
+	if counter, ok := in.role.cfg.Sink.(fieldpath.MissingCounter); ok {
 		return counter.Missing()
 	}
 	return nil
 }
 
-func (in sinkInput) Close() error { return in.rr.cfg.Sink.Close() }
+func (in sinkInput) Close() error { return in.role.cfg.Sink.Close() }
 
-// openFile begins a sink, which is fresh unless the log says that this run of the pipeline has opened its file. The log learns of that
-// after the sink has begun, and before it takes a record. So a sink that is killed at any moment neither keeps the output of another
-// run nor loses any of this one.
+// openFile starts a file sink. The sink empties its file unless the Raft log says that this run of the pipeline has
+// already opened it. The log is updated after the sink has started, and before it accepts a record. A sink that is
+// killed at any moment therefore neither keeps the output of another run, nor loses any output of this one.
 //
-// The log knows a file by role and path, also relative to the pipeline file, since a node without a data dir has another name after a restart. Files with the same path on
-// two machines count as one, and the later one may not be emptied. A path with {node} in it avoids that.
+// The log identifies a file by role and path, both absolute and relative to the pipeline file. It does not use the
+// node, because a node without a data directory has a new name after a restart. Files with the same path on two
+// machines thus count as one, and the later one may not be emptied. A path that contains {node} avoids that.
 func (in sinkInput) openFile(sink stream.FileSink) error {
-	rr := in.rr
+	rr := in.role
 	path, err := filepath.Abs(sink.Path())
 	if err != nil {
 		return fmt.Errorf("find the file of role %s: %w", rr.key.Role, err)
 	}
-	file := output{rr.key.Role, path, rr.cfg.Dir}
+	file := sinkFile{rr.key.Role, path, rr.cfg.Dir}
 	var opened bool
-	var refused error
+	var rejection error
 	decided := func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
-		if opened = file.opened(p); !opened {
-			refused = p.MayOpen()
+		if opened = file.wasOpened(p); !opened {
+			rejection = p.MayOpen()
 		}
-		return opened || refused != nil
+		return opened || rejection != nil
 	}
-	for { // A saved State may lack what the last start of the node has opened.
+	for { // A state loaded from disk may lack the files that the node's previous incarnation opened.
 		changed := rr.Consensus.Changed()
-		if s := rr.Consensus.State(); decided(s) || current(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
+		if s := rr.Consensus.State(); decided(s) || isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
 			break
 		}
 		select {
@@ -88,13 +90,13 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 			return context.Cause(rr.ctx)
 		}
 	}
-	if refused != nil {
-		return refused
+	if rejection != nil {
+		return rejection
 	}
 	err = in.Insist(rr.ctx, func() error {
 		err := sink.Begin(rr.ctx, !opened)
-		if _, ofMachine := errors.AsType[syscall.Errno](err); ofMachine { // Damaged output must still stop the run.
-			rr.withdraw(err)
+		if _, isOSError := errors.AsType[syscall.Errno](err); isOSError { // Damaged output is not specific to this machine, and must still fail the run.
+			rr.tryWithdraw(err)
 		}
 		return err
 	})
@@ -102,28 +104,29 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 		return err
 	}
 	if !opened {
-		return in.noteOpening(file)
+		return in.proposeOpening(file)
 	}
-	rr.group.Go(func() { _ = in.noteOpening(file) }) // ended by rr.ctx; a sink that continues waits for no leader
+	// A sink that appends does not wait for a leader. The goroutine runs at most until rr.ctx is done.
+	rr.group.Go(func() { _ = in.proposeOpening(file) })
 	return nil
 }
 
-// noteOpening tells the log what it lacks of a file that the sink has begun.
-func (in sinkInput) noteOpening(file output) error {
-	rr := in.rr
+// proposeOpening records in the log that the sink has opened a file, unless the log already has a complete entry.
+func (in sinkInput) proposeOpening(file sinkFile) error {
+	rr := in.role
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	ours, lacks := file.opening(p)
-	if !lacks {
+	entry, missing := file.missingOpening(p)
+	if !missing {
 		return nil
 	}
-	var refused error
-	err := rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, ours), func(s *consensus.State) bool {
+	var rejection error
+	err := rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, entry), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
-		_, noted := p.OpenedBy(ours.File)
-		if !noted {
-			refused = p.MayOpen()
+		_, logged := p.OpenedBy(entry.File)
+		if !logged {
+			rejection = p.MayOpen()
 		}
-		return noted || refused != nil
+		return logged || rejection != nil
 	})
-	return errors.Join(err, refused, rr.positions.save())
+	return errors.Join(err, rejection, rr.positionFile.save())
 }

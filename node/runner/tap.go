@@ -18,113 +18,120 @@ import (
 )
 
 const (
-	// retryMin and retryMax are the pauses between two proposals.
-	retryMin = 100 * time.Millisecond
-	retryMax = 5 * time.Second
-	// partitionsMax is the most partitions of a tap on one node, unless it is a stream.GrowingTap.
-	partitionsMax = 64
-	// leaseFor is how long a node reads a shared partition after it last heard of a leader. The shortest takeover is longer, by more than
-	// clocks drift. leaseLook is how often the node checks that.
-	leaseFor  = 6 * time.Second
-	leaseLook = 250 * time.Millisecond
-	// aloneAfter is how long a tap waits for a leader before it reads on without one: several elections.
-	aloneAfter = 3 * time.Second
+	// minRetryDelay and maxRetryDelay bound the backoff between two proposals to the Raft log.
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 5 * time.Second
+	// maxPartitions limits the partitions of a tap on one node, unless it is a stream.GrowingTap.
+	maxPartitions = 64
+	// leaseTimeout is how long a node keeps reading a shared partition after its last contact with a leader. The
+	// shortest allowed takeover time is longer, by more than clocks drift.
+	leaseTimeout = 6 * time.Second
+	// leaseCheckInterval is how often the node checks whether that lease has expired.
+	leaseCheckInterval = 250 * time.Millisecond
+	// leaderlessReadDelay is how long a tap waits for a leader before it resumes without one. It covers several elections.
+	leaderlessReadDelay = 3 * time.Second
 )
 
-// leaderlessTap is why a tap does not start to read, for status.
-const leaderlessTap = "it reads nothing before a leader has noted who reads: a majority of the voters must be there"
+// reasonNoLeader is the status text of a tap that cannot start reading without a leader.
+const reasonNoLeader = "it reads nothing before a leader has noted who reads: a majority of the voters must be there"
 
-// Why the reading of a partition ends early.
+// These errors end the reading of a partition early, without failing the pipeline.
 var (
-	errNotOurs = errors.New("the partition is another node's")
-	errRenewed = errors.New("the partition begins again")
-	// errUnconfirmed ends a reading without a leader. The input may only seem to be another, since the position is old.
-	errUnconfirmed = errors.New("the position waits for a leader")
+	errClaimLost   = errors.New("the partition is another node's")
+	errRestartRead = errors.New("the partition begins again")
+	// errPositionUnconfirmed ends a read that started without a leader. The input seems to have been replaced, but that
+	// may be only because the position is old.
+	errPositionUnconfirmed = errors.New("the position waits for a leader")
 )
 
-// tapRunner runs a tap: a loop follows the State, and a goroutine reads each partition that this node has claimed.
+// tapRunner runs the tap of a role. A node reads a partition only while it holds its claim, a fencing token in the Raft
+// log that also carries the checkpoint. One loop watches the cluster state and proposes claims, and one goroutine reads
+// each claimed partition.
 //
 // There are three kinds of taps:
-//   - A tap that cannot read its records again makes no claims. It begins again at each start of its node.
-//   - If only this node sees the partitions, it claims them once. After that it needs no leader.
-//   - The leader assigns shared partitions. When the node has heard of no leader for leaseFor, another node may have them, so it pauses.
+//   - A tap that cannot reread its input makes no claims. It starts afresh whenever its node starts.
+//   - A tap whose partitions only this node can see claims them once. After that it needs no leader.
+//   - A shared tap has partitions that all nodes can see, and the leader assigns them. If the node has had no contact
+//     with a leader for leaseTimeout, another node may have them, so it pauses.
 //
-// A node that restarts while nobody leads reads on under its old claim, unless another node may have the partition. A glob
-// waits for a leader: the node may have saved an old position, and the files that were read since may be gone.
+// A node that restarts while there is no leader resumes under its old claim, unless another node may have the
+// partition. A glob waits for a leader: the node may have saved an old position, and files read since then may have
+// been deleted.
 type tapRunner struct {
-	rr   *roleRun
-	kept bool // the partitions are those of the log
+	role            *roleRunner
+	usesLoggedNames bool // the partitions were taken from the log
 
-	succeeded bool // no former partition is unfinished
+	migrated bool // no partition from before an edit of the tap is unfinished
 
-	unlisted unlisted // Only list and then relist use it.
+	lastCheck deletionCheck // used only by listPartitions, and then by relistLoop
 
-	group   sync.WaitGroup
-	ended   chan *sourceRun
-	claimed chan error // the result of the last proposal of claims
-	asking  bool       // such a proposal is in flight, or the pause after it
-	since   time.Time  // when run began
+	group        sync.WaitGroup
+	runEnded     chan *partitionRun
+	claimResult  chan error // receives the result of each proposal of claims
+	claimPending bool       // such a proposal, or the backoff after it, is in progress
+	startedAt    time.Time
 }
 
-func newTapRunner(rr *roleRun) *tapRunner {
-	return &tapRunner{rr: rr, ended: make(chan *sourceRun), claimed: make(chan error)}
+func newTapRunner(rr *roleRunner) *tapRunner {
+	return &tapRunner{role: rr, runEnded: make(chan *partitionRun), claimResult: make(chan error)}
 }
 
-// run reads until ctx ends or a partition cannot be read.
+// run reads the tap until ctx is done or a partition cannot be read.
 func (t *tapRunner) run(ctx context.Context) error {
 	defer t.group.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	t.awaitExpected()
-	t.since = time.Now()
-	if err := t.conform(ctx); err != nil {
+	t.awaitExpectedNodes()
+	t.startedAt = time.Now()
+	if err := t.syncPartitionScheme(ctx); err != nil {
 		return err
 	}
-	if err := t.list(ctx); err != nil {
+	if err := t.listPartitions(ctx); err != nil {
 		return err
 	}
-	t.group.Go(func() { t.rr.lag.run(ctx, t.measureLags) }) // ended by ctx
-	crowded := make(chan error, 1)
-	if t.rr.can.Growing != nil && t.rr.can.Growing.Grows() {
-		t.group.Go(func() { crowded <- t.relist(ctx) }) // ended by ctx; the tick of the lease has follow see new partitions
+	t.group.Go(func() { t.role.lag.run(ctx, t.measureLags) }) // runs until ctx is done
+	relistErr := make(chan error, 1)
+	if t.role.caps.Growing != nil && t.role.caps.Growing.Grows() {
+		// The goroutine runs until ctx is done. The lease tick makes reconcile notice the new partitions.
+		t.group.Go(func() { relistErr <- t.relistLoop(ctx) })
 	}
-	var lease <-chan time.Time
-	if t.rr.can.Shared {
-		lease = time.Tick(leaseLook)
+	var leaseTick <-chan time.Time
+	if t.role.caps.Shared {
+		leaseTick = time.Tick(leaseCheckInterval)
 	}
-	var late <-chan struct{} // It receives when a whole role has got records after its end.
-	if t.rr.state != nil {
-		late = t.rr.state.Late()
+	var lateInput <-chan struct{} // signals that a role with state has received records after its input ended
+	if t.role.state != nil {
+		lateInput = t.role.state.Late()
 	}
-	var retry <-chan time.Time // ends the pause after a proposal
-	pause, stopped := wait.Backoff{Min: retryMin, Max: retryMax}, t.rr.reading.Done()
+	var retry <-chan time.Time // ends the backoff after a proposal
+	backoff, stopped := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}, t.role.readCtx.Done()
 	for {
-		changed := t.rr.Consensus.Changed()
-		if err := t.checkForm(t.rr.Consensus.State()); err != nil {
-			t.rr.failed(ctx, err)
+		changed := t.role.Consensus.Changed()
+		if err := t.checkPartitionScheme(t.role.Consensus.State()); err != nil {
+			t.role.failOnError(ctx, err)
 			return err
 		}
-		t.follow(ctx)
+		t.reconcile(ctx)
 		select {
 		case <-changed:
 		case <-retry:
-			t.asking = false
-		case <-lease:
-		case <-late:
+			t.claimPending = false
+		case <-leaseTick:
+		case <-lateInput:
 		case <-stopped:
 			stopped = nil
-		case err := <-t.claimed:
-			if t.noteClaimed(err); err == nil {
-				pause.Reset() // enough for the State to show the claims
+		case err := <-t.claimResult:
+			if t.recordClaimResult(err); err == nil {
+				backoff.Reset() // The minimum delay is enough for the cluster state to show the claims.
 			}
-			retry = time.After(pause.Next())
-		case err := <-crowded:
+			retry = time.After(backoff.Next())
+		case err := <-relistErr:
 			if err != nil {
-				t.rr.failed(ctx, err)
+				t.role.failOnError(ctx, err)
 				return err
 			}
-		case run := <-t.ended:
-			if err := t.end(ctx, run); err != nil {
+		case run := <-t.runEnded:
+			if err := t.handleRunEnded(ctx, run); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -133,203 +140,209 @@ func (t *tapRunner) run(ctx context.Context) error {
 	}
 }
 
-// conform tells a tap how its role is read so far. It waits for a current State, since a saved one may lack the claims.
-func (t *tapRunner) conform(ctx context.Context) error {
-	rr := t.rr
-	if rr.can.Conform == nil {
+// syncPartitionScheme tells the tap which partitions the log has for its role, so that the tap splits its input in the
+// same way. It waits for an up-to-date cluster state, because one loaded from disk may lack the claims.
+func (t *tapRunner) syncPartitionScheme(ctx context.Context) error {
+	rr := t.role
+	if rr.caps.Conform == nil {
 		return nil
 	}
-	defer t.hold("")
-	for !current(rr.Consensus.State(), rr.Self) && rr.reading.Err() == nil {
-		t.hold(leaderlessTap)
-		if err := wait.Sleep(ctx, retryMin); err != nil {
+	defer t.setBlockedReason("")
+	for !isStateCurrent(rr.Consensus.State(), rr.Self) && rr.readCtx.Err() == nil {
+		t.setBlockedReason(reasonNoLeader)
+		if err := wait.Sleep(ctx, minRetryDelay); err != nil {
 			return err
 		}
 	}
 	s := rr.Consensus.State()
 	p, _ := s.Pipeline(rr.key.Pipeline)
-	rr.can.Conform(p.Partitions(rr.key.Role), t.olderNode(s, p) != "")
+	rr.caps.Conform(p.Partitions(rr.key.Role), t.findOldReleaseNode(s, p) != "")
 	return nil
 }
 
-// olderNode returns a node of the role that runs a release before 0.4.0, or "" if there is none.
-func (t *tapRunner) olderNode(s *consensus.State, p consensus.Pipeline) topology.NodeID {
+// findOldReleaseNode returns a node of the role that runs a release before 0.4.0, or "" if there is none.
+func (t *tapRunner) findOldReleaseNode(s *consensus.State, p consensus.Pipeline) topology.NodeID {
 	for _, n := range s.Roster {
-		if t.rr.Older != nil && p.ServedBy(n, t.rr.key.Role) && t.rr.Older(n.ID) {
+		if t.role.Older != nil && p.ServedBy(n, t.role.key.Role) && t.role.Older(n.ID) {
 			return n.ID
 		}
 	}
 	return ""
 }
 
-// checkForm returns an error if an older node has divided the input that this node reads as one partition. That node cannot conform.
-func (t *tapRunner) checkForm(s *consensus.State) error {
-	rr := t.rr
-	if rr.can.Conform == nil {
+// checkPartitionScheme returns an error if a node with an old release has split the input that this node reads as one
+// partition. The old node cannot adapt, so the input would be read twice.
+func (t *tapRunner) checkPartitionScheme(s *consensus.State) error {
+	rr := t.role
+	if rr.caps.Conform == nil {
 		return nil
 	}
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	rr.mu.Lock()
-	divided := len(rr.partitions) == 1 && slices.ContainsFunc(p.Partitions(rr.key.Role), func(name string) bool {
+	isSplit := len(rr.partitions) == 1 && slices.ContainsFunc(p.Partitions(rr.key.Role), func(name string) bool {
 		return strings.HasPrefix(name, rr.partitions[0].name+"#")
 	})
 	rr.mu.Unlock()
-	if !divided {
+	if !isSplit {
 		return nil
 	}
-	if id := t.olderNode(s, p); id != "" {
+	if id := t.findOldReleaseNode(s, p); id != "" {
 		return &stream.ConfigError{Err: fmt.Errorf("node %s runs a release before 0.4.0, and reads the input a second time: "+
 			"upgrade it, and start over with weir apply --from-start", id)}
 	}
 	return nil
 }
 
-// list asks the tap for its partitions.
-func (t *tapRunner) list(ctx context.Context) error {
-	names, err := t.rr.cfg.Tap.Partitions(ctx)
-	p, _ := t.rr.Consensus.State().Pipeline(t.rr.key.Pipeline)
-	if err != nil && t.rr.can.Rereads != nil && t.rr.can.Growing == nil && len(p.Partitions(t.rr.key.Role)) > 0 {
-		t.rr.Log.Warn("input that an earlier run has begun is not there", "role", t.rr.key.Role, "err", err)
-		names, err = append(names, t.others(p, names)...), nil
+// listPartitions sets the role's partitions to those that the tap lists. If that fails, it fails the pipeline.
+func (t *tapRunner) listPartitions(ctx context.Context) error {
+	names, err := t.role.cfg.Tap.Partitions(ctx)
+	p, _ := t.role.Consensus.State().Pipeline(t.role.key.Pipeline)
+	if err != nil && t.role.caps.Rereads != nil && t.role.caps.Growing == nil && len(p.Partitions(t.role.key.Role)) > 0 {
+		t.role.Log.Warn("input that an earlier run has begun is not there", "role", t.role.key.Role, "err", err)
+		names, err = append(names, t.otherLoggedPartitions(p, names)...), nil
 	}
-	if err = cmp.Or(err, t.checkCount(names)); err != nil {
-		t.rr.failed(ctx, err)
+	if err = cmp.Or(err, t.checkPartitionCount(names)); err != nil {
+		t.role.failOnError(ctx, err)
 		return err
 	}
-	if t.rr.can.Deleted != nil && !t.rr.can.Growing.Grows() { // Otherwise relist does so, and the reading need not wait.
+	if t.role.caps.Deleted != nil && !t.role.caps.Growing.Grows() { // A growing tap leaves this to relistLoop, so that reading need not wait.
 		t.retireDeleted(ctx, names)
 	}
-	t.rr.mu.Lock()
-	defer t.rr.mu.Unlock()
-	t.setLocked(names)
-	t.rr.listed = true
+	t.role.mu.Lock()
+	defer t.role.mu.Unlock()
+	t.setPartitionsLocked(names)
+	t.role.hasListed = true
 	return nil
 }
 
-// adoptLocked gives a PartitionKeeper the partitions that the log has, since its own may differ at each start. Until then it reads none.
-// A shared glob also has those partitions of the log whose files are gone or have come since it was listed.
-func (t *tapRunner) adoptLocked(p consensus.Pipeline) {
-	if t.rr.can.Shared && t.rr.can.Rereads != nil && t.rr.can.Keeper == nil {
-		t.addLocked(t.others(p, nil))
+// useLoggedPartitionsLocked takes partitions from the log, for two kinds of taps. A shared glob also gets the logged
+// partitions whose files were deleted, or appeared after it was listed. A stream.PartitionKeeper gets the logged
+// partitions in place of its own, which may differ at each start. It reads none until then.
+func (t *tapRunner) useLoggedPartitionsLocked(p consensus.Pipeline) {
+	if t.role.caps.Shared && t.role.caps.Rereads != nil && t.role.caps.Keeper == nil {
+		t.addPartitionsLocked(t.otherLoggedPartitions(p, nil))
 	}
-	if t.rr.can.Keeper == nil || t.kept {
+	if t.role.caps.Keeper == nil || t.usesLoggedNames {
 		return
 	}
-	if names := t.rr.can.Keeper.Keep(p.Partitions(t.rr.key.Role)); len(names) > 0 {
-		t.setLocked(names)
-		t.kept = true
+	if names := t.role.caps.Keeper.Keep(p.Partitions(t.role.key.Role)); len(names) > 0 {
+		t.setPartitionsLocked(names)
+		t.usesLoggedNames = true
 	}
 }
 
-// others returns the partitions of this tap that the log has beside names.
-func (t *tapRunner) others(p consensus.Pipeline, names []string) []string {
-	return slices.DeleteFunc(p.Partitions(t.rr.key.Role), func(name string) bool {
-		return slices.Contains(names, name) || t.rr.can.Rereads.Input(name) == stream.Input{}
+// otherLoggedPartitions returns the partitions of this tap that are in the log but not in names.
+func (t *tapRunner) otherLoggedPartitions(p consensus.Pipeline, names []string) []string {
+	return slices.DeleteFunc(p.Partitions(t.role.key.Role), func(name string) bool {
+		return slices.Contains(names, name) || t.role.caps.Rereads.Input(name) == stream.Input{}
 	})
 }
 
-func (t *tapRunner) setLocked(names []string) {
-	t.rr.partitions = nil
-	for _, here := range names {
-		p := &partition{name: here, here: here}
-		own := t.rr.Owner + ":"
-		if t.rr.input != nil { // no other node has what this one was given
-			own = string(t.rr.Self.ID) + ":"
+// setPartitionsLocked replaces the role's partitions. In the log, the name of a partition that only this node can read
+// gets a prefix that identifies the node.
+func (t *tapRunner) setPartitionsLocked(names []string) {
+	t.role.partitions = nil
+	for _, localName := range names {
+		p := &tapPartition{name: localName, localName: localName}
+		prefix := t.role.Owner + ":"
+		if t.role.input != nil { // No other node has the input that this one has stored.
+			prefix = string(t.role.Self.ID) + ":"
 		}
-		if !t.rr.can.Shared && !t.rr.movable() && !strings.HasPrefix(here, own) {
-			p.name = own + here
+		if !t.role.caps.Shared && !t.role.hasMovableState() && !strings.HasPrefix(localName, prefix) {
+			p.name = prefix + localName
 		}
-		t.rr.partitions = append(t.rr.partitions, p)
+		t.role.partitions = append(t.role.partitions, p)
 	}
 }
 
-// follow makes this node read the partitions that the State gives it, and claims those that it lacks.
-func (t *tapRunner) follow(ctx context.Context) {
-	rr := t.rr
+// reconcile starts and stops reading partitions as the cluster state requires, and proposes the claims that are
+// missing.
+func (t *tapRunner) reconcile(ctx context.Context) {
+	rr := t.role
 	s := rr.Consensus.State()
 	p, _ := s.Pipeline(rr.key.Pipeline)
-	lapsed := t.lapsed(s, p)
-	alone := !lapsed && time.Since(t.since) > aloneAfter && !rr.Consensus.Quorum()
+	expired := t.isLeaseExpired(s, p)
+	leaderless := !expired && time.Since(t.startedAt) > leaderlessReadDelay && !rr.Consensus.Quorum()
 	var want []consensus.Claim
 	rr.mu.Lock()
-	t.adoptLocked(p)
+	t.useLoggedPartitionsLocked(p)
 	t.dropRetiredLocked(p)
-	t.inheritLocked(p)
-	waits := t.addFormerLocked(s, p)
+	t.takeOverRestoredLocked(p)
+	migrating := t.addPreviousLocked(s, p)
 	for _, part := range rr.partitions {
-		if waits && !part.former && part.run == nil {
+		if migrating && !part.isPrevious && part.run == nil {
 			continue
 		}
-		c, known := t.claim(p, part)
-		t.reviewLocked(s, p, part, c, known)
-		now := situation{
-			self: rr.Self, state: s, can: rr.can, part: part, input: t.input(part),
-			claim: c, whole: rr.state != nil, known: known, alone: alone, stopped: rr.reading.Err() != nil,
+		c, inLog := t.claimFor(p, part)
+		t.syncPartitionLocked(s, p, part, c, inLog)
+		facts := partitionFacts{
+			self: rr.Self, state: s, caps: rr.caps, part: part, input: t.inputStats(part),
+			claim: c, hasState: rr.state != nil, claimInLog: inLog, leaderless: leaderless, stopped: rr.readCtx.Err() != nil,
 		}
-		if part.former {
-			now.can = connector.TapCapabilities{Shared: c.Shared}
+		if part.isPrevious {
+			facts.caps = connector.TapCapabilities{Shared: c.Shared}
 		}
-		if c, wanted := t.stepLocked(ctx, now); wanted {
+		if c, wanted := t.applyDecisionLocked(ctx, facts); wanted {
 			want = append(want, c)
 		}
 	}
-	changed := rr.lapsed != lapsed
-	rr.lapsed = lapsed
+	changed := rr.leaseExpired != expired
+	rr.leaseExpired = expired
 	if len(want) == 0 {
-		rr.refused = ""
+		rr.claimRejection = ""
 	}
-	rr.pauseSourcesLocked()
+	rr.syncSourcePauseLocked()
 	rr.mu.Unlock()
-	if changed && lapsed {
+	if changed && expired {
 		rr.Hooks.Sometimes("a shared partition is not read without a leader")
 		rr.Log.Warn("no leader is heard: shared partitions are not read, another node may have them", "role", rr.key.Role)
 	}
-	if len(want) == 0 || t.asking {
+	if len(want) == 0 || t.claimPending {
 		return
 	}
-	t.asking = true
-	t.group.Go(func() { // ended by ctx or the timeout of Propose
+	t.claimPending = true
+	t.group.Go(func() { // bounded by ctx and the timeout of Propose
 		err := rr.Consensus.Propose(ctx, consensus.Claims(rr.key.Pipeline, want...))
 		select {
-		case t.claimed <- err:
+		case t.claimResult <- err:
 		case <-ctx.Done():
 		}
 	})
 }
 
-// stepLocked does what decide says. It returns a claim to propose, if one is wanted.
-func (t *tapRunner) stepLocked(ctx context.Context, now situation) (_ consensus.Claim, wanted bool) {
-	c, part := now.claim, now.part
-	switch decide(now) {
+// applyDecisionLocked carries out what decidePartition returns. If wanted is true, the caller must propose the claim.
+func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFacts) (_ consensus.Claim, wanted bool) {
+	c, part := facts.claim, facts.part
+	switch decidePartition(facts) {
 	case doStop:
-		part.run.cancel(errNotOurs)
-	case doFinish:
+		part.run.cancel(errClaimLost)
+	case doMarkDone:
 		part.done = true
 		part.doneGen = c.Gen
 		part.doneClaim = c.Number
-	case doLookAgain:
-		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, t.lookAgain)
-	case doRestore:
-		last := part.last
-		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, func(run *sourceRun) error { return t.restore(run, last) })
+	case doCheckForInput:
+		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c}, t.checkForNewInput)
+	case doRestoreGeneration:
+		last := part.lastClaim
+		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c}, func(run *partitionRun) error { return t.restoreGeneration(run, last) })
 	case doRead:
-		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, func(run *sourceRun) error {
-			t.warnOfForgotten(run.claim)
-			return t.read(run)
+		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c}, func(run *partitionRun) error {
+			t.warnIfPositionLost(run.claim)
+			return t.readPartition(run)
 		})
-		part.last = c
-	case doReadAlone:
-		t.rr.Hooks.Sometimes("a partition is read on without a leader")
-		c.Before = c.Number // This State may be old, so known must ask the nodes downstream.
-		part.run = t.begin(ctx, &sourceRun{part: part, claim: c, alone: true}, t.read)
-	case doRefresh:
-		part.stale = c.Number
+		part.lastClaim = c
+	case doReadLeaderless:
+		t.role.Hooks.Sometimes("a partition is read on without a leader")
+		c.Before = c.Number // The state may be old, so make downstreamLowWater query the downstream nodes.
+		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, leaderless: true}, t.readPartition)
+	case doRefreshPosition:
+		part.staleClaim = c.Number
 		fallthrough
 	case doClaim:
-		c.Holder = now.self.ID
-		c.Boot = now.self.Boot
+		c.Holder = facts.self.ID
+		c.Boot = facts.self.Boot
 		if c.Heir != "" {
-			c.Heir = t.rr.Owner
+			c.Heir = t.role.Owner
 		}
 		return c, true
 	case doAnnounce:
@@ -338,46 +351,47 @@ func (t *tapRunner) stepLocked(ctx context.Context, now situation) (_ consensus.
 	return c, false
 }
 
-// noteClaimed tells status and the log why a proposal of claims failed. follow tries again.
-func (t *tapRunner) noteClaimed(err error) {
-	rr, why := t.rr, ""
-	refusal, refused := errors.AsType[consensus.Refusal](err)
+// recordClaimResult records for status, and logs, why a proposal of claims failed. reconcile retries the proposal.
+func (t *tapRunner) recordClaimResult(err error) {
+	rr, reason := t.role, ""
+	rejection, rejected := errors.AsType[consensus.Refusal](err)
 	switch {
-	case refused:
-		why = string(refusal)
+	case rejected:
+		reason = string(rejection)
 	case errors.Is(err, consensus.ErrNoLeader):
-		why = leaderlessTap
+		reason = reasonNoLeader
 	}
 	rr.mu.Lock()
-	before := rr.refused
-	rr.refused = why
+	previous := rr.claimRejection
+	rr.claimRejection = reason
 	rr.mu.Unlock()
 	switch {
-	case why != "" && why != before && refused:
+	case reason != "" && reason != previous && rejected:
 		rr.Log.Warn("the log refuses a claim, trying again", "role", rr.key.Role, "err", err)
 	case err != nil:
 		rr.Log.Debug("claims not proposed, trying again", "role", rr.key.Role, "err", err)
 	}
 }
 
-// claim returns the claim on a partition. If there is none, it returns one to propose.
-func (t *tapRunner) claim(p consensus.Pipeline, part *partition) (c consensus.Claim, known bool) {
-	if c, known = p.Claim(t.rr.key.Role, part.name); known {
+// claimFor returns the partition's claim from the log. If there is none, it returns a new one to propose.
+func (t *tapRunner) claimFor(p consensus.Pipeline, part *tapPartition) (c consensus.Claim, inLog bool) {
+	if c, inLog = p.Claim(t.role.key.Role, part.name); inLog {
 		return c, true
 	}
-	gen := cmp.Or(t.rr.cfg.Generation, t.rr.generation(p))
-	all := t.rr.can.Keeper != nil && len(t.formers(p)) == 0 // The log would take a former partition for a rival's.
-	return consensus.Claim{Role: t.rr.key.Role, Partition: part.name, Shared: t.rr.can.Shared, Gen: gen, All: all}, false
+	gen := cmp.Or(t.role.cfg.Generation, t.role.generationID(p))
+	// With All set, the log would mistake a partition from before an edit for a competing node's, and skip the claim.
+	all := t.role.caps.Keeper != nil && len(t.previousClaims(p)) == 0
+	return consensus.Claim{Role: t.role.key.Role, Partition: part.name, Shared: t.role.caps.Shared, Gen: gen, All: all}, false
 }
 
-// lapsed reports whether another node may have the shared partitions by now.
-func (t *tapRunner) lapsed(s *consensus.State, p consensus.Pipeline) bool {
-	r, _ := p.Whole().Role(t.rr.key.Role)
-	if !t.rr.can.Shared || r.Takeover == topology.TakeoverNever {
+// isLeaseExpired reports whether the leader may have given this node's shared partitions to another node.
+func (t *tapRunner) isLeaseExpired(s *consensus.State, p consensus.Pipeline) bool {
+	r, _ := p.Whole().Role(t.role.key.Role)
+	if !t.role.caps.Shared || r.Takeover == topology.TakeoverNever {
 		return false
 	}
-	age := t.rr.Consensus.Age()
-	return (age < 0 || age > leaseFor) && slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
-		return n.ID != t.rr.Self.ID && p.Whole().ServedBy(n, r.Name)
+	age := t.role.Consensus.Age()
+	return (age < 0 || age > leaseTimeout) && slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
+		return n.ID != t.role.Self.ID && p.Whole().ServedBy(n, r.Name)
 	})
 }

@@ -10,23 +10,23 @@ import (
 	"weir/topology"
 )
 
-// restarting is a reader whose input starts over at each record.
-type restarting struct {
+// restartingReader is a reader whose input starts over at each record.
+type restartingReader struct {
 	stream.Reader
 	starts int
 }
 
-func (r *restarting) Next(context.Context) (stream.Out, stream.Position, error) {
+func (r *restartingReader) Next(context.Context) (stream.Out, stream.Position, error) {
 	r.starts++
 	return stream.Out{}, nil, nil
 }
 
-func TestFirstGenerationIsGuarded(t *testing.T) {
-	r := new(restarting)
-	rr := new(roleRun)
+func TestRereadGuardCoversFirstGeneration(t *testing.T) {
+	r := new(restartingReader)
+	rr := new(roleRunner)
 	rr.cfg.Counted.By = "total"
-	rr.can.Replaced = func(string) int { return r.starts }
-	g := newTapRunner(rr).guard(&sourceRun{part: new(partition)})
+	rr.caps.Replaced = func(string) int { return r.starts }
+	g := newTapRunner(rr).newRereadGuard(&partitionRun{part: new(tapPartition)})
 	if g == nil {
 		t.Fatal("a partition without a ledger has no guard")
 	}
@@ -36,7 +36,7 @@ func TestFirstGenerationIsGuarded(t *testing.T) {
 	}
 }
 
-func TestOlderNodeDividesOrderedInput(t *testing.T) {
+func TestTapFailsIfOldReleaseSplitsItsInput(t *testing.T) {
 	for _, c := range []struct {
 		reads, logged string
 		older, stops  bool
@@ -46,13 +46,13 @@ func TestOlderNodeDividesOrderedInput(t *testing.T) {
 		{"s3://b/*", "s3://b/x*#7", true, false},
 		{"s3://b/*#1", "s3://b/*#17", true, false},
 	} {
-		rr := &roleRun{common: new(common), key: Key{Pipeline: "p", Role: "in"}, partitions: []*partition{{name: c.reads}}}
-		rr.can.Conform = func([]string, bool) {}
+		rr := &roleRunner{nodeEnv: new(nodeEnv), key: Key{Pipeline: "p", Role: "in"}, partitions: []*tapPartition{{name: c.reads}}}
+		rr.caps.Conform = func([]string, bool) {}
 		rr.Older = func(topology.NodeID) bool { return c.older }
 		p := consensus.Pipeline{Claims: []consensus.Claim{{Role: "in", Partition: c.reads}, {Role: "in", Partition: c.logged}}}
 		p.Name = "p"
 		s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in"}}}, Pipelines: []consensus.Pipeline{p}}
-		if err := newTapRunner(rr).checkForm(s); (stream.ExitCode(err) == exitcode.Config) != c.stops {
+		if err := newTapRunner(rr).checkPartitionScheme(s); (stream.ExitCode(err) == exitcode.Config) != c.stops {
 			t.Errorf("%+v: got %v", c, err)
 		}
 	}

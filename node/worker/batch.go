@@ -12,53 +12,55 @@ import (
 	"weir/stream"
 )
 
-// Batch says how many lines a program or an endpoint gets at once.
+// Batch configures how many lines a program or an endpoint receives together.
 type Batch struct {
-	Lines int           // the most lines of a batch
-	Wait  time.Duration // how long a line waits for its batch to fill
+	Lines int           // maximum number of lines in a batch
+	Wait  time.Duration // how long a line may wait for its batch to fill
 }
 
-// batcher is the handler of a role with a Batch. It splits records into lines, and collects the lines of all calls of Handle in one queue.
-// Run has a goroutine for each process or request at once, which takes batches from there.
+// batchingHandler is the handler of a role that has a Batch, such as a model that is only efficient on many inputs at a
+// time. It splits records into lines, and collects the lines of all concurrent Handle calls in one queue. Run starts a
+// goroutine for each process or concurrent request, which takes batches from the queue and sends them to the target.
 //
 //	Handle ──lines──> batchQueue ──batch──> target
-//	  └──<── each line's outputs or error ──<──┘
-type batcher struct {
-	*program // For an endpoint it has only the names and limits.
+//	   └──<── each line's outputs or error ──<──┘
+type batchingHandler struct {
+	*program // for an endpoint, holds only the names and limits
 
 	target     batchTarget
 	queue      *batchQueue
 	document   *Document
-	tombstones bool // These bypass the target.
-	frames     bool // A line may have any outputs, so those of a block are not joined.
-	json       bool // The target reads JSON, so it gets no blank line.
+	tombstones bool // tombstones bypass the target
+	frameMode  bool // a line may have any number of outputs, so the outputs of a block are not joined
+	readsJSON  bool // the target expects JSON, so blank lines are not sent to it
 
-	// blocks has a place for each record of several batches that is being worked on. Without a limit all such records would advance
-	// together, and none would be acked for a long time.
-	blocks chan struct{}
+	// blockSlots is a semaphore that limits how many multi-batch blocks are in progress. Without it, all such blocks
+	// would advance together, and none would be acked for a long time.
+	blockSlots chan struct{}
 }
 
-// batchTarget is a program or an endpoint that answers batches.
+// batchTarget is a program or an endpoint that responds to batches.
 type batchTarget interface {
 	stream.HandlerRunner
-	// send gives lines to the process of that number, and stores the outputs or the error of each.
-	send(ctx context.Context, process int, lines []*batchLine)
-	// untried reports whether a few more failures in a row would stop the role.
-	untried() bool
+	// sendBatch sends lines to the process with the given index, and stores the outputs or the error in each line.
+	sendBatch(ctx context.Context, process int, lines []*batchLine)
+	// isUnproven reports whether the target has yet to respond to anything, so that a few more consecutive failures
+	// would stop the role.
+	isUnproven() bool
 }
 
-func newBatcher(p *program, target batchTarget, size Batch, width int) *batcher {
-	return &batcher{program: p, target: target, queue: newBatchQueue(size, width), blocks: make(chan struct{}, 2*width)}
+func newBatchingHandler(p *program, target batchTarget, size Batch, concurrency int) *batchingHandler {
+	return &batchingHandler{program: p, target: target, queue: newBatchQueue(size, concurrency), blockSlots: make(chan struct{}, 2*concurrency)}
 }
 
 // Run sends batches until ctx is done.
-func (h *batcher) Run(ctx context.Context) error {
+func (h *batchingHandler) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	for process := range h.queue.keyed {
 		group.Go(func() {
 			for ctx.Err() == nil {
-				h.settle(ctx, process, h.queue.take(ctx, process))
+				h.resolveBatch(ctx, process, h.queue.nextBatch(ctx, process))
 			}
 		})
 	}
@@ -66,108 +68,113 @@ func (h *batcher) Run(ctx context.Context) error {
 }
 
 // Waits implements stream.HandlerWaiter.
-func (h *batcher) Waits() string {
+func (h *batchingHandler) Waits() string {
 	if waiter, ok := h.target.(stream.HandlerWaiter); ok {
 		return waiter.Waits()
 	}
 	return ""
 }
 
-// settle gets a result for each line. A line that has failed before goes alone, so that it does not spoil another batch.
-func (h *batcher) settle(ctx context.Context, process int, lines []*batchLine) {
+// resolveBatch obtains a result for every line of a batch. A line that failed an earlier attempt is sent alone, so that
+// it cannot fail another batch. The other lines are sent together. If they fail as a batch, they are bisected to find
+// the lines at fault.
+func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines []*batchLine) {
 	var fresh []*batchLine
 	for _, l := range lines {
 		switch {
-		case l.abandoned():
-		case l.alone:
-			h.try(ctx, process, []*batchLine{l})
+		case l.isAbandoned():
+		case l.sendAlone:
+			h.tryBatch(ctx, process, []*batchLine{l})
 		default:
 			fresh = append(fresh, l)
 		}
 	}
-	suspects := h.try(ctx, process, fresh)
-	for len(suspects) > 0 && h.target.untried() { // A bad first line would fail each first half, as a broken program does.
-		suspects[0].pace(1)
-		h.try(ctx, process, suspects[:1])
+	suspects := h.tryBatch(ctx, process, fresh)
+	// While the target is unproven, send lines singly. With a bad first line, bisection would fail every first half,
+	// which looks like a broken program.
+	for len(suspects) > 0 && h.target.isUnproven() {
+		suspects[0].awaitRate(1)
+		h.tryBatch(ctx, process, suspects[:1])
 		suspects = suspects[1:]
 	}
 	half := len(suspects) / 2
 	for _, part := range [][]*batchLine{suspects[:half], suspects[half:]} {
-		_ = bisect.Search(0, len(part), func(lo, hi int) (bool, error) { // The lines have the errors.
-			open := suspectsAmong(part[lo:hi])
-			if len(open) > 0 {
-				open[0].pace(len(open))
+		_ = bisect.Search(0, len(part), func(lo, hi int) (bool, error) { // errors are stored in the lines
+			pending := filterSuspects(part[lo:hi])
+			if len(pending) > 0 {
+				pending[0].awaitRate(len(pending))
 			}
-			return len(h.try(ctx, process, open)) > 0, nil
+			return len(h.tryBatch(ctx, process, pending)) > 0, nil
 		})
 	}
 }
 
-// try sends one batch. It returns the lines that may have failed because of another one. All others are done.
-func (h *batcher) try(ctx context.Context, process int, lines []*batchLine) (suspects []*batchLine) {
-	lines = refuseHalted(lines)
+// tryBatch sends one batch. It returns the suspects: lines whose failure may have been caused by another line of the
+// batch. All other lines are marked as done.
+func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*batchLine) (suspects []*batchLine) {
+	lines = failHaltedLines(lines)
 	if len(lines) == 0 {
 		return nil
 	}
 	for _, l := range lines {
-		l.lineResult = lineResult{errKeeper: h.keepErrs()}
-		h.calls.count(&l.record, 1, l.sent)
+		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
+		h.calls.addCalls(&l.record, 1, l.sent)
 		l.sent = true
 	}
-	h.target.send(ctx, process, lines)
+	h.target.sendBatch(ctx, process, lines)
 	for _, l := range lines {
 		if l.err == nil {
-			l.parts.Add(l.number, 1, l.outs)
+			l.journal.Add(l.number, 1, l.outs)
 		}
-		l.suspect = len(lines) > 1 && ctx.Err() == nil && blamesBatch(l.err)
+		l.suspect = len(lines) > 1 && ctx.Err() == nil && isBatchWideError(l.err)
 		if !l.suspect {
 			close(l.done)
 		}
 	}
-	return suspectsAmong(lines)
+	return filterSuspects(lines)
 }
 
-// Handle works on all its records at once, so that they can share a batch.
-func (h *batcher) Handle(ctx context.Context, b *stream.Batch) error {
-	if s, ok := h.target.(*resident); ok {
-		s.probed.Store(b.Probe())
+// Handle processes all records of b concurrently, so that they can share a batch.
+func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	if s, ok := h.target.(*processPool); ok {
+		s.beingProbed.Store(b.Probe())
 	}
-	handle := bypassed(h.tombstones, h.handle)
+	handle := withTombstoneBypass(h.tombstones, h.handle)
 	var others sync.WaitGroup
 	defer others.Wait()
-	g := newLineGroup(b, h.document, h.role)
-	defer g.free()
+	g := newRecordGroup(b, h.document, h.role)
+	defer g.release()
 	for i, r := range b.Records {
-		if !g.add(i) {
-			others.Go(func() { // It ends with its answers, or with ctx.
+		if !g.tryAdd(i) {
+			others.Go(func() { // exits when the record has its responses, or when ctx is done
 				if err := handle(ctx, r, b.To(i)); err != nil {
 					b.Nack(i, err)
 				}
 			})
 		}
 	}
-	g.send(ctx, h.handleLines)
+	g.flush(ctx, h.handleLines)
 	return nil
 }
 
-// TakesGroups says that the records of one call of Handle share batches with all others.
-func (h *batcher) TakesGroups() bool { return true }
+// TakesGroups reports true, because the records of one Handle call share batches with those of all other calls.
+func (h *batchingHandler) TakesGroups() bool { return true }
 
-// handleLines queues records of one line each, and hands on their outputs.
-func (h *batcher) handleLines(ctx context.Context, records []stream.Record, b batch) error {
+// handleLines queues records that are one line each, waits for their results, and emits their outputs.
+func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Record, b resultBatch) error {
 	lines := make([]*batchLine, len(records))
 	for i, r := range records {
 		lines[i] = newBatchLine(ctx, r)
-		lines[i].number, lines[i].alone = 1, r.Attempt > 1
+		lines[i].number, lines[i].sendAlone = 1, r.Attempt > 1
 	}
 	h.queue.add(lines)
 	if err := awaitLines(ctx, lines); err != nil {
 		return err
 	}
 	for i, l := range lines {
-		err := l.handOn(ctx, b.To(i))
+		err := l.emitTo(ctx, b.To(i))
 		if err == nil {
-			err = h.handErrs(ctx, &l.said, &records[i], b.To(i))
+			err = h.emitStderr(ctx, &l.stderr, &records[i], b.To(i))
 		}
 		if err != nil {
 			b.Nack(i, err)
@@ -176,106 +183,111 @@ func (h *batcher) handleLines(ctx context.Context, records []stream.Record, b ba
 	return nil
 }
 
-// handle returns when the outputs of a record are handed on. It goes through the record's documents twice, so that they share batches:
-// first to queue them, and then for their answers.
-func (h *batcher) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+// handle processes one record and returns once its outputs are emitted. It iterates over the record's documents twice,
+// so that they can share batches: first to queue them all, and then to emit their responses.
+func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
 		return h.handleBlock(ctx, &r, em)
 	}
-	if h.json && h.document == nil && jsonl.IsBlank(r.Body) {
+	if h.readsJSON && h.document == nil && jsonl.IsBlank(r.Body) {
 		return nil
 	}
 	var lines []*batchLine
-	collect := documents(h.document, h.role, func(ctx context.Context, r stream.Record, _ stream.Emitter) error {
+	collect := withDocuments(h.document, h.role, func(ctx context.Context, r stream.Record, _ stream.Emitter) error {
 		l := newBatchLine(ctx, r)
 		l.number = len(lines) + 1
 		lines = append(lines, l)
 		return nil
 	})
-	if err := collect(ctx, r, new(lone)); err != nil {
+	if err := collect(ctx, r, new(responseCollector)); err != nil {
 		return err
 	}
 	var parts *stream.Parts
 	if len(lines) == 1 {
-		lines[0].alone = r.Attempt > 1
+		lines[0].sendAlone = r.Attempt > 1
 	} else {
 		parts = stream.PartsOf(ctx, &r)
 	}
-	h.enqueue(parts, lines)
-	waiter := lineWaiter{batcher: h}
-	if err := waiter.await(ctx, lines); err != nil {
+	h.enqueueUnjournaled(parts, lines)
+	waiter := lineRetrier{batchingHandler: h}
+	if err := waiter.awaitWithRetries(ctx, lines); err != nil {
 		return err
 	}
-	return documents(h.document, h.role, func(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	return withDocuments(h.document, h.role, func(ctx context.Context, r stream.Record, em stream.Emitter) error {
 		l := lines[0]
 		lines = lines[1:]
-		if err := l.handOn(ctx, em); err != nil {
+		if err := l.emitTo(ctx, em); err != nil {
 			return err
 		}
-		return h.handErrs(ctx, &l.said, &r, em)
+		return h.emitStderr(ctx, &l.stderr, &r, em)
 	})(ctx, r, em)
 }
 
-// handleBlock queues the lines of a block, a batch at a time. Lines that fail for good go to port dead. Any other failure is the block's.
-func (h *batcher) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
-	ctx, abandon := context.WithCancel(ctx)
-	defer abandon()
-	leave := func() {}
+// handleBlock queues the lines of a block, one batch at a time. Lines that fail permanently go to port dead as dead
+// letters. Any other failure fails the entire block.
+func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	releaseSlot := func() {}
 	if stream.Lines(r.Body) > uint64(h.queue.size.Lines) {
-		if err := wait.Acquire(ctx, h.blocks); err != nil {
+		if err := wait.Acquire(ctx, h.blockSlots); err != nil {
 			return err
 		}
-		leave = sync.OnceFunc(func() { <-h.blocks })
-		defer leave()
+		releaseSlot = sync.OnceFunc(func() { <-h.blockSlots })
+		defer releaseSlot()
 	}
-	joined := bisection{p: h.program, r: r, em: em, out: new(output), said: &errLines{max: h.outputMax}}
-	waiter := lineWaiter{batcher: h}
+	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
+	waiter := lineRetrier{batchingHandler: h}
 	parts := stream.PartsOf(ctx, r)
-	var queued []*batchLine // The next lines are queued before these are awaited, since these may need them to fill a batch.
+	// queued holds the lines of the previous iteration. The next lines are queued before these are awaited, because
+	// these may need them to fill a batch.
+	var queued []*batchLine
 	for text, number := r.Body, 1; text != nil || queued != nil; {
 		var lines []*batchLine
 		for ; text != nil && len(lines) < h.queue.size.Lines; number++ {
-			one := *r
-			one.Body, text = cutLines(text, 1)
-			one.ID.Sum += uint64(number) // An endpoint tells requests apart by their IDs.
-			if !h.json || !jsonl.IsBlank(one.Body) {
-				l := newBatchLine(ctx, one)
+			line := *r
+			line.Body, text = splitAfterLines(text, 1)
+			line.ID.Sum += uint64(number) // give each line its own ID, by which an endpoint distinguishes requests
+			if !h.readsJSON || !jsonl.IsBlank(line.Body) {
+				l := newBatchLine(ctx, line)
 				l.number = number
 				lines = append(lines, l)
 			}
 		}
-		h.enqueue(parts, lines)
+		h.enqueueUnjournaled(parts, lines)
 		if text == nil {
-			leave() // The next block fills the last batch of this one.
+			releaseSlot() // let the next block fill the last batch of this one
 		}
-		if err := waiter.await(ctx, queued); err != nil {
+		if err := waiter.awaitWithRetries(ctx, queued); err != nil {
 			return err
 		}
 		for _, l := range queued {
-			if err := joined.join(ctx, &l.record, l.number, &l.lineResult, h.frames); err != nil {
+			if err := joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.frameMode); err != nil {
 				return err
 			}
 		}
 		queued = lines
 	}
-	if err := joined.end(ctx); err != nil {
+	if err := joiner.finish(ctx); err != nil {
 		return err
 	}
-	return h.handErrs(ctx, joined.said, r, em)
+	return h.emitStderr(ctx, joiner.stderr, r, em)
 }
 
-// join adds the result of a line to that of its block. apart says that a line may have any outputs, which are not joined.
-func (b *bisection) join(ctx context.Context, line *stream.Record, number int, result *lineResult, apart bool) error {
-	if b.p.final(ctx, result.err, line.Attempt) {
-		b.deadLine(line.Body, number, result.err)
+// addLineResult adds the result of one line to the output of its block. A line that failed permanently becomes a dead
+// letter. If separate is set, a line may have any number of outputs, and they are emitted as they are instead of
+// joined.
+func (b *bisector) addLineResult(ctx context.Context, line *stream.Record, number int, result *lineResult, separate bool) error {
+	if b.prog.isPermanentFailure(ctx, result.err, line.Attempt) {
+		b.addDeadLetter(line.Body, number, result.err)
 		return nil
 	}
-	for said := range bytes.Lines(result.said.text) {
-		b.said.add(bytes.TrimSuffix(said, newline))
+	for stderrLine := range bytes.Lines(result.stderr.text) {
+		b.stderr.add(bytes.TrimSuffix(stderrLine, newline))
 	}
-	if apart || result.err != nil || len(result.outs) == 0 {
-		return result.handOn(ctx, b.em)
+	if separate || result.err != nil || len(result.outs) == 0 {
+		return result.emitTo(ctx, b.em)
 	}
-	b.out.buf = append(result.outs[0].Body, '\n')
-	return b.keep(ctx)
+	b.stdout.buf = append(result.outs[0].Body, '\n')
+	return b.appendOutput(ctx)
 }

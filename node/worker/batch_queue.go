@@ -14,45 +14,47 @@ import (
 	"weir/stream"
 )
 
-// batchQueue holds the lines that wait for a batch. The role's capacity bounds it.
+// batchQueue collects lines until they form a batch for one of a role's processes. A batch is released when it is full
+// or when its oldest line has waited for Batch.Wait. Lines with a key always go to the same process. The queue has no
+// limit of its own, because the role's capacity bounds the records in flight.
 type batchQueue struct {
-	size Batch
-	wake []chan struct{} // a flag for each process: lines have come
+	size       Batch
+	linesAdded []chan struct{} // for each process, signals that it should check the queue again
 
-	mu     sync.Mutex
-	shared []*batchLine   // Any process may take these.
-	keyed  [][]*batchLine // Each process has the lines of its keys.
+	mu     sync.Mutex     // protects shared and keyed
+	shared []*batchLine   // lines without a key, which any process may take
+	keyed  [][]*batchLine // for each process, the lines of the keys that it owns
 }
 
 func newBatchQueue(size Batch, processes int) *batchQueue {
 	q := &batchQueue{size: size, keyed: make([][]*batchLine, processes)}
 	for range processes {
-		q.wake = append(q.wake, make(chan struct{}, 1))
+		q.linesAdded = append(q.linesAdded, make(chan struct{}, 1))
 	}
 	return q
 }
 
-// add queues lines.
+// add queues lines, and wakes the processes that need to act on them.
 func (q *batchQueue) add(lines []*batchLine) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
 	for _, l := range lines {
-		l.due = now.Add(q.size.Wait)
+		l.dueAt = now.Add(q.size.Wait)
 		list := &q.shared
 		if slot := l.record.KeySlot; slot != 0 {
 			list = &q.keyed[slot%len(q.keyed)]
 		}
 		*list = append(*list, l)
 	}
-	for process, wake := range q.wake {
+	for process, wake := range q.linesAdded {
 		if n := len(q.shared) + len(q.keyed[process]); n > 0 && n <= len(lines) || n >= q.size.Lines {
-			wait.Notify(wake) // It has its first line to time, or a full batch.
+			wait.Notify(wake) // the process must start a timer for its first line, or has a full batch
 		}
 	}
 }
 
-// awaitLines returns when each line has its result.
+// awaitLines blocks until every line has its result, or ctx is done.
 func awaitLines(ctx context.Context, lines []*batchLine) error {
 	for _, l := range lines {
 		if err := wait.For(ctx, l.done); err != nil {
@@ -62,15 +64,16 @@ func awaitLines(ctx context.Context, lines []*batchLine) error {
 	return nil
 }
 
-// take returns the next batch of a process, when that is full or its oldest line is due. It returns nil when ctx is done.
-func (q *batchQueue) take(ctx context.Context, process int) []*batchLine {
+// nextBatch blocks until a batch for the process is full or its oldest line is due, and returns the batch. It returns
+// nil when ctx is done.
+func (q *batchQueue) nextBatch(ctx context.Context, process int) []*batchLine {
 	for {
-		lines, pause := q.cut(process)
+		lines, pause := q.tryDequeue(process)
 		if lines != nil {
 			return lines
 		}
 		select {
-		case <-q.wake[process]:
+		case <-q.linesAdded[process]:
 		case <-time.After(pause):
 		case <-ctx.Done():
 			return nil
@@ -78,19 +81,19 @@ func (q *batchQueue) take(ctx context.Context, process int) []*batchLine {
 	}
 }
 
-// cut removes a batch from the queue, or says how long it is until one is due.
-func (q *batchQueue) cut(process int) (lines []*batchLine, pause time.Duration) {
+// tryDequeue removes and returns a batch if one is ready. Otherwise it returns the time until one is due.
+func (q *batchQueue) tryDequeue(process int) (lines []*batchLine, pause time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n := min(len(q.shared)+len(q.keyed[process]), q.size.Lines)
 	if n == 0 {
-		return nil, never
+		return nil, noTimeout
 	}
-	if pause := time.Until((*q.oldest(process))[0].due); pause > 0 && n < q.size.Lines {
+	if pause := time.Until((*q.oldestListLocked(process))[0].dueAt); pause > 0 && n < q.size.Lines {
 		return nil, pause
 	}
 	for range n {
-		list := q.oldest(process)
+		list := q.oldestListLocked(process)
 		lines = append(lines, (*list)[0])
 		(*list)[0] = nil
 		*list = (*list)[1:]
@@ -98,78 +101,82 @@ func (q *batchQueue) cut(process int) (lines []*batchLine, pause time.Duration) 
 	return lines, 0
 }
 
-// oldest returns the list that begins with the oldest line for a process. The caller has mu.
-func (q *batchQueue) oldest(process int) *[]*batchLine {
-	own := q.keyed[process]
-	if len(own) == 0 || len(q.shared) > 0 && q.shared[0].due.Before(own[0].due) {
+// oldestListLocked returns the shared list or the process's keyed list, whichever starts with the older line. The
+// caller must hold q.mu.
+func (q *batchQueue) oldestListLocked(process int) *[]*batchLine {
+	keyed := q.keyed[process]
+	if len(keyed) == 0 || len(q.shared) > 0 && q.shared[0].dueAt.Before(keyed[0].dueAt) {
 		return &q.shared
 	}
 	return &q.keyed[process]
 }
 
-// batchLine is a line on its way through batches. It has a copy of its record, since its handler may return first.
+// batchLine is one line that is queued or in flight. It owns a copy of its record, because the handler that queued it
+// may return first.
 type batchLine struct {
-	lineResult // The handler may read it once done is closed.
+	lineResult // the handler may read it once done is closed
 
-	record  stream.Record
-	number  int             // within its block, from 1
-	due     time.Time       // It waits for no other line after this.
-	alone   bool            // It has failed an earlier attempt.
-	sent    bool            // The target has had the line in this attempt.
-	suspect bool            // Its last batch has failed as a whole.
-	pace    func(lines int) // waits until the role's rate allows so many lines again
-	halted  func() error    // returns an error if the role begins no call
-	parts   *stream.Parts   // the journal of its block, or nil
-	gone    <-chan struct{} // is closed when nobody waits for the result
-	done    chan struct{}
+	record      stream.Record
+	number      int             // line number within its block, starting at 1
+	dueAt       time.Time       // when the line stops waiting for its batch to fill
+	sendAlone   bool            // the line failed an earlier attempt
+	sent        bool            // The target has had the line in this attempt.
+	suspect     bool            // its last batch failed, possibly because of another line
+	awaitRate   func(lines int) // blocks until the role's rate limit allows resending that many lines
+	checkHalted func() error    // returns an error if the role has halted and may start no new call
+	journal     *stream.Parts   // output journal of the line's block, or nil
+	cancelled   <-chan struct{} // closed when nobody waits for the result any more
+	done        chan struct{}
 }
 
 func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
 	r.Body, r.Key = bytes.Clone(r.Body), bytes.Clone(r.Key)
 	r.Header = maps.Clone(r.Header)
-	pace := func(lines int) { _ = stream.Pace(ctx, lines) } // It fails only when the line is abandoned.
-	halted := func() error { return stream.Sleep(ctx, 0) }
-	return &batchLine{record: r, pace: pace, halted: halted, gone: ctx.Done(), done: make(chan struct{})}
+	awaitRate := func(lines int) { _ = stream.Pace(ctx, lines) } // fails only if the line is abandoned
+	checkHalted := func() error { return stream.Sleep(ctx, 0) }
+	return &batchLine{record: r, awaitRate: awaitRate, checkHalted: checkHalted, cancelled: ctx.Done(), done: make(chan struct{})}
 }
 
-func (l *batchLine) abandoned() bool { return wait.Poll(l.gone) }
+func (l *batchLine) isAbandoned() bool { return wait.Poll(l.cancelled) }
 
-func suspectsAmong(lines []*batchLine) []*batchLine {
+func filterSuspects(lines []*batchLine) []*batchLine {
 	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool { return !l.suspect })
 }
 
-// blamesBatch reports whether the error of a line may be the fault of any line of its batch.
-func blamesBatch(err error) bool {
-	if _, own := errors.AsType[answerError](err); own || err == nil {
+// isBatchWideError reports whether a line's error may have been caused by any line of its batch. That excludes errors
+// that the target attributed to this line, and those with an exit code that blames no record, such as a retry.
+func isBatchWideError(err error) bool {
+	if _, perLine := errors.AsType[singleRecordError](err); perLine || err == nil {
 		return false
 	}
 	return stream.ExitCode(err) == 0 || stream.IsPoison(err)
 }
 
-// lineResult is an emitter that keeps what has come of a line.
+// lineResult is an emitter that buffers the outputs, the stderr and the error of one line.
 type lineResult struct {
-	outs  []stream.Out
-	bytes int // of outs
-	err   error
-	errKeeper
+	outs []stream.Out
+	size int // approximate memory of outs, in bytes
+	err  error
+	stderrCollector
 }
 
-// keptOutBytes is what a kept output costs besides its body.
-const keptOutBytes = 128
+// outputOverheadBytes estimates the memory of a buffered output apart from its body.
+const outputOverheadBytes = 128
 
-// Emit keeps a copy of the body. The key and the headers are the line's own, or were decoded for this output.
+// Emit buffers an output with a copy of its body. The key and headers need no copy: they belong to the line, or were
+// decoded for this output.
 func (r *lineResult) Emit(_ context.Context, out stream.Out) error {
-	if r.bytes > answerBytesMax {
-		return answerError(fmt.Sprintf("the outputs of one line of a batch have more than %d bytes", answerBytesMax))
+	if r.size > maxBufferedResponseBytes {
+		return singleRecordError(fmt.Sprintf("the outputs of one line of a batch have more than %d bytes", maxBufferedResponseBytes))
 	}
 	out.Body = bytes.Clone(out.Body)
 	r.outs = append(r.outs, out)
-	r.bytes += len(out.Body) + keptOutBytes
+	r.size += len(out.Body) + outputOverheadBytes
 	return nil
 }
 
-// handOn emits the outputs, or returns why the line has failed.
-func (r *lineResult) handOn(ctx context.Context, em stream.Emitter) error {
+// emitTo emits the buffered outputs to em, or returns the line's error if it failed.
+func (r *lineResult) emitTo(ctx context.Context, em stream.Emitter) error {
 	if r.err != nil {
 		return r.err
 	}

@@ -14,19 +14,19 @@ import (
 	"weir/stream"
 )
 
-// limitedTarget echoes lines, except in the calls that it refuses.
-type limitedTarget struct {
+// rateLimitedTarget echoes lines, except in the calls that it rejects with a request to retry later.
+type rateLimitedTarget struct {
 	batchTarget
-	refuses       func(call int) bool
+	rejects       func(call int) bool
 	calls, served int
 }
 
-func (*limitedTarget) Run(context.Context) error { return nil }
+func (*rateLimitedTarget) Run(context.Context) error { return nil }
 
-func (f *limitedTarget) send(ctx context.Context, _ int, lines []*batchLine) {
+func (f *rateLimitedTarget) sendBatch(ctx context.Context, _ int, lines []*batchLine) {
 	f.calls++
 	for _, l := range lines {
-		if f.refuses(f.calls) {
+		if f.rejects(f.calls) {
 			l.err = stream.Retry(time.Second, errors.New("too many requests"))
 			continue
 		}
@@ -35,7 +35,7 @@ func (f *limitedTarget) send(ctx context.Context, _ int, lines []*batchLine) {
 	}
 }
 
-func runBatcher(t *testing.T, h *batcher) {
+func runBatcher(t *testing.T, h *batchingHandler) {
 	var group sync.WaitGroup
 	group.Go(func() { _ = h.Run(t.Context()) })
 	t.Cleanup(group.Wait)
@@ -45,7 +45,7 @@ func TestRecordOfManyBatchesOutlastsARateLimit(t *testing.T) {
 	block := strings.Repeat("{}\n", 39) + "{}"
 	everyThird := func(call int) bool { return call%3 == 0 }
 	for name, c := range map[string]struct {
-		refuses  func(call int) bool
+		rejects  func(call int) bool
 		document *Document
 		want     string
 		served   int
@@ -57,12 +57,12 @@ func TestRecordOfManyBatchesOutlastsARateLimit(t *testing.T) {
 		"nothing is begun": {func(int) bool { return true }, nil, "failed", 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			target := &limitedTarget{refuses: c.refuses}
-			h := newBatcher(&program{outputMax: 1 << 10, attempts: 3}, target, Batch{2, time.Millisecond}, 1)
+			target := &rateLimitedTarget{rejects: c.rejects}
+			h := newBatchingHandler(&program{maxOutput: 1 << 10, attempts: 3}, target, Batch{2, time.Millisecond}, 1)
 			h.document = c.document
 			runBatcher(t, h)
 			began := time.Now()
-			got := together(t, h, batchOf(block))[0]
+			got := handleConcurrently(t, h, makeRecords(block))[0]
 			took := time.Since(began)
 			synctest.Wait()
 			if got != c.want || target.served != c.served || (took >= time.Second) != c.waits || took >= time.Minute {
@@ -72,12 +72,13 @@ func TestRecordOfManyBatchesOutlastsARateLimit(t *testing.T) {
 	}
 }
 
-// The judge blames a line only when it fails again, and then forgets it. To repeat the block for each would take 2^n passes.
-func TestRefusedLinesOfABlockAreJudgedInOnePass(t *testing.T) {
+// The endpoint client blames a line only on its second failure, and then stops tracking it. Retrying the entire block
+// for each bad line would take 2^n passes.
+func TestRejectedLinesOfABlockAreClassifiedInOnePass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const pause = 5 * time.Second
-		p := &poster{cfg: HTTPConfig{Attempts: 3, Capacity: 1, RecordMax: 1 << 10, Batch: &Batch{2, time.Millisecond}}}
-		p.limits = &program{outputMax: p.cfg.RecordMax + 1, attempts: p.cfg.Attempts}
+		p := &httpHandler{cfg: HTTPConfig{Attempts: 3, Capacity: 1, RecordMax: 1 << 10, Batch: &Batch{2, time.Millisecond}}}
+		p.settings = &program{maxOutput: p.cfg.RecordMax + 1, attempts: p.cfg.Attempts}
 		post := func(_ context.Context, q *endpoint.Request) ([]byte, error) {
 			if strings.Contains(string(q.Record.Body), "bad") {
 				return nil, &endpoint.AmbiguousError{Err: errors.New("403 Forbidden"), Pause: pause, Alone: time.Hour}
@@ -89,10 +90,10 @@ func TestRefusedLinesOfABlockAreJudgedInOnePass(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h := p.batcher()
+		h := p.newBatcher()
 		runBatcher(t, h)
 		began := time.Now()
-		got := together(t, h, batchOf("bad\na\nb\nbad\nbad\nc"))[0]
+		got := handleConcurrently(t, h, makeRecords("bad\na\nb\nbad\nbad\nc"))[0]
 		if want := `"a\nb\nc"dead1:"bad"dead4:"bad"dead5:"bad"`; got != want || time.Since(began) >= 2*pause {
 			t.Errorf("got %s after %v, want %s", got, time.Since(began), want)
 		}

@@ -1,6 +1,7 @@
 package worker
 
-// How a batch goes to a program or an endpoint.
+// This file implements batchTarget twice: for a pool of long-running processes, and for an HTTP endpoint. Both take a
+// batch of lines from a batchingHandler and store a result in each line.
 
 import (
 	"bytes"
@@ -14,105 +15,106 @@ import (
 	"weir/stream"
 )
 
-// newProgramBatcher returns the handler of a program that stays and gets batches.
-func newProgramBatcher(p *program, cfg Config) *batcher {
-	s := newFrame(p)
+// newProgramBatcher returns the handler of a long-running program that receives batches.
+func newProgramBatcher(p *program, cfg Config) *batchingHandler {
+	pool := newFramePool(p)
 	if cfg.Line {
-		s = newLine(p, cfg).resident
+		pool = newLineHandler(p, cfg).processPool
 	}
-	s.batched = true
-	h := newBatcher(p, s, *cfg.Batch, s.procs)
-	h.document, h.frames = cfg.Document, cfg.Frame
+	pool.batched = true
+	h := newBatchingHandler(p, pool, *cfg.Batch, pool.procs)
+	h.document, h.frameMode = cfg.Document, cfg.Frame
 	h.tombstones = cfg.Tombstones && (cfg.Line || cfg.Document != nil)
 	return h
 }
 
-// batchLines takes the answers of a process.
-type batchLines []*batchLine
+// batchLineResults implements resultBatch by storing each response or error in its batchLine.
+type batchLineResults []*batchLine
 
-func (ls batchLines) To(i int) stream.Emitter { return ls[i] }
+func (ls batchLineResults) To(i int) stream.Emitter { return ls[i] }
 
-func (ls batchLines) Nack(i int, err error) { ls[i].err = err }
+func (ls batchLineResults) Nack(i int, err error) { ls[i].err = err }
 
-func (s *resident) untried() bool { return !s.proven.Load() }
+func (pool *processPool) isUnproven() bool { return !pool.hasResponded.Load() }
 
-// send makes one job of a batch in mode line, and one of each line in mode frame. They cost next to nothing of the window, since the
-// program reads them all before it answers.
-func (s *resident) send(ctx context.Context, process int, lines []*batchLine) {
+// sendBatch submits a batch to one process and waits for the responses. The batch is a single task in mode line, and
+// one task per line in mode frame. The tasks count for almost nothing against the process's window of unanswered
+// records, because the program reads the entire batch before it responds.
+func (pool *processPool) sendBatch(ctx context.Context, process int, lines []*batchLine) {
 	records := make([]stream.Record, len(lines))
 	for i, l := range lines {
 		records[i] = l.record
 	}
 	step := 1
-	if s.alone {
+	if pool.lockstep {
 		step = len(lines)
 	}
 	var done sync.WaitGroup
 	for from := 0; from < len(lines); from += step {
-		j := job{batch: batchLines(lines), records: records, next: from, to: from + step, cost: 1, done: &done}
+		t := task{results: batchLineResults(lines), records: records, next: from, end: from + step, cost: 1, done: &done}
 		done.Add(1)
 		select {
-		case s.keyed[process] <- j:
+		case pool.keyedTasks[process] <- t:
 		case <-ctx.Done():
-			j.nack(context.Cause(ctx))
+			t.nack(context.Cause(ctx))
 		}
 	}
 	done.Wait()
 }
 
-// batcher returns the handler of an endpoint that gets batches.
-func (h *poster) batcher() *batcher {
-	b := newBatcher(h.limits, h, *h.cfg.Batch, h.cfg.Capacity)
+// newBatcher returns the handler of an endpoint that receives batches.
+func (h *httpHandler) newBatcher() *batchingHandler {
+	b := newBatchingHandler(h.settings, h, *h.cfg.Batch, h.cfg.Capacity)
 	b.document, b.tombstones = h.cfg.Document, h.cfg.Tombstones
-	b.json = h.json
+	b.readsJSON = h.readsJSON
 	return b
 }
 
-func (h *poster) untried() bool { return false }
+func (h *httpHandler) isUnproven() bool { return false }
 
-// send posts the lines in one request. The answer has a line for each, or is empty.
-func (h *poster) send(ctx context.Context, _ int, lines []*batchLine) {
-	answer, err := h.client.DeliverBatch(ctx, h.request(lines), len(lines))
-	text := bytes.TrimSuffix(answer, newline)
-	if n := bytes.Count(text, newline) + 1; len(answer) > 0 && n != len(lines) {
+// sendBatch posts the lines in one request. The response must have one line for each, or be empty.
+func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine) {
+	response, err := h.client.DeliverBatch(ctx, h.joinRequest(lines), len(lines))
+	text := bytes.TrimSuffix(response, newline)
+	if n := bytes.Count(text, newline) + 1; len(response) > 0 && n != len(lines) {
 		err = fmt.Errorf("the endpoint answered a batch of %d with %d lines: it must answer each line with one", len(lines), n)
 	}
 	for _, l := range lines {
 		var body []byte
-		body, text = cutLines(text, 1)
+		body, text = splitAfterLines(text, 1)
 		switch {
-		case err != nil || len(answer) == 0:
+		case err != nil || len(response) == 0:
 			l.err = err
 		case len(body) > h.cfg.RecordMax:
-			l.err = answerError(fmt.Sprintf("answered more than %d bytes for one record: raise record-max", h.cfg.RecordMax))
+			l.err = singleRecordError(fmt.Sprintf("answered more than %d bytes for one record: raise record-max", h.cfg.RecordMax))
 		default:
 			l.err = l.Emit(ctx, stream.Out{Body: body, Key: l.record.Key, Header: l.record.Header})
 		}
 	}
 }
 
-// request returns a batch as one record, whose ID follows from those of all its lines.
-func (h *poster) request(lines []*batchLine) *stream.Record {
+// joinRequest joins the lines of a batch into one record, whose ID is derived from the IDs of all the lines.
+func (h *httpHandler) joinRequest(lines []*batchLine) *stream.Record {
 	r := &stream.Record{ID: lines[0].record.ID}
 	sum := fnv.New64a()
 	for _, l := range lines {
 		body := l.record.Body
-		if h.json {
+		if h.readsJSON {
 			body = fieldpath.TrimLine(body)
 		}
 		r.Body = append(append(r.Body, body...), '\n')
 		r.Attempt = max(r.Attempt, l.record.Attempt)
 		id := l.record.ID
-		_ = binary.Write(sum, binary.BigEndian, []uint64{id.Source, id.Gen, id.Seq, id.Path, id.Sum}) // A hash takes all.
+		_ = binary.Write(sum, binary.BigEndian, []uint64{id.Source, id.Gen, id.Seq, id.Path, id.Sum}) // writing to a hash never fails
 	}
 	r.ID.Sum = sum.Sum64()
 	return r
 }
 
-// answerMax is the most bytes of the answer to a request.
-func (h *poster) answerMax(r *stream.Record) int {
+// maxResponseSize returns the size limit, in bytes, of the response to request r.
+func (h *httpHandler) maxResponseSize(r *stream.Record) int {
 	if h.cfg.Batch == nil {
 		return h.cfg.RecordMax
 	}
-	return int(min(int64(bytes.Count(r.Body, newline))*int64(h.cfg.RecordMax+1)-1, answerBytesMax))
+	return int(min(int64(bytes.Count(r.Body, newline))*int64(h.cfg.RecordMax+1)-1, maxBufferedResponseBytes))
 }

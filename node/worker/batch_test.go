@@ -14,13 +14,13 @@ import (
 	"weir/stream"
 )
 
-// These programs answer a line with itself and the size of its batch. They fail the whole batch for the line bad.
+// These programs respond to a line with the line and the size of its batch. The line "bad" fails the entire batch.
 const (
-	batchOfLines = `while read -r n; do
+	lineBatchScript = `while read -r n; do
 		set --; while [ $# -lt $n ]; do read -r l; set -- "$@" "$l"; [ "$l" != bad ] || exit 65; done
 		for l; do case $l in mute) ;; '{'*) echo "{\"n\":$n}";; pid) echo $$;; *) echo "$l/$n";; esac; done
 	done`
-	batchOfFrames = `while read -r f; do
+	frameBatchScript = `while read -r f; do
 		set -- "$@" "$f"
 		case $f in *'"bad"'*) exit 65;; *'"last":false'*) continue;; esac
 		for f; do
@@ -31,7 +31,7 @@ const (
 	done`
 )
 
-func batchOfRequests(w http.ResponseWriter, r *http.Request) {
+func serveBatchRequest(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	if strings.Contains(string(body), "bad") {
 		w.WriteHeader(http.StatusBadRequest)
@@ -42,27 +42,27 @@ func batchOfRequests(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// startBatcher runs a target until the test ends.
-func startBatcher(t *testing.T, target string, cfg Config) *batcher {
+// startBatcher runs a batchingHandler for the target "line", "frame" or "http" until the test ends.
+func startBatcher(t *testing.T, target string, cfg Config) *batchingHandler {
 	t.Helper()
-	cfg.Sh, cfg.Line = batchOfLines, true
+	cfg.Sh, cfg.Line = lineBatchScript, true
 	if target == "frame" {
-		cfg.Sh = batchOfFrames
+		cfg.Sh = frameBatchScript
 		cfg.Line, cfg.Frame = false, true
 	}
 	h, err := New(cfg)
 	if target == "http" {
-		h, err = HTTP(HTTPConfig{URL: serve(t, batchOfRequests), Batch: cfg.Batch})
+		h, err = HTTP(HTTPConfig{URL: startServer(t, serveBatchRequest), Batch: cfg.Batch})
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	runBatcher(t, h.(*batcher))
-	return h.(*batcher)
+	runBatcher(t, h.(*batchingHandler))
+	return h.(*batchingHandler)
 }
 
-// together handles records at once, and returns what has come of each.
-func together(t *testing.T, h *batcher, records []stream.Record) []string {
+// handleConcurrently handles the records concurrently, and returns a summary of each result.
+func handleConcurrently(t *testing.T, h *batchingHandler, records []stream.Record) []string {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	got := make([]string, len(records))
@@ -71,7 +71,7 @@ func together(t *testing.T, h *batcher, records []stream.Record) []string {
 		group.Go(func() {
 			em := new(fakeEmitter)
 			err := h.handle(ctx, r, em)
-			if got[i] = bodies(em); stream.IsPoison(err) {
+			if got[i] = formatOutputs(em); stream.IsPoison(err) {
 				got[i] += "poison"
 			} else if err != nil {
 				got[i] += "failed"
@@ -82,7 +82,7 @@ func together(t *testing.T, h *batcher, records []stream.Record) []string {
 	return got
 }
 
-func TestBatches(t *testing.T) {
+func TestBatchResultsForEachTarget(t *testing.T) {
 	tier.Slow(t)
 	for _, c := range []struct {
 		name, targets string
@@ -103,7 +103,7 @@ func TestBatches(t *testing.T) {
 			t.Run(c.name+"/"+target, func(t *testing.T) {
 				t.Parallel()
 				h := startBatcher(t, target, Config{Batch: &c.size, Procs: 1})
-				if got := strings.Join(together(t, h, batchOf(strings.Split(c.records, "|")...)), "|"); got != c.want {
+				if got := strings.Join(handleConcurrently(t, h, makeRecords(strings.Split(c.records, "|")...)), "|"); got != c.want {
 					t.Errorf("got %s, want %s", got, c.want)
 				}
 			})
@@ -111,10 +111,10 @@ func TestBatches(t *testing.T) {
 	}
 }
 
-// Plain bisection would end eight processes before the first answer, which stops a role.
+// Plain bisection would crash eight processes before the first response, which stops a role.
 func TestBatchBeginsWithBadLine(t *testing.T) {
 	h := startBatcher(t, "line", Config{Batch: &Batch{128, time.Hour}, Procs: 1})
-	got := together(t, h, batchOf("bad\n"+numbers(127)))[0]
+	got := handleConcurrently(t, h, makeRecords("bad\n"+numberLines(127)))[0]
 	if strings.Count(got, "/") != 127 || !strings.HasSuffix(got, `dead1:"bad"`) {
 		t.Error(got)
 	}
@@ -122,7 +122,7 @@ func TestBatchBeginsWithBadLine(t *testing.T) {
 
 func TestBatchOfDocuments(t *testing.T) {
 	h := startBatcher(t, "line", Config{Batch: &Batch{3, time.Hour}, Document: &Document{Merge: true}})
-	got := fmt.Sprint(together(t, h, batchOf("{\"a\":1}\n{\"a\":2}", "{\n}")))
+	got := fmt.Sprint(handleConcurrently(t, h, makeRecords("{\"a\":1}\n{\"a\":2}", "{\n}")))
 	if want := fmt.Sprintf("[%q%q %q]", `{"a":1,"n":3}`, `{"a":2,"n":3}`, `{"n":3}`); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -130,11 +130,11 @@ func TestBatchOfDocuments(t *testing.T) {
 
 func TestBatchKeepsKeysWithTheirProcess(t *testing.T) {
 	h := startBatcher(t, "line", Config{Batch: &Batch{2, time.Hour}, Procs: 2})
-	records := batchOf(strings.Fields(strings.Repeat("pid ", 16))...)
+	records := makeRecords(strings.Fields(strings.Repeat("pid ", 16))...)
 	for i := range records {
 		records[i].KeySlot = 1 + i%2
 	}
-	got := together(t, h, records)
+	got := handleConcurrently(t, h, records)
 	for i := range got {
 		if got[i] != got[i%2] || got[0] == got[1] {
 			t.Fatal(got)

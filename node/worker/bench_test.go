@@ -13,17 +13,17 @@ import (
 	"weir/stream"
 )
 
-// block is about what a tap cuts of a large file.
-func block() []byte {
+// typicalBlock returns a block of about the size that a tap reads from a large file.
+func typicalBlock() []byte {
 	return bytes.Repeat([]byte("one line of a log, not very long, with a number 1234567890 in it\n"), 512<<10/60)[:512<<10]
 }
 
-// discard is an emitter that keeps nothing.
-type discard struct{ stream.Emitter }
+// discardEmitter drops all outputs.
+type discardEmitter struct{ stream.Emitter }
 
-func (discard) Emit(context.Context, stream.Out) error { return nil }
+func (discardEmitter) Emit(context.Context, stream.Out) error { return nil }
 
-// BenchmarkCat is a worker's cost for a block: compare with BenchmarkBare.
+// BenchmarkCat measures the cost of a block in mode each. Compare it with BenchmarkBare.
 func BenchmarkCat(b *testing.B) {
 	for _, tc := range []struct {
 		name string
@@ -39,11 +39,11 @@ func BenchmarkCat(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			body := bytes.TrimSuffix(block()[:tc.size], newline)
+			body := bytes.TrimSuffix(typicalBlock()[:tc.size], newline)
 			b.SetBytes(int64(len(body)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := p.handle(context.Background(), stream.Record{Attempt: 1, Out: stream.Out{Body: body}}, discard{}); err != nil {
+				if err := p.handle(context.Background(), stream.Record{Attempt: 1, Out: stream.Out{Body: body}}, discardEmitter{}); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -51,9 +51,9 @@ func BenchmarkCat(b *testing.B) {
 	}
 }
 
-// BenchmarkBare is the same block through `sh -c cat` with nothing of ours around it.
+// BenchmarkBare pipes the same block through `sh -c cat` without this package, as a baseline.
 func BenchmarkBare(b *testing.B) {
-	body := block()
+	body := typicalBlock()
 	b.SetBytes(int64(len(body)))
 	b.ReportAllocs()
 	for b.Loop() {
@@ -65,35 +65,35 @@ func BenchmarkBare(b *testing.B) {
 	}
 }
 
-// BenchmarkLine is a resident program's cost for a batch of 50 lines of 100 bytes, and for a block.
+// BenchmarkLine measures mode line for a batch of 50 lines of 100 bytes, and for a block.
 func BenchmarkLine(b *testing.B) {
-	short := string(block()[:100])
+	short := string(typicalBlock()[:100])
 	for _, tc := range []struct {
 		name string
 		body string
 		n    int
 	}{
 		{"100B", strings.TrimSpace(strings.ReplaceAll(short, "\n", " ")), 50},
-		{"512KiB", strings.TrimSuffix(string(block()), "\n"), 1},
+		{"512KiB", strings.TrimSuffix(string(typicalBlock()), "\n"), 1},
 	} {
 		b.Run(tc.name, func(b *testing.B) {
 			p, err := newProgram(Config{Exec: []string{"cat"}})
 			if err != nil {
 				b.Fatal(err)
 			}
-			l := newLine(p, Config{Exec: []string{"cat"}, Procs: 1})
+			l := newLineHandler(p, Config{Exec: []string{"cat"}, Procs: 1})
 			ctx, cancel := context.WithCancel(b.Context())
 			ran := make(chan struct{})
 			go func() { defer close(ran); _ = l.Run(ctx) }()
 			rs := make([]stream.Record, tc.n)
 			for i := range rs {
-				rs[i] = record(tc.body)
+				rs[i] = makeRecord(tc.body)
 			}
 			b.SetBytes(int64(tc.n * len(tc.body)))
 			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {
 				for pb.Next() {
-					if err := l.handle(ctx, rs, discards{}); err != nil {
+					if err := l.handle(ctx, rs, discardBatch{}); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -104,32 +104,32 @@ func BenchmarkLine(b *testing.B) {
 	}
 }
 
-// discards is a batch that keeps nothing.
-type discards struct{}
+// discardBatch is a resultBatch that drops all outputs and errors.
+type discardBatch struct{}
 
-func (discards) To(int) stream.Emitter { return discard{} }
+func (discardBatch) To(int) stream.Emitter { return discardEmitter{} }
 
-func (discards) Nack(int, error) {}
+func (discardBatch) Nack(int, error) {}
 
-// BenchmarkFrame is a resident program's cost for a batch of 50 records of 100 bytes that sed answers.
+// BenchmarkFrame measures mode frame for a batch of 50 records of 100 bytes, with sed as the program.
 func BenchmarkFrame(b *testing.B) {
 	cfg := Config{Exec: []string{"sed", "-u", `s/"attempt":1,//; s/}$/,"done":true}/`}, Frame: true, Procs: 1}
 	p, err := newProgram(cfg)
 	if err != nil {
 		b.Fatal(err)
 	}
-	s := newFrame(p)
+	s := newFramePool(p)
 	ctx, cancel := context.WithCancel(b.Context())
 	ran := make(chan struct{})
-	go func() { defer close(ran); _ = s.Run(ctx) }() // ended by cancel
+	go func() { defer close(ran); _ = s.Run(ctx) }() // stopped by cancel
 	rs := make([]stream.Record, 50)
 	for i := range rs {
-		rs[i] = record(string(block()[:100]))
+		rs[i] = makeRecord(string(typicalBlock()[:100]))
 	}
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			if err := s.handle(ctx, rs, discards{}); err != nil {
+			if err := s.handle(ctx, rs, discardBatch{}); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -138,20 +138,20 @@ func BenchmarkFrame(b *testing.B) {
 	<-ran
 }
 
-// BenchmarkHTTP is the cost of a record of 100 bytes that an endpoint of this process echoes.
+// BenchmarkHTTP measures a record of 100 bytes that an in-process endpoint echoes.
 func BenchmarkHTTP(b *testing.B) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
 	defer server.Close()
-	h, err := newPoster(HTTPConfig{URL: server.URL})
+	h, err := newHTTPHandler(HTTPConfig{URL: server.URL})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer h.client.Close()
-	r := record(string(block()[:100]))
+	r := makeRecord(string(typicalBlock()[:100]))
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			if err := h.handle(b.Context(), r, discard{}); err != nil {
+			if err := h.handle(b.Context(), r, discardEmitter{}); err != nil {
 				b.Fatal(err)
 			}
 		}

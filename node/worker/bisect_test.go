@@ -14,12 +14,12 @@ import (
 	"weir/stream"
 )
 
-// numbers is 1 to n, a line each.
-func numbers(n int) string { return strings.Join(seq(n), "\n") }
+// numberLines returns the numbers 1 to n, one per line.
+func numberLines(n int) string { return strings.Join(seq(n), "\n") }
 
-// What fails of a block is found at its last attempt, or at once where the program says that it is
-// the data; the rest goes on as if it had not been there.
-func TestBisect(t *testing.T) {
+// A block's bad lines are isolated on its last attempt, or immediately if the program reports bad data. The other lines
+// are emitted as if the bad ones had not been there.
+func TestBisectIsolatesBadLines(t *testing.T) {
 	tier.Slow(t)
 	const runs = `echo run >>$RUNS; `
 	for _, tc := range []struct {
@@ -29,15 +29,15 @@ func TestBisect(t *testing.T) {
 		attempt int
 		want    string
 		err     string
-		runs    int // at most
+		runs    int // upper bound on the number of processes
 	}{
 		{"first attempt", "grep bad && exit 3; cat", "a\nbad\nc", 1, "", "sh: exit 3", 1},
 		{"last attempt", `x=$(cat); case $x in *bad*) exit 3;; esac; echo "$x"`, "a\nbad\nc\nd\n", 3, `"a\nc\nd\n"dead2:"bad"`, "", 9},
 		{"at once", `x=$(cat); case $x in *bad*) exit 65;; esac; echo "$x"`, "bad\nb\nc", 1, `"b\nc"dead1:"bad"`, "", 7},
-		{"two of ten", `x=$(cat); case "$x" in *[37]*) exit 65;; esac; echo "$x"`, numbers(10), 1, `"1\n2\n4\n5\n6\n8\n9\n10"dead3:"3"dead7:"7"`, "", 17},
+		{"two of ten", `x=$(cat); case "$x" in *[37]*) exit 65;; esac; echo "$x"`, numberLines(10), 1, `"1\n2\n4\n5\n6\n8\n9\n10"dead3:"3"dead7:"7"`, "", 17},
 		{"alone", "exit 65", "a", 1, "", "sh: exit 65", 1},
 		{"all of few", "cat >/dev/null; exit 65", "a\nb", 1, `dead1:"a"dead2:"b"`, "", 3},
-		{"all of some", "cat >/dev/null; exit 4", numbers(9), 3, "", "sh: exit 4", 12},
+		{"all of some", "cat >/dev/null; exit 4", numberLines(9), 3, "", "sh: exit 4", 12},
 		{"nothing printed for some", "grep -v 2 || exit 65", "1\n2\n3", 1, `"1\n3"`, "", 1},
 		{"prints nothing", "! grep -q 2 || exit 65", "1\n2\n3", 1, `dead2:"2"`, "", 5},
 		{"no final newline", `x=$(cat); case $x in *bad*) exit 65;; esac; printf %s "$x"`, "a\nbad\nc\nd", 1, `"a\nc\nd"dead2:"bad"`, "", 7},
@@ -53,14 +53,14 @@ func TestBisect(t *testing.T) {
 			if tc.name == "too much" {
 				cfg.RecordMax = 12
 			}
-			p, ctx := start(t, cfg)
-			r := record(tc.in)
+			p, ctx := newTestProgram(t, cfg)
+			r := makeRecord(tc.in)
 			r.Attempt = tc.attempt
 			var em fakeEmitter
-			if err := p.handle(ctx, r, &em); text(err) != tc.err {
-				t.Errorf("error %q, want %q", text(err), tc.err)
+			if err := p.handle(ctx, r, &em); errText(err) != tc.err {
+				t.Errorf("error %q, want %q", errText(err), tc.err)
 			}
-			if got := bodies(&em); got != tc.want {
+			if got := formatOutputs(&em); got != tc.want {
 				t.Errorf("emitted %s, want %s", got, tc.want)
 			}
 			text, err := os.ReadFile(log)
@@ -70,20 +70,20 @@ func TestBisect(t *testing.T) {
 			if got := strings.Count(string(text), "run"); got > tc.runs {
 				t.Errorf("%d processes, want at most %d", got, tc.runs)
 			}
-			if len(p.slots) > 0 {
+			if len(p.processSlots) > 0 {
 				t.Error("a slot is still taken")
 			}
 		})
 	}
 }
 
-// However many lines fail, each that does not goes on.
+// Every good line is emitted, no matter how many lines fail.
 func TestBisectEveryOtherLine(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	p, ctx := start(t, Config{Sh: `while read x; do test $(($x % 2)) = 0 || exit 65; echo $x; done`})
+	p, ctx := newTestProgram(t, Config{Sh: `while read x; do test $(($x % 2)) = 0 || exit 65; echo $x; done`})
 	var em fakeEmitter
-	if err := p.handle(ctx, record(numbers(300)), &em); err != nil {
+	if err := p.handle(ctx, makeRecord(numberLines(300)), &em); err != nil {
 		t.Fatal(err)
 	}
 	if good := strings.Count(string(em.outs[0].Body), "\n") + 1; good != 150 || len(em.outs) != 151 {
@@ -91,16 +91,16 @@ func TestBisectEveryOtherLine(t *testing.T) {
 	}
 }
 
-// A program that took no line of a block is not asked for each line of the next one; once it takes one it is again.
-func TestBisectBroken(t *testing.T) {
+// After a block in which every line failed, the next block is not tried line by line. One success re-enables that.
+func TestBisectGivesUpEarlyOnBrokenProgram(t *testing.T) {
 	t.Parallel()
 	log := filepath.Join(t.TempDir(), "runs")
-	p, ctx := start(t, Config{Sh: "echo run >>" + log + `; while read x; do test $x -gt 50 || exit 4; echo $x; done`})
-	r := record(numbers(50))
+	p, ctx := newTestProgram(t, Config{Sh: "echo run >>" + log + `; while read x; do test $x -gt 50 || exit 4; echo $x; done`})
+	r := makeRecord(numberLines(50))
 	r.Attempt = 3
 	runs := 0
-	for i, most := range []int{1 + 2*50, 1 + failsMax} {
-		if got := text(p.handle(ctx, r, &fakeEmitter{})); got != "sh: exit 4" {
+	for i, most := range []int{1 + 2*50, 1 + maxFailedParts} {
+		if got := errText(p.handle(ctx, r, &fakeEmitter{})); got != "sh: exit 4" {
 			t.Errorf("block %d: error %q", i, got)
 		}
 		said, _ := os.ReadFile(log)
@@ -111,17 +111,17 @@ func TestBisectBroken(t *testing.T) {
 	}
 	r.Body = []byte("1\n51")
 	em := fakeEmitter{}
-	if err := p.handle(ctx, r, &em); err != nil || bodies(&em) != `"51"dead1:"1"` || p.broken.Load() {
-		t.Errorf("emitted %s, error %v; it counts as broken: %v", bodies(&em), err, p.broken.Load())
+	if err := p.handle(ctx, r, &em); err != nil || formatOutputs(&em) != `"51"dead1:"1"` || p.presumedBroken.Load() {
+		t.Errorf("emitted %s, error %v; it counts as broken: %v", formatOutputs(&em), err, p.presumedBroken.Load())
 	}
 }
 
-// A letter says which line, and why; what the record had stays.
-func TestBisectLetter(t *testing.T) {
-	p, ctx := start(t, Config{Sh: `read x; echo "no $x" >&2; test "$x" = b && exit 65; read y && exit 65; echo "$x"`, Role: "r"})
-	r := record("a\nb")
+// A dead letter names its line and the reason, and keeps the record's own metadata.
+func TestBisectDeadLetterNamesLineAndReason(t *testing.T) {
+	p, ctx := newTestProgram(t, Config{Sh: `read x; echo "no $x" >&2; test "$x" = b && exit 65; read y && exit 65; echo "$x"`, Role: "r"})
+	r := makeRecord("a\nb")
 	r.Key, r.Header = []byte("k"), map[string]string{"path": "f"}
-	em := fakeEmitter{errs: true}
+	em := fakeEmitter{hasErrEdge: true}
 	if err := p.handle(ctx, r, &em); err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func TestBisectLetter(t *testing.T) {
 	if want := "dead map[path:f weir-attempts:1 weir-line:2 weir-reason:sh: exit 65: no b weir-role:r] k"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if got, want := bodies(&em), `"a"dead2:"b"err"no a"err"no b"`; got != want {
+	if got, want := formatOutputs(&em), `"a"dead2:"b"err"no a"err"no b"`; got != want {
 		t.Errorf("emitted %s, want %s", got, want)
 	}
 	if len(r.Header) != 1 {
@@ -137,21 +137,21 @@ func TestBisectLetter(t *testing.T) {
 	}
 }
 
-// Where nobody keeps letters, the run stops and says which line it was.
-func TestBisectWithoutLetters(t *testing.T) {
-	p, ctx := start(t, Config{Sh: `x=$(cat); case $x in *bad*) exit 65;; esac; echo "$x"`})
-	em := fakeEmitter{noDead: true}
-	err := p.handle(ctx, record("a\nb\nbad"), &em)
-	if got, want := text(err), "line 3 of it: sh: exit 65"; got != want || stream.ExitCode(err) != 65 {
+// If dead letters are not stored, the run stops with an error that names the line.
+func TestBisectWithoutDeadLetterStoreFails(t *testing.T) {
+	p, ctx := newTestProgram(t, Config{Sh: `x=$(cat); case $x in *bad*) exit 65;; esac; echo "$x"`})
+	em := fakeEmitter{noDeadLetterStore: true}
+	err := p.handle(ctx, makeRecord("a\nb\nbad"), &em)
+	if got, want := errText(err), "line 3 of it: sh: exit 65"; got != want || stream.ExitCode(err) != 65 {
 		t.Errorf("error %q with code %d, want %q", got, stream.ExitCode(err), want)
 	}
 }
 
-// What an exit code says of the record is in the error.
+// The error reflects what the exit code means for the record.
 func TestExitCodes(t *testing.T) {
 	for code, want := range map[int]int{1: 0, 65: 65, 75: 75, 126: 78, 127: 78} {
-		p, ctx := start(t, Config{Sh: fmt.Sprintf("echo oh >&2; exit %d", code)})
-		err := p.handle(ctx, record("a"), &fakeEmitter{})
+		p, ctx := newTestProgram(t, Config{Sh: fmt.Sprintf("echo oh >&2; exit %d", code)})
+		err := p.handle(ctx, makeRecord("a"), &fakeEmitter{})
 		if got := stream.ExitCode(err); got != want {
 			t.Errorf("exit %d is an error with code %d, want %d", code, got, want)
 		}
@@ -162,8 +162,8 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// A program that hangs is ended, with all that it started; one that is slow is not.
-func TestDeadline(t *testing.T) {
+// A hung program is killed with all its descendants. A slow one is not.
+func TestDeadlineKillsHungButNotSlowProgram(t *testing.T) {
 	tier.In(t, tier.E2E)
 	const hung = "run sh: it neither read nor printed a byte for 2.5s, and was killed: raise deadline if it is slow"
 	large := strings.Repeat("x", 6*pipes.Size)
@@ -178,42 +178,41 @@ func TestDeadline(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			w := newWatch(t)
-			p, ctx := start(t, Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh, Deadline: 2500 * time.Millisecond})
-			em := fakeEmitter{errs: true}
+			w := newExitWatcher(t)
+			p, ctx := newTestProgram(t, Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh, Deadline: 2500 * time.Millisecond})
+			em := fakeEmitter{hasErrEdge: true}
 			done := make(chan error, 1)
-			go func() { done <- p.handle(ctx, record(tc.in), &em) }() // ended by the program's deadline
-			w.line(t)
-			if err := <-done; text(err) != tc.err {
-				t.Errorf("error %q, want %q", text(err), tc.err)
+			go func() { done <- p.handle(ctx, makeRecord(tc.in), &em) }() // returns at the program's deadline
+			w.readLine(t)
+			if err := <-done; errText(err) != tc.err {
+				t.Errorf("error %q, want %q", errText(err), tc.err)
 			}
-			if got := bodies(&em); got != tc.want {
+			if got := formatOutputs(&em); got != tc.want {
 				t.Errorf("emitted %s, want %s", got, tc.want)
 			}
-			w.end(t)
+			w.awaitExit(t)
 		})
 	}
 }
 
-// A block of which one line hangs the program loses that line, and is done in time.
-func TestBisectHung(t *testing.T) {
+// If one line hangs the program, the block loses only that line, and completes in time.
+func TestBisectIsolatesHangingLine(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	p, ctx := start(t, Config{Sh: `while read x; do test "$x" = 3 && sleep 600; echo "$x"; done`, Deadline: time.Second})
-	r := record(numbers(4))
+	p, ctx := newTestProgram(t, Config{Sh: `while read x; do test "$x" = 3 && sleep 600; echo "$x"; done`, Deadline: time.Second})
+	r := makeRecord(numberLines(4))
 	r.Attempt = 3
-	em := fakeEmitter{errs: true}
+	em := fakeEmitter{hasErrEdge: true}
 	if err := p.handle(ctx, r, &em); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := bodies(&em), `"1\n2\n4"dead3:"3"`; got != want {
+	if got, want := formatOutputs(&em), `"1\n2\n4"dead3:"3"`; got != want {
 		t.Errorf("emitted %s, want %s", got, want)
 	}
 }
 
-// What a program writes to stderr goes out behind its output, as much as its output may be; of an attempt that
-// fails it does not.
-func TestErrPort(t *testing.T) {
+// A program's stderr is emitted after its output, with the same size limit. The stderr of a failed attempt is not.
+func TestStderrFollowsOutputOnErrPort(t *testing.T) {
 	for _, tc := range []struct {
 		sh, want string
 		max      int
@@ -224,13 +223,13 @@ func TestErrPort(t *testing.T) {
 		{"seq 5000 >&2", `err"` + strings.Join(seq(5000), `"err"`) + `"`, 0, 0},
 		{"seq 100 >&2", `err"` + strings.Join(seq(5), `"err"`) + `"`, 10, 95},
 	} {
-		p, ctx := start(t, Config{Sh: tc.sh, RecordMax: tc.max})
-		em := fakeEmitter{errs: true}
-		_ = p.handle(ctx, record("a"), &em)
-		if got := bodies(&em); got != tc.want {
+		p, ctx := newTestProgram(t, Config{Sh: tc.sh, RecordMax: tc.max})
+		em := fakeEmitter{hasErrEdge: true}
+		_ = p.handle(ctx, makeRecord("a"), &em)
+		if got := formatOutputs(&em); got != tc.want {
 			t.Errorf("%s: emitted %.200s, want %.200s", tc.sh, got, tc.want)
 		}
-		if got := p.lost.Load(); got != tc.lost {
+		if got := p.lostStderrLines.Load(); got != tc.lost {
 			t.Errorf("%s: %d lines are lost, want %d", tc.sh, got, tc.lost)
 		}
 	}

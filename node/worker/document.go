@@ -12,107 +12,116 @@ import (
 	"weir/stream"
 )
 
-// Document says what a role does with records that are JSON objects.
+// Document configures how a role treats records that are JSON objects, which weir calls documents.
 type Document struct {
-	Merge    bool     `json:",omitempty"` // an answer goes into the object; false: it takes the object's place
-	Under    string   `json:",omitempty"` // of Merge: the field that an answer becomes; "" = an answer is an object, whose fields are added
-	Requires []string `json:",omitempty"` // fields without which the program does not get the object
+	Merge bool `json:",omitempty"` // merge the response into the object; if false, the response replaces it
+	// Under, with Merge, names the field in which the response is stored. If it is empty, the response must be an
+	// object, whose fields are added to the document.
+	Under    string   `json:",omitempty"`
+	Requires []string `json:",omitempty"` // fields that an object must have to be sent to the program
 }
 
-// handler handles one record.
-type handler func(context.Context, stream.Record, stream.Emitter) error
+// recordFunc processes one record and emits its outputs.
+type recordFunc func(context.Context, stream.Record, stream.Emitter) error
 
-// Func returns a handler in which a function takes the place of a role's program. It gets documents as d says; nil: any text.
+// Func returns a handler in which the Go function f takes the place of a role's program. f receives documents as
+// configured by d, or arbitrary text if d is nil.
 func Func(d *Document, role string, f func(context.Context, stream.Record, stream.Emitter) error) stream.Handler {
-	return stream.Each(documents(d, role, f))
+	return stream.Each(withDocuments(d, role, f))
 }
 
-// documents returns what handles the documents of a role as d says; nil: its records are any text. A record may have several
-// documents, or none. What is no document, or no answer, is a Poison.
-func documents(d *Document, role string, handle handler) handler {
+// withDocuments wraps handle so that it is called once for each JSON object in a record, and so that its responses are
+// merged into that object if d asks for it. A record may contain several objects, or none. An invalid document or
+// response fails the record with a stream.Poison. If d is nil, records are arbitrary text and handle is returned
+// unchanged.
+func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 	if d == nil {
 		return handle
 	}
-	one := func(ctx context.Context, doc *document, r stream.Record, em stream.Emitter, sent []byte, alone bool) error {
-		if d.Merge || !r.IsFile() || !alone {
+	handleDoc := func(ctx context.Context, doc *documentMerger, r stream.Record, em stream.Emitter, original []byte, isOnly bool) error {
+		if d.Merge || !r.IsFile() || !isOnly {
 			r.Body = jsonl.ToSingleLine(doc.text)
 		}
-		em = doc.begin(d, role, r.Out, sent, em)
+		em = doc.wrapEmitter(d, role, r.Out, original, em)
 		if err := handle(ctx, r, em); err != nil {
 			return err
 		}
-		return doc.end(ctx)
+		return doc.finish(ctx)
 	}
 	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
-		var room [1]*document
-		docs, err := appendDocuments(room[:0], &r, d, role)
+		var storage [1]*documentMerger
+		docs, err := appendDocuments(storage[:0], &r, d, role)
 		if err != nil {
 			return stream.Poison(err)
 		}
-		defer freeDocuments(docs)
+		defer releaseDocuments(docs)
 		if len(docs) == 1 {
-			return one(ctx, docs[0], r, em, r.Body, true)
+			return handleDoc(ctx, docs[0], r, em, r.Body, true)
 		}
 		noter, _ := em.(stream.Noter)
-		if _, awaited := noteRoom(noter); awaited && len(docs) > 1 {
-			return stream.Poison(fmt.Errorf("role %s gave %d documents as one record, which the merge would make one of: %s", r.From, len(docs), apartHint))
+		if _, awaited := annotationCapacity(noter); awaited && len(docs) > 1 {
+			return stream.Poison(fmt.Errorf("role %s gave %d documents as one record, which the merge would make one of: %s", r.From, len(docs), splitDocumentsHint))
 		}
-		all := &several{Emitter: em}
+		combined := &multiDocumentEmitter{Emitter: em}
 		for _, doc := range docs {
-			if err := one(ctx, doc, r, all, doc.text, false); err != nil {
+			if err := handleDoc(ctx, doc, r, combined, doc.text, false); err != nil {
 				return err
 			}
-			r.ID.Sum++ // an endpoint tells requests apart by their IDs
+			r.ID.Sum++ // give each document its own ID, by which an endpoint distinguishes requests
 		}
-		return all.end(ctx)
+		return combined.flush(ctx)
 	}
 }
 
-// apartHint says how the documents of one record become a record each.
-const apartHint = "put a step {jq: .} before the fork, which makes a record of each"
+// splitDocumentsHint tells the user how to turn the documents of one record into separate records.
+const splitDocumentsHint = "put a step {jq: .} before the fork, which makes a record of each"
 
-// document is a JSON object in a record. As an Emitter, it merges what a program makes of it into it.
-type document struct {
+// documentMerger holds one JSON object of a record. It is also an emitter that merges each response of the program into
+// that object, and forwards the result.
+type documentMerger struct {
 	text   []byte
-	fields object
+	fields jsonObject
 
-	// begin sets these.
+	// wrapEmitter sets the fields of this group.
 	stream.Emitter
 	under, role string
-	sent        []byte     // the document as it came
-	given       stream.Out // as the program gets it
-	open        bool       // It is merged into, and has had no answer.
+	original    []byte     // the document as it arrived
+	input       stream.Out // the document as the program receives it
+	unanswered  bool       // Document.Merge is set, and nothing has been emitted yet
 
-	merged object // It is the document with the last answer.
-	line   []byte // It is the text of merged.
+	merged     jsonObject // the document merged with the latest response
+	mergedText []byte     // merged, encoded as one line
 }
 
-// spareDocuments keeps the buffers of documents, whose allocation would cost more than all else that is done with them.
-var spareDocuments = sync.Pool{New: func() any { return new(document) }}
+// documentPool reuses documentMergers, because allocating their buffers would cost more than the rest of their
+// processing.
+var documentPool = sync.Pool{New: func() any { return new(documentMerger) }}
 
-// spareBytesMax is the size of the largest document that is used again. Each of thousands might keep a buffer of that size.
-const spareBytesMax = 8 << 10
+// maxPooledDocumentBytes is the size of the largest document that is returned to the pool. The pool may hold thousands,
+// each with a buffer of this size.
+const maxPooledDocumentBytes = 8 << 10
 
-// appendDocuments appends the documents of a record, if all have the fields that a role requires.
-func appendDocuments(docs []*document, r *stream.Record, d *Document, role string) ([]*document, error) {
+// appendDocuments parses the documents of a record and appends them to docs. It fails if any of them lacks a field that
+// the role requires.
+func appendDocuments(docs []*documentMerger, r *stream.Record, d *Document, role string) ([]*documentMerger, error) {
 	before := len(docs)
-	doc := spareDocuments.Get().(*document)
-	if doc.text = r.Body; doc.fields.readPlain(r.Body) {
+	doc := documentPool.Get().(*documentMerger)
+	if doc.text = r.Body; doc.fields.tryAddMembers(r.Body) {
 		docs = append(docs, doc)
 	} else {
-		texts, err := objectsIn(r)
+		texts, err := parseObjects(r)
 		if err != nil {
 			return docs, err
 		}
 		for _, text := range texts {
-			doc := &document{text: text}
-			doc.fields.read(text)
+			doc := &documentMerger{text: text}
+			doc.fields.addMembers(text)
 			docs = append(docs, doc)
 		}
 	}
 	for _, doc := range docs[before:] {
 		for _, name := range d.Requires {
-			if doc.fields.place(name) < 0 {
+			if doc.fields.indexOf(name) < 0 {
 				return docs[:before], fmt.Errorf("the document has no %q, which role %s requires", name, role)
 			}
 		}
@@ -120,133 +129,139 @@ func appendDocuments(docs []*document, r *stream.Record, d *Document, role strin
 	return docs, nil
 }
 
-// freeDocuments ends the use of documents.
-func freeDocuments(docs []*document) {
+// releaseDocuments returns documents to the pool. They must not be used afterwards.
+func releaseDocuments(docs []*documentMerger) {
 	for _, doc := range docs {
-		if len(doc.text) > spareBytesMax || cap(doc.line) > spareBytesMax {
+		if len(doc.text) > maxPooledDocumentBytes || cap(doc.mergedText) > maxPooledDocumentBytes {
 			continue
 		}
-		*doc = document{fields: object{members: doc.fields.members[:0]}, merged: object{members: doc.merged.members[:0]}, line: doc.line}
-		spareDocuments.Put(doc)
+		*doc = documentMerger{fields: jsonObject{members: doc.fields.members[:0]}, merged: jsonObject{members: doc.merged.members[:0]}, mergedText: doc.mergedText}
+		documentPool.Put(doc)
 	}
 }
 
-// begin returns the emitter for the answers to the document. Each call of it is followed by one of end.
-func (doc *document) begin(d *Document, role string, given stream.Out, sent []byte, em stream.Emitter) stream.Emitter {
+// wrapEmitter returns the emitter to which the responses to the document must go. The caller must call finish once the
+// program has responded.
+func (doc *documentMerger) wrapEmitter(d *Document, role string, input stream.Out, original []byte, em stream.Emitter) stream.Emitter {
 	if !d.Merge {
 		return em
 	}
 	doc.Emitter, doc.under, doc.role = em, d.Under, role
-	doc.given, doc.sent, doc.open = given, sent, true
+	doc.input, doc.original, doc.unanswered = input, original, true
 	return doc
 }
 
-// several hands on what comes of the documents of one record. What the program wrote to stderr comes last, so that it does not change
-// the IDs of the answers. What comes of a file is one file, since several with one name would overwrite each other.
-type several struct {
+// multiDocumentEmitter forwards the outputs for a record with several documents. It holds back stderr lines until the
+// end, so that they do not shift the IDs of the responses. It also joins the outputs for a file into one file, because
+// several files with the same name would overwrite each other.
+type multiDocumentEmitter struct {
 	stream.Emitter
-	file *stream.Out
-	errs []stream.Out
+	file   *stream.Out
+	stderr []stream.Out
 }
 
-func (s *several) Emit(ctx context.Context, o stream.Out) error {
+func (e *multiDocumentEmitter) Emit(ctx context.Context, o stream.Out) error {
 	if o.Port != "" || o.Header[stream.HeaderRecord] != stream.RecordFile {
-		return s.Emitter.Emit(ctx, o)
+		return e.Emitter.Emit(ctx, o)
 	}
-	if s.file == nil {
-		s.file = &stream.Out{Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header)}
+	if e.file == nil {
+		e.file = &stream.Out{Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header)}
 	}
-	s.file.Body = append(append(s.file.Body, bytes.TrimSuffix(o.Body, newline)...), '\n')
+	e.file.Body = append(append(e.file.Body, bytes.TrimSuffix(o.Body, newline)...), '\n')
 	return nil
 }
 
-func (s *several) EmitBatch(_ context.Context, os []stream.Out) error {
-	for _, o := range os {
+func (e *multiDocumentEmitter) EmitBatch(_ context.Context, outs []stream.Out) error {
+	for _, o := range outs {
 		o.Body, o.Key, o.Header = bytes.Clone(o.Body), bytes.Clone(o.Key), maps.Clone(o.Header)
-		s.errs = append(s.errs, o)
+		e.stderr = append(e.stderr, o)
 	}
 	return nil
 }
 
-func (s *several) end(ctx context.Context) error {
-	if s.file != nil {
-		if err := s.Emitter.Emit(ctx, *s.file); err != nil {
+// flush emits the joined file and the stderr lines that were held back.
+func (e *multiDocumentEmitter) flush(ctx context.Context) error {
+	if e.file != nil {
+		if err := e.Emitter.Emit(ctx, *e.file); err != nil {
 			return err
 		}
 	}
-	if len(s.errs) == 0 {
+	if len(e.stderr) == 0 {
 		return nil
 	}
-	return s.Emitter.EmitBatch(ctx, s.errs)
+	return e.Emitter.EmitBatch(ctx, e.stderr)
 }
 
-// Emit takes an output of the program. Each JSON value in it is an answer, and makes a document.
-func (doc *document) Emit(ctx context.Context, o stream.Out) error {
-	if doc.merged.set(&doc.fields); doc.under == "" && doc.merged.readPlain(o.Body) {
-		doc.line = doc.merged.appendText(doc.line[:0])
-		o.Body = doc.line
-		return doc.handOn(ctx, o, &doc.merged)
+// Emit merges an output of the program into the document. Each JSON value in the output is a separate response, and
+// produces one merged document.
+func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
+	if doc.merged.copyFrom(&doc.fields); doc.under == "" && doc.merged.tryAddMembers(o.Body) {
+		doc.mergedText = doc.merged.appendEncoded(doc.mergedText[:0])
+		o.Body = doc.mergedText
+		return doc.emitAnnotated(ctx, o, &doc.merged)
 	}
-	texts, err := answersIn(&stream.Record{From: doc.role, Out: o}, doc.under)
+	texts, err := parseResponses(&stream.Record{From: doc.role, Out: o}, doc.under)
 	if err != nil {
 		return stream.Poison(err)
 	}
 	var file []byte
 	for i, text := range texts {
-		if doc.merged.set(&doc.fields); doc.under == "" {
-			doc.merged.read(text)
+		if doc.merged.copyFrom(&doc.fields); doc.under == "" {
+			doc.merged.addMembers(text)
 		} else {
-			name, _ := json.Marshal(doc.under) // a text can be encoded
-			doc.merged.put(member{doc.under, string(name), string(text)})
+			name, _ := json.Marshal(doc.under) // encoding a string cannot fail
+			doc.merged.put(jsonMember{doc.under, string(name), string(text)})
 		}
-		doc.line = doc.merged.appendText(doc.line[:0])
-		o.Body = doc.line
-		if len(texts) > 1 && o.Header[stream.HeaderRecord] == stream.RecordFile { // it stays one file
+		doc.mergedText = doc.merged.appendEncoded(doc.mergedText[:0])
+		o.Body = doc.mergedText
+		if len(texts) > 1 && o.Header[stream.HeaderRecord] == stream.RecordFile { // the results for a file remain one file
 			if file = append(append(file, o.Body...), '\n'); i < len(texts)-1 {
 				continue
 			}
 			o.Body = file
 		}
-		if err := doc.handOn(ctx, o, &doc.merged); err != nil {
+		if err := doc.emitAnnotated(ctx, o, &doc.merged); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// answersIn returns the answers in an output: any JSON values if they go under a field, and otherwise objects.
-func answersIn(output *stream.Record, under string) ([][]byte, error) {
+// parseResponses returns the responses in an output. They may be any JSON values if they are stored under a field, and
+// must be objects otherwise.
+func parseResponses(output *stream.Record, under string) ([][]byte, error) {
 	if under != "" {
-		return valuesIn(output)
+		return parseValues(output)
 	}
-	return objectsIn(output)
+	return parseObjects(output)
 }
 
-// handOn emits what the document has become. Within a branch, a note tells the merge what has changed.
-func (doc *document) handOn(ctx context.Context, o stream.Out, fields *object) error {
-	doc.open = false
+// emitAnnotated emits the resulting document. Between a fork and its merge, it attaches an annotation that tells the
+// merge which fields have changed.
+func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fields *jsonObject) error {
+	doc.unanswered = false
 	noter, _ := doc.Emitter.(stream.Noter)
-	room, awaited := noteRoom(noter)
+	capacity, awaited := annotationCapacity(noter)
 	if !awaited {
 		return doc.Emitter.Emit(ctx, o)
 	}
-	c := changesOf(doc.fields.members, fields.members)
-	c.from, c.to, c.sent = bodySum(doc.sent), bodySum(o.Body), sumsOf(doc.fields.members, room)
-	return noter.EmitNoted(ctx, o, c.note(room))
+	c := diffMembers(doc.fields.members, fields.members)
+	c.fromHash, c.toHash, c.baseHashes = hashBody(doc.original), hashBody(o.Body), hashFields(doc.fields.members, capacity)
+	return noter.EmitNoted(ctx, o, c.encodeAnnotation(capacity))
 }
 
-// EmitBatch takes what the program wrote to stderr, which follows its answers.
-func (doc *document) EmitBatch(ctx context.Context, os []stream.Out) error {
-	if err := doc.end(ctx); err != nil {
+// EmitBatch forwards the program's stderr lines. These follow its responses, so the document is finished first.
+func (doc *documentMerger) EmitBatch(ctx context.Context, outs []stream.Out) error {
+	if err := doc.finish(ctx); err != nil {
 		return err
 	}
-	return doc.Emitter.EmitBatch(ctx, os)
+	return doc.Emitter.EmitBatch(ctx, outs)
 }
 
-// end hands the document on as it was if there is no answer to merge.
-func (doc *document) end(ctx context.Context) error {
-	if !doc.open {
+// finish emits the document unchanged if there was no response to merge into it.
+func (doc *documentMerger) finish(ctx context.Context) error {
+	if !doc.unanswered {
 		return nil
 	}
-	return doc.handOn(ctx, doc.given, &doc.fields)
+	return doc.emitAnnotated(ctx, doc.input, &doc.fields)
 }

@@ -12,13 +12,13 @@ import (
 	"weir/stream"
 )
 
-func TestDocuments(t *testing.T) {
+func TestDocumentMergeInEveryMode(t *testing.T) {
 	merge, under := &Document{Merge: true}, &Document{Merge: true, Under: `a "key"`}
 	needs := &Document{Merge: true, Requires: []string{"a", "b.c"}}
 	for _, tc := range []struct {
-		doc        *Document
-		input, say string // what the program answers; "" = nothing
-		want       string
+		doc             *Document
+		input, response string // response is what the program prints; empty for nothing
+		want            string
 	}{
 		{merge, `{"a":0.10,"big":12345678901234567890}`, `{"n":1.0,"a":null}`, `{"a":null,"big":12345678901234567890,"n":1.0}`},
 		{merge, `{"a":  1}`, ``, `{"a":  1}`},
@@ -36,16 +36,16 @@ func TestDocuments(t *testing.T) {
 		{&Document{Requires: []string{"a"}}, `{"a":1}`, `text`, `text`},
 		{&Document{Requires: []string{"a"}}, `{}`, `text`, `!the document has no "a", which role count requires`},
 	} {
-		framed, _ := json.Marshal(map[string]any{"id": 1, "done": true, "body": tc.say})
-		program, ctx := start(t, Config{Exec: []string{"printf", "%s", tc.say}})
-		line, _ := startLine(t, Config{Sh: "while read -r line; do printf '%s\\n' '" + tc.say + "'; done"})
+		framed, _ := json.Marshal(map[string]any{"id": 1, "done": true, "body": tc.response})
+		program, ctx := newTestProgram(t, Config{Exec: []string{"printf", "%s", tc.response}})
+		line, _ := startLine(t, Config{Sh: "while read -r line; do printf '%s\\n' '" + tc.response + "'; done"})
 		frame, _ := startFrame(t, Config{Sh: "while read -r line; do printf '%s\\n' '" + string(framed) + "'; done"})
-		endpoint, _ := startHTTP(t, HTTPConfig{URL: serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, tc.say) })})
-		for mode, handle := range map[string]handler{"each": program.handle, "line": line.one, "frame": frame.one, "http": endpoint.handle} {
+		endpoint, _ := startHTTP(t, HTTPConfig{URL: startServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, tc.response) })})
+		for mode, handle := range map[string]recordFunc{"each": program.handle, "line": line.handleOne, "frame": frame.handleOne, "http": endpoint.handle} {
 			var em fakeEmitter
-			r := record(tc.input)
+			r := makeRecord(tc.input)
 			r.From = "before"
-			err := documents(tc.doc, "count", handle)(ctx, r, &em)
+			err := withDocuments(tc.doc, "count", handle)(ctx, r, &em)
 			got := ""
 			for _, o := range em.outs {
 				got += string(o.Body)
@@ -54,18 +54,18 @@ func TestDocuments(t *testing.T) {
 				got += "!" + err.Error()
 			}
 			if got != tc.want || err != nil && !stream.IsPoison(err) {
-				t.Errorf("%+v of %s in mode %s, answered by %q:\ngot  %s\nwant %s", *tc.doc, tc.input, mode, tc.say, got, tc.want)
+				t.Errorf("%+v of %s in mode %s, answered by %q:\ngot  %s\nwant %s", *tc.doc, tc.input, mode, tc.response, got, tc.want)
 			}
 		}
 	}
 }
 
-// Each JSON value that a program prints is an answer, and each one in a record is a document.
+// Each JSON value that a program prints is a response, and each JSON value in a record is a document.
 func TestSeveralDocuments(t *testing.T) {
 	for _, tc := range []struct {
-		under, input, say string
-		file              bool
-		want              []string
+		under, input, response string
+		file                   bool
+		want                   []string
 	}{
 		{"", `{"a":1}`, "{\"n\":1}\r\n\r\n{\n \"n\": 2\n}\n", false, []string{`{"a":1,"n":1}`, `{"a":1,"n":2}`}},
 		{"n", `{"a":1}`, "1\n1234567890123456789\n", false, []string{`{"a":1,"n":1}`, `{"a":1,"n":1234567890123456789}`}},
@@ -73,50 +73,51 @@ func TestSeveralDocuments(t *testing.T) {
 		{"n", "{\"a\":1}\n{\"a\":2}\n", "1", true, []string{"{\"a\":1,\"n\":1}\n{\"a\":2,\"n\":1}\n"}},
 		{"n", `{"a":1}`, "1\n2", true, []string{"{\"a\":1,\"n\":1}\n{\"a\":1,\"n\":2}\n"}},
 	} {
-		framed, _ := json.Marshal(map[string]any{"done": true, "body": tc.say})
-		program, ctx := start(t, Config{Exec: []string{"printf", "%s", tc.say}})
+		framed, _ := json.Marshal(map[string]any{"done": true, "body": tc.response})
+		program, ctx := newTestProgram(t, Config{Exec: []string{"printf", "%s", tc.response}})
 		frame, _ := startFrame(t, Config{Sh: `i=0; while read -r line; do printf '{"id":%d,%s\n' $((i+=1)) '` + string(framed[1:]) + "'; done"})
 		var ids sync.Map
-		endpoint, _ := startHTTP(t, HTTPConfig{URL: serve(t, func(w http.ResponseWriter, q *http.Request) {
+		endpoint, _ := startHTTP(t, HTTPConfig{URL: startServer(t, func(w http.ResponseWriter, q *http.Request) {
 			if _, again := ids.LoadOrStore(q.Header.Get("Weir-Id"), true); again {
 				t.Errorf("two documents of %q have one ID", tc.input)
 			}
-			_, _ = io.WriteString(w, tc.say)
+			_, _ = io.WriteString(w, tc.response)
 		})})
-		for mode, handle := range map[string]handler{"each": program.handle, "frame": frame.one, "http": endpoint.handle} {
+		for mode, handle := range map[string]recordFunc{"each": program.handle, "frame": frame.handleOne, "http": endpoint.handle} {
 			var em fakeEmitter
-			r := record(tc.input)
+			r := makeRecord(tc.input)
 			if tc.file {
 				r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile}
 			}
-			err := documents(&Document{Merge: true, Under: tc.under}, "count", handle)(ctx, r, &em)
+			err := withDocuments(&Document{Merge: true, Under: tc.under}, "count", handle)(ctx, r, &em)
 			var got []string
 			for _, o := range em.outs {
 				got = append(got, string(o.Body))
 			}
 			if err != nil || !slices.Equal(got, tc.want) {
-				t.Errorf("%q in mode %s, answered by %q: %v\ngot  %q\nwant %q", tc.input, mode, tc.say, err, got, tc.want)
+				t.Errorf("%q in mode %s, answered by %q: %v\ngot  %q\nwant %q", tc.input, mode, tc.response, err, got, tc.want)
 			}
 		}
 	}
 }
 
-// A slow program may wait for a service, and then looks as if it had finished a group. A late surplus line would shift the answers.
+// A slow program may be waiting for a service, and then appears to have finished its group. A late surplus line would
+// shift the responses.
 func TestSlowDocumentsGoAloneUnlessTheProgramIsSeenReading(t *testing.T) {
 	for _, c := range []struct {
 		took         time.Duration
 		reads, alone bool
 	}{
 		{0, true, true},
-		{blindLineMax / 2, false, false},
-		{blindLineMax, false, true},
-		{blindLineMax, true, false},
-		{sharedJobTarget, true, true},
+		{slowLineThreshold / 2, false, false},
+		{slowLineThreshold, false, true},
+		{slowLineThreshold, true, false},
+		{targetTaskDuration, true, true},
 	} {
-		h := &ofDocuments{resident: new(resident)}
-		h.lineTook.Store(int64(c.took))
-		h.blocks.Store(c.reads)
-		if got := h.fills(1); got != c.alone {
+		h := &documentHandler{processPool: new(processPool)}
+		h.nanosPerLine.Store(int64(c.took))
+		h.blocksOnStdin.Store(c.reads)
+		if got := h.isGroupFull(1); got != c.alone {
 			t.Errorf("a document of %v, seen reading %t: goes alone = %t, want %t", c.took, c.reads, got, c.alone)
 		}
 	}

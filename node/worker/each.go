@@ -12,41 +12,43 @@ import (
 	"weir/stream"
 )
 
-// DeadlineEach is the default for how long a program of mode each may neither read nor print a byte. It is long, since it
-// must end programs that hang and not those that are slow.
+// DeadlineEach is the default for how long a program in mode each may go without reading or printing a byte. It is
+// generous, because it is meant to kill programs that hang, not those that are slow.
 const DeadlineEach = 10 * time.Minute
 
-// looks is how often within a deadline we look for progress. A program that hangs is killed an eighth later at most.
-const looks = 8
+// ticksPerDeadline is how many times progress is checked within one deadline. A hung program is killed at most an
+// eighth of the deadline late.
+const ticksPerDeadline = 8
 
-// handle runs the program for one record.
+// handle implements mode each: it starts a process for one record, feeds it the body, and emits what it prints. If a
+// block of several lines fails permanently, it is bisected so that only the bad lines become dead letters.
 func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
-	if err := wait.Acquire(ctx, p.slots); err != nil {
+	if err := wait.Acquire(ctx, p.processSlots); err != nil {
 		return err
 	}
-	free := func() { <-p.slots }                 // Emit may block: another process may run meanwhile
-	if err := stream.Sleep(ctx, 0); err != nil { // The role may have halted during the wait.
-		free()
+	releaseSlot := func() { <-p.processSlots }   // called before Emit, which may block, so that another process can run
+	if err := stream.Sleep(ctx, 0); err != nil { // the role may have halted while we waited for a slot
+		releaseSlot()
 		return err
 	}
-	out := p.outputs.Get().(*output)
+	out := p.stdoutBuffers.Get().(*stdoutBuffer)
 	defer func() {
-		if out.reset(p.blockMax) {
-			p.outputs.Put(out)
+		if out.recycle(p.maxBlockBytes) {
+			p.stdoutBuffers.Put(out)
 		}
 	}()
-	said := errLines{max: p.printMax(&r)}
-	err := p.run(ctx, &r, r.Body, p.deadline, out, &said)
-	if lines := bytes.Count(r.Body, newline) + 1; lines > 1 && !r.IsFile() && p.final(ctx, err, r.Attempt) {
-		b := bisection{p: p, r: &r, em: em, out: out, said: &said}
-		err = b.run(ctx, err, lines, free)
+	stderr := stderrLines{limit: p.maxPrintedBytes(&r)}
+	err := p.runProcess(ctx, &r, r.Body, p.deadline, out, &stderr)
+	if lines := bytes.Count(r.Body, newline) + 1; lines > 1 && !r.IsFile() && p.isPermanentFailure(ctx, err, r.Attempt) {
+		b := bisector{prog: p, record: &r, em: em, stdout: out, stderr: &stderr}
+		err = b.run(ctx, err, lines, releaseSlot)
 	} else {
-		free()
+		releaseSlot()
 		switch {
-		case err != nil && len(said.text) > 0:
-			err = saidError{err, said.text}
+		case err != nil && len(stderr.text) > 0:
+			err = stderrError{err, stderr.text}
 		case err != nil:
-		case r.IsFile(): // an empty file too
+		case r.IsFile(): // even an empty file is emitted
 			err = em.Emit(ctx, stream.Out{Body: out.buf, Key: r.Key, Header: r.Header})
 		default:
 			err = p.emitLines(ctx, out.buf, &r, em)
@@ -55,78 +57,82 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	if err != nil {
 		return err
 	}
-	return p.handErrs(ctx, &said, &r, em)
+	return p.emitStderr(ctx, &stderr, &r, em)
 }
 
-// saidError is a failure with the lines of stderr. If its record is a piece of a block, they go to port err as those of the block would.
-type saidError struct {
+// stderrError is a failure together with the program's stderr lines. If the failed record is a chunk of a larger block,
+// package stream sends the lines to port err, as it would for the entire block.
+type stderrError struct {
 	error
 	lines []byte
 }
 
-func (e saidError) Unwrap() error       { return e.error }
-func (e saidError) StderrLines() []byte { return e.lines }
+func (e stderrError) Unwrap() error       { return e.error }
+func (e stderrError) StderrLines() []byte { return e.lines }
 
-// run runs one process for a record, or a part of its body, to its end. It leaves what the process printed in out.
-func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadline time.Duration, out *output, said *errLines) error {
+// runProcess runs one process to completion on body, which is r's body or a slice of it. It leaves the process's output
+// in out, and its stderr lines in stderr.
+func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *stderrLines) error {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
-	errs := p.tails.Get().(*tail)
-	defer p.tails.Put(errs)
-	errs.begin(p.stderr, said.add)
+	tail := p.stderrTails.Get().(*stderrTail)
+	defer p.stderrTails.Put(tail)
+	tail.prepare(p.stderrLog, stderr.add)
 
 	out.lease = pipes.Take()
 	defer out.lease.Release()
-	in := &input{body: body, exact: r.IsFile(), lease: out.lease}
-	cmd := p.command(ctx)
-	cmd.Env = append(headerEnv(p.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
-	cmd.alone = ofJob(*r)
-	cmd.begun = p.attempts == 1 && (r.IsFile() || ofJob(*r)) // Their headers are enough to work on.
+	in := &stdinWriter{body: body, omitNewline: r.IsFile(), lease: out.lease}
+	cmd := p.newProcess(ctx)
+	cmd.Env = append(appendHeaderEnv(p.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
+	cmd.killDescendants = belongsToJob(*r)
+	cmd.mayHaveStartedWork = p.attempts == 1 && (r.IsFile() || belongsToJob(*r)) // for these, the headers alone let the program start working
 	cmd.Stdin = in
 	cmd.Stdout = out
-	cmd.Stderr = errs
-	out.begin(p.printMax(r), cmd.tree.Kill)
+	cmd.Stderr = tail
+	out.prepare(p.maxPrintedBytes(r), cmd.tree.Kill)
 
-	if err := p.startWatched(cmd); err != nil {
+	if err := p.startWithWatchedStdin(cmd); err != nil {
 		return err
 	}
-	p.calls.count(r, callsFor(r, body), len(body) < len(r.Body))
-	stop := cmd.guard(deadline, func() int64 { return in.read() + out.n.Load() + errs.n.Load() }, kill)
+	p.calls.addCalls(r, callsFor(r, body), len(body) < len(r.Body))
+	stop := cmd.startWatchdog(deadline, func() int64 { return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() }, kill)
 	err := p.wait(ctx, cmd)
 	stop()
-	errs.end()
+	tail.flush()
 	if ctx.Err() != nil {
 		return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))
 	}
-	if len(out.buf) > p.outputMax && !p.fits(out.buf) {
-		return p.tooMuch()
+	if len(out.buf) > p.maxOutput && !p.allLinesFit(out.buf) {
+		return p.outputLimitError()
 	}
-	return cmd.failure(p.outcome(cmd.ProcessState, err, out, errs))
+	return cmd.markIfStarted(p.classifyExit(cmd.ProcessState, err, out, tail))
 }
 
-// guard calls late when signs did not grow for limit, an eighth later at most. After the caller has stopped it, it does
-// not call late.
-func guard(limit time.Duration, signs func() int64, late func()) (stop func()) {
+// startWatchdog calls onStall when the value of progress has not changed for timeout, at most an eighth of timeout
+// late. onStall is never called after stop has returned.
+func startWatchdog(timeout time.Duration, progress func() int64, onStall func()) (stop func()) {
 	var timer *time.Timer
-	seen, same := int64(-1), 0
-	turn := make(chan struct{}, 1) // a lock that a look does not wait for: taken, it is over
-	every := max(limit/looks, time.Millisecond)
-	timer = time.AfterFunc(never, func() {
-		if !wait.Poll(turn) {
+	seen, idleTicks := int64(-1), 0
+	// lock is held by whoever has taken its token. A tick never waits for it: a missing token means that the watchdog
+	// was stopped.
+	lock := make(chan struct{}, 1)
+	interval := max(timeout/ticksPerDeadline, time.Millisecond)
+	timer = time.AfterFunc(noTimeout, func() {
+		if !wait.Poll(lock) {
 			return
 		}
-		now := signs()
-		if same++; now != seen {
-			seen, same = now, 0
+		current := progress()
+		if idleTicks++; current != seen {
+			seen, idleTicks = current, 0
 		}
-		if same < looks {
-			timer.Reset(every)
+		if idleTicks < ticksPerDeadline {
+			timer.Reset(interval)
 		} else {
-			late()
+			onStall()
 		}
-		turn <- struct{}{}
+		lock <- struct{}{}
 	})
-	turn <- struct{}{}
-	timer.Reset(every)
-	return func() { <-turn; timer.Stop() }
+	lock <- struct{}{}
+	timer.Reset(interval)
+	return func() { <-lock; timer.Stop() }
 }

@@ -9,9 +9,9 @@ import (
 	"weir/stream"
 )
 
-// fakeEmitter keeps what is emitted.
+// fakeEmitter records all outputs.
 type fakeEmitter struct {
-	errs, noDead bool // an edge starts at port err; nobody keeps letters
+	hasErrEdge, noDeadLetterStore bool
 
 	mu   sync.Mutex
 	outs []stream.Out
@@ -25,11 +25,11 @@ func (f *fakeEmitter) Emit(_ context.Context, o stream.Out) error {
 	return nil
 }
 
-func (f *fakeEmitter) EmitBatch(ctx context.Context, os []stream.Out) error {
-	if os[0].Port == "err" && !f.errs || os[0].Port == "dead" && f.noDead {
+func (f *fakeEmitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
+	if outs[0].Port == "err" && !f.hasErrEdge || outs[0].Port == "dead" && f.noDeadLetterStore {
 		return fmt.Errorf("no: %w", stream.ErrNoEdge)
 	}
-	for _, o := range os {
+	for _, o := range outs {
 		if err := f.Emit(ctx, o); err != nil {
 			return err
 		}

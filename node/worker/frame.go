@@ -19,86 +19,89 @@ import (
 	"weir/stream"
 )
 
-// frameExtra is what an answer may hold besides its body, in bytes: a key and headers (at most 4 KiB
-// each), written with escapes.
-const frameExtra = 64 << 10
+// frameOverheadBytes is the space that a response may use besides its body: a key and headers of at most 4 KiB each,
+// with JSON escapes.
+const frameOverheadBytes = 64 << 10
 
-// newFrame makes the handler of a program that reads and prints JSON Lines.
-func newFrame(p *program) *resident {
-	s := newResident(p)
-	s.jobRecords = WindowRecords / 4
-	s.speak = func(c *child) dialect { return &frameChild{child: c} }
-	return s
+// newFramePool returns the handler of mode frame, in which a long-running program reads requests and prints responses
+// as JSON Lines.
+func newFramePool(p *program) *processPool {
+	pool := newProcessPool(p)
+	pool.maxTaskRecords = WindowRecords / 4
+	pool.newProtocol = func(proc *pooledProcess) processProtocol { return &frameProtocol{pooledProcess: proc} }
+	return pool
 }
 
-// request is a record as a frame program reads it. A record with parts has nothing else.
-type request struct {
+// frameRequest is the JSON form in which a program receives a record. A record with parts has no content of its own.
+type frameRequest struct {
 	ID      uint64 `json:"id"`
 	Attempt int    `json:"attempt"`
-	Last    *bool  `json:"last,omitempty"` // only with a Batch: whether the record ends one
-	content
-	Parts []part `json:"parts,omitempty"`
+	Last    *bool  `json:"last,omitempty"` // only with a Batch: whether this record is the last of its batch
+	frameContent
+	Parts []framePart `json:"parts,omitempty"`
 }
 
-// part is a part of a record that the program merges.
-type part struct {
-	Role string `json:"role"` // that it came from
-	content
+// framePart is one input of a program that merges the branches of a fork.
+type framePart struct {
+	Role string `json:"role"` // the role that produced it
+	frameContent
 }
 
-// content is what a record has.
-type content struct {
+// frameContent is the body, key and headers of a record. Data that is not valid UTF-8 goes into the base64 fields.
+type frameContent struct {
 	Body   *string           `json:"body,omitempty"`
-	Body64 []byte            `json:"body64,omitempty"` // where it is no UTF-8
+	Body64 []byte            `json:"body64,omitempty"`
 	Key    *string           `json:"key,omitempty"`
-	Key64  []byte            `json:"key64,omitempty"` // likewise
+	Key64  []byte            `json:"key64,omitempty"`
 	Header map[string]string `json:"header,omitempty"`
 
-	Header64 map[string][]byte `json:"header64,omitempty"` // those that are no UTF-8
+	Header64 map[string][]byte `json:"header64,omitempty"`
 }
 
-// frameChild is the dialect of one process of a frame program.
-type frameChild struct {
-	*child
-	in  bytes.Buffer // of put: the requests of a job
-	out []byte       // of read: an answer, as far as it is there
+// frameProtocol implements processProtocol for one process in mode frame. Every request carries an ID that its
+// responses repeat, so the program may respond in any order and with any number of outputs. The deadline applies to the
+// oldest unanswered record.
+type frameProtocol struct {
+	*pooledProcess
+	requestBuf  bytes.Buffer // the encoded requests of a task; owned by writeTask
+	responseBuf []byte       // the response line being read; owned by readResponses
 
-	bodyMax atomic.Int64 // the greatest answerMax of the records so far
+	maxBodyBytes atomic.Int64 // the largest maxResponseSize of any record sent so far
 }
 
-func (d *frameChild) put(_ context.Context, w io.Writer, j job) bool {
-	d.in.Reset()
-	enc := json.NewEncoder(&d.in)
+func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
+	p.requestBuf.Reset()
+	enc := json.NewEncoder(&p.requestBuf)
 	enc.SetEscapeHTML(false)
-	for i := j.next; i < j.to; i++ {
-		r := &j.records[i]
-		d.bodyMax.Store(max(d.bodyMax.Load(), int64(d.s.answerMax(r))))
-		q := request{ID: j.id + uint64(i-j.next), Attempt: r.Attempt}
-		if d.s.batched {
-			q.Last = new(i == len(j.records)-1)
+	for i := t.next; i < t.end; i++ {
+		r := &t.records[i]
+		p.maxBodyBytes.Store(max(p.maxBodyBytes.Load(), int64(p.pool.maxResponseSize(r))))
+		req := frameRequest{ID: t.id + uint64(i-t.next), Attempt: r.Attempt}
+		if p.pool.batched {
+			req.Last = new(i == len(t.records)-1)
 		}
 		if r.Parts == nil {
-			q.content = contentOf(&r.Out)
+			req.frameContent = newFrameContent(&r.Out)
 		}
 		for k := range r.Parts {
-			q.Parts = append(q.Parts, part{r.Parts[k].From, contentOf(&r.Parts[k].Out)})
+			req.Parts = append(req.Parts, framePart{r.Parts[k].From, newFrameContent(&r.Parts[k].Out)})
 		}
-		_ = enc.Encode(&q) // it can be encoded, and a buffer takes all
+		_ = enc.Encode(&req) // cannot fail for this type and a bytes.Buffer
 	}
-	d.mu.Lock()
-	if len(d.sent) > 0 && d.sent[0].id == j.id {
-		d.wait(d.s.deadline)
+	p.mu.Lock()
+	if len(p.inFlight) > 0 && p.inFlight[0].id == t.id {
+		p.resetTimerLocked(p.pool.deadline)
 	}
-	d.mu.Unlock()
-	_, err := w.Write(d.in.Bytes())
-	if d.in.Cap() > outputKeepMax {
-		d.in = bytes.Buffer{}
+	p.mu.Unlock()
+	_, err := w.Write(p.requestBuf.Bytes())
+	if p.requestBuf.Cap() > maxRetainedBufferBytes {
+		p.requestBuf = bytes.Buffer{}
 	}
-	return err == nil // the process's end says more
+	return err == nil // the process's exit will explain the error better
 }
 
-func contentOf(o *stream.Out) (c content) {
-	c.Header, c.Header64 = textsOrBytes(o.Header)
+func newFrameContent(o *stream.Out) (c frameContent) {
+	c.Header, c.Header64 = splitHeadersByUTF8(o.Header)
 	c.Body, c.Body64 = textOrBytes(o.Body)
 	if o.Key != nil {
 		c.Key, c.Key64 = textOrBytes(o.Key)
@@ -106,6 +109,7 @@ func contentOf(o *stream.Out) (c content) {
 	return c
 }
 
+// textOrBytes returns b as a string if it is valid UTF-8, and as bytes otherwise.
 func textOrBytes(b []byte) (*string, []byte) {
 	if !utf8.Valid(b) {
 		return nil, b
@@ -114,67 +118,68 @@ func textOrBytes(b []byte) (*string, []byte) {
 	return &s, nil
 }
 
-// textsOrBytes splits headers into those that are UTF-8 and the others.
-func textsOrBytes(header map[string]string) (map[string]string, map[string][]byte) {
-	var rest map[string][]byte
+// splitHeadersByUTF8 separates the headers whose values are valid UTF-8 from the others.
+func splitHeadersByUTF8(header map[string]string) (map[string]string, map[string][]byte) {
+	var binary map[string][]byte
 	for name, value := range header {
 		if utf8.ValidString(value) {
 			continue
 		}
-		if rest == nil {
-			header, rest = maps.Clone(header), make(map[string][]byte)
+		if binary == nil {
+			header, binary = maps.Clone(header), make(map[string][]byte)
 		}
 		delete(header, name)
-		rest[name] = []byte(value)
+		binary[name] = []byte(value)
 	}
-	return header, rest
+	return header, binary
 }
 
-func (d *frameChild) read(ctx context.Context, r *pipereader.Reader) {
-	br := bufio.NewReaderSize(afterStderr{r, d.errs}, outputMin)
-	for d.line(br) {
-		if jsonl.IsBlank(d.out) {
+func (p *frameProtocol) readResponses(ctx context.Context, r *pipereader.Reader) {
+	br := bufio.NewReaderSize(stderrSyncedReader{r, p.stderrTail}, initialBufferBytes)
+	for p.readLine(br) {
+		if jsonl.IsBlank(p.responseBuf) {
 			continue
 		}
-		a, err := parseAnswer(jsonl.Trim(d.out))
+		resp, err := parseFrameResponse(jsonl.Trim(p.responseBuf))
 		if err == nil {
-			err = d.take(ctx, a)
+			err = p.handleResponse(ctx, resp)
 		}
 		if err != nil {
-			d.refuse(err)
+			p.killForBadResponse(err)
 			return
 		}
-		if cap(d.out) > outputKeepMax {
-			d.out = nil
+		if cap(p.responseBuf) > maxRetainedBufferBytes {
+			p.responseBuf = nil
 		}
 	}
 }
 
-// afterStderr returns answers only when what the program wrote to stderr before them has been heard.
-type afterStderr struct {
-	answers io.Reader
-	errs    *tail
+// stderrSyncedReader reads responses, but returns them only after everything that the program wrote to stderr before
+// them has been read. That keeps stderr lines with the right record, although they use another pipe.
+type stderrSyncedReader struct {
+	stdout io.Reader
+	stderr *stderrTail
 }
 
-func (r afterStderr) Read(p []byte) (int, error) {
-	n, err := r.answers.Read(p)
-	r.errs.catchUp()
+func (r stderrSyncedReader) Read(p []byte) (int, error) {
+	n, err := r.stdout.Read(p)
+	r.stderr.readPending()
 	return n, err
 }
 
-// line reads an answer into out; false: there is none.
-func (d *frameChild) line(br *bufio.Reader) bool {
-	d.out = d.out[:0]
+// readLine reads the next line into responseBuf. It returns false at the end of the output, or if the line is too long.
+func (p *frameProtocol) readLine(br *bufio.Reader) bool {
+	p.responseBuf = p.responseBuf[:0]
 	for {
 		part, err := br.ReadSlice('\n')
-		d.out = append(d.out, part...)
-		limit := 3*max(d.s.outputMax, int(d.bodyMax.Load())) + frameExtra // as much as json.dumps of Python makes of UTF-8
+		p.responseBuf = append(p.responseBuf, part...)
+		limit := 3*max(p.pool.maxOutput, int(p.maxBodyBytes.Load())) + frameOverheadBytes // Python's json.dumps can triple the size of UTF-8 text
 		switch {
-		case len(d.out) > limit:
-			d.refuse(fmt.Errorf("it is longer than %d bytes", limit))
+		case len(p.responseBuf) > limit:
+			p.killForBadResponse(fmt.Errorf("it is longer than %d bytes", limit))
 			return false
 		case err == nil:
-			d.out = d.out[:len(d.out)-1]
+			p.responseBuf = p.responseBuf[:len(p.responseBuf)-1]
 			return true
 		case err != bufio.ErrBufferFull:
 			return false
@@ -182,124 +187,127 @@ func (d *frameChild) line(br *bufio.Reader) bool {
 	}
 }
 
-// take carries out an answer. Its error says what is wrong with the answer.
-func (d *frameChild) take(ctx context.Context, a *frameAnswer) error {
-	d.mu.Lock()
-	i := slices.IndexFunc(d.sent, func(j job) bool { return j.id == a.ID })
+// handleResponse emits a response's output, and completes or nacks the record if the response is its last. It returns
+// an error only if the response violates the protocol.
+func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse) error {
+	p.mu.Lock()
+	i := slices.IndexFunc(p.inFlight, func(t task) bool { return t.id == resp.ID })
 	if i < 0 {
-		d.mu.Unlock()
-		return fmt.Errorf("no record with id %d waits for an answer", a.ID)
+		p.mu.Unlock()
+		return fmt.Errorf("no record with id %d waits for an answer", resp.ID)
 	}
-	j := d.sent[i]
-	d.emitting = true
-	d.mu.Unlock()
-	ends := a.Done || a.Error != nil
-	if ends {
-		d.s.proven.Store(true)
+	t := p.inFlight[i]
+	p.emitting = true
+	p.mu.Unlock()
+	isFinal := resp.Done || resp.Error != nil
+	if isFinal {
+		p.pool.hasResponded.Store(true)
 	}
-	var said errLines
-	if ends && i == 0 {
-		said = d.heard()
+	var stderr stderrLines
+	if isFinal && i == 0 {
+		stderr = p.takeStderr()
 	}
 
-	err := d.emit(ctx, &j, a)
+	err := p.emitOutput(ctx, &t, resp)
 	switch {
 	case err != nil:
-	case a.Error != nil:
-		err = a.failure(d.s.name)
-	case ends:
-		err = d.s.handErrs(ctx, &said, j.record(), j.batch.To(j.next))
+	case resp.Error != nil:
+		err = resp.toError(p.pool.name)
+	case isFinal:
+		err = p.pool.emitStderr(ctx, &stderr, t.record(), t.results.To(t.next))
 	}
 	if err != nil {
-		j.batch.Nack(j.next, err)
+		t.results.Nack(t.next, err)
 	}
 
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.emitting = false
-	if ends { // only we remove: i is still its place
-		d.useful = d.useful || err == nil
-		d.remove(i)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.emitting = false
+	if isFinal { // i is still valid, because only this goroutine removes tasks
+		p.madeProgress = p.madeProgress || err == nil
+		p.completeTaskLocked(i)
 	}
 	switch {
-	case len(d.sent) == 0:
-		d.wait(never)
+	case len(p.inFlight) == 0:
+		p.resetTimerLocked(noTimeout)
 	case i == 0:
-		d.wait(d.s.deadline)
+		p.resetTimerLocked(p.pool.deadline)
 	}
 	return nil
 }
 
-// emit hands on the output of an answer, if it has one.
-func (d *frameChild) emit(ctx context.Context, j *job, a *frameAnswer) error {
-	r := j.record()
-	out := stream.Out{Body: a.Body64, Key: r.Key, Header: r.Header, Port: a.Port}
+// emitOutput emits the output of a response, if it has one.
+func (p *frameProtocol) emitOutput(ctx context.Context, t *task, resp *frameResponse) error {
+	r := t.record()
+	out := stream.Out{Body: resp.Body64, Key: r.Key, Header: r.Header, Port: resp.Port}
 	switch {
-	case a.Body != nil:
-		out.Body = []byte(*a.Body)
-	case a.Body64 == nil:
+	case resp.Body != nil:
+		out.Body = []byte(*resp.Body)
+	case resp.Body64 == nil:
 		return nil
 	}
-	if a.Key != nil {
-		out.Key = []byte(*a.Key)
+	if resp.Key != nil {
+		out.Key = []byte(*resp.Key)
 	}
-	if a.Header != nil {
-		out.Header = a.Header
+	if resp.Header != nil {
+		out.Header = resp.Header
 		for name, value := range r.Header {
 			if brokermsg.IsOriginHeader(name) {
 				out.Header[name] = value
 			}
 		}
 	}
-	return emitCut(ctx, out, d.s.outputMax-1, j.batch.To(j.next))
+	return emitSplit(ctx, out, p.pool.maxOutput-1, t.results.To(t.next))
 }
 
-// answerError is a failure that is known to concern one record, whatever others were sent with it.
-type answerError string
+// singleRecordError is a failure that is known to concern one record only, regardless of which others were sent with
+// it.
+type singleRecordError string
 
-func (e answerError) Error() string { return string(e) }
+func (e singleRecordError) Error() string { return string(e) }
 
-// failure is the error that an answer says.
-func (a *frameAnswer) failure(name string) error {
-	err := answerError(name + ": " + clip(*a.Error))
+// toError converts the error fields of a response into the record's error. name is the program's name.
+func (resp *frameResponse) toError(name string) error {
+	err := singleRecordError(name + ": " + truncateMessage(*resp.Error))
 	switch {
-	case a.Retry:
+	case resp.Retry:
 		return stream.Retry(0, err)
-	case a.Poison:
+	case resp.Poison:
 		return stream.Poison(err)
 	}
 	return err
 }
 
-// clip is the beginning of what a program says, for an error.
-func clip(s string) string {
-	if len(s) <= tailShown {
+// truncateMessage shortens a program's error text to the length that an error may carry.
+func truncateMessage(s string) string {
+	if len(s) <= maxErrorTextBytes {
 		return s
 	}
-	return strings.ToValidUTF8(s[:tailShown], "") + "…"
+	return strings.ToValidUTF8(s[:maxErrorTextBytes], "") + "…"
 }
 
-// refuse kills the process for a line that is no answer. If the role had no answer yet, it is the wrong program.
-func (d *frameChild) refuse(why error) {
-	begin := d.out[:min(len(d.out), 80)]
-	err := fmt.Errorf("%s printed a line that is no answer of mode: frame, and was killed: %w: %q", d.s.name, why, begin)
-	if !d.s.proven.Load() {
+// killForBadResponse kills the process because it printed a line that is not a valid response. If the role has never
+// had a valid one, the program probably does not speak this protocol, which is a configuration error.
+func (p *frameProtocol) killForBadResponse(cause error) {
+	prefix := p.responseBuf[:min(len(p.responseBuf), 80)]
+	err := fmt.Errorf("%s printed a line that is no answer of mode: frame, and was killed: %w: %q", p.pool.name, cause, prefix)
+	if !p.pool.hasResponded.Load() {
 		err = &stream.ConfigError{Err: err}
 	}
-	d.kill(err)
+	p.kill(err)
 }
 
-func (d *frameChild) late() error {
-	if len(d.sent) == 0 { // answered at the last moment
+func (p *frameProtocol) onTimeout() error {
+	if len(p.inFlight) == 0 { // the response arrived at the last moment
 		return nil
 	}
 	return fmt.Errorf("%s: gave no sign of the record it has had longest for %v, with %d unanswered, and was killed: raise "+
-		"deadline if it is slow", d.s.name, d.s.deadline, len(d.sent))
+		"deadline if it is slow", p.pool.name, p.pool.deadline, len(p.inFlight))
 }
 
-func (d *frameChild) ended() error {
-	if n := len(d.sent); n > 0 {
-		return fmt.Errorf("%s: ended with %d of its records unanswered: in mode: frame it must read until its input ends", d.s.name, n)
+func (p *frameProtocol) checkCleanExit() error {
+	if n := len(p.inFlight); n > 0 {
+		return fmt.Errorf("%s: ended with %d of its records unanswered: in mode: frame it must read until its input ends", p.pool.name, n)
 	}
 	return nil
 }

@@ -15,28 +15,28 @@ import (
 	"weir/stream"
 )
 
-// startFrame runs a frame program until the test ends.
-func startFrame(t *testing.T, cfg Config) (*resident, context.Context) {
+// startFrame runs a program in mode frame until the test ends.
+func startFrame(t *testing.T, cfg Config) (*processPool, context.Context) {
 	t.Helper()
 	cfg.Frame = true
 	if cfg.Procs == 0 {
 		cfg.Procs = 1
 	}
-	p, ctx := start(t, cfg)
-	s := newFrame(p)
+	p, ctx := newTestProgram(t, cfg)
+	s := newFramePool(p)
 	ctx, cancel := context.WithCancel(ctx)
 	ran := make(chan struct{})
-	go func() { defer close(ran); _ = s.Run(ctx) }() // ended by cancel
+	go func() { defer close(ran); _ = s.Run(ctx) }() // stopped by cancel
 	t.Cleanup(func() { cancel(); <-ran })
 	return s, ctx
 }
 
-// each is a shell program of mode: frame that does sh for each record, as $line, with its $id.
-func each(sh string) string {
+// frameScript returns a shell program for mode frame that runs sh for each request, with $line and $id set.
+func frameScript(sh string) string {
 	return `while read -r line; do id=${line#*:}; id=${id%%,*}; ` + sh + `; done`
 }
 
-// The helpers that docs/reference/programs.md names do what it says.
+// The helper programs in docs/reference/programs.md behave as documented.
 func TestFrameExamples(t *testing.T) {
 	tier.In(t, tier.E2E)
 	for _, tc := range []struct {
@@ -55,12 +55,12 @@ func TestFrameExamples(t *testing.T) {
 			}
 			s, ctx := startFrame(t, Config{Exec: []string{path}})
 			in := strings.Split(tc.in, "\n")
-			for range 2 { // the second time the program is there
+			for range 2 { // the second round reuses the running process
 				b := newFakeBatch(len(in))
-				if err := s.handle(ctx, batchOf(in...), b); err != nil {
+				if err := s.handle(ctx, makeRecords(in...), b); err != nil {
 					t.Fatal(err)
 				}
-				if got := b.fates(); got != tc.want {
+				if got := b.summary(); got != tc.want {
 					t.Errorf("got  %s\nwant %s", got, tc.want)
 				}
 				for _, err := range b.nacks {
@@ -73,12 +73,12 @@ func TestFrameExamples(t *testing.T) {
 	}
 }
 
-// What a program reads, and all that an answer can say.
+// The test covers the request that a program reads, and every field of a response.
 func TestFrameEnvelope(t *testing.T) {
 	s, ctx := startFrame(t, Config{Sh: `read -r line; printf '{"id":1,"body64":"%s"}\n{"id":1,"done":true}\n' $(printf %s "$line" | base64 -w0); ` +
 		`read -r line; printf '{"id":2,"body64":"%s"}\n' $(printf %s "$line" | base64 -w0); ` +
 		`echo '{"id":2,"body":"","key":"k2","header":{"h":"2"},"port":"p"}'; echo '{"id":2}'; echo '{"id":2,"body":"x","done":true}'; cat >/dev/null`})
-	rs := batchOf("a\n\"b\u2028<", "\xff\x00")
+	rs := makeRecords("a\n\"b\u2028<", "\xff\x00")
 	rs[1].Attempt, rs[1].Key, rs[1].Header = 2, []byte("k"), map[string]string{"h": "1", "path": "\xff"}
 	b := newFakeBatch(2)
 	if err := s.handle(ctx, rs, b); err != nil {
@@ -100,7 +100,7 @@ x k  map[h:1 path:\xff]
 	}
 }
 
-// A program that merges reads the parts, not a body.
+// A program that merges receives parts instead of a body.
 func TestFrameParts(t *testing.T) {
 	s, ctx := startFrame(t, Config{Sh: `read -r line; printf '{"id":1,"body64":"%s","done":true}\n' $(printf %s "$line" | base64 -w0); cat >/dev/null`})
 	part := func(role, body string) stream.Record {
@@ -116,19 +116,19 @@ func TestFrameParts(t *testing.T) {
 	}
 }
 
-// Failures of records are of one record, and of the kind that the program says.
+// An error response fails only its own record, with the error class that the program chose.
 func TestFrameFailures(t *testing.T) {
-	s, ctx := startFrame(t, Config{Sh: each(`case $line in
+	s, ctx := startFrame(t, Config{Sh: frameScript(`case $line in
 		*plain*) echo "{\"id\":$id,\"error\":\"oh\"}";;
 		*retry*) echo "{\"id\":$id,\"error\":\"oh\",\"retry\":true}";;
 		*poison*) echo "{\"id\":$id,\"error\":\"oh\",\"poison\":true}";;
 		*) echo "{\"id\":$id,\"done\":true}";; esac`)})
 	b := newFakeBatch(4)
-	if err := s.handle(ctx, batchOf("plain", "retry", "none", "poison"), b); err != nil {
+	if err := s.handle(ctx, makeRecords("plain", "retry", "none", "poison"), b); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range map[int]int{0: 0, 1: 75, 3: 65} {
-		if err := b.nacks[i]; text(err) != "sh: oh" || stream.ExitCode(err) != want {
+		if err := b.nacks[i]; errText(err) != "sh: oh" || stream.ExitCode(err) != want {
 			t.Errorf("record %d: error %v with code %d, want %d", i, err, stream.ExitCode(err), want)
 		}
 	}
@@ -137,10 +137,11 @@ func TestFrameFailures(t *testing.T) {
 	}
 }
 
-// late is the fate of the one record that a program with a deadline of 2 s does not answer.
-const late = `!sh: gave no sign of the record it has had longest for 2s, with 1 unanswered, and was killed: raise deadline if it is slow `
+// timeoutResult is the result of the one record that a program with a deadline of 2 s leaves unanswered.
+const timeoutResult = `!sh: gave no sign of the record it has had longest for 2s, with 1 unanswered, and was killed: raise deadline if it is slow `
 
-// What is no answer ends the process, and its records say why: at the start it is the wrong program.
+// An invalid response kills the process, and its records carry the reason. Before the first valid response, it is a
+// configuration error.
 func TestFrameErrors(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
@@ -152,7 +153,7 @@ func TestFrameErrors(t *testing.T) {
 		name   string
 		sh     string
 		config bool
-		want   string // the fates; ~: of the second record the same as of the first
+		want   string // expected results; ~ means that the second record has the same as the first
 	}{
 		{"not JSON", ok + "echo hello; sleep 600", false, no("invalid character 'h' looking for beginning of value", "hello")},
 		{"blank lines and a mark are skipped", ok + `printf '\r\n\357\273\277\nhello\n'; sleep 600`, false, no("invalid character 'h' looking for beginning of value", "hello")},
@@ -175,27 +176,27 @@ func TestFrameErrors(t *testing.T) {
 		{"is killed", ok + "kill -SEGV $$", false, "!sh: killed by SIGSEGV "},
 		{"ends early", ok, false, "!sh: ended with 1 of its records unanswered: in mode: frame it must read until its input ends "},
 		{"closes its output", ok + "exec >&-; trap '' TERM; sleep 600; sleep 600", false, "!sh: closed its output, and was killed as it did not end "},
-		{"closes its input", ok + "exec <&-; sleep 600", false, late},
-		{"hangs, ignoring SIGTERM", ok + "trap '' TERM; sleep 600; sleep 600", false, late},
+		{"closes its input", ok + "exec <&-; sleep 600", false, timeoutResult},
+		{"hangs, ignoring SIGTERM", ok + "trap '' TERM; sleep 600; sleep 600", false, timeoutResult},
 		{"leaves a daemon", ok + "sleep 600 & exit 3", false, "!sh: exit 3 "},
 		{"not found", "no-such-program", true, "!sh: exit 127, program not found: /bin/sh: 1: no-such-program: not found ~"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			w := newWatch(t)
+			w := newExitWatcher(t)
 			cfg := Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh}
-			if tc.want == late { // in the other cases, a deadline as short as the grace would race with the grace
+			if tc.want == timeoutResult { // in the other cases, a deadline as short as the grace period would race with it
 				cfg.Deadline = 2 * time.Second
 			}
 			s, ctx := startFrame(t, cfg)
 			b := newFakeBatch(2)
 			done := make(chan error, 1)
-			go func() { done <- s.handle(ctx, batchOf("a", "b"), b) }() // ended by the program's end
-			w.line(t)
+			go func() { done <- s.handle(ctx, makeRecords("a", "b"), b) }() // returns when the program exits
+			w.readLine(t)
 			if err := <-done; err != nil {
 				t.Fatal(err)
 			}
-			w.end(t)
+			w.awaitExit(t)
 			if tc.config != errors.As(b.nacks[1], new(*stream.ConfigError)) {
 				t.Errorf("%v: a ConfigError: %v", b.nacks[1], !tc.config)
 			}
@@ -203,65 +204,65 @@ func TestFrameErrors(t *testing.T) {
 			if both {
 				want += want
 			}
-			if got := b.fates(); got != want {
+			if got := b.summary(); got != want {
 				t.Errorf("got  %s\nwant %s", got, want)
 			}
 			if !tc.config {
 				return
 			}
-			b = newFakeBatch(1) // is not kept waiting for a process that will not be
-			if err := s.handle(ctx, batchOf("c"), b); err != nil || !errors.As(b.nacks[0], new(*stream.ConfigError)) {
+			b = newFakeBatch(1) // must not wait for a process that will never start
+			if err := s.handle(ctx, makeRecords("c"), b); err != nil || !errors.As(b.nacks[0], new(*stream.ConfigError)) {
 				t.Errorf("the next one: %v, %v", err, b.nacks[0])
 			}
 		})
 	}
 }
 
-// Records are answered in any order; those that wait do not hold up others, and one without a sign
-// for the deadline ends the process, whatever the others do.
-func TestFrameOrder(t *testing.T) {
+// Records may be answered in any order, and waiting ones do not block others. A record without any response for the
+// deadline kills the process, regardless of the others.
+func TestFrameResponsesInAnyOrder(t *testing.T) {
 	t.Parallel()
 	s, ctx := startFrame(t, Config{Sh: `read a; read b; read c; echo '{"id":3,"body":"c","done":true}'; echo '{"id":1,"body":"a"}'; ` +
 		`echo '{"id":2,"done":true}'; echo '{"id":1,"done":true}'; cat >/dev/null`})
 	b := newFakeBatch(3)
-	if err := s.handle(ctx, batchOf("a", "b", "c"), b); err != nil {
+	if err := s.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
 		t.Fatal(err)
 	}
-	if got := b.fates(); got != `"a""c"` {
+	if got := b.summary(); got != `"a""c"` {
 		t.Errorf("got %s", got)
 	}
 }
 
-// The deadline is of the record that the program has had longest.
+// The deadline applies to the oldest unanswered record.
 func TestFrameDeadline(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	for _, tc := range []struct{ name, sh, want string }{
-		{"one after the other", each(`sleep 0.8; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), `"1""2""3"`},
-		{"slow, with signs", each(`sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id,\"done\":true}"`), ``},
-		{"answers all but one", `read -r a; ` + each(`sleep 0.4; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`) + `; sleep 600`, late + `"2""3"`},
+		{"one after the other", frameScript(`sleep 0.8; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), `"1""2""3"`},
+		{"slow, with signs", frameScript(`sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id,\"done\":true}"`), ``},
+		{"answers all but one", `read -r a; ` + frameScript(`sleep 0.4; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`) + `; sleep 600`, timeoutResult + `"2""3"`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			s, ctx := startFrame(t, Config{Sh: tc.sh, Deadline: 2 * time.Second})
 			b := newFakeBatch(3)
-			if err := s.handle(ctx, batchOf("a", "b", "c"), b); err != nil {
+			if err := s.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
 				t.Fatal(err)
 			}
-			if got := b.fates(); got != tc.want {
+			if got := b.summary(); got != tc.want {
 				t.Errorf("got  %s\nwant %s", got, tc.want)
 			}
 		})
 	}
 }
 
-// A program that forgets one record is found out, though it goes on to answer others.
-func TestFrameForgets(t *testing.T) {
+// A program that skips one record is detected, even though it keeps responding to others.
+func TestFrameDetectsSkippedRecord(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	s, ctx := startFrame(t, Config{Sh: `read -r a; ` + each(`sleep 0.3; echo "{\"id\":$id,\"done\":true}"`), Deadline: 2 * time.Second})
+	s, ctx := startFrame(t, Config{Sh: `read -r a; ` + frameScript(`sleep 0.3; echo "{\"id\":$id,\"done\":true}"`), Deadline: 2 * time.Second})
 	b := newFakeBatch(20)
-	if err := s.handle(ctx, batchOf(seq(20)...), b); err != nil {
+	if err := s.handle(ctx, makeRecords(seq(20)...), b); err != nil {
 		t.Fatal(err)
 	}
 	if n := len(b.nacks); n < 2 || n == 20 || b.nacks[0] == nil {
@@ -269,65 +270,67 @@ func TestFrameForgets(t *testing.T) {
 	}
 }
 
-// slowBatch is a batch whose outputs wait for credit.
-type slowBatch struct {
+// backpressuredBatch is a batch whose outputs must wait for credit.
+type backpressuredBatch struct {
 	*fakeBatch
-	credit time.Duration
+	creditDelay time.Duration
 }
 
-type slowEmitter struct {
+type backpressuredEmitter struct {
 	stream.Emitter
-	credit time.Duration
+	creditDelay time.Duration
 }
 
-func (b slowBatch) To(i int) stream.Emitter { return slowEmitter{b.fakeBatch.To(i), b.credit} }
+func (b backpressuredBatch) To(i int) stream.Emitter {
+	return backpressuredEmitter{b.fakeBatch.To(i), b.creditDelay}
+}
 
-func (e slowEmitter) Emit(ctx context.Context, o stream.Out) error {
+func (e backpressuredEmitter) Emit(ctx context.Context, o stream.Out) error {
 	select {
-	case <-time.After(e.credit):
+	case <-time.After(e.creditDelay):
 		return e.Emitter.Emit(ctx, o)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// Where nobody takes what a program makes, it is not to blame, however long that lasts.
-func TestResidentWaitsForCredit(t *testing.T) {
+// A program is not blamed while its outputs are blocked by backpressure, however long that lasts.
+func TestDeadlinePausesWhileWaitingForCredit(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	for name, start := range map[string]func() (*resident, context.Context){
-		"line": func() (*resident, context.Context) {
+	for name, start := range map[string]func() (*processPool, context.Context){
+		"line": func() (*processPool, context.Context) {
 			l, ctx := startLine(t, Config{Exec: []string{"cat"}, Deadline: time.Second})
-			l.proven.Store(true)
-			return l.resident, ctx
+			l.hasResponded.Store(true)
+			return l.processPool, ctx
 		},
-		"frame": func() (*resident, context.Context) {
-			return startFrame(t, Config{Sh: each(`echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), Deadline: time.Second})
+		"frame": func() (*processPool, context.Context) {
+			return startFrame(t, Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), Deadline: time.Second})
 		},
 	} {
 		s, ctx := start()
-		b := slowBatch{newFakeBatch(3), 1700 * time.Millisecond}
-		if err := s.handle(ctx, batchOf("1", "2", "3"), b); err != nil {
+		b := backpressuredBatch{newFakeBatch(3), 1700 * time.Millisecond}
+		if err := s.handle(ctx, makeRecords("1", "2", "3"), b); err != nil {
 			t.Fatal(err)
 		}
-		if got := b.fates(); got != `"1""2""3"` {
+		if got := b.summary(); got != `"1""2""3"` {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}
 }
 
-// All that a process held when it died is blamed; next time each is alone, and one is at fault.
-func TestFrameSuspects(t *testing.T) {
+// All records in flight fail when a process dies. On the next attempt each is sent alone, so only the bad one fails.
+func TestFrameRetriesSuspectsAlone(t *testing.T) {
 	t.Parallel()
-	// On the first attempt it reads one more record before it dies, so that it is sure to hold two.
-	s, ctx := startFrame(t, Config{Sh: each(`case $line in *'"attempt":2'*bad*) exit 3;; *bad*) read -r line; exit 3;; esac
+	// On the first attempt the program reads one more record before it dies, so that it certainly holds two.
+	s, ctx := startFrame(t, Config{Sh: frameScript(`case $line in *'"attempt":2'*bad*) exit 3;; *bad*) read -r line; exit 3;; esac
 		echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
-	rs := batchOf("a", "bad", "b", "c")
+	rs := makeRecords("a", "bad", "b", "c")
 	b := newFakeBatch(len(rs))
 	if err := s.handle(ctx, rs, b); err != nil {
 		t.Fatal(err)
 	}
-	if got := b.fates(); !strings.HasPrefix(got, `"1"!sh: exit 3 `) || len(b.nacks) < 2 {
+	if got := b.summary(); !strings.HasPrefix(got, `"1"!sh: exit 3 `) || len(b.nacks) < 2 {
 		t.Fatalf("got %s", got)
 	}
 	for i := range rs {
@@ -338,12 +341,12 @@ func TestFrameSuspects(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(b.nacks) != 1 || b.nacks[1] == nil {
-		t.Errorf("again got %s", b.fates())
+		t.Errorf("again got %s", b.summary())
 	}
 }
 
-// Many records, large ones among them, go through several processes at once.
-func TestFrameFlow(t *testing.T) {
+// Many records, including large ones, pass through several processes concurrently.
+func TestFrameManyRecordsAcrossProcesses(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	tier.Need(t, "python3")
@@ -364,7 +367,7 @@ for l in sys.stdin:
 					in[50] = strings.Repeat("é", stream.RecordBytesMax/2)
 				}
 				b := newFakeBatch(len(in))
-				if err := s.handle(ctx, batchOf(in...), b); err != nil {
+				if err := s.handle(ctx, makeRecords(in...), b); err != nil {
 					t.Error(err)
 					return
 				}
@@ -380,42 +383,42 @@ for l in sys.stdin:
 	group.Wait()
 }
 
-// What a program that stays writes to stderr goes out with the record it has had longest.
-func TestResidentErrPort(t *testing.T) {
+// The stderr of a long-running program is attributed to its oldest unanswered record.
+func TestPoolStderrGoesWithOldestRecord(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	frame, fctx := startFrame(t, Config{Sh: each(`echo "on $id" >&2; sleep 0.3; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
+	frame, fctx := startFrame(t, Config{Sh: frameScript(`echo "on $id" >&2; sleep 0.3; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
 	line, lctx := startLine(t, Config{Sh: `while read x; do echo "on $x" >&2; sleep 0.3; echo "$x"; done`})
 	for name, do := range map[string]func(b *fakeBatch) error{
-		"frame": func(b *fakeBatch) error { return frame.handle(fctx, batchOf("1", "2"), b) },
-		"line":  func(b *fakeBatch) error { return line.handle(lctx, batchOf("1", "2"), b) },
+		"frame": func(b *fakeBatch) error { return frame.handle(fctx, makeRecords("1", "2"), b) },
+		"line":  func(b *fakeBatch) error { return line.handle(lctx, makeRecords("1", "2"), b) },
 	} {
 		b := newFakeBatch(2)
-		b.emitters[0].errs, b.emitters[1].errs = true, true
+		b.emitters[0].hasErrEdge, b.emitters[1].hasErrEdge = true, true
 		if err := do(b); err != nil {
 			t.Fatal(err)
 		}
-		got := b.fates() // two pipes: the second may already be heard as the first is answered
+		got := b.summary() // the second record's stderr may be read before the first response, since they use different pipes
 		if got != `"1"err"on 1""2"err"on 2"` && got != `"1"err"on 1"err"on 2""2"` {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}
 }
 
-// A program that ends again and again without an answer is started later each time.
-func TestFrameRestarts(t *testing.T) {
+// A program that keeps exiting without a response is restarted with growing delays.
+func TestFrameRestartsBackOff(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	var log bytes.Buffer
-	s, ctx := startFrame(t, Config{Sh: `read -r line; exit 3`, Log: lines(&log)})
-	s.proven.Store(true)
+	s, ctx := startFrame(t, Config{Sh: `read -r line; exit 3`, Log: newLineLogger(&log)})
+	s.hasResponded.Store(true)
 	begin := time.Now()
 	for range 4 {
-		if err := s.handle(ctx, batchOf("a"), newFakeBatch(1)); err != nil {
+		if err := s.handle(ctx, makeRecords("a"), newFakeBatch(1)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for s.Waits() == "" && ctx.Err() == nil { // the fourth has just ended, and rests for half a second
+	for s.Waits() == "" && ctx.Err() == nil { // until the fourth process has exited and is backing off for half a second
 		time.Sleep(time.Millisecond)
 	}
 	if got := s.Waits(); got != "sh: exit 3" {
@@ -429,14 +432,14 @@ func TestFrameRestarts(t *testing.T) {
 	}
 }
 
-// A program that never ends a record, though it prints outputs, ends its run after a few kills.
+// A program that prints outputs but never completes a record stops the run after a few kills.
 func TestFrameNeverEndsARecord(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	s, ctx := startFrame(t, Config{Sh: each(`echo "{\"id\":$id,\"body\":\"x\"}"`), Deadline: 50 * time.Millisecond})
+	s, ctx := startFrame(t, Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"x\"}"`), Deadline: 50 * time.Millisecond})
 	for kills := 1; ; kills++ {
 		b := newFakeBatch(2)
-		if err := s.handle(ctx, batchOf("a", "b"), b); err != nil {
+		if err := s.handle(ctx, makeRecords("a", "b"), b); err != nil {
 			t.Fatalf("after %d kills: %v", kills, err)
 		}
 		if errors.As(b.nacks[0], new(*stream.ConfigError)) {

@@ -18,38 +18,51 @@ import (
 	"weir/stream"
 )
 
-// HTTPConfig says which endpoint works on records.
+// HTTPConfig configures a role that processes records by sending them to an HTTP endpoint.
 type HTTPConfig struct {
-	// URL is http or https. A user and password in it are sent as basic authentication. {json:FIELD} in its path or query stands
-	// for that field of the record: then each line of a block is a request.
+	// URL must use http or https. A user and password in it are sent as basic authentication. The placeholder
+	// {json:FIELD} in its path or query is replaced by that field of the record, and each line of a block is then a
+	// separate request.
 	URL     string
-	Method  string // "" = POST
+	Method  string // empty means POST
 	Header  map[string]string
-	Timeout time.Duration // how long no byte may pass, either way; 0 = DeadlineDefault
+	Timeout time.Duration // how long no byte may be sent or received; 0 means DeadlineDefault
 
-	Dead, Retry []int // statuses that make a dead letter, and that ask for later, whatever they mean otherwise
+	// Dead and Retry list status codes that make a dead letter and that request a later retry, overriding their usual
+	// meaning.
+	Dead, Retry []int
 
-	Role       string    // for errors about documents
-	Document   *Document // nil: records are any text
-	Tombstones bool      // Kafka's tombstones are handed on unchanged
-	Batch      *Batch    // a request has the lines of several records, and its answer a line for each; nil: it has one record
-	Remember   *Remember // nil: no answer is stored
+	Role       string    // used in errors about documents
+	Document   *Document // treats records as JSON objects; if nil, they are arbitrary text
+	Tombstones bool      // passes Kafka tombstones through unchanged
+	// Batch, if not nil, puts the lines of several records into one request, whose response has one line for each.
+	// Otherwise a request holds one record.
+	Batch    *Batch
+	Remember *Remember // configures the response cache; nil disables it
 
-	Attempts  int // what may be the endpoint's fault is the record's at its last attempt; 0 = stream.AttemptsDefault
-	Capacity  int // requests at once, each on a connection that is used again; 0 = stream.CapacityDefault
-	RecordMax int // bytes of an answer; 0 = stream.RecordBytesMax
+	// Attempts is the number of tries per record. On the last one, a failure that might be the endpoint's fault is
+	// attributed to the record. Zero means stream.AttemptsDefault.
+	Attempts  int
+	Capacity  int // concurrent requests, on reused connections; 0 means stream.CapacityDefault
+	RecordMax int // size limit of a response in bytes; 0 means stream.RecordBytesMax
 }
 
-// HTTP makes a handler that posts a record's body to an endpoint. The answer, less a final newline, is the output; an
-// empty answer has none. Weir-Id is the record's ID in 80 hex digits, the same on every attempt. Weir-Attempt is the
-// number of the attempt.
+// HTTP returns a handler that posts each record's body to an endpoint. The response body, minus a final newline, is the
+// output, and an empty response produces none. The header Weir-Id holds the record's ID as 80 hex digits, and is the
+// same on every attempt. Weir-Attempt holds the attempt number.
 //
-// 2xx acks the record. A stream.Retry, which blames no record, is an endpoint that cannot be reached, or an answer
-// that asks for later (post.Outcome). An answer such as 404 is the record's fault while the endpoint takes others, and
-// is waited out while it takes none. Another 4xx is a stream.Poison. A redirect, which would lose the
-// body, and a certificate that is not trusted are a *stream.ConfigError. All else is a failed attempt: another status,
-// no byte for the timeout, an answer that breaks off or is too large. No error shows a header, or the URL's user,
-// password, path or query.
+// The outcome of a request determines what happens to the record:
+//
+//   - A 2xx status acks it.
+//   - An unreachable endpoint, or a response that asks for a later retry (see endpoint.Client.ClassifyResponse), is a
+//     stream.Retry, which blames no record.
+//   - A status such as 404 is the record's fault while the endpoint accepts other records, and is waited out while it
+//     accepts none.
+//   - Any other 4xx status is a stream.Poison.
+//   - A redirect, which would lose the body, and an untrusted certificate are a *stream.ConfigError.
+//   - Everything else is a failed attempt: another status, a timeout, or a truncated or oversized response.
+//
+// Errors never contain a header, or the URL's user, password, path or query.
 func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DeadlineDefault)
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
@@ -58,10 +71,10 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	if cfg.Batch != nil && (cfg.Batch.Lines < 1 || strings.Contains(cfg.URL, "{json:")) {
 		return nil, errors.New("worker: field Batch: it needs at least one line, and a URL without fields")
 	}
-	h := &poster{cfg: cfg, json: strings.Contains(cfg.URL, "{json:")}
-	h.limits = &program{role: cfg.Role, name: cfg.Role, outputMax: cfg.RecordMax + 1, attempts: cfg.Attempts}
+	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
+	h.settings = &program{role: cfg.Role, name: cfg.Role, maxOutput: cfg.RecordMax + 1, attempts: cfg.Attempts}
 	for name, value := range cfg.Header {
-		h.json = h.json || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
+		h.readsJSON = h.readsJSON || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
 	}
 	var err error
 	h.client, err = endpoint.New(endpoint.Config{
@@ -72,90 +85,92 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 		return nil, err
 	}
 	if cfg.Remember != nil {
-		return h.rememberer(), nil
+		return h.newCachingHandler(), nil
 	}
 	if cfg.Batch != nil {
-		return h.batcher(), nil
+		return h.newBatcher(), nil
 	}
-	h.Handler = stream.Each(bypassed(cfg.Tombstones, documentCalls(cfg.Document, cfg.Role, h.handle)))
+	h.Handler = stream.Each(withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, h.handle)))
 	return h, nil
 }
 
-// poster is a handler that posts. Its fields are constant.
-type poster struct {
+// httpHandler is the handler that posts records to an endpoint. Its fields are immutable after construction.
+type httpHandler struct {
 	stream.Handler
-	cfg    HTTPConfig
-	client *endpoint.Client
-	limits *program // It has only the names, the limits and the counts.
-	json   bool     // records are read as JSON, by the URL or by the endpoint
+	cfg       HTTPConfig
+	client    *endpoint.Client
+	settings  *program // holds only the names, limits and call counts; no process is run
+	readsJSON bool     // the URL template or the endpoint parses records as JSON
 }
 
-// Run closes the connections when ctx is done.
-func (h *poster) Run(ctx context.Context) error {
+// Run blocks until ctx is done, and then closes the connections.
+func (h *httpHandler) Run(ctx context.Context) error {
 	<-ctx.Done()
 	h.client.Close()
 	return context.Cause(ctx)
 }
 
-// handle posts a record. The answers to the parts of a block are one output, or several if they are too large.
-func (h *poster) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
-	if h.json && !r.IsFile() {
+// handle posts one record. The client may send a block in several parts, whose responses are joined into one output, or
+// into several if they exceed the record limit.
+func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if h.readsJSON && !r.IsFile() {
 		if jsonl.IsBlank(r.Body) {
 			return nil
 		}
 		r.Body = fieldpath.TrimLine(r.Body)
 	}
 	var text []byte
-	some := false
-	err := h.client.Deliver(ctx, &r, func(answer []byte) error {
-		if len(answer) == 0 && !r.IsFile() {
+	hasText := false
+	err := h.client.Deliver(ctx, &r, func(response []byte) error {
+		if len(response) == 0 && !r.IsFile() {
 			return nil
 		}
 		if !r.IsFile() {
-			answer = bytes.TrimSuffix(answer, newline)
+			response = bytes.TrimSuffix(response, newline)
 		}
-		if some && len(text)+1+len(answer) <= h.cfg.RecordMax {
-			text = append(append(text, '\n'), answer...)
+		if hasText && len(text)+1+len(response) <= h.cfg.RecordMax {
+			text = append(append(text, '\n'), response...)
 			return nil
 		}
-		full, had := text, some
-		if text, some = slices.Clip(answer), true; !had {
+		previous, hadText := text, hasText
+		if text, hasText = slices.Clip(response), true; !hadText {
 			return nil
 		}
-		return em.Emit(ctx, stream.Out{Body: full, Key: r.Key, Header: r.Header})
+		return em.Emit(ctx, stream.Out{Body: previous, Key: r.Key, Header: r.Header})
 	})
-	if !some || err != nil && !stream.IsPoison(err) {
+	if !hasText || err != nil && !stream.IsPoison(err) {
 		return err
 	}
 	return cmp.Or(em.Emit(ctx, stream.Out{Body: text, Key: r.Key, Header: r.Header}), err)
 }
 
-// count notes a request. The halves of a block repeat its request, while the lines for a URL with fields have one each.
-func (h *poster) count(q *endpoint.Request) {
-	h.limits.calls.count(q.Record, 1, q.Part != "" && !strings.Contains(h.cfg.URL, "{json:"))
+// countRequest updates the call counts. The halves of a bisected block count as repetitions of its request. With
+// placeholders in the URL, each line is a call of its own.
+func (h *httpHandler) countRequest(req *endpoint.Request) {
+	h.settings.calls.addCalls(req.Record, 1, req.Part != "" && !strings.Contains(h.cfg.URL, "{json:"))
 }
 
-// post makes a request, and returns the body of a 2xx.
-func (h *poster) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
+// post sends one request, and returns the response body if the status is 2xx.
+func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer guard(h.cfg.Timeout, q.Moved.Load, func() { cancel(fmt.Errorf("no byte came or went for %v", h.cfg.Timeout)) })()
+	defer startWatchdog(h.cfg.Timeout, req.Moved.Load, func() { cancel(fmt.Errorf("no byte came or went for %v", h.cfg.Timeout)) })()
 
-	r, id := q.Record, q.Record.ID
-	q.ContentType = "text/plain"
+	r, id := req.Record, req.Record.ID
+	req.ContentType = "text/plain"
 	if r.IsFile() {
-		q.ContentType = "application/octet-stream"
+		req.ContentType = "application/octet-stream"
 	}
-	q.Header = map[string]string{
-		"Weir-Id":      fmt.Sprintf("%016x%016x%016x%016x%016x", id.Source, id.Gen, id.Seq, id.Path, id.Sum) + q.Part,
+	req.Header = map[string]string{
+		"Weir-Id":      fmt.Sprintf("%016x%016x%016x%016x%016x", id.Source, id.Gen, id.Seq, id.Path, id.Sum) + req.Part,
 		"Weir-Attempt": strconv.Itoa(r.Attempt),
 	}
-	resp, connected, err := h.client.Do(ctx, q)
-	if connected && h.cfg.Batch == nil { // A batcher counts lines.
-		h.count(q)
+	resp, connected, err := h.client.Do(ctx, req)
+	if connected && h.cfg.Batch == nil { // with a Batch, batchingHandler counts lines instead
+		h.countRequest(req)
 	}
 	if err != nil {
-		if !connected && stream.ExitCode(err) == 0 { // no record is to blame
+		if !connected && stream.ExitCode(err) == 0 { // a connection failure is not the record's fault
 			err = stream.Retry(0, err)
 		}
 		return nil, err
@@ -164,13 +179,13 @@ func (h *poster) post(ctx context.Context, q *endpoint.Request) ([]byte, error) 
 	if resp.StatusCode/100 != 2 {
 		return nil, h.client.ClassifyResponse(resp)
 	}
-	most := h.answerMax(r)
-	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(most)+2))
+	limit := h.maxResponseSize(r)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+2))
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
-	case len(bytes.TrimSuffix(body, newline)) > most:
-		return nil, fmt.Errorf("answered more than %d bytes for one record: raise record-max", most)
+	case len(bytes.TrimSuffix(body, newline)) > limit:
+		return nil, fmt.Errorf("answered more than %d bytes for one record: raise record-max", limit)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, fmt.Errorf("the answer broke off after %d bytes", len(body))
 	case err != nil:

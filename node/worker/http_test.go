@@ -24,44 +24,44 @@ import (
 	"weir/stream"
 )
 
-// startHTTP posts to url until the test ends.
-func startHTTP(t *testing.T, cfg HTTPConfig) (*poster, context.Context) {
+// startHTTP runs a handler for cfg until the test ends.
+func startHTTP(t *testing.T, cfg HTTPConfig) (*httpHandler, context.Context) {
 	t.Helper()
-	h, err := newPoster(cfg)
+	h, err := newHTTPHandler(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	ran := make(chan struct{})
-	go func() { defer close(ran); _ = h.Run(ctx) }() // ended by cancel
+	go func() { defer close(ran); _ = h.Run(ctx) }() // stopped by cancel
 	t.Cleanup(func() { cancel(); <-ran })
 	return h, ctx
 }
 
-// serve is a server that answers each request by f.
-func serve(t *testing.T, f http.HandlerFunc) string {
+// startServer starts a server that handles each request with f, and returns its URL.
+func startServer(t *testing.T, f http.HandlerFunc) string {
 	t.Helper()
 	s := httptest.NewServer(f)
 	t.Cleanup(s.Close)
 	return s.URL
 }
 
-// speak is a server that reads the header of a request, says text, and says more until it is hung up
-// or, where more is nil, hangs up.
-func speak(t *testing.T, text string, more func(net.Conn)) string {
+// startRawServer starts a TCP server that reads a request's header and writes text. It then calls more, which runs
+// until the client disconnects, or closes the connection if more is nil.
+func startRawServer(t *testing.T, text string, more func(net.Conn)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var group sync.WaitGroup
-	group.Go(func() { // ended by Close
+	group.Go(func() { // stopped by Close
 		for {
 			c, err := l.Accept()
 			if err != nil {
 				return
 			}
-			group.Go(func() { // ended by the client, which is gone before the server
+			group.Go(func() { // stopped by the client, which disconnects before the server closes
 				defer c.Close()
 				r, err := http.ReadRequest(bufio.NewReader(c))
 				if err != nil {
@@ -79,9 +79,9 @@ func speak(t *testing.T, text string, more func(net.Conn)) string {
 	return "http://" + l.Addr().String()
 }
 
-// What is posted, and what becomes of the answer.
+// TestHTTP checks what is posted, and how the response becomes an output.
 func TestHTTP(t *testing.T) {
-	url := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		user, password, _ := r.BasicAuth()
 		switch string(body) {
@@ -103,17 +103,17 @@ func TestHTTP(t *testing.T) {
 	id := strings.Repeat("000000000000000a", 5)
 	for in, want := range map[string]string{
 		"empty": "", "newline": `""`, "lines": `"a\nb\n"`, "created": `"new"`,
-		"":     "", // an empty line is no JSON, so it makes no request
+		"":     "", // an empty line is not JSON, so no request is made
 		"\xff": `"POST /in?x=1 application/json \"\\xff\" ` + id + ` 2 me secret"`,
 	} {
-		r := record(in)
+		r := makeRecord(in)
 		r.ID, r.Attempt = stream.ID{Source: 10, Gen: 10, Seq: 10, Path: 10, Sum: 10}, 2
 		r.Key, r.Header = []byte("k"), map[string]string{"h": "1"}
 		var em fakeEmitter
 		if err := h.handle(ctx, r, &em); err != nil {
 			t.Fatal(err)
 		}
-		if got := bodies(&em); got != want {
+		if got := formatOutputs(&em); got != want {
 			t.Errorf("%q: got %s, want %s", in, got, want)
 		}
 		if len(em.outs) > 0 && (string(em.outs[0].Key) != "k" || em.outs[0].Header["h"] != "1") {
@@ -122,9 +122,9 @@ func TestHTTP(t *testing.T) {
 	}
 }
 
-// What an answer means for its record.
+// TestHTTPStatus checks what each status code means for the record.
 func TestHTTPStatus(t *testing.T) {
-	url := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
 		var status int
 		_, _ = fmt.Fscan(r.Body, &status)
 		w.Header().Set("Location", "/elsewhere")
@@ -138,7 +138,7 @@ func TestHTTPStatus(t *testing.T) {
 		500: 1, 502: 1, 504: 1,
 	} {
 		var em fakeEmitter
-		err := h.handle(ctx, record(fmt.Sprint(status)), &em)
+		err := h.handle(ctx, makeRecord(fmt.Sprint(status)), &em)
 		got := stream.ExitCode(err)
 		if err != nil && got == 0 {
 			got = 1
@@ -146,17 +146,18 @@ func TestHTTPStatus(t *testing.T) {
 		if got != want {
 			t.Errorf("%d: code %d, want %d", status, got, want)
 		}
-		if said := text(err); strings.Contains(said, "secret") || len(said) > 400 ||
+		if said := errText(err); strings.Contains(said, "secret") || len(said) > 400 ||
 			status >= 400 && !strings.HasPrefix(said, fmt.Sprintf("post %s: %d %s", url, status, http.StatusText(status))) || status >= 400 && !strings.Contains(said, ": because of it xxx") {
 			t.Errorf("%d: %s", status, said)
 		}
 	}
 }
 
-// Of a block that is refused, all lines are worked on that the endpoint takes alone; the others are the letter.
+// When a block is rejected, every line that the endpoint accepts by itself is processed. The others form the dead
+// letter.
 func TestHTTPBlock(t *testing.T) {
 	for name, tc := range map[string]struct{ status, attempt int }{"refused": {422, 1}, "a fault at the last attempt": {500, 3}, "too large": {413, 1}} {
-		url := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			if tc.status == 413 && len(body) > 20 || tc.status != 413 && bytes.Contains(body, []byte("bad")) {
 				w.WriteHeader(tc.status)
@@ -164,7 +165,7 @@ func TestHTTPBlock(t *testing.T) {
 			_, _ = w.Write(bytes.ToUpper(body))
 		})
 		h, ctx := startHTTP(t, HTTPConfig{URL: url})
-		r := record("a\nbad\nc\nd\nbad\n" + strings.Repeat("e\n", 20) + "f")
+		r := makeRecord("a\nbad\nc\nd\nbad\n" + strings.Repeat("e\n", 20) + "f")
 		r.Attempt = tc.attempt
 		var em fakeEmitter
 		err := h.handle(ctx, r, &em)
@@ -172,19 +173,19 @@ func TestHTTPBlock(t *testing.T) {
 		if tc.status == 413 {
 			want = strings.ToUpper(string(r.Body))
 		}
-		if got := bodies(&em); got != strconv.Quote(want) || stream.IsPoison(err) != (tc.status != 413) {
+		if got := formatOutputs(&em); got != strconv.Quote(want) || stream.IsPoison(err) != (tc.status != 413) {
 			t.Errorf("%s: emitted %s, error %v", name, got, err)
 		}
 	}
 }
 
-// A request that gets no answer on a used connection is made once more at most, however many others are idle.
-func TestHTTPRepeats(t *testing.T) {
+// A request that gets no response on a reused connection is resent at most once, however many connections are idle.
+func TestHTTPResendsAtMostOnce(t *testing.T) {
 	for _, method := range []string{"GET", "POST"} {
 		var bad atomic.Int32
 		var together sync.WaitGroup
 		together.Add(8)
-		url := serve(t, func(_ http.ResponseWriter, r *http.Request) {
+		url := startServer(t, func(_ http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/bad" {
 				bad.Add(1)
 				panic(http.ErrAbortHandler)
@@ -195,12 +196,12 @@ func TestHTTPRepeats(t *testing.T) {
 		h, ctx := startHTTP(t, HTTPConfig{URL: url + "/{json:id}", Method: method})
 		var group sync.WaitGroup
 		for range 8 {
-			group.Go(func() { _ = h.handle(ctx, record(`{"id":1}`), discard{}) })
+			group.Go(func() { _ = h.handle(ctx, makeRecord(`{"id":1}`), discardEmitter{}) })
 		}
 		group.Wait()
-		r := record(`{"id":"bad"}`)
+		r := makeRecord(`{"id":"bad"}`)
 		for r.Attempt = 1; r.Attempt <= 3; r.Attempt++ {
-			if err := h.handle(ctx, r, discard{}); err == nil || stream.ExitCode(err) != 0 {
+			if err := h.handle(ctx, r, discardEmitter{}); err == nil || stream.ExitCode(err) != 0 {
 				t.Errorf("%s: error %v, want a failed attempt", method, err)
 			}
 		}
@@ -210,10 +211,10 @@ func TestHTTPRepeats(t *testing.T) {
 	}
 }
 
-// Each line of a block has its own URL, and a line that was answered is not asked for again.
-func TestHTTPFields(t *testing.T) {
+// Each line of a block has its own URL, and a line that has a response is not requested again.
+func TestHTTPURLPlaceholders(t *testing.T) {
 	var asked atomic.Int32
-	url := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
 		n := asked.Add(1)
 		if r.URL.Path == "/u/gone" {
 			w.WriteHeader(http.StatusNotFound)
@@ -223,13 +224,13 @@ func TestHTTPFields(t *testing.T) {
 		fmt.Fprintln(w, r.Method, r.RequestURI, r.ContentLength)
 	})
 	h, ctx := startHTTP(t, HTTPConfig{URL: url + "/u/{json:id}", Method: "get", Dead: []int{404}, Retry: []int{409}})
-	r := record(`{"id":"a/b"}` + "\n" + `{"id":".."}` + "\n" + `{"id":"gone"}` + "\n{}")
+	r := makeRecord(`{"id":"a/b"}` + "\n" + `{"id":".."}` + "\n" + `{"id":"gone"}` + "\n{}")
 	var em fakeEmitter
 	if err := h.handle(ctx, r, &em); stream.ExitCode(err) != 75 || len(em.outs) > 0 {
-		t.Fatalf("error %v, emitted %s; want it later", err, bodies(&em))
+		t.Fatalf("error %v, emitted %s; want it later", err, formatOutputs(&em))
 	}
 	err := h.handle(ctx, r, &em)
-	if got, want := bodies(&em), strconv.Quote("GET /u/a%2Fb 0\nGET /u/%2E%2E 0"); got != want || asked.Load() != 4 {
+	if got, want := formatOutputs(&em), strconv.Quote("GET /u/a%2Fb 0\nGET /u/%2E%2E 0"); got != want || asked.Load() != 4 {
 		t.Errorf("emitted %s after %d requests, want %s after 4", got, asked.Load(), want)
 	}
 	if !stream.IsPoison(err) || !strings.HasPrefix(err.Error(), "line 3 of it: get "+url+": 404 Not Found") {
@@ -237,22 +238,22 @@ func TestHTTPFields(t *testing.T) {
 	}
 }
 
-// An answer is as large as a record may be.
+// A response may be as large as the record limit.
 func TestHTTPRecordMax(t *testing.T) {
-	url := serve(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
+	url := startServer(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
 	h, ctx := startHTTP(t, HTTPConfig{URL: url, RecordMax: 8})
 	for in, want := range map[string]string{
 		"12345678": `"12345678"`, "12345678\n": `"12345678"`, "123456789": "", "12345678\nx": "", "12345678\n\n": "",
 	} {
 		var em fakeEmitter
-		err := h.handle(ctx, record(in), &em)
-		if got := bodies(&em); got != want || (err == nil) != (want != "") {
+		err := h.handle(ctx, makeRecord(in), &em)
+		if got := formatOutputs(&em); got != want || (err == nil) != (want != "") {
 			t.Errorf("%q: emitted %s, error %v", in, got, err)
 		}
 	}
 }
 
-// Endpoints that hang, lie or never end cost their record an attempt, and nothing else.
+// An endpoint that hangs, violates the protocol or responds endlessly costs the record one attempt, and nothing else.
 func TestHTTPBadEndpoints(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
@@ -285,9 +286,9 @@ func TestHTTPBadEndpoints(t *testing.T) {
 	const late = "no byte came or went for 1s"
 	const large = "answered more than 1048576 bytes for one record: raise record-max"
 	for _, tc := range []struct {
-		name, says string
-		more       func(net.Conn)
-		want, err  string
+		name, response string
+		more           func(net.Conn)
+		want, err      string
 	}{
 		{"hangs", "", hang, "", late},
 		{"hangs in the header", head, hang, "", late},
@@ -308,46 +309,46 @@ func TestHTTPBadEndpoints(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			h, ctx := startHTTP(t, HTTPConfig{URL: speak(t, tc.says, tc.more), Timeout: time.Second})
+			h, ctx := startHTTP(t, HTTPConfig{URL: startRawServer(t, tc.response, tc.more), Timeout: time.Second})
 			var em fakeEmitter
-			err := h.handle(ctx, record("a"), &em)
-			if got := text(err); !strings.Contains(got, tc.err) || tc.err == "" && got != "" {
+			err := h.handle(ctx, makeRecord("a"), &em)
+			if got := errText(err); !strings.Contains(got, tc.err) || tc.err == "" && got != "" {
 				t.Errorf("error %q, want %q", got, tc.err)
 			}
 			if code := stream.ExitCode(err); code != 0 {
 				t.Errorf("it is no attempt: code %d", code)
 			}
-			if got := bodies(&em); got != tc.want {
+			if got := formatOutputs(&em); got != tc.want {
 				t.Errorf("emitted %s, want %s", got, tc.want)
 			}
 		})
 	}
 }
 
-// An endpoint that is away blames no record.
-func TestHTTPAway(t *testing.T) {
+// An unreachable endpoint does not count against any record.
+func TestHTTPUnreachableEndpointBlamesNoRecord(t *testing.T) {
 	addr := servertest.FreeAddr()
-	for _, url := range []string{"http://" + addr, "https://" + addr, "http://no..host"} { // that name fails without a query
+	for _, url := range []string{"http://" + addr, "https://" + addr, "http://no..host"} { // the last name fails without a DNS query
 		h, ctx := startHTTP(t, HTTPConfig{URL: url})
-		if err := h.handle(ctx, record("a"), &fakeEmitter{}); stream.ExitCode(err) != 75 || !strings.Contains(err.Error(), "the server cannot be reached (") {
+		if err := h.handle(ctx, makeRecord("a"), &fakeEmitter{}); stream.ExitCode(err) != 75 || !strings.Contains(err.Error(), "the server cannot be reached (") {
 			t.Errorf("error %v with code %d", err, stream.ExitCode(err))
 		}
 	}
 }
 
-// A server that hangs up on a connection that was used before is asked again on another: no attempt.
+// If the server closes a reused connection, the request is resent on another without counting an attempt.
 func TestHTTPStaleConnections(t *testing.T) {
-	url := speak(t, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) })
+	url := startRawServer(t, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) })
 	h, ctx := startHTTP(t, HTTPConfig{URL: url, Capacity: 1})
 	for i := range 500 {
-		if err := h.handle(ctx, record("a"), discard{}); err != nil {
+		if err := h.handle(ctx, makeRecord("a"), discardEmitter{}); err != nil {
 			t.Fatalf("record %d: %v", i, err)
 		}
 	}
 }
 
-// As many connections as records at once, used again and again, and gone at the end.
-func TestHTTPConnections(t *testing.T) {
+// There is one connection for each concurrent record. Connections are reused, and closed at the end.
+func TestHTTPReusesAndClosesConnections(t *testing.T) {
 	var conns, most, now atomic.Int32
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if n := now.Add(1); n > most.Load() {
@@ -374,7 +375,7 @@ func TestHTTPConnections(t *testing.T) {
 	}
 	s.Start()
 	defer s.Close()
-	h, err := newPoster(HTTPConfig{URL: s.URL, Capacity: 4})
+	h, err := newHTTPHandler(HTTPConfig{URL: s.URL, Capacity: 4})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -383,14 +384,14 @@ func TestHTTPConnections(t *testing.T) {
 	for range 4 {
 		group.Go(func() {
 			for range 100 {
-				if err := h.handle(ctx, record(strings.Repeat("x", 100_000)), discard{}); err != nil {
+				if err := h.handle(ctx, makeRecord(strings.Repeat("x", 100_000)), discardEmitter{}); err != nil {
 					t.Error(err)
 				}
 			}
 		})
 	}
 	group.Wait()
-	if n := conns.Load(); n > 8 { // a late dial may be one too many, it is kept
+	if n := conns.Load(); n > 8 { // a late dial may add a spare connection, which is kept
 		t.Errorf("%d connections for 400 records, 4 at once", n)
 	}
 	if most.Load() > 4 {
@@ -401,8 +402,8 @@ func TestHTTPConnections(t *testing.T) {
 	if err := h.Run(ctx); !errors.Is(err, why) {
 		t.Errorf("Run: %v", err)
 	}
-	gone.Wait() // hangs where a connection stays open
-	if err := h.handle(ctx, record("a"), discard{}); !errors.Is(err, why) {
+	gone.Wait() // hangs if a connection stays open
+	if err := h.handle(ctx, makeRecord("a"), discardEmitter{}); !errors.Is(err, why) {
 		t.Errorf("after the end: %v", err)
 	}
 }
@@ -419,14 +420,14 @@ func TestHTTPConfigErrors(t *testing.T) {
 	s.StartTLS()
 	defer s.Close()
 	h, ctx := startHTTP(t, HTTPConfig{URL: s.URL})
-	if err := h.handle(ctx, record("a"), discard{}); !errors.As(err, new(*stream.ConfigError)) {
+	if err := h.handle(ctx, makeRecord("a"), discardEmitter{}); !errors.As(err, new(*stream.ConfigError)) {
 		t.Errorf("a certificate that nobody signed: %v", err)
 	}
 }
 
-// newPoster is HTTP for tests that look inside the handler.
-func newPoster(cfg HTTPConfig) (*poster, error) {
+// newHTTPHandler is like HTTP, but returns the concrete type for tests that inspect it.
+func newHTTPHandler(cfg HTTPConfig) (*httpHandler, error) {
 	h, err := HTTP(cfg)
-	p, _ := h.(*poster)
+	p, _ := h.(*httpHandler)
 	return p, err
 }

@@ -18,243 +18,260 @@ import (
 )
 
 const (
-	// probeTime is how long the first answer may take once the first line was read: sed -u needs
-	// milliseconds, and a person who forgot the -u should not wait.
-	probeTime = 2 * time.Second
-	// doubtMin is how long a program may be silent, at least, that has read all its lines. Then its input is closed, and
-	// it prints the answers that it still has. That costs a new process, so the time is never less than a process
-	// takes to its first answer.
-	doubtMin = 100 * time.Millisecond
+	// firstResponseTimeout is how long the first response may take once the program has read the first line. sed -u
+	// needs milliseconds, and a user who forgot the -u should find out quickly.
+	firstResponseTimeout = 2 * time.Second
+	// minSilenceTimeout is the shortest time that a program may stay silent after it has read all its lines. Its stdin
+	// is then closed, so that it prints any responses that it still has. That costs a new process, so the actual
+	// timeout is never shorter than the time from a process's start to its first response.
+	minSilenceTimeout = 100 * time.Millisecond
 )
 
-// line is a program that reads lines without end and answers each, in order, with one line.
-type line struct {
-	*resident
-	probe    time.Duration
-	restless time.Duration
-	fix      string // how the program is kept from holding answers back; "" = not known
+// lineHandler is the handler of mode line, in which a long-running program reads lines and responds to each with
+// exactly one line, in order. It holds the timeouts that all processes of the role share. lineProtocol talks to each
+// process.
+type lineHandler struct {
+	*processPool
+	probeTimeout      time.Duration // how long the role's first response may take
+	idleWait          time.Duration // idleWaitTimeout, except in tests
+	unbufferedCommand string        // a variant of the command that does not buffer its output; empty if unknown
 
-	doubt atomic.Int64 // nanoseconds: doubtMin, doubled by each process that was doubted and had answers
-	start atomic.Int64 // nanoseconds that the newest process took to its first answer
+	// silenceNanos starts at minSilenceTimeout. It doubles whenever we close a silent process's stdin and no response
+	// turns out to be missing.
+	silenceNanos atomic.Int64
+	startupNanos atomic.Int64 // time from the start of the newest process to its first response
 
-	tombstones bool // these bypass the program
+	tombstones bool // tombstones bypass the program
 }
 
-func newLine(p *program, cfg Config) *line {
-	l := &line{resident: newResident(p), probe: probeTime, restless: restless, fix: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh)}
-	l.alone = true
-	l.tombstones = cfg.Tombstones
-	l.doubt.Store(int64(doubtMin))
-	if cfg.Deadline > 0 || cfg.Batch != nil { // A program that waits for a GPU sleeps, as one does that has not flushed.
-		l.probe = p.deadline
+func newLineHandler(p *program, cfg Config) *lineHandler {
+	h := &lineHandler{processPool: newProcessPool(p), probeTimeout: firstResponseTimeout, idleWait: idleWaitTimeout, unbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh)}
+	h.lockstep = true
+	h.tombstones = cfg.Tombstones
+	h.silenceNanos.Store(int64(minSilenceTimeout))
+	// A program that waits for a GPU sleeps just like one that forgot to flush, so allow the full deadline.
+	if cfg.Deadline > 0 || cfg.Batch != nil {
+		h.probeTimeout = p.deadline
 	}
-	l.speak = func(c *child) dialect { return &lineChild{child: c, l: l} }
-	return l
+	h.newProtocol = func(proc *pooledProcess) processProtocol { return &lineProtocol{pooledProcess: proc, handler: h} }
+	return h
 }
 
-// patience is how long a program may be silent before its input is closed: as long as a new process takes, and longer if
-// earlier programs did have answers.
-func (l *line) patience() time.Duration {
-	return time.Duration(max(l.doubt.Load(), l.start.Load()))
+// silenceTimeout returns how long a program may be silent before its stdin is closed. It is at least the start-up time
+// of a process, and grows if earlier processes were merely slow.
+func (h *lineHandler) silenceTimeout() time.Duration {
+	return time.Duration(max(h.silenceNanos.Load(), h.startupNanos.Load()))
 }
 
-// noAnswer says why a program may read its first line and print nothing.
-func (l *line) noAnswer() error {
-	if l.fix != "" {
+// noResponseError explains why a program may have read its first line without printing anything.
+func (h *lineHandler) noResponseError() error {
+	if h.unbufferedCommand != "" {
 		return fmt.Errorf("%s has read a line and not answered it for %v: run %s, so that it holds no answer back; one that does "+
-			"not answer every line needs mode: each", l.name, l.probe, l.fix)
+			"not answer every line needs mode: each", h.name, h.probeTimeout, h.unbufferedCommand)
 	}
 	return fmt.Errorf("%s has read a line and not answered it for %v: let it flush each answer (as python3 -u does), or raise "+
-		"deadline if it is slow; one that does not answer every line needs mode: each", l.name, l.probe)
+		"deadline if it is slow; one that does not answer every line needs mode: each", h.name, h.probeTimeout)
 }
 
-// lineChild is the dialect of one process of a line program. Nothing in an answer says which line it answers, so a program
-// that leaves one out shifts all others. Therefore a process has one job at a time, and no record of the job is done before
-// there are as many answers as lines.
-type lineChild struct {
-	*child
-	l    *line
-	in   []byte       // of put: the lines of a job
-	out  []byte       // of read: the answer to a record, as far as it is there
-	at   int          // of read: records of the job that are answered
-	told []remark     // of read: stderr of the records that are answered
-	long []longAnswer // of read: answers that wait for the end of the job
-	busy bool         // of read: the process does not sleep when it has answered
-	ends uint64       // of read: It has given the last answer of so many jobs.
+// lineProtocol implements processProtocol for one process in mode line.
+//
+// A response does not identify its line, so one missing or surplus response would shift all later ones to the wrong
+// records. Two rules prevent that. A process has only one task (a run of records) at a time. And no record of that task
+// is complete until there are exactly as many responses as lines.
+type lineProtocol struct {
+	*pooledProcess
+	handler    *lineHandler
+	requestBuf []byte // the lines of a task; owned by writeTask
+	// The goroutine in readResponses owns the fields from here to tasksEnded. responseBuf holds the response to the
+	// current record, as far as it has arrived.
+	responseBuf   []byte
+	recordsDone   int            // records of the current task that have their response
+	heldStderr    []recordStderr // stderr of those records, emitted when the task completes
+	heldResponses []heldResponse // responses that are emitted when the task completes
+	neverSleeps   bool           // the process keeps running after its last response, so do not wait for it to sleep
+	tasksEnded    uint64         // number of tasks whose last response has arrived
 
 	counted int // of read: lines of all answered records
 
-	// The child's mu guards these.
-	asked    int           // lines
-	answered int           // lines
-	askedAt  time.Time     // It had no line to answer until then,
-	before   int           // and had answered so many.
-	stateful bool          // it has had a keyed record, so its input stays open however long it is silent
-	whole    bool          // all lines of the job are asked
-	seen     int           // lines that were answered when the timer was up last
-	silent   time.Duration // since then
-	unread   bool          // likewise, bytes of the first line were unread
+	// The fields below are protected by pooledProcess.mu.
+	linesSent      int
+	linesAnswered  int
+	busySince      time.Time     // when the process last went from no outstanding lines to some
+	answeredBefore int           // linesAnswered at busySince
+	stateful       bool          // it has had a keyed record, so silence never closes its stdin
+	fullySent      bool          // all lines of the task have been sent
+	answeredAtTick int           // linesAnswered at the last timeout
+	silentFor      time.Duration // time without a response, summed over timeouts
+	hadUnreadInput bool          // part of the first line was unread at the last timeout
 }
 
-// longAnswer is an answer that may take several records. The batch would hold only one of them back.
-type longAnswer struct {
-	at   int
-	text []byte
+// heldResponse is a response that may become several output records. It is held until its task completes, because a
+// stream.Batch can withdraw only one output of a record that is nacked.
+type heldResponse struct {
+	index int
+	text  []byte
 }
 
-// splitsDocuments reports whether an answer may be several documents, although it is one line.
-func splitsDocuments(answer []byte) bool {
-	i := bytes.IndexByte(answer, '\r')
-	return i >= 0 && i < len(answer)-1
+// mayHoldSeveralDocuments reports whether a single response line may parse as several documents, because it contains a
+// carriage return.
+func mayHoldSeveralDocuments(response []byte) bool {
+	i := bytes.IndexByte(response, '\r')
+	return i >= 0 && i < len(response)-1
 }
 
-// remark is what a program wrote to stderr while it had a record.
-type remark struct {
-	at   int
-	said errLines
+// recordStderr is what the program wrote to stderr while it was processing the record at index.
+type recordStderr struct {
+	index int
+	lines stderrLines
 }
 
-// put writes the lines of a job. As long as no process of the role has answered a line, the first
-// goes alone: the program must answer it while its input stays open, and once. A batch goes whole, behind a line with its size.
-func (d *lineChild) put(ctx context.Context, w io.Writer, j job) bool {
-	text := d.in[:0]
-	if d.l.batched {
-		text = fmt.Appendln(text, j.to-j.next)
+// writeTask writes the lines of a task. Until some process of the role has responded, the first line is sent alone as a
+// probe: the program must respond to it exactly once while its stdin stays open. With a Batch there is no probe, and
+// the lines are preceded by a line with their count.
+func (p *lineProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool {
+	text := p.requestBuf[:0]
+	if p.handler.batched {
+		text = fmt.Appendln(text, t.end-t.next)
 	}
-	for i := range j.records[j.next:j.to] {
-		text = append(append(text, j.records[j.next+i].Body...), '\n')
+	for i := range t.records[t.next:t.end] {
+		text = append(append(text, t.records[t.next+i].Body...), '\n')
 	}
-	if d.in = text; cap(text) > outputKeepMax {
-		d.in = nil
+	if p.requestBuf = text; cap(text) > maxRetainedBufferBytes {
+		p.requestBuf = nil
 	}
-	if d.l.batched {
-		d.ask(j.to-j.next, true)
+	if p.handler.batched {
+		p.trackSent(t.end-t.next, true)
 		_, err := w.Write(text)
 		return err == nil
 	}
-	if !d.l.proven.Load() {
+	if !p.handler.hasResponded.Load() {
 		first := text[:bytes.IndexByte(text, '\n')+1]
 		text = text[len(first):]
-		d.ask(1, len(text) == 0)
+		p.trackSent(1, len(text) == 0)
 		if _, err := w.Write(first); err != nil {
-			return false // the process's end says more
+			return false // the process's exit will explain the error better
 		}
-		if !d.await(ctx, d.l.proven.Load) {
+		if !p.waitUntil(ctx, p.handler.hasResponded.Load) {
 			return false
 		}
 	}
 	if len(text) == 0 {
 		return true
 	}
-	d.ask(bytes.Count(text, newline), true)
+	p.trackSent(bytes.Count(text, newline), true)
 	_, err := w.Write(text)
 	return err == nil
 }
 
-// ask notes that lines are about to be written; last says that the job has no more.
-func (d *lineChild) ask(lines int, last bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.asked == d.answered {
-		d.silent, d.askedAt, d.before = 0, time.Now(), d.answered
-		d.expect()
+// trackSent records that lines are about to be written. last indicates that they are the task's final lines.
+func (p *lineProtocol) trackSent(lines int, last bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.linesSent == p.linesAnswered {
+		p.silentFor, p.busySince, p.answeredBefore = 0, time.Now(), p.linesAnswered
+		p.scheduleCheckLocked()
 	}
-	d.asked += lines
-	d.whole = last
-	d.stateful = d.stateful || len(d.sent) > 0 && d.sent[0].record().KeySlot != 0
+	p.linesSent += lines
+	p.fullySent = last
+	p.stateful = p.stateful || len(p.inFlight) > 0 && p.inFlight[0].record().KeySlot != 0
 }
 
-// responds reports whether the program is known to answer while its input is open; under mu.
-func (d *lineChild) responds() bool { return d.l.proven.Load() || d.l.batched && d.answered > 0 }
+// isResponsiveLocked reports whether the program is known to respond while its stdin is open. The caller must hold
+// p.mu.
+func (p *lineProtocol) isResponsiveLocked() bool {
+	return p.handler.hasResponded.Load() || p.handler.batched && p.linesAnswered > 0
+}
 
-// expect sets the timer for the next look at what was answered; under mu.
-func (d *lineChild) expect() {
-	limit := d.l.probe
-	if d.responds() {
-		limit = max(d.l.deadline-d.silent, time.Millisecond)
-		if !d.over {
-			limit = min(limit, d.l.patience())
+// scheduleCheckLocked sets the timer for the next call of onTimeout. The caller must hold p.mu.
+func (p *lineProtocol) scheduleCheckLocked() {
+	timeout := p.handler.probeTimeout
+	if p.isResponsiveLocked() {
+		timeout = max(p.handler.deadline-p.silentFor, time.Millisecond)
+		if !p.draining {
+			timeout = min(timeout, p.handler.silenceTimeout())
 		}
 	}
-	d.wait(limit)
+	p.resetTimerLocked(timeout)
 }
 
-func (d *lineChild) read(ctx context.Context, r *pipereader.Reader) {
-	br := bufio.NewReaderSize(&pacedAnswers{Reader: r, progress: d.jobProgress}, outputMin)
+func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) {
+	br := bufio.NewReaderSize(&pacedResponseReader{Reader: r, progress: p.currentProgress}, initialBufferBytes)
 	for {
-		d.out = d.out[:0]
-		if !d.line(br, r, d.l.outputMax) {
+		p.responseBuf = p.responseBuf[:0]
+		if !p.readLine(br, r, p.handler.maxOutput) {
 			return
 		}
-		d.mu.Lock()
-		j := d.sent[0]
-		d.mu.Unlock()
-		at := j.next + d.at
-		rec := &j.records[at]
-		most := d.l.answerMax(rec)
+		p.mu.Lock()
+		t := p.inFlight[0]
+		p.mu.Unlock()
+		index := t.next + p.recordsDone
+		rec := &t.records[index]
+		limit := p.handler.maxResponseSize(rec)
 		for range bytes.Count(rec.Body, newline) {
-			if !d.line(br, r, min(len(d.out)+d.l.outputMax, most)) {
+			if !p.readLine(br, r, min(len(p.responseBuf)+p.handler.maxOutput, limit)) {
 				return
 			}
 		}
-		if at == j.to-1 {
-			d.errs.catchUp()
+		if index == t.end-1 {
+			p.stderrTail.readPending()
 		}
-		// The batch holds the first output of a record back until the record is done, and forgets it with a nack.
-		out := stream.Out{Body: d.out[:len(d.out)-1], Key: rec.Key, Header: rec.Header}
+		// Emitting before the task is complete is safe. The batch holds back a record's first output until the record
+		// is done, and discards it on a nack.
+		out := stream.Out{Body: p.responseBuf[:len(p.responseBuf)-1], Key: rec.Key, Header: rec.Header}
 		var err error
-		if len(d.out) > d.l.outputMax || splitsDocuments(out.Body) {
-			d.long = append(d.long, longAnswer{at, d.out})
-			d.out = nil
+		if len(p.responseBuf) > p.handler.maxOutput || mayHoldSeveralDocuments(out.Body) {
+			p.heldResponses = append(p.heldResponses, heldResponse{index, p.responseBuf})
+			p.responseBuf = nil
 		} else {
-			err = j.batch.To(at).Emit(ctx, out)
+			err = t.results.To(index).Emit(ctx, out)
 		}
 		if err != nil {
-			j.batch.Nack(at, err)
-		} else if said := d.heard(); len(said.text)+said.lost > 0 {
-			d.told = append(d.told, remark{at, said})
+			t.results.Nack(index, err)
+		} else if stderr := p.takeStderr(); len(stderr.text)+stderr.dropped > 0 {
+			p.heldStderr = append(p.heldStderr, recordStderr{index, stderr})
 		}
-		d.countAnswered(&j, at)
-		if d.at++; at == j.to-1 {
-			d.finish(ctx, &j)
+		p.countAnswered(&t, index)
+		if p.recordsDone++; index == t.end-1 {
+			p.finishTask(ctx, &t)
 		}
-		if cap(d.out) > outputKeepMax {
-			d.out = nil
+		if cap(p.responseBuf) > maxRetainedBufferBytes {
+			p.responseBuf = nil
 		}
 	}
 }
 
-// line reads one answer behind out, which may then have limit bytes; r is what br reads from.
-func (d *lineChild) line(br *bufio.Reader, r *pipereader.Reader, limit int) bool {
+// readLine appends one response line to responseBuf, which may grow to limit bytes. r is the reader underneath br. It
+// returns false at the end of the output, or after killing the process for a surplus or oversized line.
+func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit int) bool {
 	if _, err := br.Peek(1); err != nil {
 		return false
 	}
-	if !d.due() {
-		d.kill(&stream.ConfigError{Err: d.tooMany()}) // what it answered before is believed already
+	if !p.awaitsResponse() {
+		p.kill(&stream.ConfigError{Err: p.surplusError()}) // fatal, because its earlier responses were already accepted
 		return false
 	}
 	for {
 		part, err := br.ReadSlice('\n')
-		d.out = append(d.out, part...)
+		p.responseBuf = append(p.responseBuf, part...)
 		switch {
-		case len(d.out) > limit:
-			d.kill(d.l.tooMuch())
+		case len(p.responseBuf) > limit:
+			p.kill(p.handler.outputLimitError())
 			return false
 		case err == nil:
-			last := d.progress()
-			if !last && d.l.batched { // Only a whole batch proves the program.
+			last := p.trackResponse()
+			if !last && p.handler.batched { // only a complete batch proves that the program works
 				return true
 			}
-			if !last || d.silentBehind(br, r) {
-				d.l.proven.Store(true)
-				wait.Notify(d.room)
+			if !last || p.hasNoSurplus(br, r) {
+				p.handler.hasResponded.Store(true)
+				wait.Notify(p.windowFreed)
 				return true
 			}
-			err := d.tooMany()
-			if !d.l.proven.Load() && d.at == 0 { // Among several lines, a bad one may be the cause.
+			err := p.surplusError()
+			if !p.handler.hasResponded.Load() && p.recordsDone == 0 { // among several lines, a bad one may be the cause
 				err = &stream.ConfigError{Err: err}
 			}
-			d.kill(err)
+			p.kill(err)
 			return false
 		case err != bufio.ErrBufferFull:
 			return false
@@ -262,113 +279,118 @@ func (d *lineChild) line(br *bufio.Reader, r *pipereader.Reader, limit int) bool
 	}
 }
 
-func (d *lineChild) tooMany() error {
-	d.l.miscounted.Store(true)
-	if d.l.batched {
+// surplusError marks the program as having miscounted, and returns the error for a line that responds to nothing.
+func (p *lineProtocol) surplusError() error {
+	p.handler.miscounted.Store(true)
+	if p.handler.batched {
 		return fmt.Errorf("%s printed a line that nobody asked for: with batch it must read a count and then so many lines, and "+
-			"answer each of these with one", d.l.name)
+			"answer each of these with one", p.handler.name)
 	}
 	return fmt.Errorf("%s printed a line that nobody asked for: in mode: line it must answer each line with one; mode: each "+
-		"lets it print any number", d.l.name)
+		"lets it print any number", p.handler.name)
 }
 
-// due reports whether a line waits for its answer.
-func (d *lineChild) due() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.answered < d.asked
+// awaitsResponse reports whether any line is waiting for its response.
+func (p *lineProtocol) awaitsResponse() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.linesAnswered < p.linesSent
 }
 
-// jobProgress says how far the process is with its job.
-func (d *lineChild) jobProgress() jobProgress {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return jobProgress{began: d.askedAt, done: d.answered - d.before, left: d.asked - d.answered}
+// currentProgress returns how far the process is with its task.
+func (p *lineProtocol) currentProgress() taskProgress {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return taskProgress{startedAt: p.busySince, done: p.linesAnswered - p.answeredBefore, remaining: p.linesSent - p.linesAnswered}
 }
 
-// progress notes an answer, and reports whether it was the last that is due.
-func (d *lineChild) progress() (last bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.answered++; d.answered == 1 {
-		d.useful = true
-		d.l.start.Store(int64(time.Since(d.began)))
-		if d.l.batched {
-			d.expect()
+// trackResponse counts a response line, and reports whether it was the last outstanding one.
+func (p *lineProtocol) trackResponse() (last bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.linesAnswered++; p.linesAnswered == 1 {
+		p.madeProgress = true
+		p.handler.startupNanos.Store(int64(time.Since(p.startedAt)))
+		if p.handler.batched {
+			p.scheduleCheckLocked()
 		}
 	}
-	return d.answered == d.asked
+	return p.linesAnswered == p.linesSent
 }
 
-// finish ends a job that has as many answers as lines, and hands on what the program wrote to stderr meanwhile.
-func (d *lineChild) finish(ctx context.Context, j *job) {
-	for _, a := range d.long {
-		if err := d.l.emitAnswers(ctx, a.text, &j.records[a.at], j.batch.To(a.at)); err != nil {
-			j.batch.Nack(a.at, err)
+// finishTask completes a task that has as many responses as lines. It emits the responses and the stderr lines that
+// were held back.
+func (p *lineProtocol) finishTask(ctx context.Context, t *task) {
+	for _, resp := range p.heldResponses {
+		if err := p.handler.emitResponses(ctx, resp.text, &t.records[resp.index], t.results.To(resp.index)); err != nil {
+			t.results.Nack(resp.index, err)
 		}
 	}
-	d.long = nil
-	for _, t := range d.told {
-		if err := d.s.handErrs(ctx, &t.said, &j.records[t.at], j.batch.To(t.at)); err != nil {
-			j.batch.Nack(t.at, err)
+	p.heldResponses = nil
+	for _, held := range p.heldStderr {
+		if err := p.pool.emitStderr(ctx, &held.lines, &t.records[held.index], t.results.To(held.index)); err != nil {
+			t.results.Nack(held.index, err)
 		}
 	}
-	d.told, d.at = d.told[:0], 0
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.remove(0)
+	p.heldStderr, p.recordsDone = p.heldStderr[:0], 0
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.completeTaskLocked(0)
 }
 
-// late looks for answers since its last call. A program that has not read its first line may still be starting. One that
-// has read it and does not sleep may work on it, or wait for a core. One that has read all lines and is silent may have left
-// one out: then its input ends, and the program prints the answers that it has and exits.
-func (d *lineChild) late() error {
-	waiting := d.asked - d.answered
+// onTimeout checks for responses since its last call, and decides what the silence means:
+//
+//   - A program that has not read its first line may still be starting.
+//   - A program that has read that line and is not asleep may be working on it, or waiting for a CPU.
+//   - A responsive program that has read all lines may have skipped one. Its stdin is closed, so that it prints the
+//     responses that it has and exits.
+func (p *lineProtocol) onTimeout() error {
+	waiting := p.linesSent - p.linesAnswered
 	if waiting == 0 {
 		return nil
 	}
-	if d.silent += d.limit; d.answered != d.seen {
-		d.seen, d.silent = d.answered, 0
+	if p.silentFor += p.timeout; p.linesAnswered != p.answeredAtTick {
+		p.answeredAtTick, p.silentFor = p.linesAnswered, 0
 	}
-	unread := pipes.Unread(d.stdin) > 0
+	unread := pipes.Unread(p.stdin) > 0
 	switch {
-	case d.responds():
-		if d.silent >= d.l.deadline {
-			d.l.miscounted.Store(true)
+	case p.isResponsiveLocked():
+		if p.silentFor >= p.handler.deadline {
+			p.handler.miscounted.Store(true)
 			return fmt.Errorf("%s: gave no answer for %v, with %d of its lines unanswered, and was killed: in mode: line it must "+
-				"answer each; raise deadline if it is slow", d.l.name, d.l.deadline, waiting)
+				"answer each; raise deadline if it is slow", p.handler.name, p.handler.deadline, waiting)
 		}
-		if !d.over && !d.stateful && d.whole && !unread && d.silent >= d.l.patience() {
-			d.over = true
-			wait.Notify(d.room)
+		if !p.draining && !p.stateful && p.fullySent && !unread && p.silentFor >= p.handler.silenceTimeout() {
+			p.draining = true
+			wait.Notify(p.windowFreed)
 		}
-	case (unread || !platform.IsSleeping(d.cmd.Process.Pid)) && time.Since(d.began) < d.l.deadline, d.unread && !unread: // or it may have read just now
-		d.unread = unread
+	case (unread || !platform.IsSleeping(p.cmd.Process.Pid)) && time.Since(p.startedAt) < p.handler.deadline, p.hadUnreadInput && !unread: // it may also have read the line only just now
+		p.hadUnreadInput = unread
 	case unread:
-		return unusable(fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+
-			"slow to start", d.l.name, d.l.deadline))
-	case waiting > 1: // One line of the first batch may be the cause.
-		return d.l.noAnswer()
+		return unusableOnNode(fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+
+			"slow to start", p.handler.name, p.handler.deadline))
+	case waiting > 1: // one line of the first batch may be the cause
+		return p.handler.noResponseError()
 	default:
-		return unusable(d.l.noAnswer())
+		return unusableOnNode(p.handler.noResponseError())
 	}
-	d.expect()
+	p.scheduleCheckLocked()
 	return nil
 }
 
-func (d *lineChild) ended() error {
-	waiting := d.asked - d.answered
+func (p *lineProtocol) checkCleanExit() error {
+	waiting := p.linesSent - p.linesAnswered
 	switch {
-	case len(d.out) > 0 && !bytes.HasSuffix(d.out, newline):
-		return fmt.Errorf("%s: ended in the middle of an answer", d.l.name)
-	case waiting > 0 && d.over:
-		d.l.miscounted.Store(true)
+	case len(p.responseBuf) > 0 && !bytes.HasSuffix(p.responseBuf, newline):
+		return fmt.Errorf("%s: ended in the middle of an answer", p.handler.name)
+	case waiting > 0 && p.draining:
+		p.handler.miscounted.Store(true)
 		return fmt.Errorf("%s: left %d of its lines without an answer: in mode: line it must answer each line with one; mode: each "+
-			"lets it print any number", d.l.name, waiting)
+			"lets it print any number", p.handler.name, waiting)
 	case waiting > 0:
-		return fmt.Errorf("%s: ended with %d of its lines unanswered: in mode: line it must read until its input ends", d.l.name, waiting)
-	case d.over:
-		d.l.doubt.Store(2 * int64(d.l.patience()))
+		return fmt.Errorf("%s: ended with %d of its lines unanswered: in mode: line it must read until its input ends", p.handler.name, waiting)
+	case p.draining:
+		p.handler.silenceNanos.Store(2 * int64(p.handler.silenceTimeout()))
 	}
 	return nil
 }

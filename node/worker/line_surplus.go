@@ -10,62 +10,68 @@ import (
 	"weir/internal/base/platform"
 )
 
-// A program that has printed two lines for one seems done while it still works on its last line, and all later answers would go to the
-// wrong lines. So a job ends only when its process has no more to print.
+// This file detects surplus responses in mode line, where responses are matched to input lines only by position. A
+// program that has printed two lines for one input appears to be done while it is still working on its last line, and
+// all later responses would be attributed to the wrong lines. A task (a run of records) therefore completes only when
+// its process has nothing more to print.
 
 const (
-	// settleTime is how long we look for a second line after the first answer of a role. A prompt, or a second
-	// answer, follows at once. A role that comes into a running graph holds up its records for so long.
-	settleTime = 100 * time.Millisecond
-	// settleStep is how often we look meanwhile whether the process waits for its next line.
-	settleStep = 2 * time.Millisecond
-	// restless is how long we wait after the last answer for a process to sleep. One that can run gets a core sooner, even on a busy machine.
-	restless = 100 * time.Millisecond
-	// returnFactor times as long it may take to read its input again, since its last line may wait for a service.
-	returnFactor = 10
-	// lookMax is the longest pause between two looks at a process.
-	lookMax = 5 * time.Millisecond
+	// surplusWaitTimeout is how long we watch for a second line after a role's first response. A prompt or a duplicate
+	// response would follow immediately. A role that is added to a running graph delays its records by this much.
+	surplusWaitTimeout = 100 * time.Millisecond
+	// surplusPollInterval is how often we check during that time whether the process is waiting for its next line.
+	surplusPollInterval = 2 * time.Millisecond
+	// idleWaitTimeout is how long we wait after the last response for the process to sleep. A runnable process gets a
+	// CPU sooner than that, even on a busy machine.
+	idleWaitTimeout = 100 * time.Millisecond
+	// stdinReadWaitFactor multiplies idleWaitTimeout when we wait for the process to read stdin again, because its last
+	// line may be waiting for a service.
+	stdinReadWaitFactor = 10
+	// maxProcessPollInterval is the longest pause between two checks of a process's state.
+	maxProcessPollInterval = 5 * time.Millisecond
 )
 
-// silentBehind reports whether the program prints nothing behind the last answer that is due.
-func (d *lineChild) silentBehind(br *bufio.Reader, r *pipereader.Reader) bool {
+// hasNoSurplus waits until the process is idle, and reports whether it printed nothing after the last expected
+// response. Idle means asleep and, if the program is known to block on stdin between tasks, back in that read.
+func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool {
 	if br.Buffered() > 0 || r.UnreadBytes() > 0 {
 		return false
 	}
-	if !d.l.proven.Load() && d.goesOn(r) {
+	if !p.handler.hasResponded.Load() && p.printsAfterProbe(r) {
 		return false
 	}
-	pid := d.cmd.Process.Pid
-	returned := func() bool { return platform.IsReadingStdin(pid) || r.UnreadBytes() > 0 || d.cmd.exited() }
-	if d.l.blocks.Load() && !within(returnFactor*d.l.restless, returned) {
-		d.l.blocks.Store(false)
+	pid := p.cmd.Process.Pid
+	isDone := func() bool { return platform.IsReadingStdin(pid) || r.UnreadBytes() > 0 || p.cmd.hasExited() }
+	if p.handler.blocksOnStdin.Load() && !pollUntil(stdinReadWaitFactor*p.handler.idleWait, isDone) {
+		p.handler.blocksOnStdin.Store(false)
 	}
-	if !d.busy {
-		d.busy = !within(d.l.restless, func() bool { return platform.IsSleeping(pid) })
+	if !p.neverSleeps {
+		p.neverSleeps = !pollUntil(p.handler.idleWait, func() bool { return platform.IsSleeping(pid) })
 	}
-	d.ends++
-	if rarely := d.ends&(d.ends-1) == 0; rarely && !d.l.blocks.Load() && platform.IsReadingStdin(pid) { // An event loop never does.
-		d.l.blocks.Store(true)
+	p.tasksEnded++
+	// Check with decreasing frequency whether the program blocks on stdin. One with an event loop never does.
+	if isPowerOfTwo := p.tasksEnded&(p.tasksEnded-1) == 0; isPowerOfTwo && !p.handler.blocksOnStdin.Load() && platform.IsReadingStdin(pid) {
+		p.handler.blocksOnStdin.Store(true)
 	}
 	return r.UnreadBytes() == 0
 }
 
-// goesOn reports whether r brings more within settleTime after the first answer. It does not wait for a process that can only go on
-// when it gets another line.
-func (d *lineChild) goesOn(r *pipereader.Reader) bool {
-	for began := time.Now(); time.Since(began) < settleTime && !platform.IsIdleOnStdin(d.cmd.Process.Pid); {
-		if n, err := r.ReadWithTimeout(make([]byte, 1), settleStep); !errors.Is(err, os.ErrDeadlineExceeded) {
+// printsAfterProbe reports whether more output arrives within surplusWaitTimeout after the role's first response. It
+// stops waiting early if the process cannot continue without another input line.
+func (p *lineProtocol) printsAfterProbe(r *pipereader.Reader) bool {
+	for start := time.Now(); time.Since(start) < surplusWaitTimeout && !platform.IsIdleOnStdin(p.cmd.Process.Pid); {
+		if n, err := r.ReadWithTimeout(make([]byte, 1), surplusPollInterval); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n > 0
 		}
 	}
 	return r.UnreadBytes() > 0
 }
 
-// within reports whether something becomes true within a limit.
-func within(limit time.Duration, happened func() bool) bool {
+// pollUntil polls cond with exponential backoff, and reports whether it became true within timeout.
+func pollUntil(timeout time.Duration, cond func() bool) bool {
 	pause := 10 * time.Microsecond
-	for began := time.Now(); !happened(); pause = min(2*pause, lookMax) {
-		if time.Since(began) >= limit {
+	for start := time.Now(); !cond(); pause = min(2*pause, maxProcessPollInterval) {
+		if time.Since(start) >= timeout {
 			return false
 		}
 		pipereader.PreciseSleep(pause)

@@ -18,7 +18,7 @@ import (
 	"weir/stream"
 )
 
-// fakeBatch keeps what records become.
+// fakeBatch is a resultBatch that records the outputs and the nack of each record.
 type fakeBatch struct {
 	emitters []fakeEmitter
 	mu       sync.Mutex
@@ -37,15 +37,15 @@ func (f *fakeBatch) Nack(i int, err error) {
 	f.nacks[i] = err
 }
 
-// fates is what became of each record: "x" emitted, or !error. As in a stream.Batch the newest output of a record
-// that is nacked is forgotten.
-func (f *fakeBatch) fates() string {
+// summary formats the result of each record: "x" for an output, or !error for a nack. As in a stream.Batch, the last
+// output of a nacked record is discarded.
+func (f *fakeBatch) summary() string {
 	var b strings.Builder
 	for i := range f.emitters {
 		if n := len(f.emitters[i].outs); n > 0 && f.nacks[i] != nil {
 			f.emitters[i].outs = f.emitters[i].outs[:n-1]
 		}
-		b.WriteString(bodies(&f.emitters[i]))
+		b.WriteString(formatOutputs(&f.emitters[i]))
 		if err := f.nacks[i]; err != nil {
 			fmt.Fprintf(&b, "!%v ", err)
 		}
@@ -53,16 +53,16 @@ func (f *fakeBatch) fates() string {
 	return b.String()
 }
 
-// startLine runs a line program until the test ends.
-func startLine(t *testing.T, cfg Config) (*line, context.Context) {
+// startLine runs a program in mode line until the test ends.
+func startLine(t *testing.T, cfg Config) (*lineHandler, context.Context) {
 	t.Helper()
 	cfg.Line = true
 	if cfg.Procs == 0 {
 		cfg.Procs = 1
 	}
-	p, ctx := start(t, cfg)
-	l := newLine(p, cfg)
-	l.restless = 2 * time.Second // on a busy machine a shell may wait long for a core between two lines
+	p, ctx := newTestProgram(t, cfg)
+	l := newLineHandler(p, cfg)
+	l.idleWait = 2 * time.Second // on a busy machine, a shell may wait long for a CPU between two lines
 	ctx, cancel := context.WithCancel(ctx)
 	ran := make(chan struct{})
 	go func() { defer close(ran); _ = l.Run(ctx) }()
@@ -70,18 +70,18 @@ func startLine(t *testing.T, cfg Config) (*line, context.Context) {
 	return l, ctx
 }
 
-func batchOf(bodies ...string) []stream.Record {
+func makeRecords(bodies ...string) []stream.Record {
 	rs := make([]stream.Record, len(bodies))
 	for i, b := range bodies {
-		rs[i] = record(b)
+		rs[i] = makeRecord(b)
 	}
 	return rs
 }
 
-const python = `import sys
+const pythonScript = `import sys
 for l in sys.stdin: print(l.rstrip("\n").upper())`
 
-// Real programs answer lines, and blocks of them with blocks.
+// Real programs respond to a line with a line, and to a block with a block.
 func TestLinePrograms(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
@@ -95,7 +95,7 @@ func TestLinePrograms(t *testing.T) {
 		{"blocks", Config{Exec: []string{"cat"}}, []string{"a\nb", "c", "\n\n", "d\n"}, `"a\nb""c""\n\n""d\n"`},
 		{"sed", Config{Exec: []string{"sed", "-u", "s/a/b/"}}, []string{"a", "aa\nca"}, `"b""ba\ncb"`},
 		{"awk that counts", Config{Exec: []string{"mawk", "-Winteractive", "{print NR, $0}"}}, []string{"a", "b", "c\nd"}, `"1 a""2 b""3 c\n4 d"`},
-		{"python", Config{Exec: []string{"python3", "-c", python}}, []string{"a", "b"}, `"A""B"`},
+		{"python", Config{Exec: []string{"python3", "-c", pythonScript}}, []string{"a", "b"}, `"A""B"`},
 		{"jq", Config{Exec: []string{"jq", "--unbuffered", "-c", ".a"}}, []string{`{"a":1}`, `{"b":2}`}, `"1""null"`},
 		{"perl", Config{Exec: []string{"perl", "-pe", "$| = 1; s/a/b/"}}, []string{"a"}, `"b"`},
 		{"a shell's pipe", Config{Sh: "sed -u s/a/b/ | sed -u s/b/c/"}, []string{"a", "b"}, `"c""c"`},
@@ -105,12 +105,12 @@ func TestLinePrograms(t *testing.T) {
 				tier.Need(t, tc.cfg.Exec[0])
 			}
 			l, ctx := startLine(t, tc.cfg)
-			for range 2 { // the second time the program is there
+			for range 2 { // the second round reuses the running process
 				b := newFakeBatch(len(tc.in))
-				if err := l.handle(ctx, batchOf(tc.in...), b); err != nil {
+				if err := l.handle(ctx, makeRecords(tc.in...), b); err != nil {
 					t.Fatal(err)
 				}
-				if got := b.fates(); got != tc.want && !strings.Contains(tc.name, "counts") {
+				if got := b.summary(); got != tc.want && !strings.Contains(tc.name, "counts") {
 					t.Errorf("got %s, want %s", got, tc.want)
 				}
 			}
@@ -118,7 +118,7 @@ func TestLinePrograms(t *testing.T) {
 	}
 }
 
-// What a program may do wrong ends it, and its records say how.
+// A protocol violation kills the program, and its records carry the reason.
 func TestLineErrors(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
@@ -128,7 +128,7 @@ func TestLineErrors(t *testing.T) {
 		sh     string
 		in     []string
 		config bool
-		want   string // the fates, with ~ for the error of the record before
+		want   string // expected results; ~ repeats the error of the previous record
 	}{
 		{"dies", "read x; echo $x; read x; echo oh >&2; exit 4", []string{"a", "b", "c"}, false, `!sh: exit 4: oh !~!~`},
 		{"is killed", "kill -SEGV $$", []string{"a"}, false, "!sh: killed by SIGSEGV "},
@@ -149,11 +149,11 @@ func TestLineErrors(t *testing.T) {
 			t.Parallel()
 			l, ctx := startLine(t, Config{Sh: tc.sh})
 			if strings.Contains(tc.want, "for 1s") {
-				l.probe = time.Second
+				l.probeTimeout = time.Second
 			}
-			l.doubt.Store(int64(time.Minute)) // a program that is only late has left out no line
+			l.silenceNanos.Store(int64(time.Minute)) // so that a slow program is not suspected of skipping a line
 			b := newFakeBatch(len(tc.in))
-			if err := l.handle(ctx, batchOf(tc.in...), b); err != nil {
+			if err := l.handle(ctx, makeRecords(tc.in...), b); err != nil {
 				t.Fatal(err)
 			}
 			if tc.config != errors.As(b.nacks[0], new(*stream.ConfigError)) {
@@ -162,20 +162,20 @@ func TestLineErrors(t *testing.T) {
 			last, _, _ := strings.Cut(tc.want, "!~")
 			_, last, _ = strings.Cut(last, "!")
 			want := strings.ReplaceAll(tc.want, "~", last)
-			if got := b.fates(); !strings.HasPrefix(got, want) {
+			if got := b.summary(); !strings.HasPrefix(got, want) {
 				t.Errorf("got  %s\nwant %s", got, want)
 			}
 		})
 	}
 }
 
-// The answer to each line is as large as a record may be, however many lines its block has.
+// The response to each line may be as large as the record limit, however many lines its block has.
 func TestLineRecordMax(t *testing.T) {
 	t.Parallel()
 	for _, in := range []string{"1234567", "123\n567", "12345678", "1\n12345678", "1\n3\n5\n78"} {
 		l, ctx := startLine(t, Config{Exec: []string{"cat"}, RecordMax: 7})
 		b := newFakeBatch(1)
-		if err := l.handle(ctx, batchOf(in), b); err != nil {
+		if err := l.handle(ctx, makeRecords(in), b); err != nil {
 			t.Fatal(err)
 		}
 		want := fmt.Sprintf("%q", in)
@@ -184,13 +184,13 @@ func TestLineRecordMax(t *testing.T) {
 		} else if len(in) > 7 {
 			want = "!cat: printed more than 7 bytes for one record and was killed: raise record-max "
 		}
-		if got := b.fates(); got != want {
+		if got := b.summary(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }
 
-// A program that is slow to start, or between two answers, is not one that holds back.
+// A program that is slow to start, or slow between two responses, is not mistaken for one that buffers its output.
 func TestLineSlowPrograms(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
@@ -211,28 +211,28 @@ func TestLineSlowPrograms(t *testing.T) {
 			l, ctx := startLine(t, Config{Sh: tc.sh, Deadline: max(tc.deadline, 0)})
 			switch tc.deadline {
 			case 0:
-				l.probe = 500 * time.Millisecond
+				l.probeTimeout = 500 * time.Millisecond
 			case -1:
-				l.probe = 50 * time.Millisecond
+				l.probeTimeout = 50 * time.Millisecond
 			}
 			b := newFakeBatch(3)
-			if err := l.handle(ctx, batchOf("a", "b", "c"), b); err != nil {
+			if err := l.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
 				t.Fatal(err)
 			}
-			if got := b.fates(); !strings.HasPrefix(got, tc.want) {
+			if got := b.summary(); !strings.HasPrefix(got, tc.want) {
 				t.Errorf("got  %s\nwant %s", got, tc.want)
 			}
 		})
 	}
 }
 
-// Much more than pipes hold goes through at once, in order, in lines and in blocks.
-func TestLineFlow(t *testing.T) {
+// Far more data than the pipes can hold passes through in order, both as lines and as blocks.
+func TestLineLargeVolumeStaysInOrder(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	for _, procs := range []int{1, 3} {
 		l, ctx := startLine(t, Config{Exec: []string{"cat"}, Procs: procs, RecordMax: 8 << 20})
-		l.proven.Store(true)
+		l.hasResponded.Store(true)
 		var group sync.WaitGroup
 		for g := range 4 {
 			group.Go(func() {
@@ -245,7 +245,7 @@ func TestLineFlow(t *testing.T) {
 						in[50] = strings.Repeat("0123456789abcde\n", 100_000) // 1.6 MB
 					}
 					b := newFakeBatch(len(in))
-					if err := l.handle(ctx, batchOf(in...), b); err != nil {
+					if err := l.handle(ctx, makeRecords(in...), b); err != nil {
 						t.Error(err)
 						return
 					}
@@ -262,26 +262,27 @@ func TestLineFlow(t *testing.T) {
 	}
 }
 
-// A process that ended is started again for the next record: at once where it answered something, else later each time.
+// A process that exited is restarted for the next record: immediately if it had responded to something, and otherwise
+// with a growing delay.
 func TestLineRestarts(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	var log bytes.Buffer
 	broken := filepath.Join(t.TempDir(), "broken")
-	t.Cleanup(func() { // when the role has ended, and writes no more
+	t.Cleanup(func() { // runs after the role has stopped writing
 		if got := log.String(); !strings.Contains(got, `msg="program ended" role=r err="sh: `) || !strings.Contains(got, "again_in=") {
 			t.Errorf("the log has %s", got)
 		}
 	})
-	l, ctx := startLine(t, Config{Sh: `read x; test -e ` + broken + ` && exit 3; echo "$$ $x"`, Log: lines(&log), Role: "r"})
+	l, ctx := startLine(t, Config{Sh: `read x; test -e ` + broken + ` && exit 3; echo "$$ $x"`, Log: newLineLogger(&log), Role: "r"})
 	pids := make(map[string]bool)
 	for len(pids) < 4 {
 		b := newFakeBatch(1)
-		if err := l.handle(ctx, batchOf("a"), b); err != nil {
+		if err := l.handle(ctx, makeRecords("a"), b); err != nil {
 			t.Fatal(err)
 		}
-		if len(b.nacks) == 0 { // it was not given to one that had just answered its last
-			pids[b.fates()] = true
+		if len(b.nacks) == 0 { // the record did not go to a process that was about to exit
+			pids[b.summary()] = true
 		}
 	}
 	if l.Waits() != "" {
@@ -292,7 +293,7 @@ func TestLineRestarts(t *testing.T) {
 	}
 	begin := time.Now()
 	for range 5 {
-		if err := l.handle(ctx, batchOf("a"), newFakeBatch(1)); err != nil {
+		if err := l.handle(ctx, makeRecords("a"), newFakeBatch(1)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -301,17 +302,17 @@ func TestLineRestarts(t *testing.T) {
 	}
 }
 
-// A record that was blamed before is alone with its process, so that it ends for no other.
-func TestLineSuspects(t *testing.T) {
+// A record that has failed before is sent alone, so that a crash it causes affects no other record.
+func TestLineRetriedRecordRunsAlone(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, Config{Sh: `while read x; do test "$x" = bad && exit 3; echo "$x"; done`})
-	l.doubt.Store(int64(time.Minute)) // a program that is only late has left out no line
-	rs := batchOf("a", "bad", "b", "c")
+	l.silenceNanos.Store(int64(time.Minute)) // so that a slow program is not suspected of skipping a line
+	rs := makeRecords("a", "bad", "b", "c")
 	b := newFakeBatch(len(rs))
 	if err := l.handle(ctx, rs, b); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := b.fates(), strings.Repeat("!sh: exit 3 ", 4); got != want {
+	if got, want := b.summary(), strings.Repeat("!sh: exit 3 ", 4); got != want {
 		t.Fatalf("got %s, want %s", got, want)
 	}
 	for i := range rs {
@@ -321,29 +322,29 @@ func TestLineSuspects(t *testing.T) {
 	if err := l.handle(ctx, rs, b); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := b.fates(), `"a"!sh: exit 3 "b""c"`; got != want {
+	if got, want := b.summary(), `"a"!sh: exit 3 "b""c"`; got != want {
 		t.Errorf("again got %s, want %s", got, want)
 	}
 }
 
-// A record that a process took and had no room for is not blamed for its end: the next has it.
-func TestFrameNextRecord(t *testing.T) {
+// A record that a process dequeued but had no capacity for is not blamed for its exit. The next process receives it.
+func TestUnsentTaskMovesToNextProcess(t *testing.T) {
 	t.Parallel()
 	tell := filepath.Join(t.TempDir(), "tell")
 	if err := syscall.Mkfifo(tell, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s, ctx := startFrame(t, Config{Sh: each(`case $line in *bad*) read y <` + tell + `; exit 3;; esac; echo "{\"id\":$id,\"body\":\"good\",\"done\":true}"`)})
-	s.proven.Store(true)
+	s, ctx := startFrame(t, Config{Sh: frameScript(`case $line in *bad*) read y <` + tell + `; exit 3;; esac; echo "{\"id\":$id,\"body\":\"good\",\"done\":true}"`)})
+	s.hasResponded.Store(true)
 	bad, good := newFakeBatch(1), newFakeBatch(1)
 	var done sync.WaitGroup
 	done.Add(2)
-	for _, j := range []job{
-		{batch: bad, records: batchOf("bad"), to: 1, cost: 1, done: &done},
-		{batch: good, records: batchOf("good"), to: 1, cost: windowBytes, done: &done},
+	for _, j := range []task{
+		{results: bad, records: makeRecords("bad"), end: 1, cost: 1, done: &done},
+		{results: good, records: makeRecords("good"), end: 1, cost: windowBytes, done: &done},
 	} {
 		select {
-		case s.jobs <- j: // the second is taken by the process that has the first
+		case s.sharedTasks <- j: // the process that has the first task also takes the second
 		case <-ctx.Done():
 			t.Fatal(ctx.Err())
 		}
@@ -352,19 +353,19 @@ func TestFrameNextRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	done.Wait()
-	if got, want := bad.fates()+good.fates(), `!sh: exit 3 "good"`; got != want {
+	if got, want := bad.summary()+good.summary(), `!sh: exit 3 "good"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
-// A program that ends whenever it is started, and answers nothing, ends its run within seconds.
-func TestLineNeverAnswers(t *testing.T) {
+// A program that exits on every start without responding stops the run within seconds.
+func TestLineProgramThatNeverRespondsStopsRun(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	l, ctx := startLine(t, Config{Sh: `read x; echo "no module" >&2; exit 1`})
 	for starts := 1; ; starts++ {
 		b := newFakeBatch(1)
-		if err := l.handle(ctx, batchOf("a"), b); err != nil {
+		if err := l.handle(ctx, makeRecords("a"), b); err != nil {
 			t.Fatal(err)
 		}
 		if !errors.As(b.nacks[0], new(*stream.ConfigError)) {
@@ -380,59 +381,59 @@ func TestLineNeverAnswers(t *testing.T) {
 	}
 }
 
-// When the role ends, the program's input does: it may end by itself; one that does not is killed,
-// with all that it started.
-func TestLineEnds(t *testing.T) {
+// When the role stops, the program's stdin is closed so that it can exit. If it does not, it is killed with all its
+// descendants.
+func TestLineShutdownClosesStdinThenKills(t *testing.T) {
 	tier.Slow(t)
-	for _, tc := range []struct{ name, sh, says string }{
+	for _, tc := range []struct{ name, sh, wantLine string }{
 		{"at the end of its input", `exec 3>$WATCH; while read x; do echo "$x"; done; echo bye >&3`, "bye"},
 		{"ignoring it", `exec 3>$WATCH; read x; echo "$x"; trap 'echo term >&3; exit' TERM; while :; do sleep 0.01; done`, "term"},
 		{"ignoring all", `exec 3>$WATCH; read x; echo "$x"; echo up >&3; trap '' TERM; sleep 600; sleep 600`, "up"},
 		{"not reading", `exec 3>$WATCH; read x; echo "$x"; echo up >&3; exec sleep 600`, "up"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			w := newWatch(t)
+			w := newExitWatcher(t)
 			t.Setenv("WATCH", w.path)
-			p, ctx := start(t, Config{Sh: tc.sh, Procs: 1})
-			l := newLine(p, Config{Sh: tc.sh})
+			p, ctx := newTestProgram(t, Config{Sh: tc.sh, Procs: 1})
+			l := newLineHandler(p, Config{Sh: tc.sh})
 			ctx, cancel := context.WithCancelCause(ctx)
 			why := errors.New("the node leaves")
-			done := make(chan error, 2) // the test may have failed and not read them
+			done := make(chan error, 2) // buffered, because a failed test does not read it
 			go func() { done <- l.Run(ctx) }()
 			first, rest := newFakeBatch(1), newFakeBatch(1)
 			go func() {
-				_ = l.handle(ctx, batchOf("a"), first)
+				_ = l.handle(ctx, makeRecords("a"), first)
 				if tc.name == "not reading" {
-					_ = l.handle(ctx, batchOf(strings.Repeat("x", 3*pipes.Size)), rest)
+					_ = l.handle(ctx, makeRecords(strings.Repeat("x", 3*pipes.Size)), rest)
 				} else {
 					cancel(why)
 				}
 				done <- nil
 			}()
 			if tc.name == "not reading" {
-				w.line(t)
+				w.readLine(t)
 				cancel(why)
-			} else if got := w.line(t); got != tc.says {
-				t.Errorf("said %q, want %q", got, tc.says)
+			} else if got := w.readLine(t); got != tc.wantLine {
+				t.Errorf("said %q, want %q", got, tc.wantLine)
 			}
 			<-done
 			<-done
-			w.end(t)
-			if got := first.fates(); got != `"a"` {
+			w.awaitExit(t)
+			if got := first.summary(); got != `"a"` {
 				t.Errorf("first got %s", got)
 			}
 		})
 	}
 }
 
-// A batch that comes when the role ends is not kept.
+// A batch that arrives while the role is stopping is not retained.
 func TestLineCancelled(t *testing.T) {
-	p, _ := start(t, Config{Sh: "cat"})
-	l := newLine(p, Config{Sh: "cat"})
+	p, _ := newTestProgram(t, Config{Sh: "cat"})
+	l := newLineHandler(p, Config{Sh: "cat"})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	why := errors.New("why")
 	cancel(why)
-	if err := l.handle(ctx, batchOf("a"), newFakeBatch(1)); !errors.Is(err, why) {
+	if err := l.handle(ctx, makeRecords("a"), newFakeBatch(1)); !errors.Is(err, why) {
 		t.Errorf("error %v, want %v", err, why)
 	}
 	if err := l.Run(ctx); !errors.Is(err, why) {
@@ -440,7 +441,7 @@ func TestLineCancelled(t *testing.T) {
 	}
 }
 
-// Nothing of a process stays open when it has ended.
+// No descriptor of a process stays open after it has exited.
 func TestLineNothingStaysOpen(t *testing.T) {
 	open := func() int {
 		files, err := os.ReadDir("/proc/self/fd")
@@ -450,20 +451,20 @@ func TestLineNothingStaysOpen(t *testing.T) {
 		return len(files)
 	}
 	round := func() {
-		p, ctx := start(t, Config{Exec: []string{"cat"}, Procs: 3})
-		l := newLine(p, Config{Exec: []string{"cat"}})
+		p, ctx := newTestProgram(t, Config{Exec: []string{"cat"}, Procs: 3})
+		l := newLineHandler(p, Config{Exec: []string{"cat"}})
 		ctx, cancel := context.WithCancel(ctx)
 		ran := make(chan struct{})
 		go func() { defer close(ran); _ = l.Run(ctx) }()
 		for range 10 {
-			if err := l.handle(ctx, batchOf("a", "b"), newFakeBatch(2)); err != nil {
+			if err := l.handle(ctx, makeRecords("a", "b"), newFakeBatch(2)); err != nil {
 				t.Error(err)
 			}
 		}
 		cancel()
 		<-ran
 	}
-	round() // opens what the runtime keeps
+	round() // lets the runtime open the descriptors that it keeps
 	before := open()
 	round()
 	if after := open(); after > before {

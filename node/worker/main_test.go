@@ -12,13 +12,13 @@ import (
 
 func TestMain(m *testing.M) {
 	if os.Getenv("WEIR_TEST_RUNAWAY") != "" {
-		beRunaway()
+		runDetachedHelper()
 		return
 	}
 	goleak.VerifyTestMain(m)
 }
 
-// Files and processes that were opened for a record are gone with it, however it went.
+// The files and processes for a record are released with it, whatever its outcome.
 func TestNothingStaysOpen(t *testing.T) {
 	tier.Slow(t)
 	open := func() int {
@@ -38,12 +38,12 @@ func TestNothingStaysOpen(t *testing.T) {
 		{Exec: []string{"cat"}, Dir: "/no/such/dir"},
 	}
 	var before int
-	for round := range 2 { // the first opens what the runtime keeps
+	for round := range 2 { // the first round lets the runtime open the descriptors that it keeps
 		var wg sync.WaitGroup
 		for _, cfg := range programs {
-			p, ctx := start(t, cfg)
+			p, ctx := newTestProgram(t, cfg)
 			for range 4 {
-				wg.Go(func() { _ = p.handle(ctx, record("a"), &fakeEmitter{}) })
+				wg.Go(func() { _ = p.handle(ctx, makeRecord("a"), &fakeEmitter{}) })
 			}
 		}
 		wg.Wait()

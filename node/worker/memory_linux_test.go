@@ -18,13 +18,13 @@ import (
 	"weir/internal/tier"
 )
 
-// Where the memory of node and program together runs out, the program dies, though the node has more of
-// it, and its record fails.
+// When the node and its program together run out of memory, the program is killed and its record fails, even though the
+// node uses more.
 func TestOutOfMemory(t *testing.T) {
 	tier.In(t, tier.E2E)
 	const memory = "/sys/fs/cgroup/memory"
 	if group := os.Getenv("WEIR_TEST_OOM"); group != "" {
-		outOfMemory(t, group)
+		runMemoryHeavyNode(t, group)
 		return
 	}
 	tier.Need(t, "python3")
@@ -35,7 +35,7 @@ func TestOutOfMemory(t *testing.T) {
 	defer func() {
 		err := os.Remove(group)
 		for began := time.Now(); errors.Is(err, unix.EBUSY) && time.Since(began) < time.Minute; err = os.Remove(group) {
-			time.Sleep(10 * time.Millisecond) // the node's sweeper ends after it, and nothing announces that
+			time.Sleep(10 * time.Millisecond) // the node's cleanup process exits after it, and there is no event to wait for
 		}
 		if err != nil {
 			t.Error(err)
@@ -52,8 +52,8 @@ func TestOutOfMemory(t *testing.T) {
 	}
 }
 
-// outOfMemory is the node: it holds most of the group's memory.
-func outOfMemory(t *testing.T, group string) {
+// runMemoryHeavyNode plays the node, and holds most of the cgroup's memory.
+func runMemoryHeavyNode(t *testing.T, group string) {
 	if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(strconv.Itoa(os.Getpid())), 0); err != nil {
 		t.Fatal(err)
 	}
@@ -62,10 +62,10 @@ func outOfMemory(t *testing.T, group string) {
 		t.Fatal(err)
 	}
 	defer func() { _ = unix.Munmap(ballast) }()
-	p, ctx := start(t, Config{Sh: `read x; test "$x" = bad || { echo ok; exit; }; sleep 0.1; exec ` + eats})
-	t.Log("handled:", p.handle(ctx, record("bad"), &fakeEmitter{}))
+	p, ctx := newTestProgram(t, Config{Sh: `read x; test "$x" = bad || { echo ok; exit; }; sleep 0.1; exec ` + memoryHogScript})
+	t.Log("handled:", p.handle(ctx, makeRecord("bad"), &fakeEmitter{}))
 	var em fakeEmitter
-	if err := p.handle(ctx, record("good"), &em); err != nil || bodies(&em) != `"ok"` {
-		t.Errorf("emitted %s, error %v", bodies(&em), err)
+	if err := p.handle(ctx, makeRecord("good"), &em); err != nil || formatOutputs(&em) != `"ok"` {
+		t.Errorf("emitted %s, error %v", formatOutputs(&em), err)
 	}
 }

@@ -12,74 +12,77 @@ import (
 	"weir/stream"
 )
 
-// MergeConfig says how the parts of a record become one again. The zero value puts their texts together.
+// MergeConfig configures the built-in merge. A fork sends a record down several branches, and the merge combines their
+// results, called parts, into one record again. The zero value concatenates the parts as text.
 type MergeConfig struct {
-	Object   bool   // the parts are JSON objects, whose members become those of one
-	Conflict bool   // of Object: two different changes of one member are an error; false: the later part has the last word
-	Array    bool   // the parts are JSON values, which become those of an array
-	Sep      string // between texts
-	Lines    bool   // the parts are blocks of lines: the first line of each goes into the first line of the result, and so on
+	Object   bool   // the parts are JSON objects, whose members are combined into one object
+	Conflict bool   // with Object: two different changes to a member are an error; if false, the later part wins
+	Array    bool   // the parts are JSON values, which become the elements of an array
+	Sep      string // separator between texts
+	Lines    bool   // the parts are blocks of lines, and line i of the result combines line i of every part
 
-	RecordMax int // of Lines: a result of more bytes leaves as several records; 0 = stream.RecordBytesMax
+	RecordMax int // with Lines: a larger result is split into records of this many bytes; 0 means stream.RecordBytesMax
 
-	Tombstones bool // a tombstone of Kafka among the parts is the result
+	Tombstones bool // if one part is a Kafka tombstone, it is the result
 }
 
-// forked is what the emitter of a stream.Batch knows of the parts of a block.
-type forked interface {
-	// ForkLines returns how many lines the fork sent, and how many of them were not blank. Both are 0 if that is not known.
-	ForkLines() (lines, filled int)
-	// Branch returns the number of the branch that a part has come by.
+// forkInfo is implemented by the emitters of a stream.Batch, and describes the block that the fork sent.
+type forkInfo interface {
+	// ForkLines returns how many lines the fork sent, and how many of them were not blank. Both are 0 if unknown.
+	ForkLines() (lines, nonBlank int)
+	// Branch returns the index of the branch through which a part arrived.
 	Branch(part int) int
 }
 
-// Merge returns a handler of records with Parts. Parts that do not fit are a Poison that names the role they came from.
+// Merge returns a handler that combines the Parts of each record as cfg specifies. Parts that cannot be combined fail
+// the record with a stream.Poison that names the role they came from.
 func Merge(cfg MergeConfig) stream.Handler {
-	return stream.Each(bypassed(cfg.Tombstones, func(ctx context.Context, r stream.Record, e stream.Emitter) error {
-		if cfg.ofJSON() && allBlank(r.Parts) {
+	return stream.Each(withTombstoneBypass(cfg.Tombstones, func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+		if cfg.mergesJSON() && allBlank(r.Parts) {
 			return nil
 		}
 		noter, _ := e.(stream.Noter)
-		out, note, err := cfg.merge(r.Parts, noter)
+		out, annotation, err := cfg.merge(r.Parts, noter)
 		switch {
 		case err != nil:
 			return stream.Poison(err)
 		case cfg.Lines:
-			return emitCut(ctx, out, cmp.Or(cfg.RecordMax, stream.RecordBytesMax), e)
-		case note != nil:
-			return noter.EmitNoted(ctx, out, note)
+			return emitSplit(ctx, out, cmp.Or(cfg.RecordMax, stream.RecordBytesMax), e)
+		case annotation != nil:
+			return noter.EmitNoted(ctx, out, annotation)
 		}
 		return e.Emit(ctx, out)
 	}))
 }
 
-func (cfg MergeConfig) ofJSON() bool { return cfg.Object || cfg.Array }
+func (cfg MergeConfig) mergesJSON() bool { return cfg.Object || cfg.Array }
 
-// allBlank reports whether parts are what branches have passed on of a blank line.
+// allBlank reports whether all parts are blank, as they are when the branches pass a blank line through.
 func allBlank(parts []stream.Record) bool {
 	return !slices.ContainsFunc(parts, func(p stream.Record) bool { return !jsonl.IsBlank(p.Body) })
 }
 
-// merge returns what the parts become, and its note. It has all their headers, and the first key. noter may be nil.
-func (cfg MergeConfig) merge(parts []stream.Record, noter stream.Noter) (out stream.Out, note []byte, err error) {
-	bodies := cfg.texts
+// merge combines the parts. The output has the headers of all parts and the first key. annotation, if not nil,
+// describes the changed fields for an enclosing merge (see changeSet). noter may be nil.
+func (cfg MergeConfig) merge(parts []stream.Record, noter stream.Noter) (out stream.Out, annotation []byte, err error) {
+	combine := cfg.joinTexts
 	switch {
 	case cfg.Object:
-		bodies = func(lines []stream.Record) ([]byte, error) { // a block is no document, so it has no notes
-			body, _, err := cfg.objects(lines, nil)
+		combine = func(lines []stream.Record) ([]byte, error) { // a block is not a document, so it has no annotations
+			body, _, err := cfg.mergeObjects(lines, nil)
 			return body, err
 		}
 	case cfg.Array:
-		bodies = values
+		combine = joinAsArray
 	}
 	switch {
 	case cfg.Lines:
-		fork, _ := noter.(forked)
-		out.Body, err = cfg.byLine(parts, fork, bodies)
+		fork, _ := noter.(forkInfo)
+		out.Body, err = cfg.mergeByLine(parts, fork, combine)
 	case cfg.Object:
-		out.Body, note, err = cfg.objects(parts, noter)
+		out.Body, annotation, err = cfg.mergeObjects(parts, noter)
 	default:
-		out.Body, err = bodies(parts)
+		out.Body, err = combine(parts)
 	}
 	for _, p := range parts {
 		if out.Key == nil {
@@ -91,10 +94,10 @@ func (cfg MergeConfig) merge(parts []stream.Record, noter stream.Noter) (out str
 			maps.Copy(out.Header, p.Header)
 		}
 	}
-	return out, note, err
+	return out, annotation, err
 }
 
-func (cfg MergeConfig) texts(parts []stream.Record) ([]byte, error) {
+func (cfg MergeConfig) joinTexts(parts []stream.Record) ([]byte, error) {
 	bodies := make([][]byte, len(parts))
 	for i, p := range parts {
 		bodies[i] = p.Body
@@ -102,105 +105,109 @@ func (cfg MergeConfig) texts(parts []stream.Record) ([]byte, error) {
 	return bytes.Join(bodies, []byte(cfg.Sep)), nil
 }
 
-func values(parts []stream.Record) ([]byte, error) {
+func joinAsArray(parts []stream.Record) ([]byte, error) {
 	var all [][]byte
 	for i := range parts {
 		texts, _ := jsonl.Values(parts[i].Body)
 		if len(texts) == 0 {
-			return nil, noJSON(&parts[i], "value")
+			return nil, notJSONError(&parts[i], "value")
 		}
 		all = append(all, texts...)
 	}
 	return jsonl.ToSingleLine(slices.Concat([]byte("["), bytes.Join(all, []byte(",")), []byte("]"))), nil
 }
 
-// objects merges what the branches have changed. noter has the notes of the parts, or is nil. The note is for a merge further on.
-func (cfg MergeConfig) objects(parts []stream.Record, noter stream.Noter) (body, note []byte, err error) {
-	f, err := forkOf(parts, noter)
+// mergeObjects combines the changes that the branches made to a JSON object. noter supplies the parts' annotations,
+// which record those changes, and may be nil. The returned annotation is for an enclosing merge.
+func (cfg MergeConfig) mergeObjects(parts []stream.Record, noter stream.Noter) (body, annotation []byte, err error) {
+	f, err := newObjectMerge(parts, noter)
 	if err != nil {
 		return nil, nil, err
 	}
-	room, awaited := noteRoom(noter)
-	if !awaited || !f.noted {
+	capacity, awaited := annotationCapacity(noter)
+	if !awaited || !f.annotated {
 		merged, err := f.merge(nil, cfg.Conflict)
-		return merged.text(), nil, err
+		return merged.encode(), nil, err
 	}
-	merged, c, err := f.mergeWithin(cfg.Conflict)
-	body = merged.text()
-	c.to = bodySum(body)
-	return body, c.note(room), err
+	merged, c, err := f.mergeNested(cfg.Conflict)
+	body = merged.encode()
+	c.toHash = hashBody(body)
+	return body, c.encodeAnnotation(capacity), err
 }
 
-// noteRoom is that of a Noter, which may be nil.
-func noteRoom(noter stream.Noter) (bytes int, awaited bool) {
+// annotationCapacity returns the space available for an annotation, and whether a downstream merge awaits one. noter
+// may be nil.
+func annotationCapacity(noter stream.Noter) (bytes int, awaited bool) {
 	if noter == nil {
 		return 0, false
 	}
 	return noter.NoteRoom()
 }
 
-// column is the lines that one branch has made of a block.
-type column struct {
+// branchLines holds the lines that one branch produced for a block.
+type branchLines struct {
 	role  string
 	lines [][]byte
 }
 
-// columnsOf splits parts into lines. A branch that has made more of a block than a record holds gives several parts, which are one column.
-func columnsOf(parts []stream.Record, fork forked, sent int) (columns []column) {
+// splitByBranch splits the parts into lines and groups them by branch. A branch whose output for a block exceeded the
+// record limit delivers several parts, which are joined again. sent is the number of lines that the fork sent.
+func splitByBranch(parts []stream.Record, fork forkInfo, sent int) (branches []branchLines) {
 	for i, p := range parts {
-		continues := i > 0 && len(columns[len(columns)-1].lines) < sent && p.From == parts[i-1].From && fork.Branch(i) == fork.Branch(i-1)
+		continues := i > 0 && len(branches[len(branches)-1].lines) < sent && p.From == parts[i-1].From && fork.Branch(i) == fork.Branch(i-1)
 		if !continues {
-			columns = append(columns, column{role: p.From})
+			branches = append(branches, branchLines{role: p.From})
 		}
-		last := &columns[len(columns)-1]
+		last := &branches[len(branches)-1]
 		last.lines = append(last.lines, bytes.Split(p.Body, newline)...)
 	}
-	return columns
+	return branches
 }
 
-// aligned returns columns in which the same index is the same line of the fork's block. fork may be nil.
-func (cfg MergeConfig) aligned(parts []stream.Record, fork forked) ([]column, error) {
+// alignBranches returns the lines of each branch, such that equal indexes correspond to the same line of the fork's
+// block. It fails if the line counts do not match. fork may be nil.
+func (cfg MergeConfig) alignBranches(parts []stream.Record, fork forkInfo) ([]branchLines, error) {
 	const remedy = "must answer each line by one, or set records: line at the tap"
-	var sent, filled int
+	var sent, nonBlank int
 	if fork != nil {
-		sent, filled = fork.ForkLines()
+		sent, nonBlank = fork.ForkLines()
 	}
-	columns := columnsOf(parts, fork, sent)
-	other := func(lines int) int {
-		return slices.IndexFunc(columns, func(c column) bool { return len(c.lines) != lines })
+	branches := splitByBranch(parts, fork, sent)
+	firstMismatch := func(lines int) int {
+		return slices.IndexFunc(branches, func(c branchLines) bool { return len(c.lines) != lines })
 	}
-	if len(columns) == 1 || other(cmp.Or(sent, len(columns[0].lines))) < 0 {
-		return columns, nil
+	if len(branches) == 1 || firstMismatch(cmp.Or(sent, len(branches[0].lines))) < 0 {
+		return branches, nil
 	}
-	if cfg.ofJSON() && (sent == 0 || filled < sent) { // Some branches skip blank lines, and others pass them on.
-		for i := range columns {
-			columns[i].lines = slices.DeleteFunc(columns[i].lines, jsonl.IsBlank)
+	if cfg.mergesJSON() && (sent == 0 || nonBlank < sent) { // some branches skip blank lines, while others pass them through
+		for i := range branches {
+			branches[i].lines = slices.DeleteFunc(branches[i].lines, jsonl.IsBlank)
 		}
 	}
-	i := other(cmp.Or(filled, len(columns[0].lines)))
+	i := firstMismatch(cmp.Or(nonBlank, len(branches[0].lines)))
 	switch {
 	case i < 0:
-		return columns, nil
-	case filled > 0:
-		return nil, fmt.Errorf("role %s gave %d lines for a block of %d: it %s", columns[i].role, len(columns[i].lines), filled, remedy)
+		return branches, nil
+	case nonBlank > 0:
+		return nil, fmt.Errorf("role %s gave %d lines for a block of %d: it %s", branches[i].role, len(branches[i].lines), nonBlank, remedy)
 	}
 	return nil, fmt.Errorf("role %s gave %d lines of a block and role %s %d: they %s",
-		columns[0].role, len(columns[0].lines), columns[i].role, len(columns[i].lines), remedy)
+		branches[0].role, len(branches[0].lines), branches[i].role, len(branches[i].lines), remedy)
 }
 
-// byLine merges the first lines of all branches, then the second ones, and so on.
-func (cfg MergeConfig) byLine(parts []stream.Record, fork forked, merge func([]stream.Record) ([]byte, error)) ([]byte, error) {
-	columns, err := cfg.aligned(parts, fork)
+// mergeByLine merges the first lines of all branches, then the second lines, and so on.
+func (cfg MergeConfig) mergeByLine(parts []stream.Record, fork forkInfo, merge func([]stream.Record) ([]byte, error)) ([]byte, error) {
+	branches, err := cfg.alignBranches(parts, fork)
 	if err != nil {
 		return nil, err
 	}
 	var out []byte
-	row := make([]stream.Record, len(columns))
-	for n := range columns[0].lines {
-		for i, c := range columns {
-			row[i] = stream.Record{From: c.role, Out: stream.Out{Body: c.lines[n]}}
+	row := make([]stream.Record, len(branches))
+	for n := range branches[0].lines {
+		for i, branch := range branches {
+			row[i] = stream.Record{From: branch.role, Out: stream.Out{Body: branch.lines[n]}}
 		}
-		if cfg.ofJSON() && allBlank(row) {
+		if cfg.mergesJSON() && allBlank(row) {
 			continue
 		}
 		body, err := merge(row)

@@ -12,7 +12,7 @@ func TestMerge(t *testing.T) {
 	object, fail, lines := MergeConfig{Object: true}, MergeConfig{Object: true, Conflict: true}, MergeConfig{Object: true, Lines: true}
 	for _, tc := range []struct {
 		cfg   MergeConfig
-		parts []string // bodies of the roles a, b, c
+		parts []string // bodies from the roles a, b and c
 		want  string
 	}{
 		{object, []string{`{"id":1,"x":0.10}`, `{"y":12345678901234567890,"id":2}`}, `{"id":2,"x":0.10,"y":12345678901234567890}`},
@@ -27,7 +27,7 @@ func TestMerge(t *testing.T) {
 		{fail, []string{`{"a": {"x": 1, "y": 2}}`, `{"a":{"y":2,"x":1}}`}, `{"a":{"y":2,"x":1}}`},
 		{MergeConfig{Array: true}, []string{strings.Repeat("[", 16<<20)}, `role a gave no JSON value: "` + strings.Repeat("[", 80) + `"`},
 		{object, []string{"\ufeff{\"a\":1}\r", "{\"b\":1}\n\n{\"c\":1}"}, `{"a":1,"b":1,"c":1}`},
-		{object, []string{"{\"b\":1}\n{\"b\":2}"}, `role a gave 2 documents as one record, with several values of "b": use merge: array, or ` + apartHint},
+		{object, []string{"{\"b\":1}\n{\"b\":2}"}, `role a gave 2 documents as one record, with several values of "b": use merge: array, or ` + splitDocumentsHint},
 		{MergeConfig{Array: true}, []string{"\ufeff1\r", "[\n2]\n3"}, `[1,[2],3]`},
 		{lines, []string{"\n{\"a\":1}\r\n\r", "\n{\"b\":1}\n"}, `{"a":1,"b":1}`},
 		{lines, []string{"{\"a\":1}\n\n{\"a\":2}", "{\"b\":1}\n{\"b\":2}"}, "{\"a\":1,\"b\":1}\n{\"a\":2,\"b\":2}"},
@@ -53,7 +53,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// A merged record has all headers of its parts, and is a whole file if they are.
+// A merged record has the headers of all its parts, and is a file if they are.
 func TestMergeHeaders(t *testing.T) {
 	part := func(key string, header map[string]string) stream.Record {
 		return stream.Record{Out: stream.Out{Key: []byte(key), Header: header}}
@@ -65,22 +65,22 @@ func TestMergeHeaders(t *testing.T) {
 	}
 }
 
-// fakeFork has sent a block. Each role is one branch.
+// fakeFork implements forkInfo for a fork that sent a block. Each role is one branch.
 type fakeFork struct {
 	stream.Noter
-	lines, filled int
+	lines, nonBlank int
 }
 
-func (f fakeFork) ForkLines() (int, int) { return f.lines, f.filled }
+func (f fakeFork) ForkLines() (int, int) { return f.lines, f.nonBlank }
 
 func (fakeFork) Branch(int) int { return 0 }
 
-// A merge of blocks puts no two lines together that came of different ones.
-func TestMergeKnowsTheBlock(t *testing.T) {
+// A merge of blocks never combines lines that came from different input lines.
+func TestMergeAlignsLinesWithForkedBlock(t *testing.T) {
 	for _, tc := range []struct {
 		name          string
 		lines, filled int
-		parts         string // each begins with its role
+		parts         string // each starts with the name of its role
 		want          string
 	}{
 		{"a blank answer and a dropped line", 3, 3, "a\n2\n3 b1\n3", "role b gave 2 lines for a block of 3"},
@@ -94,7 +94,7 @@ func TestMergeKnowsTheBlock(t *testing.T) {
 		for p := range strings.SplitSeq(tc.parts, " ") {
 			parts = append(parts, stream.Record{From: p[:1], Out: stream.Out{Body: []byte(p[1:])}})
 		}
-		out, _, err := MergeConfig{Array: true, Lines: true}.merge(parts, fakeFork{lines: tc.lines, filled: tc.filled})
+		out, _, err := MergeConfig{Array: true, Lines: true}.merge(parts, fakeFork{lines: tc.lines, nonBlank: tc.filled})
 		got := string(out.Body)
 		if err != nil {
 			got, _, _ = strings.Cut(err.Error(), ":")

@@ -14,24 +14,25 @@ import (
 	"weir/stream"
 )
 
-// headerJob is the header that names the job of a record (job.HeaderJob).
+// headerJob is the header that names the job to which a record belongs. It duplicates job.HeaderJob.
 const headerJob = "weir-job"
 
-func ofJob(r stream.Record) bool { return r.Header[headerJob] != "" }
+func belongsToJob(r stream.Record) bool { return r.Header[headerJob] != "" }
 
-// process is one run of a program.
+// process is one execution of a role's program, in any mode. It extends exec.Cmd by tracking the process's descendants,
+// so that they can be killed with it.
 type process struct {
 	*exec.Cmd
-	tree    platform.ProcessTree
-	alone   bool // nothing that it starts may outlive it, even if it succeeds
-	started atomic.Bool
-	input   *watchedInput // It is nil unless records have one attempt.
-	begun   bool          // It may have worked on such a record.
+	tree               platform.ProcessTree
+	killDescendants    bool // kill all descendants at its exit, even if it succeeds
+	started            atomic.Bool
+	watchedStdin       *watchedPipe // nil unless records have only one attempt
+	mayHaveStartedWork bool         // it may have worked on such a record, which must then not be run again
 }
 
-// command is a process of the program to start. At ctx's end it and its descendants are sent SIGTERM; what lives
-// on after p.grace is killed by wait.
-func (p *program) command(ctx context.Context) *process {
+// newProcess returns an unstarted process of the program. When ctx is done, the process and its descendants receive
+// SIGTERM. wait kills any that outlive p.grace.
+func (p *program) newProcess(ctx context.Context) *process {
 	cmd := &process{Cmd: exec.CommandContext(ctx, p.path)}
 	cmd.Args = p.argv
 	cmd.Dir = p.dir
@@ -41,42 +42,46 @@ func (p *program) command(ctx context.Context) *process {
 	return cmd
 }
 
+// start starts the process, and lowers its priority for both CPU and memory.
 func (p *program) start(cmd *process) error {
 	if err := cmd.tree.Start(cmd.Cmd); err != nil {
 		return p.startError(err)
 	}
 	cmd.started.Store(true)
-	// By group, as the program may have forked already. A refusal leaves it at our niceness.
+	// Set the priority of the process group, because the program may have forked already. If this fails, the program
+	// keeps our niceness.
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, niceness)
-	platform.RaiseOOMScore(cmd.Process.Pid) // the node lives to say why it died
+	platform.RaiseOOMScore(cmd.Process.Pid) // if memory runs out, the node must survive to report why the program died
 	return nil
 }
 
-// wait waits for a process, and for those of os/exec that copy for it. Then it kills what the process left behind, unless all went well.
+// wait waits for a process and for the os/exec goroutines that copy its I/O. It then kills leftover descendants, unless
+// the process exited cleanly and killDescendants is false.
 func (p *program) wait(ctx context.Context, cmd *process) error {
 	err := platform.Wait(cmd.Cmd)
-	_, exit := errors.AsType[*exec.ExitError](err)
+	_, isExitErr := errors.AsType[*exec.ExitError](err)
 	switch code := cmd.ProcessState.ExitCode(); {
-	case ctx.Err() == nil && !cmd.alone && exit && code > 0 && p.ok[code]: // as often as grep finds nothing, so this must be cheap
+	case ctx.Err() == nil && !cmd.killDescendants && isExitErr && code > 0 && p.okExitCodes[code]: // as frequent as grep finding nothing, so kill only the group, which is cheap
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-	case ctx.Err() != nil || cmd.alone || err != nil:
+	case ctx.Err() != nil || cmd.killDescendants || err != nil:
 		cmd.tree.Kill()
 	}
-	if cmd.input != nil && cmd.input.end() {
-		cmd.begun = true
+	if cmd.watchedStdin != nil && cmd.watchedStdin.closeAndCheckRead() {
+		cmd.mayHaveStartedWork = true
 	}
 	return err
 }
 
-// exited reports whether wait has seen the process end. It may wait on for pipes that a daemon holds.
-func (cmd *process) exited() bool {
+// hasExited reports whether wait has seen the process exit. wait itself may still be blocked on pipes that a daemon
+// holds open.
+func (cmd *process) hasExited() bool {
 	return cmd.started.Load() && errors.Is(cmd.Process.Signal(syscall.Signal(0)), os.ErrProcessDone)
 }
 
-// guard calls kill when signs did not grow for the deadline while the process lives.
-func (cmd *process) guard(deadline time.Duration, signs func() int64, kill func(error)) (stop func()) {
-	return guard(deadline, signs, func() {
-		if !cmd.exited() {
+// startWatchdog calls kill if the value of progress does not change for the deadline while the process is running.
+func (cmd *process) startWatchdog(deadline time.Duration, progress func() int64, kill func(error)) (stop func()) {
+	return startWatchdog(deadline, progress, func() {
+		if !cmd.hasExited() {
 			kill(fmt.Errorf("it neither read nor printed a byte for %v, and was killed: raise deadline if it is slow", deadline))
 		}
 	})

@@ -16,28 +16,28 @@ import (
 	"weir/internal/tier"
 )
 
-// watch is a named pipe that programs of a test hold open: its end is the end of the last of
-// them, seen without asking again and again.
-type watch struct {
+// exitWatcher is a named pipe that the programs of a test hold open. It reaches EOF when the last of them exits, which
+// the test can observe without polling.
+type exitWatcher struct {
 	path string
 	file *os.File
 	r    *bufio.Reader
 }
 
-func newWatch(t *testing.T) *watch {
+func newExitWatcher(t *testing.T) *exitWatcher {
 	t.Helper()
-	w := &watch{path: filepath.Join(t.TempDir(), "watch")}
+	w := &exitWatcher{path: filepath.Join(t.TempDir(), "watch")}
 	if err := syscall.Mkfifo(w.path, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return w
 }
 
-// line waits for a program to open the pipe, and for a line of it.
-func (w *watch) line(t *testing.T) string {
+// readLine waits for a program to open the pipe, and returns the next line that it writes.
+func (w *exitWatcher) readLine(t *testing.T) string {
 	t.Helper()
 	if w.file == nil {
-		f, err := os.Open(w.path) // until a program opens it too
+		f, err := os.Open(w.path) // blocks until a program opens it too
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -54,49 +54,49 @@ func (w *watch) line(t *testing.T) string {
 	return strings.TrimSpace(line)
 }
 
-// end waits until no program holds the pipe.
-func (w *watch) end(t *testing.T) {
+// awaitExit waits until no program holds the pipe open.
+func (w *exitWatcher) awaitExit(t *testing.T) {
 	t.Helper()
 	if _, err := io.Copy(io.Discard, w.r); err != nil {
 		t.Errorf("a program lives on: %v", err)
 	}
 }
 
-// run runs one record of sh, which may use $WATCH, in a goroutine of its own.
-func run(t *testing.T, ctx context.Context, sh string, em *fakeEmitter) (*watch, chan error) {
+// runWatched handles one record with the script sh in a new goroutine. $WATCH is the path of the watcher's pipe.
+func runWatched(t *testing.T, ctx context.Context, sh string, em *fakeEmitter) (*exitWatcher, chan error) {
 	t.Helper()
-	w := newWatch(t)
+	w := newExitWatcher(t)
 	t.Setenv("WATCH", w.path)
-	p, _ := start(t, Config{Sh: sh})
-	done := make(chan error, 1) // the test may have failed and not read it
-	go func() { done <- p.handle(ctx, record(""), em) }()
+	p, _ := newTestProgram(t, Config{Sh: sh})
+	done := make(chan error, 1) // buffered, because a failed test does not read it
+	go func() { done <- p.handle(ctx, makeRecord(""), em) }()
 	return w, done
 }
 
 func TestCancelEndsTheGroup(t *testing.T) {
 	tier.Slow(t)
-	for _, tc := range []struct{ name, sh, says string }{
+	for _, tc := range []struct{ name, sh, wantLine string }{
 		{"a program that heeds SIGTERM", `exec 3>$WATCH; trap 'echo term >&3; exit 0' TERM; echo up >&3; while :; do sleep 0.01; done`, "term"},
 		{"a program that ignores SIGTERM", `exec 3>$WATCH; trap '' TERM; echo up >&3; sleep 600; sleep 600`, ""},
 		{"children too", `exec 3>$WATCH; sleep 600 & (trap '' TERM; sleep 600) & echo up >&3; wait`, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
-			w, done := run(t, ctx, tc.sh, &fakeEmitter{})
-			if got := w.line(t); got != "up" {
+			w, done := runWatched(t, ctx, tc.sh, &fakeEmitter{})
+			if got := w.readLine(t); got != "up" {
 				t.Fatalf("said %q", got)
 			}
-			why := errors.New("the node leaves")
-			cancel(why)
-			if err := <-done; !errors.Is(err, why) {
-				t.Errorf("error %v, want %v", err, why)
+			cause := errors.New("the node leaves")
+			cancel(cause)
+			if err := <-done; !errors.Is(err, cause) {
+				t.Errorf("error %v, want %v", err, cause)
 			}
-			if tc.says != "" {
-				if got := w.line(t); got != tc.says {
-					t.Errorf("said %q, want %q", got, tc.says)
+			if tc.wantLine != "" {
+				if got := w.readLine(t); got != tc.wantLine {
+					t.Errorf("said %q, want %q", got, tc.wantLine)
 				}
 			}
-			w.end(t)
+			w.awaitExit(t)
 		})
 	}
 }
@@ -112,46 +112,46 @@ func TestDaemons(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var em fakeEmitter
-			w, done := run(t, t.Context(), "exec 3>$WATCH; echo up >&3; "+tc.sh, &em)
-			w.line(t)
-			if err := <-done; text(err) != tc.err {
-				t.Errorf("error %q, want %q", text(err), tc.err)
+			w, done := runWatched(t, t.Context(), "exec 3>$WATCH; echo up >&3; "+tc.sh, &em)
+			w.readLine(t)
+			if err := <-done; errText(err) != tc.err {
+				t.Errorf("error %q, want %q", errText(err), tc.err)
 			}
-			if got := bodies(&em); got != tc.want {
+			if got := formatOutputs(&em); got != tc.want {
 				t.Errorf("emitted %s, want %s", got, tc.want)
 			}
-			w.end(t)
+			w.awaitExit(t)
 		})
 	}
 }
 
 func TestNiceness(t *testing.T) {
-	p, ctx := start(t, Config{Sh: `while [ $(nice) -lt 5 ]; do :; done; nice`})
+	p, ctx := newTestProgram(t, Config{Sh: `while [ $(nice) -lt 5 ]; do :; done; nice`})
 	var em fakeEmitter
-	if err := p.handle(ctx, record(""), &em); err != nil {
+	if err := p.handle(ctx, makeRecord(""), &em); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// A node that is killed takes its programs with it, and their descendants.
+// When a node is killed, its programs and their descendants die with it.
 func TestProgramsDieWithTheNode(t *testing.T) {
-	if path := os.Getenv("WEIR_TEST_DIE"); path != "" { // this is the node
-		p, err := newProgram(Config{Sh: "exec 3>" + path + "; (" + runaway() + " &); exec sleep 600"})
+	if path := os.Getenv("WEIR_TEST_DIE"); path != "" { // this subprocess plays the node
+		p, err := newProgram(Config{Sh: "exec 3>" + path + "; (" + detachedCommand() + " &); exec sleep 600"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Fatal(p.handle(t.Context(), record(""), &fakeEmitter{}))
+		t.Fatal(p.handle(t.Context(), makeRecord(""), &fakeEmitter{}))
 	}
-	w := newWatch(t)
+	w := newExitWatcher(t)
 	node := exec.Command(os.Args[0], "-test.run", "^TestProgramsDieWithTheNode$")
 	node.Env = append(os.Environ(), "WEIR_TEST_DIE="+w.path)
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	w.line(t)
+	w.readLine(t)
 	if err := node.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	_ = node.Wait()
-	w.end(t)
+	w.awaitExit(t)
 }

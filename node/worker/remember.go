@@ -17,45 +17,52 @@ import (
 	"weir/stream"
 )
 
-// Remember says how a role stores its answers. It is asked line by line.
+// Remember configures the response cache of a role (the key remember). Responses are cached per line, so each line is a
+// separate call.
 type Remember struct {
-	Calls  int           // how many lines the program or the endpoint has at once
-	MaxAge time.Duration // after which an answer expires; 0 = never
-	// Rated says that the role has a rate, so each line is sent when its token is there.
+	Calls  int           // maximum number of lines in flight at the program or endpoint
+	MaxAge time.Duration // age at which a cached response expires; 0 means never
+	// Rated is set if the role has a rate limit. Each line is then sent as soon as its token is available.
 	Rated bool
-	// Decide looks at the role's files. If it is nil, nothing is stored, and the inlet takes the tokens of the rate as usual.
+	// Decide computes the role's fingerprint from its current files. If it is nil, nothing is cached, and the inlet
+	// takes the rate limit's tokens as usual.
 	Decide func() responsecache.Decider
 }
 
-// storeShare is the part of a call's time for which its turn waits for the store. So a slow call is in flight until its answer is stored,
-// and a kill repeats no more calls than the role has turns. A quick one does not wait, since that would cost more than it saves.
-const storeShare = 16
+// storeWaitDivisor limits how long a call keeps its slot while its response is being stored: the call's duration
+// divided by this. A slow call thus counts as in flight until its response is stored, and a crash repeats no more calls
+// than the role has slots. A fast call does not wait, because that would cost more than it saves.
+const storeWaitDivisor = 16
 
-// rememberer is the handler of a role with Remember. A line has a turn from after Recall, and at most until its answer is stored.
+// cachingHandler is the handler of a role with remember. It wraps the handler of a program or an endpoint, and calls it
+// only for lines that are not in the response cache, so that an expensive call is paid for once.
 //
-//	Handle ──line──> Recall ──> a turn, the rate ──> call ──> Store ──> outputs
-//	                   └────────────── found ─────────────────────────────┘
-type rememberer struct {
-	*program // For an endpoint it has only the names, the limits and the counts.
+// A line takes a call slot only after a cache miss, and holds it at most until its response is stored.
+//
+//	Handle ──line──> Recall ──miss──> call slot, rate limit ──> call ──> Store ──> outputs
+//	                   └─────────────────────── hit ──────────────────────────────────┘
+type cachingHandler struct {
+	*program // for an endpoint, holds only the names, limits and call counts
 
-	inner      stream.Handler // It gets no documents and no tombstones.
-	call       handler        // gives one line to inner
-	stays      *resident      // nil: inner is no program that stays
+	inner      stream.Handler // configured without documents and tombstones, which are handled here
+	call       recordFunc     // sends one line to inner
+	pool       *processPool   // nil unless inner is a long-running program
 	document   *Document
 	tombstones bool
-	sees       sight
+	visible    visibleFields // which parts of a record go into the cache key
 	batched    bool
-	shared     *sharedJobs // nil: each line is a job of its own
-	editions   *editions   // nil: nothing is stored
+	coalescer  *lineCoalescer  // nil if every line is sent by itself
+	versions   *versionTracker // nil if nothing is cached
 
-	turns chan struct{} // a place for each call at once
-	// block is held while the lines of a large block are begun. Otherwise all such blocks would advance together, and none be acked.
-	block chan struct{}
+	callSlots chan struct{} // semaphore with one slot for each concurrent call
+	// largeBlockLock is held while the lines of a large block are being started. Without it, all such blocks would
+	// advance together, and none would be acked.
+	largeBlockLock chan struct{}
 }
 
-// newProgramRememberer returns the handler of a program with Remember.
-func newProgramRememberer(p *program, cfg Config) *rememberer {
-	h := newRememberer(p, *cfg.Remember, cfg.Document, p.stderr.log)
+// newProgramCachingHandler returns the handler of a program with Remember.
+func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
+	h := newCachingHandler(p, *cfg.Remember, cfg.Document, p.stderrLog.log)
 	h.tombstones = cfg.Tombstones && (!cfg.Frame || cfg.Document != nil)
 	cfg.Document, cfg.Tombstones = nil, false
 	switch {
@@ -63,55 +70,55 @@ func newProgramRememberer(p *program, cfg Config) *rememberer {
 		b := newProgramBatcher(p, cfg)
 		h.inner = b
 		h.call = b.handle
-		h.stays = b.target.(*resident)
+		h.pool = b.target.(*processPool)
 	case cfg.Line:
-		h.stays = newLine(p, cfg).resident
-		if !cfg.Remember.Rated && p.attempts > 1 && h.editions != nil {
-			h.shared = &sharedJobs{to: h.stays, waiting: make(chan passenger)}
+		h.pool = newLineHandler(p, cfg).processPool
+		if !cfg.Remember.Rated && p.attempts > 1 && h.versions != nil {
+			h.coalescer = &lineCoalescer{pool: h.pool, waiting: make(chan waitingLine)}
 		}
-		h.inner, h.call = h.stays, h.stays.one
+		h.inner, h.call = h.pool, h.pool.handleOne
 	case cfg.Frame:
-		h.stays = newFrame(p)
-		h.inner, h.call = h.stays, h.stays.one
+		h.pool = newFramePool(p)
+		h.inner, h.call = h.pool, h.pool.handleOne
 	default:
 		h.call = p.handle
 	}
 	h.batched = cfg.Batch != nil
-	h.sees = sight{headers: !cfg.Line, key: cfg.Frame}
-	if h.editions != nil {
-		h.editions.stays = h.stays
+	h.visible = visibleFields{headers: !cfg.Line, key: cfg.Frame}
+	if h.versions != nil {
+		h.versions.pool = h.pool
 	}
 	return h
 }
 
-// rememberer returns the handler of an endpoint with Remember.
-func (h *poster) rememberer() *rememberer {
-	m := newRememberer(h.limits, *h.cfg.Remember, h.cfg.Document, slog.New(slog.DiscardHandler))
-	m.tombstones = h.cfg.Tombstones
-	m.inner, m.call = h, h.handle
-	m.batched = h.cfg.Batch != nil
-	m.sees = sight{headers: !m.batched}
-	if m.batched {
-		b := h.batcher()
+// newCachingHandler returns the handler of an endpoint with Remember.
+func (h *httpHandler) newCachingHandler() *cachingHandler {
+	c := newCachingHandler(h.settings, *h.cfg.Remember, h.cfg.Document, slog.New(slog.DiscardHandler))
+	c.tombstones = h.cfg.Tombstones
+	c.inner, c.call = h, h.handle
+	c.batched = h.cfg.Batch != nil
+	c.visible = visibleFields{headers: !c.batched}
+	if c.batched {
+		b := h.newBatcher()
 		b.document, b.tombstones = nil, false
-		m.inner, m.call = b, b.handle
+		c.inner, c.call = b, b.handle
 	}
-	return m
+	return c
 }
 
-func newRememberer(p *program, cfg Remember, d *Document, log *slog.Logger) *rememberer {
-	h := &rememberer{program: p, document: d, turns: make(chan struct{}, max(cfg.Calls, 1)), block: make(chan struct{}, 1)}
+func newCachingHandler(p *program, cfg Remember, d *Document, log *slog.Logger) *cachingHandler {
+	h := &cachingHandler{program: p, document: d, callSlots: make(chan struct{}, max(cfg.Calls, 1)), largeBlockLock: make(chan struct{}, 1)}
 	if cfg.Decide != nil {
-		h.editions = &editions{cfg: cfg, log: log}
+		h.versions = &versionTracker{cfg: cfg, log: log}
 	}
 	return h
 }
 
-// Remember gives the handler its store, before each start of its role.
-func (h *rememberer) Remember(open responsecache.Opener) { h.editions.begin(open) }
+// Remember connects the handler to its response cache. The node calls it before each start of the role.
+func (h *cachingHandler) Remember(open responsecache.Opener) { h.versions.reset(open) }
 
-// Run runs the processes or the connections until ctx is done.
-func (h *rememberer) Run(ctx context.Context) error {
+// Run runs the inner handler's processes or connections until ctx is done.
+func (h *cachingHandler) Run(ctx context.Context) error {
 	if runner, ok := h.inner.(stream.HandlerRunner); ok {
 		return runner.Run(ctx)
 	}
@@ -120,29 +127,29 @@ func (h *rememberer) Run(ctx context.Context) error {
 }
 
 // Waits implements stream.HandlerWaiter.
-func (h *rememberer) Waits() string {
-	if h.stays == nil {
+func (h *cachingHandler) Waits() string {
+	if h.pool == nil {
 		return ""
 	}
-	return h.stays.Waits()
+	return h.pool.Waits()
 }
 
-// Hungry reports whether another call could begin now.
-func (h *rememberer) Hungry() bool {
-	return len(h.turns) < cap(h.turns) && (h.stays == nil || h.batched || h.stays.Hungry())
+// Hungry reports whether the handler is waiting for input, which means that another call could start immediately.
+func (h *cachingHandler) Hungry() bool {
+	return len(h.callSlots) < cap(h.callSlots) && (h.pool == nil || h.batched || h.pool.Hungry())
 }
 
-// inOrder reports whether the lines of a record must wait for those before them with its key.
-func (h *rememberer) inOrder(r *stream.Record) bool { return r.KeySlot != 0 && !h.batched }
+// mustRunInOrder reports whether the lines of r must wait for earlier lines with the same key.
+func (h *cachingHandler) mustRunInOrder(r *stream.Record) bool { return r.KeySlot != 0 && !h.batched }
 
-// Handle works on all its records at once, but on those of a key one after the other.
-func (h *rememberer) Handle(ctx context.Context, b *stream.Batch) error {
-	if h.stays != nil {
-		h.stays.probed.Store(b.Probe())
+// Handle processes the records of b concurrently, except that records with the same key run in order.
+func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	if h.pool != nil {
+		h.pool.beingProbed.Store(b.Probe())
 	}
-	handle := bypassed(h.tombstones, h.handle)
-	work := func(places []int) {
-		for _, i := range places {
+	handle := withTombstoneBypass(h.tombstones, h.handle)
+	work := func(indexes []int) {
+		for _, i := range indexes {
 			if err := handle(ctx, b.Records[i], b.To(i)); err != nil {
 				b.Nack(i, err)
 			}
@@ -152,119 +159,126 @@ func (h *rememberer) Handle(ctx context.Context, b *stream.Batch) error {
 		work([]int{0})
 		return nil
 	}
-	var group sync.WaitGroup // Its goroutines end with their answers, or with ctx.
+	var group sync.WaitGroup // its goroutines exit when their records are done, or when ctx is
 	keyed := make(map[int][]int)
 	for i := range b.Records {
-		if r := &b.Records[i]; h.inOrder(r) {
+		if r := &b.Records[i]; h.mustRunInOrder(r) {
 			keyed[r.KeySlot] = append(keyed[r.KeySlot], i)
 		} else {
 			group.Go(func() { work([]int{i}) })
 		}
 	}
-	for _, places := range keyed {
-		group.Go(func() { work(places) })
+	for _, indexes := range keyed {
+		group.Go(func() { work(indexes) })
 	}
 	group.Wait()
 	return nil
 }
 
-// askedLine is a line with what has come of it.
-type askedLine struct {
+// lineRequest is one line to look up or call for, together with its result.
+type lineRequest struct {
 	lineResult
-	record  stream.Record
-	number  int      // within its block, from 1
-	edition *edition // whose memory lacks the answer; nil: nothing is stored
-	endTurn func()   // gives up a turn that waits for the store; nil: the line has had none
+	record      stream.Record
+	number      int          // line number within its block, starting at 1
+	version     *roleVersion // the role version whose cache was searched; nil if nothing is cached
+	releaseSlot func()       // releases the line's call slot; nil if it took none
 }
 
-// handle returns when the outputs of a record are handed on. It goes through the record's documents twice, as a batcher does.
-func (h *rememberer) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+// handle processes one record and returns once its outputs are emitted. It iterates over the record's documents twice:
+// first to resolve them all concurrently, and then to emit their responses.
+func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
-		if !h.sees.headers || h.batched || !urltemplate.IsMultilineDocument(r.Body) { // The first two get a record as lines in any case.
+		// A record that is one multi-line JSON document stays in one piece, except in mode line and with batches, which
+		// always receive separate lines.
+		if !h.visible.headers || h.batched || !urltemplate.IsMultilineDocument(r.Body) {
 			return h.handleBlock(ctx, &r, em)
 		}
 		r.Body = jsonl.ToSingleLine(r.Body)
 	}
-	var lines []*askedLine
-	collect := documents(h.document, h.role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
-		lines = append(lines, &askedLine{record: r})
+	var lines []*lineRequest
+	collect := withDocuments(h.document, h.role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
+		lines = append(lines, &lineRequest{record: r})
 		return nil
 	})
-	if err := collect(ctx, r, new(lone)); err != nil {
+	if err := collect(ctx, r, new(responseCollector)); err != nil {
 		return err
 	}
 	if len(lines) == 1 {
-		h.ask(ctx, lines[0])
-	} else if err := h.askAll(ctx, slices.Values(lines), func(l *askedLine) error { return l.err }); err != nil {
+		h.resolve(ctx, lines[0])
+	} else if err := h.resolveAll(ctx, slices.Values(lines), func(l *lineRequest) error { return l.err }); err != nil {
 		return err
 	}
-	return documents(h.document, h.role, func(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	return withDocuments(h.document, h.role, func(ctx context.Context, r stream.Record, em stream.Emitter) error {
 		l := lines[0]
 		lines = lines[1:]
-		if err := l.handOn(ctx, em); err != nil {
+		if err := l.emitTo(ctx, em); err != nil {
 			return err
 		}
-		return h.handErrs(ctx, &l.said, &r, em)
+		return h.emitStderr(ctx, &l.stderr, &r, em)
 	})(ctx, r, em)
 }
 
-// handleBlock asks for each line of a block. Lines that fail for good go to port dead. Any other failure is the block's.
-func (h *rememberer) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
-	lines := func(yield func(*askedLine) bool) {
-		if stream.Lines(r.Body) > uint64(cap(h.turns)) && !h.inOrder(r) {
-			if wait.Acquire(ctx, h.block) != nil {
+// handleBlock resolves each line of a block. Lines that fail permanently go to port dead as dead letters. Any other
+// failure fails the entire block.
+func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
+	lines := func(yield func(*lineRequest) bool) {
+		if stream.Lines(r.Body) > uint64(cap(h.callSlots)) && !h.mustRunInOrder(r) {
+			if wait.Acquire(ctx, h.largeBlockLock) != nil {
 				return
 			}
-			defer func() { <-h.block }()
+			defer func() { <-h.largeBlockLock }()
 		}
 		for text, number := r.Body, 1; text != nil; number++ {
-			l := &askedLine{record: *r, number: number}
-			l.record.Body, text = cutLines(text, 1)
-			l.record.ID.Sum += uint64(number) // An endpoint tells requests apart by their IDs.
+			l := &lineRequest{record: *r, number: number}
+			l.record.Body, text = splitAfterLines(text, 1)
+			l.record.ID.Sum += uint64(number) // give each line its own ID, by which an endpoint distinguishes requests
 			if !yield(l) {
 				return
 			}
 		}
 	}
-	joined := bisection{p: h.program, r: r, em: em, out: new(output), said: &errLines{max: h.outputMax}}
-	err := h.askAll(ctx, lines, func(l *askedLine) error { return joined.join(ctx, &l.record, l.number, &l.lineResult, h.sees.key) })
+	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
+	err := h.resolveAll(ctx, lines, func(l *lineRequest) error {
+		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.visible.key)
+	})
 	if err == nil {
-		err = joined.end(ctx)
+		err = joiner.finish(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	return h.handErrs(ctx, joined.said, r, em)
+	return h.emitStderr(ctx, joiner.stderr, r, em)
 }
 
-// askAll asks for several lines at once, and gives them to take in their order, until that fails. The lines behind one that fails by
-// itself are still asked for, so that the record's next attempt finds their answers.
-func (h *rememberer) askAll(ctx context.Context, lines iter.Seq[*askedLine], take func(*askedLine) error) (err error) {
-	var open []chan *askedLine // Each has length 1, so that its goroutine ends with its answer.
-	takeOldest := func() {
-		l := <-open[0]
-		open = open[1:]
+// resolveAll resolves lines concurrently, and passes them to consume in order until it returns an error. If that error
+// concerns only one line, the later lines are still resolved, so that the record's next attempt finds them in the
+// cache.
+func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineRequest], consume func(*lineRequest) error) (err error) {
+	var pending []chan *lineRequest // each has capacity 1, so that its goroutine never blocks
+	consumeOldest := func() {
+		l := <-pending[0]
+		pending = pending[1:]
 		if err == nil {
-			err = take(l)
+			err = consume(l)
 		}
 	}
 	for l := range lines {
-		done := make(chan *askedLine, 1)
-		open = append(open, done)
+		done := make(chan *lineRequest, 1)
+		pending = append(pending, done)
 		go func() {
-			h.ask(ctx, l)
+			h.resolve(ctx, l)
 			done <- l
 		}()
-		if len(open) > 2*cap(h.turns) || h.inOrder(&l.record) {
-			takeOldest()
+		if len(pending) > 2*cap(h.callSlots) || h.mustRunInOrder(&l.record) {
+			consumeOldest()
 		}
-		alone := stream.ExitCode(err) == 0 || stream.IsDeferred(err)
-		if ctx.Err() != nil || err != nil && (!alone || h.inOrder(&l.record)) {
+		isLineError := stream.ExitCode(err) == 0 || stream.IsDeferred(err)
+		if ctx.Err() != nil || err != nil && (!isLineError || h.mustRunInOrder(&l.record)) {
 			break
 		}
 	}
-	for len(open) > 0 {
-		takeOldest()
+	for len(pending) > 0 {
+		consumeOldest()
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -272,97 +286,101 @@ func (h *rememberer) askAll(ctx context.Context, lines iter.Seq[*askedLine], tak
 	return err
 }
 
-// ask gets the result of a line, from the memory or by a call.
-func (h *rememberer) ask(ctx context.Context, l *askedLine) {
-	l.errKeeper = h.keepErrs()
+// resolve obtains the result of a line, from the cache or by a call.
+func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
+	l.stderrCollector = h.newStderrCollector()
 	ofRecord := l.record.Calls
 	l.record.Calls = ofRecord.ForLine()
 	defer func() { ofRecord.Add(l.record.Calls.Take(responsecache.AllCalls)) }()
-	if h.editions == nil {
-		l.err = h.callInTurn(ctx, l)
+	if h.versions == nil {
+		l.err = h.callWithSlot(ctx, l)
 	} else {
-		l.err = h.recallOrCall(ctx, l)
+		l.err = h.lookUpOrCall(ctx, l)
 	}
-	if l.endTurn != nil {
-		l.endTurn()
+	if l.releaseSlot != nil {
+		l.releaseSlot()
 	}
 }
 
-func (h *rememberer) recallOrCall(ctx context.Context, l *askedLine) error {
-	e, err := h.editions.current()
+// lookUpOrCall serves a line from the cache, or makes the call and stores its response. A cache miss locks the key on
+// all nodes, so every path after it must call Store or Release.
+func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error {
+	v, err := h.versions.current()
 	if err != nil {
 		return err
 	}
-	key := h.sees.keyOf(&l.record)
-	stored, found, err := e.memory.Recall(ctx, key)
+	key := h.visible.cacheKey(&l.record)
+	stored, found, err := v.cache.Recall(ctx, key)
 	if err != nil {
 		return err
 	}
-	e.noteReply()
-	l.edition = e
+	v.recordReply()
+	l.version = v
 	if found {
-		h.calls.remembered.Add(1)
-		l.outs, err = decodeAnswer(stored, &l.record)
+		h.calls.cached.Add(1)
+		l.outs, err = decodeCachedResponse(stored, &l.record)
 		return err
 	}
-	if err := h.callInTurn(ctx, l); err != nil || h.refuses(l.outs) || !h.editions.confirm(e) {
-		e.memory.Release(key)
+	if err := h.callWithSlot(ctx, l); err != nil || h.causesDeadLetter(l.outs) || !h.versions.isStillCurrent(v) {
+		v.cache.Release(key)
 		return err
 	}
-	stored, err = e.memory.Store(ctx, key, encodeAnswer(l.outs, &l.record))
+	stored, err = v.cache.Store(ctx, key, encodeCachedResponse(l.outs, &l.record))
 	if errors.Is(err, responsecache.ErrTooLarge) {
 		return stream.Poison(err)
 	}
 	if err != nil {
 		return err
 	}
-	e.noteReply()
-	l.record.Calls.Take(responsecache.AllCalls)   // A retry finds the answer.
-	l.outs, err = decodeAnswer(stored, &l.record) // Another node may have been first.
+	v.recordReply()
+	l.record.Calls.Take(responsecache.AllCalls)           // A retry finds the answer.
+	l.outs, err = decodeCachedResponse(stored, &l.record) // another node may have stored its response first
 	return err
 }
 
-// callInTurn makes the call for a line, once the role has room and its rate allows.
-func (h *rememberer) callInTurn(ctx context.Context, l *askedLine) error {
-	if h.shared.takes(&l.record) {
-		settled, err := h.callShared(ctx, l)
+// callWithSlot makes the call for a line, once a call slot is free and the rate limit allows it.
+func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error {
+	if h.coalescer.canCoalesce(&l.record) {
+		settled, err := h.callCoalesced(ctx, l)
 		if settled {
 			return err
 		}
-		l.lineResult = lineResult{errKeeper: h.keepErrs()}
+		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
 		l.record.Calls.Discard()
 	}
-	if err := wait.Acquire(ctx, h.turns); err != nil {
+	if err := wait.Acquire(ctx, h.callSlots); err != nil {
 		return err
 	}
-	l.endTurn = sync.OnceFunc(func() { <-h.turns })
-	if err := l.awaitCall(ctx); err != nil {
+	l.releaseSlot = sync.OnceFunc(func() { <-h.callSlots })
+	if err := l.awaitCallAllowed(ctx); err != nil {
 		return err
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	err := h.call(ctx, l.record, l)
-	time.AfterFunc(time.Since(began)/storeShare, l.endTurn)
+	time.AfterFunc(time.Since(startedAt)/storeWaitDivisor, l.releaseSlot)
 	return err
 }
 
-// awaitCall returns when a line that has its turn may be sent: the rate allows it, and its answer can be stored. It fails after a halt.
-func (l *askedLine) awaitCall(ctx context.Context) error {
-	if l.edition == nil {
+// awaitCallAllowed blocks until a line that holds a slot may be sent: the rate limit allows it, and the cache is
+// reachable to store the response. It fails if the role has halted.
+func (l *lineRequest) awaitCallAllowed(ctx context.Context) error {
+	if l.version == nil {
 		return nil
 	}
 	if err := stream.Pace(ctx, 1); err != nil {
 		return err
 	}
-	return l.edition.awaitMemory(ctx)
+	return l.version.awaitCache(ctx)
 }
 
-// refuses reports whether outputs will make their line a dead letter. That is a failure, which a replay must be able to mend.
-func (h *rememberer) refuses(outs []stream.Out) bool {
+// causesDeadLetter reports whether outs will make their line a dead letter. Such a response is not cached, so that a
+// replay of the dead letter makes a new call.
+func (h *cachingHandler) causesDeadLetter(outs []stream.Out) bool {
 	return slices.ContainsFunc(outs, func(o stream.Out) bool {
 		if h.document == nil || !h.document.Merge {
 			return o.Port == stream.PortDead
 		}
-		_, err := answersIn(&stream.Record{Out: o}, h.document.Under)
+		_, err := parseResponses(&stream.Record{Out: o}, h.document.Under)
 		return err != nil || o.Port == stream.PortDead
 	})
 }

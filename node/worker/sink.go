@@ -9,101 +9,105 @@ import (
 	"weir/stream"
 )
 
-// NewSink looks the program up and returns a sink that runs it for each batch of records. The bodies, each with a
-// newline, are its standard input; a whole file comes alone, to the byte. What the program prints goes to the log, like
-// its stderr. Line, Frame, Procs, OK and Attempts do not apply.
+// NewSink resolves the program's executable and returns a sink that runs it once for each batch of records. The bodies,
+// each followed by a newline, are its standard input. A record that is a file is passed alone, byte for byte. The
+// program's stdout is logged like its stderr. Line, Frame, Procs, OK and Attempts do not apply.
 //
-// Exit code 0 acks the batch. Whether the data is durable then is up to the program. A batch that failed comes again,
-// in parts or with other records, so the program may see a record twice. Exit code 75 has the sink wait, 65 blames a
-// record of the batch, 126 and 127 stop the run. Any other code is a failed attempt of each record, and so is a
-// Deadline without a byte read or printed; then each record comes alone.
+// Exit code 0 acks the batch. Whether the data is durable by then is up to the program. A failed batch is delivered
+// again, in parts or together with other records, so the program may see a record twice. Exit code 75 makes the sink
+// wait and retry, 65 blames one record of the batch, and 126 and 127 stop the run. Any other code is a failed attempt
+// for every record, and so is a Deadline without a byte read or printed. Each record is then retried alone.
 func NewSink(cfg Config) (stream.Sink, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
 		return nil, err
 	}
-	return &sink{program: p, stdout: &limiter{log: p.stderr.log, stdout: true}}, nil
+	return &programSink{program: p, stdoutLog: &rateLimitedLog{log: p.stderrLog.log, isStdout: true}}, nil
 }
 
-// sinkKeepMax is the largest batch whose memory is kept for the next, in bytes.
-const sinkKeepMax = 4 << 20
+// maxRetainedSinkBytes is the size of the largest batch buffer that is reused for the next batch.
+const maxRetainedSinkBytes = 4 << 20
 
-type sink struct {
+// programSink implements stream.Sink by piping records into a new process for each write.
+type programSink struct {
 	*program
-	stdout *limiter
+	stdoutLog *rateLimitedLog
 
-	buf           []byte
-	printed, errs tail
+	buf                    []byte
+	stdoutTail, stderrTail stderrTail
 }
 
-// Load has nothing: a program is not asked what it has seen.
-func (*sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
+// Load returns no state, because a program cannot be queried for the records that it has already written.
+func (*programSink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
-// Write runs the program to its end.
-func (s *sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
+// Write runs the program to completion for each file, and for each run of text records.
+func (s *programSink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	for len(rs) > 0 {
+	for len(records) > 0 {
 		n := 1
-		for !rs[0].IsFile() && n < len(rs) && !rs[n].IsFile() {
+		for !records[0].IsFile() && n < len(records) && !records[n].IsFile() {
 			n++
 		}
-		if err := s.write(ctx, rs[:n]); err != nil {
+		if err := s.writeGroup(ctx, records[:n]); err != nil {
 			return err
 		}
-		rs = rs[n:]
+		records = records[n:]
 	}
 	return nil
 }
 
-// write runs the program for one file, or for some records of text. These may have different headers, so it gets none.
-func (s *sink) write(ctx context.Context, rs []stream.Record) error {
-	if rs[0].IsFile() {
-		return s.run(ctx, &rs[0], &input{body: rs[0].Body, exact: true}, ofJob(rs[0]))
+// writeGroup runs the program for one file or for several text records. Text records may have different headers, so the
+// program receives none for them.
+func (s *programSink) writeGroup(ctx context.Context, records []stream.Record) error {
+	if records[0].IsFile() {
+		return s.runProcess(ctx, &records[0], &stdinWriter{body: records[0].Body, omitNewline: true}, belongsToJob(records[0]))
 	}
 	s.buf = s.buf[:0]
-	for i := range rs {
+	for i := range records {
 		if i > 0 {
 			s.buf = append(s.buf, '\n')
 		}
-		s.buf = append(s.buf, rs[i].Body...)
+		s.buf = append(s.buf, records[i].Body...)
 	}
-	err := s.run(ctx, &stream.Record{Attempt: rs[0].Attempt}, &input{body: s.buf}, slices.ContainsFunc(rs, ofJob))
-	if cap(s.buf) > sinkKeepMax {
+	err := s.runProcess(ctx, &stream.Record{Attempt: records[0].Attempt}, &stdinWriter{body: s.buf}, slices.ContainsFunc(records, belongsToJob))
+	if cap(s.buf) > maxRetainedSinkBytes {
 		s.buf = nil
 	}
 	return err
 }
 
-// run runs one process for a record.
-func (s *sink) run(ctx context.Context, r *stream.Record, in *input, job bool) error {
+// runProcess runs one process with the input in. r supplies the headers and the attempt number for its environment.
+func (s *programSink) runProcess(ctx context.Context, r *stream.Record, in *stdinWriter, forJob bool) error {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
-	s.printed.begin(s.stdout, func([]byte) {})
-	s.errs.begin(s.stderr, func([]byte) {})
-	cmd := s.command(ctx)
-	cmd.Env = append(headerEnv(s.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
-	cmd.alone = job
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, &s.printed, &s.errs
+	s.stdoutTail.prepare(s.stdoutLog, func([]byte) {})
+	s.stderrTail.prepare(s.stderrLog, func([]byte) {})
+	cmd := s.newProcess(ctx)
+	cmd.Env = append(appendHeaderEnv(s.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
+	cmd.killDescendants = forJob
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, &s.stdoutTail, &s.stderrTail
 	if err := s.start(cmd); err != nil {
 		return err
 	}
-	stop := cmd.guard(s.deadline, func() int64 { return in.read() + s.printed.n.Load() + s.errs.n.Load() }, kill)
+	stop := cmd.startWatchdog(s.deadline, func() int64 {
+		return in.bytesConsumed() + s.stdoutTail.bytesRead.Load() + s.stderrTail.bytesRead.Load()
+	}, kill)
 	err := s.wait(ctx, cmd)
 	stop()
-	s.printed.end()
-	s.errs.end()
+	s.stdoutTail.flush()
+	s.stderrTail.flush()
 	switch code := cmd.ProcessState.ExitCode(); {
 	case ctx.Err() != nil:
 		return fmt.Errorf("run %s: %w", s.name, context.Cause(ctx))
-	case code == exitData:
-		return stream.Poison(s.exitError(cmd.ProcessState, &s.errs))
+	case code == exitDataErr:
+		return stream.Poison(s.exitError(cmd.ProcessState, &s.stderrTail))
 	case code != 0:
-		return s.exitError(cmd.ProcessState, &s.errs)
+		return s.exitError(cmd.ProcessState, &s.stderrTail)
 	}
 	return s.pipeError(err)
 }
 
-// Close has nothing to close: between Writes no process runs.
-func (*sink) Close() error { return nil }
+// Close does nothing, because no process runs between writes.
+func (*programSink) Close() error { return nil }

@@ -16,15 +16,15 @@ import (
 	"weir/stream"
 )
 
-func records(bodies ...string) []stream.Record {
+func sinkRecords(bodies ...string) []stream.Record {
 	var rs []stream.Record
 	for _, b := range bodies {
-		rs = append(rs, record(b))
+		rs = append(rs, makeRecord(b))
 	}
 	return rs
 }
 
-// What a program does with a batch, and how it ends, says what becomes of it.
+// The program's handling of a batch and its exit code determine the batch's result.
 func TestSinkProgram(t *testing.T) {
 	tier.Slow(t)
 	big := strings.Repeat("0123456789abcde\n", 200_000) + "end"
@@ -32,22 +32,22 @@ func TestSinkProgram(t *testing.T) {
 		name string
 		sh   string
 		in   []stream.Record
-		want string // of the file out
+		want string // expected contents of the file "out"
 		exit int
 		err  string
 	}{
-		{"lines", "cat >out", records("a", "", "b\nc"), "a\n\nb\nc\n", 0, ""},
-		{"files", `cat >>out; echo " $WEIR_HEADER_NAME" >>out`, []stream.Record{file("x", "a\n"), file("y", "")}, "a\n x\n y\n", 0, ""},
-		{"more than a pipe holds", "cat >out; echo done", records(big, big), big + "\n" + big + "\n", 0, ""},
-		{"prints all", "tee out", records(big), big + "\n", 0, ""},
-		{"reads nothing", "exec <&-; sleep .1; echo >out", records(big), "\n", 0, ""},
-		{"attempt", `echo $WEIR_ATTEMPT $WEIR_ROLE >out`, records("a"), "1 r\n", 0, ""},
-		{"exit 1", "cat >out; echo why >&2; exit 1", records("a"), "a\n", 0, "sh: exit 1: why"},
-		{"exit 65", "exit 65", records("a"), "", 65, "sh: exit 65"},
-		{"exit 75", "exit 75", records("a"), "", 75, "sh: exit 75"},
-		{"exit 127", "no-such-program-x", records("a"), "", 78, "sh: exit 127, program not found: /bin/sh: 1: no-such-program-x: not found"},
-		{"killed", "kill -9 $$", records("a"), "", 0, "sh: killed by SIGKILL, perhaps for want of memory"},
-		{"a daemon stays", "sleep 60 & cat >out", records("a"), "a\n", 0, ""},
+		{"lines", "cat >out", sinkRecords("a", "", "b\nc"), "a\n\nb\nc\n", 0, ""},
+		{"files", `cat >>out; echo " $WEIR_HEADER_NAME" >>out`, []stream.Record{makeFileRecord("x", "a\n"), makeFileRecord("y", "")}, "a\n x\n y\n", 0, ""},
+		{"more than a pipe holds", "cat >out; echo done", sinkRecords(big, big), big + "\n" + big + "\n", 0, ""},
+		{"prints all", "tee out", sinkRecords(big), big + "\n", 0, ""},
+		{"reads nothing", "exec <&-; sleep .1; echo >out", sinkRecords(big), "\n", 0, ""},
+		{"attempt", `echo $WEIR_ATTEMPT $WEIR_ROLE >out`, sinkRecords("a"), "1 r\n", 0, ""},
+		{"exit 1", "cat >out; echo why >&2; exit 1", sinkRecords("a"), "a\n", 0, "sh: exit 1: why"},
+		{"exit 65", "exit 65", sinkRecords("a"), "", 65, "sh: exit 65"},
+		{"exit 75", "exit 75", sinkRecords("a"), "", 75, "sh: exit 75"},
+		{"exit 127", "no-such-program-x", sinkRecords("a"), "", 78, "sh: exit 127, program not found: /bin/sh: 1: no-such-program-x: not found"},
+		{"killed", "kill -9 $$", sinkRecords("a"), "", 0, "sh: killed by SIGKILL, perhaps for want of memory"},
+		{"a daemon stays", "sleep 60 & cat >out", sinkRecords("a"), "a\n", 0, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -81,7 +81,7 @@ func TestSinkProgramLogs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Write(t.Context(), records("a"), stream.Seen{}); err != nil {
+	if err := s.Write(t.Context(), sinkRecords("a"), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"level=INFO msg=stdout role=r line=said\n", "level=WARN msg=stderr role=r line=warned\n"} {
@@ -91,18 +91,18 @@ func TestSinkProgramLogs(t *testing.T) {
 	}
 }
 
-// A program that does not end is ended with its role, children and all.
+// A program that does not exit is killed with its descendants when its role stops.
 func TestSinkProgramCancelled(t *testing.T) {
 	dir := t.TempDir()
 	s, err := NewSink(Config{Sh: "trap '' TERM; echo >started; sleep 600", Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.(*sink).grace = 200 * time.Millisecond
+	s.(*programSink).grace = 200 * time.Millisecond
 	why := errors.New("why")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
-	go func() { // ended by the file, or the test's time
+	go func() { // exits when the file appears, or when the test times out
 		for t.Context().Err() == nil {
 			if _, err := os.Stat(filepath.Join(dir, "started")); err == nil {
 				break
@@ -111,15 +111,15 @@ func TestSinkProgramCancelled(t *testing.T) {
 		}
 		cancel(why)
 	}()
-	if err := s.Write(ctx, records("a"), stream.Seen{}); !errors.Is(err, why) {
+	if err := s.Write(ctx, sinkRecords("a"), stream.Seen{}); !errors.Is(err, why) {
 		t.Errorf("error %v, want %v", err, why)
 	}
-	if err := s.Write(ctx, records("a"), stream.Seen{}); !errors.Is(err, why) {
+	if err := s.Write(ctx, sinkRecords("a"), stream.Seen{}); !errors.Is(err, why) {
 		t.Errorf("error %v, want %v", err, why)
 	}
 }
 
-// A program that hangs is killed, children and all, and its records have failed.
+// A hung program is killed with its descendants, and its records fail.
 func TestSinkProgramHangs(t *testing.T) {
 	tier.In(t, tier.E2E)
 	s, err := NewSink(Config{Sh: "cat >/dev/null; sleep 600", Deadline: 300 * time.Millisecond})
@@ -128,14 +128,14 @@ func TestSinkProgramHangs(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	err = s.Write(ctx, records("a"), stream.Seen{})
+	err = s.Write(ctx, sinkRecords("a"), stream.Seen{})
 	const want = "run sh: it neither read nor printed a byte for 300ms, and was killed: raise deadline if it is slow"
 	if err == nil || err.Error() != want || stream.ExitCode(err) != 0 {
 		t.Errorf("error %v (%d), want %s", err, stream.ExitCode(err), want)
 	}
 }
 
-func TestSinkProgramNotThere(t *testing.T) {
+func TestSinkProgramMissing(t *testing.T) {
 	if _, err := NewSink(Config{Exec: []string{"no-such-program-x"}}); stream.ExitCode(err) != 78 {
 		t.Errorf("error %v (%d)", err, stream.ExitCode(err))
 	}

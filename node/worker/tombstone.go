@@ -1,6 +1,7 @@
 package worker
 
-// A tombstone has no value to work on, and any answer would turn it into one. So it bypasses programs and endpoints.
+// A Kafka tombstone is a record without a value, which marks its key as deleted. A program has nothing to process in
+// it, and any response would give it a value. Tombstones therefore bypass programs and endpoints.
 
 import (
 	"context"
@@ -10,9 +11,10 @@ import (
 	"weir/stream"
 )
 
-// bypassed returns a handler that hands tombstones on unchanged, if tombstones is set. A merge gets one from each branch.
-func bypassed(tombstones bool, handle handler) handler {
-	if !tombstones {
+// withTombstoneBypass wraps handle so that tombstones are emitted unchanged, if enabled is set. A merge receives a
+// tombstone from each branch, and emits one.
+func withTombstoneBypass(enabled bool, handle recordFunc) recordFunc {
+	if !enabled {
 		return handle
 	}
 	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
@@ -29,16 +31,16 @@ func bypassed(tombstones bool, handle handler) handler {
 	}
 }
 
-// handleValues hands the tombstones of a batch on, and gives the other records to the program.
-func (l *line) handleValues(ctx context.Context, records []stream.Record, b batch) error {
-	if !l.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return brokermsg.IsTombstone(r.Body, r.Header) }) {
-		return l.handle(ctx, records, b)
+// handleWithTombstones emits the tombstones of a batch directly, and sends the other records to the program.
+func (h *lineHandler) handleWithTombstones(ctx context.Context, records []stream.Record, b resultBatch) error {
+	if !h.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return brokermsg.IsTombstone(r.Body, r.Header) }) {
+		return h.handle(ctx, records, b)
 	}
-	values := share{of: b}
+	values := subBatch{parent: b}
 	for i, r := range records {
 		if !brokermsg.IsTombstone(r.Body, r.Header) {
 			values.records = append(values.records, r)
-			values.places = append(values.places, i)
+			values.indexes = append(values.indexes, i)
 		} else if err := b.To(i).Emit(ctx, stream.Out{Key: r.Key, Header: r.Header}); err != nil {
 			return err
 		}
@@ -46,5 +48,5 @@ func (l *line) handleValues(ctx context.Context, records []stream.Record, b batc
 	if len(values.records) == 0 {
 		return nil
 	}
-	return l.handle(ctx, values.records, values)
+	return h.handle(ctx, values.records, values)
 }

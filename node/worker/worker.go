@@ -1,23 +1,25 @@
-// Package worker runs programs as handlers: one process for each record, or one that stays.
+// Package worker runs external programs and HTTP endpoints as the handlers of a role. It starts either one process for
+// each record, or long-running processes that handle many.
 //
-// A record is one line or a block of whole lines. In mode each its body and a final newline are
-// the program's standard input; what it prints, less one final newline, is the record handed on;
-// printing nothing hands on nothing; exit 0 acks. So any filter that treats each line alone is a
-// worker, and a large input costs few processes.
+// A record is one line or a block of complete lines. In mode each, the record's body and a final newline are the
+// program's standard input. What the program prints, minus one final newline, is the output record. Printing nothing
+// emits nothing, and exit code 0 acks. Any filter that treats each line independently is therefore a worker, and a
+// large input needs few processes.
 //
 //	Record ──stdin──> program ──stdout──> Emit
 //	                     └──────stderr──> log, and the last of it in the error
 //
-// In mode line a process stays: it reads line after line and answers each, in order, with one.
-// The answers to the lines of a block are one record. In mode frame it reads and prints JSON Lines:
-// records with ids, answered in any order, with any number of outputs, on ports too.
+// In mode line, a long-running process reads line after line and responds to each with one line, in order. The
+// responses to the lines of a block form one record. In mode frame, the process reads and prints JSON Lines. Each
+// request has an ID, and may get any number of outputs, in any order and on any port.
 //
-//	Handle ──job──> write ──stdin──> program ──stdout──> read ──> Emit; Handle returns
-//	                  └── at most a window of records that wait for an answer
+//	Handle ──task──> writeLoop ──stdin──> program ──stdout──> readResponses ──> Emit; Handle returns
+//	                     └── at most a window of records await a response
 //
-// The package never retries, and never interprets stderr. Run starts a goroutine for each process of mode line or
-// frame. Those of os/exec have ended when Handle or Run returns. All descendants of a program are killed when its
-// run fails or is cancelled, when it was for a job, and at the latest when this process ends. DESIGN.md says how.
+// Retrying a failed record is left to its sender, and the package never interprets stderr. Run starts a goroutine for
+// each process of mode line or frame. The goroutines of os/exec have finished when Handle or Run returns. All
+// descendants of a program are killed when its run fails or is cancelled, when it ran for a job, and at the latest when
+// the node's process exits. DESIGN.md has the details.
 package worker
 
 import (
@@ -41,49 +43,52 @@ import (
 	"weir/stream"
 )
 
-// Config says which program runs, and how. Exactly one of Exec and Sh is set.
+// Config specifies which program a role runs, and how. Exactly one of Exec and Sh must be set.
 type Config struct {
-	Exec []string // program and arguments, run as they are
+	Exec []string // program and arguments, run without a shell
 	Sh   string   // a command for /bin/sh -c
 
-	// Dir is where the program runs, and what a program's name with a slash is relative to.
-	// "" is the node's own directory.
+	// Dir is the program's working directory. A program name that contains a slash is relative to it. Empty means the
+	// node's own working directory.
 	Dir string
 
-	// Env has variables, as NAME=VALUE, that the program gets beside those of the node, or in their place. Its PATH finds the program.
+	// Env lists variables, as NAME=VALUE, that extend or override the node's environment. If it sets PATH, the program
+	// is looked up on that PATH.
 	Env []string
 
-	Line  bool // keep the program: a line of its output for each of its input
-	Frame bool // keep the program: it reads and prints JSON Lines
+	Line  bool // mode line: a long-running program prints one line for each line that it reads
+	Frame bool // mode frame: a long-running program reads and prints JSON Lines
 
-	Batch *Batch // with Line or Frame: the program gets lines in batches, and is told where each ends; nil: it is not
+	// Batch, if not nil, sends lines in batches and marks where each batch ends. It requires Line or Frame.
+	Batch *Batch
 
-	Remember *Remember // nil: no answer is stored
+	Remember *Remember // configures the response cache; nil disables it
 
-	// Deadline is how long the program may go without a sign of progress: with Line or Frame an
-	// answer, else a byte read or printed. 0 = DeadlineDefault with either, else DeadlineEach.
+	// Deadline is how long the program may go without progress. Progress is a response with Line or Frame, and
+	// otherwise a byte read or printed. Zero means DeadlineDefault with Line or Frame, and DeadlineEach otherwise.
 	Deadline time.Duration
-	// Attempts is how often a record may be blamed before it is given up: a block that fails at its
-	// last attempt is bisected. 0 = stream.AttemptsDefault.
+	// Attempts is how many times a record may fail before it becomes a dead letter. A block that fails on its last
+	// attempt is bisected. Zero means stream.AttemptsDefault.
 	Attempts int
 
-	Procs     int   // processes at once; 0 = one per CPU
-	OK        []int // exit codes that ack, besides 0; not with Line or Frame
-	RecordMax int   // bytes a program may print for one record; 0 = stream.RecordBytesMax
+	Procs     int   // number of concurrent processes; 0 means one per CPU
+	OK        []int // exit codes besides 0 that ack the record; not allowed with Line or Frame
+	RecordMax int   // bytes that a program may print for one record; 0 means stream.RecordBytesMax
 
-	// BlockMax is the most bytes of a block that a tap may send in spite of RecordMax; 0 = RecordMax holds. In mode each the program may then
-	// print twice as much as a large block has, which goes on in several records.
+	// BlockMax is the size in bytes of the largest block that a tap may send, even if that exceeds RecordMax. Zero
+	// means that RecordMax applies. In mode each, the program may print twice the size of such a large block, and the
+	// output is split into several records.
 	BlockMax int
 
-	Document   *Document // nil: records are any text
-	Tombstones bool      // Kafka's tombstones are handed on unchanged; with Frame, only if Document is set
+	Document   *Document // treats records as JSON objects; if nil, they are arbitrary text
+	Tombstones bool      // passes Kafka tombstones through unchanged; with Frame, only if Document is set
 
-	Pipeline, Role, Node string // told to the program and to the log
+	Pipeline, Role, Node string // passed to the program in its environment; Role is also logged
 
-	Log *slog.Logger // nil = discard
+	Log *slog.Logger // nil discards the log
 }
 
-// Validate returns the first error, with the field's name.
+// Validate returns an error that names the first invalid field, or nil.
 func (c Config) Validate() error {
 	switch {
 	case len(c.Exec) == 0 && c.Sh == "":
@@ -108,49 +113,51 @@ func (c Config) Validate() error {
 		return fmt.Errorf("field Attempts: %d is negative", c.Attempts)
 	}
 	for _, code := range c.OK {
-		if code < 0 || code > exitMax {
-			return fmt.Errorf("OK: %d is no exit code: 0 to %d", code, exitMax)
+		if code < 0 || code > maxExitCode {
+			return fmt.Errorf("OK: %d is no exit code: 0 to %d", code, maxExitCode)
 		}
 	}
 	return nil
 }
 
-// exitMax is the highest exit code there is (wait(2): the low 8 bits).
-const exitMax = 255
+// maxExitCode is the highest possible exit code, since wait(2) reports only the low 8 bits.
+const maxExitCode = 255
 
-// niceness lowers the priority of programs (nice(2)): a busy program must not delay the heartbeat of a node.
+// niceness lowers the priority of programs (see nice(2)), so that a busy program cannot delay the node's heartbeats.
 const niceness = 5
 
-// grace is how long a program may go on after SIGTERM, and how long a process that it left behind may hold its
-// standard output.
-const grace = 2 * time.Second
+// terminationGrace is how long a program may keep running after SIGTERM. It is also how long a leftover descendant may
+// keep the program's standard output open.
+const terminationGrace = 2 * time.Second
 
-// program is a handler. All its fields but the pools are constant.
+// program holds what all processes of a role share: the resolved command, the limits and the counters. The handler of
+// each mode embeds it, and its own handle method implements mode each. The settings are immutable after newProgram, and
+// all other fields are safe for concurrent use.
 type program struct {
-	role      string
-	name      string // for errors: argv[0] without its directories
-	path      string // the file to run, absolute
-	argv      []string
-	dir       string
-	env       []string // capacity cut to length: appending copies
-	ok        [exitMax + 1]bool
-	outputMax int // bytes, the final newline included
-	blockMax  int // bytes
-	grace     time.Duration
-	deadline  time.Duration
-	attempts  int
-	stderr    *limiter
-	slots     chan struct{} // one for each process at once
-	broken    atomic.Bool   // no line of the last failed block passed
-	lost      atomic.Uint64 // lines of stderr that are missing at port err
-	calls     callCounter
+	role            string
+	name            string // base name of argv[0], for error messages
+	path            string // absolute path of the executable
+	argv            []string
+	dir             string
+	env             []string // clipped to its length, so that append copies it
+	okExitCodes     [maxExitCode + 1]bool
+	maxOutput       int // size limit of an output record in bytes, including the final newline
+	maxBlockBytes   int // Config.BlockMax
+	grace           time.Duration
+	deadline        time.Duration
+	attempts        int
+	stderrLog       *rateLimitedLog
+	processSlots    chan struct{} // semaphore with one slot for each concurrent process
+	presumedBroken  atomic.Bool   // set if no line of the last bisected block succeeded
+	lostStderrLines atomic.Uint64 // stderr lines that did not fit the limit of port err
+	calls           callCounter
 
-	outputs sync.Pool // of *output
-	tails   sync.Pool // of *tail
+	stdoutBuffers sync.Pool // of *stdoutBuffer
+	stderrTails   sync.Pool // of *stderrTail
 }
 
-// New looks the program up and returns a handler that runs it. A program that is not there or
-// not executable is a *stream.ConfigError.
+// New resolves the program's executable and returns the handler for the configured mode. If the program is missing or
+// not executable, the error is a *stream.ConfigError.
 func New(cfg Config) (stream.Handler, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
@@ -158,39 +165,39 @@ func New(cfg Config) (stream.Handler, error) {
 	}
 	switch {
 	case cfg.Remember != nil:
-		return newProgramRememberer(p, cfg), nil
+		return newProgramCachingHandler(p, cfg), nil
 	case cfg.Batch != nil:
 		return newProgramBatcher(p, cfg), nil
 	case cfg.Document != nil && (cfg.Line || cfg.Frame):
-		s := newFrame(p)
+		pool := newFramePool(p)
 		if cfg.Line {
-			s = newLine(p, cfg).resident
+			pool = newLineHandler(p, cfg).processPool
 		}
-		return newOfDocuments(s, cfg), nil
+		return newDocumentHandler(pool, cfg), nil
 	case cfg.Line:
-		return newLine(p, cfg), nil
+		return newLineHandler(p, cfg), nil
 	case cfg.Frame:
-		return newFrame(p), nil
+		return newFramePool(p), nil
 	}
-	return &ofEach{stream.Each(bypassed(cfg.Tombstones, documentCalls(cfg.Document, cfg.Role, p.handle))), p}, nil
+	return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, p.handle))), p}, nil
 }
 
-// ofEach is the handler of a program that is run for each record.
-type ofEach struct {
+// eachHandler is the handler of mode each, which starts a process for every record.
+type eachHandler struct {
 	stream.Handler
 	*program
 }
 
-// ErrLost is how many lines of stderr are missing at port err.
-func (p *program) ErrLost() uint64 { return p.lost.Load() }
+// ErrLost returns the number of stderr lines that were dropped instead of being sent to port err.
+func (p *program) ErrLost() uint64 { return p.lostStderrLines.Load() }
 
 func newProgram(cfg Config) (*program, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
-	p := &program{role: cfg.Role, argv: cfg.Exec, dir: cfg.Dir, grace: grace, blockMax: cfg.BlockMax}
+	p := &program{role: cfg.Role, argv: cfg.Exec, dir: cfg.Dir, grace: terminationGrace, maxBlockBytes: cfg.BlockMax}
 	p.deadline, p.attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
-	p.outputMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
+	p.maxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
 	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) {
 		p.deadline = DeadlineDefault
 	}
@@ -199,45 +206,45 @@ func newProgram(cfg Config) (*program, error) {
 	}
 	p.name = filepath.Base(p.argv[0])
 	var err error
-	if p.path, err = cfg.find(p.argv[0]); err != nil {
+	if p.path, err = cfg.findExecutable(p.argv[0]); err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
-	p.env = environ(cfg)
-	p.ok[0] = true
+	p.env = buildEnv(cfg)
+	p.okExitCodes[0] = true
 	for _, code := range cfg.OK {
-		p.ok[code] = true
+		p.okExitCodes[code] = true
 	}
-	p.stderr = &limiter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
-	p.slots = make(chan struct{}, cmp.Or(cfg.Procs, platform.AvailableCPUs()))
-	p.outputs.New = func() any { return new(output) }
-	p.tails.New = func() any { return new(tail) }
+	p.stderrLog = &rateLimitedLog{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
+	p.processSlots = make(chan struct{}, cmp.Or(cfg.Procs, platform.AvailableCPUs()))
+	p.stdoutBuffers.New = func() any { return new(stdoutBuffer) }
+	p.stderrTails.New = func() any { return new(stderrTail) }
 	return p, nil
 }
 
-// find is lookUp with the PATH of Env, if that has one.
-func (c Config) find(name string) (string, error) {
+// findExecutable is like lookUpExecutable, but searches the PATH in c.Env if there is one.
+func (c Config) findExecutable(name string) (string, error) {
 	i := slices.IndexFunc(c.Env, func(kv string) bool { return strings.HasPrefix(kv, "PATH=") })
 	if i < 0 || strings.Contains(name, "/") {
-		return lookUp(name, c.Dir)
+		return lookUpExecutable(name, c.Dir)
 	}
 	for _, dir := range filepath.SplitList(strings.TrimPrefix(c.Env[i], "PATH=")) {
-		if path, err := lookUp(cmp.Or(dir, ".")+"/"+name, c.Dir); err == nil {
+		if path, err := lookUpExecutable(cmp.Or(dir, ".")+"/"+name, c.Dir); err == nil {
 			return path, nil
 		}
 	}
 	return "", fmt.Errorf("run %s: no program of that name on the PATH that env sets%s", name, notOnPathHint(name, c.Dir))
 }
 
-// lookUp finds the file to run. A name with a slash is relative to dir, any other is looked
-// for on PATH.
-func lookUp(name, dir string) (string, error) {
+// lookUpExecutable returns the path of the file to run. A name with a slash is relative to dir. Any other name is
+// searched for on PATH.
+func lookUpExecutable(name, dir string) (string, error) {
 	base := filepath.Base(name)
 	if !strings.Contains(name, "/") {
 		path, err := exec.LookPath(name)
 		if errors.Is(err, exec.ErrNotFound) {
 			return "", fmt.Errorf("run %s: no program of that name on PATH%s", base, notOnPathHint(name, dir))
 		}
-		return path, err // exec.ErrDot says what it means itself
+		return path, err // exec.ErrDot needs no further explanation
 	}
 	if !filepath.IsAbs(name) {
 		name = filepath.Join(dir, name)
@@ -274,8 +281,9 @@ func notOnPathHint(name, dir string) string {
 	return ""
 }
 
-// environ is the environment of every program: ours without the cluster's secret and the user's token.
-func environ(cfg Config) []string {
+// buildEnv returns the environment of a role's processes. It is based on the node's own, without the cluster's secret
+// and the user's token.
+func buildEnv(cfg Config) []string {
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		return strings.HasPrefix(kv, "WEIR_SECRET=") || strings.HasPrefix(kv, "WEIR_TOKEN=")
 	})
@@ -283,24 +291,24 @@ func environ(cfg Config) []string {
 		"WEIR_PIPELINE="+cfg.Pipeline,
 		"WEIR_ROLE="+cfg.Role,
 		"WEIR_NODE="+cfg.Node,
-		"PYTHONUNBUFFERED=1", // else python holds back what it prints before a crash
+		"PYTHONUNBUFFERED=1", // otherwise Python loses its buffered output when it crashes
 	)
-	return slices.Clip(append(env, cfg.Env...)) // of two with one name, os/exec takes the later
+	return slices.Clip(append(env, cfg.Env...)) // for duplicate names, os/exec uses the last value
 }
 
-// headerEnv adds a record's headers to an environment: header mtime is WEIR_HEADER_MTIME. A value with a zero byte, which
-// no environment can have, is left out.
-func headerEnv(env []string, header map[string]string) []string {
+// appendHeaderEnv adds a record's headers to an environment. For example, header mtime becomes WEIR_HEADER_MTIME. It
+// skips values that contain a zero byte, which an environment cannot hold.
+func appendHeaderEnv(env []string, header map[string]string) []string {
 	for _, name := range slices.Sorted(maps.Keys(header)) {
 		if !strings.ContainsRune(header[name], 0) {
-			env = append(env, "WEIR_HEADER_"+strings.Map(variableRune, name)+"="+header[name])
+			env = append(env, "WEIR_HEADER_"+strings.Map(envNameRune, name)+"="+header[name])
 		}
 	}
 	return env
 }
 
-// variableRune is a character as the name of a variable has it.
-func variableRune(r rune) rune {
+// envNameRune maps a character of a header name to one that is valid in the name of an environment variable.
+func envNameRune(r rune) rune {
 	switch {
 	case r >= 'a' && r <= 'z':
 		return r - 'a' + 'A'

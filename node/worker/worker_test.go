@@ -18,8 +18,8 @@ import (
 	"weir/stream"
 )
 
-// start is a worker that a test may wait for: a program that hangs fails it.
-func start(t *testing.T, cfg Config) (*program, context.Context) {
+// newTestProgram returns a program and a context with a timeout, so that a hung program fails the test.
+func newTestProgram(t *testing.T, cfg Config) (*program, context.Context) {
 	t.Helper()
 	p, err := newProgram(cfg)
 	if err != nil {
@@ -30,12 +30,12 @@ func start(t *testing.T, cfg Config) (*program, context.Context) {
 	return p, ctx
 }
 
-func record(body string) stream.Record {
+func makeRecord(body string) stream.Record {
 	return stream.Record{Attempt: 1, Out: stream.Out{Body: []byte(body)}}
 }
 
-// bodies is what was emitted, each body quoted, behind its port and the line it was.
-func bodies(f *fakeEmitter) string {
+// formatOutputs returns the emitted bodies, each quoted and preceded by its port and line number, if any.
+func formatOutputs(f *fakeEmitter) string {
 	var b strings.Builder
 	for _, o := range f.outs {
 		if b.WriteString(o.Port); o.Header["weir-line"] != "" {
@@ -47,12 +47,12 @@ func bodies(f *fakeEmitter) string {
 }
 
 func TestHandle(t *testing.T) {
-	big := strings.Repeat("0123456789abcde\n", 40_000) + "end" // 640 KB: more than a pipe, then less
+	big := strings.Repeat("0123456789abcde\n", 40_000) + "end" // 640 KB: more than a pipe holds at first, and less than after it has grown
 	for _, tc := range []struct {
 		name string
 		cfg  Config
 		in   string
-		want string // what is emitted, quoted
+		want string // the emitted bodies, quoted
 		err  string // the error's text
 	}{
 		{"cat", Config{Exec: []string{"cat"}}, "a\nb", `"a\nb"`, ""},
@@ -84,53 +84,53 @@ func TestHandle(t *testing.T) {
 		{"endless behind a shell that ignores signals", Config{Sh: "trap '' TERM PIPE; yes; sleep 600"}, "", "", "sh: printed more than 1048576 bytes for one record and was killed: raise record-max"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			p, ctx := start(t, tc.cfg)
+			p, ctx := newTestProgram(t, tc.cfg)
 			var em fakeEmitter
-			err := p.handle(ctx, record(tc.in), &em)
-			if text(err) != tc.err {
-				t.Errorf("error %q, want %q", text(err), tc.err)
+			err := p.handle(ctx, makeRecord(tc.in), &em)
+			if errText(err) != tc.err {
+				t.Errorf("error %q, want %q", errText(err), tc.err)
 			}
-			if got := bodies(&em); got != tc.want {
+			if got := formatOutputs(&em); got != tc.want {
 				t.Errorf("emitted %.100s, want %.100s", got, tc.want)
 			}
 		})
 	}
 }
 
-func text(err error) string {
+func errText(err error) string {
 	if err == nil {
 		return ""
 	}
 	return err.Error()
 }
 
-// A handler is used again and again: nothing of one record may be in the next.
-func TestHandleAgain(t *testing.T) {
-	p, ctx := start(t, Config{Sh: "cat; echo >&2 heard; read x || test -z \"$FAIL\""})
+// A handler is reused for many records, and nothing of one record may leak into the next.
+func TestHandlerReuseLeaksNoState(t *testing.T) {
+	p, ctx := newTestProgram(t, Config{Sh: "cat; echo >&2 heard; read x || test -z \"$FAIL\""})
 	for i := range 20 {
 		in := strings.Repeat("x", (i*7919)%100_000)
 		var em fakeEmitter
-		if err := p.handle(ctx, record(in), &em); err != nil {
+		if err := p.handle(ctx, makeRecord(in), &em); err != nil {
 			t.Fatal(err)
 		}
-		if got := bodies(&em); got != fmt.Sprintf("%q", in) {
+		if got := formatOutputs(&em); got != fmt.Sprintf("%q", in) {
 			t.Fatalf("record %d: got %d bytes, want %d", i, len(got), len(in))
 		}
 	}
 }
 
-// A filter of lines gives the same for blocks as for the whole text, wherever the text is cut.
-func TestBlocksAreThePipe(t *testing.T) {
+// A line filter gives the same output for blocks as for the entire text, wherever the text is split.
+func TestBlocksGiveSameOutputAsShellPipe(t *testing.T) {
 	const sh = "grep 7 | sed s/7/x/"
 	whole, err := exec.Command("sh", "-c", "seq 1 1000 | "+sh).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, ctx := start(t, Config{Sh: sh, OK: []int{1}})
+	p, ctx := newTestProgram(t, Config{Sh: sh, OK: []int{1}})
 	for _, size := range []int{70, 333, 1000} {
 		var em fakeEmitter
 		for lines := range slices.Chunk(seq(1000), size) {
-			if err := p.handle(ctx, record(strings.Join(lines, "\n")), &em); err != nil {
+			if err := p.handle(ctx, makeRecord(strings.Join(lines, "\n")), &em); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -152,9 +152,9 @@ func seq(n int) []string {
 	return lines
 }
 
-func TestKeyAndHeaderStay(t *testing.T) {
-	p, ctx := start(t, Config{Exec: []string{"cat"}})
-	r := record("a")
+func TestKeyAndHeaderArePreserved(t *testing.T) {
+	p, ctx := newTestProgram(t, Config{Exec: []string{"cat"}})
+	r := makeRecord("a")
 	r.Key, r.Header = []byte("k"), map[string]string{"path": "f"}
 	var em fakeEmitter
 	if err := p.handle(ctx, r, &em); err != nil {
@@ -178,7 +178,7 @@ func TestConfigErrors(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		cfg  Config
-		err  string // DIR stands for dir, … for the shell's words
+		err  string // DIR stands for dir, and … for the shell's own message
 	}{
 		{"nothing", Config{}, "worker: fields Exec and Sh: one of them must name a program"},
 		{"both", Config{Exec: []string{"a"}, Sh: "b"}, "worker: fields Exec and Sh: only one of them may be set"},
@@ -203,26 +203,26 @@ func TestConfigErrors(t *testing.T) {
 			tc.cfg.Dir = dir
 			p, err := newProgram(tc.cfg)
 			if err == nil {
-				err = p.handle(t.Context(), record(""), &fakeEmitter{})
+				err = p.handle(t.Context(), makeRecord(""), &fakeEmitter{})
 			}
 			want := strings.ReplaceAll(tc.err, "DIR", dir)
 			for _, part := range strings.Split(want, "…") {
-				if !strings.Contains(text(err), part) {
-					t.Errorf("error %q, want %q", text(err), want)
+				if !strings.Contains(errText(err), part) {
+					t.Errorf("error %q, want %q", errText(err), want)
 				}
 			}
 			var ce *stream.ConfigError
 			if !strings.HasPrefix(want, "worker:") && !errors.As(err, &ce) {
-				t.Errorf("%q is no ConfigError", text(err))
+				t.Errorf("%q is no ConfigError", errText(err))
 			}
 		})
 	}
 }
 
-// 127 that the user listed as ok is an answer like any other.
+// Exit code 127 acks like any other code if the user lists it as OK.
 func TestExit127OK(t *testing.T) {
-	p, ctx := start(t, Config{Sh: "exit 127", OK: []int{127}})
-	if err := p.handle(ctx, record(""), &fakeEmitter{}); err != nil {
+	p, ctx := newTestProgram(t, Config{Sh: "exit 127", OK: []int{127}})
+	if err := p.handle(ctx, makeRecord(""), &fakeEmitter{}); err != nil {
 		t.Error(err)
 	}
 }
@@ -232,51 +232,51 @@ func TestEnvironment(t *testing.T) {
 	t.Setenv("WEIR_TOKEN", "mine")
 	t.Setenv("WEIR_ROLE", "of another")
 	t.Setenv("MINE", "kept")
-	p, ctx := start(t, Config{
+	p, ctx := newTestProgram(t, Config{
 		Sh:       `echo $WEIR_PIPELINE $WEIR_ROLE $WEIR_NODE $WEIR_ATTEMPT $PYTHONUNBUFFERED $MINE ${WEIR_SECRET-none}$WEIR_TOKEN`,
 		Pipeline: "enrich", Role: "facebook", Node: "n3",
 	})
-	r := record("")
+	r := makeRecord("")
 	r.Attempt = 2
 	var em fakeEmitter
 	if err := p.handle(ctx, r, &em); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := bodies(&em), `"enrich facebook n3 2 1 kept none"`; got != want {
+	if got, want := formatOutputs(&em), `"enrich facebook n3 2 1 kept none"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
-// file is a record of a whole file.
-func file(name, body string) stream.Record {
-	r := record(body)
+// makeFileRecord returns a record that holds an entire file.
+func makeFileRecord(name, body string) stream.Record {
+	r := makeRecord(body)
 	r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile, "name": name}
 	return r
 }
 
-// TestFile gives a program the bytes of a file, no newline more, and keeps what it prints to the byte.
-func TestFile(t *testing.T) {
+// A program receives the bytes of a file without an added newline, and its output is kept byte for byte.
+func TestFileIsPassedByteForByte(t *testing.T) {
 	for _, tc := range []struct{ sh, in, want, err string }{
 		{"cat", "\xff\x00\n\n", "\xff\x00\n\n", ""},
 		{"cat", "no newline", "no newline", ""},
 		{"cat", "", "", ""},
 		{`cat; echo "$WEIR_HEADER_NAME"`, "a\n", "a\na b.png\n", ""},
-		{"cat; exit 65", "a\nb\nc", "", "sh: exit 65"}, // and no line of it is tried alone
+		{"cat; exit 65", "a\nb\nc", "", "sh: exit 65"}, // a file is not bisected
 	} {
-		p, ctx := start(t, Config{Sh: tc.sh})
-		em := fakeEmitter{errs: true}
-		err := p.handle(ctx, file("a b.png", tc.in), &em)
-		if text(err) != tc.err {
-			t.Errorf("%s: error %q, want %q", tc.sh, text(err), tc.err)
+		p, ctx := newTestProgram(t, Config{Sh: tc.sh})
+		em := fakeEmitter{hasErrEdge: true}
+		err := p.handle(ctx, makeFileRecord("a b.png", tc.in), &em)
+		if errText(err) != tc.err {
+			t.Errorf("%s: error %q, want %q", tc.sh, errText(err), tc.err)
 		}
 		if err == nil && (len(em.outs) != 1 || string(em.outs[0].Body) != tc.want || !em.outs[0].IsFile()) {
 			t.Errorf("%s of %q: %q, want the file %q", tc.sh, tc.in, em.outs, tc.want)
 		}
 	}
 
-	p, ctx := start(t, Config{Sh: "cat; echo said >&2"})
-	em := fakeEmitter{errs: true}
-	if err := p.handle(ctx, file("a", "body"), &em); err != nil {
+	p, ctx := newTestProgram(t, Config{Sh: "cat; echo said >&2"})
+	em := fakeEmitter{hasErrEdge: true}
+	if err := p.handle(ctx, makeFileRecord("a", "body"), &em); err != nil {
 		t.Fatal(err)
 	}
 	if said := em.outs[len(em.outs)-1]; said.Port != stream.PortErr || said.IsFile() || said.Header["name"] != "a" {
@@ -285,7 +285,7 @@ func TestFile(t *testing.T) {
 }
 
 func TestHeaderEnv(t *testing.T) {
-	got := headerEnv([]string{"A=1"}, map[string]string{"name": "a b", "Ünit-1.x": "2", "zero": "\x00"})
+	got := appendHeaderEnv([]string{"A=1"}, map[string]string{"name": "a b", "Ünit-1.x": "2", "zero": "\x00"})
 	if want := "A=1|WEIR_HEADER_NAME=a b|WEIR_HEADER__NIT_1_X=2"; strings.Join(got, "|") != want {
 		t.Errorf("got %q, want %s", got, want)
 	}
@@ -303,12 +303,12 @@ func TestDir(t *testing.T) {
 		{Exec: []string{"./f.sh", "words"}, Dir: dir},
 		{Sh: "./f.sh words", Dir: dir},
 	} {
-		p, ctx := start(t, cfg)
+		p, ctx := newTestProgram(t, cfg)
 		var em fakeEmitter
-		if err := p.handle(ctx, record(""), &em); err != nil {
+		if err := p.handle(ctx, makeRecord(""), &em); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := bodies(&em), `"#!/bin/sh\ncat f.sh $1\nx"`; got != want {
+		if got, want := formatOutputs(&em), `"#!/bin/sh\ncat f.sh $1\nx"`; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -318,12 +318,12 @@ func TestProcs(t *testing.T) {
 	dir := t.TempDir()
 	const procs = 2
 	const sh = `mkdir $$; until [ -e .met ] || [ $(ls | wc -l) -ge 2 ]; do sleep 0.01; done; ls | wc -l; touch .met; sleep 0.05; rmdir $$`
-	p, ctx := start(t, Config{Sh: sh, Dir: dir, Procs: procs})
+	p, ctx := newTestProgram(t, Config{Sh: sh, Dir: dir, Procs: procs})
 	var em fakeEmitter
 	var wg sync.WaitGroup
 	for range 4 * procs {
 		wg.Go(func() {
-			if err := p.handle(ctx, record(""), &em); err != nil {
+			if err := p.handle(ctx, makeRecord(""), &em); err != nil {
 				t.Error(err)
 			}
 		})
@@ -339,12 +339,12 @@ func TestProcs(t *testing.T) {
 }
 
 func TestCancelBeforeASlotIsFree(t *testing.T) {
-	p, _ := start(t, Config{Exec: []string{"cat"}, Procs: 1})
-	p.slots <- struct{}{}
+	p, _ := newTestProgram(t, Config{Exec: []string{"cat"}, Procs: 1})
+	p.processSlots <- struct{}{}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	why := errors.New("why")
 	cancel(why)
-	if err := p.handle(ctx, record(""), &fakeEmitter{}); !errors.Is(err, why) {
+	if err := p.handle(ctx, makeRecord(""), &fakeEmitter{}); !errors.Is(err, why) {
 		t.Errorf("error %v, want %v", err, why)
 	}
 }

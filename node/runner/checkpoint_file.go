@@ -1,0 +1,262 @@
+package runner
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+
+	"weir/consensus"
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/wait"
+	"weir/internal/exitcode"
+	"weir/topology"
+)
+
+// A caller is the node of a command that runs its own pipeline, such as weir run --join. The cluster deletes that
+// pipeline, including its checkpoints, when the command exits. So that the command can resume later, a caller with a
+// data directory also stores the pipeline's claims (with their positions) and opened sink files in a local file.
+// Before its roles start, it proposes the file's content to the Raft log of whichever cluster it has joined.
+
+// positionFileVersion is the version of the file format.
+const positionFileVersion = 1
+
+// savedPositions is the content of the file. The numbers of its claims are meaningful only for their order.
+type savedPositions struct {
+	Version int                 `json:"version"`
+	Claims  []consensus.Claim   `json:"claims"`
+	Opened  []consensus.Opening `json:"opened"`
+}
+
+type partitionKey struct{ role, partition string }
+
+// positionFile maintains a caller's file of positions. Its methods may be called concurrently. restore,
+// recordCheckpoint and save do nothing on a nil receiver.
+type positionFile struct {
+	path, pipeline string
+	raft           *consensus.Consensus
+	self           topology.Node
+
+	restoreOnce sync.Once
+	restoreErr  error
+
+	writeMu sync.Mutex // protects written
+	written []byte     // the last content written to the file
+
+	mu       sync.Mutex // protects the fields below
+	restored bool       // the log has everything that the file contained
+	claims   map[partitionKey]consensus.Claim
+	opened   []consensus.Opening
+}
+
+func newPositionFile(cfg Config) *positionFile {
+	if cfg.PositionsFile == "" {
+		return nil
+	}
+	return &positionFile{
+		path: cfg.PositionsFile, pipeline: cfg.OwnPipeline, raft: cfg.Consensus, self: cfg.Self, claims: make(map[partitionKey]consensus.Claim),
+	}
+}
+
+// restore returns once the log has the positions that earlier runs saved. Only the first call does the work.
+func (f *positionFile) restore(ctx context.Context) error {
+	if f == nil {
+		return nil
+	}
+	f.restoreOnce.Do(func() { f.restoreErr = f.proposeSaved(ctx) })
+	return f.restoreErr
+}
+
+// load reads the file, omitting the claims of taps that are no longer in the pipeline.
+func (f *positionFile) load(p consensus.Pipeline) (saved savedPositions, _ error) {
+	text, err := os.ReadFile(f.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return saved, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &saved)
+	}
+	if err != nil {
+		return saved, exitcode.Errorf(exitcode.Disk, "read %s: %w: put it back, or start over with --from-start", f.path, err)
+	}
+	if saved.Version > positionFileVersion {
+		return saved, exitcode.Errorf(exitcode.Config, "%s was written by a newer weir", f.path)
+	}
+	saved.Claims = slices.DeleteFunc(saved.Claims, func(c consensus.Claim) bool {
+		r, exists := p.Role(c.Role)
+		return !exists || !r.Kind.Reads()
+	})
+	slices.SortStableFunc(saved.Claims, func(a, b consensus.Claim) int { return cmp.Compare(a.Number, b.Number) })
+	return saved, nil
+}
+
+// proposeSaved proposes the content of the file to the log.
+func (f *positionFile) proposeSaved(ctx context.Context) error {
+	saved, err := f.load(f.loggedPipeline())
+	if err != nil {
+		return err
+	}
+	for _, o := range saved.Opened {
+		err := f.proposeAndWait(ctx, consensus.Open(f.pipeline, o), func(p consensus.Pipeline) bool {
+			_, logged := p.OpenedBy(o.File)
+			return logged
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, old := range saved.Claims {
+		old.Holder, old.Boot = f.self.ID, f.self.Boot
+		if err := f.proposeClaim(ctx, old); err != nil {
+			return fmt.Errorf("resume %s: %w", old.Partition, err)
+		}
+		f.mu.Lock()
+		f.claims[partitionKey{old.Role, old.Partition}] = old
+		f.mu.Unlock()
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.opened = saved.Opened
+	f.restored = true
+	return nil
+}
+
+// proposeClaim proposes a saved claim and its position. It claims the partition twice, because a checkpoint reaches the
+// state of a non-voting node only together with a claim.
+func (f *positionFile) proposeClaim(ctx context.Context, old consensus.Claim) error {
+	var current consensus.Claim
+	claim := func() error {
+		old.Number = current.Number
+		return f.proposeAndWait(ctx, consensus.Claims(f.pipeline, old), func(p consensus.Pipeline) bool {
+			current, _ = p.Claim(old.Role, old.Partition)
+			return current.Number > old.Number
+		})
+	}
+	if err := claim(); err != nil {
+		return err
+	}
+	old.Number = current.Number
+	checkpoint := newCheckpoint(Key{f.pipeline, old.Role}, old, old.Next, old.Position)
+	checkpoint.Done, checkpoint.Ledger = old.Done, old.Ledger
+	err := f.proposeAndWait(ctx, consensus.Checkpoints(checkpoint), nil)
+	if err == nil && old.Next == 0 && len(old.Position) > 0 {
+		err = f.proposeAndWait(ctx, consensus.Begin(f.pipeline, old), nil)
+	}
+	if err == nil {
+		err = claim()
+	}
+	if err == nil && (!bytes.Equal(current.Position, old.Position) || !bytes.Equal(current.Ledger, old.Ledger)) {
+		return exitcode.Errorf(exitcode.Busy, "the cluster has no room for its position: run this again when other pipelines have ended")
+	}
+	return err
+}
+
+// proposeAndWait proposes a command, retrying while there is no leader. Unless applied is nil, it then waits until
+// applied is true for the local cluster state.
+func (f *positionFile) proposeAndWait(ctx context.Context, cmd consensus.Command, applied func(consensus.Pipeline) bool) error {
+	err := f.raft.Propose(ctx, cmd)
+	for errors.Is(err, consensus.ErrNoLeader) && wait.Sleep(ctx, minRetryDelay) == nil {
+		err = f.raft.Propose(ctx, cmd)
+	}
+	if err != nil || applied == nil {
+		return err
+	}
+	return wait.Until(ctx, f.raft.Changed, func() bool { return applied(f.loggedPipeline()) })
+}
+
+func (f *positionFile) loggedPipeline() consensus.Pipeline {
+	p, _ := f.raft.State().Pipeline(f.pipeline)
+	return p
+}
+
+// recordCheckpoint applies a checkpoint by the same rules as the log. A checkpoint whose Next is 0 carries the position
+// of the first record, which identifies the input.
+func (f *positionFile) recordCheckpoint(cp consensus.Checkpoint) {
+	if f == nil {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	logged, known := f.loggedPipeline().Claim(cp.Role, cp.Partition)
+	if known {
+		f.mergeClaimLocked(logged)
+	}
+	key := partitionKey{cp.Role, cp.Partition}
+	c, known := f.claims[key]
+	if !known || c.Gen != cp.Gen {
+		return
+	}
+	if cp.Next > c.Next || len(c.Position) == 0 {
+		c.Next, c.Position = cp.Next, cp.Position
+	}
+	if len(cp.Ledger) > 0 {
+		c.Ledger = cp.Ledger
+	}
+	c.Done = c.Done || cp.Done
+	f.claims[key] = c
+}
+
+// mergeClaimLocked merges a claim from the log. Within one generation it keeps the local position, which is more
+// recent.
+func (f *positionFile) mergeClaimLocked(logged consensus.Claim) {
+	key := partitionKey{logged.Role, logged.Partition}
+	c, known := f.claims[key]
+	if !known || c.Gen != logged.Gen {
+		c = logged
+	}
+	c.Number = logged.Number
+	c.Before = 0
+	c.Holder = ""
+	c.Boot = 0
+	f.claims[key] = c
+}
+
+// save writes the recorded checkpoints to the file, along with the log's generations and opened files.
+func (f *positionFile) save() error {
+	if f == nil {
+		return nil
+	}
+	f.writeMu.Lock()
+	defer f.writeMu.Unlock()
+	text := f.encode()
+	if text == nil || bytes.Equal(text, f.written) {
+		return nil
+	}
+	if err := atomicfile.Replace(f.path, text, true); err != nil {
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
+	}
+	f.written = text
+	return nil
+}
+
+// encode returns the new content of the file. It returns nil until restore has succeeded, because the file knows more
+// than this run until then.
+func (f *positionFile) encode() []byte {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	p := f.loggedPipeline()
+	if !f.restored {
+		return nil
+	}
+	for _, c := range p.Claims {
+		f.mergeClaimLocked(c)
+	}
+	for _, c := range p.Retired.Claims {
+		delete(f.claims, partitionKey{c.Role, c.Partition})
+	}
+	if len(p.Opened) > len(f.opened) { // The cluster may already have deleted the pipeline.
+		f.opened = p.Opened
+	}
+	claims := slices.SortedFunc(maps.Values(f.claims), func(a, b consensus.Claim) int {
+		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Partition, b.Partition))
+	})
+	text, _ := json.Marshal(savedPositions{Version: positionFileVersion, Claims: claims, Opened: f.opened}) // cannot fail: only strings and numbers
+	return text
+}

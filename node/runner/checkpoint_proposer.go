@@ -1,0 +1,198 @@
+package runner
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/base/wait"
+)
+
+// checkpointInterval is the minimum time between two routine proposals of checkpoints.
+const checkpointInterval = time.Second
+
+// maxBatchHistoryBytes limits the total size of the read histories (Checkpoint.Ledger) in a command with several
+// checkpoints. Names and positions are not counted.
+const maxBatchHistoryBytes = 128 << 10
+
+// checkpointProposer writes the checkpoints of this node's taps to the Raft log. A checkpoint says how far a partition
+// is acked, like a committed offset in Kafka.
+//
+// Taps produce checkpoints far faster than the log should take them. The proposer therefore keeps only the newest one
+// of each partition, and proposes them in batches once per checkpointInterval. While there is no leader, they stay
+// pending. Its methods may be called concurrently.
+type checkpointProposer struct {
+	log     *slog.Logger
+	propose func(context.Context, consensus.Command) error
+	file    *positionFile // also receives each checkpoint; may be nil
+
+	hasPending    chan struct{}      // signals that pending is not empty
+	partitionDone chan struct{}      // signals that a partition has finished, so run skips its pause
+	flushRequests chan chan struct{} // run proposes all of pending, then closes the channel it received
+
+	mu        sync.Mutex
+	pending   map[checkpointKey]consensus.Checkpoint // not yet in the log; protected by mu
+	committed map[checkpointKey]consensus.Checkpoint // the last ones that the log accepted; protected by mu
+}
+
+type checkpointKey struct{ pipeline, role, partition string }
+
+func newCheckpointProposer(propose func(context.Context, consensus.Command) error, log *slog.Logger) *checkpointProposer {
+	return &checkpointProposer{
+		log: log, propose: propose, hasPending: make(chan struct{}, 1), partitionDone: make(chan struct{}, 1), flushRequests: make(chan chan struct{}),
+		pending: make(map[checkpointKey]consensus.Checkpoint), committed: make(map[checkpointKey]consensus.Checkpoint),
+	}
+}
+
+func newCheckpoint(key Key, c consensus.Claim, next uint64, position []byte) consensus.Checkpoint {
+	return consensus.Checkpoint{
+		Pipeline: key.Pipeline, Role: key.Role, Partition: c.Partition, Claim: c.Number, Gen: c.Gen, Next: next, Position: position,
+	}
+}
+
+// add queues a checkpoint for the next proposal. It does not block.
+func (p *checkpointProposer) add(cp consensus.Checkpoint) {
+	p.file.recordCheckpoint(cp)
+	p.mu.Lock()
+	p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}] = p.mergedLocked(cp)
+	p.mu.Unlock()
+	wait.Notify(p.hasPending)
+	if cp.Done {
+		wait.Notify(p.partitionDone)
+	}
+}
+
+// mergedLocked combines cp with the pending checkpoint of the same partition, claim and generation, so that no progress
+// is lost.
+func (p *checkpointProposer) mergedLocked(cp consensus.Checkpoint) consensus.Checkpoint {
+	old, ok := p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}]
+	if !ok || old.Claim != cp.Claim || old.Gen != cp.Gen {
+		return cp
+	}
+	if old.Next > cp.Next {
+		cp.Next, cp.Position = old.Next, old.Position
+	}
+	if cp.Done = cp.Done || old.Done; len(cp.Ledger) == 0 {
+		cp.Ledger = old.Ledger
+	}
+	return cp
+}
+
+// requeue makes checkpoints pending again, except where one of another claim or generation has been added since.
+func (p *checkpointProposer) requeue(batch []consensus.Checkpoint) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, cp := range batch {
+		key := checkpointKey{cp.Pipeline, cp.Role, cp.Partition}
+		if newer, ok := p.pending[key]; !ok || newer.Claim == cp.Claim && newer.Gen == cp.Gen {
+			p.pending[key] = p.mergedLocked(cp)
+		}
+	}
+	wait.Notify(p.hasPending)
+}
+
+// run proposes checkpoints until ctx is done.
+func (p *checkpointProposer) run(ctx context.Context) {
+	for {
+		var flushed chan struct{}
+		select {
+		case <-p.hasPending:
+		case flushed = <-p.flushRequests:
+		case <-ctx.Done():
+			return
+		}
+		p.proposePending(ctx)
+		if flushed != nil {
+			close(flushed)
+			continue
+		}
+		select {
+		case <-time.After(checkpointInterval):
+		case <-p.partitionDone:
+		case flushed = <-p.flushRequests:
+			p.proposePending(ctx)
+			close(flushed)
+		case <-ctx.Done():
+		}
+	}
+}
+
+// proposePending proposes all pending checkpoints, and requeues those that the log does not accept.
+func (p *checkpointProposer) proposePending(ctx context.Context) {
+	if err := p.file.save(); err != nil {
+		p.log.Warn("positions not saved, trying again", "err", err)
+	}
+	p.mu.Lock()
+	all := slices.Collect(maps.Values(p.pending))
+	clear(p.pending)
+	p.mu.Unlock()
+	for _, batch := range splitIntoBatches(all) {
+		if err := p.propose(ctx, consensus.Checkpoints(batch...)); err != nil {
+			p.log.Debug("checkpoints not proposed, trying again", "err", err)
+			p.requeue(batch)
+			continue
+		}
+		p.mu.Lock()
+		for _, cp := range batch {
+			p.committed[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}] = cp
+		}
+		p.mu.Unlock()
+	}
+}
+
+// splitIntoBatches groups checkpoints so that each batch fits into one Raft command.
+func splitIntoBatches(all []consensus.Checkpoint) (batches [][]consensus.Checkpoint) {
+	for len(all) > 0 {
+		n, bytes := 1, len(all[0].Ledger)
+		for ; n < min(len(all), consensus.CheckpointsMax); n++ {
+			if bytes += len(all[n].Ledger); bytes > maxBatchHistoryBytes {
+				break
+			}
+		}
+		batches, all = append(batches, all[:n]), all[n:]
+	}
+	return batches
+}
+
+// lastCommitted returns the last checkpoint that the log accepted under a claim, or the zero value if there is none.
+// Callers cannot use the cluster state for this, because checkpoints do not reach the state of a non-voting node.
+func (p *checkpointProposer) lastCommitted(key Key, c consensus.Claim) consensus.Checkpoint {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if cp := p.committed[checkpointKey{key.Pipeline, key.Role, c.Partition}]; cp.Claim == c.Number && cp.Gen == c.Gen {
+		return cp
+	}
+	return consensus.Checkpoint{}
+}
+
+// dropPipeline keeps resendCommitted from proposing the checkpoints of a removed pipeline.
+func (p *checkpointProposer) dropPipeline(pipeline string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.committed, func(key checkpointKey, _ consensus.Checkpoint) bool { return key.pipeline == pipeline })
+}
+
+// resendCommitted proposes the last accepted checkpoints again, because a recovered log may have lost them.
+func (p *checkpointProposer) resendCommitted() {
+	p.mu.Lock()
+	committed := slices.Collect(maps.Values(p.committed))
+	p.mu.Unlock()
+	p.requeue(committed)
+}
+
+// flush has run propose all pending checkpoints immediately, and waits for that attempt or until ctx is done.
+func (p *checkpointProposer) flush(ctx context.Context) {
+	flushed := make(chan struct{})
+	select {
+	case p.flushRequests <- flushed:
+		select {
+		case <-flushed:
+		case <-ctx.Done():
+		}
+	case <-ctx.Done():
+	}
+}

@@ -1,0 +1,172 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/stream"
+)
+
+// This file handles roles with state while their node drains. A periodic role collects its input in windows, and emits
+// a result for each. Before the node leaves, such a role closes its open window and emits the result, so it keeps
+// reading its own output after the taps have stopped. If state would be lost with the node, the pipeline is failed.
+
+// emitsWindows reports whether this is a periodic role that is still reading its output.
+func (rr *roleRunner) emitsWindows() bool {
+	return rr.state != nil && rr.state.Periodic() && rr.readCtx.Err() == nil
+}
+
+// isComputingWindow reports whether the program of a periodic role is running to compute a result.
+func (rr *roleRunner) isComputingWindow() bool {
+	if !rr.emitsWindows() {
+		return false
+	}
+	_, phase, _ := rr.state.Waits()
+	return phase == stream.WholeRuns
+}
+
+// pendingWork reports whether a role with state has lines in its open window, and whether it has closed windows whose
+// results are not acked.
+func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
+	hasInput, hasResults = rr.state.Holds() // Check this first: a record is counted as read before the reader advances.
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	return hasInput, hasResults || slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool {
+		return p.run != nil && p.run.source != nil && p.run.source.Stats().Read != p.run.source.Stats().Acked
+	})
+}
+
+// flushWindows closes the window of each periodic role that will receive no more records, and stops its reading once the
+// result is acked. The arguments come from Drain. cannotLeave means that the node has failed to leave the roster, so
+// records will keep coming.
+//
+// Records stop coming when the node has left the roster, but from then on results cannot be routed back to it either. A
+// role whose results may have to come back therefore also closes its window before the node leaves. So does a role with
+// shards, because the leader may take those from a node that has left.
+//
+// flushing has the periodic roles that have not finished. leaveBlockers has those that the node must wait for before it
+// leaves the roster.
+func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainProgress, reading, receiving []*roleRunner, injecting, cannotLeave bool) (leaveBlockers, flushing []*roleRunner) {
+	for _, rr := range rn.allRoles() {
+		prog := roles[rr]
+		if prog == nil {
+			continue
+		}
+		if !rr.emitsWindows() || prog.abandoned { // A role with shards learns only after its start that it has no periods.
+			rr.stopReading()
+			continue
+		}
+		p, _ := s.Pipeline(rr.key.Pipeline)
+		upstream := p.Upstream(rr.key.Role)
+		isUpstream := func(o *roleRunner) bool { return o.key.Pipeline == p.Name && slices.Contains(upstream, o.key.Role) }
+		tapsActive := injecting || slices.ContainsFunc(reading, isUpstream)
+		receives := slices.Contains(receiving, rr) || slices.ContainsFunc(receiving, isUpstream)
+		upstreamEmits := slices.ContainsFunc(rn.allRoles(), func(o *roleRunner) bool { return isUpstream(o) && o.emitsWindows() })
+		_, inRoster := s.Node(rn.Self.ID)
+		switch early := receives && (cannotLeave || inRoster && (rr.hasMovableState() || rn.resultsReturnHere(s, p, rr))); {
+		case tapsActive || upstreamEmits && (!receives || cannotLeave):
+		case early:
+			if !prog.windowClosed && isClosed(rr.ready) {
+				// A step with state produces output for as long as it receives records, so limit the wait.
+				if hasInput, _ := rr.state.Holds(); !hasInput && rr.hasMovableState() {
+					prog.outputDeadline = time.Now().Add(LeaveTimeout)
+				}
+				rr.state.Cut()
+				prog.windowClosed = true
+			}
+			if _, hasResults := rr.pendingWork(); hasResults && (prog.outputDeadline.IsZero() || time.Now().Before(prog.outputDeadline)) {
+				leaveBlockers = append(leaveBlockers, rr)
+			} else if cannotLeave {
+				rr.stopReading()
+			}
+		case !receives:
+			rr.state.Cut()
+			if hasInput, hasResults := rr.pendingWork(); !hasInput && !hasResults {
+				rr.stopReading()
+			}
+			leaveBlockers = append(leaveBlockers, rr)
+		}
+		flushing = append(flushing, rr)
+	}
+	return leaveBlockers, flushing
+}
+
+// resultsReturnHere reports whether the results of a role may pass through another node on their way to a role of this
+// one.
+func (rn *Runner) resultsReturnHere(s *consensus.State, p consensus.Pipeline, rr *roleRunner) bool {
+	return slices.ContainsFunc(rn.allRoles(), func(local *roleRunner) bool {
+		return local.key.Pipeline == p.Name && slices.ContainsFunc(p.Upstream(local.key.Role), func(between string) bool {
+			return Served(s, p.Whole(), between, rn.Self.ID) && slices.Contains(p.Upstream(between), rr.key.Role)
+		})
+	})
+}
+
+// failIfStateLost fails each pipeline whose stored input or results would be lost with this node, because no other node
+// has a copy. It skips periodic roles, which can still emit their windows.
+func (rn *Runner) failIfStateLost(ctx context.Context) {
+	for _, rr := range rn.allRoles() {
+		if !rr.emitsWindows() && rr.hasVolatileState() {
+			rr.failOnDeparture(ctx, "with its input")
+		}
+	}
+}
+
+// failIfWindowsLost is failIfStateLost for periodic roles, after they have emitted what they could. No other node can
+// take over such a role, so its pipeline also fails if an upstream tap is still running after LeaveTimeout.
+func (rn *Runner) failIfWindowsLost(ctx context.Context) {
+	for _, rr := range rn.allRoles() {
+		if rr.state == nil || !rr.state.Periodic() || !rr.hasVolatileState() {
+			continue
+		}
+		if hasInput, hasResults := rr.pendingWork(); hasInput || hasResults {
+			rr.failOnDeparture(ctx, "with its input")
+			continue
+		}
+		for deadline := time.Now().Add(LeaveTimeout); rr.hasRemoteTap() && time.Now().Before(deadline) && ctx.Err() == nil; {
+			time.Sleep(drainPollInterval)
+		}
+		if rr.hasRemoteTap() {
+			rr.failOnDeparture(ctx, "after its last output, and no other node can take its place")
+		}
+	}
+}
+
+// hasRemoteTap reports whether another node serves an upstream role that may still read records for this one.
+func (rr *roleRunner) hasRemoteTap() bool {
+	s := rr.Consensus.State()
+	p, _ := s.Pipeline(rr.key.Pipeline)
+	return slices.ContainsFunc(p.Upstream(rr.key.Role), func(name string) bool {
+		r, _ := p.Role(name)
+		return r.Kind.Reads() && !r.Put && Served(s, p.Whole(), name, rr.Self.ID)
+	})
+}
+
+// hasVolatileState reports whether this is an unfinished role whose state is deleted when the node exits.
+func (rr *roleRunner) hasVolatileState() bool {
+	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
+		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.hasPendingOutput(c.Partition))
+	})
+	return rr.state != nil && !rr.state.Kept() && claimed && !rr.isInputDone() && rr.ctx.Err() == nil
+}
+
+// hasPendingOutput reports whether a partition of a role with state holds lines that it has not passed on yet.
+func (rr *roleRunner) hasPendingOutput(partition string) bool {
+	if rr.state == nil || rr.state.Tap(partition) == nil {
+		return false
+	}
+	hasInput, hasResults := rr.state.Tap(partition).Holds()
+	return hasInput || hasResults
+}
+
+// failOnDeparture fails the pipeline because this node is leaving. It gives up after LeaveTimeout.
+func (rr *roleRunner) failOnDeparture(ctx context.Context, detail string) {
+	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout)
+	defer cancel()
+	reason := fmt.Sprintf("role %s: node %s has left %s: start the run again, with --data-dir if nodes may leave", rr.key.Role, rr.Self.ID, detail)
+	rr.Log.Warn("a pipeline fails, since this node leaves", "pipeline", rr.key.Pipeline, "reason", reason)
+	rr.proposeFailure(ctx, rr.key.Pipeline, reason, 1)
+}

@@ -1,0 +1,183 @@
+package runner
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/stream"
+	"weir/topology"
+)
+
+// Ejection takes an unhealthy node out of a role, so that its slots (hash buckets of record keys) move to other nodes.
+// It is an entry in the Raft log. A sender proposes it for a node that it finds unhealthy, and a node proposes it for
+// itself if it cannot run the role. Only the ejected node asks to be reinstated, so its return depends on no sender.
+
+const (
+	// minEjectionDelay and maxEjectionDelay bound how long a node stays ejected. The delay doubles each time.
+	minEjectionDelay = 2 * time.Second
+	maxEjectionDelay = time.Minute
+	// backoffResetDelay is how long a node must work before the delay returns to its minimum. Detecting a hung write
+	// can take half a minute.
+	backoffResetDelay = 2 * time.Minute
+	// ejectionReviewInterval is how often a node reviews ejections while it waits for something that does not change
+	// the cluster state.
+	ejectionReviewInterval = 500 * time.Millisecond
+)
+
+// ejectionBackoff decides when this node may try a role again. It is pure: the caller supplies the time.
+type ejectionBackoff struct {
+	delay         time.Duration
+	retryAt       time.Time
+	ejectionIndex uint64 // log index of the last ejection that was counted
+}
+
+// extend starts the next delay, unless one is still running.
+func (b *ejectionBackoff) extend(now time.Time) {
+	if now.Before(b.retryAt) {
+		return
+	}
+	if now.Sub(b.retryAt) > backoffResetDelay {
+		b.delay = 0
+	}
+	b.delay = min(max(2*b.delay, minEjectionDelay), maxEjectionDelay)
+	b.retryAt = now.Add(b.delay)
+}
+
+// allUpgraded reports whether all nodes run a release that supports ejections and shards.
+func (env *nodeEnv) allUpgraded(s *consensus.State) bool {
+	return env.Upgraded != nil && env.Upgraded(s, false)
+}
+
+// canEject reports whether slots may move away from an unhealthy node. Unlike allUpgraded, it trusts nodes that gossip
+// has not seen yet. Otherwise each joining node would briefly pin all slots to their owners.
+func (env *nodeEnv) canEject(s *consensus.State) bool {
+	return hasSlots(s) && env.Upgraded != nil && env.Upgraded(s, true)
+}
+
+// hasSlots reports whether any role has slots from which a node could be ejected. If none has, a state change does not
+// need to scan all members.
+func hasSlots(s *consensus.State) bool {
+	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
+		full := p.Whole()
+		return len(full.Keys) > 0 || slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Gather != "" })
+	})
+}
+
+// pinRoutes marks the routes whose slots must stay with their owners, because no node can be ejected from the target
+// role. It modifies routes and returns it.
+func pinRoutes(routes map[topology.Edge]topology.Route, s *consensus.State, p consensus.Pipeline, canEject bool) map[topology.Edge]topology.Route {
+	full := p.Whole()
+	for e, route := range routes {
+		to, _ := full.Role(e.To)
+		route.Pinned = to.Kind == topology.KindWhole || route.Owners != nil && (!canEject || countServers(full, e.To, s.Roster) < 2)
+		routes[e] = route
+	}
+	return routes
+}
+
+// reviewEjections proposes the ejections and reinstatements that are due. It reports whether it must be called again
+// even if the cluster state does not change.
+func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (pollAgain bool) {
+	maps.DeleteFunc(rn.backoffs, func(_ Key, p ejectionBackoff) bool { return time.Since(p.retryAt) > backoffResetDelay })
+	upgraded := hasSlots(s) && rn.allUpgraded(s)
+	var due []consensus.Command
+	for _, p := range s.Pipelines {
+		if p.Failed != nil {
+			continue
+		}
+		full := p.Whole()
+		for _, r := range full.Roles {
+			key := Key{p.Name, r.Name}
+			keyed := r.Gather != "" || slices.ContainsFunc(full.Keys, func(k topology.EdgeKey) bool { return k.To == r.Name })
+			e, ejected := p.Ejection(r.Name, rn.Self.ID)
+			switch {
+			case ejected && rn.canRejoin(key, e.Index):
+				due = append(due, consensus.Reinstate(p.Name, e))
+			case ejected, keyed && !upgraded: // Gossip may not have reported a new node's release yet.
+				pollAgain = true
+			case keyed && rn.startFailed[key] && s.MayEject(p.Name, r.Name, rn.Self.ID):
+				due = append(due, consensus.Withdraw(p.Name, r.Name, rn.Self))
+			}
+		}
+	}
+	if upgraded {
+		due = append(due, rn.peerEjections(s)...)
+	}
+	if len(due) > 0 && rn.proposing.CompareAndSwap(false, true) {
+		rn.group.Go(func() { // bounded by the timeout of Propose
+			defer rn.proposing.Store(false)
+			for _, cmd := range due {
+				if rn.Consensus.Propose(ctx, cmd) != nil {
+					return // The next call of reviewEjections retries.
+				}
+			}
+		})
+	}
+	return pollAgain || len(due) > 0
+}
+
+// peerEjections returns an ejection for each unhealthy node whose slots a sender on this node wants to move.
+func (rn *Runner) peerEjections(s *consensus.State) (ejections []consensus.Command) {
+	outlets := rn.injections.outlets()
+	for _, rr := range rn.allRoles() {
+		if rr.outlet != nil && rr.ctx.Err() == nil {
+			outlets[rr.outlet] = rr.key.Pipeline
+		}
+	}
+	for outlet, pipeline := range outlets {
+		for _, st := range outlet.Stats() {
+			for _, f := range st.Sick {
+				if n, _ := s.Node(topology.NodeID(f.Node)); f.Move && s.MayEject(pipeline, st.Edge.To, n.ID) {
+					ejections = append(ejections, consensus.Eject(pipeline, st.Edge.To, n))
+				}
+			}
+		}
+	}
+	return ejections
+}
+
+// outlets returns the outlets of the running injections, each with its pipeline.
+func (reg *injectionRegistry) outlets() map[*stream.Outlet]string {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	outlets := make(map[*stream.Outlet]string)
+	for in := range reg.running {
+		if in.outlet != nil {
+			outlets[in.outlet] = in.Pipeline
+		}
+	}
+	return outlets
+}
+
+// canRejoin reports whether the delay after an ejection has passed, and this node knows of no failure in the role.
+func (rn *Runner) canRejoin(key Key, ejection uint64) bool {
+	b := rn.backoffs[key]
+	if b.ejectionIndex != ejection {
+		b.ejectionIndex = ejection
+		b.extend(time.Now())
+		rn.backoffs[key] = b
+		rn.Log.Info("other nodes take this node's share of a role", "pipeline", key.Pipeline, "role", key.Role, "pause", b.delay)
+	}
+	rr := rn.findRole(key)
+	switch {
+	case time.Now().Before(b.retryAt), rn.startFailed[key]:
+		return false
+	case rr == nil || rr.inlet == nil:
+		return true
+	case rr.ctx.Err() != nil: // Another node runs this ordered role, and this one can be its standby.
+		return isClosed(rr.exited) && rr.activeWithdrawal() == nil
+	}
+	return isClosed(rr.ready) && rr.inlet.Stats().Hung == 0
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,42 @@
+package runner
+
+import (
+	"testing"
+	"time"
+
+	"weir/consensus"
+	"weir/topology"
+)
+
+func TestEjectionBackoffDoublesAndResets(t *testing.T) {
+	p := ejectionBackoff{retryAt: time.Unix(0, 0)}
+	for i, c := range []struct{ worked, want time.Duration }{
+		{0, 2}, {-1, 2}, {1, 4}, {30, 8}, {0, 16}, {0, 32}, {0, 60}, {0, 60}, {121, 2},
+	} {
+		p.extend(p.retryAt.Add(c.worked * time.Second))
+		if p.delay != c.want*time.Second {
+			t.Errorf("ejection %d: the pause is %v, want %d s", i, p.delay, c.want)
+		}
+	}
+}
+
+func TestPinnedRoutes(t *testing.T) {
+	roster := []topology.Node{{ID: "a", Roles: []string{"work"}}, {ID: "b", Roles: []string{"work"}}}
+	edge := topology.Edge{From: "in", To: "work"}
+	for name, c := range map[string]struct {
+		kind           topology.Kind
+		nodes          int
+		upgraded, want bool
+	}{
+		"two nodes":     {topology.KindEach, 2, true, false},
+		"one node":      {topology.KindEach, 1, true, true},
+		"an older node": {topology.KindEach, 2, false, true},
+		"a whole role":  {topology.KindWhole, 2, true, true},
+	} {
+		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "work", Kind: c.kind}}}}
+		routes := map[topology.Edge]topology.Route{edge: {Owners: new(topology.Owners)}}
+		if got := pinRoutes(routes, &consensus.State{Roster: roster[:c.nodes]}, p, c.upgraded)[edge].Pinned; got != c.want {
+			t.Errorf("%s: pinned is %v", name, got)
+		}
+	}
+}

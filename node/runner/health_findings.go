@@ -1,0 +1,63 @@
+package runner
+
+import (
+	"context"
+
+	"weir/internal/base/wait"
+	"weir/internal/health"
+	"weir/node/api"
+	"weir/node/internal/healthreport"
+	"weir/topology"
+)
+
+// maxQueuedFindings is how many findings may wait for NextFindings. It allows one for each link of the largest edge.
+const maxQueuedFindings = 256
+
+// healthFinding is a change in how a sender on this node rates the health of a downstream node. Findings are queued so
+// that they can be logged and reported outside the data path.
+type healthFinding struct {
+	health.Finding
+	pipeline string
+	edge     topology.Edge
+}
+
+// healthCallback returns the OnHealth callback for an outlet. The callback runs under the outlet's lock, so it only
+// signals other goroutines.
+func (env *nodeEnv) healthCallback(pipeline string) func(topology.Edge, health.Finding) {
+	return func(e topology.Edge, f health.Finding) {
+		if f.Move {
+			wait.Notify(env.reconcileDue)
+		}
+		select {
+		case env.findings <- healthFinding{f, pipeline, e}:
+		default: // The queue is full, but the outlet's Stats still show the finding.
+		}
+	}
+}
+
+// NextFindings waits until the senders of this node have health findings, logs them, and returns them by pipeline. It
+// returns none if ctx is done first. Only one goroutine may call it.
+func (rn *Runner) NextFindings(ctx context.Context) map[string][]api.SickNode {
+	found := make(map[string][]api.SickNode)
+	for range max(len(rn.findings), 1) {
+		select {
+		case f := <-rn.findings:
+			rn.logFinding(f)
+			found[f.pipeline] = append(found[f.pipeline], healthreport.FromFinding(f.edge.To, f.Finding))
+		case <-ctx.Done():
+		}
+	}
+	return found
+}
+
+func (env *nodeEnv) logFinding(f healthFinding) {
+	log := env.Log.With("pipeline", f.pipeline, "role", f.edge.To, "peer", f.Node)
+	switch {
+	case f.Over:
+		log.Info("peer is healthy again")
+	case f.Out:
+		log.Warn("peer is taken out of its role", "cause", f.Cause, "evidence", f.Evidence, "times", f.Times)
+	default:
+		log.Info("peer gets less work", "cause", f.Cause, "evidence", f.Evidence)
+	}
+}

@@ -1,0 +1,155 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/consensus"
+	"weir/stream"
+	"weir/stream/mux"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// catchUpTimeout is how long an incoming link waits while this node's cluster state is older than the sender's.
+const catchUpTimeout = 2 * time.Second
+
+// HandleLink serves a link that a peer has opened to a role of this node, and returns when the link closes.
+//
+// Each node computes its links from its own copy of the cluster state, so the sender may be ahead of this node. A link
+// that the local state does not allow therefore gets up to catchUpTimeout to become valid before it is rejected.
+func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
+	l, err := stream.Accept(c)
+	if err != nil {
+		rn.Log.Debug("link not accepted", "peer", p.ID, "err", err)
+		return
+	}
+	if l.FirstRelease, err = rn.Links.FirstRelease(ctx, p.ID); err != nil {
+		_ = l.Refuse(wire.CodeStale, err.Error()) // The peer retries even if the rejection is lost.
+		return
+	}
+	rr, err := rn.awaitLinkTarget(ctx, l, p.ID)
+	if err != nil {
+		rn.Log.Debug("link refused", "peer", p.ID, "role", l.To, "err", err)
+		code := wire.CodeRefused
+		if errors.Is(err, errStaleState) {
+			code = wire.CodeStale
+			rn.Hooks.Sometimes("a link is refused because our state is behind")
+		}
+		_ = l.Refuse(code, err.Error()) // The peer retries even if the rejection is lost.
+		return
+	}
+	serveCtx, cancel := context.WithCancel(ctx)
+	// Close the link when the role stops. The role may restart before the sender notices, and the sender would then keep a
+	// link to the old inlet instead of connecting to the new one.
+	defer context.AfterFunc(rr.linkContext(), cancel)()
+	var heartbeats sync.WaitGroup
+	if pipeline, _ := rn.Consensus.State().Pipeline(l.Pipeline); isInjectionLink(pipeline.Whole(), l.From) {
+		// The link of an injection (weir put, or a dead-letter replay) is in no layout, so no other heartbeat would detect
+		// the death of its sender. The goroutine runs until cancel.
+		heartbeats.Go(func() { rn.Links.Beat(serveCtx, p.ID) })
+	}
+	if rr.barrier.enter(serveCtx) {
+		err = rr.inlet.Serve(serveCtx, l, p.ID)
+		rr.barrier.leave()
+	} else {
+		err = l.Refuse(wire.CodeStale, "the role has ended: ask again")
+	}
+	cancel()
+	heartbeats.Wait()
+	rn.Log.Debug("link ended", "peer", p.ID, "role", l.To, "err", err)
+}
+
+// errStaleState rejects a link because this node's cluster state is older than the sender's.
+var errStaleState = errors.New("this node's state is behind: ask again")
+
+// awaitLinkTarget returns the running role that a link leads to. It waits up to catchUpTimeout for the role to start,
+// or for a newer cluster state if the sender has one.
+func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, from topology.NodeID) (*roleRunner, error) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	for {
+		rn.mu.Lock()
+		rolesChanged := rn.rolesChanged
+		rn.mu.Unlock()
+		stateChanged := rn.Consensus.Changed()
+		s := rn.Consensus.State()
+		err := rn.validateLink(s, l, from)
+		rr := rn.findRole(Key{l.Pipeline, l.To})
+		if err == nil && rr != nil && rr.inlet != nil && rr.ctx.Err() == nil && rr.isInSameRun(s, l.Epoch) { // Otherwise the role may start soon.
+			return rr, nil
+		}
+		if err != nil && s.Epoch >= l.Epoch {
+			return nil, err
+		}
+		rn.Hooks.Sometimes("a link waits for our state to catch up")
+		select {
+		case <-stateChanged:
+		case <-rolesChanged:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("epoch %d of yours, %d of mine: %w", l.Epoch, s.Epoch, errStaleState)
+		}
+	}
+}
+
+// validateLink returns an error unless s contains the link's edge, and the nodes at both ends serve their roles.
+func (rn *Runner) validateLink(s *consensus.State, l *stream.Incoming, from topology.NodeID) error {
+	p, ok := s.Pipeline(l.Pipeline)
+	full := p.Whole()
+	switch {
+	case !ok:
+		return fmt.Errorf("there is no pipeline %s", l.Pipeline)
+	case p.Failed != nil:
+		return fmt.Errorf("pipeline %s failed: %s", l.Pipeline, p.Failed.Reason)
+	}
+	type endpoint struct {
+		id   topology.NodeID
+		role string
+	}
+	ends := []endpoint{{rn.Self.ID, l.To}}
+	if edge := l.Edge(); isInjectionLink(full, l.From) {
+		if err := validateInjectionLink(s, full, edge, from); err != nil {
+			return err
+		}
+	} else {
+		ends = append(ends, endpoint{from, l.From})
+		if !slices.ContainsFunc(full.Graph.Edges, func(e topology.Edge) bool {
+			return e.From == edge.From && e.Port == edge.Port && e.To == edge.To
+		}) {
+			return fmt.Errorf("pipeline %s has no edge %v", l.Pipeline, edge)
+		}
+	}
+	for _, end := range ends {
+		if node, ok := s.Node(end.id); !ok || !full.ServedBy(node, end.role) {
+			return fmt.Errorf("node %s does not serve role %s of pipeline %s", end.id, end.role, l.Pipeline)
+		}
+	}
+	return nil
+}
+
+// isInjectionLink reports whether a link that starts at the role from belongs to an Injection. A replay of dead letters
+// has no role, and weir put uses a put tap.
+func isInjectionLink(p topology.Pipeline, from string) bool {
+	tap, _ := p.Role(from)
+	return from == "" || tap.Put
+}
+
+// validateInjectionLink validates the link of an Injection. Its sender must be in the roster, but need not serve a
+// role.
+func validateInjectionLink(s *consensus.State, p topology.Pipeline, edge topology.Edge, from topology.NodeID) error {
+	to, has := p.Role(edge.To)
+	switch {
+	case !has || to.Kind == topology.KindTap:
+		return fmt.Errorf("pipeline %s has no role %s that takes records", p.Name, edge.To)
+	case edge.From != "" && !slices.ContainsFunc(p.Graph.Out(edge.From), func(e topology.Edge) bool { return e.To == edge.To }):
+		return fmt.Errorf("pipeline %s has no edge %s -> %s", p.Name, edge.From, edge.To)
+	case !isInRoster(s, from):
+		return errors.New("the node that brings records is not in the roster")
+	}
+	return nil
+}

@@ -1,0 +1,196 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/base/wait"
+	"weir/topology"
+)
+
+// A cluster recovery rebuilds the Raft log from what surviving nodes know, and may lose the newest entries. That can
+// separate the taps' positions from the state that they belong to.
+//
+// In any one cluster state, the positions match the shard replicas that it names. But a node that saw more of the old
+// log than the recovery did may bring later positions, which match only the replicas named in its own last state.
+// Resuming from older replicas would then silently lose acked input. Before such a node acts on the new log, it
+// compares the two states. It removes outdated backups, and fails a pipeline whose owner replica is outdated.
+
+// ownerReturnTimeout is how long the owner of a shard may stay away after its outdated backup was removed. Lost nodes
+// often return together.
+const ownerReturnTimeout = 15 * time.Second
+
+// logCorrection is a command that the recovered log needs.
+type logCorrection struct {
+	cmd            consensus.Command
+	failedPipeline *consensus.Pipeline // non-nil if the command is a step in failing this pipeline
+}
+
+// checkRecoveredLog returns when the log no longer relies on replicas that old shows to be outdated, or when ctx is
+// done. old is this node's last cluster state from before the recovery.
+func (rn *Runner) checkRecoveredLog(ctx context.Context, old *consensus.State) {
+	if !rn.proposeCorrections(ctx, old, false) {
+		return
+	}
+	rn.group.Go(func() { // runs at most until ctx is done
+		if wait.Sleep(ctx, ownerReturnTimeout+rn.Slack()) == nil {
+			rn.proposeCorrections(ctx, old, true)
+		}
+	})
+}
+
+// proposeCorrections proposes corrections until none is needed, and reports whether it has removed a backup. timedOut
+// means that ownerReturnTimeout has passed.
+func (rn *Runner) proposeCorrections(ctx context.Context, old *consensus.State, timedOut bool) (removed bool) {
+	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ctx.Err() == nil; {
+		due := neededCorrections(old, rn.Consensus.State(), rn.Self, timedOut)
+		if removed || timedOut { // Any backup that exists by now is a fresh copy.
+			due = slices.DeleteFunc(due, removesBackup)
+		}
+		if len(due) == 0 {
+			break
+		}
+		for _, c := range due {
+			if c.failedPipeline != nil {
+				rn.stopPipeline(c.failedPipeline.Whole(), errOutdatedReplica)
+				rn.checkpoints.dropPipeline(c.failedPipeline.Name)
+			}
+		}
+		var err error
+		for _, c := range due {
+			err = errors.Join(err, rn.Consensus.Propose(ctx, c.cmd))
+		}
+		if err == nil {
+			rn.Log.Warn("the recovered log named an outdated copy of state, which is given up", "pipeline", due[0].cmd.Name)
+			removed = removed || slices.ContainsFunc(due, removesBackup)
+			backoff.Reset()
+		}
+		_ = wait.Sleep(ctx, backoff.Next()) // The loop condition checks ctx.
+	}
+	return removed
+}
+
+func removesBackup(c logCorrection) bool { return c.failedPipeline == nil }
+
+var errOutdatedReplica = errors.New("the cluster was recovered with an outdated copy of its state, which lacks input that was acked later")
+
+// neededCorrections returns the next commands that the recovered state cur needs, given the state old that this node
+// had before the recovery. It is pure.
+func neededCorrections(old, cur *consensus.State, self topology.Node, timedOut bool) (due []logCorrection) {
+	for _, prev := range old.Pipelines {
+		p, known := cur.Pipeline(prev.Name)
+		if !known || p.Created != prev.Created {
+			continue
+		}
+		for _, r := range p.Roles {
+			if r.Kind != topology.KindWhole || !skipsLostInput(old, prev, p, r.Name, self) {
+				continue
+			}
+			outdated, staleBackups := findOutdatedState(cur, prev, p, r.Name, timedOut)
+			switch {
+			case outdated && p.Failed == nil:
+				due = append(due, logCorrection{consensus.Fail(p.Name, outdatedReason(p, r.Name), 1), &p})
+			case outdated: // Remove the shards, so that neither weir apply nor a schedule can resume the pipeline.
+				if changes := replicaRemovals(p.ShardsOf(r.Name)); len(changes) > 0 {
+					due = append(due, logCorrection{consensus.Regroup(p.Name, r.Name, changes...), &p})
+				}
+			case len(staleBackups) > 0:
+				due = append(due, logCorrection{cmd: consensus.Regroup(p.Name, r.Name, replicaRemovals(staleBackups)...)})
+			}
+		}
+	}
+	return due
+}
+
+func outdatedReason(p consensus.Pipeline, role string) string {
+	remedy := "read all input again with weir apply --from-start"
+	if p.Owner != "" {
+		remedy = "run this again"
+	}
+	return fmt.Sprintf("role %s: %v: %s", role, errOutdatedReplica, remedy)
+}
+
+// findOutdatedState reports whether the recovered pipeline p resumes a role from other stored state than prev used.
+// staleBackups has the shards of which only the backup is outdated.
+func findOutdatedState(cur *consensus.State, prev, p consensus.Pipeline, role string, timedOut bool) (outdated bool, staleBackups []consensus.Shard) {
+	for _, c := range prev.Claims {
+		startLost := cur.Lacks(c.Number) && (c.Before == 0 || cur.Lacks(c.Before))
+		if c.Role == role && prev.Spooled(role) && startLost {
+			claim, known := p.Claim(role, c.Partition)
+			outdated = outdated || !known || claim.Gen != c.Gen
+		}
+	}
+	shards := p.ShardsOf(role)
+	for _, old := range prev.ShardsOf(role) {
+		switch {
+		case old.Owner.Store == 0 || !cur.Lacks(old.Epoch):
+		case old.Number >= len(shards) || shards[old.Number].Born != old.Born:
+			outdated = outdated || cur.Lacks(old.Born) // Otherwise the pipeline has started over since.
+		case !hasReplica(old, shards[old.Number].Owner):
+			outdated = true
+		case shards[old.Number].Backup.Node == "":
+			outdated = outdated || timedOut && !isInRoster(cur, shards[old.Number].Owner.Node)
+		case !hasReplica(old, shards[old.Number].Backup):
+			staleBackups = append(staleBackups, shards[old.Number])
+		}
+	}
+	return outdated, staleBackups
+}
+
+// hasReplica reports whether r is the owner or the backup of a shard. A first owner that has not named its store yet
+// matches by node, because it will name that same store.
+func hasReplica(sh consensus.Shard, r consensus.Replica) bool {
+	return r.Node != "" && (r == sh.Owner || r == sh.Backup || r.Store == 0 && r.Node == sh.Owner.Node)
+}
+
+// skipsLostInput reports whether the input that a role has lost stays lost now that this node is back. If not, the taps
+// reread it from the positions in the recovered log, and no correction is needed.
+func skipsLostInput(old *consensus.State, prev, p consensus.Pipeline, role string, self topology.Node) bool {
+	upstream := prev.Upstream(role)
+	return slices.ContainsFunc(prev.Roles, func(r topology.Role) bool {
+		feeds := slices.Contains(upstream, r.Name)
+		switch serves := prev.ServedBy(self, r.Name); {
+		case serves && isStateCurrent(old, self): // This node's roles have kept running, and know later positions.
+			return true
+		case feeds && r.Kind == topology.KindTap: // A tap without claims cannot reread its input.
+			return serves || len(prev.Partitions(r.Name)) == 0
+		case r.Kind == topology.KindWhole && r.Name != role && (feeds || slices.Contains(prev.Upstream(r.Name), role)):
+			return usesStateOnNode(prev, p, r.Name, self.ID)
+		}
+		return false
+	})
+}
+
+// usesStateOnNode reports whether p still uses stored state of a role that the given node had in prev.
+func usesStateOnNode(prev, p consensus.Pipeline, role string, id topology.NodeID) bool {
+	if prev.Spooled(role) {
+		return slices.ContainsFunc(prev.Claims, func(c consensus.Claim) bool { return c.Role == role && c.Holder == id })
+	}
+	for _, old := range prev.ShardsOf(role) {
+		for _, own := range []consensus.Replica{old.Owner, old.Backup} {
+			if own.Node == id && slices.ContainsFunc(p.ShardsOf(role), func(sh consensus.Shard) bool { return hasReplica(sh, own) }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// replicaRemovals returns the changes that remove one replica from each shard: the backup if there is one, and
+// otherwise the owner.
+func replicaRemovals(shards []consensus.Shard) (changes []consensus.ShardChange) {
+	for _, sh := range shards {
+		c := consensus.ShardChange{Kind: consensus.ShardLost, Number: sh.Number, Epoch: sh.Epoch, Replica: sh.Backup}
+		if sh.Backup.Node == "" {
+			c.Replica = sh.Owner
+		}
+		if !sh.Lost && c.Replica.Store != 0 {
+			changes = append(changes, c)
+		}
+	}
+	return changes
+}

@@ -1,0 +1,32 @@
+package runner
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"weir/consensus"
+	"weir/topology"
+)
+
+// The runner deletes a role of a removed pipeline once that role has exited.
+func TestRolesOfRemovedPipelinesAreDropped(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	rn := &Runner{roles: make(map[Key]*roleRunner), settings: make(map[Key]settingsHistory)}
+	for key, ended := range map[Key]bool{{"kept", "ended"}: true, {"removed", "ended"}: true, {"removed", "closing"}: false} {
+		rn.roles[key] = &roleRunner{key: key, ctx: ctx, exited: make(chan struct{})}
+		rn.settings[key] = settingsHistory{}
+		if ended {
+			close(rn.roles[key].exited)
+		}
+	}
+	rn.cleanUpRemoved(&consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Name: "kept"}}}})
+	var got []Key
+	for _, rr := range rn.allRoles() {
+		got = append(got, rr.key)
+	}
+	if want := []Key{{"kept", "ended"}, {"removed", "closing"}}; !slices.Equal(got, want) || len(rn.settings) != len(want) {
+		t.Errorf("it keeps %v and %d adoptions, want %v", got, len(rn.settings), want)
+	}
+}

@@ -1,0 +1,106 @@
+package runner
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"weir/consensus"
+	"weir/internal/idlereason"
+	"weir/internal/state/shardhost"
+	"weir/topology"
+)
+
+// This file decides whether a running role must restart, and where a role with state stores that state. It is pure:
+// role_start.go and state_shards.go collect the facts and carry out the decisions.
+
+// roleChanges describes how a new cluster state affects a running role.
+type roleChanges struct {
+	shardsMoved   bool  // the node owns a different set of the role's shards
+	nextRun       bool  // the pipeline's schedule has started another run
+	rejection     error // why the node may not serve the role: other nodes claimed it first
+	undeliverable bool  // the role has records that the new pipeline version cannot deliver
+	programErr    error // why the role cannot switch to the newly shipped program while running
+	newSettings   bool  // the role must restart to get the pipeline's settings
+}
+
+// roleAction is what the runner does with a running role.
+type roleAction string
+
+const (
+	keepRunning        roleAction = "continues"
+	stopRole           roleAction = "yields"
+	restartQuietly     roleAction = "renews" // a routine restart
+	restartWithWarning roleAction = "restarts"
+)
+
+// decideRoleAction returns what to do with a running role, and the cause with which to cancel it, if any.
+func decideRoleAction(c roleChanges) (roleAction, error) {
+	switch {
+	case c.shardsMoved:
+		return restartQuietly, shardhost.ErrMoved
+	case c.nextRun:
+		return restartQuietly, errNextRun
+	case c.undeliverable:
+		return restartWithWarning, errUndeliverable
+	case c.rejection != nil:
+		return stopRole, c.rejection
+	case c.programErr != nil, c.newSettings:
+		return restartWithWarning, cmp.Or(c.programErr, errSettingsChanged)
+	}
+	return keepRunning, nil
+}
+
+// errUndeliverable reports records that can never be delivered. Before the leader removes an edge, it checks only with
+// the pipeline's nodes that are in the roster, so a node that was away may still have records on that edge.
+var errUndeliverable = errors.New("records are on an edge that was removed or changed, and the cluster did not know of them")
+
+// hasUndeliverable reports whether the cluster has already removed one of the closing edges. These are the edges that
+// take no new records but still hold some.
+func hasUndeliverable(closing []topology.Edge, p consensus.Pipeline) bool {
+	return slices.ContainsFunc(closing, func(e topology.Edge) bool { return !slices.Contains(p.Leaving.Edges, e) })
+}
+
+// storageFacts is what a node knows about the state storage of a role that it has built.
+type storageFacts struct {
+	canShard   bool // Role.Shard is set, so the state can be stored in replicated shards
+	canSpool   bool // Role.Tap is set, so the state can be stored in local spool files
+	hasShards  bool // the Raft log lists shards for the role
+	hasSpool   bool // the Raft log says that the role started with spool files
+	hasOldNode bool // the cluster has a node whose release may not support shards
+}
+
+// storageKind is where a role stores its state.
+type storageKind string
+
+const (
+	// storageUnchanged means that there is nothing to choose: the role has no Shard, or lacks the storage that the log
+	// requires.
+	storageUnchanged storageKind = "no choice"
+	storageSpool     storageKind = "spool"
+	storageShards    storageKind = "shards" // the node offers to host them
+)
+
+// These errors explain why a role with shards is not running.
+var (
+	errShardsUnplaced  = errors.New(idlereason.AwaitingPlacement)
+	errOldRelease      = errors.New(idlereason.NeedsUpgrade)
+	errStorageMismatch = errors.New("it has begun with another kind of state: start this node with the earlier file, or start over with --from-start")
+)
+
+// decideStorage returns where a role stores its state, and an error if the role cannot run at present.
+func decideStorage(f storageFacts) (storageKind, error) {
+	switch {
+	case !f.canShard && !f.hasShards:
+		return storageUnchanged, nil
+	case !f.canShard, f.hasSpool && !f.canSpool:
+		return storageUnchanged, errStorageMismatch
+	case f.hasSpool, f.hasOldNode && f.canSpool:
+		return storageSpool, nil
+	case f.hasOldNode:
+		return storageShards, errOldRelease
+	case !f.hasShards:
+		return storageShards, errShardsUnplaced
+	}
+	return storageShards, nil
+}

@@ -1,0 +1,53 @@
+package runner
+
+import (
+	"errors"
+	"testing"
+
+	"weir/internal/state/shardhost"
+)
+
+func TestDecideRoleAction(t *testing.T) {
+	taken := errors.New("other nodes serve it")
+	for name, c := range map[string]struct {
+		changes roleChanges
+		want    roleAction
+		cause   error
+	}{
+		"nothing has changed":         {roleChanges{}, keepRunning, nil},
+		"its shards have moved":       {roleChanges{shardsMoved: true}, restartQuietly, shardhost.ErrMoved},
+		"its last shard has moved":    {roleChanges{shardsMoved: true, rejection: taken}, restartQuietly, shardhost.ErrMoved},
+		"the next run begins":         {roleChanges{nextRun: true}, restartQuietly, errNextRun},
+		"others were first":           {roleChanges{rejection: taken}, stopRole, taken},
+		"it has missed a version":     {roleChanges{undeliverable: true}, restartWithWarning, errUndeliverable},
+		"its pipeline was made again": {roleChanges{undeliverable: true, rejection: taken}, restartWithWarning, errUndeliverable},
+		"another program is shipped":  {roleChanges{programErr: errProgramReplaced}, restartWithWarning, errProgramReplaced},
+		"it has other settings":       {roleChanges{newSettings: true}, restartWithWarning, errSettingsChanged},
+	} {
+		if got, why := decideRoleAction(c.changes); got != c.want || !errors.Is(why, c.cause) {
+			t.Errorf("%s: it %s (%v), want %s (%v)", name, got, why, c.want, c.cause)
+		}
+	}
+}
+
+func TestDecideStorage(t *testing.T) {
+	for name, c := range map[string]struct {
+		at   storageFacts
+		want storageKind
+		why  error
+	}{
+		"a handler":                   {storageFacts{}, storageUnchanged, nil},
+		"spool files only":            {storageFacts{canSpool: true, hasSpool: true}, storageUnchanged, nil},
+		"the log has shards":          {storageFacts{canSpool: true, hasShards: true}, storageUnchanged, errStorageMismatch},
+		"a step where files were":     {storageFacts{canShard: true, hasSpool: true}, storageUnchanged, errStorageMismatch},
+		"it has begun with files":     {storageFacts{canShard: true, canSpool: true, hasSpool: true}, storageSpool, nil},
+		"a total beside older nodes":  {storageFacts{canShard: true, canSpool: true, hasOldNode: true}, storageSpool, nil},
+		"a step beside older nodes":   {storageFacts{canShard: true, hasOldNode: true}, storageShards, errOldRelease},
+		"the leader has yet to place": {storageFacts{canShard: true, canSpool: true}, storageShards, errShardsUnplaced},
+		"it is placed":                {storageFacts{canShard: true, canSpool: true, hasShards: true}, storageShards, nil},
+	} {
+		if got, why := decideStorage(c.at); got != c.want || !errors.Is(why, c.why) {
+			t.Errorf("%s: %s (%v), want %s (%v)", name, got, why, c.want, c.why)
+		}
+	}
+}

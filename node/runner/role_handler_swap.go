@@ -1,0 +1,137 @@
+package runner
+
+import (
+	"context"
+	"sync"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/responsecache"
+	"weir/stream"
+)
+
+// swappableHandler is the handler of a shipped role, whose program can be replaced by weir apply. It lets the new
+// program take over while the role's links stay open, so no record is resent: each batch is finished by the program
+// that received it. Its methods may be called concurrently.
+type swappableHandler struct {
+	mu       sync.Mutex        // protects the fields below
+	versions []*handlerVersion // oldest first; the last one receives new batches
+
+	pastCalls responsecache.Calls // call stats of the versions that have exited
+}
+
+// handlerVersion is one of the successive handlers of a swappableHandler.
+type handlerVersion struct {
+	stream.Handler
+	activeBatches int           // protected by swappableHandler.mu
+	drained       chan struct{} // closed when it has been replaced and has finished its batches
+	exited        chan struct{} // closed when its processes have exited after that
+}
+
+// swap directs all further batches to h. The returned channel is closed when h has itself been replaced and has exited.
+func (sw *swappableHandler) swap(h stream.Handler) (exited <-chan struct{}) {
+	v := &handlerVersion{Handler: h, drained: make(chan struct{}), exited: make(chan struct{})}
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	if len(sw.versions) > 0 && sw.newestLocked().activeBatches == 0 {
+		close(sw.newestLocked().drained)
+	}
+	sw.versions = append(sw.versions, v)
+	return v.exited
+}
+
+func (sw *swappableHandler) newestLocked() *handlerVersion { return sw.versions[len(sw.versions)-1] }
+
+// Handle passes a batch to the newest handler.
+func (sw *swappableHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	sw.mu.Lock()
+	v := sw.newestLocked()
+	v.activeBatches++
+	sw.mu.Unlock()
+	defer func() {
+		sw.mu.Lock()
+		defer sw.mu.Unlock()
+		if v.activeBatches--; v.activeBatches == 0 && v != sw.newestLocked() {
+			close(v.drained)
+		}
+	}()
+	return v.Handle(ctx, b)
+}
+
+// Run runs the handlers one after another. A long-running program therefore starts only after its previous version has
+// exited, which may hold a lock or a port.
+func (sw *swappableHandler) Run(ctx context.Context) error {
+	for {
+		v := sw.oldest()
+		runCtx, stop := context.WithCancelCause(ctx)
+		var group sync.WaitGroup
+		if h, ok := v.Handler.(stream.HandlerRunner); ok {
+			group.Go(func() { _ = h.Run(runCtx) }) // runs until stop, and only returns its cause
+		}
+		select {
+		case <-v.drained:
+		case <-ctx.Done():
+		}
+		stop(errProgramReplaced)
+		if group.Wait(); ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		sw.mu.Lock()
+		sw.pastCalls = sw.pastCalls.Plus(callStats(v.Handler))
+		sw.versions[0], sw.versions = nil, sw.versions[1:]
+		sw.mu.Unlock()
+		close(v.exited)
+	}
+}
+
+// oldest returns the handler whose processes are running.
+func (sw *swappableHandler) oldest() *handlerVersion {
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	return sw.versions[0]
+}
+
+// NumberedPorts implements portNumberer by forwarding to the oldest handler.
+func (sw *swappableHandler) NumberedPorts() []string {
+	if h, ok := sw.oldest().Handler.(portNumberer); ok {
+		return h.NumberedPorts()
+	}
+	return nil
+}
+
+// portNumberer is a handler for whose outputs package stream generates IDs separately on each port.
+type portNumberer interface{ NumberedPorts() []string }
+
+// Waits implements stream.HandlerWaiter.
+func (sw *swappableHandler) Waits() string {
+	if h, ok := sw.oldest().Handler.(stream.HandlerWaiter); ok {
+		return h.Waits()
+	}
+	return ""
+}
+
+// ErrLost implements stream.StderrCounter.
+func (sw *swappableHandler) ErrLost() uint64 {
+	if h, ok := sw.oldest().Handler.(stream.StderrCounter); ok {
+		return h.ErrLost()
+	}
+	return 0
+}
+
+// Missing implements fieldpath.MissingCounter.
+func (sw *swappableHandler) Missing() []fieldpath.Count {
+	if h, ok := sw.oldest().Handler.(fieldpath.MissingCounter); ok {
+		return h.Missing()
+	}
+	return nil
+}
+
+// Interpreted implements interpretedReporter.
+func (sw *swappableHandler) Interpreted() []string {
+	if h, ok := sw.oldest().Handler.(interpretedReporter); ok {
+		return h.Interpreted()
+	}
+	return nil
+}
+
+// BlockMax returns the block size limit in bytes, which is the same for all versions.
+func (sw *swappableHandler) BlockMax() int { return maxBlockBytes(sw.oldest().Handler) }

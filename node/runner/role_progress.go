@@ -1,0 +1,79 @@
+package runner
+
+import (
+	"slices"
+
+	"weir/stream"
+)
+
+// isBusy reports whether the role has unacked records on its links, or is a tap that is still reading. Lossy edges do
+// not count, and a stopped role is never busy. Drain, Halt and status reports use this and the other checks in this
+// file to tell whether a role has work left.
+func (rr *roleRunner) isBusy() bool {
+	if rr.outlet == nil || rr.ctx.Err() != nil {
+		return false
+	}
+	edges := rr.outlet.Stats()
+	if slices.ContainsFunc(edges, func(e stream.EdgeStats) bool { return e.Inflight > 0 && !e.Lossy }) {
+		return true
+	}
+	// A source may be holding one record while it waits for a link. If the tap can reread that record, the node may leave
+	// without delivering it.
+	awaitsLink := !rr.caps.ReadsOnce && slices.ContainsFunc(edges, isDisconnected)
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	return slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool {
+		if p.run == nil || p.run.source == nil {
+			return false
+		}
+		st := p.run.source.Stats()
+		return st.Read-st.Acked != 1 || !awaitsLink
+	})
+}
+
+// isDisconnected reports whether records are waiting at a lossless edge that has no links.
+func isDisconnected(e stream.EdgeStats) bool {
+	return e.Links == 0 && !e.Lossy && (e.Inflight > 0 || e.Waiting > 0)
+}
+
+// hasLossyInFlight reports whether a lossy edge of the role has records in flight.
+func (rr *roleRunner) hasLossyInFlight() bool {
+	return rr.outlet != nil && rr.ctx.Err() == nil &&
+		slices.ContainsFunc(rr.outlet.Stats(), func(e stream.EdgeStats) bool { return e.Inflight > 0 && e.Lossy })
+}
+
+// finishedRecords returns the number of records that the role has handled, plus the number of its outputs that are
+// acked. The sum is useful only to detect progress.
+func (rr *roleRunner) finishedRecords() (n uint64) {
+	if rr.inlet != nil {
+		n = rr.inlet.Stats().Handled
+	}
+	if rr.outlet != nil {
+		for _, e := range rr.outlet.Stats() {
+			n += e.Records - uint64(e.Inflight)
+		}
+	}
+	return n
+}
+
+// isInputDone reports whether every partition that this node can see has been read to its end, by any node, and acked.
+func (rr *roleRunner) isInputDone() bool {
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	if rr.awaitsPartitionsLocked() {
+		return false
+	}
+	return rr.hasListed && !slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool { return !p.done || rr.hasPendingOutput(p.name) })
+}
+
+// hasStoppedReading reports whether this node will read nothing more for the role, and all that it read is acked.
+func (rr *roleRunner) hasStoppedReading() bool {
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	if rr.awaitsPartitionsLocked() && rr.readCtx.Err() == nil {
+		return false
+	}
+	return !rr.readFailed && rr.hasListed && !slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool {
+		return p.run != nil || !p.done && rr.readCtx.Err() == nil
+	})
+}

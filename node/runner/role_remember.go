@@ -1,0 +1,35 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"weir/internal/responsecache"
+)
+
+// errNoCacheNode explains why a role with `remember` cannot start: no node can store its response cache.
+var errNoCacheNode = errors.New("it has remember, which needs a node with --data-dir, and none of an older release")
+
+// attachResponseCache gives the handler of a role with `remember` access to its response cache, which lets it reuse the
+// response to an earlier, identical request. It does nothing for other roles.
+func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
+	h, ok := cfg.Handler.(interface{ Remember(responsecache.Opener) })
+	if !ok || !cfg.Remembers {
+		return nil
+	}
+	open := func(fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
+		return env.Answers.Memory(key.Pipeline, key.Role, fingerprint, maxAge)
+	}
+	if env.Answers == nil || open([16]byte{}, 0) == nil {
+		return errNoCacheNode
+	}
+	h.Remember(open)
+	return nil
+}
+
+// ForgetAnswers deletes the cached responses of a role, and those stored under the given role fingerprints. If the
+// store is unavailable, it waits.
+func (rn *Runner) ForgetAnswers(ctx context.Context, key Key, fingerprints ...[16]byte) error {
+	return rn.Answers.Forget(ctx, key.Pipeline, key.Role, fingerprints...)
+}

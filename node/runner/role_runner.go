@@ -1,0 +1,344 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/consensus"
+	"weir/internal/connector"
+	"weir/internal/sendsplit"
+	"weir/internal/state"
+	"weir/stream"
+	"weir/topology"
+)
+
+// routeInputs is what the routes of a role depend on. They are recomputed only when it changes.
+type routeInputs struct {
+	epoch    uint64
+	claims   int // the number of claims in the pipeline
+	canEject bool
+}
+
+// roleRunner is one incarnation of a role on this node. It connects the role's tap, handler or sink to the data path:
+// an inlet receives records from upstream links, and an outlet sends records downstream. A role with state, such as an
+// aggregate, has both: it stores its input like a sink, and emits its output like a tap.
+//
+// When a role restarts, Runner replaces its roleRunner with a new one.
+type roleRunner struct {
+	*nodeEnv
+	key      Key
+	cfg      Role
+	caps     connector.TapCapabilities // capabilities of cfg.Tap
+	shipment *shipment                 // for a shipped role, the source of its newest handler; used only by Runner.Run
+	outlet   *stream.Outlet            // nil for a sink
+	inlet    *stream.Inlet             // nil for a tap
+	input    state.Input               // nil for a tap or a handler
+	state    state.Role                // nil unless the role has state
+	lag      *lagMeter                 // nil unless the role has a tap that can measure its lag
+
+	// shardsChanged reports whether the Raft log assigns this node other shards than the role started with.
+	shardsChanged func(consensus.Pipeline) bool
+
+	ctx    context.Context // lifetime of the role and its links
+	cancel context.CancelCauseFunc
+
+	exited  chan struct{} // closed when run has returned
+	barrier linkBarrier
+
+	readCtx     context.Context // lifetime of a tap's reading; canceled before ctx when the node drains
+	stopReading context.CancelFunc
+
+	ready chan struct{} // closed when the role can accept records
+
+	failedLines atomic.Uint64 // lines in the dead letters that the role has stored
+
+	createdIndex   uint64      // log index at which the pipeline was created
+	round          uint64      // identifies the scheduled run; 0 without a schedule
+	recoveryIndex  uint64      // State.Began when the role started, which changes with each cluster recovery
+	appliedVersion uint64      // the pipeline version whose edges the outlet has; used only by Runner.Run
+	appliedRoutes  routeInputs // the inputs of the outlet's routes; used only by Runner.Run
+
+	startedAt time.Time
+	resumed   bool // the pipeline had already acked input at startedAt
+
+	deps  startupDeps // used only by Runner.Run
+	calls callTracking
+	halt  haltState
+
+	// mu protects the fields below.
+	mu              sync.Mutex
+	inboundCtx      context.Context // lifetime of the incoming links
+	cancelInbound   context.CancelFunc
+	partitions      []*tapPartition    // only for a role with a tap
+	hasListed       bool               // the tap has listed its partitions
+	retiredStats    stream.SourceStats // totals of the partitions that were dropped
+	paused          bool
+	prevRunFinished *bool  // whether the previous run had finished; nil until an up-to-date state is seen
+	leaseExpired    bool   // no leader is reachable, so another node may have the shared partitions
+	readFailed      bool   // a partition cannot be read
+	claimRejection  string // why the log accepts no claim, or ""
+	blockedReason   string // why the first record of a partition is held back, or ""
+}
+
+// maxBlockBytes returns the size of the largest block that a handler accepts regardless of record-max, or 0 if
+// record-max applies.
+func maxBlockBytes(h stream.Handler) int {
+	if limiter, ok := h.(interface{ BlockMax() int }); ok {
+		return limiter.BlockMax()
+	}
+	return 0
+}
+
+// newRoleRunner builds the inlet and outlet of a role, without starting it. The role stops when ctx is done, when its
+// pipeline fails, or when a new version of the pipeline removes it.
+func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRunner {
+	rr := &roleRunner{nodeEnv: env, key: Key{p.Name, r.Name}, cfg: cfg, createdIndex: p.Created, exited: make(chan struct{}), ready: make(chan struct{})}
+	rr.round = p.Round()
+	rr.startedAt = time.Now()
+	rr.resumed = !p.Schedule.Reads() && slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Next > 0 })
+	rr.recoveryIndex = s.Began
+	rr.openState(p, r)
+	cfg = rr.cfg
+	caps := connector.TapCapabilitiesOf(cfg.Tap)
+	rr.caps = caps
+	if caps.ReadsOnce {
+		rr.cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
+	}
+	if caps.Lags != nil {
+		rr.lag = &lagMeter{requested: make(chan struct{}, 1)}
+	}
+	rr.ctx, rr.cancel = context.WithCancelCause(ctx)
+	rr.readCtx, rr.stopReading = context.WithCancel(rr.ctx)
+	rr.resetInboundLinks()
+	if cfg.Sink == nil || cfg.Tap != nil {
+		rr.outlet = stream.NewOutlet(stream.OutletConfig{
+			Slack:    env.Slack,
+			Pipeline: p.Name, Role: r.Name, Twin: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
+			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: caps.BlockMax, Hooks: env.Hooks, Stamp: env.jobStampFunc(p, r.Name),
+			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name),
+		})
+	}
+	if r.Kind == topology.KindTap {
+		rr.applyPipeline(s, p, r)
+		return rr
+	}
+	in := stream.InletConfig{
+		Role: r.Name, Handler: env.wrapJobHandler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
+		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Gather: cfg.Gather,
+		Dead: rr.countFailedLines(env.deadLetterFunc(p)), Budget: env.Budget, RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler)),
+		Sharing: cfg.Sharing, Linger: cfg.Linger, Log: env.Log, Hooks: env.Hooks,
+	}
+	if r.Kind.Ends() {
+		in.Outlet = nil
+		in.Serial = true
+		in.Deadline = 0 // A sink may wait for its store indefinitely.
+	}
+	if rr.input != nil {
+		rr.input.Attach(&in)
+	}
+	in.BatchRecords, in.BatchBytes = batchLimits(p, r, cfg)
+	rr.inlet = stream.NewInlet(in)
+	rr.calls.fingerprint = cfg.Version
+	rr.loadDeadLetters(p)
+	rr.inlet.SetRate(cfg.Rate) // until updateRateLimits sets this node's share
+	rr.applyPipeline(s, p, r)
+	return rr
+}
+
+// loadDeadLetters tells the inlet of a keyed role which records became dead letters before a restart. This preserves
+// the order within each key: such a record must not succeed after later records with the same key.
+func (rr *roleRunner) loadDeadLetters(p consensus.Pipeline) {
+	keyed := slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool { return k.Edge.To == rr.key.Role })
+	if !keyed || rr.cfg.Gather != nil || rr.DeadBefore == nil {
+		return
+	}
+	for _, l := range rr.DeadBefore(p.Name, rr.key.Role) {
+		rr.inlet.Remember(l)
+	}
+}
+
+// applyPipeline reconfigures the running role for the pipeline in s. An edge that is being removed gets no new records,
+// and a tap that is being removed stops reading.
+//
+// It reports false if the role has records that the new version cannot deliver. The node has then missed a version, and
+// the role must stop.
+func (rr *roleRunner) applyPipeline(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+	if rr.createdIndex != p.Created {
+		return false
+	}
+	if routes := (routeInputs{s.Epoch, len(p.Claims), rr.ejectionEnabled.Load()}); rr.outlet != nil && rr.appliedRoutes != routes {
+		rr.outlet.Route(pinRoutes(p.Routes(r.Name, s.Roster), s, p, routes.canEject))
+		rr.appliedRoutes = routes
+	}
+	if rr.outlet != nil && rr.appliedVersion != p.Version {
+		open := slices.DeleteFunc(p.Whole().Graph.Out(r.Name), p.Closed)
+		if !rr.outlet.Revise(open, r.Send) {
+			return false
+		}
+		rr.appliedVersion = p.Version
+	}
+	if p.Leaves(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() {
+		rr.stopReading()
+	}
+	if rr.input != nil {
+		rr.input.TakeLate(p.Whole().BehindLossy(r.Name))
+	}
+	rr.setPaused(p.Pauses(r))
+	rr.trackCalls()
+	if rr.outlet == nil {
+		return true
+	}
+	if rr.caps.ReadsOnce || rr.state != nil { // A restart may not bring these records back, so move them off removed edges.
+		for _, e := range rr.outlet.Closing() {
+			if !slices.Contains(p.Leaving.Edges, e) {
+				rr.outlet.Redirect(e)
+			}
+		}
+	}
+	return !hasUndeliverable(rr.outlet.Closing(), p)
+}
+
+// setPaused stops the role from accepting or reading records, or resumes it.
+func (rr *roleRunner) setPaused(paused bool) {
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	if rr.paused == paused {
+		return
+	}
+	rr.paused = paused
+	if rr.inlet != nil {
+		rr.inlet.Pause(paused)
+	}
+	rr.syncSourcePauseLocked()
+}
+
+// syncSourcePauseLocked pauses the role's sources if the role is paused or its lease has expired, and otherwise
+// resumes them.
+func (rr *roleRunner) syncSourcePauseLocked() {
+	for _, p := range rr.partitions {
+		if p.run != nil && p.run.source != nil {
+			p.run.source.Pause(rr.paused || rr.leaseExpired)
+		}
+	}
+}
+
+// expectedDynamicRoles is how many roles a node is assumed to run at a time that come from the Raft log instead of from
+// its own configuration.
+const expectedDynamicRoles = 4
+
+// memoryShare returns how many bytes of the node's memory budget a tap may fill. It leaves an equal share for each
+// other role of the node.
+func (rr *roleRunner) memoryShare() int64 {
+	if rr.cfg.Tap == nil {
+		return 0
+	}
+	shares := len(rr.Roles)
+	if p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline); rr.Exec != nil || p.Home != "" {
+		shares += expectedDynamicRoles
+	}
+	if rr.caps.BlockMax > 0 {
+		shares++ // Large blocks fill the entire share, and their receivers hold copies.
+	}
+	return rr.Budget.Max() / int64(shares)
+}
+
+// run runs the role until its context is done.
+func (rr *roleRunner) run() {
+	defer close(rr.exited)
+	defer rr.cancel(nil)
+	if err := rr.positionFile.restore(rr.ctx); err != nil {
+		rr.failOnError(rr.ctx, err)
+		<-rr.ctx.Done()
+	}
+	var group errgroup.Group // A role with state has both an inlet and a tap.
+	if rr.inlet != nil {
+		group.Go(rr.runInlet)
+	}
+	if rr.cfg.Tap != nil {
+		group.Go(func() error {
+			err := newTapRunner(rr).run(rr.ctx)
+			<-rr.ctx.Done() // The links must stay open to deliver the last low-water mark.
+			return err
+		})
+	}
+	err := group.Wait()
+	if rr.input != nil {
+		err = errors.Join(err, rr.input.Close())
+	}
+	if rr.outlet != nil {
+		rr.outlet.Close()
+	}
+	rr.Log.Debug("role ended", "role", rr.key.Role, "err", err)
+}
+
+// runInlet processes incoming records until the role's context is done.
+func (rr *roleRunner) runInlet() error {
+	var g sync.WaitGroup
+	defer g.Wait()
+	if rr.input != nil {
+		if err := rr.input.Begin(rr.ctx); err != nil {
+			rr.failOnError(rr.ctx, err)
+			<-rr.ctx.Done()
+			return err
+		}
+	}
+	close(rr.ready)
+	if rr.input != nil {
+		if err := rr.awaitNewGenerations(); err != nil {
+			return err
+		}
+		g.Go(func() { rr.failOnError(rr.ctx, rr.input.Run(rr.ctx)) }) // runs until rr.ctx is done
+	}
+	if h, ok := rr.cfg.Handler.(stream.HandlerRunner); ok {
+		g.Go(func() { _ = h.Run(rr.ctx) }) // runs until rr.ctx is done, and only returns its cause
+	}
+	return rr.inlet.Run(rr.ctx)
+}
+
+// generationID returns the ID for a new generation of a source. A generation is one pass over an input, and its ID is
+// part of every record ID.
+func (env *nodeEnv) generationID(p consensus.Pipeline) uint64 {
+	if env.Hooks.Has(BugEpochGen) {
+		return p.Version
+	}
+	return randomGeneration()
+}
+
+// randomGeneration returns a random generation ID, which is unique in practice.
+func randomGeneration() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:])
+	return binary.LittleEndian.Uint64(b[:])
+}
+
+// failOnError fails the pipeline with err, unless err is nil or ctx is done.
+func (rr *roleRunner) failOnError(ctx context.Context, err error) {
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	rr.failPipeline(fmt.Sprintf("role %s: %v", rr.key.Role, err), max(stream.ExitCode(err), 1))
+}
+
+// failPipeline proposes the pipeline's failure to the Raft log in the background. All nodes then stop the pipeline.
+func (rr *roleRunner) failPipeline(reason string, exitCode int) {
+	rr.Log.Info("pipeline failed", "pipeline", rr.key.Pipeline, "reason", reason)
+	rr.group.Go(func() { rr.proposeFailure(rr.ctx, rr.key.Pipeline, reason, exitCode) }) // runs at most until rr.ctx is done
+}
+
+// proposeFailure returns when the cluster state shows the pipeline as failed or removed, or when ctx is done.
+func (env *nodeEnv) proposeFailure(ctx context.Context, pipeline, reason string, exitCode int) {
+	_ = env.Consensus.ProposeUntil(ctx, consensus.Fail(pipeline, reason, exitCode), func(s *consensus.State) bool {
+		p, known := s.Pipeline(pipeline)
+		return !known || p.Failed != nil
+	})
+}

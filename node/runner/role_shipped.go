@@ -1,0 +1,222 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/base/wait"
+	"weir/node/report"
+	"weir/topology"
+)
+
+// A shipped role is one whose definition (its Spec) is in the Raft log, and whose files a node fetches from the cluster
+// through Config.Receive. The node therefore needs no pipeline file of its own. This file fetches such roles in the
+// background, and switches a running role over when a new version is shipped.
+//
+// Except for Digests, only the goroutine of Runner.Run calls the Runner methods in this file.
+
+// A node that cannot start a shipped role retries with this backoff, because someone may install what is missing.
+const minFetchRetryDelay, maxFetchRetryDelay = 500 * time.Millisecond, 10 * time.Second
+
+// Maker is a factory that builds a role of a pipeline.
+type Maker = func(topology.Pipeline, topology.Role) (Role, error)
+
+var (
+	errStillFetching   = errors.New(report.Arriving)
+	errProgramReplaced = errors.New("the pipeline has another program for it")
+)
+
+// shipmentID is everything that a shipped role is built from. When it changes, the role is fetched again.
+type shipmentID struct {
+	createdIndex          uint64 // log index at which the pipeline was created
+	spec, bundle, framing string
+}
+
+// shipment is one version of a shipped role that this node is fetching or has fetched.
+type shipment struct {
+	shipmentID
+	cancel context.CancelFunc          // called when the runner no longer wants this version
+	result atomic.Pointer[fetchResult] // nil until the first attempt has returned
+	refs   atomic.Int32                // held by the runner and by each handler built from it
+}
+
+// fetchResult is what Config.Receive returned.
+type fetchResult struct {
+	maker   Maker
+	release func()
+	err     error
+}
+
+// unref drops one reference. The last one releases the files.
+func (sh *shipment) unref() {
+	if sh.refs.Add(-1) == 0 && sh.result.Load() != nil && sh.result.Load().err == nil {
+		sh.result.Load().release()
+	}
+}
+
+// build builds the role, or returns errStillFetching if its files have not arrived yet.
+func (sh *shipment) build(p topology.Pipeline, r topology.Role) (Role, error) {
+	switch res := sh.result.Load(); {
+	case res == nil:
+		return Role{}, errStillFetching
+	case res.err != nil:
+		return Role{}, res.err
+	default:
+		return res.maker(p, r)
+	}
+}
+
+// makeSwappable wraps the handler of a shipped role in a swappableHandler, and returns the channel from its swap
+// method. It leaves cfg unchanged if sh is nil or the role has no handler.
+func (sh *shipment) makeSwappable(cfg Role) (_ Role, replaced <-chan struct{}) {
+	if sh != nil && cfg.Handler != nil {
+		sw := new(swappableHandler)
+		cfg.Handler, replaced = sw, sw.swap(cfg.Handler)
+	}
+	return cfg, replaced
+}
+
+// usesShippedRole reports whether this node serves a role from its Spec. That takes precedence over a role of the same
+// name in the node's own pipeline file.
+func (rn *Runner) usesShippedRole(p consensus.Pipeline, r topology.Role) bool {
+	return r.Spec != "" && rn.Receive != nil && p.Home == "" && r.Lacks(rn.Self) == ""
+}
+
+// ensureShipment returns the shipment for the current version of a role, and starts fetching it if it is new. It
+// returns nil if the role is not shipped to this node.
+func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r topology.Role) *shipment {
+	key, wanted := Key{p.Name, r.Name}, shipmentID{p.Created, r.Spec, p.BundleOf(r), r.Records}
+	if sh := rn.shipments[key]; sh != nil && sh.shipmentID == wanted && rn.usesShippedRole(p, r) {
+		return sh
+	} else if sh != nil {
+		sh.cancel()
+		delete(rn.shipments, key)
+	}
+	if !rn.usesShippedRole(p, r) {
+		return nil
+	}
+	sh, receive := &shipment{shipmentID: wanted}, rn.Receive
+	ctx, sh.cancel = context.WithCancel(ctx)
+	sh.refs.Store(1)
+	rn.shipments[key] = sh
+	rn.group.Go(func() { // runs until sh.cancel
+		defer sh.unref()
+		for backoff := (wait.Backoff{Min: minFetchRetryDelay, Max: maxFetchRetryDelay}); ctx.Err() == nil; {
+			maker, release, err := receive(ctx, p.Whole(), r)
+			if err != nil && ctx.Err() != nil {
+				return
+			}
+			if err == nil {
+				release = sync.OnceFunc(release)
+			}
+			sh.result.Store(&fetchResult{maker, release, err})
+			wait.Notify(rn.reconcileDue)
+			if r.Kind != topology.KindWhole {
+				rn.proposeFitness(ctx, key, err == nil)
+			}
+			if err == nil {
+				<-ctx.Done()
+			}
+			_ = wait.Sleep(ctx, backoff.Next()) // The loop condition checks ctx.
+		}
+	})
+	return sh
+}
+
+// proposeFitness records in the log whether this node can start a role. It returns when the cluster state agrees, or
+// ctx is done.
+func (env *nodeEnv) proposeFitness(ctx context.Context, key Key, fit bool) {
+	_ = env.Consensus.ProposeUntil(ctx, consensus.Unfit(key.Pipeline, key.Role, env.Self.ID, !fit), func(s *consensus.State) bool {
+		p, exists := s.Pipeline(key.Pipeline)
+		return !exists || slices.Contains(p.Unfit, topology.Unfit{Role: key.Role, Node: env.Self.ID}) != fit
+	})
+}
+
+// switchProgram brings a running role up to date with the shipment sh, which may be nil. If that needs a restart, it
+// returns the reason, and upstream roles then resend what the role had not acked.
+//
+// The role keeps running while the new files are being fetched, and usually afterwards too (see tryHotSwap). A
+// whole-input role never restarts here, because it has acked its input. It picks up the newest program for each run.
+func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p consensus.Pipeline, r topology.Role) error {
+	switch {
+	case rr.shipment == sh, rr.cfg.Handler == nil, rn.draining.Load():
+		return nil
+	case sh == nil && rn.configuredIndex(p, r) < 0:
+		return fmt.Errorf("version %d of pipeline %s does not ship it to this node", p.Version, p.Name)
+	case sh == nil, sh.result.Load() != nil && !rr.tryHotSwap(sh, p, r):
+		return errProgramReplaced
+	}
+	return nil
+}
+
+// tryHotSwap directs the role's further records to a handler built from sh, and reports whether it could. It cannot if
+// the new handler needs a differently configured inlet. It also declines if the old program keeps crashing: the new one
+// may be the fix, so the old one should not be left to finish its records.
+func (rr *roleRunner) tryHotSwap(sh *shipment, p consensus.Pipeline, r topology.Role) bool {
+	sw, ok := rr.cfg.Handler.(*swappableHandler)
+	if !ok || sw.Waits() != "" {
+		return false
+	}
+	cfg, err := sh.build(p.Whole(), r)
+	if err != nil || !sameInletConfig(rr.cfg, cfg) || rr.attachResponseCache(rr.key, cfg) != nil {
+		return false
+	}
+	rr.retainShipment(sh, sw.swap(cfg.Handler))
+	rr.calls = callTracking{fingerprint: cfg.Version}
+	rr.trackCalls()
+	rr.Log.Info("role goes on with the new program", "pipeline", p.Name, "role", r.Name)
+	return true
+}
+
+// sameInletConfig reports whether two roles with handlers can use the same inlet.
+func sameInletConfig(a, b Role) bool {
+	return b.Handler != nil && a.Capacity == b.Capacity && a.HandlerLoops == b.HandlerLoops && a.Procs == b.Procs &&
+		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Deadline == b.Deadline && a.Rate == b.Rate && a.Sharing == b.Sharing &&
+		maxBlockBytes(a.Handler) == maxBlockBytes(b.Handler) && reflect.DeepEqual(a.Gather, b.Gather)
+}
+
+// retainShipment keeps the files of a shipment until the role exits or replaced is closed.
+func (rr *roleRunner) retainShipment(sh *shipment, replaced <-chan struct{}) {
+	rr.shipment = sh
+	sh.refs.Add(1)
+	rr.group.Go(func() { // runs at most until the role exits
+		defer sh.unref()
+		select {
+		case <-replaced:
+		case <-rr.exited:
+		}
+	})
+}
+
+// cancelUnusedShipments cancels the shipments of removed roles, and of failed pipelines.
+func (rn *Runner) cancelUnusedShipments(s *consensus.State) {
+	maps.DeleteFunc(rn.shipments, func(key Key, sh *shipment) bool {
+		p, _ := s.Pipeline(key.Pipeline)
+		_, has := p.Whole().Role(key.Role)
+		if !has || p.Failed != nil {
+			sh.cancel()
+		}
+		return !has || p.Failed != nil
+	})
+}
+
+// Digests returns the file hashes (Role.Digests) of a pipeline's roles that come from this node's own pipeline file, by
+// role. Any goroutine may call it.
+func (rn *Runner) Digests(pipeline string) map[string]map[string]string {
+	all := make(map[string]map[string]string)
+	for _, r := range rn.Roles {
+		if role := strings.TrimPrefix(r.Name, pipeline+"/"); r.Digests != nil && !strings.Contains(role, "/") {
+			all[role] = r.Digests()
+		}
+	}
+	return all
+}

@@ -1,0 +1,67 @@
+package runner
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/consensus"
+)
+
+// A file sink must empty its file when a pipeline starts from scratch, and append to it after a restart. To tell the
+// two apart, the Raft log has a consensus.Opening for each file that the pipeline has opened. This file computes and
+// looks up those entries. It is pure.
+
+// sinkFile identifies the output file of a role. path is absolute. dir is the directory of the pipeline file, or "".
+type sinkFile struct{ role, path, dir string }
+
+func (f sinkFile) hash(path string) uint64 { return xxh3.HashString(f.role + " " + path) }
+
+// relativePath returns the path relative to dir, which stays the same when the directory is moved.
+func (f sinkFile) relativePath() string {
+	if rel, err := filepath.Rel(f.dir, f.path); err == nil {
+		return rel
+	}
+	return f.path
+}
+
+// missingOpening returns the entry that the log still needs for the file, if any.
+//
+// Opening.File is the hash of the absolute path, which every release looks for, and Opening.By is the hash of the
+// relative path. Releases up to 0.4.0 stored a random By, so a file that they opened gets a second entry.
+func (f sinkFile) missingOpening(p consensus.Pipeline) (_ consensus.Opening, missing bool) {
+	ours := consensus.Opening{File: f.hash(f.path), By: f.hash(f.relativePath())}
+	if _, logged := p.OpenedBy(ours.File); !logged {
+		return ours, true
+	}
+	ours.File = ours.By
+	return ours, !f.hasRelativeEntry(p) && filepath.IsLocal(f.relativePath())
+}
+
+// hasRelativeEntry reports whether the log has an entry for the file's relative path.
+func (f sinkFile) hasRelativeEntry(p consensus.Pipeline) bool {
+	by := f.hash(f.relativePath())
+	return slices.ContainsFunc(p.Opened, func(other consensus.Opening) bool { return other.By == by })
+}
+
+// wasOpened reports whether this run of the pipeline has opened the file, either at its present path or before its
+// directory was moved. If an older release opened it, the only hints at the previous directory are the paths in the
+// names of partitions, so wasOpened tries each of their parent directories.
+func (f sinkFile) wasOpened(p consensus.Pipeline) bool {
+	if _, logged := p.OpenedBy(f.hash(f.path)); logged || f.hasRelativeEntry(p) {
+		return true
+	}
+	tried := make(map[string]bool)
+	for _, c := range p.Claims {
+		dir, _, _ := strings.Cut(progressOfClaim(c).Partition, " /")
+		for ; filepath.IsAbs(dir) && !tried[dir]; dir = filepath.Dir(dir) {
+			tried[dir] = true
+			if _, logged := p.OpenedBy(f.hash(filepath.Join(dir, f.relativePath()))); logged && !strings.HasPrefix(dir+"/", f.dir+"/") {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,216 @@
+package runner
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/base/wait"
+	"weir/internal/state"
+	"weir/internal/state/shardhost"
+	"weir/stream"
+	"weir/topology"
+)
+
+// A role with state can store that state in shards, which the leader places on nodes and can move (see Role.Shard). The
+// leader chooses only among nodes that have an offer in the Raft log, which says that they can run the role.
+//
+// A node runs such a role only while it owns shards, and restarts the role whenever its set of shards changes. Senders
+// then redeliver what was not acked, as they do after a crash.
+
+const (
+	// minOfferRetryDelay and maxOfferRetryDelay bound the backoff between attempts to make an offer. Polling is needed
+	// because an offer may be waiting for gossip, which does not change the cluster state.
+	minOfferRetryDelay = 20 * time.Millisecond
+	maxOfferRetryDelay = 500 * time.Millisecond
+	// releaseDiscoveryTimeout is how long an offer waits to learn which release each node runs. A voter that is down
+	// may never report it.
+	releaseDiscoveryTimeout = 15 * time.Second
+	// shardMoveTimeout is how long a draining node waits for the leader to start the next step of moving its shards.
+	shardMoveTimeout = 2 * LeaveTimeout
+)
+
+// chooseStorage decides whether a newly built role uses shards or local spool files. It registers an offer in the first
+// case, and clears cfg.Shard in the second. It returns an error if the role cannot run at present.
+func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topology.Role, cfg *Role) error {
+	facts := storageFacts{canShard: cfg.Shard != nil, canSpool: cfg.Tap != nil, hasShards: len(p.ShardsOf(r.Name)) > 0, hasSpool: p.Spooled(r.Name)}
+	facts.hasOldNode = facts.canShard && !facts.hasShards && rn.hasPreShardNode(s)
+	kind, err := decideStorage(facts)
+	switch kind {
+	case storageSpool:
+		if !facts.hasSpool {
+			rn.Log.Warn("role keeps its input without a copy: not all nodes are known to run release 0.4.0", "pipeline", p.Name, "role", r.Name)
+		}
+		cfg.Shard = nil
+	case storageShards:
+		rn.mu.Lock()
+		rn.shardOffers[Key{p.Name, r.Name}] = p.Version
+		rn.mu.Unlock()
+		wait.Notify(rn.offersChanged)
+	}
+	return err
+}
+
+// hasPreShardNode reports whether the cluster has a node whose release may not support shards. A role that starts
+// without shards is never replicated, so a node whose release is merely unknown counts only after
+// releaseDiscoveryTimeout.
+func (rn *Runner) hasPreShardNode(s *consensus.State) bool {
+	older := func(n topology.Node) bool { return rn.Older != nil && rn.Older(n.ID) }
+	return isStateCurrent(s, rn.Self) && !rn.allUpgraded(s) && (slices.ContainsFunc(s.Roster, older) || rn.offerOverdue.Load())
+}
+
+// needsOfferCheck reports whether this node has yet to find out if it can run a sharded role in this version of its
+// pipeline.
+func (rn *Runner) needsOfferCheck(p consensus.Pipeline, role string) bool {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	return len(p.ShardsOf(role)) > 0 && rn.shardOffers[Key{p.Name, role}] != p.Version
+}
+
+// offerLoop keeps this node's offers in the log up to date, until ctx is done.
+func (rn *Runner) offerLoop(ctx context.Context) {
+	dueSince := time.Now()
+	for backoff := (wait.Backoff{Min: minOfferRetryDelay, Max: maxOfferRetryDelay}); ctx.Err() == nil; {
+		changed, storesChanged := rn.Consensus.Changed(), rn.Stores.Changed()
+		s := rn.Consensus.State()
+		due := rn.pendingOffers(s)
+		if len(due) == 0 {
+			backoff.Reset()
+			rn.offerOverdue.Store(false)
+			select {
+			case <-changed:
+			case <-storesChanged:
+			case <-rn.offersChanged:
+			case <-ctx.Done():
+			}
+			dueSince = time.Now()
+			continue
+		}
+		if !rn.allUpgraded(s) {
+			due = nil
+			rn.offerOverdue.Store(time.Since(dueSince) > releaseDiscoveryTimeout+rn.Slack())
+			wait.Notify(rn.reconcileDue) // Gossip may have revealed a node with an older release.
+		}
+		for _, cmd := range due {
+			if rn.Consensus.Propose(ctx, cmd) != nil {
+				break
+			}
+		}
+		_ = wait.Sleep(ctx, backoff.Next()) // The loop condition checks ctx.
+	}
+}
+
+// pendingOffers returns the commands that bring this node's offers in s up to date. An offer that is marked as leaving
+// asks the leader to move shards away.
+func (rn *Runner) pendingOffers(s *consensus.State) (due []consensus.Command) {
+	if !isStateCurrent(s, rn.Self) {
+		return nil
+	}
+	broken := rn.Stores.Broken() != nil
+	unavailable := rn.draining.Load() || rn.diskUnhealthy.Load()
+	if s.Answers != nil {
+		h, isHost := s.Answers.Host(consensus.AnswersName, rn.Self.ID)
+		leaving := unavailable || broken
+		if isHost && h.Leaving != leaving {
+			due = append(due, consensus.Offer(consensus.AnswersName, consensus.AnswersName, rn.Self, leaving))
+		}
+	}
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	for _, key := range slices.SortedFunc(maps.Keys(rn.shardOffers), Key.Compare) {
+		p, _ := s.Pipeline(key.Pipeline)
+		// If a node with a broken disk is the only host, it takes the role, so that the run fails with the disk's error.
+		hasOtherHost := slices.ContainsFunc(p.Takers(key.Role), func(id topology.NodeID) bool { return id != rn.Self.ID })
+		leaving := unavailable || broken && hasOtherHost
+		if h, offered := p.Host(key.Role, rn.Self.ID); p.Failed == nil && (!offered || h.Leaving != leaving) {
+			due = append(due, consensus.Offer(key.Pipeline, key.Role, rn.Self, leaving))
+		}
+	}
+	return due
+}
+
+// pruneOffersLocked drops the offers for roles that cannot have shards on this node.
+func (rn *Runner) pruneOffersLocked(s *consensus.State) {
+	maps.DeleteFunc(rn.shardOffers, func(key Key, _ uint64) bool {
+		p, _ := s.Pipeline(key.Pipeline)
+		r, _ := p.Whole().Role(key.Role)
+		return r.Kind != topology.KindWhole || p.Spooled(key.Role) || !p.Whole().ServedBy(rn.Self, key.Role)
+	})
+}
+
+// awaitShardsMoved waits until other nodes have taken over the replicas of this draining node, as far as they can.
+func (rn *Runner) awaitShardsMoved(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, DrainLost)
+	defer cancel()
+	for progressAt := time.Now(); ; {
+		s := rn.Consensus.State()
+		// Until the log knows that this node is leaving, the node may be assigned more shards.
+		unannounced := rn.Stores != nil && len(s.Roster) > 1 && time.Since(progressAt) < maxOfferRetryDelay && len(rn.pendingOffers(s)) > 0
+		if !isStateCurrent(s, rn.Self) || !unannounced && !s.HandsOver(rn.Self.ID) {
+			return
+		}
+		if isCopyingShard(s, rn.Self.ID) && rn.Consensus.Quorum() {
+			progressAt = time.Now()
+		}
+		if time.Since(progressAt) > shardMoveTimeout+rn.Slack() || wait.Sleep(ctx, drainPollInterval) != nil {
+			rn.Log.Warn("leave before other nodes have taken all state")
+			return
+		}
+	}
+}
+
+// isCopyingShard reports whether a shard with a replica on the given node is being copied to another node.
+func isCopyingShard(s *consensus.State, id topology.NodeID) bool {
+	return slices.ContainsFunc(s.Sharded(), func(p consensus.Pipeline) bool {
+		return slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool {
+			return sh.Candidate != "" && (sh.Owner.Node == id || sh.Backup.Node == id)
+		})
+	})
+}
+
+// openState sets rr.input and rr.state for a sink or a role with state. No other code needs to know whether a running
+// role uses shards or spool files.
+func (rr *roleRunner) openState(p consensus.Pipeline, r topology.Role) {
+	if rr.cfg.Shard == nil {
+		rr.shardsChanged = func(p consensus.Pipeline) bool { return len(p.ShardsOf(r.Name)) > 0 }
+		if rr.cfg.Sink != nil {
+			rr.input = newSinkInput(rr)
+		}
+		if tap, ok := rr.cfg.Tap.(stream.WholeTap); ok {
+			rr.state = state.NewSpoolRole(rr.input, tap)
+		}
+		return
+	}
+	shards := rr.Stores.Role(shardhost.RoleConfig{
+		Pipeline: p, Role: r, Open: rr.cfg.Shard, Misrouted: rr.resetInboundLinks, Dead: rr.countFailedLines(rr.deadLetterFunc(p)),
+		Moved: func() {
+			rr.cancel(shardhost.ErrMoved)
+			wait.Notify(rr.reconcileDue)
+		},
+	})
+	rr.shardsChanged = func(p consensus.Pipeline) bool { return !shards.Current(p) }
+	rr.input, rr.state = shards, shards
+	rr.cfg.Tap, rr.cfg.Sink = shards, nil
+}
+
+// hasMovableState reports whether the role has state that the leader may move to another node.
+func (rr *roleRunner) hasMovableState() bool { return rr.state != nil && rr.state.Movable() }
+
+// resetInboundLinks closes the links that lead to the role. Their senders then open new ones.
+func (rr *roleRunner) resetInboundLinks() {
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	if rr.cancelInbound != nil {
+		rr.cancelInbound()
+	}
+	rr.inboundCtx, rr.cancelInbound = context.WithCancel(rr.ctx)
+}
+
+// linkContext returns the context for a new incoming link.
+func (rr *roleRunner) linkContext() context.Context {
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	return rr.inboundCtx
+}

@@ -1,0 +1,188 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/consensus"
+	"weir/internal/base/wait"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+// The lag of a tap is the amount of its input that is not acked yet, like consumer lag in Kafka. Measuring it can cost
+// requests to a server, so it is done only on demand, in rounds over the tap's partitions. Status reports contain the
+// result of the last round.
+
+const (
+	// lagTimeout is how long a round may take.
+	lagTimeout = 5 * time.Second
+	// The time between rounds is at least lagIntervalFactor times the duration of a round, so that measuring takes at
+	// most a tenth of the time. maxLagInterval caps that delay.
+	lagIntervalFactor = 10
+	maxLagInterval    = 10 * time.Second
+	// A round that takes less than fastLagRound may be repeated after minLagInterval, so that the progress display of a
+	// short run keeps moving.
+	fastLagRound   = 2 * time.Millisecond
+	minLagInterval = 200 * time.Millisecond
+	// maxLagConcurrency is how many partitions of a tap are measured concurrently.
+	maxLagConcurrency = 8
+)
+
+// MeasureLag has the taps measure their lag for the next reports, unless their last result is younger than maxAge. It
+// waits at most timeout for them, and not at all for a tap whose round has already been running for that long.
+func (rn *Runner) MeasureLag(maxAge, timeout time.Duration) {
+	var rounds []<-chan struct{}
+	for _, rr := range rn.allRoles() {
+		if done := rr.lag.request(maxAge, timeout); done != nil {
+			rounds = append(rounds, done)
+		}
+	}
+	if len(rounds) == 0 {
+		return
+	}
+	deadline := time.After(timeout)
+	for _, done := range rounds {
+		select {
+		case <-done:
+		case <-deadline:
+			return
+		}
+	}
+}
+
+// lagMeter schedules the measurement rounds of one tap. A role that cannot measure lag has a nil lagMeter.
+type lagMeter struct {
+	requested chan struct{} // signals run to start a round
+
+	// mu protects the fields below.
+	mu        sync.Mutex
+	running   bool          // the tap has listed its partitions, and run has started
+	startedAt time.Time     // start of the last round
+	duration  time.Duration // the shorter of the last two rounds, because one stall does not make a server slow
+	roundDone chan struct{} // closed when the current round ends; nil between rounds
+}
+
+// run calls round once for each request, until ctx is done.
+func (m *lagMeter) run(ctx context.Context, round func(context.Context) error) {
+	if m == nil {
+		return
+	}
+	m.mu.Lock()
+	m.running = true
+	m.mu.Unlock()
+	for prev := time.Duration(0); ; {
+		select {
+		case <-m.requested:
+		case <-ctx.Done():
+			return
+		}
+		start := time.Now()
+		roundCtx, cancel := context.WithTimeout(ctx, lagTimeout)
+		err := round(roundCtx)
+		cancel()
+		took := time.Since(start)
+		if err != nil {
+			took = fastLagRound // Retry soon, because the server may come back.
+		}
+		m.mu.Lock()
+		m.duration, prev = min(took, cmp.Or(prev, took)), took
+		close(m.roundDone)
+		m.roundDone = nil
+		m.mu.Unlock()
+	}
+}
+
+// request starts a round, unless the last one is too recent. It returns a channel that is closed when the current round
+// ends. The channel is nil if no round is running, or if the round has been running for longer than timeout.
+func (m *lagMeter) request(maxAge, timeout time.Duration) <-chan struct{} {
+	if m == nil {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.duration < fastLagRound {
+		maxAge = min(maxAge, minLagInterval)
+	}
+	switch age := time.Since(m.startedAt); {
+	case !m.running:
+	case m.roundDone == nil && age >= max(maxAge, min(lagIntervalFactor*m.duration, maxLagInterval)):
+		m.startedAt, m.roundDone = time.Now(), make(chan struct{})
+		wait.Notify(m.requested)
+	case age >= timeout:
+		return nil
+	}
+	return m.roundDone
+}
+
+// measureLags runs one round. It measures the partitions that this node is responsible for, and returns the first
+// error.
+func (t *tapRunner) measureLags(ctx context.Context) error {
+	rr, s := t.role, t.role.Consensus.State()
+	p, _ := s.Pipeline(rr.key.Pipeline)
+	claims := make(map[*tapPartition]consensus.Claim)
+	sources := make(map[*tapPartition]*stream.Source)
+	rr.mu.Lock()
+	for _, part := range rr.partitions {
+		c, _ := p.Claim(rr.key.Role, part.name)
+		c.Done = c.Done || part.done
+		if !part.isPrevious && t.shouldMeasure(s, p, c) {
+			claims[part] = c
+			if part.run != nil && part.run.source != nil {
+				sources[part] = part.run.source
+				part.lag.advanceAck(part.run.source.Progress())
+			}
+		} else {
+			part.lag.clearLag()
+		}
+	}
+	rr.mu.Unlock()
+	var group errgroup.Group
+	group.SetLimit(maxLagConcurrency)
+	for part, c := range claims {
+		lags := rr.caps.Lags
+		if rr.caps.Rereads != nil {
+			lags = connector.TapCapabilitiesOf(rr.caps.Rereads.Beyond(c.Ledger)).Lags
+		}
+		if lags == nil {
+			continue
+		}
+		group.Go(func() error { // bounded by ctx
+			lagAfter := func(pos stream.Position) (stream.Lag, error) {
+				lag, err := lags.Lag(ctx, part.localName, pos)
+				if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+					err = fmt.Errorf("no answer within %s", lagTimeout)
+				}
+				return lag, err
+			}
+			err := part.lag.measure(c, lagAfter)
+			if err == nil && sources[part] != nil {
+				part.lag.measureBlocks(sources[part], lagAfter)
+			}
+			return err
+		})
+	}
+	return group.Wait()
+}
+
+// shouldMeasure reports whether this node measures the lag of a partition. Normally the holder of the claim does. A
+// shared partition without a holder is measured by the first node of the role, so that sums over all nodes count it
+// once.
+func (t *tapRunner) shouldMeasure(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
+	if !t.role.caps.Shared || isInRoster(s, c.Holder) {
+		return !t.role.caps.Shared || c.Holder == t.role.Self.ID
+	}
+	full := p.Whole()
+	for _, n := range s.Roster {
+		if full.ServedBy(n, t.role.key.Role) {
+			return n.ID == t.role.Self.ID
+		}
+	}
+	return false
+}

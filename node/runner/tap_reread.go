@@ -1,0 +1,207 @@
+package runner
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/stream"
+	"weir/stream/wire"
+)
+
+// A partition that was read to its end may receive more input, for example when a file grows between two runs. A
+// stream.RereadTap reads that input as a new generation, a pass with its own record IDs. It skips what is in the read
+// history (Claim.Ledger), which the Raft log stores for the earlier generations.
+//
+// A role with state behaves differently. When an upstream tap starts a new generation, the role's output continues in
+// its existing one.
+
+// watchInterval is how often a watched partition is polled for more input.
+const watchInterval = 250 * time.Millisecond
+
+// reasonAwaitingUpgrade is the status text of a tap that cannot read new input until the log supports read histories.
+const reasonAwaitingUpgrade = "it reads new input when all nodes run this release"
+
+// inputStats describes the files of a partition. It returns the zero value if the tap has none.
+func (t *tapRunner) inputStats(part *tapPartition) stream.Input {
+	if t.role.caps.Rereads == nil {
+		return stream.Input{}
+	}
+	return t.role.caps.Rereads.Input(part.localName)
+}
+
+// syncPartitionLocked corrects this node's view of a partition where the cluster state contradicts it. In particular,
+// it clears part.done if there may be more to read.
+func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline, part *tapPartition, c consensus.Claim, inLog bool) {
+	if t.role.caps.ReadsOnce {
+		return
+	}
+	part.counts.observeClaim(c)
+	if t.role.prevRunFinished == nil && isStateCurrent(s, t.role.Self) {
+		t.role.prevRunFinished = new(tapHasFinished(p, t.role.key.Role))
+	}
+	if s.Began != part.recoveryIndex { // A cluster recovery may have rolled the log back.
+		part.recoveryIndex, part.done = s.Began, false
+		role, _ := p.Role(t.role.key.Role) // Jobs are stored in the log, so any that it has lost are never read again.
+		part.genRolledBack = role.Jobs == nil && part.lastClaim.Number > 0 && (!inLog || c.Number <= part.lastClaim.Number && c.Gen != part.lastClaim.Gen)
+		if part.genRolledBack && part.run != nil {
+			part.run.cancel(errRestartRead)
+		}
+	}
+	if inLog && !c.Done && isStateCurrent(s, t.role.Self) {
+		part.checkedForInput = true // The read in progress will find any new input.
+	}
+	if part.mustFinishAgain(c, t.role.Self) {
+		part.done = false
+	}
+	if part.done && (t.role.hasPendingOutput(part.name) || t.role.state != nil && part.upstreamGens != upstreamGenSum(p, t.role.key.Role) || t.role.caps.Rereads != nil && c.Gen != part.doneGen) {
+		part.done = false
+	}
+}
+
+// upstreamGenSum returns a checksum that changes whenever a tap upstream of a role starts a new generation.
+func upstreamGenSum(p consensus.Pipeline, role string) (sum uint64) {
+	upstream := p.Upstream(role)
+	for _, claims := range [2][]consensus.Claim{p.Claims, p.Retired.Claims} {
+		for _, c := range claims {
+			if slices.Contains(upstream, c.Role) {
+				sum += c.Gen
+			}
+		}
+	}
+	return sum
+}
+
+// checkForNewInput starts another generation of a finished partition, if the partition has unread input.
+func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
+	c, history := run.claim, run.claim.Ledger
+	if len(history) == 0 && c.Next > 0 { // It was read by a release without read histories.
+		if history, err = t.role.caps.Rereads.Ledger(run.ctx, run.part.localName, nil, c.Position); err != nil {
+			return err
+		}
+	}
+	if history, err = t.migrateHistory(run, history); err != nil {
+		return err
+	}
+	err = t.finishGeneration(run, history, true)
+	if run.done && !t.role.caps.Shared && t.inputStats(run.part).Files == 0 {
+		t.role.Log.Warn("the input of an earlier run is gone, and there is no other", "role", t.role.key.Role, "input", run.part.localName)
+	}
+	return err
+}
+
+// finishGeneration ends a generation whose records are all acked. It starts the next one if the partition is watched,
+// or if checkUnread is set and there is unread input.
+func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnread bool) (err error) {
+	history = history[:min(len(history), consensus.LedgerBytesMax)]
+	if !bytes.Equal(history, run.claim.Ledger) && t.role.Consensus.State().KeepsLedgers() {
+		run.history = history
+	}
+	more := t.inputStats(run.part).Watched
+	if checkUnread && !more {
+		more, err = t.role.caps.Rereads.Unread(run.ctx, run.part.localName, history)
+	}
+	if err != nil || !more {
+		run.done = err == nil
+		return err
+	}
+	if err := t.awaitHistorySupport(run); err != nil {
+		return err
+	}
+	t.role.Hooks.Sometimes("a finished partition has more input")
+	return t.startGeneration(run, t.nextGenerationID(), history)
+}
+
+// awaitHistorySupport waits until the cluster's feature version allows the log to store read histories.
+func (t *tapRunner) awaitHistorySupport(run *partitionRun) error {
+	for !t.role.Consensus.State().KeepsLedgers() {
+		t.setBlockedReason(reasonAwaitingUpgrade)
+		err := t.sleep(run.ctx, minRetryDelay)
+		if t.setBlockedReason(""); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tapAfterHistory returns a tap that reads the claim's generation, skipping what its read history covers. For a watched
+// partition whose generation has not started, it first waits until there is something to read.
+func (t *tapRunner) tapAfterHistory(run *partitionRun, started bool) (stream.Tap, error) {
+	watched := t.inputStats(run.part).Watched
+	if !watched && (t.role.caps.Rereads == nil || !t.role.Consensus.State().KeepsLedgers()) {
+		return t.role.cfg.Tap, nil
+	}
+	err := t.awaitHistorySupport(run)
+	for unread := started || !watched; err == nil && !unread; {
+		if unread, err = t.role.caps.Rereads.Unread(run.ctx, run.part.localName, run.claim.Ledger); err == nil && !unread {
+			err = t.sleep(run.ctx, watchInterval)
+		}
+	}
+	if err == nil && !started {
+		err = t.mergeSiblingHistories(run)
+	}
+	return t.role.caps.Rereads.Beyond(run.claim.Ledger), err
+}
+
+// mergeSiblingHistories handles input that belongs to this partition, but was read earlier as part of other partitions.
+// If there is any, it replaces the generation, which must not have read anything yet, by one whose history covers that
+// input, and returns errRestartRead.
+func (t *tapRunner) mergeSiblingHistories(run *partitionRun) error {
+	if t.role.caps.Inherit == nil || !t.role.caps.Shared {
+		return nil
+	}
+	p, _ := t.role.Consensus.State().Pipeline(t.role.key.Pipeline)
+	histories := make(map[string][]byte)
+	for _, c := range p.Claims {
+		if c.Role == t.role.key.Role && len(c.Ledger) > 0 {
+			histories[c.Partition] = c.Ledger
+		}
+	}
+	if history := t.role.caps.Inherit(run.part.localName, histories); history != nil {
+		return t.startGeneration(run, t.nextGenerationID(), history)
+	}
+	return nil
+}
+
+// concludeRead records what a source has read, after it has stopped with err. reader is nil if it keeps no read
+// history. resumed means that an earlier reader started the generation, so new files may have appeared since.
+func (t *tapRunner) concludeRead(run *partitionRun, reader stream.LedgerReader, resumed bool, err error) error {
+	done := err == nil && run.source.Stats().Done
+	if reader == nil || run.ctx.Err() != nil {
+		if done && resumed && t.role.caps.Rereads != nil {
+			run.claim.Next, run.claim.Position = run.acked.Next, run.acked.Position
+			return t.checkForNewInput(run)
+		}
+		run.done = done && reader == nil
+		return err
+	}
+	history, historyErr := reader.Ledger(run.ctx, run.acked.Position, done)
+	switch {
+	case historyErr != nil && err == nil:
+		return historyErr
+	case done:
+		return t.finishGeneration(run, history, resumed)
+	case run.acked.Next > 0:
+		run.history = history[:min(len(history), consensus.LedgerBytesMax)]
+	}
+	return err
+}
+
+// restoreGeneration proposes the generation that this node read last to a log that was rolled back. Otherwise
+// everything that was read since the log's generation would be delivered twice.
+func (t *tapRunner) restoreGeneration(run *partitionRun, last consensus.Claim) error {
+	t.role.Hooks.Sometimes("the log has forgotten a generation")
+	return t.startGeneration(run, last.Gen, last.Ledger)
+}
+
+// newestLowWater returns the highest low-water mark of the claim's generation, among the claim's own and marks.
+func newestLowWater(c consensus.Claim, marks ...wire.LowWater) wire.LowWater {
+	best := wire.LowWater{Gen: c.Gen, Next: c.Next, Position: c.Position}
+	for _, m := range marks {
+		if m.Gen == c.Gen && m.Next > best.Next && len(m.Position) > 0 {
+			best = m
+		}
+	}
+	return best
+}

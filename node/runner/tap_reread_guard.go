@@ -1,0 +1,59 @@
+package runner
+
+import (
+	"context"
+	"slices"
+
+	"weir/consensus"
+	"weir/stream"
+	"weir/topology"
+)
+
+// A whole-input role (mode: whole), such as an aggregate, cannot retract lines that it has received. While it holds
+// lines from a tap, that tap must not read its input from the start again, or the lines would be counted twice. This
+// file makes the tap fail instead.
+
+// tapHasFinished reports whether a tap has been read to its end, and all whole-input roles have emitted their results.
+func tapHasFinished(p consensus.Pipeline, tap string) bool {
+	resultOwed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Role == tap && !c.Delivered })
+	return len(p.Partitions(tap)) > 0 && !slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
+		r, _ := p.Role(c.Role)
+		return !c.Done && (c.Role == tap || resultOwed && r.Kind == topology.KindWhole)
+	})
+}
+
+// feedsPendingResult reports whether the lines that the tap has read so far go into the next result of a whole-input
+// role.
+func (rr *roleRunner) feedsPendingResult() bool {
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	finished := rr.prevRunFinished != nil && *rr.prevRunFinished
+	return rr.cfg.Counted.By != "" && (rr.cfg.Counted.ForEver || !finished)
+}
+
+// newRereadGuard returns a guard for the next reader of a partition, or nil if none is needed. It must be called before
+// that reader is opened.
+func (t *tapRunner) newRereadGuard(run *partitionRun) *rereadGuard {
+	rr := t.role
+	if rr.caps.Replaced == nil || !rr.feedsPendingResult() {
+		return nil
+	}
+	return &rereadGuard{role: rr, partition: run.part.localName, replacedAtOpen: rr.caps.Replaced(run.part.localName)}
+}
+
+// rereadGuard wraps a reader. When a file or table has changed and is read from its start again, the guard returns an
+// error in place of its first record.
+type rereadGuard struct {
+	stream.Reader
+	role           *roleRunner
+	partition      string
+	replacedAtOpen int // how many files the tap had restarted before the reader was opened
+}
+
+func (g *rereadGuard) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	out, pos, err := g.Reader.Next(ctx)
+	if g.role.caps.Replaced(g.partition) > g.replacedAtOpen {
+		return stream.Out{}, nil, g.role.cfg.Counted.Twice("lines of " + g.partition + " have changed since they were read")
+	}
+	return out, pos, err
+}

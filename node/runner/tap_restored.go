@@ -1,0 +1,34 @@
+package runner
+
+import (
+	"strings"
+
+	"weir/consensus"
+)
+
+// takeOverRestoredLocked lets this node resume local partitions after the cluster was restored from a backup.
+//
+// The name of a local partition starts with the name of the node that read it, and nodes may have different names
+// after a restore. The first node that claims such a partition becomes its successor (Claim.Heir). If a node with the
+// old name returns, it takes the partition back, and the successor starts one of its own.
+func (t *tapRunner) takeOverRestoredLocked(p consensus.Pipeline) {
+	rr := t.role
+	if rr.caps.Shared || rr.caps.ReadsOnce || rr.inlet != nil {
+		return
+	}
+	prefix := rr.Owner + ":"
+	for i, part := range rr.partitions {
+		name := prefix + strings.TrimPrefix(part.localName, prefix)
+		if _, known := p.Claim(rr.key.Role, name); !known {
+			for _, c := range p.Claims {
+				_, localName, _ := strings.Cut(c.Partition, ":")
+				if c.Role == rr.key.Role && prefix+localName == name && (c.Heir == consensus.Vacant || c.Heir == rr.Owner) {
+					name = c.Partition
+				}
+			}
+		}
+		if name != part.name && part.run == nil && !part.isPrevious {
+			rr.partitions[i] = &tapPartition{name: name, localName: part.localName, pastStats: part.pastStats}
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package worker
+
+import (
+	"context"
+	"errors"
+
+	"weir/stream"
+)
+
+// handleOne sends a single record to a process of the pool, and returns the record's error.
+func (pool *processPool) handleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	b := singleRecordBatch{em: em}
+	if err := pool.handle(ctx, []stream.Record{r}, &b); err != nil {
+		return err
+	}
+	return b.err
+}
+
+// singleRecordBatch adapts one emitter to the resultBatch interface, and stores the record's nack.
+type singleRecordBatch struct {
+	em  stream.Emitter
+	err error
+}
+
+func (b *singleRecordBatch) To(int) stream.Emitter { return b.em }
+
+func (b *singleRecordBatch) Nack(_ int, err error) { b.err = err }
+
+// responseCollector is an emitter that buffers a program's response instead of sending it downstream. The caller can
+// then decide what to emit once it knows whether the record succeeded.
+type responseCollector struct {
+	text []byte // newline-terminated lines
+	stderrCollector
+}
+
+// collect sends r to a process of the pool and returns the record's error. The response replaces c.text.
+func (c *responseCollector) collect(ctx context.Context, pool *processPool, r stream.Record) error {
+	c.text = nil
+	return pool.handleOne(ctx, r, c)
+}
+
+// Emit appends a copy of the body to c.text.
+func (c *responseCollector) Emit(_ context.Context, out stream.Out) error {
+	c.text = append(append(c.text, out.Body...), '\n')
+	return nil
+}
+
+// stderrCollector is embedded in buffering emitters. It collects the stderr lines that are meant for port err, which
+// always arrive through EmitBatch.
+type stderrCollector struct{ stderr stderrLines }
+
+func (p *program) newStderrCollector() stderrCollector {
+	return stderrCollector{stderrLines{limit: p.maxOutput}}
+}
+
+// EmitBatch stores a copy of each body.
+func (c *stderrCollector) EmitBatch(_ context.Context, outs []stream.Out) error {
+	for i := range outs {
+		c.stderr.add(outs[i].Body)
+	}
+	return nil
+}
+
+// Offer completes the stream.Emitter interface. Nothing in this package calls it.
+func (*stderrCollector) Offer(stream.Out) error { return errors.ErrUnsupported }

@@ -1,0 +1,140 @@
+package worker
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/internal/tier"
+	"weir/stream"
+)
+
+// detachedCommand returns the command of a process that leaves its group and session, writes "up" to descriptor 3, and
+// keeps running with that descriptor open.
+func detachedCommand() string { return "WEIR_TEST_RUNAWAY=1 '" + os.Args[0] + "' >/dev/null 2>&1" }
+
+// detachingScripts returns programs whose descendants detach from them.
+func detachingScripts() map[string]string {
+	return map[string]string{
+		"another session":     detachedCommand() + " & wait",
+		"an orphan":           "(" + detachedCommand() + " &); sleep 600",
+		"deaf to SIGTERM":     "(WEIR_TEST_DEAF=1 " + detachedCommand() + " &); sleep 600",
+		"without environment": "env -i " + detachedCommand() + " & wait",
+	}
+}
+
+func TestCancelEndsAllDescendants(t *testing.T) {
+	for name, sh := range detachingScripts() {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			w, done := runWatched(t, ctx, "exec 3>$WATCH; "+sh, &fakeEmitter{})
+			w.readLine(t)
+			cancel()
+			<-done
+			w.awaitExit(t)
+		})
+	}
+}
+
+// Every kind of role kills a program's leftover descendants when the program fails, and when it ran for a job.
+func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
+	job := makeRecord("")
+	job.Header = map[string]string{"weir-job": "one"}
+	each := func(r stream.Record) func(Config) {
+		return func(cfg Config) { p, ctx := newTestProgram(t, cfg); _ = p.handle(ctx, r, &fakeEmitter{}) }
+	}
+	for name, tc := range map[string]struct {
+		exit int
+		run  func(Config)
+	}{
+		"each":  {3, each(makeRecord(""))},
+		"a job": {0, each(job)},
+		"line":  {3, func(cfg Config) { l, ctx := startLine(t, cfg); _ = l.handleOne(ctx, makeRecord(""), &fakeEmitter{}) }},
+		"sink":  {0, func(cfg Config) { s, _ := NewSink(cfg); _ = s.Write(t.Context(), []stream.Record{job}, stream.Seen{}) }},
+		"tap":   {3, func(cfg Config) { run, _ := Prints(cfg); _ = run(t.Context(), os.Stdout, func() bool { return false }) }},
+		"whole": {3, func(cfg Config) { run, _ := Reads(cfg); _ = run(t.Context(), os.Stdin, os.Stdout) }},
+	} {
+		w, up := newExitWatcher(t), newExitWatcher(t)
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			tc.run(Config{Sh: fmt.Sprintf("exec 4>%s; (%s 3>%s &); read -r up <%[3]s; echo $up >&4; exit %d", w.path, detachedCommand(), up.path, tc.exit)})
+		}()
+		if got := w.readLine(t); got != "up" {
+			t.Errorf("%s: the runaway said %q", name, got)
+		}
+		<-done
+		w.awaitExit(t)
+	}
+}
+
+// Cancelling one run does not affect the descendants of other runs, or processes that weir did not start.
+func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	w, done := runWatched(t, ctx, "exec 3>$WATCH; echo up >&3; sleep 600", &fakeEmitter{})
+	w.readLine(t)
+	other := exec.Command("cat")
+	in, _ := other.StdinPipe()
+	out, _ := other.StdoutPipe()
+	if err := other.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer other.Wait()
+	defer in.Close()
+	request, response := newExitWatcher(t), newExitWatcher(t)
+	p, running := newTestProgram(t, Config{Sh: fmt.Sprintf("(exec 3>%s; echo up >&3; cat %s >&3) >/dev/null 2>&1 &", response.path, request.path)})
+	if err := p.handle(running, makeRecord(""), &fakeEmitter{}); err != nil {
+		t.Fatal(err)
+	}
+	response.readLine(t)
+	cancel()
+	<-done
+	_, _ = io.WriteString(in, "here\n")
+	if got, err := bufio.NewReader(out).ReadString('\n'); got != "here\n" {
+		t.Errorf("another process says %q, %v", got, err)
+	}
+	go os.WriteFile(request.path, []byte("here\n"), 0) // returns when the daemon reads
+	if got := response.readLine(t); got != "here" {
+		t.Errorf("the daemon of another run says %q", got)
+	}
+}
+
+// The deadline is much shorter than the grace period during which a daemon may hold stderr open.
+func TestLeftoverDaemonDoesNotTriggerDeadline(t *testing.T) {
+	tier.Slow(t)
+	p, ctx := newTestProgram(t, Config{Sh: "sleep 600 >/dev/null &"})
+	cmd := p.newProcess(ctx)
+	cmd.Stderr = io.Discard
+	if err := p.start(cmd); err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan error, 1) // buffered, because a failed test does not read it
+	go func() { done <- p.wait(ctx, cmd) }()
+	for !cmd.hasExited() {
+		time.Sleep(time.Millisecond) // there is no event to wait for
+	}
+	stop := cmd.startWatchdog(time.Millisecond, func() int64 { return 0 }, func(err error) { t.Errorf("it has exited, and: %v", err) })
+	defer stop()
+	if err := <-done; !strings.Contains(errText(err), "WaitDelay") {
+		t.Errorf("the wait ended with %v", err)
+	}
+}
+
+// runDetachedHelper is the main function of the process that detachedCommand starts.
+func runDetachedHelper() {
+	if os.Getenv("WEIR_TEST_DEAF") != "" {
+		signal.Ignore(syscall.SIGTERM)
+	}
+	if _, err := syscall.Setsid(); err == nil {
+		_, _ = syscall.Write(3, []byte("up\n"))
+		time.Sleep(2 * time.Minute) // longer than any test waits for it to exit
+	}
+}

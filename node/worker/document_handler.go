@@ -1,0 +1,110 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"weir/stream"
+)
+
+// singlesAfterFailure is how many documents a program in mode line receives one at a time after a failure. A failed
+// group must be repeated entirely, which has to remain rare.
+const singlesAfterFailure = 10_000
+
+// slowLineThreshold is the time per document from which documents are sent one at a time, unless we can observe the
+// program reading its input again. A program this slow may be waiting for a service, and would then appear to have
+// finished its group.
+const slowLineThreshold = time.Millisecond
+
+// documentHandler is the handler of a long-running program (mode line or frame) whose records are JSON documents. It
+// sends records that hold exactly one document in groups, so that the program does not have to wait for weir after each
+// response.
+//
+// In mode line, responses are matched to documents only by their position, and one failure invalidates the entire
+// group. Groups are therefore kept short, and are avoided after a failure.
+type documentHandler struct {
+	*processPool
+	document     *Document
+	fallback     recordFunc   // handles records that are not exactly one document on one line
+	nanosPerLine atomic.Int64 // time per document in the last group; 0 if unknown
+	singlesLeft  atomic.Int64 // how many more documents must be sent one at a time
+}
+
+func newDocumentHandler(pool *processPool, cfg Config) *documentHandler {
+	return &documentHandler{processPool: pool, document: cfg.Document, fallback: withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, pool.handleOne))}
+}
+
+// Handle sends the documents of b to the program in order.
+func (h *documentHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	g := newRecordGroup(b, h.document, h.role)
+	defer g.release()
+	send := h.handle
+	if h.lockstep {
+		send = func(ctx context.Context, _ []stream.Record, _ resultBatch) error { return h.sendLineGroup(ctx, g) }
+	}
+	wantsStderr := b.HasEdge(stream.PortErr) // if so, each stderr line must be attributed to its own document
+	for i := range b.Records {
+		r := &b.Records[i]
+		sendAlone := h.lockstep && (wantsStderr || h.mustSendAlone(r))
+		if sendAlone {
+			g.flush(ctx, send)
+		}
+		switch {
+		case !g.tryAdd(i):
+			g.flush(ctx, send)
+			if err := h.fallback(ctx, *r, b.To(i)); err != nil {
+				b.Nack(i, err)
+			}
+		case sendAlone, h.lockstep && h.isGroupFull(len(g.records)):
+			g.flush(ctx, send)
+		}
+	}
+	g.flush(ctx, send)
+	return nil
+}
+
+// mustSendAlone reports whether a document must not share a group. A program that has miscounted once is never trusted
+// again: it might omit one response and add another, which the count for a group would not reveal.
+func (h *documentHandler) mustSendAlone(r *stream.Record) bool {
+	return h.miscounted.Load() || h.singlesLeft.Load() > 0 || h.calls.hasFailed(r.ID)
+}
+
+// isGroupFull reports whether a group with this many documents should be sent without adding another. It applies to
+// mode line, where the program receives all of them again if the group fails.
+func (h *documentHandler) isGroupFull(documents int) bool {
+	perLine := time.Duration(h.nanosPerLine.Load())
+	return perLine == 0 || perLine >= slowLineThreshold && !h.blocksOnStdin.Load() || time.Duration(documents+1)*perLine > targetTaskDuration
+}
+
+// sendLineGroup sends a group to a program in mode line. If one of several documents fails, the culprit is unknown. An
+// invalid response may even be a surplus line that has shifted all the others. Every document is therefore retried
+// alone, without using up an attempt.
+func (h *documentHandler) sendLineGroup(ctx context.Context, g *recordGroup) error {
+	startedAt := time.Now()
+	err := h.handle(ctx, g.records, g)
+	h.nanosPerLine.Store(int64(time.Since(startedAt))/int64(len(g.records)) + 1)
+	failed := slices.IndexFunc(g.results, func(c groupResult) bool { return c.err != nil })
+	if failed < 0 {
+		h.singlesLeft.Add(-int64(len(g.records)))
+		return err
+	}
+	h.singlesLeft.Store(singlesAfterFailure)
+	if err != nil || len(g.results) == 1 {
+		return err
+	}
+	retryErr := stream.Retry(0, errors.New(g.results[failed].err.Error()))
+	for i := range g.results {
+		c := &g.results[i]
+		if stateful := g.records[i].KeySlot != 0; stateful && (c.err == nil || stream.IsPoison(c.err)) {
+			continue // the process is still alive with its state, and would count the document twice
+		}
+		h.calls.recordFailure(g.records[i].ID)
+		if _, isFatal := errors.AsType[*stream.ConfigError](c.err); !isFatal {
+			c.err = retryErr
+		}
+	}
+	return nil
+}

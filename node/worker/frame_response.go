@@ -1,0 +1,95 @@
+package worker
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/jsonl"
+)
+
+// frameResponse is one JSON line printed by a program in mode frame. It refers to a request by ID, and carries an
+// output, the completion of that record, or both. A response with neither is a heartbeat: the program is still working
+// on the record.
+type frameResponse struct {
+	ID     uint64            `json:"id"`
+	Body   *string           `json:"body"`
+	Body64 []byte            `json:"body64"`
+	Key    *string           `json:"key"`    // key of the output; defaults to the record's
+	Header map[string]string `json:"header"` // headers of the output; default to the record's
+	Port   string            `json:"port"`
+	Done   bool              `json:"done"`
+	Error  *string           `json:"error"`  // fails the record, and completes it like Done
+	Retry  bool              `json:"retry"`  // with Error: retry later, without counting an attempt
+	Poison bool              `json:"poison"` // with Error: make the record a dead letter immediately
+}
+
+// parseFrameResponse parses a line that a program in mode frame has printed.
+func parseFrameResponse(text []byte) (*frameResponse, error) {
+	if resp := parseSimpleResponse(text); resp != nil {
+		return resp, nil
+	}
+	return decodeFrameResponse(text)
+}
+
+// parseSimpleResponse is the fast path for a valid response that has no fields but id, body and done. It takes a fifth
+// of the time of decodeFrameResponse, and returns nil for any other input.
+func parseSimpleResponse(text []byte) *frameResponse {
+	if len(text) == 0 || text[0] != '{' || !jsonl.Valid(text) {
+		return nil
+	}
+	var resp frameResponse
+	for name, value := range fieldpath.Members(text) {
+		switch {
+		case string(name) == "id" && resp.ID == 0:
+			id, err := strconv.ParseUint(string(value), 10, 64)
+			if resp.ID = id; err != nil || id == 0 {
+				return nil
+			}
+		case string(name) == "body" && resp.Body == nil && value[0] == '"' && bytes.Equal(jsonl.FixUnicode(value), value):
+			resp.Body = new(string(fieldpath.AppendUnquoted(make([]byte, 0, len(value)), value)))
+		case string(name) == "done" && !resp.Done && string(value) == "true":
+			resp.Done = true
+		default:
+			return nil
+		}
+	}
+	return &resp
+}
+
+// decodeFrameResponse decodes and validates any response. Its error describes what is wrong with an invalid one.
+func decodeFrameResponse(text []byte) (*frameResponse, error) {
+	if !utf8.Valid(text) {
+		return nil, errors.New("it is not UTF-8: other bytes go into body64")
+	}
+	var resp frameResponse
+	dec := json.NewDecoder(bytes.NewReader(text))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(&resp); err != nil {
+		return nil, errors.New(strings.TrimPrefix(err.Error(), "json: "))
+	}
+	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) { // the text may also be null
+		if err := checkStrictJSON(text[:dec.InputOffset()]); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case len(bytes.TrimSpace(text[dec.InputOffset():])) > 0:
+		return nil, errors.New("there is more than one value in the line")
+	case resp.Body != nil && resp.Body64 != nil:
+		return nil, errors.New("it has body and body64")
+	case resp.Body == nil && resp.Body64 == nil && (resp.Key != nil || resp.Header != nil || resp.Port != ""):
+		return nil, errors.New("it has a key, header or port and no body")
+	case resp.Error == nil && (resp.Retry || resp.Poison):
+		return nil, errors.New("it has retry or poison and no error")
+	case resp.Error != nil && (resp.Body != nil || resp.Body64 != nil):
+		return nil, errors.New("it has a body and an error")
+	case resp.Retry && resp.Poison:
+		return nil, errors.New("it has retry and poison")
+	}
+	return &resp, nil
+}

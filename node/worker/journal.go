@@ -1,0 +1,87 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+
+	"weir/stream"
+)
+
+// A slow role stores its outputs in an output journal, so that a record that is delivered again does not repeat
+// expensive calls. This file journals the calls for the documents or lines of one record individually (stream.Parts),
+// and stops making calls once the role has halted.
+
+// withJournaledDocuments is like withDocuments, for a handler that makes one call per document. In a multi-line record,
+// documents with a journal entry are served from the journal, and the outputs of the others are added to it.
+func withJournaledDocuments(d *Document, role string, call recordFunc) recordFunc {
+	unjournaled := withDocuments(d, role, call)
+	if d == nil {
+		return unjournaled
+	}
+	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
+		if !bytes.Contains(r.Body, newline) {
+			return unjournaled(ctx, r, em)
+		}
+		journal, index := stream.PartsOf(ctx, &r), -1
+		return withDocuments(d, role, func(ctx context.Context, doc stream.Record, em stream.Emitter) error {
+			index++
+			if outs, found := journal.Find(index, 1); found {
+				return emitJournaled(ctx, outs, em)
+			}
+			if err := stream.Sleep(ctx, 0); err != nil { // fails if the role has halted
+				return err
+			}
+			if journal == nil {
+				return call(ctx, doc, em)
+			}
+			recorder := &recordingEmitter{Emitter: em}
+			err := call(ctx, doc, recorder)
+			if err == nil {
+				journal.Add(index, 1, recorder.outs)
+			}
+			return err
+		})(ctx, r, em)
+	}
+}
+
+// recordingEmitter forwards outputs and keeps a copy of each. It does not copy stderr lines, which use EmitBatch.
+type recordingEmitter struct {
+	stream.Emitter
+	outs []stream.Out
+}
+
+func (c *recordingEmitter) Emit(ctx context.Context, o stream.Out) error {
+	c.outs = append(c.outs, stream.Out{Body: bytes.Clone(o.Body), Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port})
+	return c.Emitter.Emit(ctx, o)
+}
+
+func emitJournaled(ctx context.Context, outs []stream.Out, em stream.Emitter) error {
+	return (&lineResult{outs: outs}).emitTo(ctx, em)
+}
+
+// enqueueUnjournaled queues the lines of a record that have no journal entry. The other lines get their results
+// immediately.
+func (h *batchingHandler) enqueueUnjournaled(journal *stream.Parts, lines []*batchLine) {
+	h.queue.add(slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) (found bool) {
+		l.journal = journal
+		if l.outs, found = journal.Find(l.number, 1); found {
+			close(l.done)
+		}
+		return found
+	}))
+}
+
+// failHaltedLines fails lines without a call if their role has halted, and returns the remaining lines.
+func failHaltedLines(lines []*batchLine) []*batchLine {
+	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool {
+		err := l.checkHalted()
+		if err != nil {
+			l.lineResult = lineResult{err: err}
+			l.suspect = false
+			close(l.done)
+		}
+		return err != nil
+	})
+}

@@ -1,0 +1,194 @@
+package worker
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/jsonl"
+	"weir/stream"
+)
+
+// jsonMember is one field of a JSON object.
+type jsonMember struct {
+	key         string // the decoded name
+	name, value string // raw JSON text, with quotes and escapes
+}
+
+// jsonObject holds members in the order in which their names first appeared. For duplicate names, the last value wins.
+type jsonObject struct {
+	members []jsonMember
+	index   map[string]int // maps a key to its position in members; nil up to maxLinearSearchMembers
+}
+
+// maxLinearSearchMembers is the number of members up to which a linear search is faster than building a map.
+const maxLinearSearchMembers = 32
+
+// parseValues splits a record's body into its JSON values.
+func parseValues(r *stream.Record) ([][]byte, error) {
+	texts, ok := jsonl.Values(r.Body)
+	if !ok {
+		return nil, notJSONError(r, "value")
+	}
+	return texts, nil
+}
+
+// parseObjects is like parseValues, but requires every value to be an object.
+func parseObjects(r *stream.Record) ([][]byte, error) {
+	texts, ok := jsonl.Values(r.Body)
+	if !ok || slices.ContainsFunc(texts, func(text []byte) bool { return text[0] != '{' }) {
+		return nil, notJSONError(r, "object")
+	}
+	return texts, nil
+}
+
+func notJSONError(r *stream.Record, kind string) error {
+	return fmt.Errorf("role %s gave no JSON %s: %.80q%s", r.From, kind, r.Body, jsonl.ErrorHint(r.Body))
+}
+
+// parsePartObject parses one input of a merge, and returns the members of all JSON objects in it. Objects that disagree
+// on a member must be separate documents, which is an error.
+func parsePartObject(r *stream.Record) (jsonObject, error) {
+	var o jsonObject
+	if o.tryAddMembers(r.Body) {
+		return o, nil
+	}
+	o = jsonObject{}
+	texts, err := parseObjects(r)
+	if err == nil && len(texts) == 0 {
+		err = notJSONError(r, "object")
+	}
+	for _, text := range texts {
+		before := slices.Clone(o.members)
+		o.addMembers(text)
+		for i, m := range before {
+			if canonicalJSON(m.value) != canonicalJSON(o.members[i].value) {
+				return o, fmt.Errorf("role %s gave %d documents as one record, with several values of %s: use merge: array, or %s",
+					r.From, len(texts), m.name, splitDocumentsHint)
+			}
+		}
+	}
+	return o, err
+}
+
+// addMembers adds the members of text, which must be a valid JSON object.
+func (o *jsonObject) addMembers(text []byte) { o.scan(text, func([]byte) bool { return true }) }
+
+// tryAddMembers adds the members of text if it is exactly one JSON object, without surrounding white space. Otherwise
+// it returns false, and leaves o in an undefined state.
+func (o *jsonObject) tryAddMembers(text []byte) bool { return o.scan(text, jsonl.Valid) }
+
+// scan parses and validates an object in one pass. It delegates the validation of arrays, nested objects and strings
+// with escapes to valid.
+func (o *jsonObject) scan(text []byte, valid func([]byte) bool) bool {
+	if len(text) < 2 || text[0] != '{' {
+		return false
+	}
+	if o.members == nil {
+		o.members = make([]jsonMember, 0, initialMemberCapacity)
+	}
+	source, pos := string(text), 1
+	skipSpace := func() byte {
+		for ; pos < len(text); pos++ {
+			if c := text[pos]; c > ' ' || c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+				return c
+			}
+		}
+		return 0
+	}
+	nextValue := func() string {
+		skipSpace()
+		size := fieldpath.ScalarLength(text[pos:])
+		if size == 0 {
+			if first := fieldpath.FirstValue(text[pos:]); valid(first) {
+				size = len(first)
+			}
+		}
+		pos += size
+		return source[pos-size : pos]
+	}
+	if skipSpace() == '}' {
+		return pos == len(text)-1
+	}
+	for {
+		var m jsonMember
+		if m.name = nextValue(); m.name == "" || m.name[0] != '"' || skipSpace() != ':' {
+			return false
+		}
+		pos++
+		if m.value = nextValue(); m.value == "" {
+			return false
+		}
+		if m.key = m.name[1 : len(m.name)-1]; strings.IndexByte(m.key, '\\') >= 0 {
+			m.key = string(fieldpath.AppendUnquoted(nil, []byte(m.name)))
+		}
+		o.put(m)
+		if c := skipSpace(); c != ',' {
+			return c == '}' && pos == len(text)-1
+		}
+		pos++
+	}
+}
+
+// initialMemberCapacity is the capacity with which an object's members are first allocated.
+const initialMemberCapacity = 12
+
+// indexOf returns the index of the member with the given key, or -1.
+func (o *jsonObject) indexOf(key string) int {
+	if o.index == nil {
+		for i := range o.members {
+			if o.members[i].key == key {
+				return i
+			}
+		}
+	} else if i, ok := o.index[key]; ok {
+		return i
+	}
+	return -1
+}
+
+// put adds a member, or replaces the one with the same key, and returns its index.
+func (o *jsonObject) put(m jsonMember) int {
+	if i := o.indexOf(m.key); i >= 0 {
+		o.members[i] = m
+		return i
+	}
+	o.members = append(o.members, m)
+	if len(o.members) > maxLinearSearchMembers {
+		if o.index == nil {
+			o.index = make(map[string]int, 2*maxLinearSearchMembers)
+		}
+		for i := len(o.index); i < len(o.members); i++ {
+			o.index[o.members[i].key] = i
+		}
+	}
+	return len(o.members) - 1
+}
+
+// copyFrom replaces the contents of o with a copy of other.
+func (o *jsonObject) copyFrom(other *jsonObject) {
+	o.members, o.index = append(o.members[:0], other.members...), maps.Clone(other.index)
+}
+
+// encode returns the object as one line of JSON.
+func (o *jsonObject) encode() []byte {
+	size := 2
+	for i := range o.members {
+		size += len(o.members[i].name) + len(o.members[i].value) + 2
+	}
+	return o.appendEncoded(make([]byte, 0, size))
+}
+
+// appendEncoded is like encode, but uses the buffer out, which must be empty.
+func (o *jsonObject) appendEncoded(out []byte) []byte {
+	out = append(out, '{')
+	for i := range o.members {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		out = append(append(append(out, o.members[i].name...), ':'), o.members[i].value...)
+	}
+	return jsonl.ToSingleLine(append(out, '}'))
+}

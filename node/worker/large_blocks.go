@@ -1,0 +1,96 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+
+	"weir/stream"
+)
+
+// A block of lines may be larger than any other record (see Config.BlockMax), so that a program is started less often.
+// This file has the output limits for such blocks, and splits their output into records of the normal size.
+
+// normalBlockBytes is the size of the largest block that a tap produces for roles that do not take large blocks.
+const normalBlockBytes = 512 << 10
+
+// BlockMax returns the size in bytes of the largest block that the program accepts, if blocks may exceed the record
+// limit. Otherwise it returns 0.
+func (p *program) BlockMax() int { return p.maxBlockBytes }
+
+// maxPrintedBytes returns how much a program in mode each may print for r, or for a part of r, before it is killed. For
+// a large block that is twice the block's size, the same ratio as for a normal block.
+func (p *program) maxPrintedBytes(r *stream.Record) int {
+	if p.maxBlockBytes == 0 || r.IsFile() || len(r.Body) <= normalBlockBytes {
+		return p.maxOutput
+	}
+	return max(p.maxOutput, 2*len(r.Body))
+}
+
+// maxBufferedResponseBytes limits the memory for a long-running program's response to one block. It equals the highest
+// allowed value of record-max.
+const maxBufferedResponseBytes = 64 << 20
+
+// maxResponseSize returns how many bytes a long-running program may print in response to r: the record limit for each
+// line, up to maxBufferedResponseBytes.
+func (p *program) maxResponseSize(r *stream.Record) int {
+	if r.IsFile() {
+		return p.maxOutput
+	}
+	return max(p.maxOutput, int(min(stream.Lines(r.Body)*uint64(p.maxOutput), maxBufferedResponseBytes)))
+}
+
+// emitSplit emits an output as records of complete lines and at most limit bytes. A longer line is passed on as it is,
+// for the emitter to reject. Files are never split.
+func emitSplit(ctx context.Context, out stream.Out, limit int, em stream.Emitter) error {
+	for len(out.Body) > limit && !out.IsFile() {
+		end := bytes.LastIndexByte(out.Body[:limit+1], '\n')
+		if end < 0 {
+			break
+		}
+		head := out
+		head.Body = out.Body[:end]
+		if err := em.Emit(ctx, head); err != nil {
+			return err
+		}
+		out.Body = out.Body[end+1:]
+	}
+	return em.Emit(ctx, out)
+}
+
+// splitOffRecord splits text after as many complete lines as fit into one record. head has no final newline. It is nil
+// if the first line is too long.
+func (p *program) splitOffRecord(text []byte) (head, rest []byte) {
+	if body := bytes.TrimSuffix(text, newline); len(body) < p.maxOutput {
+		return body, nil
+	}
+	i := bytes.LastIndexByte(text[:p.maxOutput], '\n')
+	if i < 0 {
+		return nil, text
+	}
+	return text[:i], text[i+1:]
+}
+
+// allLinesFit reports whether every line of text fits into a record.
+func (p *program) allLinesFit(text []byte) bool {
+	for len(text) > 0 {
+		var head []byte
+		if head, text = p.splitOffRecord(text); head == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// emitLines emits the text that was printed for r, in as few records as possible.
+func (p *program) emitLines(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
+	for len(text) > 0 {
+		var head []byte
+		if head, text = p.splitOffRecord(text); head == nil {
+			return p.outputLimitError()
+		}
+		if err := em.Emit(ctx, stream.Out{Body: head, Key: r.Key, Header: r.Header}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+package worker
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+	"weir/stream"
+)
+
+// A block above the record limit runs in one process, and all its outputs are within that limit.
+func TestLargeBlock(t *testing.T) {
+	tier.Slow(t)
+	line := strings.Repeat("x", 1023)
+	block := strings.Repeat(line+"\n", 2047) + line
+	for _, tc := range []struct {
+		name, sh string
+		want     string // the outputs, joined
+		runs     int
+	}{
+		{"as it is", "cat", block, 1},
+		{"less", "tail -n 1", line, 1},
+		{"reads nothing", "echo a", "a", 1},
+		{"more than twice", "sed 'p;p'", strings.Repeat(block+"\n", 2) + block, 3},
+		{"one line for all", "tr -d '\\n'", strings.Repeat(line, 1024) + "\n" + strings.Repeat(line, 1024), 3},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			runs := filepath.Join(t.TempDir(), "runs")
+			p, ctx := newTestProgram(t, Config{Sh: "echo >>" + runs + "; " + tc.sh, BlockMax: 4 << 20})
+			r := makeRecord(block)
+			r.Header = map[string]string{"host": "h"}
+			var em fakeEmitter
+			if err := p.handle(ctx, r, &em); err != nil {
+				t.Fatal(err)
+			}
+			var got [][]byte
+			for _, o := range em.outs {
+				if got = append(got, o.Body); len(o.Body) > stream.RecordBytesMax || o.Port != "" || len(o.Header) != 1 || o.Header["host"] != "h" {
+					t.Errorf("an output of %d bytes on port %q with the headers %v", len(o.Body), o.Port, o.Header)
+				}
+			}
+			ran, _ := os.ReadFile(runs)
+			if text := bytes.Join(got, newline); string(text) != tc.want || len(ran) != tc.runs {
+				t.Errorf("%d bytes in %d runs, want %d in %d", len(text), len(ran), len(tc.want), tc.runs)
+			}
+		})
+	}
+}
+
+// The dead letters of a large block that fails entirely are small enough to be replayed.
+func TestFailedLargeBlockBecomesSeveralDeadLetters(t *testing.T) {
+	p, ctx := newTestProgram(t, Config{Sh: "exit 3", RecordMax: 4, BlockMax: 100, Attempts: 1})
+	var em fakeEmitter
+	if err := p.handle(ctx, makeRecord("a\nb\ncde\n\n"), &em); err != nil || formatOutputs(&em) != `dead1-2:"a\nb"dead3-4:"cde\n"dead5:""` {
+		t.Errorf("%s, %v", formatOutputs(&em), err)
+	}
+	if err := p.handle(ctx, makeRecord("a\nb\ncde"), &fakeEmitter{noDeadLetterStore: true}); errText(err) != "sh: exit 3" {
+		t.Errorf("where nobody keeps letters: %v", err)
+	}
+}
+
+// For a large block, port err has the same raised limit as the output.
+func TestStderrOfALargeBlock(t *testing.T) {
+	const lines = 2048
+	block := strings.Repeat(strings.Repeat("x", 1023)+"\n", lines-1) + "last"
+	for _, sh := range []string{"cat >&2", `[ "$(tee /dev/stderr | wc -l)" -lt 2048 ] || exit 65`} {
+		p, ctx := newTestProgram(t, Config{Sh: sh, BlockMax: 4 << 20})
+		em := fakeEmitter{hasErrEdge: true}
+		if err := p.handle(ctx, makeRecord(block), &em); err != nil || len(em.outs) != lines {
+			t.Errorf("%s: %d lines at the port err, %v; want %d", sh, len(em.outs), err, lines)
+		}
+	}
+}
+
+// A record may have 65,536 dead letters, but a large block may have more bad lines than that.
+func TestManyBadLinesShareDeadLetters(t *testing.T) {
+	p, _ := newTestProgram(t, Config{Sh: "exit 65", BlockMax: 4 << 20})
+	const lines, line = 200_000, "0123456789"
+	r := makeRecord(strings.Repeat(line+"\ngood\n", lines))
+	b, why := bisector{prog: p, record: &r}, errors.New("bad")
+	for i := range lines {
+		b.addDeadLetter(r.Body[16*i:][:len(line)], 2*i+1, why)
+	}
+	var got []byte
+	for _, o := range b.deadLetters {
+		if got = append(append(got, o.Body...), '\n'); len(o.Body) > stream.RecordBytesMax {
+			t.Errorf("a letter of %d bytes", len(o.Body))
+		}
+	}
+	last := b.deadLetters[len(b.deadLetters)-1].Header[stream.HeaderLine]
+	if len(b.deadLetters) > 1<<16 || string(got) != strings.Repeat(line+"\n", lines) || !strings.HasSuffix(last, ",...") {
+		t.Errorf("%d letters with %d bytes; the last has the lines %s", len(b.deadLetters), len(got), last)
+	}
+}

@@ -1,0 +1,82 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+
+	"weir/internal/outputsplit"
+	"weir/stream"
+)
+
+// Handle implements stream.Handler for mode line. It returns when every record has a response or was nacked.
+func (h *lineHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	h.beingProbed.Store(b.Probe())
+	return h.handleWithTombstones(ctx, b.Records, b)
+}
+
+// handle sends records to the long-running program. In mode line the program must respond to each line with one line,
+// so a single bad line fails its entire block. A block that arrives alone, and is being retried or has only one
+// attempt, therefore goes to handleLineByLine, which can isolate the bad lines.
+func (h *lineHandler) handle(ctx context.Context, records []stream.Record, b resultBatch) error {
+	r := &records[0]
+	if len(records) > 1 || r.Attempt == 1 && h.attempts > 1 || bytes.IndexByte(r.Body, '\n') < 0 {
+		return h.processPool.handle(ctx, records, b)
+	}
+	if err := h.handleLineByLine(ctx, r, b.To(0)); err != nil {
+		b.Nack(0, err)
+	}
+	return nil
+}
+
+// handleLineByLine first tries the entire block. If that fails permanently, it sends the lines to the program one at a
+// time, emits the responses to the good ones, and sends the bad ones to port dead as dead letters.
+func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em stream.Emitter) error {
+	block := responseCollector{stderrCollector: h.newStderrCollector()}
+	if err := block.collect(ctx, h.processPool, *r); !h.isPermanentFailure(ctx, err, r.Attempt) {
+		if err == nil {
+			err = h.emitResponses(ctx, block.text, r, em)
+		}
+		if err != nil {
+			return err
+		}
+		return h.emitStderr(ctx, &block.stderr, r, em)
+	}
+	r.Calls.Discard()
+	// Only the bisector's joining of outputs and dead letters is used here, not its search.
+	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer)}
+	responses := responseCollector{stderrCollector: h.newStderrCollector()}
+	for text, n := r.Body, stream.FirstLine(ctx); text != nil; n++ {
+		line := *r
+		line.Body, text = splitAfterLines(text, 1)
+		if err := stream.Pace(ctx, 1); err != nil {
+			return err
+		}
+		err := responses.collect(ctx, h.processPool, line)
+		switch {
+		case err == nil:
+			joiner.stdout.buf = responses.text
+			if err = joiner.appendOutput(ctx); err != nil {
+				return err
+			}
+		case h.isPermanentFailure(ctx, err, r.Attempt):
+			joiner.addDeadLetter(line.Body, n, err)
+		default:
+			return err
+		}
+	}
+	if err := joiner.finish(ctx); err != nil {
+		return err
+	}
+	return h.emitStderr(ctx, &responses.stderr, r, em)
+}
+
+// emitResponses emits the responses to the lines of a block. It splits them into records at the same points as
+// handleLineByLine, so both paths produce identical records.
+func (h *lineHandler) emitResponses(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
+	for body := range outputsplit.Records(text, h.maxOutput-1) {
+		if err := em.Emit(ctx, stream.Out{Body: body, Key: r.Key, Header: r.Header}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

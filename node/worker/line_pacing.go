@@ -1,0 +1,66 @@
+package worker
+
+import (
+	"time"
+
+	"weir/internal/base/pipereader"
+)
+
+const (
+	// fastLineThreshold is the time per line below which it pays to read responses in bulk. Waking up for each one
+	// costs a few microseconds.
+	fastLineThreshold = 200 * time.Microsecond
+	// minReadPause is the shortest pause that is worth a timer. maxReadPause bounds how long a full pipe can block the
+	// program.
+	minReadPause = 250 * time.Microsecond
+	maxReadPause = 8 * time.Millisecond
+)
+
+// taskProgress describes how far a process is with the lines that it was sent.
+type taskProgress struct {
+	startedAt       time.Time
+	done, remaining int // lines
+}
+
+// pacedResponseReader reads the stdout of a long-running program in mode line. For a fast program, waking up for every
+// response line would cost more than the line itself. The reader therefore estimates when most outstanding responses
+// will have arrived, sleeps until then, and reads them together.
+type pacedResponseReader struct {
+	*pipereader.Reader
+	progress    func() taskProgress
+	estimator   lineTimeEstimator
+	mayHaveMore bool // the last read filled at least half the buffer, so do not pause
+}
+
+func (r *pacedResponseReader) Read(b []byte) (int, error) {
+	if pause := r.estimator.nextPause(r.progress(), time.Now()); pause > 0 && !r.mayHaveMore {
+		r.Pause(pause)
+	}
+	n, err := r.Reader.Read(b)
+	r.mayHaveMore = n >= len(b)/2
+	return n, err
+}
+
+// lineTimeEstimator estimates how long a process takes per line. A response can be observed late but never early, so
+// the smallest measurement is the most accurate. The type is pure: its caller supplies the time.
+type lineTimeEstimator struct {
+	perLine       time.Duration // 0 if unknown
+	taskStartedAt time.Time     // identifies the task of the last measurement
+}
+
+// nextPause updates the estimate, and returns how long the reader should sleep before its next read.
+func (e *lineTimeEstimator) nextPause(task taskProgress, now time.Time) time.Duration {
+	if task.done == 0 {
+		return 0
+	}
+	if task.startedAt != e.taskStartedAt { // raise the estimate with each task, in case the program has slowed down
+		e.taskStartedAt, e.perLine = task.startedAt, e.perLine+e.perLine/8
+	}
+	if sample := max(now.Sub(task.startedAt)/time.Duration(task.done), 1); e.perLine == 0 || sample < e.perLine {
+		e.perLine = sample
+	}
+	if pause := e.perLine * time.Duration(task.remaining) * 3 / 4; e.perLine < fastLineThreshold && pause >= minReadPause {
+		return min(pause, maxReadPause)
+	}
+	return 0
+}

@@ -1,0 +1,314 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/base/pipereader"
+	"weir/internal/base/wait"
+	"weir/internal/health"
+	"weir/node/pipes"
+	"weir/stream"
+)
+
+// Timeouts and delays for long-running programs.
+const (
+	// DeadlineDefault is how long a long-running program may stay silent about its oldest unanswered record.
+	DeadlineDefault = 30 * time.Second
+	// minBackoff and maxBackoff bound the delay before a program that exited by itself is restarted. The delay doubles
+	// each time, and is reset after a process has run for healthyUptime. While no process of the role has responded,
+	// restarts stop once the delay exceeds firstResponseTimeout: after six starts, or two to three seconds.
+	minBackoff    = 100 * time.Millisecond
+	maxBackoff    = 30 * time.Second
+	healthyUptime = 60 * time.Second
+)
+
+// The window limits how much unanswered input a process may have. A single record may exceed it.
+const (
+	// WindowRecords is how many records a program may read ahead of its responses.
+	WindowRecords = 64
+	// windowBytes equals the capacity of the stdin pipe, so that the next records are ready when the program finishes
+	// one.
+	windowBytes = pipes.Size
+)
+
+// processPool is the handler of a long-running program, in mode line or frame. Such a program pays its start-up cost
+// once and then handles many records.
+//
+//  1. Handle splits its records into tasks and offers them on unbuffered channels.
+//  2. A process (pooledProcess) takes a task when its window has capacity. Its processProtocol writes the records and
+//     emits the responses.
+//  3. If a process exits, its unanswered records are nacked, and supervise starts a replacement.
+//
+// Every task is completed or nacked before Handle returns. Processes exist only during Run, which may be called again
+// after it has returned.
+type processPool struct {
+	*program
+	log            *slog.Logger
+	procs          int
+	maxTaskRecords int  // 0 means no limit
+	lockstep       bool // a process has only one task at a time (mode line)
+	batched        bool // the protocol marks where each batch ends
+	newProtocol    func(*pooledProcess) processProtocol
+	hasResponded   atomic.Bool // some process has responded, which proves that the program works
+	miscounted     atomic.Bool // in mode line, the program once skipped a response or printed a surplus one
+	// blocksOnStdin is set if a program in mode line was seen to wait in a read of stdin between tasks. Any other wait
+	// then means that it is still working on a line.
+	blocksOnStdin atomic.Bool
+	sharedTasks   chan task   // unbuffered; any process receives from it when it has capacity
+	keyedTasks    []chan task // unbuffered; for each process, the tasks with the keys that it owns
+
+	// beingProbed is set if the last batch was a probe: senders consider this node unhealthy and send it only
+	// occasional records. They then pace the restarts, so no backoff is needed.
+	beingProbed    atomic.Bool
+	stdinPipes     sync.Map               // a set whose keys are the stdin pipes of running processes
+	backingOff     atomic.Int32           // number of processes that are waiting to be restarted
+	lastExitReason atomic.Pointer[string] // why the most recent of those exited
+
+	respondedProcesses atomic.Uint64 // number of processes that have responded, and thus have read the role's files
+	version            atomic.Uint64 // a process created under an earlier version gets no more lines; see versionTracker
+}
+
+func newProcessPool(p *program) *processPool {
+	pool := &processPool{program: p, log: p.stderrLog.log, procs: cap(p.processSlots), sharedTasks: make(chan task)}
+	for range pool.procs {
+		pool.keyedTasks = append(pool.keyedTasks, make(chan task))
+	}
+	return pool
+}
+
+// processProtocol is the wire protocol of one process: lineProtocol or frameProtocol. writeTask and readResponses are
+// each called by their own goroutine.
+type processProtocol interface {
+	// writeTask writes the records of a task. It returns false if nothing more can be written.
+	writeTask(ctx context.Context, w io.Writer, t task) bool
+	// readResponses reads and emits responses until the program closes its output or violates the protocol.
+	readResponses(ctx context.Context, r *pipereader.Reader)
+	// onTimeout is called with pooledProcess.mu held when the timer expires. It returns the reason to kill the process.
+	// If it returns nil, it has restarted the timer where necessary.
+	onTimeout() error
+	// checkCleanExit returns an error if a process that exited with code 0 should not have exited yet.
+	checkCleanExit() error
+}
+
+// task is a run of records that one process must respond to: records[next:end].
+type task struct {
+	results resultBatch // indexed like records
+	records []stream.Record
+	next    int
+	end     int
+	id      uint64 // sequence number within its process, starting at 1
+	cost    int    // how much of the window it occupies, in bytes
+	done    *sync.WaitGroup
+}
+
+// record returns the task's first record.
+func (t *task) record() *stream.Record { return &t.records[t.next] }
+
+// nack fails all records of the task with err, and completes it. t may be nil.
+func (t *task) nack(err error) {
+	if t == nil {
+		return
+	}
+	for i := t.next; i < t.end; i++ {
+		t.results.Nack(i, err)
+	}
+	t.done.Done()
+}
+
+// resultBatch receives the outputs and errors of records by index. It is the subset of stream.Batch that a task needs.
+type resultBatch interface {
+	To(i int) stream.Emitter
+	Nack(i int, err error)
+}
+
+// Handle returns when every record has a response, or was nacked because its process exited.
+func (pool *processPool) Handle(ctx context.Context, b *stream.Batch) error {
+	pool.beingProbed.Store(b.Probe())
+	return pool.handle(ctx, b.Records, b)
+}
+
+// TakesGroups reports whether a process can work on other records while one is waiting for its response.
+func (pool *processPool) TakesGroups() bool { return !pool.lockstep }
+
+// submit splits records into tasks that fit the window, sends them to queue, and waits until all have a response or
+// were nacked.
+func (pool *processPool) submit(ctx context.Context, queue chan<- task, records []stream.Record, b resultBatch) error {
+	var done sync.WaitGroup
+	defer done.Wait() // the records are valid only until we return
+	for from := 0; from < len(records); {
+		t := task{results: b, records: records, next: from, end: from, done: &done}
+		for t.end < len(records) && (pool.maxTaskRecords == 0 || t.end-from < pool.maxTaskRecords) {
+			cost := pool.windowCost(&records[t.end])
+			if t.end > from && t.cost+cost > windowBytes {
+				break
+			}
+			t.cost += cost
+			t.end++
+		}
+		done.Add(1)
+		select {
+		case queue <- t:
+		case <-ctx.Done():
+			done.Done()
+			return context.Cause(ctx)
+		}
+		if pool.lockstep { // lineProtocol counts the other lines as the process reaches them.
+			pool.calls.addCalls(&records[from], 1, false)
+			from = t.end
+		}
+		for ; from < t.end; from++ {
+			pool.calls.addCalls(&records[from], callsFor(&records[from], records[from].Body), false)
+		}
+	}
+	return nil
+}
+
+// windowCost returns how much of the window a record occupies, in bytes. A record that has failed before occupies all
+// of it, so that no other record is blamed if it crashes the process again.
+func (pool *processPool) windowCost(r *stream.Record) int {
+	minCost := windowBytes / WindowRecords
+	switch {
+	case r.Attempt > 1:
+		return windowBytes
+	case pool.lockstep:
+		minCost = 0
+	}
+	return min(max(len(r.Body)+1, minCost), windowBytes)
+}
+
+// Run runs the pool's processes until ctx is done. Each starts when its first record arrives. At the end their stdin is
+// closed, and any that has not exited after the grace period is killed.
+func (pool *processPool) Run(ctx context.Context) error {
+	var group sync.WaitGroup
+	for _, keyed := range pool.keyedTasks {
+		group.Go(func() { pool.supervise(ctx, keyed) })
+	}
+	group.Wait()
+	return context.Cause(ctx)
+}
+
+// supervise runs one process after another for one slot of the pool, with a backoff after failures. It starts a process
+// only when there is a task for it.
+func (pool *processPool) supervise(ctx context.Context, keyed <-chan task) {
+	backoff := wait.Backoff{Min: minBackoff, Max: maxBackoff}
+	var firstStartedAt time.Time // start of the first process, which limits how long the role may go without a response
+	var next *task               // dequeued by the previous process, but not sent
+	for {
+		if next == nil {
+			select {
+			case t := <-pool.sharedTasks:
+				next = &t
+			case t := <-keyed:
+				next = &t
+			case <-ctx.Done():
+				return
+			}
+		}
+		proc := newPooledProcess(pool)
+		proc.keyedTasks = keyed
+		if firstStartedAt.IsZero() {
+			firstStartedAt = proc.startedAt
+		}
+		proc.isLastTry = backoff.Peek() > firstResponseTimeout || time.Since(firstStartedAt) > time.Duration(pool.attempts)*pool.deadline
+		err := proc.run(ctx, *next)
+		next = proc.unsentTask
+		if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr || ctx.Err() != nil {
+			next = pool.rejectTasks(ctx, keyed, next, err)
+			if next == nil {
+				return
+			}
+			continue
+		}
+		progressed := proc.madeProgress && pool.hasResponded.Load()
+		if time.Since(proc.startedAt) >= healthyUptime || progressed {
+			backoff.Reset()
+		}
+		if err == nil {
+			continue
+		}
+		if progressed {
+			pool.log.Warn("program ended", "err", err)
+			continue
+		}
+		half := backoff.Next() / 2
+		pause := half + rand.N(half) // add jitter, because the processes of a role often exit together
+		pool.log.Warn("program ended", "err", err, "again_in", pause.Round(time.Millisecond))
+		if !pool.waitBeforeRestart(ctx, pause, err) {
+			next.nack(context.Cause(ctx))
+			return
+		}
+	}
+}
+
+// waitBeforeRestart sleeps before a process that exited with err is restarted. A probe ends the wait early. It returns
+// false if ctx is done.
+func (pool *processPool) waitBeforeRestart(ctx context.Context, pause time.Duration, err error) bool {
+	reason, _, _ := strings.Cut(err.Error(), "\n")
+	pool.lastExitReason.Store(&reason)
+	pool.backingOff.Add(1)
+	defer pool.backingOff.Add(-1)
+	for ; pause > 0; pause -= minBackoff {
+		if wait.Sleep(ctx, min(pause, minBackoff)) != nil {
+			return false
+		}
+		if pool.beingProbed.Load() {
+			break
+		}
+	}
+	return true
+}
+
+// Waits returns the reason why a process of the role is waiting to be restarted, or "" if none is.
+func (pool *processPool) Waits() string {
+	if pool.backingOff.Load() == 0 {
+		return ""
+	}
+	return *pool.lastExitReason.Load()
+}
+
+// rejectTasks nacks next and all later tasks with err, a fatal error, and returns nil when ctx is done. Such a nack
+// stops the pipeline once its Handle call returns, unless other nodes can do the work. In that case senders probe this
+// node, and rejectTasks returns the first probe so that it can be tried on a new process.
+func (pool *processPool) rejectTasks(ctx context.Context, keyed <-chan task, next *task, err error) (probe *task) {
+	for {
+		next.nack(err)
+		select {
+		case t := <-keyed:
+			next = &t
+		case t := <-pool.sharedTasks:
+			next = &t
+		case <-ctx.Done():
+			return nil
+		}
+		if pool.beingProbed.Load() && health.IsLocal(err) && ctx.Err() == nil {
+			return next
+		}
+	}
+}
+
+// A record in a program's pipe cannot be recalled. If a role runs on several nodes, the inlet therefore calls Hungry to
+// find out whether this node is waiting for input, before it accepts more.
+
+// Hungry reports whether another process could start immediately.
+func (p *program) Hungry() bool { return len(p.processSlots) < cap(p.processSlots) }
+
+// Hungry reports whether some process has read all its input, or no process is running. A busy program that handles one
+// record at a time leaves the next one unread.
+func (pool *processPool) Hungry() bool {
+	running := false
+	for stdin := range pool.stdinPipes.Range {
+		if pipes.Unread(stdin) == 0 {
+			return true
+		}
+		running = true
+	}
+	return !running
+}

@@ -1,0 +1,341 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/base/pipereader"
+	"weir/internal/base/wait"
+	"weir/node/pipes"
+	"weir/stream"
+)
+
+// pooledProcess is one process of a long-running program (mode line or frame) in a processPool. It receives tasks,
+// which are runs of records, and tracks a window of those that still await a response. A timer kills the process if it
+// stops responding.
+//
+// Two goroutines of os/exec drive it. One takes tasks and writes them to stdin (writeLoop). The other reads the
+// responses and emits them (the protocol's readResponses). With a single goroutine both pipes could fill up, and we
+// would wait for the program while it waits for us.
+type pooledProcess struct {
+	pool        *processPool
+	protocol    processProtocol
+	keyedTasks  <-chan task // tasks with keys that this process owns
+	startedAt   time.Time
+	kill        context.CancelCauseFunc
+	cmd         *process
+	stderrTail  *stderrTail
+	isLastTry   bool          // if it exits before the role's first response, it is not restarted
+	windowFreed chan struct{} // capacity 1; signals that a response has arrived
+	readerDone  chan struct{} // closed when readResponses returns
+	hasStderr   atomic.Bool   // pendingStderr is not empty
+	// unsentTask was dequeued, but none of it was written. It belongs to writeLoop, and to the pool once run has
+	// returned.
+	unsentTask *task
+
+	version uint64 // processPool.version when the process was created
+
+	mu            sync.Mutex // protects the fields below
+	stdin         io.Writer  // nil until the process has started
+	inFlight      []task     // tasks with unanswered records, oldest first
+	lastTaskID    uint64
+	windowUsed    int         // total cost of inFlight, in bytes
+	pendingStderr stderrLines // stderr lines, attributed to the oldest unanswered record
+	timer         *time.Timer
+	timeout       time.Duration // the period that the timer is counting down
+	ticksLeft     int           // ticks of timeout that remain; see startTimerLocked
+	emitting      bool          // an output is waiting for credit, which does not count against the process
+	closing       bool          // the timer is waiting for the process to exit, not for a response
+	draining      bool          // stdin is being closed, so that the process prints any responses it still has
+	madeProgress  bool          // the process has responded to something, so a restart needs no backoff
+	completedTask bool          // the process has completed at least one task
+}
+
+func newPooledProcess(pool *processPool) *pooledProcess {
+	p := &pooledProcess{pool: pool, startedAt: time.Now(), stderrTail: new(stderrTail), windowFreed: make(chan struct{}, 1), readerDone: make(chan struct{})}
+	p.pendingStderr.limit = pool.maxOutput
+	p.version = pool.version.Load()
+	p.protocol = pool.newProtocol(p)
+	return p
+}
+
+// run starts the process with its first task, waits for it to exit, and returns the reason. It returns nil if we closed
+// stdin and the process delivered all its responses. Afterwards every task is complete or nacked, except unsentTask.
+func (p *pooledProcess) run(ctx context.Context, first task) error {
+	procCtx, kill := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer kill(nil)
+	cmd := p.pool.newProcess(procCtx)
+	p.kill, p.cmd = kill, cmd // set before the timer starts, whose callback reads them
+	p.timer = time.AfterFunc(noTimeout, p.onTimer)
+	defer p.timer.Stop()
+	first = p.addTask(first)
+
+	lease := pipes.Take()
+	defer lease.Release()
+	cmd.Stdin = stdinFunc(func(w io.Writer) {
+		lease.Grow(w, pipes.Size)
+		p.writeLoop(ctx, w, first)
+	})
+	cmd.Stdout = stdoutFunc(func(r io.Reader) {
+		defer p.startGracePeriod() // with its output closed, the process must exit
+		defer close(p.readerDone)
+		lease.Grow(r, pipes.Size)
+		responses, err := pipereader.New(r.(pipereader.Pipe), p.pool.grace/ticksPerDeadline, p.graceExpiredFunc())
+		if err != nil {
+			kill(stream.Retry(0, fmt.Errorf("read the output of %s: %w", p.pool.name, err)))
+			return
+		}
+		defer responses.Close()
+		p.protocol.readResponses(ctx, responses)
+	})
+	cmd.Stderr = p.stderrTail
+	p.stderrTail.prepare(p.pool.stderrLog, p.addStderrLine)
+	if err := p.pool.startWithWatchedStdin(cmd); err != nil {
+		p.nackInFlight(err)
+		return err
+	}
+	stop := context.AfterFunc(ctx, p.startGracePeriod)
+	_ = p.pool.wait(procCtx, cmd) // exitReason produces a better error
+	stop()
+	p.stderrTail.flush()
+	err := p.exitReason(ctx, procCtx, cmd.ProcessState)
+	if p.isLastTry && ctx.Err() == nil && !p.pool.hasResponded.Load() {
+		err = unusableOnNode(fmt.Errorf("%w; it was started again and again and never answered: try it by hand", err))
+	}
+	p.nackInFlight(cmd.markIfStarted(err))
+	return err
+}
+
+// graceExpiredFunc returns a function that reports whether the process exited more than a grace period ago. If stdout
+// is still open by then, a leftover descendant is holding it.
+func (p *pooledProcess) graceExpiredFunc() func() bool {
+	var exitedAt time.Time
+	return func() bool {
+		if exitedAt.IsZero() && p.cmd.hasExited() {
+			exitedAt = time.Now()
+		}
+		return !exitedAt.IsZero() && time.Since(exitedAt) >= p.pool.grace
+	}
+}
+
+// writeLoop writes t, and then further tasks as the window allows, until ctx is done or the process exits. The
+// program's stdin is closed when writeLoop returns.
+func (p *pooledProcess) writeLoop(ctx context.Context, w io.Writer, t task) {
+	p.mu.Lock()
+	p.stdin = w
+	p.mu.Unlock()
+	p.pool.stdinPipes.Store(w, nil)
+	defer p.pool.stdinPipes.Delete(w)
+	for p.protocol.writeTask(ctx, w, t) && p.waitUntil(ctx, func() bool { return p.windowUsed == 0 || !p.pool.lockstep && p.windowUsed < windowBytes }) {
+		select {
+		case t = <-p.pool.sharedTasks:
+		case t = <-p.keyedTasks:
+		case <-p.readerDone:
+			return
+		case <-ctx.Done():
+			return
+		}
+		// The role's files have changed, so this process is replaced. That happens only at the start of a batch,
+		// because the rest of a batch stays with its process.
+		if t.next == 0 && p.version != p.pool.version.Load() {
+			p.unsentTask = &t
+			p.drainAndClose(ctx)
+			return
+		}
+		if !p.waitUntil(ctx, func() bool { return p.windowUsed == 0 || p.windowUsed+t.cost <= windowBytes }) {
+			p.unsentTask = &t
+			return
+		}
+		t = p.addTask(t)
+	}
+}
+
+// drainAndClose waits for the outstanding responses, and then gives the process the grace period to exit at the end of
+// its input.
+func (p *pooledProcess) drainAndClose(ctx context.Context) {
+	if p.waitUntil(ctx, func() bool { return p.windowUsed == 0 }) {
+		p.mu.Lock()
+		p.draining = true
+		p.mu.Unlock()
+		p.startGracePeriod()
+	}
+}
+
+// waitUntil blocks until cond, which is called with p.mu held, is true. It returns false if the process accepts no more
+// input or ctx is done.
+func (p *pooledProcess) waitUntil(ctx context.Context, cond func() bool) bool {
+	for {
+		p.mu.Lock()
+		ok, draining := cond(), p.draining
+		p.mu.Unlock()
+		if ok || draining {
+			return !draining
+		}
+		select {
+		case <-p.windowFreed:
+		case <-p.readerDone:
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// addTask adds a task to the window and returns it with its ID set. In mode frame, responses arrive in any order, so
+// each record enters the window as a task of its own, with consecutive IDs.
+func (p *pooledProcess) addTask(t task) task {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t.id = p.lastTaskID + 1
+	p.windowUsed += t.cost
+	rest := t
+	for ; !p.pool.lockstep && rest.next < rest.end-1; rest.next++ {
+		single := rest
+		single.end, single.cost = single.next+1, p.pool.windowCost(single.record())
+		t.done.Add(1)
+		p.inFlight = append(p.inFlight, single)
+		rest.id, rest.cost = rest.id+1, rest.cost-single.cost
+	}
+	p.inFlight = append(p.inFlight, rest)
+	p.lastTaskID = rest.id
+	return t
+}
+
+// completeTaskLocked removes the task at index i from the window and wakes its submitter. The caller must hold p.mu.
+func (p *pooledProcess) completeTaskLocked(i int) {
+	if !p.completedTask {
+		p.completedTask = true
+		p.pool.respondedProcesses.Add(1)
+	}
+	p.windowUsed -= p.inFlight[i].cost
+	p.inFlight[i].done.Done()
+	p.pendingStderr.limit = p.pool.maxOutput
+	p.inFlight = slices.Delete(p.inFlight, i, i+1)
+	wait.Notify(p.windowFreed)
+}
+
+// addStderrLine buffers a line of stderr for the oldest unanswered record, or for the next record if there is none.
+func (p *pooledProcess) addStderrLine(line []byte) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pendingStderr.add(line)
+	p.hasStderr.Store(true)
+}
+
+// takeStderr returns the stderr lines since the previous call. It is called when the oldest record has its response.
+func (p *pooledProcess) takeStderr() stderrLines {
+	if !p.hasStderr.Swap(false) {
+		return stderrLines{}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	lines := p.pendingStderr
+	p.pendingStderr = stderrLines{limit: lines.limit - len(lines.text)} // the limit is restored when a task completes
+	return lines
+}
+
+// resetTimerLocked restarts the timer, unless the grace period has begun. The caller must hold p.mu.
+func (p *pooledProcess) resetTimerLocked(timeout time.Duration) {
+	if !p.closing {
+		p.startTimerLocked(timeout)
+	}
+}
+
+// startTimerLocked starts counting down timeout in ticksPerDeadline ticks. A tick that fires late still counts as one:
+// if weir itself was stalled, on a busy or suspended machine, then so was the program. The caller must hold p.mu.
+func (p *pooledProcess) startTimerLocked(timeout time.Duration) {
+	p.timeout, p.ticksLeft = timeout, ticksPerDeadline
+	p.timer.Reset(timeout / ticksPerDeadline)
+}
+
+// noTimeout is a duration that never elapses.
+const noTimeout = time.Duration(1<<63 - 1)
+
+// startGracePeriod gives the process the grace period to exit by itself before it is killed.
+func (p *pooledProcess) startGracePeriod() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.closing {
+		p.closing = true
+		p.startTimerLocked(p.pool.grace)
+	}
+}
+
+// onTimer handles a timer tick. After the last tick it kills the process, unless the delay is ours or the protocol
+// decides to keep waiting.
+func (p *pooledProcess) onTimer() {
+	p.mu.Lock()
+	var err error
+	switch {
+	case p.ticksLeft > 1:
+		p.ticksLeft--
+		p.timer.Reset(p.timeout / ticksPerDeadline)
+	case p.cmd.hasExited(): // a descendant holds the pipes until the grace period ends
+	case p.closing:
+		err = fmt.Errorf("%s: closed its output, and was killed as it did not end", p.pool.name)
+	case p.emitting:
+		p.startTimerLocked(p.pool.deadline)
+	default:
+		err = p.protocol.onTimeout()
+	}
+	p.mu.Unlock()
+	if err != nil {
+		p.kill(err)
+	}
+}
+
+// exitReason returns an error that explains why the process exited, or nil if it drained cleanly.
+func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessState) error {
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("run %s: %w", p.pool.name, context.Cause(ctx))
+	case procCtx.Err() != nil:
+		return context.Cause(procCtx)
+	}
+	err := p.protocol.checkCleanExit()
+	switch {
+	case p.draining && err == nil:
+		return nil
+	case p.draining && ps.ExitCode() != 0:
+		return fmt.Errorf("%w (%w)", err, p.pool.exitError(ps, p.stderrTail))
+	case ps.ExitCode() != 0:
+		return p.pool.exitError(ps, p.stderrTail)
+	case err != nil:
+		return err
+	}
+	return fmt.Errorf("%s: exit 0", p.pool.name)
+}
+
+// isSoleSuspect reports whether exit code 65 (bad data) can be attributed to the only record of this task. A block on
+// its first attempt does not qualify: it is retried first, and then sent line by line.
+func (t *task) isSoleSuspect() bool {
+	r := t.record()
+	return t.end == t.next+1 && (r.Attempt > 1 || !bytes.Contains(r.Body, newline))
+}
+
+// nackInFlight nacks all unanswered records. If they have failed before or will be bisected, the exit counts as
+// progress, so that the next process starts without a backoff.
+func (p *pooledProcess) nackInFlight(err error) {
+	p.mu.Lock()
+	unanswered := p.inFlight
+	p.inFlight = nil
+	if d, ok := p.protocol.(*lineProtocol); ok && len(unanswered) > 0 {
+		d.countUnfinished(&unanswered[0])
+	}
+	p.madeProgress = p.madeProgress || len(unanswered) > 0 && (unanswered[0].record().Attempt > 1 || p.pool.batched)
+	p.mu.Unlock()
+	if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == exitDataErr && len(unanswered) == 1 && unanswered[0].isSoleSuspect() {
+		err = stream.Poison(err)
+	}
+	for _, t := range unanswered {
+		t.nack(err)
+	}
+}

@@ -1,0 +1,135 @@
+package worker
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"weir/internal/health"
+	"weir/stream"
+)
+
+// Exit codes with which a shell, env or nice reports that it could not run the command (POSIX, "Exit Status for
+// Commands").
+const (
+	exitNotExecutable = 126
+	exitNotFound      = 127
+)
+
+// Exit codes with which a program classifies its own failure (sysexits.h).
+const (
+	exitDataErr  = 65 // EX_DATAERR: the record is bad, so a retry cannot help
+	exitTempfail = 75 // EX_TEMPFAIL: retry later, without counting an attempt
+)
+
+// ExitError describes how a failed program exited.
+type ExitError struct {
+	Name   string         // the program's name
+	Code   int            // exit code, or -1 if a signal killed it
+	Signal syscall.Signal // the signal that killed it, or 0
+	Last   string         // the end of its stderr, at most 4 KiB
+}
+
+// Stderr returns the end of the program's stderr, for inclusion in a dead letter.
+func (e *ExitError) Stderr() string { return e.Last }
+
+func (e *ExitError) Error() string {
+	status := fmt.Sprintf("exit %d", e.Code)
+	switch {
+	case e.Code < 0:
+		status = "killed by " + unix.SignalName(e.Signal)
+		if e.Signal == syscall.SIGKILL { // we did not send it, or there would be a more specific error
+			status += ", perhaps for want of memory"
+		}
+	case e.Code == exitNotFound:
+		status += ", program not found"
+	case e.Code == exitNotExecutable:
+		status += ", program not executable"
+	}
+	if e.Last == "" {
+		return e.Name + ": " + status
+	}
+	return e.Name + ": " + status + ": " + e.Last
+}
+
+// classifyExit translates the exit of a process in mode each into the result of its record. nil acks the record, a
+// stream.Poison makes it a dead letter immediately, and most other errors count as a failed attempt.
+func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBuffer, tail *stderrTail) error {
+	if out.overflowed {
+		return p.outputLimitError()
+	}
+	if code := ps.ExitCode(); code < 0 || !p.okExitCodes[code] {
+		err := p.exitError(ps, tail)
+		if code == exitDataErr {
+			err = stream.Poison(err)
+		}
+		return err
+	}
+	if out.readErr != nil {
+		return fmt.Errorf("%s: exited, but %v later something it started still held its standard output: send that one's "+
+			"elsewhere", p.name, p.grace)
+	}
+	return p.pipeError(waitErr)
+}
+
+// pipeError returns the error of a wait if it came from reading or writing a pipe, and nil otherwise.
+func (p *program) pipeError(err error) error {
+	if _, exit := errors.AsType[*exec.ExitError](err); err == nil || exit || errors.Is(err, exec.ErrWaitDelay) {
+		return nil
+	}
+	return fmt.Errorf("run %s: %w", p.name, err)
+}
+
+func (p *program) outputLimitError() error {
+	return outputTooLargeError(fmt.Sprintf("%s: printed more than %d bytes for one record and was killed: raise record-max", p.name, p.maxOutput-1))
+}
+
+// outputTooLargeError reports that a program printed more than a record may hold. Bisection can help, because half of
+// the block may produce less.
+type outputTooLargeError string
+
+func (e outputTooLargeError) Error() string { return string(e) }
+
+// Is makes the error match errOutputTooLarge.
+func (outputTooLargeError) Is(err error) bool { return err == errOutputTooLarge }
+
+// exitError builds the *ExitError for a failed process. It is wrapped in a *stream.ConfigError if the command could not
+// be run, and in a stream.Retry if the program asked for a retry.
+func (p *program) exitError(ps *os.ProcessState, tail *stderrTail) error {
+	e := &ExitError{Name: p.name, Code: ps.ExitCode(), Last: tail.excerpt()}
+	if ws, ok := ps.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
+		e.Signal = ws.Signal()
+	}
+	if e.Code == exitNotFound || e.Code == exitNotExecutable {
+		return unusableOnNode(e)
+	}
+	if e.Code == exitTempfail {
+		return stream.Retry(0, e)
+	}
+	return e
+}
+
+// startError classifies a failure to start a process: a *stream.ConfigError if it is permanent, and otherwise a
+// stream.Retry.
+func (p *program) startError(err error) error {
+	switch {
+	case errors.Is(err, syscall.ENOEXEC):
+		return unusableOnNode(fmt.Errorf("run %s: %s is no program for this machine: has it a #! line?", p.name, p.path))
+	case errors.Is(err, fs.ErrNotExist):
+		// The executable existed when it was looked up, so the likely cause is a missing directory or interpreter.
+		return unusableOnNode(fmt.Errorf("run %s: %w: the program, the interpreter in its #! line or its "+
+			"directory is gone", p.name, err))
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.E2BIG):
+		return unusableOnNode(fmt.Errorf("run %s: %w", p.name, err))
+	}
+	return stream.Retry(0, fmt.Errorf("run %s: %w", p.name, err)) // out of memory or processes, which is temporary
+}
+
+// unusableOnNode marks err as meaning that the program does not work on this node. That stops the run, unless the
+// program works on another node.
+func unusableOnNode(err error) error { return &stream.ConfigError{Err: health.MarkLocal(err)} }

@@ -1,0 +1,280 @@
+package worker
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weir/internal/base/platform"
+	"weir/stream"
+)
+
+// Limits on what a program writes to stderr.
+const (
+	// tailBufferBytes is how many of the most recent bytes are buffered while a process runs.
+	tailBufferBytes = 64 << 10
+	// maxErrorTextBytes is how much of that an error carries: enough for a stack trace, but not for a log.
+	maxErrorTextBytes = 4 << 10
+	// maxLogLineBytes is the length at which a line is split for the log.
+	maxLogLineBytes = 4 << 10
+	// logBytesPerSecond limits how much of a role's stderr is logged. The excess is only counted.
+	logBytesPerSecond = 64 << 10
+	// logLineOverheadBytes approximates the size of a log line besides its text: time, level, node and role.
+	logLineOverheadBytes = 100
+)
+
+// stderrTail reads the stderr of a process. It logs each line, passes it to a callback that can forward it to port err,
+// and retains the last bytes for the error message in case the process fails. It is reused for one process after
+// another.
+type stderrTail struct {
+	buf       []byte // the most recent bytes, at most tailBufferBytes
+	lineStart int    // offset in buf of the unfinished line
+	log       *rateLimitedLog
+	onLine    func(line []byte) // must not retain line
+
+	bytesRead atomic.Int64    // from the current process
+	mu        sync.Mutex      // held from a read until all of its lines are reported
+	conn      syscall.RawConn // the pipe, or nil if unknown; protected by mu
+}
+
+// prepare resets the tail for a new process.
+func (t *stderrTail) prepare(log *rateLimitedLog, onLine func(line []byte)) {
+	t.buf, t.lineStart, t.log, t.onLine, t.conn = t.buf[:0], 0, log, onLine, nil
+	t.bytesRead.Store(0)
+}
+
+// flush reports the last line if it lacks a newline.
+func (t *stderrTail) flush() {
+	if t.lineStart < len(t.buf) {
+		t.reportLine(t.buf[t.lineStart:])
+	}
+	t.lineStart = len(t.buf)
+}
+
+// excerpt returns the last maxErrorTextBytes of stderr as valid UTF-8.
+func (t *stderrTail) excerpt() string {
+	b := bytes.TrimSpace(t.buf)
+	return string(bytes.ToValidUTF8(b[max(0, len(b)-maxErrorTextBytes):], []byte("?")))
+}
+
+// ReadFrom is called by os/exec, and reads until stderr is closed.
+func (t *stderrTail) ReadFrom(r io.Reader) (n int64, err error) {
+	if t.buf == nil {
+		t.buf = make([]byte, 0, tailBufferBytes)
+	}
+	sc, ok := r.(syscall.Conn)
+	if !ok {
+		for m := 0; err == nil; n += int64(m) {
+			m, err = t.readOnce(r.Read)
+		}
+		return n, ignoreEOF(err)
+	}
+	rc, err := sc.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	t.mu.Lock()
+	t.conn = rc
+	t.mu.Unlock()
+	for m := 0; err == nil; n += int64(m) {
+		var readErr error
+		err = rc.Read(func(fd uintptr) bool {
+			m, readErr = t.readNonBlocking(fd)
+			return !errors.Is(readErr, syscall.EAGAIN)
+		})
+		err = cmp.Or(err, readErr)
+	}
+	return n, ignoreEOF(err)
+}
+
+func ignoreEOF(err error) error {
+	if err == io.EOF {
+		return nil
+	}
+	return err
+}
+
+// readNonBlocking reads what is in the pipe without waiting for more.
+func (t *stderrTail) readNonBlocking(fd uintptr) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.readOnce(func(b []byte) (int, error) {
+		n, err := unix.Read(int(fd), b)
+		for err == syscall.EINTR {
+			n, err = unix.Read(int(fd), b)
+		}
+		if n == 0 && err == nil {
+			err = io.EOF
+		}
+		return max(n, 0), err
+	})
+}
+
+// readPending reads everything that the program has written so far. It ignores later output, which might never end.
+func (t *stderrTail) readPending() {
+	t.mu.Lock()
+	rc := t.conn
+	t.mu.Unlock()
+	if rc == nil {
+		return
+	}
+	_ = rc.Control(func(fd uintptr) {
+		pending := platform.UnreadPipeBytes(fd)
+		for n := 1; n > 0; pending -= n {
+			if n, _ = t.readNonBlocking(fd); n >= pending { // read at least once, to wait for a concurrent read to finish
+				return
+			}
+		}
+	})
+}
+
+// readOnce calls read once, and reports the lines that this completes.
+func (t *stderrTail) readOnce(read func([]byte) (int, error)) (int, error) {
+	if len(t.buf) == cap(t.buf) {
+		half := len(t.buf) / 2 // discard the older half
+		t.buf, t.lineStart = t.buf[:copy(t.buf, t.buf[half:])], max(0, t.lineStart-half)
+	}
+	n, err := read(t.buf[len(t.buf):cap(t.buf)])
+	t.buf = t.buf[:len(t.buf)+n]
+	t.bytesRead.Add(int64(n))
+	t.reportCompleteLines()
+	return n, err
+}
+
+// Write exists only because exec.Cmd.Stderr must be an io.Writer.
+func (t *stderrTail) Write(p []byte) (int, error) {
+	n, err := t.ReadFrom(bytes.NewReader(p))
+	return int(n), err
+}
+
+// reportLine logs a line and passes it to onLine.
+func (t *stderrTail) reportLine(line []byte) {
+	t.log.logLine(line)
+	t.onLine(line)
+}
+
+// reportCompleteLines reports the buffered lines that are complete, or too long to wait for.
+func (t *stderrTail) reportCompleteLines() {
+	for t.lineStart < len(t.buf) {
+		rest := t.buf[t.lineStart:]
+		i := bytes.IndexByte(rest, '\n')
+		switch {
+		case i >= 0 && i <= maxLogLineBytes:
+			t.reportLine(rest[:i])
+			t.lineStart += i + 1
+		case len(rest) > maxLogLineBytes:
+			t.reportLine(rest[:maxLogLineBytes])
+			t.lineStart += maxLogLineBytes
+		default:
+			return
+		}
+	}
+}
+
+// stderrLines buffers the stderr of one record until it is emitted on port err.
+type stderrLines struct {
+	text    []byte // newline-terminated lines
+	limit   int    // maximum length of text: the number of bytes that the program may print for the record
+	dropped int    // lines that did not fit
+}
+
+// add appends a copy of line, or counts it as dropped.
+func (e *stderrLines) add(line []byte) {
+	if line = bytes.TrimRight(line, "\r"); len(e.text)+len(line)+1 > e.limit {
+		e.dropped++
+		return
+	}
+	e.text = append(append(e.text, line...), '\n')
+}
+
+// stderrLinesPerEmit is how many lines of stderr are passed to one EmitBatch call.
+const stderrLinesPerEmit = 256
+
+// emitStderr emits lines on port err, with the key and headers of the record r that they belong to. If the port has no
+// edge, they are discarded.
+func (p *program) emitStderr(ctx context.Context, lines *stderrLines, r *stream.Record, em stream.Emitter) error {
+	if len(lines.text)+lines.dropped == 0 {
+		return nil
+	}
+	header := r.Header
+	if r.IsFile() { // the lines are text, even though r is a file
+		header = maps.Clone(header)
+		delete(header, stream.HeaderRecord)
+	}
+	outs := make([]stream.Out, 0, stderrLinesPerEmit)
+	for text := lines.text; len(text) > 0; outs = outs[:0] {
+		for len(text) > 0 && len(outs) < stderrLinesPerEmit {
+			line, rest, _ := bytes.Cut(text, newline)
+			outs = append(outs, stream.Out{Body: line, Key: r.Key, Header: header, Port: stream.PortErr})
+			text = rest
+		}
+		err := em.EmitBatch(ctx, outs)
+		if errors.Is(err, stream.ErrNoEdge) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if lines.dropped > 0 {
+		p.stderrLog.log.Warn("lines of stderr are missing at port err: they are more than record-max for one record", "lines", lines.dropped)
+		p.lostStderrLines.Add(uint64(lines.dropped))
+	}
+	return nil
+}
+
+// rateLimitedLog logs the stderr of all processes of a role, up to logBytesPerSecond, and reports how much it dropped.
+type rateLimitedLog struct {
+	log      *slog.Logger
+	isStdout bool // the lines are standard output, and are logged as Info instead of Warn
+
+	mu          sync.Mutex // protects the fields below
+	windowStart time.Time  // start of the current one-second window
+	logged      int        // bytes logged in this window
+	dropped     int        // bytes dropped and not yet reported
+}
+
+// logLine logs line, or counts it as dropped.
+func (l *rateLimitedLog) logLine(line []byte) {
+	allowed, dropped := l.reserve(len(line), time.Now())
+	name, log := "stderr", l.log.Warn
+	if l.isStdout {
+		name, log = "stdout", l.log.Info
+	}
+	if dropped > 0 {
+		l.log.Warn(name+" was too much for the log", "dropped_bytes", dropped)
+	}
+	if allowed && len(line) > 0 {
+		log(name, "line", string(bytes.TrimRight(line, "\r")))
+	}
+}
+
+// reserve reports whether n more bytes may be logged at time now. dropped is the number of dropped bytes that the
+// caller must report. The first drop in a window is returned immediately, so that the log never ends without mentioning
+// it.
+func (l *rateLimitedLog) reserve(n int, now time.Time) (allowed bool, dropped int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.windowStart) >= time.Second {
+		l.windowStart, l.logged = now, 0
+		dropped, l.dropped = l.dropped, 0
+	}
+	if l.logged > logBytesPerSecond {
+		l.dropped += n
+		return false, dropped
+	}
+	if l.logged += n + logLineOverheadBytes; l.logged > logBytesPerSecond {
+		return false, dropped + n
+	}
+	return true, dropped
+}

@@ -1,0 +1,171 @@
+package worker
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"weir/node/pipes"
+)
+
+var newline = []byte{'\n'}
+
+// stdinWriter feeds a record's body and a final newline to a program's standard input. It is used as exec.Cmd.Stdin,
+// and counts the bytes that it writes, so that a watchdog can distinguish a slow program from a hung one. A program
+// that does not read everything breaks the pipe, which os/exec does not treat as an error.
+type stdinWriter struct {
+	body        []byte
+	omitNewline bool // the body is a file, and is written byte for byte
+	lease       *pipes.Lease
+
+	written atomic.Int64 // bytes
+	pipe    atomic.Value // holds the io.Writer of the pipe, once there is one
+}
+
+// writeChunkBytes is how much of a body is written in one call. Each chunk that the pipe accepts counts as progress.
+// Most blocks need one or two.
+const writeChunkBytes = 256 << 10
+
+// WriteTo is called by os/exec, and writes the body without an intermediate copy.
+func (in *stdinWriter) WriteTo(w io.Writer) (int64, error) {
+	large := len(in.body) > pipes.Size
+	if large {
+		in.lease.Grow(w, normalBlockBytes) // limited, because the watchdog cannot see the program read the last pipeful
+	} else {
+		in.lease.Grow(w, pipes.Size)
+	}
+	in.pipe.Store(w)
+	for rest := in.body; len(rest) > 0; {
+		chunk := writeChunkBytes
+		if large {
+			chunk = awaitPipeSpace(w)
+		}
+		n, err := w.Write(rest[:min(chunk, len(rest))])
+		if in.written.Add(int64(n)); err != nil {
+			return in.written.Load(), err
+		}
+		rest = rest[n:]
+	}
+	if in.omitNewline {
+		return in.written.Load(), nil
+	}
+	n, err := w.Write(newline)
+	return in.written.Add(int64(n)), err
+}
+
+// A full pipe wakes its writer for every page that is read, which costs more than the copying. The writer of a large
+// body therefore sleeps for fullPipeDelay when the pipe has less than half a chunk free.
+const (
+	fullPipeDelay = 2 * time.Millisecond
+	pipePageBytes = 4 << 10
+)
+
+// awaitPipeSpace returns how many bytes to write next to a pipe of normalBlockBytes, after a short sleep if the pipe is
+// nearly full. The result is at least one page, so the write may still block.
+func awaitPipeSpace(w io.Writer) int {
+	free := normalBlockBytes - pipes.Unread(w)
+	if free < writeChunkBytes/2 {
+		time.Sleep(fullPipeDelay)
+		free = normalBlockBytes - pipes.Unread(w)
+	}
+	return min(max(free/pipePageBytes-2, 1)*pipePageBytes, writeChunkBytes) // a partly read page is not free yet
+}
+
+// bytesConsumed returns how many bytes the program has read, as far as we can observe. Once the pipe is closed, it
+// returns all bytes that were written.
+func (in *stdinWriter) bytesConsumed() int64 {
+	return in.written.Load() - int64(pipes.Unread(in.pipe.Load()))
+}
+
+// Read exists only because exec.Cmd.Stdin must be an io.Reader.
+func (in *stdinWriter) Read([]byte) (int, error) { return 0, errors.ErrUnsupported }
+
+// stdinFunc and stdoutFunc are functions that can be used as exec.Cmd.Stdin and Stdout. os/exec calls each in its own
+// goroutine with our end of the pipe, and Wait waits for them to return.
+type (
+	stdinFunc  func(w io.Writer)
+	stdoutFunc func(r io.Reader)
+)
+
+// WriteTo is called by os/exec.
+func (f stdinFunc) WriteTo(w io.Writer) (int64, error) { f(w); return 0, nil }
+
+// Read exists only because exec.Cmd.Stdin must be an io.Reader.
+func (f stdinFunc) Read([]byte) (int, error) { return 0, errors.ErrUnsupported }
+
+// ReadFrom is called by os/exec.
+func (f stdoutFunc) ReadFrom(r io.Reader) (int64, error) { f(r); return 0, nil }
+
+// Write exists only because exec.Cmd.Stdout must be an io.Writer.
+func (f stdoutFunc) Write([]byte) (int, error) { return 0, errors.ErrUnsupported }
+
+// stdoutBuffer collects a program's standard output up to a limit. It is reused for one process after another.
+type stdoutBuffer struct {
+	lease      *pipes.Lease // lets the current process's pipes be enlarged
+	buf        []byte
+	limit      int    // maximum length of buf, in bytes
+	onOverflow func() // kills the program when it exceeds limit
+	overflowed bool   // the program exceeded limit
+	readErr    error  // set if the pipe was closed on our side before EOF
+
+	bytesRead atomic.Int64 // from the current process
+}
+
+// prepare resets the buffer for a new process.
+func (o *stdoutBuffer) prepare(limit int, onOverflow func()) {
+	o.buf, o.limit, o.onOverflow, o.overflowed, o.readErr = o.buf[:0], limit, onOverflow, false, nil
+	o.bytesRead.Store(0)
+}
+
+// recycle clears the state of the last process, and reports whether the buffer is small enough to be reused. It allows
+// for the output of blocks of maxBlock bytes.
+func (o *stdoutBuffer) recycle(maxBlock int) bool {
+	o.prepare(0, nil)
+	return cap(o.buf) <= max(maxRetainedBufferBytes, 2*maxBlock+1)
+}
+
+// The initial size of an output buffer, which is the default capacity of a pipe, and the size of the largest buffer
+// that is retained for reuse.
+const (
+	initialBufferBytes     = 64 << 10
+	maxRetainedBufferBytes = 2 << 20
+)
+
+// ReadFrom is called by os/exec. It reads until the program and all its descendants have closed standard output.
+func (o *stdoutBuffer) ReadFrom(r io.Reader) (int64, error) {
+	o.lease.Grow(r, pipes.Size)
+	for start := len(o.buf); ; {
+		if len(o.buf) > o.limit {
+			o.overflowed = true
+			o.onOverflow()
+			return int64(len(o.buf) - start), errOutputTooLarge
+		}
+		if len(o.buf) == cap(o.buf) {
+			grown := make([]byte, len(o.buf), min(max(2*cap(o.buf), initialBufferBytes), o.limit+1))
+			copy(grown, o.buf)
+			o.buf = grown
+		}
+		// Reading one byte beyond the limit is enough to detect an overflow.
+		n, err := r.Read(o.buf[len(o.buf):min(cap(o.buf), o.limit+1)])
+		o.buf = o.buf[:len(o.buf)+n]
+		o.bytesRead.Add(int64(n))
+		if err == io.EOF {
+			return int64(len(o.buf) - start), nil
+		}
+		if err != nil {
+			o.readErr = err
+			return int64(len(o.buf) - start), err
+		}
+	}
+}
+
+// Write exists only because exec.Cmd.Stdout must be an io.Writer.
+func (o *stdoutBuffer) Write(p []byte) (int, error) {
+	n, err := o.ReadFrom(bytes.NewReader(p))
+	return int(n), err
+}
+
+// errOutputTooLarge stops the copying of an output that exceeds its limit.
+var errOutputTooLarge = errors.New("output above the limit")

@@ -1,0 +1,37 @@
+package worker
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"weir/internal/health"
+	"weir/stream"
+)
+
+func TestReadingStdinConsumesSingleAttempt(t *testing.T) {
+	large := strings.Repeat("x", 900_000)
+	for _, tc := range []struct {
+		sh, body string
+		attempts int
+		started  bool
+	}{
+		{"exit 127", "a", 1, false},
+		{"exit 126", large, 1, false},
+		{"read line; exit 127", "a", 1, true},
+		{"head -c 1 >/dev/null; exit 126", large, 1, true},
+		{"read line; exit 127", "a", 2, false},
+	} {
+		cfg := Config{Sh: tc.sh, Attempts: tc.attempts}
+		p, ctx := newTestProgram(t, cfg)
+		l, _ := startLine(t, cfg)
+		for mode, handle := range map[string]func(context.Context, stream.Record, stream.Emitter) error{"each": p.handle, "line": l.handleOne} {
+			if err := handle(ctx, makeRecord(tc.body), new(fakeEmitter)); !health.IsLocal(err) || health.IsWorkStarted(err) != tc.started {
+				t.Errorf("%q in mode %s with %d attempts: %#v", tc.sh, mode, tc.attempts, err)
+			}
+		}
+		if err := l.handleOne(ctx, makeRecord("next"), new(fakeEmitter)); !health.IsLocal(err) || health.IsWorkStarted(err) {
+			t.Errorf("%q, for a record that no process got: %#v", tc.sh, err)
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package worker
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"sync"
+
+	"weir/internal/base/jsonl"
+	"weir/stream"
+)
+
+// recordGroup collects records of a stream.Batch that are sent to a program or an endpoint together, which is cheaper
+// than a call for each. Every record in it is a single line, and also a single JSON document if the role takes
+// documents. It implements resultBatch, and maps the results back to the source batch.
+type recordGroup struct {
+	source   *stream.Batch
+	document *Document // nil if records are arbitrary text
+	role     string
+
+	records []stream.Record   // in the form in which the program receives them
+	results []groupResult     // parallel to records
+	docs    []*documentMerger // parallel to records; empty if document is nil
+}
+
+// groupResult receives the outputs and the error of one record in a group.
+type groupResult struct {
+	emitter stream.Emitter
+	index   int // index of the record in the source batch
+	err     error
+}
+
+var recordGroupPool = sync.Pool{New: func() any { return new(recordGroup) }}
+
+func newRecordGroup(source *stream.Batch, d *Document, role string) *recordGroup {
+	g := recordGroupPool.Get().(*recordGroup)
+	g.source, g.document, g.role = source, d, role
+	return g
+}
+
+// release returns the group, which must be empty, to the pool.
+func (g *recordGroup) release() {
+	g.source = nil
+	recordGroupPool.Put(g)
+}
+
+// tryAdd adds record i of the source batch to the group. It returns false if the record is a file, blank or multi-line,
+// or is not exactly one document that the role accepts.
+func (g *recordGroup) tryAdd(i int) bool {
+	r := &g.source.Records[i]
+	if r.IsFile() || jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 { // a tombstone is blank too
+		return false
+	}
+	input, em := *r, g.source.To(i)
+	if g.document != nil {
+		docs, err := appendDocuments(g.docs, r, g.document, g.role)
+		if err != nil || len(docs) != len(g.docs)+1 {
+			return false
+		}
+		doc := docs[len(g.docs)]
+		g.docs = docs
+		input.Body = jsonl.ToSingleLine(doc.text)
+		em = doc.wrapEmitter(g.document, g.role, input.Out, r.Body, em)
+	}
+	g.records = append(g.records, input)
+	g.results = append(g.results, groupResult{emitter: em, index: i})
+	return true
+}
+
+// flush passes the records to handle, nacks those that failed in the source batch, and empties the group.
+func (g *recordGroup) flush(ctx context.Context, handle func(context.Context, []stream.Record, resultBatch) error) {
+	if len(g.records) == 0 {
+		return
+	}
+	err := handle(ctx, g.records, g)
+	for i, res := range g.results {
+		if res.err = cmp.Or(res.err, err); res.err == nil && g.document != nil {
+			res.err = g.docs[i].finish(ctx)
+		}
+		if res.err != nil {
+			g.source.Nack(res.index, res.err)
+		}
+	}
+	releaseDocuments(g.docs)
+	clear(g.records)
+	clear(g.docs)
+	clear(g.results)
+	g.records, g.docs, g.results = g.records[:0], g.docs[:0], g.results[:0]
+}
+
+func (g *recordGroup) To(i int) stream.Emitter { return g.results[i].emitter }
+
+func (g *recordGroup) Nack(i int, err error) { g.results[i].err = err }

@@ -1,0 +1,96 @@
+package worker
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"weir/stream"
+)
+
+// targetTaskDuration is how long a task (a run of lines sent to one process) should take. Longer tasks lose more
+// responses in a crash. With one line of 1 ms per task, the process would be idle for a third of the time.
+const targetTaskDuration = 20 * time.Millisecond
+
+// lineCoalescer keeps a fast program in mode line busy when its role uses the response cache, which otherwise sends
+// each cache miss by itself. It works like a group commit: a line that obtains a call slot becomes the leader, and
+// sends the lines that are still waiting for a slot in the same task.
+type lineCoalescer struct {
+	pool         *processPool
+	waiting      chan waitingLine // unbuffered; whoever receives a line must report its outcome
+	nanosPerLine atomic.Int64     // time per line in the last task; 0 if unknown
+}
+
+// waitingLine is a line that offers to join the task of a leader.
+type waitingLine struct {
+	line      *lineRequest
+	succeeded chan bool // capacity 1
+}
+
+// canCoalesce reports whether r may share a task with other lines. c may be nil.
+func (c *lineCoalescer) canCoalesce(r *stream.Record) bool {
+	return c != nil && r.KeySlot == 0 && r.Attempt == 1 && !r.IsFile()
+}
+
+// callWithWaiters sends the leader and some waiting lines to a process. alone reports that no line joined. If a shared
+// task fails, the line at fault is unknown, so each must be retried alone.
+func (c *lineCoalescer) callWithWaiters(ctx context.Context, leader *lineRequest) (alone bool, err error) {
+	lines := lineRequestResults{leader}
+	for _, w := range c.takeWaiters() {
+		lines = append(lines, w.line)
+		defer func() { w.succeeded <- err == nil }()
+	}
+	records := make([]stream.Record, len(lines))
+	for i, l := range lines {
+		records[i] = l.record
+	}
+	startedAt := time.Now()
+	err = c.pool.handle(ctx, records, lines)
+	c.nanosPerLine.Store(int64(time.Since(startedAt)) / int64(len(lines)))
+	for _, l := range lines {
+		if err == nil {
+			err = l.err
+		}
+	}
+	return len(lines) == 1, err
+}
+
+// takeWaiters takes as many waiting lines as fit into targetTaskDuration along with the leader. It does not block.
+func (c *lineCoalescer) takeWaiters() (waiters []waitingLine) {
+	perLine := time.Duration(c.nanosPerLine.Load())
+	for perLine > 0 && time.Duration(len(waiters)+2)*perLine <= targetTaskDuration {
+		select {
+		case w := <-c.waiting:
+			waiters = append(waiters, w)
+		default:
+			return waiters
+		}
+	}
+	return waiters
+}
+
+// lineRequestResults implements resultBatch by storing each response or error in its lineRequest.
+type lineRequestResults []*lineRequest
+
+func (ls lineRequestResults) To(i int) stream.Emitter { return ls[i] }
+
+func (ls lineRequestResults) Nack(i int, err error) { ls[i].err = err }
+
+// callCoalesced makes the call for a line that may share a task, as the leader or as a waiter. settled is false if the
+// line must be retried alone.
+func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (settled bool, err error) {
+	w := waitingLine{l, make(chan bool, 1)}
+	select {
+	case h.coalescer.waiting <- w:
+		return <-w.succeeded, nil // ignores ctx, because the task uses the record until it completes
+	case <-ctx.Done():
+		return true, context.Cause(ctx)
+	case h.callSlots <- struct{}{}:
+	}
+	defer func() { <-h.callSlots }()
+	if err := l.awaitCallAllowed(ctx); err != nil {
+		return true, err
+	}
+	alone, err := h.coalescer.callWithWaiters(ctx, l)
+	return alone || err == nil, err
+}

@@ -1,0 +1,140 @@
+package worker
+
+// This file defines the keys and the values of the response cache, which a role with remember uses to avoid repeating a
+// call for the same line. Both are persistent, and must stay compatible across releases. The code is pure.
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/internal/base/varint"
+	"weir/internal/responsecache"
+	"weir/stream"
+)
+
+// visibleFields specifies which parts of a record, besides its body, a program or an endpoint receives. Only those can
+// affect the response, so only those go into the cache key.
+type visibleFields struct{ headers, key bool }
+
+// cacheKey hashes everything in a record that may affect its response. Input is untrusted, so the hash must be
+// collision-resistant.
+func (v visibleFields) cacheKey(r *stream.Record) responsecache.Key {
+	text := v.appendContent(make([]byte, 0, len(r.Body)+16), &r.Out)
+	for i := range r.Parts {
+		text = v.appendContent(varint.AppendBytes(text, r.Parts[i].From), &r.Parts[i].Out)
+	}
+	sum := sha256.Sum256(text)
+	return responsecache.Key(sum[:])
+}
+
+func (v visibleFields) appendContent(b []byte, o *stream.Out) []byte {
+	b = varint.AppendBytes(b, o.Body)
+	if v.key {
+		b = varint.AppendBytes(b, o.Key)
+	}
+	header := maps.Clone(o.Header)
+	maps.DeleteFunc(header, func(name, _ string) bool {
+		return name != stream.HeaderRecord && (!v.headers || isDeliveryHeader(name))
+	})
+	return appendHeader(b, header)
+}
+
+// isDeliveryHeader reports whether a header describes how a record arrived, and not its content. Such a header differs
+// when the same input is read again.
+func isDeliveryHeader(name string) bool {
+	return strings.HasPrefix(name, "weir-") || name == "mtime" || name == "host"
+}
+
+func appendHeader(b []byte, header map[string]string) []byte {
+	b = binary.AppendUvarint(b, uint64(len(header)))
+	for _, name := range slices.Sorted(maps.Keys(header)) {
+		b = varint.AppendBytes(varint.AppendBytes(b, name), header[name])
+	}
+	return b
+}
+
+// A cached response is a sequence of outputs. Each consists of these flags, its body, and the fields that the flags
+// announce. The key and headers are stored as differences from the input's, because another record with the same line
+// has its own.
+const (
+	hasPort    = 1 << iota // followed by the port
+	hasKey                 // followed by the key
+	hasHeader              // followed by the removed headers, with empty values, and then those that were set
+	knownFlags = hasPort | hasKey | hasHeader
+)
+
+var errBadCachedResponse = &stream.ConfigError{Err: errors.New("a remembered answer is damaged, or of a later release: drop the role's answers with --forget")}
+
+// encodeCachedResponse encodes the outputs that were produced for r.
+func encodeCachedResponse(outs []stream.Out, r *stream.Record) []byte {
+	b := []byte{}
+	for _, o := range outs {
+		start := len(b)
+		b = varint.AppendBytes(append(b, 0), o.Body)
+		if o.Port != "" {
+			b[start] |= hasPort
+			b = varint.AppendBytes(b, o.Port)
+		}
+		if !bytes.Equal(o.Key, r.Key) {
+			b[start] |= hasKey
+			b = varint.AppendBytes(b, o.Key)
+		}
+		if !maps.Equal(o.Header, r.Header) {
+			b[start] |= hasHeader
+			removed, set := diffHeaders(r.Header, o.Header)
+			b = appendHeader(appendHeader(b, removed), set)
+		}
+	}
+	return b
+}
+
+func diffHeaders(before, after map[string]string) (removed, set map[string]string) {
+	removed, set = make(map[string]string), maps.Clone(after)
+	for name, old := range before {
+		value, ok := after[name]
+		if !ok {
+			removed[name] = ""
+		} else if value == old {
+			delete(set, name)
+		}
+	}
+	return removed, set
+}
+
+// decodeCachedResponse returns the outputs of a cached response, applied to r. They share memory with stored and with
+// r.
+func decodeCachedResponse(stored []byte, r *stream.Record) (outs []stream.Out, err error) {
+	in := varint.Reader{Rest: stored}
+	for len(in.Rest) > 0 {
+		flags := in.Uvarint()
+		o := stream.Out{Body: in.Bytes(), Key: r.Key, Header: r.Header}
+		if flags&hasPort != 0 {
+			o.Port = string(in.Bytes())
+		}
+		if flags&hasKey != 0 {
+			o.Key = in.Bytes()
+		}
+		if flags&hasHeader != 0 {
+			o.Header = make(map[string]string)
+			maps.Copy(o.Header, r.Header)
+			readHeader(&in, func(name, _ string) { delete(o.Header, name) })
+			readHeader(&in, func(name, value string) { o.Header[name] = value })
+		}
+		if in.Short || flags > knownFlags {
+			return nil, errBadCachedResponse
+		}
+		outs = append(outs, o)
+	}
+	return outs, nil
+}
+
+func readHeader(in *varint.Reader, visit func(name, value string)) {
+	for n := in.Uvarint(); n > 0 && !in.Short; n-- {
+		visit(string(in.Bytes()), string(in.Bytes()))
+	}
+}
