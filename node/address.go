@@ -15,28 +15,29 @@ import (
 )
 
 const (
-	// lookUpWait is how long a name may take to resolve while a node starts.
-	lookUpWait = 5 * time.Second
-	// outside is an address that no machine has (RFC 5737, TEST-NET-1), so the way there is the default route. No packet is
-	// sent to it.
-	outside = "192.0.2.1:9"
+	// startupLookupTimeout bounds the DNS lookups that a node makes while it starts.
+	startupLookupTimeout = 5 * time.Second
+	// defaultRouteProbeAddr is an address that no machine has (RFC 5737, TEST-NET-1), so the route to it is the default
+	// route. No packet is ever sent to it.
+	defaultRouteProbeAddr = "192.0.2.1:9"
 )
 
-// bind opens the node's socket and finds the address to tell others.
-func bind(cfg Config) (net.PacketConn, string, error) {
-	conn, err := listen(cfg.Listen)
+// bindSocket opens the node's single UDP socket, which carries both QUIC and gossip. It also returns the address that
+// the node advertises to its peers.
+func bindSocket(cfg Config) (net.PacketConn, string, error) {
+	conn, err := listenUDP(cfg.Listen)
 	if err != nil {
 		return nil, "", err
 	}
-	addr, err := advertised(cfg, conn.LocalAddr().(*net.UDPAddr).AddrPort())
+	addr, err := chooseAdvertiseAddr(cfg, conn.LocalAddr().(*net.UDPAddr).AddrPort())
 	if err != nil {
 		return nil, "", errors.Join(err, conn.Close())
 	}
 	return conn, addr, nil
 }
 
-// listen binds the node's UDP port. Its error names the process that has the port.
-func listen(addr string) (*net.UDPConn, error) {
+// listenUDP binds the node's UDP port. If the port is in use, the error names the process that holds it.
+func listenUDP(addr string) (*net.UDPConn, error) {
 	addr = cmp.Or(addr, defaultPort)
 	udp, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
@@ -55,10 +56,16 @@ func listen(addr string) (*net.UDPConn, error) {
 	return conn, nil
 }
 
-// advertised is the address at which others reach this node: that of --advertise, else the one bound, else the one from which
-// this machine reaches the first seed, else that of the default route. An address that a seed cannot reach is refused.
-func advertised(cfg Config, bound netip.AddrPort) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), lookUpWait)
+// chooseAdvertiseAddr returns the address at which peers reach this node. In order of preference, that is:
+//
+//  1. the address given by --advertise;
+//  2. the bound address, unless it is a wildcard;
+//  3. the local address from which this machine reaches the first seed (a --join address);
+//  4. the local address of the default route.
+//
+// It rejects an address that a seed could not reach, such as loopback when a seed is on another machine.
+func chooseAdvertiseAddr(cfg Config, bound netip.AddrPort) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), startupLookupTimeout)
 	defer cancel()
 	addr, flag := bound, "--listen"
 	switch {
@@ -69,9 +76,9 @@ func advertised(cfg Config, bound netip.AddrPort) (string, error) {
 		}
 		flag = "--advertise"
 	case bound.Addr().IsUnspecified():
-		addr, flag = netip.AddrPortFrom(ownAddr(ctx, cfg.Join), bound.Port()), "the default of --advertise,"
+		addr, flag = netip.AddrPortFrom(detectLocalAddr(ctx, cfg.Join), bound.Port()), "the default of --advertise,"
 	}
-	switch remote := firstRemote(ctx, cfg.Join); {
+	switch remote := firstRemoteSeed(ctx, cfg.Join); {
 	case addr.Addr().IsUnspecified(), addr.Port() == 0:
 		return "", &usageError{fmt.Sprintf("%s %s: others cannot send there: give --advertise an address of this machine", flag, addr)}
 	case addr.Addr().IsLoopback() && remote != "":
@@ -80,7 +87,7 @@ func advertised(cfg Config, bound netip.AddrPort) (string, error) {
 	return addr.String(), nil
 }
 
-// parseAdvertise reads HOST or HOST:PORT; port is the default.
+// parseAdvertise parses and resolves HOST or HOST:PORT. If text has no port, the given port is used.
 func parseAdvertise(ctx context.Context, text string, port uint16) (netip.AddrPort, error) {
 	host := text
 	if h, p, err := net.SplitHostPort(text); err == nil {
@@ -90,15 +97,15 @@ func parseAdvertise(ctx context.Context, text string, port uint16) (netip.AddrPo
 		}
 		host, port = h, uint16(n)
 	}
-	ip, err := resolve(ctx, host)
+	ip, err := resolveHost(ctx, host)
 	if err != nil {
 		return netip.AddrPort{}, &usageError{fmt.Sprintf("--advertise %s: want HOST or HOST:PORT: %v", text, err)}
 	}
 	return netip.AddrPortFrom(ip, port), nil
 }
 
-// resolve returns an address of a host, IPv4 first, as the mux does when it dials.
-func resolve(ctx context.Context, host string) (ip netip.Addr, err error) {
+// resolveHost returns one IP address of host. It prefers IPv4, as the mux does when it dials.
+func resolveHost(ctx context.Context, host string) (ip netip.Addr, err error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.Unmap(), nil
 	}
@@ -109,25 +116,26 @@ func resolve(ctx context.Context, host string) (ip netip.Addr, err error) {
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	return ips[0].Unmap(), nil // a lookup without an error has one
+	return ips[0].Unmap(), nil // a successful lookup returns at least one address
 }
 
-// ownAddr is the address from which this machine reaches the first seed that has a route, else any address of this machine
-// that is not loopback, else 127.0.0.1. A seed on another machine comes first, since this machine's own name may stand for loopback.
-func ownAddr(ctx context.Context, seeds []string) netip.Addr {
-	if remote := firstRemote(ctx, seeds); remote != "" {
+// detectLocalAddr returns the source address that this machine would use to reach the first routable seed, or else
+// that of the default route. Without a route it falls back to any non-loopback interface address, and then to
+// 127.0.0.1. A seed on another machine is tried first, because this machine's own host name may resolve to loopback.
+func detectLocalAddr(ctx context.Context, seeds []string) netip.Addr {
+	if remote := firstRemoteSeed(ctx, seeds); remote != "" {
 		seeds = append([]string{remote}, seeds...)
 	}
-	for _, to := range append(seeds[:len(seeds):len(seeds)], outside) {
-		conn, err := new(net.Dialer).DialContext(ctx, "udp", to) // finds the route, and sends nothing
+	for _, target := range append(seeds[:len(seeds):len(seeds)], defaultRouteProbeAddr) {
+		conn, err := new(net.Dialer).DialContext(ctx, "udp", target) // selects a route without sending anything
 		if err != nil {
 			continue
 		}
-		own := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+		local := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 		conn.Close()
-		return own
+		return local
 	}
-	addrs, _ := net.InterfaceAddrs() // after an error there are none
+	addrs, _ := net.InterfaceAddrs() // an error leaves the list empty
 	for _, a := range addrs {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
 			return prefix.Addr()
@@ -136,14 +144,15 @@ func ownAddr(ctx context.Context, seeds []string) netip.Addr {
 	return netip.AddrFrom4([4]byte{127, 0, 0, 1})
 }
 
-// firstRemote is the first seed that is not on loopback, "" if there is none. It passes over names that do not resolve yet.
-func firstRemote(ctx context.Context, seeds []string) string {
+// firstRemoteSeed returns the first seed that is not on loopback, or "" if there is none. It skips host names that do
+// not resolve yet.
+func firstRemoteSeed(ctx context.Context, seeds []string) string {
 	for _, seed := range seeds {
 		host, _, err := net.SplitHostPort(seed)
 		if err != nil {
 			continue
 		}
-		if ip, err := resolve(ctx, host); err == nil && !ip.IsLoopback() {
+		if ip, err := resolveHost(ctx, host); err == nil && !ip.IsLoopback() {
 			return seed
 		}
 	}

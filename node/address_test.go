@@ -12,7 +12,7 @@ import (
 	"weir/internal/base/platform"
 )
 
-func TestAdvertised(t *testing.T) {
+func TestChooseAdvertiseAddr(t *testing.T) {
 	any4, any6 := netip.MustParseAddrPort("0.0.0.0:7411"), netip.MustParseAddrPort("[::]:7411")
 	loop, lan := netip.MustParseAddrPort("127.0.0.1:7411"), netip.MustParseAddrPort("10.0.0.5:7411")
 	for _, tt := range []struct {
@@ -20,7 +20,7 @@ func TestAdvertised(t *testing.T) {
 		advertise string
 		join      []string
 		bound     netip.AddrPort
-		want      string // or the end of the error
+		want      string // the address, or the end of the error message
 	}{
 		{"bound to one address", "", nil, lan, "10.0.0.5:7411"},
 		{"bound to loopback, alone", "", nil, loop, "127.0.0.1:7411"},
@@ -39,7 +39,7 @@ func TestAdvertised(t *testing.T) {
 		{"no port", "10.0.0.9:http", nil, any4, "--advertise 10.0.0.9:http: a port is a number from 1 to 65535"},
 		{"no name", "no such host", nil, any4, "--advertise no such host: want HOST or HOST:PORT: lookup no such host: no such host"},
 	} {
-		got, err := advertised(Config{Advertise: tt.advertise, Join: tt.join}, tt.bound)
+		got, err := chooseAdvertiseAddr(Config{Advertise: tt.advertise, Join: tt.join}, tt.bound)
 		if err != nil {
 			got = err.Error()
 		}
@@ -47,13 +47,13 @@ func TestAdvertised(t *testing.T) {
 			t.Errorf("%s: %s, want %s", tt.name, got, tt.want)
 		}
 	}
-	// Whatever network this machine has, there is an address.
-	if got, err := advertised(Config{}, any6); err != nil || netip.MustParseAddrPort(got).Addr().IsUnspecified() {
+	// Some address is found, whatever network this machine has.
+	if got, err := chooseAdvertiseAddr(Config{}, any6); err != nil || netip.MustParseAddrPort(got).Addr().IsUnspecified() {
 		t.Errorf("bound to all addresses, alone: %s, %v", got, err)
 	}
 }
 
-func TestPortInUse(t *testing.T) {
+func TestListenReportsPortInUse(t *testing.T) {
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)

@@ -14,56 +14,60 @@ import (
 	"weir/topology"
 )
 
-// AssembleOptions says where a role of a pipeline file runs.
+// AssembleOptions describes the environment in which a role of a pipeline file runs. See [Assemble].
 type AssembleOptions struct {
-	Node    topology.NodeID // stands for {node} in the names of files
-	DataDir string          // keeps the input of roles that need all of it; "" = a temporary directory does
-	Stdin   io.Reader       // of a stdin tap; nil = os.Stdin
-	Stdout  io.Writer       // of a stdout sink; nil = os.Stdout
-	Keep    bool            // a sink renames the file of an earlier run; false: the sink replaces the file
+	Node    topology.NodeID // replaces {node} in file names
+	DataDir string          // stores the input of roles that need all of it; "" = a temporary directory
+	Stdin   io.Reader       // input of a stdin tap; nil = os.Stdin
+	Stdout  io.Writer       // output of a stdout sink; nil = os.Stdout
+	Keep    bool            // a sink renames the file of an earlier run instead of replacing it
 	Log     *slog.Logger    // nil = discard
-	Funcs   funcFinder      // a Funcs: the code of roles with the key go; nil: such roles are refused
+	Funcs   funcFinder      // a [Funcs] with the code for roles that have the key `go`; nil rejects such roles
 
-	// Memory is that of each node, in bytes, if all nodes of the pipeline are in this process and have these options; else 0. Taps then
-	// fit their blocks to the input and the machine.
+	// Memory is the memory limit of each node, in bytes. Set it only if all nodes of the pipeline are in this process and
+	// use these options, and leave it 0 otherwise. Taps then size their blocks to fit the input and the machine.
 	Memory int64
 
-	// Prune lets roles leave out the fields that no later step reads. Set it only if one node runs all roles as they were assembled, and
-	// keeps no dead letters. It has no effect with a DataDir.
+	// Prune lets roles omit the fields that no later step reads. Set it only if a single node runs all roles exactly as
+	// they were assembled, and stores no dead letters. It has no effect with a DataDir.
 	Prune bool
 
-	// Together says that the caller's sinks keep the records of each source together, as that of weir mapreduce does. A role of mode
-	// whole then passes on its result to the byte, also if it has several nodes.
+	// Together declares that the caller's sinks keep the records of each source contiguous, as the sink of weir mapreduce
+	// does. A role in `mode: whole` then passes on its result byte for byte, even if it runs on several nodes.
 	Together bool
 
-	// Spread fits the blocks of a tap to the workers of a cluster, in a run that is never resumed; nil: nothing does.
+	// Spread sizes the blocks of a tap to suit the workers of a cluster, in a run that is never resumed. It may be nil.
 	Spread *tap.Spread
 
-	// Whole lets the simulator change the settings of a whole role, such as its disk; nil: nothing does.
+	// Whole lets the simulator change the settings of a role in `mode: whole`, such as its disk. It may be nil.
 	Whole interface{ Adapt(*whole.Config) }
 }
 
-// Assemble makes a role of f, named "role" or "pipeline/role". Its error is a *stream.ConfigError where a program cannot be run.
-// When Assemble returns, the file of a sink is open, locked and unchanged. The node that runs the role closes it.
-// The Role of an aggregate has its total in With. A pipeline with a schedule needs Adopting, since a tap lists its input only once.
+// Assemble builds a runnable Role, for use in Config.Roles, from its definition in the pipeline file f. The role is
+// named "role" or "pipeline/role". The error is a *stream.ConfigError if the role's program cannot be run.
+//
+// When Assemble returns, the output file of a sink is open and locked but not yet modified. The node that runs the
+// role closes it. An aggregate consists of two roles, and the one that computes the total is returned in Role.With.
+// A pipeline with a schedule needs [Adopting] instead, because a tap lists its input only once.
 func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
-	return assemble.BuildRole(opt.plan(f), role, opt.env())
+	return assemble.BuildRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 
-// Adopting is Assemble for a role that behaves as the cluster's pipeline says, whatever f says: see spec.File.Adopt. The node may
-// assemble such a role again, so changes that the caller makes to the Role do not last. It does so for each run of a schedule.
+// Adopting is like [Assemble], but the role follows the definition that the cluster has for the pipeline, even where f
+// differs: see spec.File.Adopt. The node may rebuild such a role, and does so for each run of a schedule, so changes
+// that the caller makes to the returned Role do not persist.
 func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
-	return assemble.BuildAdoptingRole(opt.plan(f), role, opt.env())
+	return assemble.BuildAdoptingRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 
-func (opt AssembleOptions) plan(f *spec.File) *plan.Plan {
+func (opt AssembleOptions) buildPlan(f *spec.File) *plan.Plan {
 	return plan.New((*pipefile.File)(f), plan.RunMode{
 		Machine: assemble.ThisMachine(), DataDir: opt.DataDir != "", Keep: opt.Keep,
 		Memory: opt.Memory, Spread: opt.Spread != nil, Prune: opt.Prune, Together: opt.Together,
 	})
 }
 
-func (opt AssembleOptions) env() assemble.Env {
+func (opt AssembleOptions) buildEnv() assemble.Env {
 	env := assemble.Env{Node: opt.Node, DataDir: opt.DataDir, Stdin: opt.Stdin, Stdout: opt.Stdout, Log: opt.Log, Spread: opt.Spread, Whole: opt.Whole}
 	if opt.Funcs != nil {
 		env.Funcs = opt.Funcs.all()
@@ -71,23 +75,25 @@ func (opt AssembleOptions) env() assemble.Env {
 	return env
 }
 
-// exec makes a role of a command that the log has. Only weir mapreduce of an earlier release puts one there. Its files are gone when the role ends.
-func (n *Node) exec(p topology.Pipeline, r topology.Role) (Role, error) {
-	made := spec.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: spec.DefaultOK(nil, r.Sh), Order: r.Gather == topology.GatherOrder}
-	f := &spec.File{Pipeline: p, Roles: map[string]spec.Role{r.Name: made}}
+// buildCommandRole builds a role from a shell command that is stored in the Raft log. Only weir mapreduce of an
+// earlier release stores commands that way. The role's files are temporary, and are deleted when the role stops.
+func (n *Node) buildCommandRole(p topology.Pipeline, r topology.Role) (Role, error) {
+	roleSpec := spec.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: spec.DefaultOK(nil, r.Sh), Order: r.Gather == topology.GatherOrder}
+	f := &spec.File{Pipeline: p, Roles: map[string]spec.Role{r.Name: roleSpec}}
 	return Assemble(f, p.Name+"/"+r.Name, AssembleOptions{Node: n.self.ID, Log: n.log, Together: true})
 }
 
-// process makes a role of a pipeline of registered processors.
-func (n *Node) process(p topology.Pipeline, r topology.Role) (Role, error) {
-	made := Role{Name: p.Name + "/" + r.Name}
+// buildProcessorRole builds a role of a pipeline of registered processors: the tap that emits jobs, the sink that
+// receives their results, or a handler that passes records to the processors.
+func (n *Node) buildProcessorRole(p topology.Pipeline, r topology.Role) (Role, error) {
+	role := Role{Name: p.Name + "/" + r.Name}
 	switch {
 	case r.Jobs != nil:
-		made.Tap = new(job.Tap)
+		role.Tap = new(job.Tap)
 	case r.Kind == topology.KindSink:
-		made.Sink = new(job.Sink)
+		role.Sink = new(job.Sink)
 	default:
-		made.Handler = n.processors.Handler(p, r)
+		role.Handler = n.processors.Handler(p, r)
 	}
-	return made, nil
+	return role, nil
 }

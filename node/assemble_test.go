@@ -16,8 +16,8 @@ import (
 	"weir/stream"
 )
 
-// load reads a pipeline file of dir.
-func load(t *testing.T, dir, text string) *spec.File {
+// loadPipelineFile loads text as a pipeline file in dir.
+func loadPipelineFile(t *testing.T, dir, text string) *spec.File {
 	t.Helper()
 	f, err := spec.Parse(filepath.Join(dir, "p.yaml"), []byte(text), nil)
 	if err != nil {
@@ -26,8 +26,8 @@ func load(t *testing.T, dir, text string) *spec.File {
 	return f
 }
 
-// flow moves every record of a tap to a sink, as nodes would with nothing between them.
-func flow(t *testing.T, from stream.Tap, to stream.Sink) (records int) {
+// copyRecords moves every record from a tap directly to a sink, and returns their number.
+func copyRecords(t *testing.T, from stream.Tap, to stream.Sink) (records int) {
 	t.Helper()
 	ctx := context.Background()
 	parts, err := from.Partitions(ctx)
@@ -81,7 +81,7 @@ func TestAssembleTapsAndSinks(t *testing.T) {
 			if err := errors.Join(os.Mkdir(filepath.Join(dir, "a[*?"), 0o755), os.WriteFile(filepath.Join(dir, "a[*?/f"), []byte("in the directory"), 0o644)); err != nil {
 				t.Fatal(err)
 			}
-			f := load(t, dir, "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: "+tc.tap+"}\n  out: {sink: "+strings.Replace(tc.sink, "out.txt", `"out-{node}"`, 1)+"}\n")
+			f := loadPipelineFile(t, dir, "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: "+tc.tap+"}\n  out: {sink: "+strings.Replace(tc.sink, "out.txt", `"out-{node}"`, 1)+"}\n")
 			var stdout bytes.Buffer
 			opt := AssembleOptions{Node: "n3", Stdin: strings.NewReader("a\nb\nc"), Stdout: &stdout}
 			in, err := Assemble(f, "in", opt)
@@ -95,7 +95,7 @@ func TestAssembleTapsAndSinks(t *testing.T) {
 			if in.Name != "in" || out.Name != "p/out" {
 				t.Errorf("roles are called %s and %s", in.Name, out.Name)
 			}
-			if got := flow(t, in.Tap, out.Sink); got != tc.records {
+			if got := copyRecords(t, in.Tap, out.Sink); got != tc.records {
 				t.Errorf("%d records, want %d", got, tc.records)
 			}
 			got := stdout.String()
@@ -113,8 +113,9 @@ func TestAssembleTapsAndSinks(t *testing.T) {
 	}
 }
 
-// A sink that would empty the file that the tap reads is refused, by whatever name, and the file stays as it is.
-func TestAssembleSameFile(t *testing.T) {
+// A sink that would truncate the tap's input file is rejected, under any name for that file, and the file is
+// unchanged.
+func TestAssembleRejectsSameInputAndOutput(t *testing.T) {
 	dir := t.TempDir()
 	input := filepath.Join(dir, "in.txt")
 	if err := errors.Join(os.WriteFile(input, []byte("one\n"), 0o644), os.Symlink("in.txt", filepath.Join(dir, "link")),
@@ -129,7 +130,7 @@ func TestAssembleSameFile(t *testing.T) {
 		{"{file: in.txt}", "{file: 'x-{node}'}"},
 		{"{file: in.txt}", "{sqlite: {file: hard, table: t}}"},
 	} {
-		f := load(t, dir, "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: "+tc.tap+"}\n  out: {sink: "+tc.sink+"}\n")
+		f := loadPipelineFile(t, dir, "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: "+tc.tap+"}\n  out: {sink: "+tc.sink+"}\n")
 		for role := range f.Roles {
 			_, err := Assemble(f, role, AssembleOptions{Node: "n2"})
 			if err == nil || !strings.HasPrefix(err.Error(), "role in reads ") || stream.ExitCode(err) != 78 {
@@ -143,7 +144,7 @@ func TestAssembleSameFile(t *testing.T) {
 }
 
 func TestAssemblePrograms(t *testing.T) {
-	f := load(t, t.TempDir(), `
+	f := loadPipelineFile(t, t.TempDir(), `
 pipeline: p
 graph: in -> a -> b -> c -> d -> e -> f -> out
 roles:
@@ -172,7 +173,7 @@ roles:
 
 func TestAssembleErrors(t *testing.T) {
 	dir := t.TempDir()
-	f := load(t, dir, `
+	f := loadPipelineFile(t, dir, `
 pipeline: p
 graph: in -> a -> b -> out
 roles:
@@ -199,8 +200,8 @@ roles:
 	}
 }
 
-// A sink never empties what a tap of its pipeline reads, by whatever name.
-func TestAssembleRefusesTheFileOfATap(t *testing.T) {
+// A sink never truncates a file that any tap of its pipeline reads, under any name.
+func TestAssembleRejectsSinkOnTapFile(t *testing.T) {
 	dir := t.TempDir()
 	in := filepath.Join(dir, "in.txt")
 	err := errors.Join(os.WriteFile(in, []byte("x\n"), 0o644), os.Symlink("in.txt", filepath.Join(dir, "link")), os.Link(in, filepath.Join(dir, "hard")), os.Symlink(".", filepath.Join(dir, "sub")))
@@ -208,7 +209,7 @@ func TestAssembleRefusesTheFileOfATap(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, pair := range [][2]string{{"link", "in.txt"}, {"in.txt", "link"}, {"in.txt", "hard"}, {"in.txt", "sub/in.txt"}} {
-		f := load(t, dir, fmt.Sprintf("pipeline: p\ngraph: in -> out\nroles: {in: {tap: {file: %s}}, out: {sink: {file: %s}}}\n", pair[0], pair[1]))
+		f := loadPipelineFile(t, dir, fmt.Sprintf("pipeline: p\ngraph: in -> out\nroles: {in: {tap: {file: %s}}, out: {sink: {file: %s}}}\n", pair[0], pair[1]))
 		want := fmt.Sprintf("role in reads %s/%s, which role out writes as %[1]s/%[3]s: give each its own", dir, pair[0], pair[1])
 		if _, err := Assemble(f, "out", AssembleOptions{}); stream.ExitCode(err) != 78 || err.Error() != want {
 			t.Errorf("error %v (%d), want %s", err, stream.ExitCode(err), want)
@@ -216,9 +217,9 @@ func TestAssembleRefusesTheFileOfATap(t *testing.T) {
 	}
 }
 
-// Of an HTTP role requests count, of a program lines.
-func TestRateCounts(t *testing.T) {
-	f := load(t, t.TempDir(), "pipeline: p\ngraph: in -> api, run -> out\nroles:\n  in: {tap: stdin}\n  out: {sink: stdout}\n"+
+// The rate limit counts requests for an HTTP role, and lines for a program.
+func TestRateCountsRequestsOrLines(t *testing.T) {
+	f := loadPipelineFile(t, t.TempDir(), "pipeline: p\ngraph: in -> api, run -> out\nroles:\n  in: {tap: stdin}\n  out: {sink: stdout}\n"+
 		"  api: {http: 'http://127.0.0.1:1/', rate: 30/m}\n  run: {sh: cat, rate: 30/m}\n")
 	for role, want := range map[string]stream.Rate{"api": {PerSecond: 0.5}, "run": {PerSecond: 0.5, Lines: true}} {
 		made, err := Assemble(f, role, AssembleOptions{})
@@ -229,7 +230,7 @@ func TestRateCounts(t *testing.T) {
 }
 
 func TestRoleThatNoNodeCanHave(t *testing.T) {
-	f := load(t, t.TempDir(), "pipeline: p\ngraph: in -> out\nroles: {in: {tap: put}, out: {sink: discard}}")
+	f := loadPipelineFile(t, t.TempDir(), "pipeline: p\ngraph: in -> out\nroles: {in: {tap: put}, out: {sink: discard}}")
 	for role, want := range map[string]string{
 		"in":    "role in: no node serves it: weir put brings its records",
 		"other": "pipeline p has no role other: it has in, out",

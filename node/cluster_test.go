@@ -20,21 +20,22 @@ import (
 	"weir/topology"
 )
 
-// cluster is real nodes on a simulated network, in virtual time, for tests that need unexported names. All other tests of
-// clusters use the lab of package sim.
-type cluster struct {
-	t      *testing.T
-	net    *fault.Network
-	ports  byte // given out
-	secret []byte
-	graph  topology.Pipeline
-	ctx    context.Context
-	group  sync.WaitGroup
-	nodes  []*Node
+// testCluster runs real nodes on a simulated network, in virtual time. It is for tests that need unexported names. All
+// other cluster tests use the simulator in package sim.
+type testCluster struct {
+	t        *testing.T
+	net      *fault.Network
+	lastHost byte // last byte of the most recently assigned IP address
+	secret   []byte
+	def      topology.Pipeline // the pipeline that every node proposes
+	ctx      context.Context
+	group    sync.WaitGroup
+	nodes    []*Node
 }
 
-// pipelineOf returns the pipeline p. Its first roles are taps, its last ones sinks, and the others handlers.
-func pipelineOf(t *testing.T, graph string) topology.Pipeline {
+// newTestPipeline returns a pipeline named p with the given graph. Roles without incoming edges are taps, roles
+// without outgoing edges are sinks, and the rest are handlers.
+func newTestPipeline(t *testing.T, graph string) topology.Pipeline {
 	t.Helper()
 	g, err := topology.Parse(graph)
 	if err != nil {
@@ -53,30 +54,31 @@ func pipelineOf(t *testing.T, graph string) topology.Pipeline {
 	return p
 }
 
-// inCluster runs f with an empty cluster for one pipeline, and then has its nodes leave.
-func inCluster(t *testing.T, graph string, f func(t *testing.T, c *cluster)) {
+// withCluster runs f with an empty cluster for one pipeline, and afterwards makes all nodes leave.
+func withCluster(t *testing.T, graph string, f func(t *testing.T, c *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, net: fault.NewNetwork(1), secret: newSecret(), graph: pipelineOf(t, graph)}
+		c := &testCluster{t: t, net: fault.NewNetwork(1), secret: newSecret(), def: newTestPipeline(t, graph)}
 		c.net.Impose(fault.Delay{Base: 300 * time.Microsecond, Jitter: 100 * time.Microsecond}, fault.Scope{})
-		carrier, stopNetwork := context.WithCancel(context.Background())
-		go func() { _ = c.net.Run(carrier) }() // ended by stopNetwork
+		netCtx, stopNetwork := context.WithCancel(context.Background())
+		go func() { _ = c.net.Run(netCtx) }() // stopped by stopNetwork
 		var leave context.CancelFunc
 		c.ctx, leave = context.WithCancel(context.Background())
-		defer func() { // also when f calls FailNow
+		defer func() { // also runs when f calls FailNow
 			leave()
 			c.group.Wait()
 			stopNetwork()
-			time.Sleep(time.Minute) // the timers of closed connections run out
+			time.Sleep(time.Minute) // let the timers of closed connections expire
 		}()
 		f(t, c)
 	})
 }
 
-// config is that of a node at a new address. The first node begins the cluster.
-func (c *cluster) config(roles ...Role) Config {
-	c.ports++
-	addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, c.ports}), 7411)
-	cfg := Config{Secret: c.secret, Conn: c.net.Listen(addr.String(), addr), Roles: roles, Pipelines: []topology.Pipeline{c.graph}}
+// newConfig returns the config for a node at a new address. The first node bootstraps the cluster, and the others
+// join it.
+func (c *testCluster) newConfig(roles ...Role) Config {
+	c.lastHost++
+	addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, c.lastHost}), 7411)
+	cfg := Config{Secret: c.secret, Conn: c.net.Listen(addr.String(), addr), Roles: roles, Pipelines: []topology.Pipeline{c.def}}
 	if os.Getenv("WEIR_TEST_LOG") != "" {
 		cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	}
@@ -86,10 +88,10 @@ func (c *cluster) config(roles ...Role) Config {
 	return cfg
 }
 
-// add starts a node with the role; the returned func stops it alone.
-func (c *cluster) add(role Role, edits ...func(*Config)) (n *Node, stop func()) {
+// addNode starts a node with the given role. stop makes just that node leave.
+func (c *testCluster) addNode(role Role, edits ...func(*Config)) (n *Node, stop func()) {
 	c.t.Helper()
-	cfg := c.config(role)
+	cfg := c.newConfig(role)
 	for _, edit := range edits {
 		edit(&cfg)
 	}
@@ -109,8 +111,8 @@ func (c *cluster) add(role Role, edits ...func(*Config)) (n *Node, stop func()) 
 	return n, func() { cancel(); <-done }
 }
 
-// until asks the first node for the status until f accepts it, for at most 20 seconds of virtual time.
-func (c *cluster) until(what string, f func(api.Status) bool) api.Status {
+// waitFor polls the first node's status until f accepts it. It fails the test after 20 seconds of virtual time.
+func (c *testCluster) waitFor(what string, f func(api.Status) bool) api.Status {
 	c.t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(100 * time.Millisecond) {
 		st, err := c.nodes[0].Status(c.ctx)
@@ -123,43 +125,43 @@ func (c *cluster) until(what string, f func(api.Status) bool) api.Status {
 	}
 }
 
-func finished(st api.Status) bool {
+func isFinished(st api.Status) bool {
 	return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
 }
 
-// numbered is a Tap of n records of JSON.
-type numbered struct{ n int }
+// numberedTap is a Tap that emits n JSON records, with IDs from 0.
+type numberedTap struct{ n int }
 
-func (t numbered) Partitions(context.Context) ([]string, error) { return []string{"numbers"}, nil }
+func (t numberedTap) Partitions(context.Context) ([]string, error) { return []string{"numbers"}, nil }
 
-func (t numbered) Open(context.Context, string, stream.Position) (stream.Reader, error) {
+func (t numberedTap) Open(context.Context, string, stream.Position) (stream.Reader, error) {
 	return &numberedReader{n: t.n}, nil
 }
 
-type numberedReader struct{ n, at int }
+type numberedReader struct{ n, next int }
 
 func (r *numberedReader) Next(context.Context) (stream.Out, stream.Position, error) {
-	if r.at == r.n {
+	if r.next == r.n {
 		return stream.Out{}, nil, io.EOF
 	}
-	r.at++
-	return stream.Out{Body: fmt.Appendf(nil, `{"id":%d}`, r.at-1)}, stream.Position(fmt.Append(nil, r.at)), nil
+	r.next++
+	return stream.Out{Body: fmt.Appendf(nil, `{"id":%d}`, r.next-1)}, stream.Position(fmt.Append(nil, r.next)), nil
 }
 
 func (r *numberedReader) Done(stream.Position, error) {}
 func (r *numberedReader) Close() error                { return nil }
 
-// collect is a Sink that counts bodies.
-type collect struct {
+// countingSink is a Sink that counts how often it has received each body.
+type countingSink struct {
 	mu     sync.Mutex
 	bodies map[string]int
 }
 
-func newCollect() *collect { return &collect{bodies: make(map[string]int)} }
+func newCountingSink() *countingSink { return &countingSink{bodies: make(map[string]int)} }
 
-func (s *collect) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
+func (s *countingSink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
-func (s *collect) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
+func (s *countingSink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range rs {
@@ -168,16 +170,16 @@ func (s *collect) Write(_ context.Context, rs []stream.Record, _ stream.Seen) er
 	return nil
 }
 
-func (s *collect) Close() error { return nil }
+func (s *countingSink) Close() error { return nil }
 
-func (s *collect) copy() map[string]int {
+func (s *countingSink) snapshot() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.bodies)
 }
 
-// work is a handler that takes d a record and adds a mark; it counts.
-func work(d time.Duration, count *atomic.Int64) stream.Handler {
+// delayHandler returns a handler that takes d for each record, increments count, and appends "+" to the body.
+func delayHandler(d time.Duration, count *atomic.Int64) stream.Handler {
 	return stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 		timer := time.NewTimer(d)
 		defer timer.Stop()

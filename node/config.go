@@ -18,82 +18,121 @@ import (
 const (
 	// defaultPort is the default UDP port.
 	defaultPort = ":7411"
-	// secretBytes is the length of a cluster's secret.
+	// secretBytes is the length of a cluster's shared secret.
 	secretBytes = 32
-	// memoryMin is the least memory of a node: a batch for each of a few links.
-	memoryMin = 1 << 20
+	// minMemoryBytes is the smallest allowed Config.Memory: enough for one batch on each of a few links.
+	minMemoryBytes = 1 << 20
 )
 
-// Role is what a node does in a pipeline.
+// Role is one stage of a pipeline that a node can run: a tap, a handler or a sink.
 type Role = runner.Role
 
-// Config says what a node is. The zero value is a cluster of one node on :7411 that keeps nothing on disk and has no role.
+// Config configures a [Node]. The zero value describes a single-node cluster on port 7411 that has no roles and stores
+// nothing on disk.
 type Config struct {
-	ID        topology.NodeID // "" = made from the first role and a random part
-	Roles     []Role
-	Tags      []string            // what the node has that a role may need, at most 16
-	Zone      string              // what may fail as a whole, such as a rack; voters are spread over zones; "" = none
-	AllowExec bool                // runs any command that a node of the cluster puts into a pipeline
-	Pipelines []topology.Pipeline // created if the cluster has none of that name
-	Join      []string            // host:port of nodes of the cluster; none: make a cluster of one
-	JoinWait  time.Duration       // Run ends with a JoinError after this time without a cluster; 0 = it waits for ever
-	Secret    []byte              // 32 bytes; nil: made at random, only for a cluster of one
-	Listen    string              // host:port of the UDP port; "" = :7411
-	Advertise string              // host or host:port that others are told; "" = the address bound, or the one that the way to Join starts at
-	HTTP      api.TCP             // the API and the page over TCP; zero = none
-	Socket    string              // path of the API's Unix socket; "" = none
-	DataDir   string              // keeps what a restart needs; no other node may use it; "" = nothing is kept
-	Machine   string              // without DataDir: a later node with the same Machine goes on where the taps of this one were; "" = ID
-	Memory    int64               // bytes of records held; 0 = 64 MiB
-	ShipCache int64               // bytes of shipped files that the node caches; 0 = 10 GiB
-	Voters    int                 // target number of raft voters, 1 to 5; 0 = 3
-	Conn      net.PacketConn      // instead of Listen: the simulator's
-	Hooks     *Hooks              // the simulator's; nil = none
-	Log       *slog.Logger        // nil = discard
-	Logbook   *admin.Logbook      // keeps the lines of Log for weir logs; nil = none are kept
+	// ID is the node's name. If it is empty, a name is generated from the first role and a random suffix.
+	ID topology.NodeID
+	// Roles are the roles that this node offers to run.
+	Roles []Role
+	// Tags list capabilities of the node that a role may require. At most 16 are allowed.
+	Tags []string
+	// Zone is the node's failure domain, such as a rack, and may be empty. Voters are spread across zones.
+	Zone string
+	// AllowExec lets the node run any command that a node of the cluster puts into a pipeline.
+	AllowExec bool
+	// Pipelines are created at start-up, each unless the cluster already has a pipeline of that name.
+	Pipelines []topology.Pipeline
+	// Join lists the seeds: host:port addresses of nodes in the cluster. If it is empty, the node bootstraps a
+	// single-node cluster.
+	Join []string
+	// JoinWait is how long Run tries to find a cluster before it fails with a [JoinError]. 0 means forever.
+	JoinWait time.Duration
+	// Secret is the cluster's shared secret of 32 bytes. If it is nil, a random one is generated, and Join must be empty.
+	Secret []byte
+	// Listen is the host:port of the node's UDP socket. The default is :7411.
+	Listen string
+	// Advertise is the host or host:port at which peers should reach this node. The default is the bound address, or the
+	// local address of the route to the seeds.
+	Advertise string
+	// HTTP configures the TCP listener for the API and the web page. The zero value disables it.
+	HTTP api.TCP
+	// Socket is the path of the API's Unix socket. An empty path disables it.
+	Socket string
+	// DataDir stores what the node needs after a restart. No other node may use the same directory. If it is empty,
+	// nothing is persisted.
+	DataDir string
+	// Machine identifies the local input of a node without a DataDir: a later node with the same Machine resumes where
+	// this node's taps stopped. The default is ID.
+	Machine string
+	// Memory limits the bytes of records that the node holds. The default is 64 MiB.
+	Memory int64
+	// ShipCache limits the bytes of shipped files that the node caches. The default is 10 GiB.
+	ShipCache int64
+	// Voters is the target number of Raft voters, from 1 to 5. The default is 3.
+	Voters int
+	// Conn, if set, is used instead of a socket on Listen. The simulator sets it.
+	Conn net.PacketConn
+	// Hooks is set only by the simulator.
+	Hooks *Hooks
+	// Log receives the node's log messages. If it is nil, they are discarded.
+	Log *slog.Logger
+	// Logbook is a buffer of the recent lines of Log, which weir logs reads. If it is nil, no lines are retained.
+	Logbook *admin.Logbook
 
-	// Expect makes a cluster as soon as so many nodes with the same Expect find each other through Join, and none knows a cluster. It must
-	// be more than half of the nodes that start together. An Ephemeral node ignores it. 0 = the node waits for a cluster, or for Init
+	// Expect bootstraps a cluster as soon as this many nodes with the same Expect have found each other through Join,
+	// provided that none of them knows an existing cluster. It must be more than half of the nodes that start together.
+	// An Ephemeral node ignores it. If it is 0, the node waits for an existing cluster or for Init.
 	Expect int
 
-	// Ephemeral says that the node may vanish for good. It never votes, and holds no state or dead letters that another node could hold.
-	// The cluster forgets it a minute after it has gone. It needs Join.
+	// Ephemeral marks a node that may disappear permanently, such as a spot instance. Such a node never votes, and holds
+	// no state or dead letters that another node could hold. The cluster removes it a minute after it has disappeared.
+	// Ephemeral requires Join.
 	Ephemeral bool
 
-	// DeadLetters keeps records that a role of this node cannot handle: in DataDir, or in that of another node. A record waits
-	// while no node has one. false: such a record fails its pipeline.
+	// DeadLetters stores the records that a role of this node cannot handle, either in DataDir or in the data directory
+	// of another node. While no node has a data directory, such a record waits. If DeadLetters is false, such a record
+	// fails its pipeline.
 	DeadLetters bool
 
-	// Caller is set by weir run --join --data-dir, in the place of DataDir. Other programs leave it out.
+	// Caller is set by weir run --join --data-dir in place of DataDir, for the temporary node with which that command
+	// joins a cluster. Other programs leave it unset.
 	Caller callerdir.Dir
-	// AnswersDir is for weir's own verbs: it keeps the answers of one run's slow roles. Several nodes of a machine may share it.
+	// AnswersDir is for weir's own subcommands. It holds the response cache of the slow roles of one run, and several
+	// nodes on one machine may share it.
 	AnswersDir string
 
-	// SecretFile is the file that Secret was read from. A rotation writes the new secret to it if it is writable, and to DataDir.
+	// SecretFile is the file that Secret was read from. A secret rotation writes the new secret to DataDir, and also to
+	// this file if it is writable.
 	SecretFile string
-	// FixedSecret makes the cluster refuse a rotation: whoever starts this node and its peers keeps the secret.
+	// FixedSecret makes the cluster reject a secret rotation, because whatever starts this node and its peers manages
+	// the secret.
 	FixedSecret bool
-	// Expected has, by role, how many nodes start together with this one. Taps wait for those that share the keys of a program, since
-	// a key that moves leaves the program's state behind. They wait briefly for the nodes of other programs too.
+	// Expected gives, for each role, the number of nodes that start together with this one. Taps wait for all nodes that
+	// share the keys of a program, because a key that moves to another node leaves the program's state behind. Taps also
+	// wait briefly for the nodes of other programs.
 	Expected map[string]int
-	// Together is how many nodes start together, with this one. They are admitted as soon as all are there. 0 = unknown
+	// Together is the number of nodes that start together, including this one, or 0 if unknown. They are admitted as soon
+	// as all of them are present.
 	Together int
-	// Drained is called when this node leaves and needs no other any more. Its channel must be closed only when that holds for the whole
-	// cluster. The node then ends without passing its vote on or announcing its leave. nil = the others always go on
+	// Drained coordinates the shutdown of an entire cluster. It is called when this node is leaving and no longer needs
+	// any other node. The returned channel must be closed only when the same is true of every node in the cluster. The
+	// node then stops without handing off its vote or announcing its departure. If Drained is nil, the node assumes that
+	// the others keep running.
 	Drained func() <-chan struct{}
 
-	// Admitted is called once, as soon as the log has this start of the node, with the pipelines that have not failed. Until then the
-	// node knows only what it had saved. It may be nil.
+	// Admitted, if set, is called once, as soon as the Raft log lists this incarnation of the node. It receives the
+	// pipelines that have not failed. Until then the node knows only the state that it had saved.
 	Admitted func([]topology.Pipeline)
 
-	// Broken is told, from any goroutine, that DataDir can no longer be written. It should end the process at once, since a
-	// call to a disk that hangs never returns. nil: Run ends with the error, if it can.
+	// Broken is called, from any goroutine, when DataDir can no longer be written. It should exit the process
+	// immediately, because a system call on a hung disk never returns. If Broken is nil, Run returns the error if it can.
 	Broken func(error)
 }
 
-// owner names who may go on with partitions that only the taps of this node see: the node, whose name a data dir keeps, or
-// any node of its machine.
-func (c Config) owner(id topology.NodeID) string {
+// partitionOwner returns the name under which this node claims partitions that only its own taps can see, such as
+// local files. Only a node with the same owner name may resume them. The name is the node's ID if a data directory
+// preserves that ID across restarts. Otherwise it is Machine, if set, so that any node on the machine can resume.
+func (c Config) partitionOwner(id topology.NodeID) string {
 	if c.DataDir != "" || c.Machine == "" {
 		return string(id)
 	}
@@ -103,13 +142,14 @@ func (c Config) owner(id topology.NodeID) string {
 func (c Config) validate() error {
 	for _, r := range c.Roles {
 		kinds := 0
-		for _, is := range []bool{r.Handler != nil, r.Tap != nil, r.Sink != nil} {
-			if is {
+		for _, isSet := range []bool{r.Handler != nil, r.Tap != nil, r.Sink != nil} {
+			if isSet {
 				kinds++
 			}
 		}
-		whole := r.Handler == nil && (kinds == 2 || kinds == 0 && r.Shard != nil)
-		if kinds != 1 && !whole {
+		// A stateful role has either both a tap and a sink, or only a Shard.
+		isStateful := r.Handler == nil && (kinds == 2 || kinds == 0 && r.Shard != nil)
+		if kinds != 1 && !isStateful {
 			return fmt.Errorf("role %s: want exactly one of Handler, Tap and Sink, got %d", r.Name, kinds)
 		}
 		if r.Rate.PerSecond != 0 && r.Handler == nil {
@@ -120,7 +160,7 @@ func (c Config) validate() error {
 		return err
 	}
 	for _, seed := range c.Join {
-		if err := checkSeed(seed); err != nil {
+		if err := validateSeed(seed); err != nil {
 			return err
 		}
 	}
@@ -135,7 +175,7 @@ func (c Config) validate() error {
 			return &usageError{fmt.Sprintf("--tag %s: write --ephemeral", tag)}
 		}
 	}
-	if c.Zone != "" && topology.CheckName(strings.ReplaceAll(c.Zone, ".", "_")) != nil { // It may be the name of a host.
+	if c.Zone != "" && topology.CheckName(strings.ReplaceAll(c.Zone, ".", "_")) != nil { // A zone may be a host name.
 		return &usageError{fmt.Sprintf("--zone: %.80q is no name: write at most 64 letters, digits, dots, _ and inner dashes", c.Zone)}
 	}
 	switch {
@@ -143,16 +183,16 @@ func (c Config) validate() error {
 		return &usageError{fmt.Sprintf("--tag: there are %d, at most %d are allowed", len(c.Tags), topology.TagsMax)}
 	case c.Ephemeral && len(c.Join) == 0:
 		return &usageError{"--ephemeral needs --join: such a node never votes, so it cannot make a cluster"}
-	case c.Expect < 0 || c.Expect > expectMax:
-		return &usageError{fmt.Sprintf("--expect %d: choose 1 to %d", c.Expect, expectMax)}
+	case c.Expect < 0 || c.Expect > maxExpectedNodes:
+		return &usageError{fmt.Sprintf("--expect %d: choose 1 to %d", c.Expect, maxExpectedNodes)}
 	case c.Expect > 1 && len(c.Join) == 0:
 		return &usageError{fmt.Sprintf("--expect %d needs --join, which says where the other nodes are", c.Expect)}
 	case c.Secret == nil && len(c.Join) > 0:
 		return errors.New("config: Join needs the Secret of the cluster")
 	case c.Secret != nil && len(c.Secret) != secretBytes:
 		return fmt.Errorf("config: Secret has %d bytes, want %d", len(c.Secret), secretBytes)
-	case c.Memory != 0 && c.Memory < memoryMin:
-		return &usageError{fmt.Sprintf("memory of %d bytes: a node needs %d at least", c.Memory, memoryMin)}
+	case c.Memory != 0 && c.Memory < minMemoryBytes:
+		return &usageError{fmt.Sprintf("memory of %d bytes: a node needs %d at least", c.Memory, minMemoryBytes)}
 	case c.ShipCache < 0:
 		return fmt.Errorf("config: ShipCache is %d, want 0 or more", c.ShipCache)
 	case c.Voters < 0 || c.Voters > 5:
@@ -161,10 +201,10 @@ func (c Config) validate() error {
 	return nil
 }
 
-// usageError says that a flag has a wrong value.
+// usageError reports an invalid flag value.
 type usageError struct{ text string }
 
 func (e *usageError) Error() string { return e.text }
 
-// ExitCode is the exit code for a wrong flag.
+// ExitCode returns the process exit code for a usage error.
 func (e *usageError) ExitCode() int { return 2 }

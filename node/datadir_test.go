@@ -16,29 +16,29 @@ import (
 	"weir/topology"
 )
 
-// dirConfig is that of a node with a data dir and one role.
-func dirConfig(dir string, secret byte) Config {
+// dataDirConfig returns the config of a node with a data directory and one role.
+func dataDirConfig(dir string, secret byte) Config {
 	return Config{
 		DataDir: dir, Secret: bytes.Repeat([]byte{secret}, secretBytes), Roles: []Role{{Name: "p/work"}}, Log: slog.New(slog.DiscardHandler),
 	}
 }
 
-func TestDataDirKeepsWhoTheNodeIs(t *testing.T) {
+func TestDataDirPreservesIdentity(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	if id, err := KeptID(dir); id != "" || err != nil {
 		t.Errorf("before the first start: %q, %v", id, err)
 	}
-	var first identity
+	var first nodeIdentity
 	for boot := uint64(1); boot <= 3; boot++ {
-		d, err := openDataDir(dirConfig(dir, 1))
+		d, err := openDataDir(dataDirConfig(dir, 1))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if boot == 1 {
-			first = d.identity
+			first = d.nodeIdentity
 		}
 		if d.Boot != boot || d.ID != first.ID || !bytes.Equal(d.Seed, first.Seed) || !strings.HasPrefix(string(d.ID), "work-") {
-			t.Errorf("start %d: %+v, the first %+v", boot, d.identity, first)
+			t.Errorf("start %d: %+v, the first %+v", boot, d.nodeIdentity, first)
 		}
 		if err := d.close(); err != nil {
 			t.Fatal(err)
@@ -55,25 +55,25 @@ func TestDataDirKeepsWhoTheNodeIs(t *testing.T) {
 			t.Errorf("%s: mode %v, %v", name, info.Mode(), err)
 		}
 	}
-	// Without a dir the node is another at each start.
-	a, err := openDataDir(dirConfig("", 1))
+	// Without a data directory, the node gets a new identity at each start.
+	a, err := openDataDir(dataDirConfig("", 1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := openDataDir(dirConfig("", 1))
-	if err != nil || a.ID == b.ID || a.Boot != 1 || b.Boot != 1 || a.store != nil {
+	b, err := openDataDir(dataDirConfig("", 1))
+	if err != nil || a.ID == b.ID || a.Boot != 1 || b.Boot != 1 || a.raftStore != nil {
 		t.Errorf("without a dir: %+v, %+v, %v", a, b, err)
 	}
 }
 
-// A process that dies while it counts its start leaves the count before.
-func TestDataDirHalfWritten(t *testing.T) {
+// A process that dies while it increments its boot number leaves the previous number intact.
+func TestDataDirSurvivesPartialWrite(t *testing.T) {
 	dir := t.TempDir()
 	openAndClose(t, dir)
 	if err := os.WriteFile(filepath.Join(dir, "node.json.new"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d, err := openDataDir(dirConfig(dir, 1))
+	d, err := openDataDir(dataDirConfig(dir, 1))
 	if err != nil || d.Boot != 2 {
 		t.Fatalf("%+v, %v", d, err)
 	}
@@ -84,7 +84,7 @@ func TestDataDirHalfWritten(t *testing.T) {
 
 func openAndClose(t *testing.T, dir string) topology.NodeID {
 	t.Helper()
-	d, err := openDataDir(dirConfig(dir, 1))
+	d, err := openDataDir(dataDirConfig(dir, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func openAndClose(t *testing.T, dir string) topology.NodeID {
 	return d.ID
 }
 
-func TestDataDirRefused(t *testing.T) {
+func TestUnusableDataDirIsRejected(t *testing.T) {
 	edit := func(t *testing.T, path string, f func([]byte) []byte) {
 		b, err := os.ReadFile(path)
 		if err != nil {
@@ -105,10 +105,10 @@ func TestDataDirRefused(t *testing.T) {
 		}
 	}
 	for _, tt := range []struct {
-		name  string
-		spoil func(t *testing.T, dir string, cfg *Config)
-		code  int
-		want  string
+		name    string
+		corrupt func(t *testing.T, dir string, cfg *Config)
+		code    int
+		want    string
 	}{
 		{"another cluster", func(t *testing.T, _ string, cfg *Config) { cfg.Secret = bytes.Repeat([]byte{2}, secretBytes) }, 78,
 			"data dir DIR: it belongs to cluster c6bb91ad55bf2d74, and the secret is that of cluster da4015283fa838c8: start with the other secret, or choose another directory"},
@@ -156,16 +156,16 @@ func TestDataDirRefused(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
 			id := openAndClose(t, dir)
-			cfg := dirConfig(dir, 1)
-			tt.spoil(t, dir, &cfg)
-			refused(t, cfg, tt.code, strings.ReplaceAll(tt.want, "ID", string(id)))
+			cfg := dataDirConfig(dir, 1)
+			tt.corrupt(t, dir, &cfg)
+			checkDirRejected(t, cfg, tt.code, strings.ReplaceAll(tt.want, "ID", string(id)))
 		})
 	}
 }
 
-// refused checks that a data dir is refused with an exit code, and with the one line want. DIR stands for its path.
-// If want ends with ": ", the words of a library follow.
-func refused(t *testing.T, cfg Config, code int, want string) {
+// checkDirRejected checks that a data directory is rejected with the exit code and the one-line message want. DIR in
+// want stands for the directory's path. If want ends in ": ", the message of a library may follow.
+func checkDirRejected(t *testing.T, cfg Config, code int, want string) {
 	t.Helper()
 	cfg.Listen = "127.0.0.1:0"
 	cfg.Roles = nil
@@ -179,50 +179,50 @@ func refused(t *testing.T, cfg Config, code int, want string) {
 	}
 }
 
-// Who finds the directory in use is told the number of the process that holds it. The lock belongs to an open file, so it
-// keeps out this process too.
+// The error for a directory in use names the PID of the lock holder. The lock belongs to an open file, so it also
+// excludes this same process.
 func TestDataDirInUse(t *testing.T) {
-	cfg := dirConfig(t.TempDir(), 1)
+	cfg := dataDirConfig(t.TempDir(), 1)
 	holder, err := openDataDir(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer holder.close()
 	const want = "data dir DIR: it is in use by process %d: stop that node, or choose another directory"
-	refused(t, cfg, 75, fmt.Sprintf(want, os.Getpid()))
+	checkDirRejected(t, cfg, 75, fmt.Sprintf(want, os.Getpid()))
 	other := os.Getpid() + 1
 	if err := os.WriteFile(filepath.Join(cfg.DataDir, "lock"), fmt.Appendln(nil, other), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, cfg, 75, fmt.Sprintf(want, other))
+	checkDirRejected(t, cfg, 75, fmt.Sprintf(want, other))
 }
 
-// A node goes on without its directory, and says what that means.
-func TestDataDirRemoved(t *testing.T) {
+// A node keeps running when its directory is removed, and logs the consequence.
+func TestDataDirRemovalIsLogged(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
-	d, err := openDataDir(dirConfig(dir, 1))
+	d, err := openDataDir(dataDirConfig(dir, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer d.close()
 	synctest.Test(t, func(t *testing.T) {
-		var said lines
+		var said logBuffer
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		over := make(chan struct{})
-		go func() { // ended by what it says, or cancel
+		go func() { // returns after logging, or on cancel
 			defer close(over)
-			d.watch(ctx, slog.New(slog.NewTextHandler(&said, nil)))
+			d.watchForRemoval(ctx, slog.New(slog.NewTextHandler(&said, nil)))
 		}()
-		time.Sleep(5 * dirLook)
-		if found := said.with(""); len(found) > 0 {
+		time.Sleep(5 * dataDirCheckInterval)
+		if found := said.linesContaining(""); len(found) > 0 {
 			t.Errorf("the directory is there: %s", found)
 		}
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}
 		<-over
-		if found := said.with(""); len(found) != 1 || !strings.Contains(found[0], "the data dir was removed") {
+		if found := said.linesContaining(""); len(found) != 1 || !strings.Contains(found[0], "the data dir was removed") {
 			t.Errorf("it says %q", found)
 		}
 	})

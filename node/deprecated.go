@@ -11,7 +11,7 @@ import (
 	"weir/node/runner"
 )
 
-// Run makes a node and runs it.
+// Run creates a node and runs it.
 //
 // Deprecated: Use [New] and [Node.Run].
 func Run(ctx context.Context, cfg Config) error {
@@ -22,50 +22,50 @@ func Run(ctx context.Context, cfg Config) error {
 	return n.Run(ctx)
 }
 
-// Logbook keeps the last lines of a log for weir logs.
+// Logbook is a buffer of the most recent log lines, which weir logs reads.
 //
 // Deprecated: Use [admin.Logbook].
 type Logbook = admin.Logbook
 
-// NewLogbook makes a logbook that hands all lines to next.
+// NewLogbook returns a Logbook that also forwards every line to next.
 //
 // Deprecated: Use [admin.NewLogbook].
 func NewLogbook(next slog.Handler) *Logbook { return admin.NewLogbook(next) }
 
-// TwinError says that another node has, or had, the name of this one.
+// TwinError reports that another node has, or had, the same name as this one.
 //
 // Deprecated: Use [DuplicateError].
 type TwinError = DuplicateError
 
-// BugDeaf is a bug for the simulator to find.
+// BugDeaf names a deliberately injected bug that the simulator's checks must detect.
 //
 // Deprecated: Use [links.BugDeaf].
 const BugDeaf = links.BugDeaf
 
-// BugEpochGen is a bug for the simulator to find.
+// BugEpochGen names a deliberately injected bug that the simulator's checks must detect.
 //
 // Deprecated: Use [runner.BugEpochGen].
 const BugEpochGen = runner.BugEpochGen
 
-// DeadList lists the dead letters of the cluster, the newest first.
+// DeadList lists the cluster's dead letters that p selects, newest first.
 //
 // Deprecated: Use [api.Do] with GET /v1/dead.
 func (n *Node) DeadList(ctx context.Context, p api.Pick) (api.Letters, error) {
-	return n.letters.List(ctx, p)
+	return n.deadLetters.List(ctx, p)
 }
 
 // DeadShow returns one dead letter with its body.
 //
 // Deprecated: Use [api.Do] with GET /v1/dead/{letter}.
 func (n *Node) DeadShow(ctx context.Context, p api.Pick) (api.Letter, error) {
-	return n.letters.Show(ctx, p)
+	return n.deadLetters.Show(ctx, p)
 }
 
-// DeadDrop removes dead letters for good.
+// DeadDrop permanently deletes the dead letters that p selects.
 //
 // Deprecated: Use [api.Do] with DELETE /v1/dead.
 func (n *Node) DeadDrop(ctx context.Context, p api.Pick) (api.Dropped, error) {
-	return n.letters.Drop(ctx, p)
+	return n.deadLetters.Drop(ctx, p)
 }
 
 // Writable reports whether the role, named as pipeline/role, could emit a small record now.

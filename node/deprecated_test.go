@@ -31,7 +31,7 @@ import (
 	"weir/topology"
 )
 
-// markTap is a tap of three records that is written with stream.Mark.
+// markTap is a tap with three records, written against the deprecated name stream.Mark.
 type markTap struct {
 	read  int
 	acked chan stream.Mark
@@ -56,11 +56,11 @@ func TestDeprecatedRun(t *testing.T) {
 		t.Error("a wrong config ran")
 	}
 	g, _ := topology.Parse("in -> out")
-	in := &markTap{acked: make(chan stream.Mark, 3)} // one for each record
+	in := &markTap{acked: make(chan stream.Mark, 3)} // one slot for each record
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ran := make(chan error, 1)
-	go func() { // ended by cancel
+	go func() { // stopped by cancel
 		ran <- node.Run(ctx, node.Config{
 			Listen: "127.0.0.1:0", Roles: []node.Role{{Name: "in", Tap: in}, {Name: "out", Sink: sink.Discard()}},
 			Pipelines: []topology.Pipeline{{Name: "p", Graph: g, Roles: []topology.Role{
@@ -81,7 +81,7 @@ func TestDeprecatedRun(t *testing.T) {
 	}
 }
 
-// The functions that only forward keep their signatures.
+// The deprecated forwarding functions must keep their signatures.
 var (
 	_ func(slog.Handler) *node.Logbook     = node.NewLogbook
 	_ func(*consensus.Consensus) bool      = (*consensus.Consensus).Stands
@@ -114,14 +114,14 @@ func TestDeprecatedNames(t *testing.T) {
 	}
 }
 
-// caller asks a node as the program of release e7801f5 does.
-type caller struct {
+// legacyClient calls a node's API the way that release 0.1.0 (commit e7801f5) does.
+type legacyClient struct {
 	t *testing.T
 	*http.Client
 }
 
-// call returns the answer to a call, which must have that status and contain has.
-func (c caller) call(name, body string, status int, has string) {
+// call makes a request. The response must have the given status and contain the text has.
+func (c legacyClient) call(name, body string, status int, has string) {
 	c.t.Helper()
 	resp, err := c.Post("http://weir/v1/"+name, "", strings.NewReader(body))
 	if err != nil {
@@ -133,8 +133,8 @@ func (c caller) call(name, body string, status int, has string) {
 	}
 }
 
-// open starts a flow.
-func (c caller) open(name, body string) io.ReadCloser {
+// openStream starts a request with a streaming response.
+func (c legacyClient) openStream(name, body string) io.ReadCloser {
 	c.t.Helper()
 	resp, err := c.Post("http://weir/v1/"+name, "", io.NopCloser(strings.NewReader(body)))
 	if err != nil || resp.StatusCode != http.StatusOK {
@@ -143,10 +143,10 @@ func (c caller) open(name, body string) io.ReadCloser {
 	return resp.Body
 }
 
-// flow runs a flow to its end. The answer must contain has.
-func (c caller) flow(name, body, has string) {
+// readStream reads a streaming response to its end. The response must contain the text has.
+func (c legacyClient) readStream(name, body, has string) {
 	c.t.Helper()
-	answer := c.open(name, body)
+	answer := c.openStream(name, body)
 	defer answer.Close()
 	got, _ := io.ReadAll(answer)
 	text := strings.TrimSpace(string(got))
@@ -156,9 +156,10 @@ func (c caller) flow(name, body, has string) {
 	}
 }
 
-// startForCalls runs a node with the pipeline in -> work -> out, and returns when that runs. While ill, work refuses each record.
-func startForCalls(t *testing.T, ill *atomic.Bool) (*node.Node, topology.Pipeline, caller) {
-	dir, err := os.MkdirTemp("", "weir") // the path of a socket must be short
+// startLegacyAPINode starts a node with the pipeline in -> work -> out, and returns once that is running. The role
+// work rejects every record while failing is set.
+func startLegacyAPINode(t *testing.T, failing *atomic.Bool) (*node.Node, topology.Pipeline, legacyClient) {
+	dir, err := os.MkdirTemp("", "weir") // socket paths must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +171,7 @@ func startForCalls(t *testing.T, ill *atomic.Bool) (*node.Node, topology.Pipelin
 	book := node.NewLogbook(slog.DiscardHandler)
 	slog.New(book).Info("hello", "role", "work")
 	work := stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
-		if ill.Load() {
+		if failing.Load() {
 			return stream.Poison(errors.New("ill"))
 		}
 		return e.Emit(ctx, stream.Out{Body: r.Body})
@@ -184,20 +185,20 @@ func startForCalls(t *testing.T, ill *atomic.Bool) (*node.Node, topology.Pipelin
 		t.Fatal(err)
 	}
 	ran := make(chan error, 1)
-	go func() { ran <- n.Run(t.Context()) }() // ended by a drain or the test's end
+	go func() { ran <- n.Run(t.Context()) }() // stopped by a drain, or by the end of the test
 	t.Cleanup(func() { <-ran })
 	for !n.Writable("p/work") {
 		select {
 		case err := <-ran:
 			ran <- err
 			t.Fatalf("the node ended early: %v", err)
-		case <-time.After(5 * time.Millisecond): // between two looks
+		case <-time.After(5 * time.Millisecond): // poll interval
 		}
 	}
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
 	}
-	return n, p, caller{t, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}}
+	return n, p, legacyClient{t, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}}
 }
 
 func TestDeprecatedRoutes(t *testing.T) {
@@ -205,27 +206,27 @@ func TestDeprecatedRoutes(t *testing.T) {
 	t.Parallel()
 	var ill atomic.Bool
 	ill.Store(true)
-	n, p, c := startForCalls(t, &ill)
+	n, p, c := startLegacyAPINode(t, &ill)
 	if n.Writable("p/out") || n.Writable("p/none") {
 		t.Error("a sink, or a role that is not there, is writable")
 	}
 	c.call("cluster/init", `{}`, 409, `"error":`)
 	c.call("pause", `{"name":"p/work"}`, 200, `{"name":"p/work"}`)
-	events := c.open("events?follow=true", "")
+	events := c.openStream("events?follow=true", "")
 	for lines := bufio.NewScanner(events); !strings.Contains(lines.Text(), `"text":"is paused"`); {
 		if !lines.Scan() {
 			t.Fatalf("the events end without the pause: %v", lines.Err())
 		}
 	}
 	events.Close()
-	c.flow("events?follow=false", "", `"text":"is paused"`)
+	c.readStream("events?follow=false", "", `"text":"is paused"`)
 	c.call("resume", `{"name":"p/work"}`, 200, `{"name":"p/work"}`)
 	c.call("pause", `{"name":"q"}`, 404, `"exit":2,"error":"there is no pipeline q`)
-	c.flow("logs?role=work&last=100&follow=false", "", `[{"node":"a"`)
-	c.flow("logs?role=work&last=-1", "", `"failure":{"exit":2`)
+	c.readStream("logs?role=work&last=100&follow=false", "", `[{"node":"a"`)
+	c.readStream("logs?role=work&last=-1", "", `"failure":{"exit":2`)
 
-	c.flow("put?to=p", "1\n2\n3\n4\n", `"lines":4,"lines_in":4,"letters":4,"name":"p/in"}`)
-	c.flow("put?to=p/work", "1\n", `"failure":{"exit":2`)
+	c.readStream("put?to=p", "1\n2\n3\n4\n", `"lines":4,"lines_in":4,"letters":4,"name":"p/in"}`)
+	c.readStream("put?to=p/work", "1\n", `"failure":{"exit":2`)
 	c.call("dead/list", `{"name":"p","limit":1}`, 200, `"more":3`)
 	list, err := n.DeadList(t.Context(), api.Pick{})
 	if err != nil || len(list.Letters) != 4 {
@@ -240,12 +241,12 @@ func TestDeprecatedRoutes(t *testing.T) {
 	c.call("dead/show", `{"ids":["`+list.Letters[1].ID+`"]}`, 200, `"body":"`)
 	c.call("dead/drop", `{"ids":["`+list.Letters[1].ID+`"]}`, 200, `{"letters":1}`)
 	ill.Store(false)
-	c.flow("dead/replay?id="+list.Letters[2].ID, "", `{"letters":1,"again":0,"of":1}`)
-	c.flow("dead/replay?name=p", "", `{"letters":1,"again":0,"of":1}`)
+	c.readStream("dead/replay?id="+list.Letters[2].ID, "", `{"letters":1,"again":0,"of":1}`)
+	c.readStream("dead/replay?name=p", "", `{"letters":1,"again":0,"of":1}`)
 
-	peek := c.open("peek?from=p/work&to=out", "")
+	peek := c.openStream("peek?from=p/work&to=out", "")
 	for lines, seen := json.NewDecoder(peek), []api.Peeked(nil); len(seen) == 0; {
-		c.flow("put?to=p/in", "5\n", `"lines":1`)
+		c.readStream("put?to=p/in", "5\n", `"lines":1`)
 		if err := lines.Decode(&seen); err != nil || len(seen) > 0 && seen[0].Body[0] != '5' {
 			t.Fatalf("peek: %+v, %v", seen, err)
 		}

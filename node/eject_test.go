@@ -14,105 +14,105 @@ import (
 	"weir/topology"
 )
 
-// keyFirstEdge gives the pipeline's first edge a key, and adds the first node, which has no role in the pipeline.
-func (c *cluster) keyFirstEdge() {
-	c.graph.Keys = []topology.EdgeKey{{Edge: c.graph.Graph.Edges[0], Key: topology.Key{Kind: topology.KeyLine}}}
-	c.add(Role{Name: "other", Sink: newCollect()})
+// keyFirstEdge makes the pipeline's first edge keyed, and starts the first node, which has no role in the pipeline.
+func (c *testCluster) keyFirstEdge() {
+	c.def.Keys = []topology.EdgeKey{{Edge: c.def.Graph.Edges[0], Key: topology.Key{Kind: topology.KeyLine}}}
+	c.addNode(Role{Name: "other", Sink: newCountingSink()})
 }
 
-// untilNodes waits until the roster has all nodes.
-func (c *cluster) untilNodes() {
-	c.until("all nodes join", func(api.Status) bool { return len(c.nodes[0].consensus.State().Roster) == len(c.nodes) })
+// waitAllJoined waits until the roster lists all nodes.
+func (c *testCluster) waitAllJoined() {
+	c.waitFor("all nodes join", func(api.Status) bool { return len(c.nodes[0].consensus.State().Roster) == len(c.nodes) })
 }
 
-// untilEjected waits until so many nodes are ejected.
-func (c *cluster) untilEjected(nodes int) {
+// waitEjected waits until exactly the given number of nodes is ejected.
+func (c *testCluster) waitEjected(nodes int) {
 	c.t.Helper()
-	c.until("the ejections change", func(api.Status) bool {
+	c.waitFor("the ejections change", func(api.Status) bool {
 		p, _ := c.nodes[0].consensus.State().Pipeline("p")
 		return len(p.Ejected) == nodes
 	})
 }
 
-func TestKeysLeaveABrokenNodeAndReturnWithoutTheSender(t *testing.T) {
+func TestFailingNodeIsEjectedUntilSenderLeaves(t *testing.T) {
 	tier.Slow(t)
-	inCluster(t, "tap -> work -> out", func(t *testing.T, c *cluster) {
+	withCluster(t, "tap -> work -> out", func(t *testing.T, c *testCluster) {
 		c.keyFirstEdge()
-		out := newCollect()
-		c.add(Role{Name: "out", Sink: out})
-		c.add(Role{Name: "work", Handler: work(time.Millisecond, new(atomic.Int64))})
-		c.add(Role{Name: "work", Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return errors.New("broken") })})
-		c.untilNodes()
-		_, stopSender := c.add(Role{Name: "tap", Tap: numbered{100}})
-		c.untilEjected(1)
-		c.until("all records arrive", func(api.Status) bool { return len(out.copy()) == 100 })
+		out := newCountingSink()
+		c.addNode(Role{Name: "out", Sink: out})
+		c.addNode(Role{Name: "work", Handler: delayHandler(time.Millisecond, new(atomic.Int64))})
+		c.addNode(Role{Name: "work", Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return errors.New("broken") })})
+		c.waitAllJoined()
+		_, stopSender := c.addNode(Role{Name: "tap", Tap: numberedTap{100}})
+		c.waitEjected(1)
+		c.waitFor("all records arrive", func(api.Status) bool { return len(out.snapshot()) == 100 })
 		stopSender()
-		c.untilEjected(0)
+		c.waitEjected(0)
 	})
 }
 
-// readOnly is a sink whose disk is read-only until it is mended.
-type readOnly struct {
-	*collect
-	mended atomic.Bool
+// readOnlySink is a sink whose disk is read-only until repaired is set.
+type readOnlySink struct {
+	*countingSink
+	repaired atomic.Bool
 }
 
-func (s *readOnly) err() error {
-	if s.mended.Load() {
+func (s *readOnlySink) err() error {
+	if s.repaired.Load() {
 		return nil
 	}
 	return syscall.EROFS
 }
 
-// readOnlyFile fails to begin.
-type readOnlyFile struct{ *readOnly }
+// readOnlyFileSink fails in Begin.
+type readOnlyFileSink struct{ *readOnlySink }
 
-func (s readOnlyFile) Path() string                      { return "out" }
-func (s readOnlyFile) Begin(context.Context, bool) error { return s.err() }
+func (s readOnlyFileSink) Path() string                      { return "out" }
+func (s readOnlyFileSink) Begin(context.Context, bool) error { return s.err() }
 
-// readOnlyBuffer fails to flush.
-type readOnlyBuffer struct{ *readOnly }
+// readOnlyBufferedSink fails in Flush.
+type readOnlyBufferedSink struct{ *readOnlySink }
 
-func (s readOnlyBuffer) Buffered() (int, time.Time) { return 0, time.Time{} }
+func (s readOnlyBufferedSink) Buffered() (int, time.Time) { return 0, time.Time{} }
 
-func (s readOnlyBuffer) Flush(context.Context, bool) (int, error) {
+func (s readOnlyBufferedSink) Flush(context.Context, bool) (int, error) {
 	if err := s.err(); err != nil {
 		return 0, &stream.ConfigError{Err: err}
 	}
 	return 0, nil
 }
 
-func TestSinkThatCannotWorkLeavesItsRoleToOthers(t *testing.T) {
+func TestFailingSinkIsEjected(t *testing.T) {
 	tier.Slow(t)
-	for name, sinkOn := range map[string]func(*readOnly) stream.Sink{
-		"file":   func(s *readOnly) stream.Sink { return readOnlyFile{s} },
-		"buffer": func(s *readOnly) stream.Sink { return readOnlyBuffer{s} },
+	for name, sinkOn := range map[string]func(*readOnlySink) stream.Sink{
+		"file":   func(s *readOnlySink) stream.Sink { return readOnlyFileSink{s} },
+		"buffer": func(s *readOnlySink) stream.Sink { return readOnlyBufferedSink{s} },
 	} {
-		start := func(c *cluster, sinks ...stream.Sink) {
+		start := func(c *testCluster, sinks ...stream.Sink) {
 			c.keyFirstEdge()
 			for _, sink := range sinks {
-				c.add(Role{Name: "out", Sink: sink})
-				c.untilNodes()
+				c.addNode(Role{Name: "out", Sink: sink})
+				c.waitAllJoined()
 			}
-			c.add(Role{Name: "tap", Tap: numbered{100}})
+			c.addNode(Role{Name: "tap", Tap: numberedTap{100}})
 		}
 		t.Run(name+" on one node", func(t *testing.T) {
-			inCluster(t, "tap -> out", func(t *testing.T, c *cluster) {
-				good, bad := newCollect(), &readOnly{collect: newCollect()}
+			withCluster(t, "tap -> out", func(t *testing.T, c *testCluster) {
+				good, bad := newCountingSink(), &readOnlySink{countingSink: newCountingSink()}
 				start(c, good, sinkOn(bad))
-				c.until("the pipeline finishes", finished)
-				if got := len(good.copy()); got != 100 {
+				c.waitFor("the pipeline finishes", isFinished)
+				if got := len(good.snapshot()); got != 100 {
 					t.Errorf("the other node has %d of 100 records", got)
 				}
-				bad.mended.Store(true)
-				c.untilEjected(0)
+				bad.repaired.Store(true)
+				c.waitEjected(0)
 			})
 		})
 		t.Run(name+" on all nodes", func(t *testing.T) {
-			inCluster(t, "tap -> out", func(t *testing.T, c *cluster) {
-				bad := &readOnly{collect: newCollect()}
+			withCluster(t, "tap -> out", func(t *testing.T, c *testCluster) {
+				bad := &readOnlySink{countingSink: newCountingSink()}
 				start(c, sinkOn(bad), sinkOn(bad))
-				c.until("the pipeline fails", func(st api.Status) bool { return st.Pipelines[0].State == "failed" })
+				c.waitFor("the pipeline fails", func(st api.Status) bool { return st.Pipelines[0].State == "failed" })
 			})
 		})
 	}

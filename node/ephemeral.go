@@ -10,13 +10,15 @@ import (
 	"weir/internal/exitcode"
 )
 
-// checkVoters ends an ephemeral node that finds a voter of an older release. Such a leader would give it state, and wait for it for ever.
-func (n *Node) checkVoters(ctx context.Context) error {
+// checkEphemeralSupport returns an error, which stops the node, if this node is ephemeral (see Config.Ephemeral) and
+// a voter runs a release before 0.5.0. As leader, such a voter would assign state to the node, and then wait forever
+// for it to come back. The check is made once, when gossip first reports a live voter.
+func (n *Node) checkEphemeralSupport(ctx context.Context) error {
 	if !n.cfg.Ephemeral {
 		return nil
 	}
 	var voters []gossip.Member
-	_ = wait.Until(ctx, n.gossip.Changed, func() bool { // If the node ends first, there are none.
+	_ = wait.Until(ctx, n.gossip.Changed, func() bool { // voters stays empty if the node stops first
 		voters = slices.DeleteFunc(n.gossip.Members(), func(m gossip.Member) bool { return !m.Voter || m.State != gossip.StateAlive })
 		return len(voters) > 0
 	})

@@ -12,7 +12,8 @@ import (
 	"weir/topology"
 )
 
-// A node that does jobs by a handler in Go. Any other node of its cluster can submit them too.
+// This example runs a node that processes jobs with a handler written in Go. Any other node of its cluster could
+// submit the jobs too.
 func ExampleNode_Submit() {
 	count := func(ctx context.Context, r stream.Record, out stream.Emitter) error {
 		return out.Emit(ctx, stream.Out{Body: fmt.Appendf(nil, `{"bytes":%d}`, len(r.Body))})
@@ -37,7 +38,7 @@ func ExampleNode_Submit() {
 	go func() { ended <- n.Run(ctx) }()
 
 	var j api.Job
-	for j.ID == "" { // the node has just begun; later an error may be node.ErrBusy
+	for j.ID == "" { // retry while the node is starting; later, the error may be node.ErrBusy
 		time.Sleep(10 * time.Millisecond)
 		j, _ = n.Submit(ctx, api.Submit{Pipeline: "sizes", Doc: []byte(`{"text":"hello"}`)})
 	}

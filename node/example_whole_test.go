@@ -14,8 +14,8 @@ import (
 	"weir/topology"
 )
 
-// last prints the last line of the input.
-func last(_ context.Context, stdin, stdout *os.File) error {
+// printLastLine prints the last line of the input.
+func printLastLine(_ context.Context, stdin, stdout *os.File) error {
 	lines, line := bufio.NewScanner(stdin), ""
 	for lines.Scan() {
 		line = lines.Text()
@@ -24,9 +24,10 @@ func last(_ context.Context, stdin, stdout *os.File) error {
 	return lines.Err()
 }
 
-// A role in Go that needs its whole input has the two halves that whole.New makes.
+// A Go role that needs its entire input consists of the two halves that whole.New returns: a sink that stores the
+// input, and a tap that emits the result.
 func Example_wholeInput() {
-	results, lines, err := whole.New(whole.Config{Node: "example", Run: last})
+	results, lines, err := whole.New(whole.Config{Node: "example", Run: printLastLine})
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -41,7 +42,7 @@ func Example_wholeInput() {
 			{Name: "last", Tap: results, Sink: lines},
 			{Name: "output", Sink: sink.Func(func(_ map[string]string, line []byte) {
 				fmt.Printf("%s\n", line)
-				cancel() // it is the only result
+				cancel() // there is only one result
 			})},
 		},
 		Pipelines: []topology.Pipeline{{Name: "example", Graph: graph, Roles: []topology.Role{
@@ -49,7 +50,7 @@ func Example_wholeInput() {
 		}}},
 	})
 	if err == nil {
-		_ = n.Run(ctx) // until cancel
+		_ = n.Run(ctx) // runs until cancel
 	}
 	// Output: three
 }

@@ -16,18 +16,19 @@ import (
 	"weir/node/peers"
 )
 
-// Followers at several nodes are served up to a limit, and refused beyond it. The cluster answers and changes its log meanwhile.
-func TestFollowersStarveNothing(t *testing.T) {
+// Followers on several nodes are served up to the limit, and rejected beyond it. Meanwhile the cluster keeps
+// responding and committing log entries.
+func TestFollowersDoNotStarveOtherCalls(t *testing.T) {
 	tier.Slow(t)
-	inCluster(t, "a -> b", func(t *testing.T, c *cluster) {
+	withCluster(t, "a -> b", func(t *testing.T, c *testCluster) {
 		const nodes, each, served = 3, 150, 128
 		book := admin.NewLogbook(slog.DiscardHandler)
 		slog.New(book).Info("hello", "role", "a")
-		first, _ := c.add(Role{Name: "a", Tap: numbered{0}}, func(cfg *Config) { cfg.Logbook = book })
+		first, _ := c.addNode(Role{Name: "a", Tap: numberedTap{0}}, func(cfg *Config) { cfg.Logbook = book })
 		for range nodes - 1 {
-			c.add(Role{Name: "b", Sink: newCollect()})
+			c.addNode(Role{Name: "b", Sink: newCountingSink()})
 		}
-		c.until("all vote", func(st api.Status) bool { return len(st.VotersThere) == nodes && finished(st) })
+		c.waitFor("all vote", func(st api.Status) bool { return len(st.VotersThere) == nodes && isFinished(st) })
 		ctx, stop := context.WithCancel(t.Context())
 		var followers sync.WaitGroup
 		defer followers.Wait()
@@ -35,7 +36,7 @@ func TestFollowersStarveNothing(t *testing.T) {
 		var heard, refused atomic.Int64
 		for _, n := range c.nodes {
 			for range each {
-				followers.Go(func() { // ended by stop
+				followers.Go(func() { // stopped by stop
 					query := json.RawMessage(`{"role": "a", "last": 1, "follow": true}`)
 					err := peers.Follow(ctx, n.peers, "logs", query, true, func(lines []api.LogLine, _ uint64) error {
 						heard.Add(int64(len(lines)))
@@ -47,12 +48,12 @@ func TestFollowersStarveNothing(t *testing.T) {
 				})
 			}
 		}
-		time.Sleep(3 * time.Second) // virtual
+		time.Sleep(3 * time.Second) // virtual time
 		if heard.Load() != nodes*served || refused.Load() != nodes*(each-served) {
 			t.Errorf("%d followers have the line, %d are refused", heard.Load(), refused.Load())
 		}
 		for i, n := range c.nodes {
-			time.Sleep(time.Second) // virtual: the node learns of the proposal before
+			time.Sleep(time.Second) // virtual time, in which the node sees the previous proposal
 			if err := n.Pause(t.Context(), "p", i%2 == 1); err != nil {
 				t.Errorf("a proposal of %s: %v", n.ID(), err)
 			}

@@ -11,55 +11,56 @@ import (
 	"weir/topology"
 )
 
-// Hooks let the simulator watch a node, and build a bug into it to see whether the simulator's checks find the bug. No flag
-// and no file sets them. All funcs must be set, and return at once.
+// Hooks let the simulator observe a node, and inject a bug to verify that the simulator's checks detect it. No flag or
+// configuration file sets them. Every function must be set unless noted otherwise, and must return immediately.
 type Hooks struct {
 	stream.Hooks
-	NoSync  bool              // the data dir need not survive a crash of the machine
-	Machine string            // the name of the node's machine; all nodes without one share a machine
-	Elected func(term uint64) // the node leads in that term
-	State   func(StateSeen)   // the node takes this State as agreed
-	Layout  func(epoch uint64, links []topology.Link)
-	Letter  func(stream.Letter) // a dead letter of a role of this node is kept
-	Log     consensus.Wraps     // these may be nil
-	// Commit is that of consensus.StoreConfig, and may be nil.
+	NoSync  bool                                      // skip fsync: the data directory need not survive a machine crash
+	Machine string                                    // name of the node's machine; all nodes without one share a machine
+	Elected func(term uint64)                         // called when the node becomes the leader of a term
+	State   func(StateSeen)                           // called when the node accepts a cluster state as committed
+	Layout  func(epoch uint64, links []topology.Link) // called with the links that the node computes for an epoch
+	Letter  func(stream.Letter)                       // called when a dead letter from one of this node's roles is stored
+	Log     consensus.Wraps                           // wrappers for the Raft layer; each may be nil
+	// Commit is passed on as consensus.StoreConfig.Commit. It may be nil.
 	Commit func(path string, next func() error) error
-	// StateDisk is asked before each write to the store of shards, and may be nil. While it returns syscall.ENOSPC the disk is full, and
-	// while it returns syscall.EAGAIN the write hangs.
+	// StateDisk, if set, is called before each write to the shard store. While it returns syscall.ENOSPC the disk is
+	// full, and while it returns syscall.EAGAIN the write hangs.
 	StateDisk func() error
 }
 
-// StateSeen is a summary of a State.
+// StateSeen summarizes a consensus.State, so that the simulator can compare the states of different nodes.
 type StateSeen struct {
 	Index, Epoch, LogID, Term uint64
 	Leader                    topology.NodeID
 	Voters                    []topology.NodeID
-	Hash                      uint64 // of the whole State
+	Hash                      uint64 // hash of the entire replicated state
 }
 
-// The bugs of this package and those below it.
+// Bugs that the simulator can inject into this package and its subpackages.
 const (
 	BugTwoLeaders stream.Bug = "two leaders"
 )
 
-func (h *Hooks) state(s *consensus.State) {
+// observeState reports s to the State hook. Like all unexported methods of Hooks, it accepts a nil receiver.
+func (h *Hooks) observeState(s *consensus.State) {
 	if h == nil {
 		return
 	}
 	b, err := json.Marshal(s.Agreed())
 	if err != nil {
-		panic(fmt.Sprintf("node: encode state: %v", err)) // it came as JSON
+		panic(fmt.Sprintf("node: encode state: %v", err)) // the state was decoded from JSON
 	}
 	h.State(StateSeen{s.Index, s.Epoch, s.LogID, s.Term, s.Leader, s.Voters, xxh3.Hash(b)})
 }
 
-func (h *Hooks) layout(epoch uint64, l topology.Layout) {
+func (h *Hooks) observeLayout(epoch uint64, l topology.Layout) {
 	if h != nil {
 		h.Layout(epoch, l.Links)
 	}
 }
 
-func (h *Hooks) letter(l stream.Letter) {
+func (h *Hooks) observeDeadLetter(l stream.Letter) {
 	if h != nil {
 		h.Letter(l)
 	}
@@ -67,29 +68,29 @@ func (h *Hooks) letter(l stream.Letter) {
 
 func (h *Hooks) noSync() bool { return h != nil && h.NoSync }
 
-func (h *Hooks) commit() func(string, func() error) error {
+func (h *Hooks) commitHook() func(string, func() error) error {
 	if h == nil {
 		return nil
 	}
 	return h.Commit
 }
 
-func (h *Hooks) ofStream() *stream.Hooks {
+func (h *Hooks) streamHooks() *stream.Hooks {
 	if h == nil {
 		return nil
 	}
 	return &h.Hooks
 }
 
-func (h *Hooks) ofConsensus() *consensus.Hooks {
+func (h *Hooks) consensusHooks() *consensus.Hooks {
 	if h == nil {
 		return nil
 	}
 	return &consensus.Hooks{Elected: h.Elected, Reached: h.Reached, ForgetVotes: h.Bug == BugTwoLeaders, Wraps: h.Log}
 }
 
-// ofMux is told by the mux of rare branches.
-func (h *Hooks) ofMux() func(branch string) {
+// muxBranchHook returns the function that the mux calls when it takes a rarely reached branch.
+func (h *Hooks) muxBranchHook() func(branch string) {
 	if h == nil {
 		return nil
 	}

@@ -22,177 +22,185 @@ import (
 )
 
 const (
-	// seedsEvery is the pause between two rounds of asking the seeds. The answers only tell people what this node waits for:
-	// consensus and gossip find the cluster by themselves.
-	seedsEvery = time.Second
-	// logWait is how long the log of a seed that answers may take to come: a second on a busy machine, and a second more.
-	logWait = 2 * time.Second
-	// togetherLogWait is the same among nodes that start together. Their seed is known to be right, so only a busy machine delays them.
-	togetherLogWait = 15 * time.Second
-	// leaderWait is how long a cluster may have no leader before this node says so: several elections.
-	leaderWait = 3 * time.Second
-	// saidEvery is how often this node repeats what it waits for.
-	saidEvery = time.Minute
-	// knockWait is how long an answer to a bare packet may take: the kernel looks for a machine in its own network for three
-	// seconds (arp(7)).
-	knockWait = 3300 * time.Millisecond
+	// seedProbeInterval is the delay between two rounds of probing the seeds. The probes only serve to tell the user what
+	// the node is waiting for: consensus and gossip find the cluster on their own.
+	seedProbeInterval = time.Second
+	// raftLogTimeout is how long the Raft log may take to arrive from a seed that responds: one second on a busy machine,
+	// plus a margin of one second.
+	raftLogTimeout = 2 * time.Second
+	// groupStartLogTimeout is the same for nodes that start together (Config.Together). Their seed is known to be
+	// correct, so only a busy machine can delay them.
+	groupStartLogTimeout = 15 * time.Second
+	// leaderWarningDelay is how long a cluster may be leaderless before the node logs a warning: several elections.
+	leaderWarningDelay = 3 * time.Second
+	// repeatWarningInterval is how often the node repeats a warning about what it is waiting for.
+	repeatWarningInterval = time.Minute
+	// udpProbeTimeout is how long probeUDP waits for a response. The kernel searches its local network for a host for
+	// three seconds before it reports an error (arp(7)).
+	udpProbeTimeout = 3300 * time.Millisecond
 )
 
-// noCluster says that a seed answers and has no cluster.
-const noCluster = "it belongs to no cluster yet: unless the nodes have --expect, run weir cluster init on one of them"
+// reasonNoCluster is the diagnosis for a seed that responds but has provided no Raft log.
+const reasonNoCluster = "it belongs to no cluster yet: unless the nodes have --expect, run weir cluster init on one of them"
 
-// JoinError says why a node found no cluster.
+// JoinError reports why a node found no cluster within Config.JoinWait.
 type JoinError struct{ reason string }
 
 func (e *JoinError) Error() string { return e.reason }
 
-// ExitCode is EX_UNAVAILABLE of sysexits.h.
+// ExitCode returns EX_UNAVAILABLE from sysexits.h.
 func (e *JoinError) ExitCode() int { return 69 }
 
-// sayWaiting logs what this node waits for until it belongs to a cluster: each reason when it is new, and once a minute. A node with
-// a JoinWait logs nothing, and returns the last reason after that time.
-func (n *Node) sayWaiting(ctx context.Context) error {
+// monitorJoin explains to the user why a starting node is not in a cluster yet. Gossip and consensus do the actual
+// joining, through the seeds (the --join addresses). Meanwhile monitorJoin probes the seeds, and logs each new reason
+// once and then every minute. With --expect, it also runs the bootstrap loop.
+//
+// If Config.JoinWait is set, the reasons are not logged, and the last one is returned as a *JoinError after that time.
+func (n *Node) monitorJoin(ctx context.Context) error {
 	if n.consensus.State().LogID != 0 {
-		return n.sayLeaderless(ctx)
+		return n.warnWhileLeaderless(ctx)
 	}
 	if len(n.cfg.Join) == 0 {
 		return nil
 	}
-	if n.cfg.expects() {
-		var forming sync.WaitGroup
-		defer forming.Wait()
+	if n.cfg.joinsBootstrap() {
+		var bootstrap sync.WaitGroup
+		defer bootstrap.Wait()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		forming.Go(func() { n.form(ctx) }) // ended by cancel
+		bootstrap.Go(func() { n.runBootstrap(ctx) }) // stopped by cancel
 	}
-	var said []string // since saidAt
-	var saidAt time.Time
-	began := time.Now()
-	joined := n.cfg.Together > 0 && n.joined(ctx, togetherLogWait)
-	for ; !joined; joined = joined || n.joined(ctx, seedsEvery) {
-		why := n.askSeeds(ctx)
+	var logged []string // reasons logged since loggedAt
+	var loggedAt time.Time
+	startedAt := time.Now()
+	joined := n.cfg.Together > 0 && n.waitJoined(ctx, groupStartLogTimeout)
+	for ; !joined; joined = joined || n.waitJoined(ctx, seedProbeInterval) {
+		reason := n.probeSeeds(ctx)
 		grace := time.Duration(0)
-		if strings.Contains(why, noCluster) {
-			grace = logWait
+		if strings.Contains(reason, reasonNoCluster) {
+			grace = raftLogTimeout
 		}
-		joined = n.joined(ctx, grace)
+		joined = n.waitJoined(ctx, grace)
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case joined, n.consensus.Receiving():
 			continue
-		case n.cfg.JoinWait > 0 && time.Since(began) < n.cfg.JoinWait && !n.refused(why):
+		case n.cfg.JoinWait > 0 && time.Since(startedAt) < n.cfg.JoinWait && !n.isSecretRejected(reason):
 			continue
 		case n.cfg.JoinWait > 0:
-			return &JoinError{cmp.Or(why, fmt.Sprintf("%d nodes have not formed a cluster", n.cfg.Expect))}
-		case time.Since(saidAt) > saidEvery:
-			said, saidAt = nil, time.Now()
+			return &JoinError{cmp.Or(reason, fmt.Sprintf("%d nodes have not formed a cluster", n.cfg.Expect))}
+		case time.Since(loggedAt) > repeatWarningInterval:
+			logged, loggedAt = nil, time.Now()
 		}
-		if why != "" && !slices.Contains(said, why) {
-			n.log.Warn("waiting for a cluster", "why", why)
-			said = append(said, why)
+		if reason != "" && !slices.Contains(logged, reason) {
+			n.log.Warn("waiting for a cluster", "why", reason)
+			logged = append(logged, reason)
 		}
 	}
 	n.log.Info("joined the cluster", "cluster", n.mux.ClusterID(), "log", fmt.Sprintf("%016x", n.consensus.State().LogID))
-	return n.sayLeaderless(ctx)
+	return n.warnWhileLeaderless(ctx)
 }
 
-// refused reports whether the only seed has another secret, which no wait can change.
-func (n *Node) refused(why string) bool {
-	return len(n.cfg.Join) == 1 && strings.Contains(why, mux.ErrOtherCluster.Error())
+// isSecretRejected reports whether the only seed uses another cluster secret, in which case waiting cannot help.
+func (n *Node) isSecretRejected(reason string) bool {
+	return len(n.cfg.Join) == 1 && strings.Contains(reason, mux.ErrOtherCluster.Error())
 }
 
-// sayLeaderless logs which voters are away until this node hears of a leader: first after leaderWait, then once a minute.
-func (n *Node) sayLeaderless(ctx context.Context) error {
-	var saidAt time.Time
-	for wait.Sleep(ctx, leaderWait) == nil && !n.consensus.Quorum() {
-		if time.Since(saidAt) < saidEvery {
+// warnWhileLeaderless logs which voters are missing until this node has contact with a leader. It logs first after
+// leaderWarningDelay, and then once a minute.
+func (n *Node) warnWhileLeaderless(ctx context.Context) error {
+	var loggedAt time.Time
+	for wait.Sleep(ctx, leaderWarningDelay) == nil && !n.consensus.Quorum() {
+		if time.Since(loggedAt) < repeatWarningInterval {
 			continue
 		}
 		voters := n.consensus.State().Voters
-		away := slices.Clone(voters)
+		missing := slices.Clone(voters)
 		for _, m := range n.gossip.Members() {
 			if m.State == gossip.StateAlive {
-				away = slices.DeleteFunc(away, func(id topology.NodeID) bool { return id == m.ID })
+				missing = slices.DeleteFunc(missing, func(id topology.NodeID) bool { return id == m.ID })
 			}
 		}
-		n.log.Warn("waiting for a leader, whom a majority of the voters elects", "voters", voters, "away", away, "serves", "nothing yet")
-		saidAt = time.Now()
+		n.log.Warn("waiting for a leader, whom a majority of the voters elects", "voters", voters, "away", missing, "serves", "nothing yet")
+		loggedAt = time.Now()
 	}
 	return nil
 }
 
-// joined reports whether this node belongs to a cluster. It waits that long for it.
-func (n *Node) joined(ctx context.Context, most time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, most)
+// waitJoined waits up to timeout for this node to belong to a cluster, and reports whether it does.
+func (n *Node) waitJoined(ctx context.Context, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return wait.Until(ctx, n.consensus.Changed, func() bool { return n.consensus.State().LogID != 0 }) == nil
 }
 
-// askSeeds asks all seeds at once. It returns each reason once, with the seeds that gave it.
-func (n *Node) askSeeds(ctx context.Context) string {
+// probeSeeds probes all seeds concurrently. It returns a message that lists each distinct reason once, with the seeds
+// that it applies to.
+func (n *Node) probeSeeds(ctx context.Context) string {
 	reasons := make([]string, len(n.cfg.Join))
 	var group sync.WaitGroup
 	for i, seed := range n.cfg.Join {
-		group.Go(func() { reasons[i] = n.askSeed(ctx, seed) }) // ended by the dial's own limit
+		group.Go(func() { reasons[i] = n.probeSeed(ctx, seed) }) // bounded by the dial timeout
 	}
 	group.Wait()
-	var text []string
-	for i, why := range reasons {
-		if why == "" || slices.Contains(reasons[:i], why) {
+	var parts []string
+	for i, reason := range reasons {
+		if reason == "" || slices.Contains(reasons[:i], reason) {
 			continue
 		}
-		var with []string
+		var seeds []string
 		for j := range reasons {
-			if reasons[j] == why {
-				with = append(with, n.cfg.Join[j])
+			if reasons[j] == reason {
+				seeds = append(seeds, n.cfg.Join[j])
 			}
 		}
-		text = append(text, strings.Join(with, ", ")+": "+why)
+		parts = append(parts, strings.Join(seeds, ", ")+": "+reason)
 	}
-	return strings.Join(text, "; ")
+	return strings.Join(parts, "; ")
 }
 
-// askSeed returns why a seed does not bring this node into a cluster, "" if the seed is this node.
-func (n *Node) askSeed(ctx context.Context, seed string) string {
-	heard := make(chan error, 1)
-	knocking, stop := context.WithCancel(ctx)
+// probeSeed returns the reason why seed has not brought this node into a cluster. It returns "" if there is nothing to
+// report, as when one of several seeds is this node itself.
+func (n *Node) probeSeed(ctx context.Context, seed string) string {
+	udpResult := make(chan error, 1)
+	probeCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	go func() { // ended by stop, and waited for
-		if n.simulated() {
-			heard <- nil // a simulated network has no other sockets
+	go func() { // canceled by stop, and awaited below
+		if n.isSimulated() {
+			udpResult <- nil // a simulated network has no other sockets
 			return
 		}
-		heard <- knock(knocking, seed)
+		udpResult <- probeUDP(probeCtx, seed)
 	}()
 	peer, err := n.mux.Resolve(ctx, seed)
 	if err == nil || !errors.Is(err, mux.ErrNoAnswer) {
 		stop()
 	}
-	knocked := <-heard
+	udpErr := <-udpResult
 	switch {
-	case err == nil && n.cfg.expects():
-		return "" // form says what is missing
+	case err == nil && n.cfg.joinsBootstrap():
+		return "" // runBootstrap reports what is missing
 	case err == nil && peer.ID == n.self.ID && len(n.cfg.Join) > 1:
-		return "" // N nodes are started with one command line
+		return "" // all nodes are started with the same list of seeds
 	case err == nil && peer.ID == n.self.ID:
 		return "that is this node itself, which belongs to no cluster: join another, or run weir cluster init"
 	case err == nil:
-		return noCluster
-	case errors.Is(err, mux.ErrNoAnswer) && knocked != nil:
-		err = knocked
+		return reasonNoCluster
+	case errors.Is(err, mux.ErrNoAnswer) && udpErr != nil:
+		err = udpErr
 	case errors.Is(err, mux.ErrNoAnswer) && links.TooNarrow(seed):
 		return links.PathHint(seed)
 	}
-	return sentence(err)
+	return explainDialError(err)
 }
 
-// sentence says what an error of the network means to a user.
-func sentence(err error) string {
-	dns, unknown := errors.AsType[*net.DNSError](err)
+// explainDialError turns a network error into a sentence that tells the user what to check.
+func explainDialError(err error) string {
+	dnsErr, isDNS := errors.AsType[*net.DNSError](err)
 	switch {
-	case unknown:
-		return fmt.Sprintf("the name does not resolve, is it spelled right? (%v)", dns)
+	case isDNS:
+		return fmt.Sprintf("the name does not resolve, is it spelled right? (%v)", dnsErr)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "nobody listens on that UDP port: is the node started, and the port right?"
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
@@ -203,24 +211,25 @@ func sentence(err error) string {
 		return "no answer: is a node running there, is the address right, and its UDP port open in every firewall between?"
 	}
 	if inner := errors.Unwrap(err); inner != nil && strings.HasPrefix(err.Error(), "resolve ") {
-		err = inner // the seed is named
+		err = inner // the caller already names the seed
 	}
 	return err.Error()
 }
 
-// knock sends a bare packet to a seed from a socket of its own. Its error tells more than silence does: nobody listens there,
-// there is no way there, or the one who answers is no node. nil: no answer came.
-func knock(ctx context.Context, seed string) error {
+// probeUDP sends one byte to seed from a separate, connected UDP socket. Unlike the node's own socket, a connected one
+// receives ICMP errors. The returned error therefore tells more than a timeout does: the port is closed, the host is
+// unreachable, or whatever responds is not a weir node. The result is nil if nothing came back.
+func probeUDP(ctx context.Context, seed string) error {
 	conn, err := (&net.Dialer{Control: platform.EnableICMPErrors}).DialContext(ctx, "udp", seed)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if err := conn.SetDeadline(time.Now().Add(knockWait)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(udpProbeTimeout)); err != nil {
 		return err
 	}
-	if _, err := conn.Write([]byte{0}); err != nil { // nodes count such packets and drop them
+	if _, err := conn.Write([]byte{0}); err != nil { // a weir node counts such a packet and drops it
 		return err
 	}
 	var b [1]byte
@@ -232,10 +241,10 @@ func knock(ctx context.Context, seed string) error {
 	return nil
 }
 
-// checkSeed refuses a seed that is not HOST:PORT.
-func checkSeed(seed string) error {
+// validateSeed rejects a seed that does not have the form HOST:PORT.
+func validateSeed(seed string) error {
 	host, port, err := net.SplitHostPort(seed)
-	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || host == "" || bad != nil || n == 0 {
+	if n, portErr := strconv.ParseUint(port, 10, 16); err != nil || host == "" || portErr != nil || n == 0 {
 		return &usageError{fmt.Sprintf("--join %s: want HOST:PORT, as 10.0.0.1%s", seed, defaultPort)}
 	}
 	return nil

@@ -15,99 +15,109 @@ import (
 )
 
 const (
-	// handOverMax is how long a leader that leaves tries to hand leadership over: to one voter that does not answer, and one
-	// that does. When all nodes leave at once, none takes it.
-	handOverMax = 500 * time.Millisecond
-	// passVoteMax is how long a voter that leaves waits until the others have a majority without it: a second, and much longer on
-	// a busy machine, since a vote that goes too early may cost the quorum. passVoteLook is how often it looks whether the others leave too.
-	passVoteMax  = 10 * time.Second
-	passVoteLook = 20 * time.Millisecond
-	// othersDrainWait is how long a node waits for the whole cluster to drain before it leaves as one of many. Nodes with nothing in
-	// flight take some milliseconds.
-	othersDrainWait = 150 * time.Millisecond
+	// leadershipTransferTimeout is how long a leaving leader tries to transfer leadership: enough for one voter that does
+	// not respond and one that does. When all nodes leave simultaneously, no voter takes over.
+	leadershipTransferTimeout = 500 * time.Millisecond
+	// voteHandoffTimeout is how long a leaving voter waits for the others to have a majority without it. That normally
+	// takes a second, but much longer on a busy machine, and leaving too early may cost the cluster its quorum.
+	voteHandoffTimeout = 10 * time.Second
+	// voteHandoffPollInterval is how often that voter checks whether the other nodes are leaving too.
+	voteHandoffPollInterval = 20 * time.Millisecond
+	// clusterDrainGracePeriod is how long a node waits for the entire cluster to drain before it assumes that the others
+	// keep running. Nodes with nothing in flight drain within milliseconds.
+	clusterDrainGracePeriod = 150 * time.Millisecond
 )
 
-// beginLeave makes Run leave, as the end of its context does. It returns at once.
-func (n *Node) beginLeave() {
+// requestLeave makes Run leave the cluster, just as canceling its context does. It returns immediately.
+func (n *Node) requestLeave() {
 	if n.runner.StopReading() {
-		close(n.leaving)
+		close(n.leaveRequested)
 	}
 }
 
-// leave finishes what is in flight, for as long as records are being finished. The others send or read the rest again.
-// Slow roles only finish their calls.
-func (n *Node) leave(ctx context.Context, stopRoles func()) {
-	signalled := n.runner.StopReading()
-	halted := n.haltAll(ctx, signalled && n.cfg.Together > 0)
+// drainAndLeave performs the graceful shutdown of a node:
+//
+//  1. Stop the taps, and halt slow roles so that they only finish the calls that they have started.
+//  2. Drain the records in flight, for as long as that makes progress. Other nodes resend or reread whatever is left.
+//  3. Hand the dead letters over to another node.
+//  4. Give up the vote without costing the cluster its quorum, and save the checkpoints.
+//  5. Transfer leadership, if this node is the leader.
+func (n *Node) drainAndLeave(ctx context.Context, stopRoles func()) {
+	signalled := n.runner.StopReading() // false if requestLeave came first, as after weir drain
+	finishHalt := n.haltAllPipelines(ctx, signalled && n.cfg.Together > 0)
 	err := n.runner.Drain(ctx)
-	halted()
+	finishHalt()
 	if err != nil {
 		n.log.Warn("leave with records in flight", "err", err)
 	}
-	if n.cfg.Drained == nil || !signalled { // Otherwise the whole cluster may be ending, and its data dirs stay together.
-		n.letters.Leave(ctx)
+	// Skip the handover if the entire cluster may be stopping, since its data directories then stay together.
+	if n.cfg.Drained == nil || !signalled {
+		n.deadLetters.Leave(ctx)
 	}
 	if n.cfg.Drained != nil {
 		n.leaveTogether(ctx, err == nil, stopRoles)
 		return
 	}
 	if err == nil {
-		n.passVote(ctx)
+		n.handOffVote(ctx)
 		n.runner.SaveCheckpoints(ctx)
 	}
-	n.handOver(ctx)
+	n.transferLeadership(ctx)
 }
 
-// leaveTogether is the rest of a leave where the whole cluster may be ending. From the moment at which all nodes have drained, nobody
-// needs a vote or a leader, and nobody is left to take them.
+// leaveTogether finishes drainAndLeave when the entire cluster may be stopping (see Config.Drained). It starts the
+// usual handoff after a grace period, but abandons it as soon as all nodes have drained. From then on no node needs a
+// vote or a leader, and none is left to take them over.
 func (n *Node) leaveTogether(ctx context.Context, drained bool, stopRoles func()) {
 	if drained {
 		n.runner.SaveCheckpoints(ctx)
 	}
-	stopRoles() // The nodes downstream have drained only when these links have ended.
-	all := n.cfg.Drained()
-	n.allDrained.Store(&all)
+	stopRoles() // Downstream nodes finish draining only once these roles' links have closed.
+	allDrained := n.cfg.Drained()
+	n.allDrained.Store(&allDrained)
 	ctx, cancel := context.WithCancel(ctx)
-	var passing sync.WaitGroup
-	passing.Go(func() { // ended by cancel
+	var handoff sync.WaitGroup
+	handoff.Go(func() { // stopped by cancel
 		defer cancel()
-		if wait.Sleep(ctx, othersDrainWait) == nil && drained {
-			n.passVote(ctx)
+		if wait.Sleep(ctx, clusterDrainGracePeriod) == nil && drained {
+			n.handOffVote(ctx)
 		}
-		n.handOver(ctx)
+		n.transferLeadership(ctx)
 	})
 	select {
-	case <-all:
+	case <-allDrained:
 		cancel()
 	case <-ctx.Done():
 	}
-	passing.Wait()
+	handoff.Wait()
 }
 
-// clusterEnds reports whether all nodes of the cluster have drained.
-func (n *Node) clusterEnds() bool {
+// isClusterStopping reports whether all nodes of the cluster have drained.
+func (n *Node) isClusterStopping() bool {
 	all := n.allDrained.Load()
 	return all != nil && wait.Poll(*all)
 }
 
-// passVote leaves the roster and waits until the others can decide without this node's vote: either a majority of the voters stays
-// and answers, or the orchestrator has taken this node's vote. When voters leave at once, the log orders their leaves, and the
-// later one waits. Only a State with this node's leave is sure to have all votes.
-func (n *Node) passVote(ctx context.Context) {
-	most := passVoteMax + n.slack.extra()
-	ctx, cancel := context.WithTimeout(ctx, most)
+// handOffVote withdraws this node from the roster, and waits until the others can commit entries without its vote:
+// either a majority of the voters remains and responds, or the orchestrator has removed this node from the voters.
+//
+// When several voters leave concurrently, the Raft log orders their withdrawals, and the later one waits. The majority
+// is therefore counted only after the withdrawal: an earlier state might miss another voter's departure.
+func (n *Node) handOffVote(ctx context.Context) {
+	timeout := voteHandoffTimeout + n.slack.extraWait()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for left := false; !n.clusterEnds(); {
+	for withdrawn := false; !n.isClusterStopping(); {
 		changed := n.consensus.Changed()
 		s := n.consensus.State()
-		others := n.staying(s)
-		if !n.consensus.HasVote() || len(others) == 0 || left && (!s.Votes(n.self.ID) || n.haveMajority(ctx, s, others)) {
+		others := n.liveRosterPeers(s)
+		if !n.consensus.HasVote() || len(others) == 0 || withdrawn && (!s.Votes(n.self.ID) || n.hasLiveMajority(ctx, s, others)) {
 			return
 		}
-		if !left {
-			left = true
+		if !withdrawn {
+			withdrawn = true
 			err := n.runner.Withdraw(ctx)
-			if err != nil && !n.clusterEnds() && n.consensus.State().Votes(n.self.ID) {
+			if err != nil && !n.isClusterStopping() && n.consensus.State().Votes(n.self.ID) {
 				n.log.Warn("leave as a voter", "err", err)
 			}
 			if err != nil {
@@ -117,54 +127,56 @@ func (n *Node) passVote(ctx context.Context) {
 		}
 		select {
 		case <-changed:
-		case <-time.After(passVoteLook): // the others may leave too
+		case <-time.After(voteHandoffPollInterval): // the others may be leaving too
 		case <-ctx.Done():
-			if !n.clusterEnds() {
-				n.log.Warn("leave as a voter whom the others need: its vote was not taken in time", "waited", most)
+			if !n.isClusterStopping() {
+				n.log.Warn("leave as a voter whom the others need: its vote was not taken in time", "waited", timeout)
 			}
 			return
 		}
 	}
 }
 
-// staying returns the other nodes of the roster that gossip calls alive.
-func (n *Node) staying(s *consensus.State) (ids []topology.NodeID) {
+// liveRosterPeers returns the other nodes of the roster that gossip reports as alive.
+func (n *Node) liveRosterPeers(s *consensus.State) (ids []topology.NodeID) {
 	for _, m := range n.gossip.Members() {
-		if _, in := s.Node(m.ID); in && m.ID != n.self.ID && m.State == gossip.StateAlive {
+		if _, inRoster := s.Node(m.ID); inRoster && m.ID != n.self.ID && m.State == gossip.StateAlive {
 			ids = append(ids, m.ID)
 		}
 	}
 	return ids
 }
 
-// haveMajority reports whether a majority of the voters is among these nodes and answers now. Gossip calls a dead node alive for seconds.
-func (n *Node) haveMajority(ctx context.Context, s *consensus.State, nodes []topology.NodeID) bool {
+// hasLiveMajority reports whether nodes includes a majority of the voters, counting only those that respond to a probe
+// now. Gossip alone is not enough, because it reports a dead node as alive for several seconds.
+func (n *Node) hasLiveMajority(ctx context.Context, s *consensus.State, nodes []topology.NodeID) bool {
 	voters := slices.DeleteFunc(slices.Clone(nodes), func(id topology.NodeID) bool { return !s.Votes(id) })
 	if 2*len(voters) <= len(s.Voters) {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, orchestrator.ProbeWait+n.slack.extra())
+	ctx, cancel := context.WithTimeout(ctx, orchestrator.ProbeWait+n.slack.extraWait())
 	defer cancel()
 	var probes sync.WaitGroup
-	var answers atomic.Int32
+	var responses atomic.Int32
 	for _, id := range voters {
 		probes.Go(func() {
 			if n.consensus.CanVote(ctx, id) {
-				answers.Add(1)
+				responses.Add(1)
 			}
 		})
 	}
 	probes.Wait()
-	return 2*int(answers.Load()) > len(s.Voters)
+	return 2*int(responses.Load()) > len(s.Voters)
 }
 
-// handOver makes another voter the leader if this node leads, so that its end is no election.
-func (n *Node) handOver(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, handOverMax)
+// transferLeadership makes another voter the leader if this node leads, so that the cluster does not have to wait for
+// an election timeout when this node stops.
+func (n *Node) transferLeadership(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, leadershipTransferTimeout)
 	defer cancel()
 	s := n.consensus.State()
 	for _, id := range s.Voters {
-		if _, stays := s.Node(id); !stays || id == n.self.ID || ctx.Err() != nil || !n.consensus.IsLeader() {
+		if _, inRoster := s.Node(id); !inRoster || id == n.self.ID || ctx.Err() != nil || !n.consensus.IsLeader() {
 			continue
 		}
 		if err := n.consensus.TransferLeadership(ctx, id); err != nil {

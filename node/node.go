@@ -1,22 +1,23 @@
-// Package node joins the rooms: gossip, consensus, mux and stream make one node of a cluster.
+// Package node assembles gossip, consensus, the network multiplexer (mux) and the record streams into one node of a
+// weir cluster.
 //
-// Control goes round once, through the log. Every node computes the same links from it:
+// All control decisions pass through the Raft log, and every node computes the same links from the resulting state:
 //
 //	gossip ── orchestrator (on the leader) ──> log ──> State ──> runner: what runs here, and who connects to whom
 //
-// The rooms below this package each have one job:
+// Each subpackage has one job:
 //
-//	orchestrator  decides, on the leader, who is in the cluster, who votes and who reads what
-//	runner        runs the roles of this node, and their links, as the State has it
+//	orchestrator  decides, on the leader, which nodes are in the cluster, which vote, and which read what
+//	runner        runs this node's roles and their links, as the State prescribes
 //	links         opens links and keeps them open
-//	letters       keeps, lists and replays dead letters
-//	admin         answers questions of people and peers, and changes the cluster for them
-//	peers         carries questions from node to node
-//	report        is what a node says of itself, and the sums over all nodes
-//	why, metrics  read reports: what limits a pipeline, and what Prometheus gets
+//	letters       stores, lists and replays dead letters
+//	admin         serves the requests of users and peers, and changes the cluster on their behalf
+//	peers         carries calls from node to node
+//	report        defines a node's status report, and sums up the reports of all nodes
+//	why, metrics  read reports, to find a pipeline's bottleneck and to export metrics to Prometheus
 //
-// Run owns a goroutine for each of these that runs all the time, one for each listener of the API, and some that wait for
-// one thing to say or do. They end in the reverse order of their start.
+// [Node.Run] owns one goroutine for each long-running component, one for each API listener, and a few that wait for a
+// single event. They stop in the reverse order of their start.
 package node
 
 import (
@@ -56,45 +57,46 @@ import (
 	"weir/topology"
 )
 
-// idBytesMax is the longest name of a node, in bytes (mux).
-const idBytesMax = 64
+// maxIDBytes is the longest node ID that the mux accepts.
+const maxIDBytes = 64
 
-// Node is one node of a cluster. Its exported methods, and those of Admin, may be called concurrently.
+// Node is one member of a weir cluster. Create it with [New], and start it with [Node.Run]. Its exported methods,
+// including those promoted from Admin, are safe for concurrent use.
 type Node struct {
 	cfg    Config
 	self   topology.Node
 	dir    *dataDir
 	conn   net.PacketConn
 	log    *slog.Logger
-	budget *stream.Budget
-	slack  slack
-	rest   rest
+	budget *stream.Budget // limits the memory used by unacked records
+	slack  timeoutSlack   // extends timeouts while the machine is overloaded
+	idle   idleTracker    // suspends heartbeats while the node holds no records
 
-	mux       *mux.Mux
-	gossip    *gossip.Gossip
-	consensus *consensus.Consensus
-	peers     *peers.Peers
-	stores    *shardhost.Host
-	answers   *cachestore.Service
-	runner    *runner.Runner
-	letters   *letters.Letters
-	shipping  *shipping
+	mux         *mux.Mux
+	gossip      *gossip.Gossip
+	consensus   *consensus.Consensus
+	peers       *peers.Peers
+	shards      *shardhost.Host     // this node's replicas of keyed state
+	responses   *cachestore.Service // the response cache of slow roles
+	runner      *runner.Runner
+	deadLetters *letters.Letters
+	shipping    *shipManager
 
 	rotator    *secretrotation.Rotator
 	processors *processor.Processors
 	*admin.Admin
 	orchestrator *orchestrator.Orchestrator
 
-	newcomer   bool                            // it has started without a log; set before the rooms start
-	listens    atomic.Bool                     // this node has made its Unix socket
-	leaving    chan struct{}                   // closed when Run is to leave
-	allDrained atomic.Pointer[<-chan struct{}] // the channel of Config.Drained, once that is called
-	replaced   atomic.Pointer[error]           // the last result of watchForReplacement
+	startedWithoutLog bool                            // set before the components start, and constant afterwards
+	ownsSocket        atomic.Bool                     // this node has created its Unix socket file
+	leaveRequested    chan struct{}                   // closed to make Run leave the cluster
+	allDrained        atomic.Pointer[<-chan struct{}] // the result of Config.Drained, once that has been called
+	replaced          atomic.Pointer[error]           // the last result of watchForReplacement
 }
 
-// New validates the config and binds the socket; it starts no goroutine.
+// New validates cfg, opens the data directory and binds the UDP socket. It starts no goroutines.
 func New(cfg Config) (*Node, error) {
-	cfg.Roles = allRoles(cfg.Roles)
+	cfg.Roles = withCompanionRoles(cfg.Roles)
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -111,14 +113,14 @@ func New(cfg Config) (*Node, error) {
 	}
 	addr := cfg.Advertise
 	if cfg.Conn == nil {
-		if cfg.Conn, addr, err = bind(cfg); err != nil {
+		if cfg.Conn, addr, err = bindSocket(cfg); err != nil {
 			return nil, errors.Join(err, dir.close())
 		}
 	}
-	n := &Node{cfg: cfg, dir: dir, conn: cfg.Conn, budget: stream.NewBudget(cfg.Memory), leaving: make(chan struct{})}
+	n := &Node{cfg: cfg, dir: dir, conn: cfg.Conn, budget: stream.NewBudget(cfg.Memory), leaveRequested: make(chan struct{})}
 	n.self = topology.Node{
 		ID: dir.ID, Boot: dir.Boot, Addr: cmp.Or(addr, cfg.Conn.LocalAddr().String()),
-		Roles: namesOf(cfg.Roles), Tags: cfg.Tags, Disk: cfg.DataDir != "",
+		Roles: roleNames(cfg.Roles), Tags: cfg.Tags, Disk: cfg.DataDir != "",
 	}
 	if cfg.AllowExec {
 		n.self.Tags = append(slices.Clone(cfg.Tags), topology.TagExec)
@@ -128,56 +130,57 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.log = cfg.Log.With("node", dir.ID)
 	n.budget.SpillTo(cfg.DataDir, n.log)
-	if err := n.wire(); err != nil {
+	if err := n.buildComponents(); err != nil {
 		return nil, errors.Join(err, cfg.Conn.Close(), dir.close())
 	}
-	n.handle()
+	n.registerHandlers()
 	return n, nil
 }
 
-// NewID makes a name for a node: its first role, by which people know the node again, and a random part.
+// NewID generates a node ID from the node's first role, which helps users recognize the node, and a random suffix.
 func NewID(role string) topology.NodeID {
 	name := role[strings.LastIndex(role, "/")+1:]
 	random := "-" + strings.ToLower(rand.Text()[:8])
-	return topology.NodeID(name[:min(len(name), idBytesMax-len(random))] + random)
+	return topology.NodeID(name[:min(len(name), maxIDBytes-len(random))] + random)
 }
 
-// allRoles returns the roles and those that go with them, each once.
-func allRoles(roles []Role) []Role {
+// withCompanionRoles returns roles plus the roles that accompany them (Role.With), each of which is added only once.
+func withCompanionRoles(roles []Role) []Role {
 	all := slices.Clone(roles)
 	for _, r := range roles {
-		for _, with := range r.With {
-			if !slices.Contains(namesOf(all), with.Name) {
-				all = append(all, with)
+		for _, companion := range r.With {
+			if !slices.Contains(roleNames(all), companion.Name) {
+				all = append(all, companion)
 			}
 		}
 	}
 	return all
 }
 
-func namesOf(roles []Role) (names []string) {
+func roleNames(roles []Role) (names []string) {
 	for _, r := range roles {
 		names = append(names, r.Name)
 	}
 	return names
 }
 
-// wire makes the rooms and connects them.
-func (n *Node) wire() error {
+// buildComponents creates the node's components and connects them to each other. Some dependencies are circular. Those
+// are passed as closures, which read the field of n only when they are called.
+func (n *Node) buildComponents() error {
 	var err error
 	n.mux, err = mux.New(mux.Config{
-		Conn: n.conn, Secret: n.cfg.Secret, ID: n.self.ID, Boot: n.self.Boot, Key: n.dir.key(), Log: n.log,
+		Conn: n.conn, Secret: n.cfg.Secret, ID: n.self.ID, Boot: n.self.Boot, Key: n.dir.privateKey(), Log: n.log,
 		LogID: func() uint64 { return n.consensus.State().LogID },
-		Epoch: func() uint64 { return n.consensus.State().Epoch }, Reached: n.cfg.Hooks.ofMux(),
-		Slack: n.slack.extra, ResetSecret: n.dir.resetSecret(), Doubts: n.doubts,
+		Epoch: func() uint64 { return n.consensus.State().Epoch }, Reached: n.cfg.Hooks.muxBranchHook(),
+		Slack: n.slack.extraWait, ResetSecret: n.dir.statelessResetSecret(), Doubts: n.isSuspectLeader,
 	})
 	if err != nil {
 		return err
 	}
 	n.consensus, err = consensus.New(consensus.Config{
-		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusNet{n}, Store: n.dir.store, Log: n.log,
-		Hooks: n.cfg.Hooks.ofConsensus(), Slack: n.slack.extra, Others: n.withLog, FirstRelease: n.firstFinder(),
-		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.clusterEnds,
+		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
+		Hooks: n.cfg.Hooks.consensusHooks(), Slack: n.slack.extraWait, Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(),
+		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.isClusterStopping,
 		Leaving:   func() bool { return n.cfg.Ephemeral || n.runner.Leaving() },
 		UntilTick: func(period time.Duration) time.Duration { return n.gossip.UntilTick(period) },
 	})
@@ -189,80 +192,83 @@ func (n *Node) wire() error {
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
 			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, Rules: consensus.NewestRules(),
 		},
-		Net: gossipNet{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.clusterEnds,
+		Net: gossipTransport{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.isClusterStopping,
 	})
 	if err != nil {
 		return err
 	}
-	var dead func(context.Context, stream.Letter) error // nil: a record that a role cannot handle fails its pipeline
+	var writeDead func(context.Context, stream.Letter) error // if nil, a record that a role cannot handle fails its pipeline
 	if n.cfg.DeadLetters {
-		dead = func(ctx context.Context, l stream.Letter) error { return n.letters.Write(ctx, l) }
+		writeDead = func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) }
 	}
-	n.peers = peers.New(peers.Config{Self: n.self.ID, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Log: n.log})
-	n.shipping = newShipping(n)
-	n.stores = n.newStores()
-	n.answers = n.newAnswers()
-	n.runner = runner.New(n.withCommands(runner.Config{
-		Process: n.process, Stores: n.stores, Answers: n.answers, AskLoads: n.askLoads,
-		Older: n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
-		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass, KnowNewestRules: n.knowNewestRules,
-		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.letters.Write(ctx, l) },
-		Self:         n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
+	n.peers = peers.New(peers.Config{Self: n.self.ID, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Log: n.log})
+	n.shipping = newShipManager(n)
+	n.shards = n.newShardHost()
+	n.responses = n.newResponseCache()
+	n.runner = runner.New(n.withRemoteExec(runner.Config{
+		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responses, AskLoads: n.queryLoads,
+		Older: n.predatesRelease040, Upgraded: n.allSupportRelease040, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
+		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass, KnowNewestRules: n.allSupportNewestFeatures,
+		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) },
+		Self:         n.self, Owner: n.cfg.partitionOwner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
 		Links: links.New(links.Config{
-			Resting: n.rest.until,
-			Self:    n.self, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
-			FirstRelease: n.runsFirst,
+			Resting: n.idle.idleEndedChan,
+			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
+			FirstRelease: n.runsFirstRelease,
 		}),
-		Dead: dead, DeadWaits: func(pipeline, role string) string { return n.letters.WaitsOf(pipeline, role) },
-		DeadBefore: func(pipeline, role string) []stream.Letter { return n.letters.Recent(pipeline, role) },
+		Dead: writeDead, DeadWaits: func(pipeline, role string) string { return n.deadLetters.WaitsOf(pipeline, role) },
+		DeadBefore: func(pipeline, role string) []stream.Letter { return n.deadLetters.Recent(pipeline, role) },
 		InputEnded: func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
-		Layout:     n.cfg.Hooks.layout, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
+		Layout:     n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))
-	n.letters = letters.New(letters.Config{
-		Self: n.self.ID, Store: n.dir.letters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.letter, Log: n.log,
+	n.deadLetters = letters.New(letters.Config{
+		Self: n.self.ID, Store: n.dir.deadLetters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.observeDeadLetter, Log: n.log,
 		OwnPipeline: n.cfg.Caller.Pass, Boot: n.self.Boot, Ephemeral: n.cfg.Ephemeral,
 	})
 	n.Admin = admin.New(admin.Config{
-		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.letters,
-		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.beginLeave, Log: n.log,
-		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.simulated(), Paths: n.mux.Paths, Slack: n.slack.extra,
+		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.deadLetters,
+		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.requestLeave, Log: n.log,
+		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.isSimulated(), Paths: n.mux.Paths, Slack: n.slack.extraWait,
 		Expects: n.cfg.Expect > 0 && !n.cfg.Ephemeral, Supervised: n.cfg.FixedSecret,
-		Voters: cmp.Or(n.cfg.Voters, votersDefault), ClusterReplaced: n.clusterReplaced,
+		Voters: cmp.Or(n.cfg.Voters, defaultVoters), ClusterReplaced: n.clusterReplaced,
 	})
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
-		Reports: n.Reports, Places: n.voterPlaces, Slack: n.slack.extra, Log: n.log,
+		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, Log: n.log,
 		Together: n.cfg.Together, MembersChanged: n.gossip.Changed,
 	})
-	return n.wireRotator()
+	return n.buildRotator()
 }
 
-// withCommands lets a runner run what others send, if this node allows that. Nothing else leads to such a program.
-func (n *Node) withCommands(cfg runner.Config) runner.Config {
+// withRemoteExec lets the runner execute programs that other nodes send, if Config.AllowExec is set. These two
+// callbacks are the only path to such programs.
+func (n *Node) withRemoteExec(cfg runner.Config) runner.Config {
 	if n.cfg.AllowExec {
-		cfg.Exec, cfg.Receive = n.exec, n.shipping.receive
+		cfg.Exec, cfg.Receive = n.buildCommandRole, n.shipping.prepareRole
 	}
 	return cfg
 }
 
-// Addr is the address of the node's UDP port, as the node tells it to others.
+// Addr returns the address of the node's UDP port, as advertised to its peers.
 func (n *Node) Addr() string { return n.self.Addr }
 
-// Cluster is the name of the cluster: 16 hex digits that follow from its secret, and change with it.
+// Cluster returns the cluster's name: 16 hex digits that are derived from its secret, and change when that is rotated.
 func (n *Node) Cluster() string { return n.mux.ClusterID() }
 
-// ID is the node's name.
+// ID returns the node's name.
 func (n *Node) ID() topology.NodeID { return n.self.ID }
 
-// ErrBusy is the error of Submit where the pipeline has no room for the job.
+// ErrBusy is returned by Submit when the pipeline has no capacity for another job.
 var ErrBusy = api.ErrBusy
 
-// ErrKilled, as the cause of the end of Run's context, stops a node as kill -9 does: the node does not leave and tells nobody.
+// ErrKilled, when used as the cancellation cause of Run's context, stops a node like kill -9: the node does not drain
+// and notifies no peer.
 var ErrKilled = errors.New("the node is killed")
 
-// Run runs the node until ctx is done or somebody has the node drain. The node then finishes what is in flight and leaves the
-// cluster, except where the cause is ErrKilled. Run returns with nothing running. Its error says why the node ended early.
+// Run runs the node until ctx is done or a drain is requested. The node then finishes the records in flight and
+// leaves the cluster, unless the cancellation cause is [ErrKilled]. All of the node's goroutines have exited when Run
+// returns. A non-nil error explains why the node stopped early.
 func (n *Node) Run(ctx context.Context) (err error) {
 	closeDir := sync.OnceValue(n.dir.close)
 	defer func() { err = errors.Join(err, closeDir()) }()
@@ -273,124 +279,129 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	if err != nil {
 		return errors.Join(err, n.conn.Close())
 	}
-	// The network ends last: the work needs it to ack what is in flight and to tell the others of the leave. A caller that waits
-	// for this node's end, by its network, may start another node in the same data dir at once.
-	carrier, stopNetwork := context.WithCancel(context.WithoutCancel(ctx))
+	// The node runs in four layers, each with a context derived from the previous one: network, Raft, the other
+	// components ("work"), and roles. They stop in reverse order. The network stops last, because the layers above need
+	// it to ack records in flight and to announce the departure. The data directory is closed before that, because a
+	// client that detects this node's exit through the network may immediately start another node in the same directory.
+	netCtx, stopNetwork := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopNetwork()
-	net, carrier := errgroup.WithContext(carrier)
-	net.Go(func() error { return ended("mux", n.mux.Run(carrier)) })
-	net.Go(func() error { return n.slack.run(carrier, n.rests, n.gossip.UntilTick) })
-	if err := cmp.Or(n.checkSecret(carrier), n.checkName(ctx), n.findDuplicate(carrier)); err != nil { // before it speaks in another's place
+	netGroup, netCtx := errgroup.WithContext(netCtx)
+	netGroup.Go(func() error { return wrapExit("mux", n.mux.Run(netCtx)) })
+	netGroup.Go(func() error { return n.slack.run(netCtx, n.updateIdle, n.gossip.UntilTick) })
+	// Run these checks before the node sends anything under an ID that may belong to another node.
+	if err := cmp.Or(n.verifySecret(netCtx), n.checkIDAvailable(ctx), n.checkForDuplicate(netCtx)); err != nil {
 		for _, l := range listeners {
 			l.Close()
 		}
 		stopNetwork()
-		return errors.Join(err, net.Wait())
+		return errors.Join(err, netGroup.Wait())
 	}
-	votes, stopVotes := context.WithCancel(carrier)
-	defer stopVotes()
-	logs, votes := errgroup.WithContext(votes)
-	first := n.consensus.State() // before anything changes it
-	logs.Go(func() error { return ended("consensus", n.consensus.Run(votes)) })
-	stopStores := n.runStores(votes)
-	work, stopWork := context.WithCancel(votes)
+	raftCtx, stopRaft := context.WithCancel(netCtx)
+	defer stopRaft()
+	raftGroup, raftCtx := errgroup.WithContext(raftCtx)
+	initial := n.consensus.State() // read before consensus runs and changes it
+	raftGroup.Go(func() error { return wrapExit("consensus", n.consensus.Run(raftCtx)) })
+	stopShards := n.startShardHost(raftCtx)
+	workCtx, stopWork := context.WithCancel(raftCtx)
 	defer stopWork()
-	rooms, work := errgroup.WithContext(work)
-	n.startRooms(work, rooms, first)
-	roles, stopRoles := context.WithCancel(work)
+	workGroup, workCtx := errgroup.WithContext(workCtx)
+	n.startComponents(workCtx, workGroup, initial)
+	rolesCtx, stopRoles := context.WithCancel(workCtx)
 	defer stopRoles()
-	rooms.Go(func() error { return ended("runner", n.runner.Run(roles)) })
-	table := sync.OnceValue(func() *api.Table { return n.table(work) }) // a node without listeners needs none
+	workGroup.Go(func() error { return wrapExit("runner", n.runner.Run(rolesCtx)) })
+	table := sync.OnceValue(func() *api.Table { return n.buildAPIRoutes(workCtx) }) // lazy, since a node may have no listeners
 	for _, l := range listeners {
-		rooms.Go(func() error { return ended("api", api.Serve(work, l, table())) })
+		workGroup.Go(func() error { return wrapExit("api", api.Serve(workCtx, l, table())) })
 	}
 	select {
 	case <-ctx.Done():
 		if errors.Is(context.Cause(ctx), ErrKilled) {
 			stopNetwork()
 		} else {
-			n.leave(work, stopRoles)
+			n.drainAndLeave(workCtx, stopRoles)
 		}
-	case <-n.leaving:
-		n.leave(work, stopRoles)
-	case <-work.Done():
-		if _, duplicate := errors.AsType[*DuplicateError](context.Cause(work)); duplicate {
-			stopNetwork() // the log would take a leave for the other node's
+	case <-n.leaveRequested:
+		n.drainAndLeave(workCtx, stopRoles)
+	case <-workCtx.Done():
+		if _, duplicate := errors.AsType[*DuplicateError](context.Cause(workCtx)); duplicate {
+			stopNetwork() // leaving gracefully would remove the other node from the roster
 		}
 	}
-	if carrier.Err() == nil { // the node was not killed
-		n.answers.Linger(work)
+	if netCtx.Err() == nil { // the node was not killed
+		n.responses.Linger(workCtx)
 	}
-	n.listens.Store(false) // the API removes its socket as it ends; another node may make one there
+	n.ownsSocket.Store(false) // the API removes its socket as it stops, and another node may reuse the path
 	stopWork()
-	err = errors.Join(rooms.Wait(), stopStores())
-	stopVotes()
-	logErr := logs.Wait()
-	if logErr == nil && carrier.Err() == nil { // the node was not killed
-		logErr = ended("consensus", n.consensus.Save())
+	err = errors.Join(workGroup.Wait(), stopShards())
+	stopRaft()
+	raftErr := raftGroup.Wait()
+	if raftErr == nil && netCtx.Err() == nil { // the node was not killed
+		raftErr = wrapExit("consensus", n.consensus.Save())
 	}
-	err = errors.Join(err, logErr)
-	_ = closeDir() // its error is joined at the return
+	err = errors.Join(err, raftErr)
+	_ = closeDir() // the deferred call above reports the error
 	stopNetwork()
-	return errors.Join(err, net.Wait())
+	return errors.Join(err, netGroup.Wait())
 }
 
-// rests looks whether this node rests.
-func (n *Node) rests() bool { return n.rest.look(time.Now(), !n.budget.Empty()) }
+// updateIdle samples whether the node holds any records, and reports whether it is in idle mode.
+func (n *Node) updateIdle() bool { return n.idle.observe(time.Now(), !n.budget.Empty()) }
 
-// startRooms starts all that runs until work is done, except the roles and the API. first is the State that the node has started with.
-func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *consensus.State) {
-	rooms.Go(func() error { return ended("answers", n.answers.Run(work)) })
-	rooms.Go(func() error { return ended("gossip", n.gossip.Run(work)) })
-	rooms.Go(func() error { return ended("orchestrator", n.orchestrator.Run(work)) })
-	rooms.Go(func() error { return ended("announce", n.announce(work)) })
-	rooms.Go(func() error { return ended("admission", n.tellAdmitted(work)) })
-	rooms.Go(func() error { return ended("join", n.sayWaiting(work)) })
-	rooms.Go(func() error { return n.awaitDuplicate(work) })
-	rooms.Go(func() error { return n.awaitLaterStart(work) })
-	rooms.Go(func() error { return n.awaitLockOut(work) })
-	rooms.Go(func() error { return n.checkVoters(work) })
-	rooms.Go(func() error { return n.watchForReplacement(work) })
-	rooms.Go(func() error { n.rotator.Run(work); return nil })
-	rooms.Go(func() error { n.dir.watch(work, n.log); return nil })
-	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })
-	rooms.Go(func() error { return ended("callbacks", n.CallBack(work)) })
-	rooms.Go(func() error { return ended("letters", n.letters.Run(work, n.consensus.Changed)) })
-	rooms.Go(func() error { return ended("files", n.shipping.keep(work)) })
-	rooms.Go(func() error { return ended("create", n.create(work)) })
-	rooms.Go(func() error { return ended("processors", n.processors.Run(work)) })
+// startComponents starts in g everything that runs until ctx is done, except the roles and the API. initial is the
+// cluster state with which the node started.
+func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *consensus.State) {
+	g.Go(func() error { return wrapExit("answers", n.responses.Run(ctx)) })
+	g.Go(func() error { return wrapExit("gossip", n.gossip.Run(ctx)) })
+	g.Go(func() error { return wrapExit("orchestrator", n.orchestrator.Run(ctx)) })
+	g.Go(func() error { return wrapExit("announce", n.announceToGossip(ctx)) })
+	g.Go(func() error { return wrapExit("admission", n.notifyAdmitted(ctx)) })
+	g.Go(func() error { return wrapExit("join", n.monitorJoin(ctx)) })
+	g.Go(func() error { return n.watchForDuplicate(ctx) })
+	g.Go(func() error { return n.watchForNewerBoot(ctx) })
+	g.Go(func() error { return n.watchForRetiredSecret(ctx) })
+	g.Go(func() error { return n.checkEphemeralSupport(ctx) })
+	g.Go(func() error { return n.watchForReplacement(ctx) })
+	g.Go(func() error { n.rotator.Run(ctx); return nil })
+	g.Go(func() error { n.dir.watchForRemoval(ctx, n.log); return nil })
+	g.Go(func() error { return wrapExit("events", n.WatchEvents(ctx, initial)) })
+	g.Go(func() error { return wrapExit("callbacks", n.CallBack(ctx)) })
+	g.Go(func() error { return wrapExit("letters", n.deadLetters.Run(ctx, n.consensus.Changed)) })
+	g.Go(func() error { return wrapExit("files", n.shipping.pinBundles(ctx)) })
+	g.Go(func() error { return wrapExit("create", n.createPipelines(ctx)) })
+	g.Go(func() error { return wrapExit("processors", n.processors.Run(ctx)) })
 }
 
-// ended adds the name of a room to the error that ended it. The end of its context is no error.
-func ended(room string, err error) error {
+// wrapExit prefixes the error that stopped a component with the component's name. It returns nil for a cancellation.
+func wrapExit(component string, err error) error {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return nil
 	}
-	return fmt.Errorf("%s: %w", room, err)
+	return fmt.Errorf("%s: %w", component, err)
 }
 
-// table makes the table of what this node answers over HTTP until ctx is done.
-func (n *Node) table(ctx context.Context) *api.Table {
+// buildAPIRoutes builds the node's HTTP route table, which serves requests until ctx is done.
+func (n *Node) buildAPIRoutes(ctx context.Context) *api.Table {
 	t := api.NewTable(ctx, api.Config{Version: Version, Source: n, TokenOf: n.TokenOf, Log: n.log})
 	n.Routes(t)
 	n.processors.Routes(t)
 	n.rotator.RegisterRoutes(t)
-	n.shipping.routes(t)
+	n.shipping.registerRoutes(t)
 	for _, pattern := range []string{"GET /{$}", "GET /page/"} {
-		t.Plain(pattern, page.Handler(n.graph))
+		t.Plain(pattern, page.Handler(n.pipelineGraph))
 	}
 	return t
 }
 
-// graph returns the graph of a pipeline, for the page.
-func (n *Node) graph(pipeline string) (topology.Graph, bool) {
-	p, there := n.consensus.State().Pipeline(pipeline)
-	return p.Graph, there
+// pipelineGraph returns the graph of a pipeline, for the web page.
+func (n *Node) pipelineGraph(pipeline string) (topology.Graph, bool) {
+	p, exists := n.consensus.State().Pipeline(pipeline)
+	return p.Graph, exists
 }
 
+// listenAPI opens the TCP and Unix socket listeners of the HTTP API, if they are configured.
 func (n *Node) listenAPI() (ls []net.Listener, err error) {
 	if tcp := n.cfg.HTTP; tcp.Addr != "" {
-		machine, _ := os.Hostname() // without one the node has a name less
+		machine, _ := os.Hostname() // on failure, the API just accepts one host name fewer
 		tcp.Names = append([]string{machine, n.self.Addr}, tcp.Names...)
 		l, err := tcp.Listen()
 		if err != nil {
@@ -406,36 +417,38 @@ func (n *Node) listenAPI() (ls []net.Listener, err error) {
 			}
 			return nil, err
 		}
-		n.listens.Store(true)
+		n.ownsSocket.Store(true)
 		ls = append(ls, l)
 	}
 	return ls, nil
 }
 
-// Abandon removes the Unix socket of a node whose process is about to end without Run's return. The node may be nil.
+// Abandon removes the Unix socket file of a node whose process is about to exit without waiting for Run to return. The
+// receiver may be nil.
 func (n *Node) Abandon() {
-	if n != nil && n.listens.Load() {
-		_ = os.Remove(n.cfg.Socket) // a missing socket is as good
+	if n != nil && n.ownsSocket.Load() {
+		_ = os.Remove(n.cfg.Socket) // a missing socket is fine
 	}
 }
 
-// announce tells gossip whether this node has a log and votes, and where the other nodes are.
-func (n *Node) announce(ctx context.Context) error {
-	_ = wait.Until(ctx, n.consensus.Changed, func() bool { // the end of ctx is no error
+// announceToGossip keeps gossip informed of this node's log ID, of whether it is a voter, and of the addresses in the
+// roster, until ctx is done.
+func (n *Node) announceToGossip(ctx context.Context) error {
+	_ = wait.Until(ctx, n.consensus.Changed, func() bool { // returns only when ctx is done
 		s := n.consensus.State()
-		n.cfg.Hooks.state(s)
+		n.cfg.Hooks.observeState(s)
 		roster := make([]string, len(s.Roster))
 		for i, node := range s.Roster {
 			roster[i] = node.Addr
 		}
-		n.gossip.Announce(s.LogID, slices.Contains(s.Servers, n.consensus.Server()), roster) // a vote that it has lost does not count
+		n.gossip.Announce(s.LogID, slices.Contains(s.Servers, n.consensus.Server()), roster) // a vote lost with the Raft store does not count
 		return false
 	})
 	return nil
 }
 
-// tellAdmitted calls Config.Admitted.
-func (n *Node) tellAdmitted(ctx context.Context) error {
+// notifyAdmitted waits until the roster lists this incarnation of the node, and then calls Config.Admitted.
+func (n *Node) notifyAdmitted(ctx context.Context) error {
 	if n.cfg.Admitted == nil {
 		return nil
 	}
@@ -444,7 +457,7 @@ func (n *Node) tellAdmitted(ctx context.Context) error {
 		return admitted && self.Boot == n.self.Boot
 	})
 	if err != nil {
-		return nil // The node has ended, and another room says why.
+		return nil // The node is stopping, and another component reports the cause.
 	}
 	var pipelines []topology.Pipeline
 	for _, p := range n.consensus.State().Pipelines {
@@ -456,10 +469,10 @@ func (n *Node) tellAdmitted(ctx context.Context) error {
 	return nil
 }
 
-// create proposes the pipelines of the config until the log has them.
-func (n *Node) create(ctx context.Context) error {
+// createPipelines proposes each of Config.Pipelines until the Raft log contains it.
+func (n *Node) createPipelines(ctx context.Context) error {
 	for _, p := range n.cfg.Pipelines {
-		if err := n.awaitRelease(ctx, p); err != nil {
+		if err := n.waitForFeatureSupport(ctx, p); err != nil {
 			return err
 		}
 		has := func(s *consensus.State) bool { _, ok := s.Pipeline(p.Name); return ok }
@@ -467,14 +480,15 @@ func (n *Node) create(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, p := range n.cfg.Pipelines { // A pipeline that an older release has made adopts the basis of the same file.
+	// A pipeline that was created by an older release has no stored plan (Basis). Proposing the same file again adds one.
+	for _, p := range n.cfg.Pipelines {
 		logged, _ := n.consensus.State().Pipeline(p.Name)
 		if logged.Basis == "" && p.Basis != "" && wait.Until(ctx, n.consensus.Moved, n.consensus.Quorum) == nil {
-			_ = n.consensus.Propose(ctx, consensus.Create(p)) // The next start or apply tries again.
+			_ = n.consensus.Propose(ctx, consensus.Create(p)) // the next start or apply retries
 		}
 	}
 	return nil
 }
 
-// Version is the program's own, as gossip tells it.
+// Version is the release of this program, as announced through gossip.
 const Version = "0.6.0"

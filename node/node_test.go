@@ -17,14 +17,14 @@ import (
 	"weir/topology"
 )
 
-// A tap or sink that is at work for one pipeline is not for another, which says so and starts when
-// it may: with its links, which could not be opened before.
-func TestBusyRoles(t *testing.T) {
-	inCluster(t, "tap -> map -> sink", func(t *testing.T, c *cluster) {
-		first, _ := c.add(Role{Name: "tap", Tap: numbered{1 << 30}})
-		c.add(Role{Name: "map", Handler: work(10*time.Millisecond, new(atomic.Int64))})
-		c.add(Role{Name: "sink", Sink: newCollect()})
-		q := c.graph
+// A tap or sink that serves one pipeline is unavailable to a second one. The second pipeline reports that, and starts
+// once the roles are free. That includes opening the links that could not be opened before.
+func TestTapAndSinkServeOnePipelineAtATime(t *testing.T) {
+	withCluster(t, "tap -> map -> sink", func(t *testing.T, c *testCluster) {
+		first, _ := c.addNode(Role{Name: "tap", Tap: numberedTap{1 << 30}})
+		c.addNode(Role{Name: "map", Handler: delayHandler(10*time.Millisecond, new(atomic.Int64))})
+		c.addNode(Role{Name: "sink", Sink: newCountingSink()})
+		q := c.def
 		q.Name, q.Roles = "q", slices.SortedFunc(slices.Values(q.Roles), func(a, b topology.Role) int { return strings.Compare(a.Name, b.Name) })
 		second := func(st api.Status) api.Pipeline {
 			if len(st.Pipelines) < 2 {
@@ -32,11 +32,11 @@ func TestBusyRoles(t *testing.T) {
 			}
 			return st.Pipelines[1]
 		}
-		c.until("running", func(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipelines[0].RecordsOut > 0 })
+		c.waitFor("running", func(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipelines[0].RecordsOut > 0 })
 		if _, err := first.Apply(c.ctx, api.Revision{Pipeline: q}); err != nil {
 			t.Fatal(err)
 		}
-		st := c.until("waiting", func(st api.Status) bool {
+		st := c.waitFor("waiting", func(st api.Status) bool {
 			return second(st).State == "waiting" && strings.Count(second(st).Reason, "role ") == 2
 		})
 		want := "role sink does not run on " + string(c.nodes[2].ID()) + ": it is at work for pipeline p; role tap does not run on " +
@@ -47,43 +47,43 @@ func TestBusyRoles(t *testing.T) {
 		if err := first.consensus.Propose(c.ctx, consensus.Fail("p", "enough", 1)); err != nil {
 			t.Fatal(err)
 		}
-		c.until("the second running", func(st api.Status) bool {
+		c.waitFor("the second running", func(st api.Status) bool {
 			return second(st).State == "running" && second(st).RecordsOut > 100
 		})
 	})
 }
 
-// begun is a Sink of a file.
-type begun struct{ *collect }
+// stubFileSink is a Sink that claims to write to a file.
+type stubFileSink struct{ *countingSink }
 
-func (begun) Path() string                      { return "out" }
-func (begun) Begin(context.Context, bool) error { return nil }
+func (stubFileSink) Path() string                      { return "out" }
+func (stubFileSink) Begin(context.Context, bool) error { return nil }
 
-// A sink that may not open its file stops the run, and says why.
-func TestOpeningThatIsRefusedStopsTheRun(t *testing.T) {
-	inCluster(t, "tap -> sink", func(t *testing.T, c *cluster) {
-		first, _ := c.add(Role{Name: "tap", Tap: numbered{10}})
-		c.until("made", func(st api.Status) bool { return len(st.Pipelines) == 1 })
+// If the cluster does not let a sink open its file, the run fails and reports why.
+func TestRejectedFileOpenFailsTheRun(t *testing.T) {
+	withCluster(t, "tap -> sink", func(t *testing.T, c *testCluster) {
+		first, _ := c.addNode(Role{Name: "tap", Tap: numberedTap{10}})
+		c.waitFor("made", func(st api.Status) bool { return len(st.Pipelines) == 1 })
 		g, ctx := errgroup.WithContext(c.ctx)
-		g.SetLimit(64) // what raft takes at once
+		g.SetLimit(64) // the number of proposals that Raft accepts concurrently
 		for i, full := uint64(0), false; !full; i++ {
 			g.Go(func() error { return first.consensus.Propose(ctx, consensus.Open("p", consensus.Opening{File: i})) })
 			p, _ := first.consensus.State().Pipeline("p")
 			full = p.MayOpen() != nil || ctx.Err() != nil
 		}
-		err := g.Wait() // those too many are refused
+		err := g.Wait() // proposals beyond the limit of opened files are rejected
 		if p, _ := first.consensus.State().Pipeline("p"); p.MayOpen() == nil {
 			t.Fatalf("not full: %v", err)
 		}
-		c.add(Role{Name: "sink", Sink: begun{newCollect()}})
-		st := c.until("failed", func(st api.Status) bool { return st.Pipelines[0].State == "failed" })
+		c.addNode(Role{Name: "sink", Sink: stubFileSink{newCountingSink()}})
+		st := c.waitFor("failed", func(st api.Status) bool { return st.Pipelines[0].State == "failed" })
 		if got := st.Pipelines[0].Reason; !strings.HasPrefix(got, "role sink: the sinks of pipeline p have opened 4096 files") || strings.Contains(got, "\n") {
 			t.Errorf("reason %q", got)
 		}
 	})
 }
 
-// sharedTap has two partitions that all nodes see; opened counts.
+// sharedTap has two partitions that all nodes can see. opened counts the calls of Open.
 type sharedTap struct{ opened *atomic.Int64 }
 
 func (t sharedTap) Shared() bool                                 { return true }
@@ -93,22 +93,22 @@ func (t sharedTap) Open(context.Context, string, stream.Position) (stream.Reader
 	return &numberedReader{n: 1 << 20}, nil
 }
 
-// A tap that starts while its node leaves reads nothing, so that the node gets to leave.
-func TestTapStartsWhileItLeaves(t *testing.T) {
-	inCluster(t, "tap -> map -> sink", func(t *testing.T, c *cluster) {
+// A tap that starts while its node is leaving must read nothing, or the node could never finish leaving.
+func TestTapStartedDuringLeaveReadsNothing(t *testing.T) {
+	withCluster(t, "tap -> map -> sink", func(t *testing.T, c *testCluster) {
 		var count, opened atomic.Int64
-		c.add(Role{}, func(cfg *Config) { cfg.Roles = nil })
-		n, stop := c.add(Role{}, func(cfg *Config) {
-			cfg.Roles = []Role{{Name: "tap", Tap: numbered{1000}}, {Name: "late", Tap: sharedTap{&opened}}}
+		c.addNode(Role{}, func(cfg *Config) { cfg.Roles = nil })
+		n, stop := c.addNode(Role{}, func(cfg *Config) {
+			cfg.Roles = []Role{{Name: "tap", Tap: numberedTap{1000}}, {Name: "late", Tap: sharedTap{&opened}}}
 		})
-		c.add(Role{}, func(cfg *Config) {
-			cfg.Roles = []Role{{Name: "map", Capacity: 2, Handler: work(500*time.Millisecond, &count)}, {Name: "sink", Sink: newCollect()}, {Name: "end", Sink: newCollect()}}
+		c.addNode(Role{}, func(cfg *Config) {
+			cfg.Roles = []Role{{Name: "map", Capacity: 2, Handler: delayHandler(500*time.Millisecond, &count)}, {Name: "sink", Sink: newCountingSink()}, {Name: "end", Sink: newCountingSink()}}
 		})
-		c.until("in hand", func(api.Status) bool { return count.Load() > 0 })
+		c.waitFor("in hand", func(api.Status) bool { return count.Load() > 0 })
 		left := make(chan struct{})
-		go func() { defer close(left); stop() }() // ends with the cluster
-		c.until("it drains", func(api.Status) bool { return n.runner.Leaving() })
-		time.Sleep(100 * time.Millisecond) // by then it has stopped the taps that it had; earlier the test would show less
+		go func() { defer close(left); stop() }() // returns at the latest when the cluster stops
+		c.waitFor("it drains", func(api.Status) bool { return n.runner.Leaving() })
+		time.Sleep(100 * time.Millisecond) // let the node stop its existing taps first, or the test proves less
 		g, err := topology.Parse("late -> end")
 		if err != nil {
 			t.Fatal(err)
@@ -120,7 +120,7 @@ func TestTapStartsWhileItLeaves(t *testing.T) {
 		select {
 		case <-left:
 		case <-time.After(4 * runner.DrainQuiet):
-			n.conn.Close() // it ends without its socket
+			n.conn.Close() // force the node to stop
 			t.Fatal("it reads on, and does not leave")
 		}
 		if opened.Load() > 0 {
@@ -129,13 +129,13 @@ func TestTapStartsWhileItLeaves(t *testing.T) {
 	})
 }
 
-func TestConfigIsChecked(t *testing.T) {
+func TestNewRejectsInvalidConfig(t *testing.T) {
 	for want, cfg := range map[string]Config{
 		"config: Join needs the Secret of the cluster":                                   {Join: []string{"127.0.0.1:1"}},
 		"config: Secret has 3 bytes, want 32":                                            {Secret: []byte("abc")},
 		"config: Voters is 9, want 1 to 5":                                               {Voters: 9},
 		"role r: want exactly one of Handler, Tap and Sink, got 0":                       {Roles: []Role{{Name: "r"}}},
-		"role r: want exactly one of Handler, Tap and Sink, got 2":                       {Roles: []Role{{Name: "r", Tap: numbered{}, Handler: stream.Each(nil)}}},
+		"role r: want exactly one of Handler, Tap and Sink, got 2":                       {Roles: []Role{{Name: "r", Tap: numberedTap{}, Handler: stream.Each(nil)}}},
 		"--listen 127.0.0.1:99999: want HOST:PORT or :PORT: address 99999: invalid port": {Listen: "127.0.0.1:99999"},
 	} {
 		if _, err := New(cfg); err == nil || err.Error() != want {

@@ -27,7 +27,8 @@ import (
 	"weir/topology"
 )
 
-// A pruneInput is a format whose lines have the fields id, key, n and unread.
+// pruneInput is an input format whose lines have the fields id, key, n and unread. No step reads the last one, so
+// field pruning may omit it.
 type pruneInput struct {
 	tap, parse, head, line string
 	parquet                bool
@@ -57,20 +58,20 @@ func asParquet(t *testing.T, text []byte) []byte {
 	return file
 }
 
-// write makes an input in which one late line may have a flaw.
-func (in pruneInput) write(t *testing.T, draw *rand.Rand, lines int, flaw string) (path string) {
+// write generates an input file, in which one line near the end may have a defect.
+func (in pruneInput) write(t *testing.T, rng *rand.Rand, lines int, defect string) (path string) {
 	text := []byte(in.head)
-	flawed := lines - 1 - draw.IntN(100)
+	flawed := lines - 1 - rng.IntN(100)
 	for id := range lines {
-		n, unread := fmt.Sprint(draw.IntN(100)), strings.Repeat("é,", 15+draw.IntN(20))
-		if id == flawed && flaw == "no number" {
+		n, unread := fmt.Sprint(rng.IntN(100)), strings.Repeat("é,", 15+rng.IntN(20))
+		if id == flawed && defect == "no number" {
 			n = "many"
 		}
-		line := fmt.Sprintf(in.line, id, fmt.Sprint("k", draw.IntN(5)), n, unread)
-		if id == flawed && flaw == "no UTF-8" {
+		line := fmt.Sprintf(in.line, id, fmt.Sprint("k", rng.IntN(5)), n, unread)
+		if id == flawed && defect == "no UTF-8" {
 			line = strings.Replace(line, "é", "\xff", 1)
 		}
-		if id == flawed && flaw == "too long as JSON" {
+		if id == flawed && defect == "too long as JSON" {
 			line = strings.Replace(line, "é", strings.Repeat("\x01", 200_000), 1)
 		}
 		text = append(text, line...)
@@ -85,7 +86,7 @@ func (in pruneInput) write(t *testing.T, draw *rand.Rand, lines int, flaw string
 	return path
 }
 
-// file returns the pipeline in -> [parse ->] pick -> last -> out, with any further edges.
+// file returns the pipeline in -> [parse ->] pick -> last -> out, plus any extra edges.
 func (in pruneInput) file(t *testing.T, path, pick, last, edges string) *spec.File {
 	graph := "in -> pick"
 	roles := fmt.Sprintf("in: {tap: {file: %q%s}}, pick: {jq: '%s'}, last: {%s}, out: {sink: discard}", path, in.tap, pick, last)
@@ -100,19 +101,19 @@ func (in pruneInput) file(t *testing.T, path, pick, last, edges string) *spec.Fi
 	return f
 }
 
-// pruneWatch notes what a run shows.
-type pruneWatch struct {
+// pruneObserver records the visible results of a run.
+type pruneObserver struct {
 	mu     sync.Mutex
 	shown  []string // the records that reach the sink, and the dead letters
-	lines  []string // of the records that reach the sink
-	pruned bool     // The last step got a line without the field unread.
+	lines  []string // the lines of the records that reach the sink
+	pruned bool     // The last step received a line without the field unread.
 }
 
 func lacksUnread(body []byte) bool {
 	return bytes.Count(body, []byte(`"unread"`)) < bytes.Count(body, []byte("}"))
 }
 
-func (w *pruneWatch) config(t *testing.T, f *spec.File, opt node.AssembleOptions) node.Config {
+func (w *pruneObserver) config(t *testing.T, f *spec.File, opt node.AssembleOptions) node.Config {
 	hooks := &node.Hooks{NoSync: true, Elected: func(uint64) {}, State: func(node.StateSeen) {}, Layout: func(uint64, []topology.Link) {}}
 	hooks.Watch = func(stream.Event) {}
 	hooks.Reached = func(string) {}
@@ -141,23 +142,23 @@ func (w *pruneWatch) config(t *testing.T, f *spec.File, opt node.AssembleOptions
 	return cfg
 }
 
-func TestPruningNeverShows(t *testing.T) {
+func TestPruningDoesNotChangeOutput(t *testing.T) {
 	tier.Slow(t)
 	picks := []string{`select(.id >= 0)`, `select(.key != "k1" or .n == "many")`, `select((.n | tonumber) > 9)`}
 	lasts := []string{`jq: '{id, n: (.n | tonumber)}'`, `aggregate: {by: {key: .key}, into: {n: sum(.n | tonumber)}}`}
 	draw := rand.New(rand.NewPCG(1, 2))
 	for _, in := range pruneInputs {
 		for _, c := range []struct {
-			flaw, edges, last string
-			keeps, prunes     bool
+			defect, edges, last string
+			keeps, prunes       bool
 		}{
 			{prunes: true, last: lasts[0]},
 			{prunes: true, last: lasts[1]},
-			{prunes: true, flaw: "no number"},
-			{prunes: true, flaw: "no UTF-8"},
-			{prunes: true, flaw: "too long as JSON"},
-			{flaw: "no number", keeps: true},
-			{flaw: "no number", edges: "last.dead -> out"},
+			{prunes: true, defect: "no number"},
+			{prunes: true, defect: "no UTF-8"},
+			{prunes: true, defect: "too long as JSON"},
+			{defect: "no number", keeps: true},
+			{defect: "no number", edges: "last.dead -> out"},
 			{edges: "pick -> out"},
 			{last: `jq: '{id, n: length}'`},
 			{last: `jq: '{id, Key}'`},
@@ -165,15 +166,15 @@ func TestPruningNeverShows(t *testing.T) {
 			if c.last == "" {
 				c.last = lasts[draw.IntN(len(lasts))]
 			}
-			f := in.file(t, in.write(t, draw, 1500, c.flaw), picks[draw.IntN(len(picks))], c.last, c.edges)
+			f := in.file(t, in.write(t, draw, 1500, c.defect), picks[draw.IntN(len(picks))], c.last, c.edges)
 			run := func(prunes bool) string {
-				var w pruneWatch
+				var w pruneObserver
 				opt := node.AssembleOptions{Prune: prunes}
 				if c.keeps {
 					opt.DataDir = t.TempDir()
 				}
 				err := run.Run(t.Context(), run.Config{Pipeline: f.Pipeline, Node: w.config(t, f, opt)}, run.InProcess{})
-				if err != nil && c.flaw != "" {
+				if err != nil && c.defect != "" {
 					return err.Error()
 				}
 				if err != nil || w.pruned != (prunes && c.prunes) {
@@ -188,40 +189,40 @@ func TestPruningNeverShows(t *testing.T) {
 	}
 }
 
-// Pruned rows of Parquet make other blocks, so only the lines and the errors are compared.
+// Pruned Parquet rows are grouped into different blocks, so only the lines and the errors are compared.
 func TestParquetTapPrunes(t *testing.T) {
 	tier.Slow(t)
 	const sum = `aggregate: {by: {key: .key}, into: {n: sum(.n | tonumber)}}`
 	for _, c := range []struct {
-		flaw, edges, last, setting string
-		keeps, prunes              bool
+		defect, edges, last, setting string
+		keeps, prunes                bool
 	}{
 		{prunes: true, last: sum},
 		{prunes: true, last: `aggregate: {into: {n: count}}`},
 		{prunes: true, last: `jq: '{n, square: (.id * .id)}'`},
-		{prunes: true, last: sum, flaw: "no number"},
-		{last: sum, flaw: "no number", keeps: true},
-		{last: sum, flaw: "no number", edges: "last.dead -> out"},
+		{prunes: true, last: sum, defect: "no number"},
+		{last: sum, defect: "no number", keeps: true},
+		{last: sum, defect: "no number", edges: "last.dead -> out"},
 		{last: sum, edges: "in -> out"},
 		{last: sum, setting: ", origin: true"},
 		{last: sum, setting: ", shared: true"},
 		{last: `jq: '{id, n: length}'`},
 		{last: `jq: '{id, Key}'`},
 	} {
-		path := parquetInput.write(t, rand.New(rand.NewPCG(1, 2)), 3000, c.flaw)
+		path := parquetInput.write(t, rand.New(rand.NewPCG(1, 2)), 3000, c.defect)
 		roles := fmt.Sprintf("in: {tap: {file: %q}%s}, last: {%s}, out: {sink: discard}", path, c.setting, c.last)
 		f, err := spec.Parse("weir.yaml", fmt.Appendf(nil, "pipeline: p\ngraph: |\n  in -> last -> out\n  %s\nroles: {%s}\n", c.edges, roles), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		run := func(prunes bool) string {
-			var w pruneWatch
+			var w pruneObserver
 			opt := node.AssembleOptions{Prune: prunes}
 			if c.keeps {
 				opt.DataDir = t.TempDir()
 			}
 			err := run.Run(t.Context(), run.Config{Pipeline: f.Pipeline, Node: w.config(t, f, opt)}, run.InProcess{})
-			if err != nil && c.flaw == "" || w.pruned != (prunes && c.prunes) || strings.Contains(fmt.Sprint(w.shown), fieldprune.Header) {
+			if err != nil && c.defect == "" || w.pruned != (prunes && c.prunes) || strings.Contains(fmt.Sprint(w.shown), fieldprune.Header) {
 				t.Errorf("%+v: pruned is %v, the error %v, and the output %.200s", c, w.pruned, err, w.shown)
 			}
 			return fmt.Sprint(err, slices.Sorted(slices.Values(w.lines)))
@@ -232,14 +233,14 @@ func TestParquetTapPrunes(t *testing.T) {
 	}
 }
 
-// heldHandler holds pruned records until release is closed.
-type heldHandler struct {
+// holdingHandler blocks pruned records until release is closed.
+type holdingHandler struct {
 	stream.Handler
 	holds   func()
 	release <-chan struct{}
 }
 
-func (h heldHandler) Handle(ctx context.Context, b *stream.Batch) error {
+func (h holdingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	if slices.ContainsFunc(b.Records, func(r stream.Record) bool { return lacksUnread(r.Body) }) {
 		h.holds()
 		select {
@@ -250,13 +251,14 @@ func (h heldHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	return h.Handler.Handle(ctx, b)
 }
 
-// A peek and a new edge get whole lines, though pruned ones are in flight when they begin. With Parquet, the edge is refused.
-func TestPruningEndsWhenSomebodyLooks(t *testing.T) {
-	t.Run("CSV", func(t *testing.T) { lookAtPruning(t, pruneInputs[0]) })
-	t.Run("Parquet", func(t *testing.T) { lookAtPruning(t, parquetInput) })
+// A peek and a new edge receive complete lines, even though pruned ones are in flight when they start. With Parquet
+// input, the new edge is rejected.
+func TestPeekAndNewEdgeDisablePruning(t *testing.T) {
+	t.Run("CSV", func(t *testing.T) { checkPruningDisabled(t, pruneInputs[0]) })
+	t.Run("Parquet", func(t *testing.T) { checkPruningDisabled(t, parquetInput) })
 }
 
-func lookAtPruning(t *testing.T, in pruneInput) {
+func checkPruningDisabled(t *testing.T, in pruneInput) {
 	const pick, last = `select(.id >= 0)`, `jq: .id`
 	path := in.write(t, rand.New(rand.NewPCG(1, 2)), 3000, "")
 	dir, err := os.MkdirTemp("", "weir") // The path of a socket must be short.
@@ -284,14 +286,14 @@ func lookAtPruning(t *testing.T, in pruneInput) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var w pruneWatch
+			var w pruneObserver
 			f := in.file(t, path, pick, last, "")
 			cfg := w.config(t, f, node.AssembleOptions{Prune: true})
 			role := func(name string) *node.Role {
 				return &cfg.Roles[slices.IndexFunc(cfg.Roles, func(r node.Role) bool { return r.Name == "p/"+name })]
 			}
 			held, release := make(chan struct{}), make(chan struct{})
-			role("pick").Handler = heldHandler{role("pick").Handler, sync.OnceFunc(func() { close(held) }), release}
+			role("pick").Handler = holdingHandler{role("pick").Handler, sync.OnceFunc(func() { close(held) }), release}
 			cfg.Socket = filepath.Join(dir, name, "socket")
 			n, err := node.New(run.StandaloneConfig(f.Pipeline, cfg))
 			if err != nil {

@@ -17,8 +17,8 @@ import (
 	"weir/topology"
 )
 
-// recoveredFile has two states in a row. The tests replace its tap and its sink.
-const recoveredFile = `
+// recoveryPipeline has two stateful roles in a row. The tests replace its tap and its sink.
+const recoveryPipeline = `
 pipeline: p
 graph: in -> fresh -> again -> out
 roles:
@@ -28,22 +28,22 @@ roles:
   out:   {sink: {file: out.jsonl}}
 `
 
-// journaled is a sink that outlasts its nodes, with what it has seen.
-type journaled struct {
+// durableSink is a sink that outlives its nodes, and so does its dedup set.
+type durableSink struct {
 	mu    sync.Mutex
 	seen  map[uint64][]byte
 	lines map[string]int
 }
 
-func (*journaled) Close() error { return nil }
+func (*durableSink) Close() error { return nil }
 
-func (s *journaled) Load(_ context.Context, source uint64) ([]byte, error) {
+func (s *durableSink) Load(_ context.Context, source uint64) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.seen[source]), nil
 }
 
-func (s *journaled) Write(_ context.Context, rs []stream.Record, seen stream.Seen) error {
+func (s *durableSink) Write(_ context.Context, rs []stream.Record, seen stream.Seen) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.seen[seen.Source] = append(s.seen[seen.Source], seen.Bytes...)
@@ -55,57 +55,57 @@ func (s *journaled) Write(_ context.Context, rs []stream.Record, seen stream.See
 	return nil
 }
 
-// times returns how often the sink has the line of an ID.
-func (s *journaled) times(id int64) int {
+// lineCount returns how many times the sink has received the line with the given ID.
+func (s *durableSink) lineCount(id int64) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.lines[fmt.Sprintf(`{"id":%d}`, id)]
 }
 
-// skipping is a tap that lacks the records before skipTo, as if they were rotated away.
-// The output of a state then differs from that which had the same numbers before.
-type skipping struct {
-	repeating
+// skippingTap is a tap whose records before skipTo are missing, as if they had been rotated away. A stateful role then
+// emits different output under sequence numbers that it has used before.
+type skippingTap struct {
+	repeatingTap
 	skipTo int64
 }
 
-func (s *skipping) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
-	r, err := s.repeating.Open(ctx, partition, after)
+func (s *skippingTap) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
+	r, err := s.repeatingTap.Open(ctx, partition, after)
 	s.read.Store(max(s.read.Load(), s.skipTo))
 	return r, err
 }
 
-// recovering is three voters: "ends" has the tap and the sink, and "a" and "b" have the states.
-type recovering struct {
-	*cluster
+// recoveryCluster has three voters: "ends" runs the tap and the sink, and "a" and "b" run the stateful roles.
+type recoveryCluster struct {
+	*testCluster
 	file  *spec.File
 	dir   string
-	in    skipping
-	out   journaled
+	in    skippingTap
+	out   durableSink
 	kills map[topology.NodeID]func()
 }
 
-func inRecovering(t *testing.T, f func(c *recovering)) {
+func withRecoveryCluster(t *testing.T, f func(c *recoveryCluster)) {
 	dir := t.TempDir()
-	inCluster(t, "in -> out", func(t *testing.T, base *cluster) {
-		file, err := spec.Parse("weir.yaml", []byte(recoveredFile), nil)
+	withCluster(t, "in -> out", func(t *testing.T, base *testCluster) {
+		file, err := spec.Parse("weir.yaml", []byte(recoveryPipeline), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := &recovering{cluster: base, file: file, dir: dir, kills: make(map[topology.NodeID]func())}
-		c.graph = file.Pipeline
+		c := &recoveryCluster{testCluster: base, file: file, dir: dir, kills: make(map[topology.NodeID]func())}
+		c.def = file.Pipeline
 		c.out.seen, c.out.lines = make(map[uint64][]byte), make(map[string]int)
 		c.start("ends", "a", "b")
-		c.until("three voters and two copies", func(api.Status) bool { return len(c.state().Voters) == 3 && c.copies() == 4 })
-		c.flows()
+		c.waitFor("three voters and two copies", func(api.Status) bool { return len(c.state().Voters) == 3 && c.replicaCount() == 4 })
+		c.waitForProgress()
 		f(c)
 	})
 }
 
-// start starts nodes, each at a new address.
-func (c *recovering) start(ids ...topology.NodeID) {
+// start starts the given nodes, each at a new address.
+func (c *recoveryCluster) start(ids ...topology.NodeID) {
 	for _, id := range ids {
-		cfg := c.config(Role{Name: "in", Tap: &c.in}, Role{Name: "out", Sink: &c.out})
+		cfg := c.newConfig(Role{Name: "in", Tap: &c.in}, Role{Name: "out", Sink: &c.out})
 		cfg.ID = id
 		cfg.DataDir = filepath.Join(c.dir, string(id))
 		if id == "a" || id == "b" {
@@ -139,9 +139,9 @@ func (c *recovering) start(ids ...topology.NodeID) {
 	}
 }
 
-func (c *recovering) state() *consensus.State { return c.nodes[0].consensus.State() }
+func (c *recoveryCluster) state() *consensus.State { return c.nodes[0].consensus.State() }
 
-func (c *recovering) copies() (n int) {
+func (c *recoveryCluster) replicaCount() (n int) {
 	p, _ := c.state().Pipeline("p")
 	for _, sh := range p.Shards {
 		n++
@@ -152,39 +152,40 @@ func (c *recovering) copies() (n int) {
 	return n
 }
 
-// flows waits for the lines of 30 further records.
-func (c *recovering) flows() {
+// waitForProgress waits until the lines of 30 more records have reached the sink.
+func (c *recoveryCluster) waitForProgress() {
 	c.t.Helper()
 	want := c.in.read.Load() + 30
-	c.until("further lines", func(api.Status) bool { return c.out.times(want) > 0 })
+	c.waitFor("further lines", func(api.Status) bool { return c.out.lineCount(want) > 0 })
 }
 
-// recoverAtB loses all nodes, and recovers the cluster from b. If that is behind, the others have gone on without it.
-func (c *recovering) recoverAtB(behind bool) {
+// recoverAtB kills all nodes, and recovers the cluster from b alone. If outdated is set, the others first continue
+// for a while without b.
+func (c *recoveryCluster) recoverAtB(outdated bool) {
 	c.t.Helper()
 	c.kills["b"]()
-	if behind {
-		c.until("the copies are dropped", func(api.Status) bool { return c.copies() == 2 })
-		c.flows()
+	if outdated {
+		c.waitFor("the copies are dropped", func(api.Status) bool { return c.replicaCount() == 2 })
+		c.waitForProgress()
 	}
 	c.kills["a"]()
 	c.kills["ends"]()
 	c.start("b")
-	c.until("a recovery", func(st api.Status) bool {
+	c.waitFor("a recovery", func(st api.Status) bool {
 		_, err := c.nodes[0].Recover(c.ctx, api.Recover{Cluster: st.Cluster})
 		return err == nil
 	})
-	c.until("b owns both states", func(api.Status) bool { return c.copies() == 2 })
+	c.waitFor("b owns both states", func(api.Status) bool { return c.replicaCount() == 2 })
 }
 
-// hasAllOnce ends the input, and checks the sink.
-func (c *recovering) hasAllOnce() {
+// checkExactlyOnce ends the input, and checks that the sink has every line exactly once.
+func (c *recoveryCluster) checkExactlyOnce() {
 	c.t.Helper()
-	c.flows()
+	c.waitForProgress()
 	c.in.ended.Store(true)
-	c.until("the end", finished)
+	c.waitFor("the end", isFinished)
 	for id := range c.in.read.Load() {
-		if n := c.out.times(id); n != 1 {
+		if n := c.out.lineCount(id); n != 1 {
 			c.t.Errorf("the sink has line %d %d times", id, n)
 		}
 	}
@@ -192,38 +193,39 @@ func (c *recovering) hasAllOnce() {
 
 func TestRecoveryFromACurrentCopy(t *testing.T) {
 	tier.Slow(t)
-	inRecovering(t, func(c *recovering) {
+	withRecoveryCluster(t, func(c *recoveryCluster) {
 		c.recoverAtB(false)
 		c.start("ends")
-		c.flows()
+		c.waitForProgress()
 		c.start("a")
-		c.until("two copies", func(api.Status) bool { return c.copies() == 4 })
-		c.hasAllOnce()
+		c.waitFor("two copies", func(api.Status) bool { return c.replicaCount() == 4 })
+		c.checkExactlyOnce()
 	})
 }
 
 func TestRecoveryFromAnOutdatedCopyFails(t *testing.T) {
 	tier.Slow(t)
-	inRecovering(t, func(c *recovering) {
+	withRecoveryCluster(t, func(c *recoveryCluster) {
 		c.recoverAtB(true)
 		c.start("ends")
-		c.until("a failure that no apply or schedule takes back", func(st api.Status) bool {
+		c.waitFor("a failure that no apply or schedule takes back", func(st api.Status) bool {
 			p, _ := c.state().Pipeline("p")
 			return strings.Contains(st.Pipelines[0].Reason, "outdated copy") && !c.state().GoesOn(p)
 		})
 	})
 }
 
-// No node is left that knows better, but the sink has seen the numbers that the copy would use next.
-func TestRecoveryUsesNoNumberTwice(t *testing.T) {
+// No surviving node knows that the replica is outdated, but the sink has already seen the sequence numbers that the
+// replica would use next.
+func TestRecoveryReusesNoSequenceNumber(t *testing.T) {
 	tier.Slow(t)
-	inRecovering(t, func(c *recovering) {
+	withRecoveryCluster(t, func(c *recoveryCluster) {
 		c.recoverAtB(true)
 		c.in.skipTo = c.in.read.Load()
 		c.start("ends-anew")
-		c.flows()
+		c.waitForProgress()
 		for id := c.in.skipTo; id < c.in.skipTo+30; id++ {
-			if c.out.times(id) == 0 {
+			if c.out.lineCount(id) == 0 {
 				t.Errorf("the sink lacks line %d", id)
 			}
 		}

@@ -15,20 +15,20 @@ import (
 	"weir/stream"
 )
 
-// throughRedis writes a line by a sink, and reads it by a tap of the same URL.
-func throughRedis(t *testing.T, sinkURL, tapURL, name string) {
+// checkRedisRoundTrip writes a line with a Redis sink, and reads it back with a tap.
+func checkRedisRoundTrip(t *testing.T, sinkURL, tapURL, name string) {
 	t.Helper()
 	s, err := sink.Redis(sink.RedisConfig{URL: sinkURL, Stream: name})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	for again := true; again; { // a cluster is up within a second or two; the test's own time ends it
+	for retry := true; retry; { // a Redis cluster is up within two seconds; the test timeout bounds the loop
 		if _, err = s.Load(t.Context(), 0); err == nil {
 			err = s.Write(t.Context(), []stream.Record{{Out: stream.Out{Body: []byte("hello")}}}, stream.Seen{})
 		}
-		if _, again = stream.RetryAfter(err); again {
-			time.Sleep(20 * time.Millisecond) // between two tries
+		if _, retry = stream.RetryAfter(err); retry {
+			time.Sleep(20 * time.Millisecond) // retry delay
 		}
 	}
 	if err != nil {
@@ -57,8 +57,8 @@ func redisDo(t *testing.T, s *servertest.Server, command string) {
 	}
 }
 
-// The users have just the rights that docs/reference/connectors/redis.md names.
-func TestRedisTapAndSinkAlike(t *testing.T) {
+// The Redis users have exactly the permissions that docs/reference/connectors/redis.md lists.
+func TestRedisTapAndSinkRoundTrip(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	users := func(s *servertest.Server, more string) {
@@ -66,7 +66,7 @@ func TestRedisTapAndSinkAlike(t *testing.T) {
 		redisDo(t, s, "ACL SETUSER in on >p@ss ~s* +xread +xinfo|stream "+more)
 	}
 	through := func(url, name string) {
-		throughRedis(t, strings.Replace(url, "//", "//out:p%40ss@", 1), strings.Replace(url, "//", "//in:p%40ss@", 1), name)
+		checkRedisRoundTrip(t, strings.Replace(url, "//", "//out:p%40ss@", 1), strings.Replace(url, "//", "//in:p%40ss@", 1), name)
 	}
 	socket := filepath.Join(t.TempDir(), "s")
 	one, old := servertest.Redis(t, "--unixsocket", socket), servertest.Redis(t, "--rename-command", "HELLO", "")
@@ -76,7 +76,7 @@ func TestRedisTapAndSinkAlike(t *testing.T) {
 		through(url, "s"+strconv.Itoa(i))
 	}
 
-	// The URL names the node of a cluster that does not have the stream.
+	// The URL points to a node of a Redis cluster that does not hold the stream.
 	_, bus, _ := net.SplitHostPort(servertest.FreeAddr())
 	_, otherBus, _ := net.SplitHostPort(servertest.FreeAddr())
 	owner := servertest.Redis(t, "--cluster-enabled", "yes", "--cluster-port", bus)

@@ -47,10 +47,10 @@ type billedHandler struct {
 	made uint64
 }
 
-func (h *billedHandler) Calls() answer.Calls {
+func (h *billedHandler) Calls() responsecache.Calls {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return answer.Calls{Made: h.made}
+	return responsecache.Calls{Made: h.made}
 }
 
 // billedRole takes 100 ms for a call. The first call for every tenth record ends with firstErr.
@@ -74,18 +74,18 @@ func billedRole(b *bill, firstErr error) Role {
 }
 
 // resumableTap is a shared Tap of 100 records that resumes at a position.
-type resumableTap struct{ numbered }
+type resumableTap struct{ numberedTap }
 
 func (resumableTap) Shared() bool { return true }
 
 func (resumableTap) Open(_ context.Context, _ string, at stream.Position) (stream.Reader, error) {
 	read, _ := strconv.Atoi(string(at)) // nil is 0.
-	return &numberedReader{n: 100, at: read}, nil
+	return &numberedReader{n: 100, next: read}, nil
 }
 
 // gatedSink writes nothing until open is closed.
 type gatedSink struct {
-	collect
+	countingSink
 	open chan struct{}
 }
 
@@ -113,11 +113,11 @@ func TestRepeatedCalls(t *testing.T) {
 		"lost sink":      {kill: "sink"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, "tap -> pass -> call -> sink", func(t *testing.T, c *cluster) {
-				for i, r := range c.graph.Roles {
-					c.graph.Roles[i].Shared = r.Name == "tap"
+			withCluster(t, "tap -> pass -> call -> sink", func(t *testing.T, c *testCluster) {
+				for i, r := range c.def.Roles {
+					c.def.Roles[i].Shared = r.Name == "tap"
 					if r.Name == "call" {
-						c.graph.Roles[i].Kind = topology.KindFrame
+						c.def.Roles[i].Kind = topology.KindFrame
 					}
 				}
 				calls, open := &bill{calls: make(map[string]int)}, make(chan struct{})
@@ -137,10 +137,10 @@ func TestRepeatedCalls(t *testing.T) {
 					"sink": func() Role { return Role{Name: "sink", Sink: &gatedSink{open: open}} },
 				}
 				oneVoter := func(cfg *Config) { cfg.Voters = 1 }
-				c.add(Role{}, oneVoter, func(cfg *Config) { cfg.Roles = nil })
+				c.addNode(Role{}, oneVoter, func(cfg *Config) { cfg.Roles = nil })
 				stop := make(map[string]context.CancelCauseFunc)
 				for _, role := range []string{"sink", "call", "call", "pass", "tap"} {
-					cfg := c.config(roleOf[role]())
+					cfg := c.newConfig(roleOf[role]())
 					oneVoter(&cfg)
 					n, err := New(cfg)
 					if err != nil {
@@ -150,19 +150,19 @@ func TestRepeatedCalls(t *testing.T) {
 					ctx, stop[role] = context.WithCancelCause(c.ctx)
 					c.group.Go(func() { _ = n.Run(ctx) }) // A killed node returns an error.
 				}
-				c.until("calls are made", func(st api.Status) bool {
+				c.waitFor("calls are made", func(st api.Status) bool {
 					return len(st.Pipelines) == 1 && len(st.Pipelines[0].Calls) == 1 && st.Pipelines[0].Calls[0].Made >= 40
 				})
 				if tc.kill != "" {
 					stop[tc.kill](ErrKilled)
-					c.add(roleOf[tc.kill](), oneVoter)
+					c.addNode(roleOf[tc.kill](), oneVoter)
 					time.Sleep(20 * time.Second) // virtual: another node takes over
 				} else if tc.drain != "" {
 					stop[tc.drain](nil)
-					c.add(roleOf[tc.drain](), oneVoter)
+					c.addNode(roleOf[tc.drain](), oneVoter)
 				}
 				close(open)
-				got, want := c.until("the end", finished).Pipelines[0].Calls[0].Repeated, calls.repeated()
+				got, want := c.waitFor("the end", isFinished).Pipelines[0].Calls[0].Repeated, calls.repeated()
 				t.Logf("%d calls were repeated, and %d reported", want, got)
 				if exact := tc.kill == "" && !tc.partial || tc.kill == "sink"; got < want || exact && got != want {
 					t.Fail()

@@ -68,13 +68,13 @@ func (n *Node) clusterReplaced() error {
 // findOtherCluster returns the address of a seed or a former voter that has another log than s. It returns "" if there is none, or if
 // a majority of the voters still has this log and can elect a leader.
 func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string {
-	addrs := lookUpSeeds(ctx, n.cfg.Join)
+	addrs := resolveSeeds(ctx, n.cfg.Join)
 	for _, id := range s.Voters {
-		addrs = append(addrs, n.addrOf(id))
+		addrs = append(addrs, n.peerAddr(id))
 	}
 	slices.Sort(addrs)
 	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || addr == n.self.Addr })
-	ctx, cancel := context.WithTimeout(ctx, logQueryTimeout+n.slack.extra())
+	ctx, cancel := context.WithTimeout(ctx, logQueryTimeout+n.slack.extraWait())
 	defer cancel()
 	var (
 		queries      sync.WaitGroup
@@ -90,7 +90,7 @@ func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string 
 			peer, err := n.mux.Resolve(ctx, addr)
 			var theirs *consensus.State
 			if err == nil && peer.ID != n.self.ID { // The mux keeps a connection that was made before the peer had a log.
-				theirs = peekAt(ctx, n.mux, peer)
+				theirs = fetchPeerState(ctx, n.mux, peer)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -123,5 +123,5 @@ func allVotesLost(s *consensus.State, members []gossip.Member) bool {
 // ignoresLogOf reports whether this node must not copy its first log from a member. Nodes that are to form a cluster ignore ephemeral
 // ones, which may be left over from a cluster whose voters are gone.
 func (n *Node) ignoresLogOf(m gossip.Member) bool {
-	return n.cfg.expects() && n.consensus.State().LogID == 0 && slices.Contains(m.Tags, topology.TagEphemeral)
+	return n.cfg.joinsBootstrap() && n.consensus.State().LogID == 0 && slices.Contains(m.Tags, topology.TagEphemeral)
 }

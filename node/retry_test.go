@@ -38,17 +38,17 @@ func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
 	return ours, nil
 }
 
-// statusOf is the status for a record, so long after the first request.
-type statusOf func(body string, since time.Duration) int
+// statusFunc returns the HTTP status for a record, given the time since the first request.
+type statusFunc func(body string, since time.Duration) int
 
-// withEndpoint sends 50 records to an endpoint for 40 s, by a role or a sink with default settings. It returns how many the endpoint
-// took, how many are dead letters, and what the status says.
-func withEndpoint(t *testing.T, asSink bool, status statusOf) (taken, dead int, said string) {
+// runAgainstEndpoint sends 50 records to an HTTP endpoint for 40 s, through a role or a sink with default settings. It
+// returns how many the endpoint accepted, how many became dead letters, and what the cluster status reports.
+func runAgainstEndpoint(t *testing.T, asSink bool, status statusFunc) (accepted, dead int, statusText string) {
 	graph := "tap -> api -> out"
 	if asSink {
 		graph = "tap -> api"
 	}
-	inCluster(t, graph, func(t *testing.T, c *cluster) {
+	withCluster(t, graph, func(t *testing.T, c *testCluster) {
 		l, took := make(pipeListener), new(atomic.Int32)
 		first := sync.OnceValue(time.Now)
 		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -60,7 +60,7 @@ func withEndpoint(t *testing.T, asSink bool, status statusOf) (taken, dead int, 
 				fmt.Fprint(w, "Cannot POST ", r.URL.Path)
 			}
 		})}
-		go func() { _ = server.Serve(l) }() // ended by close
+		go func() { _ = server.Serve(l) }() // stopped when the server is closed
 		usual := http.DefaultTransport
 		http.DefaultTransport = &http.Transport{DialContext: l.dial}
 		roles := []Role{{Name: "api"}}
@@ -69,31 +69,31 @@ func withEndpoint(t *testing.T, asSink bool, status statusOf) (taken, dead int, 
 			roles[0].Sink, err = sink.HTTP(sink.HTTPConfig{URL: "http://127.0.0.1/c4nary", Attempts: stream.AttemptsDefault})
 		} else {
 			roles[0].Handler, err = worker.HTTP(worker.HTTPConfig{URL: "http://127.0.0.1/c4nary"})
-			roles = append(roles, Role{Name: "out", Sink: newCollect()})
+			roles = append(roles, Role{Name: "out", Sink: newCountingSink()})
 		}
 		if http.DefaultTransport = usual; err != nil {
 			t.Fatal(err)
 		}
-		_, stop := c.add(Role{Name: "tap", Tap: numbered{50}}, letterKeeping, func(cfg *Config) {
+		_, stop := c.addNode(Role{Name: "tap", Tap: numberedTap{50}}, enableDeadLetters, func(cfg *Config) {
 			cfg.Roles, cfg.DataDir = append(cfg.Roles, roles...), t.TempDir()
 		})
-		time.Sleep(40 * time.Second) // virtual
-		st := c.until("a status", func(st api.Status) bool { return len(st.Pipelines) == 1 })
+		time.Sleep(40 * time.Second) // virtual time
+		st := c.waitFor("a status", func(st api.Status) bool { return len(st.Pipelines) == 1 })
 		for _, d := range st.Pipelines[0].Dead {
 			dead += int(d.Letters)
 		}
-		taken, said = int(took.Load()), fmt.Sprintf("%+v", st)
+		accepted, statusText = int(took.Load()), fmt.Sprintf("%+v", st)
 		stop()
 		close(l)
 		_ = server.Close()
 	})
-	return taken, dead, said
+	return accepted, dead, statusText
 }
 
-// Trouble of an endpoint costs no record, and a record that it refuses holds up no run.
-func TestEndpointTrouble(t *testing.T) {
+// An endpoint's outage loses no records, and a record that the endpoint rejects does not block the run.
+func TestEndpointFailuresLoseNoRecords(t *testing.T) {
 	tier.Slow(t)
-	when := func(status int, f func(string, time.Duration) bool) statusOf {
+	when := func(status int, f func(string, time.Duration) bool) statusFunc {
 		return func(body string, since time.Duration) int {
 			if f(body, since) {
 				return status
@@ -102,7 +102,7 @@ func TestEndpointTrouble(t *testing.T) {
 		}
 	}
 	for name, tc := range map[string]struct {
-		status      statusOf
+		status      statusFunc
 		taken, dead int
 	}{
 		"502 for 3 s":       {when(502, func(_ string, d time.Duration) bool { return d <= 3*time.Second }), 50, 0},
@@ -113,7 +113,7 @@ func TestEndpointTrouble(t *testing.T) {
 		"404 for all":       {when(404, func(string, time.Duration) bool { return true }), 0, 0},
 	} {
 		for _, asSink := range []bool{false, true} {
-			taken, dead, said := withEndpoint(t, asSink, tc.status)
+			taken, dead, said := runAgainstEndpoint(t, asSink, tc.status)
 			if taken != tc.taken || dead != tc.dead || strings.Contains(said, "c4nary") || taken == 0 && !strings.Contains(said, "404 Not Found") {
 				t.Errorf("%s, sink %t: %d records taken and %d dead, want %d and %d\n%.900s", name, asSink, taken, dead, tc.taken, tc.dead, said)
 			}

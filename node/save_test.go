@@ -9,12 +9,12 @@ import (
 	"weir/consensus"
 )
 
-// While a node runs, it saves its State at most once a second.
-func TestNodeStartsWithTheStateThatItStoppedWith(t *testing.T) {
-	cfg := dirConfig(t.TempDir(), 1)
+// A running node saves the cluster state at most once a second, so it must save it again when it stops.
+func TestNodeSavesStateOnShutdown(t *testing.T) {
+	cfg := dataDirConfig(t.TempDir(), 1)
 	cfg.Roles = nil
 	start := func(t *testing.T) *Node {
-		cfg.Conn = newDeaf()
+		cfg.Conn = newBlackholeConn()
 		n, err := New(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -24,7 +24,7 @@ func TestNodeStartsWithTheStateThatItStoppedWith(t *testing.T) {
 	run := func(t *testing.T, n *Node, meanwhile func()) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
-		go func() { ended <- n.Run(ctx) }() // ended by cancel
+		go func() { ended <- n.Run(ctx) }() // stopped by cancel
 		time.Sleep(5 * time.Second)
 		meanwhile()
 		cancel()
@@ -35,7 +35,7 @@ func TestNodeStartsWithTheStateThatItStoppedWith(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := start(t)
 		run(t, n, func() {
-			for _, c := range []consensus.Command{consensus.Create(pipelineOf(t, "tap -> sink")), consensus.Checkpoints()} {
+			for _, c := range []consensus.Command{consensus.Create(newTestPipeline(t, "tap -> sink")), consensus.Checkpoints()} {
 				if err := n.consensus.Propose(t.Context(), c); err != nil {
 					t.Error(err)
 				}

@@ -13,22 +13,23 @@ import (
 	"weir/node/servertest"
 )
 
-// readsWhatIsAdded checks runs over a server's input, the last of them on another node. add stores a line whose field n has a number.
-func readsWhatIsAdded(t *testing.T, in string, add func(n int) error) {
-	c := startScheduled(t, leapDay+chainOf(in, "{jq: .n}"))
+// checkReadsOnlyNewInput checks successive scheduled runs over input from a server, the last of them on another node.
+// add stores a line whose field n is the given number.
+func checkReadsOnlyNewInput(t *testing.T, in string, add func(n int) error) {
+	c := startLoopbackCluster(t, leapDaySchedule+singleStagePipeline(in, "{jq: .n}"))
 	stop := c.start("a", "in")
 	c.start("b", "work", "out")
-	c.check(add(1))
-	c.run("")
-	c.run("")
-	c.check(add(2))
-	c.run("")
-	c.has("1 2")
+	c.must(add(1))
+	c.triggerRun("")
+	c.triggerRun("")
+	c.must(add(2))
+	c.triggerRun("")
+	c.checkOutput("1 2")
 	stop(nil)
 	c.start("c", "in")
-	c.check(add(3))
-	c.run("")
-	c.has("1 2 3")
+	c.must(add(3))
+	c.triggerRun("")
+	c.checkOutput("1 2 3")
 }
 
 func TestScheduledKafka(t *testing.T) {
@@ -36,7 +37,7 @@ func TestScheduledKafka(t *testing.T) {
 	t.Parallel()
 	brokers := []string{servertest.KafkaFake(t).Addr}
 	topic, client := servertest.KafkaTopic(t, brokers), servertest.KafkaClient(t, brokers)
-	readsWhatIsAdded(t, fmt.Sprintf("{tap: {kafka: {brokers: %q, topic: %s, from: earliest, until: end}}}", brokers, topic), func(n int) error {
+	checkReadsOnlyNewInput(t, fmt.Sprintf("{tap: {kafka: {brokers: %q, topic: %s, from: earliest, until: end}}}", brokers, topic), func(n int) error {
 		return client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: fmt.Appendf(nil, `{"n":%d}`, n)}).FirstErr()
 	})
 }
@@ -49,7 +50,7 @@ func TestScheduledS3(t *testing.T) {
 		t.Setenv(name, value)
 	}
 	client := server.S3()
-	readsWhatIsAdded(t, "{tap: {s3: 's3://bucket/*'}}", func(n int) error {
+	checkReadsOnlyNewInput(t, "{tap: {s3: 's3://bucket/*'}}", func(n int) error {
 		body := strings.NewReader(fmt.Sprintf(`{"n":%d}`, n))
 		_, err := client.PutObject(t.Context(), "bucket", fmt.Sprint(9-n), body, body.Size(), minio.PutObjectOptions{})
 		return err
@@ -65,19 +66,19 @@ func TestScheduledPostgres(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer db.Close(t.Context())
-	readsWhatIsAdded(t, "{tap: {postgres: {url: '${DATABASE}', table: numbers}}}", func(n int) error {
+	checkReadsOnlyNewInput(t, "{tap: {postgres: {url: '${DATABASE}', table: numbers}}}", func(n int) error {
 		_, err := db.Exec(t.Context(), fmt.Sprintf("CREATE TABLE IF NOT EXISTS numbers (n int PRIMARY KEY); INSERT INTO numbers VALUES (%d)", n))
 		return err
 	})
 
-	c := startScheduled(t, leapDay+strings.Replace(chainOf("{tap: {glob: '*.in'}}", "{aggregate: {by: {k: .k}, into: {n: count}}}"),
+	c := startLoopbackCluster(t, leapDaySchedule+strings.Replace(singleStagePipeline("{tap: {glob: '*.in'}}", "{aggregate: {by: {k: .k}, into: {n: count}}}"),
 		"file: out", "postgres: {url: '${DATABASE}', table: totals, columns: {k: json:k, n: json:n}, upsert: [k]}", 1))
 	c.start("a", "in", "work", "out")
 	for want := 1; want <= 3; want++ {
 		c.write(fmt.Sprint(want, ".in"), fmt.Sprintf(`{"k":1,"run":%d}`, want))
-		c.run("")
+		c.triggerRun("")
 		var total int
-		if c.check(db.QueryRow(t.Context(), "SELECT n::int FROM totals").Scan(&total)); total != want {
+		if c.must(db.QueryRow(t.Context(), "SELECT n::int FROM totals").Scan(&total)); total != want {
 			t.Errorf("after run %d the total is %d", want, total)
 		}
 	}

@@ -20,11 +20,11 @@ import (
 	"weir/topology"
 )
 
-// leapDay is a schedule that leaves it to the test when runs start.
-const leapDay = "schedule: '0 0 29 2 *'\n"
+// leapDaySchedule is almost never due, so that runs start only when the test triggers them.
+const leapDaySchedule = "schedule: '0 0 29 2 *'\n"
 
-// scheduled is real nodes on loopback that serve a pipeline file. The first has no role, and is the only voter.
-type scheduled struct {
+// loopbackCluster runs real nodes on loopback for a pipeline file. The first node has no role, and is the only voter.
+type loopbackCluster struct {
 	t        *testing.T
 	dir      string
 	file     *spec.File
@@ -33,40 +33,40 @@ type scheduled struct {
 	diskless bool
 }
 
-func newScheduled(t *testing.T, text string) *scheduled {
+func newLoopbackCluster(t *testing.T, text string) *loopbackCluster {
 	t.Parallel()
-	return startScheduled(t, text)
+	return startLoopbackCluster(t, text)
 }
 
-func startScheduled(t *testing.T, text string) *scheduled {
-	c := &scheduled{t: t, dir: t.TempDir(), secret: newSecret()}
+func startLoopbackCluster(t *testing.T, text string) *loopbackCluster {
+	c := &loopbackCluster{t: t, dir: t.TempDir(), secret: newSecret()}
 	c.parse(text)
 	c.start("first")
 	return c
 }
 
-func (c *scheduled) check(err error) {
+func (c *loopbackCluster) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c *scheduled) parse(text string) {
+func (c *loopbackCluster) parse(text string) {
 	f, err := spec.Parse(filepath.Join(c.dir, "p.yaml"), []byte("pipeline: p\n"+text), nil)
-	c.check(err)
+	c.must(err)
 	c.file = f
 }
 
-func (c *scheduled) apply(text string) {
+func (c *loopbackCluster) apply(text string) {
 	c.parse(text)
-	p := c.until("the pipeline is there", func(p consensus.Pipeline) bool { return p.Version > 0 })
+	p := c.waitFor("the pipeline is there", func(p consensus.Pipeline) bool { return p.Version > 0 })
 	_, err := c.first.Apply(c.t.Context(), api.Revision{Pipeline: c.file.Pipeline, Version: p.Version})
-	c.check(err)
+	c.must(err)
 }
 
-// start returns when the node is in the roster. stop takes nil or ErrKilled.
-func (c *scheduled) start(id topology.NodeID, roles ...string) (stop func(cause error)) {
+// start starts a node, and waits until it is in the roster. The cause for stop is nil or ErrKilled.
+func (c *loopbackCluster) start(id topology.NodeID, roles ...string) (stop func(cause error)) {
 	cfg := Config{ID: id, Secret: c.secret, Listen: "127.0.0.1:0", Voters: 1, DeadLetters: true, Pipelines: []topology.Pipeline{c.file.Pipeline}}
 	if !c.diskless {
 		cfg.DataDir = filepath.Join(c.dir, "data", string(id))
@@ -79,11 +79,11 @@ func (c *scheduled) start(id topology.NodeID, roles ...string) (stop func(cause 
 	}
 	for _, name := range roles {
 		role, err := Adopting(c.file, "p/"+name, AssembleOptions{Node: id, DataDir: cfg.DataDir, Keep: true, Log: cfg.Log})
-		c.check(err)
+		c.must(err)
 		cfg.Roles = append(cfg.Roles, role)
 	}
 	n, err := New(cfg)
-	c.check(err)
+	c.must(err)
 	if c.first == nil {
 		c.first = n
 	}
@@ -99,20 +99,20 @@ func (c *scheduled) start(id topology.NodeID, roles ...string) (stop func(cause 
 		group.Wait()
 	}
 	c.t.Cleanup(func() { stop(ErrKilled) })
-	c.until("the node is admitted", func(p consensus.Pipeline) bool {
+	c.waitFor("the node is admitted", func(p consensus.Pipeline) bool {
 		known, _ := c.first.consensus.State().Node(id)
 		return known.Boot == n.self.Boot && p.Version > 0
 	})
 	return stop
 }
 
-func (c *scheduled) until(what string, holds func(consensus.Pipeline) bool) (p consensus.Pipeline) {
+func (c *loopbackCluster) waitFor(what string, cond func(consensus.Pipeline) bool) (p consensus.Pipeline) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	err := wait.Until(ctx, c.first.consensus.Changed, func() bool {
 		p, _ = c.first.consensus.State().Pipeline("p")
-		return holds(p)
+		return cond(p)
 	})
 	if err != nil {
 		st, _ := c.first.Status(c.t.Context())
@@ -121,12 +121,12 @@ func (c *scheduled) until(what string, holds func(consensus.Pipeline) bool) (p c
 	return p
 }
 
-// run does one run, which must fail for this reason; "" = it must succeed.
-func (c *scheduled) run(reason string) {
+// triggerRun performs one run, which must fail for the given reason, or succeed if reason is empty.
+func (c *loopbackCluster) triggerRun(reason string) {
 	c.t.Helper()
 	before, _ := c.first.consensus.State().Pipeline("p")
-	c.check(c.first.consensus.Propose(c.t.Context(), state.StartNow(before, time.Now().UnixMilli())))
-	run := c.until("the run ends", func(p consensus.Pipeline) bool {
+	c.must(c.first.consensus.Propose(c.t.Context(), state.StartNow(before, time.Now().UnixMilli())))
+	run := c.waitFor("the run ends", func(p consensus.Pipeline) bool {
 		return p.Runs.Newest().Number > before.Runs.Newest().Number && !p.Runs.Running()
 	}).Runs.Newest()
 	if (run.State == state.RunDone) != (reason == "") || !strings.Contains(run.Reason, reason) {
@@ -134,21 +134,21 @@ func (c *scheduled) run(reason string) {
 	}
 }
 
-func (c *scheduled) write(name, text string) {
-	c.check(os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600))
+func (c *loopbackCluster) write(name, text string) {
+	c.must(os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600))
 }
 
-// has checks the lines of the file out, in any order.
-func (c *scheduled) has(lines string) {
+// checkOutput checks that the file out has exactly the given lines, in any order.
+func (c *loopbackCluster) checkOutput(lines string) {
 	c.t.Helper()
-	text, _ := os.ReadFile(filepath.Join(c.dir, "out")) // A missing file has no lines.
+	text, _ := os.ReadFile(filepath.Join(c.dir, "out")) // A missing file counts as empty.
 	if got := slices.Sorted(strings.FieldsSeq(string(text))); !slices.Equal(got, slices.Sorted(strings.FieldsSeq(lines))) {
 		c.t.Fatalf("the output is %v, want %s", got, lines)
 	}
 }
 
-// chainOf returns a file that has one role between a tap and the file out.
-func chainOf(in, work string) string {
+// singleStagePipeline returns a pipeline file with one role between a tap and the file out.
+func singleStagePipeline(in, work string) string {
 	return "graph: in -> work -> out\nroles:\n  in: " + in + "\n  work: " + work + "\n  out: {sink: {file: out}}\n"
 }
 
@@ -161,17 +161,17 @@ func TestScheduledRunsReadWhatIsNew(t *testing.T) {
 		"shared glob": "{tap: {glob: '*.in'}, shared: true}",
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newScheduled(t, leapDay+chainOf(in, "{jq: .}"))
+			c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline(in, "{jq: .}"))
 			c.write("a.in", "1\n")
 			stop := c.start("a", "in")
 			c.start("b", "work", "out")
-			c.has("")
-			c.run("")
-			c.has("1")
-			c.run("")
+			c.checkOutput("")
+			c.triggerRun("")
+			c.checkOutput("1")
+			c.triggerRun("")
 			c.write("a.in", "1\n2\n")
-			c.run("")
-			c.has("1 2")
+			c.triggerRun("")
+			c.checkOutput("1 2")
 			if strings.Contains(name, "glob") {
 				c.write("b.in", "3\n")
 			} else {
@@ -183,9 +183,9 @@ func TestScheduledRunsReadWhatIsNew(t *testing.T) {
 			} else {
 				c.start("a", "in")
 			}
-			c.has("1 2")
-			c.run("")
-			c.has("1 2 3")
+			c.checkOutput("1 2")
+			c.triggerRun("")
+			c.checkOutput("1 2 3")
 		})
 	}
 }
@@ -199,137 +199,138 @@ func TestScheduledRolesWithState(t *testing.T) {
 		"dedupe":       {"{dedupe: {key: .k}}", `{"k":1} {"k":2} {"k":3} {"k":4}`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newScheduled(t, leapDay+chainOf("{tap: {file: in}}", tt.work))
+			c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {file: in}}", tt.work))
 			c.write("in", "{\"k\":1}\n{\"k\":2}\n")
 			c.start("a", "in", "out")
 			stop := c.start("b", "work")
-			c.run("")
-			c.run("")
+			c.triggerRun("")
+			c.triggerRun("")
 			c.write("in", "{\"k\":3}\n{\"k\":2}\n{\"k\":4}\n")
 			c.start("c", "work")
-			c.run("")
-			if stop(nil); name == "whole" { // Its state has no copy.
+			c.triggerRun("")
+			if stop(nil); name == "whole" { // Its state is not replicated.
 				c.start("b", "work")
 			}
 			c.write("in", "{\"k\":1}\n")
-			c.run("")
-			c.has(tt.want)
+			c.triggerRun("")
+			c.checkOutput(tt.want)
 		})
 	}
 }
 
 func TestScheduledWholeRoleNeedsDisk(t *testing.T) {
 	tier.Slow(t)
-	roles := chainOf("{tap: {sh: echo 1}}", "{dedupe: {key: .}}")
-	c := newScheduled(t, leapDay+roles)
+	roles := singleStagePipeline("{tap: {sh: echo 1}}", "{dedupe: {key: .}}")
+	c := newLoopbackCluster(t, leapDaySchedule+roles)
 	if _, err := Adopting(c.file, "work", AssembleOptions{}); err == nil || !strings.Contains(err.Error(), "--data-dir") {
 		t.Errorf("the role is assembled with %v", err)
 	}
 	c.parse(roles) // Only the cluster knows of the schedule.
 	c.diskless = true
 	c.start("a", "in", "work", "out")
-	c.run("needs --data-dir")
+	c.triggerRun("needs --data-dir")
 }
 
-func TestScheduledRunsGoOnAfterFailures(t *testing.T) {
+func TestScheduledRunsContinueAfterFailures(t *testing.T) {
 	tier.Slow(t)
 	t.Run("no input", func(t *testing.T) {
-		c := newScheduled(t, leapDay+chainOf("{tap: {file: in}}", "{jq: . + 1}"))
+		c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {file: in}}", "{jq: . + 1}"))
 		c.start("a", "in", "work", "out")
-		c.run("role in")
+		c.triggerRun("role in")
 		c.write("in", "1\nbad\n")
-		c.run("1 line failed")
+		c.triggerRun("1 line failed")
 		c.write("in", "1\nbad\n2\n")
-		c.run("")
-		c.has("2 3")
+		c.triggerRun("")
+		c.checkOutput("2 3")
 	})
 	t.Run("program", func(t *testing.T) {
-		c := newScheduled(t, leapDay+chainOf("{tap: {sh: cat in}, attempts: 1}", "{exec: [cat], mode: line}"))
+		c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {sh: cat in}, attempts: 1}", "{exec: [cat], mode: line}"))
 		c.start("a", "in", "work", "out")
-		c.run("role in")
+		c.triggerRun("role in")
 		c.write("in", "1\n")
-		c.run("")
-		c.run("")
-		c.has("1 1")
+		c.triggerRun("")
+		c.triggerRun("")
+		c.checkOutput("1 1")
 	})
 	t.Run("whole", func(t *testing.T) {
-		c := newScheduled(t, leapDay+chainOf("{tap: {glob: '*.in'}}", "{sh: 'sh program', mode: whole, attempts: 1}"))
+		c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {glob: '*.in'}}", "{sh: 'sh program', mode: whole, attempts: 1}"))
 		c.write("a.in", "1\n")
 		c.write("program", "cat")
 		c.start("a", "in", "work", "out")
-		c.run("")
+		c.triggerRun("")
 		c.write("b.in", "2\n")
 		c.write("program", "exit 3")
-		c.run("role work")
+		c.triggerRun("role work")
 		c.write("c.in", "3\n")
 		c.write("program", "cat")
-		c.run("")
-		c.has("1 2 3")
+		c.triggerRun("")
+		c.checkOutput("1 2 3")
 	})
 	t.Run("lookup", func(t *testing.T) {
-		c := newScheduled(t, leapDay+chainOf("{tap: {sh: cat in}}", "{lookup: {file: rows.jsonl, key: .k, into: r}}"))
+		c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {sh: cat in}}", "{lookup: {file: rows.jsonl, key: .k, into: r}}"))
 		c.write("in", `{"k":1}`)
 		c.write("rows.jsonl", `{"k":1,"v":1}`)
 		c.start("a", "in", "work", "out")
-		c.run("")
-		c.check(os.Remove(filepath.Join(c.dir, "rows.jsonl")))
-		c.run("role work cannot start on a")
+		c.triggerRun("")
+		c.must(os.Remove(filepath.Join(c.dir, "rows.jsonl")))
+		c.triggerRun("role work cannot start on a")
 		c.write("rows.jsonl", `{"k":1,"v":2}`)
-		c.run("")
-		c.has(`{"k":1,"r":{"k":1,"v":1}} {"k":1,"r":{"k":1,"v":2}}`)
+		c.triggerRun("")
+		c.checkOutput(`{"k":1,"r":{"k":1,"v":1}} {"k":1,"r":{"k":1,"v":2}}`)
 	})
 }
 
-// The log has the second tap as done from the run before, which must not end the input of the whole role.
+// The Raft log still marks the second tap as done from the previous run. That must not end the input of the role in
+// `mode: whole`.
 func TestScheduledRunWaitsForAllTaps(t *testing.T) {
 	tier.Slow(t)
-	c := newScheduled(t, leapDay+strings.Replace(chainOf("{tap: {file: in}}", "{sh: wc -l, mode: whole}"), "in ->", "in, more ->", 1)+
+	c := newLoopbackCluster(t, leapDaySchedule+strings.Replace(singleStagePipeline("{tap: {file: in}}", "{sh: wc -l, mode: whole}"), "in ->", "in, more ->", 1)+
 		"  more: {tap: {file: more}}\n")
 	c.write("in", "1\n")
 	c.write("more", "2\n")
 	c.start("a", "in", "work", "out")
 	stop := c.start("b", "more")
-	c.run("")
+	c.triggerRun("")
 	stop(nil)
 	c.write("in", "3\n")
 	c.write("more", "4\n5\n")
 	p, _ := c.first.consensus.State().Pipeline("p")
-	c.check(c.first.consensus.Propose(t.Context(), state.StartNow(p, 1)))
-	c.until("the first tap is done", func(now consensus.Pipeline) bool { return now.Claims[0].Done && now.Claims[0].Gen != p.Claims[0].Gen })
+	c.must(c.first.consensus.Propose(t.Context(), state.StartNow(p, 1)))
+	c.waitFor("the first tap is done", func(now consensus.Pipeline) bool { return now.Claims[0].Done && now.Claims[0].Gen != p.Claims[0].Gen })
 	c.start("b", "more")
-	c.until("the run ends", consensus.Pipeline.BetweenRuns)
-	c.has("2 3")
+	c.waitFor("the run ends", consensus.Pipeline.BetweenRuns)
+	c.checkOutput("2 3")
 }
 
 func TestScheduledRunLogsItsDeadLetters(t *testing.T) {
 	tier.Slow(t)
-	c := newScheduled(t, leapDay+strings.Replace(chainOf("{tap: {file: in}}", "{jq: .}"), "in ->", "in, more ->", 1)+"  more: {tap: {file: more}}\n")
+	c := newLoopbackCluster(t, leapDaySchedule+strings.Replace(singleStagePipeline("{tap: {file: in}}", "{jq: .}"), "in ->", "in, more ->", 1)+"  more: {tap: {file: more}}\n")
 	c.write("in", "bad\n")
-	c.start("a", "in", "work", "out") // Without its second tap, the run cannot end.
+	c.start("a", "in", "work", "out") // Without its second tap, the run cannot finish.
 	p, _ := c.first.consensus.State().Pipeline("p")
-	c.check(c.first.consensus.Propose(t.Context(), state.StartNow(p, 1)))
-	c.until("the log has the flaw", func(p consensus.Pipeline) bool { return p.Runs.Flaw.Reason != "" })
+	c.must(c.first.consensus.Propose(t.Context(), state.StartNow(p, 1)))
+	c.waitFor("the log has the flaw", func(p consensus.Pipeline) bool { return p.Runs.Flaw.Reason != "" })
 }
 
 func TestScheduleChangesAndIsRemoved(t *testing.T) {
 	tier.Slow(t)
-	roles := chainOf("{tap: {sh: echo 1}}", "{jq: .}")
-	c := newScheduled(t, leapDay+roles)
+	roles := singleStagePipeline("{tap: {sh: echo 1}}", "{jq: .}")
+	c := newLoopbackCluster(t, leapDaySchedule+roles)
 	c.start("a", "in", "work", "out")
 	c.apply("schedule: '@every 1s'\n" + roles)
-	c.until("two runs start", func(p consensus.Pipeline) bool { return len(p.Runs.Last) >= 2 })
-	c.apply(leapDay + roles)
-	p := c.until("the last run ends", consensus.Pipeline.BetweenRuns)
-	c.has(strings.Repeat("1 ", int(p.Runs.Newest().Number)))
-	c.check(c.first.consensus.Propose(t.Context(), consensus.Remove("p", p.Version)))
-	c.until("it is removed", func(p consensus.Pipeline) bool { return p.Version == 0 })
+	c.waitFor("two runs start", func(p consensus.Pipeline) bool { return len(p.Runs.Last) >= 2 })
+	c.apply(leapDaySchedule + roles)
+	p := c.waitFor("the last run ends", consensus.Pipeline.BetweenRuns)
+	c.checkOutput(strings.Repeat("1 ", int(p.Runs.Newest().Number)))
+	c.must(c.first.consensus.Propose(t.Context(), consensus.Remove("p", p.Version)))
+	c.waitFor("it is removed", func(p consensus.Pipeline) bool { return p.Version == 0 })
 }
 
 func TestScheduleSubmitsItsDocument(t *testing.T) {
 	tier.Slow(t)
-	c := newScheduled(t, "graph: in -> out\nroles:\n  in: {tap: {jobs: {schedule: '@every 1s', document: {a: 1}}}}\n  out: {sink: result}\n")
+	c := newLoopbackCluster(t, "graph: in -> out\nroles:\n  in: {tap: {jobs: {schedule: '@every 1s', document: {a: 1}}}}\n  out: {sink: result}\n")
 	c.start("a", "in", "out")
-	p := c.until("two runs start", func(p consensus.Pipeline) bool { return len(p.Runs.Last) >= 2 })
+	p := c.waitFor("two runs start", func(p consensus.Pipeline) bool { return len(p.Runs.Last) >= 2 })
 	run, job := p.Runs.Last[0], p.Jobs.Ended[0]
 	if run.State != state.RunDone || run.Job != job.ID || string(job.Results[0].Body) != `{"a":1}` {
 		t.Errorf("the run is %+v, and its job %+v", run, job)

@@ -15,72 +15,80 @@ import (
 )
 
 const (
-	// vouchWait is how long a node whose data dir has never had its secret looks for a node of its cluster: a handshake, and one more.
-	vouchWait = 6 * time.Second
-	// vouchersMax is how many addresses it asks, all at once.
-	vouchersMax = 32
+	// secretCheckTimeout is how long verifySecret searches for a node of its cluster: enough for two handshake attempts.
+	secretCheckTimeout = 6 * time.Second
+	// maxSecretCheckPeers limits the number of addresses that verifySecret dials, all of them concurrently.
+	maxSecretCheckPeers = 32
 )
 
-// OldSecretError says that the cluster has changed its secret without this node.
+// OldSecretError reports that the cluster has rotated its secret without this node, and no longer accepts the old one.
 type OldSecretError struct{}
 
 func (*OldSecretError) Error() string { return mux.ErrOldSecret.Error() }
 
-// ExitCode is EX_CONFIG of sysexits.h.
+// ExitCode returns EX_CONFIG from sysexits.h.
 func (*OldSecretError) ExitCode() int { return 78 }
 
-// ClusterOf returns the name that a cluster has under a secret.
+// ClusterOf returns the cluster name that is derived from secret.
 func ClusterOf(secret []byte) string {
 	name, _ := mux.ClusterID(secret) // HKDF fails only for a key of more than 8160 bytes
 	return name
 }
 
-// Rotate has the cluster change to a secret of 32 bytes, and returns before that is done. It may be called again at any time.
+// Rotate starts changing the cluster's secret to the given 32 bytes, and returns before the rotation is complete. It
+// may be called again at any time.
 func (n *Node) Rotate(ctx context.Context, secret []byte) (api.Rotation, error) {
 	return n.rotator.Start(ctx, api.Rotate{Secret: hex.EncodeToString(secret)})
 }
 
-// wireRotator gives the mux and gossip the secrets that the node has kept.
-func (n *Node) wireRotator() (err error) {
-	if n.dir.secrets.IsUnknownSecret() && len(n.vouchers()) == 0 {
-		return n.dir.otherCluster(n.cfg.Secret, "")
+// buildRotator creates the component that carries out secret rotations, which passes the node's stored secrets to the
+// mux and to gossip. It fails early if the data directory does not know the configured secret, and there is no peer
+// that could confirm it.
+func (n *Node) buildRotator() (err error) {
+	if n.dir.secrets.IsUnknownSecret() && len(n.secretCheckAddrs()) == 0 {
+		return n.dir.wrongClusterError(n.cfg.Secret, "")
 	}
 	n.rotator, err = secretrotation.New(secretrotation.Config{
 		Self: n.self.ID, Fixed: n.cfg.FixedSecret, Store: n.dir.secrets,
-		Mux: n.mux, Gossip: n.gossip, Log: n.consensus, Peers: n.peers, Slack: n.slack.extra, Slog: n.log,
+		Mux: n.mux, Gossip: n.gossip, Log: n.consensus, Peers: n.peers, Slack: n.slack.extraWait, Slog: n.log,
 	})
 	return err
 }
 
-// vouchers returns the addresses at which other nodes of this node's cluster may be: the seeds, the voters, and then the others.
-func (n *Node) vouchers() []string {
+// secretCheckAddrs returns the addresses at which other nodes of this cluster may be found: first the seeds, then the
+// voters, and then the rest of the roster.
+func (n *Node) secretCheckAddrs() []string {
 	s := n.consensus.State()
 	addrs := slices.Clone(n.cfg.Join)
-	for _, votes := range []bool{true, false} {
+	for _, isVoter := range []bool{true, false} {
 		for _, other := range s.Roster {
-			if other.ID != n.self.ID && s.Votes(other.ID) == votes && !slices.Contains(addrs, other.Addr) {
+			if other.ID != n.self.ID && s.Votes(other.ID) == isVoter && !slices.Contains(addrs, other.Addr) {
 				addrs = append(addrs, other.Addr)
 			}
 		}
 	}
-	return addrs[:min(len(addrs), vouchersMax)]
+	return addrs[:min(len(addrs), maxSecretCheckPeers)]
 }
 
-// checkSecret refuses a secret that the data dir has never had, unless the node has missed a rotation. It has if a node with the same
-// log answers under that secret: the mux refuses one with another log.
-func (n *Node) checkSecret(ctx context.Context) error {
+// verifySecret handles a node that is started with a secret that its data directory has never seen. Either the
+// directory belongs to another cluster, or the node was down during a secret rotation.
+//
+// To tell the two apart, verifySecret dials known peers with the new secret. The mux rejects a peer that has another
+// Raft log, so a response from any peer with a log proves a missed rotation. The directory then adopts the secret.
+// Otherwise verifySecret returns an error.
+func (n *Node) verifySecret(ctx context.Context) error {
 	if !n.dir.secrets.IsUnknownSecret() {
 		return nil
 	}
-	asking, stop := context.WithTimeout(ctx, vouchWait)
+	probeCtx, stop := context.WithTimeout(ctx, secretCheckTimeout)
 	defer stop()
-	vouched := make(chan struct{}, 1)
+	confirmed := make(chan struct{}, 1)
 	var group sync.WaitGroup
-	for _, addr := range n.vouchers() {
-		group.Go(func() { // ended by stop or vouchWait
-			for ; asking.Err() == nil; _ = wait.Sleep(asking, seedsEvery) {
-				if id, _ := n.mux.LogAt(asking, addr); id != 0 {
-					wait.Notify(vouched)
+	for _, addr := range n.secretCheckAddrs() {
+		group.Go(func() { // stopped by stop or secretCheckTimeout
+			for ; probeCtx.Err() == nil; _ = wait.Sleep(probeCtx, seedProbeInterval) {
+				if id, _ := n.mux.LogAt(probeCtx, addr); id != 0 {
+					wait.Notify(confirmed)
 					stop()
 				}
 			}
@@ -88,11 +96,11 @@ func (n *Node) checkSecret(ctx context.Context) error {
 	}
 	group.Wait()
 	switch {
-	case len(vouched) > 0:
+	case len(confirmed) > 0:
 	case len(n.mux.LockedOut()) > 0:
 		return &OldSecretError{}
 	default:
-		return n.dir.otherCluster(n.cfg.Secret, "; if this secret comes from weir cluster rotate, start the node while another one runs")
+		return n.dir.wrongClusterError(n.cfg.Secret, "; if this secret comes from weir cluster rotate, start the node while another one runs")
 	}
 	if err := n.rotator.AdoptSecret(); err != nil {
 		return &DirError{n.dir.path, err, 74}
@@ -101,22 +109,25 @@ func (n *Node) checkSecret(ctx context.Context) error {
 	return nil
 }
 
-// otherCluster says that a secret is not that of the data dir.
-func (d *dataDir) otherCluster(secret []byte, more string) error {
+// wrongClusterError returns the error for a secret that does not match the data directory. hint is appended to the
+// message.
+func (d *dataDir) wrongClusterError(secret []byte, hint string) error {
 	return &DirError{d.path, fmt.Errorf("it belongs to cluster %s, and the secret is that of cluster %s: "+
-		"start with the other secret, or choose another directory%s", d.secrets.LastClusterName(), ClusterOf(secret), more), 78}
+		"start with the other secret, or choose another directory%s", d.secrets.LastClusterName(), ClusterOf(secret), hint), 78}
 }
 
-// awaitLockOut ends the node when a peer proves that the cluster has dropped its secret.
-func (n *Node) awaitLockOut(ctx context.Context) error {
+// watchForRetiredSecret returns an error, which stops the node, when a peer proves that the cluster has retired this
+// node's secret. It returns nil when ctx is done.
+func (n *Node) watchForRetiredSecret(ctx context.Context) error {
 	if wait.For(ctx, n.mux.LockedOut()) != nil {
 		return nil
 	}
 	return &OldSecretError{}
 }
 
-// resetSecret returns what stateless resets follow from. The key in a data dir outlasts restarts and rotations, and no other node has it.
-func (d *dataDir) resetSecret() []byte {
+// statelessResetSecret returns the secret from which QUIC stateless reset tokens are derived, or nil without a data
+// directory. The node's key seed is used, because it survives restarts and rotations, and no other node has it.
+func (d *dataDir) statelessResetSecret() []byte {
 	if d.path == "" {
 		return nil
 	}

@@ -27,8 +27,9 @@ import (
 	"weir/topology"
 )
 
-// shardedFile has an ordered role with one shard, and a keyed one with three. The tests replace its tap and its sink.
-const shardedFile = `
+// shardedPipeline has an ordered role with one shard, and a keyed role with three. The tests replace its tap and its
+// sink.
+const shardedPipeline = `
 pipeline: p
 graph: in -> fresh -> count -> out
 roles:
@@ -38,25 +39,26 @@ roles:
   out:   {sink: {file: out.jsonl}}
 `
 
-// repeating is a tap and its reader. Record n has the IDs n and n/2, so half of its lines repeat much older ones.
-type repeating struct {
+// repeatingTap is both a tap and its reader. Record n has two lines, with the IDs n and n/2, so half of all lines
+// repeat much older ones.
+type repeatingTap struct {
 	read  atomic.Int64
 	ended atomic.Bool
-	idle  atomic.Bool // It has no more records, and no end either.
+	idle  atomic.Bool // if set, Next blocks instead of returning a record or EOF
 }
 
-func (*repeating) Partitions(context.Context) ([]string, error) { return []string{"ids"}, nil }
-func (*repeating) Done(stream.Position, error)                  {}
-func (*repeating) Close() error                                 { return nil }
+func (*repeatingTap) Partitions(context.Context) ([]string, error) { return []string{"ids"}, nil }
+func (*repeatingTap) Done(stream.Position, error)                  {}
+func (*repeatingTap) Close() error                                 { return nil }
 
-func (r *repeating) Open(_ context.Context, _ string, after stream.Position) (stream.Reader, error) {
+func (r *repeatingTap) Open(_ context.Context, _ string, after stream.Position) (stream.Reader, error) {
 	n, _ := strconv.ParseInt(string(after), 10, 64)
 	r.read.Store(n)
 	return r, nil
 }
 
-func (r *repeating) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil { // This is the rate of the input.
+func (r *repeatingTap) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil { // limits the input rate
 		return stream.Out{}, nil, err
 	}
 	if r.idle.Load() {
@@ -70,34 +72,36 @@ func (r *repeating) Next(ctx context.Context) (stream.Out, stream.Position, erro
 	return stream.Out{Body: fmt.Appendf(nil, "{\"id\":%d}\n{\"id\":%d}", n, n/2)}, fmt.Append(nil, n+1), nil
 }
 
-// sharded runs shardedFile. The first node has the only vote, and the second has the tap and the sink.
-type sharded struct {
-	*cluster
+// shardCluster runs shardedPipeline. The first node is the only voter, and the second runs the tap and the sink.
+type shardCluster struct {
+	*testCluster
 	file  *spec.File
-	dir   string // It has the data directories. If it is empty, nodes have none.
-	in    repeating
-	out   *collect
+	dir   string // parent of the data directories; if empty, nodes have none
+	in    repeatingTap
+	out   *countingSink
 	stops map[topology.NodeID]func(cause error)
 	hooks map[topology.NodeID]*Hooks
 }
 
-func inSharded(t *testing.T, f func(c *sharded)) { inShardedFile(t, shardedFile, f) }
+func withShardCluster(t *testing.T, f func(c *shardCluster)) {
+	withShardPipeline(t, shardedPipeline, f)
+}
 
-func inShardedFile(t *testing.T, text string, f func(c *sharded)) {
+func withShardPipeline(t *testing.T, text string, f func(c *shardCluster)) {
 	dir := t.TempDir()
-	inCluster(t, "in -> out", func(t *testing.T, base *cluster) {
+	withCluster(t, "in -> out", func(t *testing.T, base *testCluster) {
 		file, err := spec.Parse("weir.yaml", []byte(text), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := &sharded{cluster: base, file: file, dir: dir, out: newCollect(), stops: make(map[topology.NodeID]func(error))}
-		c.graph = file.Pipeline
-		c.add(Role{}, func(cfg *Config) {
+		c := &shardCluster{testCluster: base, file: file, dir: dir, out: newCountingSink(), stops: make(map[topology.NodeID]func(error))}
+		c.def = file.Pipeline
+		c.addNode(Role{}, func(cfg *Config) {
 			cfg.Roles = nil
 			cfg.DataDir = filepath.Join(dir, "voter")
 			cfg.Voters = 1
 		})
-		c.add(Role{Name: "in", Tap: &c.in}, func(cfg *Config) {
+		c.addNode(Role{Name: "in", Tap: &c.in}, func(cfg *Config) {
 			cfg.Roles = append(cfg.Roles, Role{Name: "out", Sink: c.out})
 			cfg.Voters = 1
 		})
@@ -105,10 +109,10 @@ func inShardedFile(t *testing.T, text string, f func(c *sharded)) {
 	})
 }
 
-// start starts nodes of both roles with state.
-func (c *sharded) start(ids ...topology.NodeID) {
+// start starts nodes that run both stateful roles.
+func (c *shardCluster) start(ids ...topology.NodeID) {
 	for _, id := range ids {
-		cfg := c.config()
+		cfg := c.newConfig()
 		cfg.ID = id
 		cfg.Hooks = c.hooks[id]
 		cfg.Voters = 1
@@ -137,29 +141,31 @@ func (c *sharded) start(ids ...topology.NodeID) {
 	}
 }
 
-// Adapt keeps the total from reading its input as that comes. It would wait at a pipe, which stops virtual time.
-func (*sharded) Adapt(cfg *whole.Config) { cfg.Disk = fault.NewDisk(1).Mount().System() }
+// Adapt gives the aggregate's total a simulated disk, which keeps it from streaming its input. Streaming would block
+// on an OS pipe, and so stop virtual time.
+func (*shardCluster) Adapt(cfg *whole.Config) { cfg.Disk = fault.NewDisk(1).Mount().System() }
 
-func (c *sharded) must(err error) {
+func (c *shardCluster) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c *sharded) pipeline() consensus.Pipeline {
+func (c *shardCluster) pipeline() consensus.Pipeline {
 	p, _ := c.nodes[0].consensus.State().Pipeline("p")
 	return p
 }
 
-func (c *sharded) stateDir(id topology.NodeID) string {
+func (c *shardCluster) stateDir(id topology.NodeID) string {
 	return filepath.Join(c.dir, string(id), "state")
 }
 
-// settled waits until exactly these nodes own the shards, each has its copy among them, and further records are acked.
-func (c *sharded) settled(ids ...topology.NodeID) {
+// waitSettled waits until exactly the given nodes own the shards, every shard has its backup among them, and more
+// records have been acked.
+func (c *shardCluster) waitSettled(ids ...topology.NodeID) {
 	c.t.Helper()
-	c.until(fmt.Sprint("all state is on ", ids), func(api.Status) bool {
+	c.waitFor(fmt.Sprint("all state is on ", ids), func(api.Status) bool {
 		shards := c.pipeline().Shards
 		owners := make(map[topology.NodeID]bool)
 		for _, sh := range shards {
@@ -171,23 +177,23 @@ func (c *sharded) settled(ids ...topology.NodeID) {
 		return len(shards) == 4 && slices.Equal(slices.Sorted(maps.Keys(owners)), ids)
 	})
 	want := uint64(c.in.read.Load()) + 10
-	c.until("further acks", func(st api.Status) bool {
+	c.waitFor("further acks", func(st api.Status) bool {
 		return slices.ContainsFunc(st.Pipelines[0].Taps, func(t api.Tap) bool { return t.Role == "in" && t.Acked >= want })
 	})
 }
 
-// finish ends the input, and checks that each ID was counted once.
-func (c *sharded) finish() {
+// finishAndCheck ends the input, and checks that each ID was counted exactly once.
+func (c *shardCluster) finishAndCheck() {
 	c.t.Helper()
 	c.in.ended.Store(true)
-	c.until("the end", finished)
+	c.waitFor("the end", isFinished)
 	c.checkRows()
 }
 
-func (c *sharded) checkRows() {
+func (c *shardCluster) checkRows() {
 	c.t.Helper()
 	got, want := make(map[string]int), make(map[string]int)
-	for block, times := range c.out.copy() {
+	for block, times := range c.out.snapshot() {
 		for row := range strings.SplitSeq(block, "\n") {
 			got[row] += times
 		}
@@ -201,66 +207,67 @@ func (c *sharded) checkRows() {
 	}
 }
 
-func (c *sharded) failure() api.Pipeline {
+func (c *shardCluster) waitForFailure() api.Pipeline {
 	c.t.Helper()
-	return c.until("a failure", func(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipelines[0].State == "failed" }).Pipelines[0]
+	return c.waitFor("a failure", func(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipelines[0].State == "failed" }).Pipelines[0]
 }
 
 func TestStateOutlivesAllItsNodes(t *testing.T) {
 	tier.Slow(t)
-	inSharded(t, func(c *sharded) {
+	withShardCluster(t, func(c *shardCluster) {
 		c.start("a", "b")
-		c.settled("a", "b")
+		c.waitSettled("a", "b")
 		c.stops["a"](ErrKilled)
 		c.start("c")
-		c.settled("b", "c")
+		c.waitSettled("b", "c")
 		c.stops["b"](ErrKilled)
-		c.finish()
+		c.finishAndCheck()
 	})
 }
 
 func TestStateMovesWithoutDisks(t *testing.T) {
 	tier.Slow(t)
-	inSharded(t, func(c *sharded) {
+	withShardCluster(t, func(c *shardCluster) {
 		c.dir = ""
 		c.start("a")
-		c.settled("a")
+		c.waitSettled("a")
 		c.start("b", "c")
-		c.settled("a", "b", "c")
+		c.waitSettled("a", "b", "c")
 		c.stops["a"](nil)
 		c.stops["b"](nil)
-		c.finish()
+		c.finishAndCheck()
 	})
 }
 
-// Each node returns before it is missed. One has lost its stores, so it must not pass for the replica that it was.
+// Both nodes restart before they are declared lost. One has lost its shard stores, so it must not be treated as the
+// replica that it was before.
 func TestStateAfterRestarts(t *testing.T) {
 	tier.Slow(t)
-	inSharded(t, func(c *sharded) {
+	withShardCluster(t, func(c *shardCluster) {
 		c.start("a", "b")
-		c.settled("a", "b")
+		c.waitSettled("a", "b")
 		c.stops["a"](ErrKilled)
 		c.stops["b"](ErrKilled)
 		c.must(os.RemoveAll(c.stateDir("a")))
 		c.start("a", "b")
-		c.settled("a", "b")
-		c.finish()
+		c.waitSettled("a", "b")
+		c.finishAndCheck()
 	})
 }
 
 func TestStateIsEmittedWhenAllLeave(t *testing.T) {
 	tier.Slow(t)
-	for _, apart := range []time.Duration{0, 10 * time.Millisecond} {
-		inShardedFile(t, strings.Replace(shardedFile, "nodes: 3", "nodes: 2, every: 1h", 1), func(c *sharded) {
+	for _, gap := range []time.Duration{0, 10 * time.Millisecond} {
+		withShardPipeline(t, strings.Replace(shardedPipeline, "nodes: 3", "nodes: 2, every: 1h", 1), func(c *shardCluster) {
 			c.dir = ""
 			c.start("a", "b")
-			c.until("two copies", func(api.Status) bool {
+			c.waitFor("two copies", func(api.Status) bool {
 				return c.in.read.Load() > 20 && !slices.ContainsFunc(c.pipeline().Shards, func(sh consensus.Shard) bool { return sh.Backup.Node == "" })
 			})
 			c.in.idle.Store(true)
-			time.Sleep(time.Second) // In virtual time, all records arrive.
+			time.Sleep(time.Second) // enough virtual time for all records to arrive
 			go c.stops["a"](nil)
-			time.Sleep(apart) // A move may begin meanwhile.
+			time.Sleep(gap) // A shard may start moving meanwhile.
 			c.stops["b"](nil)
 			c.stops["a"](nil)
 			c.checkRows()
@@ -270,13 +277,13 @@ func TestStateIsEmittedWhenAllLeave(t *testing.T) {
 
 func TestLostStateFailsTheRun(t *testing.T) {
 	tier.Slow(t)
-	inSharded(t, func(c *sharded) {
+	withShardCluster(t, func(c *shardCluster) {
 		c.start("a")
-		c.settled("a")
+		c.waitSettled("a")
 		c.stops["a"](ErrKilled)
 		c.must(os.RemoveAll(c.stateDir("a")))
 		c.start("a")
-		if reason := c.failure().Reason; !strings.Contains(reason, "last copy") {
+		if reason := c.waitForFailure().Reason; !strings.Contains(reason, "last copy") {
 			c.t.Errorf("the run fails with %q", reason)
 		}
 	})
@@ -284,33 +291,33 @@ func TestLostStateFailsTheRun(t *testing.T) {
 
 func TestStateOnABrokenDisk(t *testing.T) {
 	tier.Slow(t)
-	startBroken := func(c *sharded) {
+	startBroken := func(c *shardCluster) {
 		c.must(os.Mkdir(filepath.Dir(c.stateDir("a")), 0o700))
 		c.must(os.WriteFile(c.stateDir("a"), nil, 0o600))
 		c.start("a")
 	}
-	inSharded(t, func(c *sharded) {
+	withShardCluster(t, func(c *shardCluster) {
 		startBroken(c)
-		if p := c.failure(); p.ExitCode != exitcode.Disk || !strings.Contains(p.Reason, c.stateDir("a")) {
+		if p := c.waitForFailure(); p.ExitCode != exitcode.Disk || !strings.Contains(p.Reason, c.stateDir("a")) {
 			c.t.Errorf("alone, the run fails with %d: %s", p.ExitCode, p.Reason)
 		}
 	})
-	inSharded(t, func(c *sharded) {
+	withShardCluster(t, func(c *shardCluster) {
 		c.start("b")
-		c.settled("b")
+		c.waitSettled("b")
 		startBroken(c)
-		c.until("it declines", func(api.Status) bool {
+		c.waitFor("it declines", func(api.Status) bool {
 			h, _ := c.pipeline().Host("fresh", "a")
 			return h.Leaving
 		})
-		c.settled("b")
-		c.finish()
+		c.waitSettled("b")
+		c.finishAndCheck()
 	})
 }
 
-func TestStoresEndWithTheirPipeline(t *testing.T) {
+func TestShardsAreDeletedWithTheirPipeline(t *testing.T) {
 	tier.Slow(t)
-	inSharded(t, func(c *sharded) {
+	withShardCluster(t, func(c *shardCluster) {
 		stores := func() []string {
 			c.stops["a"](nil)
 			db, err := store.OpenDB(store.Config{Dir: c.stateDir("a")})
@@ -319,15 +326,15 @@ func TestStoresEndWithTheirPipeline(t *testing.T) {
 			return db.Names()
 		}
 		c.start("a")
-		c.settled("a")
+		c.waitSettled("a")
 		if names := stores(); len(names) != 4 {
 			c.t.Errorf("a node that has left has the stores %q", names)
 		}
 		c.start("a")
-		c.finish()
+		c.finishAndCheck()
 		c.must(c.nodes[0].Dismiss(c.ctx, "p", false))
-		c.until("the removal", func(st api.Status) bool { return len(st.Pipelines) == 0 })
-		time.Sleep(time.Second) // In virtual time, the other node learns of it.
+		c.waitFor("the removal", func(st api.Status) bool { return len(st.Pipelines) == 0 })
+		time.Sleep(time.Second) // enough virtual time for the other node to see the removal
 		if names := stores(); len(names) != 0 {
 			c.t.Errorf("the stores %q outlive their pipeline", names)
 		}

@@ -26,26 +26,34 @@ import (
 	"weir/topology"
 )
 
-// A command runs a file on the nodes with AllowExec in these steps:
+// Shipping lets a command such as weir run --join execute a pipeline file on nodes that have AllowExec but not the
+// file. The role definitions travel in the Raft log. The files that the roles need travel from node to node as a
+// bundle, which is identified by its hash. The values of variables are requested from the pipeline's owner, the
+// command's own node.
 //
-//	s, err := node.Pack(f)       // sets Spec and Bundle in f.Pipeline
-//	n, err := node.New(cfg)      // with the roles that have no Spec
-//	defer n.Offer(s)()           // before the pipeline is applied
+// The command takes these steps:
+//
+//	s, err := node.Pack(f)   // sets Spec and Bundle in f.Pipeline
+//	n, err := node.New(cfg)  // with the roles that have no Spec
+//	defer n.Offer(s)()       // before the pipeline is applied
 //	f.Pipeline.Owner = n.ID()
 //	n.Apply(ctx, api.Revision{Pipeline: f.Pipeline})
 //
-// It ends the run when s.Err is not nil. The cluster fails the pipeline if no node can start one of its roles.
+// The command stops the run when s.Err is not nil. The cluster fails the pipeline if no node can start one of its
+// roles.
 
-// variablesWait is how long the owner of a pipeline may take to send the values of variables.
-const variablesWait = 10 * time.Second
+// variablesTimeout is how long the owner of a pipeline may take to send the values of its variables.
+const variablesTimeout = 10 * time.Second
 
-// Shipment is what the roles of a file need on other nodes and the log does not hold: files, and the values of variables.
+// Shipment holds what the roles of a pipeline file need on other nodes beyond the contents of the Raft log: files, and
+// the values of variables.
 type Shipment struct {
 	file   *spec.File
-	bundle *ship.Bundle // nil: they need no files
+	bundle *ship.Bundle // nil if the roles need no files
 }
 
-// Pack makes f a pipeline for the nodes with AllowExec: see spec.File.Ship. It reads and hashes the files that the roles need.
+// Pack prepares f to run on the nodes with AllowExec: see spec.File.Ship. It reads and hashes the files that the
+// roles need.
 func Pack(f *spec.File) (*Shipment, error) {
 	patterns, err := f.Ship()
 	s := &Shipment{file: f}
@@ -59,7 +67,7 @@ func Pack(f *spec.File) (*Shipment, error) {
 	return s, nil
 }
 
-// Err is not nil once a node has needed a file that has changed since Pack.
+// Err returns an error once a node has requested a file that has changed since Pack.
 func (s *Shipment) Err() error {
 	if s.bundle == nil {
 		return nil
@@ -67,113 +75,125 @@ func (s *Shipment) Err() error {
 	return s.bundle.Err()
 }
 
-// Offer serves a shipment to the other nodes until withdraw is called. They ask for variables only if this node is the pipeline's Owner.
+// Offer serves a shipment to the other nodes until withdraw is called. They request the variables only if this node is
+// the pipeline's Owner.
 func (n *Node) Offer(s *Shipment) (withdraw func()) {
-	sh, files := n.shipping, func() {}
+	sh, withdrawFiles := n.shipping, func() {}
 	if s.bundle != nil {
-		files = sh.store.Offer(s.bundle)
+		withdrawFiles = sh.store.Offer(s.bundle)
 	}
 	name := topology.FirstPass(s.file.Pipeline.Name)
 	sh.offers.Store(name, s.file)
 	return func() {
 		sh.offers.CompareAndDelete(name, s.file)
-		files()
+		withdrawFiles()
 	}
 }
 
-// shipping is what a node has of shipped pipelines. Its methods may be called concurrently.
-type shipping struct {
+// shipManager is a node's part in shipping. It serves the node's own shipments, fetches the bundles of other nodes,
+// and builds roles from them. It is safe for concurrent use.
+type shipManager struct {
 	*Node
-	store  *ship.Store
-	cached *ship.Store // the same cache, without peers
-	offers sync.Map    // *spec.File by the name of its pipeline
+	store      *ship.Store // the bundle cache, which fetches missing files from peers
+	localStore *ship.Store // the same cache, without access to peers
+	offers     sync.Map    // pipeline name -> *spec.File, for each shipment that this node offers
 
-	warnings warnings
+	warnings warningStore
 
 	mu   sync.Mutex
-	dirs map[workKey]*workDir
+	dirs map[workDirKey]*workDir
 }
 
-// workKey names a working directory. The roles of a pipeline on one node share it, as they do under weir run.
-type workKey struct{ pipeline, bundle string }
+// workDirKey identifies a working directory. All roles of a pipeline on one node share one, as they do under weir run.
+type workDirKey struct{ pipeline, bundle string }
 
+// workDir is a reference-counted directory that holds an unpacked bundle.
 type workDir struct {
-	users   int           // guarded by shipping.mu
-	turn    chan struct{} // a lock of path and release
-	path    string        // "" = it is not made yet
-	release func()
+	refs      int           // guarded by shipManager.mu
+	fetchLock chan struct{} // a cancelable mutex that guards path and release
+	path      string        // "" until the bundle has been fetched
+	release   func()
 }
 
-func newShipping(n *Node) *shipping {
+func newShipManager(n *Node) *shipManager {
 	cfg := ship.Config{BytesMax: n.cfg.ShipCache, Log: n.log, Patience: time.Millisecond}
 	if n.cfg.DataDir != "" {
-		cfg.Dir, _ = filepath.Abs(filepath.Join(n.cfg.DataDir, "ship")) // the data dir was found
+		cfg.Dir, _ = filepath.Abs(filepath.Join(n.cfg.DataDir, "ship")) // the data directory is open, so its path resolves
 	}
-	cached := ship.New(cfg)
+	local := ship.New(cfg)
 	cfg.Peers, cfg.Patience = n.peers.Roster, 0
 	cfg.Open = func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
-		return n.mux.Open(ctx, id, n.addrOf(id), mux.KindShip)
+		return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindShip)
 	}
-	return &shipping{Node: n, store: ship.New(cfg), cached: cached, dirs: make(map[workKey]*workDir)}
+	return &shipManager{Node: n, store: ship.New(cfg), localStore: local, dirs: make(map[workDirKey]*workDir)}
 }
 
-// receive is runner.Config.Receive.
-func (sh *shipping) receive(ctx context.Context, p topology.Pipeline, r topology.Role) (runner.Maker, func(), error) {
+// prepareRole implements runner.Config.Receive. It fetches what the shipped role r needs, and checks that the role can
+// start. It returns a factory for the role, and a function that releases the role's working directory.
+func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r topology.Role) (runner.Maker, func(), error) {
 	if cmdchain.IsPipeSpec(r.Spec) {
-		return sh.receivePipe(ctx, p, r)
+		return sh.preparePipeRole(ctx, p, r)
 	}
-	own, release, err := sh.unpack(ctx, p, r)
+	rolePlan, release, err := sh.loadShippedPlan(ctx, p, r)
 	if err != nil {
 		return nil, nil, err
 	}
-	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.logOf(sh.Node, p)}
-	if p.Owner == "" { // a command's run leaves no input behind, and its programs never change
-		env.DataDir, env.WholeRun = sh.cfg.DataDir, sh.newest(p, r)
+	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.loggerFor(sh.Node, p)}
+	// Only a pipeline without an owner is long-running. A command's run leaves no input on disk, and its programs never
+	// change.
+	if p.Owner == "" {
+		env.DataDir, env.WholeRun = sh.cfg.DataDir, sh.latestProgramRunner(p, r)
 	}
-	switch own.Kind(r.Name) { // Whether the role can start must show now. One with state opens that only when it starts.
+	// Build the role once now, so that a role that cannot start is reported immediately. A stateful role is not built,
+	// because it opens its state only when it really starts. For `mode: whole`, only the program is checked.
+	switch rolePlan.Kind(r.Name) {
 	case plan.KindOperator, plan.KindTotal:
 	case plan.KindWhole:
-		_, err = assemble.WholeProgramRunner(own, r.Name, env)
+		_, err = assemble.WholeProgramRunner(rolePlan, r.Name, env)
 	default:
-		_, err = assemble.BuildRole(own, r.Name, env)
+		_, err = assemble.BuildRole(rolePlan, r.Name, env)
 	}
 	if err != nil {
 		release()
-		return nil, nil, withoutRole(err)
+		return nil, nil, unwrapConfigError(err)
 	}
 	return func(topology.Pipeline, topology.Role) (Role, error) {
-		made, err := assemble.BuildRole(own, p.Name+"/"+r.Name, env)
-		made.Premises = assemble.StartupDependencies(own, r.Name)
-		return made, err
+		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
+		role.Premises = assemble.StartupDependencies(rolePlan, r.Name)
+		return role, err
 	}, release, nil
 }
 
-// withoutRole returns the cause of an error of assemble.BuildRole: who shows it names the role.
-func withoutRole(err error) error {
+// unwrapConfigError strips the role's name from an error of assemble.BuildRole, since the code that displays it adds the
+// name.
+func unwrapConfigError(err error) error {
 	if cause, ok := errors.AsType[*stream.ConfigError](err); ok {
 		return cause
 	}
 	return err
 }
 
-// unpack returns the plan of a role with a Spec, in the directory of its bundle. Only a node with AllowExec calls it.
-func (sh *shipping) unpack(ctx context.Context, p topology.Pipeline, r topology.Role) (*plan.Plan, func(), error) {
-	dir, release, err := sh.enter(ctx, workKey{p.Name, p.BundleOf(r)})
+// loadShippedPlan returns the plan for a shipped role (one with a Spec), rooted in the working directory of its
+// bundle, and a function that releases the directory. It is called only on nodes with AllowExec.
+func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline, r topology.Role) (*plan.Plan, func(), error) {
+	dir, release, err := sh.acquireWorkDir(ctx, workDirKey{p.Name, p.BundleOf(r)})
 	if err != nil {
 		return nil, nil, err
 	}
-	f, err := pipefile.FromShippedRole(p, r.Name, dir, func(names []string) (map[string]string, error) { return sh.variables(ctx, p, r.Name, names) })
+	f, err := pipefile.FromShippedRole(p, r.Name, dir, func(names []string) (map[string]string, error) { return sh.resolveVariables(ctx, p, r.Name, names) })
 	if err != nil {
 		release()
 		return nil, nil, err
 	}
-	// Only weir's own commands make files in Go, which have no settings. Their sinks keep the records of each source together.
-	way := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
-	return plan.New(f, way), release, nil
+	// A role without Settings comes from a pipeline that one of weir's own commands built in Go. The sinks of such
+	// pipelines keep the records of each source contiguous.
+	mode := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
+	return plan.New(f, mode), release, nil
 }
 
-// enter returns a working directory, which stays until leave is called. Without a bundle it is that of the node.
-func (sh *shipping) enter(ctx context.Context, key workKey) (dir string, leave func(), err error) {
+// acquireWorkDir returns the working directory for key, and fetches the bundle on first use. The directory remains
+// until release is called. If there is no bundle, it is the node's own working directory.
+func (sh *shipManager) acquireWorkDir(ctx context.Context, key workDirKey) (dir string, release func(), err error) {
 	if key.bundle == "" {
 		dir, err = os.Getwd()
 		return dir, func() {}, err
@@ -181,15 +201,15 @@ func (sh *shipping) enter(ctx context.Context, key workKey) (dir string, leave f
 	sh.mu.Lock()
 	d := sh.dirs[key]
 	if d == nil {
-		d = &workDir{turn: make(chan struct{}, 1)}
+		d = &workDir{fetchLock: make(chan struct{}, 1)}
 		sh.dirs[key] = d
 	}
-	d.users++
+	d.refs++
 	sh.mu.Unlock()
-	leave = func() {
+	release = func() {
 		sh.mu.Lock()
-		d.users--
-		last := d.users == 0
+		d.refs--
+		last := d.refs == 0
 		if last {
 			delete(sh.dirs, key)
 		}
@@ -198,44 +218,47 @@ func (sh *shipping) enter(ctx context.Context, key workKey) (dir string, leave f
 			d.release()
 		}
 	}
-	if err = wait.Acquire(ctx, d.turn); err == nil {
+	if err = wait.Acquire(ctx, d.fetchLock); err == nil {
 		if d.path == "" {
 			d.path, d.release, err = sh.store.Fetch(ctx, key.bundle)
 		}
 		dir = d.path
-		<-d.turn
+		<-d.fetchLock
 	}
 	if err != nil {
-		leave()
+		release()
 		return "", nil, err
 	}
-	return dir, leave, nil
+	return dir, release, nil
 }
 
-// newest returns the Run of a whole role that takes the program which the log has at that time. So a change loses no input.
-func (sh *shipping) newest(began topology.Pipeline, as topology.Role) whole.Run {
+// latestProgramRunner returns the function that runs the program of a role in `mode: whole`. The function looks up
+// the program in the cluster state each time it is called, so the program can change without the role restarting and
+// losing its stored input. If the role has been removed or has changed its kind, the initial definition is used.
+func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRole topology.Role) whole.Run {
 	return func(ctx context.Context, stdin, stdout *os.File) error {
-		stored, _ := sh.consensus.State().Pipeline(began.Name)
+		stored, _ := sh.consensus.State().Pipeline(initial.Name)
 		p := stored.Whole()
-		r, _ := p.Role(as.Name)
-		if r.Spec == "" || r.Kind != as.Kind {
-			p, r = began, as
+		r, _ := p.Role(initialRole.Name)
+		if r.Spec == "" || r.Kind != initialRole.Kind {
+			p, r = initial, initialRole
 		}
-		own, release, err := sh.unpack(ctx, p, r)
+		rolePlan, release, err := sh.loadShippedPlan(ctx, p, r)
 		if err != nil {
 			return stream.Retry(time.Second, err)
 		}
 		defer release()
-		run, err := assemble.WholeProgramRunner(own, r.Name, assemble.Env{Node: sh.self.ID, Log: sh.log})
+		run, err := assemble.WholeProgramRunner(rolePlan, r.Name, assemble.Env{Node: sh.self.ID, Log: sh.log})
 		if err != nil {
-			return stream.Retry(time.Second, errors.New(err.Error())) // as a ConfigError it would fail the pipeline
+			return stream.Retry(time.Second, errors.New(err.Error())) // hides a ConfigError, which would fail the pipeline
 		}
 		return run(ctx, stdin, stdout)
 	}
 }
 
-// variables returns the values of a role's variables: those of the pipeline's owner, else those of this node's environment.
-func (sh *shipping) variables(ctx context.Context, p topology.Pipeline, role string, names []string) (map[string]string, error) {
+// resolveVariables returns the values of a role's variables. Values from the pipeline's owner take precedence over
+// this node's environment. WEIR_SECRET is never taken from the environment.
+func (sh *shipManager) resolveVariables(ctx context.Context, p topology.Pipeline, role string, names []string) (map[string]string, error) {
 	values := make(map[string]string)
 	for _, name := range names {
 		if value, ok := os.LookupEnv(name); ok && name != "WEIR_SECRET" {
@@ -245,23 +268,24 @@ func (sh *shipping) variables(ctx context.Context, p topology.Pipeline, role str
 	if p.Owner == "" {
 		return values, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, variablesWait)
+	ctx, cancel := context.WithTimeout(ctx, variablesTimeout)
 	defer cancel()
-	owners, err := peers.AskOne[map[string][]byte](ctx, sh.peers, p.Owner, "ship/variables", api.Place{Pipeline: p.Name, Role: role})
+	fromOwner, err := peers.AskOne[map[string][]byte](ctx, sh.peers, p.Owner, "ship/variables", api.Place{Pipeline: p.Name, Role: role})
 	if err != nil {
 		return nil, fmt.Errorf("get the values of its variables: %w", err)
 	}
-	for name, value := range owners {
+	for name, value := range fromOwner {
 		values[name] = string(value)
 	}
 	return values, nil
 }
 
-// answerVariables gives values as bytes, since JSON would change those that are not UTF-8.
-func (sh *shipping) answerVariables(_ context.Context, of api.Place) (map[string][]byte, error) {
+// handleVariables serves the peer call for a role's variables. The values are sent as bytes, because JSON would
+// corrupt strings that are not valid UTF-8.
+func (sh *shipManager) handleVariables(_ context.Context, req api.Place) (map[string][]byte, error) {
 	values := make(map[string][]byte)
-	if f, offered := sh.offers.Load(topology.FirstPass(of.Pipeline)); offered {
-		for name, value := range f.(*spec.File).Variables(of.Role) {
+	if f, offered := sh.offers.Load(topology.FirstPass(req.Pipeline)); offered {
+		for name, value := range f.(*spec.File).Variables(req.Role) {
 			values[name] = []byte(value)
 		}
 	}

@@ -9,25 +9,26 @@ import (
 	"weir/topology"
 )
 
-// View is what one node knows of its cluster without asking the others, as Status does.
+// View is a snapshot of what one node knows about its cluster locally. Unlike Status, it requires no calls to other
+// nodes.
 type View struct {
-	Leads    bool            // this node leads, in Term
-	Leader   topology.NodeID // of Term, from the log; it may be dead by now
+	Leads    bool            // this node is the leader of Term
+	Leader   topology.NodeID // the leader of Term according to the Raft log; it may have died since
 	Term     uint64
 	Epoch    uint64
-	Quorum   bool // this node has just heard of a leader
+	Quorum   bool // this node has had recent contact with a leader
 	Voters   []topology.NodeID
-	Stands   bool // this node votes, or is about to
+	Stands   bool // this node is a voter, or is about to become one
 	Roster   []topology.NodeID
-	Rotation string // the phase of the last change of the secret; "" = there was none
-	Held     int64  // bytes of records that are not acked yet
+	Rotation string // the phase of the last secret rotation; "" if there has been none
+	Held     int64  // bytes of records that are not yet acked
 
-	Shards []consensus.Shard // of all pipelines: the nodes that have their keyed state
+	Shards []consensus.Shard // which nodes hold the keyed state, for all pipelines
 
-	Schedules map[string]api.Schedule // by pipeline
+	Schedules map[string]api.Schedule // keyed by pipeline name
 }
 
-// View returns what this node knows now.
+// View returns what this node currently knows.
 func (n *Node) View() View {
 	s := n.consensus.State()
 	v := View{

@@ -17,7 +17,7 @@ import (
 
 // pacedTap is an endless Tap that takes some time to read each record.
 type pacedTap struct {
-	numbered
+	numberedTap
 	numberedReader
 	perRecord time.Duration
 }
@@ -35,7 +35,7 @@ func (t *pacedTap) Next(ctx context.Context) (stream.Out, stream.Position, error
 
 // timedSink takes a fixed time for each write, and some more for each record.
 type timedSink struct {
-	collect
+	countingSink
 	perWrite, perRecord time.Duration
 }
 
@@ -67,12 +67,12 @@ func TestWhyNamesTheSlowRole(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			graph := randomTree(rng)
-			inCluster(t, graph, func(t *testing.T, c *cluster) {
+			withCluster(t, graph, func(t *testing.T, c *testCluster) {
 				kind, byRate := []string{"tap", "work", "sink", "work"}[seed%4], seed%4 == 3
-				candidates := slices.DeleteFunc(c.graph.Graph.Roles(), func(name string) bool { return !strings.HasPrefix(name, kind) })
+				candidates := slices.DeleteFunc(c.def.Graph.Roles(), func(name string) bool { return !strings.HasPrefix(name, kind) })
 				slow := candidates[rng.IntN(len(candidates))]
 				var roles []Role
-				for _, r := range c.graph.Roles {
+				for _, r := range c.def.Roles {
 					role, perRecord := Role{Name: r.Name}, time.Duration(0)
 					if r.Name == slow && byRate {
 						role.Rate.PerSecond = 1 / slowPerRecord.Seconds()
@@ -93,8 +93,8 @@ func TestWhyNamesTheSlowRole(t *testing.T) {
 					}
 					roles = append(roles, role)
 				}
-				n, _ := c.add(roles[0], func(cfg *Config) { cfg.Roles = roles })
-				c.until("all sinks have written", func(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipelines[0].RecordsOut > 0 })
+				n, _ := c.addNode(roles[0], func(cfg *Config) { cfg.Roles = roles })
+				c.waitFor("all sinks have written", func(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipelines[0].RecordsOut > 0 })
 				time.Sleep(10 * time.Second) // virtual: the queues fill
 				for range 5 {
 					why, err := n.Why(c.ctx, "p")

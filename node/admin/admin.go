@@ -1,7 +1,9 @@
-// Package admin, which programs that use weir do not need, answers calls that show or change the cluster. People can call any node, which
-// then calls the others.
+// Package admin implements the operations behind a node's HTTP API, which inspect or change the cluster. A client may
+// send a request to any node. That node reads its copy of the replicated state, proposes changes to the Raft log, and
+// queries its peers for whatever only they know. Each operation runs in the goroutine of its HTTP request or peer
+// stream.
 //
-// Each call runs in the goroutine of its request or stream.
+// Programs that use weir do not need this package.
 package admin
 
 import (
@@ -25,153 +27,173 @@ import (
 	"weir/topology"
 )
 
-// Config is what an Admin uses of its node.
+// Config holds the parts of a node that an Admin depends on.
 type Config struct {
 	Self      topology.Node
-	Cluster   string // its name
-	Version   string // of the program
-	DataDir   string // "" = none
-	Simulated bool   // the figures of this machine say nothing about the node
-	Expects   bool   // the node forms a cluster by itself, once its peers are there
+	Cluster   string // name of the cluster
+	Version   string // version of the weir binary
+	DataDir   string // empty if the node has no data directory
+	Simulated bool   // the node runs in a simulation, so the host's CPU stats do not describe it
+	Expects   bool   // the node bootstraps a cluster by itself once the expected peers are up
 	Consensus *consensus.Consensus
 	Gossip    *gossip.Gossip
 	Peers     *peers.Peers
 	Runner    *runner.Runner
-	Letters   *letters.Letters
-	Budget    *stream.Budget
-	Logbook   *Logbook // nil: weir logs shows nothing of this node
-	Leave     func()   // makes the node finish its work and leave; returns at once
-	Paths     func() map[topology.NodeID]report.Path
-	Slack     func() time.Duration // how much longer than usual to wait for peers
-	Log       *slog.Logger
+	Letters   *letters.Letters // the dead letter service
+	Budget    *stream.Budget   // the memory budget for records in flight
+	Logbook   *Logbook         // recent log lines; if nil, `weir logs` shows nothing from this node
+	// Leave makes the node finish its work and leave the cluster. It returns immediately.
+	Leave func()
+	// Paths returns the network stats for each peer that this node has links to.
+	Paths func() map[topology.NodeID]report.Path
+	// Slack returns the extra time to add to timeouts of requests to peers.
+	Slack func() time.Duration
+	Log   *slog.Logger
 
 	Supervised bool // weir run or weir up has started the node, and prints the failure of its pipeline itself
 
-	ClusterNow func() string // returns the name, which changes with the secret; nil = it is Cluster
+	// ClusterNow returns the current name of the cluster, which changes when the secret is rotated. If ClusterNow is
+	// nil, the name is Cluster.
+	ClusterNow func() string
 
 	Voters          int          // how many voters the cluster should have
 	ClusterReplaced func() error // returns the evidence that the node's cluster no longer exists, or nil; may be nil
 }
 
-// cluster returns the name of the cluster.
-func (c *Config) cluster() string {
+// clusterName returns the current name of the cluster.
+func (c *Config) clusterName() string {
 	if c.ClusterNow == nil {
 		return c.Cluster
 	}
 	return c.ClusterNow()
 }
 
-// Admin answers calls. Its methods may be called concurrently. It changes pipelines and nodes itself, and passes all else to its parts.
+// Admin serves the administrative requests of clients and peers on one node. It changes pipelines and nodes itself, and
+// delegates jobs, monitoring, recovery, events, log streaming and tokens to its components. Its methods may be called
+// concurrently.
 type Admin struct {
 	cfg      Config
 	proposer proposal.Proposer
 	jobs     *queue.Manager
 	monitor  *monitor
-	recovery *recovery
+	recovery *quorumRecovery
 	events   *eventLog
-	follower follower
-	tokens   tokens
-	surveys  sharedSurveys
+	tailer   tailer
+	tokens   tokenStore
+	surveys  surveyBatcher
 }
 
-// New makes the admin of a node.
+// New returns the Admin of a node.
 func New(cfg Config) *Admin {
 	proposer, m := proposal.New(cfg.Consensus, cfg.Gossip), &monitor{cfg: &cfg}
-	r := &recovery{cfg: &cfg, survey: m.survey}
+	r := &quorumRecovery{cfg: &cfg, pollNodes: m.pollNodes}
 	m.recovering = &r.running
 	return &Admin{
-		cfg: cfg, proposer: proposer, monitor: m, recovery: r, follower: follower{&cfg}, tokens: tokens{proposer},
+		cfg: cfg, proposer: proposer, monitor: m, recovery: r, tailer: tailer{&cfg}, tokens: tokenStore{proposer},
 		jobs:   queue.New(cfg.Self.ID, cfg.Consensus, cfg.Gossip, cfg.Peers, func() []jobs.Work { return cfg.Runner.Jobs.All() }),
-		events: &eventLog{self: cfg.Self, log: cfg.Consensus, events: peers.NewJournal[api.Event](eventsMax)},
+		events: &eventLog{self: cfg.Self, raft: cfg.Consensus, events: peers.NewJournal[api.Event](maxEvents)},
 	}
 }
 
-// Answers are the calls of peers.
+// Answers returns the handlers for requests from other nodes, keyed by RPC name.
 func (a *Admin) Answers() map[string]peers.Answer {
-	answers := map[string]peers.Answer{
-		"status": a.monitor.answerStatus, "sample": peers.Once(a.monitor.answerSample), "node": peers.Once(a.monitor.answerNode),
-		"state": a.recovery.answerState, "drain": a.answerDrain, "end": a.answerEnd, "peek": a.follower.answerPeek, "logs": a.follower.answerLogs,
-		"jobs/work": peers.Once(a.jobs.HandleWorkQuery), "digests": peers.Once(a.answerDigests), kindHealth: peers.Once(a.events.answerHealth),
-		"quiesce": peers.Once(a.answerQuiesce), "forget": peers.Once(a.answerForget),
+	handlers := map[string]peers.Answer{
+		"status": a.monitor.handleStatus, "sample": peers.Once(a.monitor.handleSample), "node": peers.Once(a.monitor.handleNodeDetail),
+		"state": a.recovery.handleState, "drain": a.handleDrain, "end": a.handleAwaitExit, "peek": a.tailer.handlePeek, "logs": a.tailer.handleLogs,
+		"jobs/work": peers.Once(a.jobs.HandleWorkQuery), "digests": peers.Once(a.handleDigests), kindHealth: peers.Once(a.events.handleHealth),
+		"quiesce": peers.Once(a.handleQuiesce), "forget": peers.Once(a.handleReset),
 	}
-	maps.Copy(answers, a.cfg.Letters.Answers())
-	return answers
+	maps.Copy(handlers, a.cfg.Letters.Answers())
+	return handlers
 }
 
-// Submit has a pipeline work on a document. When it returns, the voters have the job. The error is api.ErrBusy where the pipeline has no
-// room. After another error the log may have the job all the same: submit the job again with the same ID.
+// Submit submits a job, which is one document for a pipeline to process. When Submit returns without an error, the job
+// is committed to the Raft log. The error is api.ErrBusy if the pipeline's queue is full. After any other error the job
+// may have been committed anyway, so retry with the same ID.
 func (a *Admin) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
 	return a.jobs.Submit(ctx, j)
 }
 
-// SubmitAll is Submit for many jobs, which keep their order. It returns a job or an error for each.
-func (a *Admin) SubmitAll(ctx context.Context, all []api.Submit) ([]api.Job, []error) {
-	return a.jobs.SubmitAll(ctx, all)
+// SubmitAll submits several jobs and preserves their order. It returns a job or an error for each.
+func (a *Admin) SubmitAll(ctx context.Context, batch []api.Submit) ([]api.Job, []error) {
+	return a.jobs.SubmitAll(ctx, batch)
 }
 
-// ListJobs returns a page of jobs, the newest first. Its Next is the After of the next page. A Limit of 0 means 100.
-func (a *Admin) ListJobs(ctx context.Context, pick api.PickJobs) (api.Jobs, error) {
-	return a.jobs.List(ctx, pick)
+// ListJobs returns one page of jobs, newest first. To get the next page, pass the result's Next as filter.After. A
+// Limit of 0 means 100.
+func (a *Admin) ListJobs(ctx context.Context, filter api.PickJobs) (api.Jobs, error) {
+	return a.jobs.List(ctx, filter)
 }
 
-// RetryAll retries the jobs of a pipeline that are in a state now, such as "failed". It returns how many, also with an error.
+// RetryAll retries the jobs of a pipeline that are currently in the given state, such as "failed". It returns the
+// number of retried jobs, even with an error.
 func (a *Admin) RetryAll(ctx context.Context, pipeline, state string) (int, error) {
 	return a.jobs.RetryAll(ctx, pipeline, state)
 }
 
-// CancelAll cancels the jobs of a pipeline that are in a state now, such as "scheduled". It returns how many, also with an error.
+// CancelAll cancels the jobs of a pipeline that are currently in the given state, such as "scheduled". It returns the
+// number of cancelled jobs, even with an error.
 func (a *Admin) CancelAll(ctx context.Context, pipeline, state string) (int, error) {
 	return a.jobs.CancelAll(ctx, pipeline, state)
 }
 
-// Wait returns a job, named "ID" or "PIPELINE/ID", when it has ended. When ctx is done first, it returns the job as it is, and the cause.
+// Wait blocks until the job named "ID" or "PIPELINE/ID" has ended, and returns it. If ctx is done first, Wait returns
+// the job in its current state together with the context's cause.
 func (a *Admin) Wait(ctx context.Context, name string) (api.Job, error) {
 	return a.jobs.Wait(ctx, name)
 }
 
-// Retry has a pipeline work once more on a job that has ended, named "ID" or "PIPELINE/ID". It makes a scheduled job due now.
+// Retry runs the ended job named "ID" or "PIPELINE/ID" again. If the job is still scheduled, it becomes due
+// immediately.
 func (a *Admin) Retry(ctx context.Context, name string) (api.Job, error) {
 	return a.jobs.Retry(ctx, name)
 }
 
-// Cancel ends a job, named "ID" or "PIPELINE/ID". What comes of the job later is dropped.
+// Cancel cancels the job named "ID" or "PIPELINE/ID". Any result that arrives for it later is dropped.
 func (a *Admin) Cancel(ctx context.Context, name string) (api.Job, error) {
 	return a.jobs.Cancel(ctx, name)
 }
 
-// CallBack posts jobs that have ended to the URLs that their submitters gave. It does so while this node leads, until ctx is done.
-// After a change of the leader a job may be posted twice.
+// CallBack POSTs each ended job to the callback URL that was submitted with it. CallBack runs until ctx is done, but is
+// only active while this node is the Raft leader. After a change of leader, a job may be posted twice.
 func (a *Admin) CallBack(ctx context.Context) error {
 	return queue.NewCallbacks(a.cfg.Consensus, a.cfg.Log).Run(ctx)
 }
 
-// Status returns the status of the whole cluster. For a node that does not answer within a second it uses the last report.
-func (a *Admin) Status(ctx context.Context) (api.Status, error) { return a.monitor.status(ctx) }
+// Status returns the status of the entire cluster. A node that does not respond within a second is represented by its
+// last report.
+func (a *Admin) Status(ctx context.Context) (api.Status, error) { return a.monitor.clusterStatus(ctx) }
 
-// Reports asks nodes for their reports at the same time, and returns those that came within a second.
+// Reports requests a report from each of the given nodes concurrently, and returns those that arrive within a second.
 func (a *Admin) Reports(ctx context.Context, ids []topology.NodeID) map[topology.NodeID]report.Node {
-	return a.monitor.ask(ctx, ids, question{})
+	return a.monitor.fetchReports(ctx, ids, reportRequest{})
 }
 
-// Why has all nodes watch themselves for half a second, and says what limits a pipeline; "" = each pipeline.
+// Why finds the bottleneck of a pipeline, or of every pipeline if the name is empty. It samples all nodes for half a
+// second.
 func (a *Admin) Why(ctx context.Context, pipeline string) (api.Why, error) {
-	return a.monitor.why(ctx, pipeline)
+	return a.monitor.findBottlenecks(ctx, pipeline)
 }
 
-// Recover starts a new log on this node after the majority of the voters is lost for good. Without the name of the cluster it only
-// lists the nodes that are left. It is refused while the voters can elect a leader.
-func (a *Admin) Recover(ctx context.Context, ask api.Recover) (api.Recovery, error) {
-	return a.recovery.run(ctx, ask)
+// Recover starts a new Raft log on this node after a majority of the voters has been lost permanently. If req does not
+// name the cluster, Recover is a dry run that only lists the surviving nodes. It fails while the voters can still elect
+// a leader.
+func (a *Admin) Recover(ctx context.Context, req api.Recover) (api.Recovery, error) {
+	return a.recovery.run(ctx, req)
 }
 
-// WatchEvents turns the changes since a State, and what the senders of this node find, into events until ctx is done.
-func (a *Admin) WatchEvents(ctx context.Context, before *consensus.State) error {
+// WatchEvents records events until ctx is done. The events cover all changes of the replicated state after since, and
+// the unhealthy nodes that this node's senders detect.
+func (a *Admin) WatchEvents(ctx context.Context, since *consensus.State) error {
 	var group sync.WaitGroup
 	defer group.Wait()
-	group.Go(func() { a.announce(ctx) })    // ended by ctx
-	group.Go(func() { a.logFailures(ctx) }) // likewise
-	return a.events.watch(ctx, before)
+	group.Go(func() { a.broadcastHealth(ctx) }) // stops when ctx is done
+	group.Go(func() { a.logFailures(ctx) })     // likewise
+	return a.events.watchState(ctx, since)
 }
 
-// TokenOf returns the token that has a secret, also an expired one. The time that it takes does not depend on the secret.
-func (a *Admin) TokenOf(secret string) (found api.Token, ok bool) { return a.tokens.find(secret) }
+// TokenOf returns the API token with the given secret, even if it has expired. To resist timing attacks, its running
+// time does not depend on the secret.
+func (a *Admin) TokenOf(secret string) (found api.Token, ok bool) {
+	return a.tokens.findBySecret(secret)
+}

@@ -23,28 +23,31 @@ import (
 	"weir/topology"
 )
 
-// restoreWait is how long a restore may take: it asks the seeds, writes up to 16 MiB, and waits for an election with one voter.
-// consensus.StoreTime is added.
-const restoreWait = 15 * time.Second
+// restoreTimeout bounds a restore, which queries the seed nodes, writes up to 16 MiB, and waits for a single-voter
+// election. consensus.StoreTime is added for the job backlogs in the backup.
+const restoreTimeout = 15 * time.Second
 
-func (a *Admin) backupRoutes(t *api.Table) {
+// addBackupRoutes adds the routes that download a backup of the cluster's replicated state and restore a cluster from
+// one.
+func (a *Admin) addBackupRoutes(t *api.Table) {
 	type file struct{ api.Feed }
-	api.AddBackup(t, a.checkBackup, a.backup)
+	api.AddBackup(t, a.checkBackup, a.writeBackup)
 	api.Add(t, api.RightAdmin, "GET /v1/cluster/backup/omissions", "List the state that a backup does not contain",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[[]string], error) {
 			st, err := a.Status(ctx)
 			return api.Reply(backupOmissions(a.cfg.Consensus.State(), st), err)
 		})
 	api.AddStream(t, api.RightAdmin, "POST /v1/cluster/restore", "Make a cluster from a backup",
-		func(ctx context.Context, in *file, tell func(...api.Restored) error) error {
-			r, err := a.restore(ctx, &in.Feed, func() { _ = tell() }) // ctx ends if the client has gone.
+		func(ctx context.Context, in *file, send func(...api.Restored) error) error {
+			r, err := a.restoreBackup(ctx, &in.Feed, func() { _ = send() }) // if the client disconnects, ctx is cancelled
 			if err != nil {
 				return err
 			}
-			return tell(r)
+			return send(r)
 		})
 }
 
+// checkBackup returns an error if this node belongs to no cluster yet, and so has nothing to back up.
 func (a *Admin) checkBackup() error {
 	if a.cfg.Consensus.State().LogID == 0 {
 		return api.Conflict.Errorf(proposal.NoClusterMessage)
@@ -52,9 +55,11 @@ func (a *Admin) checkBackup() error {
 	return nil
 }
 
-func (a *Admin) backup(ctx context.Context, w io.Writer) error {
+// writeBackup streams a backup of the leader's state to w. If no leader responds, it uses this node's state and marks
+// the backup as stale.
+func (a *Admin) writeBackup(ctx context.Context, w io.Writer) error {
 	state, stale := a.cfg.Consensus.StreamBackup(ctx)
-	return api.Backup{Cluster: a.cfg.cluster(), TakenMS: time.Now().UnixMilli(), Stale: stale}.Stream(w, state)
+	return api.Backup{Cluster: a.cfg.clusterName(), TakenMS: time.Now().UnixMilli(), Stale: stale}.Stream(w, state)
 }
 
 // backupOmissions returns a sentence for each pipeline that has state outside the cluster's log. st supplies the dead letters.
@@ -99,27 +104,29 @@ func stateKind(r topology.Role) string {
 	return ""
 }
 
-// restore calls takesLong if the client might otherwise give up.
-func (a *Admin) restore(ctx context.Context, file *api.Feed, takesLong func()) (r api.Restored, err error) {
+// restoreBackup reads a backup from the request body and initializes an empty cluster from it. Before a slow restore it
+// calls keepAlive, so that the client does not time out.
+func (a *Admin) restoreBackup(ctx context.Context, file *api.Feed, keepAlive func()) (r api.Restored, err error) {
 	defer context.AfterFunc(ctx, file.Stop)()
 	var s *consensus.State
-	_, damaged := api.ScanBackup(file, "the request", func(state io.Reader) { s, r, err = open(state) })
-	if err = cmp.Or(damaged, err); err != nil {
+	_, scanErr := api.ScanBackup(file, "the request", func(state io.Reader) { s, r, err = decodeBackup(state) })
+	if err = cmp.Or(scanErr, err); err != nil {
 		return r, err
 	}
+	// Every live node must support the feature version (Rules) of the restored state.
 	for _, m := range a.cfg.Gossip.Members() {
 		if m.State == gossip.StateAlive && m.Rules < s.Rules {
 			return r, api.Conflict.Errorf("node %s runs a release that lacks restore: upgrade all nodes first", m.ID)
 		}
 	}
 	if consensus.StoreTime(s) > 0 && a.cfg.Consensus.State().Empty() {
-		takesLong()
+		keepAlive()
 	}
-	ctx, cancel := context.WithTimeout(ctx, restoreWait+consensus.StoreTime(s))
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout+consensus.StoreTime(s))
 	defer cancel()
-	switch err = a.cfg.Consensus.Restore(ctx, s, a.otherAddrs()...); {
+	switch err = a.cfg.Consensus.Restore(ctx, s, a.livePeerAddrs()...); {
 	case errors.Is(err, consensus.ErrNotEmpty), errors.Is(err, consensus.ErrInitialised):
-		return r, api.Conflict.Errorf("cluster %s is not changed: %v", a.cfg.cluster(), err)
+		return r, api.Conflict.Errorf("cluster %s is not changed: %v", a.cfg.clusterName(), err)
 	case errors.Is(err, consensus.ErrNoLeader):
 		return r, a.proposer.Explain(err)
 	case err == nil:
@@ -128,14 +135,14 @@ func (a *Admin) restore(ctx context.Context, file *api.Feed, takesLong func()) (
 	return r, err
 }
 
-// RestoreDir puts a backup into the data dir of a node that has not started yet. The node restores it at its start.
+// RestoreDir stages a backup in the data directory of a node that has not started yet. The node restores it on startup.
 func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
-	_, r, err := open(bytes.NewReader(b.State))
+	_, r, err := decodeBackup(bytes.NewReader(b.State))
 	if err != nil {
 		return r, err
 	}
 	const staged = "log" + consensus.StagedSuffix
-	for _, pattern := range []string{"node.json", "log", staged, "*/node.json"} { // weir up has a directory for each node.
+	for _, pattern := range []string{"node.json", "log", staged, "*/node.json"} { // `weir up` has one subdirectory per node
 		if len(glob.FindIn(dir, pattern)) > 0 {
 			return r, api.Conflict.Errorf("data dir %s is not changed: it has state already, so choose an empty directory", dir)
 		}
@@ -149,14 +156,15 @@ func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
 	return r, nil
 }
 
-// open returns the State with which the cluster of a backup begins, and what the user is told of it.
-func open(state io.Reader) (*consensus.State, api.Restored, error) {
-	s, notes, err := consensus.DecodeBackup(state)
+// decodeBackup decodes the state in a backup. It returns the initial State of the restored cluster and a summary for
+// the user.
+func decodeBackup(state io.Reader) (*consensus.State, api.Restored, error) {
+	s, warnings, err := consensus.DecodeBackup(state)
 	switch {
 	case errors.Is(err, consensus.ErrCannotApply):
 		return nil, api.Restored{}, api.BadData.Errorf("the backup was made by a newer weir: restore it with that one")
 	case err != nil:
 		return nil, api.Restored{}, api.BadData.Errorf("the backup cannot be read: %v", err)
 	}
-	return s, api.Restored{Pipelines: len(s.Pipelines), Tokens: len(s.Tokens), Notes: notes}, nil
+	return s, api.Restored{Pipelines: len(s.Pipelines), Tokens: len(s.Tokens), Notes: warnings}, nil
 }

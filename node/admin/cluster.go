@@ -15,120 +15,127 @@ import (
 	"weir/topology"
 )
 
-// initWait is how long Init may take: it asks the seeds, and waits for an election with one voter.
-const initWait = 5 * time.Second
+// initTimeout bounds Init, which queries the seed nodes and then waits for a single-voter election.
+const initTimeout = 5 * time.Second
 
-// Init makes a new cluster with this node as its first. If the node is ephemeral, or it or one of its seeds belongs to a cluster, the
-// error is an *api.Error.
+// Init bootstraps a new cluster with this node as its first member. It returns an *api.Error if the node is ephemeral
+// (and so never votes), or if the node or one of its seeds already belongs to a cluster.
 func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	if slices.Contains(a.cfg.Self.Tags, topology.TagEphemeral) {
 		return api.Cluster{}, api.Conflict.Errorf("node %s is ephemeral, so it never votes: make the cluster on another node", a.cfg.Self.ID)
 	}
-	ctx, cancel := context.WithTimeout(ctx, initWait)
+	ctx, cancel := context.WithTimeout(ctx, initTimeout)
 	defer cancel()
-	id, err := a.cfg.Consensus.Init(ctx, a.otherAddrs()...)
-	made := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.cluster(), Log: fmt.Sprintf("%016x", id)}
+	id, err := a.cfg.Consensus.Init(ctx, a.livePeerAddrs()...)
+	created := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.clusterName(), Log: fmt.Sprintf("%016x", id)}
 	switch {
 	case errors.Is(err, consensus.ErrInitialised):
-		return made, api.Conflict.Errorf("cluster %s: %v", made.Cluster, err)
+		return created, api.Conflict.Errorf("cluster %s: %v", created.Cluster, err)
 	case err != nil:
-		return made, fmt.Errorf("init cluster %s: %w", made.Cluster, err)
+		return created, fmt.Errorf("init cluster %s: %w", created.Cluster, err)
 	}
-	a.cfg.Log.Info("cluster made", "cluster", made.Cluster, "log", made.Log)
-	return made, nil
+	a.cfg.Log.Info("cluster made", "cluster", created.Cluster, "log", created.Log)
+	return created, nil
 }
 
-// otherAddrs returns the addresses of the other nodes that live.
-func (a *Admin) otherAddrs() (others []string) {
+// livePeerAddrs returns the addresses of the other nodes that gossip considers alive.
+func (a *Admin) livePeerAddrs() (addrs []string) {
 	for _, m := range a.cfg.Gossip.Members() {
 		if m.State == gossip.StateAlive && m.ID != a.cfg.Self.ID {
-			others = append(others, m.Addr)
+			addrs = append(addrs, m.Addr)
 		}
 	}
-	return others
+	return addrs
 }
 
-// Evict removes a dead node from the cluster for good. The answer names the partitions that only that node can read. A pipeline fails
-// if the node has input of a whole role: that input is acked, so nobody sends it again.
-func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
-	s, id, e := a.cfg.Consensus.State(), topology.NodeID(ask.Node), api.Evicted{Node: ask.Node}
-	ids, boot := allNodes(s), uint64(0)
+// Evict permanently removes a dead node from the cluster. The result warns about what is lost with the node, such as
+// partitions that only it can read.
+//
+// A pipeline fails if the node stores input of one of its whole-input roles (`mode: whole`). That input has already
+// been acked, so no tap will send it again.
+func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
+	s, id, out := a.cfg.Consensus.State(), topology.NodeID(req.Node), api.Evicted{Node: req.Node}
+	// A dead node may have dropped out of the roster, so collect node IDs from every place that can still mention it.
+	knownIDs, boot := allNodes(s), uint64(0)
 	for _, m := range a.cfg.Gossip.Members() {
-		ids = append(ids, m.ID)
+		knownIDs = append(knownIDs, m.ID)
 		if m.ID == id {
 			boot = m.Boot
 		}
 	}
-	if slices.Contains(a.cfg.Letters.Absent(""), id) { // Gossip may have forgotten it.
-		ids = append(ids, id)
+	if slices.Contains(a.cfg.Letters.Absent(""), id) { // the node may own dead letters, even if gossip has dropped it
+		knownIDs = append(knownIDs, id)
 	}
-	lost := make(map[string]string) // why a pipeline fails, by its name
+	failures := make(map[string]string) // pipeline name -> reason for its failure
 	for _, p := range s.Sharded() {
 		for _, sh := range p.Shards {
-			ids = append(ids, sh.Owner.Node, sh.Backup.Node)
+			knownIDs = append(knownIDs, sh.Owner.Node, sh.Backup.Node)
 		}
 	}
-	if s.Answers != nil && len(lastCopies(s, *s.Answers, id)) > 0 {
-		e.Notes = append(e.Notes, fmt.Sprintf("node %s had the last copy of the remembered answers: roles will ask for them again", id))
+	// s.Answers holds the shards of the response cache, which roles with `remember` use.
+	if s.Answers != nil && len(rolesLosingState(s, *s.Answers, id)) > 0 {
+		out.Notes = append(out.Notes, fmt.Sprintf("node %s had the last copy of the remembered answers: roles will ask for them again", id))
 	}
 	for _, p := range s.Pipelines {
-		for _, role := range lastCopies(s, p, id) { // The orchestrator fails the pipeline.
-			e.Notes = append(e.Notes, fmt.Sprintf("pipeline %s fails: node %s had the last copy of the state of role %s", p.Name, id, role))
+		for _, role := range rolesLosingState(s, p, id) { // the orchestrator will fail this pipeline
+			out.Notes = append(out.Notes, fmt.Sprintf("pipeline %s fails: node %s had the last copy of the state of role %s", p.Name, id, role))
 		}
 		for _, c := range p.Claims {
-			ids = append(ids, c.Holder)
+			knownIDs = append(knownIDs, c.Holder)
 			switch r, _ := p.Role(c.Role); {
 			case c.Holder != id || c.Shared || c.Done || p.Failed != nil || len(p.ShardsOf(c.Role)) > 0:
 			case r.Kind == topology.KindWhole:
-				lost[p.Name] = orchestrator.LostWith(p, id)
-				e.Notes = append(e.Notes, fmt.Sprintf("pipeline %s fails: %s", p.Name, lost[p.Name]))
-			case p.Owner == "" && a.allKnowNewest(s):
-				e.Notes = append(e.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: it is retired, and nothing waits for its "+
+				failures[p.Name] = orchestrator.LostWith(p, id)
+				out.Notes = append(out.Notes, fmt.Sprintf("pipeline %s fails: %s", p.Name, failures[p.Name]))
+			case p.Owner == "" && a.allNodesUpgraded(s):
+				out.Notes = append(out.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: it is retired, and nothing waits for its "+
 					"further lines; if that node comes back soon it reads on, else it begins as a new node", id, c.Partition, c.Role, p.Name))
 			default:
-				e.Notes = append(e.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: "+
+				out.Notes = append(out.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: "+
 					"it is not read on until that node comes back", id, c.Partition, c.Role, p.Name))
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, recoverWait)
+	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
 	switch {
-	case s.GaveUp(id) && len(lost) == 0:
-		return e, api.Conflict.Errorf("node %s was evicted before", id)
-	case id == "" || !slices.Contains(ids, id):
-		return e, names.NoNode(s, e.Node, ids...)
+	case s.GaveUp(id) && len(failures) == 0:
+		return out, api.Conflict.Errorf("node %s was evicted before", id)
+	case id == "" || !slices.Contains(knownIDs, id):
+		return out, names.NoNode(s, out.Node, knownIDs...)
 	case id == a.cfg.Self.ID || a.isAlive(ctx, id):
-		return e, api.Conflict.Errorf("node %s is alive: weir drain %s has it finish what is in flight and leave", id, id)
+		return out, api.Conflict.Errorf("node %s is alive: weir drain %s has it finish what is in flight and leave", id, id)
 	}
-	for name, reason := range lost {
+	// Fail the affected pipelines first, and then record the eviction.
+	for name, reason := range failures {
 		err := a.proposer.Propose(ctx, consensus.Fail(name, reason, 1), func(s *consensus.State) bool {
 			p, known := s.Pipeline(name)
 			return !known || p.Failed != nil
 		})
 		if err != nil {
-			return e, err
+			return out, err
 		}
 	}
-	return e, a.proposer.Propose(ctx, consensus.GiveUp(id, boot), func(s *consensus.State) bool { return s.GaveUp(id) })
+	return out, a.proposer.Propose(ctx, consensus.GiveUp(id, boot), func(s *consensus.State) bool { return s.GaveUp(id) })
 }
 
-// lastCopies returns the unfinished roles of which a node has the last copy of a shard.
-func lastCopies(s *consensus.State, p consensus.Pipeline, id topology.NodeID) (roles []string) {
+// rolesLosingState returns the unfinished roles of p for which node id holds the only remaining copy of a state shard.
+func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.NodeID) (roles []string) {
 	for _, sh := range p.Shards {
-		alone := sh.Owner.Store != 0 && (sh.Backup.Node == "" || s.GaveUp(sh.Backup.Node))
-		if sh.Owner.Node == id && alone && p.Failed == nil && !p.Emitted(sh) {
+		noBackup := sh.Owner.Store != 0 && (sh.Backup.Node == "" || s.GaveUp(sh.Backup.Node))
+		if sh.Owner.Node == id && noBackup && p.Failed == nil && !p.Emitted(sh) {
 			roles = append(roles, sh.Role)
 		}
 	}
 	return slices.Compact(roles)
 }
 
-// allKnowNewest reports whether no node runs an older release.
-func (a *Admin) allKnowNewest(s *consensus.State) bool {
+// allNodesUpgraded reports whether every node supports this binary's newest feature version.
+func (a *Admin) allNodesUpgraded(s *consensus.State) bool {
 	return s.Rules >= consensus.NewestRules() || orchestrator.AllKnow(consensus.NewestRules(), s, a.cfg.Gossip.Members(), false)
 }
 
+// isAlive probes a node directly, and reports whether it responds in time.
 func (a *Admin) isAlive(ctx context.Context, id topology.NodeID) bool {
 	ctx, cancel := context.WithTimeout(ctx, orchestrator.ProbeWait)
 	defer cancel()

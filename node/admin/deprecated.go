@@ -12,8 +12,10 @@ import (
 	"weir/topology"
 )
 
-// deprecatedRoutes adds the routes POST /v1/NAME. Each forwards to the function of its successor.
-func (a *Admin) deprecatedRoutes(t *api.Table) {
+// addDeprecatedRoutes adds the RPC-style routes POST /v1/NAME, which clients of older releases use. Each one forwards
+// to the method behind the route that replaced it. An api.Call has a single JSON response, and an api.Flow streams one
+// JSON value per line.
+func (a *Admin) addDeprecatedRoutes(t *api.Table) {
 	t.AddCalls(api.Calls{
 		"cluster/init": api.Typed(func(ctx context.Context, _ struct{}) (api.Cluster, error) { return a.Init(ctx) }),
 		"plan":         revisionCall(a.Plan),
@@ -27,17 +29,18 @@ func (a *Admin) deprecatedRoutes(t *api.Table) {
 		"dead/show": api.Typed(a.cfg.Letters.Show),
 		"dead/drop": api.Typed(a.cfg.Letters.Drop),
 	}, api.Flows{
-		"dead/replay": func(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
-			return a.cfg.Letters.Replay(ctx, api.Pick{IDs: q["id"], Name: q.Get("name")}, oneByOne[api.Replayed](tell))
+		"dead/replay": func(ctx context.Context, q url.Values, _ api.Body, send func(any) error) error {
+			return a.cfg.Letters.Replay(ctx, api.Pick{IDs: q["id"], Name: q.Get("name")}, sendEach[api.Replayed](send))
 		},
-		"put": func(ctx context.Context, q url.Values, body api.Body, tell func(any) error) error {
-			return a.Put(ctx, &api.PutTo{Pipeline: q.Get("to"), Feed: body}, oneByOne[api.Put](tell))
+		"put": func(ctx context.Context, q url.Values, body api.Body, send func(any) error) error {
+			return a.Put(ctx, &api.PutTo{Pipeline: q.Get("to"), Feed: body}, sendEach[api.Put](send))
 		},
-		"peek": a.follower.peekFlow, "logs": a.follower.logsFlow, "events": a.events.eventsFlow,
+		"peek": a.tailer.peekFlow, "logs": a.tailer.logsFlow, "events": a.events.eventsFlow,
 	})
 }
 
-// revisionWithBy is a Revision whose edges may have the field by. Its one value, any, is how every edge without a key works.
+// revisionWithBy is the request body of the deprecated plan and apply calls: an api.Revision whose edges may have the
+// field "by". Its only valid value is "any", which is how every edge without a key behaves anyway.
 type revisionWithBy struct {
 	api.Revision
 	Pipeline struct {
@@ -51,6 +54,7 @@ type revisionWithBy struct {
 	} `json:"pipeline"`
 }
 
+// revisionCall adapts Plan or Apply to a deprecated call. It validates the "by" field of each edge and then drops it.
 func revisionCall(f func(context.Context, api.Revision) (api.Plan, error)) api.Call {
 	return api.Typed(func(ctx context.Context, in revisionWithBy) (api.Plan, error) {
 		r := in.Revision
@@ -65,36 +69,39 @@ func revisionCall(f func(context.Context, api.Revision) (api.Plan, error)) api.C
 	})
 }
 
-func (f follower) peekFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
-	return f.peek(ctx, &edgeName{From: q.Get("from"), To: q.Get("to")}, asList[api.Peeked](tell))
+// peekFlow is the deprecated form of GET /v1/peek.
+func (t tailer) peekFlow(ctx context.Context, q url.Values, _ api.Body, send func(any) error) error {
+	return t.servePeek(ctx, &peekParams{From: q.Get("from"), To: q.Get("to")}, sendAsArray[api.Peeked](send))
 }
 
-func (f follower) logsFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
+// logsFlow is the deprecated form of GET /v1/logs.
+func (t tailer) logsFlow(ctx context.Context, q url.Values, _ api.Body, send func(any) error) error {
 	last, err := strconv.Atoi(q.Get("last"))
 	if err != nil || last < 0 {
 		return api.BadRequest.Errorf("last must be a number of lines")
 	}
-	return f.logs(ctx, &logsOf{Role: q.Get("role"), Last: last, Follow: q.Get("follow") == "true"}, asList[api.LogLine](tell))
+	return t.serveLogs(ctx, &logsParams{Role: q.Get("role"), Last: last, Follow: q.Get("follow") == "true"}, sendAsArray[api.LogLine](send))
 }
 
-func (l *eventLog) eventsFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
-	events, _, next, more := l.events.After(0)
+// eventsFlow is the deprecated form of GET /v1/events.
+func (l *eventLog) eventsFlow(ctx context.Context, q url.Values, _ api.Body, send func(any) error) error {
+	events, _, next, added := l.events.After(0)
 	for {
-		if err := asList[api.Event](tell)(events...); err != nil || q.Get("follow") != "true" {
+		if err := sendAsArray[api.Event](send)(events...); err != nil || q.Get("follow") != "true" {
 			return err
 		}
-		if err := peers.Await(ctx, more, tell); err != nil {
+		if err := peers.Await(ctx, added, send); err != nil {
 			return err
 		}
-		events, _, next, more = l.events.After(next)
+		events, _, next, added = l.events.After(next)
 	}
 }
 
-// oneByOne tells each value as a line.
-func oneByOne[T any](tell func(any) error) func(...T) error {
+// sendEach returns a function that sends each value on a line of its own.
+func sendEach[T any](send func(any) error) func(...T) error {
 	return func(values ...T) error {
 		for _, v := range values {
-			if err := tell(v); err != nil {
+			if err := send(v); err != nil {
 				return err
 			}
 		}
@@ -102,7 +109,7 @@ func oneByOne[T any](tell func(any) error) func(...T) error {
 	}
 }
 
-// asList tells values as one line with a JSON array. An empty one is a sign of life.
-func asList[T any](tell func(any) error) func(...T) error {
-	return func(values ...T) error { return tell(append([]T{}, values...)) }
+// sendAsArray returns a function that sends its values as one line with a JSON array. An empty array is a keepalive.
+func sendAsArray[T any](send func(any) error) func(...T) error {
+	return func(values ...T) error { return send(append([]T{}, values...)) }
 }

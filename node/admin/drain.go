@@ -19,110 +19,115 @@ import (
 	"weir/topology"
 )
 
-// Drain makes a node finish its work and leave. It returns when the node has begun.
-func (a *Admin) Drain(ctx context.Context, ask api.Drain) (d api.Drained, _ error) {
+// Drain gracefully removes a node: the node finishes its records in flight, hands its dead letters to another node, and
+// leaves the cluster. Drain returns as soon as the node has started to do so. The result warns about roles and dead
+// letters that no other node can take over.
+func (a *Admin) Drain(ctx context.Context, req api.Drain) (d api.Drained, _ error) {
 	s := a.cfg.Consensus.State()
-	id := a.nodeID(ask.Node)
+	id := a.resolveNode(req.Node)
 	d.Node = string(id)
 	peer, known := s.Node(id)
 	if !known && id != a.cfg.Self.ID {
 		return d, names.NoNode(s, d.Node)
 	}
-	if !ask.Force && !a.cfg.Consensus.Quorum() {
-		if err := a.checkLeave(ctx, s, id); err != nil {
+	if !req.Force && !a.cfg.Consensus.Quorum() {
+		if err := a.checkSafeToDrain(ctx, s, id); err != nil {
 			return d, err
 		}
 	}
-	d.Notes = append(onlyHere(s, peer), a.lettersStay(s, peer)...)
+	d.Notes = append(soleServerWarnings(s, peer), a.deadLetterWarnings(s, peer)...)
 	if d.Self = id == a.cfg.Self.ID; d.Self {
-		a.leave()
+		a.startDrain()
 		return d, nil
 	}
-	if err := a.askToDrain(ctx, id); err != nil {
+	if err := a.requestDrain(ctx, id); err != nil {
 		return d, api.NoAnswer.Errorf("node %s does not answer: %v", id, err)
 	}
 	return d, nil
 }
 
-// leave makes this node begin to drain. If no node can take its dead letters, the client is warned instead of counting on that.
-func (a *Admin) leave() {
-	if a.hasHeir(a.cfg.Consensus.State(), a.cfg.Self) {
+// startDrain starts draining this node. If another node can take over the dead letters, the client counts on the
+// handover, and a failed one is reported to it. Otherwise Drain has already warned the client.
+func (a *Admin) startDrain() {
+	if a.hasSuccessor(a.cfg.Consensus.State(), a.cfg.Self) {
 		a.cfg.Letters.ExpectHeir()
 	}
 	a.cfg.Leave()
 }
 
-// nodeID is the node of that name. "" and "-" are this one.
-func (a *Admin) nodeID(name string) topology.NodeID {
+// resolveNode converts a node name from a request to an ID. Both "" and "-" mean this node.
+func (a *Admin) resolveNode(name string) topology.NodeID {
 	if name == "" || name == "-" {
 		return a.cfg.Self.ID
 	}
 	return topology.NodeID(name)
 }
 
-// checkLeave refuses the leave of a node whose roles or vote are needed. It is called without a quorum: then nobody can give them to
-// another node.
-func (a *Admin) checkLeave(ctx context.Context, s *consensus.State, id topology.NodeID) error {
-	v := a.monitor.survey(ctx, s)
-	voters, answered := v.Voters(s), v.Answered
-	before := make(map[string][]string)
+// checkSafeToDrain returns an error if node id is a responding voter, or the last responding node that serves some
+// role. It is only called while there is no quorum, when neither a vote nor a role can be moved to another node.
+func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id topology.NodeID) error {
+	survey := a.monitor.pollNodes(ctx, s)
+	voters, responded := survey.Voters(s), survey.Answered
+	alreadyDown := make(map[string][]string)
 	for _, p := range s.Pipelines {
-		before[p.Name] = report.Deserted(s, p.Whole(), answered)
+		alreadyDown[p.Name] = report.Deserted(s, p.Whole(), responded)
 	}
-	delete(answered, id)
-	var stops []string
+	delete(responded, id)
+	var effects []string
 	for _, p := range s.Pipelines {
-		for _, role := range report.Deserted(s, p.Whole(), answered) {
-			if !slices.Contains(before[p.Name], role) {
-				stops = append(stops, fmt.Sprintf("role %s of pipeline %s stops", role, p.Name))
+		for _, role := range report.Deserted(s, p.Whole(), responded) {
+			if !slices.Contains(alreadyDown[p.Name], role) {
+				effects = append(effects, fmt.Sprintf("role %s of pipeline %s stops", role, p.Name))
 			}
 		}
 	}
 	if slices.Contains(voters, string(id)) {
-		stops = append(stops, fmt.Sprintf("%d of %d voters are left", len(voters)-1, len(s.Voters)))
+		effects = append(effects, fmt.Sprintf("%d of %d voters are left", len(voters)-1, len(s.Voters)))
 	}
-	if len(stops) == 0 {
+	if len(effects) == 0 {
 		return nil
 	}
 	return api.NotYet.Errorf("NO QUORUM (%d/%d voters): without node %s %s; start the missing voters first, or add --force",
-		len(voters), len(s.Voters), id, strings.Join(stops, ", "))
+		len(voters), len(s.Voters), id, strings.Join(effects, ", "))
 }
 
-// hasHeir reports whether another node can take the dead letters of n.
-func (a *Admin) hasHeir(s *consensus.State, n topology.Node) bool {
+// hasSuccessor reports whether another node can take over the dead letters of n. The successor must be alive, have a
+// data directory, and support the newest feature version. It must not be the temporary node of a CLI command, and it
+// may be ephemeral only if n is.
+func (a *Admin) hasSuccessor(s *consensus.State, n topology.Node) bool {
 	return slices.ContainsFunc(a.cfg.Gossip.Members(), func(m gossip.Member) bool {
-		heir, admitted := s.Node(m.ID)
-		keeps := admitted && heir.Disk && !slices.Contains(heir.Tags, topology.TagCaller) && (n.Ephemeral() || !heir.Ephemeral())
-		return keeps && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.NewestRules()
+		peer, inRoster := s.Node(m.ID)
+		canStore := inRoster && peer.Disk && !slices.Contains(peer.Tags, topology.TagCaller) && (n.Ephemeral() || !peer.Ephemeral())
+		return canStore && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.NewestRules()
 	})
 }
 
-// lettersStay warns if a node has dead letters, and no other can take them.
-func (a *Admin) lettersStay(s *consensus.State, n topology.Node) []string {
-	if !a.cfg.Letters.Keeps(n.ID) || a.hasHeir(s, n) {
+// deadLetterWarnings returns a warning if n stores dead letters that no other node can take over.
+func (a *Admin) deadLetterWarnings(s *consensus.State, n topology.Node) []string {
+	if !a.cfg.Letters.Keeps(n.ID) || a.hasSuccessor(s, n) {
 		return nil
 	}
 	return []string{fmt.Sprintf("no other lasting node of this release has a data directory: the dead letters of node %s stay in its own", n.ID)}
 }
 
-// onlyHere warns of the roles that no other node serves.
-func onlyHere(s *consensus.State, n topology.Node) (notes []string) {
+// soleServerWarnings returns a warning for each role that only n serves.
+func soleServerWarnings(s *consensus.State, n topology.Node) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, r := range p.Roles {
 			switch {
 			case runner.Served(s, p.Whole(), r.Name, n.ID) || !p.ServedBy(n, r.Name):
 			case r.Kind == topology.KindTap:
-				notes = append(notes, fmt.Sprintf("no other node serves role %s of pipeline %s: nothing is read until one does", r.Name, p.Name))
+				warnings = append(warnings, fmt.Sprintf("no other node serves role %s of pipeline %s: nothing is read until one does", r.Name, p.Name))
 			default:
-				notes = append(notes, fmt.Sprintf("no other node serves role %s of pipeline %s: its records wait until one does", r.Name, p.Name))
+				warnings = append(warnings, fmt.Sprintf("no other node serves role %s of pipeline %s: its records wait until one does", r.Name, p.Name))
 			}
 		}
 	}
-	return notes
+	return warnings
 }
 
-// askToDrain makes a peer begin to drain.
-func (a *Admin) askToDrain(ctx context.Context, peer topology.NodeID) error {
+// requestDrain makes a peer start draining, and checks in the peer's report that it has.
+func (a *Admin) requestDrain(ctx context.Context, peer topology.NodeID) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	r, err := peers.AskOne[report.Node](ctx, a.cfg.Peers, peer, "drain", struct{}{})
@@ -132,25 +137,27 @@ func (a *Admin) askToDrain(ctx context.Context, peer topology.NodeID) error {
 	return err
 }
 
-// answerDrain begins to drain, and answers with this node's report.
-func (a *Admin) answerDrain(_ context.Context, _ json.RawMessage, tell func(any) error) error {
+// handleDrain handles a peer's "drain" request. It starts draining and responds with this node's report.
+func (a *Admin) handleDrain(_ context.Context, _ json.RawMessage, send func(any) error) error {
 	a.cfg.Log.Info("told to drain by a peer")
-	a.leave()
-	return tell(a.monitor.report())
+	a.startDrain()
+	return send(a.monitor.localReport())
 }
 
-// answerEnd tells each second that this node still runs. The stream ends with the node's network, which the node closes last.
-func (a *Admin) answerEnd(ctx context.Context, _ json.RawMessage, tell func(any) error) error {
-	var news api.Ending
-	stranded := a.cfg.Letters.Stranded()
+// handleAwaitExit handles a peer's "end" request. It sends a heartbeat every second for as long as this node runs, and
+// includes a failure once the handover of dead letters has failed. The stream ends when the node closes its network,
+// which is the last step of its shutdown.
+func (a *Admin) handleAwaitExit(ctx context.Context, _ json.RawMessage, send func(any) error) error {
+	var update api.Ending
+	handoverFailed := a.cfg.Letters.Stranded()
 	for {
-		if err := tell(news); err != nil {
+		if err := send(update); err != nil {
 			return err
 		}
 		select {
-		case <-stranded:
-			stranded = nil
-			news.Failure = fmt.Sprintf("node %s could not hand over all its dead letters: keep its data directory, start it, and drain it again",
+		case <-handoverFailed:
+			handoverFailed = nil
+			update.Failure = fmt.Sprintf("node %s could not hand over all its dead letters: keep its data directory, start it, and drain it again",
 				a.cfg.Self.ID)
 		case <-time.After(peers.FollowEvery):
 		case <-ctx.Done():
@@ -159,27 +166,28 @@ func (a *Admin) answerEnd(ctx context.Context, _ json.RawMessage, tell func(any)
 	}
 }
 
-// nodeName names a node.
-type nodeName struct {
+// nodeParams holds the path parameter of routes that address one node.
+type nodeParams struct {
 	Node string `path:"node" doc:"- is the node that is asked"`
 }
 
-// awaitEnd tells that a node still runs, until the node or the connection to it has ended.
-func (a *Admin) awaitEnd(ctx context.Context, in *nodeName, tell func(...api.Ending) error) error {
-	id := a.nodeID(in.Node)
+// awaitExit serves GET /v1/nodes/{node}/end. It relays the node's heartbeats to the client until the node exits or the
+// connection to it breaks.
+func (a *Admin) awaitExit(ctx context.Context, in *nodeParams, send func(...api.Ending) error) error {
+	id := a.resolveNode(in.Node)
 	s := a.cfg.Consensus.State()
 	if _, known := s.Node(id); !known && id != a.cfg.Self.ID {
 		return names.NoNode(s, string(id))
 	}
 	err := a.cfg.Peers.Ask(ctx, id, "end", nil, func(b json.RawMessage) error {
-		var news api.Ending
-		if err := json.Unmarshal(b, &news); err != nil {
+		var update api.Ending
+		if err := json.Unmarshal(b, &update); err != nil {
 			return err
 		}
-		return tell(news)
+		return send(update)
 	})
-	if refused, ok := errors.AsType[*api.Error](err); ok { // the node runs an older version
-		return refused
+	if apiErr, ok := errors.AsType[*api.Error](err); ok { // the node's release does not support this request
+		return apiErr
 	}
 	return ctx.Err()
 }

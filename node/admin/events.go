@@ -20,121 +20,127 @@ import (
 	"weir/topology"
 )
 
-// eventsMax is how many events a node keeps: about a day of a quiet cluster, and 300 KiB.
-const eventsMax = 1024
+// maxEvents is the number of events that a node retains. That is about 300 KiB, or a day of a quiet cluster.
+const maxEvents = 1024
 
-// eventsPause is how long a client hears nothing while nothing changes. Proxies end a connection that is silent for a minute.
-const eventsPause = 10 * time.Second
+// eventKeepAliveInterval is the time between keepalives on an event stream. Proxies close connections that are idle for
+// a minute.
+const eventKeepAliveInterval = 10 * time.Second
 
-// jobEventsEvery is how often the jobs are compared for a client that asks for their events.
-const jobEventsEvery = 100 * time.Millisecond
+// jobPollInterval is how often jobs are checked for changes on behalf of a client that requested job events.
+const jobPollInterval = 100 * time.Millisecond
 
-// eventLog keeps the last changes of the cluster as events, in the order of the log, and sends them to clients.
+// eventLog backs `weir events` and GET /v1/events. It retains a human-readable history of recent cluster changes in
+// Raft log order, and streams it to clients. Events are not replicated: each node derives them by comparing successive
+// versions of the replicated state.
 type eventLog struct {
-	self   topology.Node
-	log    *consensus.Consensus
-	events *peers.Journal[api.Event]
-	index  atomic.Uint64 // The journal has the events of the log up to this entry.
-	health healthNews
+	self      topology.Node
+	raft      *consensus.Consensus
+	events    *peers.Journal[api.Event] // the newest maxEvents events
+	lastIndex atomic.Uint64             // Raft index up to which events have been recorded
+	health    healthDeduper             // suppresses repeated events about unhealthy nodes
 }
 
-// watch adds the events of each new State until ctx is done.
-func (l *eventLog) watch(ctx context.Context, before *consensus.State) error {
-	current := false                                 // the log knows this start of the node, so changes are new and not replayed: they get a time
-	_ = wait.Until(ctx, l.log.Changed, func() bool { // the end of ctx is no error
-		now := l.log.State()
-		self, _ := now.Node(l.self.ID)
-		current = current || self.Boot == l.self.Boot || l.log.IsLeader()
-		events := eventsBetween(before, now)
+// watchState records the events for each state change after prev, until ctx is done.
+func (l *eventLog) watchState(ctx context.Context, prev *consensus.State) error {
+	// After a start, the node first replays old entries, whose events get no timestamp. It has caught up once the
+	// roster lists its current incarnation (Boot), or once it is the leader.
+	caughtUp := false
+	_ = wait.Until(ctx, l.raft.Changed, func() bool { // cancellation is not an error
+		cur := l.raft.State()
+		self, _ := cur.Node(l.self.ID)
+		caughtUp = caughtUp || self.Boot == l.self.Boot || l.raft.IsLeader()
+		events := eventsBetween(prev, cur)
 		for i := range events {
-			if current {
+			if caughtUp {
 				events[i].Time = time.Now()
 			}
 		}
 		l.events.Add(events...)
-		l.index.Store(now.Index)
-		before = jobs.StripJobs(now)
+		l.lastIndex.Store(cur.Index)
+		prev = jobs.StripJobs(cur) // drop the jobs, so that prev does not pin a large backlog in memory
 		return false
 	})
 	return nil
 }
 
-// eventsBetween returns the changes from one State to a later one, without times. It is pure.
-func eventsBetween(old, now *consensus.State) (es []api.Event) {
+// eventsBetween returns the events that describe the changes from old to cur, without timestamps. It is a pure
+// function.
+func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 	add := func(kind, name, text string, args ...any) {
-		es = append(es, api.Event{Index: now.Index, Kind: kind, Name: name, Text: fmt.Sprintf(text, args...)})
+		events = append(events, api.Event{Index: cur.Index, Kind: kind, Name: name, Text: fmt.Sprintf(text, args...)})
 	}
-	if now.Began != old.Began {
-		add("log", "", "was recovered with the vote of %s", join(now.Voters))
+	if cur.Began != old.Began {
+		add("log", "", "was recovered with the vote of %s", joinIDs(cur.Voters))
 	}
-	if r := now.Rotation; r.Step != old.Rotation.Step {
+	if r := cur.Rotation; r.Step != old.Rotation.Step {
 		add("secret", "", "changes from that of cluster %s to that of cluster %s: %s", r.From, r.To, r.Phase)
 	}
-	if now.Term > old.Term {
+	if cur.Term > old.Term {
 		reason := ""
-		if n := len(now.Recent); n > 0 && now.Recent[n-1].Reason != "" {
-			reason = ": " + now.Recent[n-1].Reason
+		if n := len(cur.Recent); n > 0 && cur.Recent[n-1].Reason != "" {
+			reason = ": " + cur.Recent[n-1].Reason
 		}
-		add("leader", string(now.Leader), "leads in term %d%s", now.Term, reason)
+		add("leader", string(cur.Leader), "leads in term %d%s", cur.Term, reason)
 	}
-	if !slices.Equal(old.Voters, now.Voters) {
-		add("voters", "", "vote: %s", join(now.Voters))
+	if !slices.Equal(old.Voters, cur.Voters) {
+		add("voters", "", "vote: %s", joinIDs(cur.Voters))
 	}
-	for _, is := range now.Roster {
-		was, known := old.Node(is.ID)
+	for _, node := range cur.Roster {
+		prev, known := old.Node(node.ID)
 		switch {
 		case !known:
-			add("node", string(is.ID), "joined at %s with %s", is.Addr, cmp.Or(strings.Join(is.Roles, ", "), "no role"))
-		case was.Boot != is.Boot:
-			add("node", string(is.ID), "started again, at %s", is.Addr)
-		case was.Addr != is.Addr:
-			add("node", string(is.ID), "moved to %s", is.Addr)
+			add("node", string(node.ID), "joined at %s with %s", node.Addr, cmp.Or(strings.Join(node.Roles, ", "), "no role"))
+		case prev.Boot != node.Boot:
+			add("node", string(node.ID), "started again, at %s", node.Addr)
+		case prev.Addr != node.Addr:
+			add("node", string(node.ID), "moved to %s", node.Addr)
 		}
 	}
-	for _, was := range old.Roster {
-		switch _, stays := now.Node(was.ID); {
-		case stays, now.GaveUp(was.ID): // the latter is an event of its own
-		case now.HasLeft(was.ID, was.Boot):
-			add("node", string(was.ID), "left")
+	for _, prev := range old.Roster {
+		switch _, present := cur.Node(prev.ID); {
+		case present, cur.GaveUp(prev.ID): // evictions are reported below
+		case cur.HasLeft(prev.ID, prev.Boot):
+			add("node", string(prev.ID), "left")
 		default:
-			add("node", string(was.ID), "is gone")
+			add("node", string(prev.ID), "is gone")
 		}
 	}
-	for _, d := range now.Departed {
-		if now.GaveUp(d.ID) && !old.GaveUp(d.ID) {
+	for _, d := range cur.Departed {
+		if cur.GaveUp(d.ID) && !old.GaveUp(d.ID) {
 			add("node", string(d.ID), "was evicted")
 		}
 	}
-	for _, was := range old.Pipelines {
-		if _, stays := now.Pipeline(was.Name); !stays {
-			add("pipeline", was.Name, "is removed")
+	for _, prev := range old.Pipelines {
+		if _, present := cur.Pipeline(prev.Name); !present {
+			add("pipeline", prev.Name, "is removed")
 		}
 	}
-	for _, is := range now.Pipelines {
-		was, known := old.Pipeline(is.Name)
+	for _, p := range cur.Pipelines {
+		prev, known := old.Pipeline(p.Name)
 		if !known {
-			add("pipeline", is.Name, "is new: %s", oneLine(is.Graph))
+			add("pipeline", p.Name, "is new: %s", formatGraph(p.Graph))
 			continue
 		}
-		pipelineChanges(was, is, func(name, text string, args ...any) { add("pipeline", name, text, args...) })
-		for _, e := range is.Ejected {
-			if _, already := was.Ejection(e.Role, e.Node); !already {
-				add("node", string(e.Node), "hands its share of %s/%s to other nodes, until its next probe", is.Name, e.Role)
+		addPipelineEvents(prev, p, func(name, text string, args ...any) { add("pipeline", name, text, args...) })
+		for _, e := range p.Ejected {
+			if _, already := prev.Ejection(e.Role, e.Node); !already {
+				add("node", string(e.Node), "hands its share of %s/%s to other nodes, until its next probe", p.Name, e.Role)
 			}
 		}
-		claimChanges(was, is, func(name, text string, args ...any) { add("claim", name, text, args...) })
+		addClaimEvents(prev, p, func(name, text string, args ...any) { add("claim", name, text, args...) })
 	}
-	for _, name := range availableOnlyIn(now, old) {
+	for _, name := range processorsOnlyIn(cur, old) {
 		add("processor", name, "is available")
 	}
-	for _, name := range availableOnlyIn(old, now) {
+	for _, name := range processorsOnlyIn(old, cur) {
 		add("processor", name, "is away")
 	}
-	return es
+	return events
 }
 
-// availableOnlyIn names the processors that are available in s, but not in other.
-func availableOnlyIn(s, other *consensus.State) (names []string) {
+// processorsOnlyIn returns the names of the processors (external job workers) that are available in s but not in other.
+func processorsOnlyIn(s, other *consensus.State) (names []string) {
 	for _, p := range s.Processors {
 		i, known := slices.BinarySearchFunc(other.Processors, p, consensus.Processor.Compare)
 		if p.AwayMS == 0 && (!known || other.Processors[i].AwayMS != 0) {
@@ -144,74 +150,80 @@ func availableOnlyIn(s, other *consensus.State) (names []string) {
 	return names
 }
 
-func pipelineChanges(was, is consensus.Pipeline, add func(name, text string, args ...any)) {
-	if was.Version != is.Version {
-		add(is.Name, "is at version %d: %s", is.Version, oneLine(is.Graph))
+// addPipelineEvents calls add for each change of a pipeline's version, failure, scheduled runs, pauses and removal.
+func addPipelineEvents(old, cur consensus.Pipeline, add func(name, text string, args ...any)) {
+	if old.Version != cur.Version {
+		add(cur.Name, "is at version %d: %s", cur.Version, formatGraph(cur.Graph))
 	}
 	switch {
-	case was.Failed == nil && is.Failed != nil:
-		add(is.Name, "failed: %s", is.Failed.Reason)
-	case was.Failed != nil && is.Failed == nil:
-		add(is.Name, "runs again")
+	case old.Failed == nil && cur.Failed != nil:
+		add(cur.Name, "failed: %s", cur.Failed.Reason)
+	case old.Failed != nil && cur.Failed == nil:
+		add(cur.Name, "runs again")
 	}
-	for _, run := range is.Runs.Last {
-		if !slices.Contains(was.Runs.Last, run) {
-			add(is.Name, "run %d: %s", run.Number, strings.TrimSuffix(string(run.State)+": "+run.Reason, ": "))
+	for _, run := range cur.Runs.Last {
+		if !slices.Contains(old.Runs.Last, run) {
+			add(cur.Name, "run %d: %s", run.Number, strings.TrimSuffix(string(run.State)+": "+run.Reason, ": "))
 		}
 	}
-	if was.Paused != is.Paused {
-		add(is.Name, "%s", pauseText[is.Paused])
+	if old.Paused != cur.Paused {
+		add(cur.Name, "%s", pauseText[cur.Paused])
 	}
-	for _, role := range union(was.PausedRoles, is.PausedRoles) {
-		before, after := slices.Contains(was.PausedRoles, role), slices.Contains(is.PausedRoles, role)
+	for _, role := range sortedUnion(old.PausedRoles, cur.PausedRoles) {
+		before, after := slices.Contains(old.PausedRoles, role), slices.Contains(cur.PausedRoles, role)
 		if before != after {
-			add(is.Name+"/"+role, "%s", pauseText[after])
+			add(cur.Name+"/"+role, "%s", pauseText[after])
 		}
 	}
-	if !was.Removed && is.Removed {
-		add(is.Name, "is being removed")
+	if !old.Removed && cur.Removed {
+		add(cur.Name, "is being removed")
 	}
-	if !was.Leaving.IsZero() && is.Leaving.IsZero() {
-		add(is.Name, "all that version %d lacks has ended", is.Version)
+	if !old.Leaving.IsZero() && cur.Leaving.IsZero() {
+		add(cur.Name, "all that version %d lacks has ended", cur.Version)
 	}
 }
 
+// pauseText maps the new value of a paused flag to the text of its event.
 var pauseText = map[bool]string{true: "is paused", false: "goes on"}
 
-// claimChanges tells which node reads a partition, and how far it is read.
-func claimChanges(was, is consensus.Pipeline, add func(name, text string, args ...any)) {
-	for _, c := range is.Retired.Claims {
-		if _, known := was.Claim(c.Role, c.Partition); known {
-			add(is.Name+"/"+c.Role, "%s is retired, since its input is gone", c.Partition)
+// addClaimEvents calls add for each change of a partition's claim, which records the node that reads the partition and
+// whether it has reached the end.
+func addClaimEvents(old, cur consensus.Pipeline, add func(name, text string, args ...any)) {
+	for _, c := range cur.Retired.Claims {
+		if _, known := old.Claim(c.Role, c.Partition); known {
+			add(cur.Name+"/"+c.Role, "%s is retired, since its input is gone", c.Partition)
 		}
 	}
-	for _, c := range is.Claims {
-		name := is.Name + "/" + c.Role
-		before, known := was.Claim(c.Role, c.Partition)
+	for _, c := range cur.Claims {
+		name := cur.Name + "/" + c.Role
+		prev, known := old.Claim(c.Role, c.Partition)
 		switch {
-		case (!known || before.Holder != c.Holder || before.Boot != c.Boot) && c.Holder != "":
+		case (!known || prev.Holder != c.Holder || prev.Boot != c.Boot) && c.Holder != "":
 			add(name, "%s reads %s, claim %d", c.Holder, c.Partition, c.Number)
-		case known && before.Holder != "" && c.Holder == "":
+		case known && prev.Holder != "" && c.Holder == "":
 			add(name, "nobody reads %s", c.Partition)
 		}
-		role, _ := is.Role(c.Role)
-		goesOn := before.Delivered || role.Kind == topology.KindWhole // A further run reads only what is new, and a state keeps its position.
-		if known && before.Gen != 0 && before.Gen != c.Gen && !goesOn {
+		role, _ := cur.Role(c.Role)
+		// A new generation usually means that the partition is read from the start. There are two exceptions: the next
+		// run of a schedule reads only new input, and a role with state retains its position.
+		resumes := prev.Delivered || role.Kind == topology.KindWhole
+		if known && prev.Gen != 0 && prev.Gen != c.Gen && !resumes {
 			add(name, "%s is read from its start again", c.Partition)
 		}
-		if c.Done && !before.Done {
+		if c.Done && !prev.Done {
 			add(name, "%s is read to its end", c.Partition)
 		}
 	}
 }
 
-func union(a, b []string) []string {
+func sortedUnion(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-func oneLine(g topology.Graph) string { return strings.ReplaceAll(g.String(), "\n", "; ") }
+// formatGraph formats a graph on a single line.
+func formatGraph(g topology.Graph) string { return strings.ReplaceAll(g.String(), "\n", "; ") }
 
-func join(ids []topology.NodeID) string {
+func joinIDs(ids []topology.NodeID) string {
 	var texts []string
 	for _, id := range ids {
 		texts = append(texts, string(id))
@@ -219,47 +231,52 @@ func join(ids []topology.NodeID) string {
 	return strings.Join(texts, ", ")
 }
 
-// eventsAfter says which events are asked for.
-type eventsAfter struct {
+// eventsParams holds the parameters of GET /v1/events.
+type eventsParams struct {
 	After  uint64 `header:"Last-Event-ID" doc:"only the events after this one: a browser that reconnects says so by itself"`
 	Follow bool   `query:"follow" default:"true" doc:"go on with the events that come"`
 	Jobs   bool   `query:"jobs" doc:"also each job that is accepted or ends from now on; these events have no id, and are not kept"`
 }
 
-// eventIDs is the range of the ids of one log's events.
-const eventIDs = 1 << 40
+// eventIDRange is the size of the ID range that belongs to the events of one Raft log.
+const eventIDRange = 1 << 40
 
-// firstEventID is added to an event's index to give its id, so that the id of another cluster's event is not taken for one of
-// this log. Ids stay below 2^53, which JavaScript holds exactly.
-func firstEventID(s *consensus.State) uint64 { return eventIDs + s.LogID%(1<<52) }
+// baseEventID returns the offset that turns an event's Raft index into its ID. The offset depends on the log's ID, so
+// that an event ID from another cluster is not mistaken for one from this log. IDs stay below 2^53, so JavaScript
+// represents them exactly.
+func baseEventID(s *consensus.State) uint64 { return eventIDRange + s.LogID%(1<<52) }
 
-// heard returns the index up to which a client has the events of this log.
-func (in *eventsAfter) heard(s *consensus.State) uint64 {
-	switch first := firstEventID(s); {
-	case in.After >= first && in.After < first+eventIDs:
-		return in.After - first
-	case in.After <= s.Index: // an event's index, which earlier releases sent as its id
+// lastSeenIndex returns the Raft index up to which the client has already received events. It returns 0 if the client's
+// Last-Event-ID does not belong to this log.
+func (in *eventsParams) lastSeenIndex(s *consensus.State) uint64 {
+	switch base := baseEventID(s); {
+	case in.After >= base && in.After < base+eventIDRange:
+		return in.After - base
+	case in.After <= s.Index: // older releases used the plain index as the ID
 		return in.After
 	}
 	return 0
 }
 
-// serve sends the events that this node keeps, and those that come.
-func (l *eventLog) serve(ctx context.Context, in *eventsAfter, send api.SendEvent[api.Event]) error {
-	events, _, next, more := l.events.After(0)
-	told, alive := l.log.State(), time.Tick(eventsPause)
+// serveEvents serves GET /v1/events as server-sent events. It sends the retained events that the client has not seen,
+// and with in.Follow it continues with new ones. Job events are not retained; they are computed for each client by
+// polling the state.
+func (l *eventLog) serveEvents(ctx context.Context, in *eventsParams, send api.SendEvent[api.Event]) error {
+	events, _, next, added := l.events.After(0)
+	lastState, keepAlive := l.raft.State(), time.Tick(eventKeepAliveInterval)
 	if !in.Jobs {
-		told = nil // It would keep its backlog alive.
+		lastState = nil // do not pin the state's job backlog in memory
 	}
-	heard := sync.OnceValue(func() uint64 { return in.heard(l.log.State()) }) // at the first event: the node has a log then
+	// Evaluate this at the first event, when the node is sure to have a log.
+	lastSeen := sync.OnceValue(func() uint64 { return in.lastSeenIndex(l.raft.State()) })
 	for {
 		for i, e := range events {
-			id := strconv.FormatUint(firstEventID(l.log.State())+e.Index, 10)
+			id := strconv.FormatUint(baseEventID(l.raft.State())+e.Index, 10)
 			if i+1 < len(events) && events[i+1].Index == e.Index {
-				id = "" // who reconnects between the events of one entry gets them all
+				id = "" // a client that reconnects in the middle of an entry gets all its events again
 			}
-			// An event of health may come after the client has heard of its entry.
-			if e.Index < heard() || e.Index == heard() && e.Kind != kindHealth {
+			// A health event can be recorded after the client has seen the other events with the same index.
+			if e.Index < lastSeen() || e.Index == lastSeen() && e.Kind != kindHealth {
 				continue
 			}
 			if err := send(id, &e); err != nil {
@@ -269,27 +286,27 @@ func (l *eventLog) serve(ctx context.Context, in *eventsAfter, send api.SendEven
 		if !in.Follow {
 			return nil
 		}
-		var look <-chan time.Time
+		var poll <-chan time.Time
 		if in.Jobs {
-			look = time.After(jobEventsEvery)
-			now := l.log.State()
-			for _, e := range queue.Events(told, now) {
+			poll = time.After(jobPollInterval)
+			cur := l.raft.State()
+			for _, e := range queue.Events(lastState, cur) {
 				if err := send("", &e); err != nil {
 					return err
 				}
 			}
-			told = now
+			lastState = cur
 		}
 		select {
-		case <-more:
-		case <-look:
-		case <-alive:
+		case <-added:
+		case <-poll:
+		case <-keepAlive:
 			if err := send("", nil); err != nil {
 				return err
 			}
 		case <-ctx.Done():
 			return nil
 		}
-		events, _, next, more = l.events.After(next)
+		events, _, next, added = l.events.After(next)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"weir/topology"
 )
 
-// Each change of the log is one event, and what stays is none.
+// TestEventsBetween checks that each state change produces one event, and that unchanged state produces none.
 func TestEventsBetween(t *testing.T) {
 	g := topology.Graph{Edges: []topology.Edge{{From: "in", To: "out"}}}
 	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Version: 1, Graph: g}}
@@ -68,17 +68,17 @@ func TestEventsBetween(t *testing.T) {
 	}
 }
 
-func TestLastEventID(t *testing.T) {
+func TestLastEventIDMapsToIndex(t *testing.T) {
 	this, other := &consensus.State{LogID: 1<<63 + 7<<41, Index: 20}, &consensus.State{LogID: 99 << 41, Index: 20}
 	for name, c := range map[string]struct{ id, want uint64 }{
 		"none":                           {0, 0},
-		"of this log":                    {firstEventID(this) + 12, 12},
-		"of a node that is ahead":        {firstEventID(this) + 25, 25},
-		"of another log":                 {firstEventID(other) + 12, 0},
+		"of this log":                    {baseEventID(this) + 12, 12},
+		"of a node that is ahead":        {baseEventID(this) + 25, 25},
+		"of another log":                 {baseEventID(other) + 12, 0},
 		"an index":                       {12, 12},
 		"an index that this log has not": {5000, 0},
 	} {
-		if got := (&eventsAfter{After: c.id}).heard(this); got != c.want {
+		if got := (&eventsParams{After: c.id}).lastSeenIndex(this); got != c.want {
 			t.Errorf("an id %s hides the events up to %d, want %d", name, got, c.want)
 		}
 	}

@@ -30,80 +30,85 @@ import (
 const (
 	// reportTimeout is how long a node may take to send its report.
 	reportTimeout = time.Second
-	// sampleWait is how long a node may take to send its sample. So why answers within a second, also where a node is dead.
-	sampleWait = why.Window + 400*time.Millisecond
-	// cpuWait is how long a sample waits for the figures of the CPU after its window. A busy machine is slow to list many processes.
-	cpuWait = 150 * time.Millisecond
-	// lagEvery is how often taps measure their lags while somebody watches. A report waits up to lagWait for them, so that the first
-	// question gets an answer too.
-	lagEvery = time.Second
-	lagWait  = 200 * time.Millisecond
+	// sampleTimeout is how long a node may take to send its sample. It lets `weir why` finish within a second even if a
+	// node is dead.
+	sampleTimeout = why.Window + 400*time.Millisecond
+	// cpuStatsTimeout is how long a sample waits for CPU stats after its window has ended. Listing many processes is
+	// slow on a busy machine.
+	cpuStatsTimeout = 150 * time.Millisecond
+	// lagInterval is how often taps measure their lag while a client is watching.
+	lagInterval = time.Second
+	// lagTimeout is how long a report waits for the measurement, so that even the first request includes the lag.
+	lagTimeout = 200 * time.Millisecond
 )
 
-// monitor reports on this node, and collects the reports of the others. It changes nothing in the cluster.
+// monitor provides the data for `weir status`, `weir why` and /metrics. Counters and timings are not in the replicated
+// state, so each node describes itself in a report (report.Node) on request. The monitor builds this node's report and
+// collects those of the other nodes into a survey (report.Survey). It never changes the cluster.
 type monitor struct {
 	cfg        *Config
-	history    report.History     // the last report of each node, for the time when it does not answer
-	sampling   singleflight.Group // of why
-	recovering *atomic.Bool       // this node recovers the cluster
+	history    report.History     // each node's last report, used while the node does not respond
+	sampling   singleflight.Group // lets concurrent callers of findBottlenecks share one round of samples
+	recovering *atomic.Bool       // true while this node runs a quorum recovery
 }
 
-// question asks a node for its report. Earlier releases do not read it.
-type question struct {
-	Lag bool `json:"lag,omitempty"` // somebody watches, so taps are to measure their lags
+// reportRequest is the "status" request to a peer. Older releases ignore its content.
+type reportRequest struct {
+	Lag bool `json:"lag,omitempty"` // a client is watching, so taps should measure their lag
 }
 
-func (m *monitor) answerStatus(_ context.Context, in json.RawMessage, tell func(any) error) error {
-	var q question
-	_ = json.Unmarshal(in, &q) // any question gets a report
-	return tell(m.answer(q))
+// handleStatus handles a peer's "status" request.
+func (m *monitor) handleStatus(_ context.Context, in json.RawMessage, send func(any) error) error {
+	var req reportRequest
+	_ = json.Unmarshal(in, &req) // even a malformed request gets a report
+	return send(m.reportFor(req))
 }
 
-// answer makes the report of this node for a question.
-func (m *monitor) answer(q question) report.Node {
-	if q.Lag {
-		m.cfg.Runner.MeasureLag(lagEvery, lagWait)
+// reportFor returns this node's report, after refreshing the lag of its taps if req calls for that.
+func (m *monitor) reportFor(req reportRequest) report.Node {
+	if req.Lag {
+		m.cfg.Runner.MeasureLag(lagInterval, lagTimeout)
 	}
-	return m.report()
+	return m.localReport()
 }
 
-// ask asks nodes for their reports at the same time, and returns those that came within reportTimeout.
-func (m *monitor) ask(ctx context.Context, ids []topology.NodeID, q question) map[topology.NodeID]report.Node {
-	own, others := m.answer(q), slices.DeleteFunc(slices.Clone(ids), func(id topology.NodeID) bool { return id == m.cfg.Self.ID })
-	all, _ := peers.AskAll[report.Node](ctx, m.cfg.Peers, others, "status", q, reportTimeout)
-	maps.DeleteFunc(all, func(id topology.NodeID, r report.Node) bool { return r.ID != id }) // another node has its address now
-	for id, r := range all {
-		if r.Boot == 0 { // release 0.1.0 reports neither its boot nor its vote
+// fetchReports requests reports from the given nodes concurrently, and returns those that arrive within reportTimeout.
+func (m *monitor) fetchReports(ctx context.Context, ids []topology.NodeID, req reportRequest) map[topology.NodeID]report.Node {
+	own, others := m.reportFor(req), slices.DeleteFunc(slices.Clone(ids), func(id topology.NodeID) bool { return id == m.cfg.Self.ID })
+	reports, _ := peers.AskAll[report.Node](ctx, m.cfg.Peers, others, "status", req, reportTimeout)
+	maps.DeleteFunc(reports, func(id topology.NodeID, r report.Node) bool { return r.ID != id }) // a different node took over the address
+	for id, r := range reports {
+		if r.Boot == 0 { // release 0.1.0 reports neither its incarnation nor its Raft server ID
 			r.Server, _ = m.cfg.Consensus.State().Server(id)
-			all[id] = r
+			reports[id] = r
 		}
 	}
-	if len(others) < len(ids) {
-		all[m.cfg.Self.ID] = own
+	if len(others) < len(ids) { // ids includes this node
+		reports[m.cfg.Self.ID] = own
 	}
-	return all
+	return reports
 }
 
-// report makes the report of this node.
-func (m *monitor) report() report.Node {
-	log := m.cfg.Consensus
+// localReport builds this node's report.
+func (m *monitor) localReport() report.Node {
+	raft := m.cfg.Consensus
 	r := report.Node{
 		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, PID: os.Getpid(), CPU: platform.CPUTime().Seconds(), RSS: platform.ResidentBytes(),
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
-		Server: log.Server(), Index: log.State().Index, Heard: log.Age(), Quorum: log.Quorum(), Recovers: m.recovering.Load(),
-		Dead: m.cfg.Letters.Counts(), Paths: m.cfg.Paths(), Hash: log.State().Hash(), LogWrite: log.WriteTime(),
+		Server: raft.Server(), Index: raft.State().Index, Heard: raft.Age(), Quorum: raft.Quorum(), Recovers: m.recovering.Load(),
+		Dead: m.cfg.Letters.Counts(), Paths: m.cfg.Paths(), Hash: raft.State().Hash(), LogWrite: raft.WriteTime(),
 	}
 	m.cfg.Runner.Report(&r)
 	return r
 }
 
-// status sums up a survey of all nodes.
-func (m *monitor) status(ctx context.Context) (api.Status, error) {
+// clusterStatus polls all nodes and summarizes their reports.
+func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	s := m.cfg.Consensus.State()
-	survey := m.keep(s, m.ask(ctx, allNodes(s), question{Lag: true}))
+	survey := m.mergeHistory(s, m.fetchReports(ctx, allNodes(s), reportRequest{Lag: true}))
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
-	st.Cluster, st.Rules = m.cfg.cluster(), s.Rules
-	addPlaces(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated))
+	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules
+	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated))
 	for i, n := range st.Nodes {
 		if id := topology.NodeID(n.ID); survey.Answered[id] {
 			st.Nodes[i].StateHash = survey.Last[id].Hash
@@ -112,14 +117,16 @@ func (m *monitor) status(ctx context.Context) (api.Status, error) {
 	return st, ctx.Err()
 }
 
-// survey asks all nodes of the roster and all voters for their reports.
-func (m *monitor) survey(ctx context.Context, s *consensus.State) report.Survey {
-	return m.keep(s, m.ask(ctx, allNodes(s), question{}))
+// pollNodes requests a report from every voter and every node in the roster.
+func (m *monitor) pollNodes(ctx context.Context, s *consensus.State) report.Survey {
+	return m.mergeHistory(s, m.fetchReports(ctx, allNodes(s), reportRequest{}))
 }
 
-// keep adds the last reports of other nodes to the answers. The dead letters that these have handed over count only where they are now.
-func (m *monitor) keep(s *consensus.State, answers map[topology.NodeID]report.Node) report.Survey {
-	survey := m.history.Keep(s, answers)
+// mergeHistory stores the fresh reports, and combines them with the last reports of the nodes that did not respond. If
+// a departed node has handed over its dead letters, they are removed from its report so that they are not counted
+// twice.
+func (m *monitor) mergeHistory(s *consensus.State, fresh map[topology.NodeID]report.Node) report.Survey {
+	survey := m.history.Keep(s, fresh)
 	for id, last := range survey.Last {
 		if m.cfg.Letters.HandedOver(id, last.Boot) {
 			last.Dead = nil
@@ -129,9 +136,9 @@ func (m *monitor) keep(s *consensus.State, answers map[topology.NodeID]report.No
 	return survey
 }
 
-// allNodes returns the voters and the nodes of the roster, each once.
+// allNodes returns the IDs of the voters and of the nodes in the roster, without duplicates.
 func allNodes(s *consensus.State) []topology.NodeID {
-	ids := slices.Clone(s.Voters) // a dead voter that nobody can replace is not in the roster
+	ids := slices.Clone(s.Voters) // a dead voter that cannot be replaced is not in the roster
 	for _, node := range s.Roster {
 		if !slices.Contains(ids, node.ID) {
 			ids = append(ids, node.ID)
@@ -140,59 +147,61 @@ func allNodes(s *consensus.State) []topology.NodeID {
 	return ids
 }
 
-// why has all nodes watch themselves for half a second, and says what limits a pipeline; "" = each pipeline.
-func (m *monitor) why(ctx context.Context, pipeline string) (api.Why, error) {
+// findBottlenecks implements [Admin.Why]. The result also lists the nodes that died and dropped out of the roster,
+// unless they are ephemeral.
+func (m *monitor) findBottlenecks(ctx context.Context, pipeline string) (api.Why, error) {
 	if pipeline != "" {
 		if err := names.Pipeline(m.cfg.Consensus.State(), pipeline); err != nil {
 			return api.Why{}, err
 		}
 	}
-	// Callers share a round, so that many of them cost the other nodes no more than one.
+	// Concurrent callers share one round of samples, so that many callers cost the other nodes no more than one.
 	samples, _, _ := m.sampling.Do("", func() (any, error) {
-		ids, wait := m.cfg.Peers.Roster(), sampleWait+m.cfg.Slack()
-		samples, _ := peers.AskAll[why.Sample](context.WithoutCancel(ctx), m.cfg.Peers, ids, "sample", struct{}{}, wait)
+		ids, timeout := m.cfg.Peers.Roster(), sampleTimeout+m.cfg.Slack()
+		samples, _ := peers.AskAll[why.Sample](context.WithoutCancel(ctx), m.cfg.Peers, ids, "sample", struct{}{}, timeout)
 		return samples, nil
 	})
 	s := m.cfg.Consensus.State()
 	out := why.Explain(s, samples.(map[topology.NodeID]why.Sample), pipeline)
 	for _, member := range m.cfg.Gossip.Members() {
-		_, admitted := s.Node(member.ID)
+		_, inRoster := s.Node(member.ID)
 		ephemeral := slices.Contains(member.Tags, topology.TagEphemeral)
-		if member.State == gossip.StateDead && !admitted && !ephemeral && !s.HasLeft(member.ID, member.Boot) {
+		if member.State == gossip.StateDead && !inRoster && !ephemeral && !s.HasLeft(member.ID, member.Boot) {
 			out.Dead = append(out.Dead, string(member.ID))
 		}
 	}
 	return out, ctx.Err()
 }
 
-// answerSample says what this node does in a window.
-func (m *monitor) answerSample(ctx context.Context, _ struct{}) (s why.Sample, err error) {
-	cpu := make(chan why.Sample, 1) // length 1: it may come too late
+// handleSample handles a peer's "sample" request. It takes one report at the start of why.Window and one at its end,
+// and measures CPU usage in between.
+func (m *monitor) handleSample(ctx context.Context, _ struct{}) (s why.Sample, err error) {
+	cpu := make(chan why.Sample, 1) // buffered, because the result may arrive too late to be read
 	if !m.cfg.Simulated {
-		go func() { // ends by itself: the answer must not wait for it
-			used, spent := host.MeasureCPU(why.Window - cpuWait/2)
-			cpu <- why.Sample{CPU: used, CPUSpent: spent}
+		go func() { // exits by itself; the response must not wait for it
+			used, exhausted := host.MeasureCPU(why.Window - cpuStatsTimeout/2)
+			cpu <- why.Sample{CPU: used, CPUSpent: exhausted}
 		}()
 	}
-	m.cfg.Runner.MeasureLag(lagEvery, 0)
-	began, before := time.Now(), m.report()
+	m.cfg.Runner.MeasureLag(lagInterval, 0)
+	start, before := time.Now(), m.localReport()
 	if err := wait.Sleep(ctx, why.Window); err != nil {
 		return s, err
 	}
-	m.cfg.Runner.MeasureLag(why.Window, lagWait/2) // two lags tell whether a tap falls behind
-	took, after := time.Since(began), m.report()
+	m.cfg.Runner.MeasureLag(why.Window, lagTimeout/2) // a second measurement shows whether the lag is growing
+	took, after := time.Since(start), m.localReport()
 	select {
 	case s = <-cpu:
-	case <-time.After(cpuWait):
+	case <-time.After(cpuStatsTimeout):
 	}
 	s.Before, s.After, s.Took, s.CPUs = before, after, took, runtime.NumCPU()
 	return s, nil
 }
 
-// showNode asks a node for the figures of its machine and its processes.
-func (m *monitor) showNode(ctx context.Context, in *nodeName) (*api.Answer[api.NodeDetail], error) {
+// showNode serves GET /v1/nodes/{node}. It fetches the machine and process stats from the named node; "-" is this one.
+func (m *monitor) showNode(ctx context.Context, in *nodeParams) (*api.Answer[api.NodeDetail], error) {
 	if in.Node == "-" {
-		return api.Reply(m.answerNode(ctx, struct{}{}))
+		return api.Reply(m.handleNodeDetail(ctx, struct{}{}))
 	}
 	s, id := m.cfg.Consensus.State(), topology.NodeID(in.Node)
 	if _, known := s.Node(id); !known {
@@ -207,9 +216,11 @@ func (m *monitor) showNode(ctx context.Context, in *nodeName) (*api.Answer[api.N
 	return api.Reply(detail, nil)
 }
 
-func (m *monitor) answerNode(context.Context, struct{}) (api.NodeDetail, error) {
+// handleNodeDetail handles a peer's "node" request. It describes this node's machine, processes, roles and running
+// jobs.
+func (m *monitor) handleNodeDetail(context.Context, struct{}) (api.NodeDetail, error) {
 	self := m.cfg.Self
-	own := report.Survey{Last: map[topology.NodeID]report.Node{self.ID: m.report()}}
+	own := report.Survey{Last: map[topology.NodeID]report.Node{self.ID: m.localReport()}}
 	detail := api.NodeDetail{
 		ID: string(self.ID), Addr: self.Addr, Host: host.Machine(cmp.Or(m.cfg.DataDir, ".")), Processes: host.Processes(),
 		Roles: own.Roles(m.cfg.Consensus.State()), Jobs: []api.NodeJob{},
@@ -220,22 +231,25 @@ func (m *monitor) answerNode(context.Context, struct{}) (api.NodeDetail, error) 
 	return detail, nil
 }
 
-// surveyMax is the most nodes of a cluster in which each node asks all others for a scrape. In a larger one only the voters do, or the
-// reports would grow with the square of its size.
-const surveyMax = 20
+// maxFullScrapeNodes is the size of the largest cluster in which every node polls all the others when it is scraped. In
+// larger clusters only the voters do, because the number of reports would otherwise grow quadratically.
+const maxFullScrapeNodes = 20
 
-type scrape struct {
+// metricsParams holds the parameters of GET /metrics.
+type metricsParams struct {
 	Nodes string `query:"nodes" enum:"self,all" default:"self" doc:"all: also the roles and edges of the other nodes"`
 }
 
-func (m *monitor) metrics(ctx context.Context, in *scrape) ([]byte, error) {
-	self, log, all := m.cfg.Self.ID, m.cfg.Consensus, in.Nodes == "all"
+// serveMetrics serves GET /metrics in the Prometheus text format. Pipeline metrics need reports from all nodes, so in a
+// large cluster only the voters provide them unless the client passes nodes=all.
+func (m *monitor) serveMetrics(ctx context.Context, in *metricsParams) ([]byte, error) {
+	self, raft, all := m.cfg.Self.ID, m.cfg.Consensus, in.Nodes == "all"
 	out := metrics.Scrape{
-		Version: m.cfg.Version, State: log.State(), Leads: log.IsLeader(), Quorum: log.Quorum(), Members: m.cfg.Gossip.Members(),
-		Reports: map[topology.NodeID]report.Node{self: m.answer(question{Lag: true})},
+		Version: m.cfg.Version, State: raft.State(), Leads: raft.IsLeader(), Quorum: raft.Quorum(), Members: m.cfg.Gossip.Members(),
+		Reports: map[topology.NodeID]report.Node{self: m.reportFor(reportRequest{Lag: true})},
 	}
-	if s := out.State; all || len(s.Roster) <= surveyMax || s.Votes(self) {
-		reports := m.ask(ctx, allNodes(s), question{Lag: all})
+	if s := out.State; all || len(s.Roster) <= maxFullScrapeNodes || s.Votes(self) {
+		reports := m.fetchReports(ctx, allNodes(s), reportRequest{Lag: all})
 		out.Pipelines = m.history.Keep(s, reports).Status(s, self, out.Members, out.Quorum).Pipelines
 		if all {
 			out.Reports = reports

@@ -12,75 +12,81 @@ import (
 	"weir/node/peers"
 )
 
-// peekEvery is how often a node tells the records of a peek. It tells at most 64 each time, so 1,280 a second.
-const peekEvery = 50 * time.Millisecond
+// peekInterval is how often a node sends the records that it has captured for `weir peek`. A batch has at most 64
+// records, which makes 1,280 per second.
+const peekInterval = 50 * time.Millisecond
 
-// follower streams the records of an edge and the log of a role from all nodes to a client. It drops and counts what a slow client misses,
-// so a client never slows a pipeline.
-type follower struct{ cfg *Config }
+// tailer serves `weir peek` and `weir logs`. It streams the records on an edge, or the log lines of a role, from all
+// nodes to one client. Whatever a slow client cannot keep up with is dropped and counted, so a client never slows a
+// pipeline down.
+type tailer struct{ cfg *Config }
 
-// answerPeek tells the records that leave this node on an edge, until the caller has gone or the role ends.
-func (f follower) answerPeek(ctx context.Context, in json.RawMessage, tell func(any) error) error {
-	var at names.At
-	if err := json.Unmarshal(in, &at); err != nil {
+// handlePeek handles a peer's "peek" request. It streams copies of the records that leave this node on an edge, until
+// the caller disconnects or the role stops.
+func (t tailer) handlePeek(ctx context.Context, in json.RawMessage, send func(any) error) error {
+	var target names.At
+	if err := json.Unmarshal(in, &target); err != nil {
 		return err
 	}
-	p, running, err := f.cfg.Runner.Peek(at.Pipeline, at.Edge)
-	if p == nil { // the role does not run here, or not yet: Follow asks again
+	peek, running, err := t.cfg.Runner.Peek(target.Pipeline, target.Edge)
+	if peek == nil { // the role does not run here, or not yet; peers.Follow will retry
 		return err
 	}
-	defer p.Close()
-	pruned := len(stopPruning(f.cfg)) > 0
-	for lastTold := time.Now(); ; {
+	defer peek.Close()
+	// Taps may prune the fields that no role reads. The user should see complete records, so turn that off.
+	pruned := len(stopPruning(t.cfg)) > 0
+	for lastSentAt := time.Now(); ; {
 		select {
-		case <-time.After(peekEvery):
+		case <-time.After(peekInterval):
 		case <-ctx.Done():
 			return nil
 		case <-running.Done():
 			return nil
 		}
-		seen, missed := p.Take()
-		if len(seen) == 0 && missed == 0 && time.Since(lastTold) < peers.FollowEvery {
+		seen, missed := peek.Take()
+		// With nothing to report, send only an occasional empty batch as a keepalive.
+		if len(seen) == 0 && missed == 0 && time.Since(lastSentAt) < peers.FollowEvery {
 			continue
 		}
-		lastTold = time.Now()
-		told := make([]api.Peeked, 0, len(seen)+1)
+		lastSentAt = time.Now()
+		batch := make([]api.Peeked, 0, len(seen)+1)
 		for _, r := range seen {
-			if pruned && r.Header[fieldprune.Header] != "" { // It was in flight when the peek began.
+			if pruned && r.Header[fieldprune.Header] != "" { // pruned before the peek started
 				missed++
 				continue
 			}
-			told = append(told, api.Peeked{
-				Node: string(f.cfg.Self.ID), ID: fmt.Sprintf("%016x-%016x-%x-%016x", r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path),
+			batch = append(batch, api.Peeked{
+				Node: string(t.cfg.Self.ID), ID: fmt.Sprintf("%016x-%016x-%x-%016x", r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path),
 				Key: r.Key, Header: r.Header, Body: r.Body, Bytes: r.Bytes,
 			})
 		}
 		if missed > 0 {
-			told = append(told, api.Peeked{Node: string(f.cfg.Self.ID), Missed: missed})
+			batch = append(batch, api.Peeked{Node: string(t.cfg.Self.ID), Missed: missed})
 		}
-		if err := tell(told); err != nil {
+		if err := send(batch); err != nil {
 			return err
 		}
 	}
 }
 
-// edgeName names an edge.
-type edgeName struct {
+// peekParams holds the parameters of GET /v1/peek, which identify an edge.
+type peekParams struct {
 	Pipeline string `query:"pipeline" doc:"the pipeline; needed where several have such an edge"`
 	From     string `query:"from" required:"true" pattern:"^[^/]+$" doc:"the role that sends, or role.port"`
 	To       string `query:"to" required:"true" doc:"the role that receives"`
 }
 
-// peek tells the records on an edge, from all nodes where it starts, until the caller has gone.
-func (f follower) peek(ctx context.Context, in *edgeName, tell func(...api.Peeked) error) error {
-	at, err := names.Edge(f.cfg.Consensus.State(), api.Place{Pipeline: in.Pipeline, Role: in.From}.Name(), in.To)
+// servePeek serves GET /v1/peek. It merges the records on an edge from all sending nodes into one stream, until the
+// client disconnects.
+func (t tailer) servePeek(ctx context.Context, in *peekParams, send func(...api.Peeked) error) error {
+	target, err := names.Edge(t.cfg.Consensus.State(), api.Place{Pipeline: in.Pipeline, Role: in.From}.Name(), in.To)
 	if err != nil {
 		return err
 	}
-	return peers.Follow(ctx, f.cfg.Peers, "peek", at, true, func(told []api.Peeked, missed uint64) error {
+	return peers.Follow(ctx, t.cfg.Peers, "peek", target, true, func(batch []api.Peeked, missed uint64) error {
 		if missed > 0 {
-			told = append(told, api.Peeked{Node: string(f.cfg.Self.ID), Missed: missed})
+			batch = append(batch, api.Peeked{Node: string(t.cfg.Self.ID), Missed: missed})
 		}
-		return tell(told...)
+		return send(batch...)
 	})
 }

@@ -13,32 +13,35 @@ import (
 	"weir/topology"
 )
 
-// pauseShownWait is how long a busy node may take to show its own pause. Quiesce refuses a pipeline that it does not see paused.
-const pauseShownWait = 4 * time.Second
+// pauseApplyTimeout is how long a busy node may take to apply a pause that it has proposed. Pause has to wait for that,
+// because Quiesce rejects a pipeline that is not paused in the local state.
+const pauseApplyTimeout = 4 * time.Second
 
-// Pause pauses or resumes a "pipeline" or a "pipeline/role". The taps of a paused pipeline read nothing; a paused role takes no
-// records. The pause is in the log, so it outlives any node.
-func (a *Admin) Pause(ctx context.Context, target string, on bool) error {
+// Pause pauses or resumes the target, which is "pipeline" or "pipeline/role". The taps of a paused pipeline read
+// nothing, and a paused role accepts no records. The pause is stored in the Raft log, so it survives the loss of any
+// node.
+func (a *Admin) Pause(ctx context.Context, target string, paused bool) error {
 	s := a.cfg.Consensus.State()
 	if err := names.Check(s, target); err != nil {
 		return err
 	}
 	name, role, _ := strings.Cut(target, "/")
 	pipeline, _ := s.Pipeline(name)
-	if r, _ := pipeline.Role(role); !on && pipeline.Paused && r.Kind == topology.KindTap {
+	if r, _ := pipeline.Role(role); !paused && pipeline.Paused && r.Kind == topology.KindTap {
 		return api.Conflict.Errorf("pipeline %s is paused as a whole, and its taps with it: weir resume %s", name, name)
 	}
-	// It waits for the entry even if that changes nothing. The log would otherwise refuse this node's next pause or resume as outdated.
-	patient := a.proposer
-	patient.Wait = pauseShownWait + a.cfg.Slack()
-	return patient.Propose(ctx, consensus.Pause(name, role, on, s.Index), func(now *consensus.State) bool {
-		p, _ := now.Pipeline(name)
+	// Wait until the entry is applied locally, even if it changes nothing. A pause command carries the index of the
+	// state that it is based on, so this node's next pause or resume would otherwise be rejected as outdated.
+	proposer := a.proposer
+	proposer.Wait = pauseApplyTimeout + a.cfg.Slack()
+	return proposer.Propose(ctx, consensus.Pause(name, role, paused, s.Index), func(cur *consensus.State) bool {
+		p, _ := cur.Pipeline(name)
 		return p.PausedAt > s.Index
 	})
 }
 
-// Remove ends a pipeline. Its taps stop, and the cluster forgets it when nothing is in flight. The answer counts what will be
-// forgotten, and the dead letters that stay.
+// Remove removes a pipeline. Its taps stop, and the cluster deletes the pipeline once no records are in flight, or
+// immediately if r.Abandon is set. The result counts what is deleted with it, and the dead letters that remain.
 func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 	s := a.cfg.Consensus.State()
 	if strings.Contains(r.Name, "/") {
@@ -54,22 +57,23 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 			"%s is paused: weir resume it first, so that what is in flight can end", strings.Join(paused, " and "))
 	}
 	out := api.Removed{Name: p.Name, Partitions: len(p.Claims), Files: len(p.Opened), Lose: p.Unfinished(), Jobs: jobs.BacklogLen(p)}
-	for _, r := range a.monitor.survey(ctx, s).Last {
-		for role, letters := range r.Dead {
+	for _, last := range a.monitor.pollNodes(ctx, s).Last {
+		for role, count := range last.Dead {
 			if strings.HasPrefix(role, p.Name+"/") {
-				out.Letters += letters
+				out.Letters += count
 			}
 		}
 	}
 	err := a.proposer.Propose(ctx, consensus.Remove(p.Name, p.Version), func(s *consensus.State) bool {
-		p, stays := s.Pipeline(p.Name)
-		return !stays || p.Removed
+		p, exists := s.Pipeline(p.Name)
+		return !exists || p.Removed
 	})
 	if err != nil || !r.Abandon {
 		return out, err
 	}
+	// Settle declares that no records are in flight, which completes the removal.
 	return out, a.proposer.Propose(ctx, consensus.Settle(p.Name, p.Version), func(s *consensus.State) bool {
-		_, stays := s.Pipeline(p.Name)
-		return !stays
+		_, exists := s.Pipeline(p.Name)
+		return !exists
 	})
 }

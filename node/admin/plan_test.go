@@ -12,7 +12,7 @@ import (
 	"weir/topology"
 )
 
-func TestChanges(t *testing.T) {
+func TestDiffPipelines(t *testing.T) {
 	role := func(name string, edit func(*topology.Role)) topology.Role {
 		r := topology.Role{Name: name, Kind: topology.KindEach}
 		if edit != nil {
@@ -36,27 +36,27 @@ func TestChanges(t *testing.T) {
 		"+ role b (each)", "+ edge a.err -> b", "- edge in -> a", "- role x",
 		"~ record-max: 1048576 -> 4194304 bytes", "~ it failed, and starts again: a bug",
 	}
-	if diff := cmp.Diff(want, changes(old, p)); diff != "" {
+	if diff := cmp.Diff(want, diffPipelines(old, p)); diff != "" {
 		t.Errorf("changes (-want +got):\n%s", diff)
 	}
 }
 
-// The order of the branches decides what a merge makes, so it is a change.
-func TestChangeOfBranchOrder(t *testing.T) {
+// The order of the branches determines the output of a merge, so reordering them is a change.
+func TestDiffReportsBranchOrder(t *testing.T) {
 	pipeline := func(graph string) topology.Pipeline {
 		g, _ := topology.Parse(graph)
 		return topology.Pipeline{Graph: g, Roles: []topology.Role{{Name: "a"}, {Name: "b"}, {Name: "f"}, {Name: "m", Gather: topology.GatherParts}}}
 	}
-	got := changes(consensus.Pipeline{Pipeline: pipeline("f -> a, b -> m")}, pipeline("f -> b, a -> m"))
+	got := diffPipelines(consensus.Pipeline{Pipeline: pipeline("f -> a, b -> m")}, pipeline("f -> b, a -> m"))
 	if diff := cmp.Diff([]string{"~ role f: branches a, b -> b, a"}, got); diff != "" {
 		t.Errorf("changes (-want +got):\n%s", diff)
 	}
 }
 
-func TestChangesOfLossyEdges(t *testing.T) {
+func TestDiffReportsLossyEdges(t *testing.T) {
 	a, b := topology.Edge{From: "in", To: "a"}, topology.Edge{From: "in", To: "b"}
 	old := consensus.Pipeline{Pipeline: topology.Pipeline{Graph: topology.Graph{Edges: []topology.Edge{a}}}}
-	got := changes(old, topology.Pipeline{
+	got := diffPipelines(old, topology.Pipeline{
 		Graph: topology.Graph{Edges: []topology.Edge{a, b}},
 		Lossy: []topology.EdgeLossy{{Edge: a, Drops: topology.LossyOldest}, {Edge: b, Drops: topology.LossyNewest}},
 	})
@@ -65,7 +65,7 @@ func TestChangesOfLossyEdges(t *testing.T) {
 	}
 }
 
-func TestLacks(t *testing.T) {
+func TestNodeProblems(t *testing.T) {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{
 		{Name: "a", Kind: topology.KindEach},
 		{Name: "b", Kind: topology.KindEach, Needs: []string{"gpu"}},
@@ -77,7 +77,7 @@ func TestLacks(t *testing.T) {
 		{ID: "n3", Roles: []string{"q/a"}},
 		{ID: "n4", Roles: []string{"a"}},
 	}}
-	all := map[topology.NodeID]report.Node{
+	reports := map[topology.NodeID]report.Node{
 		"n1": {Programs: map[string]string{"a": "11"}},
 		"n2": {Programs: map[string]string{"p/a": "22", "b": "33"}},
 		"n3": {Programs: map[string]string{"q/a": "44"}},
@@ -88,34 +88,34 @@ func TestLacks(t *testing.T) {
 		"n1: role b needs gpu, which the node has not: start it with --tag gpu",
 		"no node serves role c yet",
 	}
-	if diff := cmp.Diff(want, new(Admin).lacks(t.Context(), s, r, report.Survey{Last: all})); diff != "" {
+	if diff := cmp.Diff(want, new(Admin).nodeProblems(t.Context(), s, r, report.Survey{Last: reports})); diff != "" {
 		t.Errorf("lacks (-want +got):\n%s", diff)
 	}
 }
 
-func TestAggregateStaysWhileServed(t *testing.T) {
+func TestAggregateCannotChangeWhileServed(t *testing.T) {
 	with := func(aggregate string) topology.Pipeline {
 		return topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "a", Settings: map[string]string{"aggregate": aggregate}}}}
 	}
 	old, serving := consensus.Pipeline{Pipeline: with("x")}, []topology.Node{{Roles: []string{"p/a"}}}
-	if keepsState(old, with("y"), serving) == nil {
+	if checkStatefulSteps(old, with("y"), serving) == nil {
 		t.Error("an aggregate may change while a node serves it")
 	}
-	for _, err := range []error{keepsState(old, with("x"), serving), keepsState(old, with("y"), []topology.Node{{}})} {
+	for _, err := range []error{checkStatefulSteps(old, with("x"), serving), checkStatefulSteps(old, with("y"), []topology.Node{{}})} {
 		if err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// Open windows outlive their nodes, so the advice to stop these would only make the pipeline fail.
-func TestChangedLiveWindowStartsOver(t *testing.T) {
+// Open windows outlive their nodes, so the error must not advise stopping the nodes. That would only fail the pipeline.
+func TestChangedLiveWindowNeedsFromStart(t *testing.T) {
 	with := func(size string) topology.Pipeline {
 		role := topology.Role{Name: "a", Kind: topology.KindWhole, Settings: map[string]string{"aggregate": "{window: {size: " + size + "}}"}}
 		return topology.Pipeline{Name: "p", Roles: []topology.Role{role}}
 	}
 	serving := []topology.Node{{Roles: []string{"p/a"}}}
-	err := keepsState(consensus.Pipeline{Pipeline: with("1m")}, with("2m"), serving)
+	err := checkStatefulSteps(consensus.Pipeline{Pipeline: with("1m")}, with("2m"), serving)
 	if err == nil || !strings.HasSuffix(err.Error(), "--from-start") {
 		t.Errorf("got %v, want the advice to start over", err)
 	}

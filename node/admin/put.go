@@ -18,20 +18,22 @@ import (
 	"weir/stream"
 )
 
-// Put cuts a body into records as a put tap says, and brings them into its pipeline. It tells its progress until all are acked. It
-// reads the body no faster than the links take the records.
-func (a *Admin) Put(ctx context.Context, to *api.PutTo, tell func(...api.Put) error) error {
-	in, r, err := a.putTo(api.Place{Pipeline: to.Pipeline, Role: to.Role}.Name())
+// Put serves `weir put`, which feeds a pipeline through a role with `tap: put`. It splits the request body into records
+// as that tap is configured to, injects them into the pipeline from this node, and sends progress updates until all of
+// them are acked. Backpressure reaches the client: the body is read no faster than the links accept records.
+func (a *Admin) Put(ctx context.Context, to *api.PutTo, send func(...api.Put) error) error {
+	inj, cfg, err := a.findPutTap(api.Place{Pipeline: to.Pipeline, Role: to.Role}.Name())
 	if err != nil {
 		return err
 	}
-	if r.CSV && to.Files > 1 {
-		return api.Misplaced.Errorf("role %s reads CSV, whose first row has the names: put one file at a time", in.Tap)
+	if cfg.CSV && to.Files > 1 {
+		return api.Misplaced.Errorf("role %s reads CSV, whose first row has the names: put one file at a time", inj.Tap)
 	}
-	if r.Origin != nil {
-		r.Origin = &tap.Origin{Host: to.Host, Path: to.Path}
+	if cfg.Origin != nil {
+		cfg.Origin = &tap.Origin{Host: to.Host, Path: to.Path}
 	}
-	t, err := tap.Stdin(to, r)
+	// The stdin tap does the framing. It has a single partition, which here is the request body.
+	t, err := tap.Stdin(to, cfg)
 	if err != nil {
 		return err
 	}
@@ -43,22 +45,22 @@ func (a *Admin) Put(ctx context.Context, to *api.PutTo, tell func(...api.Put) er
 	if err != nil {
 		return err
 	}
-	pr := &putReader{Reader: reader, in: in, stop: to.Stop}
-	in.Reader = pr
+	pr := &putReader{Reader: reader, injection: inj, interrupt: to.Stop}
+	inj.Reader = pr
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var injected error
+	var injectErr error
 	done := make(chan struct{})
-	go func() { // ended by ctx or the end of the body
+	go func() { // exits when ctx is done or the body ends
 		defer close(done)
-		injected = a.cfg.Runner.Inject(ctx, in)
+		injectErr = a.cfg.Runner.Inject(ctx, inj)
 	}()
 	for running := true; running; {
-		if err := tell(pr.progress()); err != nil { // the client has gone
+		if err := send(pr.progress()); err != nil { // the client has disconnected
 			cancel()
 			to.Stop()
 			<-done
-			return errors.Join(err, injected)
+			return errors.Join(err, injectErr)
 		}
 		select {
 		case <-time.After(api.TellEvery):
@@ -66,21 +68,22 @@ func (a *Admin) Put(ctx context.Context, to *api.PutTo, tell func(...api.Put) er
 			running = false
 		}
 	}
-	switch err = injected; {
+	switch err = injectErr; {
 	case err == nil:
-		err = pr.failed()
-	case ctx.Err() != nil: // this node leaves, or the client has gone
+		err = pr.readError()
+	case ctx.Err() != nil: // this node is leaving, or the client has disconnected
 		err = api.ErrLeft
 	}
 	last := pr.progress()
-	if in.ID.Gen != 0 {
-		last.Letters = a.cfg.Letters.Of(context.WithoutCancel(ctx), in.ID)
+	if inj.ID.Gen != 0 {
+		last.Letters = a.cfg.Letters.Of(context.WithoutCancel(ctx), inj.ID)
 	}
-	return errors.Join(tell(last), err)
+	return errors.Join(send(last), err)
 }
 
-// putTo finds a put tap by "pipeline" or "pipeline/role", and returns how it cuts its input.
-func (a *Admin) putTo(name string) (*runner.Injection, tap.Config, error) {
+// findPutTap finds the put tap that "pipeline" or "pipeline/role" refers to. It returns an injection for that tap, and
+// the settings for splitting its input into records.
+func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 	s := a.cfg.Consensus.State()
 	if err := names.Check(s, name); err != nil {
 		return nil, tap.Config{}, err
@@ -115,41 +118,46 @@ func (a *Admin) putTo(name string) (*runner.Injection, tap.Config, error) {
 	return &runner.Injection{Pipeline: pipeline, Tap: r.Name}, cfg, nil
 }
 
-// putReader counts the records and lines of a put that are read and acked. A position is the number of lines in the record. An error
-// of the body counts as its end, so that the records before it are finished.
+// putReader wraps the reader of a request body, and counts the records and lines that have been read and acked. The
+// position of each record is its number of lines, so that Done can count them. A read error is reported as the end of
+// the input, so that the records before it are still processed.
 type putReader struct {
 	stream.Reader
-	in   *runner.Injection
-	stop func()      // makes a blocked read of the body fail
-	hook func() bool // keeps the end of ctx from calling stop; nil before the first Next
+	injection *runner.Injection
+	// interrupt makes a blocked read of the body fail.
+	interrupt func()
+	// unregister stops the cancellation of Next's context from calling interrupt. It is nil before the first call of
+	// Next.
+	unregister func() bool
 
-	mu    sync.Mutex
-	done  api.Put
-	ended bool  // the body is read to its end, or to err
-	err   error // of the body
+	mu       sync.Mutex // guards the fields below
+	counts   api.Put
+	finished bool  // the body has been read to its end, or up to err
+	err      error // the error from reading the body
 }
 
+// Next returns the next record of the body. When the body ends or fails, it returns io.EOF.
 func (pr *putReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if pr.hook == nil { // the same ctx comes with each call
-		pr.hook = context.AfterFunc(ctx, pr.stop)
+	if pr.unregister == nil { // every call passes the same ctx
+		pr.unregister = context.AfterFunc(ctx, pr.interrupt)
 	}
 	out, _, err := pr.Reader.Next(ctx)
 	if err != nil {
-		pr.hook()
+		pr.unregister()
 	}
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	if err == nil {
 		lines := stream.Lines(out.Body)
-		pr.done.Read++
-		pr.done.ReadL += lines
-		out.Port = pr.in.Port
+		pr.counts.Read++
+		pr.counts.ReadL += lines
+		out.Port = pr.injection.Port
 		return out, binary.AppendUvarint(nil, lines), nil
 	}
 	if ctx.Err() != nil {
 		return stream.Out{}, nil, context.Cause(ctx)
 	}
-	if pr.ended = true; !errors.Is(err, io.EOF) {
+	if pr.finished = true; !errors.Is(err, io.EOF) {
 		pr.err = err
 		if code := stream.ExitCode(err); code > 0 {
 			pr.err = api.Errorf(http.StatusUnprocessableEntity, code, "%s", err.Error())
@@ -158,26 +166,28 @@ func (pr *putReader) Next(ctx context.Context) (stream.Out, stream.Position, err
 	return stream.Out{}, nil, io.EOF
 }
 
-func (pr *putReader) Done(m stream.Position, _ error) {
-	lines, _ := binary.Uvarint(m)
+// Done counts a record as acked.
+func (pr *putReader) Done(pos stream.Position, _ error) {
+	lines, _ := binary.Uvarint(pos)
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
-	pr.done.Acked++
-	pr.done.Lines += lines
+	pr.counts.Acked++
+	pr.counts.Lines += lines
 }
 
+// progress returns a snapshot of the counts.
 func (pr *putReader) progress() api.Put {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
-	pr.done.Name = pr.in.Pipeline + "/" + pr.in.Tap
-	return pr.done
+	pr.counts.Name = pr.injection.Pipeline + "/" + pr.injection.Tap
+	return pr.counts
 }
 
-// failed says why the body was not read to its end.
-func (pr *putReader) failed() error {
+// readError returns the reason why the body was not read to its end, or nil if it was.
+func (pr *putReader) readError() error {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
-	if !pr.ended {
+	if !pr.finished {
 		return api.Unavailable.Errorf("this node leaves: put the rest by another")
 	}
 	return pr.err

@@ -17,73 +17,82 @@ import (
 )
 
 const (
-	// quiesceGap is the time between two rounds of questions, and quiesceAnswerWait how long a node may take to answer.
-	quiesceGap        = 100 * time.Millisecond
-	quiesceAnswerWait = time.Second
-	// quiesceWaitMax is how long a request may wait, as for a job.
-	quiesceWaitMax = 10 * time.Minute
-	// quiesceRules is the version of the log's rules of the first release that answers the question.
-	quiesceRules = 4
+	// quiescePollInterval is the pause between two rounds of polling the nodes.
+	quiescePollInterval = 100 * time.Millisecond
+	// quiesceRPCTimeout is how long a node may take to respond in a round.
+	quiesceRPCTimeout = time.Second
+	// maxQuiesceWait is the longest that an HTTP request may wait. Waiting for a job has the same limit.
+	maxQuiesceWait = 10 * time.Minute
+	// minQuiesceVersion is the feature version of the first release that supports the "quiesce" request.
+	minQuiesceVersion = 4
 )
 
-// Quiesce returns when a "pipeline" or "pipeline/role" that Pause has paused has nothing in flight. It has buffering sinks store their
-// records. It fails if the pause ends or the pipeline fails. If ctx ends first, the error wraps its cause and says what is left.
+// Quiesce waits until a paused "pipeline" or "pipeline/role" has no records in flight. Pausing only stops new records,
+// so Quiesce is how a caller knows that the earlier ones are done. It makes buffering sinks flush.
+//
+// Quiesce fails if the target is resumed or the pipeline fails. If ctx is done first, the error wraps its cause and
+// describes what is still in flight.
 func (a *Admin) Quiesce(ctx context.Context, target string) error {
-	left, err := a.awaitIdle(ctx, target)
-	if left != "" {
-		return fmt.Errorf("%s: %w", left, context.Cause(ctx))
+	inFlight, err := a.awaitIdle(ctx, target)
+	if inFlight != "" {
+		return fmt.Errorf("%s: %w", inFlight, context.Cause(ctx))
 	}
 	return err
 }
 
-type quiesceRequest struct {
+// quiesceParams holds the parameters of POST /v1/pipelines/{pipeline}/quiesce.
+type quiesceParams struct {
 	Pipeline string       `path:"pipeline"`
 	Role     string       `query:"role" doc:"only this role"`
 	Wait     api.Duration `query:"wait" doc:"how long the answer may wait until nothing is in flight, such as 30s; at most 10m"`
 }
 
-func (a *Admin) postQuiesce(ctx context.Context, in *quiesceRequest) (*api.Answer[api.Quiescence], error) {
-	ctx, cancel := context.WithTimeout(ctx, min(in.Wait.Duration, quiesceWaitMax))
+// serveQuiesce is the HTTP form of Quiesce. A timeout is not an error here, but a response with Idle set to false.
+func (a *Admin) serveQuiesce(ctx context.Context, in *quiesceParams) (*api.Answer[api.Quiescence], error) {
+	ctx, cancel := context.WithTimeout(ctx, min(in.Wait.Duration, maxQuiesceWait))
 	defer cancel()
-	left, err := a.awaitIdle(ctx, of{in.Pipeline, in.Role}.name())
-	return api.Reply(api.Quiescence{Idle: left == "", Reason: left}, err)
+	inFlight, err := a.awaitIdle(ctx, targetParams{in.Pipeline, in.Role}.target())
+	return api.Reply(api.Quiescence{Idle: inFlight == "", Reason: inFlight}, err)
 }
 
-// awaitIdle returns what is in flight when ctx ends; "": nothing. It completes two rounds in any case, since fewer prove nothing.
-func (a *Admin) awaitIdle(ctx context.Context, target string) (left string, err error) {
-	var judge quiesce.Detector
-	asking := context.WithoutCancel(ctx)
+// awaitIdle polls all nodes until the target has no records in flight, and then returns "". If ctx is done first, it
+// returns a description of what is in flight. It always completes at least two rounds: nodes respond at different
+// moments, so a single round can miss a record that is moving between them.
+func (a *Admin) awaitIdle(ctx context.Context, target string) (inFlight string, err error) {
+	var detector quiesce.Detector
+	rpcCtx := context.WithoutCancel(ctx)
 	for first := true; ; first = false {
 		s := a.cfg.Consensus.State()
-		q, err := quiesceQuestion(s, target)
+		q, err := newQuiesceQuery(s, target)
 		if err != nil {
 			return "", err
 		}
-		others, err := a.otherWorkers()
+		others, err := a.activePeers()
 		if err != nil {
 			return "", err
 		}
-		answers, _ := peers.AskAll[quiesce.Answer](asking, a.cfg.Peers, others, "quiesce", q, quiesceAnswerWait+a.cfg.Slack())
-		answers[a.cfg.Self.ID] = a.cfg.Runner.Quiesce(q)
-		if left = judge.Observe(append(others, a.cfg.Self.ID), answers); left == "" {
-			_, err = quiesceQuestion(a.cfg.Consensus.State(), target) // A failure empties the roles too.
+		replies, _ := peers.AskAll[quiesce.Answer](rpcCtx, a.cfg.Peers, others, "quiesce", q, quiesceRPCTimeout+a.cfg.Slack())
+		replies[a.cfg.Self.ID] = a.cfg.Runner.Quiesce(q)
+		if inFlight = detector.Observe(append(others, a.cfg.Self.ID), replies); inFlight == "" {
+			_, err = newQuiesceQuery(a.cfg.Consensus.State(), target) // check again, because a failed pipeline is empty too
 			return "", err
 		}
 		if !first && ctx.Err() != nil {
-			return left + pausedBelow(s, q), nil
+			return inFlight + pausedRoleHint(s, q), nil
 		}
-		time.Sleep(quiesceGap)
+		time.Sleep(quiescePollInterval)
 	}
 }
 
-// otherWorkers returns the other nodes that may have records. One that drains is alive, but no longer in the roster.
-func (a *Admin) otherWorkers() ([]topology.NodeID, error) {
+// activePeers returns the other nodes that may hold records. These include draining nodes, which are alive but no
+// longer in the roster.
+func (a *Admin) activePeers() ([]topology.NodeID, error) {
 	ids := a.cfg.Peers.Roster()
 	for _, m := range a.cfg.Gossip.Members() {
 		switch {
 		case m.State != gossip.StateAlive:
-		case m.Rules < a.cfg.Consensus.State().Rules: // It is too old to join.
-		case m.Rules < quiesceRules:
+		case m.Rules < a.cfg.Consensus.State().Rules: // its feature version is too old to join the cluster
+		case m.Rules < minQuiesceVersion:
 			return nil, api.NotYet.Errorf("the pause holds, but node %s is too old to tell what is in flight: upgrade all nodes first", m.ID)
 		case !slices.Contains(ids, m.ID):
 			ids = append(ids, m.ID)
@@ -92,12 +101,14 @@ func (a *Admin) otherWorkers() ([]topology.NodeID, error) {
 	return slices.DeleteFunc(ids, func(id topology.NodeID) bool { return id == a.cfg.Self.ID }), nil
 }
 
-func (a *Admin) answerQuiesce(_ context.Context, q quiesce.Question) (quiesce.Answer, error) {
+// handleQuiesce handles a peer's "quiesce" request.
+func (a *Admin) handleQuiesce(_ context.Context, q quiesce.Question) (quiesce.Answer, error) {
 	return a.cfg.Runner.Quiesce(q), nil
 }
 
-// quiesceQuestion returns what to ask the nodes, or why waiting is of no use.
-func quiesceQuestion(s *consensus.State, target string) (quiesce.Question, error) {
+// newQuiesceQuery returns the request to send to the nodes. It returns an error if waiting is pointless, because the
+// target does not exist, has failed, or is not paused.
+func newQuiesceQuery(s *consensus.State, target string) (quiesce.Question, error) {
 	name, role, _ := strings.Cut(target, "/")
 	p, _ := s.Pipeline(name)
 	r, _ := p.Role(role)
@@ -112,8 +123,9 @@ func quiesceQuestion(s *consensus.State, target string) (quiesce.Question, error
 	return quiesce.Question{Pipeline: name, Role: role, PausedAt: p.PausedAt}, err
 }
 
-// pausedBelow names a paused step or sink, at which the records may wait for ever; "": there is none.
-func pausedBelow(s *consensus.State, q quiesce.Question) string {
+// pausedRoleHint returns a suffix for the timeout message that names another paused step or sink, where records could
+// wait forever. It returns "" if there is none.
+func pausedRoleHint(s *consensus.State, q quiesce.Question) string {
 	p, _ := s.Pipeline(q.Pipeline)
 	for _, r := range p.Roles {
 		if r.Name != q.Role && r.Kind != topology.KindTap && p.Pauses(r) {

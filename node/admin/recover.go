@@ -18,97 +18,108 @@ import (
 )
 
 const (
-	// recoverWait is how long the new log may take: an election with one voter.
-	recoverWait = 5 * time.Second
-	// stateWait is how long a node may take to send its State over a slow line.
-	stateWait = 5 * time.Second
+	// recoverTimeout is how long the new log may take to start, which needs a single-voter election.
+	recoverTimeout = 5 * time.Second
+	// stateFetchTimeout is how long a node may take to send its state over a slow connection.
+	stateFetchTimeout = 5 * time.Second
 )
 
-// recovery starts a new log after the quorum is lost. A node runs one recovery at a time, and its report tells the others that it does.
-type recovery struct {
-	cfg     *Config
-	survey  func(context.Context, *consensus.State) report.Survey
-	running atomic.Bool
+// quorumRecovery revives a cluster that has permanently lost a majority of its voters, by starting a new Raft log with
+// this node as the only voter:
+//
+//  1. Poll all nodes, and verify that the quorum is really lost.
+//  2. Verify that no other node is running a recovery.
+//  3. Fetch the replicated state from the surviving voters, and from the node that has the newest.
+//  4. Start the new log from those states.
+//
+// A node runs one recovery at a time. It sets running before it polls, and its report shows that flag to other nodes.
+type quorumRecovery struct {
+	cfg       *Config
+	pollNodes func(context.Context, *consensus.State) report.Survey
+	running   atomic.Bool
 }
 
-// run does the work of [Admin.Recover].
-func (r *recovery) run(ctx context.Context, ask api.Recover) (api.Recovery, error) {
+// run implements [Admin.Recover]. Without req.Cluster it is a dry run, which stops after the first step.
+func (r *quorumRecovery) run(ctx context.Context, req api.Recover) (api.Recovery, error) {
 	s := r.cfg.Consensus.State()
 	if s.LogID == 0 {
 		return api.Recovery{}, api.Conflict.Errorf(proposal.NoClusterMessage)
 	}
-	out := api.Recovery{Cluster: r.cfg.cluster(), Node: string(r.cfg.Self.ID)}
-	if ask.Cluster != "" {
-		if ask.Cluster != out.Cluster {
-			return out, api.Misplaced.Errorf("this is cluster %s, not %s: nothing is changed", out.Cluster, ask.Cluster)
+	out := api.Recovery{Cluster: r.cfg.clusterName(), Node: string(r.cfg.Self.ID)}
+	if req.Cluster != "" {
+		if req.Cluster != out.Cluster {
+			return out, api.Misplaced.Errorf("this is cluster %s, not %s: nothing is changed", out.Cluster, req.Cluster)
 		}
 		if r.running.Swap(true) {
-			return out, recoveredBy(r.cfg.Self.ID)
+			return out, errRecoveryRunning(r.cfg.Self.ID)
 		}
 		defer r.running.Store(false)
 	}
-	v := r.survey(ctx, s)
-	if err := checkLost(s, v); err != nil {
+	survey := r.pollNodes(ctx, s)
+	if err := checkQuorumLost(s, survey); err != nil {
 		return out, err
 	}
-	out.Nodes = leftOver(s, v)
-	out.Notes = loneCopies(s, v)
-	if ask.Cluster == "" {
+	out.Nodes = describeNodes(s, survey)
+	out.Notes = staleShardWarnings(s, survey)
+	if req.Cluster == "" {
 		return out, nil
 	}
-	for id := range v.Answered {
-		if id != r.cfg.Self.ID && v.Last[id].Recovers { // if two begin at once, at least one sees the other
-			return out, recoveredBy(id)
+	for id := range survey.Answered {
+		if id != r.cfg.Self.ID && survey.Last[id].Recovers { // if two nodes start concurrently, at least one sees the other
+			return out, errRecoveryRunning(id)
 		}
 	}
-	if consensus.StoreTime(s) > 0 { // It may take longer than any client waits, and each step has its own limit.
+	// With large job backlogs, recovery may outlast any client's timeout. Continue regardless; each step has its own
+	// limit.
+	if consensus.StoreTime(s) > 0 {
 		ctx = context.WithoutCancel(ctx)
 	}
-	states, err := r.statesOf(ctx, s, v)
+	states, err := r.fetchStates(ctx, s, survey)
 	if err != nil {
 		return out, err
 	}
-	limit := recoverWait
+	timeout := recoverTimeout
 	for _, s := range states {
-		limit = max(limit, recoverWait+consensus.StoreTime(s))
+		timeout = max(timeout, recoverTimeout+consensus.StoreTime(s))
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := r.cfg.Consensus.Recover(ctx, states...); err != nil {
 		return out, fmt.Errorf("recover cluster %s: %w", out.Cluster, err)
 	}
-	r.cfg.Log.Warn("the cluster was recovered: a new log begins here", "cluster", out.Cluster, "voters", s.Voters, "answered", v.Voters(s))
+	r.cfg.Log.Warn("the cluster was recovered: a new log begins here", "cluster", out.Cluster, "voters", s.Voters, "answered", survey.Voters(s))
 	out.Done = true
 	return out, nil
 }
 
-func recoveredBy(id topology.NodeID) error {
+func errRecoveryRunning(id topology.NodeID) error {
 	return api.NotYet.Errorf("node %s recovers the cluster at this moment: see weir status", id)
 }
 
-// checkLost returns an error if the cluster has a quorum, or will have one by itself.
-func checkLost(s *consensus.State, v report.Survey) error {
-	for id := range v.Answered {
-		if v.Last[id].Quorum {
+// checkQuorumLost returns an error if the cluster has a quorum, or is about to regain one by itself.
+func checkQuorumLost(s *consensus.State, survey report.Survey) error {
+	for id := range survey.Answered {
+		if survey.Last[id].Quorum {
 			return api.Conflict.Errorf("the quorum is not lost: node %s has just heard of a leader", id)
 		}
 	}
-	if voters := v.Voters(s); 2*len(voters) > len(s.Voters) {
+	if voters := survey.Voters(s); 2*len(voters) > len(s.Voters) {
 		return api.Conflict.Errorf("the quorum is not lost: %d of %d voters answer (%s), and elect a leader within seconds",
 			len(voters), len(s.Voters), strings.Join(voters, ", "))
 	}
 	return nil
 }
 
-// leftOver lists all nodes and voters, with how old the log is on those that answer.
-func leftOver(s *consensus.State, v report.Survey) (nodes []api.Left) {
-	voters := v.Voters(s)
+// describeNodes lists all voters and roster nodes. For those that respond, it includes the time since their last
+// contact with a leader, which shows how stale their state may be.
+func describeNodes(s *consensus.State, survey report.Survey) (nodes []api.Left) {
+	voters := survey.Voters(s)
 	for _, id := range slices.Sorted(slices.Values(allNodes(s))) {
-		node := api.Left{ID: string(id), Voter: s.Votes(id), Answers: v.Answered[id], AgeMS: -1}
+		node := api.Left{ID: string(id), Voter: s.Votes(id), Answers: survey.Answered[id], AgeMS: -1}
 		if node.Answers {
 			node.VoteLost = node.Voter && !slices.Contains(voters, string(id))
-			if heard := v.Last[id].Heard; heard >= 0 {
-				node.AgeMS = heard.Milliseconds()
+			if age := survey.Last[id].Heard; age >= 0 {
+				node.AgeMS = age.Milliseconds()
 			}
 		}
 		nodes = append(nodes, node)
@@ -116,45 +127,47 @@ func leftOver(s *consensus.State, v report.Survey) (nodes []api.Left) {
 	return nodes
 }
 
-// loneCopies names the roles that would go on from one of two copies. Only the lost voters may know that it is outdated.
-func loneCopies(s *consensus.State, v report.Survey) (notes []string) {
+// staleShardWarnings returns a warning for each role that would continue from only one of the two replicas of a state
+// shard. That replica may be outdated, and only the lost voters might know.
+func staleShardWarnings(s *consensus.State, survey report.Survey) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, sh := range p.Shards {
-			here, gone := sh.Owner.Node, sh.Backup.Node
-			if v.Answered[gone] {
-				here, gone = gone, here
+			up, down := sh.Owner.Node, sh.Backup.Node
+			if survey.Answered[down] {
+				up, down = down, up
 			}
-			if gone != "" && v.Answered[here] && !v.Answered[gone] {
-				notes = append(notes, fmt.Sprintf("pipeline %s: role %s has only the copy of its state on node %s, which lacks what node %s "+
-					"may have taken alone: start that node first if you can", p.Name, sh.Role, here, gone))
+			if down != "" && survey.Answered[up] && !survey.Answered[down] {
+				warnings = append(warnings, fmt.Sprintf("pipeline %s: role %s has only the copy of its state on node %s, which lacks what node %s "+
+					"may have taken alone: start that node first if you can", p.Name, sh.Role, up, down))
 			}
 		}
 	}
-	slices.Sort(notes)
-	return slices.Compact(notes)
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
 }
 
-// statesOf gets the States for a recovery: those of the voters that answer, and the newest of any node.
-func (r *recovery) statesOf(ctx context.Context, s *consensus.State, v report.Survey) ([]*consensus.State, error) {
+// fetchStates collects the states to recover from: this node's, those of the responding voters, and the newest that any
+// node has.
+func (r *quorumRecovery) fetchStates(ctx context.Context, s *consensus.State, survey report.Survey) ([]*consensus.State, error) {
 	own, err := r.cfg.Consensus.Newest()
 	if err != nil {
 		return nil, err
 	}
 	newest := r.cfg.Self.ID
-	for id := range v.Answered {
-		if v.Last[id].Index > v.Last[newest].Index {
+	for id := range survey.Answered {
+		if survey.Last[id].Index > survey.Last[newest].Index {
 			newest = id
 		}
 	}
 	states := []*consensus.State{own}
-	for id := range v.Answered {
+	for id := range survey.Answered {
 		if id == r.cfg.Self.ID || id != newest && !s.Votes(id) {
 			continue
 		}
-		asking, cancel := context.WithTimeout(ctx, stateWait)
-		state, err := peers.AskOne[*consensus.State](asking, r.cfg.Peers, id, "state", struct{}{})
+		rpcCtx, cancel := context.WithTimeout(ctx, stateFetchTimeout)
+		state, err := peers.AskOne[*consensus.State](rpcCtx, r.cfg.Peers, id, "state", struct{}{})
 		cancel()
-		if err == nil && state == nil {
+		if err == nil && state == nil { // too large to send inline; see handleState
 			state, err = r.cfg.Consensus.NewestOf(ctx, id)
 		}
 		if err != nil {
@@ -165,9 +178,9 @@ func (r *recovery) statesOf(ctx context.Context, s *consensus.State, v report.Su
 	return states, nil
 }
 
-// answerState sends the newest State of this node to a peer that recovers the cluster. For one with backlogs it sends null,
-// and the peer asks Consensus.NewestOf.
-func (r *recovery) answerState(_ context.Context, _ json.RawMessage, tell func(any) error) error {
+// handleState handles the "state" request of a recovering peer by sending this node's newest state. If the state has
+// job backlogs, which can be very large, it sends null, and the peer uses consensus.Consensus.NewestOf instead.
+func (r *quorumRecovery) handleState(_ context.Context, _ json.RawMessage, send func(any) error) error {
 	s := r.cfg.Consensus.State()
 	if s.BacklogBytes() == 0 {
 		var err error
@@ -178,5 +191,5 @@ func (r *recovery) answerState(_ context.Context, _ json.RawMessage, tell func(a
 	if s.BacklogBytes() > 0 {
 		s = nil
 	}
-	return tell(s)
+	return send(s)
 }

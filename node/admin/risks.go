@@ -9,56 +9,59 @@ import (
 	"weir/topology"
 )
 
-// Pure: which single machine or zone the cluster cannot do without.
+// This file finds the single points of failure for `weir status`: machines and zones whose loss alone would cost the
+// quorum or stop a role. All functions are pure.
 
-// addPlaces adds to a status where its nodes run, and the risks that follow. A command's own node does not count, since its pipeline
-// ends with it anyway.
-func addPlaces(st *api.Status, s *consensus.State, places map[topology.NodeID]topology.Place) {
-	var living []topology.Node
+// addLocationsAndRisks adds each node's machine and zone to st, along with the resulting risks. The temporary node of a
+// CLI command (topology.TagCaller) is ignored, because its pipeline ends with it anyway.
+func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topology.NodeID]topology.Place) {
+	var live []topology.Node
 	zones := make(map[string]bool)
 	machines := make(map[string]bool)
 	for i, n := range st.Nodes {
 		id := topology.NodeID(n.ID)
-		place, known := places[id]
-		st.Nodes[i].Zone = place.Zone
-		st.Nodes[i].Machine = place.Machine
-		if node, admitted := s.Node(id); known && admitted && n.State == "alive" && !slices.Contains(node.Tags, topology.TagCaller) {
-			living = append(living, node)
-			zones[place.Zone] = true
-			machines[place.Machine] = true
+		loc, known := locations[id]
+		st.Nodes[i].Zone = loc.Zone
+		st.Nodes[i].Machine = loc.Machine
+		if node, inRoster := s.Node(id); known && inRoster && n.State == "alive" && !slices.Contains(node.Tags, topology.TagCaller) {
+			live = append(live, node)
+			zones[loc.Zone] = true
+			machines[loc.Machine] = true
 		}
 	}
 	add := func(risk api.Risk, lost func(topology.NodeID) bool) {
 		risk.Quorum = losesQuorum(st, lost)
-		risk.Roles = lostRoles(s, living, lost)
+		risk.Roles = lostRoles(s, live, lost)
 		if risk.Quorum || len(risk.Roles) > 0 {
 			st.Risks = append(st.Risks, risk)
 		}
 	}
-	for _, zone := range namesOfSeveral(zones) {
-		add(api.Risk{Zone: zone}, func(id topology.NodeID) bool { return places[id].Zone == zone })
+	for _, zone := range failureDomains(zones) {
+		add(api.Risk{Zone: zone}, func(id topology.NodeID) bool { return locations[id].Zone == zone })
 	}
-	for _, machine := range namesOfSeveral(machines) {
-		add(api.Risk{Machine: machine}, func(id topology.NodeID) bool { return places[id].Machine == machine })
+	for _, machine := range failureDomains(machines) {
+		add(api.Risk{Machine: machine}, func(id topology.NodeID) bool { return locations[id].Machine == machine })
 	}
 }
 
-// namesOfSeveral returns the names in a set, sorted. It returns none for a set of one, whose loss obviously stops all.
-func namesOfSeveral(set map[string]bool) []string {
+// failureDomains returns the non-empty names in a set of zones or machines, sorted. It returns nil if the set has only
+// one member, because losing that one obviously stops everything.
+func failureDomains(set map[string]bool) []string {
 	if len(set) < 2 {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(set)), func(name string) bool { return name == "" })
 }
 
-// losesQuorum reports whether a majority of the voters answers, but not without the lost ones.
+// losesQuorum reports whether a majority of the voters responds at present, but would not without the lost nodes.
 func losesQuorum(st *api.Status, lost func(topology.NodeID) bool) bool {
-	rest := slices.DeleteFunc(slices.Clone(st.VotersThere), func(id string) bool { return lost(topology.NodeID(id)) })
+	remaining := slices.DeleteFunc(slices.Clone(st.VotersThere), func(id string) bool { return lost(topology.NodeID(id)) })
 	majority := len(st.Voters)/2 + 1
-	return len(st.VotersThere) >= majority && len(rest) < majority
+	return len(st.VotersThere) >= majority && len(remaining) < majority
 }
 
-// lostRoles returns the roles that some of the nodes serve, but only lost ones.
+// lostRoles returns the roles, as "pipeline/role", that only lost nodes serve. Put taps are excluded, since any node
+// can accept a put.
 func lostRoles(s *consensus.State, nodes []topology.Node, lost func(topology.NodeID) bool) (roles []string) {
 	for _, p := range s.Pipelines {
 		for _, r := range p.Roles {

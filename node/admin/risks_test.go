@@ -10,12 +10,12 @@ import (
 	"weir/topology"
 )
 
-// The nodes a, b and c vote, and c and d serve a role. Each place is a zone and a machine.
-func TestRisks(t *testing.T) {
+// Nodes a, b and c are voters, and c and d serve a role. A location such as "x1" means zone x and machine 1.
+func TestSinglePointsOfFailure(t *testing.T) {
 	role := []string{"p/w"}
 	for _, c := range []struct {
-		name, places, dead string
-		want               []api.Risk
+		name, locations, dead string
+		want                  []api.Risk
 	}{
 		{"one machine", "x1 x1 x1 x1", "", nil},
 		{"well spread", "x1 x2 x3 x1", "", nil},
@@ -29,10 +29,10 @@ func TestRisks(t *testing.T) {
 			Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "w"}}}}},
 		}
 		st := api.Status{Voters: []string{"a", "b", "c"}}
-		places := make(map[topology.NodeID]topology.Place)
-		for i, place := range strings.Fields(c.places) {
+		locations := make(map[topology.NodeID]topology.Place)
+		for i, loc := range strings.Fields(c.locations) {
 			n := api.Node{ID: string(s.Roster[i].ID), State: "alive"}
-			places[s.Roster[i].ID] = topology.Place{Zone: place[:1], Machine: place[1:]}
+			locations[s.Roster[i].ID] = topology.Place{Zone: loc[:1], Machine: loc[1:]}
 			if strings.Contains(c.dead, n.ID) {
 				n.State = "suspect"
 			} else if i < len(st.Voters) {
@@ -40,7 +40,7 @@ func TestRisks(t *testing.T) {
 			}
 			st.Nodes = append(st.Nodes, n)
 		}
-		if addPlaces(&st, s, places); !reflect.DeepEqual(st.Risks, c.want) {
+		if addLocationsAndRisks(&st, s, locations); !reflect.DeepEqual(st.Risks, c.want) {
 			t.Errorf("%s: %+v, want %+v", c.name, st.Risks, c.want)
 		}
 	}

@@ -7,46 +7,49 @@ import (
 	"weir/node/api"
 )
 
-// of names a pipeline, or a role of it.
-type of struct {
+// targetParams holds the parameters of routes that address a pipeline or one of its roles.
+type targetParams struct {
 	Pipeline string `path:"pipeline"`
 	Role     string `query:"role" doc:"only this role"`
 }
 
-func (o of) name() string { return api.Place(o).Name() }
+// target returns "pipeline" or "pipeline/role".
+func (p targetParams) target() string { return api.Place(p).Name() }
 
-// Routes adds what people and programs may ask of this node to the table.
+// Routes registers the node's administrative HTTP routes in t. Each route declares the right (permission) that a
+// client's token must have.
 func (a *Admin) Routes(t *api.Table) {
-	a.lookRoutes(t)
+	a.addMonitoringRoutes(t)
 	a.jobs.Routes(t)
-	a.pipelineRoutes(t)
-	a.runRoutes(t)
-	a.nodeRoutes(t)
-	a.backupRoutes(t)
-	a.tokens.routes(t)
+	a.addPipelineRoutes(t)
+	a.addRunRoutes(t)
+	a.addNodeRoutes(t)
+	a.addBackupRoutes(t)
+	a.tokens.addRoutes(t)
 	a.jobs.CarbontubeRoutes(t, a)
 	a.cfg.Letters.Routes(t)
-	a.deprecatedRoutes(t)
+	a.addDeprecatedRoutes(t)
 }
 
-// lookRoutes change nothing.
-func (a *Admin) lookRoutes(t *api.Table) {
-	type only struct {
+// addMonitoringRoutes adds the read-only routes for probes, metrics, bottlenecks, events, records and logs.
+func (a *Admin) addMonitoringRoutes(t *api.Table) {
+	type whyParams struct {
 		Pipeline string `query:"pipeline" doc:"only this pipeline"`
 	}
-	p := &probe{monitor: a.monitor, began: time.Now()}
-	api.AddText(t, "GET /readyz", "Check that the node is ready", p.ready)
-	api.AddText(t, "GET /metrics", "Show metrics for Prometheus", a.monitor.metrics)
+	p := &readinessProbe{monitor: a.monitor, createdAt: time.Now()}
+	api.AddText(t, "GET /readyz", "Check that the node is ready", p.serveReady)
+	api.AddText(t, "GET /metrics", "Show metrics for Prometheus", a.monitor.serveMetrics)
 	api.Add(t, api.RightLook, "GET /v1/why", "Find the bottleneck of each pipeline",
-		func(ctx context.Context, in *only) (*api.Answer[api.Why], error) {
+		func(ctx context.Context, in *whyParams) (*api.Answer[api.Why], error) {
 			return api.Reply(a.Why(ctx, in.Pipeline))
 		})
-	api.AddEvents(t, api.RightLook, "GET /v1/events", "Show what has changed in the cluster", a.events.serve)
-	api.AddStream(t, api.RightRead, "GET /v1/peek", "Show records that go from one role to another", a.follower.peek)
-	api.AddStream(t, api.RightRead, "GET /v1/logs", "Show the log of a role, with the stderr of its programs", a.follower.logs)
+	api.AddEvents(t, api.RightLook, "GET /v1/events", "Show what has changed in the cluster", a.events.serveEvents)
+	api.AddStream(t, api.RightRead, "GET /v1/peek", "Show records that go from one role to another", a.tailer.servePeek)
+	api.AddStream(t, api.RightRead, "GET /v1/logs", "Show the log of a role, with the stderr of its programs", a.tailer.serveLogs)
 }
 
-func (a *Admin) pipelineRoutes(t *api.Table) {
+// addPipelineRoutes adds the routes that feed, change, pause and remove pipelines.
+func (a *Admin) addPipelineRoutes(t *api.Table) {
 	type revision struct {
 		Pipeline string `path:"pipeline"`
 		Body     api.Revision
@@ -62,21 +65,26 @@ func (a *Admin) pipelineRoutes(t *api.Table) {
 			in.Body.Pipeline.Name = in.Pipeline
 			return api.Reply(a.Apply(ctx, in.Body))
 		})
-	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}", "Remove a pipeline", handler(a.Remove))
-	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/forget", "Remove the files and the group offsets of a removed pipeline", a.forget)
-	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}/answers", "Drop the answers that a role has remembered", a.forgetAnswers)
+	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}", "Remove a pipeline", asHandler(a.Remove))
+	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/forget", "Remove the files and the group offsets of a removed pipeline", a.resetRoles)
+	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}/answers", "Drop the answers that a role has remembered", a.clearResponseCache)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/pause", "Pause a pipeline or a role",
-		func(ctx context.Context, in *of) (*struct{}, error) { return nil, a.Pause(ctx, in.name(), true) })
-	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/quiesce", "Wait until a paused pipeline or role has nothing in flight", a.postQuiesce)
+		func(ctx context.Context, in *targetParams) (*struct{}, error) {
+			return nil, a.Pause(ctx, in.target(), true)
+		})
+	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/quiesce", "Wait until a paused pipeline or role has nothing in flight", a.serveQuiesce)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/resume", "Resume a pipeline or a role",
-		func(ctx context.Context, in *of) (*struct{}, error) { return nil, a.Pause(ctx, in.name(), false) })
+		func(ctx context.Context, in *targetParams) (*struct{}, error) {
+			return nil, a.Pause(ctx, in.target(), false)
+		})
 }
 
-func (a *Admin) nodeRoutes(t *api.Table) {
+// addNodeRoutes adds the routes that inspect and remove nodes, and that bootstrap and recover the cluster.
+func (a *Admin) addNodeRoutes(t *api.Table) {
 	api.Add(t, api.RightLook, "GET /v1/nodes/{node}", "Show a node with its machine and its processes", a.monitor.showNode)
-	api.AddStream(t, api.RightRead, "GET /v1/nodes/{node}/end", "Wait until a node has exited", a.awaitEnd)
-	api.Add(t, api.RightAdmin, "POST /v1/nodes/{node}/drain", "Drain a node, which finishes its records in flight and leaves", handler(a.Drain))
-	api.Add(t, api.RightAdmin, "DELETE /v1/nodes/{node}", "Evict a dead node for good", handler(a.Evict))
+	api.AddStream(t, api.RightRead, "GET /v1/nodes/{node}/end", "Wait until a node has exited", a.awaitExit)
+	api.Add(t, api.RightAdmin, "POST /v1/nodes/{node}/drain", "Drain a node, which finishes its records in flight and leaves", asHandler(a.Drain))
+	api.Add(t, api.RightAdmin, "DELETE /v1/nodes/{node}", "Evict a dead node for good", asHandler(a.Evict))
 	api.Add(t, api.RightAdmin, "POST /v1/cluster", "Initialise a cluster from nodes that were all started with --join",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Cluster], error) {
 			return api.Reply(a.Init(ctx))
@@ -85,10 +93,10 @@ func (a *Admin) nodeRoutes(t *api.Table) {
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Recovery], error) {
 			return api.Reply(a.Recover(ctx, api.Recover{}))
 		})
-	api.Add(t, api.RightAdmin, "POST /v1/cluster/recovery", "Recover a cluster that has lost its quorum for good", handler(a.Recover))
+	api.Add(t, api.RightAdmin, "POST /v1/cluster/recovery", "Recover a cluster that has lost its quorum for good", asHandler(a.Recover))
 }
 
-// handler makes the handler of a route from a method that takes the request and returns the body of the answer.
-func handler[In, Out any](f func(context.Context, In) (Out, error)) func(context.Context, *In) (*api.Answer[Out], error) {
+// asHandler adapts a method that takes a request value and returns a response body to the signature that api.Add needs.
+func asHandler[In, Out any](f func(context.Context, In) (Out, error)) func(context.Context, *In) (*api.Answer[Out], error) {
 	return func(ctx context.Context, in *In) (*api.Answer[Out], error) { return api.Reply(f(ctx, *in)) }
 }

@@ -15,13 +15,15 @@ import (
 	"weir/node/report"
 )
 
-// runWaitMax is how long a request may wait for the end of a run. A client that wants to wait longer asks again.
-const runWaitMax = 10 * time.Minute
+// maxRunWait is the longest that an HTTP request may wait for a run to end. To wait longer, a client repeats the
+// request.
+const maxRunWait = 10 * time.Minute
 
-// Trigger starts a run of a pipeline with a schedule now, and leaves the due times as they are. It is refused while a run has not
-// ended, and while the pipeline is paused.
+// Trigger starts a run of a scheduled pipeline immediately. A pipeline with a cron schedule works in numbered runs that
+// never overlap, so Trigger fails while another run is in progress, and also while the pipeline is paused. The
+// scheduled times do not change.
 func (a *Admin) Trigger(ctx context.Context, pipeline string) (api.Run, error) {
-	p, err := scheduled(a.cfg.Consensus.State(), pipeline)
+	p, err := scheduledPipeline(a.cfg.Consensus.State(), pipeline)
 	if err != nil {
 		return api.Run{}, err
 	}
@@ -31,7 +33,7 @@ func (a *Admin) Trigger(ctx context.Context, pipeline string) (api.Run, error) {
 	number, nowMS := p.Runs.Newest().Number+1, time.Now().UnixMilli()
 	var run api.Run
 	err = a.proposer.Propose(ctx, state.StartNow(p, nowMS), func(s *consensus.State) bool {
-		run, _ = findRun(s, pipeline, number) // It is zero until this node has it.
+		run, _ = findRun(s, pipeline, number) // zero until this node has applied the entry
 		return run.Number == number
 	})
 	switch {
@@ -39,13 +41,14 @@ func (a *Admin) Trigger(ctx context.Context, pipeline string) (api.Run, error) {
 		return api.Run{}, err
 	case run.Number != number:
 		return api.Run{}, api.Unavailable.Errorf("this node lags behind the leader: weir status shows whether run %d has started", number)
-	case run.StartedMS != nowMS: // That run may have missed the input that the caller wants read.
+	case run.StartedMS != nowMS: // someone else started this run, so it may have missed the caller's input
 		return api.Run{}, api.NotYet.Errorf("run %d of pipeline %s has started meanwhile, and runs never overlap", number, pipeline)
 	}
 	return run, nil
 }
 
-// WaitRun returns a run when it has ended, also one that has failed. When ctx is done first, it returns the run as it is, and the cause.
+// WaitRun blocks until a run has ended, successfully or not, and returns it. If ctx is done first, WaitRun returns the
+// run in its current state together with the context's cause.
 func (a *Admin) WaitRun(ctx context.Context, pipeline string, number uint64) (run api.Run, err error) {
 	cause := wait.Until(ctx, a.cfg.Consensus.Changed, func() bool {
 		run, err = findRun(a.cfg.Consensus.State(), pipeline, number)
@@ -57,8 +60,8 @@ func (a *Admin) WaitRun(ctx context.Context, pipeline string, number uint64) (ru
 	return run, cause
 }
 
-// scheduled returns a pipeline that has a schedule.
-func scheduled(s *consensus.State, name string) (consensus.Pipeline, error) {
+// scheduledPipeline looks up a pipeline, and returns an error unless it has a schedule.
+func scheduledPipeline(s *consensus.State, name string) (consensus.Pipeline, error) {
 	p, known := s.Pipeline(name)
 	switch err := names.Check(s, name); {
 	case err != nil:
@@ -71,8 +74,9 @@ func scheduled(s *consensus.State, name string) (consensus.Pipeline, error) {
 	return p, nil
 }
 
+// findRun looks up a run by number. The replicated state retains only a pipeline's most recent runs.
 func findRun(s *consensus.State, pipeline string, number uint64) (api.Run, error) {
-	p, err := scheduled(s, pipeline)
+	p, err := scheduledPipeline(s, pipeline)
 	if err != nil {
 		return api.Run{}, err
 	}
@@ -84,29 +88,32 @@ func findRun(s *consensus.State, pipeline string, number uint64) (api.Run, error
 	return api.Run{}, api.NotFound.Errorf("pipeline %s has no run %d among its last ones: weir status lists them", pipeline, number)
 }
 
-type newRun struct {
+// triggerParams holds the parameter of POST /v1/pipelines/{pipeline}/runs.
+type triggerParams struct {
 	Pipeline string `path:"pipeline"`
 }
 
-// newRunAnswer has status 202 unless the run has ended at once.
+// newRunAnswer is the response to starting a run. Status is 202, or 200 if the run has already ended.
 type newRunAnswer struct {
 	Status   int
 	Location string `header:"Location" doc:"where the run is shown"`
 	Body     api.Run
 }
 
-type runWait struct {
+// getRunParams holds the parameters of GET /v1/pipelines/{pipeline}/runs/{run}.
+type getRunParams struct {
 	Pipeline string       `path:"pipeline"`
 	Number   uint64       `path:"run"`
 	Wait     api.Duration `query:"wait" doc:"how long the answer may wait for the end of the run, such as 30s; at most 10m"`
 }
 
-func (a *Admin) runRoutes(t *api.Table) {
+func (a *Admin) addRunRoutes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/runs", "Start a run of a scheduled pipeline now", a.postRun)
-	api.Add(t, api.RightRead, "GET /v1/pipelines/{pipeline}/runs/{run}", "Show a run of a scheduled pipeline", handler(a.getRun))
+	api.Add(t, api.RightRead, "GET /v1/pipelines/{pipeline}/runs/{run}", "Show a run of a scheduled pipeline", asHandler(a.getRun))
 }
 
-func (a *Admin) postRun(ctx context.Context, in *newRun) (*newRunAnswer, error) {
+// postRun is the HTTP form of Trigger.
+func (a *Admin) postRun(ctx context.Context, in *triggerParams) (*newRunAnswer, error) {
 	run, err := a.Trigger(ctx, in.Pipeline)
 	if err != nil {
 		return nil, err
@@ -119,8 +126,9 @@ func (a *Admin) postRun(ctx context.Context, in *newRun) (*newRunAnswer, error) 
 	return out, nil
 }
 
-func (a *Admin) getRun(ctx context.Context, in runWait) (api.Run, error) {
-	ctx, cancel := context.WithTimeout(ctx, min(in.Wait.Duration, runWaitMax))
+// getRun is the HTTP form of WaitRun. If the wait times out, it returns the unfinished run without an error.
+func (a *Admin) getRun(ctx context.Context, in getRunParams) (api.Run, error) {
+	ctx, cancel := context.WithTimeout(ctx, min(in.Wait.Duration, maxRunWait))
 	defer cancel()
 	run, err := a.WaitRun(ctx, in.Pipeline, in.Number)
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -16,74 +16,80 @@ import (
 	"weir/topology"
 )
 
-// secretPrefix begins each secret, so that people and scanners know what they have found. 130 random bits follow.
+// secretPrefix starts every token secret, so that people and secret scanners can recognize one. It is followed by 130
+// random bits.
 const secretPrefix = "weir_"
 
-// tokens creates, finds and revokes the tokens of the API. The log has only the hashes of their secrets.
-type tokens struct{ proposer proposal.Proposer }
+// tokenStore creates, looks up and revokes the bearer tokens of the HTTP API. Tokens are part of the replicated state,
+// so each node can verify them locally. Only the SHA-256 hash of a secret is stored.
+type tokenStore struct{ proposer proposal.Proposer }
 
-func (ts tokens) routes(t *api.Table) {
+func (ts tokenStore) addRoutes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "POST /v1/tokens", "Create a token", ts.create)
 	api.Add(t, api.RightAdmin, "GET /v1/tokens", "List tokens", ts.list)
 	api.Add(t, api.RightAdmin, "DELETE /v1/tokens/{name}", "Revoke a token", ts.revoke)
 }
 
-// find compares a secret with all tokens, each in constant time.
-func (ts tokens) find(secret string) (found api.Token, ok bool) {
+// findBySecret returns the token with the given secret. To resist timing attacks, it always compares all tokens, each
+// in constant time.
+func (ts tokenStore) findBySecret(secret string) (found api.Token, ok bool) {
 	hash := sha256.Sum256([]byte(secret))
 	for _, t := range ts.proposer.Log.State().Tokens {
 		if subtle.ConstantTimeCompare(t.Hash, hash[:]) == 1 {
-			found, ok = shownToken(t), true
+			found, ok = toAPIToken(t), true
 		}
 	}
 	return found, ok
 }
 
-// create makes a token. Only its answer has the secret.
-func (ts tokens) create(ctx context.Context, in *struct{ Body api.NewToken }) (*api.Answer[api.Token], error) {
-	asked := in.Body
-	if err := topology.CheckName(asked.Name); err != nil {
+// create serves POST /v1/tokens. Its response is the only place where the secret ever appears.
+func (ts tokenStore) create(ctx context.Context, in *struct{ Body api.NewToken }) (*api.Answer[api.Token], error) {
+	req := in.Body
+	if err := topology.CheckName(req.Name); err != nil {
 		return nil, api.Invalid.Errorf("the name of the token: %v", err)
 	}
-	if _, taken := ts.proposer.Log.State().Token(asked.Name); taken {
-		return nil, api.Misplaced.Errorf("there is a token %s already: choose another name, or revoke that token", asked.Name)
+	if _, exists := ts.proposer.Log.State().Token(req.Name); exists {
+		return nil, api.Misplaced.Errorf("there is a token %s already: choose another name, or revoke that token", req.Name)
 	}
-	if asked.Pipeline != "" {
-		if err := names.Pipeline(ts.proposer.Log.State(), asked.Pipeline); err != nil {
+	if req.Pipeline != "" {
+		if err := names.Pipeline(ts.proposer.Log.State(), req.Pipeline); err != nil {
 			return nil, err
 		}
 	}
 	secret := secretPrefix + strings.ToLower(rand.Text())
 	hash := sha256.Sum256([]byte(secret))
-	t := consensus.Token{Name: asked.Name, Hash: hash[:], Can: string(asked.Can), Pipeline: asked.Pipeline, CreatedMS: time.Now().UnixMilli()}
-	if asked.TTLMS > 0 {
-		t.ExpiresMS = t.CreatedMS + asked.TTLMS
+	t := consensus.Token{Name: req.Name, Hash: hash[:], Can: string(req.Can), Pipeline: req.Pipeline, CreatedMS: time.Now().UnixMilli()}
+	if req.TTLMS > 0 {
+		t.ExpiresMS = t.CreatedMS + req.TTLMS
 	}
-	made := shownToken(t)
-	made.Secret = secret
-	return api.Reply(made, ts.proposer.Propose(ctx, consensus.Grant(t), func(s *consensus.State) bool { return slices.ContainsFunc(s.Tokens, t.Same) }))
+	created := toAPIToken(t)
+	created.Secret = secret
+	return api.Reply(created, ts.proposer.Propose(ctx, consensus.Grant(t), func(s *consensus.State) bool { return slices.ContainsFunc(s.Tokens, t.Same) }))
 }
 
-func (ts tokens) list(context.Context, *struct{}) (*api.Answer[api.Tokens], error) {
+// list serves GET /v1/tokens.
+func (ts tokenStore) list(context.Context, *struct{}) (*api.Answer[api.Tokens], error) {
 	list := api.Tokens{Tokens: []api.Token{}}
 	for _, t := range ts.proposer.Log.State().Tokens {
-		list.Tokens = append(list.Tokens, shownToken(t))
+		list.Tokens = append(list.Tokens, toAPIToken(t))
 	}
 	return api.Reply(list, nil)
 }
 
-type tokenName struct {
+type revokeParams struct {
 	Name string `path:"name"`
 }
 
-func (ts tokens) revoke(ctx context.Context, in *tokenName) (*struct{}, error) {
+// revoke serves DELETE /v1/tokens/{name}.
+func (ts tokenStore) revoke(ctx context.Context, in *revokeParams) (*struct{}, error) {
 	t, known := ts.proposer.Log.State().Token(in.Name)
-	if !known { // the error leaves the name out: the caller may have given a secret in its place
+	if !known { // omit the name from the error, in case the caller passed a secret by mistake
 		return nil, api.NotFound.Errorf("no token has that name: weir token list shows the names")
 	}
 	return nil, ts.proposer.Propose(ctx, consensus.Revoke(t), func(s *consensus.State) bool { return !slices.ContainsFunc(s.Tokens, t.Same) })
 }
 
-func shownToken(t consensus.Token) api.Token {
+// toAPIToken converts a stored token to its API form, which omits the hash.
+func toAPIToken(t consensus.Token) api.Token {
 	return api.Token{Name: t.Name, Can: api.Right(t.Can), Pipeline: t.Pipeline, CreatedMS: t.CreatedMS, ExpiresMS: t.ExpiresMS}
 }

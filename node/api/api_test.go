@@ -23,16 +23,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// source is a Source with one answer.
-type source struct {
+// fixedSource is a Source that always returns the same result.
+type fixedSource struct {
 	status Status
 	err    error
 }
 
-func (s source) Status(context.Context) (Status, error) { return s.status, s.err }
+func (s fixedSource) Status(context.Context) (Status, error) { return s.status, s.err }
 
-// serve serves the table of every node on l until the test ends.
-func serve(t *testing.T, l net.Listener, src Source) {
+// serveSource serves the built-in routes for src on l until the test ends.
+func serveSource(t *testing.T, l net.Listener, src Source) {
 	t.Helper()
 	serveTable(t, l, Config{Source: src}, func(*Table) {})
 }
@@ -46,7 +46,7 @@ func listenTCP(t *testing.T) net.Listener {
 	return l
 }
 
-// socketPath is short enough for a Unix socket, whatever the test's name.
+// socketPath returns a path that is short enough for a Unix socket, however long the test's name is.
 func socketPath(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir-api")
@@ -57,7 +57,7 @@ func socketPath(t *testing.T) string {
 	return filepath.Join(dir, "run", "n1.sock")
 }
 
-func TestStatusOverBothDoors(t *testing.T) {
+func TestStatusOverSocketAndTCP(t *testing.T) {
 	want := Status{Cluster: "3f2a", Epoch: 17, Quorum: true, Nodes: []Node{{ID: "n1", PID: 42}}}
 	sock := socketPath(t)
 	ul, err := Listen(sock)
@@ -65,8 +65,8 @@ func TestStatusOverBothDoors(t *testing.T) {
 		t.Fatal(err)
 	}
 	tl := listenTCP(t)
-	serve(t, ul, source{status: want})
-	serve(t, tl, source{status: want})
+	serveSource(t, ul, fixedSource{status: want})
+	serveSource(t, tl, fixedSource{status: want})
 	for _, addr := range []string{"unix:" + sock, "http://" + tl.Addr().String(), tl.Addr().String()} {
 		got, err := Get(t.Context(), addr)
 		if err != nil {
@@ -78,38 +78,38 @@ func TestStatusOverBothDoors(t *testing.T) {
 	}
 }
 
-// counting is a Source whose epoch says how often it was asked before it was told to end, and
-// whose answer needs a context that is not over.
-type counting struct{ ended chan struct{} }
+// shutdownSource is a Source that reports epoch 1 before stopped is closed, and epoch 2 afterwards. It fails if it is
+// called with a context that is done.
+type shutdownSource struct{ stopped chan struct{} }
 
-func (c counting) Status(ctx context.Context) (Status, error) {
+func (s shutdownSource) Status(ctx context.Context) (Status, error) {
 	select {
-	case <-c.ended:
+	case <-s.stopped:
 		return Status{Epoch: 2}, ctx.Err()
 	default:
 		return Status{Epoch: 1}, ctx.Err()
 	}
 }
 
-// Who asks for the status at the end gets that of the end, and the server waits for it.
-func TestAtEnd(t *testing.T) {
+// Clients of AtEnd receive the status from after the shutdown has started, and the server waits until it is sent.
+func TestAtEndReturnsFinalStatus(t *testing.T) {
 	sock := socketPath(t)
 	l, err := Listen(sock)
 	if err != nil {
 		t.Fatal(err)
 	}
-	src := counting{make(chan struct{})}
+	src := shutdownSource{make(chan struct{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	served := make(chan error, 1)
 	go func() { served <- Serve(ctx, l, NewTable(ctx, Config{Source: src})) }()
 
-	gone, leave := context.WithCancel(t.Context())
-	if _, err := AtEnd(gone, "unix:"+sock); err != nil {
+	clientCtx, disconnect := context.WithCancel(t.Context())
+	if _, err := AtEnd(clientCtx, "unix:"+sock); err != nil {
 		t.Fatal(err)
 	}
-	leave() // a client that goes away keeps nothing
-	waits := make([]func() (Status, error), endsMax-1)
+	disconnect() // a client that disconnects must not hold on to anything
+	waits := make([]func() (Status, error), maxExitWaiters-1)
 	for i := range waits {
 		if waits[i], err = AtEnd(t.Context(), "unix:"+sock); err != nil {
 			t.Fatal(err)
@@ -118,7 +118,7 @@ func TestAtEnd(t *testing.T) {
 	if st, err := Get(t.Context(), "unix:"+sock); st.Epoch != 1 || err != nil {
 		t.Errorf("meanwhile epoch %d, %v", st.Epoch, err)
 	}
-	close(src.ended)
+	close(src.stopped)
 	cancel()
 	for _, wait := range waits {
 		if st, err := wait(); st.Epoch != 2 || err != nil {
@@ -133,11 +133,10 @@ func TestAtEnd(t *testing.T) {
 	}
 }
 
-// Waiting for the end is for a few.
-func TestAtEndIsBounded(t *testing.T) {
-	addr := socket(t, func(*Table) {})
-	for range endsMax {
-		if _, err := AtEnd(t.Context(), addr); err != nil { // waits as long as the context
+func TestAtEndLimitsWaiters(t *testing.T) {
+	addr := serveOnSocket(t, func(*Table) {})
+	for range maxExitWaiters {
+		if _, err := AtEnd(t.Context(), addr); err != nil { // the request stays open until the test ends
 			t.Fatal(err)
 		}
 	}
@@ -146,9 +145,9 @@ func TestAtEndIsBounded(t *testing.T) {
 	}
 }
 
-func TestRequestsRefused(t *testing.T) {
+func TestBadHostsMethodsAndPathsAreRejected(t *testing.T) {
 	l := listenTCP(t)
-	serve(t, l, source{})
+	serveSource(t, l, fixedSource{})
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	tests := []struct {
 		method, path, host string
@@ -173,21 +172,21 @@ func TestRequestsRefused(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(fmt.Sprintf("%s %s %s", tt.method, tt.host, tt.path), func(t *testing.T) {
-			// The transport would clean a path: write the request as an attacker would.
+			// An HTTP client would normalize the path, so write the raw request as an attacker would.
 			c, err := net.Dial("tcp", l.Addr().String())
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer c.Close()
 			fmt.Fprintf(c, "%s %s HTTP/1.0\r\nHost: %s\r\n\r\n", tt.method, tt.path, tt.host)
-			answer, err := io.ReadAll(c)
+			resp, err := io.ReadAll(c)
 			if err != nil {
 				t.Fatal(err)
 			}
-			line, _, _ := strings.Cut(string(answer), "\r\n")
-			code, redirected := strings.Fields(line)[1], strings.Contains(string(answer), "Location: ")
+			line, _, _ := strings.Cut(string(resp), "\r\n")
+			code, redirected := strings.Fields(line)[1], strings.Contains(string(resp), "Location: ")
 			if redirected && tt.want == 404 {
-				return // the mux cleaned the path; there is nothing where it points
+				return // the mux redirected to the normalized path, which does not exist
 			}
 			if code != fmt.Sprint(tt.want) {
 				t.Errorf("answered %q, want %d", line, tt.want)
@@ -196,33 +195,33 @@ func TestRequestsRefused(t *testing.T) {
 	}
 }
 
-func TestHeadTooLong(t *testing.T) {
+func TestOversizedHeaderIsRejected(t *testing.T) {
 	tier.Slow(t)
 	l := listenTCP(t)
-	serve(t, l, source{})
+	serveSource(t, l, fixedSource{})
 	c, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	// The server may hang up while we still write: only its answer counts.
-	fmt.Fprintf(c, "GET /livez HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n", strings.Repeat("x", 2*headerBytesMax))
+	// The server may close the connection during the write, so ignore write errors and check only the response.
+	fmt.Fprintf(c, "GET /livez HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n", strings.Repeat("x", 2*maxHeaderBytes))
 	b := make([]byte, 12)
 	if _, err := io.ReadFull(c, b); err != nil || string(b) != "HTTP/1.1 431" {
 		t.Errorf("answered %q, %v; want HTTP/1.1 431", b, err)
 	}
 }
 
-func TestStatusFails(t *testing.T) {
+func TestGetReturnsSourceError(t *testing.T) {
 	l := listenTCP(t)
-	serve(t, l, source{err: errors.New("the node is stopping")})
+	serveSource(t, l, fixedSource{err: errors.New("the node is stopping")})
 	_, err := Get(t.Context(), "http://"+l.Addr().String())
 	if err == nil || !strings.Contains(err.Error(), "the node is stopping") {
 		t.Errorf("Get: %v", err)
 	}
 }
 
-func TestGetNobody(t *testing.T) {
+func TestGetUnreachableOrInvalidAddress(t *testing.T) {
 	l := listenTCP(t)
 	l.Close()
 	for _, addr := range []string{"http://" + l.Addr().String(), l.Addr().String(), "unix:" + socketPath(t)} {
@@ -239,7 +238,7 @@ func TestGetNobody(t *testing.T) {
 	}
 }
 
-func TestGetStrangers(t *testing.T) {
+func TestClientRejectsForeignServers(t *testing.T) {
 	page := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "<html>hello</html>")
 	}))
@@ -255,13 +254,13 @@ func TestGetStrangers(t *testing.T) {
 		}
 	}))
 	defer endless.Close()
-	// Not Get: under the race detector a busy machine does not read so much within getWait.
+	// Use Do for its longer timeout. With the race detector, a busy machine cannot read this much within statusTimeout.
 	if err := Do(t.Context(), endless.URL, "GET /v1/status", nil, nil); err == nil || !strings.Contains(err.Error(), "longer than 86 MiB") {
 		t.Errorf("an endless answer: %v", err)
 	}
 }
 
-func TestListen(t *testing.T) {
+func TestListenCreatesPrivateSocket(t *testing.T) {
 	path := socketPath(t)
 	l, err := Listen(path)
 	if err != nil {
@@ -280,7 +279,7 @@ func TestListen(t *testing.T) {
 		t.Errorf("a second Listen: %v", err)
 	}
 
-	l.(*net.UnixListener).SetUnlinkOnClose(false) // as a killed node leaves it
+	l.(*net.UnixListener).SetUnlinkOnClose(false) // leave the socket behind, as a killed node would
 	l.Close()
 	l, err = Listen(path)
 	if err != nil {
@@ -292,26 +291,26 @@ func TestListen(t *testing.T) {
 	}
 }
 
-func TestListenRefused(t *testing.T) {
+func TestListenRejectsUnsafePaths(t *testing.T) {
 	dir := filepath.Dir(socketPath(t))
 	open := filepath.Join(dir, "open")
 	if err := os.MkdirAll(open, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	shut := filepath.Join(dir, "shut")
-	if err := os.Mkdir(shut, 0o700); err != nil {
+	private := filepath.Join(dir, "shut")
+	if err := os.Mkdir(private, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(shut, "file.sock"), nil, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(private, "file.sock"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(shut, filepath.Join(dir, "link")); err != nil {
+	if err := os.Symlink(private, filepath.Join(dir, "link")); err != nil {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{
 		filepath.Join(open, "n.sock"):                 "is open to others (mode 0755)",
-		filepath.Join(shut, "file.sock"):              "is not a socket",
-		filepath.Join(shut, "file.sock", "n.sock"):    "not a directory",
+		filepath.Join(private, "file.sock"):           "is not a socket",
+		filepath.Join(private, "file.sock", "n.sock"): "not a directory",
 		filepath.Join(dir, "link", "n.sock"):          "is not a folder",
 		filepath.Join(dir, strings.Repeat("x", 2000)): "a Unix socket's may have 107",
 	} {
@@ -321,7 +320,7 @@ func TestListenRefused(t *testing.T) {
 	}
 }
 
-func TestSockets(t *testing.T) {
+func TestSocketsListsLiveAndRemovesStale(t *testing.T) {
 	run := filepath.Dir(filepath.Dir(socketPath(t)))
 	t.Setenv("XDG_RUNTIME_DIR", run)
 	if got, err := Sockets(); len(got) != 0 || err != nil {
@@ -334,7 +333,8 @@ func TestSockets(t *testing.T) {
 		}
 		defer l.Close()
 	}
-	// What killed nodes leave: an old socket goes, one that may be just being opened stays.
+	// Simulate the sockets of killed nodes. An old one must be deleted. A new one must stay, since it may be about to
+	// open.
 	for _, name := range []string{"killed.sock", "new.sock"} {
 		l, err := Listen(filepath.Join(Dir(), name))
 		if err != nil {
@@ -343,19 +343,19 @@ func TestSockets(t *testing.T) {
 		l.(*net.UnixListener).SetUnlinkOnClose(false)
 		l.Close()
 	}
-	old := time.Now().Add(-2 * staleWait)
+	old := time.Now().Add(-2 * staleSocketTimeout)
 	if err := os.Chtimes(filepath.Join(Dir(), "killed.sock"), old, old); err != nil {
 		t.Fatal(err)
 	}
-	young := time.Now().Add(time.Hour) // however long this test takes
+	young := time.Now().Add(time.Hour) // counts as new, however long the test takes
 	if err := os.Chtimes(filepath.Join(Dir(), "new.sock"), young, young); err != nil {
 		t.Fatal(err)
 	}
-	mine := filepath.Join(Dir(), "mine.sock")
-	if err := os.WriteFile(mine, nil, 0o600); err != nil {
+	regular := filepath.Join(Dir(), "mine.sock")
+	if err := os.WriteFile(regular, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Chtimes(mine, old, old); err != nil {
+	if err := os.Chtimes(regular, old, old); err != nil {
 		t.Fatal(err)
 	}
 	got, err := Sockets()
@@ -363,9 +363,9 @@ func TestSockets(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" || err != nil {
 		t.Errorf("Sockets() (-want +got), %v:\n%s", err, diff)
 	}
-	for name, stays := range map[string]bool{"killed.sock": false, "new.sock": true, "mine.sock": true} {
-		if _, err := os.Lstat(filepath.Join(Dir(), name)); (err == nil) != stays {
-			t.Errorf("%s: %v, want it there: %t", name, err, stays)
+	for name, wantExists := range map[string]bool{"killed.sock": false, "new.sock": true, "mine.sock": true} {
+		if _, err := os.Lstat(filepath.Join(Dir(), name)); (err == nil) != wantExists {
+			t.Errorf("%s: %v, want it there: %t", name, err, wantExists)
 		}
 	}
 	t.Setenv("XDG_RUNTIME_DIR", "")

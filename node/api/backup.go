@@ -8,13 +8,15 @@ import (
 )
 
 const (
-	// backupFormat is the version of a Backup. The State in it has a version of its own.
+	// backupFormat is the version of the Backup envelope. The state inside it is versioned separately.
 	backupFormat = 1
-	// backupBytesMax is the size of the largest backup that is read at once: a State of 16 MiB in base64, and a little more.
-	backupBytesMax = 24 << 20
+	// maxBufferedBackupBytes limits a backup that is read into memory as a whole. It fits 16 MiB of state in base64,
+	// plus the other fields.
+	maxBufferedBackupBytes = 24 << 20
 )
 
-// Backup is a copy of a cluster's state. Its JSON is the file of weir cluster backup.
+// Backup is a snapshot of a cluster's replicated state, such as its pipelines, tokens and waiting jobs. Its JSON
+// encoding is the file that `weir cluster backup` writes.
 type Backup struct {
 	Format  int    `json:"weir_backup" doc:"the version of this format"`
 	Cluster string `json:"cluster"`
@@ -24,33 +26,34 @@ type Backup struct {
 	SHA256  string `json:"sha256" doc:"of all other fields"`
 }
 
-// Restored is a cluster that was made from a Backup.
+// Restored summarizes a cluster that was restored from a Backup.
 type Restored struct {
 	Pipelines int      `json:"pipelines"`
 	Tokens    int      `json:"tokens"`
 	Notes     []string `json:"notes,omitempty" doc:"what does not simply go on, and what to do about it"`
 }
 
-// Sealed returns b with its format and its checksum.
+// Sealed returns a copy of b with Format and the SHA256 checksum filled in.
 func (b Backup) Sealed() Backup {
 	b.Format = backupFormat
-	sum := b.digest()
+	sum := b.newChecksum()
 	sum.Write(b.State)
 	b.SHA256 = fmt.Sprintf("%x", sum.Sum(nil))
 	return b
 }
 
-// ReadBackup reads a backup and checks it. Its errors call the input name.
+// ReadBackup reads a backup into memory and verifies its checksum. Error messages refer to the input as name.
 func ReadBackup(r io.Reader, name string) (b Backup, err error) {
 	var state []byte
-	b, err = ScanBackup(r, name, func(r io.Reader) { state, _ = io.ReadAll(r) }) // ScanBackup has the error too.
+	b, err = ScanBackup(r, name, func(r io.Reader) { state, _ = io.ReadAll(r) }) // ScanBackup also returns any read error
 	b.State = state
 	return b, err
 }
 
-// readSmallBackup is ReadBackup for JSON of any layout.
-func readSmallBackup(r io.Reader, name string) (b Backup, err error) {
-	text, err := io.ReadAll(io.LimitReader(r, backupBytesMax))
+// readBufferedBackup is the fallback for backups that ScanBackup cannot stream, for example because a tool has
+// reordered the JSON fields. It accepts any layout, up to maxBufferedBackupBytes.
+func readBufferedBackup(r io.Reader, name string) (b Backup, err error) {
+	text, err := io.ReadAll(io.LimitReader(r, maxBufferedBackupBytes))
 	if err != nil {
 		return b, err
 	}
@@ -61,11 +64,11 @@ func readSmallBackup(r io.Reader, name string) (b Backup, err error) {
 	case b.Format == 0 && !bytes.HasPrefix(text, []byte(`{"weir_backup"`)):
 		return b, BadData.Errorf("%s is not a file of weir cluster backup: nothing is changed", name)
 	case err != nil || b.Format != backupFormat || b.SHA256 != b.Sealed().SHA256:
-		return b, damagedBackup(name)
+		return b, errCorruptBackup(name)
 	}
 	return b, nil
 }
 
-func damagedBackup(name string) error {
+func errCorruptBackup(name string) error {
 	return BadData.Errorf("%s is truncated or damaged: nothing is changed", name)
 }

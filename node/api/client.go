@@ -20,19 +20,19 @@ import (
 )
 
 const (
-	// answerBytesMax is the most an answer may hold, in bytes: a dead letter, whose body is the
-	// largest there is, as base64. A status of 500 nodes with 10 000 edges is 3 MiB.
-	answerBytesMax = topology.RecordBytesCeiling/3*4 + 1<<20
-	// getWait is how long the status may take: the node itself waits a second for the others.
-	getWait = 5 * time.Second
-	// callWait is how long other answers may take: a call of weir waits up to 10 s for a job.
-	callWait = 16 * time.Second
+	// maxResponseBytes limits a response, or one line of a streamed response. The largest is a dead letter whose body
+	// has the maximum record size, in base64. For comparison, the status of 500 nodes with 10,000 edges takes 3 MiB.
+	maxResponseBytes = topology.RecordBytesCeiling/3*4 + 1<<20
+	// statusTimeout bounds Get. The node itself waits up to a second for its peers.
+	statusTimeout = 5 * time.Second
+	// requestTimeout bounds all other requests. The weir CLI has a node wait up to 10 s for a job in one request.
+	requestTimeout = 16 * time.Second
 )
 
-// ErrAddress is the error of an address that Get cannot read.
+// ErrAddress is returned for a node address that cannot be parsed.
 var ErrAddress = errors.New("an address is unix:PATH, HOST:PORT, http://HOST:PORT or https://HOST:PORT")
 
-// UnreachableError says that nobody answers at an address.
+// UnreachableError reports that no node responds at an address, or that the connection to it broke.
 type UnreachableError struct {
 	Addr string
 	Err  error
@@ -47,32 +47,34 @@ func (e *UnreachableError) Error() string {
 
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
-// unambiguous escapes + and ., which mean something else in a path to some servers and proxies.
-var unambiguous = strings.NewReplacer("+", "%20", ".", "%2E")
+// pathEscaper percent-encodes two characters that url.QueryEscape leaves, and that some servers and proxies interpret
+// differently in a path: "+" (for a space) and ".".
+var pathEscaper = strings.NewReplacer("+", "%20", ".", "%2E")
 
-// Path fills names into a path or its query: each %s is one, whatever characters it has.
+// Path builds a URL path, with an optional query, from a format. It replaces each %s with one name, escaped so that the
+// name may contain any character.
 func Path(format string, names ...string) string {
 	escaped := make([]any, len(names))
 	for i, name := range names {
-		escaped[i] = unambiguous.Replace(url.QueryEscape(name))
+		escaped[i] = pathEscaper.Replace(url.QueryEscape(name))
 	}
 	return fmt.Sprintf(format, escaped...)
 }
 
-// Get asks the node at addr, "unix:PATH" or "[http[s]://]HOST:PORT", for the status of its cluster. Like all calls over TCP, it sends
-// the token of TokenEnv, if that is set.
+// Get returns the status of the cluster from the node at addr, which is "unix:PATH" or "[http[s]://]HOST:PORT". Like
+// all client functions, over TCP it sends the token in the environment variable TokenEnv, if that is set.
 func Get(ctx context.Context, addr string) (st Status, err error) {
-	ctx, cancel := context.WithTimeout(ctx, getWait)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	err = Do(ctx, addr, "GET /v1/status", nil, &st)
 	return st, err
 }
 
-// AtEnd asks the node at addr for the status of its cluster as it is when the node, having
-// drained, ends. It returns once the node has taken the question, and wait when it has answered;
-// call wait, or end ctx.
+// AtEnd requests the final status of the cluster from the node at addr, which the node sends after it has drained, just
+// before it exits. AtEnd returns once the node has accepted the request, and wait blocks until the status arrives. To
+// release the connection, the caller must call wait or cancel ctx.
 func AtEnd(ctx context.Context, addr string) (wait func() (Status, error), err error) {
-	resp, err := send(ctx, addr, "GET /v1/status/end", nil)
+	resp, err := sendRequest(ctx, addr, "GET /v1/status/end", nil)
 	if err != nil {
 		return nil, err
 	}
@@ -82,64 +84,67 @@ func AtEnd(ctx context.Context, addr string) (wait func() (Status, error), err e
 	}, nil
 }
 
-// Do asks the node at addr, as Get takes it, for "METHOD /path". A body that is not nil goes as JSON. The answer is read into out,
-// unless that is nil. The error is an *Error where the node refused.
+// Do sends one request to the node at addr, which has the same form as for Get. The route is "METHOD /path". A non-nil
+// body is sent as JSON, and the response is decoded into out unless that is nil. If the node rejects the request, the
+// error is an *Error.
 func Do(ctx context.Context, addr, route string, body, out any) error {
-	var sent io.Reader
+	var reqBody io.Reader
 	if body != nil {
 		b := new(bytes.Buffer)
-		if err := encode(b, body); err != nil {
+		if err := writeJSON(b, body); err != nil {
 			return fmt.Errorf("ask %s: %w", route, err)
 		}
-		sent = b
+		reqBody = b
 	}
-	ctx, cancel := context.WithTimeout(ctx, callWait)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := send(ctx, addr, routeOfCall(route), sent)
+	resp, err := sendRequest(ctx, addr, callRoute(route), reqBody)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, answerBytesMax+1))
+	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	switch {
 	case err != nil:
 		return &UnreachableError{Addr: addr, Err: err}
-	case len(answer) > answerBytesMax:
-		return fmt.Errorf("answer of %s: longer than %d MiB, which no node sends", addr, answerBytesMax>>20)
+	case len(respBody) > maxResponseBytes:
+		return fmt.Errorf("answer of %s: longer than %d MiB, which no node sends", addr, maxResponseBytes>>20)
 	case out == nil:
 		return nil
 	}
-	if err := json.Unmarshal(answer, out); err != nil {
+	if err := json.Unmarshal(respBody, out); err != nil {
 		return fmt.Errorf("%s at %s: not a weir node's answer: %w", route, addr, err)
 	}
 	return nil
 }
 
-// Stream is Do for what AddStream adds: body, which may be nil, is sent as it comes, and each gets each value. The error is an
-// *UnreachableError where the node is not there, or no more.
+// Stream is the client for routes that were registered with AddStream. It sends body, which may be nil, while it reads
+// the response, and calls each for every value in the response. The error is an *UnreachableError if the node cannot be
+// reached or the connection breaks.
 func Stream(ctx context.Context, addr, route string, body io.Reader, each func(json.RawMessage) error) error {
 	if body != nil {
-		body = io.NopCloser(body) // the transport would close it
+		body = io.NopCloser(body) // keep the transport from closing the caller's reader
 	}
-	resp, err := send(ctx, addr, route, body)
+	resp, err := sendRequest(ctx, addr, route, body)
 	if err != nil {
 		return err
 	}
 	return readLines(ctx, addr, resp, each)
 }
 
-// readLines hands the values of an answer to each, which must not keep them. A line that is no JSON is a sign of life, or the id of an
-// event.
+// readLines passes each JSON value of a streamed response to each, which must not retain it. It accepts both
+// newline-delimited JSON and server-sent events, and skips lines that are not JSON, such as keepalives and event IDs. A
+// Problem in the stream is returned as an *Error.
 func readLines(ctx context.Context, addr string, resp *http.Response, each func(json.RawMessage) error) error {
 	defer resp.Body.Close()
 	lines := bufio.NewScanner(resp.Body)
-	lines.Buffer(nil, answerBytesMax)
+	lines.Buffer(nil, maxResponseBytes)
 	for lines.Scan() {
 		value := bytes.TrimPrefix(lines.Bytes(), []byte("data: "))
 		if !json.Valid(value) {
 			continue
 		}
-		if failure := errorOf(value); failure != nil {
+		if failure := decodeProblem(value); failure != nil {
 			return failure
 		}
 		if err := each(value); err != nil {
@@ -155,14 +160,15 @@ func readLines(ctx context.Context, addr string, resp *http.Response, each func(
 	return nil
 }
 
-// send returns an answer whose body is still to come. The error is an *Error where the node refused.
-func send(ctx context.Context, addr, route string, body io.Reader) (*http.Response, error) {
+// sendRequest sends a request, and returns a successful response with its body still unread. If the node rejects the
+// request, the error is an *Error.
+func sendRequest(ctx context.Context, addr, route string, body io.Reader) (*http.Response, error) {
 	base, tr, err := parseAddr(addr)
 	if err != nil {
 		return nil, err
 	}
 	tr.DisableKeepAlives = true
-	tr.ResponseHeaderTimeout = callWait
+	tr.ResponseHeaderTimeout = requestTimeout
 	method, path, _ := strings.Cut(route, " ")
 	req, err := http.NewRequestWithContext(ctx, method, base+path, body)
 	if err != nil {
@@ -177,7 +183,7 @@ func send(ctx context.Context, addr, route string, body io.Reader) (*http.Respon
 			return nil, context.Cause(ctx)
 		}
 		if ue, ok := errors.AsType[*url.Error](err); ok {
-			err = ue.Err // without the made-up URL of a socket
+			err = ue.Err // omit the URL, which is a placeholder for a Unix socket
 		}
 		return nil, &UnreachableError{Addr: addr, Err: err}
 	}
@@ -185,16 +191,16 @@ func send(ctx context.Context, addr, route string, body io.Reader) (*http.Respon
 		return resp, nil
 	}
 	defer resp.Body.Close()
-	answer, _ := io.ReadAll(io.LimitReader(resp.Body, bodyBytesMax)) // what came is all there is to say
-	if failure := errorOf(answer); failure != nil {
+	respBody, _ := io.ReadAll(io.LimitReader(resp.Body, maxBodyBytes)) // on a read error, report whatever arrived
+	if failure := decodeProblem(respBody); failure != nil {
 		return nil, failure
 	}
-	line, _, _ := bytes.Cut(answer, []byte("\n")) // of an older node, or none
+	line, _, _ := bytes.Cut(respBody, []byte("\n")) // not a Problem: the server is an older node, or no node at all
 	return nil, fmt.Errorf("%s at %s: %s: %.200s", route, addr, resp.Status, line)
 }
 
-// errorOf returns the error that a Problem is, and nil of another value.
-func errorOf(value []byte) error {
+// decodeProblem returns the *Error that value encodes if it is a Problem, and nil otherwise.
+func decodeProblem(value []byte) error {
 	var p Problem
 	if json.Unmarshal(value, &p) != nil || !strings.HasPrefix(p.Type, problemPrefix) {
 		return nil
@@ -202,9 +208,9 @@ func errorOf(value []byte) error {
 	return &Error{Status: p.Status, Exit: p.Exit, Text: p.Detail}
 }
 
-// parseAddr splits an address into the base of its URLs and how to get there.
+// parseAddr converts a node address to a base URL and a transport that connects to it.
 func parseAddr(addr string) (base string, tr *http.Transport, err error) {
-	tr = &http.Transport{Proxy: nil} // nodes are asked directly
+	tr = &http.Transport{Proxy: nil} // ignore HTTP_PROXY, and always connect directly
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok && path != "" {
 		tr.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", path)
@@ -219,5 +225,5 @@ func parseAddr(addr string) (base string, tr *http.Transport, err error) {
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || text != addr && u.Path != "" {
 		return "", nil, fmt.Errorf("%q: %w", addr, ErrAddress)
 	}
-	return u.Scheme + "://" + u.Host + strings.TrimRight(u.EscapedPath(), "/"), tr, nil // a proxy may serve the node below a path
+	return u.Scheme + "://" + u.Host + strings.TrimRight(u.EscapedPath(), "/"), tr, nil // a proxy may serve the node under a path prefix
 }

@@ -13,49 +13,52 @@ import (
 )
 
 const (
-	// statusAtEnd is the deprecated form of GET /v1/status/end.
-	statusAtEnd = "GET /v1/status?at=end"
-	// replayRoute is both a Flow and an operation of the document.
+	// statusAtEndRoute is the deprecated form of GET /v1/status/end.
+	statusAtEndRoute = "GET /v1/status?at=end"
+	// replayRoute is served both by a deprecated Flow and by a current OpenAPI operation.
 	replayRoute = "POST /v1/dead/replay"
 )
 
-// deprecatedRoutes are handlers by route. They are not in the document.
+// deprecatedRoutes maps "METHOD /path" to the handlers of the RPC-style API, which clients of older releases still use.
+// These routes are not part of the OpenAPI document.
 type deprecatedRoutes map[string]http.HandlerFunc
 
-// Call answers POST /v1/NAME. It gets the request's body, and what it returns is sent as JSON. The error should be an *Error.
+// Call handles POST /v1/NAME. It receives the request body, and its result is sent as JSON. The error should be an
+// *Error.
 //
 // Deprecated: Use [Add].
 type Call func(ctx context.Context, body []byte) (any, error)
 
-// Calls are calls by name.
+// Calls maps names to their handlers.
 //
 // Deprecated: Use a [Table].
 type Calls map[string]Call
 
-// Flow answers POST /v1/NAME with a JSON value a line, and reads the body as it comes. It ends when it returns, or when ctx does
-// because the client has gone.
+// Flow is a streaming handler for POST /v1/NAME. It reads the body as it arrives, and each call of send writes one line
+// of JSON. The response ends when the Flow returns. ctx is cancelled if the client disconnects.
 //
 // Deprecated: Use [AddStream].
-type Flow func(ctx context.Context, q url.Values, body Body, tell func(any) error) error
+type Flow func(ctx context.Context, q url.Values, body Body, send func(any) error) error
 
-// Flows are flows by name.
+// Flows maps names to their streaming handlers.
 //
 // Deprecated: Use a [Table].
 type Flows map[string]Flow
 
-// Body is the body of a request, read while it comes.
+// Body is a request body that is read as it arrives.
 //
 // Deprecated: Use [Feed].
 type Body = Feed
 
-// Pause is the body of the calls pause and resume. Name is "pipeline" or "pipeline/role".
+// Pause is the request body of the pause and resume calls. Name is "pipeline" or "pipeline/role".
 //
 // Deprecated: Use POST /v1/pipelines/{pipeline}/pause and /resume, which take no body.
 type Pause struct {
 	Name string `json:"name"`
 }
 
-// Typed makes a Call of a function of values. It refuses a body that is not exactly one In.
+// Typed adapts a function with typed input and output to a Call. The Call rejects a body that is not exactly one JSON
+// value of type In.
 //
 // Deprecated: Use [Add].
 func Typed[In, Out any](f func(context.Context, In) (Out, error)) Call {
@@ -73,57 +76,60 @@ func Typed[In, Out any](f func(context.Context, In) (Out, error)) Call {
 	}
 }
 
-// AddCalls adds calls and flows. Only the Unix socket serves them, since they do not say which token they would need.
+// AddCalls registers calls and flows. They are only served on the Unix socket, because they do not declare which right
+// a token would need for them.
 //
 // Deprecated: Use [Add] and [AddStream].
 func (t *Table) AddCalls(calls Calls, flows Flows) {
 	for name, call := range calls {
-		(*t.deprecated)[routeOfCall(name)] = call.serve
+		(*t.deprecated)[callRoute(name)] = call.serve
 	}
 	for name, flow := range flows {
-		(*t.deprecated)[routeOfCall(name)] = flow.serve
+		(*t.deprecated)[callRoute(name)] = flow.serve
 	}
 }
 
-// routeOfCall turns the name of a call into its route. A route stays as it is.
-func routeOfCall(name string) string {
+// callRoute converts the name of a call to its route. If name already is a route ("METHOD /path"), it is returned as
+// is.
+func callRoute(name string) string {
 	if strings.Contains(name, " ") {
 		return name
 	}
 	return "POST /v1/" + name
 }
 
-// handlerOf returns the deprecated route that a request asks for, or else the handler of all others.
-func (t *Table) handlerOf(r *http.Request) http.Handler {
+// handlerFor returns the deprecated handler for r if there is one, and otherwise the mux with the current routes.
+func (t *Table) handlerFor(r *http.Request) http.Handler {
 	route := r.Method + " " + r.URL.Path
 	switch h := (*t.deprecated)[route]; {
 	case route == "GET /v1/status" && r.URL.Query().Get("at") == "end":
-		return (*t.deprecated)[statusAtEnd]
+		return (*t.deprecated)[statusAtEndRoute]
 	case h == nil || localAddr(r).Network() != "unix":
 		return t.mux
-	case route == replayRoute && !asksForFlow(r):
+	case route == replayRoute && !isFlowRequest(r):
 		return t.mux
 	default:
 		return h
 	}
 }
 
-// asksForFlow tells the two kinds of request for replayRoute apart. Only the flow has the parameter name. The client of flows
-// sends an empty body in chunks, and Stream sends none.
-func asksForFlow(r *http.Request) bool {
+// isFlowRequest reports whether a request for replayRoute comes from an old client that expects the Flow. Only the Flow
+// has the parameter "name". Old clients also send an empty chunked body, whereas Stream sends no body.
+func isFlowRequest(r *http.Request) bool {
 	q := r.URL.Query()
 	named := q.Has("name")
 	q.Del("name")
 	q.Del("id")
-	return len(q) == 0 && (named || r.ContentLength < 0) // a flow would ignore other parameters, and so replay too much
+	return len(q) == 0 && (named || r.ContentLength < 0) // the Flow would ignore other filters, and replay too much
 }
 
-// serve answers one request. A refusal is both an Error and a Problem, so that the clients of every release can read it.
+// serve handles one request. An error response has the fields of both Error and Problem, so that clients of every
+// release can decode it.
 func (c Call) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	body, err := io.ReadAll(io.LimitReader(r.Body, bodyBytesMax+1))
-	if len(body) > bodyBytesMax {
-		err = Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(bodyBytesMax))
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxBodyBytes+1))
+	if len(body) > maxBodyBytes {
+		err = Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(maxBodyBytes))
 	}
 	var out any
 	if err == nil {
@@ -135,13 +141,14 @@ func (c Call) serve(w http.ResponseWriter, r *http.Request) {
 		out = struct {
 			Problem
 			Text string `json:"error"`
-		}{e.problem(), e.Text}
+		}{e.asProblem(), e.Text}
 	}
-	_ = encode(w, out) // the client has gone: there is nobody to tell
+	_ = writeJSON(w, out) // a write error means that the client has disconnected
 }
 
-// flowEnd is the last line of a flow. Without it the client takes the node for gone. It repeats the error as a Problem, and the
-// final counts of a replay, so that it is also a right last line for a client of the operation at replayRoute.
+// flowEnd is the last line of a Flow's response. If it is missing, an old client assumes that the node has died. It
+// repeats the error as a Problem and includes the final counts of a replay, so that it is also a valid last line for a
+// current client of replayRoute.
 type flowEnd struct {
 	End     bool   `json:"end"`
 	Failure *Error `json:"failure,omitempty"`
@@ -149,51 +156,51 @@ type flowEnd struct {
 	*Replayed
 }
 
-// serve answers one request.
+// serve handles one request in full duplex, and terminates the response with a flowEnd.
 func (f Flow) serve(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	if err := errors.Join(rc.EnableFullDuplex(), rc.SetReadDeadline(time.Time{})); err != nil {
 		Refuse(w, err)
 		return
 	}
-	w.Header().Set("Connection", "close") // the body may stay unread
-	w.Header().Set("Content-Type", linesType)
+	w.Header().Set("Connection", "close") // the handler may leave the body unread
+	w.Header().Set("Content-Type", ndjsonContentType)
 	end := flowEnd{End: true}
-	tell := func(v any) error {
+	send := func(v any) error {
 		if counts, ok := v.(Replayed); ok {
 			end.Replayed = &counts
 		}
-		if err := encode(w, v); err != nil {
+		if err := writeJSON(w, v); err != nil {
 			return err
 		}
 		return rc.Flush()
 	}
-	if err := f(r.Context(), r.URL.Query(), Body{r.Body, rc}, tell); err != nil {
+	if err := f(r.Context(), r.URL.Query(), Body{r.Body, rc}, send); err != nil {
 		end.Failure = asError(err)
-		end.Problem = new(end.Failure.problem())
+		end.Problem = new(end.Failure.asProblem())
 	}
-	_ = tell(end) // the client has gone: there is nobody to tell
+	_ = send(end) // a write error means that the client has disconnected
 }
 
-// addStatusAtEnd adds statusAtEnd, with the function of its successor. The answer is one JSON value, and its head is
-// sent at once.
-func (t *Table) addStatusAtEnd(right Right, atEnd func(context.Context, *struct{}, func(...Status) error) error) {
-	g := t.guard.route(right)
-	(*t.deprecated)[statusAtEnd] = func(w http.ResponseWriter, r *http.Request) {
-		r.Pattern = statusAtEnd // for the log of refusals
-		g.serve(w, r, "", func(ctx context.Context) {
-			begun := false
+// addStatusAtEndRoute registers statusAtEndRoute. atEnd is a handler of the route that replaced it. The response
+// headers are flushed immediately, and the body is a single JSON value.
+func (t *Table) addStatusAtEndRoute(right Right, atEnd func(context.Context, *struct{}, func(...Status) error) error) {
+	auth := t.auth.forRoute(right)
+	(*t.deprecated)[statusAtEndRoute] = func(w http.ResponseWriter, r *http.Request) {
+		r.Pattern = statusAtEndRoute // rejected requests are logged with this pattern
+		auth.authorize(w, r, "", func(ctx context.Context) {
+			started := false
 			err := atEnd(ctx, nil, func(st ...Status) error {
-				if begun {
-					return encode(w, st[0])
+				if started {
+					return writeJSON(w, st[0])
 				}
-				begun = true
+				started = true
 				w.Header().Set("Content-Type", "application/json")
 				return http.NewResponseController(w).Flush()
 			})
 			switch {
-			case err != nil && begun:
-				_, _ = io.WriteString(w, "no status: "+err.Error()+"\n") // not as JSON, which would pass for an empty status
+			case err != nil && started:
+				_, _ = io.WriteString(w, "no status: "+err.Error()+"\n") // plain text, since JSON would decode as an empty status
 			case err != nil:
 				Refuse(w, err)
 			}

@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// answerOf returns the status and the body of an answer, whatever they are.
-func answerOf(t *testing.T, addr, route string, body io.Reader) (int, string) {
+// rawRequest sends a request with an admin token, and returns the status code and the body without interpreting them.
+func rawRequest(t *testing.T, addr, route string, body io.Reader) (int, string) {
 	t.Helper()
 	base, tr, err := parseAddr(addr)
 	if err != nil {
@@ -28,15 +28,15 @@ func answerOf(t *testing.T, addr, route string, body io.Reader) (int, string) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
+	respBody, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp.StatusCode, string(answer)
+	return resp.StatusCode, string(respBody)
 }
 
-func TestDeprecatedCall(t *testing.T) {
-	addr := socket(t, func(table *Table) {
+func TestDeprecatedCallValidatesBody(t *testing.T) {
+	addr := serveOnSocket(t, func(table *Table) {
 		table.AddCalls(Calls{"echo": Typed(func(_ context.Context, e echo) (echo, error) {
 			if e.Text == "no" {
 				return e, Errorf(http.StatusConflict, 75, "not now")
@@ -52,9 +52,9 @@ func TestDeprecatedCall(t *testing.T) {
 		{`{"text":"no"}`, `"exit":75,"error":"not now"`, 409},
 		{`{"txt":"a"}`, "unknown field", 400},
 		{`{} {}`, "goes on after", 400},
-		{strings.Repeat(" ", bodyBytesMax) + "{}", "too large", 413},
+		{strings.Repeat(" ", maxBodyBytes) + "{}", "too large", 413},
 	} {
-		if status, got := answerOf(t, addr, "POST /v1/echo", strings.NewReader(c.body)); status != c.status || !strings.Contains(got, c.has) {
+		if status, got := rawRequest(t, addr, "POST /v1/echo", strings.NewReader(c.body)); status != c.status || !strings.Contains(got, c.has) {
 			t.Errorf("%.20q: %d %s, want %d with %s", c.body, status, got, c.status, c.has)
 		}
 	}
@@ -67,7 +67,7 @@ func TestDeprecatedCall(t *testing.T) {
 	}
 }
 
-// Not even a token for everything opens a call or a flow over TCP.
+// Even an admin token does not give access to a deprecated call or flow over TCP.
 func TestDeprecatedRoutesAreNotOnTCP(t *testing.T) {
 	var ran atomic.Bool
 	l := listenTCP(t)
@@ -76,15 +76,15 @@ func TestDeprecatedRoutesAreNotOnTCP(t *testing.T) {
 			Flows{"dead/replay": func(context.Context, url.Values, Body, func(any) error) error { ran.Store(true); return nil }})
 	})
 	for _, route := range []string{"POST /v1/call", replayRoute + "?name=p"} {
-		if status, got := answerOf(t, l.Addr().String(), route, nil); status != http.StatusNotFound || ran.Load() {
+		if status, got := rawRequest(t, l.Addr().String(), route, nil); status != http.StatusNotFound || ran.Load() {
 			t.Errorf("%s: %d %s", route, status, got)
 		}
 	}
 }
 
-// The flow and the operation share a route, and each client gets what it can read.
-func TestDeprecatedReplay(t *testing.T) {
-	addr := socket(t, func(table *Table) {
+// The deprecated flow and the current operation share a route. Each client must get the format that it can decode.
+func TestReplayRouteServesOldAndNewClients(t *testing.T) {
+	addr := serveOnSocket(t, func(table *Table) {
 		AddStream(table, RightAdmin, replayRoute, "Replay", func(_ context.Context, _ *struct {
 			Place
 			ID string `query:"id"`
@@ -108,7 +108,7 @@ func TestDeprecatedReplay(t *testing.T) {
 		{"?id=a", flow, chunked()}, {"?", flow, chunked()}, {"?name=p", flow, nil},
 		{"?id=none", `{"end":true,"failure":{"exit":2,"error":"no letter"}`, chunked()},
 	} {
-		if _, got := answerOf(t, addr, replayRoute+c.query, c.body); !strings.Contains(got, c.has) || c.has == operation && strings.Contains(got, "end") {
+		if _, got := rawRequest(t, addr, replayRoute+c.query, c.body); !strings.Contains(got, c.has) || c.has == operation && strings.Contains(got, "end") {
 			t.Errorf("%s: %s, want %s", c.query, got, c.has)
 		}
 	}
@@ -118,18 +118,19 @@ func TestDeprecatedReplay(t *testing.T) {
 	}
 }
 
-// The deprecated route shows what GET /v1/status shows, and needs no token either. Its callers leave the successor alone.
+// The deprecated route shows the same data as GET /v1/status, so it needs no token either. Its clients must not use up
+// the waiter slots of the route that replaced it.
 func TestDeprecatedStatusAtEndHasItsOwnLimit(t *testing.T) {
-	g := newGuarded(t)
-	for range endsMax {
-		if status, _ := g.open(statusAtEnd, "localhost"); status != 200 {
+	g := newAuthServer(t)
+	for range maxExitWaiters {
+		if status, _ := g.openRequest(statusAtEndRoute, "localhost"); status != 200 {
 			t.Fatalf("without a token: %d", status)
 		}
 	}
-	if status := g.ask(statusAtEnd); status != 503 {
+	if status := g.statusOf(statusAtEndRoute); status != 503 {
 		t.Errorf("one caller too many: %d", status)
 	}
-	if without, with := g.ask("GET /v1/status/end"), g.ask("GET /v1/status/end", bearer+"reader"); without != 401 || with != 200 {
+	if without, with := g.statusOf("GET /v1/status/end"), g.statusOf("GET /v1/status/end", bearer+"reader"); without != 401 || with != 200 {
 		t.Errorf("the successor: %d without a token, and %d with one", without, with)
 	}
 }

@@ -11,43 +11,48 @@ import (
 	"time"
 )
 
-// DocBytesMax is the longest document of a job, in bytes.
+// DocBytesMax is the maximum size of a job's document, in bytes.
 const DocBytesMax = 64 << 10
 
-// ErrBusy is the refusal of a job for which its pipeline has no room. Nothing of the job is kept.
+// ErrBusy is returned for a job whose pipeline has a full queue. Nothing of the job has been stored.
 var ErrBusy = Busy.Errorf("the pipeline's buffer is busy, try again later")
 
-// Submit is a document that a pipeline shall work on.
+// Submit describes a job to submit. A job is a JSON document that a pipeline processes as one unit of work. The cluster
+// stores it in the Raft log, and tracks its state and its result.
 type Submit struct {
 	Pipeline string
-	ID       string // "" = a random one; what is submitted twice with one ID is one job
+	ID       string // idempotency key: submitting the same ID twice creates one job; "" picks a random one
 	Doc      json.RawMessage
-	Timeout  time.Duration // 0 = that of the pipeline
-	Callback string        // a URL to which the job is posted as a Job when it has ended; "" = none
+	Timeout  time.Duration // 0 means the pipeline's default
+	Callback string        // optional URL to which the Job is POSTed when it has ended
 
-	// AllowPartial lets merges go on without a branch that failed. A job with a result is then done, and Partial.
+	// AllowPartial lets merges continue without a branch that failed. If the job still produces a result, it is done
+	// and has Job.Partial set.
 	AllowPartial bool
 
-	// The job does not start before At, or before Delay has passed by the node's clock. Its Timeout counts from then. At most one may be set.
+	// At and Delay postpone the start of the job: until the time At, or until Delay has passed on the node's clock. At
+	// most one of them may be set. The Timeout counts from that moment.
 	At    time.Time
 	Delay time.Duration
-	// Priority is from -1000 to 1000. A higher one starts first, and equal ones start in the order in which they became due.
+	// Priority ranges from -1000 to 1000. Jobs with a higher priority start first, and equal ones start in the order in
+	// which they became due.
 	Priority int
 
-	// Replace puts this job in the place of the one that has its ID. A waiting job is dropped, and an ended one gets this as its next
-	// attempt. A job that has started is not replaced: that is a Conflict.
+	// Replace makes this job replace an existing one with the same ID. If that job is waiting, it is dropped. If it has
+	// ended, this job becomes its next attempt. If it is running, the submit fails with a Conflict.
 	Replace bool
-	// RandomID says that ID only makes it safe to repeat the call at once. It is not remembered after the job has left the history.
+	// RandomID indicates that ID was generated only to make an immediate retry of the request safe. The cluster does
+	// not retain such an ID after the job has dropped out of the history.
 	RandomID bool
 }
 
-// jobID is what an ID may be. It has no slash, since a job is also named PIPELINE/ID.
-var jobID = regexp.MustCompile(`^[\w.:@+-]{1,64}$`)
+// jobIDPattern matches valid job IDs. It excludes slashes, because a job can also be named "PIPELINE/ID".
+var jobIDPattern = regexp.MustCompile(`^[\w.:@+-]{1,64}$`)
 
-// NewJobID returns a random ID.
+// NewJobID returns a random job ID.
 func NewJobID() string { return strings.ToLower(rand.Text()[:16]) }
 
-// Check returns an error for what no pipeline takes.
+// Check returns an error if s is invalid for any pipeline.
 func (s Submit) Check() error {
 	var v json.RawMessage
 	err := json.Unmarshal(s.Doc, &v)
@@ -57,7 +62,7 @@ func (s Submit) Check() error {
 			"and submit its place", len(s.Doc), DocBytesMax)
 	case err != nil:
 		return BadData.Errorf("the document is no JSON: %v", err)
-	case s.ID != "" && !jobID.MatchString(s.ID):
+	case s.ID != "" && !jobIDPattern.MatchString(s.ID):
 		return Invalid.Errorf("a job cannot have the id %.80q: use up to 64 letters, digits, and _ . : @ + -", s.ID)
 	case s.Replace && (s.ID == "" || s.RandomID):
 		return Invalid.Errorf("replace needs the id of a job")
@@ -65,84 +70,86 @@ func (s Submit) Check() error {
 		return Invalid.Errorf("a job cannot end within %s: choose a timeout from 1ms on", s.Timeout)
 	case s.Delay != 0 && !s.At.IsZero():
 		return Invalid.Errorf("a job cannot have both a delay and a time: choose one")
-	case s.Delay < 0 || max(s.Delay, time.Until(s.At)) > delayMax:
+	case s.Delay < 0 || max(s.Delay, time.Until(s.At)) > maxJobDelay:
 		return Invalid.Errorf("a job can wait from no time to ten years: choose another delay or time")
-	case s.Priority < -priorityMax || s.Priority > priorityMax:
-		return Invalid.Errorf("a job cannot have the priority %d: choose one from -%d to %[2]d", s.Priority, priorityMax)
+	case s.Priority < -maxJobPriority || s.Priority > maxJobPriority:
+		return Invalid.Errorf("a job cannot have the priority %d: choose one from -%d to %[2]d", s.Priority, maxJobPriority)
 	}
 	if u, err := url.Parse(s.Callback); s.Callback != "" &&
-		(err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || len(s.Callback) > callbackBytesMax) {
-		return Invalid.Errorf("the callback is no URL: write it as https://HOST/PATH, in at most %d bytes", callbackBytesMax)
+		(err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || len(s.Callback) > maxCallbackBytes) {
+		return Invalid.Errorf("the callback is no URL: write it as https://HOST/PATH, in at most %d bytes", maxCallbackBytes)
 	}
 	return nil
 }
 
 const (
-	delayMax    = 10 * 366 * 24 * time.Hour
-	priorityMax = 1000
+	maxJobDelay    = 10 * 366 * 24 * time.Hour
+	maxJobPriority = 1000
 )
 
-// callbackBytesMax is the longest URL of a callback, in bytes.
-const callbackBytesMax = 2 << 10
+// maxCallbackBytes is the maximum length of a callback URL.
+const maxCallbackBytes = 2 << 10
 
-// Job is a document that was submitted, and what became of it.
+// Job is a submitted job with its current state. To keep lists small and free of content, the jobs in a list omit
+// Steps, Doc, Result, Callback and Called.
 type Job struct {
 	ID         string          `json:"id"`
 	Pipeline   string          `json:"pipeline"`
 	State      string          `json:"state"`   // scheduled, accepted, running, done, failed, timed out or cancelled
-	Attempt    int             `json:"attempt"` // from 1; a retry adds one
+	Attempt    int             `json:"attempt"` // starts at 1, and each retry increments it
 	AcceptedMS int64           `json:"accepted_ms"`
 	EndedMS    int64           `json:"ended_ms,omitempty"`
 	Failure    *JobFailure     `json:"failure,omitempty"`
-	Partial    bool            `json:"partial,omitempty"`  // it is done, though a part of it failed
-	Skipped    []string        `json:"skipped,omitempty"`  // the roles that got nothing because of the failure
-	Running    []JobStep       `json:"running,omitempty"`  // the roles that have it in hand, and for how long
-	Steps      []JobStep       `json:"steps,omitempty"`    // a list has none
-	Doc        json.RawMessage `json:"doc,omitempty"`      // a list has none
-	Result     json.RawMessage `json:"result,omitempty"`   // of a job that is done; an array of several, null for none; a list has none
-	Callback   string          `json:"callback,omitempty"` // a list has none
-	Called     string          `json:"called,omitempty"`   // the answer of the callback, or why it was given up; a list has none
+	Partial    bool            `json:"partial,omitempty"` // the job is done, although a part of it failed
+	Skipped    []string        `json:"skipped,omitempty"` // roles that received nothing because of the failure
+	Running    []JobStep       `json:"running,omitempty"` // roles that are processing the job, and for how long
+	Steps      []JobStep       `json:"steps,omitempty"`   // roles that the job's records have passed through
+	Doc        json.RawMessage `json:"doc,omitempty"`
+	Result     json.RawMessage `json:"result,omitempty"` // set once done: an array for several results, null for none
+	Callback   string          `json:"callback,omitempty"`
+	Called     string          `json:"called,omitempty"` // the callback's response, or why the callback was abandoned
 
-	AtMS     int64 `json:"at_ms,omitempty"` // it does not start before this
+	AtMS     int64 `json:"at_ms,omitempty"` // earliest start time, in Unix milliseconds
 	Priority int   `json:"priority,omitempty"`
 
 	Existed *ExistingJob `json:"existed,omitempty" doc:"only in the answer to a submit: the job that had the id already"`
 	Gone    bool         `json:"gone,omitempty" doc:"only in the answer to a submit: the job has left the history, with its document and result"`
 }
 
-// ExistingJob is the job that had the ID of a submitted one.
+// ExistingJob describes the job that already had the ID of a newly submitted one.
 type ExistingJob struct {
 	State    string `json:"state"`
 	TimeMS   int64  `json:"time_ms" doc:"when it is due if it is scheduled, when it ended if it has, or else when it was accepted"`
 	Replaced bool   `json:"replaced" doc:"the submitted job has taken its place; otherwise the submit has changed nothing"`
 }
 
-// JobRunning is the state of a job that a role has in hand. The log does not know it: the nodes are asked.
+// JobRunning is the state of a job that a role is processing. It is not stored in the Raft log, but determined by
+// querying the nodes.
 const JobRunning = "running"
 
-// JobStep is a role that a record of a job has passed.
+// JobStep records that a role has processed a record of a job.
 type JobStep struct {
 	Role    string `json:"role"`
 	Node    string `json:"node"`
-	StartMS int64  `json:"start_ms"` // by the clock of the node
+	StartMS int64  `json:"start_ms"` // according to the node's clock
 	TookMS  int64  `json:"took_ms"`
 }
 
-// JobFailure is why a job failed.
+// JobFailure describes why a job failed.
 type JobFailure struct {
 	Role     string `json:"role"`
 	Node     string `json:"node,omitempty"`
 	Attempts int    `json:"attempts"`
-	Reason   string `json:"reason,omitempty"` // a list has none, since it may quote stderr or the document
-	Stderr   string `json:"stderr,omitempty"` // the end of it; a list has none
+	Reason   string `json:"reason,omitempty"` // omitted in lists, because it may quote stderr or the document
+	Stderr   string `json:"stderr,omitempty"` // the tail of the program's stderr; omitted in lists
 }
 
-// Ended reports whether nothing more becomes of the job, unless it is retried.
+// Ended reports whether the job is in a final state, which only a retry can change.
 func (j Job) Ended() bool {
 	return j.State != "scheduled" && j.State != "accepted" && j.State != JobRunning
 }
 
-// Err returns why an ended job has no result; nil: it has one.
+// Err returns the reason why an ended job has no result, or nil if it has one.
 func (j Job) Err() error {
 	switch f := j.Failure; {
 	case j.State == "done":
@@ -156,16 +163,16 @@ func (j Job) Err() error {
 	return fmt.Errorf("job %s: %s", j.ID, j.State)
 }
 
-// JobName names a job.
+// JobName holds the request parameters that identify a job.
 type JobName struct {
 	ID       string `path:"job"`
 	Pipeline string `query:"pipeline" doc:"the pipeline of the job; needed where several pipelines have a job with this id"`
 }
 
-// Name is "ID" or "PIPELINE/ID".
+// Name returns "ID" or "PIPELINE/ID".
 func (j JobName) Name() string { return strings.TrimPrefix(j.Pipeline+"/"+j.ID, "/") }
 
-// PickJobs selects jobs.
+// PickJobs is the filter and page cursor for listing jobs.
 type PickJobs struct {
 	Pipeline string `query:"pipeline" doc:"only jobs of this pipeline"`
 	State    string `query:"state" enum:"scheduled,accepted,running,done,failed,timed out,cancelled" doc:"only jobs in this state"`
@@ -174,23 +181,23 @@ type PickJobs struct {
 	After    string `query:"after" maxLength:"512" doc:"the next of the previous page"`
 }
 
-// Jobs is a list, the newest first. A job with the very id that was searched for comes before all others.
+// Jobs is one page of jobs, newest first. A job whose ID matches the search exactly comes before all others.
 type Jobs struct {
 	Jobs []Job `json:"jobs"`
-	More int   `json:"more"` // that the limit left out; from the second page on an estimate, if jobs come and go
+	More int   `json:"more"` // jobs beyond the limit; after the first page, an estimate if jobs come and go
 
 	Next   string         `json:"next,omitempty" doc:"pass it as after for the next page; the last page has none"`
 	Counts map[string]int `json:"counts,omitempty" doc:"how many jobs are in each state, of all that pipeline and id select; state and limit have no effect"`
 	Silent []string       `json:"silent,omitempty" doc:"nodes that did not answer; a job that runs there is listed as accepted"`
 }
 
-// Duration is a time.Duration that is written as 90s or 1h30m.
+// Duration is a time.Duration that is encoded as text, such as "90s" or "1h30m".
 type Duration struct{ time.Duration }
 
-// MarshalText is part of encoding.TextMarshaler.
+// MarshalText implements encoding.TextMarshaler.
 func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
-// UnmarshalText is part of encoding.TextUnmarshaler.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(b []byte) (err error) {
 	d.Duration, err = time.ParseDuration(string(b))
 	return err

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Lag is the input of a tap that is not acked yet. The zero value means that it is not known, which is not a lag of 0.
+// Lag is the amount of a tap's input that has not been acked yet, like consumer lag in Kafka. The zero value means that
+// the lag is unknown, which differs from a lag of 0.
 type Lag struct {
 	Unit   string `json:"unit" doc:"bytes, offsets, entries or rows"`
 	Behind int64  `json:"behind" doc:"input that is not acked yet"`
@@ -24,15 +25,15 @@ type Lag struct {
 	Partial    bool    `json:"partial,omitempty" doc:"of a sum: the lag of some partitions is not known, so the true one may be larger"`
 }
 
-// Known reports whether the lag was measured.
+// Known reports whether the lag has been measured.
 func (l Lag) Known() bool { return l.Unit != "" }
 
-// Amount writes the lag in its unit: "3.2 MiB in 12 files", "1 entry". It is "-" if the lag is not known.
+// Amount formats the lag in its unit, such as "3.2 MiB in 12 files" or "1 entry". It returns "-" if the lag is unknown.
 func (l Lag) Amount() string {
 	if !l.Known() {
 		return "-"
 	}
-	text := l.inUnit(l.Behind)
+	text := l.formatAmount(l.Behind)
 	if l.Files > 1 {
 		text += " in " + Plural(l.Files, "file")
 	}
@@ -45,29 +46,29 @@ func (l Lag) Amount() string {
 	return text
 }
 
-// Percent returns how much of an input with an end is done. It rounds down, so that 100 means all.
+// Percent returns the percentage of a bounded input that is done. It rounds down, so 100 means complete.
 func (l Lag) Percent() int {
 	return int(100 * float64(max(l.Total-l.Behind+l.Done, 0)) / float64(max(l.Total, 1)))
 }
 
-// Text says how far behind a tap is and how that changes: "3.2 MiB behind, and catches up in 40s". Of input with an end, it says
-// "12 % done with 3.2 MiB, 40s left".
+// Text describes the lag and its trend, such as "3.2 MiB behind, and catches up in 40s". For bounded input it describes
+// the progress instead, such as "12 % done with 3.2 MiB, 40s left".
 func (l Lag) Text() string {
-	old := l.Old
-	l.Old = false
+	stale := l.Old
+	l.Old = false // keep Amount from appending its own marker
 	text := l.Amount() + " behind"
 	if l.Total > 0 {
-		text = fmt.Sprintf("%d %% done with %s", l.Percent(), l.inUnit(l.Total))
+		text = fmt.Sprintf("%d %% done with %s", l.Percent(), l.formatAmount(l.Total))
 	}
 	switch {
-	case old:
+	case stale:
 		return text + ", as last measured"
 	case l.Total > 0 && l.CatchUpSeconds > 0:
 		return text + ", " + Seconds(l.CatchUpSeconds) + " left"
 	case l.Total > 0:
 		return text
 	case l.GrowthPerSecond >= 0.5:
-		return fmt.Sprintf("%s, and falls further behind by %s a second", text, l.inUnit(int64(l.GrowthPerSecond+0.5)))
+		return fmt.Sprintf("%s, and falls further behind by %s a second", text, l.formatAmount(int64(l.GrowthPerSecond+0.5)))
 	case l.CatchUpSeconds > 0:
 		return text + ", and catches up in " + Seconds(l.CatchUpSeconds)
 	default:
@@ -75,7 +76,8 @@ func (l Lag) Text() string {
 	}
 }
 
-func (l Lag) inUnit(n int64) string {
+// formatAmount formats n in the unit of the lag.
+func (l Lag) formatAmount(n int64) string {
 	switch {
 	case l.Unit == "bytes":
 		return Size(n)
@@ -87,7 +89,7 @@ func (l Lag) inUnit(n int64) string {
 	return "1 " + strings.TrimSuffix(l.Unit, "s")
 }
 
-// Seconds writes an estimate of a time: "40s", "3m20s", "5h10m".
+// Seconds formats an estimated duration with fitting precision: "40s", "3m20s", "5h10m".
 func Seconds(s float64) string {
 	const year = 365 * 24 * 3600
 	if s > year {

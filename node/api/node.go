@@ -1,6 +1,6 @@
 package api
 
-// NodeDetail is one node with its machine and its processes.
+// NodeDetail is the response of GET /v1/nodes/{node}: one node with the stats of its machine and its processes.
 type NodeDetail struct {
 	ID        string    `json:"id"`
 	Addr      string    `json:"addr"`
@@ -10,7 +10,7 @@ type NodeDetail struct {
 	Jobs      []NodeJob `json:"jobs" doc:"what its roles have in hand"`
 }
 
-// Host is the machine of a node. Totals are since its boot.
+// Host holds the stats of a node's machine. Totals count from the machine's boot.
 type Host struct {
 	Name            string  `json:"name"`
 	UptimeSeconds   int64   `json:"uptime_seconds"`
@@ -28,7 +28,8 @@ type Host struct {
 	SentBytes       uint64  `json:"sent_bytes"`
 }
 
-// Process is a process of a node. It has no arguments, since those may be secrets.
+// Process describes the process of a node, or one that it started. Command-line arguments are omitted, because they may
+// contain secrets.
 type Process struct {
 	PID          int     `json:"pid"`
 	Parent       int     `json:"parent"`
@@ -39,7 +40,7 @@ type Process struct {
 	VirtualBytes int64   `json:"virtual_bytes"`
 }
 
-// NodeJob is a job that a role of a node works on.
+// NodeJob is a job that a role on a node is processing.
 type NodeJob struct {
 	ID       string `json:"id"`
 	Pipeline string `json:"pipeline"`

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// problemType is the content type of a Problem.
-	problemType = "application/problem+json"
-	// problemPrefix begins the type of a Problem.
+	// problemContentType is the content type of a Problem.
+	problemContentType = "application/problem+json"
+	// problemPrefix starts the Type of every Problem from weir, which lets a client tell a Problem from other JSON.
 	problemPrefix = "urn:weir:"
 )
 
-// Problem is an Error as HTTP carries it (RFC 9457).
+// Problem is the wire format of an Error: a problem details object (RFC 9457).
 type Problem struct {
 	Type   string `json:"type" doc:"urn:weir: and a word that stays the same for this kind of error" example:"urn:weir:too-many-requests"`
 	Title  string `json:"title" doc:"the HTTP status in words"`
@@ -29,63 +29,65 @@ type Problem struct {
 	Exit   int    `json:"exit" doc:"the exit code that weir has in this case"`
 }
 
-// Error is why a node did not do what it was asked: one sentence for the user, who may be far away.
+// Error is the reason why a node rejected or failed a request. Handlers return it, and the client functions reconstruct
+// it from the response. It includes an exit code, so that the CLI can exit as it would for a local error.
 type Error struct {
-	Status int    `json:"-"`     // of HTTP
-	Exit   int    `json:"exit"`  // the exit code of a command that asked
-	Text   string `json:"error"` // with the remedy
+	Status int    `json:"-"`     // HTTP status code
+	Exit   int    `json:"exit"`  // exit code for the command that sent the request
+	Text   string `json:"error"` // one self-contained sentence for the user, including the remedy
 }
 
-// Refusal is a kind of Error: an HTTP status, and the exit code that goes with it.
+// Refusal is a class of Error: an HTTP status code paired with an exit code.
 type Refusal struct{ Status, Exit int }
 
-// The usual kinds of Error.
+// The common error classes. Exit codes from 64 up are those of sysexits.h.
 var (
-	BadRequest   = Refusal{http.StatusBadRequest, 2}            // the request cannot be read
-	Invalid      = Refusal{http.StatusUnprocessableEntity, 2}   // the request can be read, but asks for what cannot be
-	BadData      = Refusal{http.StatusUnprocessableEntity, 65}  // a record or a document is wrong
-	BadConfig    = Refusal{http.StatusUnprocessableEntity, 78}  // a pipeline is wrong
+	BadRequest   = Refusal{http.StatusBadRequest, 2}            // the request cannot be parsed
+	Invalid      = Refusal{http.StatusUnprocessableEntity, 2}   // the request is well-formed but invalid
+	BadData      = Refusal{http.StatusUnprocessableEntity, 65}  // a record or a document is invalid
+	BadConfig    = Refusal{http.StatusUnprocessableEntity, 78}  // a pipeline definition is invalid
 	NotFound     = Refusal{http.StatusNotFound, 2}              // a name is unknown
-	Misplaced    = Refusal{http.StatusConflict, 2}              // the request does not fit the cluster or the pipeline
-	Conflict     = Refusal{http.StatusConflict, 1}              // what was asked has failed, or contradicts the state
-	NotYet       = Refusal{http.StatusConflict, 75}             // the state does not allow it now
+	Misplaced    = Refusal{http.StatusConflict, 2}              // the request does not apply to this cluster or pipeline
+	Conflict     = Refusal{http.StatusConflict, 1}              // the operation failed, or conflicts with the current state
+	NotYet       = Refusal{http.StatusConflict, 75}             // the current state does not allow it, but a later one may
 	Busy         = Refusal{http.StatusTooManyRequests, 75}      // a queue is full
-	Unavailable  = Refusal{http.StatusServiceUnavailable, 75}   // nobody leads, or the node is not ready
-	NoAnswer     = Refusal{http.StatusBadGateway, 69}           // another node or a processor does not answer
-	Unauthorized = Refusal{http.StatusUnauthorized, exitDenied} // the token is missing or wrong
-	Forbidden    = Refusal{http.StatusForbidden, exitDenied}    // the caller lacks the right
+	Unavailable  = Refusal{http.StatusServiceUnavailable, 75}   // there is no leader, or the node is not ready
+	NoAnswer     = Refusal{http.StatusBadGateway, 69}           // another node or a processor does not respond
+	Unauthorized = Refusal{http.StatusUnauthorized, exitDenied} // the token is missing or invalid
+	Forbidden    = Refusal{http.StatusForbidden, exitDenied}    // the client lacks permission
 )
 
-// Errorf makes an Error of this kind.
+// Errorf returns an *Error of this class.
 func (r Refusal) Errorf(format string, args ...any) error {
 	return Errorf(r.Status, r.Exit, format, args...)
 }
 
-// ErrLeft ends what a node was asked and has not done.
+// ErrLeft is the error for requests that are still in progress when their node stops.
 var ErrLeft = Errorf(http.StatusServiceUnavailable, 69, "the node that was asked has left")
 
-// Errorf makes an Error with that HTTP status and exit code.
+// Errorf returns an *Error with the given HTTP status code and exit code.
 func Errorf(status, exit int, format string, args ...any) error {
 	return &Error{Status: status, Exit: exit, Text: fmt.Sprintf(format, args...)}
 }
 
 func (e *Error) Error() string { return e.Text }
 
-// ExitCode is the exit code of a command that asked.
+// ExitCode returns the exit code for the command that sent the request.
 func (e *Error) ExitCode() int { return e.Exit }
 
-// Temporary reports whether the same request may succeed later: the pipeline is busy, or nobody leads.
+// Temporary reports whether a retry of the same request may succeed, for example because the pipeline was busy or there
+// was no leader. A 429 that stands in for a permission error is not temporary.
 func (e *Error) Temporary() bool {
 	return e.Status == http.StatusServiceUnavailable || e.Status == http.StatusTooManyRequests && e.Exit != exitDenied
 }
 
-// GetStatus is part of huma.StatusError.
+// GetStatus implements huma.StatusError.
 func (e *Error) GetStatus() int { return e.Status }
 
-// ContentType is part of huma.ContentTypeFilter.
-func (e *Error) ContentType(string) string { return problemType }
+// ContentType implements huma.ContentTypeFilter.
+func (e *Error) ContentType(string) string { return problemContentType }
 
-// GetHeaders is part of huma.HeadersError.
+// GetHeaders implements huma.HeadersError.
 func (e *Error) GetHeaders() http.Header {
 	switch e.Status {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
@@ -96,33 +98,34 @@ func (e *Error) GetHeaders() http.Header {
 	return nil
 }
 
-// problem is the Error as it is sent.
-func (e *Error) problem() Problem {
+// asProblem converts e to its wire format.
+func (e *Error) asProblem() Problem {
 	title := http.StatusText(e.Status)
 	name := problemPrefix + strings.ReplaceAll(strings.ToLower(title), " ", "-")
 	return Problem{Type: name, Title: title, Status: e.Status, Detail: e.Text, Exit: e.Exit}
 }
 
-// toProblem turns an error that is to be sent into a Problem. Other values stay as they are.
-func toProblem(v any) any {
+// errorToProblem is applied to every response body of the huma framework. It converts errors to a Problem, and returns
+// other values unchanged.
+func errorToProblem(v any) any {
 	switch e := v.(type) {
 	case *Error:
-		return e.problem()
-	case *huma.ErrorModel: // a request that does not fit the document, or an error that is no *Error
+		return e.asProblem()
+	case *huma.ErrorModel: // a request that failed validation, or a handler's error that is not an *Error
 		texts := make([]string, len(e.Errors))
-		for i, one := range e.Errors {
-			texts[i] = strings.TrimPrefix(one.Location+": "+one.Message, ": ")
+		for i, detail := range e.Errors {
+			texts[i] = strings.TrimPrefix(detail.Location+": "+detail.Message, ": ")
 		}
 		exit := 2
 		if e.Status >= http.StatusInternalServerError {
 			exit = 1
 		}
-		return (&Error{Status: e.Status, Exit: exit, Text: cmp.Or(strings.Join(texts, "; "), e.Detail)}).problem()
+		return (&Error{Status: e.Status, Exit: exit, Text: cmp.Or(strings.Join(texts, "; "), e.Detail)}).asProblem()
 	}
 	return v
 }
 
-// asError returns err as an Error.
+// asError returns the *Error in err's chain, or else wraps the text of err as an internal server error.
 func asError(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
@@ -130,11 +133,11 @@ func asError(err error) *Error {
 	return &Error{Status: http.StatusInternalServerError, Exit: 1, Text: err.Error()}
 }
 
-// Refuse answers a request with an error.
+// Refuse writes err as the error response to a request.
 func Refuse(w http.ResponseWriter, err error) {
 	e := asError(err)
-	w.Header().Set("Content-Type", problemType)
+	w.Header().Set("Content-Type", problemContentType)
 	maps.Copy(w.Header(), e.GetHeaders())
 	w.WriteHeader(e.Status)
-	_ = encode(w, e.problem()) // the client has gone: there is nobody to tell
+	_ = writeJSON(w, e.asProblem()) // a write error means that the client has disconnected
 }

@@ -1,6 +1,7 @@
 package api
 
-// Risk is a machine or a zone whose loss alone would stop something. One of Machine and Zone is set.
+// Risk is a single point of failure: a machine or zone whose loss alone would cost the quorum or stop some roles.
+// Exactly one of Machine and Zone is set.
 type Risk struct {
 	Machine string   `json:"machine,omitempty"`
 	Zone    string   `json:"zone,omitempty"`

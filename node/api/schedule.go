@@ -1,6 +1,6 @@
 package api
 
-// Schedule says when a pipeline runs, and how its last runs went. All times are Unix milliseconds.
+// Schedule describes when a pipeline runs, and the outcomes of its recent runs. All times are Unix milliseconds.
 type Schedule struct {
 	Cron          string `json:"cron" example:"0 3 * * *"`
 	Zone          string `json:"zone" example:"Europe/Berlin"`
@@ -9,7 +9,7 @@ type Schedule struct {
 	Runs          []Run  `json:"runs" doc:"the last runs, the newest first"`
 }
 
-// RunState is the outcome of a Run, or that it has none yet.
+// RunState is the state of a Run.
 type RunState string
 
 // The states of a Run.
@@ -19,7 +19,7 @@ const (
 	RunFailed  RunState = "failed"
 )
 
-// Run is one run of a pipeline with a schedule. All times are Unix milliseconds.
+// Run is one run of a scheduled pipeline. All times are Unix milliseconds.
 type Run struct {
 	Number    uint64   `json:"number" doc:"counts the runs of the pipeline, from 1"`
 	State     RunState `json:"state" enum:"running,done,failed"`
@@ -31,5 +31,5 @@ type Run struct {
 	Job       string   `json:"job,omitempty" doc:"the ID of its job, if the schedule is that of a jobs tap"`
 }
 
-// Ended reports whether the run has an outcome.
+// Ended reports whether the run is done or has failed.
 func (r Run) Ended() bool { return r.State != RunRunning }

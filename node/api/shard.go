@@ -1,6 +1,6 @@
 package api
 
-// Shard is a part of a role's state, and the nodes that have it.
+// Shard describes one partition of a role's state, and the nodes that hold its replicas.
 type Shard struct {
 	Role      string `json:"role"`
 	Number    int    `json:"number"`

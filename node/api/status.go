@@ -1,160 +1,170 @@
-// Package api is the HTTP API of a node: the values that it carries, its server and its client.
+// Package api defines the HTTP API of a node: its request and response types, its server, and a client.
 //
-// Other packages add their routes to a Table, which makes the OpenAPI document from their Go types. Serve answers on the Unix socket,
-// where the user may do all, and on TCP, where a request passes three checks:
+// Other packages register their routes in a Table, which generates the OpenAPI document from their Go types. Serve
+// serves the Table on a Unix socket, where the owning user may do everything, and on TCP, where a request passes three
+// checks:
 //
-//	conns: is there room? ──> namedListener: are Host and Origin ours? ──> routeGuard: does the token allow the route?
+//  1. connLimiter: is there capacity for the connection?
+//  2. namedListener: do the Host and Origin headers belong to this node?
+//  3. routeAuthorizer: does the token allow the route?
 //
-// Beside the goroutines of net/http, each request with a token has one that checks the token again.
+// In addition to the goroutines of net/http, each request with a token has a goroutine that verifies the token
+// periodically.
 package api
 
 import "context"
 
-// Source is what the API shows; a node implements it.
+// Source provides the status that the API serves. A node implements it.
 type Source interface {
-	// Status gathers the state of the whole cluster, asking every node that is alive; a node
-	// that does not answer within a second is shown as last seen.
+	// Status collects the state of the entire cluster by querying every live node. A node that does not respond within
+	// a second is represented by its last report.
 	Status(ctx context.Context) (Status, error)
 }
 
-// Status is the cluster as one node sees it. The field names are stable.
+// Status is the state of the cluster as one node sees it. It is the response of GET /v1/status, and what `weir status`
+// displays. The field names are stable.
 type Status struct {
 	Cluster string   `json:"cluster"`
-	Epoch   uint64   `json:"epoch"`
+	Epoch   uint64   `json:"epoch"` // increases whenever the roster or a pipeline's graph changes
 	Leader  string   `json:"leader"`
 	Term    uint64   `json:"term"`
 	Quorum  bool     `json:"quorum"`
 	Voters  []string `json:"voters"`
-	// VotersThere are the voters that answered with the vote that the log counts: not those that are
-	// dead, silent, or started again without it.
+	// VotersThere lists the voters that responded and can still vote. It excludes those that are dead or unresponsive,
+	// and those that have restarted without their Raft state.
 	VotersThere []string   `json:"voters_there"`
 	Elections   []Election `json:"elections"`
 	Nodes       []Node     `json:"nodes"`
 	Edges       []Edge     `json:"edges"`
 	Roles       []Role     `json:"roles"`
 	Pipelines   []Pipeline `json:"pipelines"`
-	// Rules is the version of the log's rules. It rises when all nodes are upgraded, and older programs cannot join then.
+	// Rules is the cluster's feature version. It increases once all nodes are upgraded, and older releases can then no
+	// longer join.
 	Rules int `json:"rules,omitempty"`
-	// Risks are listed only for a cluster of several machines or zones.
+	// Risks lists the single points of failure. It is only set if the cluster spans several machines or zones.
 	Risks []Risk `json:"risks,omitempty"`
-	// SickDisks are sorted by node.
+	// SickDisks lists the unhealthy disks, sorted by node.
 	SickDisks []SickDisk `json:"sick_disks,omitempty"`
 }
 
-// Election is a change of leader as the answering node applied it.
+// Election is a change of Raft leader, as applied by the responding node.
 type Election struct {
 	Term        uint64 `json:"term"`
 	Leader      string `json:"leader"`
-	CommittedMS int64  `json:"committed_ms"` // Unix milliseconds of the leader's first committed entry
+	CommittedMS int64  `json:"committed_ms"` // when the leader committed its first entry, in Unix milliseconds
 
-	Reason string `json:"reason,omitempty"` // why the last leader handed over, if it worked badly
+	Reason string `json:"reason,omitempty"` // why the previous leader stepped down, if it was unhealthy
 }
 
-// Node is one node of the roster.
+// Node is the status of one node in the roster, which is the list of the cluster's members.
 type Node struct {
 	ID          string   `json:"id"`
 	Addr        string   `json:"addr"`
 	PID         int      `json:"pid"`
 	Roles       []string `json:"roles"`
 	Tags        []string `json:"tags,omitempty"`
-	State       string   `json:"state"` // alive, draining, suspect, dead, left
+	State       string   `json:"state"` // alive, draining, suspect, dead or left
 	Voter       bool     `json:"voter"`
-	VoteLost    bool     `json:"vote_lost,omitempty"` // it answers, but started again without its vote
+	VoteLost    bool     `json:"vote_lost,omitempty"` // the node responds, but has restarted without its Raft state
 	Leader      bool     `json:"leader"`
-	CPUSeconds  float64  `json:"cpu_seconds"` // of the node's own process since it started, without its programs
+	CPUSeconds  float64  `json:"cpu_seconds"` // used by the node's own process since it started, excluding its programs
 	RSSBytes    int64    `json:"rss_bytes"`
-	HeldBytes   int64    `json:"held_bytes"`   // pinned by sender windows
-	MemoryBytes int64    `json:"memory_bytes"` // the bound of the former
+	HeldBytes   int64    `json:"held_bytes"`   // memory pinned by the records in its senders' windows
+	MemoryBytes int64    `json:"memory_bytes"` // the limit on HeldBytes
 
-	NotRunning map[string]string `json:"not_running,omitempty"` // why a role that it serves does not run there, by "pipeline/role"
-	// StateHash is the same on all nodes that have the same state. A node that does not answer, or runs an older release, has none.
+	NotRunning map[string]string `json:"not_running,omitempty"` // "pipeline/role" -> why that assigned role does not run here
+	// StateHash is equal on all nodes that have the same replicated state. It is empty if the node did not respond, or
+	// runs an older release.
 	StateHash string `json:"state_hash,omitempty"`
-	Machine   string `json:"machine,omitempty"` // its host name and IP address, as far as they are known
+	Machine   string `json:"machine,omitempty"` // host name and IP address, as far as they are known
 	Zone      string `json:"zone,omitempty"`
 }
 
-// Role is a role on one node. All totals are since the role began there. The three times grow by one second a second and handler.
+// Role is the status of one role on one node. Totals count from the start of the role on that node. Together, the busy,
+// blocked and idle times grow by one second per second for each handler.
 type Role struct {
 	Pipeline       string  `json:"pipeline"`
 	Role           string  `json:"role"`
 	Kind           string  `json:"kind"` // tap, sink, each, line, frame, http, whole, merge
 	Node           string  `json:"node"`
-	Handlers       int     `json:"handlers"`        // what works at once; of a tap: the partitions that it reads
-	BusySeconds    float64 `json:"busy_seconds"`    // a handler works
-	BlockedSeconds float64 `json:"blocked_seconds"` // it waits for credit or memory, since the roles after it are slower
-	IdleSeconds    float64 `json:"idle_seconds"`    // it has nothing to do
+	Handlers       int     `json:"handlers"`        // concurrency; for a tap, the number of partitions that it reads
+	BusySeconds    float64 `json:"busy_seconds"`    // time spent working
+	BlockedSeconds float64 `json:"blocked_seconds"` // time spent waiting for credit or memory, because downstream roles are slower
+	IdleSeconds    float64 `json:"idle_seconds"`    // time spent with nothing to do
 	RecordsTotal   uint64  `json:"records_total"`   // read by a tap, written by a sink, handled by any other
-	// Halted says that a slow role begins no call, since its node or its run ends.
+	// Halted reports that a slow role starts no new calls to its program or endpoint, because its node or its run is
+	// stopping.
 	Halted bool `json:"halted,omitempty"`
-	// Ahead says that a sink may have stored results of records that a restart would read again.
+	// Ahead reports that a sink may have stored the results of records that a restart would read again.
 	Ahead bool `json:"ahead,omitempty"`
-	// CallWaitMS is how long a node that leaves would wait for a call of a slow role.
+	// CallWaitMS is how long a leaving node would wait for a slow role's call in progress.
 	CallWaitMS int64 `json:"call_wait_ms,omitempty"`
 }
 
-// Edge is one edge of a pipeline, summed over its links. Totals are counted by the sending
-// side; those of a node that died are its last answer.
+// Edge is the status of one edge of a pipeline, summed over its links. The senders count the totals. For a dead node,
+// they come from its last report.
 type Edge struct {
 	Pipeline         string `json:"pipeline"`
 	From             string `json:"from"` // role, or role.port
 	To               string `json:"to"`
 	Links            int    `json:"links"`
-	InflightRecords  int64  `json:"inflight_records"` // sent and not acked
-	CreditUsed       int64  `json:"credit_used"`      // sent and not taken
+	InflightRecords  int64  `json:"inflight_records"` // sent but not yet acked
+	CreditUsed       int64  `json:"credit_used"`      // sent but not yet dequeued by the receiver
 	CreditLimit      int64  `json:"credit_limit"`
-	RecordsTotal     uint64 `json:"records_total"` // distinct records handed to the edge
+	RecordsTotal     uint64 `json:"records_total"` // distinct records passed to the edge
 	DeliveriesTotal  uint64 `json:"deliveries_total"`
 	RedeliveredTotal uint64 `json:"redelivered_total"`
 	Lossy            bool   `json:"lossy,omitempty"`
-	DroppedTotal     uint64 `json:"dropped_total,omitempty"` // by a lossy edge: these are neither acked nor in flight
-	// SuspectRecords may be why a node died: they go on one at a time. RetryRecords came back to be tried
-	// again later.
+	DroppedTotal     uint64 `json:"dropped_total,omitempty"` // dropped by a lossy edge; these are neither acked nor in flight
+	// SuspectRecords counts the records that may have crashed a node, and are therefore redelivered one at a time.
 	SuspectRecords int64 `json:"suspect_records,omitempty"`
-	RetryRecords   int64 `json:"retry_records,omitempty"`
-	// FirstRedeliveredMS is when the first redelivered record was acked, Unix milliseconds; 0: none.
+	// RetryRecords counts the records that the receiver returned for a later retry.
+	RetryRecords int64 `json:"retry_records,omitempty"`
+	// FirstRedeliveredMS is when the first redelivered record was acked, in Unix milliseconds. It is 0 if there was
+	// none.
 	FirstRedeliveredMS int64 `json:"first_redelivered_ms,omitempty"`
-	P99US              int64 `json:"p99_us"` // from written to handled, microseconds
+	P99US              int64 `json:"p99_us"` // 99th percentile of the time from sent to handled, in microseconds
 
-	// These are only there where records have crossed a network.
+	// The following fields are only set if records have crossed the network.
 
 	BatchBytesTotal  uint64  `json:"batch_bytes_total,omitempty"` // sent to other nodes, before compression
-	WireBytesTotal   uint64  `json:"wire_bytes_total,omitempty"`  // the same after compression
-	CompressionRatio float64 `json:"compression_ratio,omitempty"` // the first divided by the second
+	WireBytesTotal   uint64  `json:"wire_bytes_total,omitempty"`  // sent to other nodes, after compression
+	CompressionRatio float64 `json:"compression_ratio,omitempty"` // BatchBytesTotal / WireBytesTotal
 
-	// These are only there where the edge has a key.
+	// The following fields are only set if the edge has a key. Keys are hashed into 256 slots, each owned by one node.
 
-	Key          string         `json:"key,omitempty"`                // as a pipeline file has it
-	Slots        map[string]int `json:"slots,omitempty"`              // how many of the 256 slots each node owns
-	WaitingSlots int            `json:"waiting_slots,omitempty"`      // whose records wait until their node has a link and the last one is done
-	NoKeyLines   uint64         `json:"no_key_lines_total,omitempty"` // lines that have no key
+	Key          string         `json:"key,omitempty"`                // in the syntax of a pipeline file
+	Slots        map[string]int `json:"slots,omitempty"`              // node -> number of slots that it owns
+	WaitingSlots int            `json:"waiting_slots,omitempty"`      // slots blocked until the new owner has a link and the previous one is done
+	NoKeyLines   uint64         `json:"no_key_lines_total,omitempty"` // lines that lack the key
 }
 
-// Pipeline is a pipeline's progress.
+// Pipeline is the status and progress of one pipeline.
 type Pipeline struct {
 	Name       string   `json:"name"`
 	Version    uint64   `json:"version"`
-	Graph      string   `json:"graph"` // as a pipeline file has it
+	Graph      string   `json:"graph"` // in the syntax of a pipeline file
 	Roles      []string `json:"roles"`
-	State      string   `json:"state"`            // waiting, running, scheduled (between runs), paused, finished, failed
-	Reason     string   `json:"reason,omitempty"` // why it waits or failed, or how it goes on
+	State      string   `json:"state"`            // waiting, running, scheduled (between runs), paused, ending, finished or failed
+	Reason     string   `json:"reason,omitempty"` // why it is waiting or has failed, or a remark on how it is running
 	ExitCode   int      `json:"exit_code,omitempty"`
-	GoesOn     bool     `json:"goes_on,omitempty"` // it has failed, and an apply has it go on where it was; false: an apply starts it over
-	Paused     []string `json:"paused,omitempty"`  // what resume lets go on: the pipeline, or pipeline/role
-	Ending     []string `json:"ending,omitempty"`  // edges and roles that earlier versions had, until nothing is in flight there
+	GoesOn     bool     `json:"goes_on,omitempty"` // after a failure: whether an apply resumes it (true) or starts it over (false)
+	Paused     []string `json:"paused,omitempty"`  // targets for `weir resume`: the pipeline, or pipeline/role
+	Ending     []string `json:"ending,omitempty"`  // edges and roles of earlier versions that still have records in flight
 	LinesIn    uint64   `json:"lines_in"`
 	LinesOut   uint64   `json:"lines_out"`
 	BytesIn    uint64   `json:"bytes_in"`
-	BytesOut   uint64   `json:"bytes_out"` // of the records that sinks have written, before any compression
+	BytesOut   uint64   `json:"bytes_out"` // size of the records that sinks have written, before any compression
 	RecordsIn  uint64   `json:"records_in"`
 	RecordsOut uint64   `json:"records_out"`
-	Duplicates uint64   `json:"duplicates"` // records that a sink had, and dropped
-	// Nondeterministic counts the records whose lines may be stored twice. A sink or a role with state took them although it had a part
-	// of another result of the same input.
+	Duplicates uint64   `json:"duplicates"` // records that a sink dropped because it already had them
+	// Nondeterministic counts the records whose lines may have been stored twice. A sink or a stateful role accepted
+	// each of them although it already had part of a different result for the same input.
 	Nondeterministic uint64        `json:"nondeterministic,omitempty"`
-	ErrLost          uint64        `json:"err_lost,omitempty"`      // lines that programs wrote to stderr and that port err has not
-	FailedLines      uint64        `json:"failed_lines,omitempty"`  // lines that its roles have stored as dead letters since they began
-	Deduped          uint64        `json:"deduped,omitempty"`       // lines that its dedupe roles have dropped since they began
-	FailingRoles     []string      `json:"failing_roles,omitempty"` // steps and sinks in which every line has failed since they began
+	ErrLost          uint64        `json:"err_lost,omitempty"`      // lines of the programs' stderr that did not reach port err
+	FailedLines      uint64        `json:"failed_lines,omitempty"`  // lines stored as dead letters since the roles started
+	Deduped          uint64        `json:"deduped,omitempty"`       // lines dropped by dedupe roles since they started
+	FailingRoles     []string      `json:"failing_roles,omitempty"` // steps and sinks in which every line has failed since they started
 	Dead             []DeadLetters `json:"dead,omitempty"`
 	Taps             []Tap         `json:"taps"`
 	Missing          []Missing     `json:"missing,omitempty"`
@@ -178,32 +188,33 @@ type Pipeline struct {
 	Schedule *Schedule `json:"schedule,omitempty" doc:"absent if it has none"`
 }
 
-// Missing is a key, a column or a field of an aggregate for which more than half of the lines had no value.
+// Missing reports a key, a column or an aggregate's field that had no value in more than half of the lines, which
+// suggests a misspelled name.
 type Missing struct {
 	What    string `json:"what"` // such as "the key json:id of a -> b"
 	Lines   uint64 `json:"lines"`
-	Missing uint64 `json:"missing"`        // of Lines; for a column, an estimate beyond the first 1000 lines
-	Near    string `json:"near,omitempty"` // a similar name that one of these lines has
+	Missing uint64 `json:"missing"`        // how many of Lines lacked it; for a column, estimated after the first 1000 lines
+	Near    string `json:"near,omitempty"` // a similar name that occurs in one of those lines
 }
 
-// DeadLetters is how many dead letters of a role the nodes keep that answer.
+// DeadLetters is the number of a role's dead letters, according to the nodes' reports. Evicted nodes do not count.
 type DeadLetters struct {
 	Role    string `json:"role"`
 	Letters int    `json:"letters"`
 }
 
-// Tap is one partition of a tap, summed over the nodes that have read it.
+// Tap is the status of one partition of a tap, summed over the nodes that have read it.
 type Tap struct {
 	Role      string `json:"role"`
 	Partition string `json:"partition"`
-	Node      string `json:"node"`            // who reads it, "" = nobody yet
-	Claim     uint64 `json:"claim,omitempty"` // the number of that node's claim; 0: the log knows nothing of it
-	Read      uint64 `json:"read"`            // since the nodes started
+	Node      string `json:"node"`            // the node that reads it; empty if there is none yet
+	Claim     uint64 `json:"claim,omitempty"` // number of that node's claim (its fencing token); 0 if the Raft log has none
+	Read      uint64 `json:"read"`            // records read since the nodes started
 	Acked     uint64 `json:"acked"`
 	Done      bool   `json:"done"`
 	Files     Files  `json:"files,omitzero"`
 
-	Unreadable string `json:"unreadable,omitempty"` // one of the files that cannot be opened, and why
+	Unreadable string `json:"unreadable,omitempty"` // one of the files that cannot be opened, and the reason
 
 	Idle string `json:"idle,omitempty" doc:"what a tap that follows or watches files waits for, such as the newline of a line"`
 
@@ -216,20 +227,20 @@ type Tap struct {
 	LagError string `json:"lag_error,omitempty" doc:"why the lag cannot be measured now"`
 }
 
-// Files counts the files of a tap, since its nodes started.
+// Files counts the files that a tap has seen since its nodes started.
 type Files struct {
 	New      int `json:"new"`         // read for the first time
-	Resumed  int `json:"resumed"`     // read from where an earlier reading had ended
-	Replaced int `json:"replaced"`    // read from their start, since their content was another one before
-	Passed   int `json:"passed_over"` // there, and not read since then
+	Resumed  int `json:"resumed"`     // read from the position where an earlier read had stopped
+	Replaced int `json:"replaced"`    // read from the start again, because their content had been replaced
+	Passed   int `json:"passed_over"` // present, but not read
 
 	Unreadable int `json:"unreadable,omitempty"` // files and directories that cannot be opened, and are left for a later run
 }
 
-// Plus returns the sum of two counts.
+// Plus returns the sum of f and o.
 func (f Files) Plus(o Files) Files {
 	return Files{f.New + o.New, f.Resumed + o.Resumed, f.Replaced + o.Replaced, f.Passed + o.Passed, f.Unreadable + o.Unreadable}
 }
 
-// Read is how many files were read, in whole or in part.
+// Read returns the number of files that were read, completely or in part.
 func (f Files) Read() int { return f.New + f.Resumed + f.Replaced }

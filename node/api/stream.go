@@ -15,24 +15,25 @@ import (
 )
 
 const (
-	// linesType is the content type of an answer that comes bit by bit: a JSON value a line.
-	linesType = "application/x-ndjson"
-	// eventsType is the content type of server-sent events.
-	eventsType = "text/event-stream"
-	// TellEvery is how often an operation that moves records says how far it is.
+	// ndjsonContentType is the content type of a streamed response, which has one JSON value per line.
+	ndjsonContentType = "application/x-ndjson"
+	// sseContentType is the content type of server-sent events.
+	sseContentType = "text/event-stream"
+	// TellEvery is the interval between the progress updates of operations that move records, such as put and replay.
 	TellEvery = 250 * time.Millisecond
 )
 
-// Feed is the body of a request, read while it comes. It is embedded in the In of AddStream.
+// Feed is a request body that the handler reads as it arrives, possibly while it writes the response. To receive one,
+// embed Feed in the In type of AddStream.
 type Feed struct {
 	io.Reader
 	rc *http.ResponseController
 }
 
-// Resolve is part of huma.Resolver.
+// Resolve implements huma.Resolver. It connects f to the request, and lifts the server's read timeout.
 func (f *Feed) Resolve(ctx huma.Context) []error {
 	r, w := humago.Unwrap(ctx)
-	w.Header().Set("Connection", "close") // the body may stay unread
+	w.Header().Set("Connection", "close") // the handler may leave the body unread
 	f.Reader, f.rc = r.Body, http.NewResponseController(w)
 	if err := errors.Join(f.rc.EnableFullDuplex(), f.rc.SetReadDeadline(time.Time{})); err != nil {
 		return []error{err}
@@ -40,26 +41,29 @@ func (f *Feed) Resolve(ctx huma.Context) []error {
 	return nil
 }
 
-// Stop lets a Read that waits, and all after it, fail. It may be called by any goroutine.
+// Stop makes a blocked Read fail, and all later ones too. It may be called from any goroutine.
 func (f *Feed) Stop() {
 	if f.rc != nil {
-		_ = f.rc.SetReadDeadline(time.Unix(1, 0)) // where the connection has gone: as good
+		_ = f.rc.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is already closed
 	}
 }
 
 var feedType = reflect.TypeFor[Feed]()
 
-// AddStream adds an operation that answers bit by bit. It is like Add, but f tells values: each is a line of JSON. Without a value
-// tell sends an empty line, which shows that the node is still there. f ends when it returns, or when ctx does because the client has
-// gone. Its error is the answer, or the last line of the answer if something was told before.
+// AddStream is like Add, but registers an operation with a streamed response. f calls send with values, and each value
+// becomes one line of JSON. Calling send without values writes an empty line as a keepalive. The response ends when f
+// returns, and ctx is cancelled if the client disconnects.
+//
+// If f returns an error before it has sent anything, the client gets a normal error response. Later, the status code
+// has already been written, so the error becomes the last line of the stream.
 func AddStream[In, Out any](
-	t *Table, right Right, route, summary string, f func(ctx context.Context, in *In, tell func(...Out) error) error,
+	t *Table, right Right, route, summary string, f func(ctx context.Context, in *In, send func(...Out) error) error,
 ) {
-	op := t.operation(right, route, summary)
-	op.Responses["200"] = t.response("a JSON value a line, as they come; if the last one has the type of an error, it is why there are no more",
-		linesType, reflect.TypeFor[Out]())
+	op := t.newOperation(right, route, summary)
+	op.Responses["200"] = t.newResponse("a JSON value a line, as they come; if the last one has the type of an error, it is why there are no more",
+		ndjsonContentType, reflect.TypeFor[Out]())
 	if field, has := reflect.TypeFor[In]().FieldByName("Feed"); has && field.Type == feedType {
-		op.MaxBodyBytes = -1 // nobody holds the body
+		op.MaxBodyBytes = -1 // no limit, because the body is never held in memory
 		op.RequestBody = &huma.RequestBody{Content: map[string]*huma.MediaType{
 			"application/octet-stream": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}},
 		}}
@@ -67,29 +71,29 @@ func AddStream[In, Out any](
 	huma.Register(t.api, op, func(_ context.Context, in *In) (*huma.StreamResponse, error) {
 		return &huma.StreamResponse{Body: func(ctx huma.Context) {
 			_, w := humago.Unwrap(ctx)
-			w.Header().Set("Content-Type", linesType) // Refuse replaces it
-			begun := false
-			tell := func(values ...Out) error {
-				begun = true
+			w.Header().Set("Content-Type", ndjsonContentType) // Refuse overrides this
+			started := false
+			send := func(values ...Out) error {
+				started = true
 				if len(values) == 0 {
 					if _, err := w.Write([]byte("\n")); err != nil {
 						return err
 					}
 				}
 				for _, v := range values {
-					if err := encode(w, v); err != nil {
+					if err := writeJSON(w, v); err != nil {
 						return err
 					}
 				}
 				return http.NewResponseController(w).Flush()
 			}
-			err := f(ctx.Context(), in, tell)
+			err := f(ctx.Context(), in, send)
 			if denied, ok := errors.AsType[*Error](context.Cause(ctx.Context())); ok {
-				err = denied // the token has ended
+				err = denied // the token has expired or was revoked
 			}
 			switch {
-			case err != nil && begun:
-				_ = encode(w, asError(err).problem()) // the client has gone: there is nobody to tell
+			case err != nil && started:
+				_ = writeJSON(w, asError(err).asProblem()) // a write error means that the client has disconnected
 			case err != nil:
 				Refuse(w, err)
 			}
@@ -97,20 +101,21 @@ func AddStream[In, Out any](
 	})
 }
 
-// SendEvent sends an event. The client resumes after the last event that had an id. nil sends only a sign of life.
+// SendEvent sends one server-sent event. A client that reconnects resumes after the last event that had an id. A nil
+// event sends only a keepalive.
 type SendEvent[E any] func(id string, e *E) error
 
-// AddEvents adds an operation that answers with server-sent events. It is like Add, but f sends events until it returns, or until ctx
-// is done because the client has gone.
+// AddEvents is like Add, but registers an operation that responds with server-sent events. f sends events until it
+// returns. Its context is cancelled if the client disconnects.
 func AddEvents[In, E any](t *Table, right Right, route, summary string, f func(context.Context, *In, SendEvent[E]) error) {
-	op := t.operation(right, route, summary)
-	op.Responses["200"] = t.response("events as they come, each with this JSON as its data", eventsType, reflect.TypeFor[E]())
+	op := t.newOperation(right, route, summary)
+	op.Responses["200"] = t.newResponse("events as they come, each with this JSON as its data", sseContentType, reflect.TypeFor[E]())
 	huma.Register(t.api, op, func(_ context.Context, in *In) (*huma.StreamResponse, error) {
 		return &huma.StreamResponse{Body: func(ctx huma.Context) {
 			_, w := humago.Unwrap(ctx)
-			w.Header().Set("Content-Type", eventsType)
+			w.Header().Set("Content-Type", sseContentType)
 			flush := http.NewResponseController(w).Flush
-			_ = flush() // f sees that the client has gone
+			_ = flush() // if the client has disconnected, f will notice
 			_ = f(ctx.Context(), in, func(id string, e *E) error {
 				text := ": nothing new\n\n"
 				if e != nil {
@@ -132,8 +137,9 @@ func AddEvents[In, E any](t *Table, right Right, route, summary string, f func(c
 	})
 }
 
-// encode writes v as JSON, with < and > as they are: the documents of jobs are shown as they came.
-func encode(w io.Writer, v any) error {
+// writeJSON writes v as one line of JSON. It does not escape < and >, so that job documents appear as they were
+// submitted.
+func writeJSON(w io.Writer, v any) error {
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false)
 	return enc.Encode(v)

@@ -19,29 +19,32 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// Table is what a node can be asked over HTTP, and the OpenAPI document of it. It is filled before it is served.
+// Table is the route table of a node's HTTP API. It is built on the huma framework, which decodes and validates
+// requests and generates the OpenAPI document from the handlers' Go types. Every route declares the Right that a client
+// needs. All routes must be added before the Table is served.
 type Table struct {
-	mux   *http.ServeMux
-	api   huma.API
-	guard *guard
+	mux  *http.ServeMux
+	api  huma.API
+	auth *authorizer
 
-	deprecated *deprecatedRoutes // a pointer, so that a Table stays comparable
+	deprecated *deprecatedRoutes // a pointer, so that Table remains a comparable type
 }
 
-// bodyBytesMax is the most that a request may bring, in bytes: what becomes an entry of the log may hold 1 MiB.
-const bodyBytesMax = 1 << 20
+// maxBodyBytes limits the body of a request. A body may become a Raft log entry, which can hold 1 MiB.
+const maxBodyBytes = 1 << 20
 
-// Config is what a Table uses of its node.
+// Config holds the parts of a node that a Table depends on.
 type Config struct {
 	Version string
 	Source  Source
-	TokenOf func(secret string) (Token, bool) // finds a token; it is called concurrently
+	TokenOf func(secret string) (Token, bool) // looks up a token by its secret; called concurrently
 	Log     *slog.Logger
 }
 
-// NewTable makes a table that has the routes of every node. The node ends with ctx.
-func NewTable(ctx context.Context, of Config) *Table {
-	cfg := huma.DefaultConfig("weir", of.Version)
+// NewTable returns a Table with the routes that every node has: the OpenAPI document, liveness, status and profiles.
+// ctx must be done when the node stops.
+func NewTable(ctx context.Context, deps Config) *Table {
+	cfg := huma.DefaultConfig("weir", deps.Version)
 	cfg.OpenAPIPath, cfg.DocsPath, cfg.SchemasPath, cfg.CreateHooks = "", "", "", nil
 	cfg.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{
@@ -51,8 +54,8 @@ func NewTable(ctx context.Context, of Config) *Table {
 	format := huma.Format{Marshal: huma.DefaultJSONFormat.Marshal, Unmarshal: decodeBody}
 	cfg.Formats = map[string]huma.Format{"application/json": format, "json": format}
 	cfg.RejectUnknownQueryParameters = true
-	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return toProblem(v), nil }}
-	t := &Table{mux: http.NewServeMux(), guard: newGuard(of), deprecated: &deprecatedRoutes{}}
+	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return errorToProblem(v), nil }}
+	t := &Table{mux: http.NewServeMux(), auth: newAuthorizer(deps), deprecated: &deprecatedRoutes{}}
 	t.api = humago.New(t.mux, cfg)
 	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		Refuse(w, NotFound.Errorf("there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
@@ -65,15 +68,15 @@ func NewTable(ctx context.Context, of Config) *Table {
 			return
 		}
 		w.Header().Set("Content-Type", "application/openapi+json")
-		_, _ = w.Write(b) // the client has gone: there is nobody to tell
+		_, _ = w.Write(b) // a write error means that the client has disconnected
 	}))
 	AddText(t, "GET /livez", "Check that the process is alive", func(context.Context, *struct{}) ([]byte, error) { return []byte("ok\n"), nil })
-	t.addStatus(ctx, of.Source)
-	t.addProfiles()
+	t.addStatusRoutes(ctx, deps.Source)
+	t.addProfileRoutes()
 	return t
 }
 
-// decodeBody reads the body of a request, which may begin with a byte order mark.
+// decodeBody decodes a JSON request body, which may start with a byte order mark.
 func decodeBody(body []byte, v any) error {
 	if err := json.Unmarshal(jsonl.Trim(body), v); err != nil {
 		return fmt.Errorf("%w%s", err, jsonl.ErrorHint(body))
@@ -81,7 +84,9 @@ func decodeBody(body []byte, v any) error {
 	return nil
 }
 
-// schemaName names a type in the document. Types of other packages than this one begin with the name of theirs.
+// schemaName returns the name of a type's schema in the OpenAPI document. Types from other packages are prefixed with
+// their package's name. Renaming the Go type of a request or response body, even an unexported one, therefore changes
+// the document.
 func schemaName(t reflect.Type, hint string) string {
 	if t == reflect.TypeFor[struct{}]() {
 		return "Empty"
@@ -90,24 +95,25 @@ func schemaName(t reflect.Type, hint string) string {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	if room := path.Base(t.PkgPath()); t.Name() != "" && room != "api" && room != "." {
-		name = casing.Camel(room) + name
+	if pkg := path.Base(t.PkgPath()); t.Name() != "" && pkg != "api" && pkg != "." {
+		name = casing.Camel(pkg) + name
 	}
 	return name
 }
 
-// Plain adds a route that is not in the document, such as a file of the page. Everybody may GET it. The pattern is one of http.ServeMux.
+// Plain adds a route that is not part of the OpenAPI document, such as a file of the web page. A GET needs no token.
+// The pattern has the syntax of http.ServeMux.
 func (t *Table) Plain(pattern string, h http.Handler) {
-	g := t.guard.route(RightLook)
+	auth := t.auth.forRoute(RightLook)
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		g.serve(w, r, "", func(context.Context) { h.ServeHTTP(w, r) })
+		auth.authorize(w, r, "", func(context.Context) { h.ServeHTTP(w, r) })
 	})
 }
 
-// Answer is an answer with a body and no headers of its own.
+// Answer is a response that has a body and sets no headers.
 type Answer[T any] struct{ Body T }
 
-// Reply makes an Answer of what a function returns.
+// Reply wraps the results of a function call as the results of a handler.
 func Reply[T any](body T, err error) (*Answer[T], error) {
 	if err != nil {
 		return nil, err
@@ -115,20 +121,26 @@ func Reply[T any](body T, err error) (*Answer[T], error) {
 	return &Answer[T]{body}, nil
 }
 
-// Add adds an operation. The route is "METHOD /path/{name}". The fields of In are the parameters, with a path or query tag, and
-// Body. Those of Out are the headers and Body (package huma), and Status if the answer may be 202. The error should be an *Error. The
-// summary is a short sentence, and names the operation.
+// Add registers an operation with a JSON response. The route is "METHOD /path/{name}". The summary is a short sentence,
+// from which the operation's ID is derived.
 //
-// An operation with a parameter called pipeline must keep to that pipeline: it is open to a token for that pipeline alone.
+// In and Out follow the conventions of package huma. The fields of In are the parameters, with a path or query tag, and
+// Body. The fields of Out are the headers and Body, plus Status if the response may be a 202. The error should be an
+// *Error.
+//
+// If an operation has a parameter named "pipeline", then tokens that are scoped to that pipeline may call it. f must
+// therefore not touch any other pipeline.
 func Add[In, Out any](t *Table, right Right, route, summary string, f func(context.Context, *In) (*Out, error)) {
-	op := t.operation(right, route, summary)
+	op := t.newOperation(right, route, summary)
 	if body, _ := reflect.TypeFor[In]().FieldByName("Body"); body.Type == reflect.TypeFor[JobBatch]() {
-		op.SkipValidateBody = true // It checks itself. huma would decode every document, and refuse all for one number beyond a float.
+		// A JobBatch validates itself. huma would decode every document, and reject the entire batch if one of them has
+		// a number that does not fit a float.
+		op.SkipValidateBody = true
 	}
 	huma.Register(t.api, op, func(ctx context.Context, in *In) (*Out, error) {
 		out, err := f(ctx, in)
-		if _, refused := errors.AsType[*Error](err); !refused && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
-			err = ErrLeft // or the client has
+		if _, isAPIErr := errors.AsType[*Error](err); !isAPIErr && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
+			err = ErrLeft // the node is stopping, or the client has disconnected
 		}
 		return out, err
 	})
@@ -139,10 +151,10 @@ func Add[In, Out any](t *Table, right Right, route, summary string, f func(conte
 	}
 }
 
-// AddText is Add for an operation that everybody may ask for, and whose answer is plain text.
+// AddText is like Add, but registers an operation that needs no token and responds with plain text.
 func AddText[In any](t *Table, route, summary string, f func(context.Context, *In) ([]byte, error)) {
-	op := t.operation(RightLook, route, summary)
-	op.Responses["200"] = t.response("OK", "text/plain", reflect.TypeFor[string]())
+	op := t.newOperation(RightLook, route, summary)
+	op.Responses["200"] = t.newResponse("OK", "text/plain", reflect.TypeFor[string]())
 	huma.Register(t.api, op, func(ctx context.Context, in *In) (*huma.StreamResponse, error) {
 		text, err := f(ctx, in)
 		if err != nil {
@@ -150,30 +162,34 @@ func AddText[In any](t *Table, route, summary string, f func(context.Context, *I
 		}
 		return &huma.StreamResponse{Body: func(ctx huma.Context) {
 			ctx.SetHeader("Content-Type", "text/plain; charset=utf-8")
-			_, _ = ctx.BodyWriter().Write(text) // the client has gone: there is nobody to tell
+			_, _ = ctx.BodyWriter().Write(text) // a write error means that the client has disconnected
 		}}, nil
 	})
 }
 
-// operation makes the operation of a route.
-func (t *Table) operation(right Right, route, summary string) huma.Operation {
-	method, at, _ := strings.Cut(route, " ")
-	op := huma.Operation{Method: method, Path: at, Summary: summary, OperationID: casing.Kebab(summary), MaxBodyBytes: bodyBytesMax}
-	op.Responses = map[string]*huma.Response{"default": t.response("why not", problemType, reflect.TypeFor[Problem]())}
+// newOperation returns the OpenAPI operation for a route, with its body size limit and a middleware that authorizes
+// each request.
+func (t *Table) newOperation(right Right, route, summary string) huma.Operation {
+	method, pattern, _ := strings.Cut(route, " ")
+	op := huma.Operation{Method: method, Path: pattern, Summary: summary, OperationID: casing.Kebab(summary), MaxBodyBytes: maxBodyBytes}
+	op.Responses = map[string]*huma.Response{"default": t.newResponse("why not", problemContentType, reflect.TypeFor[Problem]())}
 	op.Security = []map[string][]string{{}, {"token": {}}} // a token is optional
 	if right != RightLook {
 		op.Security = []map[string][]string{{"token": {string(right)}}}
 	}
 	if right != RightAdmin {
-		op.MaxBodyBytes = 2 * DocBytesMax // a body is decoded before it is checked, which may take 50 times its size
+		// A body is decoded before it is validated, which can take 50 times its size in memory. So only admins get the
+		// full limit.
+		op.MaxBodyBytes = 2 * DocBytesMax
 	}
-	g := t.guard.route(right)
+	auth := t.auth.forRoute(right)
 	op.Middlewares = huma.Middlewares{func(ctx huma.Context, next func(huma.Context)) {
 		r, w := humago.Unwrap(ctx)
-		g.serve(w, r, pipelineOf(ctx), func(allowed context.Context) {
-			// huma reads a body up to the limit before it refuses, so that a client that is still writing gets the answer.
-			if most := ctx.Operation().MaxBodyBytes; most > 0 && r.ContentLength > 2*bodyBytesMax {
-				g.refuse(w, r, Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(most)))
+		auth.authorize(w, r, pipelineParam(ctx), func(allowed context.Context) {
+			// huma reads an oversized body up to the limit before it rejects it, so that a client that is still writing
+			// receives the response. Reject only far larger bodies up front.
+			if limit := ctx.Operation().MaxBodyBytes; limit > 0 && r.ContentLength > 2*maxBodyBytes {
+				auth.reject(w, r, Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(limit)))
 				return
 			}
 			next(huma.WithContext(ctx, allowed))
@@ -182,8 +198,8 @@ func (t *Table) operation(right Right, route, summary string) huma.Operation {
 	return op
 }
 
-// pipelineOf returns the pipeline that an operation is asked about; "" = none.
-func pipelineOf(ctx huma.Context) string {
+// pipelineParam returns the value of the operation's "pipeline" parameter, or "" if it declares none.
+func pipelineParam(ctx huma.Context) string {
 	for _, p := range ctx.Operation().Parameters {
 		switch {
 		case p.Name != "pipeline":
@@ -196,8 +212,8 @@ func pipelineOf(ctx huma.Context) string {
 	return ""
 }
 
-// response documents an answer.
-func (t *Table) response(description, contentType string, of reflect.Type) *huma.Response {
-	schema := t.api.OpenAPI().Components.Schemas.Schema(of, true, "")
+// newResponse returns the OpenAPI description of a response with the given body type.
+func (t *Table) newResponse(description, contentType string, body reflect.Type) *huma.Response {
+	schema := t.api.OpenAPI().Components.Schemas.Schema(body, true, "")
 	return &huma.Response{Description: description, Content: map[string]*huma.MediaType{contentType: {Schema: schema}}}
 }

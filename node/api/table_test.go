@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// serveTable serves a table on l until the test ends. add adds operations to the table.
+// serveTable serves a Table on l until the test ends. It calls add to register extra routes.
 func serveTable(t *testing.T, l net.Listener, cfg Config, add func(*Table)) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -33,19 +33,19 @@ func serveTable(t *testing.T, l net.Listener, cfg Config, add func(*Table)) {
 	})
 }
 
-// socket serves a table on a Unix socket until the test ends.
-func socket(t *testing.T, add func(*Table)) (addr string) {
+// serveOnSocket serves a Table on a Unix socket until the test ends, and returns its address.
+func serveOnSocket(t *testing.T, add func(*Table)) (addr string) {
 	t.Helper()
 	path := socketPath(t)
 	l, err := Listen(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	serveTable(t, l, Config{Source: source{}}, add)
+	serveTable(t, l, Config{Source: fixedSource{}}, add)
 	return "unix:" + path
 }
 
-// echo is what the operations of these tests take and answer.
+// echo is the request and response body of the test operations.
 type echo struct {
 	Text string `json:"text"`
 }
@@ -55,7 +55,7 @@ type echoIn struct {
 	Body echo
 }
 
-func addEchoes(t *Table) {
+func addEchoRoute(t *Table) {
 	Add(t, RightSubmit, "POST /v1/echo/{name}", "Echo", func(_ context.Context, in *echoIn) (*Answer[echo], error) {
 		switch in.Name {
 		case "busy":
@@ -67,8 +67,8 @@ func addEchoes(t *Table) {
 	})
 }
 
-func TestDo(t *testing.T) {
-	addr := socket(t, addEchoes)
+func TestDoRoundTripsValuesAndErrors(t *testing.T) {
+	addr := serveOnSocket(t, addEchoRoute)
 	var out echo
 	for _, name := range []string{"a", "..", "a/b ?&=#%+ü", "."} {
 		if err := Do(t.Context(), addr, Path("POST /v1/echo/%s", name), echo{"<hello>"}, &out); err != nil || out.Text != name+" <hello>" {
@@ -89,26 +89,26 @@ func TestDo(t *testing.T) {
 		{"POST /v1/none", "there is no POST /v1/none: GET /openapi.json", echo{}, 404, 2},
 	} {
 		err := Do(t.Context(), addr, tt.route, tt.in, &out)
-		refused, _ := errors.AsType[*Error](err)
-		if refused == nil || refused.Status != tt.status || refused.Exit != tt.exit || !strings.HasPrefix(refused.Text, tt.text) {
+		apiErr, _ := errors.AsType[*Error](err)
+		if apiErr == nil || apiErr.Status != tt.status || apiErr.Exit != tt.exit || !strings.HasPrefix(apiErr.Text, tt.text) {
 			t.Errorf("%s: %#v, want %d, %q with exit code %d", tt.route, err, tt.status, tt.text, tt.exit)
 		}
 	}
 }
 
-// countIn is a body that is counted. Fail is why that fails at the end.
+// countIn is the input of countBytes. If Fail is set, the operation fails with that text at the end of the body.
 type countIn struct {
 	Fail string `query:"fail"`
 	Feed
 }
 
-// count tells the number of bytes of each read.
-func count(_ context.Context, in *countIn, tell func(...int) error) error {
+// countBytes reads the request body, and sends the number of bytes in each read.
+func countBytes(_ context.Context, in *countIn, send func(...int) error) error {
 	b := make([]byte, 1<<10)
 	for {
 		n, err := in.Read(b)
 		if n > 0 {
-			if err := tell(n); err != nil {
+			if err := send(n); err != nil {
 				return err
 			}
 		}
@@ -123,19 +123,20 @@ func count(_ context.Context, in *countIn, tell func(...int) error) error {
 	}
 }
 
-// The answer comes while the body does. A failure is told before and after the first value.
-func TestStream(t *testing.T) {
-	addr := socket(t, func(t *Table) { AddStream(t, RightSubmit, "POST /v1/count", "Count", count) })
+// The response streams while the request body is still being sent. An error reaches the client both before and after
+// the first value.
+func TestStreamIsFullDuplex(t *testing.T) {
+	addr := serveOnSocket(t, func(t *Table) { AddStream(t, RightSubmit, "POST /v1/count", "Count", countBytes) })
 	body, feed := io.Pipe()
-	go func() { _, _ = feed.Write([]byte("hello")) }() // ended by the first read
+	go func() { _, _ = feed.Write([]byte("hello")) }() // exits after the first read
 	sum := 0
 	err := Stream(t.Context(), addr, "POST /v1/count", body, func(b json.RawMessage) error {
 		var n int
 		if _, err := fmt.Sscan(string(b), &n); err != nil {
 			return err
 		}
-		if sum += n; sum == 5 { // only now comes the rest
-			go func() { _, _ = feed.Write([]byte("world!")); feed.Close() }() // ended by the next read
+		if sum += n; sum == 5 { // send the rest only after the first response
+			go func() { _, _ = feed.Write([]byte("world!")); feed.Close() }() // exits after the next read
 		}
 		return nil
 	})
@@ -158,34 +159,35 @@ func isUnreachable(err error) bool {
 	return ok
 }
 
-// A client that goes away ends the operation, whether or not its body had ended. A client misses a node that goes away.
-func TestStreamBroken(t *testing.T) {
-	begun, ended := make(chan struct{}), make(chan struct{})
-	addr := socket(t, func(t *Table) {
-		AddStream(t, RightSubmit, "POST /v1/wait", "Wait", func(ctx context.Context, in *countIn, tell func(...string) error) error {
-			begun <- struct{}{}
-			defer func() { ended <- struct{}{} }()
+// A client's disconnect cancels the operation, whether or not the request body was complete. A server's disconnect is
+// reported to the client as an UnreachableError.
+func TestStreamDetectsDisconnects(t *testing.T) {
+	started, finished := make(chan struct{}), make(chan struct{})
+	addr := serveOnSocket(t, func(t *Table) {
+		AddStream(t, RightSubmit, "POST /v1/wait", "Wait", func(ctx context.Context, in *countIn, send func(...string) error) error {
+			started <- struct{}{}
+			defer func() { finished <- struct{}{} }()
 			if _, err := io.Copy(io.Discard, in); err != nil {
 				return err
 			}
-			if err := tell(); err != nil {
+			if err := send(); err != nil {
 				return err
 			}
 			<-ctx.Done()
 			return ctx.Err()
 		})
-		AddStream(t, RightSubmit, "POST /v1/hang-up", "Hang up", func(_ context.Context, _ *struct{}, tell func(...string) error) error {
-			_ = tell("one")
+		AddStream(t, RightSubmit, "POST /v1/hang-up", "Hang up", func(_ context.Context, _ *struct{}, send func(...string) error) error {
+			_ = send("one")
 			panic(http.ErrAbortHandler)
 		})
 	})
-	for _, body := range []io.Reader{nil, &endless{}} {
+	for _, body := range []io.Reader{nil, &endlessReader{}} {
 		ctx, cancel := context.WithCancel(t.Context())
-		go func() { <-begun; cancel() }() // ended by the operation
+		go func() { <-started; cancel() }() // exits once the operation starts
 		if err := Stream(ctx, addr, "POST /v1/wait", body, func(json.RawMessage) error { return nil }); !errors.Is(err, context.Canceled) {
 			t.Errorf("given up: %v", err)
 		}
-		<-ended
+		<-finished
 	}
 	got := 0
 	if err := Stream(t.Context(), addr, "POST /v1/hang-up", nil, func(json.RawMessage) error { got++; return nil }); !isUnreachable(err) || got != 1 {
@@ -193,10 +195,10 @@ func TestStreamBroken(t *testing.T) {
 	}
 }
 
-// endless is a body without an end that takes its time.
-type endless struct{}
+// endlessReader is a slow request body that never ends.
+type endlessReader struct{}
 
-func (*endless) Read(b []byte) (int, error) {
+func (*endlessReader) Read(b []byte) (int, error) {
 	time.Sleep(time.Millisecond)
 	return len(b), nil
 }

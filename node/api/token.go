@@ -2,29 +2,30 @@ package api
 
 import "slices"
 
-// Right is what a caller must be allowed to do. Each right includes those before it.
+// Right is a permission level of the HTTP API. Each route requires a right, and each token grants one. Every right
+// includes all lower ones.
 type Right string
 
-// The rights.
+// The rights, lowest first.
 const (
-	RightLook   Right = "look"   // see names and figures: everybody may
-	RightRead   Right = "read"   // see what records, jobs and logs contain
-	RightSubmit Right = "submit" // give a pipeline work
+	RightLook   Right = "look"   // view names and stats; needs no token
+	RightRead   Right = "read"   // view the contents of records, jobs and logs
+	RightSubmit Right = "submit" // submit records, jobs and runs to a pipeline
 	RightAdmin  Right = "admin"  // change pipelines, nodes and tokens
 )
 
-// Rights are those that a token may have, the least first.
+// Rights lists the rights that a token can grant, lowest first.
 var Rights = []Right{RightRead, RightSubmit, RightAdmin}
 
-// Includes reports whether a caller with this right has the other right too.
+// Includes reports whether a client with right r also has the other right.
 func (r Right) Includes(other Right) bool {
 	return slices.Index(Rights, r) >= slices.Index(Rights, other)
 }
 
-// TokenEnv is the environment variable whose secret a client sends over TCP.
+// TokenEnv is the environment variable with the token secret that a client sends over TCP.
 const TokenEnv = "WEIR_TOKEN"
 
-// NewToken asks for a token.
+// NewToken is the request to create a token.
 type NewToken struct {
 	Name     string `json:"name"`
 	Can      Right  `json:"can" enum:"read,submit,admin" doc:"each right includes those before it"`
@@ -32,7 +33,7 @@ type NewToken struct {
 	TTLMS    int64  `json:"ttl_ms,omitempty" minimum:"0" maximum:"9223372036854" doc:"how long the token is valid; default: for ever"`
 }
 
-// Token says what the holder of a secret may do over TCP.
+// Token is a bearer token. It defines what the holder of its secret may do over TCP.
 type Token struct {
 	Name      string `json:"name"`
 	Can       Right  `json:"can"`
@@ -42,7 +43,7 @@ type Token struct {
 	Secret    string `json:"secret,omitempty" doc:"only in the answer that creates the token"`
 }
 
-// Tokens is a list, the oldest first.
+// Tokens is a list of tokens, oldest first.
 type Tokens struct {
 	Tokens []Token `json:"tokens"`
 }

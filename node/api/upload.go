@@ -1,19 +1,20 @@
 package api
 
-// FileHashes are the SHA-256 of the contents of files, in hex.
+// FileHashes lists the SHA-256 hashes of file contents, in hex.
 type FileHashes struct {
 	Hashes []string `json:"hashes"`
 }
 
-// Upload brings the files that a pipeline ships, as weir apply --ship packs them.
+// Upload is the request that uploads the files which a pipeline ships to its nodes. The body is the bundle as
+// `weir apply --ship` packs it.
 type Upload struct {
 	Pipeline string `path:"pipeline"`
 	Feed
 }
 
-// Uploaded says where the files of an Upload are kept.
+// Uploaded is the response to an Upload. It reports which nodes store the files.
 type Uploaded struct {
-	Bundle string   `json:"bundle"`           // their hash, for the pipeline
-	Nodes  []string `json:"nodes"`            // that have them
-	Faults []string `json:"faults,omitempty"` // a sentence for each node that should have them, and does not
+	Bundle string   `json:"bundle"`           // hash of the bundle, by which the pipeline refers to it
+	Nodes  []string `json:"nodes"`            // nodes that store the bundle
+	Faults []string `json:"faults,omitempty"` // a message for each node that should store the bundle but does not
 }

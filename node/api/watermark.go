@@ -1,6 +1,7 @@
 package api
 
-// Watermark says how far the windows of a role with endless input are closed.
+// Watermark is the event-time watermark of a role that computes windows over unbounded input. Windows that end by this
+// time are closed.
 type Watermark struct {
 	Role   string `json:"role"`
 	Time   string `json:"time,omitempty" doc:"RFC 3339: windows that end by this time are closed; absent if none is"`

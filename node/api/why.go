@@ -1,6 +1,7 @@
 package api
 
-// Why is what the cluster did in half a second, and what limited each pipeline.
+// Why is the response of GET /v1/why, which `weir why` displays. It has the load on the cluster during a half-second
+// sample, and the bottleneck of each pipeline.
 type Why struct {
 	Limits []Limit    `json:"limits" doc:"one for each pipeline"`
 	Roles  []RoleLoad `json:"roles" doc:"the roles that limit first, then the busiest"`
@@ -16,7 +17,7 @@ type Why struct {
 	NoCopy map[string][]string `json:"no_copy,omitempty" doc:"as in the status, by pipeline"`
 }
 
-// Limit is why a pipeline is not faster.
+// Limit is the bottleneck of a pipeline: the reason why it does not run faster.
 type Limit struct {
 	Pipeline string `json:"pipeline"`
 	Cause    Cause  `json:"cause" doc:"a word that stays the same; none: nothing limits"`
@@ -26,10 +27,10 @@ type Limit struct {
 	Lags     string `json:"lags,omitempty" doc:"the part of text about lags and watermarks, which the status has too"`
 }
 
-// Cause is a kind of Limit.
+// Cause classifies a Limit.
 type Cause string
 
-// The causes. docs/tasks/watch.md explains them.
+// The causes. The manual explains each of them in docs/tasks/watch.md.
 const (
 	CauseNone        Cause = "none"
 	CauseUnknown     Cause = "unknown"
@@ -56,7 +57,8 @@ const (
 	CauseBehind      Cause = "behind"
 )
 
-// RoleLoad is a role on all of its nodes. Busy, Blocked and Idle are shares of its handlers' time, and sum up to 1.
+// RoleLoad is the load of a role, summed over its nodes. Busy, Blocked and Idle are fractions of its handlers' time,
+// and add up to 1.
 type RoleLoad struct {
 	Pipeline  string  `json:"pipeline"`
 	Role      string  `json:"role"`
@@ -69,7 +71,7 @@ type RoleLoad struct {
 	Lag       Lag     `json:"lag,omitzero" doc:"of a tap that knows it"`
 }
 
-// EdgeLoad is an edge with all of its links.
+// EdgeLoad is the load of an edge, summed over its links.
 type EdgeLoad struct {
 	Pipeline         string  `json:"pipeline"`
 	From             string  `json:"from"`
@@ -82,7 +84,7 @@ type EdgeLoad struct {
 	DroppedTotal     uint64  `json:"dropped_total"`
 }
 
-// NodeLoad is what a node uses.
+// NodeLoad is the CPU and memory usage of a node.
 type NodeLoad struct {
 	ID          string  `json:"id"`
 	CPU         float64 `json:"cpu" doc:"how many CPUs the node and its programs use"`

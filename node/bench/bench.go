@@ -1,10 +1,11 @@
-// Package bench, which programs that use weir do not need, holds what `weir bench` measures with: a tap that makes records when asked, a
-// role that copies, a sink that times, and the raw streams of QUIC and TLS to compare with.
+// Package bench provides the roles with which `weir bench` measures a pipeline: a tap (source) that generates records
+// on demand, a role that copies them, and a sink that records their latency. It also provides raw QUIC and TLS streams
+// as baselines. Programs that use weir do not need this package.
 //
-//	Tap ──> Copy ──> … ──> Sink      through nodes, as any pipeline
-//	Raw.pour ──────> Raw             bytes over one stream, no weir in between
+//	Tap ──> Copy ──> … ──> Sink     through nodes, like any pipeline
+//	PourQUIC, PourTLS ───> Raw      bytes over one stream, without weir
 //
-// It starts no process and prints nothing. Its only goroutines are those of Raw, joined by Run.
+// The package starts no process and prints nothing. Its only goroutines are those of Raw, which Raw.Run waits for.
 package bench
 
 import (
@@ -21,68 +22,73 @@ import (
 )
 
 const (
-	// lagsMax is how many latencies a sink keeps between two questions: 8 bytes each.
-	lagsMax = 1 << 20
-	// randomBytesMin is the least that NewTap cuts records from. It is many times the largest batch, so no record repeats within one.
-	randomBytesMin = 8 << 20
+	// maxLatencySamples is how many latencies, of 8 bytes each, a Sink stores between two calls of Lags.
+	maxLatencySamples = 1 << 20
+	// minRandomDataBytes is the minimum size of the data from which NewTap slices records. It is many times the size of the
+	// largest batch, so that no record repeats within a batch.
+	minRandomDataBytes = 8 << 20
 )
 
-// Copy hands on what it gets.
+// Copy returns a handler that emits each record unchanged.
 func Copy() stream.Handler {
 	return stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 		return e.Emit(ctx, r.Out)
 	})
 }
 
-// Tap makes records of one size while Run runs. It has one partition and never ends by itself.
+// Tap is a load generator. It produces records of a fixed size while a call of Run is in progress, and is idle
+// otherwise. It has one partition, and never ends by itself.
 type Tap struct {
-	data  []byte // records are cut from it
-	size  int
-	begin chan time.Duration // to the reader, a Run's every
-	quiet chan uint64        // from the reader: how many it has made in all, and makes no more
-	over  atomic.Bool        // the Run's time is up
-	_     [64]byte           // the reader looks at over for each record, others count in acked
-	acked atomic.Uint64
+	data        []byte // record bodies are consecutive slices of this
+	recordBytes int
+	runStarted  chan time.Duration // from Run to the reader: start producing, at this interval
+	runStopped  chan uint64        // from the reader to Run: production has stopped, at this total count
+	timeUp      atomic.Bool        // the duration of the current Run has passed
+	_           [64]byte           // avoids false sharing: the reader polls timeUp while other goroutines update acked
+	acked       atomic.Uint64
 }
 
-// NewTap makes a tap of records of size bytes that do not compress.
+// NewTap returns a tap whose records are size incompressible bytes each.
 func NewTap(size int) *Tap {
-	data := make([]byte, max(randomBytesMin, size))
-	_, _ = rand.Read(data) // It never fails.
+	data := make([]byte, max(minRandomDataBytes, size))
+	_, _ = rand.Read(data) // rand.Read never fails.
 	return NewTapOf(data, size)
 }
 
-// NewTapOf makes a tap that cuts records of size bytes from data, one after the other, and starts over at its end. The tap keeps data,
-// which must hold at least one record.
+// NewTapOf returns a tap whose records are consecutive slices of data, of size bytes each. It wraps around at the end.
+// The tap retains data, which must be at least size bytes long.
 func NewTapOf(data []byte, size int) *Tap {
-	return &Tap{data: data, size: size, begin: make(chan time.Duration), quiet: make(chan uint64)}
+	return &Tap{data: data, recordBytes: size, runStarted: make(chan time.Duration), runStopped: make(chan uint64)}
 }
 
-// Run makes records for about d, as fast as they are taken, or, if every is not 0, one each every,
-// which carry their time; then it waits until all of them are acked. It returns how many and how long both took together.
-func (t *Tap) Run(ctx context.Context, d, every time.Duration) (records uint64, took time.Duration, err error) {
-	before := t.acked.Load()
-	t.over.Store(false)
+// Run produces records for about d, and then waits until all of them are acked. It returns their number, and the total
+// time including that wait.
+//
+// If interval is 0, records are produced as fast as the pipeline accepts them. Otherwise one is produced per interval,
+// and its key holds the time at which it was sent, so that a Sink can measure its latency.
+func (t *Tap) Run(ctx context.Context, d, interval time.Duration) (records uint64, elapsed time.Duration, err error) {
+	ackedBefore := t.acked.Load()
+	t.timeUp.Store(false)
 	select {
-	case t.begin <- every:
+	case t.runStarted <- interval:
 	case <-ctx.Done():
 		return 0, 0, context.Cause(ctx)
 	}
-	began := time.Now()
-	timer := time.AfterFunc(d, func() { t.over.Store(true) })
+	startedAt := time.Now()
+	timer := time.AfterFunc(d, func() { t.timeUp.Store(true) })
 	defer timer.Stop()
-	var made uint64
+	var produced uint64
 	select {
-	case made = <-t.quiet:
+	case produced = <-t.runStopped:
 	case <-ctx.Done():
 		return 0, 0, context.Cause(ctx)
 	}
-	for t.acked.Load() < made {
-		if err := wait.Sleep(ctx, time.Millisecond); err != nil { // against seconds of d
+	for t.acked.Load() < produced {
+		if err := wait.Sleep(ctx, time.Millisecond); err != nil { // Polling is precise enough, since d is far longer.
 			return 0, 0, err
 		}
 	}
-	return made - before, time.Since(began), nil
+	return produced - ackedBefore, time.Since(startedAt), nil
 }
 
 // Partitions implements stream.Tap.
@@ -90,57 +96,58 @@ func (t *Tap) Partitions(context.Context) ([]string, error) { return []string{"b
 
 // Open implements stream.Tap.
 func (t *Tap) Open(context.Context, string, stream.Position) (stream.Reader, error) {
-	return &reader{Tap: t}, nil
+	return &tapReader{Tap: t}, nil
 }
 
-// reader is the one reader of a Tap.
-type reader struct {
+// tapReader is the only reader of a Tap.
+type tapReader struct {
 	*Tap
-	made  uint64
-	rest  []byte        // of data
-	busy  bool          // for a Run
-	every time.Duration // of that Run
-	due   time.Time     // of its next record, if every is not 0
-	key   [8]byte
+	produced     uint64        // records over all runs
+	unsentData   []byte        // the part of data that follows the last record
+	running      bool          // a Run is in progress
+	interval     time.Duration // between the records of that Run
+	nextRecordAt time.Time     // used only if interval is not 0
+	key          [8]byte       // buffer for a record's timestamp
 }
 
 // Next implements stream.Reader.
-func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	for !r.busy || r.over.Load() {
-		if err := r.turn(ctx); err != nil {
+func (r *tapReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	for !r.running || r.timeUp.Load() {
+		if err := r.awaitNextRun(ctx); err != nil {
 			return stream.Out{}, nil, err
 		}
 	}
-	if len(r.rest) < r.size {
-		r.rest = r.data
+	if len(r.unsentData) < r.recordBytes {
+		r.unsentData = r.data
 	}
-	out := stream.Out{Body: r.rest[:r.size:r.size]}
-	r.rest = r.rest[r.size:]
-	if r.every > 0 {
-		if err := wait.Sleep(ctx, time.Until(r.due)); err != nil {
+	out := stream.Out{Body: r.unsentData[:r.recordBytes:r.recordBytes]}
+	r.unsentData = r.unsentData[r.recordBytes:]
+	if r.interval > 0 {
+		if err := wait.Sleep(ctx, time.Until(r.nextRecordAt)); err != nil {
 			return stream.Out{}, nil, err
 		}
-		r.due = r.due.Add(r.every)
+		r.nextRecordAt = r.nextRecordAt.Add(r.interval)
 		binary.BigEndian.PutUint64(r.key[:], uint64(time.Now().UnixNano()))
 		out.Key = r.key[:]
 	}
-	r.made++
+	r.produced++
 	return out, nil, nil
 }
 
-// turn ends the present Run's records, if there is one, and waits for the next.
-func (r *reader) turn(ctx context.Context) error {
-	if r.busy {
-		r.busy = false
+// awaitNextRun notifies the current Run, if there is one, that its last record has been produced. It then blocks until
+// the next Run starts.
+func (r *tapReader) awaitNextRun(ctx context.Context) error {
+	if r.running {
+		r.running = false
 		select {
-		case r.quiet <- r.made:
+		case r.runStopped <- r.produced:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 	select {
-	case r.every = <-r.begin:
-		r.busy, r.due = true, time.Now()
+	case r.interval = <-r.runStarted:
+		r.running, r.nextRecordAt = true, time.Now()
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -148,16 +155,16 @@ func (r *reader) turn(ctx context.Context) error {
 }
 
 // Done implements stream.Reader.
-func (r *reader) Done(stream.Position, error) { r.acked.Add(1) }
+func (r *tapReader) Done(stream.Position, error) { r.acked.Add(1) }
 
 // Close implements stream.Reader.
-func (r *reader) Close() error { return nil }
+func (r *tapReader) Close() error { return nil }
 
-// Sink forgets records and keeps how long those that carry their time were under way. The
-// clocks of tap and sink must be one machine's.
+// Sink discards records, and stores the latency of those that carry a timestamp. The tap and the sink must run on the
+// same machine, so that they share a clock.
 type Sink struct {
-	mu   sync.Mutex
-	lags []time.Duration // at most lagsMax
+	mu        sync.Mutex
+	latencies []time.Duration // at most maxLatencySamples; protected by mu
 }
 
 // Load implements stream.Sink.
@@ -165,28 +172,28 @@ func (s *Sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
 // Write implements stream.Sink.
 func (s *Sink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
-	if len(rs[0].Key) != 8 { // all of a Run carry their time, or none
+	if len(rs[0].Key) != 8 { // Either all records of a Run carry a timestamp, or none does.
 		return nil
 	}
 	now := time.Now().UnixNano()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range rs {
-		if len(r.Key) == 8 && len(s.lags) < lagsMax {
-			s.lags = append(s.lags, time.Duration(now-int64(binary.BigEndian.Uint64(r.Key))))
+		if len(r.Key) == 8 && len(s.latencies) < maxLatencySamples {
+			s.latencies = append(s.latencies, time.Duration(now-int64(binary.BigEndian.Uint64(r.Key))))
 		}
 	}
 	return nil
 }
 
-// Lags returns, sorted, how long each record took from the tap to here since it was last asked.
+// Lags returns the tap-to-sink latencies recorded since the previous call, in ascending order.
 func (s *Sink) Lags() []time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	lags := s.lags
-	s.lags = nil
-	slices.Sort(lags)
-	return lags
+	latencies := s.latencies
+	s.latencies = nil
+	slices.Sort(latencies)
+	return latencies
 }
 
 // Close implements stream.Sink.

@@ -15,9 +15,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// What the tap counts is what reaches the sink and is acked, and only records that carry their
-// time are timed.
-func TestTapToSink(t *testing.T) {
+// The tap counts the records that reach the sink and are acked. The sink measures the latency only of records that
+// carry a timestamp.
+func TestTapCountsAckedRecordsAndSinkTimesThem(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tap, sink := NewTap(100), new(Sink)
 	graph, err := topology.Parse("tap -> copy -> sink")
@@ -35,38 +35,38 @@ func TestTapToSink(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- n.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- n.Run(ctx) }()
 	defer func() {
 		kill(node.ErrKilled)
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	}()
-	soon, cancel := context.WithTimeout(ctx, time.Minute)
+	runCtx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 
-	if _, _, err := tap.Run(soon, 0, 0); err != nil { // until the links are there
+	if _, _, err := tap.Run(runCtx, 0, 0); err != nil { // Wait until the links are up.
 		t.Fatal(err)
 	}
-	began := time.Now()
-	full, took, err := tap.Run(soon, time.Second, 0)
-	if err != nil || full < 100 || took < time.Second {
-		t.Fatalf("%d records in %s, %v", full, took, err)
+	startedAt := time.Now()
+	fullLoadRecords, elapsed, err := tap.Run(runCtx, time.Second, 0)
+	if err != nil || fullLoadRecords < 100 || elapsed < time.Second {
+		t.Fatalf("%d records in %s, %v", fullLoadRecords, elapsed, err)
 	}
 	if lags := sink.Lags(); len(lags) != 0 {
 		t.Errorf("%d records of full load were timed", len(lags))
 	}
-	light, took, err := tap.Run(soon, 2*time.Second, 10*time.Millisecond)
-	if err != nil || light < 2 || light > uint64(took/(10*time.Millisecond))+2 {
-		t.Errorf("%d records of one per 10 ms in %v, %v", light, took, err)
+	lightLoadRecords, elapsed, err := tap.Run(runCtx, 2*time.Second, 10*time.Millisecond)
+	if err != nil || lightLoadRecords < 2 || lightLoadRecords > uint64(elapsed/(10*time.Millisecond))+2 {
+		t.Errorf("%d records of one per 10 ms in %v, %v", lightLoadRecords, elapsed, err)
 	}
 	lags := sink.Lags()
-	if uint64(len(lags)) != light {
-		t.Errorf("%d of %d records were timed", len(lags), light)
+	if uint64(len(lags)) != lightLoadRecords {
+		t.Errorf("%d of %d records were timed", len(lags), lightLoadRecords)
 	}
 	for _, lag := range lags {
-		if lag <= 0 || lag > time.Since(began) {
+		if lag <= 0 || lag > time.Since(startedAt) {
 			t.Errorf("a record took %s", lag)
 		}
 	}
@@ -74,18 +74,18 @@ func TestTapToSink(t *testing.T) {
 		t.Error("latencies were given twice")
 	}
 	cancel()
-	if _, _, err := tap.Run(soon, time.Second, 0); !errors.Is(err, context.Canceled) {
+	if _, _, err := tap.Run(runCtx, time.Second, 0); !errors.Is(err, context.Canceled) {
 		t.Errorf("Run with a context that is over: %v", err)
 	}
 }
 
-// A tap that repeats one body would let compression make any figure.
-func TestRecordsDiffer(t *testing.T) {
+// If the tap repeated one body, compression would make the measured throughput meaningless.
+func TestTapVariesRecordBodies(t *testing.T) {
 	for tap, want := range map[*Tap]int{NewTap(1 << 10): 1000, NewTapOf([]byte("aabbccd"), 2): 3} {
-		r, bodies := &reader{Tap: tap, busy: true}, make(map[string]bool)
+		r, bodies := &tapReader{Tap: tap, running: true}, make(map[string]bool)
 		for range 1000 {
 			out, _, err := r.Next(t.Context())
-			if err != nil || len(out.Body) != tap.size {
+			if err != nil || len(out.Body) != tap.recordBytes {
 				t.Fatalf("a body of %d bytes, %v", len(out.Body), err)
 			}
 			bodies[string(out.Body)] = true
@@ -96,21 +96,21 @@ func TestRecordsDiffer(t *testing.T) {
 	}
 }
 
-func TestRaw(t *testing.T) {
+func TestRawStreamsReportThroughput(t *testing.T) {
 	raw, err := ListenRaw()
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- raw.Run(ctx) }()
-	for range 2 { // one stream after the other
-		for addr, pour := range map[string]func(context.Context, string, time.Duration) (float64, error){
+	done := make(chan error, 1)
+	go func() { done <- raw.Run(ctx) }()
+	for range 2 { // The server must accept a second stream after the first.
+		for addr, measure := range map[string]func(context.Context, string, time.Duration) (float64, error){
 			raw.QUIC(): PourQUIC, raw.TLS(): PourTLS,
 		} {
-			rate, err := pour(ctx, addr, 20*time.Millisecond)
-			for tries := 1; err == nil && rate < 1e6 && tries < 50; tries++ { // a busy machine may give it no core for so long
-				rate, err = pour(ctx, addr, 20*time.Millisecond)
+			rate, err := measure(ctx, addr, 20*time.Millisecond)
+			for tries := 1; err == nil && rate < 1e6 && tries < 50; tries++ { // A busy machine may not schedule the test within 20 ms.
+				rate, err = measure(ctx, addr, 20*time.Millisecond)
 			}
 			if err != nil || rate < 1e6 {
 				t.Errorf("%s: %.0f bytes a second, %v", addr, rate, err)
@@ -118,11 +118,11 @@ func TestRaw(t *testing.T) {
 		}
 	}
 	stop()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	for _, pour := range []func(context.Context, string, time.Duration) (float64, error){PourQUIC, PourTLS} {
-		if _, err := pour(ctx, raw.TLS(), time.Second); err == nil {
+	for _, measure := range []func(context.Context, string, time.Duration) (float64, error){PourQUIC, PourTLS} {
+		if _, err := measure(ctx, raw.TLS(), time.Second); err == nil {
 			t.Error("poured to nobody")
 		}
 	}

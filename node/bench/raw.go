@@ -18,28 +18,30 @@ import (
 )
 
 const (
-	// writeBytes and readBytes are what raw streams are written and read by: what links use, and
-	// larger ones bring nothing more (measured from 64 KiB on).
-	writeBytes = 128 << 10
-	readBytes  = 64 << 10
-	// rawWait bounds what a raw stream does besides pouring: its handshake, and its end.
-	rawWait = 5 * time.Second
+	// rawWriteBytes and rawReadBytes are the sizes of each write and read on a raw stream. They match what weir's links
+	// use. In measurements, sizes above 64 KiB brought no further gain.
+	rawWriteBytes = 128 << 10
+	rawReadBytes  = 64 << 10
+	// rawOverheadTimeout bounds the time that a raw stream spends on anything but sending: its handshake and its shutdown.
+	rawOverheadTimeout = 5 * time.Second
 )
 
-// Raw is the far end of raw streams, on loopback, behind mutual TLS 1.3: it reads a stream to its
-// end and answers with one byte.
+// Raw is the server for the baseline measurements of `weir bench`, which show how fast QUIC and TLS are without weir.
+// It listens on loopback with mutual TLS 1.3, reads each stream to its end, and acknowledges it with one byte.
 //
-// Its QUIC is quic-go with its own defaults (nil Config) on a *net.UDPConn, one connection, one
-// bidirectional stream; its TLS is crypto/tls over one TCP connection.
+// The QUIC baseline is quic-go with its default settings (a nil Config) on a *net.UDPConn, with one connection and one
+// bidirectional stream. The TLS baseline is crypto/tls over one TCP connection.
 type Raw struct {
-	udp  *quic.Transport // its own: that of quic.ListenAddr stays open for a time after the listener's close
-	quic *quic.Listener
-	tls  net.Listener
+	// transport is created explicitly, because the one that quic.ListenAddr creates stays open for a while after its
+	// listener is closed.
+	transport *quic.Transport
+	quic      *quic.Listener
+	tls       net.Listener
 }
 
-// ListenRaw opens both ports.
+// ListenRaw opens a QUIC port and a TLS port.
 func ListenRaw() (*Raw, error) {
-	conf, err := rawTLS()
+	conf, err := newRawTLSConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -59,70 +61,70 @@ func ListenRaw() (*Raw, error) {
 	return &Raw{udp, q, t}, nil
 }
 
-// QUIC is the address for PourQUIC.
+// QUIC returns the address to pass to PourQUIC.
 func (r *Raw) QUIC() string { return r.quic.Addr().String() }
 
-// TLS is the address for PourTLS.
+// TLS returns the address to pass to PourTLS.
 func (r *Raw) TLS() string { return r.tls.Addr().String() }
 
-// Run serves one stream of each kind after the other until ctx is done.
+// Run serves streams until ctx is done, one at a time for each protocol. It then closes the ports.
 func (r *Raw) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { // ended by the listener's close
+	g.Go(func() error { // Closing the listener ends this goroutine.
 		for {
 			q, err := r.quic.Accept(ctx)
 			if err != nil {
-				return ended(ctx, err)
+				return ignoreIfCanceled(ctx, err)
 			}
 			if s, err := q.AcceptStream(ctx); err == nil {
-				drain(ctx, s)
+				discardAndAck(ctx, s)
 				_ = s.Close()
 				select {
-				case <-q.Context().Done(): // the near end has its answer
+				case <-q.Context().Done(): // The client has received the ack, and closed the connection.
 				case <-ctx.Done():
 				}
 			}
 		}
 	})
-	g.Go(func() error { // likewise
+	g.Go(func() error { // Closing the listener ends this goroutine.
 		for {
 			c, err := r.tls.Accept()
 			if err != nil {
-				return ended(ctx, err)
+				return ignoreIfCanceled(ctx, err)
 			}
-			drain(ctx, c)
+			discardAndAck(ctx, c)
 			_ = c.Close()
 		}
 	})
-	g.Go(func() error { // ended by ctx
+	g.Go(func() error {
 		<-ctx.Done()
-		return errors.Join(r.udp.Close(), r.udp.Conn.Close(), r.tls.Close())
+		return errors.Join(r.transport.Close(), r.transport.Conn.Close(), r.tls.Close())
 	})
 	return g.Wait()
 }
 
-// ended is no error where ctx is done.
-func ended(ctx context.Context, err error) error {
+// ignoreIfCanceled returns nil if ctx is done, and err otherwise.
+func ignoreIfCanceled(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
 	}
 	return err
 }
 
-// deadliner is a stream of either kind.
-type deadliner interface {
+// rawStream is a QUIC stream or a TLS connection.
+type rawStream interface {
 	io.ReadWriter
 	SetDeadline(time.Time) error
 }
 
-// drain reads s to its end, or that of ctx, and answers.
-func drain(ctx context.Context, s deadliner) {
+// discardAndAck reads s to its end, and then writes one byte as an ack. It returns early if ctx is done.
+func discardAndAck(ctx context.Context, s rawStream) {
 	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	buf := make([]byte, readBytes)
+	buf := make([]byte, rawReadBytes)
 	for {
 		if _, err := s.Read(buf); err == io.EOF {
-			_, _ = s.Write(buf[:1]) // the near end notices if it does not come
+			_, _ = s.Write(buf[:1]) // The client notices if the ack does not arrive.
 			return
 		} else if err != nil {
 			return
@@ -130,14 +132,14 @@ func drain(ctx context.Context, s deadliner) {
 	}
 }
 
-// PourQUIC writes over a raw QUIC stream to addr for about d and returns the bytes per second
-// until the far end had read them all.
+// PourQUIC measures raw QUIC throughput. It writes to the Raw server at addr for about d, and returns the rate in bytes
+// per second, counting the time until the server has read everything.
 func PourQUIC(ctx context.Context, addr string, d time.Duration) (float64, error) {
-	conf, err := rawTLS()
+	conf, err := newRawTLSConfig()
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, d+rawWait)
+	ctx, cancel := context.WithTimeout(ctx, d+rawOverheadTimeout)
 	defer cancel()
 	q, err := quic.DialAddr(ctx, addr, conf, nil)
 	if err != nil {
@@ -148,50 +150,51 @@ func PourQUIC(ctx context.Context, addr string, d time.Duration) (float64, error
 	if err != nil {
 		return 0, fmt.Errorf("open a raw QUIC stream: %w", err)
 	}
-	return pour(ctx, s, s.Close, d)
+	return measureThroughput(ctx, s, s.Close, d)
 }
 
-// PourTLS is PourQUIC over TLS and TCP.
+// PourTLS is like PourQUIC, but uses TLS over TCP.
 func PourTLS(ctx context.Context, addr string, d time.Duration) (float64, error) {
-	conf, err := rawTLS()
+	conf, err := newRawTLSConfig()
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, d+rawWait)
+	ctx, cancel := context.WithTimeout(ctx, d+rawOverheadTimeout)
 	defer cancel()
 	c, err := (&tls.Dialer{Config: conf}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return 0, fmt.Errorf("open a raw TLS connection: %w", err)
 	}
 	defer c.Close()
-	return pour(ctx, c, c.(*tls.Conn).CloseWrite, d)
+	return measureThroughput(ctx, c, c.(*tls.Conn).CloseWrite, d)
 }
 
-func pour(ctx context.Context, s deadliner, end func() error, d time.Duration) (float64, error) {
+// measureThroughput writes random data to s for about d, waits for the server's ack, and returns the bytes per second.
+func measureThroughput(ctx context.Context, s rawStream, closeWrite func() error, d time.Duration) (float64, error) {
 	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	buf := make([]byte, writeBytes)
+	buf := make([]byte, rawWriteBytes)
 	_, _ = rand.Read(buf)
-	sent, began := 0, time.Now()
-	for time.Since(began) < d {
+	sent, startedAt := 0, time.Now()
+	for time.Since(startedAt) < d {
 		n, err := s.Write(buf)
 		if err != nil {
 			return 0, fmt.Errorf("write a raw stream: %w", err)
 		}
 		sent += n
 	}
-	if err := end(); err != nil {
+	if err := closeWrite(); err != nil {
 		return 0, fmt.Errorf("end a raw stream: %w", err)
 	}
 	if _, err := io.ReadFull(s, buf[:1]); err != nil {
 		return 0, fmt.Errorf("wait for the end of a raw stream: %w", err)
 	}
-	return float64(sent) / time.Since(began).Seconds(), nil
+	return float64(sent) / time.Since(startedAt).Seconds(), nil
 }
 
-// rawTLS is mutual TLS 1.3 between ends that do not know each other: whose certificate it is
-// costs the handshake, not the stream.
-func rawTLS() (*tls.Config, error) {
+// newRawTLSConfig returns a configuration for mutual TLS 1.3 with a throwaway certificate, for either end. Certificates
+// are not verified, since that would affect only the cost of the handshake, and not the throughput of the stream.
+func newRawTLSConfig() (*tls.Config, error) {
 	pub, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("make a key: %w", err)

@@ -6,14 +6,17 @@ import (
 	"strings"
 )
 
-// alias is another name for the letters of one pipeline. The zero value changes nothing.
-type alias struct{ stored, shown string }
+// pipelineAlias presents the dead letters of one pipeline under another pipeline name than the one with which they are
+// stored. The zero value changes nothing.
+type pipelineAlias struct{ stored, shown string }
 
-// Alias makes the store show and take the letters of one pipeline under another name, and hides all others. Call it right after Open.
-func (s *Store) Alias(stored, shown string) { s.alias = alias{stored, shown} }
+// Alias makes the store return and accept the dead letters of pipeline stored under the name shown, and hides those of
+// all other pipelines. It must be called directly after Open.
+func (s *Store) Alias(stored, shown string) { s.alias = pipelineAlias{stored, shown} }
 
-// show gives a stored letter its alias, and reports false if it is hidden.
-func (a alias) show(l *Letter) bool {
+// applyTo replaces the pipeline name of a stored dead letter with the alias. It returns false if the dead letter is
+// hidden.
+func (a pipelineAlias) applyTo(l *Letter) bool {
 	if a.shown == "" {
 		return true
 	}
@@ -22,26 +25,27 @@ func (a alias) show(l *Letter) bool {
 	return visible
 }
 
-// toStore returns letters as they are stored.
-func (a alias) toStore(ls []Letter) []Letter {
+// toStored returns the dead letters with the pipeline name under which they are stored. It does not modify its
+// argument.
+func (a pipelineAlias) toStored(letters []Letter) []Letter {
 	if a.shown == "" {
-		return ls
+		return letters
 	}
-	ls = slices.Clone(ls)
-	for i := range ls {
-		ls[i].Pipeline = a.stored
+	letters = slices.Clone(letters)
+	for i := range letters {
+		letters[i].Pipeline = a.stored
 	}
-	return ls
+	return letters
 }
 
-// counts returns a copy of the stored counts as they are shown.
-func (a alias) counts(stored map[string]int) map[string]int {
+// mapCounts returns a copy of the counts, which are keyed by pipeline/role, with the alias applied.
+func (a pipelineAlias) mapCounts(stored map[string]int) map[string]int {
 	if a.shown == "" {
 		return maps.Clone(stored)
 	}
 	shown := make(map[string]int)
-	for of, n := range stored {
-		role, visible := strings.CutPrefix(of, a.stored+"/")
+	for key, n := range stored {
+		role, visible := strings.CutPrefix(key, a.stored+"/")
 		if visible {
 			shown[a.shown+"/"+role] = n
 		}

@@ -1,11 +1,12 @@
-// Package dead, which programs that use weir do not need, keeps dead letters: records that a role could not handle, each with why, until
-// somebody replays or drops it.
+// Package dead stores dead letters: records that a role could not handle, each with the reason, until a user replays or
+// drops them. Programs that use weir do not need this package.
 //
-// A Store is one file. Put returns when the letter would survive a power cut, and is idempotent: the
-// same record of the same role is one letter, however often its role gives it up. What bounds the
-// number of letters is the disk; each is bounded by the limits of a record.
+// A Store is one bbolt file. Put returns once the dead letter would survive a power failure. It is idempotent: the same
+// record of the same role is one dead letter, however often the role fails on it. Only the disk bounds the number of
+// dead letters, and the limits of a record bound the size of each.
 //
-// The package owns no goroutine but those of a batch of its database, which end with its calls.
+// The package starts no goroutines except those of bbolt's batched transactions, which exit with the calls that started
+// them.
 package dead
 
 import (
@@ -20,79 +21,82 @@ import (
 )
 
 const (
-	// reasonBytesMax and stderrBytesMax are where a letter's reason and the end of what its program
-	// wrote are cut, in bytes: the most of a reason that travels (stream/wire).
-	reasonBytesMax = 8 << 10
-	stderrBytesMax = 8 << 10
-	// idDigits is the length of a letter's id, in hex digits.
+	// maxReasonBytes and maxStderrBytes are the lengths to which a dead letter's reason and the end of its program's
+	// stderr are truncated. They match the longest reason that the wire protocol (stream/wire) carries.
+	maxReasonBytes = 8 << 10
+	maxStderrBytes = 8 << 10
+	// idDigits is the length of a dead letter's ID, in hex digits.
 	idDigits = 16
 )
 
-// Letter is what is known of a dead letter besides its record.
+// Letter is the metadata of a dead letter. The record itself is its Content.
 type Letter struct {
-	ID       string            `json:"id"` // 16 hex digits that follow from Pipeline, Role and Record
+	ID       string            `json:"id"` // 16 hex digits, derived from Pipeline, Role and Record
 	TimeMS   int64             `json:"time_ms"`
 	Pipeline string            `json:"pipeline"`
-	Role     string            `json:"role"`             // that failed, and where a replay enters
-	Node     string            `json:"node"`             // that gave it up
-	Keeper   string            `json:"keeper,omitempty"` // node whose disk it is on
-	From     string            `json:"from,omitempty"`   // role before
-	Port     string            `json:"port,omitempty"`   // of Role, that the record came out by, and no edge starts there
+	Role     string            `json:"role"`             // the role that failed, at which a replay enters
+	Node     string            `json:"node"`             // the node that made the record a dead letter
+	Keeper   string            `json:"keeper,omitempty"` // the node whose disk stores it
+	From     string            `json:"from,omitempty"`   // the upstream role
+	Port     string            `json:"port,omitempty"`   // set if Role emitted the record on this port, which has no edge
 	Attempts int               `json:"attempts"`
 	Reason   string            `json:"reason"`
-	Stderr   string            `json:"stderr,omitempty"` // the end of what its program wrote there
-	Record   string            `json:"record"`           // its ID
+	Stderr   string            `json:"stderr,omitempty"` // the end of the program's stderr
+	Record   string            `json:"record"`           // the record's ID
 	Key      string            `json:"key,omitempty"`
 	Header   map[string]string `json:"header,omitempty"`
-	Bytes    int               `json:"bytes"` // of its body
+	Bytes    int               `json:"bytes"` // size of the record's body
 
-	// These are as in stream.Letter. A part is neither listed nor counted.
+	// Fork and Trail locate a record that failed between a fork and its merge: the fork's name, and the record's
+	// sequence path. Part marks an entry that is not a dead letter, but another branch's result that the merge stored
+	// for a replay. Parts are neither listed nor counted. See stream.Letter.
 	Fork  string `json:"fork,omitempty"`
 	Trail []byte `json:"trail,omitempty"`
 	Part  bool   `json:"part,omitempty"`
 }
 
-// Content is what a record holds, byte for byte.
+// Content is the data of a dead letter's record, byte for byte.
 type Content struct {
 	Key    []byte
 	Header map[string]string
 	Body   []byte
 }
 
-// Of names the role of the letter.
+// Of returns the qualified name of the dead letter's role, as pipeline/role.
 func (l Letter) Of() string { return l.Pipeline + "/" + l.Role }
 
-// Filter says which letters are meant; the zero value means all.
+// Filter selects dead letters. The zero value selects all.
 type Filter struct {
 	Name   string `json:"name,omitempty"`   // PIPELINE, or PIPELINE/ROLE
-	Prefix string `json:"prefix,omitempty"` // of the id
-	Record string `json:"record,omitempty"` // a prefix of the record's ID: all of one source
-	Limit  int    `json:"limit,omitempty"`  // how many at most, the newest; 0: no bound
+	Prefix string `json:"prefix,omitempty"` // a prefix of the dead letter's ID
+	Record string `json:"record,omitempty"` // a prefix of the record's ID, which can select an entire source
+	Limit  int    `json:"limit,omitempty"`  // return only this many, the newest; 0 means no limit
 
-	BeforeMS int64 `json:"before_ms,omitempty"` // only those that are older, in Unix milliseconds; 0: no bound
-	Parts    bool  `json:"parts,omitempty"`     // also the parts that merges have stored
+	BeforeMS int64 `json:"before_ms,omitempty"` // only those older than this Unix time in milliseconds; 0 means no limit
+	Parts    bool  `json:"parts,omitempty"`     // include the parts that merges have stored
 }
 
-func (f Filter) fits(l *Letter) bool {
+func (f Filter) matches(l *Letter) bool {
 	return (f.Parts || !l.Part) && (f.Name == "" || f.Name == l.Pipeline || f.Name == l.Of()) && (f.BeforeMS == 0 || l.TimeMS < f.BeforeMS) &&
 		strings.HasPrefix(l.ID, f.Prefix) && strings.HasPrefix(l.Record, f.Record)
 }
 
-// ErrNone says that there is no such letter.
+// ErrNone is returned when a dead letter does not exist.
 var ErrNone = errors.New("there is no such dead letter: it was replayed or dropped, or never was")
 
-// ErrDamaged says that bytes on the disk are not those that were written.
+// ErrDamaged is returned when the data on disk is corrupt.
 var ErrDamaged = errors.New("the file is damaged")
 
-// id is the first that a letter may have; the next ones are for letters of other records with the same.
-func (l *Letter) id() uint64 {
+// idHash returns the preferred ID of a dead letter. If a different record already has it, the following numbers are
+// tried.
+func (l *Letter) idHash() uint64 {
 	h := sha256.Sum256([]byte(l.Pipeline + "\x00" + l.Role + "\x00" + l.Record))
 	return binary.BigEndian.Uint64(h[:])
 }
 
-func idOf(n uint64) string { return fmt.Sprintf("%016x", n) }
+func formatID(n uint64) string { return fmt.Sprintf("%016x", n) }
 
-// CheckPrefix says why text cannot begin an id.
+// CheckPrefix returns an error if text is not a valid prefix of a dead letter's ID.
 func CheckPrefix(text string) error {
 	if text == "" || len(text) > idDigits || strings.Trim(text, "0123456789abcdef") != "" {
 		return fmt.Errorf("%.40q cannot begin the id of a dead letter: it is 1 to %d of 0-9 and a-f", text, idDigits)
@@ -100,32 +104,33 @@ func CheckPrefix(text string) error {
 	return nil
 }
 
-// limit cuts what a letter says to its bounds, to whole characters.
-func (l *Letter) limit() {
-	if n := reasonBytesMax; n < len(l.Reason) {
+// truncateTexts shortens Reason and Stderr to their limits, at character boundaries. It keeps the start of Reason and
+// the end of Stderr.
+func (l *Letter) truncateTexts() {
+	if n := maxReasonBytes; n < len(l.Reason) {
 		for n > 0 && !utf8.RuneStart(l.Reason[n]) {
 			n--
 		}
 		l.Reason = l.Reason[:n]
 	}
-	if n := len(l.Stderr) - stderrBytesMax; n > 0 {
+	if n := len(l.Stderr) - maxStderrBytes; n > 0 {
 		for ; n < len(l.Stderr) && !utf8.RuneStart(l.Stderr[n]); n++ {
 		}
 		l.Stderr = l.Stderr[n:]
 	}
 }
 
-// Encode is the content as bytes: a line that holds key and headers, and the body behind it.
+// Encode serializes the content as one JSON line with the key and headers, followed by the raw body.
 func (c Content) Encode() []byte {
-	head := [][]byte{c.Key} // not as text: JSON would replace what is not UTF-8
+	head := [][]byte{c.Key} // as bytes, because JSON strings would replace invalid UTF-8
 	for name, value := range c.Header {
 		head = append(head, []byte(name), []byte(value))
 	}
-	b, _ := json.Marshal(head) // bytes can be encoded
+	b, _ := json.Marshal(head) // encoding byte slices cannot fail
 	return append(append(b, '\n'), c.Body...)
 }
 
-// Decode is the content that Encode wrote; its body is a part of b.
+// Decode parses the result of Encode. The returned body points into b.
 func Decode(b []byte) (Content, error) {
 	line, body, ok := bytes.Cut(b, []byte{'\n'})
 	var head [][]byte

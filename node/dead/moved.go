@@ -8,64 +8,68 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A store remembers the newest letters that it has given to another one, without their records. So its node still knows after a restart
-// which records its roles have given up.
+// A node can hand its dead letters over to another node's store. The original store then retains the metadata of the
+// newest ones, without their records. After a restart, its node thus still knows which records its roles have already
+// made dead letters.
 
-// movedMax is how many of these a store remembers: as many as the inlet of a role does.
-const movedMax = 4096
+// maxMovedEntries is how many moved dead letters a store retains, which is as many as the inlet of a role tracks.
+const maxMovedEntries = 4096
 
-// bucketMoved is made with the first of them. A release that does not know it leaves it alone.
-var bucketMoved = []byte("moved") // as the keys of bucketTimes: Letter as JSON
+// bucketMoved maps the keys of bucketTimes to a Letter as JSON. It is created on first use, and older releases ignore
+// it.
+var bucketMoved = []byte("moved")
 
-// Moved is Drop for letters that another store has taken. Newest still returns them.
-func (s *Store) Moved(ls []Letter) error {
-	ids := make([]string, len(ls))
-	for i, l := range ls {
+// Moved deletes dead letters that another store has taken over. Unlike after Drop, Newest still returns them.
+func (s *Store) Moved(letters []Letter) error {
+	ids := make([]string, len(letters))
+	for i, l := range letters {
 		ids[i] = l.ID
 	}
-	_, err := s.drop(ids, func(tx *bbolt.Tx) error { return noteMoved(tx, s.alias.toStore(ls)) })
+	_, err := s.deleteLetters(ids, func(tx *bbolt.Tx) error { return recordMoved(tx, s.alias.toStored(letters)) })
 	return err
 }
 
-func noteMoved(tx *bbolt.Tx, ls []Letter) error {
+// recordMoved adds dead letters to bucketMoved, and evicts the oldest entries beyond maxMovedEntries.
+func recordMoved(tx *bbolt.Tx, letters []Letter) error {
 	moved, err := tx.CreateBucketIfNotExists(bucketMoved)
 	if err != nil {
 		return err
 	}
-	for _, l := range ls {
+	for _, l := range letters {
 		l.Stderr = ""
 		l.Key = ""
 		l.Header = nil
 		b, err := json.Marshal(l)
-		if err = errors.Join(err, moved.Put(timeKey(&l), seal(b))); err != nil {
+		if err = errors.Join(err, moved.Put(timeKey(&l), prependChecksum(b))); err != nil {
 			return err
 		}
 	}
-	var keys [][]byte // A cursor does not survive a Delete.
+	var keys [][]byte // collected first, because Delete invalidates a cursor
 	err = moved.ForEach(func(k, _ []byte) error {
 		keys = append(keys, bytes.Clone(k))
 		return nil
 	})
-	for _, k := range keys[:max(len(keys)-movedMax, 0)] {
+	for _, k := range keys[:max(len(keys)-maxMovedEntries, 0)] {
 		err = errors.Join(err, moved.Delete(k))
 	}
 	return err
 }
 
-// eachMoved calls do for the moved letters that were not retired and have not come back.
-func eachMoved(tx *bbolt.Tx, do func(Letter)) error {
+// forEachMoved calls visit for each moved dead letter, except those that were retired (replayed or dropped) or are
+// stored here again.
+func forEachMoved(tx *bbolt.Tx, visit func(Letter)) error {
 	moved := tx.Bucket(bucketMoved)
 	if moved == nil {
 		return nil
 	}
-	return moved.ForEach(func(_, sealed []byte) error {
+	return moved.ForEach(func(_, value []byte) error {
 		var l Letter
-		b, err := unseal(sealed)
+		b, err := verifyChecksum(value)
 		if err == nil {
 			err = json.Unmarshal(b, &l)
 		}
 		if err == nil && !isRetired(tx, l.ID) && tx.Bucket(bucketLetters).Get([]byte(l.ID)) == nil {
-			do(l)
+			visit(l)
 		}
 		return err
 	})

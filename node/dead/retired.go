@@ -7,25 +7,26 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A letter is retired when it was replayed or dropped. The store remembers its id, since another node may have a copy, and since its
-// record may be given up once more.
+// A dead letter is retired once it has been replayed or dropped. The store keeps its ID as a tombstone, so that it does
+// not reappear: another node may have a copy, and the same record may fail once more.
 
-// retiredMax is how many ids a store remembers. They take some 100 MiB of its file.
-const retiredMax = 1 << 20
+// maxRetiredIDs is how many retired IDs a store keeps. They take about 100 MiB of its file.
+const maxRetiredIDs = 1 << 20
 
-// These buckets are made with the first id. A release that does not know them leaves them alone.
+// These buckets are created on first use, and older releases ignore them.
 var (
-	bucketRetired      = []byte("retired")       // id: 1
-	bucketRetiredOrder = []byte("retired-order") // a serial number, big-endian: id
+	bucketRetired      = []byte("retired")       // ID -> 1
+	bucketRetiredOrder = []byte("retired-order") // big-endian sequence number -> ID
 )
 
-// Retire is Drop for letters that must not come back. It also takes ids of letters that only other stores have.
+// Retire is like Drop, but also prevents the dead letters from being stored again. It accepts the IDs of dead letters
+// that only other stores have.
 func (s *Store) Retire(ids ...string) (int, error) {
-	return s.drop(ids, func(tx *bbolt.Tx) error { return retire(tx, ids, retiredMax) })
+	return s.deleteLetters(ids, func(tx *bbolt.Tx) error { return recordRetired(tx, ids, maxRetiredIDs) })
 }
 
-// retire remembers ids, and forgets the oldest beyond most.
-func retire(tx *bbolt.Tx, ids []string, most uint64) error {
+// recordRetired adds ids to the retired set, and evicts the oldest IDs beyond limit.
+func recordRetired(tx *bbolt.Tx, ids []string, limit uint64) error {
 	set, err := tx.CreateBucketIfNotExists(bucketRetired)
 	if err != nil {
 		return err
@@ -42,8 +43,8 @@ func retire(tx *bbolt.Tx, ids []string, most uint64) error {
 		if err != nil {
 			return err
 		}
-		if n > most {
-			oldest := binary.BigEndian.AppendUint64(nil, n-most)
+		if n > limit {
+			oldest := binary.BigEndian.AppendUint64(nil, n-limit)
 			err = errors.Join(set.Delete(order.Get(oldest)), order.Delete(oldest))
 		}
 		if err = errors.Join(err, set.Put([]byte(id), []byte{1}), order.Put(binary.BigEndian.AppendUint64(nil, n), []byte(id))); err != nil {
@@ -58,7 +59,7 @@ func isRetired(tx *bbolt.Tx, id string) bool {
 	return set != nil && set.Get([]byte(id)) != nil
 }
 
-// Find returns those of the ids whose letters the store has, and those that are retired. Both keep their order.
+// Find returns the ids whose dead letters are in the store, and the ids that are retired. Both keep the order of ids.
 func (s *Store) Find(ids []string) (held, retired []string, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		for _, id := range ids {
@@ -73,7 +74,7 @@ func (s *Store) Find(ids []string) (held, retired []string, err error) {
 	return held, retired, err
 }
 
-// IDs returns the ids of all letters, sorted.
+// IDs returns the IDs of all stored dead letters, sorted.
 func (s *Store) IDs() (ids []string, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketLetters).ForEach(func(id, _ []byte) error {

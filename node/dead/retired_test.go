@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A retired letter stays away, also after a restart, until newer ids push its own out.
+// A retired dead letter is not stored again, even after a restart, until newer IDs evict its own.
 func TestRetire(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "dead.db")
 	must := func(err error) {
@@ -35,6 +35,6 @@ func TestRetire(t *testing.T) {
 		if again != id || err != nil || len(held) != want || s.Counts()["p/r"] != want || !slices.Equal(retired, []string{id, "elsewhere"}[want:]) {
 			t.Errorf("put again as %s, %v: the store has %v, and has retired %v", again, err, held, retired)
 		}
-		must(s.db.Update(func(tx *bbolt.Tx) error { return retire(tx, []string{"newer"}, 2) }))
+		must(s.db.Update(func(tx *bbolt.Tx) error { return recordRetired(tx, []string{"newer"}, 2) }))
 	}
 }

@@ -23,72 +23,74 @@ import (
 )
 
 const (
-	// storeVersion is that of the file's format.
+	// storeVersion is the version of the file format.
 	storeVersion = 1
-	// lockWait is how long the file may be held by another process that is about to end.
-	lockWait = time.Second
-	// batchWait is how long a Put waits for others to share its fsync, which takes longer.
-	batchWait = time.Millisecond
+	// fileLockTimeout is how long Open waits for the file's lock, which an exiting process may still hold.
+	fileLockTimeout = time.Second
+	// groupCommitDelay is how long a Put waits for others to share its fsync, which itself takes longer than this.
+	groupCommitDelay = time.Millisecond
 )
 
-// The buckets of the file. Values of letters and records begin with their checksum.
+// The buckets of the file. The values in bucketLetters and bucketRecords start with a checksum.
 var (
-	bucketLetters = []byte("letters") // id: Letter as JSON
-	bucketRecords = []byte("records") // id: Content
-	bucketTimes   = []byte("times")   // time in ms, big-endian, and id: nothing
+	bucketLetters = []byte("letters") // ID -> Letter as JSON
+	bucketRecords = []byte("records") // ID -> Content
+	bucketTimes   = []byte("times")   // index by time: big-endian milliseconds and ID -> empty
 	bucketMeta    = []byte("meta")
 
 	keyVersion = []byte("version")
 )
 
-// ErrNewer says that the file was written by a later version of this program.
+// ErrNewer is returned when the file was written in the format of a later release.
 var ErrNewer = errors.New("it was written by a newer weir")
 
-// ErrInUse says that another process has the file open.
+// ErrInUse is returned when another process has the file open.
 var ErrInUse = errors.New("another process has it open")
 
-// ErrGone says that what is put into the file would be lost.
+// ErrGone is returned when the open file was removed or replaced, so that anything written to it would be lost.
 var ErrGone = errors.New("was removed or replaced while its node ran: put it back, or start the node again")
 
-// Store is the dead letters of one file. All methods may be called concurrently.
+// Store holds a node's dead letters, the records that its roles could not handle, in one bbolt file. Metadata and
+// record contents are in separate buckets, so that listing does not read the records. All methods are safe for
+// concurrent use.
 type Store struct {
-	db    *bbolt.DB
-	file  os.FileInfo // of the file that is open
-	alias alias
+	db       *bbolt.DB
+	fileInfo os.FileInfo // identifies the open file, to detect its removal
+	alias    pipelineAlias
 
 	mu     sync.Mutex
-	counts map[string]int // by pipeline/role
+	counts map[string]int // number of dead letters by pipeline/role; protected by mu
 }
 
-// Open opens the file, or makes it. It reads all letters, not their records. With noSync nothing
-// survives the machine.
+// Open opens the store at path, and creates it if necessary. It reads the metadata of all dead letters, but not their
+// records. With noSync, writes do not survive a crash of the machine.
 func Open(path string, noSync bool) (s *Store, err error) {
-	// A wrong page number leads out of the file, or makes the database panic.
+	// A corrupt page number can point outside the mapped file, or make bbolt panic.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
-		if r := recover(); r != nil { // the database is lost with its locks: the process must end
+		if r := recover(); r != nil { // the database and its locks are leaked, so the process must exit
 			s, err = nil, fmt.Errorf("%w: %v", ErrDamaged, r)
 		}
 	}()
-	options := &bbolt.Options{Timeout: lockWait, NoSync: noSync, FreelistType: bbolt.FreelistMapType, NoStatistics: true}
+	options := &bbolt.Options{Timeout: fileLockTimeout, NoSync: noSync, FreelistType: bbolt.FreelistMapType, NoStatistics: true}
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
-		if err := create(path, options); err != nil {
+		if err := createFile(path, options); err != nil {
 			return nil, err
 		}
 	}
 	db, err := bbolt.Open(path, 0o600, options)
-	switch _, ofSystem := errors.AsType[syscall.Errno](err); {
+	switch _, isErrno := errors.AsType[syscall.Errno](err); {
 	case errors.Is(err, bbolterrors.ErrTimeout):
 		return nil, ErrInUse
-	case err != nil && !ofSystem: // bbolt's own words for what it found
+	case err != nil && !isErrno: // bbolt itself found something wrong in the file
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	case err != nil:
 		return nil, err
 	}
-	db.MaxBatchDelay = batchWait
+	db.MaxBatchDelay = groupCommitDelay
 	s = &Store{db: db, counts: make(map[string]int)}
-	if s.file, err = os.Stat(path); err == nil {
-		err = s.read()
+	if s.fileInfo, err = os.Stat(path); err == nil {
+		err = s.loadCounts()
 	}
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
@@ -96,13 +98,13 @@ func Open(path string, noSync bool) (s *Store, err error) {
 	return s, nil
 }
 
-// create makes a new file, whole or not at all.
-func create(path string, options *bbolt.Options) error {
-	fresh := path + ".new"
-	if err := os.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// createFile creates an empty store atomically.
+func createFile(path string, options *bbolt.Options) error {
+	tmpPath := path + ".new"
+	if err := os.Remove(tmpPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	db, err := bbolt.Open(fresh, 0o600, options)
+	db, err := bbolt.Open(tmpPath, 0o600, options)
 	if err != nil {
 		return err
 	}
@@ -117,11 +119,11 @@ func create(path string, options *bbolt.Options) error {
 	if err = errors.Join(err, db.Close()); err != nil {
 		return err
 	}
-	return atomicfile.Rename(fresh, path, !options.NoSync)
+	return atomicfile.Rename(tmpPath, path, !options.NoSync)
 }
 
-// read checks the version and reads all letters.
-func (s *Store) read() error {
+// loadCounts validates the buckets and the format version, and counts the dead letters of each role.
+func (s *Store) loadCounts() error {
 	return s.db.View(func(tx *bbolt.Tx) error {
 		for _, name := range [][]byte{bucketLetters, bucketRecords, bucketTimes, bucketMeta} {
 			if tx.Bucket(name) == nil {
@@ -135,7 +137,7 @@ func (s *Store) read() error {
 			return fmt.Errorf("%w: its format is %d, this one reads %d", ErrNewer, v[0], storeVersion)
 		}
 		return tx.Bucket(bucketLetters).ForEach(func(id, _ []byte) error {
-			l, err := letter(tx, id)
+			l, err := readLetter(tx, id)
 			if !l.Part {
 				s.counts[l.Of()]++
 			}
@@ -147,8 +149,8 @@ func (s *Store) read() error {
 // Close closes the file.
 func (s *Store) Close() error { return s.db.Close() }
 
-// Put keeps a letter, unless the record's is there already or is retired, and returns its id when it is on the
-// disk, in the file of that name. A failed Put may be tried again.
+// Put stores a dead letter, unless the same record already has one or its ID is retired (see Retire). It returns the ID
+// once the dead letter is durable in the file at the store's path. A failed Put may be retried.
 func (s *Store) Put(l Letter, c Content) (id string, err error) {
 	ids, err := s.PutAll([]Letter{l}, []Content{c})
 	if err != nil {
@@ -157,55 +159,56 @@ func (s *Store) Put(l Letter, c Content) (id string, err error) {
 	return ids[0], nil
 }
 
-// PutAll is Put for letters with their contents, in one transaction. It keeps all or none.
-func (s *Store) PutAll(ls []Letter, cs []Content) (ids []string, err error) {
-	ids = make([]string, len(ls))
-	fresh := make([]bool, len(ls))
-	ls = s.alias.toStore(ls)
-	err = s.db.Batch(func(tx *bbolt.Tx) (err error) { // it may be called again
-		for i := 0; i < len(ls) && err == nil; i++ {
-			ids[i], fresh[i], err = put(tx, ls[i], cs[i])
+// PutAll is like Put for several dead letters and their contents, in one atomic transaction.
+func (s *Store) PutAll(letters []Letter, contents []Content) (ids []string, err error) {
+	ids = make([]string, len(letters))
+	isNew := make([]bool, len(letters))
+	letters = s.alias.toStored(letters)
+	err = s.db.Batch(func(tx *bbolt.Tx) (err error) { // bbolt may call this more than once
+		for i := 0; i < len(letters) && err == nil; i++ {
+			ids[i], isNew[i], err = putLetter(tx, letters[i], contents[i])
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	for i := range ls {
-		if fresh[i] && !ls[i].Part {
-			s.add(ls[i].Of(), 1)
+	for i := range letters {
+		if isNew[i] && !letters[i].Part {
+			s.adjustCount(letters[i].Of(), 1)
 		}
 	}
-	there, err := os.Stat(s.db.Path())
-	if err != nil || !os.SameFile(there, s.file) {
+	info, err := os.Stat(s.db.Path())
+	if err != nil || !os.SameFile(info, s.fileInfo) {
 		return nil, fmt.Errorf("%s %w", s.db.Path(), ErrGone)
 	}
 	return ids, nil
 }
 
-// put writes a letter if it is fresh.
-func put(tx *bbolt.Tx, l Letter, c Content) (id string, fresh bool, err error) {
-	if l.ID, fresh, err = free(tx, &l); err != nil || !fresh {
+// putLetter writes a dead letter if it is new.
+func putLetter(tx *bbolt.Tx, l Letter, c Content) (id string, isNew bool, err error) {
+	if l.ID, isNew, err = assignID(tx, &l); err != nil || !isNew {
 		return l.ID, false, err
 	}
-	l.limit()
+	l.truncateTexts()
 	l.Key, l.Header, l.Bytes = string(c.Key), c.Header, len(c.Body)
 	b, err := json.Marshal(l)
 	if err != nil {
 		return "", false, err
 	}
 	return l.ID, true, errors.Join(
-		tx.Bucket(bucketLetters).Put([]byte(l.ID), seal(b)),
-		tx.Bucket(bucketRecords).Put([]byte(l.ID), seal(c.Encode())),
+		tx.Bucket(bucketLetters).Put([]byte(l.ID), prependChecksum(b)),
+		tx.Bucket(bucketRecords).Put([]byte(l.ID), prependChecksum(c.Encode())),
 		tx.Bucket(bucketTimes).Put(timeKey(&l), nil),
 	)
 }
 
-// free finds the id of a letter; fresh: it is not there yet, and not retired.
-func free(tx *bbolt.Tx, l *Letter) (id string, fresh bool, err error) {
-	for n := l.id(); ; n++ { // ends at the first free one: others of the same hash are few
-		id = idOf(n)
-		switch other, err := letter(tx, []byte(id)); {
+// assignID finds the ID for a dead letter by linear probing from its hash. isNew reports that the dead letter is
+// neither stored nor retired.
+func assignID(tx *bbolt.Tx, l *Letter) (id string, isNew bool, err error) {
+	for n := l.idHash(); ; n++ { // ends soon, because hash collisions are rare
+		id = formatID(n)
+		switch other, err := readLetter(tx, []byte(id)); {
 		case errors.Is(err, ErrNone):
 			return id, !isRetired(tx, id), nil
 		case err != nil:
@@ -216,99 +219,99 @@ func free(tx *bbolt.Tx, l *Letter) (id string, fresh bool, err error) {
 	}
 }
 
-// List returns the letters that are meant, the newest first, and how many more there are.
-func (s *Store) List(f Filter) (ls []Letter, more int, err error) {
+// List returns the dead letters that match f, newest first, and the number of further matches beyond f.Limit.
+func (s *Store) List(f Filter) (letters []Letter, more int, err error) {
 	err = s.Each(f, func(l Letter) {
-		if f.Limit > 0 && len(ls) == f.Limit {
+		if f.Limit > 0 && len(letters) == f.Limit {
 			more++
 		} else {
-			ls = append(ls, l)
+			letters = append(letters, l)
 		}
 	})
-	return ls, more, err
+	return letters, more, err
 }
 
-// Each calls do for the letters that are meant, the newest first, whatever the limit; do must not
-// call the store.
-func (s *Store) Each(f Filter, do func(Letter)) error {
+// Each calls visit for every dead letter that matches f, newest first, and ignores f.Limit. visit must not call the
+// store.
+func (s *Store) Each(f Filter, visit func(Letter)) error {
 	return s.db.View(func(tx *bbolt.Tx) error {
 		if len(f.Prefix) == idDigits {
-			l, err := letter(tx, []byte(f.Prefix))
+			l, err := readLetter(tx, []byte(f.Prefix))
 			if errors.Is(err, ErrNone) {
 				return nil
-			} else if err == nil && s.alias.show(&l) && f.fits(&l) {
-				do(l)
+			} else if err == nil && s.alias.applyTo(&l) && f.matches(&l) {
+				visit(l)
 			}
 			return err
 		}
 		cursor := tx.Bucket(bucketTimes).Cursor()
 		for k, _ := cursor.Last(); k != nil; k, _ = cursor.Prev() {
-			l, err := letter(tx, k[8:])
+			l, err := readLetter(tx, k[8:])
 			if err != nil {
 				return err
 			}
-			if s.alias.show(&l) && f.fits(&l) {
-				do(l)
+			if s.alias.applyTo(&l) && f.matches(&l) {
+				visit(l)
 			}
 		}
 		return nil
 	})
 }
 
-// Newest returns the n newest letters, the newest first. These include the ones that have moved to another store.
-func (s *Store) Newest(n int) (ls []Letter, err error) {
+// Newest returns the n newest dead letters, newest first, including those that have moved to another store.
+func (s *Store) Newest(n int) (letters []Letter, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		cursor := tx.Bucket(bucketTimes).Cursor()
-		for k, _ := cursor.Last(); k != nil && len(ls) < n; k, _ = cursor.Prev() {
-			l, err := letter(tx, k[8:])
+		for k, _ := cursor.Last(); k != nil && len(letters) < n; k, _ = cursor.Prev() {
+			l, err := readLetter(tx, k[8:])
 			if err != nil {
 				return err
 			}
-			if s.alias.show(&l) {
-				ls = append(ls, l)
+			if s.alias.applyTo(&l) {
+				letters = append(letters, l)
 			}
 		}
-		return eachMoved(tx, func(l Letter) {
-			if s.alias.show(&l) {
-				ls = append(ls, l)
+		return forEachMoved(tx, func(l Letter) {
+			if s.alias.applyTo(&l) {
+				letters = append(letters, l)
 			}
 		})
 	})
-	slices.SortStableFunc(ls, func(a, b Letter) int { return cmp.Compare(b.TimeMS, a.TimeMS) })
-	return ls[:min(len(ls), n)], err
+	slices.SortStableFunc(letters, func(a, b Letter) int { return cmp.Compare(b.TimeMS, a.TimeMS) })
+	return letters[:min(len(letters), n)], err
 }
 
-// Get returns a letter with its record.
+// Get returns a dead letter and its record.
 func (s *Store) Get(id string) (l Letter, c Content, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
-		if l, err = letter(tx, []byte(id)); err != nil {
+		if l, err = readLetter(tx, []byte(id)); err != nil {
 			return err
 		}
-		if !s.alias.show(&l) {
+		if !s.alias.applyTo(&l) {
 			return ErrNone
 		}
-		b, err := unseal(tx.Bucket(bucketRecords).Get([]byte(id)))
+		b, err := verifyChecksum(tx.Bucket(bucketRecords).Get([]byte(id)))
 		if err != nil {
 			return err
 		}
-		c, err = Decode(bytes.Clone(b)) // b lives as long as tx
+		c, err = Decode(bytes.Clone(b)) // b is valid only during the transaction
 		return err
 	})
 	return l, c, err
 }
 
-// Drop removes letters and returns how many were there.
+// Drop deletes dead letters, and returns how many of them existed.
 func (s *Store) Drop(ids ...string) (int, error) {
-	return s.drop(ids, func(*bbolt.Tx) error { return nil })
+	return s.deleteLetters(ids, func(*bbolt.Tx) error { return nil })
 }
 
-// drop is Drop, and calls also in the same transaction.
-func (s *Store) drop(ids []string, also func(*bbolt.Tx) error) (int, error) {
-	var gone []string
+// deleteLetters implements Drop, and also calls inSameTx within its transaction.
+func (s *Store) deleteLetters(ids []string, inSameTx func(*bbolt.Tx) error) (int, error) {
+	var deletedRoles []string
 	err := s.db.Batch(func(tx *bbolt.Tx) error {
-		gone = gone[:0]
+		deletedRoles = deletedRoles[:0]
 		for _, id := range ids {
-			l, err := letter(tx, []byte(id))
+			l, err := readLetter(tx, []byte(id))
 			if errors.Is(err, ErrNone) {
 				continue
 			}
@@ -321,28 +324,28 @@ func (s *Store) drop(ids []string, also func(*bbolt.Tx) error) (int, error) {
 				return err
 			}
 			if !l.Part {
-				gone = append(gone, l.Of())
+				deletedRoles = append(deletedRoles, l.Of())
 			}
 		}
-		return also(tx)
+		return inSameTx(tx)
 	})
 	if err != nil {
 		return 0, err
 	}
-	for _, role := range gone {
-		s.add(role, -1)
+	for _, role := range deletedRoles {
+		s.adjustCount(role, -1)
 	}
-	return len(gone), nil
+	return len(deletedRoles), nil
 }
 
-// Counts returns how many letters there are, by pipeline/role.
+// Counts returns the number of dead letters by pipeline/role.
 func (s *Store) Counts() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.alias.counts(s.counts)
+	return s.alias.mapCounts(s.counts)
 }
 
-func (s *Store) add(role string, n int) {
+func (s *Store) adjustCount(role string, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.counts[role] += n; s.counts[role] == 0 {
@@ -354,13 +357,13 @@ func timeKey(l *Letter) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, uint64(l.TimeMS)), l.ID...)
 }
 
-// letter reads a letter, or is ErrNone.
-func letter(tx *bbolt.Tx, id []byte) (l Letter, err error) {
-	sealed := tx.Bucket(bucketLetters).Get(id)
-	if sealed == nil {
+// readLetter returns the metadata of a dead letter, or ErrNone.
+func readLetter(tx *bbolt.Tx, id []byte) (l Letter, err error) {
+	value := tx.Bucket(bucketLetters).Get(id)
+	if value == nil {
 		return l, ErrNone
 	}
-	b, err := unseal(sealed)
+	b, err := verifyChecksum(value)
 	if err == nil {
 		err = json.Unmarshal(b, &l)
 	}
@@ -370,16 +373,16 @@ func letter(tx *bbolt.Tx, id []byte) (l Letter, err error) {
 	return l, nil
 }
 
-func seal(b []byte) []byte {
+func prependChecksum(b []byte) []byte {
 	return slices.Concat(binary.BigEndian.AppendUint32(nil, checksum(b)), b)
 }
 
-func unseal(sealed []byte) ([]byte, error) {
-	if len(sealed) < 4 || binary.BigEndian.Uint32(sealed) != checksum(sealed[4:]) {
+func verifyChecksum(value []byte) ([]byte, error) {
+	if len(value) < 4 || binary.BigEndian.Uint32(value) != checksum(value[4:]) {
 		return nil, fmt.Errorf("%w: a value does not fit its checksum", ErrDamaged)
 	}
-	return sealed[4:], nil
+	return value[4:], nil
 }
 
-// checksum is CRC-32C; bbolt has checksums of its first two pages only.
+// checksum computes CRC-32C. bbolt itself checksums only its first two pages.
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }

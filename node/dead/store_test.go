@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func open(t *testing.T, path string) *Store {
+func openStore(t *testing.T, path string) *Store {
 	t.Helper()
 	s, err := Open(path, true)
 	if err != nil {
@@ -27,18 +27,18 @@ func open(t *testing.T, path string) *Store {
 	return s
 }
 
-// letterOf is a letter of record i of a role.
-func letterOf(role string, i int) Letter {
+// makeLetter returns a dead letter for record i of a role.
+func makeLetter(role string, i int) Letter {
 	return Letter{TimeMS: int64(1000 + i), Pipeline: "p", Role: role, Node: "n1", Attempts: 3, Reason: "no", Record: fmt.Sprintf("a-b-%d-c-d", i)}
 }
 
-// What was put is there after a restart, byte for byte, once, however often it was put.
-func TestPut(t *testing.T) {
+// A dead letter survives a restart byte for byte, and is stored once however often it is put.
+func TestPutIsDurableAndIdempotent(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "dead.db")
-	s := open(t, path)
+	s := openStore(t, path)
 	c := Content{Key: []byte{0, 0xff}, Header: map[string]string{"path": "a\xff\n", "": "x"}, Body: []byte("line\nline\x00\n")}
-	l := letterOf("work", 1)
-	l.Reason, l.Stderr = strings.Repeat("ä", reasonBytesMax), strings.Repeat("ö", stderrBytesMax)+"end"
+	l := makeLetter("work", 1)
+	l.Reason, l.Stderr = strings.Repeat("ä", maxReasonBytes), strings.Repeat("ö", maxStderrBytes)+"end"
 	id, err := s.Put(l, c)
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestPut(t *testing.T) {
 	if again, err := s.Put(l, c); again != id || err != nil {
 		t.Errorf("put again: %s, %v; want %s", again, err, id)
 	}
-	l.Role = "other" // its letter is another, though the record is the same
+	l.Role = "other" // the same record is a different dead letter for another role
 	if other, err := s.Put(l, c); other == id || err != nil {
 		t.Errorf("of another role: %s, %v", other, err)
 	}
@@ -56,7 +56,7 @@ func TestPut(t *testing.T) {
 			t.Error(diff)
 		}
 		got, content, err := s.Get(id)
-		if err != nil || got.ID != id || got.TimeMS != 1001 || got.Bytes != len(c.Body) || len(got.Reason) > reasonBytesMax || len(got.Stderr) > stderrBytesMax || !strings.HasSuffix(got.Stderr, "öend") {
+		if err != nil || got.ID != id || got.TimeMS != 1001 || got.Bytes != len(c.Body) || len(got.Reason) > maxReasonBytes || len(got.Stderr) > maxStderrBytes || !strings.HasSuffix(got.Stderr, "öend") {
 			t.Errorf("got %+v, %v", got, err)
 		}
 		if diff := cmp.Diff(c, content); diff != "" {
@@ -65,15 +65,15 @@ func TestPut(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		s = open(t, path)
+		s = openStore(t, path)
 	}
 }
 
 func TestListAndDrop(t *testing.T) {
-	s := open(t, filepath.Join(t.TempDir(), "dead.db"))
+	s := openStore(t, filepath.Join(t.TempDir(), "dead.db"))
 	var ids []string
 	for i := range 10 {
-		id, err := s.Put(letterOf([]string{"even", "odd"}[i%2], i), Content{Body: fmt.Append(nil, i)})
+		id, err := s.Put(makeLetter([]string{"even", "odd"}[i%2], i), Content{Body: fmt.Append(nil, i)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,13 +112,13 @@ func TestListAndDrop(t *testing.T) {
 	}
 }
 
-// Many at once share their fsyncs, and each is there when its Put returns.
+// Concurrent Puts share their fsyncs, and each dead letter is stored when its Put returns.
 func TestPutAtOnce(t *testing.T) {
-	s := open(t, filepath.Join(t.TempDir(), "dead.db"))
+	s := openStore(t, filepath.Join(t.TempDir(), "dead.db"))
 	var group sync.WaitGroup
 	for i := range 200 {
 		group.Go(func() {
-			id, err := s.Put(letterOf("work", i%100), Content{Body: []byte("x")})
+			id, err := s.Put(makeLetter("work", i%100), Content{Body: []byte("x")})
 			if _, _, there := s.Get(id); err != nil || there != nil {
 				t.Errorf("put %d: %v, %v", i, err, there)
 			}
@@ -130,26 +130,26 @@ func TestPutAtOnce(t *testing.T) {
 	}
 }
 
-// Letters whose ids would be the same do not take each other's place.
-func TestSameID(t *testing.T) {
-	s := open(t, filepath.Join(t.TempDir(), "dead.db"))
-	l := letterOf("work", 1)
-	squatter := letterOf("work", 2)
-	squatter.ID = idOf(l.id())
+// Dead letters whose ID hashes collide do not overwrite each other.
+func TestIDCollision(t *testing.T) {
+	s := openStore(t, filepath.Join(t.TempDir(), "dead.db"))
+	l := makeLetter("work", 1)
+	squatter := makeLetter("work", 2)
+	squatter.ID = formatID(l.idHash())
 	if err := s.db.Update(func(tx *bbolt.Tx) error {
-		return tx.Bucket(bucketLetters).Put([]byte(squatter.ID), seal([]byte(`{"pipeline":"p","role":"work","record":"z"}`)))
+		return tx.Bucket(bucketLetters).Put([]byte(squatter.ID), prependChecksum([]byte(`{"pipeline":"p","role":"work","record":"z"}`)))
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if id, err := s.Put(l, Content{}); id != idOf(l.id()+1) || err != nil {
+	if id, err := s.Put(l, Content{}); id != formatID(l.idHash()+1) || err != nil {
 		t.Errorf("put %s, %v; want the id after %s", id, err, squatter.ID)
 	}
 }
 
-func TestDamaged(t *testing.T) {
+func TestDamagedFileIsDetected(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "dead.db")
-	s := open(t, path)
-	if _, err := s.Put(letterOf("work", 1), Content{Body: bytes.Repeat([]byte("body"), 5000)}); err != nil {
+	s := openStore(t, path)
+	if _, err := s.Put(makeLetter("work", 1), Content{Body: bytes.Repeat([]byte("body"), 5000)}); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
@@ -167,7 +167,7 @@ func TestDamaged(t *testing.T) {
 		"zeroes":      make([]byte, len(whole)),
 		"empty":       nil,
 	} {
-		bad := filepath.Join(t.TempDir(), name) // each its own: one that made the database panic stays locked
+		bad := filepath.Join(t.TempDir(), name) // a separate file for each case, because one that made bbolt panic stays locked
 		if err := os.WriteFile(bad, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -175,7 +175,7 @@ func TestDamaged(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	s = open(t, path)
+	s = openStore(t, path)
 	if err := s.db.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta).Put(keyVersion, []byte{9}) }); err != nil {
 		t.Fatal(err)
 	}
@@ -208,7 +208,7 @@ func BenchmarkPut(b *testing.B) {
 		for pb.Next() {
 			mu.Lock()
 			i++
-			l := letterOf("work", i)
+			l := makeLetter("work", i)
 			mu.Unlock()
 			if _, err := s.Put(l, Content{Body: []byte("body")}); err != nil {
 				b.Error(err)
@@ -217,13 +217,13 @@ func BenchmarkPut(b *testing.B) {
 	})
 }
 
-// A letter that nobody could find after a restart is not said to be kept. One that was refused is there, once,
-// when the file is.
-func TestPutIntoAFileThatIsGone(t *testing.T) {
+// Put must not report success for a dead letter that could not be found after a restart. Once the file is back, the
+// rejected dead letter is stored exactly once.
+func TestPutFailsIfFileWasRemoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "dead.db")
-	s := open(t, path)
+	s := openStore(t, path)
 	put := func(i int) error {
-		_, err := s.Put(letterOf("work", i), Content{Body: []byte("x")})
+		_, err := s.Put(makeLetter("work", i), Content{Body: []byte("x")})
 		return err
 	}
 	if err := put(0); err != nil {
@@ -251,6 +251,6 @@ func TestPutIntoAFileThatIsGone(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		s = open(t, path)
+		s = openStore(t, path)
 	}
 }

@@ -7,36 +7,38 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Ticket is the record ID that a replay has given to a letter. If that replay is interrupted, the next one uses the same ID, so that
-// sinks recognize the record. A ticket never leaves its store, and is deleted with its letter.
+// Ticket is the record ID that a replay has assigned to a dead letter. If the replay is interrupted, the next one
+// reuses the ID, so that sinks can deduplicate the record. A ticket never leaves its store, and is deleted with its
+// dead letter.
 type Ticket struct {
 	Source uint64 `json:"source"`
 	Gen    uint64 `json:"gen"`
 	Seq    uint64 `json:"seq"`
 }
 
-// ticketed is a stored letter. A release that does not know tickets reads only the letter.
-type ticketed struct {
+// letterWithTicket is the stored form of a dead letter that has a ticket. Older releases ignore the extra field.
+type letterWithTicket struct {
 	Letter
 	Ticket Ticket `json:"ticket"`
 }
 
-// Issue gives consecutive tickets to letters, and returns when they are on the disk. The number of a letter that is gone stays unused.
+// Issue assigns consecutive tickets, starting with first, to the dead letters with the given ids, and returns once they
+// are durable. The sequence number for a dead letter that no longer exists is left unused.
 func (s *Store) Issue(first Ticket, ids []string) error {
 	return s.db.Update(func(tx *bbolt.Tx) error {
 		for i, id := range ids {
-			l, err := letter(tx, []byte(id))
+			l, err := readLetter(tx, []byte(id))
 			if errors.Is(err, ErrNone) {
 				continue
 			}
 			if err != nil {
 				return err
 			}
-			b, err := json.Marshal(ticketed{l, Ticket{first.Source, first.Gen, first.Seq + uint64(i)}})
+			b, err := json.Marshal(letterWithTicket{l, Ticket{first.Source, first.Gen, first.Seq + uint64(i)}})
 			if err != nil {
 				return err
 			}
-			if err := tx.Bucket(bucketLetters).Put([]byte(id), seal(b)); err != nil {
+			if err := tx.Bucket(bucketLetters).Put([]byte(id), prependChecksum(b)); err != nil {
 				return err
 			}
 		}
@@ -44,16 +46,16 @@ func (s *Store) Issue(first Ticket, ids []string) error {
 	})
 }
 
-// Tickets returns all tickets, by the ids of their letters.
+// Tickets returns all tickets, keyed by the ID of their dead letter.
 func (s *Store) Tickets() (map[string]Ticket, error) {
 	tickets := make(map[string]Ticket)
 	err := s.db.View(func(tx *bbolt.Tx) error {
-		return tx.Bucket(bucketLetters).ForEach(func(id, sealed []byte) error {
-			b, err := unseal(sealed)
+		return tx.Bucket(bucketLetters).ForEach(func(id, value []byte) error {
+			b, err := verifyChecksum(value)
 			if err != nil {
 				return err
 			}
-			var l ticketed
+			var l letterWithTicket
 			if err := json.Unmarshal(b, &l); err != nil {
 				return err
 			}

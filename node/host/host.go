@@ -1,5 +1,8 @@
-// Package host, which programs that use weir do not need, reads the figures of this machine, of this process and of the programs that it
-// runs, from Linux's /proc, or elsewhere from ps. A figure that cannot be read is 0. All functions may be called concurrently.
+// Package host reads resource statistics of this machine, of this process, and of the programs that it runs. It uses
+// /proc on Linux, and ps elsewhere. A value that cannot be read is reported as 0. All functions are safe for
+// concurrent use.
+//
+// Programs that use weir do not need this package.
 package host
 
 import (
@@ -14,36 +17,37 @@ import (
 )
 
 const (
-	// processesMax is how many processes of a node are looked at: a program may fork without end.
-	processesMax = 1024
-	// idleLeast is the share of its time that a machine must be idle to have CPU left.
-	idleLeast = 0.15
+	// maxProcesses limits how many of a node's processes are inspected, since a program may fork without limit.
+	maxProcesses = 1024
+	// minIdleFraction is the fraction of its time that a machine must be idle to count as having spare CPU.
+	minIdleFraction = 0.15
 )
 
-// Machine returns the figures of this machine, with the disk that has dir.
+// Machine returns the statistics of this machine. The disk statistics are those of the file system that contains dir.
 func Machine(dir string) api.Host {
 	h := api.Host{CPUs: runtime.NumCPU()}
 	h.Name, _ = os.Hostname()
-	h.CPUBusySeconds, h.CPUIdleSeconds = machineCPU()
+	h.CPUBusySeconds, h.CPUIdleSeconds = machineCPUSeconds()
 	if disk := new(unix.Statfs_t); unix.Statfs(dir, disk) == nil {
 		h.DiskBytes, h.DiskFreeBytes = disk.Blocks*uint64(disk.Bsize), disk.Bavail*uint64(disk.Bsize)
 	}
-	addFigures(&h)
+	addSystemStats(&h)
 	return h
 }
 
-// Processes returns this process, and then those below it.
-func Processes() []api.Process { return processes() }
+// Processes returns this process, followed by its descendants.
+func Processes() []api.Process { return listProcesses() }
 
-// MeasureCPU takes so long, and longer on a busy machine. It says how many CPUs this process and its programs have used meanwhile, and
-// whether they can get no more: the machine has none left, or the quota of their container is spent.
-func MeasureCPU(d time.Duration) (used float64, spent bool) {
-	began, own := time.Now(), treeCPU()
-	busy, idle := machineCPU()
-	time.Sleep(d - time.Since(began))
-	took := time.Since(began)
-	used = max(treeCPU()-own, 0) / took.Seconds()
-	busyNow, idleNow := machineCPU()
-	quota := float64(platform.WorkerCount()) // Go takes it from the cgroup
-	return used, idleNow-idle < idleLeast*(busyNow-busy+idleNow-idle) || used > (1-idleLeast)*quota
+// MeasureCPU samples CPU usage for d, or longer on a busy machine. used is the average number of CPUs that this
+// process and its programs used meanwhile. saturated reports that they cannot get more, because the machine has no
+// spare CPU or their container's quota is exhausted.
+func MeasureCPU(d time.Duration) (used float64, saturated bool) {
+	startedAt, cpuBefore := time.Now(), processTreeCPUSeconds()
+	busy, idle := machineCPUSeconds()
+	time.Sleep(d - time.Since(startedAt))
+	elapsed := time.Since(startedAt)
+	used = max(processTreeCPUSeconds()-cpuBefore, 0) / elapsed.Seconds()
+	busyNow, idleNow := machineCPUSeconds()
+	quota := float64(platform.WorkerCount()) // the Go runtime derives it from the cgroup
+	return used, idleNow-idle < minIdleFraction*(busyNow-busy+idleNow-idle) || used > (1-minIdleFraction)*quota
 }

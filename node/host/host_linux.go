@@ -12,11 +12,11 @@ import (
 	"weir/node/api"
 )
 
-// ticks is how many units of CPU time make a second in /proc (USER_HZ, proc(5)).
-const ticks = 100
+// clockTicksPerSecond is the unit of CPU times in /proc (USER_HZ, see proc(5)).
+const clockTicksPerSecond = 100
 
-// addFigures adds uptime, load, memory and traffic.
-func addFigures(h *api.Host) {
+// addSystemStats fills in the machine's uptime, load average, memory and network traffic.
+func addSystemStats(h *api.Host) {
 	if info := new(unix.Sysinfo_t); unix.Sysinfo(info) == nil {
 		unit := uint64(info.Unit)
 		h.UptimeSeconds, h.Load1 = int64(info.Uptime), float64(info.Loads[0])/(1<<unix.SI_LOAD_SHIFT)
@@ -35,16 +35,16 @@ func addFigures(h *api.Host) {
 	}
 }
 
-// machineCPU returns for how many seconds the CPUs that this process may use have worked, and rested.
-func machineCPU() (busy, idle float64) {
-	var ours unix.CPUSet
+// machineCPUSeconds returns the total busy and idle time of the CPUs on which this process may run.
+func machineCPUSeconds() (busy, idle float64) {
+	var allowed unix.CPUSet
 	fs, err := procfs.NewDefaultFS()
-	if err != nil || unix.SchedGetaffinity(0, &ours) != nil {
+	if err != nil || unix.SchedGetaffinity(0, &allowed) != nil {
 		return 0, 0
 	}
 	stat, _ := fs.Stat()
 	for number, cpu := range stat.CPU {
-		if ours.IsSet(int(number)) {
+		if allowed.IsSet(int(number)) {
 			busy += cpu.User + cpu.Nice + cpu.System + cpu.IRQ + cpu.SoftIRQ + cpu.Steal
 			idle += cpu.Idle + cpu.Iowait
 		}
@@ -52,8 +52,9 @@ func machineCPU() (busy, idle float64) {
 	return busy, idle
 }
 
-func processes() (all []api.Process) {
-	for _, p := range tree() {
+// listProcesses implements Processes with /proc.
+func listProcesses() (all []api.Process) {
+	for _, p := range readProcessTree() {
 		started, _ := p.StartTime()
 		all = append(all, api.Process{
 			PID: p.PID, Parent: p.PPID, Name: p.Comm, StartedMS: int64(started * 1000),
@@ -63,39 +64,41 @@ func processes() (all []api.Process) {
 	return all
 }
 
-// tree reads this process and those below it.
-func tree() (all []procfs.ProcStat) {
+// readProcessTree returns the /proc entries of this process and its descendants, breadth first, up to maxProcesses.
+func readProcessTree() (all []procfs.ProcStat) {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return nil
 	}
-	for pids := []int{os.Getpid()}; len(pids) > 0 && len(all) < processesMax; pids = pids[1:] {
+	for pids := []int{os.Getpid()}; len(pids) > 0 && len(all) < maxProcesses; pids = pids[1:] {
 		p, err := fs.Proc(pids[0])
 		if err != nil {
-			continue // the process has ended
+			continue // the process has exited
 		}
 		if stat, err := p.Stat(); err == nil {
-			all, pids = append(all, stat), append(pids, children(stat)...)
+			all, pids = append(all, stat), append(pids, childPIDs(stat)...)
 		}
 	}
 	return all
 }
 
-func children(p procfs.ProcStat) (pids []int) {
+// childPIDs returns the children of p. Linux lists them separately for each thread.
+func childPIDs(p procfs.ProcStat) (pids []int) {
 	if p.NumThreads == 1 {
 		return platform.ChildPIDs(p.PID, p.PID)
 	}
-	threads, _ := procfs.AllThreads(p.PID) // the process has ended
+	threads, _ := procfs.AllThreads(p.PID) // fails only if the process has exited
 	for _, thread := range threads {
 		pids = append(pids, platform.ChildPIDs(p.PID, thread.PID)...)
 	}
 	return pids
 }
 
-// treeCPU returns the CPU seconds of this process and of all its programs, also of those that have ended.
-func treeCPU() (seconds float64) {
-	for _, p := range tree() {
-		seconds += p.CPUTime() + float64(p.CUTime+p.CSTime)/ticks
+// processTreeCPUSeconds returns the CPU time of this process and all its descendants, including those that have
+// exited.
+func processTreeCPUSeconds() (seconds float64) {
+	for _, p := range readProcessTree() {
+		seconds += p.CPUTime() + float64(p.CUTime+p.CSTime)/clockTicksPerSecond
 	}
 	return seconds
 }

@@ -11,43 +11,45 @@ import (
 	"weir/node/api"
 )
 
-// addFigures adds nothing: POSIX does not tell uptime, load, memory or traffic.
-func addFigures(*api.Host) {}
+// addSystemStats does nothing, because POSIX has no interface for uptime, load average, memory or network traffic.
+func addSystemStats(*api.Host) {}
 
-// machineCPU does not know how long the CPUs have worked and rested.
-func machineCPU() (busy, idle float64) { return 0, 0 }
+// machineCPUSeconds returns zeros, because there is no portable source for the busy and idle time of the CPUs.
+func machineCPUSeconds() (busy, idle float64) { return 0, 0 }
 
-func processes() (all []api.Process) {
-	var next []platform.Process
+// listProcesses implements Processes with ps. It walks the process tree breadth first, up to maxProcesses.
+func listProcesses() (all []api.Process) {
+	var queue []platform.Process
 	children := make(map[int][]platform.Process)
 	for _, p := range platform.Processes() {
 		if p.PID == os.Getpid() {
-			next = append(next, p)
+			queue = append(queue, p)
 		} else {
 			children[p.Parent] = append(children[p.Parent], p)
 		}
 	}
-	for ; len(next) > 0 && len(all) < processesMax; next = next[1:] {
-		p := next[0]
+	for ; len(queue) > 0 && len(all) < maxProcesses; queue = queue[1:] {
+		p := queue[0]
 		all = append(all, api.Process{
 			PID: p.PID, Parent: p.Parent, Name: p.Name, StartedMS: time.Now().Add(-p.Age).UnixMilli(),
 			CPUSeconds: p.CPU.Seconds(), RSSBytes: p.RSSBytes, VirtualBytes: p.VirtualBytes,
 		})
-		next = append(next, children[p.PID]...)
+		queue = append(queue, children[p.PID]...)
 	}
 	return all
 }
 
-// treeCPU returns the CPU seconds of this process, of the programs that it has waited for, and of the processes that live below it.
-func treeCPU() (seconds float64) {
-	for _, p := range processes() {
+// processTreeCPUSeconds returns the CPU time of this process, of the children that it has reaped, and of its live
+// descendants.
+func processTreeCPUSeconds() (seconds float64) {
+	for _, p := range listProcesses() {
 		if p.PID != os.Getpid() {
 			seconds += p.CPUSeconds
 		}
 	}
 	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var used syscall.Rusage
-		_ = syscall.Getrusage(who, &used) // fails for a wrong argument only
+		_ = syscall.Getrusage(who, &used) // fails only for an invalid argument
 		seconds += time.Duration(used.Utime.Nano() + used.Stime.Nano()).Seconds()
 	}
 	return seconds

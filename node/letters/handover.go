@@ -14,103 +14,108 @@ import (
 	"weir/topology"
 )
 
-// A node that leaves hands its letters to one that stays, and an ephemeral node hands them to a lasting one as soon as there is one.
-// The giver drops a group when the heir has stored it. A kill in between leaves two copies, which count as one letter (copies.go).
+// A departing node hands its dead letters over to a node that stays. An ephemeral node hands them to a persistent one
+// as soon as there is one. The sender deletes each batch after the receiver has stored it. A crash in between leaves
+// two copies, which deduplication later reduces to one (dedup.go).
 //
-// The heir's copy must not yield to the one that the giver is about to drop. So the giver hides the group from comparisons, and the heir
-// follows no holdings of the giver that are older than the last group.
+// Deduplication must not delete the receiver's copy in favor of the one that the sender is about to delete. The sender
+// therefore omits the batch from its inventories, the lists of stored IDs that nodes compare. The receiver in turn
+// ignores any inventory that the sender took before its last batch.
 
 const (
-	// lockedWait is how long a node that leaves waits for letters that a replay or a drop has, and lockedLook how often it looks.
-	lockedWait = 2 * time.Second
-	lockedLook = 10 * time.Millisecond
-	// strandedWait is how long a node stays after a failed hand-over, so that the client of its drain hears of that.
-	strandedWait = time.Second
+	// lockedLetterTimeout is how long a departing node waits for dead letters that a replay or a drop has locked.
+	lockedLetterTimeout = 2 * time.Second
+	// handoverPollInterval is how often it checks for those, and for writes in progress.
+	handoverPollInterval = 10 * time.Millisecond
+	// failureExitDelay is how long a node stays up after a failed handover, so that the client of its drain is notified.
+	failureExitDelay = time.Second
 )
 
-// errNoHeir is why letters stay on a node that leaves.
-var errNoHeir = errors.New("no other node with a data dir takes them")
+// errNoSuccessor explains why dead letters remain on a departing node.
+var errNoSuccessor = errors.New("no other node with a data dir takes them")
 
-// errStale is why a comparison has to be repeated.
-var errStale = errors.New("the node has handed letters over since it was asked")
+// errStaleInventory means that a comparison must be repeated.
+var errStaleInventory = errors.New("the node has handed letters over since it was asked")
 
-// stamp orders the holdings of a node and the groups that it hands over.
-type stamp struct {
+// handoverSeq is a sequence number that orders a node's inventories relative to the batches that it hands over.
+type handoverSeq struct {
 	Boot   uint64 `json:"boot"`
-	Groups uint64 `json:"groups"` // So many hand-overs of a group have begun in that boot.
+	Groups uint64 `json:"groups"` // the number of batch transfers started in that boot
 }
 
-func (s stamp) before(o stamp) bool {
+func (s handoverSeq) before(o handoverSeq) bool {
 	return s.Boot < o.Boot || s.Boot == o.Boot && s.Groups < o.Groups
 }
 
-// bequest is a group of letters for an heir. One without letters only asks whether the node would take some.
-type bequest struct {
+// handoverRequest carries a batch of dead letters to a successor. An empty one only asks whether the node accepts any.
+type handoverRequest struct {
 	Node    topology.NodeID `json:"node"`
-	Stamp   stamp           `json:"stamp"`
-	Letters []encoded       `json:"letters,omitempty"`
+	Stamp   handoverSeq     `json:"stamp"`
+	Letters []wireLetter    `json:"letters,omitempty"`
 }
 
-// ExpectHeir says that a client counts on Leave to hand all letters over.
-func (ls *Letters) ExpectHeir() { ls.heirExpected.Store(true) }
+// ExpectHeir records that a client relies on Leave to hand all dead letters over to a successor.
+func (ls *Letters) ExpectHeir() { ls.handoverExpected.Store(true) }
 
-// Stranded is closed when Leave has failed to do so after ExpectHeir.
-func (ls *Letters) Stranded() <-chan struct{} { return ls.stranded }
+// Stranded returns a channel that is closed if ExpectHeir was called and Leave has failed to hand everything over.
+func (ls *Letters) Stranded() <-chan struct{} { return ls.handoverFailed }
 
-// Leave hands all letters of this node to another one, and takes no more. If that fails, the letters wait here for the node's next start.
-// It is called once.
+// Leave hands all dead letters of this node over to another one, and stops accepting more. If that fails, they remain
+// on disk until the node starts again. Leave must be called only once.
 func (ls *Letters) Leave(ctx context.Context) {
 	if ls.Store == nil || ls.OwnPipeline != "" {
 		return
 	}
-	heirs := ls.keepersThat(lasting)
+	successors := ls.candidateOwners(isPersistent)
 	if ls.Ephemeral {
-		heirs = append(heirs, ls.keepersThat(topology.Node.Ephemeral)...)
+		successors = append(successors, ls.candidateOwners(topology.Node.Ephemeral)...)
 	}
-	ls.close(ctx, len(heirs) > 0)
-	moved, err := ls.handOver(ctx, heirs)
+	ls.setWritesClosed(ctx, len(successors) > 0)
+	moved, err := ls.handOver(ctx, successors)
 	if err != nil {
-		ls.close(ctx, false) // Nodes without a disk may still need this one.
-		if len(heirs) > 0 || ls.Ephemeral || ls.heirExpected.Load() {
-			ls.Log.Warn("dead letters stay in the data dir of this node until it starts again", "letters", ls.count(), "err", err)
+		ls.setWritesClosed(ctx, false) // Nodes without a disk may still need this one.
+		if len(successors) > 0 || ls.Ephemeral || ls.handoverExpected.Load() {
+			ls.Log.Warn("dead letters stay in the data dir of this node until it starts again", "letters", ls.storedCount(), "err", err)
 		}
-		if ls.heirExpected.Load() {
-			close(ls.stranded)
-			_ = wait.Sleep(ctx, strandedWait) // The node ends in any case.
+		if ls.handoverExpected.Load() {
+			close(ls.handoverFailed)
+			_ = wait.Sleep(ctx, failureExitDelay) // The node exits in any case.
 		}
 	}
-	if moved > 0 && wait.Acquire(ctx, ls.backlog.turn) == nil { // No older announcement is under way then.
-		defer func() { <-ls.backlog.turn }()
+	if moved > 0 && wait.Acquire(ctx, ls.backlog.lock) == nil { // The lock ensures that no older announcement is in flight.
+		defer func() { <-ls.backlog.lock }()
 		ls.backlog.emptied = err == nil
 		ls.announce(ctx, true)
 	}
 }
 
-// shed hands the letters of an ephemeral node to a lasting one, if there is any. It reports whether nothing is left to try.
-func (ls *Letters) shed(ctx context.Context) bool {
+// offloadIfEphemeral hands the dead letters of an ephemeral node over to a persistent one, if there is any. It reports
+// false if it should be retried.
+func (ls *Letters) offloadIfEphemeral(ctx context.Context) bool {
 	if !ls.Ephemeral || ls.OwnPipeline != "" {
 		return true
 	}
-	heirs := ls.keepersThat(lasting)
-	if len(heirs) == 0 {
+	successors := ls.candidateOwners(isPersistent)
+	if len(successors) == 0 {
 		return true
 	}
-	_, err := ls.handOver(ctx, heirs)
+	_, err := ls.handOver(ctx, successors)
 	if err != nil {
 		ls.Log.Debug("dead letters not handed over, trying again", "err", err)
 	}
 	return err == nil
 }
 
-func lasting(n topology.Node) bool { return !n.Ephemeral() }
+func isPersistent(n topology.Node) bool { return !n.Ephemeral() }
 
-// keepersThat returns the other nodes of the roster that keep the letters of the cluster and fit, the voters first.
-func (ls *Letters) keepersThat(fits func(topology.Node) bool) []topology.NodeID {
+// candidateOwners returns the other matching nodes in the roster that can store the cluster's dead letters, voters
+// first.
+func (ls *Letters) candidateOwners(matches func(topology.Node) bool) []topology.NodeID {
 	s := ls.State()
 	var voters, others []topology.NodeID
 	for _, n := range s.Roster {
 		switch {
-		case !n.Disk || n.ID == ls.Self || slices.Contains(n.Tags, topology.TagCaller) || !fits(n):
+		case !n.Disk || n.ID == ls.Self || slices.Contains(n.Tags, topology.TagCaller) || !matches(n):
 		case s.Votes(n.ID):
 			voters = append(voters, n.ID)
 		default:
@@ -120,47 +125,47 @@ func (ls *Letters) keepersThat(fits func(topology.Node) bool) []topology.NodeID 
 	return append(voters, others...)
 }
 
-// close sets whether this node refuses further letters. If so, it waits for those that are being stored.
-func (ls *Letters) close(ctx context.Context, closed bool) {
+// setWritesClosed sets whether this node rejects further dead letters. When closing, it waits for writes in progress.
+func (ls *Letters) setWritesClosed(ctx context.Context, closed bool) {
 	for {
 		ls.mu.Lock()
-		ls.closed = closed
-		storing := ls.storing
+		ls.writesClosed = closed
+		active := ls.activeWrites
 		ls.mu.Unlock()
-		if !closed || storing == 0 || wait.Sleep(ctx, lockedLook) != nil {
+		if !closed || active == 0 || wait.Sleep(ctx, handoverPollInterval) != nil {
 			return
 		}
 	}
 }
 
-func (ls *Letters) count() (letters int) {
+func (ls *Letters) storedCount() (letters int) {
 	for _, n := range ls.Store.Counts() {
 		letters += n
 	}
 	return letters
 }
 
-// handOver moves all letters to the first of the heirs that takes them, and returns how many have moved.
-func (ls *Letters) handOver(ctx context.Context, heirs []topology.NodeID) (moved int, _ error) {
-	if err := wait.Acquire(ctx, ls.giving); err != nil {
+// handOver moves all dead letters to the first successor that accepts them, and returns how many it moved.
+func (ls *Letters) handOver(ctx context.Context, successors []topology.NodeID) (moved int, _ error) {
+	if err := wait.Acquire(ctx, ls.handoverLock); err != nil {
 		return 0, err
 	}
-	defer func() { <-ls.giving }()
+	defer func() { <-ls.handoverLock }()
 	ids, err := ls.Store.IDs()
 	if len(ids) == 0 || err != nil {
 		return 0, err
 	}
-	willing, _ := peers.AskAll[struct{}](ctx, ls.Peers, heirs, "dead/inherit", bequest{Node: ls.Self}, lettersWait)
-	err = errNoHeir
-	for _, heir := range heirs {
-		if _, takes := willing[heir]; !takes {
+	willing, _ := peers.AskAll[struct{}](ctx, ls.Peers, successors, "dead/inherit", handoverRequest{Node: ls.Self}, requestTimeout)
+	err = errNoSuccessor
+	for _, to := range successors {
+		if _, accepts := willing[to]; !accepts {
 			continue
 		}
 		var n int
-		n, err = ls.giveAll(ctx, heir)
+		n, err = ls.transferAll(ctx, to)
 		if n > 0 {
 			moved += n
-			ls.Log.Info("dead letters handed over", "letters", n, "peer", heir)
+			ls.Log.Info("dead letters handed over", "letters", n, "peer", to)
 		}
 		if err == nil {
 			break
@@ -169,12 +174,12 @@ func (ls *Letters) handOver(ctx context.Context, heirs []topology.NodeID) (moved
 	return moved, err
 }
 
-// giveAll moves letters to an heir until none is left.
-func (ls *Letters) giveAll(ctx context.Context, heir topology.NodeID) (moved int, _ error) {
-	if tickets, _ := ls.Store.Tickets(); len(tickets) > 0 { // IDs reports what is wrong with the store.
+// transferAll moves dead letters to another node until none is left.
+func (ls *Letters) transferAll(ctx context.Context, to topology.NodeID) (moved int, _ error) {
+	if tickets, _ := ls.Store.Tickets(); len(tickets) > 0 { // If the store is broken, IDs reports that below.
 		ls.Log.Warn("dead letters of an interrupted replay are handed over: the next replay may deliver them twice", "letters", len(tickets))
 	}
-	for since := time.Now(); ; {
+	for progressAt := time.Now(); ; {
 		ids, err := ls.Store.IDs()
 		if len(ids) == 0 || err != nil {
 			return moved, err
@@ -182,89 +187,90 @@ func (ls *Letters) giveAll(ctx context.Context, heir topology.NodeID) (moved int
 		before := moved
 		for len(ids) > 0 {
 			var n int
-			n, ids, err = ls.giveGroup(ctx, heir, ids)
+			n, ids, err = ls.transferBatch(ctx, to, ids)
 			if err != nil {
-				return moved, fmt.Errorf("hand over to %s: %w", heir, err)
+				return moved, fmt.Errorf("hand over to %s: %w", to, err)
 			}
 			moved += n
 		}
 		switch {
 		case moved > before:
-			since = time.Now()
-		case time.Since(since) >= lockedWait:
+			progressAt = time.Now()
+		case time.Since(progressAt) >= lockedLetterTimeout:
 			return moved, errors.New("a replay has them")
-		case wait.Sleep(ctx, lockedLook) != nil:
+		case wait.Sleep(ctx, handoverPollInterval) != nil:
 			return moved, context.Cause(ctx)
 		}
 	}
 }
 
-// giveGroup moves the first of some letters, and returns how many have moved and the rest. It skips those that are locked.
-func (ls *Letters) giveGroup(ctx context.Context, heir topology.NodeID, ids []string) (moved int, rest []string, _ error) {
-	group, count, err := ls.readGroup(ctx, ids)
+// transferBatch moves one batch from the front of ids, skipping locked dead letters. It returns how many it moved, and
+// the remaining IDs.
+func (ls *Letters) transferBatch(ctx context.Context, to topology.NodeID, ids []string) (moved int, rest []string, _ error) {
+	batch, count, err := ls.readBatch(ctx, ids)
 	if err != nil {
 		return 0, nil, err
 	}
-	b := bequest{Node: ls.Self}
+	req := handoverRequest{Node: ls.Self}
 	var letters []dead.Letter
-	hidden := make(map[string]bool)
+	inTransfer := make(map[string]bool)
 	ls.mu.Lock()
-	for _, e := range group {
+	for _, e := range batch {
 		if !ls.locked[e.Letter.ID] {
 			ls.locked[e.Letter.ID] = true
-			hidden[e.Letter.ID] = true
-			b.Letters = append(b.Letters, e)
+			inTransfer[e.Letter.ID] = true
+			req.Letters = append(req.Letters, e)
 			letters = append(letters, e.Letter)
 		}
 	}
-	ls.stamp.Groups++
-	ls.hidden = hidden
-	b.Stamp = ls.stamp
+	ls.handoverSeq.Groups++
+	ls.inTransfer = inTransfer
+	req.Stamp = ls.handoverSeq
 	ls.mu.Unlock()
-	defer ls.reveal()
+	defer ls.endTransfer()
 	if len(letters) == 0 {
 		return 0, ids[count:], nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, keepWait)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if _, err := peers.AskOne[struct{}](ctx, ls.Peers, heir, "dead/inherit", b); err != nil {
+	if _, err := peers.AskOne[struct{}](ctx, ls.Peers, to, "dead/inherit", req); err != nil {
 		return 0, nil, err
 	}
-	defer ls.note(ids[:count]...)
+	defer ls.markChanged(ids[:count]...)
 	return len(letters), ids[count:], ls.Store.Moved(letters)
 }
 
-// reveal ends the hand-over of a group.
-func (ls *Letters) reveal() {
+// endTransfer unlocks the batch in transfer, and includes it in inventories again.
+func (ls *Letters) endTransfer() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	for id := range ls.hidden {
+	for id := range ls.inTransfer {
 		delete(ls.locked, id)
 	}
-	ls.hidden = nil
+	ls.inTransfer = nil
 }
 
-// holdingsOf returns what this node tells others of some ids.
-func (ls *Letters) holdingsOf(ids []string) (ours holdings, err error) {
+// takeInventory returns which of the IDs this node stores or has retired, omitting the batch in transfer.
+func (ls *Letters) takeInventory(ids []string) (ours inventory, err error) {
 	ls.mu.Lock()
-	ours = holdings{Node: ls.Self, Stamp: ls.stamp}
-	hidden := ls.hidden
+	ours = inventory{Node: ls.Self, Stamp: ls.handoverSeq}
+	inTransfer := ls.inTransfer
 	ls.mu.Unlock()
 	ours.Held, ours.Retired, err = ls.Store.Find(ids)
-	ours.Held = slices.DeleteFunc(ours.Held, func(id string) bool { return hidden[id] })
+	ours.Held = slices.DeleteFunc(ours.Held, func(id string) bool { return inTransfer[id] })
 	return ours, err
 }
 
-// answerInherit stores letters that another node is about to drop.
-func (ls *Letters) answerInherit(ctx context.Context, b bequest) (none struct{}, _ error) {
+// handleHandover stores dead letters that another node is about to delete.
+func (ls *Letters) handleHandover(ctx context.Context, req handoverRequest) (none struct{}, _ error) {
 	if ls.OwnPipeline != "" {
 		return none, api.Conflict.Errorf("node %s keeps only the dead letters of its own run", ls.Self)
 	}
-	if err := wait.Acquire(ctx, ls.yielding); err != nil {
+	if err := wait.Acquire(ctx, ls.dedupLock); err != nil {
 		return none, err
 	}
-	ls.keepers.noteGiver(b.Node, b.Stamp)
-	<-ls.yielding
-	_, err := ls.answerKeepAll(ctx, b.Letters)
+	ls.owners.recordHandover(req.Node, req.Stamp)
+	<-ls.dedupLock
+	_, err := ls.handleStoreBatch(ctx, req.Letters)
 	return none, err
 }

@@ -1,9 +1,12 @@
-// Package letters, which programs that use weir do not need, keeps dead letters: records that a role could not handle. A node with a data
-// dir keeps its own, until it leaves. Any other node, and an ephemeral one, sends them to one that has a data dir. Every node can list,
-// replay and drop the letters of the whole cluster.
+// Package letters stores, lists, replays and drops dead letters, which are records that a role could not process.
+// Programs that use weir do not need this package.
 //
-// Write runs in the goroutine of the handler that failed. A replay starts a goroutine for each role, and a comparison of letters one for
-// each other node. Both wait for them.
+// A node with a data directory stores its own dead letters until it leaves. A node without one, or an ephemeral node
+// such as a spot instance, sends them to a node that has one. A node that stores a dead letter is called its owner.
+// Any node can list, replay and drop the dead letters of the entire cluster.
+//
+// Write runs in the goroutine of the handler that failed. A replay starts a goroutine for each role, and deduplication
+// starts one for each other node. Both wait for their goroutines.
 package letters
 
 import (
@@ -27,103 +30,110 @@ import (
 )
 
 const (
-	// keepWait is how long another node may take to store a dead letter.
-	keepWait = peers.AnswerWait
-	// warnEvery is how often the log repeats that dead letters wait.
-	warnEvery = time.Minute
-	// retryMin and retryMax are the pauses between two tries to store a letter.
-	retryMin = 100 * time.Millisecond
-	retryMax = 5 * time.Second
-	// recentMax is how many letters are read when a role starts: as many as its inlet remembers.
-	recentMax = 4096
+	// storeTimeout is how long another node may take to store a dead letter.
+	storeTimeout = peers.AnswerWait
+	// warnInterval is the minimum time between two log messages about dead letters that cannot be stored.
+	warnInterval = time.Minute
+	// minRetryDelay and maxRetryDelay bound the backoff between attempts to store a dead letter.
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 5 * time.Second
+	// maxRecentLetters is how many dead letters are read when a role starts. It equals the number that an inlet tracks.
+	maxRecentLetters = 4096
 )
 
-// Config is what dead letters use of a node.
+// Config holds what Letters needs from its node.
 type Config struct {
 	Self   topology.NodeID
-	Store  *dead.Store // nil: the node has no data dir
+	Store  *dead.Store // nil if the node has no data directory
 	State  func() *consensus.State
 	Peers  *peers.Peers
 	Runner *runner.Runner
-	Kept   func(stream.Letter) // is called after each dead letter of this node was stored; nil: no call
+	Kept   func(stream.Letter) // called after each dead letter from this node is stored; may be nil
 	Log    *slog.Logger
 
-	// OwnPipeline is that of a caller with a Store, which keeps all its letters and no others; "": the node is no such caller.
+	// OwnPipeline is set on a caller with a Store. A caller is the node of a command that runs its own pipeline. It
+	// stores all dead letters of that pipeline, and no others.
 	OwnPipeline string
 
-	Boot      uint64 // of Self
-	Ephemeral bool   // Self keeps letters only while no lasting node can.
+	Boot      uint64 // the incarnation number of Self
+	Ephemeral bool   // Self stores dead letters only while no persistent node can
 }
 
-// Letters handles the dead letters of a node, and those that it keeps for others. Its methods may be called concurrently.
+// Letters is the dead-letter service of a node. It handles the node's own dead letters, and those that it stores for
+// other nodes. Its methods may be called concurrently.
 type Letters struct {
 	Config
-	backlog backlog
-	keepers keepers
-	// yielding has length 1. It is held while copies are dropped, and while a replay takes its letters: so no replay has a copy that
-	// yields. It is no mutex, since a drop waits for a timer, and virtual time stands while a goroutine waits for a mutex.
-	yielding chan struct{}
-	queue    *groupcommit.Queue[*queued] // letters that wait to be stored
-	giving   chan struct{}               // length 1: held during a hand-over
-	replays  atomic.Int64                // So many replays that were asked of this node are under way, on any keeper.
+	backlog compareBacklog
+	owners  ownerTracker
+	// dedupLock is held while duplicates are dropped, and while a replay claims its dead letters, so that no replay uses
+	// a copy that is being dropped. It is a channel of capacity 1 instead of a mutex, because a drop waits for a timer,
+	// and the virtual time of tests does not advance while a goroutine waits for a mutex.
+	dedupLock     chan struct{}
+	writeQueue    *groupcommit.Queue[*pendingWrite] // dead letters that wait to be stored
+	handoverLock  chan struct{}                     // capacity 1; held during a handover to another node
+	activeReplays atomic.Int64                      // replays that this node coordinates, on whichever owners they run
 
-	heirExpected atomic.Bool   // A client waits for this node's drain, and counts on the hand-over.
-	stranded     chan struct{} // It is closed when that hand-over has failed.
+	handoverExpected atomic.Bool   // a client is waiting for this node's drain, and relies on the handover
+	handoverFailed   chan struct{} // closed when that handover has failed
 
-	mu     sync.Mutex
-	waits  map[*stream.Letter]string // why each waiting letter is not stored yet
-	warned time.Time                 // when the log last said so
-	keeper topology.NodeID           // the node that stored the last letter
-	locked map[string]bool           // the ids of letters that are being replayed or dropped
+	// mu protects the fields below.
+	mu          sync.Mutex
+	waitReasons map[*stream.Letter]string // why each waiting dead letter is not stored yet
+	warnedAt    time.Time                 // when that was last logged
+	lastOwner   topology.NodeID           // the other node that last stored a dead letter for this one
+	locked      map[string]bool           // IDs that are being replayed, dropped or moved
 
-	replaying map[string]bool // those of locked that a replay has taken
-	changed   []string        // the ids of letters that came or went since the last round
+	replaying  map[string]bool // the subset of locked that a replay has claimed
+	changedIDs []string        // IDs added or removed since the last deduplication round
 
-	closed  bool            // This node leaves, and stores no more letters.
-	storing int             // So many groups are being stored.
-	stamp   stamp           // of the last group that this node has begun to hand over
-	hidden  map[string]bool // The ids of that group, until it has moved or failed to. The map is replaced, never changed.
+	writesClosed bool        // the node is leaving, and stores no more dead letters
+	activeWrites int         // batches that are being stored
+	handoverSeq  handoverSeq // identifies the last batch that this node started to hand over
+	// inTransfer has the IDs in that batch until its transfer has succeeded or failed. The map is replaced, never
+	// modified.
+	inTransfer map[string]bool
 }
 
-// New makes the letters of a node.
+// New returns the dead-letter service for a node.
 func New(cfg Config) *Letters {
 	return &Letters{
-		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)}, yielding: make(chan struct{}, 1),
-		queue: groupcommit.NewQueue(nextGroup), waits: make(map[*stream.Letter]string), locked: make(map[string]bool),
-		replaying: make(map[string]bool), giving: make(chan struct{}, 1), stamp: stamp{Boot: cfg.Boot}, stranded: make(chan struct{}),
-		keepers: keepers{
+		Config: cfg, backlog: compareBacklog{hasChanges: make(chan struct{}, 1), lock: make(chan struct{}, 1)}, dedupLock: make(chan struct{}, 1),
+		writeQueue: groupcommit.NewQueue(newBatchLimiter), waitReasons: make(map[*stream.Letter]string), locked: make(map[string]bool),
+		replaying: make(map[string]bool), handoverLock: make(chan struct{}, 1), handoverSeq: handoverSeq{Boot: cfg.Boot}, handoverFailed: make(chan struct{}),
+		owners: ownerTracker{
 			boots: make(map[topology.NodeID]uint64), roles: make(map[topology.NodeID][]string),
-			givers: make(map[topology.NodeID]stamp), emptied: make(map[topology.NodeID]uint64),
+			lastHandover: make(map[topology.NodeID]handoverSeq), emptied: make(map[topology.NodeID]uint64),
 		},
 	}
 }
 
-// encoded is a letter with its record, as nodes send it to each other.
-type encoded struct {
+// wireLetter is a dead letter with its encoded record, in the form that nodes send to each other.
+type wireLetter struct {
 	Letter dead.Letter `json:"letter"`
 	Record []byte      `json:"record"`
 }
 
-// Write stores a dead letter on the disk of this node or of another one. It tries until it succeeds or ctx is done, and status
-// says why it waits. Concurrent calls share their writes.
+// Write stores a dead letter on the disk of this node or of another one. It retries until it succeeds or ctx is done,
+// and status shows why it is waiting. Concurrent calls share their writes.
 func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
-	b := encoded{
+	w := wireLetter{
 		Letter: dead.Letter{
 			TimeMS: time.Now().UnixMilli(), Pipeline: l.Pipeline, Role: l.Role, Node: string(ls.Self), From: l.Record.From, Port: l.Record.Port,
-			Attempts: l.Record.Attempt, Reason: l.Reason, Stderr: l.Stderr, Record: recordName(l.Record.ID),
+			Attempts: l.Record.Attempt, Reason: l.Reason, Stderr: l.Stderr, Record: formatRecordName(l.Record.ID),
 			Fork: l.Fork, Trail: l.Trail, Part: l.Part,
 		},
 		Record: dead.Content{Key: l.Record.Key, Header: l.Record.Header, Body: l.Record.Body}.Encode(),
 	}
-	if l.Record.Port == "" && l.Record.Header[stream.HeaderLine] != "" { // another attempt may give up other lines of the same block
-		b.Letter.Record += fmt.Sprintf("-%08x", crc32.ChecksumIEEE(l.Record.Body))
+	// Make the name unique to these lines, because another attempt may reject other lines of the same block.
+	if l.Record.Port == "" && l.Record.Header[stream.HeaderLine] != "" {
+		w.Letter.Record += fmt.Sprintf("-%08x", crc32.ChecksumIEEE(l.Record.Body))
 	}
-	if b.Letter.Port == stream.PortDead { // the role gave up a part of its input: a replay enters at the role again
-		b.Letter.Port = ""
+	if w.Letter.Port == stream.PortDead { // The role rejected part of its input, so a replay enters at the same role.
+		w.Letter.Port = ""
 	}
-	defer ls.stopWaiting(&l)
-	for pause := (wait.Backoff{Min: retryMin, Max: retryMax}); ; {
-		id, err := ls.keep(ctx, b)
+	defer ls.clearWaitReason(&l)
+	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ; {
+		id, err := ls.tryStore(ctx, w)
 		if err == nil && l.Part {
 			return nil
 		}
@@ -135,26 +145,26 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 			return nil
 		}
 		if ctx.Err() == nil {
-			ls.noteWaiting(&l, err)
+			ls.setWaitReason(&l, err)
 		}
-		if err := wait.Sleep(ctx, pause.Next()); err != nil {
+		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
 		}
 	}
 }
 
-// Recent returns the whole records that a role gave up, among the newest letters that this node has stored. They have no bodies, and the
-// oldest comes first.
+// Recent returns a role's dead letters among the newest ones that this node has stored, oldest first and without
+// bodies. It omits those that cover only some lines of a record.
 func (ls *Letters) Recent(pipeline, role string) (recent []stream.Letter) {
 	if ls.Store == nil {
 		return nil
 	}
-	stored, err := ls.Store.Newest(recentMax)
+	stored, err := ls.Store.Newest(maxRecentLetters)
 	if err != nil {
 		ls.Log.Warn("dead letters cannot be read, so their records may be tried again", "pipeline", pipeline, "role", role, "err", err)
 	}
 	for _, l := range slices.Backward(stored) {
-		if id, whole := recordID(l.Record); whole && l.Pipeline == pipeline && l.Role == role {
+		if id, isEntire := parseRecordName(l.Record); isEntire && l.Pipeline == pipeline && l.Role == role {
 			recent = append(recent, stream.Letter{
 				Pipeline: pipeline, Role: role, Reason: l.Reason, Record: stream.Record{ID: id, Attempt: l.Attempts},
 			})
@@ -163,52 +173,53 @@ func (ls *Letters) Recent(pipeline, role string) (recent []stream.Letter) {
 	return recent
 }
 
-// recordID is the inverse of recordName. It reports false for any other name, such as that of some lines of a block.
-func recordID(name string) (id stream.ID, ok bool) {
+// parseRecordName is the inverse of formatRecordName. It reports false for any other name, such as one that refers to
+// only some lines of a block.
+func parseRecordName(name string) (id stream.ID, ok bool) {
 	_, err := fmt.Sscanf(name, "%x-%x-%d-%x-%x", &id.Source, &id.Gen, &id.Seq, &id.Path, &id.Sum)
-	return id, err == nil && recordName(id) == name
+	return id, err == nil && formatRecordName(id) == name
 }
 
-// recordName is a record's ID as text. It begins with the name of the source and its generation.
-func recordName(id stream.ID) string {
-	return fmt.Sprintf("%s%d-%016x-%016x", sourceName(id.Source, id.Gen), id.Seq, id.Path, id.Sum)
+// formatRecordName returns a record's ID as text, starting with the sourcePrefix of its source and generation.
+func formatRecordName(id stream.ID) string {
+	return fmt.Sprintf("%s%d-%016x-%016x", sourcePrefix(id.Source, id.Gen), id.Seq, id.Path, id.Sum)
 }
 
-func sourceName(source, gen uint64) string { return fmt.Sprintf("%016x-%016x-", source, gen) }
+func sourcePrefix(source, gen uint64) string { return fmt.Sprintf("%016x-%016x-", source, gen) }
 
-// noteWaiting notes why a letter waits, and logs it now and then.
-func (ls *Letters) noteWaiting(l *stream.Letter, why error) {
+// setWaitReason records why a dead letter is not stored yet, and logs that at most once per warnInterval.
+func (ls *Letters) setWaitReason(l *stream.Letter, reason error) {
 	ls.mu.Lock()
-	ls.waits[l] = why.Error()
-	warn := time.Since(ls.warned) >= warnEvery
+	ls.waitReasons[l] = reason.Error()
+	warn := time.Since(ls.warnedAt) >= warnInterval
 	if warn {
-		ls.warned = time.Now()
+		ls.warnedAt = time.Now()
 	}
 	ls.mu.Unlock()
 	if warn {
-		ls.Log.Error("dead letters wait", "role", l.Role, "err", why)
+		ls.Log.Error("dead letters wait", "role", l.Role, "err", reason)
 	}
 }
 
-func (ls *Letters) stopWaiting(l *stream.Letter) {
+func (ls *Letters) clearWaitReason(l *stream.Letter) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	delete(ls.waits, l)
+	delete(ls.waitReasons, l)
 }
 
-// WaitsOf says why dead letters of a role wait to be stored; "" means that none waits.
+// WaitsOf returns why dead letters of a role are waiting to be stored, or "" if none is.
 func (ls *Letters) WaitsOf(pipeline, role string) string {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	for l, why := range ls.waits {
+	for l, reason := range ls.waitReasons {
 		if l.Pipeline == pipeline && l.Role == role {
-			return "dead letters wait: " + why
+			return "dead letters wait: " + reason
 		}
 	}
 	return ""
 }
 
-// Counts returns how many letters this node keeps, by "pipeline/role".
+// Counts returns how many dead letters this node stores, by "pipeline/role".
 func (ls *Letters) Counts() map[string]int {
 	if ls.Store == nil {
 		return nil

@@ -25,40 +25,44 @@ import (
 )
 
 const (
-	// notesMax is how many reasons a replay gives for letters that were not replayed.
-	notesMax = 10
-	// headersMax and headerBytesMax are the limits of stream.Out.
-	headersMax, headerBytesMax = 32, 4 << 10
+	// maxReplayWarnings limits how many reasons a replay reports for dead letters that it did not replay.
+	maxReplayWarnings = 10
+	// maxHeaders and maxHeaderBytes repeat the header limits of stream.Out.
+	maxHeaders, maxHeaderBytes = 32, 4 << 10
 )
 
-// replay sends letters of this node through their roles again. It drops a letter when the record is acked end to end. If the record
-// fails again, that makes a new letter.
-type replay struct {
-	ls      *Letters
-	tickets map[string]dead.Ticket // of interrupted replays
-	wake    chan struct{}          // a flag: acked is not empty
+// localReplay sends dead letters that this node stores through their roles again. It deletes each one when its record
+// is acked end to end. A record that fails again becomes a new dead letter.
+//
+// Before a dead letter is sent, its record ID is stored with it as a dead.Ticket. If the replay is interrupted, the
+// next one reuses that ID, so that sinks can drop the duplicates.
+type localReplay struct {
+	letters *Letters
+	tickets map[string]dead.Ticket // left by interrupted replays, by dead letter ID
+	hasAcks chan struct{}          // signals that acked is not empty
 
-	mu    sync.Mutex
-	out   api.Replayed
-	acked []string
-	spent []string // the parts of the forks that are acked
+	mu         sync.Mutex // protects the fields below
+	stats      api.Replayed
+	acked      []string // IDs of dead letters that are acked but not deleted yet
+	ackedParts []string // IDs of the parts that a merge had stored for them
 }
 
-// answerReplay replays letters of this node, and tells its progress, until all are acked or the caller has gone.
-func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell func(any) error) error {
-	var q selection
-	if err := json.Unmarshal(in, &q); err != nil {
+// handleReplay replays the selected dead letters of this node. It streams its progress to send until all are acked or
+// the requester disconnects.
+func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send func(any) error) error {
+	var sel letterSelector
+	if err := json.Unmarshal(in, &sel); err != nil {
 		return err
 	}
 	if ls.Store == nil {
-		return tell(api.Replayed{})
+		return send(api.Replayed{})
 	}
-	locked, busy, err := ls.lock(q, func(dead.Letter) bool { return true })
+	locked, busy, err := ls.lockSelected(sel, func(dead.Letter) bool { return true })
 	if err != nil {
 		return err
 	}
 	defer ls.unlock(locked)
-	taken, elsewhere, err := ls.take(ctx, locked)
+	claimed, elsewhere, err := ls.claimForReplay(ctx, locked)
 	if err != nil {
 		return err
 	}
@@ -66,20 +70,20 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 	if err != nil {
 		return err
 	}
-	r := &replay{ls: ls, tickets: tickets, wake: make(chan struct{}, 1)}
+	r := &localReplay{letters: ls, tickets: tickets, hasAcks: make(chan struct{}, 1)}
 	busy += elsewhere
-	r.out.Of = busy
-	for _, l := range taken {
-		r.out.Of += l.count()
+	r.stats.Of = busy
+	for _, l := range claimed {
+		r.stats.Of += l.letterCount()
 	}
 	if busy > 0 {
-		r.note("%d are being replayed or dropped already", busy)
+		r.warnf("%d are being replayed or dropped already", busy)
 	}
-	if err := tell(r.progress()); err != nil { // the caller learns the total even if this node ends soon
+	if err := send(r.progress()); err != nil { // Report the total now, in case this node exits soon.
 		return err
 	}
 	roles, forks := make(map[runner.Key][]string), make(map[string][]lockedLetter)
-	for _, l := range taken {
+	for _, l := range claimed {
 		if l.fork != "" {
 			forks[l.role.Pipeline] = append(forks[l.role.Pipeline], l)
 		} else {
@@ -90,204 +94,211 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 	defer cancel()
 	var group sync.WaitGroup
 	for _, key := range slices.SortedFunc(maps.Keys(roles), runner.Key.Compare) {
-		group.Go(func() { r.run(ctx, key, roles[key]) }) // ended by ctx, or when all are acked
+		group.Go(func() { r.replayRole(ctx, key, roles[key]) }) // runs until all records are acked, or ctx is done
 	}
 	for _, pipeline := range slices.Sorted(maps.Keys(forks)) {
-		group.Go(func() { r.runForks(ctx, pipeline, forks[pipeline]) }) // likewise
+		group.Go(func() { r.replayForks(ctx, pipeline, forks[pipeline]) })
 	}
 	finished := make(chan struct{})
-	go func() { // ended by the end of the group
+	go func() { // exits when the group has finished
 		defer close(finished)
 		group.Wait()
 	}()
 	tick := time.Tick(api.TellEvery)
 	for {
 		select {
-		case <-r.wake:
-			r.drop()
+		case <-r.hasAcks:
+			r.deleteAcked()
 		case <-tick:
-			if err := tell(r.progress()); err != nil {
-				cancel() // the caller has gone
+			if err := send(r.progress()); err != nil {
+				cancel() // The requester has disconnected.
 				<-finished
-				r.drop()
+				r.deleteAcked()
 				return err
 			}
 		case <-finished:
-			r.drop()
-			ls.catchUpBriefly(ctx) // this node may end right after the replay
-			return tell(r.progress())
+			r.deleteAcked()
+			ls.compareBriefly(ctx) // Have other nodes retire their copies now, because this node may exit next.
+			return send(r.progress())
 		}
 	}
 }
 
-// run replays the letters of one role.
-func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
-	p, _ := r.ls.State().Pipeline(key.Pipeline)
-	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.replayable(id, p.RecordMax) })
-	if role, _ := p.Role(key.Role); step.KindOfRole(role).Stateful { // Its result depends on the order of its lines.
+// replayRole replays the dead letters of one role.
+func (r *localReplay) replayRole(ctx context.Context, key runner.Key, ids []string) {
+	p, _ := r.letters.State().Pipeline(key.Pipeline)
+	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.RecordMax) })
+	if role, _ := p.Role(key.Role); step.KindOfRole(role).Stateful { // The step's result depends on the order of its lines.
 		r.sortByLine(ids)
 	}
 	r.inject(ctx, key, ids, func(lr *letterReader) stream.Reader { return lr })
 }
 
-// inject sends a record for each of the letters. reader may wrap what reads these.
-func (r *replay) inject(ctx context.Context, key runner.Key, ids []string, reader func(*letterReader) stream.Reader) {
+// inject sends a record into the pipeline for each dead letter, and counts those that fail again. wrapReader may
+// replace the reader of these records.
+func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, wrapReader func(*letterReader) stream.Reader) {
 	resumable := make(map[uint64]bool)
 	for _, t := range r.tickets {
 		resumable[t.Source] = true
 	}
 	var sources []stream.ID
-	for _, g := range generationsOf(ids, r.tickets) {
+	for _, g := range groupByGeneration(ids, r.tickets) {
 		in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial, Resumable: &resumable}
-		lr := &letterReader{r: r, in: in, generation: g}
-		in.Reader = reader(lr)
-		err := r.ls.Runner.Inject(ctx, in)
-		r.drop()
+		lr := &letterReader{replay: r, injection: in, replayGeneration: g}
+		in.Reader = wrapReader(lr)
+		err := r.letters.Runner.Inject(ctx, in)
+		r.deleteAcked()
 		if err == nil && !g.partial && lr.next == len(g.ids) {
-			r.ls.Runner.Replayed(in)
+			r.letters.Runner.Replayed(in)
 		}
-		if in.Port != "" { // It has begun.
+		if in.Port != "" { // The injection has started.
 			sources = append(sources, in.ID)
 		}
 		if ctx.Err() != nil {
 			break
 		}
 		if err != nil {
-			r.note("%s/%s: %v", key.Pipeline, key.Role, err)
+			r.warnf("%s/%s: %v", key.Pipeline, key.Role, err)
 			break
 		}
 	}
 	for _, id := range sources {
-		again := r.ls.Of(context.WithoutCancel(ctx), id)
+		failedAgain := r.letters.Of(context.WithoutCancel(ctx), id)
 		r.mu.Lock()
-		r.out.Again += again
+		r.stats.Again += failedAgain
 		r.mu.Unlock()
 	}
 }
 
-// sortByLine puts letters in the order of their files and lines, where they have these. Those of one block were stored in any order.
-func (r *replay) sortByLine(ids []string) {
-	places := make(map[string]string, len(ids))
+// sortByLine sorts dead letters by their source file and line, where they have these. Those from one block were stored
+// in arbitrary order.
+func (r *localReplay) sortByLine(ids []string) {
+	sortKeys := make(map[string]string, len(ids))
 	for _, id := range ids {
-		_, c, _ := r.ls.Store.Get(id) // The reader meets an error again.
+		_, c, _ := r.letters.Store.Get(id) // The reader will report any error later.
 		line, file, _ := strings.Cut(c.Header[stream.HeaderAt], " ")
-		places[id] = fmt.Sprintf("%s\x00%20s", file, line)
+		sortKeys[id] = fmt.Sprintf("%s\x00%20s", file, line)
 	}
-	slices.SortStableFunc(ids, func(a, b string) int { return strings.Compare(places[a], places[b]) })
+	slices.SortStableFunc(ids, func(a, b string) int { return strings.Compare(sortKeys[a], sortKeys[b]) })
 }
 
-// replayable reports whether a letter can be sent, and notes why not.
-func (r *replay) replayable(id string, recordMax int) bool {
-	l, c, err := r.ls.Store.Get(id)
+// checkReplayable reports whether a dead letter can be sent. If not, it adds a warning, unless the letter no longer
+// exists.
+func (r *localReplay) checkReplayable(id string, maxRecordBytes int) bool {
+	l, c, err := r.letters.Store.Get(id)
 	switch {
 	case errors.Is(err, dead.ErrNone):
 	case err != nil:
-		r.note("letter %s: %v", id, err)
+		r.warnf("letter %s: %v", id, err)
 	case l.Port != "":
-		r.note("letter %s came out of role %s by port %s, where no edge starts: there is no role to replay it into", id, l.Role, l.Port)
-	case c.Header[jobs.HeaderJob] != "": // roles drop the records of a job that has ended
-		r.note("letter %s is of a job: run weir jobs retry %s, and drop the letter", id, c.Header[jobs.HeaderJob])
-	case len(c.Body) > cmp.Or(max(recordMax, 0), stream.RecordBytesMax):
-		r.note("letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
+		r.warnf("letter %s came out of role %s by port %s, where no edge starts: there is no role to replay it into", id, l.Role, l.Port)
+	case c.Header[jobs.HeaderJob] != "": // Roles drop the records of a job that has finished.
+		r.warnf("letter %s is of a job: run weir jobs retry %s, and drop the letter", id, c.Header[jobs.HeaderJob])
+	case len(c.Body) > cmp.Or(max(maxRecordBytes, 0), stream.RecordBytesMax):
+		r.warnf("letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
 	default:
 		return true
 	}
 	return false
 }
 
-// drop drops the letters whose records are acked.
-func (r *replay) drop() {
+// deleteAcked deletes the dead letters whose records are acked.
+func (r *localReplay) deleteAcked() {
 	r.mu.Lock()
-	ids, parts := r.acked, r.spent
-	r.acked, r.spent = nil, nil
+	ids, parts := r.acked, r.ackedParts
+	r.acked, r.ackedParts = nil, nil
 	r.mu.Unlock()
 	if len(ids) == 0 {
 		return
 	}
-	if _, err := r.ls.retire(slices.Concat(ids, parts)); err != nil {
-		r.note("%d were replayed and are still there: %v", len(ids), err)
+	if _, err := r.letters.retire(slices.Concat(ids, parts)); err != nil {
+		r.warnf("%d were replayed and are still there: %v", len(ids), err)
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.out.Letters += len(ids)
+	r.stats.Letters += len(ids)
 }
 
-func (r *replay) progress() api.Replayed {
+func (r *localReplay) progress() api.Replayed {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := r.out
+	out := r.stats
 	out.Notes = slices.Clone(out.Notes)
 	return out
 }
 
-func (r *replay) note(format string, args ...any) {
+// warnf adds a warning for the user to the replay's progress.
+func (r *localReplay) warnf(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.out.Notes) < notesMax {
-		r.out.Notes = append(r.out.Notes, fmt.Sprintf(format, args...))
+	if len(r.stats.Notes) < maxReplayWarnings {
+		r.stats.Notes = append(r.stats.Notes, fmt.Sprintf(format, args...))
 	}
 }
 
-// letterReader reads the records of a generation. A position is an index into ids, and equals the record's seq.
+// letterReader is the stream.Reader for one replayGeneration. A position is an index into ids, and equals the record's
+// sequence number.
 type letterReader struct {
-	*generation
-	r    *replay
-	in   *runner.Injection
-	next int
+	*replayGeneration
+	replay    *localReplay
+	injection *runner.Injection
+	next      int
 }
 
+// Next returns the record of the next dead letter. In a new generation, it first stores the tickets of each batch.
 func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	at, store := lr.next, lr.r.ls.Store
-	if at == len(lr.ids) {
+	seq, store := lr.next, lr.replay.letters.Store
+	if seq == len(lr.ids) {
 		return stream.Out{}, nil, io.EOF
 	}
 	if ctx.Err() != nil {
 		return stream.Out{}, nil, context.Cause(ctx)
 	}
-	if lr.id == (stream.ID{}) && at%groupLetters == 0 {
-		first := dead.Ticket{Source: lr.in.ID.Source, Gen: lr.in.ID.Gen, Seq: uint64(at)}
-		if err := store.Issue(first, lr.ids[at:min(at+groupLetters, len(lr.ids))]); err != nil {
+	if lr.id == (stream.ID{}) && seq%maxBatchLetters == 0 {
+		first := dead.Ticket{Source: lr.injection.ID.Source, Gen: lr.injection.ID.Gen, Seq: uint64(seq)}
+		if err := store.Issue(first, lr.ids[seq:min(seq+maxBatchLetters, len(lr.ids))]); err != nil {
 			return stream.Out{}, nil, err
 		}
 	}
 	lr.next++
-	out, position := stream.Out{Port: lr.in.Port}, binary.AppendUvarint(nil, uint64(at))
-	if lr.ids[at] == "" {
+	out, position := stream.Out{Port: lr.injection.Port}, binary.AppendUvarint(nil, uint64(seq))
+	if lr.ids[seq] == "" {
 		return out, position, stream.ErrGap
 	}
-	l, c, err := store.Get(lr.ids[at])
+	l, c, err := store.Get(lr.ids[seq])
 	if errors.Is(err, dead.ErrNone) { // Another node has retired it meanwhile.
-		lr.ids[at] = ""
+		lr.ids[seq] = ""
 		return out, position, stream.ErrGap
 	}
-	return stream.Out{Body: c.Body, Key: c.Key, Header: withID(c.Header, l.ID), Port: lr.in.Port}, position, err
+	return stream.Out{Body: c.Body, Key: c.Key, Header: withLetterID(c.Header, l.ID), Port: lr.injection.Port}, position, err
 }
 
-// withID adds the letter's id to the headers if there is room.
-func withID(h map[string]string, id string) map[string]string {
+// withLetterID returns the headers with the dead letter's ID added, or unchanged if that would exceed their limits.
+func withLetterID(h map[string]string, id string) map[string]string {
 	bytes := len(brokermsg.HeaderDeadLetterID) + len(id)
 	for k, v := range h {
 		bytes += len(k) + len(v)
 	}
-	if _, has := h[brokermsg.HeaderDeadLetterID]; !has && (len(h) >= headersMax || bytes > headerBytesMax) {
+	if _, has := h[brokermsg.HeaderDeadLetterID]; !has && (len(h) >= maxHeaders || bytes > maxHeaderBytes) {
 		return h
 	}
-	with := make(map[string]string, len(h)+1)
-	maps.Copy(with, h)
-	with[brokermsg.HeaderDeadLetterID] = id
-	return with
+	extended := make(map[string]string, len(h)+1)
+	maps.Copy(extended, h)
+	extended[brokermsg.HeaderDeadLetterID] = id
+	return extended
 }
 
-func (lr *letterReader) Done(m stream.Position, _ error) {
-	at, _ := binary.Uvarint(m)
-	if lr.ids[at] == "" {
+// Done queues an acked dead letter for deletion.
+func (lr *letterReader) Done(pos stream.Position, _ error) {
+	seq, _ := binary.Uvarint(pos)
+	if lr.ids[seq] == "" {
 		return
 	}
-	lr.r.mu.Lock()
-	lr.r.acked = append(lr.r.acked, lr.ids[at])
-	lr.r.mu.Unlock()
-	wait.Notify(lr.r.wake)
+	lr.replay.mu.Lock()
+	lr.replay.acked = append(lr.replay.acked, lr.ids[seq])
+	lr.replay.mu.Unlock()
+	wait.Notify(lr.replay.hasAcks)
 }
 
 func (lr *letterReader) Close() error { return nil }

@@ -1,8 +1,8 @@
-// Package links, which programs that use weir do not need, opens the links that start at a node, and opens them again when they break. It
-// also says why a link does not work.
+// Package links opens the links that start at a node, and reopens them when they break. It also explains why a link
+// does not work. Programs that use weir do not need this package.
 //
-// A Set has a goroutine for each link, and one for the heartbeats with each peer. Their context ends them, and Set.Wait waits for
-// them.
+// A link is a QUIC stream that carries the records of one edge from one node to another. A Set has a goroutine for each
+// link, and one for the heartbeats with each peer. Canceling their context stops them, and Set.Wait waits for them.
 package links
 
 import (
@@ -22,95 +22,99 @@ import (
 )
 
 const (
-	// retryMin and retryMax are the pauses between two tries of a link.
-	retryMin = 100 * time.Millisecond
-	retryMax = 5 * time.Second
-	// beatRetryMax is the longest pause between two tries to exchange heartbeats: for so long a new link may be without them.
-	beatRetryMax = time.Second
+	// minRetryDelay and maxRetryDelay bound the backoff between attempts to open a link.
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 5 * time.Second
+	// maxHeartbeatRetryDelay bounds the backoff between attempts to exchange heartbeats. A new link may be without
+	// heartbeats for this long.
+	maxHeartbeatRetryDelay = time.Second
 )
 
-// Config is what links use of a node.
+// Config holds what an Opener needs from its node.
 type Config struct {
 	Self    topology.Node
 	Mux     *mux.Mux
 	AddrOf  func(topology.NodeID) string
 	State   func() *consensus.State
 	Members func() []gossip.Member
-	Hooks   *stream.Hooks // nil: none
+	Hooks   *stream.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 
-	// Resting is that of mux.Mux.BeatUnless. nil: the node never rests
+	// Resting reports the node's idle mode, in which it sends no heartbeats (see mux.Mux.BeatUnless). If it is nil, the
+	// node has no idle mode.
 	Resting func() <-chan struct{}
 
-	// FirstRelease reports whether a node runs release 0.1.0, which codes records in another way. nil: none does
+	// FirstRelease reports whether a node runs release 0.1.0, which encodes records differently. A nil function means
+	// that none does.
 	FirstRelease func(context.Context, topology.NodeID) (bool, error)
 }
 
-// BugDeaf is a bug for the simulator to find.
+// BugDeaf is a planted bug that the simulator must find: heartbeats never detect a dead peer.
 const BugDeaf stream.Bug = "heartbeat that never fires"
 
-// Opener opens the links that start at this node. Its methods may be called concurrently.
+// Opener opens the links that start at this node, and tracks their failures. Its methods may be called concurrently.
 type Opener struct {
 	cfg        Config
-	generation atomic.Uint64 // of the newest link
+	generation atomic.Uint64 // counts connection attempts, so that a receiver can fence older ones
 
 	mu       sync.Mutex
-	troubles map[origin]map[topology.Link]trouble // why links do not work
+	failures map[sourceRole]map[topology.Link]linkFailure // protected by mu
 }
 
-// New makes the opener of a node.
+// New returns the Opener for a node.
 func New(cfg Config) *Opener {
-	return &Opener{cfg: cfg, troubles: make(map[origin]map[topology.Link]trouble)}
+	return &Opener{cfg: cfg, failures: make(map[sourceRole]map[topology.Link]linkFailure)}
 }
 
-// Set is the links of a layout or of an injection, and the heartbeats with their peers. It must not be used concurrently.
+// Set manages a group of links, and the heartbeats with their peers. A node has one Set for the links of its roles, and
+// one for each injection (weir put, or a replay of dead letters). A Set must not be used concurrently.
 type Set struct {
-	opener *Opener
-	group  sync.WaitGroup
-	links  map[topology.Link]*run // drained ones too: the same link may be opened again and waits for their end
-	beats  map[topology.NodeID]context.CancelFunc
+	opener     *Opener
+	group      sync.WaitGroup
+	links      map[topology.Link]*managedLink // includes drained links, because a reopened link waits for its predecessor
+	heartbeats map[topology.NodeID]context.CancelFunc
 }
 
-// run is a link of a set.
-type run struct {
-	drained bool          // drain is closed
-	drain   chan struct{} // closed when the link is to end
-	ended   chan struct{}
+// managedLink controls the goroutine that keeps one link open.
+type managedLink struct {
+	draining bool          // drain is closed
+	drain    chan struct{} // closed to ask the link to finish
+	done     chan struct{} // closed when the goroutine has exited
 }
 
-// NewSet makes a set without links.
+// NewSet returns an empty Set.
 func (op *Opener) NewSet() *Set {
-	return &Set{opener: op, links: make(map[topology.Link]*run), beats: make(map[topology.NodeID]context.CancelFunc)}
+	return &Set{opener: op, links: make(map[topology.Link]*managedLink), heartbeats: make(map[topology.NodeID]context.CancelFunc)}
 }
 
-// Wait waits until all links and heartbeats have ended. It does not end them: their contexts do.
+// Wait waits until all links and heartbeats have stopped. It does not stop them: their contexts do.
 func (s *Set) Wait() { s.group.Wait() }
 
-// Open keeps a link of an outlet open until ctx is done or the link is drained. It returns at once.
+// Open keeps a link of an outlet open until ctx is done or the link is drained. It does not block.
 func (s *Set) Open(ctx context.Context, o *stream.Outlet, l topology.Link) {
-	before := s.links[l]
-	r := &run{drain: make(chan struct{}), ended: make(chan struct{})}
-	s.links[l] = r
+	previous := s.links[l]
+	ml := &managedLink{drain: make(chan struct{}), done: make(chan struct{})}
+	s.links[l] = ml
 	unwant := o.Want(l.Edge)
-	s.group.Go(func() { // ended by drain or ctx
-		defer close(r.ended)
+	s.group.Go(func() { // runs until the link is drained or ctx is done
+		defer close(ml.done)
 		defer unwant()
-		if before != nil {
-			<-before.ended // a new generation would reset the link that still drains
+		if previous != nil {
+			<-previous.done // A new connection would reset the one that is still draining.
 		}
-		s.opener.keep(ctx, o, l, r.drain)
+		s.opener.reconnectLoop(ctx, o, l, ml.drain)
 	})
 }
 
-// Drain ends a link when all of its records are acked.
+// Drain asks a link to close once all its records are acked. It does not block.
 func (s *Set) Drain(l topology.Link) {
-	if r := s.links[l]; r != nil && !r.drained {
-		r.drained = true
-		close(r.drain)
+	if ml := s.links[l]; ml != nil && !ml.draining {
+		ml.draining = true
+		close(ml.drain)
 	}
 }
 
-// Want opens the links that the set lacks, and drains those that are not in want.
+// Want makes the set match want. It opens the missing links, drains all others, and updates the heartbeats.
 func (s *Set) Want(ctx context.Context, o *stream.Outlet, want map[topology.Link]bool) {
 	for l := range s.links {
 		if !want[l] {
@@ -120,52 +124,52 @@ func (s *Set) Want(ctx context.Context, o *stream.Outlet, want map[topology.Link
 	peers := make(map[topology.NodeID]bool)
 	for l := range want {
 		peers[l.To] = true
-		if r := s.links[l]; r == nil || r.drained {
+		if ml := s.links[l]; ml == nil || ml.draining {
 			s.Open(ctx, o, l)
 		}
 	}
 	s.Beat(ctx, peers)
 }
 
-// DrainAll drains all links and waits until they have ended, or ctx is done.
+// DrainAll drains all links and waits until they have closed, or ctx is done.
 func (s *Set) DrainAll(ctx context.Context) {
 	for l := range s.links {
 		s.Drain(l)
 	}
-	for _, r := range s.links {
-		if wait.For(ctx, r.ended) != nil {
+	for _, ml := range s.links {
+		if wait.For(ctx, ml.done) != nil {
 			return
 		}
 	}
 }
 
-// Beat exchanges heartbeats with exactly these peers until ctx is done. When a peer is dead, the mux closes its connections.
-// So its links break, and their records go to other nodes.
+// Beat exchanges heartbeats with exactly these peers until ctx is done. When a peer is found dead, the mux closes its
+// connections. That breaks its links, and their records go to other nodes.
 func (s *Set) Beat(ctx context.Context, peers map[topology.NodeID]bool) {
-	for id, stop := range s.beats {
+	for id, stop := range s.heartbeats {
 		if !peers[id] {
 			stop()
-			delete(s.beats, id)
+			delete(s.heartbeats, id)
 		}
 	}
 	for id := range peers {
-		if id == s.opener.cfg.Self.ID || s.beats[id] != nil {
+		if id == s.opener.cfg.Self.ID || s.heartbeats[id] != nil {
 			continue
 		}
 		ctx, stop := context.WithCancel(ctx)
-		s.beats[id] = stop
-		s.group.Go(func() { s.opener.Beat(ctx, id) }) // ended by stop or ctx
+		s.heartbeats[id] = stop
+		s.group.Go(func() { s.opener.Beat(ctx, id) }) // runs until stop is called or ctx is done
 	}
 }
 
-// keep opens the link again whenever it breaks, with a new generation each time.
-func (op *Opener) keep(ctx context.Context, o *stream.Outlet, l topology.Link, drain <-chan struct{}) {
-	op.opening(l, time.Now())
-	defer op.untroubled(l)
-	backoff := wait.Backoff{Min: retryMin, Max: retryMax}
+// reconnectLoop reopens a link whenever it breaks, each time with a new generation, until it is drained or ctx is done.
+func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topology.Link, drain <-chan struct{}) {
+	op.markOpening(l, time.Now())
+	defer op.clearFailure(l)
+	backoff := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for ctx.Err() == nil {
 		start := time.Now()
-		err := op.serve(ctx, o, l, drain)
+		err := op.connectAndServe(ctx, o, l, drain)
 		if errors.Is(err, stream.ErrDrained) {
 			op.cfg.Hooks.Sometimes("a link is drained")
 			op.cfg.Log.Debug("link drained", "link", l.Edge, "peer", l.To)
@@ -174,32 +178,32 @@ func (op *Opener) keep(ctx context.Context, o *stream.Outlet, l topology.Link, d
 		if ctx.Err() != nil {
 			return
 		}
-		if time.Since(start) > retryMax {
+		if time.Since(start) > maxRetryDelay {
 			backoff.Reset()
 		}
-		pause := backoff.Next()
-		op.troubled(l, err, start, time.Now())
+		delay := backoff.Next()
+		op.recordFailure(l, err, start, time.Now())
 		if errors.Is(err, stream.ErrSilent) {
 			op.cfg.Mux.Narrow(l.To, op.cfg.AddrOf(l.To))
 		}
-		op.cfg.Log.Info("link broken, trying again", "link", l.Edge, "peer", l.To, "after", pause, "err", err)
+		op.cfg.Log.Info("link broken, trying again", "link", l.Edge, "peer", l.To, "after", delay, "err", err)
 		select {
-		case <-time.After(pause):
+		case <-time.After(delay):
 		case <-drain:
 			op.cfg.Hooks.Sometimes("a broken link leaves the layout")
-			return // the outlet has taken back what was not acked
+			return // The outlet has already taken back the unacked records.
 		case <-ctx.Done():
 		}
 	}
 }
 
-// serve opens the link once, and returns when the link breaks or is drained.
-func (op *Opener) serve(ctx context.Context, o *stream.Outlet, l topology.Link, drain <-chan struct{}) error {
+// connectAndServe opens the link once, and returns when it breaks or is drained.
+func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topology.Link, drain <-chan struct{}) error {
 	s := op.cfg.State()
 	if _, ok := s.Node(l.To); !ok {
 		return errors.New("the peer is not in the roster")
 	}
-	first, err := op.FirstRelease(ctx, l.To)
+	isFirstRelease, err := op.FirstRelease(ctx, l.To)
 	if err != nil {
 		return err
 	}
@@ -207,22 +211,22 @@ func (op *Opener) serve(ctx context.Context, o *stream.Outlet, l topology.Link, 
 	if err != nil {
 		return err
 	}
-	var beats sync.WaitGroup
-	defer beats.Wait()
+	var heartbeats sync.WaitGroup
+	defer heartbeats.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	beats.Go(func() { // ended by cancel
+	heartbeats.Go(func() { // runs until cancel
 		select {
-		case <-drain: // the set may have ended its heartbeats with this peer
-			_ = op.cfg.Mux.Beat(ctx, l.To, op.cfg.AddrOf(l.To)) // if the peer is dead, the link breaks
+		case <-drain: // The set may have stopped its heartbeats with this peer.
+			_ = op.cfg.Mux.Beat(ctx, l.To, op.cfg.AddrOf(l.To)) // If the peer is dead, this breaks the link.
 		case <-ctx.Done():
 		}
 	})
-	hello := stream.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch, FirstRelease: first}
+	hello := stream.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch, FirstRelease: isFirstRelease}
 	return o.Serve(ctx, conn, hello, drain)
 }
 
-// FirstRelease is that of the Config.
+// FirstRelease reports whether a peer runs release 0.1.0, using Config.FirstRelease.
 func (op *Opener) FirstRelease(ctx context.Context, peer topology.NodeID) (bool, error) {
 	if op.cfg.FirstRelease == nil {
 		return false, nil
@@ -230,26 +234,26 @@ func (op *Opener) FirstRelease(ctx context.Context, peer topology.NodeID) (bool,
 	return op.cfg.FirstRelease(ctx, peer)
 }
 
-// Beat exchanges heartbeats with a peer until ctx is done. It tries a dead peer less and less often: if another node has its
-// address now, each try costs a handshake.
+// Beat exchanges heartbeats with a peer until ctx is done. It retries a dead peer with backoff, because each attempt
+// costs a handshake if another node has taken over the address.
 func (op *Opener) Beat(ctx context.Context, id topology.NodeID) {
 	if op.cfg.Hooks.Has(BugDeaf) {
 		<-ctx.Done()
 	}
-	backoff := wait.Backoff{Min: retryMin, Max: beatRetryMax}
+	backoff := wait.Backoff{Min: minRetryDelay, Max: maxHeartbeatRetryDelay}
 	for ctx.Err() == nil {
 		start, err := time.Now(), error(nil)
 		if _, ok := op.cfg.State().Node(id); ok {
 			err = op.cfg.Mux.BeatUnless(ctx, id, op.cfg.AddrOf(id), op.cfg.Resting)
 		}
-		if time.Since(start) > retryMax {
+		if time.Since(start) > maxRetryDelay {
 			backoff.Reset()
 		}
-		pause := backoff.Next()
-		if err != nil && pause == retryMin {
+		delay := backoff.Next()
+		if err != nil && delay == minRetryDelay {
 			op.cfg.Hooks.Sometimes("a heartbeat finds a peer dead")
 			op.cfg.Log.Info("peer does not answer, its records go to other nodes", "peer", id, "err", err)
 		}
-		_ = wait.Sleep(ctx, pause) // the loop looks at ctx
+		_ = wait.Sleep(ctx, delay) // The loop condition checks ctx.
 	}
 }

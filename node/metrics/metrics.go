@@ -1,6 +1,8 @@
-// Package metrics, which programs that use weir do not need, writes the reports of nodes as Prometheus reads them. It counts nothing
-// itself: a scrape costs one report, and a record costs nothing. All labels are names of nodes, pipelines and roles, so their number is
-// bounded by the State.
+// Package metrics exports the status reports of nodes in the Prometheus text format. It keeps no counters of its own,
+// so a scrape costs one report, and a record costs nothing. Label values are the names of nodes, pipelines and roles,
+// so the cluster state bounds their cardinality.
+//
+// Programs that use weir do not need this package.
 package metrics
 
 import (
@@ -23,20 +25,21 @@ import (
 	"weir/topology"
 )
 
-// Scrape is what a node knows at one moment.
+// Scrape is the input of one Prometheus scrape: a snapshot of what a node knows. It implements prometheus.Collector.
 type Scrape struct {
 	Version string
 	State   *consensus.State
-	Leads   bool
-	Quorum  bool
+	Leads   bool // this node is the Raft leader
+	Quorum  bool // this node has had recent contact with a leader
 	Members []gossip.Member
 	Reports map[topology.NodeID]report.Node
 
-	// Pipelines are as in the status of the cluster. They are nil if the node has not asked the others.
+	// Pipelines are the pipelines of the cluster-wide status. The field is nil if the node has not queried the other
+	// nodes.
 	Pipelines []api.Pipeline
 }
 
-// Text returns the metrics of the scrape and of this process, in the text format 0.0.4.
+// Text renders the metrics of the scrape, and those of this process, in the Prometheus text format 0.0.4.
 func (s Scrape) Text() ([]byte, error) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(s, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -53,91 +56,93 @@ func (s Scrape) Text() ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-func describe(name, help string, labels ...string) *prometheus.Desc {
+func newDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("weir_"+name, help, labels, nil)
 }
 
-// The metrics of the cluster, as the node that is asked sees it.
+// Cluster-wide metrics, as seen by the scraped node.
 var (
-	buildInfo     = describe("build_info", "The version of the program; always 1.", "version", "goversion")
-	isLeader      = describe("raft_is_leader", "1 if this node leads.")
-	hasQuorum     = describe("raft_has_quorum", "1 if this node has just heard of a leader.")
-	term          = describe("raft_term", "The term of the last leader.")
-	leaderChanges = describe("leader_changes_total", "Elections that were won after the first.")
-	members       = describe("gossip_members", "Nodes that gossip knows.", "state")
-	failed        = describe("pipeline_failed", "1 if the pipeline has failed.", "pipeline")
-	stateCopies   = describe("state_copies", "Nodes in the cluster that have all the state of a shard.", "pipeline", "role", "shard")
-	copiesWanted  = describe("state_copies_wanted", "Nodes that should have the state of a shard.", "pipeline", "role", "shard")
-	inState       = describe("pipeline_state", "1 for the state that weir status shows, and 0 for the others.", "pipeline", "state")
-	jobs          = describe("jobs", "Jobs that the cluster keeps.", "pipeline", "state")
+	buildInfo      = newDesc("build_info", "The version of the program; always 1.", "version", "goversion")
+	isLeader       = newDesc("raft_is_leader", "1 if this node leads.")
+	hasQuorum      = newDesc("raft_has_quorum", "1 if this node has just heard of a leader.")
+	raftTerm       = newDesc("raft_term", "The term of the last leader.")
+	leaderChanges  = newDesc("leader_changes_total", "Elections that were won after the first.")
+	gossipMembers  = newDesc("gossip_members", "Nodes that gossip knows.", "state")
+	pipelineFailed = newDesc("pipeline_failed", "1 if the pipeline has failed.", "pipeline")
+	stateCopies    = newDesc("state_copies", "Nodes in the cluster that have all the state of a shard.", "pipeline", "role", "shard")
+	copiesWanted   = newDesc("state_copies_wanted", "Nodes that should have the state of a shard.", "pipeline", "role", "shard")
+	pipelineState  = newDesc("pipeline_state", "1 for the state that weir status shows, and 0 for the others.", "pipeline", "state")
+	jobCount       = newDesc("jobs", "Jobs that the cluster keeps.", "pipeline", "state")
 )
 
 // pipelineStates are the values of api.Pipeline.State.
 var pipelineStates = []string{"running", "waiting", "paused", "scheduled", "ending", "finished", "failed"}
 
-// The metrics of a pipeline with a schedule.
+// Metrics of a pipeline with a schedule.
 var (
-	lastSuccess = describe("schedule_last_success_timestamp_seconds", "When the last successful run ended; 0 before the first.", "pipeline")
-	nextRun     = describe("schedule_next_run_timestamp_seconds", "The first due time that has no run yet.", "pipeline")
+	lastSuccess = newDesc("schedule_last_success_timestamp_seconds", "When the last successful run ended; 0 before the first.", "pipeline")
+	nextRun     = newDesc("schedule_next_run_timestamp_seconds", "The first due time that has no run yet.", "pipeline")
 )
 
-// The metrics of a node, its roles, and the edges that start there.
+// Metrics of a node, of its roles, and of their outgoing edges.
 var (
-	held        = describe("held_bytes", "Bytes of records that the node keeps until they are acked.", "node")
-	heldMax     = describe("held_limit_bytes", "The most that the node may hold.", "node")
-	diskSick    = describe("disk_sick", "1 while the disk of the node's state is full, hung or failed; else absent.", "node", "cause")
-	rtt         = describe("quic_rtt_seconds", "The smoothed round trip to a node with which there are links.", "node", "peer")
-	refused     = describe("role_refused", "1 while the node refuses a role that it was given; else absent.", "node", "pipeline", "role")
-	records     = describe("records_total", "Records of a role, by what became of them.", "node", "pipeline", "role", "what")
-	calls       = describe("calls_total", "Calls of a program or an endpoint: made, repeated or remembered.", "node", "pipeline", "role", "what")
-	taken       = describe("bytes_total", "Bytes of the records that a role has read or got.", "node", "pipeline", "role")
-	roleSeconds = describe("role_seconds_total", "Time of the handlers of a role.", "node", "pipeline", "role", "state")
-	inflight    = describe("edge_inflight_records", "Records that were sent and are not acked.", "node", "pipeline", "from", "to")
-	creditUsed  = describe("edge_credit_used_ratio", "The part of its credit that an edge has used.", "node", "pipeline", "from", "to")
-	batchBytes  = describe("edge_batch_bytes_total", "Bytes sent to other nodes, before compression.", "node", "pipeline", "from", "to")
-	wireBytes   = describe("edge_wire_bytes_total", "Bytes sent to other nodes, after compression.", "node", "pipeline", "from", "to")
-	latency     = describe("edge_latency_seconds", "Time from sending a record to the end of its handler.", "node", "pipeline", "from", "to")
+	heldBytes       = newDesc("held_bytes", "Bytes of records that the node keeps until they are acked.", "node")
+	heldLimitBytes  = newDesc("held_limit_bytes", "The most that the node may hold.", "node")
+	diskUnhealthy   = newDesc("disk_sick", "1 while the disk of the node's state is full, hung or failed; else absent.", "node", "cause")
+	quicRTT         = newDesc("quic_rtt_seconds", "The smoothed round trip to a node with which there are links.", "node", "peer")
+	roleRejected    = newDesc("role_refused", "1 while the node refuses a role that it was given; else absent.", "node", "pipeline", "role")
+	recordsTotal    = newDesc("records_total", "Records of a role, by what became of them.", "node", "pipeline", "role", "what")
+	callsTotal      = newDesc("calls_total", "Calls of a program or an endpoint: made, repeated or remembered.", "node", "pipeline", "role", "what")
+	bytesTotal      = newDesc("bytes_total", "Bytes of the records that a role has read or got.", "node", "pipeline", "role")
+	roleSeconds     = newDesc("role_seconds_total", "Time of the handlers of a role.", "node", "pipeline", "role", "state")
+	inflightRecords = newDesc("edge_inflight_records", "Records that were sent and are not acked.", "node", "pipeline", "from", "to")
+	creditUsed      = newDesc("edge_credit_used_ratio", "The part of its credit that an edge has used.", "node", "pipeline", "from", "to")
+	batchBytes      = newDesc("edge_batch_bytes_total", "Bytes sent to other nodes, before compression.", "node", "pipeline", "from", "to")
+	wireBytes       = newDesc("edge_wire_bytes_total", "Bytes sent to other nodes, after compression.", "node", "pipeline", "from", "to")
+	edgeLatency     = newDesc("edge_latency_seconds", "Time from sending a record to the end of its handler.", "node", "pipeline", "from", "to")
 )
 
-// The metrics of a tap, summed over the partitions that a node measures.
+// Metrics of a tap, summed over the partitions that a node measures.
 var (
-	lag       = describe("tap_lag", "Input that is not acked yet; absent while it cannot be measured.", "node", "pipeline", "role", "unit")
-	input     = describe("tap_input", "All input, the acked part included, if it has an end.", "node", "pipeline", "role", "unit")
-	lagFiles  = describe("tap_lag_files", "Files or objects that are not acked to their end.", "node", "pipeline", "role")
-	lagAge    = describe("tap_lag_age_seconds", "Time since the lag was measured.", "node", "pipeline", "role")
-	farBehind = describe("tap_behind", "1 if the tap is far behind its input.", "node", "pipeline", "role")
+	tapLag       = newDesc("tap_lag", "Input that is not acked yet; absent while it cannot be measured.", "node", "pipeline", "role", "unit")
+	tapInput     = newDesc("tap_input", "All input, the acked part included, if it has an end.", "node", "pipeline", "role", "unit")
+	lagFiles     = newDesc("tap_lag_files", "Files or objects that are not acked to their end.", "node", "pipeline", "role")
+	lagAge       = newDesc("tap_lag_age_seconds", "Time since the lag was measured.", "node", "pipeline", "role")
+	tapFarBehind = newDesc("tap_behind", "1 if the tap is far behind its input.", "node", "pipeline", "role")
 )
 
-// The metrics of sick nodes. node is the sender that has judged peer, a node of role.
+// Metrics of unhealthy nodes. The label node is the sender that made the finding, peer is the node that it found
+// unhealthy, and role is the role that the peer runs.
 var (
-	peerSick = describe("peer_sick", "1 while the peer is sick, and 0 after that.", "node", "pipeline", "role", "peer", "cause")
-	takenOut = describe("peer_taken_out_total", "How often the peer was taken out of its role.", "node", "pipeline", "role", "peer")
+	peerUnhealthy = newDesc("peer_sick", "1 while the peer is sick, and 0 after that.", "node", "pipeline", "role", "peer", "cause")
+	peerEjections = newDesc("peer_taken_out_total", "How often the peer was taken out of its role.", "node", "pipeline", "role", "peer")
 )
 
-// Describe is part of prometheus.Collector. It describes nothing, since each registry is used once.
+// Describe implements prometheus.Collector. It sends no descriptors, because each registry is used only once.
 func (Scrape) Describe(chan<- *prometheus.Desc) {}
 
-// Collect is part of prometheus.Collector.
-func (s Scrape) Collect(to chan<- prometheus.Metric) {
-	out := samples(to)
+// Collect implements prometheus.Collector.
+func (s Scrape) Collect(ch chan<- prometheus.Metric) {
+	out := sampleWriter(ch)
 	out.gauge(buildInfo, 1, s.Version, runtime.Version())
-	out.flag(isLeader, s.Leads)
-	out.flag(hasQuorum, s.Quorum)
-	out.gauge(term, float64(s.State.Term))
+	out.boolGauge(isLeader, s.Leads)
+	out.boolGauge(hasQuorum, s.Quorum)
+	out.gauge(raftTerm, float64(s.State.Term))
 	out.counter(leaderChanges, float64(max(s.State.Elections, 1)-1))
 	states := map[gossip.State]int{gossip.StateAlive: 0, gossip.StateDead: 0, gossip.StateLeft: 0}
 	for _, m := range s.Members {
-		missed := !slices.Contains(m.Tags, topology.TagEphemeral) && !s.State.GaveUp(m.ID)
-		if m.State == gossip.StateDead && !missed {
+		// Count a dead node as having left if it was ephemeral or has been evicted, so that it triggers no alert.
+		unexpected := !slices.Contains(m.Tags, topology.TagEphemeral) && !s.State.GaveUp(m.ID)
+		if m.State == gossip.StateDead && !unexpected {
 			m.State = gossip.StateLeft
 		}
 		states[m.State]++
 	}
 	for state, n := range states {
-		out.gauge(members, float64(n), string(state))
+		out.gauge(gossipMembers, float64(n), string(state))
 	}
 	for _, p := range s.State.Pipelines {
-		out.pipeline(p)
+		out.writePipeline(p)
 		for _, sh := range report.Shards(s.State, p) {
 			out.gauge(stateCopies, float64(sh.Copies), p.Name, sh.Role, strconv.Itoa(sh.Number))
 			out.gauge(copiesWanted, float64(p.Copies(sh.Role)), p.Name, sh.Role, strconv.Itoa(sh.Number))
@@ -145,19 +150,19 @@ func (s Scrape) Collect(to chan<- prometheus.Metric) {
 	}
 	for _, p := range s.Pipelines {
 		for _, state := range pipelineStates {
-			out.flag(inState, p.State == state, p.Name, state)
+			out.boolGauge(pipelineState, p.State == state, p.Name, state)
 		}
 	}
 	for _, r := range s.Reports {
-		out.node(s.State, r)
+		out.writeNode(s.State, r)
 	}
 }
 
-// samples takes the samples of a scrape.
-type samples chan<- prometheus.Metric
+// sampleWriter sends the samples of a scrape to the Prometheus registry.
+type sampleWriter chan<- prometheus.Metric
 
-func (out samples) pipeline(p consensus.Pipeline) {
-	out.flag(failed, p.Failed != nil, p.Name)
+func (out sampleWriter) writePipeline(p consensus.Pipeline) {
+	out.boolGauge(pipelineFailed, p.Failed != nil, p.Name)
 	if p.Schedule.Cron != "" {
 		out.gauge(lastSuccess, float64(p.Runs.SucceededMS)/1000, p.Name)
 	}
@@ -177,47 +182,47 @@ func (out samples) pipeline(p consensus.Pipeline) {
 		states[job.State]++
 	}
 	for state, n := range states {
-		out.gauge(jobs, float64(n), p.Name, string(state))
+		out.gauge(jobCount, float64(n), p.Name, string(state))
 	}
 }
 
-func (out samples) node(s *consensus.State, n report.Node) {
+func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
 	id := string(n.ID)
-	out.gauge(held, float64(n.Held), id)
-	out.gauge(heldMax, float64(n.Memory), id)
+	out.gauge(heldBytes, float64(n.Held), id)
+	out.gauge(heldLimitBytes, float64(n.Memory), id)
 	if n.SickDisk.Cause != "" {
-		out.gauge(diskSick, 1, id, n.SickDisk.Cause)
+		out.gauge(diskUnhealthy, 1, id, n.SickDisk.Cause)
 	}
 	for peer, path := range n.Paths {
-		out.gauge(rtt, path.RTT.Seconds(), id, string(peer))
+		out.gauge(quicRTT, path.RTT.Seconds(), id, string(peer))
 	}
 	for name := range report.Refused(s, n) {
 		pipeline, role, _ := strings.Cut(name, "/")
-		out.gauge(refused, 1, id, pipeline, role)
+		out.gauge(roleRejected, 1, id, pipeline, role)
 	}
-	roles := make(map[[2]string]report.Role) // a role may be there twice while its pipeline changes
+	roles := make(map[[2]string]report.Role) // a role may be reported twice while its pipeline changes
 	for _, r := range n.Roles {
 		key := [2]string{r.Pipeline, r.Role}
 		roles[key] = r.Plus(roles[key])
 	}
-	found := make(map[string][]api.SickNode) // by pipeline, since several edges may lead to one role
+	unhealthy := make(map[string][]api.SickNode) // by pipeline, because several edges may lead to one role
 	for _, r := range roles {
-		out.role(id, r)
-		out.lag(id, r)
+		out.writeRole(id, r)
+		out.writeTapLag(id, r)
 		for _, e := range r.Edges {
-			found[r.Pipeline] = healthreport.Merge(found[r.Pipeline], e.Sick)
+			unhealthy[r.Pipeline] = healthreport.Merge(unhealthy[r.Pipeline], e.Sick)
 		}
 	}
-	for pipeline, peers := range found {
+	for pipeline, peers := range unhealthy {
 		for _, peer := range peers {
 			_, admitted := s.Node(topology.NodeID(peer.Node))
-			out.flag(peerSick, admitted && !peer.Over(), id, pipeline, peer.Role, peer.Node, peer.Cause)
-			out.counter(takenOut, float64(peer.Times), id, pipeline, peer.Role, peer.Node)
+			out.boolGauge(peerUnhealthy, admitted && !peer.Over(), id, pipeline, peer.Role, peer.Node, peer.Cause)
+			out.counter(peerEjections, float64(peer.Times), id, pipeline, peer.Role, peer.Node)
 		}
 	}
 }
 
-func (out samples) role(node string, r report.Role) {
+func (out sampleWriter) writeRole(node string, r report.Role) {
 	counts := map[string]uint64{"taken": r.Taken(), "duplicate": r.Dups, "dead": r.Dead}
 	for _, e := range r.Edges {
 		counts["acked"] += e.Acked
@@ -225,30 +230,31 @@ func (out samples) role(node string, r report.Role) {
 		counts["redelivered"] += e.RedeliveredTotal
 		counts["dropped"] += e.DroppedTotal
 		labels := []string{node, r.Pipeline, e.From, e.To}
-		out.gauge(inflight, float64(e.InflightRecords), labels...)
+		out.gauge(inflightRecords, float64(e.InflightRecords), labels...)
 		out.gauge(creditUsed, float64(e.CreditUsed)/float64(max(e.CreditLimit, 1)), labels...)
-		out.latency(e.Latency, labels)
+		out.writeLatency(e.Latency, labels)
 		if e.WireBytesTotal > 0 {
 			out.counter(batchBytes, float64(e.BatchBytesTotal), labels...)
 			out.counter(wireBytes, float64(e.WireBytesTotal), labels...)
 		}
 	}
-	for what, n := range counts {
-		out.counter(records, float64(n), node, r.Pipeline, r.Role, what)
+	for outcome, n := range counts {
+		out.counter(recordsTotal, float64(n), node, r.Pipeline, r.Role, outcome)
 	}
 	if r.Calls.Made+r.Calls.Remembered > 0 {
-		out.counter(calls, float64(r.Calls.Made), node, r.Pipeline, r.Role, "made")
-		out.counter(calls, float64(r.Calls.Repeated), node, r.Pipeline, r.Role, "repeated")
-		out.counter(calls, float64(r.Calls.Remembered), node, r.Pipeline, r.Role, "remembered")
+		out.counter(callsTotal, float64(r.Calls.Made), node, r.Pipeline, r.Role, "made")
+		out.counter(callsTotal, float64(r.Calls.Repeated), node, r.Pipeline, r.Role, "repeated")
+		out.counter(callsTotal, float64(r.Calls.Remembered), node, r.Pipeline, r.Role, "remembered")
 	}
-	out.counter(taken, float64(r.Bytes), node, r.Pipeline, r.Role)
+	out.counter(bytesTotal, float64(r.Bytes), node, r.Pipeline, r.Role)
 	out.counter(roleSeconds, r.Times.Busy.Seconds(), node, r.Pipeline, r.Role, "busy")
 	out.counter(roleSeconds, r.Times.Blocked.Seconds(), node, r.Pipeline, r.Role, "blocked")
 	out.counter(roleSeconds, r.Times.Idle.Seconds(), node, r.Pipeline, r.Role, "idle")
 }
 
-// lag writes the lag of a tap. If one of its partitions cannot be measured, only the age of the last lag is known.
-func (out samples) lag(node string, r report.Role) {
+// writeTapLag writes the lag of a tap. If one of its partitions cannot be measured, only the age of the last
+// measurement is written.
+func (out sampleWriter) writeTapLag(node string, r report.Role) {
 	sum, failed := r.Lag()
 	if !sum.Known() {
 		return
@@ -257,19 +263,20 @@ func (out samples) lag(node string, r report.Role) {
 	if failed {
 		return
 	}
-	out.gauge(lag, float64(sum.Behind), node, r.Pipeline, r.Role, sum.Unit)
-	out.flag(farBehind, sum.Far, node, r.Pipeline, r.Role)
+	out.gauge(tapLag, float64(sum.Behind), node, r.Pipeline, r.Role, sum.Unit)
+	out.boolGauge(tapFarBehind, sum.Far, node, r.Pipeline, r.Role)
 	if sum.Total > 0 {
-		out.gauge(input, float64(sum.Total), node, r.Pipeline, r.Role, sum.Unit)
+		out.gauge(tapInput, float64(sum.Total), node, r.Pipeline, r.Role, sum.Unit)
 	}
 	if sum.Unit == string(stream.LagBytes) {
 		out.gauge(lagFiles, float64(sum.Files), node, r.Pipeline, r.Role)
 	}
 }
 
-// latency turns the histogram of an edge into one with a bucket for each power of 4 from 64 µs to 67 s. These are bounds of the edge's own
-// buckets, so the counts are exact. The sum takes each record at the top of its bucket, which is up to 25 % too much.
-func (out samples) latency(counts map[int]uint64, labels []string) {
+// writeLatency writes the latency histogram of an edge, with one bucket for each power of 4 from 64 µs to 67 s. These
+// are also bounds of the edge's own, finer buckets, so the counts are exact. The sum counts each record at the upper
+// bound of its bucket, which overestimates by up to 25%.
+func (out sampleWriter) writeLatency(counts map[int]uint64, labels []string) {
 	var count, micros uint64
 	for i, n := range counts {
 		count += n
@@ -285,18 +292,18 @@ func (out samples) latency(counts map[int]uint64, labels []string) {
 		}
 		buckets[float64(bound)/1e6] = below
 	}
-	out <- prometheus.MustNewConstHistogram(latency, count, float64(micros)/1e6, buckets, labels...)
+	out <- prometheus.MustNewConstHistogram(edgeLatency, count, float64(micros)/1e6, buckets, labels...)
 }
 
-func (out samples) counter(d *prometheus.Desc, value float64, labels ...string) {
+func (out sampleWriter) counter(d *prometheus.Desc, value float64, labels ...string) {
 	out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, value, labels...)
 }
 
-func (out samples) gauge(d *prometheus.Desc, value float64, labels ...string) {
+func (out sampleWriter) gauge(d *prometheus.Desc, value float64, labels ...string) {
 	out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 }
 
-func (out samples) flag(d *prometheus.Desc, on bool, labels ...string) {
+func (out sampleWriter) boolGauge(d *prometheus.Desc, on bool, labels ...string) {
 	value := 0.0
 	if on {
 		value = 1

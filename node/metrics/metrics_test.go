@@ -13,7 +13,7 @@ import (
 	"weir/topology"
 )
 
-func TestBacklogAndSchedule(t *testing.T) {
+func TestBacklogAndScheduleMetrics(t *testing.T) {
 	p := state.Pipeline{Runs: state.Runs{NextMS: 120_000, SucceededMS: 61_500}}
 	p.Name, p.Schedule.Cron = "p", "* * * * *"
 	p.Roles = []topology.Role{{Name: "accept", Kind: topology.KindTap, Jobs: &topology.Jobs{Max: 3}}}
@@ -40,8 +40,8 @@ func TestBacklogAndSchedule(t *testing.T) {
 	}
 }
 
-// A role is reported twice while its pipeline changes. One that makes no calls has no samples.
-func TestCalls(t *testing.T) {
+// A role is reported twice while its pipeline changes. A role that makes no calls has no call samples.
+func TestCallMetrics(t *testing.T) {
 	model := report.Role{Pipeline: "p", Role: "model", Calls: responsecache.Calls{Made: 7, Repeated: 2, Remembered: 3}}
 	node := report.Node{ID: "a", Roles: []report.Role{model, model, {Pipeline: "p", Role: "out"}}}
 	text, err := Scrape{State: new(state.State), Reports: map[topology.NodeID]report.Node{"a": node}}.Text()
@@ -63,8 +63,8 @@ weir_calls_total{node="a",pipeline="p",role="model",what="repeated"} 4
 	}
 }
 
-// Nobody is alerted for a node that was expected to go, or that was evicted.
-func TestTrouble(t *testing.T) {
+// A node that was ephemeral or has been evicted must not trigger an alert.
+func TestFailureMetrics(t *testing.T) {
 	p := state.Pipeline{Shards: []state.Shard{{Role: "sum", Owner: state.Replica{Node: "a"}}}}
 	p.Name, p.Roles = "p", []topology.Role{{Name: "work"}}
 	s := &state.State{Pipelines: []state.Pipeline{p}, Roster: []topology.Node{{ID: "a"}}, Departed: []state.Departure{{ID: "evicted", GaveUp: true}}}

@@ -13,9 +13,9 @@ import (
 	"weir/internal/tier"
 )
 
-const monitoring = "../../examples/monitoring/"
+const monitoringDir = "../../examples/monitoring/"
 
-func read(t *testing.T, path string) string {
+func readFile(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -24,7 +24,7 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-func promtool(t *testing.T, args ...string) {
+func runPromtool(t *testing.T, args ...string) {
 	t.Helper()
 	out, err := exec.Command("promtool", args...).CombinedOutput()
 	if err != nil {
@@ -32,11 +32,11 @@ func promtool(t *testing.T, args ...string) {
 	}
 }
 
-func TestMonitoringNamesRealMetrics(t *testing.T) {
-	source := read(t, "metrics.go")
+func TestMonitoringExamplesUseExistingMetrics(t *testing.T) {
+	source := readFile(t, "metrics.go")
 	metric := regexp.MustCompile(`\bweir_([a-z_]+)`)
-	for _, path := range []string{monitoring + "alerts.yaml", monitoring + "dashboard.json", "../../docs/tasks/watch.md"} {
-		for _, m := range metric.FindAllStringSubmatch(read(t, path), -1) {
+	for _, path := range []string{monitoringDir + "alerts.yaml", monitoringDir + "dashboard.json", "../../docs/tasks/watch.md"} {
+		for _, m := range metric.FindAllStringSubmatch(readFile(t, path), -1) {
 			if !strings.Contains(source, `describe("`+strings.TrimSuffix(m[1], "_bucket")+`"`) {
 				t.Errorf("%s: there is no metric %s", path, m[0])
 			}
@@ -44,13 +44,13 @@ func TestMonitoringNamesRealMetrics(t *testing.T) {
 	}
 }
 
-// Each alert fires in some test, and Prometheus can parse the queries of the dashboard.
+// Every example alert fires in some promtool test, and Prometheus can parse the dashboard's queries.
 func TestMonitoringWithPromtool(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "promtool")
-	promtool(t, "test", "rules", monitoring+"alerts_test.yaml")
-	tests := read(t, monitoring+"alerts_test.yaml")
-	for _, m := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(read(t, monitoring+"alerts.yaml"), -1) {
+	runPromtool(t, "test", "rules", monitoringDir+"alerts_test.yaml")
+	tests := readFile(t, monitoringDir+"alerts_test.yaml")
+	for _, m := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(readFile(t, monitoringDir+"alerts.yaml"), -1) {
 		if !strings.Contains(tests, `alertname="`+m[1]+`"`) {
 			t.Errorf("no test has %s fire", m[1])
 		}
@@ -59,7 +59,7 @@ func TestMonitoringWithPromtool(t *testing.T) {
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
-	err := json.Unmarshal([]byte(read(t, monitoring+"dashboard.json")), &dashboard)
+	err := json.Unmarshal([]byte(readFile(t, monitoringDir+"dashboard.json")), &dashboard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,5 +74,5 @@ func TestMonitoringWithPromtool(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	promtool(t, "check", "rules", path)
+	runPromtool(t, "check", "rules", path)
 }

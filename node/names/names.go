@@ -1,5 +1,7 @@
-// Package names, which programs that use weir do not need, looks up pipelines, roles, edges and nodes by the names that people type. If a
-// name is unknown, the error suggests one that is similar. All errors are *api.Error.
+// Package names looks up pipelines, roles, edges and nodes by the names that users type. If a name is unknown, the
+// error suggests a similar one. All errors have the type *api.Error.
+//
+// Programs that use weir do not need this package.
 package names
 
 import (
@@ -13,10 +15,10 @@ import (
 	"weir/topology"
 )
 
-// edgesShown is the most edges that an error lists.
-const edgesShown = 12
+// maxListedEdges limits how many edges an error message lists.
+const maxListedEdges = 12
 
-// Check returns an error unless name is "pipeline" or "pipeline/role", and the State has both.
+// Check returns an error unless name, given as "pipeline" or "pipeline/role", exists in the cluster state s.
 func Check(s *consensus.State, name string) error {
 	var names []string
 	for _, p := range s.Pipelines {
@@ -33,20 +35,20 @@ func Check(s *consensus.State, name string) error {
 	if _, known := s.Pipeline(pipeline); known {
 		text = fmt.Sprintf("pipeline %s has no role %s", pipeline, role)
 	}
-	near := spec.Nearest(name, names)
+	suggestion := spec.Nearest(name, names)
 	if i := slices.IndexFunc(names, func(known string) bool { return strings.HasSuffix(known, "/"+name) }); i >= 0 {
-		near = names[i]
+		suggestion = names[i]
 	}
 	switch {
 	case len(names) == 0:
 		text += ", nor any other"
-	case near != "":
-		text += ": did you mean " + near + "?"
+	case suggestion != "":
+		text += ": did you mean " + suggestion + "?"
 	}
 	return api.NotFound.Errorf("%s", text)
 }
 
-// Pipeline returns an error unless the State has a pipeline of that name.
+// Pipeline returns an error unless s has a pipeline with that name.
 func Pipeline(s *consensus.State, name string) error {
 	if strings.Contains(name, "/") {
 		return api.Invalid.Errorf("%.100s is no name of a pipeline: weir status lists them", name)
@@ -54,9 +56,9 @@ func Pipeline(s *consensus.State, name string) error {
 	return Check(s, name)
 }
 
-// Role finds a role by "role" or "pipeline/role", and returns its name without the pipeline.
+// Role looks up a role given as "role" or "pipeline/role", and returns its name without the pipeline.
 func Role(s *consensus.State, name string) (role string, err error) {
-	if _, role, named := strings.Cut(name, "/"); named {
+	if _, role, qualified := strings.Cut(name, "/"); qualified {
 		return role, Check(s, name)
 	}
 	for _, p := range s.Pipelines {
@@ -67,7 +69,7 @@ func Role(s *consensus.State, name string) (role string, err error) {
 	return "", api.NotFound.Errorf("there is no role %s", name)
 }
 
-// NoNode returns the error for an unknown node. It suggests names from the roster and from others.
+// NoNode returns the "not found" error for a node name. It suggests names from the roster and from others.
 func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
 	var names []string
 	for _, id := range others {
@@ -79,35 +81,35 @@ func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	text := fmt.Sprintf("there is no node %s", name)
-	switch near := spec.Nearest(name, names); {
+	switch suggestion := spec.Nearest(name, names); {
 	case s.HasLeft(topology.NodeID(name), 0):
 		text = fmt.Sprintf("node %s has left, or does so now", name)
-	case near != "":
-		text += ": did you mean " + near + "?"
+	case suggestion != "":
+		text += ": did you mean " + suggestion + "?"
 	default:
 		text += "; these are: " + strings.Join(names, ", ")
 	}
 	return api.NotFound.Errorf("%s", text)
 }
 
-// At names an edge of a pipeline.
+// At identifies one edge of a pipeline.
 type At struct {
 	Pipeline string        `json:"pipeline"`
 	Edge     topology.Edge `json:"edge"`
 }
 
-// Edge finds an edge by its ends, as a graph names them: "role" or "role.port", and "role". The first may begin with
-// "pipeline/".
+// Edge looks up an edge by its endpoints, written as in a graph: from is "role" or "role.port", and to is "role". from
+// may be prefixed with "pipeline/".
 func Edge(s *consensus.State, from, to string) (At, error) {
-	pipeline, source, named := strings.Cut(from, "/")
-	if !named {
+	pipeline, source, qualified := strings.Cut(from, "/")
+	if !qualified {
 		pipeline, source = "", from
 	}
 	to = strings.TrimPrefix(to, pipeline+"/")
 	var found []At
 	var all []string
 	for _, p := range s.Pipelines {
-		if named && p.Name != pipeline {
+		if qualified && p.Name != pipeline {
 			continue
 		}
 		for _, e := range p.Whole().Graph.Edges {
@@ -129,8 +131,8 @@ func Edge(s *consensus.State, from, to string) (At, error) {
 	case len(all) == 0:
 		return At{}, api.NotFound.Errorf("there is no edge %s -> %s, nor any other", from, to)
 	}
-	if len(all) > edgesShown {
-		all = append(all[:edgesShown], "…")
+	if len(all) > maxListedEdges {
+		all = append(all[:maxListedEdges], "…")
 	}
 	return At{}, api.NotFound.Errorf("there is no edge %s -> %s; these are: %s", from, to, strings.Join(all, ", "))
 }

@@ -7,8 +7,8 @@ import (
 	"weir/topology"
 )
 
-// The error names each node once, though the roster and the caller both have it.
-func TestNoNode(t *testing.T) {
+// The error lists a node only once, even if it is both in the roster and among the extra names.
+func TestNoNodeListsEachNodeOnce(t *testing.T) {
 	s := &consensus.State{Roster: []topology.Node{{ID: "b-1"}, {ID: "a-1"}}}
 	const want = "there is no node nobody; these are: a-1, b-1, c-1"
 	if err := NoNode(s, "nobody", "b-1", "c-1", "a-1", "b-1"); err.Error() != want {

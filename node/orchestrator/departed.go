@@ -25,7 +25,7 @@ const (
 )
 
 // releasedVotes returns those of the nodes that have left whose votes are removed without a replacement.
-func releasedVotes(s *consensus.State, members map[topology.NodeID]member, left map[topology.NodeID]bool, now time.Time) map[topology.NodeID]bool {
+func releasedVotes(s *consensus.State, members map[topology.NodeID]memberInfo, left map[topology.NodeID]bool, now time.Time) map[topology.NodeID]bool {
 	released := make(map[topology.NodeID]bool)
 	var expired []topology.NodeID
 	for _, id := range s.Voters {
@@ -47,7 +47,7 @@ func releasedVotes(s *consensus.State, members map[topology.NodeID]member, left 
 
 // voterTarget returns how many voters there should be. While a voter is leaving, that is at most the largest number of which the living
 // nodes are a majority.
-func voterTarget(s *consensus.State, members map[topology.NodeID]member, alive, left map[topology.NodeID]bool, configured int) int {
+func voterTarget(s *consensus.State, members map[topology.NodeID]memberInfo, alive, left map[topology.NodeID]bool, configured int) int {
 	living, voterIsLeaving := 0, false
 	for id, isAlive := range alive {
 		if node, admitted := s.Node(id); isAlive && !left[id] && !node.Ephemeral() && (admitted || s.Votes(id)) {

@@ -118,12 +118,12 @@ func betterLeaders(s *consensus.State, self topology.NodeID, available func(topo
 }
 
 // nextPlacement returns the next step of leader placement, which is a transfer or one more voter. It is empty if the leader is well placed.
-func (o *Orchestrator) nextPlacement(s *consensus.State, members map[topology.NodeID]member, now time.Time) consensus.Change {
-	alive, _, lost, silent := o.presence(s, members, now)
+func (o *Orchestrator) nextPlacement(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
+	alive, _, lost, silent := o.classifyNodes(s, members, now)
 	available := func(id topology.NodeID) bool { return alive[id] && !silent[id] && !resignedRecently(s, id, now) }
 	voters, nonVoters := betterLeaders(s, o.cfg.Self, available)
 	for _, id := range nonVoters[:min(len(nonVoters), maxVoteCandidates)] {
-		if members[id].rules <= consensus.RulesQueue {
+		if members[id].featureVersion <= consensus.RulesQueue {
 			continue // A leader of 0.4.0 moves votes by other criteria, and could move this one back.
 		}
 		// The choice of voters takes the vote away again if the quorum would survive the loss of fewer disks, zones or machines.
@@ -149,7 +149,7 @@ func resignedRecently(s *consensus.State, id topology.NodeID, now time.Time) boo
 }
 
 // placeLeader returns the step of leader placement that is due now, without nodes that drain or have a slow disk.
-func (o *Orchestrator) placeLeader(ctx context.Context, s *consensus.State, members map[topology.NodeID]member, now time.Time) consensus.Change {
+func (o *Orchestrator) placeLeader(ctx context.Context, s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
 	if now.Before(o.nextPlacementAt) {
 		return consensus.Change{}
 	}

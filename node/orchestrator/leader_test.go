@@ -18,7 +18,7 @@ import (
 
 // voterCluster is a cluster without a network or a clock. Each change takes effect immediately, and the leadership really moves.
 type voterCluster struct {
-	*bench
+	*fakeCluster
 	leader    topology.NodeID
 	target    int
 	places    map[topology.NodeID]topology.Place
@@ -27,7 +27,7 @@ type voterCluster struct {
 
 // newVoterCluster parses nodes such as "a=tap,sink:disk:zone1". The first voter leads.
 func newVoterCluster(nodes, voters string) *voterCluster {
-	c := &voterCluster{bench: new(bench), places: make(map[topology.NodeID]topology.Place), unhealthy: make(map[topology.NodeID]report.Node)}
+	c := &voterCluster{fakeCluster: new(fakeCluster), places: make(map[topology.NodeID]topology.Place), unhealthy: make(map[topology.NodeID]report.Node)}
 	c.state.LogID = 7
 	c.state.Pipelines = []consensus.Pipeline{
 		{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{
@@ -40,7 +40,7 @@ func newVoterCluster(nodes, voters string) *voterCluster {
 		traits := strings.Split(word, ":")
 		id, roles, _ := strings.Cut(traits[0], "=")
 		has := func(trait string) bool { return slices.Contains(traits[1:], trait) }
-		m := up(id, strings.Split(roles, ",")...)
+		m := liveMember(id, strings.Split(roles, ",")...)
 		m.Disk, m.Rules, m.Since = has("disk"), consensus.NewestRules(), time.Now()
 		for _, trait := range traits[1:] {
 			switch {
@@ -73,12 +73,12 @@ func newVoterCluster(nodes, voters string) *voterCluster {
 		c.state.Voters = append(c.state.Voters, topology.NodeID(id))
 	}
 	c.leader = c.state.Voters[0]
-	c.target = max(votersDefault, len(c.state.Voters))
+	c.target = max(defaultVoters, len(c.state.Voters))
 	return c
 }
 
 func (c *voterCluster) TransferLeadership(_ context.Context, to topology.NodeID) error {
-	c.note("transfer %s", to)
+	c.recordAction("transfer %s", to)
 	c.leader = to
 	return nil
 }
@@ -105,9 +105,9 @@ func (c *voterCluster) settle() string {
 			Places: func() map[topology.NodeID]topology.Place { return c.places },
 			Slack:  func() time.Duration { return time.Hour }, // A busy machine must not make a voter seem silent.
 		})
-		o.vote(context.Background(), ours(c.members, c.state.LogID), time.Now())
+		o.reconcileVoters(context.Background(), clusterMembers(c.members, c.state.LogID), time.Now())
 	}
-	return strings.Join(c.said, ", ")
+	return strings.Join(c.actions, ", ")
 }
 
 func TestLeaderPlacement(t *testing.T) {

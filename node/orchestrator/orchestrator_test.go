@@ -18,54 +18,55 @@ import (
 	"weir/topology"
 )
 
-// bench is a cluster without a network, for one orchestrator. Commands take effect at once.
-type bench struct {
-	mu       sync.Mutex
-	state    consensus.State
-	members  []gossip.Member
-	leads    bool
-	elected  chan struct{} // a flag
-	gossiped chan struct{} // a flag
-	answers  map[topology.NodeID]bool
-	lost     topology.NodeID // the voter that lost its vote
-	said     []string        // what the orchestrator did
+// fakeCluster implements all dependencies of a single orchestrator, without a network. Commands take effect
+// immediately.
+type fakeCluster struct {
+	mu             sync.Mutex
+	state          consensus.State
+	members        []gossip.Member
+	isLeader       bool
+	elected        chan struct{} // signaled when this node becomes the leader
+	membersChanged chan struct{} // signaled when members changes
+	responsive     map[topology.NodeID]bool
+	lost           topology.NodeID // the voter that has lost its raft state
+	actions        []string        // what the orchestrator has done
 }
 
-func (b *bench) note(format string, args ...any) {
-	b.said = append(b.said, fmt.Sprintf(format, args...))
+func (b *fakeCluster) recordAction(format string, args ...any) {
+	b.actions = append(b.actions, fmt.Sprintf(format, args...))
 }
 
-func (b *bench) Members() []gossip.Member {
+func (b *fakeCluster) Members() []gossip.Member {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.members)
 }
 
-func (b *bench) State() *consensus.State {
+func (b *fakeCluster) State() *consensus.State {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.state
 	return &s
 }
 
-// Changed tells only of a new leader: one that leads looks at each tick anyway.
-func (b *bench) Changed() <-chan struct{} { return b.elected }
+// Changed signals only a new leader, since a running leader reconciles on every tick anyway.
+func (b *fakeCluster) Changed() <-chan struct{} { return b.elected }
 
-func (b *bench) IsLeader() bool {
+func (b *fakeCluster) IsLeader() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.leads
+	return b.isLeader
 }
 
-func (b *bench) Propose(_ context.Context, c consensus.Command) error {
+func (b *fakeCluster) Propose(_ context.Context, c consensus.Command) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch c.Kind {
 	case consensus.GiveUp("", 0).Kind:
-		b.note("give up %s", idsOf(c.Nodes))
+		b.recordAction("give up %s", nodeIDs(c.Nodes))
 		return nil
 	case consensus.Fail("", "", 0).Kind:
-		b.note("fail %s", c.Name)
+		b.recordAction("fail %s", c.Name)
 		return nil
 	}
 	b.state.Roster = append(slices.Clone(b.state.Roster), c.Nodes...)
@@ -76,18 +77,18 @@ func (b *bench) Propose(_ context.Context, c consensus.Command) error {
 	b.state.Epoch++
 	switch {
 	case len(c.Nodes) > 0:
-		b.note("admit %s", idsOf(c.Nodes))
+		b.recordAction("admit %s", nodeIDs(c.Nodes))
 	case c.Left:
-		b.note("left %s", c.IDs)
+		b.recordAction("left %s", c.IDs)
 	default:
-		b.note("dead %s", c.IDs)
+		b.recordAction("dead %s", c.IDs)
 	}
 	return nil
 }
 
-func (b *bench) Probe(ctx context.Context, id topology.NodeID) error {
+func (b *fakeCluster) Probe(ctx context.Context, id topology.NodeID) error {
 	b.mu.Lock()
-	ok := b.answers[id]
+	ok := b.responsive[id]
 	b.mu.Unlock()
 	if ok {
 		return nil
@@ -96,30 +97,30 @@ func (b *bench) Probe(ctx context.Context, id topology.NodeID) error {
 	return ctx.Err()
 }
 
-func (b *bench) AddVoters(_ context.Context, nodes []topology.NodeID, _ uint64) (topology.NodeID, error) {
+func (b *fakeCluster) AddVoters(_ context.Context, nodes []topology.NodeID, _ uint64) (topology.NodeID, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, id := range nodes {
 		if strings.HasPrefix(string(id), "bad") {
-			b.note("cannot add %s", id)
+			b.recordAction("cannot add %s", id)
 			return id, errors.New("it does not stand")
 		}
 	}
 	b.state.Voters = slices.Concat(b.state.Voters, nodes)
-	b.note("add %s", nodes)
+	b.recordAction("add %s", nodes)
 	return "", nil
 }
 
-func (b *bench) RemoveVoter(_ context.Context, id topology.NodeID, _ uint64) error {
+func (b *fakeCluster) RemoveVoter(_ context.Context, id topology.NodeID, _ uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.state.Voters = slices.DeleteFunc(slices.Clone(b.state.Voters), func(v topology.NodeID) bool { return v == id })
-	b.note("remove %s", id)
+	b.recordAction("remove %s", id)
 	return nil
 }
 
-// Answered says that living members answer, and that b.lost has lost its vote.
-func (b *bench) Answered(id topology.NodeID) (at time.Time, lost bool) {
+// Answered reports that all live members respond, and that the voter in the lost field has lost its raft state.
+func (b *fakeCluster) Answered(id topology.NodeID) (at time.Time, lost bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if slices.ContainsFunc(b.members, func(m gossip.Member) bool { return m.ID == id && m.State == gossip.StateAlive }) {
@@ -128,68 +129,69 @@ func (b *bench) Answered(id topology.NodeID) (at time.Time, lost bool) {
 	return at, b.lost == id
 }
 
-func (b *bench) TransferLeadership(_ context.Context, to topology.NodeID) error {
+func (b *fakeCluster) TransferLeadership(_ context.Context, to topology.NodeID) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.note("transfer %s", to)
-	b.leads = false
+	b.recordAction("transfer %s", to)
+	b.isLeader = false
 	return nil
 }
 
-func (b *bench) set(ms ...gossip.Member) {
+func (b *fakeCluster) setMembers(ms ...gossip.Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, m := range ms {
 		b.members = append(slices.DeleteFunc(b.members, func(o gossip.Member) bool { return o.ID == m.ID }), m)
 	}
-	wait.Notify(b.gossiped)
+	wait.Notify(b.membersChanged)
 }
 
-// lead makes this node the leader, or no longer.
-func (b *bench) lead(yes bool) {
+// setLeader sets whether this node is the leader.
+func (b *fakeCluster) setLeader(yes bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.leads = yes
+	b.isLeader = yes
 	wait.Notify(b.elected)
 }
 
-// answer sets whether a node answers probes.
-func (b *bench) answer(id topology.NodeID, yes bool) {
+// setResponsive sets whether a node responds to probes.
+func (b *fakeCluster) setResponsive(id topology.NodeID, yes bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.answers[id] = yes
+	b.responsive[id] = yes
 }
 
-// expect checks what the orchestrator did since the last call.
-func (b *bench) expect(t *testing.T, want ...string) {
+// expect checks the actions that the orchestrator has taken since the last call.
+func (b *fakeCluster) expect(t *testing.T, want ...string) {
 	t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !slices.Equal(b.said, want) {
-		t.Errorf("the orchestrator did %q, want %q", b.said, want)
+	if !slices.Equal(b.actions, want) {
+		t.Errorf("the orchestrator did %q, want %q", b.actions, want)
 	}
-	b.said = nil
+	b.actions = nil
 }
 
-func up(id string, roles ...string) gossip.Member {
+func liveMember(id string, roles ...string) gossip.Member {
 	return gossip.Member{ID: topology.NodeID(id), Boot: 1, Addr: id + ":1", LogID: 7, Roles: roles, State: gossip.StateAlive}
 }
 
-func gone(m gossip.Member, s gossip.State) gossip.Member {
+func withState(m gossip.Member, s gossip.State) gossip.Member {
 	m.State = s
 	return m
 }
 
-// onBench runs an orchestrator of node a in virtual time.
-func onBench(t *testing.T, f func(t *testing.T, b *bench)) { onBenchWith(t, 0, f) }
+// withFakeCluster runs the orchestrator of node "a" in virtual time.
+func withFakeCluster(t *testing.T, f func(t *testing.T, b *fakeCluster)) { withFakeGroup(t, 0, f) }
 
-func onBenchWith(t *testing.T, together int, f func(t *testing.T, b *bench)) {
+// withFakeGroup is like withFakeCluster, but sets Config.Together.
+func withFakeGroup(t *testing.T, together int, f func(t *testing.T, b *fakeCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{leads: true, gossiped: make(chan struct{}, 1), elected: make(chan struct{}, 1), answers: make(map[topology.NodeID]bool)}
+		b := &fakeCluster{isLeader: true, membersChanged: make(chan struct{}, 1), elected: make(chan struct{}, 1), responsive: make(map[topology.NodeID]bool)}
 		b.state.LogID, b.state.Voters = 7, []topology.NodeID{"a"}
 		o := New(Config{
 			Self: "a", Members: b, Reports: healthyReports, Ledger: b, Electorate: b, Log: slog.New(slog.DiscardHandler),
-			Together: together, MembersChanged: func() <-chan struct{} { return b.gossiped },
+			Together: together, MembersChanged: func() <-chan struct{} { return b.membersChanged },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
@@ -203,88 +205,88 @@ func onBenchWith(t *testing.T, together int, f func(t *testing.T, b *bench)) {
 }
 
 func TestRosterFollowsMembers(t *testing.T) {
-	onBench(t, func(t *testing.T, b *bench) {
-		stranger := up("x")
+	withFakeCluster(t, func(t *testing.T, b *fakeCluster) {
+		stranger := liveMember("x")
 		stranger.LogID = 8
-		b.set(up("a"), up("b"), stranger)
+		b.setMembers(liveMember("a"), liveMember("b"), stranger)
 		time.Sleep(300 * time.Millisecond)
-		b.expect(t, "admit [a]") // itself; the other was seen once
+		b.expect(t, "admit [a]") // only itself, since the other node has been seen just once
 		time.Sleep(300 * time.Millisecond)
 		b.expect(t, "admit [b]")
 
-		b.lead(false)
-		b.set(up("c"))
+		b.setLeader(false)
+		b.setMembers(liveMember("c"))
 		time.Sleep(5 * time.Second)
-		b.expect(t) // another leads
-		b.lead(true)
+		b.expect(t) // Another node is the leader.
+		b.setLeader(true)
 		time.Sleep(600 * time.Millisecond)
 		b.expect(t, "admit [c]")
 
-		b.set(gone(up("b"), gossip.StateLeft))
+		b.setMembers(withState(liveMember("b"), gossip.StateLeft))
 		time.Sleep(300 * time.Millisecond)
 		b.expect(t, "left [b]")
 
-		b.answer("c", true)
-		b.set(gone(up("c"), gossip.StateDead))
+		b.setResponsive("c", true)
+		b.setMembers(withState(liveMember("c"), gossip.StateDead))
 		time.Sleep(20 * time.Second)
-		b.expect(t) // it answers
-		b.answer("c", false)
-		time.Sleep(probeAgain + 2*ProbeWait)
+		b.expect(t) // It responds to the probe.
+		b.setResponsive("c", false)
+		time.Sleep(probeValidity + 2*ProbeWait)
 		b.expect(t, "dead [c]")
 
-		again := up("c")
+		again := liveMember("c")
 		again.Boot, again.Addr = 2, "c:2"
-		b.set(again)
+		b.setMembers(again)
 		time.Sleep(time.Second)
 		b.expect(t, "admit [c]")
 	})
 }
 
-func TestVotersChangeOnceNodesHaveSettled(t *testing.T) {
-	onBench(t, func(t *testing.T, b *bench) {
+func TestVotersChangeOnceMembershipIsStable(t *testing.T) {
+	withFakeCluster(t, func(t *testing.T, b *fakeCluster) {
 		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "tap", Kind: topology.KindTap}}}}
 		b.mu.Lock()
 		b.state.Pipelines = []consensus.Pipeline{p}
 		b.mu.Unlock()
-		b.set(up("a", "tap"))
+		b.setMembers(liveMember("a", "tap"))
 		for _, id := range []string{"bad", "b", "c", "d"} {
 			time.Sleep(400 * time.Millisecond)
-			b.set(up(id))
+			b.setMembers(liveMember(id))
 		}
-		time.Sleep(390 * time.Millisecond) // the last one is admitted with the next look
+		time.Sleep(390 * time.Millisecond) // The last node is admitted in the next round.
 		b.mu.Lock()
-		for _, did := range b.said {
+		for _, did := range b.actions {
 			if !strings.HasPrefix(did, "admit") {
 				t.Errorf("%s before the nodes have settled", did)
 			}
 		}
-		b.said = nil
+		b.actions = nil
 		b.mu.Unlock()
 		time.Sleep(4 * time.Second)
 		b.expect(t, "admit [d]", "cannot add bad", "add [b c]", "transfer b")
 	})
-	onBench(t, func(t *testing.T, b *bench) {
-		b.set(up("a"), up("bad"), up("good"), up("ok"))
+	withFakeCluster(t, func(t *testing.T, b *fakeCluster) {
+		b.setMembers(liveMember("a"), liveMember("bad"), liveMember("good"), liveMember("ok"))
 		time.Sleep(4 * time.Second)
 		b.expect(t, "admit [a]", "admit [bad good ok]", "cannot add bad", "add [good ok]")
 	})
 }
 
-func TestToEvictWaitsForGossip(t *testing.T) {
+func TestEvictionWaitsForGossip(t *testing.T) {
 	s := &consensus.State{Roster: []topology.Node{{ID: "a", Boot: 1}, {ID: "b", Boot: 2}, {ID: "c", Boot: 1}}}
-	members := map[topology.NodeID]member{
-		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, 0, time.Time{}}, // its former start
+	members := map[topology.NodeID]memberInfo{
+		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, 0, time.Time{}}, // its previous incarnation
 	}
 	s.Pipelines = []consensus.Pipeline{{Shards: []consensus.Shard{{Owner: consensus.Replica{Node: "c"}, Backup: consensus.Replica{Node: "a"}}}}}
-	for led, want := range map[time.Duration]string{restartMax: "[]", unseenMax: "[c]", time.Minute: "[b c]"} {
-		left, lost := toEvict(s, members, "a", led)
+	for led, want := range map[time.Duration]string{restartGrace: "[]", unseenNodeGrace: "[c]", time.Minute: "[b c]"} {
+		left, lost := nodesToEvict(s, members, "a", led)
 		if got := fmt.Sprint(lost); got != want || len(left) > 0 {
 			t.Errorf("after %v: lost %s, left %s, want %s and none", led, got, left, want)
 		}
 	}
 }
 
-func awaitState(t *testing.T, n *wired, limit time.Duration, what string, ok func(*consensus.State) bool) *consensus.State {
+func awaitState(t *testing.T, n *testNode, limit time.Duration, what string, ok func(*consensus.State) bool) *consensus.State {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
@@ -300,15 +302,16 @@ func awaitState(t *testing.T, n *wired, limit time.Duration, what string, ok fun
 	}
 }
 
-// Under weir up, the tap's node makes the cluster, and gives up its vote when there are three better voters. A dead voter is replaced.
-func TestTapGivesUpItsVoteAndTheDeadAreReplaced(t *testing.T) {
+// Under `weir up`, the tap's node bootstraps the cluster, and stops being a voter once there are three better
+// candidates. A dead voter is replaced.
+func TestTapAndDeadVotersAreReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newCable()
+		w := newPipeNetwork()
 		w.together = 8
-		b := new(bench)
+		b := new(fakeCluster)
 		p := topology.Pipeline{Name: "p", Roles: []topology.Role{
 			{Name: "fb", Kind: topology.KindEach}, {Name: "sink", Kind: topology.KindSink}, {Name: "tap", Kind: topology.KindTap}}}
-		nodes := []*wired{w.start(t, b, 1, "tap")}
+		nodes := []*testNode{w.start(t, b, 1, "tap")}
 		for i, role := range []string{"fb", "fb", "sink", "", "", "", ""} {
 			if role == "" {
 				nodes = append(nodes, w.start(t, b, i+2))
@@ -327,7 +330,7 @@ func TestTapGivesUpItsVoteAndTheDeadAreReplaced(t *testing.T) {
 			t.Errorf("%d nodes in the roster, want %d", len(s.Roster), len(nodes))
 		}
 
-		i := slices.IndexFunc(nodes, func(n *wired) bool { return n.node.ID == tap.log.State().Leader })
+		i := slices.IndexFunc(nodes, func(n *testNode) bool { return n.node.ID == tap.log.State().Leader })
 		dead := nodes[i]
 		term, killed := tap.log.State().Term, time.Now()
 		dead.kill()
@@ -335,7 +338,7 @@ func TestTapGivesUpItsVoteAndTheDeadAreReplaced(t *testing.T) {
 		if took := time.Since(killed); took > 2*time.Second {
 			t.Errorf("the tap sees a new leader after %v", took)
 		}
-		b.set(gossip.Member{ID: dead.node.ID, Boot: 1, Addr: dead.node.Addr, Roles: dead.node.Roles, State: gossip.StateDead})
+		b.setMembers(gossip.Member{ID: dead.node.ID, Boot: 1, Addr: dead.node.Addr, Roles: dead.node.Roles, State: gossip.StateDead})
 		s = awaitState(t, tap, 15*time.Second, "with three living voters", func(s *consensus.State) bool {
 			_, there := s.Node(dead.node.ID)
 			return !there && len(s.Voters) == 3 && !s.Votes(dead.node.ID)
@@ -345,35 +348,37 @@ func TestTapGivesUpItsVoteAndTheDeadAreReplaced(t *testing.T) {
 	})
 }
 
-// When a cluster restarts, its voters come one by one. The first leader removes no voter that it has not heard of yet.
-func TestVotersThatAreNotBackYetKeepTheirPlace(t *testing.T) {
-	onBench(t, func(t *testing.T, b *bench) {
+// When a cluster restarts, its voters come back one by one. The first leader must not remove a voter that it has not
+// heard from yet.
+func TestRestartingVotersAreNotRemoved(t *testing.T) {
+	withFakeCluster(t, func(t *testing.T, b *fakeCluster) {
 		b.state.Voters = []topology.NodeID{"a", "x", "y"}
 		for _, id := range b.state.Voters {
 			b.state.Roster = append(b.state.Roster, topology.Node{ID: id, Boot: 1, Addr: string(id) + ":1"})
 		}
-		b.set(up("a"), up("b"), up("c"), up("x"))
-		time.Sleep(restartMax - time.Second)
+		b.setMembers(liveMember("a"), liveMember("b"), liveMember("c"), liveMember("x"))
+		time.Sleep(restartGrace - time.Second)
 		b.expect(t, "admit [b c]")
 		time.Sleep(2 * time.Second)
 		b.expect(t, "add [b]", "remove y")
-		time.Sleep(unseenMax)
+		time.Sleep(unseenNodeGrace)
 		b.expect(t, "dead [y]")
 	})
 }
 
-// The first node answers before the last is probed. With -race, this finds answers that are read without the lock.
-func TestProbeMany(t *testing.T) {
-	b := &bench{answers: make(map[topology.NodeID]bool)}
+// The first node responds before the last one is probed. With -race, this detects results that are read without the
+// lock.
+func TestConcurrentProbes(t *testing.T) {
+	b := &fakeCluster{responsive: make(map[topology.NodeID]bool)}
 	o := New(Config{Ledger: b})
-	o.answered = make(map[topology.NodeID]time.Time)
+	o.probedAliveAt = make(map[topology.NodeID]time.Time)
 	var lost []topology.NodeID
 	for i := range 100 {
 		id := topology.NodeID(fmt.Sprintf("n%02d", i))
 		lost = append(lost, id)
-		b.answers[id] = true
+		b.responsive[id] = true
 	}
-	if dead := o.probe(t.Context(), lost, time.Now()); len(dead) > 0 || len(o.answered) != len(lost) {
-		t.Errorf("dead %v, %d of %d answered", dead, len(o.answered), len(lost))
+	if dead := o.confirmDead(t.Context(), lost, time.Now()); len(dead) > 0 || len(o.probedAliveAt) != len(lost) {
+		t.Errorf("dead %v, %d of %d answered", dead, len(o.probedAliveAt), len(lost))
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-func TestStepsStandStillOnlyWhileStuck(t *testing.T) {
+func TestStepsStallOnlyWhileStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		unread, log := io.Pipe()
-		b := &bench{leads: true}
+		b := &fakeCluster{isLeader: true}
 		o := New(Config{Self: "a", Members: b, Ledger: b, Electorate: b, Log: slog.New(slog.NewTextHandler(log, nil))})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

@@ -15,7 +15,7 @@ func TestDueCommand(t *testing.T) {
 	running := []state.Run{{State: state.RunRunning}}
 	for name, tt := range map[string]struct {
 		p         consensus.Pipeline
-		due, next int64 // next 0: there is no command
+		due, next int64 // next is 0 if no command is expected
 	}{
 		"new":     {consensus.Pipeline{}, 0, 10 * minute},
 		"early":   {consensus.Pipeline{Runs: state.Runs{NextMS: 10 * minute}}, 0, 0},
@@ -32,7 +32,7 @@ func TestDueCommand(t *testing.T) {
 	}
 }
 
-func TestScheduleNeedsNewNodes(t *testing.T) {
+func TestScheduleRequiresUpgradedNodes(t *testing.T) {
 	p := topology.Pipeline{Schedule: topology.Schedule{Cron: "@daily"}}
 	s := &consensus.State{Rules: 1, Roster: []topology.Node{{ID: "a"}}}
 	for rules, refused := range map[int]bool{1: true, consensus.RulesQueue: false} {

@@ -11,34 +11,38 @@ import (
 )
 
 const (
-	// placeWait is how long new shards wait for all the nodes that their role expects. Later nodes get their share by a move.
-	placeWait = 3 * time.Second
-	// offerWait is how long a node that has restarted keeps its replicas without saying that it can run their role.
-	offerWait = 5 * time.Second
+	// initialPlacementTimeout is how long new shards wait for all the nodes that their role expects. Nodes that come
+	// later get their share through rebalancing.
+	initialPlacementTimeout = 3 * time.Second
+	// offerTimeout is how long a restarted node keeps its replicas without renewing its offer.
+	offerTimeout = 5 * time.Second
 )
 
-// awaited names an offer that the leader waits for.
-type awaited struct {
-	born uint64          // This is the role's consensus.Shard.Born.
-	node topology.NodeID // "" stands for all the nodes that the role expects.
+// pendingOffer identifies an offer that the leader is waiting for. An offer is the log entry by which a node states
+// that it can run a role and host its shards.
+type pendingOffer struct {
+	born uint64          // consensus.Shard.Born, which identifies the role's set of shards
+	node topology.NodeID // "" stands for all the nodes that the role expects
 }
 
-// regroup takes each shard one step towards the nodes that shall have it.
-func (o *Orchestrator) regroup(ctx context.Context, now time.Time) {
-	before := o.awaited
-	o.awaited = make(map[awaited]time.Time)
-	waited := func(a awaited) time.Duration {
-		o.awaited[a] = cmp.Or(before[a], now)
-		return now.Sub(o.awaited[a]) - o.cfg.Slack()
+// reconcileShards moves each shard, a partition of a stateful role's state, one step towards the nodes that should hold
+// it. shardPlanner makes the decisions for each role, and reconcileShards proposes them.
+func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
+	prev := o.offerWaitSince
+	o.offerWaitSince = make(map[pendingOffer]time.Time)
+	waitedFor := func(offer pendingOffer) time.Duration {
+		o.offerWaitSince[offer] = cmp.Or(prev[offer], now)
+		return now.Sub(o.offerWaitSince[offer]) - o.cfg.Slack()
 	}
-	answers := o.prober(ctx)
+	responds := o.newCachingProber(ctx)
 	for _, p := range o.cfg.Ledger.State().Sharded() {
 		for _, first := range p.Shards {
+			// Shard 0 stands for its role, so that each role is planned once.
 			if first.Number > 0 {
 				continue
 			}
-			pl := placement{s: o.cfg.Ledger.State(), p: p, role: first.Role, places: o.cfg.Places(), waited: waited, answers: answers}
-			changes := pl.changes()
+			pl := shardPlanner{state: o.cfg.Ledger.State(), pipeline: p, role: first.Role, locations: o.cfg.Places(), waitedFor: waitedFor, responds: responds}
+			changes := pl.planChanges()
 			if len(changes) == 0 {
 				continue
 			}
@@ -53,32 +57,32 @@ func (o *Orchestrator) regroup(ctx context.Context, now time.Time) {
 	}
 }
 
-// placeNew places new shards between two rounds, so that a short run does not wait for the next.
-func (o *Orchestrator) placeNew(ctx context.Context) {
+// placeNewShards places new shards between two rounds, so that a short run does not have to wait for the next round.
+func (o *Orchestrator) placeNewShards(ctx context.Context) {
 	for _, p := range o.cfg.Ledger.State().Sharded() {
 		if slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == "" }) && o.cfg.Ledger.IsLeader() {
-			o.regroup(ctx, time.Now())
+			o.reconcileShards(ctx, time.Now())
 			return
 		}
 	}
 }
 
-// prober returns a function that reports whether a node answers now. It asks each node once.
-func (o *Orchestrator) prober(ctx context.Context) func(topology.NodeID) bool {
-	answers := map[topology.NodeID]bool{o.cfg.Self: true}
+// newCachingProber returns a function that reports whether a node responds. It probes each node at most once.
+func (o *Orchestrator) newCachingProber(ctx context.Context) func(topology.NodeID) bool {
+	results := map[topology.NodeID]bool{o.cfg.Self: true}
 	return func(id topology.NodeID) bool {
-		if _, asked := answers[id]; !asked {
+		if _, probed := results[id]; !probed {
 			ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.cfg.Slack())
 			defer cancel()
 			o.steps.Add(1)
-			answers[id] = o.cfg.Ledger.Probe(ctx, id) == nil
+			results[id] = o.cfg.Ledger.Probe(ctx, id) == nil
 		}
-		return answers[id]
+		return results[id]
 	}
 }
 
-// hasTwin reports whether a node has one of the two replicas of some shard.
-func hasTwin(s *consensus.State, id topology.NodeID) bool {
+// holdsReplicatedShard reports whether a node is the owner or the backup of a shard that has both.
+func holdsReplicatedShard(s *consensus.State, id topology.NodeID) bool {
 	return slices.ContainsFunc(s.Sharded(), func(p consensus.Pipeline) bool {
 		return slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool {
 			return sh.Backup.Node == id || sh.Backup.Node != "" && sh.Owner.Node == id

@@ -1,7 +1,9 @@
-// Package page, which programs that use weir do not need, serves a page for people, which shows a cluster and acts on it by the routes of
-// node/api.
+// Package page serves weir's web UI, which displays a cluster and controls it through the routes of node/api.
 //
-// The page is plain files: nothing is built. static/lib has the libraries that it uses, as lib.sh fetches them.
+// The page consists of plain files, with no build step. static/lib holds the libraries that it uses, as downloaded by
+// lib.sh.
+//
+// Programs that use weir do not need this package.
 package page
 
 import (
@@ -14,30 +16,33 @@ import (
 )
 
 //go:embed index.html static
-var files embed.FS
+var embeddedFiles embed.FS
 
-// Files returns the page's files, for pages that share its style and libraries. Their names and contents may change.
-func Files() fs.FS { return files }
+// Files returns the page's files, for other pages that share its style and libraries. The names and contents of the
+// files may change between releases.
+func Files() fs.FS { return embeddedFiles }
 
-// policy lets the page load and ask only what its own node serves. It lets no other page show it in a frame.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
+// contentSecurityPolicy restricts the page to resources and requests of its own node, and forbids framing it.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// wide and narrow leave room for the figures in the boxes and on the lines.
+// wideLayout and narrowLayout are the dimensions for drawing a graph. They leave space for the statistics that the
+// page shows in the boxes and on the edges.
 var (
-	wide   = topology.Measures{Row: 56, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 130, Margin: 4}
-	narrow = topology.Measures{Down: true, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 76, Margin: 4}
+	wideLayout   = topology.Measures{Row: 56, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 130, Margin: 4}
+	narrowLayout = topology.Measures{Down: true, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 76, Margin: 4}
 )
 
-// Handler serves the page at /, its files below /page/, and at /page/graph/PIPELINE the picture of a graph, for a narrow screen
-// with ?narrow. graph returns the graph of a pipeline, and may be called concurrently; false: there is none.
+// Handler serves the page at /, its files under /page/, and the layout of a pipeline's graph as JSON at
+// /page/graph/PIPELINE. With ?narrow, the layout is for a narrow screen. graph returns the graph of a pipeline, or
+// false if there is no such pipeline, and may be called concurrently.
 func Handler(graph func(pipeline string) (topology.Graph, bool)) http.Handler {
-	static, err := fs.Sub(files, "static")
+	static, err := fs.Sub(embeddedFiles, "static")
 	if err != nil {
-		panic(err) // the name is that of the embedded folder
+		panic(err) // the directory is embedded, so this cannot happen
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { http.ServeFileFS(w, r, files, "index.html") })
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) { http.ServeFileFS(w, r, embeddedFiles, "index.html") })
 	mux.Handle("GET /page/", http.StripPrefix("/page", http.FileServerFS(static)))
 	mux.HandleFunc("GET /page/graph/{pipeline}", func(w http.ResponseWriter, r *http.Request) {
 		g, ok := graph(r.PathValue("pipeline"))
@@ -45,16 +50,16 @@ func Handler(graph func(pipeline string) (topology.Graph, bool)) http.Handler {
 			http.NotFound(w, r)
 			return
 		}
-		m := wide
+		m := wideLayout
 		if r.URL.Query().Has("narrow") {
-			m = narrow
+			m = narrowLayout
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(g.Picture(m)) // the client has gone: there is nobody to tell
+		_ = json.NewEncoder(w).Encode(g.Picture(m)) // fails only if the client has disconnected
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Security-Policy", policy)
-		w.Header().Set("Cache-Control", "no-cache") // the node may be of another version after its restart
+		w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
+		w.Header().Set("Cache-Control", "no-cache") // the node may run another version after a restart
 		mux.ServeHTTP(w, r)
 	})
 }

@@ -10,21 +10,21 @@ import (
 	"weir/topology"
 )
 
-// bytesMax is the most that all files of the page may have: it opens at once over a slow line.
-const bytesMax = 155_000
+// maxPageBytes limits the total size of the page's files, so that it loads quickly over a slow connection.
+const maxPageBytes = 155_000
 
-func TestSize(t *testing.T) {
+func TestPageFitsSizeLimit(t *testing.T) {
 	total := 0
-	err := fs.WalkDir(files, ".", func(path string, d fs.DirEntry, err error) error {
+	err := fs.WalkDir(embeddedFiles, ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		text, err := files.ReadFile(path)
+		text, err := embeddedFiles.ReadFile(path)
 		total += len(text)
 		return err
 	})
-	if err != nil || total > bytesMax {
-		t.Errorf("the page has %d bytes, at most %d are allowed: %v", total, bytesMax, err)
+	if err != nil || total > maxPageBytes {
+		t.Errorf("the page has %d bytes, at most %d are allowed: %v", total, maxPageBytes, err)
 	}
 }
 

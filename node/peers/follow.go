@@ -13,66 +13,68 @@ import (
 )
 
 const (
-	// FollowEvery is how often Follow asks new nodes, and how often Await sends an empty answer to learn whether the caller is
-	// still there.
+	// FollowEvery is the interval at which Follow calls new nodes, and at which Await sends an empty keep-alive response
+	// to detect a caller that has disconnected.
 	FollowEvery = time.Second
-	// FollowedMax is how many values wait for a slow client. More are dropped and counted: if Follow stopped reading, the peers'
-	// other calls would wait too.
+	// FollowedMax is the maximum number of values that are buffered for a slow client. Further values are dropped and
+	// counted: if Follow stopped reading instead, it would block other calls to the same peers.
 	FollowedMax = 1024
 )
 
-// followed holds the answers of peers until the client takes them.
-type followed[T any] struct {
+// followBuffer holds the values received from peers until the client consumes them.
+type followBuffer[T any] struct {
 	mu     sync.Mutex
-	told   []T
-	missed uint64        // dropped
-	some   chan struct{} // a flag: there are values
+	values []T
+	missed uint64        // values dropped since the last takeAll
+	ready  chan struct{} // capacity 1; signaled after each add
 }
 
-func (f *followed[T]) add(v T) {
+func (f *followBuffer[T]) add(v T) {
 	f.mu.Lock()
-	if len(f.told) < FollowedMax {
-		f.told = append(f.told, v)
+	if len(f.values) < FollowedMax {
+		f.values = append(f.values, v)
 	} else {
 		f.missed++
 	}
 	f.mu.Unlock()
-	wait.Notify(f.some)
+	wait.Notify(f.ready)
 }
 
-func (f *followed[T]) take() (told []T, missed uint64) {
+func (f *followBuffer[T]) takeAll() (values []T, missed uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	told, missed = f.told, f.missed
-	f.told, f.missed = nil, 0
-	return told, missed
+	values, missed = f.values, f.missed
+	f.values, f.missed = nil, 0
+	return values, missed
 }
 
-// Follow calls all nodes of the roster, and hands their answers to tell as they come, with the number of those it had to drop.
-// If forever is set, it also calls nodes that join or come back, until ctx is done. Otherwise it returns after the last answer.
-// It fails if this node or another has no room for one more follower.
-func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever bool, tell func(told []T, missed uint64) error) error {
+// Follow merges a stream of values from every node in the roster, as weir logs and weir peek need. It makes the named
+// call to each node, and passes the values to deliver as they arrive, along with the number that it had to drop.
+//
+// If forever is set, Follow also calls nodes that join or come back, and runs until ctx is done. Otherwise it returns
+// after the last response. It fails if this node or a peer has reached its limit of followers.
+func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever bool, deliver func(values []T, missed uint64) error) error {
 	select {
-	case ps.followers <- struct{}{}:
-		defer func() { <-ps.followers }()
+	case ps.followerSlots <- struct{}{}:
+		defer func() { <-ps.followerSlots }()
 	default:
 		return api.Busy.Errorf(
-			"%d others follow logs or records through node %s: try again, or ask another node", followersMax, ps.cfg.Self)
+			"%d others follow logs or records through node %s: try again, or ask another node", maxFollowers, ps.cfg.Self)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	f := followed[T]{some: make(chan struct{}, 1)}
-	asked := make(map[topology.NodeID]bool)
-	ended := make(chan topology.NodeID) // the call of that node
+	f := followBuffer[T]{ready: make(chan struct{}, 1)}
+	calling := make(map[topology.NodeID]bool)
+	callDone := make(chan topology.NodeID) // receives the ID of a node whose call has ended
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel(nil)
-	ask := func() {
+	callNewNodes := func() {
 		for _, id := range ps.Roster() {
-			if asked[id] {
+			if calling[id] {
 				continue
 			}
-			asked[id] = true
-			group.Go(func() { // ended by cancel
+			calling[id] = true
+			group.Go(func() { // stopped by cancel
 				err := ps.Ask(ctx, id, name, in, func(b json.RawMessage) error {
 					var vs []T
 					err := json.Unmarshal(b, &vs)
@@ -81,53 +83,54 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 					}
 					return err
 				})
-				if refused, ok := errors.AsType[*api.Error](err); ok && refused.Exit == api.Busy.Exit {
-					cancel(err) // the client would miss all that this node has to tell
+				if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Exit == api.Busy.Exit {
+					cancel(err) // fail, or the client would silently miss all of this node's values
 					return
 				} else if err != nil {
 					ps.cfg.Log.Debug("call ended early", "peer", id, "call", name, "err", err)
 				}
 				select {
-				case ended <- id:
+				case callDone <- id:
 				case <-ctx.Done():
 				}
 			})
 		}
 	}
-	ask()
+	callNewNodes()
 	tick := time.Tick(FollowEvery)
-	for left := len(asked); left > 0 || forever; {
+	for pending := len(calling); pending > 0 || forever; {
 		select {
-		case <-f.some:
-		case id := <-ended:
-			left--
+		case <-f.ready:
+		case id := <-callDone:
+			pending--
 			if forever {
-				delete(asked, id)
+				delete(calling, id)
 			}
 			continue
 		case <-tick:
 			if forever {
-				ask()
+				callNewNodes()
 			}
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if err := tell(f.take()); err != nil {
+		if err := deliver(f.takeAll()); err != nil {
 			return err
 		}
 	}
-	return tell(f.take())
+	return deliver(f.takeAll())
 }
 
-// Await waits until more is closed. Meanwhile it sends empty answers, which fail when the caller has gone.
-func Await(ctx context.Context, more <-chan struct{}, tell func(any) error) error {
+// Await blocks until more is closed. It is for handlers that serve Follow: while it waits, it sends empty keep-alive
+// responses, which fail once the caller has disconnected.
+func Await(ctx context.Context, more <-chan struct{}, send func(any) error) error {
 	tick := time.Tick(FollowEvery)
 	for {
 		select {
 		case <-more:
 			return nil
 		case <-tick:
-			if err := tell([]json.RawMessage{}); err != nil {
+			if err := send([]json.RawMessage{}); err != nil {
 				return err
 			}
 		case <-ctx.Done():

@@ -2,46 +2,48 @@ package peers
 
 import "sync"
 
-// Journal keeps the last values that were added, and wakes readers when there are more. Its methods may be called
-// concurrently.
+// Journal is a bounded in-memory buffer of the most recent values of a feed, such as log lines. Values have sequence
+// numbers, so each reader can follow at its own pace, find out how many values it has missed, and wait for more. A
+// Journal is safe for concurrent use.
 type Journal[T any] struct {
-	size int
+	capacity int
 
-	mu   sync.Mutex
-	kept []T
-	next uint64        // the number of the next value; the first is 0
-	more chan struct{} // closed and replaced by Add
+	mu     sync.Mutex
+	values []T
+	next   uint64        // sequence number of the next value, starting at 0
+	added  chan struct{} // closed and replaced by each Add
 }
 
-// NewJournal makes a journal that keeps at most size values.
+// NewJournal returns a Journal that retains at most size values.
 func NewJournal[T any](size int) *Journal[T] {
-	return &Journal[T]{size: size, more: make(chan struct{})}
+	return &Journal[T]{capacity: size, added: make(chan struct{})}
 }
 
-// Add adds values, which a reader gets together. It may drop the oldest quarter.
+// Add appends values atomically, so that a reader sees them together. When the journal is full, Add drops the oldest
+// quarter.
 func (j *Journal[T]) Add(vs ...T) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, v := range vs {
-		if len(j.kept) == j.size {
-			j.kept = append(j.kept[:0], j.kept[j.size/4+1:]...) // many at once: each time all others are copied
+		if len(j.values) == j.capacity {
+			j.values = append(j.values[:0], j.values[j.capacity/4+1:]...) // drop many at a time, to amortize the copy
 		}
-		j.kept = append(j.kept, v)
+		j.values = append(j.values, v)
 		j.next++
 	}
-	close(j.more)
-	j.more = make(chan struct{})
+	close(j.added)
+	j.added = make(chan struct{})
 }
 
-// After returns the kept values from number n on, and how many before them were dropped. next is the n of the next call;
-// more is closed when there is another value.
+// After returns the retained values from sequence number n on. missed counts the values from n on that were already
+// dropped. next is the n for the following call, and more is closed when another value is added.
 func (j *Journal[T]) After(n uint64) (vs []T, missed, next uint64, more <-chan struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	first := j.next - uint64(len(j.kept))
+	first := j.next - uint64(len(j.values))
 	if n < first {
 		missed = first - n
 		n = first
 	}
-	return append(vs, j.kept[n-first:]...), missed, j.next, j.more
+	return append(vs, j.values[n-first:]...), missed, j.next, j.added
 }

@@ -2,8 +2,8 @@ package peers
 
 import "testing"
 
-// A journal keeps the last values, and counts those that it dropped.
-func TestJournal(t *testing.T) {
+// A journal retains the most recent values, and counts those that it has dropped.
+func TestJournalRetainsNewestValues(t *testing.T) {
 	j := NewJournal[int](8)
 	_, _, next, more := j.After(0)
 	for i := range 20 {

@@ -1,10 +1,13 @@
-// Package peers, which programs that use weir do not need, carries calls between nodes. A call has a name and one JSON value, and is
-// answered by any number of JSON values on the same stream:
+// Package peers implements remote procedure calls between nodes. A call consists of a name and one JSON argument. The
+// peer responds with any number of JSON values on the same stream:
 //
 //	caller → {"name": "dead/list", "in": {…}}
 //	peer   → {"out": {…}}, …, then {"error": {…}} if the call failed, then the end of the stream
 //
-// An answer runs in the goroutine of its stream. AskAll and Follow start a goroutine for each peer, and wait for all of them.
+// A handler runs in the goroutine of its stream. AskAll and Follow start one goroutine for each peer, and wait for
+// all of them.
+//
+// Programs that use weir do not need this package.
 package peers
 
 import (
@@ -28,30 +31,31 @@ import (
 )
 
 const (
-	// answerBytesMax is the most bytes of a call and of each answer. The largest carries a record of 64 MiB in base64, with its
-	// headers and reason.
-	answerBytesMax = topology.RecordBytesCeiling/3*4 + 1<<20
-	// answersMax is how many short calls of peers a node answers at once. All nodes may ask for a report at the same time.
-	answersMax = 256
-	// AnswerWait is how long a peer may take to send its call, and to take an answer: the largest over a slow line.
+	// maxMessageBytes limits the size of a request and of each response. The largest message carries a dead letter: a
+	// record of 64 MiB in base64, with its headers and its failure reason.
+	maxMessageBytes = topology.RecordBytesCeiling/3*4 + 1<<20
+	// maxShortCalls is how many short calls a node serves concurrently. All nodes may request its report at the same time.
+	maxShortCalls = 256
+	// AnswerWait is the timeout for a peer to send its request, and to read each response. It allows for the largest
+	// message on a slow connection.
 	AnswerWait = 30 * time.Second
 )
 
-// Answer answers a call of a peer. tell sends one answer, blocks while the peer does not read, and fails when the peer has
-// gone. ctx ends with the connection.
-type Answer func(ctx context.Context, in json.RawMessage, tell func(any) error) error
+// Answer is the handler of a call. It calls send once for each response. send blocks while the peer is not reading,
+// and fails if the peer has disconnected. ctx is canceled when the connection closes.
+type Answer func(ctx context.Context, in json.RawMessage, send func(any) error) error
 
-type call struct {
+type callRequest struct {
 	Name string          `json:"name"`
 	In   json.RawMessage `json:"in,omitempty"`
 }
 
-type answer struct {
+type callResponse struct {
 	Out   json.RawMessage `json:"out,omitempty"`
-	Error *api.Error      `json:"error,omitempty"` // only in the last answer
+	Error *api.Error      `json:"error,omitempty"` // set only in the last response
 }
 
-// Config is what calls use of a node.
+// Config holds the parts of a node that Peers uses.
 type Config struct {
 	Self   topology.NodeID
 	Mux    *mux.Mux
@@ -60,18 +64,18 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// Peers calls the other nodes of the cluster, and answers their calls. Its methods may be called concurrently.
+// Peers is both the client and the server for calls between nodes. It is safe for concurrent use.
 type Peers struct {
-	cfg       Config
-	followers chan struct{} // a semaphore
+	cfg           Config
+	followerSlots chan struct{} // semaphore that limits concurrent calls of Follow
 }
 
-// New makes the peers of a node.
-func New(cfg Config) *Peers { return &Peers{cfg, make(chan struct{}, followersMax)} }
+// New returns the Peers of a node.
+func New(cfg Config) *Peers { return &Peers{cfg, make(chan struct{}, maxFollowers)} }
 
-// Once makes an Answer from a function that returns a single answer.
+// Once adapts a function with one typed argument and one result to a handler that sends a single response.
 func Once[In, Out any](f func(context.Context, In) (Out, error)) Answer {
-	return func(ctx context.Context, in json.RawMessage, tell func(any) error) error {
+	return func(ctx context.Context, in json.RawMessage, send func(any) error) error {
 		var v In
 		if err := json.Unmarshal(in, &v); err != nil {
 			return api.BadRequest.Errorf("the call has the wrong arguments: %v", err)
@@ -80,49 +84,50 @@ func Once[In, Out any](f func(context.Context, In) (Out, error)) Answer {
 		if err != nil {
 			return err
 		}
-		return tell(out)
+		return send(out)
 	}
 }
 
-// Handle returns a handler of streams that answers each call with the Answer of its name.
-func (ps *Peers) Handle(answers map[string]Answer) func(context.Context, mux.Peer, net.Conn) {
-	short, long := make(chan struct{}, answersMax), make(chan struct{}, lastingAnswersMax) // semaphores
+// Handle returns a stream handler for the mux that dispatches each call to the entry of handlers with the call's name.
+// Calls above the concurrency limit are rejected, not queued.
+func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Peer, net.Conn) {
+	short, long := make(chan struct{}, maxShortCalls), make(chan struct{}, maxLongCalls) // semaphores
 	return func(ctx context.Context, p mux.Peer, c net.Conn) {
-		tell := func(a answer) error {
+		send := func(resp callResponse) error {
 			if err := c.SetDeadline(time.Now().Add(AnswerWait)); err != nil {
 				return err
 			}
-			return json.NewEncoder(c).Encode(a)
+			return json.NewEncoder(c).Encode(resp)
 		}
-		var q call
+		var req callRequest
 		err := c.SetDeadline(time.Now().Add(AnswerWait))
 		if err == nil {
-			err = json.NewDecoder(io.LimitReader(c, answerBytesMax)).Decode(&q)
+			err = json.NewDecoder(io.LimitReader(c, maxMessageBytes)).Decode(&req)
 		}
 		if err != nil {
 			ps.cfg.Log.Debug("call not read", "peer", p.ID, "err", err)
 			return
 		}
 		slots := short
-		if lasting[q.Name] {
+		if longRunningCalls[req.Name] {
 			slots = long
 		}
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
-			if f, known := answers[q.Name]; known {
-				err = f(ctx, q.In, func(out any) error {
+			if f, known := handlers[req.Name]; known {
+				err = f(ctx, req.In, func(out any) error {
 					b, err := json.Marshal(out)
 					if err != nil {
 						return err
 					}
-					return tell(answer{Out: b})
+					return send(callResponse{Out: b})
 				})
-			} else { // the peer runs a later version
-				err = api.Errorf(http.StatusNotFound, 1, "node %s %s %.40q", ps.cfg.Self, unknownCall, q.Name)
+			} else { // the caller runs a newer release
+				err = api.Errorf(http.StatusNotFound, 1, "node %s %s %.40q", ps.cfg.Self, unknownCallText, req.Name)
 			}
 		default:
-			err = tooManyCalls(ps.cfg.Self)
+			err = tooManyCallsError(ps.cfg.Self)
 		}
 		if err == nil {
 			return
@@ -131,105 +136,106 @@ func (ps *Peers) Handle(answers map[string]Answer) func(context.Context, mux.Pee
 		if !ok {
 			failure = &api.Error{Exit: 1, Text: err.Error()}
 		}
-		if err := tell(answer{Error: failure}); err != nil {
-			ps.cfg.Log.Debug("answer not sent", "peer", p.ID, "call", q.Name, "err", err)
+		if err := send(callResponse{Error: failure}); err != nil {
+			ps.cfg.Log.Debug("answer not sent", "peer", p.ID, "call", req.Name, "err", err)
 		}
 	}
 }
 
-// unknownCall is how the nodes of all releases say that they have no Answer of a name.
-const unknownCall = "knows no call"
+// unknownCallText is the part of the error message by which nodes of every release report a call that has no handler.
+const unknownCallText = "knows no call"
 
-// Unknown reports whether a call failed since the node runs a release that does not have it.
+// Unknown reports whether a call failed because the peer runs a release that does not support it.
 func Unknown(err error) bool {
-	refused, ok := errors.AsType[*api.Error](err)
-	return ok && strings.Contains(refused.Text, unknownCall)
+	apiErr, ok := errors.AsType[*api.Error](err)
+	return ok && strings.Contains(apiErr.Text, unknownCallText)
 }
 
-// Ask calls a node, which may be this one, and hands each answer to each. An *api.Error says why the node refused or failed.
-// After any other error the node may or may not have done what was asked. Ask has no timeout of its own.
+// Ask makes the named call to a node, which may be this one, and passes every response to each. An *api.Error means
+// that the node rejected the call or that its handler failed. After any other error, the call may or may not have
+// been executed. Ask has no timeout of its own.
 func (ps *Peers) Ask(ctx context.Context, to topology.NodeID, name string, in any, each func(json.RawMessage) error) error {
 	b, err := json.Marshal(in)
 	if err != nil {
 		return fmt.Errorf("ask %s: %w", name, err)
 	}
-	c, err := ps.open(ctx, to, name)
+	c, err := ps.openStream(ctx, to, name)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })() // reads and writes then fail
-	lost := func(err error) error {
+	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })() // unblocks reads and writes
+	wrapErr := func(err error) error {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
 		return fmt.Errorf("ask %s of %s: %w", name, to, err)
 	}
-	if err := json.NewEncoder(c).Encode(call{name, b}); err != nil {
-		return lost(err)
+	if err := json.NewEncoder(c).Encode(callRequest{name, b}); err != nil {
+		return wrapErr(err)
 	}
 	limited := &io.LimitedReader{R: c}
 	dec := json.NewDecoder(limited)
 	for {
-		var a answer
-		limited.N = answerBytesMax
-		switch err := dec.Decode(&a); {
+		var resp callResponse
+		limited.N = maxMessageBytes
+		switch err := dec.Decode(&resp); {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return lost(err)
-		case a.Error != nil:
-			a.Error.Status = http.StatusBadGateway
-			return a.Error
+			return wrapErr(err)
+		case resp.Error != nil:
+			resp.Error.Status = http.StatusBadGateway
+			return resp.Error
 		}
-		if err := each(a.Out); err != nil {
+		if err := each(resp.Out); err != nil {
 			return err
 		}
 	}
 }
 
-// AskOne is Ask for a call with a single answer.
+// AskOne is like Ask, for a call that has a single response.
 func AskOne[Out any](ctx context.Context, ps *Peers, to topology.NodeID, name string, in any) (out Out, err error) {
-	told := false
+	responded := false
 	err = ps.Ask(ctx, to, name, in, func(b json.RawMessage) error {
-		told = true
+		responded = true
 		return json.Unmarshal(b, &out)
 	})
-	if err == nil && !told {
+	if err == nil && !responded {
 		err = fmt.Errorf("ask %s of %s: there is no answer", name, to)
 	}
 	return out, err
 }
 
-// AskAll calls nodes at the same time, each for a single answer. It returns the answers by node, and sorted the nodes that
-// failed or took longer than wait.
-func AskAll[Out any](ctx context.Context, ps *Peers, ids []topology.NodeID, name string, in any, wait time.Duration) (
-	outs map[topology.NodeID]Out, silent []topology.NodeID,
+// AskAll makes a single-response call to several nodes concurrently. It returns the responses by node, and a sorted
+// list of the nodes that failed or did not respond within timeout.
+func AskAll[Out any](ctx context.Context, ps *Peers, ids []topology.NodeID, name string, in any, timeout time.Duration) (
+	responses map[topology.NodeID]Out, failed []topology.NodeID,
 ) {
-	ctx, cancel := context.WithTimeout(ctx, wait)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	outs = make(map[topology.NodeID]Out)
+	responses = make(map[topology.NodeID]Out)
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	for _, id := range ids {
-		group.Go(func() { // ended by wait
+		group.Go(func() { // bounded by timeout
 			out, err := AskOne[Out](ctx, ps, id, name, in)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
 				ps.cfg.Log.Debug("node does not answer", "peer", id, "call", name, "err", err)
-				silent = append(silent, id)
+				failed = append(failed, id)
 				return
 			}
-			outs[id] = out
+			responses[id] = out
 		})
 	}
 	group.Wait()
-	slices.Sort(silent)
-	return outs, silent
+	slices.Sort(failed)
+	return responses, failed
 }
 
-// Roster returns the ids of all nodes in the roster.
+// Roster returns the IDs of all nodes in the roster.
 func (ps *Peers) Roster() (ids []topology.NodeID) {
 	for _, node := range ps.cfg.State().Roster {
 		ids = append(ids, node.ID)
@@ -238,29 +244,29 @@ func (ps *Peers) Roster() (ids []topology.NodeID) {
 }
 
 const (
-	// followersMax is how many clients may follow logs or records through one node. It leaves room for replays, and for the calls of
-	// clients that have just gone.
-	followersMax = mux.LastingMax * 2 / 3
-	// lastingAnswersMax is how many lasting calls a node answers at once: the followers of eight nodes.
-	lastingAnswersMax = 8 * followersMax
+	// maxFollowers is how many clients may follow logs or records through one node. It leaves some of the mux's
+	// long-running streams for dead-letter replays, and for the calls of clients that have just disconnected.
+	maxFollowers = mux.LastingMax * 2 / 3
+	// maxLongCalls is how many long-running calls a node serves concurrently: enough for the followers of eight nodes.
+	maxLongCalls = 8 * maxFollowers
 )
 
-// lasting names the calls that last as long as a client watches. They have connections and limits of their own at both ends, so that no
-// other call is refused or waits because of them.
-var lasting = map[string]bool{"logs": true, "peek": true, "end": true, "dead/replay": true}
+// longRunningCalls lists the calls that stay open for as long as a client is watching. They have their own connections
+// and limits at both ends, so that they never cause a short call to be rejected or delayed.
+var longRunningCalls = map[string]bool{"logs": true, "peek": true, "end": true, "dead/replay": true}
 
-// open opens the stream of a call.
-func (ps *Peers) open(ctx context.Context, to topology.NodeID, name string) (net.Conn, error) {
-	if !lasting[name] {
+// openStream opens the stream for a call, on the connection that suits its duration.
+func (ps *Peers) openStream(ctx context.Context, to topology.NodeID, name string) (net.Conn, error) {
+	if !longRunningCalls[name] {
 		return ps.cfg.Mux.Open(ctx, to, ps.cfg.AddrOf(to), mux.KindCall)
 	}
 	c, err := ps.cfg.Mux.OpenLasting(ctx, to, ps.cfg.AddrOf(to))
 	if errors.Is(err, mux.ErrTooManyCalls) {
-		err = tooManyCalls(to)
+		err = tooManyCallsError(to)
 	}
 	return c, err
 }
 
-func tooManyCalls(id topology.NodeID) error {
+func tooManyCallsError(id topology.NodeID) error {
 	return api.Unavailable.Errorf("node %s has too many calls at once: try again", id)
 }

@@ -13,8 +13,8 @@ import (
 	"weir/stream/mux"
 )
 
-// A node refuses calls above its limit, and does not queue them.
-func TestTooManyCalls(t *testing.T) {
+// A node rejects calls above its concurrency limit instead of queueing them.
+func TestCallsAboveLimitAreRejected(t *testing.T) {
 	tier.Slow(t)
 	ps := New(Config{Log: slog.New(slog.DiscardHandler)})
 	handle := ps.Handle(map[string]Answer{"wait": func(ctx context.Context, _ json.RawMessage, _ func(any) error) error {
@@ -22,28 +22,28 @@ func TestTooManyCalls(t *testing.T) {
 		return nil
 	}})
 	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{}, answersMax)
+	done := make(chan struct{}, maxShortCalls)
 	ask := func() net.Conn {
 		ours, theirs := net.Pipe()
-		go func() { // ended by cancel
+		go func() { // stopped by cancel
 			handle(ctx, mux.Peer{ID: "p"}, theirs)
 			theirs.Close()
 			done <- struct{}{}
 		}()
-		if err := json.NewEncoder(ours).Encode(call{Name: "wait"}); err != nil {
+		if err := json.NewEncoder(ours).Encode(callRequest{Name: "wait"}); err != nil {
 			t.Fatal(err)
 		}
 		return ours
 	}
-	conns := make([]net.Conn, 0, answersMax+1)
-	for range answersMax + 1 {
+	conns := make([]net.Conn, 0, maxShortCalls+1)
+	for range maxShortCalls + 1 {
 		conns = append(conns, ask())
 	}
-	var a answer
+	var a callResponse
 	i := -1
 	for began := time.Now(); i < 0 && time.Since(began) < time.Minute; {
-		i = slices.IndexFunc(conns, func(c net.Conn) bool { // only the refused call gets an answer
-			_ = c.SetReadDeadline(time.Now().Add(time.Second / answersMax))
+		i = slices.IndexFunc(conns, func(c net.Conn) bool { // only the rejected call gets a response
+			_ = c.SetReadDeadline(time.Now().Add(time.Second / maxShortCalls))
 			return json.NewDecoder(c).Decode(&a) == nil
 		})
 	}
@@ -51,7 +51,7 @@ func TestTooManyCalls(t *testing.T) {
 		t.Errorf("none was refused: %v", a.Error)
 	}
 	cancel()
-	for range answersMax + 1 {
+	for range maxShortCalls + 1 {
 		<-done
 	}
 }

@@ -1,5 +1,7 @@
-// Package pipes, which programs that use weir do not need, sizes the kernel's pipes, and looks how much is in them. What is no pipe stays
-// as it is.
+// Package pipes enlarges kernel pipes, and reports how much data they hold. Larger pipes speed up the transfer of
+// blocks to and from child processes, but Linux limits their total size per user, so the package rations them across
+// all of a user's weir processes. Files that are not pipes are left unchanged. Programs that use weir do not need this
+// package.
 package pipes
 
 import (
@@ -10,13 +12,13 @@ import (
 	"weir/internal/base/platform"
 )
 
-// Size is what a pipe is asked to hold, in bytes: the largest block that a tap cuts, so that neither side waits for the other
-// (measured: `cat` of 512 KiB takes 0.87 ms, with the 64 KiB of pipe(7) 0.98). It is the most that a user without privileges
-// gets (/proc/sys/fs/pipe-max-size).
+// Size is the capacity, in bytes, to which pipes are enlarged. It holds the largest block that a tap produces, so that
+// neither side waits for the other. In a measurement, `cat` of 512 KiB took 0.87 ms, against 0.98 ms with the default
+// 64 KiB of pipe(7). Size is also the maximum for an unprivileged user (/proc/sys/fs/pipe-max-size).
 const Size = 1 << 20
 
-// Grow makes a long-lived pipe hold a large block, unless the user has enough such pipes. Then the pipe is only slower.
-// Its slot is free again when f has been garbage collected.
+// Grow enlarges a long-lived pipe to Size, if one of the user's slots for such pipes is free. Otherwise the pipe stays
+// as it is, which is only slower. The slot is released when f is garbage collected.
 func Grow(f any) {
 	file, ok := f.(*os.File)
 	if !ok {
@@ -25,54 +27,57 @@ func Grow(f any) {
 	if info, err := file.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return
 	}
-	if release := platform.TryAcquireSlot("weir-stream-pipes", slots); release != nil {
+	if release := platform.TryAcquireSlot("weir-stream-pipes", maxLargePipeSlots); release != nil {
 		runtime.AddCleanup(file, func(release func()) { release() }, release)
 		GrowTo(f, Size)
 	}
 }
 
-// GrowTo makes the pipe f hold so many bytes, without regard to the user's other pipes.
+// GrowTo sets the capacity of the pipe f to size bytes, regardless of the user's other pipes.
 func GrowTo(f any, size int) {
-	control(f, func(fd uintptr) { platform.GrowPipe(fd, size) })
+	withFD(f, func(fd uintptr) { platform.GrowPipe(fd, size) })
 }
 
-// Unread is how many bytes the pipe f holds; 0 if it is not known.
+// Unread returns the number of bytes buffered in the pipe f, or 0 if that is unknown.
 func Unread(f any) (n int) {
-	control(f, func(fd uintptr) { n = platform.UnreadPipeBytes(fd) })
+	withFD(f, func(fd uintptr) { n = platform.UnreadPipeBytes(fd) })
 	return n
 }
 
-func control(f any, do func(fd uintptr)) {
+// withFD calls fn with the file descriptor of f, if f has one.
+func withFD(f any, fn func(fd uintptr)) {
 	if sc, ok := f.(syscall.Conn); ok {
 		if rc, err := sc.SyscallConn(); err == nil {
-			_ = rc.Control(do)
+			_ = rc.Control(fn)
 		}
 	}
 }
 
-// slots is how many Leases all processes of a user have at once, and how many pipes Grow has enlarged for them. Together these hold
-// 24 MiB, of the 64 MiB after which Linux gives each program of that user tiny pipes (pipe-user-pages-soft).
-const slots = 8
+// maxLargePipeSlots limits, across all processes of a user, both the number of Leases and the number of pipes that Grow
+// has enlarged. Together those pipes hold 24 MiB. That is well below the 64 MiB after which Linux gives tiny pipes to
+// every program of the user (pipe-user-pages-soft).
+const maxLargePipeSlots = 8
 
-// Lease is the right to enlarge the two pipes of a process. A nil Lease enlarges none, which is only slower.
+// Lease is a permit to enlarge the stdin and stdout pipes of one child process. A nil Lease enlarges nothing, which is
+// only slower.
 type Lease struct{ release func() }
 
-// Take returns a Lease, or nil if none is free. Release it when its process has ended.
+// Take acquires a Lease, or returns nil if none is free. Release it when the child process has exited.
 func Take() *Lease {
-	if release := platform.TryAcquireSlot("weir-program-pipes", slots); release != nil {
+	if release := platform.TryAcquireSlot("weir-program-pipes", maxLargePipeSlots); release != nil {
 		return &Lease{release}
 	}
 	return nil
 }
 
-// Grow makes the pipe f hold so many bytes, at most Size.
+// Grow sets the capacity of the pipe f to size bytes. size should not exceed Size.
 func (l *Lease) Grow(f any, size int) {
 	if l != nil {
 		GrowTo(f, size)
 	}
 }
 
-// Release ends the Lease. Call it once.
+// Release returns the Lease. Call it only once.
 func (l *Lease) Release() {
 	if l != nil {
 		l.release()

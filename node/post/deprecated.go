@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Verdict says what an answer means by its status.
+// Verdict classifies an HTTP response by its status code.
 //
 // Deprecated: Use [Outcome].
-func Verdict(resp *http.Response, start []byte, now time.Time) error {
-	return Outcome(resp, start, now)
+func Verdict(resp *http.Response, bodyPrefix []byte, now time.Time) error {
+	return Outcome(resp, bodyPrefix, now)
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSetHeaders(t *testing.T) {
+func TestSetHeadersEncodesValuesAndSkipsInvalidNames(t *testing.T) {
 	h := make(http.Header)
 	SetHeaders(h, nil)
 	SetHeaders(h, map[string]string{"path": "/a b/100%\n\xff", "weir-reason": "x", "no name": "y", "": "z", "é": "z"})

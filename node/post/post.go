@@ -1,5 +1,6 @@
-// Package post, which programs that use weir do not need, says what the answer of an HTTP endpoint means for the record that was posted to
-// it. Roles that work by HTTP and sinks that end there read it alike. It is pure: it posts nothing.
+// Package post classifies the response of an HTTP endpoint to a posted record: success, retry later, bad record, or
+// configuration error. HTTP worker roles and HTTP sinks share it, so that they interpret responses identically. The
+// package does no I/O. Programs that use weir do not need this package.
 package post
 
 import (
@@ -16,23 +17,25 @@ import (
 )
 
 const (
-	// HeaderBytesMax is the most that an answer's header may have, in bytes.
+	// HeaderBytesMax is the maximum size of a response's headers, in bytes.
 	HeaderBytesMax = 64 << 10
-	// AnswerShown is how much of an answer that is no 2xx an error carries, in bytes.
+	// AnswerShown is how many bytes of the body of a non-2xx response are included in an error message.
 	AnswerShown = 200
-	// refusedPause is the shortest one after a refusal: somebody must act.
-	refusedPause = 5 * time.Second
+	// minEndpointRejectionDelay is the shortest delay before a retry after a status in endpointRejectionHints. It is long,
+	// because a person has to fix the cause.
+	minEndpointRejectionDelay = 5 * time.Second
 )
 
-// later are the answers that ask for the same request at another time.
-var later = []int{
+// transientStatuses are the status codes that mean that the same request should be sent again later.
+var transientStatuses = []int{
 	http.StatusRequestTimeout, http.StatusLocked, http.StatusTooEarly, http.StatusTooManyRequests,
 	http.StatusServiceUnavailable, http.StatusInsufficientStorage,
 }
 
-// refusals are the answers to whoever asks, whatever the record is, and what to look after. A token
-// that has expired or a URL with a mistake must not make dead letters of all that comes.
-var refusals = map[int]string{
+// endpointRejectionHints lists the status codes with which an endpoint rejects every request from this client,
+// regardless of the record, each with a hint for the user. These are retried, because an expired token or a mistyped
+// URL must not turn all records into dead letters.
+var endpointRejectionHints = map[int]string{
 	http.StatusUnauthorized:                  "are its credentials right?",
 	http.StatusPaymentRequired:               "is the account in order?",
 	http.StatusForbidden:                     "may they post there?",
@@ -48,50 +51,56 @@ var refusals = map[int]string{
 	http.StatusNetworkAuthenticationRequired: "does the network know us?",
 }
 
-// Name is what errors call an endpoint: its scheme and host. All else of a URL may be secret, also
-// its path. A URL that cannot be used is a *stream.ConfigError.
-func Name(text string) (string, error) {
-	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" { // the text may hold the password
+// Name returns the name by which error messages refer to an endpoint: its scheme and host. Any other part of a URL,
+// including its path, may be secret. For an unusable URL, Name returns a *stream.ConfigError.
+func Name(rawURL string) (string, error) {
+	u, err := url.Parse(rawURL)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" { // Do not quote the URL, which may contain a password.
 		return "", &stream.ConfigError{Err: errors.New("http: the URL cannot be read: write it as https://HOST/PATH")}
 	}
 	return "post " + u.Scheme + "://" + u.Host, nil
 }
 
-// Outcome says what an answer means by its status; start is the beginning of its body. 2xx is nil. 408, 423,
-// 425, 429, 503 and 507 are a stream.Retry, after as long as Retry-After says where it does, and so is each of the
-// refusals, after 5 s at least; another 4xx is a stream.Poison; a redirect, which would lose the body, a
-// *stream.ConfigError. Of the rest the endpoint may be to blame or the record.
-func Outcome(resp *http.Response, start []byte, now time.Time) error {
+// Outcome classifies a response by its status code. bodyPrefix is the start of its body, for the error message.
+//
+//   - 2xx returns nil.
+//   - A redirect is a *stream.ConfigError, because following it would lose the request's body.
+//   - 408, 423, 425, 429, 503 and 507 are a stream.Retry, with the delay from Retry-After if there is one.
+//   - A status for which IsRefusal is true is also a stream.Retry, with a delay of at least 5 s.
+//   - Any other 4xx is a stream.Poison, which blames the record.
+//   - Everything else is a plain error, since either the endpoint or the record may be at fault.
+func Outcome(resp *http.Response, bodyPrefix []byte, now time.Time) error {
 	err := errors.New(resp.Status)
-	ask, refused := refusals[resp.StatusCode]
-	if refused {
-		err = fmt.Errorf("%w (%s)", err, ask)
+	hint, endpointRejected := endpointRejectionHints[resp.StatusCode]
+	if endpointRejected {
+		err = fmt.Errorf("%w (%s)", err, hint)
 	}
-	if text := strings.Join(strings.Fields(strings.ToValidUTF8(string(start), "?")), " "); text != "" {
+	if text := strings.Join(strings.Fields(strings.ToValidUTF8(string(bodyPrefix), "?")), " "); text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
 	}
-	after := RetryAfter(resp, now)
+	delay := RetryAfter(resp, now)
 	switch status := resp.StatusCode; {
 	case status >= 200 && status < 300:
 		return nil
 	case status >= 300 && status < 400:
 		return &stream.ConfigError{Err: fmt.Errorf("%s: a redirect is not followed: name the address that it leads to", resp.Status)}
-	case slices.Contains(later, status):
-		return stream.Retry(after, err)
-	case refused:
-		return stream.Retry(max(after, refusedPause), err)
+	case slices.Contains(transientStatuses, status):
+		return stream.Retry(delay, err)
+	case endpointRejected:
+		return stream.Retry(max(delay, minEndpointRejectionDelay), err)
 	case status >= 400 && status < 500:
 		return stream.Poison(err)
 	}
 	return err
 }
 
-// IsRefusal reports whether a status says that the endpoint does not know the path, or us. Some endpoints mean one record by it.
-func IsRefusal(status int) bool { return refusals[status] != "" }
+// IsRefusal reports whether a status code means that the endpoint rejects the URL or the client, as 401 and 404 do,
+// rather than a particular record. Some endpoints nevertheless use such a code to reject a single record.
+func IsRefusal(status int) bool { return endpointRejectionHints[status] != "" }
 
-// RetryAfter is how long an answer asks to wait, in seconds or by a date (RFC 9110 section 10.2.3); 0: it does not. The date is
-// by the clock of the endpoint, which its answer shows where it has a Date.
+// RetryAfter returns the delay from a response's Retry-After header, or 0 if there is none. The header holds seconds or
+// a date (RFC 9110, section 10.2.3). A date is by the endpoint's clock, so it is compared with the response's Date
+// header if there is one, and with now otherwise.
 func RetryAfter(resp *http.Response, now time.Time) time.Duration {
 	text := resp.Header.Get("Retry-After")
 	if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
@@ -107,21 +116,21 @@ func RetryAfter(resp *http.Response, now time.Time) time.Duration {
 	return max(until.Sub(now), 0)
 }
 
-// SetHeaders gives a request the headers of a record, each as Weir-Header-NAME. A value is percent-encoded, as a path in
-// a URL: HTTP has no others. A name that HTTP does not allow is left out.
-func SetHeaders(to http.Header, of map[string]string) {
-	for name, value := range of {
+// SetHeaders copies the headers of a record to a request, each as Weir-Header-NAME. Values are percent-encoded like a
+// URL path, because HTTP headers cannot carry arbitrary bytes. Names that HTTP does not allow are skipped.
+func SetHeaders(dst http.Header, recordHeaders map[string]string) {
+	for name, value := range recordHeaders {
 		if name == "" || strings.ContainsFunc(name, func(c rune) bool {
 			return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("-_.", c)
 		}) {
 			continue
 		}
-		to.Set("Weir-Header-"+name, encoded(value))
+		dst.Set("Weir-Header-"+name, percentEncode(value))
 	}
 }
 
-// encoded writes what is no printable ASCII, spaces and percent signs as %XX.
-func encoded(s string) string {
+// percentEncode replaces spaces, percent signs and all bytes that are not printable ASCII with %XX.
+func percentEncode(s string) string {
 	var b strings.Builder
 	for _, c := range []byte(s) {
 		if c <= ' ' || c > '~' || c == '%' {

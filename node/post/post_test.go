@@ -10,8 +10,8 @@ import (
 	"weir/stream"
 )
 
-// A refusal is of whoever asks, so that no record is to blame, and says what to look after.
-func TestVerdict(t *testing.T) {
+// A status that rejects the client or the URL is retried without blaming the record, and its error includes a hint.
+func TestOutcomeClassifiesStatusCodes(t *testing.T) {
 	now := time.Now()
 	for status := 400; status < 500; status++ {
 		resp := &http.Response{StatusCode: status, Status: strconv.Itoa(status) + " No", Header: http.Header{"Retry-After": {"9"}}}
@@ -20,20 +20,20 @@ func TestVerdict(t *testing.T) {
 			want = 75
 		}
 		err := Outcome(resp, nil, now)
-		if after, _ := stream.RetryAfter(err); stream.ExitCode(err) != want || want == 75 && after != 9*time.Second {
-			t.Errorf("%d: %v (%d), after %v; want %d", status, err, stream.ExitCode(err), after, want)
+		if delay, _ := stream.RetryAfter(err); stream.ExitCode(err) != want || want == 75 && delay != 9*time.Second {
+			t.Errorf("%d: %v (%d), after %v; want %d", status, err, stream.ExitCode(err), delay, want)
 		}
 	}
 	if err := Outcome(&http.Response{StatusCode: 101}, nil, now); err == nil || stream.ExitCode(err) != 0 {
 		t.Errorf("101: %v (%d), want an attempt", err, stream.ExitCode(err))
 	}
 	err := Outcome(&http.Response{StatusCode: 404, Status: "404 Not Found"}, []byte("<html>\n  why"), now)
-	if after, _ := stream.RetryAfter(err); after != refusedPause || err.Error() != "404 Not Found (is the url right?): <html> why" {
-		t.Errorf("%v, after %v", err, after)
+	if delay, _ := stream.RetryAfter(err); delay != minEndpointRejectionDelay || err.Error() != "404 Not Found (is the url right?): <html> why" {
+		t.Errorf("%v, after %v", err, delay)
 	}
 }
 
-// A pause is as long as the endpoint asks, by the clock of the endpoint.
+// The delay is the one that the endpoint requests, measured by the endpoint's own clock.
 func TestRetryAfter(t *testing.T) {
 	now := time.Date(2026, 11, 22, 8, 0, 0, 0, time.UTC)
 	for _, tc := range []struct {

@@ -1,24 +1,28 @@
-// Package processor, which programs that use weir do not need, calls HTTP workers that register themselves with the cluster.
+// Package processor calls processors, which are external HTTP workers that register themselves with the cluster.
+// Programs that use weir do not need this package.
 package processor
 
 import "weir/internal/jobs/processor"
 
 type (
-	// Processors calls the processors for a node. It has the methods Run, Handler, Routes and Answers.
+	// Processors calls the registered processors on behalf of one node. Run checks their health, Handler returns the
+	// handler for a role that uses them, Routes adds the HTTP API, and Answers returns the handlers for peer requests.
 	Processors = processor.Processors
-	// Config has the node's ID in Self, the cluster's Log, its Jobs, the Peers that it calls, and its logger in Slog.
+	// Config configures New. Self is the node's ID, Log is the cluster's log, Jobs runs jobs, Peers calls other nodes, and
+	// Slog is the logger.
 	Config = processor.Config
-	// Log is the cluster's log, with the methods State, Changed, Await, Awaited and Propose of consensus.Consensus.
+	// Log is the cluster's Raft log. It has the methods State, Changed, Await, Awaited and Propose of consensus.Consensus.
 	Log = processor.Log
-	// Jobs has the methods Submit and Wait of node.Node.
+	// Jobs submits jobs and waits for them. It has the methods Submit and Wait of node.Node.
 	Jobs = processor.Jobs
-	// Outcome has the ID of an action, its State as that of a job, its Result or Error, and the Steps that are done.
+	// Outcome is the status of an action, which runs as a job. It holds the action's ID, the job's State, its Result or
+	// Error, and the Steps that have completed.
 	Outcome = processor.Outcome
 )
 
 var (
-	// New makes the Processors of a node.
+	// New returns the Processors for a node.
 	New = processor.New
-	// OutcomeOf returns the Outcome of an action's job.
+	// OutcomeOf returns the Outcome of the job that runs an action.
 	OutcomeOf = processor.OutcomeOf
 )

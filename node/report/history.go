@@ -10,33 +10,35 @@ import (
 	"weir/topology"
 )
 
-// History keeps the last report of each node, so that the counts of dead nodes are not lost. Its zero value is empty. Keep may
-// be called concurrently.
+// History caches the last report of each node, so that the totals in `weir status` do not drop when a node dies or
+// restarts. The zero value is empty and ready to use. Keep may be called concurrently.
 type History struct {
-	mu   sync.Mutex
+	mu sync.Mutex
+	// last is guarded by mu. Besides real nodes, it has pseudo-nodes that accumulate the counters of earlier
+	// incarnations and of evicted nodes.
 	last map[topology.NodeID]Node
 }
 
-// Keep stores the reports of the nodes that answered, and returns them with the last reports of all others. It forgets the
-// roles of removed pipelines, and those of other runs of a schedule.
-func (h *History) Keep(s *consensus.State, answers map[topology.NodeID]Node) Survey {
+// Keep stores the fresh reports, and returns a Survey of them and the last reports of all other nodes. It discards the
+// role reports of removed pipelines, and those from other runs of a scheduled pipeline.
+func (h *History) Keep(s *consensus.State, fresh map[topology.NodeID]Node) Survey {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.last == nil {
 		h.last = make(map[topology.NodeID]Node)
 	}
-	answered := make(map[topology.NodeID]bool, len(answers))
-	for id, r := range answers {
-		answered[id] = true
+	responded := make(map[topology.NodeID]bool, len(fresh))
+	for id, r := range fresh {
+		responded[id] = true
 		if old, known := h.last[id]; known && old.Boot != r.Boot {
-			past := id + " before" // sums all earlier starts; no real node has a space in its name
-			h.last[past] = h.last[past].and(old)
+			past := id + " before" // pseudo-node for all earlier incarnations; real names have no spaces
+			h.last[past] = h.last[past].plusPastCounters(old)
 		}
 		h.last[id] = r
 	}
 	for id, r := range h.last {
-		if !answered[id] && s.GaveUp(id) && !slices.ContainsFunc(r.Roles, isEnd) {
-			h.last[evicted] = h.last[evicted].and(r)
+		if !responded[id] && s.GaveUp(id) && !slices.ContainsFunc(r.Roles, provesCompletion) {
+			h.last[evictedNodesID] = h.last[evictedNodesID].plusPastCounters(r)
 			delete(h.last, id)
 		}
 	}
@@ -47,19 +49,21 @@ func (h *History) Keep(s *consensus.State, answers map[topology.NodeID]Node) Sur
 		})
 		h.last[id] = r
 	}
-	return Survey{maps.Clone(h.last), answered}
+	return Survey{maps.Clone(h.last), responded}
 }
 
-// evicted sums the workers that the cluster has given up, which would else pile up as ephemeral nodes come and go.
-const evicted topology.NodeID = "evicted nodes"
+// evictedNodesID is the pseudo-node that accumulates the counters of nodes that the cluster has declared lost. Their
+// reports would otherwise pile up as ephemeral nodes come and go.
+const evictedNodesID topology.NodeID = "evicted nodes"
 
-// isEnd reports whether a role is a finished tap or a sink. Its last report may be what shows that a pipeline has finished.
-func isEnd(r Role) bool { return r.Tap && r.Done || !r.Tap && r.Begun }
+// provesCompletion reports whether r is a finished tap, or a sink that has opened its output. Such a report must be
+// retained in full, because it may be the evidence that a pipeline has finished.
+func provesCompletion(r Role) bool { return r.Tap && r.Done || !r.Tap && r.Begun }
 
-// and adds the counts of a start of the node that has ended.
-func (r Node) and(ended Node) Node {
+// plusPastCounters returns the pseudo-node r with the counters of a node incarnation that has ended added to it.
+func (r Node) plusPastCounters(past Node) Node {
 	roles := slices.Clone(r.Roles)
-	for _, o := range ended.Roles {
+	for _, o := range past.Roles {
 		o = Role{Past: true, Pipeline: o.Pipeline, Role: o.Role, Tap: o.Tap, Edges: o.Edges, Fields: o.Fields, FailedLines: o.FailedLines,
 			Records: o.Records, Lines: o.Lines, Bytes: o.Bytes, Written: o.Written, Dups: o.Dups, Others: o.Others, ErrLost: o.ErrLost, Round: o.Round,
 			Calls: o.Calls, Deduped: o.Deduped, Times: stream.Times{Busy: o.Times.Busy}}

@@ -7,7 +7,7 @@ import (
 	"weir/topology"
 )
 
-// A whole role has all of its input when each role before it that begins records has ended on all of its nodes.
+// A whole-input role has all of its input once every upstream source has ended on all of its nodes.
 func TestInputEnded(t *testing.T) {
 	graph, err := topology.Parse("read -> count -> sum -> write")
 	if err != nil {
@@ -23,10 +23,10 @@ func TestInputEnded(t *testing.T) {
 	}
 	read := claim("read", "a", true)
 	for name, tt := range map[string]struct {
-		role   string
-		claims []consensus.Claim
-		silent bool // node a does not answer
-		want   bool
+		role         string
+		claims       []consensus.Claim
+		unresponsive bool // node a does not respond
+		want         bool
 	}{
 		"nobody has read yet":            {"count", nil, false, false},
 		"all is read":                    {"count", []consensus.Claim{read}, false, true},
@@ -38,7 +38,7 @@ func TestInputEnded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p.Claims = tt.claims
-			v := Survey{Answered: map[topology.NodeID]bool{"a": !tt.silent, "b": true}}
+			v := Survey{Answered: map[topology.NodeID]bool{"a": !tt.unresponsive, "b": true}}
 			if got := v.InputEnded(s, p, tt.role); got != tt.want {
 				t.Errorf("it has ended: %v", got)
 			}

@@ -8,11 +8,12 @@ import (
 	"weir/node/api"
 )
 
-// Measuring is the error of a lag whose tap has been asked, and has not answered yet.
+// Measuring is the lag error of a partition whose first measurement is still in progress.
 const Measuring = "no answer yet"
 
-// Estimate returns a lag with the time to catch up. Input with an end is caught up with at the pace of the acks, and other input at the
-// pace at which the lag shrinks. An old lag has no trend.
+// Estimate returns l with CatchUpSeconds filled in. A lag is the amount of a tap's input that is not acked yet. For
+// bounded input, the estimate is based on the ack rate, and for unbounded input on the rate at which the lag shrinks. A
+// stale lag (Old) has no trend, and so no estimate.
 func Estimate(l api.Lag) api.Lag {
 	l.CatchUpSeconds = 0
 	switch {
@@ -27,22 +28,24 @@ func Estimate(l api.Lag) api.Lag {
 	return l
 }
 
-// Lag sums up the partitions that the role's node measures. failed says that one has no lag, or that its tap has answered with an error.
+// Lag returns the total lag of the partitions that the role's node measures. failed reports that one of them has no
+// lag, or that its measurement returned an error.
 func (r Role) Lag() (sum api.Lag, failed bool) {
 	own := slices.DeleteFunc(slices.Clone(r.Taps), func(t api.Tap) bool { return !t.Lag.Known() && t.LagError == "" })
 	if sums := sumLags(own); len(sums) > 0 {
-		sum = sums[0] // a tap has one unit
+		sum = sums[0] // all partitions of a tap use the same unit
 	}
 	return sum, sum.Partial || slices.ContainsFunc(own, func(t api.Tap) bool { return t.LagError != "" && t.LagError != Measuring })
 }
 
-// sumLags adds up the lags of partitions, for each unit. A partition that is neither measured nor done makes the sums partial.
+// sumLags adds up the lags of partitions, and returns one sum per unit. If a partition is neither measured nor done,
+// the sums are marked as partial.
 func sumLags(taps []api.Tap) (sums []api.Lag) {
-	partial, uncounted := false, false
+	partial, totalUnknown := false, false
 	for _, t := range taps {
 		l := t.Lag
 		if !l.Known() {
-			partial, uncounted = partial || !t.Done, true
+			partial, totalUnknown = partial || !t.Done, true
 			continue
 		}
 		i := slices.IndexFunc(sums, func(sum api.Lag) bool { return sum.Unit == l.Unit })
@@ -51,7 +54,7 @@ func sumLags(taps []api.Tap) (sums []api.Lag) {
 		}
 		sum := &sums[i]
 		if sum.Total += l.Total; l.Total == 0 && l.Behind > 0 {
-			uncounted = true // it has no end
+			totalUnknown = true // the input is unbounded
 		}
 		sum.Behind += l.Behind
 		sum.Files += l.Files
@@ -60,7 +63,7 @@ func sumLags(taps []api.Tap) (sums []api.Lag) {
 		sum.Far, sum.Old, sum.AgeSeconds = sum.Far || l.Far, sum.Old || l.Old, max(sum.AgeSeconds, l.AgeSeconds)
 	}
 	for i, sum := range sums {
-		if sum.Partial = partial; uncounted {
+		if sum.Partial = partial; totalUnknown {
 			sum.Total = 0
 		}
 		sums[i] = Estimate(sum)
@@ -68,23 +71,25 @@ func sumLags(taps []api.Tap) (sums []api.Lag) {
 	return sums
 }
 
-// takeLag gives a partition the lag that a node has reported, unless it has a better one. answered says that the report is new.
-func takeLag(sum *api.Tap, t api.Tap, node string, answered bool) {
-	if !answered && t.Lag.Known() {
+// mergeLag copies the lag that a node reported for a partition into sum, unless sum already has a better one. A fresh
+// lag is better than a stale one, and among equals the partition's current reader wins. fresh reports whether the node
+// has just responded.
+func mergeLag(sum *api.Tap, t api.Tap, node string, fresh bool) {
+	if !fresh && t.Lag.Known() {
 		t.Lag.Old, t.LagError = true, fmt.Sprintf("node %s does not answer", node)
 		t.Lag = Estimate(t.Lag)
 	}
-	switch had := sum.Lag; {
+	switch prev := sum.Lag; {
 	case !t.Lag.Known():
-		if !had.Known() && answered {
+		if !prev.Known() && fresh {
 			sum.LagError = max(sum.LagError, t.LagError)
 		}
-	case !had.Known(), had.Old && !t.Lag.Old, had.Old == t.Lag.Old && node == sum.Node:
+	case !prev.Known(), prev.Old && !t.Lag.Old, prev.Old == t.Lag.Old && node == sum.Node:
 		sum.Lag, sum.LagError = t.Lag, t.LagError
 	}
 }
 
-// addLags sums up the lags of a pipeline whose state is known.
+// addLags sums the lags of p's partitions for each tap and for the entire pipeline. p.State must already be set.
 func addLags(p *api.Pipeline) {
 	byRole := make(map[string][]api.Tap)
 	for i := range p.Taps {
@@ -92,7 +97,7 @@ func addLags(p *api.Pipeline) {
 		switch {
 		case t.Done:
 			t.Lag, t.LagError = api.Lag{Unit: t.Lag.Unit, Total: t.Lag.Total}, ""
-		case p.State != "running": // The last acks do not tell when it goes on.
+		case p.State != "running": // past acks do not predict when the pipeline will continue
 			t.Lag.AckedPerSecond, t.Lag.GrowthPerSecond, t.Lag.CatchUpSeconds = 0, max(t.Lag.GrowthPerSecond, 0), 0
 		}
 		byRole[t.Role] = append(byRole[t.Role], *t)
@@ -109,13 +114,14 @@ func addLags(p *api.Pipeline) {
 		if !r.Lag.Known() && r.Error == "" {
 			continue
 		}
-		r.Text = lagSentence(r)
+		r.Text = describeLag(r)
 		p.RoleLags, p.Behind, measured = append(p.RoleLags, r), p.Behind || r.Lag.Far, append(measured, byRole[role]...)
 	}
 	p.Lag = sumLags(measured)
 }
 
-func lagSentence(r api.RoleLag) string {
+// describeLag formats a tap's lag, and any error in measuring it, as a sentence.
+func describeLag(r api.RoleLag) string {
 	text := "the lag of the tap " + r.Role + " is not known"
 	if r.Lag.Known() {
 		text = "the tap " + r.Role + " is " + r.Lag.Text()

@@ -10,12 +10,12 @@ import (
 	"weir/topology"
 )
 
-// Node a reads partition 0 of a shared tap, and b partition 1.
-func TestLagOfPipeline(t *testing.T) {
+// Node a reads partition 0 of a shared tap, and node b reads partition 1.
+func TestLagIsSummedOverPartitions(t *testing.T) {
 	graph, _ := topology.Parse("in -> out")
 	own := api.Lag{Unit: "rows", Behind: 300, Total: 1000, AckedPerSecond: 10, Far: true}
 	for name, c := range map[string]struct {
-		other        api.Tap // as b reports it
+		other        api.Tap // partition 1, as node b reports it
 		dead, paused bool
 		want         string
 		total        int64
@@ -34,13 +34,13 @@ func TestLagOfPipeline(t *testing.T) {
 			Claims: []consensus.Claim{{Role: "in", Partition: "0", Holder: "a"}, {Role: "in", Partition: "1", Holder: "b"}}, Paused: c.paused,
 		}
 		s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in", "out"}}, {ID: "b", Roles: []string{"in"}}}}
-		reads := func(taps ...api.Tap) Node {
+		tapNode := func(taps ...api.Tap) Node {
 			return Node{Roles: []Role{{Pipeline: "p", Role: "in", Tap: true, Taps: taps}}}
 		}
 		c.other.Partition = "1"
 		got := Survey{
 			Last: map[topology.NodeID]Node{
-				"a": reads(api.Tap{Partition: "0", Lag: own}, api.Tap{Partition: "1"}), "b": reads(api.Tap{Partition: "0"}, c.other),
+				"a": tapNode(api.Tap{Partition: "0", Lag: own}, api.Tap{Partition: "1"}), "b": tapNode(api.Tap{Partition: "0"}, c.other),
 			},
 			Answered: map[topology.NodeID]bool{"a": true, "b": !c.dead},
 		}.Pipeline(s, p, nil)
@@ -50,7 +50,8 @@ func TestLagOfPipeline(t *testing.T) {
 	}
 }
 
-// One block has all 600 lines, and a slow role has finished a quarter of them in 30 s. The tap's times have stopped at the end of its input.
+// A single block holds all 600 lines, and a slow role has finished a quarter of them in 30 s. The tap's timers stopped
+// when it reached the end of its input.
 func TestProgressWithinABlock(t *testing.T) {
 	graph, _ := topology.Parse("in -> out")
 	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{

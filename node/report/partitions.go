@@ -10,21 +10,23 @@ import (
 	"weir/topology"
 )
 
-// strandedMax is how many unread partitions status names: a person reads the list.
-const strandedMax = 3
+// maxListedPartitions limits how many unread partitions a status message names, to keep it readable.
+const maxListedPartitions = 3
 
-// partitions lists the partitions of a pipeline's taps from the claims in the log and the reports of the nodes.
-func (v Survey) partitions(s *consensus.State, p consensus.Pipeline) []api.Tap {
+// partitionStatus returns the status of each partition of a pipeline's taps, sorted. It merges the nodes' reports with
+// the claims in the Raft log, which record the node that holds each partition and whether it is done. A shard of a
+// stateful role is a partition too, since the role emits its results like a tap.
+func (v Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) []api.Tap {
 	type key struct{ role, partition string }
 	taps := make(map[key]api.Tap)
 	owners := make(map[key]topology.NodeID)
-	for _, sh := range p.Shards { // Their owners may have yet to claim them.
+	for _, sh := range p.Shards { // list shards even if their owners have not claimed them yet
 		k := key{sh.Role, sh.Partition()}
 		owners[k] = sh.Owner.Node
 		taps[k] = api.Tap{Node: string(sh.Owner.Node)}
 	}
 	for _, c := range p.Claims {
-		if !v.abandoned(p, c) {
+		if !v.isAbandoned(p, c) {
 			taps[key{c.Role, c.Partition}] = api.Tap{Node: string(c.Holder), Claim: c.Number, Done: c.Done}
 		}
 	}
@@ -36,7 +38,7 @@ func (v Survey) partitions(s *consensus.State, p consensus.Pipeline) []api.Tap {
 			for _, t := range role.Taps {
 				k := key{role.Role, t.Partition}
 				sum, known := taps[k]
-				if !known && v.goneForGood(s, p, id) {
+				if !known && v.isPermanentlyLost(s, p, id) {
 					continue
 				}
 				if !known {
@@ -48,15 +50,15 @@ func (v Survey) partitions(s *consensus.State, p consensus.Pipeline) []api.Tap {
 				sum.Idle = max(sum.Idle, t.Idle)
 				sum.SetAside += t.SetAside
 				sum.SetAsideReason = max(sum.SetAsideReason, t.SetAsideReason)
-				there := max(sum.Files.Read()+sum.Files.Passed, t.Files.Read()+t.Files.Passed) // the nodes of a shared tap see the same
+				present := max(sum.Files.Read()+sum.Files.Passed, t.Files.Read()+t.Files.Passed) // all nodes of a shared tap see the same files
 				unreadable := max(sum.Files.Unreadable, t.Files.Unreadable)
 				sum.Files = sum.Files.Plus(t.Files)
 				sum.Files.Unreadable, sum.Unreadable = unreadable, max(sum.Unreadable, t.Unreadable)
-				sum.Files.Passed = max(0, there-sum.Files.Read())
+				sum.Files.Passed = max(0, present-sum.Files.Read())
 				if owner, sharded := owners[k]; !sharded || owner == id {
 					sum.Done = sum.Done || t.Done
 				}
-				takeLag(&sum, t, string(id), v.Answered[id])
+				mergeLag(&sum, t, string(id), v.Answered[id])
 				taps[k] = sum
 			}
 		}
@@ -72,26 +74,28 @@ func (v Survey) partitions(s *consensus.State, p consensus.Pipeline) []api.Tap {
 	return list
 }
 
-// goneForGood reports whether the last report of a node may name partitions that are retired. The log forgets who was given up, so with
-// retired partitions that holds for any silent node outside the roster.
-func (v Survey) goneForGood(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
-	_, admitted := s.Node(id)
-	return !admitted && !v.Answered[id] && (s.GaveUp(id) || !p.Retired.IsZero())
+// isPermanentlyLost reports whether a node's last report may mention partitions that were retired because their input
+// was lost with the node. The replicated state does not record evictions forever. So once p has retired partitions,
+// this is assumed of every unresponsive node outside the roster.
+func (v Survey) isPermanentlyLost(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
+	_, inRoster := s.Node(id)
+	return !inRoster && !v.Answered[id] && (s.GaveUp(id) || !p.Retired.IsZero())
 }
 
-// abandoned reports whether the holder of an unfinished partition has read all of its input, and has no such partition. Then it was
-// started again with another path, and nobody will read on.
-func (v Survey) abandoned(p consensus.Pipeline, c consensus.Claim) bool {
+// isAbandoned reports whether nobody will ever finish the partition of claim c. That is the case if its holder has read
+// all of its input and does not know the partition, because it was restarted with a different path.
+func (v Survey) isAbandoned(p consensus.Pipeline, c consensus.Claim) bool {
 	return !c.Done && !c.Shared && len(p.ShardsOf(c.Role)) == 0 && slices.ContainsFunc(v.Last[c.Holder].Roles, func(r Role) bool {
 		return r.Pipeline == p.Name && r.Role == c.Role && r.Done &&
 			!slices.ContainsFunc(r.Taps, func(t api.Tap) bool { return t.Partition == c.Partition })
 	})
 }
 
-// claimedSinceStart reports whether a node holds partitions of a tap, and has claimed none of them before the start of its last report.
-// Only then do finished claims prove that this start has read its input. Otherwise they may be those of an earlier run.
+// claimedSinceStart reports whether a node holds partitions of a tap, and has claimed all of them no earlier than in
+// the incarnation (Boot) of its last report. Only then do finished claims prove that this incarnation has read its
+// input. Otherwise they may be left over from an earlier run.
 func (v Survey) claimedSinceStart(p consensus.Pipeline, tap string, id topology.NodeID) bool {
-	holds := false
+	hasClaim := false
 	for _, c := range p.Claims {
 		if c.Role != tap || c.Holder != id {
 			continue
@@ -99,24 +103,24 @@ func (v Survey) claimedSinceStart(p consensus.Pipeline, tap string, id topology.
 		if c.Boot < v.Last[id].Boot {
 			return false
 		}
-		holds = true
+		hasClaim = true
 	}
-	return holds
+	return hasClaim
 }
 
-// stranded says why partitions are not read.
-func stranded(s *consensus.State, p consensus.Pipeline) (why []string) {
+// describeUnread describes the unfinished partitions and shards that no node in the roster holds.
+func describeUnread(s *consensus.State, p consensus.Pipeline) (reasons []string) {
 	for _, c := range p.Claims {
-		if len(why) == strandedMax {
+		if len(reasons) == maxListedPartitions {
 			break
 		}
-		switch _, admitted := s.Node(c.Holder); {
-		case c.Done || admitted || len(p.ShardsOf(c.Role)) > 0:
+		switch _, inRoster := s.Node(c.Holder); {
+		case c.Done || inRoster || len(p.ShardsOf(c.Role)) > 0:
 		case c.Holder == "":
-			why = append(why, fmt.Sprintf("nobody reads %s of role %s yet", c.Partition, c.Role))
+			reasons = append(reasons, fmt.Sprintf("nobody reads %s of role %s yet", c.Partition, c.Role))
 		default:
-			why = append(why, fmt.Sprintf("%s of role %s waits for node %s", c.Partition, c.Role, c.Holder))
+			reasons = append(reasons, fmt.Sprintf("%s of role %s waits for node %s", c.Partition, c.Role, c.Holder))
 		}
 	}
-	return append(why, orphanedShards(s, p)...)
+	return append(reasons, describeOrphanedShards(s, p)...)
 }

@@ -13,60 +13,72 @@ import (
 	"weir/topology"
 )
 
-// Pipeline sums up a pipeline. silent lists roles whose nodes do not answer, as sentences for the user.
-func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []string) api.Pipeline {
+// Pipeline computes the status of one pipeline from the replicated state and the nodes' reports. It adds up the
+// counters of all roles, and derives the pipeline's state. The first of these that applies wins:
+//
+//	failed     the replicated state records a failure
+//	finished   all taps are done, and all sinks have opened their output
+//	ending     the pipeline is being removed
+//	paused     the pipeline or one of its roles is paused
+//	scheduled  the pipeline is between two runs of its schedule
+//	waiting    a role that the taps depend on runs nowhere, or is waiting for something
+//	running    none of the above
+//
+// unreachable has a message for each role whose nodes do not respond. These count as reasons to wait.
+func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable []string) api.Pipeline {
 	out := api.Pipeline{
-		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: ending(p),
-		Taps: v.partitions(s, p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name), Sick: v.sickNodes(s, p), FailingRoles: v.failingRoles(p.Name),
+		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: leavingParts(p),
+		Taps: v.partitionStatus(s, p), Missing: v.missingFields(p.Pipeline), Dead: v.deadLetterCounts(s, p.Name), Sick: v.unhealthyNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
 	out.Schedule = Schedule(p)
-	out.Watermarks = v.watermarks(p)
-	out.Calls = v.calls(p.Pipeline)
+	out.Watermarks = v.roleWatermarks(p)
+	out.Calls = v.roleCalls(p.Pipeline)
 	out.Shards = Shards(s, p)
-	out.NoCopy = noCopy(p, out.Shards)
-	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
-	waits := slices.Concat(stranded(s, p), silent, v.unstoredAnswers(s, p))
-	behindLossy := p.LossyRoles()
-	var harmless []string // These waits hold up no other role.
-	for id, r := range v.rolesOf(p.Name) {
-		_, admitted := s.Node(id)
-		works := admitted || v.Answered[id] && !v.Last[id].Draining // its report may be newer than s
+	out.NoCopy = describeUnderReplicated(p, out.Shards)
+	// terminals collects the sources and sinks whose reports count as evidence that the pipeline has finished.
+	terminals, unfinished := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
+	waits := slices.Concat(describeUnread(s, p), unreachable, v.describeCacheWaits(s, p))
+	afterLossy := p.LossyRoles()
+	var minorWaits []string // waits that block no other role
+	for id, r := range v.roleReports(p.Name) {
+		_, inRoster := s.Node(id)
+		active := inRoster || v.Answered[id] && !v.Last[id].Draining // its report may be newer than s
 		role, known := p.Role(r.Role)
 		if known {
-			count(&out, role.Kind, r)
+			addCounters(&out, role.Kind, r)
 		}
 		if r.Past {
 			continue
 		}
-		if admitted {
-			harmless = append(harmless, onNode(id, r.LossyLinks)...)
+		if inRoster {
+			minorWaits = append(minorWaits, prefixWithNode(id, r.LossyLinks)...)
 		}
 		switch {
-		case !admitted && !v.Answered[id]: // What a node waited for has ended with it.
-		case behindLossy[r.Role], r.DeadWaits == "" && replaced(s, p, out.Sick, r.Role, id):
-			harmless = append(harmless, r.waiting(id, admitted)...)
+		case !inRoster && !v.Answered[id]: // the node has departed, so its waits no longer matter
+		case afterLossy[r.Role], r.DeadWaits == "" && isReplaced(s, p, out.Sick, r.Role, id):
+			minorWaits = append(minorWaits, r.waitReasons(id, inRoster)...)
 		default:
-			waits = append(waits, r.waiting(id, admitted)...)
+			waits = append(waits, r.waitReasons(id, inRoster)...)
 		}
 		switch {
 		case !known:
-		case r.Tap && !works && !r.Done && !v.claimedSinceStart(p, r.Role, id): // The node may have yet to look for new input.
-		case r.Tap && !r.Done && v.goneForGood(s, p, id): // Its input has not ended, though it is retired.
+		case r.Tap && !active && !r.Done && !v.claimedSinceStart(p, r.Role, id): // the node may not have checked for new input yet
+		case r.Tap && !r.Done && v.isPermanentlyLost(s, p, id): // its input is retired, but was not read to the end
 		case r.Tap:
-			ends[r.Role] = true
-			undone = undone || works && !r.Done // it may see partitions that are not in the log yet
+			terminals[r.Role] = true
+			unfinished = unfinished || active && !r.Done // the tap may know partitions that are not in the Raft log yet
 		case role.Kind == topology.KindSink:
 			if r.Begun {
-				ends[r.Role] = true
+				terminals[r.Role] = true
 			}
-			undone = undone || works && !r.Begun
+			unfinished = unfinished || active && !r.Begun
 		}
 	}
 	needed, lossy := splitLossy(p.Pipeline)
-	switch why := cmp.Or(v.absent(s, needed), strings.Join(waits, "; ")); {
+	switch reason := cmp.Or(v.describeNotRunning(s, needed), strings.Join(waits, "; ")); {
 	case p.Failed != nil:
 		out.State, out.Reason, out.ExitCode, out.GoesOn = "failed", p.Failed.Reason, p.Failed.ExitCode, s.GoesOn(p)
-	case len(ends) > 0 && len(ends) == endRoles(p.Pipeline) && !undone && !p.BetweenRuns():
+	case len(terminals) > 0 && len(terminals) == countTerminals(p.Pipeline) && !unfinished && !p.BetweenRuns():
 		out.State = "finished"
 	case p.Removed:
 		out.State, out.Reason = "ending", strings.Join(append([]string{"it is removed when nothing is in flight"}, waits...), "; ")
@@ -74,24 +86,24 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 		out.State = "paused"
 		out.Reason = "weir resume " + strings.Join(out.Paused, ", weir resume ")
 	case p.BetweenRuns():
-		out.State, out.Reason = "scheduled", v.absent(s, needed)
-	case why != "":
-		out.State, out.Reason = "waiting", why
+		out.State, out.Reason = "scheduled", v.describeNotRunning(s, needed)
+	case reason != "":
+		out.State, out.Reason = "waiting", reason
 	default:
-		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(harmless, "; "), v.unfit(s, p), v.longWrites(s, p.Name),
-			v.atRate(p), v.gathering(p), v.buffering(p))
+		out.Reason = cmp.Or(v.describeNotRunning(s, lossy), strings.Join(minorWaits, "; "), v.describeStartFailures(s, p), v.describeLongWrites(s, p.Name),
+			v.describeRateLimited(p), v.describeCollecting(p), v.describeBuffering(p))
 	}
 	out.InSinceMS, out.OutSinceMS = v.countedSince(p)
 	addLags(&out)
-	v.addProgress(&out, p.Pipeline)
+	v.refineProgress(&out, p.Pipeline)
 	return out
 }
 
-// failingRoles returns the roles that have failed lines, and have had no success on any node, sorted.
+// failingRoles returns the sorted names of the roles that have failed lines, and no successful line on any node.
 func (v Survey) failingRoles(pipeline string) []string {
 	failed := make(map[string]bool)
 	succeeded := make(map[string]bool)
-	for _, r := range v.rolesOf(pipeline) {
+	for _, r := range v.roleReports(pipeline) {
 		switch {
 		case !r.NoSuccess:
 			succeeded[r.Role] = true
@@ -102,32 +114,33 @@ func (v Survey) failingRoles(pipeline string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(failed)), func(role string) bool { return succeeded[role] })
 }
 
-// splitLossy returns the pipeline twice: with the roles that its taps wait for, and with those behind a lossy edge.
+// splitLossy returns two copies of p. needed has only the roles whose acks the taps wait for. lossy has only the roles
+// downstream of a lossy edge, which drops records rather than apply backpressure.
 func splitLossy(p topology.Pipeline) (needed, lossy topology.Pipeline) {
 	needed, lossy = p, p
-	behind := p.LossyRoles()
-	needed.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return behind[r.Name] })
-	lossy.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return !behind[r.Name] })
+	afterLossy := p.LossyRoles()
+	needed.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return afterLossy[r.Name] })
+	lossy.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return !afterLossy[r.Name] })
 	return needed, lossy
 }
 
-// absent says which roles run on no node, and why; "": all run.
-func (v Survey) absent(s *consensus.State, p topology.Pipeline) string {
-	p.Unfit = nil // such nodes say themselves why they do not run a role
-	if lacking := Unserved(s, p); len(lacking) > 0 {
-		return "no node serves " + strings.Join(lacking, ", ")
+// describeNotRunning describes the roles of p that run on no node, and why. It returns "" if all of them run.
+func (v Survey) describeNotRunning(s *consensus.State, p topology.Pipeline) string {
+	p.Unfit = nil // a node that cannot start a role reports the specific reason itself
+	if unserved := Unserved(s, p); len(unserved) > 0 {
+		return "no node serves " + strings.Join(unserved, ", ")
 	}
-	return strings.Join(v.idlers(s, p), "; ")
+	return strings.Join(v.notRunningReasons(s, p), "; ")
 }
 
-// count adds the counts of a role on one node.
-func count(out *api.Pipeline, kind topology.Kind, r Role) {
+// addCounters adds the counters of one role on one node to the pipeline's totals.
+func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
 	out.ErrLost += r.ErrLost
 	out.FailedLines += r.FailedLines
 	out.Deduped += r.Deduped
 	out.Nondeterministic += r.Others
 	switch {
-	case kind == topology.KindWhole: // what it reads and writes is neither the pipeline's input nor its output
+	case kind == topology.KindWhole: // a whole-input role is neither the pipeline's input nor its output
 	case r.Tap:
 		out.RecordsIn += r.Records
 		out.LinesIn += r.Lines
@@ -140,19 +153,19 @@ func count(out *api.Pipeline, kind topology.Kind, r Role) {
 	}
 }
 
-// idlers says why roles that nodes serve run on none of them.
-func (v Survey) idlers(s *consensus.State, p topology.Pipeline) (why []string) {
-	logged, _ := s.Pipeline(p.Name)
-	awaited := func(sh consensus.Shard) bool { return AwaitedFor(logged, sh, s.Roster) != "" }
+// notRunningReasons returns the reasons that nodes report for each role which some of them serve, but none runs.
+func (v Survey) notRunningReasons(s *consensus.State, p topology.Pipeline) (all []string) {
+	stored, _ := s.Pipeline(p.Name)
+	awaited := func(sh consensus.Shard) bool { return AwaitedFor(stored, sh, s.Roster) != "" }
 	for _, role := range p.Roles {
-		if slices.ContainsFunc(logged.ShardsOf(role.Name), awaited) { // Its nodes stand by, and orphanedShards names the cause.
+		if slices.ContainsFunc(stored.ShardsOf(role.Name), awaited) { // its nodes are standbys; describeOrphanedShards gives the cause
 			continue
 		}
 		runs := false
 		var reasons []string
 		for _, id := range slices.Sorted(maps.Keys(v.Last)) {
-			_, admitted := s.Node(id)
-			if !admitted && !v.Answered[id] { // The last report of a node that is gone says nothing of the present.
+			_, inRoster := s.Node(id)
+			if !inRoster && !v.Answered[id] { // the last report of a departed node is out of date
 				continue
 			}
 			runs = runs || slices.ContainsFunc(v.Last[id].Roles, func(r Role) bool { return !r.Past && r.Pipeline == p.Name && r.Role == role.Name })
@@ -161,13 +174,13 @@ func (v Survey) idlers(s *consensus.State, p topology.Pipeline) (why []string) {
 			}
 		}
 		if !runs {
-			why = append(why, reasons...)
+			all = append(all, reasons...)
 		}
 	}
-	return why
+	return all
 }
 
-// Paused lists the paused parts of a pipeline, by the names that weir resume takes.
+// Paused returns the paused parts of a pipeline, under the names that `weir resume` accepts.
 func Paused(p consensus.Pipeline) (names []string) {
 	if p.Paused {
 		names = append(names, p.Name)
@@ -178,8 +191,8 @@ func Paused(p consensus.Pipeline) (names []string) {
 	return names
 }
 
-// ending lists the roles and edges that the newest version lacks, and that still have records in flight.
-func ending(p consensus.Pipeline) (parts []string) {
+// leavingParts lists the roles and edges that the latest version has removed, but that still have records in flight.
+func leavingParts(p consensus.Pipeline) (parts []string) {
 	for _, r := range p.Leaving.Roles {
 		parts = append(parts, "role "+r.Name)
 	}
@@ -189,7 +202,8 @@ func ending(p consensus.Pipeline) (parts []string) {
 	return parts
 }
 
-func endRoles(p topology.Pipeline) (n int) {
+// countTerminals returns the number of roles at which records originate or end: taps, sinks and whole-input roles.
+func countTerminals(p topology.Pipeline) (n int) {
 	for _, r := range p.Roles {
 		if r.Kind.Reads() || r.Kind.Ends() {
 			n++
@@ -198,10 +212,10 @@ func endRoles(p topology.Pipeline) (n int) {
 	return n
 }
 
-// atRate names the roles whose rate limit holds up records; "" means none.
-func (v Survey) atRate(p consensus.Pipeline) string {
+// describeRateLimited names the roles whose rate limit is delaying records. It returns "" if there are none.
+func (v Survey) describeRateLimited(p consensus.Pipeline) string {
 	roles := make(map[string]bool)
-	for id, r := range v.rolesOf(p.Name) {
+	for id, r := range v.roleReports(p.Name) {
 		if r.RateLimited && v.Answered[id] {
 			roles["role "+r.Role] = true
 		}
@@ -212,23 +226,25 @@ func (v Survey) atRate(p consensus.Pipeline) string {
 	return fmt.Sprintf("as fast as the rate of %s allows", strings.Join(slices.Sorted(maps.Keys(roles)), " and "))
 }
 
-// missing lists the keys, columns and fields of aggregates that most lines lacked, over all nodes.
-func (v Survey) missing(p topology.Pipeline) (most []api.Missing) {
+// missingFields lists the edge keys, columns and aggregate fields that were missing from most lines, counted over all
+// nodes.
+func (v Survey) missingFields(p topology.Pipeline) (all []api.Missing) {
 	var sums []fieldpath.Count
-	for _, r := range v.rolesOf(p.Name) {
-		sums = fieldpath.SumCounts(sums, r.counts(p))
+	for _, r := range v.roleReports(p.Name) {
+		sums = fieldpath.SumCounts(sums, r.fieldCounts(p))
 	}
 	for _, c := range sums {
 		if c.Most() {
-			most = append(most, api.Missing{What: c.What, Lines: c.Lines, Missing: c.Missing, Near: c.Near})
+			all = append(all, api.Missing{What: c.What, Lines: c.Lines, Missing: c.Missing, Near: c.Near})
 		}
 	}
-	slices.SortFunc(most, func(a, b api.Missing) int { return strings.Compare(a.What, b.What) })
-	return most
+	slices.SortFunc(all, func(a, b api.Missing) int { return strings.Compare(a.What, b.What) })
+	return all
 }
 
-// counts returns the counts of the role's fields and of its edges' keys, under names that are unique in the pipeline.
-func (r Role) counts(p topology.Pipeline) (counts []fieldpath.Count) {
+// fieldCounts returns how often the role's fields and the keys of its edges were missing. Each count is labeled so that
+// it is unique within the pipeline.
+func (r Role) fieldCounts(p topology.Pipeline) (counts []fieldpath.Count) {
 	for _, c := range r.Fields {
 		c.What += " of role " + r.Role
 		counts = append(counts, c)
@@ -244,8 +260,8 @@ func (r Role) counts(p topology.Pipeline) (counts []fieldpath.Count) {
 	return counts
 }
 
-// deadLetters counts the dead letters of a pipeline on all nodes that were not evicted, by role.
-func (v Survey) deadLetters(s *consensus.State, pipeline string) (all []api.DeadLetters) {
+// deadLetterCounts counts the dead letters of a pipeline by role, on all nodes that have not been evicted.
+func (v Survey) deadLetterCounts(s *consensus.State, pipeline string) (all []api.DeadLetters) {
 	dead := make(map[string]int)
 	for id, last := range v.Last {
 		if s.GaveUp(id) {

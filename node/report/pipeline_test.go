@@ -8,8 +8,9 @@ import (
 	"weir/topology"
 )
 
-// The reports come after the State was read. So a node may read its tap already, though that State does not have it in the roster.
-func TestNotFinishedByAStateOlderThanTheReports(t *testing.T) {
+// Reports are collected after the replicated state is read. So a node may already be reading its tap although that
+// state does not have it in the roster yet.
+func TestTapOutsideRosterKeepsPipelineUnfinished(t *testing.T) {
 	graph, err := topology.Parse("read -> write")
 	if err != nil {
 		t.Fatal(err)
@@ -27,8 +28,9 @@ func TestNotFinishedByAStateOlderThanTheReports(t *testing.T) {
 	}
 }
 
-// A node that catches up with the log may pass a State in which it has left. Its tap is done there, but only as of the earlier start.
-func TestNotFinishedByAnEarlierStartOfTheTap(t *testing.T) {
+// A node that replays the Raft log may pass through a state in which it had left. Its tap is done in that state, but
+// only for the earlier incarnation.
+func TestClaimOfEarlierIncarnationDoesNotFinish(t *testing.T) {
 	graph, err := topology.Parse("read -> write")
 	if err != nil {
 		t.Fatal(err)
@@ -50,9 +52,10 @@ func TestNotFinishedByAnEarlierStartOfTheTap(t *testing.T) {
 	}
 }
 
-// The nodes of a shared tap have restarted, and the State is still that of the earlier run's end, so neither is asked for a new report.
-// The node that has never held the partition must not stand for the tap's end either.
-func TestNotFinishedByAStandbyOfTheTap(t *testing.T) {
+// The nodes of a shared tap have restarted, but the state is still that from the end of the previous run, so neither
+// node is polled for a fresh report. The standby, which never held the partition, must not count as proof that the tap
+// is done.
+func TestStandbyTapDoesNotFinishPipeline(t *testing.T) {
 	graph, err := topology.Parse("read -> write")
 	if err != nil {
 		t.Fatal(err)

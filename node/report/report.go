@@ -1,7 +1,10 @@
-// Package report, which programs that use weir do not need, has the reports of nodes, and adds them up to the status of the cluster.
+// Package report defines the report in which a node describes its current activity, and aggregates the reports of all
+// nodes into the status of the cluster.
 //
-// Each node reports a Node. The reports of all nodes are a Survey, and its Status is what weir status shows. All of it is pure,
-// except History, which keeps the last report of each node.
+// Each node produces a Node. The reports of all nodes form a Survey, and Survey.Status computes what `weir status`
+// displays. All code here is pure, except for History, which caches the last report of each node.
+//
+// Programs that use weir do not need this package.
 package report
 
 import (
@@ -21,42 +24,44 @@ import (
 	"weir/topology"
 )
 
-// Node is the report of one node.
+// Node is the report of one node: a snapshot of everything that is not in the replicated state, such as counters,
+// resource usage and the reasons why roles are waiting. Nodes exchange reports as JSON, also between different
+// releases.
 type Node struct {
 	ID     topology.NodeID  `json:"id"`
-	Boot   uint64           `json:"boot"`
+	Boot   uint64           `json:"boot"` // incarnation, which counts the node's starts
 	PID    int              `json:"pid"`
-	CPU    float64          `json:"cpu"` // seconds of CPU time
-	RSS    int64            `json:"rss"`
-	Held   int64            `json:"held"`
-	Memory int64            `json:"memory"`
+	CPU    float64          `json:"cpu"`    // CPU time used, in seconds
+	RSS    int64            `json:"rss"`    // resident memory, in bytes
+	Held   int64            `json:"held"`   // bytes pinned by records in flight
+	Memory int64            `json:"memory"` // the limit on Held
 	Roles  []Role           `json:"roles"`
-	Server consensus.Server `json:"server,omitempty"` // its vote in the log; empty: it does not vote
+	Server consensus.Server `json:"server,omitempty"` // Raft server ID; empty if the node is not a voter
 
-	Index    uint64        `json:"index"`              // of its State
-	Hash     string        `json:"hash,omitempty"`     // of its State
-	Heard    time.Duration `json:"heard"`              // time since it last heard of a leader; negative: never
-	Quorum   bool          `json:"quorum,omitempty"`   // it heard of a leader a moment ago
-	Recovers bool          `json:"recovers,omitempty"` // it is replacing a log whose voters are lost
+	Index    uint64        `json:"index"`              // Raft index of its replicated state
+	Hash     string        `json:"hash,omitempty"`     // hash of its replicated state
+	Heard    time.Duration `json:"heard"`              // time since its last contact with a leader; negative if there was none
+	Quorum   bool          `json:"quorum,omitempty"`   // the node was in contact with a leader within the last seconds
+	Recovers bool          `json:"recovers,omitempty"` // the node is running a recovery from the loss of the quorum
 
-	LogWrite time.Duration `json:"log_write,omitempty"` // how long a voter's disk takes for an entry
-	SickDisk api.SickDisk  `json:"sick_disk,omitzero"`  // zero: its disk takes state
+	LogWrite time.Duration `json:"log_write,omitempty"` // how long a voter takes to write a Raft entry to disk
+	SickDisk api.SickDisk  `json:"sick_disk,omitzero"`  // set if its disk is unhealthy and accepts no role state
 
-	Epoch    uint64            `json:"epoch"`              // of the State that its roles and links agree with
-	Draining bool              `json:"draining,omitempty"` // it finishes its work and leaves
-	Programs map[string]string `json:"programs,omitempty"` // a hash of each role's program, by the role's name in the node's config
-	Idle     map[string]string `json:"idle,omitempty"`     // why a role that it serves does not run, by "pipeline/role"
-	Dead     map[string]int    `json:"dead,omitempty"`     // how many dead letters it keeps, by "pipeline/role"
+	Epoch    uint64            `json:"epoch"`              // epoch of the replicated state that its roles and links reflect
+	Draining bool              `json:"draining,omitempty"` // the node is finishing its work in order to leave
+	Programs map[string]string `json:"programs,omitempty"` // role name in the node's config -> hash of its program
+	Idle     map[string]string `json:"idle,omitempty"`     // "pipeline/role" -> why that assigned role does not run
+	Dead     map[string]int    `json:"dead,omitempty"`     // "pipeline/role" -> number of dead letters stored here
 
-	Paths map[topology.NodeID]Path `json:"paths,omitempty"` // to the nodes with which it has links
+	Paths map[topology.NodeID]Path `json:"paths,omitempty"` // network stats for each peer that it has links to
 }
 
-// Path is what the network between two nodes does.
+// Path holds the stats of the network path between two nodes, such as round-trip time and packet loss.
 type Path = mux.Path
 
-// Role is the report of a role on one node.
+// Role is the report of one role on one node.
 type Role struct {
-	// These are as in api.Role.
+	// These fields mean the same as in api.Role.
 	Halted   bool          `json:"halted,omitempty"`
 	Ahead    bool          `json:"ahead,omitempty"`
 	CallWait time.Duration `json:"call_wait,omitempty"`
@@ -66,86 +71,87 @@ type Role struct {
 	Edges       []Edge    `json:"edges,omitempty"`
 	Taps        []api.Tap `json:"taps,omitempty"`
 	Tap         bool      `json:"tap,omitempty"`
-	Done        bool      `json:"done,omitempty"`  // a tap: its input is read to the end and acked
-	Over        bool      `json:"over,omitempty"`  // a tap: it reads nothing more here, and all is acked
-	Begun       bool      `json:"begun,omitempty"` // a sink: its output is open for this run
+	Done        bool      `json:"done,omitempty"`  // tap: all of its input is read and acked
+	Over        bool      `json:"over,omitempty"`  // tap: it will read nothing more on this node, and everything is acked
+	Begun       bool      `json:"begun,omitempty"` // sink: its output is open for the current run
 	Records     uint64    `json:"records,omitempty"`
 	Lines       uint64    `json:"lines,omitempty"`
-	Bytes       uint64    `json:"bytes,omitempty"`    // that it has read or got
-	Written     uint64    `json:"written,omitempty"`  // bytes that a sink has written
-	Buffered    uint64    `json:"buffered,omitempty"` // records that a sink keeps until their object is closed
-	Dups        uint64    `json:"dups,omitempty"`     // duplicates that a sink dropped
-	Deduped     uint64    `json:"deduped,omitempty"`  // lines that a dedupe dropped
-	Others      uint64    `json:"others,omitempty"`   // records that came again with another content, and were written
-	Waits       string    `json:"waits,omitempty"`    // why the role is trying something again
+	Bytes       uint64    `json:"bytes,omitempty"`    // bytes read or received
+	Written     uint64    `json:"written,omitempty"`  // sink: bytes written
+	Buffered    uint64    `json:"buffered,omitempty"` // sink: records held until their object is closed
+	Dups        uint64    `json:"dups,omitempty"`     // sink: duplicate records dropped
+	Deduped     uint64    `json:"deduped,omitempty"`  // lines dropped by a dedupe step
+	Others      uint64    `json:"others,omitempty"`   // records that were redelivered with different content, and written
+	Waits       string    `json:"waits,omitempty"`    // why the role is retrying something
 	Idle        string    `json:"idle,omitempty"`     // why its tap has no input
-	DeadWaits   string    `json:"buries,omitempty"`   // why its dead letters are not stored yet
-	Stuck       int       `json:"stuck,omitempty"`    // handlers past their deadline, if no other is free
-	Links       []string  `json:"links,omitempty"`    // which of its links carry nothing, and why
-	RateLimited bool      `json:"rests,omitempty"`    // records wait because of its rate limit
-	Gathered    int64     `json:"gathered,omitempty"` // bytes of input that wait for the program of a whole role
-	Gathers     string    `json:"gathers,omitempty"`  // when that program runs
+	DeadWaits   string    `json:"buries,omitempty"`   // why its dead letters have not been stored yet
+	Stuck       int       `json:"stuck,omitempty"`    // handlers past their deadline; only set if no other handler is free
+	Links       []string  `json:"links,omitempty"`    // a message for each of its links that carries no records
+	RateLimited bool      `json:"rests,omitempty"`    // records are waiting because of its rate limit
+	Gathered    int64     `json:"gathered,omitempty"` // whole-input role: bytes of input collected for its program
+	Gathers     string    `json:"gathers,omitempty"`  // whole-input role: when its program will run
 
-	LossyLinks []string `json:"lossy_links,omitempty"` // as Links, for its lossy edges
-	ErrLost    uint64   `json:"err_lost,omitempty"`    // lines of stderr that port err lost
+	LossyLinks []string `json:"lossy_links,omitempty"` // like Links, but for its lossy edges
+	ErrLost    uint64   `json:"err_lost,omitempty"`    // lines of stderr that did not reach port err
 
-	Hung time.Duration `json:"hung,omitempty"` // how long the present write of a sink has lasted, from 1 s on
+	Hung time.Duration `json:"hung,omitempty"` // sink: duration of the current write, once that reaches 1 s
 
-	Blocks Blocks `json:"blocks,omitzero"` // of a tap
+	Blocks Blocks `json:"blocks,omitzero"` // only set for a tap
 
-	Watermark *api.Watermark `json:"watermark,omitempty"` // without Role and Text
+	Watermark *api.Watermark `json:"watermark,omitempty"` // Role and Text are left empty
 
-	Fields []fieldpath.Count `json:"fields,omitempty"` // of its columns, or of its aggregate
+	Fields []fieldpath.Count `json:"fields,omitempty"` // how often its columns or aggregate fields were missing
 
-	Interpreted []string `json:"interpreted,omitempty"` // parts of its jq filters that are not compiled
+	Interpreted []string `json:"interpreted,omitempty"` // parts of its jq filters that are interpreted instead of compiled
 
 	Times       stream.Times `json:"times"`
-	Handled     uint64       `json:"handled,omitempty"`      // records that a handler had; those of taps and sinks are Records
-	Dead        uint64       `json:"dead,omitempty"`         // letters that it has made
-	FailedLines uint64       `json:"failed_lines,omitempty"` // in those of them that were stored
-	NoSuccess   bool         `json:"no_success,omitempty"`   // it knows that no line has succeeded
-	LacksMemory bool         `json:"lacks_memory,omitempty"` // its last wait was for memory
+	Handled     uint64       `json:"handled,omitempty"`      // records passed to a handler; taps and sinks count theirs in Records
+	Dead        uint64       `json:"dead,omitempty"`         // dead letters created
+	FailedLines uint64       `json:"failed_lines,omitempty"` // lines in those dead letters that have been stored
+	NoSuccess   bool         `json:"no_success,omitempty"`   // no line has succeeded, and the role is certain of that
+	LacksMemory bool         `json:"lacks_memory,omitempty"` // the last time that it blocked, it was waiting for memory
 
-	Calls     responsecache.Calls `json:"calls,omitzero"`      // of a program or an endpoint
-	Remembers bool                `json:"remembers,omitempty"` // it makes no call whose answer cannot be stored
+	Calls     responsecache.Calls `json:"calls,omitzero"`      // calls to its program or endpoint
+	Remembers bool                `json:"remembers,omitempty"` // the role caches responses, and makes no call whose response cannot be stored
 
-	Round uint64 `json:"round,omitempty"` // of its pipeline, when it started
+	Round uint64 `json:"round,omitempty"` // the pipeline's Round (which scheduled run) when the role started
 
 	StartedMS int64 `json:"started_ms,omitempty"` // when its counts began
 	Resumed   bool  `json:"resumed,omitempty"`    // the pipeline had already acked input then
 
-	Past bool `json:"-"` // from earlier starts of the node: only the counts are valid
+	Past bool `json:"-"` // from earlier incarnations of the node; only the counters are valid
 }
 
-// Taken is how many records a tap has read, or another role has handled.
+// Taken returns the number of records that a tap has read, or that any other role has handled.
 func (r Role) Taken() uint64 {
 	if r.Tap {
-		return r.Handled + r.Records // a whole role does both
+		return r.Handled + r.Records // a whole-input role does both
 	}
 	return r.Handled
 }
 
-// Edge is the report of an edge on one node.
+// Edge is the report of an edge from one sending node.
 type Edge struct {
 	api.Edge
-	Acked   uint64          `json:"acked"` // records
+	Acked   uint64          `json:"acked"` // records acked
 	Nacked  uint64          `json:"nacked,omitempty"`
-	Latency map[int]uint64  `json:"latency,omitempty"` // records by bucket of stream's histogram
-	Keys    fieldpath.Count `json:"keys,omitzero"`     // of the lines of a keyed edge
+	Latency map[int]uint64  `json:"latency,omitempty"` // bucket of the stream package's latency histogram -> records
+	Keys    fieldpath.Count `json:"keys,omitzero"`     // keyed edge: how many lines lacked the key
 	Cramped Cramped         `json:"cramped,omitzero"`
-	Sick    []api.SickNode  `json:"sick_nodes,omitempty"` // of the role downstream
+	Sick    []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes of the receiving role
 
 	Blocked time.Duration `json:"blocked,omitempty"` // how long at least one emitter has waited for the edge
 }
 
-// Cramped is a far link that could carry more if a node had more memory. The zero value means that there is none.
+// Cramped describes a memory-limited link: one with a high latency that could carry more if one of its nodes had more
+// memory for records in flight. The zero value means that there is no such link.
 type Cramped struct {
 	Peer      topology.NodeID `json:"peer"`
-	RoundTrip time.Duration   `json:"round_trip"`        // from the sender to the sinks
-	AtPeer    bool            `json:"at_peer,omitempty"` // The receiver lacks the memory, not the sender.
+	RoundTrip time.Duration   `json:"round_trip"`        // from the sender to the sinks and back
+	AtPeer    bool            `json:"at_peer,omitempty"` // the receiver is low on memory, and not the sender
 }
 
-// NewEdge makes the report of an edge from its outlet's counts.
+// NewEdge builds the report of an edge from the stats of its outlet.
 func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 	e := Edge{Acked: st.Acked, Nacked: st.Nacked, Latency: make(map[int]uint64), Edge: api.Edge{
 		Pipeline: pipeline, From: st.Edge.Source(), To: st.Edge.To, Links: st.Links,
@@ -173,16 +179,17 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 	return e
 }
 
-// add adds another report of the same edge. If its node is gone, only the totals count.
-func (e *Edge) add(o Edge, present bool) {
-	if present {
+// merge adds another report of the same edge to e. If that report's node is no longer in the roster, only its totals
+// count, and not its gauges.
+func (e *Edge) merge(o Edge, inRoster bool) {
+	if inRoster {
 		e.Links += o.Links
 		e.InflightRecords += o.InflightRecords
 		e.CreditUsed += o.CreditUsed
 		e.CreditLimit += o.CreditLimit
 		e.SuspectRecords += o.SuspectRecords
 		e.RetryRecords += o.RetryRecords
-		e.WaitingSlots = max(e.WaitingSlots, o.WaitingSlots) // each sender has the same slots
+		e.WaitingSlots = max(e.WaitingSlots, o.WaitingSlots) // every sender has the same slots
 		e.Cramped = cmp.Or(e.Cramped, o.Cramped)
 	}
 	e.Sick = healthreport.Merge(e.Sick, o.Sick)
@@ -205,7 +212,7 @@ func (e *Edge) add(o Edge, present bool) {
 	}
 }
 
-// Plus returns the sum of two reports of the same role.
+// Plus returns the sum of the counters in two reports of the same role. All other fields are those of r.
 func (r Role) Plus(o Role) Role {
 	r.Records += o.Records
 	r.Lines += o.Lines
@@ -233,33 +240,34 @@ func (r Role) Plus(o Role) Role {
 		if sum.Latency = maps.Clone(sum.Latency); sum.Latency == nil {
 			sum.Latency = make(map[int]uint64)
 		}
-		sum.add(e, true)
+		sum.merge(e, true)
 		r.Edges[i] = sum
 	}
 	return r
 }
 
-// waiting lists what the role on node id waits for. admitted: the node is in the roster.
-func (r *Role) waiting(id topology.NodeID, admitted bool) (why []string) {
+// waitReasons describes what the role on node id is waiting for. Problems with links only count if the node is in the
+// roster.
+func (r *Role) waitReasons(id topology.NodeID, inRoster bool) (reasons []string) {
 	if r.Stuck > 0 {
-		why = append(why, fmt.Sprintf("role %s on %s: %d handlers hang, past their deadline", r.Role, id, r.Stuck))
+		reasons = append(reasons, fmt.Sprintf("role %s on %s: %d handlers hang, past their deadline", r.Role, id, r.Stuck))
 	}
-	if admitted {
-		why = append(why, onNode(id, r.Links)...)
+	if inRoster {
+		reasons = append(reasons, prefixWithNode(id, r.Links)...)
 	}
 	if r.DeadWaits != "" {
-		why = append(why, fmt.Sprintf("role %s on %s: %s", r.Role, id, r.DeadWaits))
+		reasons = append(reasons, fmt.Sprintf("role %s on %s: %s", r.Role, id, r.DeadWaits))
 	}
 	if r.Waits != "" {
-		why = append(why, fmt.Sprintf("role %s on %s tries again: %s", r.Role, id, r.Waits))
+		reasons = append(reasons, fmt.Sprintf("role %s on %s tries again: %s", r.Role, id, r.Waits))
 	}
-	return why
+	return reasons
 }
 
-// onNode adds the node to what it says of its links.
-func onNode(id topology.NodeID, links []string) (why []string) {
-	for _, link := range links {
-		why = append(why, fmt.Sprintf("on %s, %s", id, link))
+// prefixWithNode prefixes each message with the node that reported it.
+func prefixWithNode(id topology.NodeID, msgs []string) (out []string) {
+	for _, msg := range msgs {
+		out = append(out, fmt.Sprintf("on %s, %s", id, msg))
 	}
-	return why
+	return out
 }

@@ -9,7 +9,8 @@ import (
 	"weir/topology"
 )
 
-// Shards lists the shards of a pipeline.
+// Shards returns the status of a pipeline's shards. A stateful role divides its state into shards. Each has an owner,
+// which receives its records, and normally a backup replica on a second node, which can take over.
 func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
 	for _, sh := range p.Shards {
 		out := api.Shard{
@@ -17,7 +18,7 @@ func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
 			Owner: string(sh.Owner.Node), Backup: string(sh.Backup.Node), Candidate: string(sh.Candidate),
 		}
 		for _, r := range []consensus.Replica{sh.Owner, sh.Backup} {
-			if _, in := s.Node(r.Node); in && !sh.Lost {
+			if _, inRoster := s.Node(r.Node); inRoster && !sh.Lost {
 				out.Copies++
 			}
 		}
@@ -26,29 +27,30 @@ func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
 	return all
 }
 
-// noCopy has a sentence for each role whose state should be on two nodes, and is on one.
-func noCopy(p consensus.Pipeline, shards []api.Shard) (notes []string) {
-	told := ""
+// describeUnderReplicated returns a message for each role whose state should be on two nodes, but is only on one.
+func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []string) {
+	lastRole := ""
 	for _, sh := range shards {
-		if sh.Copies != 1 || sh.Role == told || p.Copies(sh.Role) == 1 || p.Failed != nil {
+		if sh.Copies != 1 || sh.Role == lastRole || p.Copies(sh.Role) == 1 || p.Failed != nil {
 			continue
 		}
-		told = sh.Role
-		rest := ": start another node that serves it"
+		lastRole = sh.Role
+		suffix := ": start another node that serves it"
 		if sh.Candidate != "" {
-			rest = " until node " + sh.Candidate + " has caught up"
+			suffix = " until node " + sh.Candidate + " has caught up"
 		} else if len(p.Takers(sh.Role)) > 1 {
-			rest = " yet"
-		} else if other := decliner(p, sh); other != "" {
-			rest = " while node " + other + " takes none"
+			suffix = " yet"
+		} else if other := unavailableHost(p, sh); other != "" {
+			suffix = " while node " + other + " takes none"
 		}
-		notes = append(notes, "role "+sh.Role+" has no copy of its state"+rest)
+		msgs = append(msgs, "role "+sh.Role+" has no copy of its state"+suffix)
 	}
-	return notes
+	return msgs
 }
 
-// decliner returns a node that would take a copy of a shard if it were neither sick nor leaving, or "".
-func decliner(p consensus.Pipeline, sh api.Shard) string {
+// unavailableHost returns a node that could hold a replica of the shard if it were not unhealthy or leaving, or "" if
+// there is none.
+func unavailableHost(p consensus.Pipeline, sh api.Shard) string {
 	for _, h := range p.Hosts {
 		if h.Role == sh.Role && h.Leaving && string(h.Node) != sh.Owner {
 			return string(h.Node)
@@ -57,11 +59,12 @@ func decliner(p consensus.Pipeline, sh api.Shard) string {
 	return ""
 }
 
-// AwaitedFor names the nodes of which one must return before a shard can continue, as in "a or b". "" means that it waits for none.
+// AwaitedFor names the nodes of which one must come back before a shard can continue, such as "a or b". It returns ""
+// if the shard is not waiting: because it has no state yet, has finished, or has a replica in the roster.
 func AwaitedFor(p consensus.Pipeline, sh consensus.Shard, roster []topology.Node) string {
-	has := func(n topology.Node) bool { return n.ID == sh.Owner.Node || n.ID == sh.Backup.Node }
+	hasReplica := func(n topology.Node) bool { return n.ID == sh.Owner.Node || n.ID == sh.Backup.Node }
 	switch {
-	case sh.Owner.Store == 0, p.Emitted(sh) && !readsUpstream(p, sh.Role), slices.ContainsFunc(roster, has):
+	case sh.Owner.Store == 0, p.Emitted(sh) && !hasUnreadUpstream(p, sh.Role), slices.ContainsFunc(roster, hasReplica):
 		return ""
 	case sh.Backup.Node == "":
 		return string(sh.Owner.Node)
@@ -69,18 +72,18 @@ func AwaitedFor(p consensus.Pipeline, sh consensus.Shard, roster []topology.Node
 	return fmt.Sprintf("%s or %s", sh.Owner.Node, sh.Backup.Node)
 }
 
-// readsUpstream reports whether a partition upstream of a role is unfinished.
-func readsUpstream(p consensus.Pipeline, role string) bool {
+// hasUnreadUpstream reports whether any partition upstream of a role is unfinished.
+func hasUnreadUpstream(p consensus.Pipeline, role string) bool {
 	upstream := p.Upstream(role)
 	return slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done && slices.Contains(upstream, c.Role) })
 }
 
-// orphanedShards says which shards have no replica in the roster.
-func orphanedShards(s *consensus.State, p consensus.Pipeline) (why []string) {
+// describeOrphanedShards describes the shards that have no replica on any node in the roster.
+func describeOrphanedShards(s *consensus.State, p consensus.Pipeline) (reasons []string) {
 	for _, sh := range p.Shards {
-		if nodes := AwaitedFor(p, sh, s.Roster); nodes != "" && len(why) < strandedMax {
-			why = append(why, fmt.Sprintf("%s of role %s waits for node %s", sh.Partition(), sh.Role, nodes))
+		if nodes := AwaitedFor(p, sh, s.Roster); nodes != "" && len(reasons) < maxListedPartitions {
+			reasons = append(reasons, fmt.Sprintf("%s of role %s waits for node %s", sh.Partition(), sh.Role, nodes))
 		}
 	}
-	return why
+	return reasons
 }

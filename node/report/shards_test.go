@@ -9,7 +9,7 @@ import (
 	"weir/topology"
 )
 
-func TestStatusOfCopies(t *testing.T) {
+func TestStatusReportsMissingReplicas(t *testing.T) {
 	on := func(id topology.NodeID) consensus.Replica { return consensus.Replica{Node: id, Store: 1} }
 	s := &consensus.State{Roster: []topology.Node{{ID: "a"}, {ID: "b"}}}
 	for _, c := range []struct {
@@ -26,10 +26,10 @@ func TestStatusOfCopies(t *testing.T) {
 		c.shard.Role = "sum"
 		p := consensus.Pipeline{Shards: []consensus.Shard{c.shard}}
 		p.Roles = []topology.Role{{Name: "sum", Kind: topology.KindWhole, Settings: map[string]string{"copies": c.copies}}}
-		if got := strings.Join(slices.Concat(noCopy(p, Shards(s, p)), stranded(s, p)), "; "); got != c.want {
+		if got := strings.Join(slices.Concat(describeUnderReplicated(p, Shards(s, p)), describeUnread(s, p)), "; "); got != c.want {
 			t.Errorf("%+v: got %q, want %q", c.shard, got, c.want)
 		}
-		if taps := (Survey{}).partitions(new(consensus.State), p); len(taps) != 1 || taps[0].Done {
+		if taps := (Survey{}).partitionStatus(new(consensus.State), p); len(taps) != 1 || taps[0].Done {
 			t.Errorf("the pipeline would finish without its unclaimed shard: %v", taps)
 		}
 	}

@@ -10,32 +10,35 @@ import (
 	"weir/topology"
 )
 
-// Arriving is why a role with a Spec does not run on a node yet, in Node.Idle.
+// AwaitingFiles is the reason in Node.Idle for a shipped role whose files have not reached the node yet. A shipped role is
+// one whose definition (Spec) the cluster distributes, so that nodes can run it without a pipeline file of their own.
 const Arriving = idlereason.AwaitingFiles
 
-// unfit says which nodes cannot start a role that is shipped to them, and why; "": all can.
-func (v Survey) unfit(s *consensus.State, p consensus.Pipeline) string {
+// describeStartFailures describes the nodes that cannot start a role which is shipped to them, and why. It returns ""
+// if there are none.
+func (v Survey) describeStartFailures(s *consensus.State, p consensus.Pipeline) string {
 	var reasons []string
 	for _, r := range p.Roles {
 		for _, n := range s.Roster {
-			if why := v.Last[n.ID].Idle[p.Name+"/"+r.Name]; r.Spec != "" && idlereason.IsPermanent(why) && p.MayServe(r, n.ID) == nil {
-				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", r.Name, n.ID, why))
+			if reason := v.Last[n.ID].Idle[p.Name+"/"+r.Name]; r.Spec != "" && idlereason.IsPermanent(reason) && p.MayServe(r, n.ID) == nil {
+				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", r.Name, n.ID, reason))
 			}
 		}
 	}
 	return strings.Join(reasons, "; ")
 }
 
-// rolesOn returns the roles that a node was started with, and then those that it runs because their programs were sent to it.
-func (v Survey) rolesOn(s *consensus.State, n topology.Node) []string {
-	var sent []string
+// rolesOfNode returns the roles that a node was started with, followed by those that it runs because they were shipped
+// to it.
+func (v Survey) rolesOfNode(s *consensus.State, n topology.Node) []string {
+	var shipped []string
 	for _, r := range v.Last[n.ID].Roles {
 		p, _ := s.Pipeline(r.Pipeline)
 		role, _ := p.Whole().Role(r.Role)
 		if (role.Spec != "" || role.Sh != "") && !role.Put && !n.Serves(r.Pipeline, r.Role) {
-			sent = append(sent, r.Pipeline+"/"+r.Role)
+			shipped = append(shipped, r.Pipeline+"/"+r.Role)
 		}
 	}
-	slices.Sort(sent)
-	return append([]string{}, slices.Concat(n.Roles, sent)...)
+	slices.Sort(shipped)
+	return append([]string{}, slices.Concat(n.Roles, shipped)...)
 }

@@ -15,7 +15,7 @@ const restartGap = 5 * time.Second
 func (v Survey) countedSince(p consensus.Pipeline) (inMS, outMS int64) {
 	var firstMS int64
 	resumed := false
-	for _, r := range v.rolesOf(p.Name) {
+	for _, r := range v.roleReports(p.Name) {
 		role, _ := p.Role(r.Role)
 		switch {
 		case r.StartedMS == 0:

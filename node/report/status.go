@@ -14,14 +14,15 @@ import (
 	"weir/topology"
 )
 
-// Survey is the reports of all nodes.
+// Survey is the result of polling all nodes for their reports. The replicated state says what should run where, and the
+// reports say what is actually happening. The methods of Survey combine the two.
 type Survey struct {
-	Last     map[topology.NodeID]Node // the last report of each node, dead ones too
-	Answered map[topology.NodeID]bool // the nodes whose report is new
+	Last     map[topology.NodeID]Node // the latest report of each node, including dead ones
+	Answered map[topology.NodeID]bool // the nodes that responded to this poll, whose reports are fresh
 }
 
-// rolesOf yields the reports of a pipeline's roles with their nodes, sorted by node.
-func (v Survey) rolesOf(pipeline string) iter.Seq2[topology.NodeID, Role] {
+// roleReports iterates over the reports of a pipeline's roles, together with their nodes, in node order.
+func (v Survey) roleReports(pipeline string) iter.Seq2[topology.NodeID, Role] {
 	return func(yield func(topology.NodeID, Role) bool) {
 		for _, id := range slices.Sorted(maps.Keys(v.Last)) {
 			for _, r := range v.Last[id].Roles {
@@ -33,12 +34,13 @@ func (v Survey) rolesOf(pipeline string) iter.Seq2[topology.NodeID, Role] {
 	}
 }
 
-// Status returns the status of the cluster. members and quorum are those that node self sees.
+// Status returns the status of the cluster, as `weir status` displays it. members is the gossip membership and quorum
+// the quorum state, both as seen by node self.
 func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossip.Member, quorum bool) api.Status {
 	st := api.Status{
 		Epoch: s.Epoch, Term: s.Term, Quorum: quorum,
 		Leader: string(s.Leader), Voters: []string{}, VotersThere: v.Voters(s), Elections: []api.Election{},
-		Nodes: v.nodes(s, self, members), Edges: v.edges(s), Roles: v.Roles(s), Pipelines: []api.Pipeline{}, SickDisks: v.SickDisks(),
+		Nodes: v.nodeStatus(s, self, members), Edges: v.edgeStatus(s), Roles: v.Roles(s), Pipelines: []api.Pipeline{}, SickDisks: v.SickDisks(),
 	}
 	for _, id := range s.Voters {
 		st.Voters = append(st.Voters, string(id))
@@ -47,20 +49,20 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 		st.Elections = append(st.Elections, api.Election{Term: e.Term, Leader: string(e.Leader), CommittedMS: e.CommittedMS, Reason: e.Reason})
 	}
 	for _, p := range s.Pipelines {
-		var silent []string
-		if !quorum { // without a leader, dead nodes stay in the roster
+		var unreachable []string
+		if !quorum { // without a leader, nothing removes dead nodes from the roster
 			needed, _ := splitLossy(p.Whole())
 			for _, role := range Deserted(s, needed, v.Answered) {
-				silent = append(silent, fmt.Sprintf("no node of role %s answers", role))
+				unreachable = append(unreachable, fmt.Sprintf("no node of role %s answers", role))
 			}
 		}
-		st.Pipelines = append(st.Pipelines, v.Pipeline(s, p, silent))
+		st.Pipelines = append(st.Pipelines, v.Pipeline(s, p, unreachable))
 	}
 	return st
 }
 
-// Voters returns the voters that answered and can still vote. A node that lost its store answers under the same name, but has
-// lost its vote.
+// Voters returns the voters that responded and can still vote. A node that has lost its Raft state responds under the
+// same name, but has lost its vote.
 func (v Survey) Voters(s *consensus.State) []string {
 	voters := []string{}
 	for _, server := range s.Servers {
@@ -72,16 +74,16 @@ func (v Survey) Voters(s *consensus.State) []string {
 	return voters
 }
 
-// nodes lists the roster, and members that only gossip knows.
-func (v Survey) nodes(s *consensus.State, self topology.NodeID, all []gossip.Member) []api.Node {
+// nodeStatus lists the nodes in the roster, and the members that only gossip knows, sorted by ID.
+func (v Survey) nodeStatus(s *consensus.State, self topology.NodeID, all []gossip.Member) []api.Node {
 	members := make(map[topology.NodeID]gossip.Member)
 	ids := make(map[topology.NodeID]topology.Node)
 	for _, m := range all {
 		members[m.ID] = m
-		ended := m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagCaller) // each run would leave a row
-		gone := m.State == gossip.StateDead || m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagEphemeral)
-		forgotten := gone && s.GaveUp(m.ID)
-		if !ended && !forgotten {
+		ended := m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagCaller) // otherwise the temporary node of every CLI run would leave a row
+		departed := m.State == gossip.StateDead || m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagEphemeral)
+		evicted := departed && s.GaveUp(m.ID)
+		if !ended && !evicted {
 			ids[m.ID] = topology.Node{ID: m.ID, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags}
 		}
 	}
@@ -92,20 +94,20 @@ func (v Survey) nodes(s *consensus.State, self topology.NodeID, all []gossip.Mem
 	for id, node := range ids {
 		last := v.Last[id]
 		out := api.Node{
-			ID: string(id), Addr: node.Addr, Roles: v.rolesOn(s, node), Tags: node.Tags, State: "alive",
+			ID: string(id), Addr: node.Addr, Roles: v.rolesOfNode(s, node), Tags: node.Tags, State: "alive",
 			Voter: s.Votes(id), Leader: s.Leader == id,
 			PID: last.PID, CPUSeconds: last.CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory, NotRunning: last.Idle,
 		}
 		if m, ok := members[id]; ok && id != self {
 			out.State = string(m.State)
 		}
-		_, admitted := s.Node(id)
+		_, inRoster := s.Node(id)
 		vote, _ := s.Server(id)
 		out.VoteLost = v.Answered[id] && vote != "" && vote != last.Server
 		switch {
 		case out.State != "alive":
-		case admitted && !v.Answered[id]:
-			out.State = "suspect" // gossip has not found it dead, or has not seen it since this node started
+		case inRoster && !v.Answered[id]:
+			out.State = "suspect" // gossip has not declared it dead, or has not seen it since this node started
 		case last.Draining:
 			out.State = "draining"
 		}
@@ -115,13 +117,13 @@ func (v Survey) nodes(s *consensus.State, self topology.NodeID, all []gossip.Mem
 	return nodes
 }
 
-// Roles lists the roles of the nodes in the roster, in the order of the graphs.
+// Roles returns the status of each role on each node in the roster, in graph order.
 func (v Survey) Roles(s *consensus.State) []api.Role {
 	all := []api.Role{}
 	for _, p := range s.Pipelines {
-		whole := p.Whole()
-		for _, name := range whole.Graph.Roles() {
-			role, _ := whole.Role(name)
+		full := p.Whole() // includes removed roles that still have records in flight
+		for _, name := range full.Graph.Roles() {
+			role, _ := full.Role(name)
 			for _, node := range s.Roster {
 				for _, r := range v.Last[node.ID].Roles {
 					if r.Past || r.Pipeline != p.Name || r.Role != name {
@@ -144,32 +146,32 @@ func (v Survey) Roles(s *consensus.State) []api.Role {
 	return all
 }
 
-// edges adds up the reports of each edge, in the order of the graphs.
-func (v Survey) edges(s *consensus.State) []api.Edge {
+// edgeStatus adds up the senders' reports for each edge, in graph order.
+func (v Survey) edgeStatus(s *consensus.State) []api.Edge {
 	sums := []api.Edge{}
 	for _, p := range s.Pipelines {
-		whole := p.Whole()
-		for _, edge := range whole.Graph.Edges {
+		full := p.Whole()
+		for _, edge := range full.Graph.Edges {
 			sum := Edge{Edge: api.Edge{Pipeline: p.Name, From: edge.Source(), To: edge.To}, Latency: make(map[int]uint64)}
-			if key, ok := whole.Key(edge); ok {
+			if key, ok := full.Key(edge); ok {
 				sum.Key, sum.Slots = key.String(), make(map[string]int)
 				for _, node := range p.OwnersOf(edge.To, s.Roster) {
 					sum.Slots[string(node)]++
 				}
 			}
 			for id, r := range v.Last {
-				_, admitted := s.Node(id)
+				_, inRoster := s.Node(id)
 				for _, role := range r.Roles {
 					for _, e := range role.Edges {
 						if e.Pipeline == sum.Pipeline && e.From == sum.From && e.To == sum.To {
-							sum.add(e, admitted)
+							sum.merge(e, inRoster)
 						}
 					}
 				}
 			}
 			var latency [stream.LatencyBuckets]uint64
 			for i, n := range sum.Latency {
-				if i >= 0 && i < len(latency) { // a later version of weir may have more buckets
+				if i >= 0 && i < len(latency) { // a newer release may report more buckets
 					latency[i] = n
 				}
 			}
@@ -181,24 +183,24 @@ func (v Survey) edges(s *consensus.State) []api.Edge {
 	return sums
 }
 
-// Deserted lists the roles of a pipeline that the roster serves, but none of the nodes that answered.
-func Deserted(s *consensus.State, p topology.Pipeline, answered map[topology.NodeID]bool) (roles []string) {
+// Deserted returns the roles of p that some node in the roster serves, but none of the nodes that responded.
+func Deserted(s *consensus.State, p topology.Pipeline, responded map[topology.NodeID]bool) (roles []string) {
 	for _, r := range p.Roles {
 		serves := func(n topology.Node) bool { return p.ServedBy(n, r.Name) }
 		if slices.ContainsFunc(s.Roster, serves) &&
-			!slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return answered[n.ID] && serves(n) }) {
+			!slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return responded[n.ID] && serves(n) }) {
 			roles = append(roles, r.Name)
 		}
 	}
 	return roles
 }
 
-// Unserved lists the roles of a pipeline that no node of the roster serves. If nodes have the role but lack a tag that it
-// needs, the tag is named.
+// Unserved describes the roles of p that no node in the roster serves. If nodes are configured with the role but lack a
+// tag that it needs, the description names the tag.
 func Unserved(s *consensus.State, p topology.Pipeline) (roles []string) {
 	for _, r := range p.Roles {
 		if r.Put {
-			continue // weir put can use any node
+			continue // `weir put` can use any node
 		}
 		named := slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) })
 		switch {

@@ -8,17 +8,17 @@ import (
 	"weir/topology"
 )
 
-func TestNodesHaveTheirShippedRoles(t *testing.T) {
+func TestNodeStatusIncludesShippedRoles(t *testing.T) {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "own", Spec: "x"}, {Name: "sent", Spec: "x"}, {Name: "elsewhere", Spec: "x"}}}
 	s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "a", Roles: []string{"own"}}}}
 	v := Survey{Last: map[topology.NodeID]Node{"a": {Roles: []Role{{Pipeline: "p", Role: "sent"}, {Pipeline: "p", Role: "own"}}}}}
-	if got := v.nodes(s, "a", nil)[0].Roles; !slices.Equal(got, []string{"own", "p/sent"}) {
+	if got := v.nodeStatus(s, "a", nil)[0].Roles; !slices.Equal(got, []string{"own", "p/sent"}) {
 		t.Errorf("the roles are %v", got)
 	}
 }
 
-// The last report of a node that is gone does not make a pipeline wait, and the letters of an evicted node are not counted.
-func TestEvictedNodeLeavesNoTrace(t *testing.T) {
+// The last report of an evicted node must not make a pipeline wait, and its dead letters must not be counted.
+func TestEvictedNodeDoesNotAffectStatus(t *testing.T) {
 	s := &consensus.State{Departed: []consensus.Departure{{ID: "a", GaveUp: true}}}
 	v := Survey{Last: map[topology.NodeID]Node{"a": {
 		Roles: []Role{{Pipeline: "p", Role: "out", Waits: "the disk is full", RateLimited: true}}, Dead: map[string]int{"p/out": 5},

@@ -8,10 +8,11 @@ import (
 	"weir/node/api"
 )
 
-// watermarks returns the watermark of each role that has one, from the nodes that answer.
-func (v Survey) watermarks(p consensus.Pipeline) (all []api.Watermark) {
+// roleWatermarks returns the event-time watermark of each role that computes windows over unbounded input, for
+// `weir status`. It only uses the reports of nodes that responded.
+func (v Survey) roleWatermarks(p consensus.Pipeline) (all []api.Watermark) {
 	byRole := make(map[string]api.Watermark)
-	for id, r := range v.rolesOf(p.Name) {
+	for id, r := range v.roleReports(p.Name) {
 		if r.Watermark != nil && !r.Past && v.Answered[id] {
 			byRole[r.Role] = *r.Watermark
 		}
@@ -19,13 +20,14 @@ func (v Survey) watermarks(p consensus.Pipeline) (all []api.Watermark) {
 	for _, role := range slices.Sorted(maps.Keys(byRole)) {
 		w := byRole[role]
 		w.Role = role
-		w.Text = watermarkText(w)
+		w.Text = describeWatermark(w)
 		all = append(all, w)
 	}
 	return all
 }
 
-func watermarkText(w api.Watermark) string {
+// describeWatermark formats a watermark as a sentence, including the input that holds it back and the late lines.
+func describeWatermark(w api.Watermark) string {
 	text := "role " + w.Role + " has no watermark yet"
 	if w.Time != "" {
 		text = "role " + w.Role + " has the watermark " + w.Time

@@ -11,21 +11,22 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// The credentials and the region of a MinIO.
+// These are the credentials and the region of the server that MinIO starts.
 const (
 	MinIOKey    = "weir-access-key"
 	MinIOSecret = "s3cret-of-minio"
 	MinIORegion = "us-east-1"
 )
 
-// MinIO starts a MinIO with these buckets. It has no console, and does not look for updates.
+// MinIO starts a MinIO server, as a local S3 for a test, and creates the given buckets. Its console and its update
+// check are disabled.
 func MinIO(t T, buckets ...string) *Server {
 	t.Helper()
-	path := installed(t, "minio")
+	path := requireProgram(t, "minio")
 	s := newServer(t)
 	s.argv = []string{path, "server", "--quiet", "--address", s.Addr, "--certs-dir", filepath.Join(s.Dir, "certs"), filepath.Join(s.Dir, "data")}
 	s.env = []string{"HOME=" + s.Dir, "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_ROOT_USER=" + MinIOKey, "MINIO_ROOT_PASSWORD=" + MinIOSecret,
-		"MINIO_CI_CD=on"} // It reserves no memory in advance, and accepts the disk of the root file system.
+		"MINIO_CI_CD=on"} // In CI mode, MinIO preallocates no memory, and accepts a directory on the root file system.
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	s.ready = func() bool {
 		res, err := client.Get("http://" + s.Addr + "/minio/health/cluster")
@@ -42,7 +43,7 @@ func MinIO(t T, buckets ...string) *Server {
 	return s
 }
 
-// Env has the variables, as NAME=value, that lead a client of S3 to this MinIO and to no other host.
+// Env returns environment variables, as NAME=value, that point an S3 client at this MinIO server and at no other host.
 func (s *Server) Env() []string {
 	return []string{
 		"AWS_ENDPOINT_URL=http://" + s.Addr, "AWS_ENDPOINT_URL_S3=http://" + s.Addr, "AWS_REGION=" + MinIORegion,
@@ -51,7 +52,7 @@ func (s *Server) Env() []string {
 	}
 }
 
-// S3 returns a client of a MinIO, by which a test fills and reads it.
+// S3 returns a client for this MinIO server, with which a test can write and read objects.
 func (s *Server) S3() *minio.Client {
 	s.t.Helper()
 	c, err := minio.New(s.Addr, &minio.Options{Creds: credentials.NewStaticV4(MinIOKey, MinIOSecret, ""), Region: MinIORegion})
@@ -59,7 +60,7 @@ func (s *Server) S3() *minio.Client {
 	return c
 }
 
-// Bucket makes a bucket in a MinIO.
+// Bucket creates a bucket on this MinIO server.
 func (s *Server) Bucket(name string) {
 	s.t.Helper()
 	must(s.t, s.S3().MakeBucket(context.Background(), name, minio.MakeBucketOptions{}))

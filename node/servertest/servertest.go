@@ -1,6 +1,8 @@
-// Package servertest, which programs that use weir do not need, runs servers of others for tests: Redis, Postgres, MinIO and two mocks of
-// Kafka, on loopback, in a directory under the temporary one. Only tests and benchmarks import it. A server ends with its test, or with the
-// test's process. The waits are polled: these servers tell nobody.
+// Package servertest runs third-party servers for tests: Redis, Postgres, MinIO and two Kafka mocks. Each listens on
+// loopback, and stores its data in a temporary directory. A server stops when its test ends, or when the test's process
+// exits. Readiness is detected by polling, because these servers do not announce it.
+//
+// Only tests and benchmarks import it. Programs that use weir do not need this package.
 package servertest
 
 import (
@@ -25,7 +27,7 @@ import (
 	"weir/internal/base/platform"
 )
 
-// T is what a server needs of a *testing.T.
+// T is the part of *testing.T that this package needs.
 type T interface {
 	Helper()
 	Cleanup(func())
@@ -33,28 +35,28 @@ type T interface {
 	Skip(...any)
 }
 
-// Server is a server that a test may stop, kill and start again, at the same address with the same
-// data. One goroutine uses it.
+// Server is a server process that a test can freeze, kill and restart, at the same address and with the same data. It
+// is not safe for concurrent use.
 type Server struct {
 	Addr string // host:port
-	Dir  string // its data, and what it logs
+	Dir  string // holds the server's data and its log
 
 	t      T
 	argv   []string
-	env    []string // nil: the test's own
+	env    []string // nil means the test's own environment
 	stdin  io.Reader
-	cred   *syscall.Credential // nil: the test's own
-	ready  func() bool
-	cmd    *exec.Cmd // nil: not running
+	cred   *syscall.Credential // nil means the test's own user
+	ready  func() bool         // reports whether the server accepts requests
+	cmd    *exec.Cmd           // nil if the server is not running
 	frozen bool
 }
 
-// readyWithin is how long a server may take until it answers: Postgres after a kill -9 waits for
-// its children to end and reads its log, on a machine that does other work.
-const readyWithin = 30 * time.Second
+// startupTimeout is how long a server may take to become ready. It is generous, because after kill -9 Postgres waits
+// for its old children to exit and replays its log, possibly on a busy machine.
+const startupTimeout = 30 * time.Second
 
-// missing is tier.Missing for a T: it fails where the variable CI is set, and skips elsewhere.
-func missing(t T, server string) {
+// skipNotInstalled is tier.Missing for a T. It skips the test, or fails it if the environment variable CI is set.
+func skipNotInstalled(t T, server string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {
 		t.Fatal(server + " is not installed")
@@ -62,12 +64,12 @@ func missing(t T, server string) {
 	t.Skip(server + " is not installed")
 }
 
-// installed returns the path of a server's program.
-func installed(t T, program string) string {
+// requireProgram returns the path of a server's program, and calls skipNotInstalled if it is not on PATH.
+func requireProgram(t T, program string) string {
 	t.Helper()
 	path, err := exec.LookPath(program)
 	if err != nil {
-		missing(t, program)
+		skipNotInstalled(t, program)
 	}
 	return path
 }
@@ -79,20 +81,20 @@ func must(t T, err error) {
 	}
 }
 
-// Redis starts a redis-server that writes each command to its disk before it answers.
+// Redis starts a redis-server that syncs each command to disk before it responds.
 func Redis(t T, args ...string) *Server {
 	t.Helper()
-	path := installed(t, "redis-server")
+	path := requireProgram(t, "redis-server")
 	s := newServer(t)
 	_, port, _ := net.SplitHostPort(s.Addr)
 	s.argv = append([]string{path, "--port", port, "--bind", "127.0.0.1", "--dir", s.Dir,
 		"--appendonly", "yes", "--appendfsync", "always", "--save", ""}, args...)
-	s.ready = s.listens
+	s.ready = s.isListening
 	s.Start()
 	return s
 }
 
-// RedisClient is a client of its own for a test, by which it sees what is in a Redis.
+// RedisClient returns a separate client, with which a test can inspect a Redis server. It is closed when the test ends.
 func RedisClient(t T, url string) rueidis.Client {
 	t.Helper()
 	opt, err := rueidis.ParseURL(url)
@@ -104,20 +106,20 @@ func RedisClient(t T, url string) rueidis.Client {
 	return c
 }
 
-// PostgresPassword is that of the user weir of a Postgres.
+// PostgresPassword is the password of the user weir on the server that Postgres starts.
 const PostgresPassword = "pa55word"
 
-// Postgres starts a Postgres with the database postgres, whose owner is the user weir.
+// Postgres starts a Postgres server with the database postgres, which the user weir owns.
 func Postgres(t T) *Server {
 	t.Helper()
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // where Debian has it
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // Debian's location
 	if len(found) == 0 {
-		missing(t, "postgresql")
+		skipNotInstalled(t, "postgresql")
 	}
 	bin := filepath.Dir(found[len(found)-1])
 	s := newServer(t)
-	if os.Getuid() == 0 { // it refuses to run so
-		s.giveTo(t, "postgres")
+	if os.Getuid() == 0 { // Postgres does not run as root.
+		s.runAsUser(t, "postgres")
 	}
 	password, data := filepath.Join(s.Dir, "password"), filepath.Join(s.Dir, "data")
 	must(t, os.WriteFile(password, []byte(PostgresPassword), 0o644))
@@ -136,7 +138,7 @@ func Postgres(t T) *Server {
 	return s
 }
 
-// URL is the address of a Postgres with its user, or of a Redis.
+// URL returns the connection URL of a Postgres server, including the credentials, or of a Redis server.
 func (s *Server) URL() string {
 	if strings.HasSuffix(s.argv[0], "postgres") {
 		return "postgres://weir:" + PostgresPassword + "@" + s.Addr + "/postgres"
@@ -144,25 +146,26 @@ func (s *Server) URL() string {
 	return "redis://" + s.Addr
 }
 
-// FreeAddr draws from portCount ports that begin at portFirst, and the next portCount ports are their locks.
-// All of them are below the ports that a kernel assigns by itself.
+// FreeAddr picks from the portCount ports that start at firstPort. The next portCount ports serve as their locks. All
+// of them are below the kernel's range of ephemeral ports.
 const (
-	portFirst = 10000
+	firstPort = 10000
 	portCount = 10000
 )
 
-// portLocks has the socket that locks each drawn port, so that the garbage collector does not close it.
+// portLocks references the lock socket of each reserved port, so that the garbage collector does not close it.
 var portLocks sync.Map
 
-// FreeAddr returns an address of loopback on which nobody listens, by TCP or UDP. Until this process ends, no other
-// call returns that address, here or in another process. So a test may use it late, or restart a server on it.
+// FreeAddr reserves and returns a loopback address that is free for both TCP and UDP. Until this process exits, no
+// other call returns the same address, in this process or in any other. A test can therefore bind it later, or restart
+// a server on it.
 func FreeAddr() string {
-	if runtime.GOOS == "linux" { // elsewhere package net takes this lock itself
-		syscall.ForkLock.RLock() // a child that is forked meanwhile would keep the port until its exec
+	if runtime.GOOS == "linux" { // On other systems, package net takes this lock itself.
+		syscall.ForkLock.RLock() // A child that is forked meanwhile would hold the port until its exec.
 		defer syscall.ForkLock.RUnlock()
 	}
 	for {
-		port := portFirst + rand.IntN(portCount)
+		port := firstPort + rand.IntN(portCount)
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 		if !lockPort(port) {
 			continue
@@ -180,8 +183,8 @@ func FreeAddr() string {
 	}
 }
 
-// lockPort reports whether the caller is the first to draw the port. The lock is a bound UDP socket, since the kernel
-// releases that however the process ends.
+// lockPort tries to reserve a port, and reports whether it succeeded. The lock is a bound UDP socket, because the
+// kernel releases that however the process exits.
 func lockPort(port int) bool {
 	lock, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port + portCount})
 	if err != nil {
@@ -203,12 +206,12 @@ func newServer(t T) *Server {
 	return s
 }
 
-// giveTo has the server run as the user.
-func (s *Server) giveTo(t T, name string) {
+// runAsUser makes the server run as the named user, and gives that user its directory.
+func (s *Server) runAsUser(t T, name string) {
 	t.Helper()
 	u, err := user.Lookup(name)
 	must(t, err)
-	uid, _ := strconv.ParseUint(u.Uid, 10, 32) // on Unix these are numbers
+	uid, _ := strconv.ParseUint(u.Uid, 10, 32) // On Unix, these IDs are numeric.
 	gid, _ := strconv.ParseUint(u.Gid, 10, 32)
 	s.cred = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 	must(t, os.Chown(s.Dir, int(uid), int(gid)))
@@ -221,39 +224,39 @@ func (s *Server) command(argv ...string) *exec.Cmd {
 	return cmd
 }
 
-// Start starts the server, again where it was killed, and waits until it answers.
+// Start starts the server, or restarts it after Kill, and waits until it is ready.
 func (s *Server) Start() {
 	s.t.Helper()
 	log := filepath.Join(s.Dir, "log")
-	for end := time.Now().Add(readyWithin); time.Now().Before(end); {
+	for deadline := time.Now().Add(startupTimeout); time.Now().Before(deadline); {
 		out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 		must(s.t, err)
 		s.cmd = s.command(s.argv...)
 		s.cmd.Stdout, s.cmd.Stderr = out, out
 		err = platform.Start(s.cmd, syscall.SIGKILL)
-		_ = out.Close() // the server has it
+		_ = out.Close() // The server has its own descriptor.
 		must(s.t, err)
-		for time.Now().Before(end) && s.alive() {
+		for time.Now().Before(deadline) && s.isRunning() {
 			if s.ready() {
 				return
 			}
 			time.Sleep(20 * time.Millisecond)
 		}
-		s.Kill() // it found its port or memory still taken: again
+		s.Kill() // Its port or shared memory was still in use, so try again.
 		time.Sleep(50 * time.Millisecond)
 	}
 	text, _ := os.ReadFile(log)
 	s.t.Fatal(fmt.Sprintf("%s does not answer: %s", filepath.Base(s.argv[0]), text))
 }
 
-// alive reports whether the process runs, and reaps one that has ended.
-func (s *Server) alive() bool {
+// isRunning reports whether the process is running, and reaps it if it has exited.
+func (s *Server) isRunning() bool {
 	var status syscall.WaitStatus
 	pid, err := syscall.Wait4(s.cmd.Process.Pid, &status, syscall.WNOHANG, nil)
 	return pid == 0 && err == nil
 }
 
-func (s *Server) listens() bool {
+func (s *Server) isListening() bool {
 	c, err := net.DialTimeout("tcp", s.Addr, time.Second)
 	if err == nil {
 		_ = c.Close()
@@ -261,26 +264,26 @@ func (s *Server) listens() bool {
 	return err == nil
 }
 
-// Kill ends the server as kill -9 does.
+// Kill kills the server, like kill -9.
 func (s *Server) Kill() {
 	if s.cmd == nil {
 		return
 	}
 	if s.frozen {
-		s.signal(syscall.SIGKILL) // Frozen children would never notice that their parent has died.
+		s.signalWithChildren(syscall.SIGKILL) // Frozen children would never notice that their parent has died.
 	}
 	_ = s.cmd.Process.Kill()
 	_ = platform.Wait(s.cmd)
 	s.cmd = nil
 }
 
-// Freeze stops the server and its children without ending them, until Thaw.
-func (s *Server) Freeze() { s.signal(syscall.SIGSTOP) }
+// Freeze suspends the server and its children with SIGSTOP, until Thaw is called.
+func (s *Server) Freeze() { s.signalWithChildren(syscall.SIGSTOP) }
 
-// Thaw lets a frozen server go on.
-func (s *Server) Thaw() { s.signal(syscall.SIGCONT) }
+// Thaw resumes a frozen server.
+func (s *Server) Thaw() { s.signalWithChildren(syscall.SIGCONT) }
 
-func (s *Server) signal(sig syscall.Signal) {
+func (s *Server) signalWithChildren(sig syscall.Signal) {
 	s.t.Helper()
 	pid := s.cmd.Process.Pid
 	pids := []int{pid}

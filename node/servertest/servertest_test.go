@@ -14,8 +14,8 @@ import (
 	"weir/internal/tier"
 )
 
-// lockPort asks only the kernel, so another process would get the same answer.
-func TestDrawnPortStaysLocked(t *testing.T) {
+// lockPort depends only on the kernel's state, so another process would get the same result.
+func TestReservedPortStaysLocked(t *testing.T) {
 	port := int(netip.MustParseAddrPort(FreeAddr()).Port())
 	runtime.GC()
 	if lockPort(port) {
@@ -23,7 +23,7 @@ func TestDrawnPortStaysLocked(t *testing.T) {
 	}
 }
 
-// Other tests blame weir for what is missing after a kill, so the servers themselves must lose nothing.
+// Other tests blame weir for any data that is missing after a kill, so the servers themselves must lose nothing.
 func TestServersKeepTheirData(t *testing.T) {
 	tier.In(t, tier.E2E)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -1,7 +1,11 @@
-// Package sink opens the places where records end, for Go programs. The implementations are below internal/connector.
+// Package sink provides sinks, the destinations of a pipeline's records, for Go programs. The implementations are in
+// the packages below internal/connector.
 //
-// A store that is away, full or busy is a stream.Retry. A record that the store refuses is a stream.Poison. Any other error is a
-// *stream.ConfigError of one sentence. No sink retries by itself.
+// No sink retries by itself. Instead, the type of an error tells the caller what to do:
+//
+//   - A stream.Retry means that the destination is unreachable, full or busy.
+//   - A stream.Poison means that the destination rejects a record.
+//   - Any other error is a *stream.ConfigError with a one-sentence message.
 package sink
 
 import (
@@ -20,117 +24,142 @@ import (
 	"weir/stream"
 )
 
-// The settings of the sinks. A nil Log discards what is logged.
+// These types configure the sinks. Where they have a Log, nil discards the log.
 type (
-	// FileConfig needs the Path of a file, whose first line is Header if that is set. A fresh run appends to an existing file with Append,
-	// and renames it to PATH.1 or the next free number with Keep. Hasty skips every sync. A nil Disk is the system's. Log gets the log.
+	// FileConfig configures OpenFile. Path is required. Header, if set, becomes the file's first line. If the file exists
+	// when a fresh run starts, Append appends to it, and Keep renames it to PATH.1 or the next free number. Hasty skips
+	// every fsync. A nil Disk means the real file system. Log is the logger.
 	FileConfig = write.FileConfig
-	// SeriesConfig needs a Path with {n}, a running number, or {date}, the day in UTC. Size limits a file in bytes, and Every in time.
-	// If they are 0, only a Path with {date} rotates, daily. Header is the first line of each file. Log gets the log.
+	// SeriesConfig configures OpenSeries. Path must contain {n}, a sequence number, or {date}, the day in UTC. A file is
+	// rotated after Size bytes or after the duration Every. If both are 0, a Path with {date} rotates daily, and any other
+	// never does. Header is the first line of each file. Log is the logger.
 	SeriesConfig = write.SeriesConfig
-	// DirectoryConfig needs the Path of a directory, and the Name of its files as spec.CheckFileName accepts it. Log gets the log.
+	// DirectoryConfig configures OpenDirectory. Path is the directory, and Name is the template for its file names, as
+	// spec.CheckFileName accepts it. Both are required. Log is the logger.
 	DirectoryConfig = write.DirectoryConfig
-	// TableConfig names a Table and its Columns, by default one named body. Upsert names the columns of a unique key: a line then updates
-	// the row of its key, and the progress is stored under Role, which is "pipeline/role". With Endless the sink waits for ever for a table
-	// that takes no row, and otherwise for 5 minutes, or 30 s if it has never taken one. Log gets the log.
+	// TableConfig configures a database sink. It names a Table and its Columns, by default a single column named body.
+	//
+	// Upsert lists the columns of a unique key. Each line then updates the row with its key, and the sink stores its
+	// progress under Role, which has the form "pipeline/role".
+	//
+	// If the table accepts no rows, the sink waits for 5 minutes, or for 30 s if it has never accepted one. With Endless,
+	// it waits indefinitely. Log is the logger.
 	TableConfig = table.Config
-	// Column has a Name. It holds the record's Header of that name, or the line's field at the path JSON, such as a.b, or else the line.
+	// Column describes the column Name. Its value is the record header that Header names, or the line's field at the path
+	// JSON, such as a.b. If neither is set, it is the entire line.
 	Column = table.Column
-	// RedisConfig has the URL of a server and the name of a Stream, which keeps about MaxLen entries, or all for 0. Log gets the log.
+	// RedisConfig configures Redis with the URL of a server and the name of a Stream. The stream is trimmed to about MaxLen
+	// entries, unless that is 0. Log is the logger.
 	RedisConfig = redis.SinkConfig
-	// S3Config needs an Address, s3://BUCKET/KEY. Each record is an object, unless the key has {n}: then an object starts with the line
-	// Header and ends after Size bytes (128 MiB) or the time Every (a minute). Role tells sinks with one address apart. Log gets the log.
+	// S3Config configures S3. Address is required, and has the form s3://BUCKET/KEY. Each record becomes an object, unless
+	// the key contains {n}. In that case, an object starts with the line Header, and is closed after Size bytes (default
+	// 128 MiB) or after the duration Every (default one minute). Role distinguishes sinks that share an address. Log is
+	// the logger.
 	S3Config = s3.SinkConfig
-	// HTTPConfig has the URL, Method (POST), Header and Timeout (30 s) of a request. Ordered posts one record at a time. The statuses in
-	// Dead make a dead letter, and those in Retry a later try. Attempts is the role's number of attempts.
+	// HTTPConfig configures HTTP with the URL, Method (default POST), Header and Timeout (default 30 s) of the requests.
+	// Ordered posts one record at a time. The status codes in Dead make the record a dead letter, and those in Retry cause
+	// a later retry. Attempts is the role's number of attempts.
 	HTTPConfig = http.SinkConfig
 )
 
-// The file system of a file sink, and its errors.
+// These types are the file system that a file sink writes to, and the sink's errors.
 type (
-	Disk         = write.Disk         // A simulator may bring its own, with the methods Open, Rename, Remove and SyncDir.
-	File         = write.File         // An open file of a Disk has ReadAt, WriteAt, Size, Truncate, Sync, Lock, Named and Close.
-	DiskError    = write.DiskError    // The output at Path cannot be written, and Err says why.
-	LockedError  = write.LockedError  // Another run has the output at Path.
-	DamagedError = write.DamagedError // The compressed output at Path is whole only up to the byte Offset, and Err says why.
-	ReaderGone   = write.ReaderGone   // The reader of the pipe called Name has ended.
+	// Disk is a file system, with the methods Open, Rename, Remove and SyncDir. A simulator may provide its own.
+	Disk = write.Disk
+	// File is an open file of a Disk. Its methods are ReadAt, WriteAt, Size, Truncate, Sync, Lock, Close, and Named, which
+	// reports whether the file still has the path by which it was opened.
+	File = write.File
+	// DiskError reports that the output at Path cannot be written. Err is the cause.
+	DiskError = write.DiskError
+	// LockedError reports that another run has locked the output at Path.
+	LockedError = write.LockedError
+	// DamagedError reports that the compressed output at Path is intact only up to byte Offset. Err is the cause.
+	DamagedError = write.DamagedError
+	// ReaderGone reports a broken pipe: the reader of the pipe called Name has exited.
+	ReaderGone = write.ReaderGone
 )
 
-// HeaderUnended marks a record after which a file and a Writer put no newline.
+// HeaderNoNewline marks a record as unterminated. File sinks and Writer do not append a newline to such a record.
 const HeaderUnended = write.HeaderNoNewline
 
-// Unended returns the header of such a record.
+// NoNewlineHeader returns headers that consist of HeaderUnended.
 func Unended() map[string]string { return write.NoNewlineHeader() }
 
-// OpenFile opens or creates a file, and locks it until Close. A record that comes twice is written once.
+// OpenFile opens or creates a file, and locks it until Close. A record that is delivered twice is written once.
 func OpenFile(cfg FileConfig) (stream.Sink, error) { return write.OpenFile(cfg) }
 
-// OpenSeries is OpenFile for files that rotate by size or time.
+// OpenSeries is like OpenFile, but rotates files by size or by time.
 func OpenSeries(cfg SeriesConfig) (stream.Sink, error) { return write.OpenSeries(cfg) }
 
-// OpenDirectory returns a sink that writes each record to a file of its own.
+// OpenDirectory returns a sink that writes each record to a separate file.
 func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) { return write.OpenDirectory(cfg) }
 
-// Writer returns a sink that writes to w, which errors call name. Close leaves w open.
+// Writer returns a sink that writes to w. Error messages refer to w by name. Close leaves w open.
 func Writer(w io.Writer, name string) stream.Sink { return write.Writer(w, name) }
 
-// Discard returns a sink that forgets each record.
+// Discard returns a sink that drops all records.
 func Discard() stream.Sink { return write.Discard() }
 
-// DiskFailed returns the error of a Write to path: a stream.Retry if the disk is full, or else a *DiskError that stops the run.
+// ClassifyDiskError classifies an error from writing to path. It returns a stream.Retry if the disk is full, and otherwise a
+// *DiskError, which stops the run.
 func DiskFailed(path string, err error) error { return write.ClassifyDiskError(path, err) }
 
-// Postgres returns a sink that makes each line a row of a table, and acks it when it is committed.
+// Postgres returns a sink that inserts each line as a row of a table, and acks it when it is committed.
 func Postgres(url, table string, columns ...Column) (stream.Sink, error) {
 	return OpenPostgres(url, TableConfig{Table: table, Columns: columns})
 }
 
-// OpenPostgres is Postgres with all settings. It connects when the first record comes.
-func OpenPostgres(url string, of TableConfig) (stream.Sink, error) { return postgres.NewSink(url, of) }
+// OpenPostgres is like Postgres, but accepts all settings. It connects when the first record arrives.
+func OpenPostgres(url string, cfg TableConfig) (stream.Sink, error) {
+	return postgres.NewSink(url, cfg)
+}
 
 // SQLite is like Postgres, for the database in the file at path.
 func SQLite(path, table string, columns ...Column) stream.Sink {
 	return OpenSQLite(path, TableConfig{Table: table, Columns: columns})
 }
 
-// OpenSQLite is SQLite with all settings. It opens the file when the first record comes.
-func OpenSQLite(path string, of TableConfig) stream.Sink { return sqlite.NewSink(path, of) }
+// OpenSQLite is like SQLite, but accepts all settings. It opens the file when the first record arrives.
+func OpenSQLite(path string, cfg TableConfig) stream.Sink { return sqlite.NewSink(path, cfg) }
 
 // WarnMissing wraps s, and warns about columns that are NULL in most rows. The log may be nil.
 func WarnMissing(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
 	return table.WarnOfNullColumns(s, columns, log)
 }
 
-// Redis returns a sink that appends each line to a stream of Redis, once.
+// Redis returns a sink that appends each line to a Redis stream, exactly once.
 func Redis(cfg RedisConfig) (stream.Sink, error) { return redis.NewSink(cfg) }
 
-// S3 returns a sink that stores objects with the settings of the AWS_* variables and files.
+// S3 returns a sink that stores objects in S3. It is configured by the usual AWS_* variables and configuration files.
 func S3(cfg S3Config) (stream.Sink, error) { return s3.NewSink(cfg) }
 
-// HTTP returns a sink that posts each record. A record that comes twice is posted twice, with the same Idempotency-Key.
+// HTTP returns a sink that posts each record. A record that is delivered twice is posted twice, with the same
+// Idempotency-Key header.
 func HTTP(cfg HTTPConfig) (stream.Sink, error) { return http.NewSink(cfg) }
 
-// Func is a sink that calls do for each record. Header and body are lent. One goroutine calls do.
-func Func(do func(header map[string]string, body []byte)) stream.Sink { return function{do: do} }
+// Func returns a sink that calls fn for each record, from a single goroutine. header and body are valid only during the
+// call.
+func Func(fn func(header map[string]string, body []byte)) stream.Sink { return funcSink{fn: fn} }
 
-// DeadLetters is a sink for an edge that begins at the port dead. It calls do for each record, with the role that could not handle
-// the record and the reason. The body is lent. One goroutine calls do.
-func DeadLetters(do func(role, reason string, body []byte)) stream.Sink {
+// DeadLetters returns a sink for an edge that starts at a role's "dead" port. It calls fn for each dead letter, from a
+// single goroutine, with the role that could not handle the record and the reason. body is valid only during the call.
+func DeadLetters(fn func(role, reason string, body []byte)) stream.Sink {
 	return Func(func(header map[string]string, body []byte) {
-		do(header[stream.HeaderRole], header[stream.HeaderReason], body)
+		fn(header[stream.HeaderRole], header[stream.HeaderReason], body)
 	})
 }
 
-type function struct {
+// funcSink is the sink that Func returns. It stores no dedup set between runs.
+type funcSink struct {
 	store.NoDedup
-	do func(header map[string]string, body []byte)
+	fn func(header map[string]string, body []byte)
 }
 
-func (f function) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
+func (s funcSink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
 	for i := range rs {
-		f.do(rs[i].Header, rs[i].Body)
+		s.fn(rs[i].Header, rs[i].Body)
 	}
 	return nil
 }
 
-func (function) Close() error { return nil }
+func (funcSink) Close() error { return nil }

@@ -12,7 +12,7 @@ import (
 	"weir/stream"
 )
 
-// BenchmarkStores writes lines of 100 bytes to real servers, durable settings on.
+// BenchmarkStores writes 100-byte lines to real servers, with their durability settings enabled.
 func BenchmarkStores(b *testing.B) {
 	postgres, redis := servertest.Postgres(b), servertest.Redis(b)
 	for name, open := range map[string]func() (stream.Sink, error){

@@ -8,12 +8,12 @@ import (
 	"weir/node/spec"
 )
 
-func parseBatch(role string) (*spec.File, error) {
+func parseWithRole(role string) (*spec.File, error) {
 	text := "pipeline: p\ngraph: in -> f -> out\nroles:\n  in: {tap: stdin}\n  f: {" + role + "}\n  out: {sink: stdout}\n"
 	return spec.Parse("p.yaml", []byte(text), nil)
 }
 
-func TestBatch(t *testing.T) {
+func TestBatchKeyValidation(t *testing.T) {
 	for role, want := range map[string]string{
 		"{lines: 8}, sh: x, mode: line":                       "&{8 50ms} []",
 		"{lines: 8, wait: 1s}, http: 'http://h', capacity: 1": "&{8 1s} []",
@@ -28,7 +28,7 @@ func TestBatch(t *testing.T) {
 		"{lines: 8}, http: 'http://h/{json:a}'":               "URL with fields",
 		"{lines: 8}, http: {url: 'http://h', method: GET}":    "sends no body",
 	} {
-		f, err := parseBatch("batch: " + role)
+		f, err := parseWithRole("batch: " + role)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(f.Roles["f"].Batch, f.Lint())
@@ -39,14 +39,14 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// A node takes the cluster's size of batches. It refuses them if its program was not written for any.
+// A node adopts the cluster's batch size, but rejects batches if its program was written without them.
 func TestBatchIsAdopted(t *testing.T) {
-	cluster, _ := parseBatch("sh: x, mode: line, batch: {lines: 8}")
-	smaller, _ := parseBatch("sh: x, mode: line, batch: {lines: 2}")
+	cluster, _ := parseWithRole("sh: x, mode: line, batch: {lines: 8}")
+	smaller, _ := parseWithRole("sh: x, mode: line, batch: {lines: 2}")
 	if f, err := smaller.Adopt(cluster.Pipeline, "f"); err != nil || f.Roles["f"].Batch.Lines != 8 {
 		t.Errorf("the size was not adopted: %v", err)
 	}
-	without, _ := parseBatch("sh: x, mode: line")
+	without, _ := parseWithRole("sh: x, mode: line")
 	if _, err := without.Adopt(cluster.Pipeline, "f"); !strings.Contains(fmt.Sprint(err), "another batch") {
 		t.Errorf("a program without batches: %v", err)
 	}

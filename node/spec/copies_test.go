@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestCopies(t *testing.T) {
+func TestCopiesDecideSharding(t *testing.T) {
 	parse := func(role string) (*File, error) {
 		return Parse("weir.yaml", []byte("pipeline: p\ngraph: in -> r -> out\nroles: {in: {tap: stdin}, out: {sink: stdout}, r: {"+role+"}}"), nil)
 	}

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-func parseCSV(set, filter string) (*File, error) {
+func parseCSV(dialect, filter string) (*File, error) {
 	const text = "pipeline: p\ngraph: a -> b -> c\nroles:\n  a: {tap: {file: x, csv: %s}}\n  b: {jq: '%s'}\n  c: {sink: stdout}\n"
-	return Parse("f.yaml", fmt.Appendf(nil, text, set, filter), nil)
+	return Parse("f.yaml", fmt.Appendf(nil, text, dialect, filter), nil)
 }
 
-// A message spells the settings as a file does.
-func TestDialect(t *testing.T) {
-	for set, wrong := range map[string]string{
+// A dialect must print in messages exactly as a file would spell it.
+func TestCSVDialectRoundTrips(t *testing.T) {
+	for dialect, wantErr := range map[string]string{
 		"true":                "",
 		"{sep: tab, skip: 0}": "",
 		"{sep: '''', encoding: cp850, names: [a, 'b c'], numbers: [a], decimal: ',', quotes: none, ragged: fill}": "",
@@ -21,18 +21,18 @@ func TestDialect(t *testing.T) {
 		"{encoding: klingon}": `encoding is "klingon"`,
 		"{decimal: ','}":      "goes with numbers",
 	} {
-		f, err := parseCSV(set, ".")
-		if err != nil || wrong != "" {
-			if wrong == "" || !strings.Contains(fmt.Sprint(err), wrong) {
-				t.Errorf("%s: %v, want %q", set, err, wrong)
+		f, err := parseCSV(dialect, ".")
+		if err != nil || wantErr != "" {
+			if wantErr == "" || !strings.Contains(fmt.Sprint(err), wantErr) {
+				t.Errorf("%s: %v, want %q", dialect, err, wantErr)
 			}
-		} else if c := f.Roles["a"].Tap.Dialect; c == nil && set != "true" || c != nil && c.String() != "csv: "+set {
-			t.Errorf("%s is spelled %v", set, c)
+		} else if c := f.Roles["a"].Tap.Dialect; c == nil && dialect != "true" || c != nil && c.String() != "csv: "+dialect {
+			t.Errorf("%s is spelled %v", dialect, c)
 		}
 	}
 }
 
-func TestComparedStrings(t *testing.T) {
+func TestLintWarnsOfCSVStringComparedWithNumber(t *testing.T) {
 	for filter, warns := range map[string]bool{
 		"select(.a >= 500)":               true,
 		"select(0.5 < .a)":                true,

@@ -9,7 +9,7 @@ import (
 	"weir/topology"
 )
 
-func TestLossy(t *testing.T) {
+func TestLossyEdgesAreParsed(t *testing.T) {
 	const text = `pipeline: p
 graph: a -> b, c, d
 roles:
@@ -34,7 +34,7 @@ edges:
 	}
 }
 
-func TestCompress(t *testing.T) {
+func TestEdgeCompressionIsParsed(t *testing.T) {
 	parse := func(edges string) topology.Pipeline {
 		t.Helper()
 		f, err := spec.Parse("t.yaml", []byte(`pipeline: p
@@ -55,7 +55,7 @@ roles:
 	for _, off := range []string{"off", "'off'", "false"} {
 		p := parse("edges: {b -> c: {compress: zstd}, a -> b: {compress: " + off + "}}")
 		var got []topology.Compression
-		for _, e := range p.Graph.Edges { // the second one is within the aggregate
+		for _, e := range p.Graph.Edges { // The second edge connects the two roles of the aggregate.
 			got = append(got, p.CompressOf(e))
 		}
 		if diff := cmp.Diff([]topology.Compression{"off", "off", "zstd"}, got); diff != "" {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The names of directories are no patterns: that of the file, and one that a variable has.
+// Glob characters are literal in the directory of the pipeline file, and in a directory that comes from a variable.
 func TestGlobQuotesDirectories(t *testing.T) {
 	top := t.TempDir()
 	path := filepath.Join(top, "run[1]", "p.yaml")

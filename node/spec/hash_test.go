@@ -8,8 +8,9 @@ import (
 	"weir/node/spec"
 )
 
-// A role with another hash cannot continue the run that a release began. The hashes in the file are those of release 0.3.0.
-func TestProgramHashesOfReleases(t *testing.T) {
+// If the hash of a role changed, it could not continue a run that an earlier release started. The expected hashes are
+// those of release 0.3.0.
+func TestProgramHashesMatchEarlierRelease(t *testing.T) {
 	t.Setenv("X", "plain")
 	text, err := os.ReadFile("testdata/hashes.txt")
 	if err != nil {

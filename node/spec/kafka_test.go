@@ -10,13 +10,13 @@ import (
 )
 
 func TestKafkaKeys(t *testing.T) {
-	const at = "brokers: h, topic: t, "
+	const required = "brokers: h, topic: t, "
 	for _, c := range []struct{ tap, want string }{
 		{"brokers: ['a:1, b', '[::1]:2'], topic: t", `"Brokers":["a:1","b:9092","[::1]:2"],"Topic":"t"} endless`},
-		{at + "group: g, from: latest, until: end, oversize: trim", `"Group":"g","Latest":true,"UntilEnd":true,"Trim":true} ends`},
-		{at + "from: earliest, oversize: fail, tls: false", `"Topic":"t"} endless`},
-		{at + "tls: true", `"TLS":{}`},
-		{at + "sasl: {mechanism: SCRAM-SHA-256, user: hunter1, password: hunter2}", `"Mechanism":"scram-sha-256"`},
+		{required + "group: g, from: latest, until: end, oversize: trim", `"Group":"g","Latest":true,"UntilEnd":true,"Trim":true} ends`},
+		{required + "from: earliest, oversize: fail, tls: false", `"Topic":"t"} endless`},
+		{required + "tls: true", `"TLS":{}`},
+		{required + "sasl: {mechanism: SCRAM-SHA-256, user: hunter1, password: hunter2}", `"Mechanism":"scram-sha-256"`},
 		{"topic: t", "needs brokers and topic"},
 		{"brokers: h", "needs brokers and topic"},
 		{"brokers: 'kafka://me:hunter2@h:9092', topic: t", "must be HOST:PORT"},
@@ -24,12 +24,12 @@ func TestKafkaKeys(t *testing.T) {
 		{"brokers: 'h,', topic: t", "must be HOST:PORT"},
 		{"brokers: '" + strings.Repeat("h,", 64) + "h', topic: t", "it can have 64"},
 		{"brokers: h, topic: a/b", "Kafka allows letters"},
-		{at + "group: " + strings.Repeat("g", 256), "it can have 255"},
-		{at + "from: now", "earliest"},
-		{at + "tls: {cert: c.pem}", "both cert and key"},
-		{at + "sasl: 'me:hunter2'", "needs mechanism, user and password"},
-		{at + "sasl: {mechanism: plain, password: hunter2}", "needs mechanism, user and password"},
-		{at + "sasl: {mechanism: gssapi, user: me, password: hunter2}", "it can be plain"},
+		{required + "group: " + strings.Repeat("g", 256), "it can have 255"},
+		{required + "from: now", "earliest"},
+		{required + "tls: {cert: c.pem}", "both cert and key"},
+		{required + "sasl: 'me:hunter2'", "needs mechanism, user and password"},
+		{required + "sasl: {mechanism: plain, password: hunter2}", "needs mechanism, user and password"},
+		{required + "sasl: {mechanism: gssapi, user: me, password: hunter2}", "it can be plain"},
 	} {
 		text := "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: {kafka: {" + c.tap + "}}}\n  out: {sink: stdout}\n"
 		f, err := spec.Parse("weir.yaml", []byte(text), nil)
@@ -47,8 +47,8 @@ func TestKafkaKeys(t *testing.T) {
 	}
 }
 
-// A block of Kafka has no keys or headers, so the tap cuts blocks only where nothing can use these.
-func TestKafkaBlocks(t *testing.T) {
+// A block of Kafka messages has no keys or headers, so the tap emits blocks only if nothing downstream can use them.
+func TestKafkaTapUsesBlocksOnlyWithoutHeaders(t *testing.T) {
 	const tap, topic = "tap: {kafka: {brokers: h, topic: t}}", "{sink: {kafka: {brokers: h, topic: u}}}"
 	const step, file = "{jq: .a}", "{sink: {file: out}}"
 	for _, c := range []struct{ in, mid, out, want string }{
@@ -91,13 +91,13 @@ func TestFeedsWhole(t *testing.T) {
 	}
 }
 
-func TestOutputThatComesBack(t *testing.T) {
-	const refused, warned = "narrow the pattern", "unless that is meant"
+func TestLintDetectsOutputReadAsInput(t *testing.T) {
+	const rejected, warned = "narrow the pattern", "unless that is meant"
 	topic := func(name string) string { return "kafka: {brokers: h, topic: " + name + "}" }
 	for _, c := range []struct{ tap, sink, want string }{
-		{topic("'logs-*'"), topic("logs-clean"), refused},
-		{topic("[a, '^logs']"), topic("'logs-{json:app}'"), refused},
-		{topic("'^(?i)(A|B)-20'"), topic("'b-{date}'"), refused},
+		{topic("'logs-*'"), topic("logs-clean"), rejected},
+		{topic("[a, '^logs']"), topic("'logs-{json:app}'"), rejected},
+		{topic("'^(?i)(A|B)-20'"), topic("'b-{date}'"), rejected},
 		{topic("'^logs-[0-9]+$'"), topic("'logs-{json:id}'"), warned},
 		{topic("logs"), topic("logs"), warned},
 		{"glob: '2026-*'", "file: '{date}.log', rotate: {every: 24h}", "matches the file of role out"},
@@ -114,7 +114,7 @@ func TestOutputThatComesBack(t *testing.T) {
 		if err == nil {
 			got = fmt.Sprint(f.Lint())
 		}
-		if !strings.Contains(got, c.want) || c.want != refused && (err != nil || strings.Contains(got, refused)) || c.want == "" && strings.Contains(got, warned) {
+		if !strings.Contains(got, c.want) || c.want != rejected && (err != nil || strings.Contains(got, rejected)) || c.want == "" && strings.Contains(got, warned) {
 			t.Errorf("%s to %s: %s", c.tap, c.sink, got)
 		}
 	}

@@ -14,14 +14,15 @@ import (
 	"weir/internal/connector/kinds"
 )
 
-// pageOf has the kinds that share the page of their connector. Any other has a page of its own name.
-var pageOf = map[string]string{
+// manualPageByKind lists the taps and sinks that are documented on a shared page. All others have a page under their
+// own name.
+var manualPageByKind = map[string]string{
 	"glob": "file", "directory": "file", "exec": "program", "sh": "program", "result": "jobs",
 	"stdin": "stdio", "stdout": "stdio", "put": "stdio", "discard": "stdio",
 }
 
-// below returns the keys that a value has where it is a mapping.
-func (s shown) below() map[string]shown {
+// nestedKeys returns the keys of the form of a value that is a mapping.
+func (s schemaNode) nestedKeys() map[string]schemaNode {
 	for _, form := range s.AnyOf {
 		if form.Properties != nil {
 			return form.Properties
@@ -30,51 +31,52 @@ func (s shown) below() map[string]shown {
 	return s.Properties
 }
 
-// A keyRow is a row of a table of keys.
-type keyRow struct{ key, of, meaning string }
+// A keyRow is one row of a table of keys in the manual. appliesTo is "tap", "sink" or "both".
+type keyRow struct{ key, appliesTo, meaning string }
 
-// addKey adds a key, and those below it. A key that means the same to tap and sink has one row.
-func addKey(rows []keyRow, key, of string, s shown) []keyRow {
+// appendKeyRows appends rows for a key and its nested keys. A key with the same meaning for tap and sink gets a single
+// row.
+func appendKeyRows(rows []keyRow, key, appliesTo string, s schemaNode) []keyRow {
 	meaning := regexp.MustCompile(`'[^' ]+'|\S*[{*]\S*[^\s.,;]`).ReplaceAllString(s.Description, "`$0`")
 	if s.Enum != nil {
 		meaning = "`" + strings.Join(s.Enum, "` or `") + "`. " + meaning
 	}
 	if i := slices.IndexFunc(rows, func(r keyRow) bool { return r.key == key && r.meaning == meaning }); i < 0 {
-		rows = append(rows, keyRow{key, of, meaning})
-	} else if rows[i].of != of {
-		rows[i].of = "both"
+		rows = append(rows, keyRow{key, appliesTo, meaning})
+	} else if rows[i].appliesTo != appliesTo {
+		rows[i].appliesTo = "both"
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.below())) {
-		rows = addKey(rows, key+"."+name, of, s.below()[name])
+	for _, name := range slices.Sorted(maps.Keys(s.nestedKeys())) {
+		rows = appendKeyRows(rows, key+"."+name, appliesTo, s.nestedKeys()[name])
 	}
 	return rows
 }
 
-// The page of each connector has a table of the keys that it declares.
+// The manual page of each connector must have an up-to-date table of the keys that the connector declares.
 func TestKeysInManual(t *testing.T) {
 	var file struct {
 		Properties struct {
-			Roles struct{ AdditionalProperties shown }
+			Roles struct{ AdditionalProperties schemaNode }
 		}
 	}
 	if err := json.Unmarshal(Schema(), &file); err != nil {
 		t.Fatal(err)
 	}
 	role := file.Properties.Roles.AdditionalProperties
-	csv := role.Properties["tap"].below()["csv"]
-	pages := map[string][]keyRow{"csv": addKey(nil, "csv", "tap", csv)}
-	role.Properties["tap"].below()["csv"] = shown{Description: "Reads [CSV](csv.md)."}
+	csv := role.Properties["tap"].nestedKeys()["csv"]
+	pages := map[string][]keyRow{"csv": appendKeyRows(nil, "csv", "tap", csv)}
+	role.Properties["tap"].nestedKeys()["csv"] = schemaNode{Description: "Reads [CSV](csv.md)."}
 	for _, key := range []string{"json", "format", "multiline", "encoding"} {
-		pages["text"] = addKey(pages["text"], key, "tap", role.Properties["tap"].below()[key])
-		role.Properties["tap"].below()[key] = shown{Description: "See [logs and JSON](text.md)."}
+		pages["text"] = appendKeyRows(pages["text"], key, "tap", role.Properties["tap"].nestedKeys()[key])
+		role.Properties["tap"].nestedKeys()[key] = schemaNode{Description: "See [logs and JSON](text.md)."}
 	}
-	add := func(of, name string, options []string) {
+	add := func(appliesTo, name string, options []string) {
 		page := name
-		if pageOf[name] != "" {
-			page = pageOf[name]
+		if manualPageByKind[name] != "" {
+			page = manualPageByKind[name]
 		}
 		for _, key := range append([]string{name}, options...) {
-			pages[page] = addKey(pages[page], key, of, role.Properties[of].below()[key])
+			pages[page] = appendKeyRows(pages[page], key, appliesTo, role.Properties[appliesTo].nestedKeys()[key])
 		}
 	}
 	for _, row := range kinds.Taps {
@@ -87,10 +89,10 @@ func TestKeysInManual(t *testing.T) {
 	for page, rows := range pages {
 		table := "<!-- keys -->\n| key | of | meaning |\n|---|---|---|\n"
 		for _, r := range rows {
-			table += fmt.Sprintf("| `%s` | %s | %s |\n", r.key, r.of, r.meaning)
+			table += fmt.Sprintf("| `%s` | %s | %s |\n", r.key, r.appliesTo, r.meaning)
 		}
 		path := "../../docs/reference/connectors/" + page + ".md"
-		text, _ := os.ReadFile(path) // A missing page has no marks.
+		text, _ := os.ReadFile(path) // A missing page is reported below as lacking the markers.
 		switch want := marked.ReplaceAllLiteralString(string(text), table+"<!-- end -->"); {
 		case !marked.Match(text):
 			t.Errorf("write %s, with the lines <!-- keys --> and <!-- end --> where its keys belong", path)

@@ -7,53 +7,53 @@ import (
 )
 
 func TestDefaultOK(t *testing.T) {
-	found, only := []int{0, 1}, []int{0}
+	zeroOrOne, zeroOnly := []int{0, 1}, []int{0}
 	for _, c := range []struct {
 		sh   string
 		exec []string
 		want []int
 	}{
-		{exec: []string{"grep", "-v", "x"}, want: found},
-		{exec: []string{"/usr/bin/rg", "x"}, want: found},
-		{exec: []string{"env", "LANG=C", "zgrep", "x"}, want: found},
-		{exec: []string{"sh", "-c", "cat | egrep x"}, want: found},
-		{exec: []string{"jq", "grep"}, want: only},
-		{exec: []string{"sh", "grep"}, want: only},
-		{exec: []string{"./grep.sh"}, want: only},
-		{sh: "grep x", want: found},
-		{sh: "a | grep x", want: found},
-		{sh: "a|fgrep -e x -e y", want: found},
-		{sh: "a | LC_ALL=C grep x", want: found},
-		{sh: "a | grep x | b", want: only},
-		{sh: "grep x || true", want: only},
-		{sh: "a && grep x", want: found},
-		{sh: "a; grep x;", want: found},
-		{sh: "a | grep 'x | y; z'", want: found},
-		{sh: `a | grep "x\" | y"`, want: found},
-		{sh: "a | 'grep' x", want: found},
-		{sh: `a | \grep x`, want: found},
-		{sh: "echo '| grep'", want: only},
-		{sh: `echo "\" | grep"`, want: only},
-		{sh: "echo a \\| grep", want: only},
-		{sh: "grep x > out", want: found},
-		{sh: "grep x 2>&1", want: found},
-		{sh: "grep x &>log", want: found},
-		{sh: "2>/dev/null grep x", want: found},
-		{sh: "<in grep x", want: found},
-		{sh: "a | grep $(cat p | head -1)", want: found},
-		{sh: "a | grep `cat p`", want: found},
-		{sh: "a | (b; grep x)", want: found},
-		{sh: "a | { grep x; }", want: found},
-		{sh: "if a; then grep x; fi", want: found},
-		{sh: "! grep x", want: found},
-		{sh: "a | # b\n  grep x # c | d", want: found},
-		{sh: "a | \\\n grep x", want: found},
-		{sh: "cat a#grep", want: only},
-		{sh: "'", want: only},
-		{sh: "$(", want: only},
-		{sh: "\\", want: only},
-		{sh: "", want: only},
-		{want: only},
+		{exec: []string{"grep", "-v", "x"}, want: zeroOrOne},
+		{exec: []string{"/usr/bin/rg", "x"}, want: zeroOrOne},
+		{exec: []string{"env", "LANG=C", "zgrep", "x"}, want: zeroOrOne},
+		{exec: []string{"sh", "-c", "cat | egrep x"}, want: zeroOrOne},
+		{exec: []string{"jq", "grep"}, want: zeroOnly},
+		{exec: []string{"sh", "grep"}, want: zeroOnly},
+		{exec: []string{"./grep.sh"}, want: zeroOnly},
+		{sh: "grep x", want: zeroOrOne},
+		{sh: "a | grep x", want: zeroOrOne},
+		{sh: "a|fgrep -e x -e y", want: zeroOrOne},
+		{sh: "a | LC_ALL=C grep x", want: zeroOrOne},
+		{sh: "a | grep x | b", want: zeroOnly},
+		{sh: "grep x || true", want: zeroOnly},
+		{sh: "a && grep x", want: zeroOrOne},
+		{sh: "a; grep x;", want: zeroOrOne},
+		{sh: "a | grep 'x | y; z'", want: zeroOrOne},
+		{sh: `a | grep "x\" | y"`, want: zeroOrOne},
+		{sh: "a | 'grep' x", want: zeroOrOne},
+		{sh: `a | \grep x`, want: zeroOrOne},
+		{sh: "echo '| grep'", want: zeroOnly},
+		{sh: `echo "\" | grep"`, want: zeroOnly},
+		{sh: "echo a \\| grep", want: zeroOnly},
+		{sh: "grep x > out", want: zeroOrOne},
+		{sh: "grep x 2>&1", want: zeroOrOne},
+		{sh: "grep x &>log", want: zeroOrOne},
+		{sh: "2>/dev/null grep x", want: zeroOrOne},
+		{sh: "<in grep x", want: zeroOrOne},
+		{sh: "a | grep $(cat p | head -1)", want: zeroOrOne},
+		{sh: "a | grep `cat p`", want: zeroOrOne},
+		{sh: "a | (b; grep x)", want: zeroOrOne},
+		{sh: "a | { grep x; }", want: zeroOrOne},
+		{sh: "if a; then grep x; fi", want: zeroOrOne},
+		{sh: "! grep x", want: zeroOrOne},
+		{sh: "a | # b\n  grep x # c | d", want: zeroOrOne},
+		{sh: "a | \\\n grep x", want: zeroOrOne},
+		{sh: "cat a#grep", want: zeroOnly},
+		{sh: "'", want: zeroOnly},
+		{sh: "$(", want: zeroOnly},
+		{sh: "\\", want: zeroOnly},
+		{sh: "", want: zeroOnly},
+		{want: zeroOnly},
 	} {
 		if got := DefaultOK(c.exec, c.sh); !slices.Equal(got, c.want) {
 			t.Errorf("DefaultOK(%q, %q) = %v, want %v", c.exec, c.sh, got, c.want)
@@ -97,8 +97,8 @@ func TestUnbuffered(t *testing.T) {
 	}
 }
 
-// A node needs values for the variables of the roles that it serves, and for no other.
-func TestUnset(t *testing.T) {
+// A node needs values only for the variables of the roles that it serves.
+func TestUnsetReportsOnlyNamedRoles(t *testing.T) {
 	f, err := Parse("f.yaml", []byte(`pipeline: p
 graph: a -> b -> c
 roles:

@@ -9,7 +9,7 @@ func parseScheduled(top, tap string) (*File, error) {
 	return Parse("p.yaml", []byte("pipeline: p\n"+top+"\ngraph: a -> b\nroles:\n  a: {tap: "+tap+"}\n  b: {sink: {file: out}}\n"), nil)
 }
 
-func TestBadSchedules(t *testing.T) {
+func TestInvalidSchedulesAreRejected(t *testing.T) {
 	const daily, file = "schedule: '@daily'", "{file: in}"
 	for _, tt := range []struct{ top, tap, want string }{
 		{"schedule: 0 0 30 2 *", file, "never fires"},
@@ -35,7 +35,7 @@ func TestBadSchedules(t *testing.T) {
 	}
 }
 
-func TestScheduleDocument(t *testing.T) {
+func TestScheduleDocumentBecomesJSON(t *testing.T) {
 	for written, want := range map[string]string{
 		`'{"a": 1.0}'`: `{"a":1.0}`,
 		`{z: 12345678901234567890, a: ['1', 007, true, null, "<é>", {}, []]}`: `{"z":12345678901234567890,"a":["1","007",true,null,"<é>",{},[]]}`,

@@ -18,7 +18,7 @@ import (
 	"weir/internal/tier"
 )
 
-func TestSchemaInDocs(t *testing.T) {
+func TestPublishedSchemaIsCurrent(t *testing.T) {
 	const path = "../../docs/weir.schema.json"
 	if flag.Lookup("update").Value.String() == "true" {
 		if err := os.WriteFile(path, Schema(), 0o644); err != nil {
@@ -30,22 +30,23 @@ func TestSchemaInDocs(t *testing.T) {
 	}
 }
 
-// shown is what the tests need of a schema.
-type shown struct {
+// A schemaNode is the part of a JSON Schema that these tests inspect.
+type schemaNode struct {
 	Description          string
-	Properties           map[string]shown
-	AnyOf                []shown
+	Properties           map[string]schemaNode
+	AnyOf                []schemaNode
 	Enum                 []string
 	AdditionalProperties json.RawMessage
 }
 
-// The decoder's errors list the keys and the words that it knows at a place. The schema must have the same ones there.
-func TestSchemaHasTheKeysOfTheDecoder(t *testing.T) {
+// The decoder's errors list the keys and enum values that it accepts at each location. The schema must list the same
+// ones.
+func TestSchemaMatchesDecoder(t *testing.T) {
 	tier.Slow(t)
 	const unknown = "qqqqqqqqqqqqqqqq"
-	known := func(place, value, before, after string) []string {
-		text := strings.Replace(place, "@", value, 1)
-		if strings.HasPrefix(text, "{edges") { // they are read last
+	listedInError := func(template, value, before, after string) []string {
+		text := strings.Replace(template, "@", value, 1)
+		if strings.HasPrefix(text, "{edges") { // Edges are parsed last, so the rest of the file must be valid.
 			text = "{pipeline: p, graph: a -> b, roles: {a: {tap: stdin}}, " + text[1:]
 		}
 		_, err := Parse("f.yaml", []byte(text), nil)
@@ -62,37 +63,37 @@ func TestSchemaHasTheKeysOfTheDecoder(t *testing.T) {
 		}
 		return slices.Sorted(slices.Values(append(strings.Split(most, ", "), last)))
 	}
-	var walk func(s shown, place string)
-	walk = func(s shown, place string) {
-		if words := known(place, unknown, " must be ", `, not "`); s.Enum != nil && !slices.Equal(words, slices.Sorted(slices.Values(s.Enum))) {
-			t.Errorf("at %s the decoder has the words %v, the schema %v", place, words, s.Enum)
+	var walk func(s schemaNode, template string)
+	walk = func(s schemaNode, template string) {
+		if words := listedInError(template, unknown, " must be ", `, not "`); s.Enum != nil && !slices.Equal(words, slices.Sorted(slices.Values(s.Enum))) {
+			t.Errorf("at %s the decoder has the words %v, the schema %v", template, words, s.Enum)
 		}
 		for _, form := range s.AnyOf {
 			if form.Properties != nil {
 				s = form
 			}
 		}
-		var each shown
+		var each schemaNode
 		if json.Unmarshal(s.AdditionalProperties, &each) == nil {
 			name := "a"
-			if place == "{edges: @}" {
+			if template == "{edges: @}" {
 				name = "a -> b"
 			}
-			walk(each, strings.Replace(place, "@", "{"+name+": @}", 1))
+			walk(each, strings.Replace(template, "@", "{"+name+": @}", 1))
 			return
 		}
 		want := slices.Sorted(maps.Keys(s.Properties))
-		if got := known(place, "{"+unknown+": 1}", ": it can have ", "$"); !slices.Equal(got, want) {
-			t.Errorf("at %s the decoder has the keys %v, the schema %v", place, got, want)
+		if got := listedInError(template, "{"+unknown+": 1}", ": it can have ", "$"); !slices.Equal(got, want) {
+			t.Errorf("at %s the decoder has the keys %v, the schema %v", template, got, want)
 		}
 		for key, value := range s.Properties {
 			if value.Description == "" {
-				t.Errorf("%s at %s has no description", key, place)
+				t.Errorf("%s at %s has no description", key, template)
 			}
-			walk(value, strings.Replace(place, "@", "{"+key+": @}", 1))
+			walk(value, strings.Replace(template, "@", "{"+key+": @}", 1))
 		}
 	}
-	var file shown
+	var file schemaNode
 	if err := json.Unmarshal(Schema(), &file); err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +117,7 @@ func TestSchemaAcceptsExamples(t *testing.T) {
 		}
 		return compiled.Validate(file)
 	}
-	whole := regexp.MustCompile("(?ms)^(?:x-|pipeline: ).*?(?:^```|\\z)")
+	completeFile := regexp.MustCompile("(?ms)^(?:x-|pipeline: ).*?(?:^```|\\z)")
 	count := 0
 	for _, pattern := range []string{"examples/*/*.yaml", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "README.md"} {
 		paths, _ := filepath.Glob("../../" + pattern)
@@ -125,10 +126,10 @@ func TestSchemaAcceptsExamples(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, file := range whole.FindAllString(string(text), -1) {
+			for _, file := range completeFile.FindAllString(string(text), -1) {
 				file = strings.TrimSuffix(file, "```")
 				if _, err := Parse(path, []byte(file), nil); err != nil && filepath.Ext(path) == ".md" {
-					continue // it is a part of a file or of a script
+					continue // a fragment of a file or of a script
 				}
 				if count++; validate(file) != nil {
 					t.Errorf("%s: %v", path, validate(file))

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// fileWith is a file whose role a has these keys.
-func fileWith(t *testing.T, keys string) *File {
+// fileWithRole parses a pipeline whose role a has the given keys.
+func fileWithRole(t *testing.T, keys string) *File {
 	t.Helper()
 	graph := "in -> a -> out"
 	if strings.HasPrefix(keys, "merge:") {
@@ -24,14 +24,14 @@ func fileWith(t *testing.T, keys string) *File {
 	return f
 }
 
-// A program that a node names gets the role that the file has, and the same hash.
+// A program that is given on a node's command line must end up with the same role and the same hash as in the file.
 func TestCommandAdoptsAllSettings(t *testing.T) {
 	for _, keys := range []string{
 		"mode: each", "mode: line, output: merge", `output: merge, under: "a: b\n\"é\" #", requires: [x, 'null', '1', 'y, z']`,
 		"ok: [3, 4], attempts: 7, deadline: 1m30s, rate: 90/m", "mode: frame, order: source", "mode: whole, every: 1h",
 		"backoff: 1s..10m", "mode: whole, every: 24h, zone: America/Port-au-Prince",
 	} {
-		f := fileWith(t, "exec: [./x, -n], "+keys)
+		f := fileWithRole(t, "exec: [./x, -n], "+keys)
 		got, err := Command("", "a", []string{"./x", "-n"}, 0).Adopt(f.Pipeline, "a")
 		if err != nil {
 			t.Fatalf("%s: %v", keys, err)
@@ -44,8 +44,8 @@ func TestCommandAdoptsAllSettings(t *testing.T) {
 	}
 }
 
-func TestFileAdoptsOrIsRefused(t *testing.T) {
-	for _, c := range []struct{ own, cluster, refusal string }{
+func TestFileAdoptsOnlyCompatibleSettings(t *testing.T) {
+	for _, c := range []struct{ local, cluster, wantErr string }{
 		{"sh: cat, attempts: 2, output: replace", "sh: cat, rate: 5/s", ""},
 		{"merge: object, conflict: fail", `merge: text, sep: "\t", wait: any, timeout: 5s`, ""},
 		{"sh: cat", "sh: cat, mode: line", "another mode"},
@@ -63,21 +63,22 @@ func TestFileAdoptsOrIsRefused(t *testing.T) {
 		{"sh: cat", "jq: .a", "is the built-in step jq"},
 		{"jq: .a", "jq: '${WEIR_TEST_UNSET}'", "the variable WEIR_TEST_UNSET is not set"},
 	} {
-		cluster := fileWith(t, c.cluster)
-		got, err := fileWith(t, c.own).Adopt(cluster.Pipeline, "a")
-		if err == nil { // a node cuts as the cluster says, for whatever reason
+		cluster := fileWithRole(t, c.cluster)
+		got, err := fileWithRole(t, c.local).Adopt(cluster.Pipeline, "a")
+		if err == nil { // A node uses the cluster's framing, regardless of why that was chosen.
 			r := got.Roles["a"]
 			r.AnyRecords = cluster.Roles["a"].AnyRecords
 			got.Roles["a"] = r
 		}
-		if c.refusal != "" && (err == nil || !strings.Contains(err.Error(), c.refusal)) ||
-			c.refusal == "" && (err != nil || !reflect.DeepEqual(got.Roles["a"], cluster.Roles["a"]) || got.Program("a") != cluster.Program("a")) {
+		if c.wantErr != "" && (err == nil || !strings.Contains(err.Error(), c.wantErr)) ||
+			c.wantErr == "" && (err != nil || !reflect.DeepEqual(got.Roles["a"], cluster.Roles["a"]) || got.Program("a") != cluster.Program("a")) {
 			t.Errorf("%+v: %+v, %v", c, got, err)
 		}
 	}
 }
 
-// The later line must win, so a sink with upsert asks for an order also where the pipeline has none. Its node then refuses the role.
+// The later line must win, so a sink with upsert requires an order even if the cluster's pipeline has none. The sink's
+// node then rejects the role.
 func TestUpsertKeepsItsOrder(t *testing.T) {
 	parse := func(sink string) *File {
 		f, err := Parse("f.yaml", []byte("pipeline: p\ngraph: a -> b\nroles:\n  a: {tap: stdin}\n  b: {sink: "+sink+"}\n"), nil)
@@ -94,10 +95,10 @@ func TestUpsertKeepsItsOrder(t *testing.T) {
 	}
 }
 
-func TestSettingsThatAreUnknown(t *testing.T) {
-	own, p := fileWith(t, "sh: cat, output: merge"), fileWith(t, "sh: cat, mode: line").Pipeline
+func TestAdoptWithMissingOrUnknownSettings(t *testing.T) {
+	local, p := fileWithRole(t, "sh: cat, output: merge"), fileWithRole(t, "sh: cat, mode: line").Pipeline
 	p.Roles[0].Settings = nil
-	if got, err := own.Adopt(p, "a"); got != own {
+	if got, err := local.Adopt(p, "a"); got != local {
 		t.Errorf("a file does not decide where the cluster has no settings: %v", err)
 	}
 	if got, err := Command("", "a", []string{"cat"}, 0).Adopt(p, "a"); err != nil || got.Roles["a"].Mode != "line" {
@@ -105,7 +106,7 @@ func TestSettingsThatAreUnknown(t *testing.T) {
 	}
 	for _, key := range []string{"later", "exec"} {
 		p.Roles[0].Settings = map[string]string{key: "[x]"}
-		if _, err := own.Adopt(p, "a"); err == nil || !strings.Contains(err.Error(), key) {
+		if _, err := local.Adopt(p, "a"); err == nil || !strings.Contains(err.Error(), key) {
 			t.Errorf("setting %s: %v", key, err)
 		}
 	}
@@ -114,14 +115,15 @@ func TestSettingsThatAreUnknown(t *testing.T) {
 func TestPipelineHasNoSecret(t *testing.T) {
 	t.Setenv("KEY", "hush")
 	for _, keys := range []string{"sh: echo hush", "exec: [x, '${KEY}']", "http: {url: 'http://h/hush', header: {A: '${KEY}'}}", "sh: x, requires: ['${KEY}']"} {
-		if text, _ := json.Marshal(fileWith(t, keys).Pipeline); strings.Contains(string(text), "hush") {
+		if text, _ := json.Marshal(fileWithRole(t, keys).Pipeline); strings.Contains(string(text), "hush") {
 			t.Errorf("%s: %s", keys, text)
 		}
 	}
 }
 
-// A text with a variable is checked with its value, and not without one. Its hash does not depend on the value.
-func TestVariablesInCheckedTexts(t *testing.T) {
+// A string with a variable is validated if the variable has a value, and not otherwise. Its hash does not depend on the
+// value.
+func TestVariablesAreValidatedOnlyWhenSet(t *testing.T) {
 	for _, c := range []struct{ tap, sink, good, bad string }{
 		{"{http: '127.0.0.1:${v}'}", "discard", "8080", "x"},
 		{"{http: {listen: '${v}', path: /in}}", "discard", ":8080", "8080"},

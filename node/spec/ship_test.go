@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestShippedRolesAreThoseOfTheFile(t *testing.T) {
+func TestShippedRolesRoundTrip(t *testing.T) {
 	set := map[string]string{"KEY": "s3cret/+", "MIN": "5"}
 	f, err := Parse("/caller/p.yaml", []byte(`
 pipeline: p
@@ -33,26 +33,26 @@ roles:
 		t.Fatal(err)
 	}
 	for _, r := range f.Pipeline.Roles {
-		if stays := r.Name == "in" || r.Name == "out"; stays != (r.Spec == "") || strings.Contains(r.Spec, "s3cret") {
+		if isLocal := r.Name == "in" || r.Name == "out"; isLocal != (r.Spec == "") || strings.Contains(r.Spec, "s3cret") {
 			t.Fatalf("role %s has the spec %q", r.Name, r.Spec)
-		} else if stays {
+		} else if isLocal {
 			continue
 		}
-		there, err := Shipped(f.Pipeline, r.Name, "/node", func([]string) (map[string]string, error) { return f.Variables(r.Name), nil })
+		remote, err := Shipped(f.Pipeline, r.Name, "/node", func([]string) (map[string]string, error) { return f.Variables(r.Name), nil })
 		if err != nil {
 			t.Fatalf("role %s: %v", r.Name, err)
 		}
-		got, want := there.Roles[r.Name], f.Roles[r.Name]
+		got, want := remote.Roles[r.Name], f.Roles[r.Name]
 		if len(got.Env) == 0 {
 			got.Env = nil
 		}
-		if !reflect.DeepEqual(got, want) || there.Numbers(r.Name) != f.Numbers(r.Name) || there.MergesLines(r.Name) != f.MergesLines(r.Name) {
+		if !reflect.DeepEqual(got, want) || remote.Numbers(r.Name) != f.Numbers(r.Name) || remote.MergesLines(r.Name) != f.MergesLines(r.Name) {
 			t.Errorf("role %s arrives as\n%+v, want\n%+v", r.Name, got, want)
 		}
 	}
 }
 
-func TestNeeds(t *testing.T) {
+func TestShipFindsRequiredFiles(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"a", "b.py", "my tool.py", "f.jq", "t.tsv", "seen.log", "in.txt", "out-1.txt", "tables/x.txt", ".env"} {
 		path := filepath.Join(dir, name)

@@ -1,12 +1,15 @@
-// Package spec reads the pipeline file: YAML to a topology.Pipeline and to what each role does.
+// Package spec parses pipeline files for Go programs. It converts YAML to a topology.Pipeline, and to the configuration
+// of each role.
 //
-// It never runs or opens anything the file names. Load reads the one file and variables of the environment, and Needs lists
-// files. It starts no goroutine and keeps no state.
+//	enrich.yaml ── Load ──> File ── Pipeline ──> the cluster's Raft log
+//	                         └── Roles ──> taps, workers and sinks of this node
 //
-//	enrich.yaml ── Load ──> File ── Pipeline ──> the cluster's log
-//	                           └── Roles ──> taps, workers and sinks of this node
+// Parsing reads only the pipeline file and environment variables. The package never runs a program that the file names,
+// starts no goroutine and has no mutable global state. Only File.Needs, File.Ship and File.Digests access other files,
+// in order to list or hash the files that a program uses.
 //
-// It refuses with an *Error, which has file, line and column. What is planned and not there yet is a *NotYetError.
+// An invalid file is rejected with an *Error, which has the file name, line and column. A feature that is planned but
+// not yet implemented causes a *NotYetError.
 package spec
 
 import (
@@ -16,151 +19,171 @@ import (
 	"weir/topology"
 )
 
-// File is a pipeline file that was read, with all defaults filled in. Pipeline is its topology.Pipeline, and Roles has each Role by its
-// name. Dir is absolute: programs run there, and relative paths were joined to it. Files has the patterns of the key files.
+// A File is a parsed pipeline file with all defaults filled in. Pipeline is its topology.Pipeline, and Roles maps each
+// role's name to its Role. Dir is the absolute directory in which programs run, and against which relative paths were
+// resolved. Files holds the patterns of the key files.
 type File pipefile.File
 
-// Role is what a role does. Exactly one of Exec, Sh, HTTP, Step, Tap, Sink and Merge is set, and a program may have a Merge too.
-// Env, Files, Document, Order, Mode, Nodes, Capacity, Procs, OK, Every, Zone, Deadline, Attempts, Backoff, Rate, Needs, Records, Send,
-// Origin, Shared, Takeover, Batch, Speculate, Remember and Copies are the keys of a role, and their zero values are the defaults. Rate
-// counts per second. Block fixes the bytes of a tap's blocks. Local says that all its nodes are in one process. Resolve sets AnyRecords,
-// Expires and Feeds.
+// A Role is the configuration of one vertex of the pipeline's graph. Exactly one of Exec, Sh, HTTP, Step, Tap, Sink and
+// Merge is set, except that a role with a program may also have a Merge.
+//
+// Env, Files, Document, Order, Mode, Nodes, Capacity, Procs, OK, Every, Zone, Deadline, Attempts, Backoff, Rate, Needs,
+// Records, Send, Origin, Shared, Takeover, Batch, Speculate, Remember and Copies correspond to the keys of a role, and
+// their zero values select the defaults. Rate is per second. Block fixes the size in bytes of a tap's blocks, which are
+// records of many lines. Local is true if all nodes of the role are in one process. Resolve sets AnyRecords, Expires
+// and Feeds.
 type Role = pipefile.Role
 
-// Merge says how the parts of a record become one. As is object, array, text, or parts for a program. Conflict makes two values of one
-// member an error, Sep stands between texts, Any needs no part from each branch, and Timeout bounds the wait for one.
+// Merge configures how the results that several branches produced from one record are combined. As is object, array,
+// text, or parts if the role's program combines them. Conflict makes two different values for one member an error. Sep
+// separates texts. Any emits a result even if a branch produced nothing, and Timeout limits the wait for a branch.
 type Merge = pipefile.Merge
 
-// Remember has in MaxAge the time after which the stored answers of a role expire. 0 means never.
+// Remember configures the response cache of a role. MaxAge is the time after which a cached response expires, and 0
+// means never.
 type Remember = pipefile.Remember
 
-// Backoff has in Min the first pause between two attempts of a record, and in Max the longest. The zero value is the node's default.
+// Backoff holds the first (Min) and the longest (Max) delay between two attempts of a record. The zero value selects
+// the node's default.
 type Backoff = pipefile.Backoff
 
-// Problem is something in a File that is valid and works badly. Pos is the place of the name of Role, Severity says whether the pipeline
-// may run, and Text is one sentence that names the role.
+// A Problem is a lint finding: something in a File that is valid but works badly. Role is the affected role, and Pos is
+// the position of its name. Severity indicates whether the pipeline may run, and Text is one sentence that names the
+// role.
 type Problem = plan.Problem
 
-// Severity says whether a pipeline may run in spite of a Problem.
+// Severity indicates whether a pipeline may run despite a Problem.
 type Severity = plan.Severity
 
 // The severities.
 const (
-	SeverityError   = plan.SeverityError   // it must not run
-	SeverityWarning = plan.SeverityWarning // it may surprise
+	SeverityError   = plan.SeverityError   // The pipeline must not run.
+	SeverityWarning = plan.SeverityWarning // The pipeline may run, but may not do what the user expects.
 )
 
-// Load reads the file at path as Parse does.
-func Load(path string, set map[string]string) (*File, error) {
-	return exported(pipefile.Load(path, set, plan.Resolve))
+// Load reads the file at path and parses it like Parse.
+func Load(path string, overrides map[string]string) (*File, error) {
+	return toPublicFile(pipefile.Load(path, overrides, plan.Resolve))
 }
 
-// Parse reads text as the pipeline file called name, in whose directory relative paths begin. The
-// values of ${NAME} come from set, then from the environment: see Unset.
-func Parse(name string, text []byte, set map[string]string) (*File, error) {
-	return exported(pipefile.Parse(name, text, set, plan.Resolve))
+// Parse parses text as the pipeline file called name. Relative paths are resolved against that file's directory. The
+// value of ${NAME} comes from overrides or else from the environment; a missing value is reported only by File.Unset.
+func Parse(name string, text []byte, overrides map[string]string) (*File, error) {
+	return toPublicFile(pipefile.Parse(name, text, overrides, plan.Resolve))
 }
 
-// Schema returns the JSON Schema of pipeline files, for editors. A file that it accepts may still be wrong: Parse has the last word.
+// Schema returns the JSON Schema of pipeline files, for use by editors. Parse may still reject a file that satisfies
+// it.
 func Schema() []byte { return pipefile.Schema() }
 
-// Command returns a File of one role that runs a program and has no settings of its own: see Adopt.
+// Command returns a File with a single role that runs argv. The role has no settings of its own, and gets them from the
+// cluster through File.Adopt.
 func Command(pipeline, role string, argv []string, procs int) *File {
 	return (*File)(pipefile.FromCommand(pipeline, role, argv, procs))
 }
 
-// Shipped returns a File by which a role with a Spec can be assembled. If the role has variables, it calls values for them once.
+// Shipped returns a File from which a shipped role can be assembled, on a node that lacks the pipeline file; see
+// File.Ship. If the role uses variables, values is called once to get them.
 func Shipped(p topology.Pipeline, name, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
-	return exported(pipefile.FromShippedRole(p, name, dir, values))
+	return toPublicFile(pipefile.FromShippedRole(p, name, dir, values))
 }
 
-func exported(f *pipefile.File, err error) (*File, error) { return (*File)(f), err }
+func toPublicFile(f *pipefile.File, err error) (*File, error) { return (*File)(f), err }
 
-func (f *File) file() *pipefile.File { return (*pipefile.File)(f) }
+func (f *File) internalFile() *pipefile.File { return (*pipefile.File)(f) }
 
-func (f *File) plan() *plan.Plan { return plan.New(f.file(), plan.RunMode{}) }
+// newPlan returns the plan of f for long-running nodes, which use the file unmodified.
+func (f *File) newPlan() *plan.Plan { return plan.New(f.internalFile(), plan.RunMode{}) }
 
-// Resolve fills in the defaults of each role, and Pipeline.Roles, and validates the pipeline. It makes two roles of each aggregate: see
-// Total. Its error is topology.Problems. Parse calls it; call it for a File that you made in Go.
-func (f *File) Resolve() error { return plan.Resolve(f.file()) }
+// Resolve fills in the defaults of each role and Pipeline.Roles, and validates the pipeline. It splits each aggregate
+// into two roles; see Total. A non-nil error is of type topology.Problems. Parse calls Resolve, so call it only for a
+// File that you built in Go.
+func (f *File) Resolve() error { return plan.Resolve(f.internalFile()) }
 
-// Lint returns the problems, sorted by role.
-func (f *File) Lint() []Problem { return f.plan().Lint() }
+// Lint checks all roles, and returns the problems sorted by role.
+func (f *File) Lint() []Problem { return f.newPlan().Lint() }
 
-// Unset returns an error for each variable without a value in the named roles, or in all if none is named.
-func (f *File) Unset(roles ...string) error { return f.file().CheckVariables(roles...) }
+// Unset returns an error for each variable without a value in the named roles, or in all roles if none is named.
+func (f *File) Unset(roles ...string) error { return f.internalFile().CheckVariables(roles...) }
 
-// OnOneNode changes the file so that one node with so many CPUs can serve it all.
-func (f *File) OnOneNode(cpus int) { plan.AdaptToSingleNode(f.file(), cpus) }
+// OnOneNode modifies the file so that one node with the given number of CPUs can serve all roles.
+func (f *File) OnOneNode(cpus int) { plan.AdaptToSingleNode(f.internalFile(), cpus) }
 
-// Adopt returns the file with a role that behaves as the cluster's pipeline p says, or f itself if the role needs no change. It fails if
-// the role's program is written for other answers than p expects.
+// Adopt returns a copy of f in which the named role uses the settings of the cluster's pipeline p, or f itself if the
+// role needs no change. It fails if the role's program is written for a different response protocol than p specifies.
 func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
-	own := f.plan()
-	adopted, err := own.Adopt(p, name)
+	local := f.newPlan()
+	adopted, err := local.Adopt(p, name)
 	switch {
 	case err != nil:
 		return nil, err
-	case adopted == own:
+	case adopted == local:
 		return f, nil
 	}
 	return (*File)(adopted.File()), nil
 }
 
-// Ship makes f a pipeline for the nodes with --allow-exec, and returns the patterns of the files that they need: see Needs.
+// Ship prepares f to run on nodes that were started with --allow-exec and lack the pipeline file, by serializing its
+// roles into f.Pipeline. It returns the patterns of the files that those nodes need; see Needs.
 func (f *File) Ship() (patterns []string, err error) {
 	for name := range f.Roles {
-		if f.file().IsShippable(name) {
+		if f.internalFile().IsShippable(name) {
 			patterns = append(patterns, f.Needs(name)...)
 		}
 	}
-	return configkey.SortedUnique(patterns), plan.Ship(f.file())
+	return configkey.SortedUnique(patterns), plan.Ship(f.internalFile())
 }
 
-// Needs returns the patterns, relative to Dir, of the files that the program or the lookup of a role needs.
-func (f *File) Needs(role string) []string { return f.file().RequiredFiles(role) }
+// Needs returns the patterns, relative to Dir, of the files that a role's program or lookup step requires.
+func (f *File) Needs(role string) []string { return f.internalFile().RequiredFiles(role) }
 
-// Digests returns a hash for each entry of Needs, and for a program or script of the user's that the role names by another path.
-func (f *File) Digests(role string) map[string]string { return f.file().FileDigests(role) }
+// Digests returns a content hash for each entry of Needs, and for any program or script of the user that the role names
+// by another path.
+func (f *File) Digests(role string) map[string]string { return f.internalFile().FileDigests(role) }
 
-// Program is a hash of what a role runs, as it is written: 16 hex digits, or "" where the file has no such role.
-func (f *File) Program(role string) string { return f.file().ProgramHash(role) }
+// Program returns the program hash of a role: 16 hex digits that identify what it runs, computed from the file as
+// written. It returns "" if the file has no such role.
+func (f *File) Program(role string) string { return f.internalFile().ProgramHash(role) }
 
 // Variables returns the values that this process has for the variables of a role. They may be secret.
-func (f *File) Variables(role string) map[string]string { return f.file().Variables(role) }
+func (f *File) Variables(role string) map[string]string { return f.internalFile().Variables(role) }
 
-// Place is where the file names a role; the zero value where there is no text.
-func (f *File) Place(role string) Pos { return f.file().Position(role) }
+// Place returns the position at which the file declares a role, or the zero value if the File has no source text.
+func (f *File) Place(role string) Pos { return f.internalFile().Position(role) }
 
-// Total returns the role that adds up the partial sums of an aggregate; "" where the role is no aggregate.
-func (f *File) Total(role string) string { return f.file().TotalOf(role) }
+// Total returns the name of the generated role that adds up the partial sums of an aggregate, or "" if role is not an
+// aggregate.
+func (f *File) Total(role string) string { return f.internalFile().TotalOf(role) }
 
-// Written returns the graph and the keys of its edges as the file has them, where an aggregate is one role.
-func (f *File) Written() (topology.Graph, []topology.EdgeKey) { return f.plan().DeclaredGraph() }
+// Written returns the graph and the routing keys of its edges as the user declared them, with each aggregate as a
+// single role.
+func (f *File) Written() (topology.Graph, []topology.EdgeKey) { return f.newPlan().DeclaredGraph() }
 
-// GoRoles returns the names of the roles with the key go.
-func (f *File) GoRoles() []string { return f.plan().GoRoles() }
+// GoRoles returns the roles that run user-supplied Go code (the key go).
+func (f *File) GoRoles() []string { return f.newPlan().GoRoles() }
 
-// Divides reports whether the file asks that the nodes of a tap divide its input: by nodes above 1, or by shared.
-func (f *File) Divides(role string) bool { return f.file().PartitionsInput(role) }
+// Divides reports whether the file requests that the nodes of a tap partition its input, by setting nodes above 1 or by
+// setting shared.
+func (f *File) Divides(role string) bool { return f.internalFile().PartitionsInput(role) }
 
-// Endless reports whether a tap of the pipeline never ends.
-func (f *File) Endless() bool { return f.plan().Endless() }
+// Endless reports whether the pipeline is unbounded, which means that at least one of its taps never ends.
+func (f *File) Endless() bool { return f.newPlan().Endless() }
 
-// FeedsWhole reports whether a role of mode whole or an aggregate is downstream of a role.
-func (f *File) FeedsWhole(role string) bool { return f.plan().FeedsWholeInputRole(role) }
+// FeedsWhole reports whether an aggregate or a program in mode: whole is downstream of a role.
+func (f *File) FeedsWhole(role string) bool { return f.newPlan().FeedsWholeInputRole(role) }
 
-// MergesLines reports whether blocks of lines come to a merge.
-func (f *File) MergesLines(merge string) bool { return f.plan().MergeReceivesBlocks(merge) }
+// MergesLines reports whether a merge receives blocks, which are records of many lines.
+func (f *File) MergesLines(merge string) bool { return f.newPlan().MergeReceivesBlocks(merge) }
 
-// Numbers reports whether the records of a tap or a step say where in the input they begin.
-func (f *File) Numbers(role string) bool { return f.plan().EmitsLineNumbers(role) }
+// Numbers reports whether the records of a tap or a step carry the number of their first line in the input.
+func (f *File) Numbers(role string) bool { return f.newPlan().EmitsLineNumbers(role) }
 
-// ReadsJSON reports whether a role directly downstream of a role takes each of its lines for a JSON document.
-func (f *File) ReadsJSON(role string) bool { return f.plan().FeedsJSONReader(role) }
+// ReadsJSON reports whether a role directly downstream of role parses each line as a JSON document.
+func (f *File) ReadsJSON(role string) bool { return f.newPlan().FeedsJSONReader(role) }
 
-// SkipsBlanks reports whether a tap leaves out its blank lines, since they would be in the way of a merge of JSON.
-func (f *File) SkipsBlanks(role string) bool { return f.plan().SkipsBlankLines(role) }
+// SkipsBlanks reports whether a tap drops its blank lines, because they would disturb a merge of JSON.
+func (f *File) SkipsBlanks(role string) bool { return f.newPlan().SkipsBlankLines(role) }
 
-// S3Series returns the addresses of the sinks that write numbered objects, which no tap of the pipeline reads.
-func (f *File) S3Series() []string { return f.plan().NumberedObjectOutputs() }
+// S3Series returns the addresses of the sinks that write a numbered series of S3 objects. No tap of the pipeline reads
+// these objects.
+func (f *File) S3Series() []string { return f.newPlan().NumberedObjectOutputs() }

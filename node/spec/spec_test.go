@@ -22,9 +22,9 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the answers in testdata")
 
-// golden runs the script testdata/NAME: cases of input, a line "----" and the answer, parted by
-// lines "====".
-func golden(t *testing.T, name string, answer func(input string) string) {
+// runGoldenCases runs the cases in testdata/NAME. Each case is an input, a line "----" and the expected output. Lines
+// of "====" separate the cases.
+func runGoldenCases(t *testing.T, name string, compute func(input string) string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	text, err := os.ReadFile(path)
@@ -34,7 +34,7 @@ func golden(t *testing.T, name string, answer func(input string) string) {
 	var out []string
 	for c := range strings.SplitSeq(string(text), "====\n") {
 		input, want, _ := strings.Cut(c, "----\n")
-		got := strings.TrimSuffix(answer(input), "\n") + "\n"
+		got := strings.TrimSuffix(compute(input), "\n") + "\n"
 		out = append(out, input+"----\n"+got)
 		if got != want && !*update {
 			t.Errorf("%s: of\n%sgot\n%swant\n%s", path, input, got, want)
@@ -47,10 +47,10 @@ func golden(t *testing.T, name string, answer func(input string) string) {
 	}
 }
 
-// TestErrors reads files with something wrong, and one without at the end.
-func TestErrors(t *testing.T) {
+// TestParseErrorMessages parses invalid files, followed by one valid file.
+func TestParseErrorMessages(t *testing.T) {
 	tier.Slow(t)
-	golden(t, "errors.txt", func(input string) string {
+	runGoldenCases(t, "errors.txt", func(input string) string {
 		f, err := spec.Parse("f.yaml", []byte(input), nil)
 		if err == nil {
 			err = f.Unset()
@@ -66,7 +66,7 @@ func TestErrors(t *testing.T) {
 }
 
 func TestLint(t *testing.T) {
-	golden(t, "lint.txt", func(input string) string {
+	runGoldenCases(t, "lint.txt", func(input string) string {
 		f, err := spec.Parse("/etc/f.yaml", []byte(input), nil)
 		if err != nil {
 			return err.Error()
@@ -79,7 +79,7 @@ func TestLint(t *testing.T) {
 	})
 }
 
-const full = `# every key there is
+const fullPipeline = `# every key there is
 pipeline: enrich
 record-max: 4MiB
 graph: |
@@ -108,7 +108,7 @@ edges:
 `
 
 func TestParse(t *testing.T) {
-	f, err := spec.Parse("/etc/weir/enrich.yaml", []byte(full), map[string]string{"WHAT": "this"})
+	f, err := spec.Parse("/etc/weir/enrich.yaml", []byte(fullPipeline), map[string]string{"WHAT": "this"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,15 +154,15 @@ func TestParse(t *testing.T) {
 		t.Errorf("Lint: %v", ps)
 	}
 	for _, ends := range []string{"\r\n", "\r"} {
-		again, err := spec.Parse("/etc/weir/enrich.yaml", []byte(strings.ReplaceAll(full, "\n", ends)), map[string]string{"WHAT": "this"})
+		again, err := spec.Parse("/etc/weir/enrich.yaml", []byte(strings.ReplaceAll(fullPipeline, "\n", ends)), map[string]string{"WHAT": "this"})
 		if diff := cmp.Diff(f, again, cmpopts.IgnoreUnexported(spec.File{}), cmpopts.IgnoreFields(topology.Role{}, "Settings")); err != nil || diff != "" {
 			t.Errorf("with line ends %q: %v\n%s", ends, err, diff)
 		}
 	}
 }
 
-// What has no place in a golden script because nobody could see it there.
-func TestOddBytes(t *testing.T) {
+// These cases are not in a golden file, because their bytes would be invisible there.
+func TestUnprintableInputErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                               "f.yaml:1:1: the file is empty: it needs pipeline, graph and roles",
 		"\n \n":                          "f.yaml:1:1: the file is empty: it needs pipeline, graph and roles",
@@ -185,8 +185,8 @@ func TestOddBytes(t *testing.T) {
 	}
 }
 
-// It is the value that is missing: "file is empty" would speak of what the file holds.
-func TestNoValue(t *testing.T) {
+// The error must state that the value is missing. "file is empty" would suggest a problem with the file's content.
+func TestEmptyValueErrors(t *testing.T) {
 	t.Setenv("NOTHING", "")
 	path := filepath.Join(t.TempDir(), "f.yaml")
 	for tap, want := range map[string]string{
@@ -208,7 +208,7 @@ func TestLoad(t *testing.T) {
 	tier.NotRoot(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f.yaml")
-	if err := os.WriteFile(path, []byte(full), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(fullPipeline), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("WHAT", "environment")
@@ -248,7 +248,7 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// A File may be made in Go, as weir pipe does.
+// Resolve must also work on a File that was built in Go, as weir pipe does.
 func TestResolve(t *testing.T) {
 	g, err := topology.New().From("in").To("work").To("out").Graph()
 	if err != nil {
@@ -262,7 +262,7 @@ func TestResolve(t *testing.T) {
 			"out":  {Sink: &spec.Sink{Stdout: true}},
 		},
 	}
-	for range 2 { // the second time changes nothing
+	for range 2 { // The second call must change nothing.
 		if err := f.Resolve(); err != nil {
 			t.Fatal(err)
 		}
@@ -283,11 +283,11 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// place is how every error of Parse begins.
-var place = regexp.MustCompile(`^f\.yaml:[1-9][0-9]*:[1-9][0-9]*: .`)
+// errorPositionPattern matches the position with which every error of Parse starts.
+var errorPositionPattern = regexp.MustCompile(`^f\.yaml:[1-9][0-9]*:[1-9][0-9]*: .`)
 
-// A name that --set gives and the file has not is a typo.
-func TestSetOfNothing(t *testing.T) {
+// A variable that --set defines and the file does not use is probably a typo.
+func TestUnusedOverrideIsRejected(t *testing.T) {
 	text := "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: {file: '${SRC}'}}\n  out: {sink: discard}\n"
 	_, err := spec.Parse("f.yaml", []byte(text), map[string]string{"SRC": "a", "SCR": "b"})
 	if want := "f.yaml:1:1: --set SCR: the file has no ${SCR}"; err == nil || err.Error() != want {
@@ -296,7 +296,7 @@ func TestSetOfNothing(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	f.Add(full)
+	f.Add(fullPipeline)
 	for _, seed := range []string{
 		"pipeline: p\ngraph: a -> b\nroles: {a: {tap: stdin}, b: {sink: discard}}",
 		"graph: |2-\n\n   a -> \n", "graph: >\n  a ->\n  b c\n", "graph: 'a\n\n  -> ü'", "? a\n: b", "<<: *x", "a: &x [*x]",
@@ -315,15 +315,15 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		for line := range strings.SplitSeq(err.Error(), "\n") {
-			if !place.MatchString(line) {
+			if !errorPositionPattern.MatchString(line) {
 				t.Fatalf("%q: the error %q has no place", text, line)
 			}
 		}
 	})
 }
 
-// A password is in no form that is printed, logged or hashed.
-func TestSecrets(t *testing.T) {
+// A password must not appear in anything that is printed, logged or hashed.
+func TestSecretsAreRedacted(t *testing.T) {
 	f, err := spec.Parse("/p.yaml", []byte("pipeline: p\ngraph: in -> a, b -> c\nroles:\n  in: {tap: stdin}\n"+
 		"  a: {sh: cat}\n  b: {sh: cat}\n  c: {sink: {http: {url: 'https://u:c4nary@h:1/p@q', header: {Authorization: 'c4nary'}}}}\n"), nil)
 	if err != nil {
@@ -344,7 +344,7 @@ func TestSecrets(t *testing.T) {
 	}
 }
 
-// A program of mode: line stays: it has no exit codes, and is fed lines.
+// A program in mode: line is long-running, so it has no exit codes, and it receives single lines.
 func TestModeLine(t *testing.T) {
 	f, err := spec.Parse("/p.yaml", []byte("pipeline: p\ngraph: in -> a, b -> out\nroles:\n  in: {tap: stdin}\n"+
 		"  a: {exec: [grep, x], mode: line, deadline: 1m30s}\n  b: {sh: cat}\n  out: {sink: stdout}\n"), nil)
@@ -363,9 +363,9 @@ func TestModeLine(t *testing.T) {
 	}
 }
 
-// Program is the same for files that say the same, wherever they are, and for no others. Nodes of
-// different versions compare them: they may not change.
-func TestProgram(t *testing.T) {
+// Program must be equal for equivalent files in any directory, and different for all others. Nodes of different
+// releases compare these hashes, so they must never change.
+func TestProgramHashIdentifiesBehavior(t *testing.T) {
 	program := func(dir, text string, set map[string]string) string {
 		t.Helper()
 		graph, others := "in -> a -> out", "  in: {tap: stdin}\n  out: {sink: stdout}\n"
@@ -376,7 +376,7 @@ func TestProgram(t *testing.T) {
 			graph, others = "in -> a", "  in: {tap: stdin}\n"
 		}
 		for name, value := range set {
-			t.Setenv(name, value) // not each of them is in the text
+			t.Setenv(name, value) // The text does not use every variable, so they cannot be overrides.
 		}
 		f, err := spec.Parse(dir+"/p.yaml", []byte("pipeline: p\ngraph: "+graph+"\nroles:\n  a: {"+text+"}\n"+others), nil)
 		if err != nil {
@@ -385,7 +385,7 @@ func TestProgram(t *testing.T) {
 		return f.Program("a")
 	}
 	seen := make(map[string]string)
-	for _, same := range [][]string{ // what roles can be
+	for _, same := range [][]string{ // Each entry is a group of equivalent roles.
 		{"exec: [./f.sh, '${X}']", "exec: [f/../f.sh, '${X}']", "exec: ['./f.sh', \"${X}\"], mode: each, ok: [0], nodes: 3, procs: 2, capacity: 9, needs: gpu, send: split"},
 		{"exec: [f.sh, '${X}']"},
 		{"exec: [./f.sh, '${Y}']"},
@@ -424,11 +424,11 @@ func TestProgram(t *testing.T) {
 			}
 		}
 	}
-	made := &spec.File{Roles: map[string]spec.Role{"a": {Sh: "grep x"}}}
-	if got, want := made.Program("a"), program("/a", "sh: grep x", nil); got != want {
+	builtInGo := &spec.File{Roles: map[string]spec.Role{"a": {Sh: "grep x"}}}
+	if got, want := builtInGo.Program("a"), program("/a", "sh: grep x", nil); got != want {
 		t.Errorf("of a File made in Go: %s, of the text %s", got, want)
 	}
-	if got := made.Program("b"); got != "" {
+	if got := builtInGo.Program("b"); got != "" {
 		t.Errorf("of no role: %s", got)
 	}
 	if got := program("/", "exec: [./f.sh, '${X}'], ok: [1]", map[string]string{"X": ""}); got != "cea8643cd044f11f" {
@@ -436,7 +436,7 @@ func TestProgram(t *testing.T) {
 	}
 }
 
-func TestKeys(t *testing.T) {
+func TestEdgeRoutingKeysAreParsed(t *testing.T) {
 	const text = `pipeline: p
 graph: lines, files -> a -> b
 roles:
@@ -466,8 +466,8 @@ edges:
 	}
 }
 
-// Habits from the shell and from other tools get a remedy.
-func TestHabits(t *testing.T) {
+// Mistakes that come from shell habits or from other tools get a message with a remedy.
+func TestCommonMistakesGetHints(t *testing.T) {
 	const head = "pipeline: p\ngraph: in -> f -> out\nroles:\n  out: {sink: discard}\n  f: {sh: 'echo ${DAY}'}\n"
 	for _, c := range []struct {
 		text, want string
@@ -478,12 +478,12 @@ func TestHabits(t *testing.T) {
 		{"  in: {tap: {file: ~/a}}\n", "write ${HOME}", nil},
 	} {
 		f, err := spec.Parse("f.yaml", []byte(head+c.text), c.set)
-		said := fmt.Sprint(err)
+		got := fmt.Sprint(err)
 		if err == nil {
-			said = fmt.Sprint(f.Lint())
+			got = fmt.Sprint(f.Lint())
 		}
-		if !strings.Contains(said, c.want) {
-			t.Errorf("%s: %s, want %q", c.text, said, c.want)
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%s: %s, want %q", c.text, got, c.want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"weir/node/spec"
 )
 
-func TestSpeculate(t *testing.T) {
+func TestSpeculateKeyValidation(t *testing.T) {
 	for _, c := range []struct{ role, edges, want string }{
 		{"sh: cat", "", "true []"},
 		{"http: 'http://h'", "", "true []"},

@@ -11,9 +11,9 @@ import (
 	"weir/topology"
 )
 
-// TestStepErrors reads steps between a tap in and a sink out.
+// TestStepErrors parses steps that are placed between a tap called in and a sink called out.
 func TestStepErrors(t *testing.T) {
-	golden(t, "steps.txt", func(input string) string {
+	runGoldenCases(t, "steps.txt", func(input string) string {
 		f, err := spec.Parse("f.yaml", []byte(input+"  in: {tap: stdin}\n  out: {sink: stdout}\npipeline: p\n"), nil)
 		if err == nil {
 			err = f.Unset()
@@ -25,8 +25,8 @@ func TestStepErrors(t *testing.T) {
 	})
 }
 
-// roles are what the names in the graphs of these tests stand for.
-var roles = map[string]string{
+// sampleRoles defines the roles that the graphs in these tests may use.
+var sampleRoles = map[string]string{
 	"in": "tap: stdin", "file": "tap: {file: in}", "follow": "tap: {file: in, follow: true}", "program": "tap: {sh: x}",
 	"blocks": "tap: {file: in}, records: block", "live": "tap: {file: in, follow: true}, records: block",
 	"work": "sh: cat", "more": "sh: cat", "paced": "sh: cat, rate: 9/h", "stays": "sh: cat, mode: line", "sort": "sh: sort, mode: whole",
@@ -36,16 +36,16 @@ var roles = map[string]string{
 	"dir": "sink: {directory: x, name: '{id}'}", "ordered": "sink: stdout, order: source",
 }
 
-// fileOf reads a file with such a graph, and more keys.
-func fileOf(t *testing.T, graph, more string) *spec.File {
+// fileFromGraph parses a pipeline with the given graph and additional top-level keys.
+func fileFromGraph(t *testing.T, graph, extraKeys string) *spec.File {
 	t.Helper()
 	g, err := topology.Parse(graph)
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := fmt.Sprintf("pipeline: p\ngraph: %s\n%s\nroles:\n", graph, more)
+	text := fmt.Sprintf("pipeline: p\ngraph: %s\n%s\nroles:\n", graph, extraKeys)
 	for _, name := range g.Roles() {
-		text += fmt.Sprintf("  %s: {%s}\n", name, roles[name])
+		text += fmt.Sprintf("  %s: {%s}\n", name, sampleRoles[name])
 	}
 	f, err := spec.Parse("f.yaml", []byte(text), nil)
 	if err != nil {
@@ -54,9 +54,9 @@ func fileOf(t *testing.T, graph, more string) *spec.File {
 	return f
 }
 
-func TestRecords(t *testing.T) {
+func TestDefaultFraming(t *testing.T) {
 	const keyed = "edges: {in -> jq: {by: key, key: line}}"
-	for _, c := range []struct{ graph, more, want string }{ // a # marks a role whose records have line numbers
+	for _, c := range []struct{ graph, more, want string }{ // In want, # marks a role whose records carry line numbers.
 		{"in -> work, more -> out", "", "in:block"},
 		{"in -> work, paced -> out", "", "in:line"},
 		{"file -> out, table, ordered", "", "file:block#"},
@@ -82,7 +82,7 @@ func TestRecords(t *testing.T) {
 		{"in -> count -> out", "", "in:block# count-total:block"},
 		{"in -> sort -> post", "", "in:block sort:block"},
 	} {
-		f := fileOf(t, c.graph, c.more)
+		f := fileFromGraph(t, c.graph, c.more)
 		var got []string
 		for _, name := range f.Pipeline.Graph.Roles() {
 			if r, _ := f.Pipeline.Role(name); r.Records != "" {
@@ -116,7 +116,7 @@ roles:
 			fmt.Sprint(topology.KindWhole, nodes, []string{"big"}, map[string]string{"aggregate": aggregate, "every": "1m"}); got != want {
 			t.Errorf("the total is %s, want %s", got, want)
 		}
-		if err := f.Resolve(); err != nil { // it changes nothing
+		if err := f.Resolve(); err != nil { // A second Resolve must change nothing.
 			t.Fatal(err)
 		}
 		_, keyed := f.Pipeline.Key(topology.Edge{From: "a", To: "a-total"})
@@ -130,8 +130,9 @@ roles:
 	}
 }
 
-// The first route that matches wins, so another order is another role, also for a node that takes it from the cluster.
-func TestOrderOfRoutes(t *testing.T) {
+// The first matching route wins, so a different order of routes is a different role. A node that adopts the routes from
+// the cluster must preserve their order.
+func TestRouteOrderIsSignificant(t *testing.T) {
 	parse := func(routes string) *spec.File {
 		text := "pipeline: p\ngraph: in -> r -> out; r.a, r.b -> out\nroles: {in: {tap: stdin}, out: {sink: stdout}, r: {route: {" + routes + "}}}\n"
 		f, err := spec.Parse("f.yaml", []byte(text), nil)
@@ -140,16 +141,16 @@ func TestOrderOfRoutes(t *testing.T) {
 		}
 		return f
 	}
-	own, cluster := parse("a: .x, b: .y"), parse("b: .y, a: .x")
-	got, err := own.Adopt(cluster.Pipeline, "r")
+	local, cluster := parse("a: .x, b: .y"), parse("b: .y, a: .x")
+	got, err := local.Adopt(cluster.Pipeline, "r")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if routes := got.Roles["r"].Step.Routes; !slices.Equal(routes, []spec.Route{{Port: "b", Filter: ".y"}, {Port: "a", Filter: ".x"}}) {
 		t.Errorf("the node has the routes %v", routes)
 	}
-	if own.Program("r") == cluster.Program("r") || got.Program("r") != cluster.Program("r") {
-		t.Errorf("the hashes are %s, then %s; the cluster's is %s", own.Program("r"), got.Program("r"), cluster.Program("r"))
+	if local.Program("r") == cluster.Program("r") || got.Program("r") != cluster.Program("r") {
+		t.Errorf("the hashes are %s, then %s; the cluster's is %s", local.Program("r"), got.Program("r"), cluster.Program("r"))
 	}
 }
 
@@ -172,7 +173,7 @@ func TestVariablesInFiltersAreData(t *testing.T) {
 		f, err := spec.Parse("f.yaml", []byte(text), map[string]string{"v": c.value})
 		got := "refused"
 		if err == nil {
-			got = outputOf(t, f.Roles["a"].Step.JQ, `{"n":503,"c":"PT"}`)
+			got = runFilter(t, f.Roles["a"].Step.JQ, `{"n":503,"c":"PT"}`)
 		}
 		if got != c.want {
 			t.Errorf("%s with %q gives %s (%v), want %s", c.filter, c.value, got, err, c.want)
@@ -180,8 +181,8 @@ func TestVariablesInFiltersAreData(t *testing.T) {
 	}
 }
 
-// outputOf returns what a filter makes of a line.
-func outputOf(t *testing.T, filter, line string) string {
+// runFilter returns the output of a jq filter for one line.
+func runFilter(t *testing.T, filter, line string) string {
 	t.Helper()
 	p, err := jq.Compile(filter)
 	if err != nil {

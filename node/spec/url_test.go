@@ -8,8 +8,8 @@ import (
 	"weir/node/spec"
 )
 
-// A value that is put into an address means itself there, whatever characters it has.
-func TestValuesInAddresses(t *testing.T) {
+// A variable's value is taken literally inside an address, whatever characters it contains.
+func TestVariablesInURLsAreEscaped(t *testing.T) {
 	for _, tc := range []struct{ url, value, want string }{
 		{"postgres://u:${X}@h/d", "top@h2/s:?#% é", "postgres://u:top%40h2%2Fs%3A%3F%23%25%20%C3%A9@h/d"},
 		{"postgres://${X}:p@h/d", "a@b", "postgres://a%40b:p@h/d"},

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// withRole is a file that ends with the text of its role b.
+// withRole returns a pipeline file that ends with text as the definition of role b.
 func withRole(text string) string {
 	return "pipeline: p\ngraph: a -> b -> c\nroles:\n  a: {tap: stdin}\n  c: {sink: stdout}\n  b:" + text + "\n"
 }
@@ -25,8 +25,8 @@ func mustParse(t *testing.T, text string) *File {
 	return f
 }
 
-// sameMeaning fails unless two texts give the same roles, settings and program hashes.
-func sameMeaning(t *testing.T, text, clean string) {
+// assertEquivalent fails the test unless two files yield the same roles, settings and program hashes.
+func assertEquivalent(t *testing.T, text, clean string) {
 	t.Helper()
 	meaning := func(f *File) []any { return []any{f.Pipeline, f.Roles, f.Program("b")} }
 	if diff := cmp.Diff(meaning(mustParse(t, clean)), meaning(mustParse(t, text))); diff != "" {
@@ -34,7 +34,7 @@ func sameMeaning(t *testing.T, text, clean string) {
 	}
 }
 
-func inUTF16(text string, order binary.AppendByteOrder) string {
+func encodeUTF16(text string, order binary.AppendByteOrder) string {
 	var out []byte
 	for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
 		out = order.AppendUint16(out, unit)
@@ -42,19 +42,19 @@ func inUTF16(text string, order binary.AppendByteOrder) string {
 	return string(out)
 }
 
-func TestFormsOfAFile(t *testing.T) {
+func TestFileEncodingsAreEquivalent(t *testing.T) {
 	clean := withRole("\n    sh: |\n      echo é😀\n      cat")
 	crlf := strings.ReplaceAll(clean, "\n", "\r\n")
 	for _, text := range []string{
 		"\ufeff" + clean, "\ufeff" + crlf, strings.ReplaceAll(clean, "\n", "\r"),
-		inUTF16(crlf, binary.LittleEndian), inUTF16(clean, binary.BigEndian),
+		encodeUTF16(crlf, binary.LittleEndian), encodeUTF16(clean, binary.BigEndian),
 		"---\n" + clean + "...\n", "%YAML 1.2\n---\n" + clean, "%YAML 1.1\n---\n" + clean, clean + "---\n", "\t\n# a\n" + clean,
 	} {
-		sameMeaning(t, text, clean)
+		assertEquivalent(t, text, clean)
 	}
 }
 
-func TestSpellings(t *testing.T) {
+func TestYAMLSpellingsAreEquivalent(t *testing.T) {
 	const shared = "x-base: &base {sh: cat, attempts: 5}\nx-more: &more {attempts: 7, procs: 2}\nx-word: &word grep\n"
 	for text, clean := range map[string]string{
 		" *base":                                                   " {sh: cat, attempts: 5}",
@@ -69,7 +69,7 @@ func TestSpellings(t *testing.T) {
 		"\n    sh: tr '\t' ,":                                      ` {sh: "tr '\t' ,"}`,
 		" {exec: [x, 007, 1.10, no, 0x10, 1e3, True, 2001-01-01]}": " {exec: [x, '007', '1.10', 'no', '0x10', '1e3', 'True', '2001-01-01']}",
 
-		// Release 0.1.0 read these so, though the specification does not.
+		// Release 0.1.0 interpreted the following this way, although the YAML specification does not.
 		" {sh:cat}":                 " {sh: cat}",
 		" {exec: [cat, -]}":         " {exec: [cat, '-']}",
 		" {exec: [a\tb, *word, -]}": ` {exec: ["a\tb", grep, '-']}`,
@@ -77,18 +77,18 @@ func TestSpellings(t *testing.T) {
 		"\n    sh: |-\n      cat ":  " {sh: cat}",
 		" {sh: 'a\u0085b'}":         ` {sh: "a\u0085b"}`,
 	} {
-		sameMeaning(t, shared+withRole(text), withRole(clean))
+		assertEquivalent(t, shared+withRole(text), withRole(clean))
 	}
 }
 
-func TestRefusedYAML(t *testing.T) {
-	laughs := "x-0: &a0 [x]\n"
+func TestInvalidYAMLIsRejected(t *testing.T) {
+	billionLaughs := "x-0: &a0 [x]\n"
 	for i := range 20 {
-		laughs += fmt.Sprintf("x-%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
+		billionLaughs += fmt.Sprintf("x-%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
 	}
 	long := "x-0: &a " + strings.Repeat("x", 1e5) + "\nx-1: [" + strings.Repeat("*a, ", 50) + "]\n"
 	for text, want := range map[string]string{
-		laughs:                                   "with its aliases written out, the file has more than 200000 values",
+		billionLaughs:                            "with its aliases written out, the file has more than 200000 values",
 		long:                                     "2:167: with its aliases written out",
 		"x-a: &a [*a]":                           "1:10: the alias *a is part of its own anchor",
 		withRole(" {sh: cat}\n---\npipeline: q"): "8:1: a second document begins",
@@ -117,7 +117,7 @@ func TestRefusedYAML(t *testing.T) {
 	}
 }
 
-func TestLookalikesAreWarnedOf(t *testing.T) {
+func TestLookalikeCharactersCauseWarnings(t *testing.T) {
 	for text, want := range map[string]string{
 		" {exec: [grep, “a”]}":           "6:20: warning: the text has the typographic quote “",
 		"\n    sh: grep –v a":            "7:14: warning: the text has the dash –",
@@ -132,7 +132,7 @@ func TestLookalikesAreWarnedOf(t *testing.T) {
 	}
 }
 
-func TestEnv(t *testing.T) {
+func TestEnvKeyIsParsedAndRedacted(t *testing.T) {
 	t.Setenv("KEY", "c4nary")
 	const role = " {sh: cat, attempts: 2, env: {N: 007, EMPTY: '', K: 'a ${KEY}'}}"
 	f := mustParse(t, withRole(role))

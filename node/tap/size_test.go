@@ -7,18 +7,18 @@ import (
 	"weir/node/spec"
 )
 
-func TestSize(t *testing.T) {
+func TestSizeIsKnownOnlyForBoundedPlainText(t *testing.T) {
 	dir := t.TempDir()
-	a, packed := taptest.WriteFile(t, dir, "a.txt", "12345\n"), taptest.WriteFile(t, dir, "b.txt.gz", "no size")
+	a, compressed := taptest.WriteFile(t, dir, "a.txt", "12345\n"), taptest.WriteFile(t, dir, "b.txt.gz", "no size")
 	taptest.WriteFile(t, dir, "c.txt", "123\n")
-	for want, tps := range map[int64][]spec.Tap{
+	for want, specs := range map[int64][]spec.Tap{
 		6:  {{File: a}},
 		10: {{Glob: []string{dir + "/*.txt"}}, {Generate: &spec.Generate{Records: 2, Size: 4}}},
-		0:  {{File: packed}, {File: dir}, {File: a, Follow: true}, {File: a, CSV: true}, {Glob: []string{dir + "/*"}}, {Glob: []string{dir + "/x*"}}, {Stdin: true}, {Generate: &spec.Generate{}}},
+		0:  {{File: compressed}, {File: dir}, {File: a, Follow: true}, {File: a, CSV: true}, {Glob: []string{dir + "/*"}}, {Glob: []string{dir + "/x*"}}, {Stdin: true}, {Generate: &spec.Generate{}}},
 	} {
-		for _, tp := range tps {
-			if got := Size(&tp); got != want {
-				t.Errorf("%+v: %d bytes, want %d", tp, got, want)
+		for _, tapSpec := range specs {
+			if got := Size(&tapSpec); got != want {
+				t.Errorf("%+v: %d bytes, want %d", tapSpec, got, want)
 			}
 		}
 	}

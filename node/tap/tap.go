@@ -1,6 +1,8 @@
-// Package tap has the places where records come from: files, objects, standard input, programs, a generator, HTTP and Redis.
-// A record of text is a line or a block of lines, without its final newline. Files named .gz and .zst are decompressed first, and
-// rows of CSV become lines of JSON.
+// Package tap provides taps, the sources of a pipeline's records, for Go programs: files, object stores, standard
+// input, programs, a generator, HTTP and Redis.
+//
+// A text record is one line or a block of lines, without its final newline. Files whose names end in .gz or .zst are
+// decompressed first, and CSV rows can be converted to JSON lines.
 package tap
 
 import (
@@ -20,100 +22,130 @@ import (
 	"weir/stream"
 )
 
-// Config says how a tap cuts records. The zero value makes a record of each line.
+// Config configures how a tap splits its input into records. With the zero value, each line is a record.
 //
-//   - Block makes blocks of whole lines, of BlockBytes each. If that is 0, they grow with the input: to a size that gives each of
-//     so many Workers 16 blocks, up to BlockMax bytes. Spread keeps them small enough for a cluster.
-//   - Files makes a record of each file. RecordMax limits a record, in bytes; 0 means stream.RecordBytesMax.
-//   - CSV turns rows into JSON objects, with the settings in Dialect. Columns names the columns to read of Parquet.
-//   - JSON turns documents into lines, JSONPath selects the values that become lines, and Events makes a line of each event of a log.
-//   - Encoding names the encoding of text that has no byte order mark.
-//   - Raw has File cut compressed data at its newlines. SkipBlank skips records that have only blank lines.
-//   - Origin adds headers that say where a record comes from, and Numbered adds stream.HeaderAt.
-//   - Shared says that all nodes of the role see the same files. Watch has a glob read each new file, without end.
-//   - No glob reads the paths in Outputs, or the rotating files named in Series. LedgerDir keeps long lists of the files that were read.
-//   - Attempts is how often in a row a program may fail soon after its start. A nil Log discards what is logged.
+//   - Block groups complete lines into blocks of BlockBytes. If BlockBytes is 0, the block size depends on the size of
+//     the input: it gives each of the Workers 16 blocks, and is at most BlockMax bytes. Spread keeps them small enough
+//     to be distributed over a cluster.
+//   - Files makes each file one record.
+//   - RecordMax is the maximum size of a record in bytes. 0 means stream.RecordBytesMax.
+//   - CSV converts rows to JSON objects, with the settings in Dialect. Columns selects the Parquet columns to read.
+//   - JSON converts JSON documents to lines, and JSONPath selects the values that become lines. Events converts each
+//     event of a log to one line.
+//   - Encoding is the character encoding of text that has no byte order mark.
+//   - Raw makes File split compressed data at its newlines, without decompressing it.
+//   - SkipBlank skips records that consist only of blank lines.
+//   - Origin adds headers that identify a record's source, and Numbered adds stream.HeaderAt.
+//   - Shared declares that all nodes of the role see the same files.
+//   - Watch makes a glob keep running, and read each new file that appears.
+//   - Outputs and Series exclude the pipeline's own output from globs: plain paths, and rotating files, respectively.
+//   - LedgerDir is a directory for long read histories, which list the files that have been read.
+//   - Attempts is how many times in a row a program may fail soon after its start.
+//   - Log may be nil, which discards the log.
 type Config = text.Config
 
 // These types configure taps.
 type (
-	Origin      = text.Origin     // Records get headers with this Host, and with Path if it is set, or else the name of their source.
-	Spread      = text.Spread     // It keeps blocks small enough for all workers of a cluster to be busy. NewSpread makes one.
-	Store       = read.Store      // It holds what Objects reads, and has the methods List, Stat, Open and Away.
-	Generated   = generate.Lines  // Generate makes so many Records (0: no end) of Size bytes, at a Rate a second (0: no limit).
-	HTTPListen  = http.Listen     // HTTP serves Path at the address Listen. Token is a bearer token, and Cert and Key are PEM files for TLS.
-	RedisStream = redis.Stream    // Redis reads the Stream at URL. Field names the body; by default it is the only field, or all as JSON.
-	RunProgram  = program.RunFunc // A func(ctx context.Context, stdout *os.File, rest func() (held bool)) error runs a program once.
+	// Origin adds headers with Host and Path to each record. If Path is empty, the name of the record's source is used.
+	Origin = text.Origin
+	// Spread keeps blocks small enough that all workers of a cluster get some. Create one with NewSpread.
+	Spread = text.Spread
+	// Store is the object store that Objects reads from. Its methods are List, Stat, Open, and Away, which returns the
+	// error that is being retried.
+	Store = read.Store
+	// Generated configures Generate: the number of Records (0 for unbounded), their Size in bytes, and their Rate per
+	// second (0 for unlimited).
+	Generated = generate.Lines
+	// HTTPListen configures HTTP, which serves Path at the address Listen. Token is a bearer token, and Cert and Key are
+	// PEM files for TLS.
+	HTTPListen = http.Listen
+	// RedisStream configures Redis, which reads Stream from the server at URL. Field selects the field that becomes the
+	// record's body. By default that is an entry's only field, or else all its fields as JSON.
+	RedisStream = redis.Stream
+	// RunProgram runs a program once. It is a func(ctx context.Context, stdout *os.File, rest func() (held bool)) error.
+	// After the program has exited, it calls rest, which waits until the output has been read, and reports whether a
+	// leftover child process still holds stdout open.
+	RunProgram = program.RunFunc
 )
 
-// These errors say that the input is wrong, so that reading it again does not help.
+// These errors report invalid input, so reading it again does not help.
 type (
-	DataError     = text.DataError     // The line at the byte Offset of File has more than RecordMax bytes.
-	DamagedError  = text.DamagedError  // File, whose Kind is gzip or zstd, is damaged at the byte Offset, and Err says how.
-	EncodingError = text.EncodingError // File is in UTF-16.
-	RowError      = csv.RowError       // The row of CSV at Line of File is wrong, or the whole file for 0, and Why says how.
-	FileSizeError = read.FileSizeError // File has Size bytes, which is more than RecordMax.
-	EntryError    = redis.EntryError   // The entry with this ID in Stream cannot become a record, and Why says why.
+	// DataError reports that the line at byte Offset of File is longer than RecordMax bytes.
+	DataError = text.DataError
+	// DamagedError reports that File, whose Kind is gzip or zstd, is corrupt at byte Offset. Err is the cause.
+	DamagedError = text.DamagedError
+	// EncodingError reports that File is in UTF-16.
+	EncodingError = text.EncodingError
+	// RowError reports that the CSV row at Line of File is invalid, or the entire file if Line is 0. Why is the reason.
+	RowError = csv.RowError
+	// FileSizeError reports that File has Size bytes, which exceeds RecordMax.
+	FileSizeError = read.FileSizeError
+	// EntryError reports that the entry with this ID in a Redis Stream cannot become a record. Why is the reason.
+	EntryError = redis.EntryError
 )
 
-// Cutter cuts a file or a pipe into blocks of lines. Unlike a tap, it adds and drops no byte. With Binary it accepts zero bytes.
+// Cutter splits a file or a pipe into blocks of lines. Unlike a tap, it neither adds nor drops any byte. If Binary is
+// set, it accepts NUL bytes.
 type Cutter = text.Cutter
 
-// BlockBytesMax is the most that Config.BlockMax may be, in bytes.
+// MaxPlannedBlockBytes is the upper limit for Config.BlockMax, in bytes.
 const BlockBytesMax = text.MaxPlannedBlockBytes
 
-// ErrNoLines says that the input of a Cutter has a zero byte, or a line that is too long.
+// ErrNoLines reports that a Cutter cannot split its input, which has a NUL byte or a line that is too long.
 var ErrNoLines = text.ErrNoLines
 
-// File is a tap that reads one file to its end.
+// NewFileTap returns a tap that reads one file to its end.
 func File(path string, cfg Config) (stream.Tap, error) { return read.NewFileTap(path, cfg) }
 
-// Follow is a tap that reads the lines of a file as they are written, and through rotation, like `tail -n +1 -F`.
+// NewFollowTap returns a tap that reads the lines of a file as they are written, and follows log rotation, like
+// `tail -n +1 -F`.
 func Follow(path string, cfg Config) (stream.Tap, error) { return read.NewFollowTap(path, cfg) }
 
-// Glob is a tap that reads the files that patterns match.
+// NewGlobTap returns a tap that reads the files that match the patterns.
 func Glob(patterns []string, cfg Config) (stream.Tap, error) { return read.NewGlobTap(patterns, cfg) }
 
-// Objects is Glob for the objects of a store.
+// Objects is like Glob, but reads objects from a store.
 func Objects(store Store, patterns []string, cfg Config) (stream.Tap, error) {
 	return read.NewObjectsTap(store, patterns, cfg)
 }
 
-// Versions returns the version of each object that Objects would read now, by path.
+// Versions returns the current version of each object that Objects would read, by path.
 func Versions(ctx context.Context, store Store, patterns []string, cfg Config) (map[string]string, error) {
 	return read.ObjectVersions(ctx, store, patterns, cfg)
 }
 
-// Stdin is a tap that reads r once, and never closes it. What was not acked when the process ends is lost.
+// Stdin returns a tap that reads r once, and never closes it. Records that are not acked when the process exits are
+// lost.
 func Stdin(r io.Reader, cfg Config) (stream.Tap, error) { return text.Stdin(r, cfg) }
 
-// Program is a tap of the lines that a program prints. It restarts a program that fails.
+// Program returns a tap that reads the lines that a program prints. It restarts the program if that fails.
 func Program(name string, run RunProgram, cfg Config) (stream.Tap, error) {
 	return program.NewTap(name, run, cfg)
 }
 
-// Generate is a tap of numbered lines.
+// Generate returns a tap that generates numbered lines.
 func Generate(g Generated, cfg Config) (stream.Tap, error) { return generate.NewTap(g, cfg) }
 
-// HTTP is a tap that makes a record of the body of each POST.
+// HTTP returns a tap that turns the body of each POST request into a record.
 func HTTP(in HTTPListen, cfg Config) (stream.Tap, error) { return http.NewTap(in, cfg) }
 
-// Redis is a tap that makes a record of each entry of a stream.
+// Redis returns a tap that turns each entry of a Redis stream into a record.
 func Redis(in RedisStream, cfg Config) (stream.Tap, error) { return redis.NewTap(in, cfg) }
 
-// NewCutter returns a Cutter of f, which it never closes.
+// NewCutter returns a Cutter that reads f, and never closes it.
 func NewCutter(f *os.File, cfg Config) *Cutter { return text.NewCutter(f, cfg) }
 
-// NewSpread returns a Spread for an input of size bytes. The size is 0 if it is not known.
+// NewSpread returns a Spread for an input of size bytes. Pass 0 if the size is unknown.
 func NewSpread(size int64) *Spread { return text.NewSpread(size) }
 
-// Text reads the text of a file, and decompresses it if its name ends in .gz or .zst.
+// Text returns a reader of the contents of f, decompressed if its name ends in .gz or .zst.
 func Text(f *os.File) io.Reader { return text.Decompress(f) }
 
-// Unread returns how many bytes of f are left to read, or 0 unless it is a regular file.
+// RemainingBytes returns how many bytes of f remain to be read, or 0 if f is not a regular file.
 func Unread(f *os.File) int64 { return text.RemainingBytes(f) }
 
-// Size returns how many bytes a tap has to read. It returns 0 if the tap has no end, or if that is not known, as for compressed files and CSV.
+// Size returns how many bytes a tap will read. It returns 0 if the tap is unbounded or the size is unknown, as for
+// compressed files and CSV.
 func Size(t *spec.Tap) int64 {
 	if traits := kinds.TapTraits(t); traits.Size != nil && !traits.Endless && !t.CSV && t.Events == nil && t.JSON == "" {
 		return traits.Size()

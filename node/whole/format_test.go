@@ -8,12 +8,12 @@ import (
 	"weir/stream"
 )
 
-// A role with another format may follow only when the results of the last one are made.
-func TestAnotherFormat(t *testing.T) {
-	cfg := Config{Dir: t.TempDir(), Run: count, Format: "a", Pure: true}
+// A role with a different format may reuse a directory only after the old inputs have been turned into results.
+func TestFormatChangeRequiresConsumedInputs(t *testing.T) {
+	cfg := Config{Dir: t.TempDir(), Run: countLines, Format: "a", Pure: true}
 	other := cfg
 	other.Format = "b"
-	h := begin(t, cfg, true)
+	h := startTestRole(t, cfg, true)
 	h.write("x1", "x2")
 	h.sink.Close()
 
@@ -21,16 +21,16 @@ func TestAnotherFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := sink.(stream.FileSink).Begin(t.Context(), false); !errors.Is(err, errFormat) {
+	if err := sink.(stream.FileSink).Begin(t.Context(), false); !errors.Is(err, errFormatMismatch) {
 		t.Fatalf("another format begins with %v", err)
 	}
 
-	h = begin(t, cfg, false)
+	h = startTestRole(t, cfg, false)
 	h.write("x3")
 	h.tap.End()
 	if got, _ := h.read(nil, 2); !slices.Equal(got, []string{"x 3", "end"}) {
 		t.Errorf("got %q", got)
 	}
 	h.sink.Close()
-	begin(t, other, false)
+	startTestRole(t, other, false)
 }

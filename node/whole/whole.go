@@ -1,20 +1,24 @@
-// Package whole is a role that needs its whole input, as sort and wc do. It has two halves:
+// Package whole implements whole-input roles (`mode: whole`), whose program must see all its input before its output is
+// complete, as sort and wc do. Such a role consists of a sink and a tap (source):
 //
-//	records ──> sink: the input, a file ──> program ──> the result, a file ──> tap, once all input is there ──> records
+//	records ──> sink ──> input file ──> program ──> result file ──> tap ──> records
 //
-// The halves are an ordinary file sink and an ordinary file tap. So the input has each record once, a node that starts again goes
-// on with both files, and the program runs again only if its node died before the result was whole.
+// The tap emits the result once the input is complete. Both halves are built on the ordinary file sink and file tap. As
+// a consequence, the input holds each record exactly once, a restarted node resumes with both files, and the program
+// is rerun only if the node died before the result was complete.
 //
-// An input in a temporary directory ends with its node. So the program need not wait for the whole input there: it reads what is
-// written at once. If it fails, it runs again over the input.
+// An input in a temporary directory does not outlive its node. In that case the program need not wait for the complete
+// input: it runs eagerly, and reads records as they are written. If it fails, it is rerun over the input file.
 //
-// Config.Every cuts the input: input.0 has the records of the first period, input.1 those of the next one that has any. Each has a
-// result of its own, and the tap reads these one after the other. Records that come after the end of the input, such as those of a
-// second run or of a replay, begin another input in the same way.
+// A role may have a sequence of numbered inputs. Records are appended to the active input until it is sealed, and each
+// sealed input yields the result of the same number. The tap reads the results in order. With Config.Every, input.0
+// holds the records of the first period, input.1 those of the next period that has any, and so on. Records that arrive
+// after the end of the input, for example from a second run or a replay, start a new input in the same way.
 //
-// No file is trusted. Each has a checksum of what was written to it (sum.go), and a difference fails the run.
+// No file is trusted. Each has a checksum of what was written to it (checksum.go), and a mismatch fails the run.
 //
-// A shard of a role keeps its inputs and results in a store instead (stored.go), so that another node can continue.
+// A shard of a role stores its inputs and results in a key-value store instead (backend_store.go), so that another node
+// can take over.
 package whole
 
 import (
@@ -23,18 +27,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/atomicfile"
 	"weir/internal/base/timeparse"
 	"weir/internal/base/wait"
 	"weir/node/sink"
@@ -42,113 +41,137 @@ import (
 	"weir/stream"
 )
 
-// Config says where a role keeps its input, and which program reads it. Node, Tap and one of Run and Print are needed.
+// Config configures where a role stores its input, and which program reads it. Node, Tap, and one of Run and Print are
+// required.
 type Config struct {
-	Dir      string // keeps inputs and results; "" = one that is made, and removed at the end
-	Node     string // each node has an input of its own
-	Run      Run
-	Every    time.Duration  // the program runs over the records of each such period, by the node's clock; 0 = once, over all
-	Zone     *time.Location // by whose clocks the periods begin; nil = UTC
-	Attempts int            // how often the program may fail; 0 = stream.AttemptsDefault
-	Backoff  stream.Backoff // between two of its attempts
-	Tap      tap.Config
-	Log      *slog.Logger // nil = discard
+	// Dir holds the inputs and results. If it is empty, a temporary directory is created, and removed at the end.
+	Dir string
+	// Node is the name of this node. Each node of a role has its own input.
+	Node string
+	// Run runs the program.
+	Run Run
+	// Every is the length of a period, by the node's clock. The program runs over the records of each period. If Every is
+	// 0, it runs once over all records.
+	Every time.Duration
+	// Zone is the time zone to which periods are aligned. Nil means UTC.
+	Zone *time.Location
+	// Attempts is how many failures of the program fail the role. 0 means stream.AttemptsDefault.
+	Attempts int
+	// Backoff sets the delay between attempts.
+	Backoff stream.Backoff
+	// Tap configures how a result is split into records.
+	Tap tap.Config
+	// Log may be nil, which discards the log.
+	Log *slog.Logger
 
-	// Exact says that only sinks which know sink.HeaderUnended take the results, in order. These then get them to the byte.
+	// Exact indicates that the results go, in order, only to sinks that understand sink.HeaderUnended. Those sinks then
+	// reproduce the results byte for byte.
 	Exact bool
-	// Beside says that other results go to the same sinks. A result of text then ends with a newline, so that no lines are joined.
+	// Beside indicates that those sinks are shared with other results. A text result then always ends with a newline, so
+	// that its last line is not joined to the first line of another.
 	Beside bool
 
-	// Print takes the place of Run for a program within this process. Its stdout is no pipe, which would also stop the clock of
-	// testing/synctest.
+	// Print replaces Run for a program that is a function in this process. Its stdout is not a pipe, which among other
+	// things would stop the fake clock of testing/synctest.
 	Print func(ctx context.Context, stdin io.Reader, stdout io.Writer) error
-	// Pure says that the program does nothing but print. Then it reads the first input as that is written, also with a Dir.
+	// Pure indicates that the program has no effect besides its output. It then reads the first input eagerly, while that
+	// is being written, even if Dir is set.
 	Pure bool
-	// Format names what the records mean, where only one program can read them. The role refuses a Dir that has records of another.
+	// Format identifies the encoding of the records, if only one particular program can read them. The role rejects a Dir
+	// that holds records of another format.
 	Format string
-	// Reads reports whether the program can also read the records of another Format; nil: it cannot.
+	// Reads reports whether the program can also read records of another Format. Nil means that it cannot.
 	Reads func(format string) bool
-	// Replaces says that each result replaces the one before it, so it must be of all records so far. Unless the role has kept
-	// them, it refuses records that come after its first result.
+	// Replaces indicates that each result replaces the previous one, and must therefore cover all records so far. Unless
+	// the role has retained those records, it rejects records that arrive after its first result.
 	Replaces bool
-	// Accumulates keeps all inputs, and has the program read the earlier ones before each new one.
+	// Accumulates retains all inputs, and makes the program read the earlier ones before each new one.
 	Accumulates bool
 
-	Disk sink.Disk // for a simulator: it writes the inputs and results, which must be files of this machine
+	// Disk lets a simulator intercept the writes to inputs and results. These must still be real files on this machine.
+	Disk sink.Disk
 }
 
-// Run runs the program once. An error that is a stream.Retry is not the program's fault.
+// Run runs the program once. An error that is a stream.Retry does not count as a failure of the program.
 type Run = func(ctx context.Context, stdin, stdout *os.File) error
 
-// role is both halves.
-type role struct {
-	cfg    Config
-	keeper keeper
-	create func(path string) (resultFile, error)
-	wake   chan struct{} // a flag: the reader may have something to do
-	late   chan struct{} // a flag: records came while over was set
-	writes atomic.Uint64 // that have succeeded
+// wholeRole is the state that the sink and the tap of a whole-input role share. The sink appends to the active input.
+// The tap's reader waits until that input is sealed, runs the program over it, and reads the result.
+//
+// The lock order is mu, then statusMu.
+type wholeRole struct {
+	cfg          Config
+	backend      storageBackend
+	createFile   func(path string) (resultFile, error) // creates the file for a result
+	readerWakeup chan struct{}                         // signaled when the reader may be able to proceed
+	lateInput    chan struct{}                         // signaled when records arrive while inputEnded is set
+	writeCount   atomic.Uint64                         // successful writes
 
-	mu     lock      // held while the disk or a copy is waited for
-	spool  spool     // writes input.<number>; nil: Begin was not called
-	sum    sum       // of that input
-	number int       // all inputs before it are cut
-	last   time.Time // when the last records came to it; zero: it has none
-	over   bool      // all input is there
-	later  bool      // an earlier state of the role has given results
-	kept   int       // the results before it are removed
-	early  *process  // reads the input as it is written; nil: none does
+	// mu protects the fields below, up to statusMu. It is held while waiting for the disk or for a replica.
+	mu                chanMutex
+	spool             spoolFile   // writes the active input; nil until Begin is called
+	inputSum          checksum    // of the active input
+	activeInput       int         // number of the input being appended to; all earlier ones are sealed
+	lastWriteAt       time.Time   // zero if the active input has no records
+	inputEnded        bool        // the sink has received all input
+	hasEarlierResults bool        // the role produced results before it had its present state
+	oldestResult      int         // results with lower numbers have been removed
+	eagerRun          *programRun // the program, if it is reading the input while that is written
 
-	shown sync.Mutex // guards what the status shows, also while the disk hangs
-	dir   string     // has the files; "": there is none yet
-	runs  bool       // the program does
-	fault string     // why something is tried again; "": nothing is
+	// statusMu protects the fields below. It is separate from mu, so that the status is available while the disk hangs.
+	statusMu       sync.Mutex
+	dir            string // holds the files; empty if it has not been created yet
+	programRunning bool
+	retryReason    string // why an operation is being retried; empty if none is
 
-	open    bool // input.<number> has records
-	cuts    int  // number
-	force   bool // the period ends now
-	reading int  // the result that is read
+	activeHasRecords bool
+	sealedInputs     int  // a copy of activeInput
+	sealRequested    bool // end the current period immediately
+	readingResult    int  // number of the result that the reader is at
 }
 
-// lock is a mutex under which the clock of testing/synctest advances.
-type lock chan struct{}
+// chanMutex is a mutex built on a channel. Unlike with sync.Mutex, the fake clock of testing/synctest advances while a
+// goroutine waits for it.
+type chanMutex chan struct{}
 
-func (l lock) Lock()   { l <- struct{}{} }
-func (l lock) Unlock() { <-l }
+func (l chanMutex) Lock()   { l <- struct{}{} }
+func (l chanMutex) Unlock() { <-l }
 
-// keeper has the inputs and results of a role, by their numbers: in files, or in a store. Either way a result is read from a file.
-type keeper interface {
-	// writeLocked adds records to the newest input, and nextLocked begins the one after it.
-	writeLocked(ctx context.Context, rs []stream.Record, seen stream.Seen, now time.Time) error
-	nextLocked() error
+// storageBackend stores the numbered inputs and results of a role, either in files or in a shard's key-value store. In
+// both cases, a result is read from a local file.
+type storageBackend interface {
+	// appendLocked appends records to the active input.
+	appendLocked(ctx context.Context, rs []stream.Record, seen stream.Seen, now time.Time) error
+	// startNextInputLocked seals the active input, and creates the next one.
+	startNextInputLocked() error
 	hasInput(n int) bool
-	openInput(n int) (source, error)
-	// inputBytes returns the size of all inputs. The caller holds shown.
+	openInput(n int) (inputReader, error)
+	// inputBytes returns the total size of all inputs. The caller must hold statusMu.
 	inputBytes() int64
 
-	// keepResult makes a result durable, and then gives its file its name.
-	keepResult(ctx context.Context, n int, res *result) error
-	// findResult reports whether a result was kept. If so, its file is there.
-	findResult(ctx context.Context, n int) (bool, error)
-	// dropInput removes what is no longer needed once an input has its result.
-	dropInput(n int)
-	dropResult(n int)
+	// commitResult makes a result durable, and then renames its file to the final name.
+	commitResult(ctx context.Context, n int, res *resultWriter) error
+	// ensureResultFile reports whether result n has been committed. If so, its local file exists afterwards.
+	ensureResultFile(ctx context.Context, n int) (bool, error)
+	// releaseInput removes whatever is no longer needed once input n has its result.
+	releaseInput(n int)
+	removeResult(n int)
 
-	// These are the methods of the tap.
+	// The remaining methods implement Kept, Note and Noted of stream.SpoolTap.
 	IsDurable() bool
 	SaveNote([]byte) error
 	LoadNote() []byte
 }
 
-// source reads an input. After io.EOF it continues with what has been added since.
-type source interface {
+// inputReader reads one input. After io.EOF, a further Read returns whatever has been appended since.
+type inputReader interface {
 	io.ReadCloser
-	// check returns an error unless the input was read as it was written.
-	check() error
+	// verify returns an error unless the input's contents match what was written.
+	verify() error
 }
 
-// spool is a sink.OpenFile.
-type spool interface {
+// spoolFile is the part of the sink from sink.OpenFile that the role uses to write its inputs.
+type spoolFile interface {
 	stream.Sink
 	Begin(ctx context.Context, fresh bool) error
 	Intact() error
@@ -156,306 +179,150 @@ type spool interface {
 	Next(path string) error
 }
 
-func (r *role) input(n int) string   { return filepath.Join(r.dir, fmt.Sprintf("input.%d", n)) }
-func (r *role) journal(n int) string { return filepath.Join(r.dir, fmt.Sprintf(".input.%d.seen", n)) }
-func (r *role) result(n int) string  { return filepath.Join(r.dir, fmt.Sprintf("result.%d", n)) }
+func (r *wholeRole) inputPath(n int) string { return filepath.Join(r.dir, fmt.Sprintf("input.%d", n)) }
 
-// New makes the two halves of a role. The tap is a stream.SpoolTap.
-// The example "wholeInput" of package node shows how to run them.
+// journalPath returns the file in which the file sink records which record IDs input n contains.
+func (r *wholeRole) journalPath(n int) string {
+	return filepath.Join(r.dir, fmt.Sprintf(".input.%d.seen", n))
+}
+func (r *wholeRole) resultPath(n int) string {
+	return filepath.Join(r.dir, fmt.Sprintf("result.%d", n))
+}
+
+// New returns the tap and the sink of a whole-input role. The tap also implements stream.SpoolTap. The example
+// "wholeInput" in package node shows how to run them.
 func New(cfg Config) (stream.WholeTap, stream.Sink, error) {
 	if cfg.Dir != "" {
 		if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 			return nil, nil, fmt.Errorf("keep the input of a role: %w", err)
 		}
 	}
-	r := newRole(cfg)
-	r.keeper = files{r}
-	r.create = r.createResult
-	return &output{r}, &input{r}, nil
+	r := newWholeRole(cfg)
+	r.backend = fileBackend{r}
+	r.createFile = r.createResult
+	return &resultTap{r}, &inputSink{r}, nil
 }
 
-func newRole(cfg Config) *role {
+func newWholeRole(cfg Config) *wholeRole {
 	if cfg.Attempts <= 0 {
 		cfg.Attempts = stream.AttemptsDefault
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	cfg.Zone = cmp.Or(cfg.Zone, time.UTC)
-	return &role{cfg: cfg, dir: cfg.Dir, mu: make(lock, 1), wake: make(chan struct{}, 1), late: make(chan struct{}, 1)}
+	return &wholeRole{cfg: cfg, dir: cfg.Dir, mu: make(chanMutex, 1), readerWakeup: make(chan struct{}, 1), lateInput: make(chan struct{}, 1)}
 }
 
-// input is the sink of a role.
-type input struct{ role *role }
+// publishStatusLocked copies the state of the active input to the fields that statusMu protects.
+func (r *wholeRole) publishStatusLocked() {
+	r.statusMu.Lock()
+	defer r.statusMu.Unlock()
+	r.activeHasRecords, r.sealedInputs = !r.lastWriteAt.IsZero(), r.activeInput
+	r.sealRequested = r.sealRequested && r.activeHasRecords
+}
 
-// Path names the input by its node. Another node of the role has another input.
-func (in *input) Path() string { return "/input of/" + in.role.cfg.Node }
-
-// Begin goes on with the newest input, or removes all for a fresh run.
-func (in *input) Begin(ctx context.Context, fresh bool) error {
-	r := in.role
+// writeRecords implements the sink's Write for both backends. It first seals the active input if its period is over.
+func (r *wholeRole) writeRecords(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.spool != nil { // it could not begin
-		_ = r.spool.Close()
-		r.spool = nil
-	}
-	if err := r.prepare(fresh); err != nil {
+	now := time.Now() // Take the time before writing: under load, every period ends during a write.
+	if err := r.sealIfDueLocked(now); err != nil {
 		return err
 	}
-	if err := r.checkFormat(); err != nil {
+	if r.cfg.Replaces && r.inputSum.Bytes == 0 && r.earlierInputCount(r.activeInput) < r.activeInput {
+		return &stream.ConfigError{Err: errLateRecords}
+	}
+	if err := r.backend.appendLocked(ctx, rs, seen, now); err != nil {
 		return err
 	}
-	file, err := sink.OpenFile(sink.FileConfig{Path: r.input(r.number), Hasty: r.cfg.Dir == "", Disk: r.cfg.Disk, Log: r.cfg.Log})
-	if err != nil {
-		return err
+	r.lastWriteAt = now
+	r.publishStatusLocked()
+	if r.writeCount.Add(1); r.inputEnded {
+		r.inputEnded = false
+		wait.Notify(r.lateInput)
 	}
-	r.spool = file.(spool) // it is a regular file
-	if !fresh {
-		if err := r.spool.Intact(); err != nil {
-			return damaged(r.input(r.number), err)
-		}
-	}
-	before, err := os.Stat(r.input(r.number))
-	if err == nil {
-		err = r.spool.Begin(ctx, fresh)
-	}
-	if err == nil {
-		err = r.resumeSumLocked()
-	}
-	r.last, r.kept, r.over = time.Time{}, 0, false
-	if err == nil && r.sum.Bytes > 0 {
-		r.last = before.ModTime()
-	}
-	r.reads(0)
-	r.showLocked()
-	return err
-}
-
-// resumeSumLocked checks the newest input against its sum, which may lack the last writes, and adds those.
-func (r *role) resumeSumLocked() error {
-	path := r.input(r.number)
-	want, _, err := loadSum(path)
-	if err != nil {
-		return err
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return damaged(path, err)
-	}
-	defer f.Close() // it is only read
-	r.sum = sum{}
-	err = r.sum.read(f, want.Bytes)
-	known := r.sum
-	if err = cmp.Or(err, r.sum.read(f, math.MaxInt64)); err != nil {
-		return damaged(path, err)
-	}
-	if err := want.match(path, known); err != nil {
-		return err
-	}
-	return r.sum.save(path, false)
-}
-
-// showLocked tells Holds of a change.
-func (r *role) showLocked() {
-	r.shown.Lock()
-	defer r.shown.Unlock()
-	r.open, r.cuts = !r.last.IsZero(), r.number
-	r.force = r.force && r.open
-}
-
-func (r *role) setDir(dir string) {
-	r.shown.Lock()
-	defer r.shown.Unlock()
-	r.dir = dir
-}
-
-// prepare finds the newest input, or empties the directory.
-func (r *role) prepare(fresh bool) (err error) {
-	r.number = -1
-	if r.dir == "" && fresh {
-		dir, err := os.MkdirTemp("", "weir-")
-		if err != nil {
-			return sink.DiskFailed(os.TempDir(), err)
-		}
-		r.setDir(dir)
-	}
-	files, err := os.ReadDir(r.dir)
-	for _, f := range files {
-		if fresh {
-			if info, _ := f.Info(); info != nil && info.Size() > 0 && strings.HasPrefix(f.Name(), "input.") {
-				r.cfg.Log.Warn("the run begins anew: lines that an earlier run has gathered are dropped", "dir", r.dir, "bytes", info.Size())
-			}
-			err = errors.Join(err, os.Remove(filepath.Join(r.dir, f.Name())))
-		} else if name, ok := strings.CutSuffix(f.Name(), ".seen"); ok {
-			n, _ := strconv.Atoi(strings.TrimPrefix(name, ".input."))
-			r.number = max(r.number, n)
-		}
-	}
-	switch {
-	case fresh && err != nil:
-		return sink.DiskFailed(r.dir, err)
-	case fresh:
-		r.number = 0
-	case r.number < 0:
-		return &stream.ConfigError{Err: errors.New("the input that this node had is lost with it: start over with --from-start, and keep a --data-dir if nodes may die")}
-	default:
-		if next, err := os.Stat(r.input(r.number + 1)); err == nil && next.Size() > 0 {
-			return damaged(r.journal(r.number+1), fs.ErrNotExist)
-		}
-	}
+	r.feedEagerRunLocked(ctx)
 	return nil
 }
 
-func (in *input) Load(ctx context.Context, source uint64) ([]byte, error) {
-	in.role.mu.Lock()
-	defer in.role.mu.Unlock()
-	return in.role.spool.Load(ctx, source)
-}
-
-func (in *input) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	return in.role.write(ctx, rs, seen)
-}
-
-func (r *role) write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	now := time.Now() // not after the Write: under load, each period ends during one
-	if err := r.cutLocked(now); err != nil {
-		return err
-	}
-	if r.cfg.Replaces && r.sum.Bytes == 0 && r.earlier(r.number) < r.number {
-		return &stream.ConfigError{Err: errPart}
-	}
-	if err := r.keeper.writeLocked(ctx, rs, seen, now); err != nil {
-		return err
-	}
-	r.last = now
-	r.showLocked()
-	if r.writes.Add(1); r.over {
-		r.over = false
-		wait.Notify(r.late)
-	}
-	r.feedLocked(ctx)
-	return nil
-}
-
-// errPart refuses late records whose result would replace that of all earlier ones.
-var errPart = errors.New("lines have come after its result, and upsert would replace that by the result of these alone: " +
+// errLateRecords rejects late records whose result would replace the result of all earlier records.
+var errLateRecords = errors.New("lines have come after its result, and upsert would replace that by the result of these alone: " +
 	"read all input again with --from-start")
 
-// earlier returns how many inputs the program reads before input n: all of them, or none if the role has not kept all.
-func (r *role) earlier(n int) int {
+// earlierInputCount returns how many earlier inputs the program reads before input n. That is all n of them if the role
+// accumulates its inputs and still has every one, and otherwise 0.
+func (r *wholeRole) earlierInputCount(n int) int {
 	if !r.cfg.Accumulates {
 		return 0
 	}
 	for i := range n {
-		if !r.keeper.hasInput(i) {
+		if !r.backend.hasInput(i) {
 			return 0
 		}
 	}
 	return n
 }
 
-// feedLocked has the program read what is new, if it need not wait for the rest. The records are written, so an error must not bring them
-// again: runOnce starts a program that does not start here, and meets the error of feed.
-func (r *role) feedLocked(ctx context.Context) {
-	simulated := r.cfg.Disk != nil // A program that waits at its pipe would stop virtual time.
-	if r.cfg.Dir != "" && !r.cfg.Pure || r.cfg.Every > 0 || r.number > 0 || simulated {
+// feedEagerRunLocked passes new input to the program, if the program may run before the input is complete. It ignores
+// errors, because the records are already written, and a failed Write would have them delivered again. runOnce later
+// starts a program that failed to start here, and encounters any error of feed again.
+func (r *wholeRole) feedEagerRunLocked(ctx context.Context) {
+	simulated := r.cfg.Disk != nil // A program that blocks on its pipe would stop virtual time.
+	if r.cfg.Dir != "" && !r.cfg.Pure || r.cfg.Every > 0 || r.activeInput > 0 || simulated {
 		return
 	}
-	if r.early == nil {
-		p, err := r.start(context.WithoutCancel(ctx), r.number) // Close ends it
+	if r.eagerRun == nil {
+		p, err := r.startProgram(context.WithoutCancel(ctx), r.activeInput) // Close stops the program.
 		if err != nil {
 			return
 		}
-		r.early = p
+		r.eagerRun = p
 	}
-	defer context.AfterFunc(ctx, r.early.kill)() // so that the program cannot hold us up
-	_ = r.early.feed()
+	defer context.AfterFunc(ctx, r.eagerRun.kill)() // A program that does not read must not block us forever.
+	_ = r.eagerRun.feed()
 }
 
-// cutLocked cuts the input if the period of its last records is over.
-func (r *role) cutLocked(now time.Time) error {
-	r.shown.Lock()
-	force := r.force
-	r.shown.Unlock()
-	if r.cfg.Every == 0 || r.last.IsZero() || !force && r.periodEnd(now).Equal(r.periodEnd(r.last)) {
+// sealIfDueLocked seals the active input if the period of its last records is over, or if a seal was requested.
+func (r *wholeRole) sealIfDueLocked(now time.Time) error {
+	r.statusMu.Lock()
+	requested := r.sealRequested
+	r.statusMu.Unlock()
+	if r.cfg.Every == 0 || r.lastWriteAt.IsZero() || !requested && r.periodEnd(now).Equal(r.periodEnd(r.lastWriteAt)) {
 		return nil
 	}
-	return r.nextLocked()
+	return r.sealLocked()
 }
 
-func (r *role) periodEnd(t time.Time) time.Time {
+func (r *wholeRole) periodEnd(t time.Time) time.Time {
 	return timeparse.PeriodEnd(t, r.cfg.Every, r.cfg.Zone)
 }
 
-// nextLocked has what comes from now on go to another input.
-func (r *role) nextLocked() error {
-	err := r.keeper.nextLocked()
+// sealLocked seals the active input, so that further records go to the next one.
+func (r *wholeRole) sealLocked() error {
+	err := r.backend.startNextInputLocked()
 	if err == nil {
-		r.number++
-		r.last, r.sum = time.Time{}, sum{}
-		r.showLocked()
-		wait.Notify(r.wake)
+		r.activeInput++
+		r.lastWriteAt, r.inputSum = time.Time{}, checksum{}
+		r.publishStatusLocked()
+		wait.Notify(r.readerWakeup)
 	}
 	return err
 }
 
-func (in *input) Close() error {
-	r := in.role
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.spool == nil {
-		return nil
-	}
-	err := r.spool.Close()
-	r.spool = nil
-	r.stopEarlyLocked()
-	if r.cfg.Dir == "" {
-		err = errors.Join(err, os.RemoveAll(r.dir))
-		r.setDir("")
-	}
-	return err
-}
-
-// stopEarlyLocked ends the program that reads the input as it is written.
-func (r *role) stopEarlyLocked() {
-	if r.early != nil {
-		r.early.kill()
-		_ = r.early.end() // nobody needs it any more
-		r.early.result.drop()
-		r.early = nil
+// stopEagerRunLocked kills the eagerly running program, if there is one, and discards its output.
+func (r *wholeRole) stopEagerRunLocked() {
+	if r.eagerRun != nil {
+		r.eagerRun.kill()
+		_ = r.eagerRun.finish() // The result is no longer needed.
+		r.eagerRun.result.discard()
+		r.eagerRun = nil
 	}
 }
 
-// errFormat says that inputs were written for another program.
-var errFormat = errors.New("it holds partial sums of another aggregate: run with the earlier file and variables until its rows are out, " +
+// errFormatMismatch reports that the stored inputs were written for a different program.
+var errFormatMismatch = errors.New("it holds partial sums of another aggregate: run with the earlier file and variables until its rows are out, " +
 	"or start over with --from-start")
 
-// knowsFormat reports whether the program can read records of a format.
-func (r *role) knowsFormat(format string) bool {
+// canReadFormat reports whether the program can read records of the given format.
+func (r *wholeRole) canReadFormat(format string) bool {
 	return format == r.cfg.Format || r.cfg.Reads != nil && r.cfg.Reads(format)
-}
-
-// checkFormat notes Config.Format beside the inputs. It fails if an input has records of another format.
-func (r *role) checkFormat() error {
-	if r.cfg.Format == "" || r.cfg.Dir == "" {
-		return nil
-	}
-	path := filepath.Join(r.dir, "format")
-	was, err := os.ReadFile(path)
-	switch {
-	case r.knowsFormat(string(was)):
-		return nil
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return damaged(path, err)
-	}
-	for n := range r.number + 1 {
-		if input, err := os.Stat(r.input(n)); err == nil && input.Size() > 0 {
-			return &stream.ConfigError{Err: errFormat}
-		}
-	}
-	if err := atomicfile.Replace(path, []byte(r.cfg.Format), true); err != nil {
-		return sink.DiskFailed(path, err)
-	}
-	return nil
 }

@@ -12,8 +12,8 @@ import (
 	"weir/topology"
 )
 
-// TestProgramForEachLine has a tap wait for a program that is always busy.
-func TestProgramForEachLine(t *testing.T) {
+// A tap is blocked by a program that is always busy. Blocks are only advised if the program starts once per line.
+func TestBlocksAreAdvisedForProgramPerLine(t *testing.T) {
 	graph, _ := topology.Parse("in -> w -> out")
 	for _, c := range []struct {
 		records string
@@ -36,8 +36,8 @@ func TestProgramForEachLine(t *testing.T) {
 	}
 }
 
-// TestStanding has a pipeline stand in ways that no role shows by its times. None is called healthy.
-func TestStanding(t *testing.T) {
+// The pipeline stalls in ways that no role's timings reveal. Only the case that is simply idle may count as healthy.
+func TestStalledPipelineIsNotReportedHealthy(t *testing.T) {
 	graph, _ := topology.Parse("in -> w -> out")
 	for name, c := range map[string]struct {
 		edge   api.Edge
@@ -71,8 +71,8 @@ func TestStanding(t *testing.T) {
 	}
 }
 
-// TestCrampedLink has a tap wait for a far link, while the sink looks busy and the network loses packets.
-func TestCrampedLink(t *testing.T) {
+// A tap is blocked by a high-latency link, while the sink looks busy and the network loses packets.
+func TestMemoryLimitedLinkIsBlamedFirst(t *testing.T) {
 	graph, _ := topology.Parse("in -> out")
 	p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}}}
 	s := &consensus.State{
@@ -82,7 +82,7 @@ func TestCrampedLink(t *testing.T) {
 	const trip = 50 * time.Millisecond
 	blocked, busy, idle := stream.Times{Handlers: 1, Blocked: Window}, stream.Times{Handlers: 1, Busy: Window}, stream.Times{Handlers: 1, Idle: Window}
 	for name, c := range map[string]struct {
-		cramped   *stream.Cramped
+		lowMem    *stream.Cramped
 		tap, sink stream.Times
 		cause     api.Cause
 		advice    string
@@ -93,7 +93,7 @@ func TestCrampedLink(t *testing.T) {
 		"slow sink":     {nil, blocked, busy, api.CauseSlowSink, ""},
 		"lost packets":  {nil, blocked, idle, api.CauseNetworkLoss, ""},
 	} {
-		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Acked: 50, Cramped: c.cramped})
+		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Acked: 50, Cramped: c.lowMem})
 		a := report.Node{ID: "a", Roles: []report.Role{{Pipeline: "p", Role: "in", Tap: true, Times: c.tap, Edges: []report.Edge{edge}}}}
 		if c.tap == blocked {
 			a.Paths = map[topology.NodeID]report.Path{"b": {Sent: 100, Lost: 10}}

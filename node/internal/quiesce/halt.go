@@ -7,103 +7,109 @@ import (
 	"weir/topology"
 )
 
-// Halt asks a node to halt the slow ones among some roles of a pipeline, and how far it is. It is repeated until the asker ends.
+// Halt is the request that tells a node to halt those of the listed roles that are slow, and to report back. A halted
+// role finishes its calls in flight but starts no new ones, so that a shutdown need not wait for its entire queue. The
+// sender repeats the request until it exits.
 type Halt struct {
 	Pipeline string   `json:"pipeline"`
-	Roles    []string `json:"roles"`  // Without any, it only asks.
-	Ends     bool     `json:"ends"`   // The whole run ends, so no other node could take the records.
-	Begun    bool     `json:"begun"`  // Some role has halted, so merges must not give up on their parts.
-	Stores   bool     `json:"stores"` // Nothing else works any more, so sinks must store their buffers.
+	Roles    []string `json:"roles"`  // If empty, the request only queries the status.
+	Ends     bool     `json:"ends"`   // The entire run is ending, so no other node could take over the records.
+	Begun    bool     `json:"begun"`  // Some role has halted, so merges must not time out on missing parts.
+	Stores   bool     `json:"stores"` // All other work has stopped, so sinks must flush their buffers.
 }
 
-// Halted is how far a node is with the halt of a pipeline.
+// Halted is the response to a Halt. It reports the progress of a pipeline's halt on one node.
 type Halted struct {
-	Holding   []string `json:"holding"`   // These roles have halted, and keep their records.
-	Returning []string `json:"returning"` // These have halted, and give their records to other nodes.
-	Open      []string `json:"open"`      // These go on.
-	Reading   []string `json:"reading"`   // These are taps or roles with state whose records are not all acked.
-	Calls     bool     `json:"calls"`     // A role that has halted has calls in flight.
-	Works     bool     `json:"works"`     // Any role works.
-	Buffers   bool     `json:"buffers"`   // A sink has records that it has not stored.
-	Progress  uint64   `json:"progress"`  // It changes with each record that is handled or acked.
+	Holding   []string `json:"holding"`   // Halted roles that keep their queued records.
+	Returning []string `json:"returning"` // Halted roles that return their queued records, for other nodes.
+	Open      []string `json:"open"`      // Roles that have not halted.
+	Reading   []string `json:"reading"`   // Sources (taps and stateful roles) that have unacked records.
+	Calls     bool     `json:"calls"`     // A halted role has calls in flight.
+	Works     bool     `json:"works"`     // Some role is processing records.
+	Buffers   bool     `json:"buffers"`   // A sink has buffered records that it has not flushed.
+	Progress  uint64   `json:"progress"`  // A counter that changes whenever a record is handled or acked.
 
-	Longest time.Duration `json:"longest"` // No call of a role that has halted has taken longer so far.
+	Longest time.Duration `json:"longest"` // The longest call of a halted role so far.
 }
 
-// HaltResult is what a round of answers says of a halt.
+// HaltResult is the conclusion from one round of Halted responses.
 type HaltResult struct {
-	Begun, Calls bool
-	Stores       bool     // All that can still happen is that sinks store their buffers.
-	Held         []string // No record will pass these roles, and nothing else moves. It is empty until then.
-	Reading      []string
-	Longest      time.Duration
+	Begun, Calls bool          // Some role has halted; a halted role has calls in flight.
+	Stores       bool          // The only remaining work is for sinks to flush their buffers.
+	Held         []string      // Roles that no record will pass. Empty until all other activity has stopped.
+	Reading      []string      // Sources with unacked records, on all nodes.
+	Longest      time.Duration // The longest call of a halted role, on any node.
 }
 
-// HaltDetector follows rounds of answers to a Halt.
+// HaltDetector decides, from successive rounds of Halted responses, when a halted pipeline has become idle.
 type HaltDetector struct {
-	// Still is how long nothing may have moved. Records and acks on their way between nodes show in no answer.
+	// Still is how long there must be no activity on any node. One idle round is not enough, because records and acks in
+	// transit between nodes appear in no response.
 	Still time.Duration
 
-	progress uint64
-	moved    time.Time
+	progress     uint64 // sum of all Progress counters in the last round
+	lastActiveAt time.Time
 }
 
-// Observe judges the answers of a round. complete says that no node was silent.
-func (j *HaltDetector) Observe(answers map[topology.NodeID]Halted, complete bool, now time.Time) HaltResult {
+// Observe evaluates one round of responses. complete means that every node responded. An incomplete round counts as
+// activity.
+func (d *HaltDetector) Observe(statuses map[topology.NodeID]Halted, complete bool, now time.Time) HaltResult {
 	var all Halted
-	for _, a := range answers {
-		all.Holding = append(all.Holding, a.Holding...)
-		all.Returning = append(all.Returning, a.Returning...)
-		all.Open = append(all.Open, a.Open...)
-		all.Reading = append(all.Reading, a.Reading...)
-		all.Calls = all.Calls || a.Calls
-		all.Works = all.Works || a.Works
-		all.Buffers = all.Buffers || a.Buffers
-		all.Progress += a.Progress
-		all.Longest = max(all.Longest, a.Longest)
+	for _, st := range statuses {
+		all.Holding = append(all.Holding, st.Holding...)
+		all.Returning = append(all.Returning, st.Returning...)
+		all.Open = append(all.Open, st.Open...)
+		all.Reading = append(all.Reading, st.Reading...)
+		all.Calls = all.Calls || st.Calls
+		all.Works = all.Works || st.Works
+		all.Buffers = all.Buffers || st.Buffers
+		all.Progress += st.Progress
+		all.Longest = max(all.Longest, st.Longest)
 	}
-	if !complete || all.Works || all.Progress != j.progress || j.moved.IsZero() {
-		j.progress = all.Progress
-		j.moved = now
+	if !complete || all.Works || all.Progress != d.progress || d.lastActiveAt.IsZero() {
+		d.progress = all.Progress
+		d.lastActiveAt = now
 	}
-	v := HaltResult{Begun: len(all.Holding)+len(all.Returning) > 0, Calls: all.Calls, Reading: all.Reading, Longest: all.Longest}
-	if !v.Begun || now.Sub(j.moved) < j.Still {
-		return v
+	result := HaltResult{Begun: len(all.Holding)+len(all.Returning) > 0, Calls: all.Calls, Reading: all.Reading, Longest: all.Longest}
+	if !result.Begun || now.Sub(d.lastActiveAt) < d.Still {
+		return result
 	}
-	v.Stores = all.Buffers
-	if !v.Stores {
+	result.Stores = all.Buffers
+	if !result.Stores {
 		takenElsewhere := func(role string) bool { return slices.Contains(all.Open, role) }
-		v.Held = append(all.Holding, slices.DeleteFunc(all.Returning, takenElsewhere)...)
+		result.Held = append(all.Holding, slices.DeleteFunc(all.Returning, takenElsewhere)...)
 	}
-	return v
+	return result
 }
 
-// HaltableRoles returns the roles of a pipeline that may halt: all their records come from sources that can send them again.
-func HaltableRoles(p topology.Pipeline, resends func(source topology.Role) bool) (roles []string) {
-	x := p.Index()
-	reads := func(name string) bool {
+// HaltableRoles returns the roles of p that can halt without losing data, because all their records come from sources
+// that can send them again. A source is a tap or a stateful role.
+func HaltableRoles(p topology.Pipeline, canResend func(source topology.Role) bool) (roles []string) {
+	index := p.Index()
+	isSource := func(name string) bool {
 		r, _ := p.Role(name)
 		return r.Kind.Reads()
 	}
-	var once []string
+	var unsafe []string // roles fed directly by a source that cannot resend
 	for _, r := range p.Roles {
-		if r.Kind.Reads() && !resends(r) {
-			for _, e := range x.Out(r.Name) {
-				once = append(once, e.To)
+		if r.Kind.Reads() && !canResend(r) {
+			for _, e := range index.Out(r.Name) {
+				unsafe = append(unsafe, e.To)
 			}
 		}
 	}
-	once = slices.DeleteFunc(once, reads)
-	below := x.Downstream(reads, once...)
+	unsafe = slices.DeleteFunc(unsafe, isSource)
+	downstream := index.Downstream(isSource, unsafe...)
 	for _, r := range p.Roles {
-		if !r.Kind.Reads() && !below[r.Name] && !slices.Contains(once, r.Name) {
+		if !r.Kind.Reads() && !downstream[r.Name] && !slices.Contains(unsafe, r.Name) {
 			roles = append(roles, r.Name)
 		}
 	}
 	return roles
 }
 
-// BlockedRoles returns the roles whose records may wait at one of the held roles, and these.
+// BlockedRoles returns the held roles, and the roles upstream of them, up to the nearest sources. The records of all
+// these roles may be waiting at a held role.
 func BlockedRoles(p topology.Pipeline, held []string) map[string]bool {
 	blocked := p.Index().Upstream(func(name string) bool {
 		r, _ := p.Role(name)

@@ -1,4 +1,5 @@
-// Package quiesce judges by the answers of all nodes whether a paused pipeline or role has anything in flight. It is pure.
+// Package quiesce decides, from the responses of all nodes, whether a paused or halted pipeline still has records in
+// flight. It is pure: the caller polls the nodes and passes in their responses.
 package quiesce
 
 import (
@@ -11,45 +12,48 @@ import (
 	"weir/topology"
 )
 
-// Question goes to each node.
+// Question is the request that is sent to every node to find out which records it has in flight for a paused pipeline
+// or role.
 type Question struct {
 	Pipeline string `json:"pipeline"`
-	Role     string `json:"role"`      // "": all roles
-	PausedAt uint64 `json:"paused_at"` // the index of the pause in the log
+	Role     string `json:"role"`      // "" means all roles
+	PausedAt uint64 `json:"paused_at"` // Raft log index of the pause
 }
 
-// Covers reports whether q asks about a role.
+// Covers reports whether q applies to the given role.
 func (q Question) Covers(pipeline, role string) bool {
 	return q.Pipeline == pipeline && (q.Role == "" || q.Role == role)
 }
 
-// Answer is what one node has in flight.
+// Answer is the response to a Question. It reports what one node has in flight.
 type Answer struct {
-	Behind   bool           `json:"behind"`   // Its roles do not know of the pause yet.
-	Records  map[string]int `json:"records"`  // by role; "" is a replay of dead letters
-	Progress uint64         `json:"progress"` // It changes with each record that is handled or acked.
+	Behind   bool           `json:"behind"`   // The node's roles have not seen the pause yet.
+	Records  map[string]int `json:"records"`  // Counts by role. The key "" stands for a replay of dead letters.
+	Progress uint64         `json:"progress"` // A counter that changes whenever a record is handled or acked.
 }
 
-// Detector follows rounds of answers. Nodes answer at different moments, so one round can miss a record on its way. It takes two empty
-// rounds without progress between them.
+// Detector decides from successive rounds of responses when a pipeline is quiescent. Nodes respond at different
+// moments, so a single round can miss a record that is moving between them. The Detector therefore requires two
+// consecutive rounds without records, and with no progress between them. The zero value is ready to use.
 type Detector struct {
-	empty map[topology.NodeID]Answer // the last round, if it had no records
+	lastEmpty map[topology.NodeID]Answer // the previous round, if it had no records in flight
 }
 
-// Observe says what is still in flight; "": nothing.
-func (j *Detector) Observe(nodes []topology.NodeID, answers map[topology.NodeID]Answer) string {
-	before := j.empty
-	j.empty = nil
+// Observe evaluates one round of responses from nodes. It returns a description of what may still be in flight, or ""
+// if the pipeline is quiescent.
+func (d *Detector) Observe(nodes []topology.NodeID, responses map[topology.NodeID]Answer) string {
+	previous := d.lastEmpty
+	d.lastEmpty = nil
 	records := make(map[string]int)
 	for _, id := range nodes {
-		a, answered := answers[id]
-		if !answered {
+		resp, ok := responses[id]
+		if !ok {
 			return fmt.Sprintf("node %s does not answer", id)
 		}
-		if a.Behind {
+		if resp.Behind {
 			return fmt.Sprintf("node %s has not paused yet", id)
 		}
-		for role, n := range a.Records {
+		for role, n := range resp.Records {
 			records[role] += n
 		}
 	}
@@ -62,8 +66,8 @@ func (j *Detector) Observe(nodes []topology.NodeID, answers map[topology.NodeID]
 	if len(busy) > 0 {
 		return "records are in flight: " + strings.Join(busy, ", ")
 	}
-	j.empty = answers
-	if !maps.EqualFunc(before, answers, func(a, b Answer) bool { return a.Progress == b.Progress }) {
+	d.lastEmpty = responses
+	if !maps.EqualFunc(previous, responses, func(a, b Answer) bool { return a.Progress == b.Progress }) {
 		return "the last records may be on their way"
 	}
 	return ""

@@ -6,10 +6,10 @@ import (
 	"weir/topology"
 )
 
-func TestRounds(t *testing.T) {
+func TestDetectorObserve(t *testing.T) {
 	type answers = map[topology.NodeID]Answer
 	const unsure = "the last records may be on their way"
-	var judge Detector
+	var detector Detector
 	for i, round := range []struct {
 		answers answers
 		want    string
@@ -23,7 +23,7 @@ func TestRounds(t *testing.T) {
 		{answers{"a": {}, "b": {Progress: 1}}, unsure},
 		{answers{"a": {}, "b": {Progress: 1}}, ""},
 	} {
-		if got := judge.Observe([]topology.NodeID{"a", "b"}, round.answers); got != round.want {
+		if got := detector.Observe([]topology.NodeID{"a", "b"}, round.answers); got != round.want {
 			t.Errorf("round %d: got %q, want %q", i, got, round.want)
 		}
 	}

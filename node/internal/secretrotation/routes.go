@@ -15,7 +15,8 @@ import (
 	"weir/stream/mux"
 )
 
-// RegisterRoutes adds what people may ask about the secret to the table.
+// RegisterRoutes adds the HTTP routes with which an operator starts a rotation of the cluster's secret and follows its
+// progress.
 func (r *Rotator) RegisterRoutes(t *api.Table) {
 	api.Add(t, api.RightLook, "GET /v1/cluster/rotation", "Show the progress of a rotation of the secret",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Rotation], error) {
@@ -27,21 +28,22 @@ func (r *Rotator) RegisterRoutes(t *api.Table) {
 		})
 }
 
-// Status asks the living nodes how far the last rotation is.
+// Status polls the live nodes, and reports the progress of the latest rotation. If the cluster cannot rotate its
+// secret at all, Obstacle gives the reason.
 func (r *Rotator) Status(ctx context.Context) api.Rotation {
 	s := r.cfg.Log.State()
-	now, v := s.Rotation, r.survey(ctx, s, nil)
-	out := api.Rotation{Cluster: r.cfg.Mux.ClusterID(), Phase: cmp.Or(string(now.Phase), "none"), To: now.To}
-	if now.UnderWay() {
-		out.Waiting = v.waiting(s, now)
+	rot, poll := s.Rotation, r.pollLiveNodes(ctx, s, nil)
+	out := api.Rotation{Cluster: r.cfg.Mux.ClusterID(), Phase: cmp.Or(string(rot.Phase), "none"), To: rot.To}
+	if rot.UnderWay() {
+		out.Waiting = poll.blockers(s, rot)
 	}
-	for _, id := range v.living {
-		c := v.answers[id]
+	for _, id := range poll.live {
+		c := poll.responses[id]
 		if c.Fixed {
 			out.Obstacle = fmt.Sprintf("node %s belongs to weir run or weir up, which keep a secret of their own: "+
 				"only a cluster of weir start can change its secret", id)
 		}
-		if slices.Contains(c.Names, now.To) {
+		if slices.Contains(c.Names, rot.To) {
 			out.Nodes = append(out.Nodes, string(id))
 		}
 		if c.Volatile {
@@ -49,7 +51,7 @@ func (r *Rotator) Status(ctx context.Context) api.Rotation {
 		}
 	}
 	for _, m := range r.cfg.Gossip.Members() {
-		if m.State == gossip.StateDead && !slices.Contains(v.living, m.ID) && !s.HasLeft(m.ID, m.Boot) {
+		if m.State == gossip.StateDead && !slices.Contains(poll.live, m.ID) && !s.HasLeft(m.ID, m.Boot) {
 			out.Down = append(out.Down, string(m.ID))
 		}
 	}
@@ -61,47 +63,49 @@ func (r *Rotator) Status(ctx context.Context) api.Rotation {
 	return out
 }
 
-// Start has the cluster change to a secret, and returns before that is done. It may be called again with the same secret at any time.
-// Another secret takes the place of one that is still spread.
-func (r *Rotator) Start(ctx context.Context, ask api.Rotate) (api.Rotation, error) {
-	asked := secretfile.Parse(ask.Secret)
-	if len(asked) != 1 {
+// Start starts a rotation to the requested secret, and returns before the rotation is complete. It may be called again
+// with the same secret at any time. A different secret replaces one that is still being distributed.
+func (r *Rotator) Start(ctx context.Context, req api.Rotate) (api.Rotation, error) {
+	secrets := secretfile.Parse(req.Secret)
+	if len(secrets) != 1 {
 		return api.Rotation{}, api.Invalid.Errorf("the new secret must be 64 hex digits, as weir cluster secret prints them")
 	}
 	if obstacle := r.Status(ctx).Obstacle; obstacle != "" {
 		return api.Rotation{}, api.Conflict.Errorf("%s", obstacle)
 	}
-	if err := r.propose(ctx, asked[0]); err != nil {
+	if err := r.proposeRotation(ctx, secrets[0]); err != nil {
 		return api.Rotation{}, err
 	}
-	if _, err := r.follow(asked[0]); err != nil {
+	if _, err := r.reconcileSecrets(secrets[0]); err != nil {
 		return api.Rotation{}, err
 	}
 	s := r.cfg.Log.State()
-	r.ask(ctx, append(slices.Clone(s.Voters), s.Leader), r.secretOf(s.Rotation)) // so the rotation outlives this node
+	// Send the secret to the voters right away, so that the rotation survives the loss of this node.
+	r.callNodes(ctx, append(slices.Clone(s.Voters), s.Leader), r.pendingSecret(s.Rotation))
 	return r.Status(ctx), nil
 }
 
-// propose puts the name of a secret into the log, unless it is there or in use.
-func (r *Rotator) propose(ctx context.Context, secret []byte) error {
-	now := r.cfg.Log.State().Rotation
-	secrets, err := r.follow(nil)
+// proposeRotation records the name of secret (the cluster ID derived from it, never the secret itself) in the Raft
+// log. It does nothing if that rotation is already in progress, or if the secret is already in use.
+func (r *Rotator) proposeRotation(ctx context.Context, secret []byte) error {
+	rot := r.cfg.Log.State().Rotation
+	secrets, err := r.reconcileSecrets(nil)
 	if err != nil {
 		return err
 	}
-	from, to := nameOf(secrets[0]), nameOf(secret)
+	from, to := secretName(secrets[0]), secretName(secret)
 	switch {
-	case to == now.To && now.UnderWay(), to == from && !now.UnderWay():
+	case to == rot.To && rot.UnderWay(), to == from && !rot.UnderWay():
 		return nil
-	case now.Phase == state.PhaseDrop:
+	case rot.Phase == state.PhaseDrop:
 		return api.Unavailable.Errorf("the last change of the secret is not done yet: try again")
 	case to == from:
 		return api.Conflict.Errorf("that is the secret which the cluster is giving up: choose a new one")
-	case slices.Contains(now.Retired, markOf(secret)):
+	case slices.Contains(rot.Retired, retiredMarker(secret)):
 		return api.Conflict.Errorf("the cluster has had that secret before: choose a new one")
 	}
-	next := now.Begin(from, markOf(secrets[0]), to)
-	if now.Phase == state.PhaseSpread && from == now.To { // this node was started with the secret that is replaced
+	next := rot.Begin(from, retiredMarker(secrets[0]), to)
+	if rot.Phase == state.PhaseSpread && from == rot.To { // this node was started with the new secret that is being replaced
 		return api.Conflict.Errorf("this node has only the secret of the change that is under way: ask another node")
 	}
 	return proposal.New(r.cfg.Log, r.cfg.Gossip).Propose(ctx, state.Rotate(next), func(s *consensus.State) bool {
@@ -109,7 +113,8 @@ func (r *Rotator) propose(ctx context.Context, secret []byte) error {
 	})
 }
 
-func markOf(secret []byte) string {
-	mark, _ := mux.RetiredMark(secret) // see nameOf
-	return mark
+// retiredMarker returns the value by which the Raft log remembers a retired secret without revealing it.
+func retiredMarker(secret []byte) string {
+	marker, _ := mux.RetiredMark(secret) // cannot fail: see secretName
+	return marker
 }

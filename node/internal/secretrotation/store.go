@@ -16,126 +16,133 @@ import (
 )
 
 const (
-	// storeName is the file in a data dir that has the secrets. The first rotation makes it.
-	storeName = "secrets.json"
-	// namesKept is how many earlier secrets a node may be started with, besides its first.
-	namesKept = 256
+	// secretsFileName is the file in the data directory that holds the secrets. The first rotation creates it.
+	secretsFileName = "secrets.json"
+	// maxSecretNames is how many earlier secrets a node can still be started with, in addition to its very first one.
+	maxSecretNames = 256
 )
 
-// StoreConfig says where a node keeps the secrets that it learns.
+// StoreConfig configures where a node stores the secrets that it receives.
 type StoreConfig struct {
 	Given  []byte // the secret that the node was started with
-	File   string // that Given was read from; "" = none
-	Dir    string // the data dir, which the caller has locked; "" = none
-	First  string // the name of the secret that Dir was made under
+	File   string // the file that Given was read from; may be empty
+	Dir    string // the data directory, already locked by the caller; may be empty
+	First  string // the name of the secret with which Dir was created
 	NoSync bool
 }
 
-// Store keeps the secrets of a node over its restarts. Its methods must not be called concurrently.
+// Store persists the cluster secrets of a node, so that after a rotation the node can be restarted with an unchanged
+// command line. It recognizes earlier secrets by their names (see secretName). A Store is not safe for concurrent use.
 type Store struct {
 	cfg StoreConfig
-	stored
-	foreign bool
-	last    string
+	storedSecrets
+	isUnknown bool   // see IsUnknownSecret
+	lastName  string // see LastClusterName
 }
 
-// stored is the contents of storeName.
-type stored struct {
-	Secrets [][]byte `json:"secrets"` // one, or during a rotation the old and the new one
-	Names   []string `json:"names"`   // of all that the node has had
+// storedSecrets is the content of the secrets file.
+type storedSecrets struct {
+	Secrets [][]byte `json:"secrets"` // one secret, or the old and the new one during a rotation
+	Names   []string `json:"names"`   // names of the secrets that the node has had
 }
 
-// OpenStore finds the secrets of a node. Those of the data dir count if the node has ever had the given secret.
+// OpenStore loads the secrets of a node. If the node has ever had the given secret, the secrets in the data directory
+// take precedence over it.
 func OpenStore(cfg StoreConfig) (*Store, error) {
 	s := &Store{cfg: cfg}
-	if err := s.read(); err != nil {
+	if err := s.load(); err != nil {
 		return nil, err
 	}
-	if s.foreign, s.last = !s.had(cfg.Given), cfg.First; len(s.Secrets) > 0 {
-		s.last = nameOf(s.Secrets[0])
+	if s.isUnknown, s.lastName = !s.hasKnown(cfg.Given), cfg.First; len(s.Secrets) > 0 {
+		s.lastName = secretName(s.Secrets[0])
 	}
-	if s.foreign || len(s.Secrets) == 0 {
+	if s.isUnknown || len(s.Secrets) == 0 {
 		s.Secrets = [][]byte{cfg.Given}
 	}
+	// During a rotation the secret file holds both secrets, which matters for a node without a data directory.
 	if both := secretfile.TryLoad(cfg.File); len(both) == 2 && len(s.Secrets) == 1 && bytes.Equal(both[0], s.Secrets[0]) {
 		s.Secrets = both
 	}
 	return s, nil
 }
 
-func (s *Store) read() error {
+func (s *Store) load() error {
 	if s.cfg.Dir == "" {
 		return nil
 	}
-	b, err := os.ReadFile(filepath.Join(s.cfg.Dir, storeName))
+	b, err := os.ReadFile(filepath.Join(s.cfg.Dir, secretsFileName))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
 		return err
-	case json.Unmarshal(b, &s.stored) != nil, len(s.Secrets) == 0,
+	case json.Unmarshal(b, &s.storedSecrets) != nil, len(s.Secrets) == 0,
 		slices.ContainsFunc(s.Secrets, func(secret []byte) bool { return len(secret) != secretfile.SecretBytes }):
-		return fmt.Errorf("%s is damaged: remove it, and start the node with the cluster's present secret", storeName)
+		return fmt.Errorf("%s is damaged: remove it, and start the node with the cluster's present secret", secretsFileName)
 	}
 	return nil
 }
 
-// IsUnknownSecret reports whether the data dir has never had the given secret. That is a wrong one, or the node has missed a rotation.
-func (s *Store) IsUnknownSecret() bool { return s.foreign }
+// IsUnknownSecret reports whether the data directory has never had the given secret. Either the secret is wrong, or
+// the node has missed a rotation.
+func (s *Store) IsUnknownSecret() bool { return s.isUnknown }
 
 // LastClusterName returns the name that the cluster had when the node last ran.
-func (s *Store) LastClusterName() string { return s.last }
+func (s *Store) LastClusterName() string { return s.lastName }
 
-func (s *Store) had(secret []byte) bool {
-	name := nameOf(secret)
+// hasKnown reports whether the node has had secret at some time.
+func (s *Store) hasKnown(secret []byte) bool {
+	name := secretName(secret)
 	return name == s.cfg.First || slices.Contains(s.Names, name)
 }
 
-// keep stores secrets in the data dir, and in the secret file if that is writable and has a secret of this cluster.
-func (s *Store) keep(secrets [][]byte) error {
-	next := stored{secrets, slices.Clone(s.Names)}
+// save stores secrets in the data directory. It also rewrites the secret file, if that is writable and holds a secret
+// of this cluster.
+func (s *Store) save(secrets [][]byte) error {
+	next := storedSecrets{secrets, slices.Clone(s.Names)}
 	for _, secret := range slices.Concat(s.Secrets, secrets) {
-		if name := nameOf(secret); !slices.Contains(next.Names, name) {
+		if name := secretName(secret); !slices.Contains(next.Names, name) {
 			next.Names = append(next.Names, name)
 		}
 	}
-	replaced := s.newest()
+	replaced := s.newestSecret()
 	if len(s.Secrets) == 2 && len(secrets) == 2 && bytes.Equal(secrets[0], s.Secrets[0]) && !bytes.Equal(replaced, secrets[1]) {
-		// The cluster has never used it. It may do so later, while this node is down.
-		next.Names = slices.DeleteFunc(next.Names, func(name string) bool { return name == nameOf(replaced) })
+		// The replaced new secret was never put into use, so forget its name. The cluster may still rotate to it later, while
+		// this node is down, and it must not pass for an outdated secret then.
+		next.Names = slices.DeleteFunc(next.Names, func(name string) bool { return name == secretName(replaced) })
 	}
-	next.Names = next.Names[max(0, len(next.Names)-namesKept):]
-	if err := s.write(next); err != nil {
+	next.Names = next.Names[max(0, len(next.Names)-maxSecretNames):]
+	if err := s.writeFile(next); err != nil {
 		return fmt.Errorf("store the secret in the data dir: %w", err)
 	}
-	ours := func(secret []byte) bool { return s.had(secret) || slices.Contains(next.Names, nameOf(secret)) }
-	if slices.ContainsFunc(secretfile.TryLoad(s.cfg.File), ours) {
+	isKnown := func(secret []byte) bool { return s.hasKnown(secret) || slices.Contains(next.Names, secretName(secret)) }
+	if slices.ContainsFunc(secretfile.TryLoad(s.cfg.File), isKnown) {
 		if err := secretfile.Rewrite(s.cfg.File, secrets); err != nil && !errors.Is(err, secretfile.ErrReadOnly) {
 			return err
 		}
 	}
-	s.stored = next
+	s.storedSecrets = next
 	return nil
 }
 
-func (s *Store) write(next stored) error {
+func (s *Store) writeFile(next storedSecrets) error {
 	if s.cfg.Dir == "" {
 		return nil
 	}
-	b, _ := json.Marshal(next) // it has only bytes and texts
-	return atomicfile.Replace(filepath.Join(s.cfg.Dir, storeName), b, !s.cfg.NoSync)
+	b, _ := json.Marshal(next) // cannot fail for bytes and strings
+	return atomicfile.Replace(filepath.Join(s.cfg.Dir, secretsFileName), b, !s.cfg.NoSync)
 }
 
-// lasts reports whether the node will have its newest secret after a restart.
-func (s *Store) lasts() bool {
-	newest := func(secret []byte) bool { return bytes.Equal(secret, s.newest()) }
-	return s.cfg.Dir != "" || newest(s.cfg.Given) || slices.ContainsFunc(secretfile.TryLoad(s.cfg.File), newest)
+// isDurable reports whether the node will still have its newest secret after a restart.
+func (s *Store) isDurable() bool {
+	isNewest := func(secret []byte) bool { return bytes.Equal(secret, s.newestSecret()) }
+	return s.cfg.Dir != "" || isNewest(s.cfg.Given) || slices.ContainsFunc(secretfile.TryLoad(s.cfg.File), isNewest)
 }
 
-func (s *Store) newest() []byte { return s.Secrets[len(s.Secrets)-1] }
+func (s *Store) newestSecret() []byte { return s.Secrets[len(s.Secrets)-1] }
 
-// nameOf returns the name that a cluster has under a secret.
-func nameOf(secret []byte) string {
+// secretName returns the public name of a secret: the cluster ID that is derived from it.
+func secretName(secret []byte) string {
 	name, _ := mux.ClusterID(secret) // HKDF fails only for a key of more than 8160 bytes
 	return name
 }

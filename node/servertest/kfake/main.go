@@ -1,5 +1,5 @@
-// Kfake runs franz-go's fake Kafka broker in a process of its own, so that a test can kill and freeze it.
-// It keeps its data in the working directory. servertest.KafkaFake builds and starts it.
+// Kfake runs franz-go's fake Kafka broker in a separate process, so that a test can kill and freeze it. It stores its
+// data in the working directory. servertest.KafkaFake builds and starts it.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// S3cat prints an object by one plain download of minio-go, or uploads a file. make bench compares the S3 tap with it.
-// It is in weir's module because the tests have that library.
+// S3cat prints an S3 object using a single plain download with minio-go, or uploads a file. `make bench` uses it as the
+// baseline for weir's S3 tap. It is in weir's module because the tests there already depend on that library.
 package main
 
 import (
@@ -15,24 +15,25 @@ import (
 )
 
 func main() {
-	put := flag.String("put", "", "upload this file instead")
+	uploadPath := flag.String("put", "", "upload this file instead")
 	flag.Parse()
 	host, ok := strings.CutPrefix(os.Getenv("AWS_ENDPOINT_URL"), "http://")
 	if !ok || flag.NArg() != 2 {
 		log.Fatal("usage: AWS_ENDPOINT_URL=http://HOST:PORT s3cat [-put FILE] BUCKET KEY")
 	}
-	if err := transfer(context.Background(), host, flag.Arg(0), flag.Arg(1), *put); err != nil {
+	if err := transfer(context.Background(), host, flag.Arg(0), flag.Arg(1), *uploadPath); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func transfer(ctx context.Context, host, bucket, key, put string) error {
+// transfer uploads the file at uploadPath, or downloads the object to stdout if uploadPath is empty.
+func transfer(ctx context.Context, host, bucket, key, uploadPath string) error {
 	c, err := minio.New(host, &minio.Options{Creds: credentials.NewEnvAWS(), Region: os.Getenv("AWS_REGION")})
 	if err != nil {
 		return err
 	}
-	if put != "" {
-		_, err = c.FPutObject(ctx, bucket, key, put, minio.PutObjectOptions{})
+	if uploadPath != "" {
+		_, err = c.FPutObject(ctx, bucket, key, uploadPath, minio.PutObjectOptions{})
 		return err
 	}
 	object, err := c.GetObject(ctx, bucket, key, minio.GetObjectOptions{})

@@ -1,6 +1,7 @@
-// Withservers runs a command while a MinIO and a kfake listen on loopback. make bench uses it.
+// Withservers runs a command while a MinIO server and a fake Kafka broker listen on loopback. `make bench` uses it.
 //
-// The command gets BENCH_BUCKET and the AWS_* variables if minio is installed, and BENCH_BROKER if kcat is. The broker has the topic bench.
+// If minio is installed, the command's environment has BENCH_BUCKET and the AWS_* variables. If kcat is installed, it
+// has BENCH_BROKER, and that broker has a topic named bench.
 package main
 
 import (
@@ -13,41 +14,41 @@ import (
 )
 
 func main() {
-	var s session
+	var t stubT
 	if len(os.Args) < 2 {
-		s.Fatal("usage: withservers COMMAND [ARGUMENT...]")
+		t.Fatal("usage: withservers COMMAND [ARGUMENT...]")
 	}
 	cmd := exec.Command(os.Args[1], os.Args[2:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), "BENCH_BUCKET=", "BENCH_BROKER=")
 	if _, err := exec.LookPath("minio"); err == nil {
-		cmd.Env = append(append(cmd.Env, servertest.MinIO(&s, "bench").Env()...), "BENCH_BUCKET=bench")
+		cmd.Env = append(append(cmd.Env, servertest.MinIO(&t, "bench").Env()...), "BENCH_BUCKET=bench")
 	}
 	if _, err := exec.LookPath("kcat"); err == nil {
-		broker := servertest.KafkaFake(&s).Addr
-		servertest.KafkaTopicNamed(&s, []string{broker}, "bench")
+		broker := servertest.KafkaFake(&t).Addr
+		servertest.KafkaTopicNamed(&t, []string{broker}, "bench")
 		cmd.Env = append(cmd.Env, "BENCH_BROKER="+broker)
 	}
 	if err := cmd.Run(); err != nil {
-		s.Fatal(err)
+		t.Fatal(err)
 	}
-	s.exit(0)
+	t.exit(0)
 }
 
-// session stands in for the test that the servers expect.
-type session struct{ cleanups []func() }
+// stubT implements servertest.T outside of a test. Fatal and Skip run the cleanups, and exit the process.
+type stubT struct{ cleanups []func() }
 
-func (s *session) Helper()          {}
-func (s *session) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
-func (s *session) Skip(why ...any)  { s.Fatal(why...) }
+func (t *stubT) Helper()          {}
+func (t *stubT) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
+func (t *stubT) Skip(args ...any) { t.Fatal(args...) }
 
-func (s *session) Fatal(why ...any) {
-	fmt.Fprintln(os.Stderr, "withservers:", fmt.Sprint(why...))
-	s.exit(1)
+func (t *stubT) Fatal(args ...any) {
+	fmt.Fprintln(os.Stderr, "withservers:", fmt.Sprint(args...))
+	t.exit(1)
 }
 
-func (s *session) exit(code int) {
-	for _, f := range slices.Backward(s.cleanups) {
+func (t *stubT) exit(code int) {
+	for _, f := range slices.Backward(t.cleanups) {
 		f()
 	}
 	os.Exit(code)

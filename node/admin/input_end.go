@@ -1,0 +1,48 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"weir/internal/base/wait"
+	"weir/node/report"
+)
+
+const (
+	// surveyDelayPerRole is how long a survey waits for more callers to join it, per role of the pipeline. It is
+	// several times the cost of reporting on one role.
+	surveyDelayPerRole = 400 * time.Microsecond
+	// undelayedRoles is the number of roles that add no delay, so that a small pipeline finishes promptly.
+	undelayedRoles = 16
+)
+
+// InputEnded reports whether a role has received all of its input. Whole-input roles (`mode: whole`) poll it to find
+// out when to run. The decision needs a survey, which is a fresh report from every node.
+func (a *Admin) InputEnded(ctx context.Context, pipeline, role string) bool {
+	s := a.cfg.Consensus.State()
+	p, exists := s.Pipeline(pipeline)
+	if !exists {
+		return false
+	}
+	delay := time.Duration(max(len(p.Roles)-undelayedRoles, 0)) * surveyDelayPerRole
+	survey := a.surveys.nextSurvey(ctx, pipeline, delay, func() report.Survey { return a.monitor.pollNodes(ctx, a.cfg.Consensus.State()) })
+	return survey.InputEnded(s, p, role)
+}
+
+// surveyBatcher lets the whole-input roles of a pipeline share surveys, so that hundreds of roles cost no more than
+// one.
+type surveyBatcher struct{ pending singleflight.Group }
+
+// nextSurvey returns a survey that starts after the call, because one that started earlier could miss new input. The
+// first caller waits for delay and then calls poll, and all callers that arrive during the delay share the result. If
+// the first caller's ctx is cancelled, the nodes count as unresponsive, and the other callers try again later.
+func (b *surveyBatcher) nextSurvey(ctx context.Context, pipeline string, delay time.Duration, poll func() report.Survey) report.Survey {
+	survey, _, _ := b.pending.Do(pipeline, func() (any, error) {
+		_ = wait.Sleep(ctx, delay) // even if ctx is done, the other callers need a survey
+		b.pending.Forget(pipeline) // callers from here on start a new survey
+		return poll(), nil
+	})
+	return survey.(report.Survey)
+}

@@ -1,0 +1,66 @@
+package admin
+
+import (
+	"slices"
+
+	"weir/consensus"
+	"weir/internal/plan"
+	"weir/topology"
+)
+
+// compareVersions decides whether a pipeline still produces correct results if it continues from its current progress
+// with the new definition p. It compares the plan fingerprints of both versions (the Basis fields), which summarize
+// what the stored positions and state depend on. Unless both versions have a fingerprint, it rejects nothing.
+//
+// compareVersions also returns the fingerprint to store in the Raft log with p. It is a pure function.
+func compareVersions(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) (result plan.CompareResult, fingerprint string) {
+	prev, hasPrev := plan.ParseFingerprint(old.Basis)
+	cur, hasCur := plan.ParseFingerprint(p.Basis)
+	switch {
+	case !hasCur:
+		return result, ""
+	case !s.GoesOn(old): // the pipeline starts over, so there is no progress to protect
+		return result, cur.Encode()
+	case !hasPrev:
+		result.Basis = cur
+	default:
+		result = plan.Compare(prev, pipelineProgress(old, prev), cur)
+	}
+	next, _ := s.Revise(p) // the caller reports this error
+	result = result.CheckFraming(prev, func(role string) string {
+		r, _ := next.Role(role)
+		return r.Records
+	})
+	return result, result.Basis.Encode()
+}
+
+// pipelineProgress derives from the replicated state which roles have handled input, and which of them have emitted
+// their results. No record counts as in flight, because a removed edge stays open until its records are acked.
+func pipelineProgress(p consensus.Pipeline, fingerprint plan.Fingerprint) (progress plan.Progress) {
+	claimed, read := make(map[string]bool), make(map[string]bool)
+	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {
+		claimed[c.Role] = true
+		read[c.Role] = read[c.Role] || c.Next > 0 || len(c.Position) > 0 || len(c.Ledger) > 0
+	}
+	for _, shard := range p.Shards {
+		claimed[shard.Role] = true
+	}
+	hadInput := false
+	for name, r := range fingerprint.Roles {
+		// A tap without Inputs stores no position, so the state cannot show whether it has read anything. Assume that
+		// it has.
+		hadInput = hadInput || r.Kind == plan.KindTap && (read[name] || len(r.Inputs) == 0)
+	}
+	p.Failed = nil
+	progress.Pending = p.Unfinished()
+	for name, r := range fingerprint.Roles {
+		switch {
+		case !hadInput, len(p.Claims)+len(p.Retired.Claims)+len(p.Opened) == 0, r.Kind == plan.KindTap && !read[name], r.Kind.HasState() && !claimed[name]:
+			continue
+		case !slices.Contains(progress.Pending, name):
+			progress.Emitted = append(progress.Emitted, name)
+		}
+		progress.Used = append(progress.Used, name)
+	}
+	return progress
+}

@@ -1,0 +1,99 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/idlereason"
+	"weir/node/api"
+	"weir/node/peers"
+	"weir/node/report"
+	"weir/topology"
+)
+
+// This file has the parts of a plan (the dry run of `weir apply`) that concern the programs that roles run. A program
+// is either installed on each node, and so unknown to the Raft log, or shipped in the role's Spec, which must not be
+// shown.
+
+// digestsTimeout is how long a node may take to hash its programs. It is enough for several gigabytes, and shorter than
+// the client's timeout.
+const digestsTimeout = 8 * time.Second
+
+// handleDigests handles a peer's "digests" request. It returns the hashes of a pipeline's program files on this node,
+// by role and file name.
+func (a *Admin) handleDigests(_ context.Context, pipeline string) (map[string]map[string]string, error) {
+	return a.cfg.Runner.Digests(pipeline), nil
+}
+
+// fileMismatches describes the nodes whose local copies of a role's files differ from those of the revision. It only
+// queries nodes that have just responded.
+func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, r api.Revision, responded map[topology.NodeID]bool) (list []string) {
+	// File hashes have keys of the form "role/file". Without any, there is nothing to compare.
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(r.Programs)), func(key string) bool { return strings.Contains(key, "/") }) {
+		return nil
+	}
+	var ids []topology.NodeID
+	for _, n := range s.Roster {
+		if responded[n.ID] && slices.ContainsFunc(r.Pipeline.Roles, func(role topology.Role) bool { return n.Serves(r.Pipeline.Name, role.Name) }) {
+			ids = append(ids, n.ID)
+		}
+	}
+	byNode, _ := peers.AskAll[map[string]map[string]string](ctx, a.cfg.Peers, ids, "digests", r.Pipeline.Name, digestsTimeout) // older releases do not support this request
+	for _, role := range r.Pipeline.Roles {
+		for _, n := range s.Roster {
+			digests := byNode[n.ID][role.Name]
+			for _, name := range slices.Sorted(maps.Keys(digests)) {
+				if want := r.Programs[role.Name+"/"+name]; want != "" && want != digests[name] && !isShippedTo(n, role) {
+					list = append(list, fmt.Sprintf("%s: role %s runs another program: its %s differs from the one here; "+
+						"copy it there and start the node again", n.ID, role.Name, name))
+				}
+			}
+		}
+	}
+	return list
+}
+
+// isShippedTo reports whether node n serves role r from its shipped Spec, and not from a local pipeline file.
+func isShippedTo(n topology.Node, r topology.Role) bool {
+	return r.Spec != "" && slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == ""
+}
+
+// startFailure returns the reason why node id cannot run a role that is shipped to it, according to its last report. It
+// returns "" if the node runs the role or is expected to.
+func startFailure(stored consensus.Pipeline, p topology.Pipeline, r topology.Role, id topology.NodeID, last report.Node) string {
+	prev, _ := stored.Role(r.Name)
+	reason := last.Idle[p.Name+"/"+r.Name]
+	if !idlereason.IsPermanent(reason) || prev.Spec != r.Spec || stored.Bundle != p.Bundle || stored.MayServe(r, id) != nil {
+		return ""
+	}
+	return reason
+}
+
+// diffSpec describes how the shipped Spec of a role has changed, or returns "" if there is nothing to add to the plan.
+// It never includes the Spec, which may contain a credential.
+func diffSpec(prev, r topology.Role) string {
+	switch {
+	case prev.Spec == r.Spec:
+		return ""
+	case prev.Spec == "":
+		return "it is shipped from now on"
+	case r.Spec == "":
+		return "it is no longer shipped, so only nodes with their own file serve it: --ship keeps it as it is"
+	case !prev.SameSettings(r):
+		return "" // diffSettings reports these
+	}
+	return "its program, or how that is run"
+}
+
+// shortHash abbreviates the hash of a bundle of shipped files for display.
+func shortHash(hash string) string {
+	if hash == "" {
+		return "none"
+	}
+	return hash[:min(len(hash), 12)]
+}

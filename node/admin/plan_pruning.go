@@ -1,0 +1,48 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"weir/internal/fieldprune"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// prunedDrainTimeout is how long a change of edges waits for pruned records in flight. It is shorter than the client's
+// timeout.
+const prunedDrainTimeout = 5 * time.Second
+
+// stopPruning makes this node's taps emit complete lines from here on. It returns their gates, which track the pruned
+// records that are still in flight.
+func stopPruning(cfg *Config) (gates []*fieldprune.Gate) {
+	for _, r := range cfg.Runner.Roles {
+		if r.Pruning != nil {
+			r.Pruning.Close()
+			gates = append(gates, r.Pruning)
+		}
+	}
+	return gates
+}
+
+// drainPrunedRecords makes it safe to apply the edges of p. As an optimization, a tap may prune the fields that no
+// downstream role reads. A new edge could lead to a role that needs those fields, so if the edges change, pruning stops
+// and the pruned records in flight must be acked first.
+func (a *Admin) drainPrunedRecords(ctx context.Context, p topology.Pipeline) error {
+	old, _ := a.cfg.Consensus.State().Pipeline(p.Name)
+	if slices.Equal(old.Graph.Edges, p.Graph.Edges) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, prunedDrainTimeout)
+	defer cancel()
+	for _, gate := range stopPruning(&a.cfg) {
+		if gate.Lasts() { // pruned records could reappear, because a file may be read again
+			return api.Conflict.Errorf("pipeline %s has skipped unread columns of Parquet, so its edges cannot change: run the new file instead", p.Name)
+		}
+		if gate.Wait(ctx) != nil {
+			return api.Conflict.Errorf("pipeline %s must finish the records in flight before its edges change: resume what is paused, and apply again", p.Name)
+		}
+	}
+	return nil
+}

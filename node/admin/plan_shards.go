@@ -1,0 +1,25 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+
+	"weir/consensus"
+	"weir/topology"
+)
+
+// capShardCounts keeps an edit from resharding existing state. A stateful role divides its state into one shard per
+// node, as set by `nodes`. If p raises that number and the pipeline continues with its state, the result is p with the
+// existing shard count and a warning for each such role. Additional nodes still compute the partial sums of an
+// aggregate, and hold replicas. capShardCounts is a pure function.
+func capShardCounts(s *consensus.State, p topology.Pipeline) (_ topology.Pipeline, warnings []string) {
+	old, _ := s.Pipeline(p.Name)
+	p.Roles = slices.Clone(p.Roles)
+	for i, r := range p.Roles {
+		if shards := len(old.ShardsOf(r.Name)); shards > 0 && r.Nodes > shards && s.GoesOn(old) {
+			p.Roles[i].Nodes = shards
+			warnings = append(warnings, fmt.Sprintf("the state of role %s stays divided for nodes: %d; --from-start divides it anew", r.Name, shards))
+		}
+	}
+	return p, warnings
+}

@@ -1,0 +1,29 @@
+package admin
+
+import (
+	"slices"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/internal/pipefile"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// checkRememberSupported returns an error if p ships a role with `remember` while a live node runs a release before
+// 0.5.0. The cluster-wide response cache that the role needs is only created once all nodes support it, so no node
+// could run the role. The check passes if that cache (s.Answers) already exists, or if p has an Owner, which is the
+// node of the command that runs it and stores the responses itself.
+func checkRememberSupported(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
+	i := slices.IndexFunc(p.Roles, pipefile.IsShippedWithCache)
+	if i < 0 || p.Owner != "" || s.Answers != nil {
+		return nil
+	}
+	for _, m := range members {
+		if m.State == gossip.StateAlive && m.Rules <= consensus.RulesQueue {
+			return api.BadConfig.Errorf("role %s has remember, which needs release 0.5.0 on all nodes, and node %s has an older one: upgrade it first",
+				p.Roles[i].Name, m.ID)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,35 @@
+package admin
+
+// This file is the server side of `weir apply --forget`. A role with `remember` caches the responses of its program or
+// endpoint (messages call them "answers"), and --forget deletes them so that they are requested again.
+
+import (
+	"context"
+	"encoding/hex"
+
+	"weir/node/api"
+	"weir/node/runner"
+)
+
+// clearCacheParams selects the cached responses to delete.
+type clearCacheParams struct {
+	Pipeline string `path:"pipeline"`
+	Role     string `query:"role" required:"true"`
+	// Decider is the role's fingerprint in hex, or empty.
+	Decider string `query:"decider" pattern:"^([0-9a-f]{32})?$" doc:"a digest of the role's program, whose answers go too, in case the role was renamed"`
+}
+
+// clearResponseCache serves DELETE /v1/pipelines/{pipeline}/answers. It deletes the responses that are cached under the
+// role's name, and those cached under the optional fingerprint.
+func (a *Admin) clearResponseCache(ctx context.Context, in *clearCacheParams) (*api.Answer[struct{}], error) {
+	var fingerprints [][16]byte
+	if digest, _ := hex.DecodeString(in.Decider); len(digest) == 16 {
+		fingerprints = append(fingerprints, [16]byte(digest))
+	}
+	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
+	defer cancel()
+	if err := a.cfg.Runner.ForgetAnswers(ctx, runner.Key{Pipeline: in.Pipeline, Role: in.Role}, fingerprints...); err != nil {
+		return nil, api.Conflict.Errorf("the answers of role %s are not forgotten, since their store does not answer: %v", in.Role, err)
+	}
+	return api.Reply(struct{}{}, nil)
+}

@@ -1,0 +1,12 @@
+package api
+
+// RoleCalls counts the calls that an expensive role has made to its program or HTTP endpoint since its nodes started. A
+// role is expensive if it has `remember` (which caches responses) or a rate limit, or if it is slow. For an endpoint
+// without `batch`, a call is one HTTP request. Otherwise each line counts as a call.
+type RoleCalls struct {
+	Role     string `json:"role"`
+	Made     uint64 `json:"made"`
+	Repeated uint64 `json:"repeated" doc:"calls beyond the first for the same input; exact unless a node was lost, and then an upper bound"`
+	// Remembered counts the cache hits.
+	Remembered uint64 `json:"remembered" doc:"calls that were not made, since their answers were stored"`
+}

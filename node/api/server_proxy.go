@@ -1,0 +1,52 @@
+package api
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// isProxied reports whether a request came through a reverse proxy. A node has to know that because a proxy can change
+// its host name, port and path prefix, which affects redirects and the same-origin check. By default nginx adds no
+// forwarding header, but it can be recognized by its use of HTTP/1.0.
+func isProxied(r *http.Request) bool {
+	has := func(name string) bool { return r.Header.Get(name) != "" }
+	return !r.ProtoAtLeast(1, 1) || hostLacksPort(r) ||
+		slices.ContainsFunc([]string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Prefix", "X-Forwarded-Proto", "X-Real-Ip"}, has)
+}
+
+// hostLacksPort reports whether the Host header omits the node's non-default port, as it does with nginx's
+// "proxy_set_header Host $host".
+func hostLacksPort(r *http.Request) bool {
+	port := func(addr string) string { return (&url.URL{Host: addr}).Port() }
+	own := localAddr(r)
+	return own.Network() == "tcp" && port(r.Host) == "" && port(own.String()) != "80" && port(own.String()) != "443"
+}
+
+// relativeRoot returns the relative URL from the request's path to the node's root, such as "./../". It is correct
+// under any path prefix that a proxy may add.
+func relativeRoot(r *http.Request) string {
+	return "./" + strings.Repeat("../", max(strings.Count(r.URL.EscapedPath(), "/")-1, 0))
+}
+
+// isSameOrigin reports whether the Origin header belongs to the node's own web page, served directly or through a
+// proxy. It only relies on headers that a foreign page cannot set.
+func (l namedListener) isSameOrigin(r *http.Request, origin string) bool {
+	u, err := url.Parse(origin)
+	if err != nil || u.Host == "" {
+		return false
+	}
+	matches := func(host string) bool { return strings.EqualFold(u.Host, strings.TrimSpace(host)) }
+	if site := r.Header.Get("Sec-Fetch-Site"); site != "" { // browsers only send this header over HTTPS and to localhost
+		return site == "same-origin" || matches(r.Host)
+	}
+	forwarded, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ",")
+	return matches(r.Host) || matches(forwarded) || slices.ContainsFunc(l.names, matches) || hostLacksPort(r) && hostname(u.Host) == hostname(r.Host)
+}
+
+// isPageScript reports whether a request is for one of the scripts of the node's web page. These are exempt from the
+// origin check: they contain no cluster data, and without them the page could not display a rejection.
+func isPageScript(r *http.Request) bool {
+	return r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/page/") && !strings.HasPrefix(r.URL.Path, "/page/graph/")
+}

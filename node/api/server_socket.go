@@ -1,0 +1,168 @@
+package api
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"weir/internal/base/glob"
+	"weir/internal/base/platform"
+)
+
+const (
+	// maxSocketPathBytes is the longest path of a Unix socket. The path must fit into sun_path with a terminating NUL;
+	// see unix(7).
+	maxSocketPathBytes = len(syscall.RawSockaddrUnix{}.Path) - 1
+	// staleSocketTimeout is how long a socket gets to prove that a process is listening on it. It can be short, because
+	// the kernel completes a local connect immediately, and a process calls listen right after it creates a socket.
+	staleSocketTimeout = time.Second
+)
+
+// Dir returns the directory in which nodes create the Unix sockets for their API, and in which the CLI discovers the
+// local nodes. It is $XDG_RUNTIME_DIR/weir, or else a per-user directory under the temporary directory. It may not
+// exist yet; Listen creates it.
+func Dir() string {
+	if d := os.Getenv("XDG_RUNTIME_DIR"); d != "" {
+		return filepath.Join(d, "weir")
+	}
+	return filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid()))
+}
+
+// SocketOf returns the default socket path of the node with the given name.
+func SocketOf(node string) string { return filepath.Join(Dir(), node+".sock") }
+
+// PID returns the ID of the process that listens on the Unix socket at addr, which is "unix:PATH".
+func PID(addr string) (int, error) {
+	path, _ := strings.CutPrefix(addr, "unix:")
+	c, err := net.DialTimeout("unix", path, staleSocketTimeout)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	rc, err := c.(*net.UnixConn).SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	var pid int
+	var pidErr error
+	if err := rc.Control(func(fd uintptr) { pid, pidErr = platform.PeerPID(fd) }); err != nil {
+		return 0, err
+	}
+	if pidErr != nil {
+		return 0, pidErr
+	}
+	if pid == 0 { // the process is in another container
+		return 0, errors.New("the process that listens cannot be seen from here")
+	}
+	return pid, nil
+}
+
+// Sockets returns the sorted paths of the sockets in Dir on which a node is listening. It deletes the sockets that
+// killed nodes have left behind.
+func Sockets() ([]string, error) {
+	dir := Dir()
+	paths := glob.FindIn(dir, "*.sock")
+	if len(paths) == 0 {
+		return nil, nil
+	}
+	if err := checkPrivateDir(dir); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(paths, func(path string) bool { return !probeSocket(path) }), nil
+}
+
+// probeSocket reports whether a process is listening on the socket at path. If none is, it deletes the socket, unless
+// that is so new that its owner may still be opening it.
+func probeSocket(path string) bool {
+	fi, err := os.Lstat(path)
+	if err != nil || fi.Mode()&os.ModeSocket == 0 {
+		return false
+	}
+	c, err := net.DialTimeout("unix", path, staleSocketTimeout)
+	if err == nil {
+		c.Close()
+		return true
+	}
+	if errors.Is(err, syscall.ECONNREFUSED) && time.Since(fi.ModTime()) > staleSocketTimeout {
+		_ = os.Remove(path) // on failure the socket remains, and is skipped anyway
+	}
+	return !errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// Listen opens a Unix socket at path with mode 0600. These permissions are the socket's only access control, so its
+// directory must be private to the current user too. Listen creates the directory if necessary, and replaces a stale
+// socket.
+func Listen(path string) (net.Listener, error) {
+	if len(path) > maxSocketPathBytes {
+		return nil, fmt.Errorf("socket %s: the path has %d bytes, a Unix socket's may have %d", path, len(path), maxSocketPathBytes)
+	}
+	dir := filepath.Dir(path)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("make the socket's folder: %w: set XDG_RUNTIME_DIR to a folder of yours, or name the socket with --socket", err)
+	}
+	if err := checkPrivateDir(dir); err != nil {
+		return nil, err
+	}
+	if err := removeStaleSocket(path); err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		return nil, fmt.Errorf("open socket %s: %w", path, err)
+	}
+	// Until the chmod, only the directory's mode keeps other users out.
+	if err := os.Chmod(path, 0o600); err != nil {
+		l.Close()
+		return nil, fmt.Errorf("open socket %s: %w", path, err)
+	}
+	return l, nil
+}
+
+// checkPrivateDir returns an error if dir is accessible to other users or owned by one. In a shared temporary
+// directory, an attacker may have created it in advance.
+func checkPrivateDir(dir string) error {
+	fi, err := os.Lstat(dir)
+	if err != nil {
+		return fmt.Errorf("look at the socket's folder: %w", err)
+	}
+	st, ok := fi.Sys().(*syscall.Stat_t)
+	switch {
+	case !fi.IsDir():
+		return fmt.Errorf("%s is not a folder, so no socket can be in it", dir)
+	case ok && st.Uid != uint32(os.Geteuid()):
+		return fmt.Errorf("folder %s belongs to user %d, not to you: choose another with --socket", dir, st.Uid)
+	case fi.Mode().Perm()&0o077 != 0:
+		return fmt.Errorf("folder %s is open to others (mode %04o): chmod 700 it, or choose another with --socket",
+			dir, fi.Mode().Perm())
+	}
+	return nil
+}
+
+// removeStaleSocket deletes the socket that a killed node has left at path. It returns an error if path is some other
+// file, or a socket that is in use.
+func removeStaleSocket(path string) error {
+	fi, err := os.Lstat(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("look at socket %s: %w", path, err)
+	}
+	if fi.Mode()&os.ModeSocket == 0 {
+		return fmt.Errorf("%s is there and is not a socket: remove it or choose another path", path)
+	}
+	if c, err := net.DialTimeout("unix", path, staleSocketTimeout); err == nil {
+		c.Close()
+		return fmt.Errorf("socket %s is in use by another node: choose another --id or --socket: %w", path, syscall.EADDRINUSE)
+	}
+	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("remove a stale socket: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package api
+
+import (
+	"crypto/x509"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"weir/internal/base/serverauth"
+)
+
+// TCP configures the optional TCP port of a node's API. The zero value disables it.
+type TCP struct {
+	Addr      string   // host:port
+	Cert, Key string   // paths of PEM files; empty for no TLS
+	Insecure  bool     // allow a non-loopback Addr without TLS
+	Names     []string // host names that clients may use, besides the node's addresses, localhost and those in Cert
+}
+
+// Check returns an error if the settings cannot work, or would let tokens cross a network unencrypted.
+func (c TCP) Check() error {
+	usage := func(format string, args ...any) error { return BadRequest.Errorf(format, args...) }
+	if c.Addr == "" {
+		if c.Cert != "" || c.Key != "" || c.Insecure || len(c.Names) > 0 {
+			return usage("--http-cert, --http-key, --http-name and --http-insecure need --http HOST:PORT")
+		}
+		return nil
+	}
+	host, port, err := net.SplitHostPort(c.Addr)
+	if err != nil {
+		return usage("--http %s: want HOST:PORT, as 127.0.0.1:8080", c.Addr)
+	}
+	switch n, err := strconv.ParseUint(port, 10, 16); {
+	case err != nil || n == 0:
+		return usage("--http %s: a port is a number from 1 to 65535", c.Addr)
+	case (c.Cert == "") != (c.Key == ""):
+		return usage("TLS needs both --http-cert and --http-key")
+	case c.Cert == "" && !c.Insecure && !serverauth.IsLoopback(host):
+		return usage("--http %s would take tokens over the network unencrypted: write 127.0.0.1:%s, "+
+			"or add --http-cert and --http-key, or --http-insecure", c.Addr, port)
+	}
+	return nil
+}
+
+// Listen opens the port, and returns a listener for Serve. The certificate is read once, and never reloaded.
+func (c TCP) Listen() (net.Listener, error) {
+	pair, err := serverauth.LoadCertificate(c.Cert, c.Key)
+	if err != nil {
+		return nil, Errorf(http.StatusBadRequest, 78, "--http-cert %s with --http-key %s: %v", c.Cert, c.Key, err)
+	}
+	l, err := net.Listen("tcp", c.Addr)
+	if err != nil {
+		return nil, fmt.Errorf("serve the API: %w", err)
+	}
+	return namedListener{pair.WrapListener(l), append(slices.Clone(c.Names), c.Addr), pair.Leaf}, nil
+}
+
+// namedListener is a listener together with the host names under which its node may be reached. The zero value accepts
+// only loopback names and the address on which a request arrived.
+type namedListener struct {
+	net.Listener
+	names []string          // each with or without a port
+	cert  *x509.Certificate // nil without TLS
+}
+
+// checkHostAndOrigin rejects requests that a foreign web page may have made through the user's browser. If the page's
+// domain has been pointed at this node (DNS rebinding), that domain appears in the Host header. Any other page reveals
+// itself in the Origin header.
+func (l namedListener) checkHostAndOrigin(r *http.Request) error {
+	host := hostname(r.Host)
+	same := func(name string) bool { return host != "" && hostname(name) == host }
+	if !serverauth.IsLoopback(host) && !same(localAddr(r).String()) && !slices.ContainsFunc(l.names, same) &&
+		(l.cert == nil || l.cert.VerifyHostname(host) != nil) {
+		return Errorf(http.StatusMisdirectedRequest, exitDenied,
+			"host %.100q is no name of this node: ask for its address, or start the node with --http-name", host)
+	}
+	if origin := r.Header.Get("Origin"); origin != "" && !l.isSameOrigin(r, origin) && !isPageScript(r) {
+		return Forbidden.Errorf(
+			"a page of %.100q may not ask this node: open the node's own page, or give a proxy's HOST:PORT to --http-name", origin)
+	}
+	return nil
+}
+
+// localAddr returns the address on which a request arrived.
+func localAddr(r *http.Request) net.Addr {
+	return r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+}
+
+// hostname returns the host part of "HOST" or "HOST:PORT", in lower case.
+func hostname(addr string) string { return strings.ToLower((&url.URL{Host: addr}).Hostname()) }

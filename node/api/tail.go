@@ -1,0 +1,36 @@
+package api
+
+import "time"
+
+// This file defines the values that `weir peek`, `weir logs` and `weir events` receive in their response streams.
+
+// Peeked is a copy of a record that passed along an edge. A Peeked without an ID only reports, in Missed, how many
+// records passed without being captured.
+type Peeked struct {
+	Node   string            `json:"node"`
+	ID     string            `json:"id,omitempty"` // source, generation, sequence number and path, in hex
+	Key    []byte            `json:"key,omitempty"`
+	Header map[string]string `json:"header,omitempty"`
+	Body   []byte            `json:"body,omitempty"`  // truncated to 4 KiB
+	Bytes  int               `json:"bytes,omitempty"` // size of the complete body
+	Missed uint64            `json:"missed,omitempty"`
+}
+
+// LogLine is a line from a node's log.
+type LogLine struct {
+	Node   string    `json:"node"`
+	Time   time.Time `json:"time"`
+	Level  string    `json:"level"`
+	Role   string    `json:"role,omitempty"`
+	Text   string    `json:"text"`             // the message, followed by its key=value attributes
+	Missed int       `json:"missed,omitempty"` // number of preceding lines that were dropped
+}
+
+// Event describes a change in the cluster. All kinds except "health" are derived from the Raft log.
+type Event struct {
+	Index uint64    `json:"index"`         // index of the Raft log entry
+	Time  time.Time `json:"time,omitzero"` // when the reporting node saw it; zero if that was before the node joined
+	Kind  string    `json:"kind"`          // node, leader, voters, log, secret, pipeline, claim, health, processor or job
+	Name  string    `json:"name"`          // the subject: a node, pipeline, pipeline/role or pipeline/job
+	Text  string    `json:"text"`
+}

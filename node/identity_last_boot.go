@@ -1,0 +1,66 @@
+package node
+
+import (
+	"context"
+
+	"weir/gossip"
+	"weir/internal/base/wait"
+	"weir/node/peers"
+	"weir/topology"
+)
+
+// Each incarnation of a node has a boot number, and the leader does not admit an incarnation while its gossip knows
+// one with the same ID and a higher number, even a dead one. The rejected node cannot find that out by itself: the
+// Raft log has no trace of a node that died, and gossip does not report dead members to a new one. So a node that is
+// not admitted queries the leader, rather than waiting forever.
+
+// lastBootCall is the name of the peer call that returns the last boot number of a node that is no longer running.
+const lastBootCall = "last-boot"
+
+// handleLastBoot serves lastBootCall. It returns 0 if the node is alive or unknown.
+func (n *Node) handleLastBoot(_ context.Context, id topology.NodeID) (uint64, error) {
+	for _, m := range n.gossip.Members() {
+		if m.ID == id && m.State != gossip.StateAlive {
+			return m.Boot, nil
+		}
+	}
+	return 0, nil
+}
+
+// watchForNewerBoot returns an error, which stops the node, if the node is not being admitted because a later
+// incarnation with its ID has died. It returns nil when ctx is done.
+func (n *Node) watchForNewerBoot(ctx context.Context) error {
+	notAdmitted := func() bool {
+		entry, _ := n.consensus.State().Node(n.self.ID)
+		return entry.Boot != n.self.Boot
+	}
+	for wait.Until(ctx, n.consensus.Changed, notAdmitted) == nil && wait.Sleep(ctx, duplicateProbeInterval) == nil {
+		if !notAdmitted() || n.runner.Leaving() {
+			continue
+		}
+		switch boot := n.queryLastBoot(ctx); {
+		case boot <= n.self.Boot:
+		case n.startedWithoutLog:
+			return n.restartAboveBoot(boot)
+		default:
+			return &DuplicateError{ID: n.self.ID, Kept: true}
+		}
+	}
+	return nil
+}
+
+// queryLastBoot sends lastBootCall for this node's ID to the leader. It returns 0 if the call fails, as it does with a
+// leader of a release before 0.5.0.
+func (n *Node) queryLastBoot(ctx context.Context) uint64 {
+	leader := n.consensus.State().Leader
+	if leader == "" || leader == n.self.ID {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, idCheckTimeout)
+	defer cancel()
+	boot, err := peers.AskOne[uint64](ctx, n.peers, leader, lastBootCall, n.self.ID)
+	if err != nil {
+		return 0
+	}
+	return boot
+}

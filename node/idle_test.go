@@ -1,0 +1,26 @@
+package node
+
+import (
+	"testing"
+	"time"
+)
+
+func TestIdleTracker(t *testing.T) {
+	var r idleTracker
+	now := time.Now()
+	if r.observe(now, false) || r.observe(now.Add(idleModeDelay/2), true) || r.observe(now.Add(idleModeDelay), false) || r.idleEndedChan() != nil {
+		t.Error("the node rests too early")
+	}
+	if !r.observe(now.Add(2*idleModeDelay), false) {
+		t.Fatal("the node does not rest")
+	}
+	over := r.idleEndedChan()
+	if r.observe(now.Add(time.Hour), true) || r.idleEndedChan() != nil {
+		t.Error("the node rests with records")
+	}
+	select {
+	case <-over:
+	default:
+		t.Error("nobody is told that the rest is over")
+	}
+}

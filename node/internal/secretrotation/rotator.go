@@ -1,0 +1,174 @@
+// Package secretrotation changes the shared secret of a running cluster without interrupting it.
+//
+// A rotation passes through three phases, which are recorded in the Raft log:
+//
+//	Start ──> spread ──all nodes have stored the new secret──> drop ──no connection relies on the old one──> done
+//
+// The log holds only the phase and the names of the secrets. A name is the cluster ID that is derived from a secret.
+// The new secret itself travels by peer calls: from the node that received the request to the leader, and from the
+// leader to every live node. Each node that has the new secret keeps offering it to the leader, so any leader can
+// finish a rotation.
+//
+// Rotator.Run is the only goroutine, apart from those of the calls that it waits for.
+package secretrotation
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/consensus"
+	"weir/consensus/state"
+	"weir/gossip"
+	"weir/node/peers"
+	"weir/stream/mux"
+	"weir/topology"
+)
+
+const (
+	// retryInterval is how often a node retries while a rotation is in progress, or after it failed to store a secret.
+	retryInterval = 250 * time.Millisecond
+	// responseTimeout is how long a node may take to store a secret and respond.
+	responseTimeout = time.Second
+	// confirmCall is the name of the peer call that queries a node's progress, and may also deliver the new secret.
+	confirmCall = "rotation/confirm"
+)
+
+// Config holds the parts of a node that a Rotator uses.
+type Config struct {
+	Self   topology.NodeID
+	Fixed  bool // the node belongs to a command that manages the secret itself
+	Store  *Store
+	Mux    *mux.Mux
+	Gossip *gossip.Gossip
+	Log    *consensus.Consensus // the Raft log
+	Peers  *peers.Peers
+	Slack  func() time.Duration // extra time to wait for peers while the machine is overloaded
+	Slog   *slog.Logger
+}
+
+// Rotator keeps a node's secrets in line with the rotation state in the Raft log, and drives the rotation while the
+// node is the leader. It is safe for concurrent use.
+type Rotator struct {
+	cfg Config
+
+	mu         sync.Mutex // also guards cfg.Store
+	retired    []string   // markers of the retired secrets, as last passed to the mux
+	storeError string     // why the last change of secrets could not be stored; "" after a success
+}
+
+// New returns the Rotator for a node, and installs the Store's secrets in the node's mux and gossip.
+func New(cfg Config) (*Rotator, error) {
+	r := &Rotator{cfg: cfg, retired: cfg.Log.State().Rotation.Retired}
+	if secrets := cfg.Store.Secrets; len(secrets) == 1 && bytes.Equal(secrets[0], cfg.Store.cfg.Given) && r.retired == nil {
+		return r, nil // the mux and gossip were created with this very secret
+	}
+	return r, r.installSecrets()
+}
+
+// AdoptSecret stores the secret that the node was started with in a data directory that did not know it (see
+// Store.IsUnknownSecret). Call it once a peer has confirmed that the node missed a rotation.
+func (r *Rotator) AdoptSecret() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cfg.Store.save(r.cfg.Store.Secrets)
+}
+
+// PeerHandlers returns the handlers for this package's peer calls, by name.
+func (r *Rotator) PeerHandlers() map[string]peers.Answer {
+	return map[string]peers.Answer{confirmCall: peers.Once(r.handleConfirm)}
+}
+
+// Run applies changes of the rotation state until ctx is done, and advances a rotation while this node is the leader.
+func (r *Rotator) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed := r.cfg.Log.Changed()
+		var retry <-chan time.Time
+		if rot := r.cfg.Log.State().Rotation; rot.Step > 0 {
+			_, err := r.reconcileSecrets(nil)
+			r.cfg.Mux.Challenge(ctx)
+			r.advancePhase(ctx, rot)
+			if rot.UnderWay() || err != nil {
+				retry = time.After(retryInterval)
+			}
+		}
+		select {
+		case <-changed:
+		case <-retry:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// advancePhase does this node's part in reaching the next phase. The leader distributes the new secret, and proposes
+// the next phase once no node is holding it up. Any other node that has the new secret offers it to the leader.
+func (r *Rotator) advancePhase(ctx context.Context, rot state.Rotation) {
+	switch s := r.cfg.Log.State(); {
+	case !rot.UnderWay():
+	case r.cfg.Log.IsLeader():
+		if v := r.pollLiveNodes(ctx, s, r.pendingSecret(rot)); len(v.blockers(s, rot)) == 0 {
+			if err := r.cfg.Log.Propose(ctx, state.Rotate(rot.Advance())); err != nil {
+				r.cfg.Slog.Info("the rotation has not advanced, trying again", "err", err)
+			}
+		}
+	case r.pendingSecret(rot) != nil:
+		r.callNodes(ctx, []topology.NodeID{s.Leader}, r.pendingSecret(rot))
+	}
+}
+
+// pendingSecret returns the new secret during the spread phase. It returns nil in other phases, or if this node does
+// not have that secret.
+func (r *Rotator) pendingSecret(rot state.Rotation) []byte {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if secret := r.cfg.Store.newestSecret(); rot.Phase == state.PhaseSpread && secretName(secret) == rot.To {
+		return secret
+	}
+	return nil
+}
+
+// reconcileSecrets brings the node's secrets in line with the Raft log. It drops the old secret if the log has
+// dropped it, and accepts the offered secret, which may be nil, if that is the one being spread. It returns the
+// resulting secrets.
+//
+// After a restart, the cluster state may be older than the stored secrets. The new secret is therefore never dropped
+// merely because the state does not name it.
+func (r *Rotator) reconcileSecrets(offered []byte) (_ [][]byte, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	rot, store := r.cfg.Log.State().Rotation, r.cfg.Store
+	secrets := store.Secrets
+	if len(secrets) > 1 && secretName(store.newestSecret()) == rot.InUse() {
+		secrets = secrets[1:]
+	}
+	if offered != nil && rot.Phase == state.PhaseSpread && secretName(offered) == rot.To && !bytes.Equal(offered, store.newestSecret()) {
+		secrets = [][]byte{secrets[0], offered}
+	}
+	switch {
+	case !slices.EqualFunc(secrets, store.Secrets, bytes.Equal):
+		if err := store.save(secrets); err != nil {
+			if r.storeError != err.Error() {
+				r.storeError = err.Error()
+				r.cfg.Slog.Error("the rotation waits for this node, trying again", "err", err)
+			}
+			return store.Secrets, err
+		}
+		r.storeError = ""
+		r.cfg.Slog.Info("secrets changed", "phase", rot.Phase, "from", rot.From, "to", rot.To)
+	case slices.Equal(r.retired, rot.Retired):
+		return secrets, nil
+	}
+	r.retired = rot.Retired
+	return secrets, r.installSecrets()
+}
+
+// installSecrets passes the current secrets to the mux and to gossip.
+func (r *Rotator) installSecrets() error {
+	if err := r.cfg.Mux.SetSecrets(r.cfg.Store.Secrets, r.retired); err != nil {
+		return err
+	}
+	return r.cfg.Gossip.SetSecrets(r.cfg.Store.Secrets)
+}

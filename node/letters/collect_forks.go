@@ -1,0 +1,110 @@
+package letters
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/consensus"
+	"weir/node/dead"
+	"weir/node/peers"
+	"weir/topology"
+)
+
+// A fork is a record that was copied to the branches of a merge. When it fails, it leaves several pieces: dead letters
+// from the failed branches, and the parts that reached the merge. Each node stores the pieces that it produces, but a
+// replay or a drop needs them together. They are therefore first moved to the node with the lowest ID among those that
+// have any. Deduplication also favors the lowest ID, so two nodes never both delete the same piece.
+
+// collectTimeout is how long a node may take to move its pieces.
+const collectTimeout = 10 * time.Minute
+
+// collectRequest asks a node whether it has pieces of forks. If To is set, the node also moves them there.
+type collectRequest struct {
+	Pipeline string          `json:"pipeline,omitempty"` // empty for all pipelines
+	To       topology.NodeID `json:"to,omitempty"`
+}
+
+// collectForks moves the pieces of a pipeline's forks to one node. name is as in dead.Filter. Errors are ignored,
+// because a replay reports the forks that remain incomplete.
+func (ls *Letters) collectForks(ctx context.Context, name string) {
+	pipeline, _, _ := strings.Cut(name, "/")
+	hasMerge := func(p consensus.Pipeline) bool {
+		selected := pipeline == "" || p.Name == pipeline
+		return selected && slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Gather == topology.GatherParts })
+	}
+	if !slices.ContainsFunc(ls.State().Pipelines, hasMerge) {
+		return
+	}
+	has, _ := peers.AskAll[bool](ctx, ls.Peers, ls.Peers.Roster(), "dead/unite", collectRequest{Pipeline: pipeline}, requestTimeout)
+	maps.DeleteFunc(has, func(_ topology.NodeID, hasPieces bool) bool { return !hasPieces })
+	if holders := slices.Sorted(maps.Keys(has)); len(holders) > 1 {
+		peers.AskAll[bool](ctx, ls.Peers, holders[1:], "dead/unite", collectRequest{pipeline, holders[0]}, collectTimeout)
+	}
+}
+
+// handleCollect reports whether this node has pieces, and moves them if requested. A fork with a replay ticket stays,
+// because it is complete and its replay has already started here.
+func (ls *Letters) handleCollect(ctx context.Context, req collectRequest) (has bool, _ error) {
+	if ls.Store == nil || ls.OwnPipeline != "" {
+		return false, nil
+	}
+	var pieces []lockedLetter
+	err := ls.Store.Each(dead.Filter{Name: req.Pipeline, Parts: true}, func(l dead.Letter) {
+		if l.Fork != "" {
+			pieces = append(pieces, newLockedLetter(l))
+		}
+	})
+	if err != nil || req.To == "" || req.To >= ls.Self {
+		return len(pieces) > 0, err
+	}
+	pieces, _ = ls.lockAll(pieces)
+	defer ls.unlock(pieces)
+	tickets, err := ls.Store.Tickets()
+	if err != nil {
+		return true, err
+	}
+	started := make(map[string]bool)
+	for _, l := range pieces {
+		started[l.fork] = started[l.fork] || tickets[l.id] != dead.Ticket{}
+	}
+	ids := idsOf(slices.DeleteFunc(slices.Clone(pieces), func(l lockedLetter) bool { return started[l.fork] }))
+	for len(ids) > 0 && err == nil {
+		ids, err = ls.moveBatch(ctx, req.To, ids)
+	}
+	return true, err
+}
+
+// moveBatch moves one batch from the front of ids to another node, and returns the remaining IDs.
+func (ls *Letters) moveBatch(ctx context.Context, to topology.NodeID, ids []string) (rest []string, _ error) {
+	batch, count, err := ls.readBatch(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := ls.storeOnPeer(ctx, to, batch); err != nil {
+		return nil, err
+	}
+	defer ls.markChanged(ids[:count]...)
+	_, err = ls.Store.Drop(ids[:count]...)
+	return ids[count:], err
+}
+
+// readBatch reads one batch from the front of ids, for sending to another node. count is how many IDs it consumed.
+func (ls *Letters) readBatch(ctx context.Context, ids []string) (batch []wireLetter, count int, _ error) {
+	for bytes := 0; count < min(len(ids), maxBatchLetters) && bytes < maxBatchBytes; count++ {
+		letter, err := ls.handleGet(ctx, ids[count])
+		if errors.Is(err, dead.ErrNone) { // It was a duplicate, and has been deleted.
+			continue
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+		letter.Letter.Keeper = ""
+		batch = append(batch, letter)
+		bytes += len(letter.Record) + len(letter.Letter.Reason) + len(letter.Letter.Stderr)
+	}
+	return batch, count, nil
+}

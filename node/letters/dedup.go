@@ -1,0 +1,300 @@
+package letters
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/node/api"
+	"weir/node/peers"
+	"weir/topology"
+)
+
+// A redelivered record may fail on a different node, so two nodes can store the same dead letter. Nodes remove these
+// duplicates by comparing IDs with each other, without a leader. There are two rules:
+//
+//   - If any node has retired (replayed or dropped) a dead letter, all copies of it are retired too.
+//   - Of two copies, the one on the node with the higher ID is deleted, unless a replay has already claimed it.
+//
+// A copy is only ever deleted in favor of one on a lower node ID, so the last copy survives. Nodes compare when dead
+// letters are added or removed, when the roster changes, and before a replay. A node replays nothing until all nodes
+// with a disk in its roster have responded. Only a majority can change the roster, so of two nodes that cannot reach
+// each other, at most one replays.
+
+const (
+	// maxCompareIDs limits the IDs in one request.
+	maxCompareIDs = 4096
+	// minCompareInterval is the minimum time between two rounds of Run. compareRetryDelay is the time after a round in
+	// which a node did not respond.
+	minCompareInterval, compareRetryDelay = 100 * time.Millisecond, time.Second
+	// briefCompareTimeout is how long a request waits for a round. It is a third of the timeout of a listing.
+	briefCompareTimeout = requestTimeout / 3
+	// agreementTimeout is how long a replay waits for another node to respond or to be removed from the roster, which
+	// takes a few seconds for a dead node.
+	agreementTimeout = 10 * time.Second
+)
+
+// inventory says which of some dead letter IDs a node stores or has retired. It is both the request and the response
+// of a comparison.
+type inventory struct {
+	Node      topology.NodeID `json:"node"`
+	Held      []string        `json:"held,omitempty"`
+	Retired   []string        `json:"retired,omitempty"`
+	Replaying []string        `json:"replaying,omitempty"` // only in a response
+	Stamp     handoverSeq     `json:"stamp,omitzero"`
+}
+
+// compareBacklog is what this node has yet to compare with other nodes.
+type compareBacklog struct {
+	hasChanges chan struct{} // signals that Letters.changedIDs is not empty
+	lock       chan struct{} // capacity 1; held during a round, and protects the fields below
+
+	epoch   uint64                       // the roster epoch in which all stored IDs were last added to pending
+	pending map[topology.NodeID][]string // for each node, the IDs for which it has not responded
+
+	announced []string // the roles in the last announcement
+	emptied   bool     // the next announcement says that all dead letters were handed over
+}
+
+// Run removes duplicates between this node and the others until ctx is done. changed returns a channel that signals the
+// next change of the cluster state.
+func (ls *Letters) Run(ctx context.Context, changed func() <-chan struct{}) error {
+	for epoch := uint64(0); ctx.Err() == nil; {
+		stateChanged := changed()
+		if s := ls.State(); s.Epoch != epoch {
+			epoch = s.Epoch
+			ls.owners.observeRoster(s)
+		}
+		var retry <-chan time.Time
+		if ls.Store != nil {
+			offloaded := ls.offloadIfEphemeral(ctx)
+			if !ls.compareRound(ctx) || !offloaded {
+				retry = time.After(compareRetryDelay)
+			}
+		}
+		select {
+		case <-stateChanged:
+		case <-retry:
+		case <-ls.backlog.hasChanges:
+			_ = wait.Sleep(ctx, minCompareInterval) // The loop condition checks ctx.
+		case <-ctx.Done():
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// markChanged queues the IDs of added or removed dead letters for the next round.
+func (ls *Letters) markChanged(ids ...string) {
+	ls.mu.Lock()
+	ls.changedIDs = append(ls.changedIDs, ids...)
+	ls.mu.Unlock()
+	wait.Notify(ls.backlog.hasChanges)
+}
+
+// retire permanently deletes dead letters: on this node immediately, and on other nodes in the next round. It returns
+// how many this node had.
+func (ls *Letters) retire(ids []string) (int, error) {
+	defer ls.markChanged(ids...)
+	return ls.Store.Retire(ids...)
+}
+
+// compareRound compares the backlog with every other node that has a disk. It reports whether all of them responded.
+func (ls *Letters) compareRound(ctx context.Context) bool {
+	b := &ls.backlog
+	if wait.Acquire(ctx, b.lock) != nil {
+		return false
+	}
+	defer func() { <-b.lock }()
+	ls.mu.Lock()
+	changed := ls.changedIDs
+	ls.changedIDs = nil
+	ls.mu.Unlock()
+	epoch := ls.State().Epoch
+	if epoch != b.epoch || len(changed) > 0 {
+		defer ls.announce(ctx, epoch != b.epoch) // Deferred, so that an unresponsive node cannot delay the comparison.
+	}
+	if epoch != b.epoch { // This node or another may have been away, so compare everything.
+		all, err := ls.Store.IDs()
+		if changed = append(changed, all...); err == nil {
+			b.epoch = epoch
+		}
+	}
+	due := make(map[topology.NodeID][]string)
+	for _, id := range ls.peersWithDisk() {
+		due[id] = slices.Compact(slices.Sorted(slices.Values(slices.Concat(b.pending[id], changed))))
+	}
+	b.pending, _ = ls.compareAll(ctx, due)
+	return len(b.pending) == 0 && b.epoch == epoch
+}
+
+// compareBriefly runs a round with a short timeout, for a request that is waiting. Run finishes whatever remains.
+func (ls *Letters) compareBriefly(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, briefCompareTimeout)
+	defer cancel()
+	if ls.Store != nil && !ls.compareRound(ctx) {
+		ls.markChanged()
+	}
+}
+
+// peersWithDisk returns the other nodes that have a disk. It returns none on a node with an OwnPipeline, because no
+// other node has copies of its dead letters.
+func (ls *Letters) peersWithDisk() (ids []topology.NodeID) {
+	if ls.OwnPipeline != "" {
+		return nil
+	}
+	for _, node := range ls.State().Roster {
+		if node.Disk && node.ID != ls.Self {
+			ids = append(ids, node.ID)
+		}
+	}
+	return ids
+}
+
+// compareAll compares IDs with several nodes concurrently. It returns the IDs for which each node did not respond, and
+// the IDs that those nodes are replaying.
+func (ls *Letters) compareAll(ctx context.Context, due map[topology.NodeID][]string) (unanswered map[topology.NodeID][]string, replaying map[string]bool) {
+	unanswered, replaying = make(map[topology.NodeID][]string), make(map[string]bool)
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	for node, ids := range due {
+		group.Go(func() { // runs until the last ID or the first error
+			for start := 0; start < len(ids); start += maxCompareIDs {
+				theirs, err := ls.compareWith(ctx, node, ids[start:min(start+maxCompareIDs, len(ids))])
+				mu.Lock()
+				for _, id := range theirs.Replaying {
+					replaying[id] = true
+				}
+				if err != nil {
+					unanswered[node] = ids[start:]
+				}
+				mu.Unlock()
+				if err != nil {
+					ls.Log.Debug("dead letters not compared", "peer", node, "err", err)
+					return
+				}
+			}
+		})
+	}
+	group.Wait()
+	return unanswered, replaying
+}
+
+// compareWith sends a node this node's inventory of some IDs, and applies the inventory in the response.
+func (ls *Letters) compareWith(ctx context.Context, node topology.NodeID, ids []string) (theirs inventory, err error) {
+	ours, err := ls.takeInventory(ids)
+	if err != nil {
+		return theirs, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	theirs, err = peers.AskOne[inventory](ctx, ls.Peers, node, "dead/compare", ours)
+	if peers.Unknown(err) { // The node runs an older release. Its upgrade will change the roster, and so trigger a round.
+		return theirs, nil
+	}
+	if err == nil {
+		_, err = ls.applyInventory(theirs)
+	}
+	return theirs, err
+}
+
+// handleCompare applies another node's inventory, and responds with this node's inventory of the IDs that it holds.
+func (ls *Letters) handleCompare(_ context.Context, theirs inventory) (ours inventory, err error) {
+	if len(theirs.Held)+len(theirs.Retired) > maxCompareIDs {
+		return ours, api.BadRequest.Errorf("compare at most %d dead letters at once", maxCompareIDs)
+	}
+	if ours.Node = ls.Self; ls.Store == nil {
+		return ours, nil
+	}
+	// Check for replays before reading the store, because a replay retires a dead letter before it releases it.
+	replaying, err := ls.applyInventory(theirs)
+	if err != nil {
+		return ours, err
+	}
+	ours, err = ls.takeInventory(theirs.Held)
+	ours.Replaying = replaying
+	return ours, err
+}
+
+// applyInventory applies both deduplication rules to another node's inventory. It returns those of that node's IDs that
+// this node is replaying.
+func (ls *Letters) applyInventory(theirs inventory) (replaying []string, err error) {
+	if len(theirs.Retired) > 0 {
+		_, err = ls.Store.Retire(theirs.Retired...)
+	}
+	ls.dedupLock <- struct{}{}
+	defer func() { <-ls.dedupLock }()
+	var droppable []string
+	ls.mu.Lock()
+	for _, id := range theirs.Held {
+		if ls.replaying[id] {
+			replaying = append(replaying, id)
+		} else if theirs.Node < ls.Self {
+			droppable = append(droppable, id)
+		}
+	}
+	ls.mu.Unlock()
+	copies, _, dropErr := ls.Store.Find(droppable)
+	if len(copies) > 0 && ls.owners.predatesHandover(theirs) {
+		return nil, errStaleInventory
+	}
+	if len(copies) > 0 {
+		_, dropErr = ls.Store.Drop(copies...)
+	}
+	return replaying, errors.Join(err, dropErr)
+}
+
+// compareBeforeReplay compares IDs with all other nodes that have a disk, retrying until all have responded. It returns
+// the IDs that those nodes are replaying.
+func (ls *Letters) compareBeforeReplay(ctx context.Context, ids []string) (replaying map[string]bool, err error) {
+	for start := time.Now(); ; {
+		due := make(map[topology.NodeID][]string)
+		for _, node := range ls.peersWithDisk() {
+			due[node] = ids
+		}
+		unanswered, replaying := ls.compareAll(ctx, due)
+		if len(unanswered) == 0 {
+			return replaying, nil
+		}
+		if time.Since(start) >= agreementTimeout {
+			return nil, api.Unavailable.Errorf("node %s does not answer, and may replay the same letters: replay again when it is back, "+
+				"or when the cluster has a leader and has given it up", slices.Min(slices.Collect(maps.Keys(unanswered))))
+		}
+		if err := wait.Sleep(ctx, compareRetryDelay); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// claimForReplay returns those of the locked dead letters that this node must replay. busy counts those that another
+// node is replaying. The rest were duplicates, and have been deleted.
+func (ls *Letters) claimForReplay(ctx context.Context, locked []lockedLetter) (claimed []lockedLetter, busy int, err error) {
+	if len(locked) == 0 {
+		return nil, 0, nil
+	}
+	ids := idsOf(locked)
+	elsewhere, err := ls.compareBeforeReplay(ctx, ids)
+	if err != nil {
+		return nil, 0, err
+	}
+	ls.dedupLock <- struct{}{}
+	defer func() { <-ls.dedupLock }()
+	held, _, err := ls.Store.Find(ids)
+	if err = errors.Join(err, context.Cause(ctx)); err != nil {
+		return nil, 0, err
+	}
+	slices.Sort(held)
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, l := range locked {
+		if _, stored := slices.BinarySearch(held, l.id); elsewhere[l.id] {
+			busy += l.letterCount()
+		} else if stored {
+			ls.replaying[l.id], claimed = true, append(claimed, l)
+		}
+	}
+	return claimed, busy, nil
+}

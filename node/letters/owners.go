@@ -1,0 +1,136 @@
+package letters
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"weir/consensus"
+	"weir/node/peers"
+	"weir/topology"
+)
+
+// A node that is not in the roster cannot be queried, but its dead letters are still on its disk. A listing must warn
+// that it may be incomplete. Each node therefore tracks the owners (nodes that store dead letters) that it has seen,
+// and owners announce the roles for which they have any.
+//
+// An owner counts as absent if it left with dead letters, or if it died, because it may have stored one at the last
+// moment. It stays absent until it returns or is evicted. An ephemeral node seldom stores any, so it counts as absent
+// only if it has announced some.
+
+// ownerAnnouncement lists the roles for which a node stores dead letters, as sorted "pipeline/role" strings.
+type ownerAnnouncement struct {
+	Node  topology.NodeID `json:"node"`
+	Roles []string        `json:"roles"`
+
+	// Emptied, if nonzero, is the boot number in which the node handed over all its dead letters before leaving.
+	Emptied uint64 `json:"emptied,omitempty"`
+}
+
+// ownerTracker is what a node knows about the nodes that have a disk. Its methods may be called concurrently.
+type ownerTracker struct {
+	mu    sync.Mutex                   // protects the fields below
+	boots map[topology.NodeID]uint64   // boot numbers of nodes that were in the roster and did not leave gracefully
+	roles map[topology.NodeID][]string // as announced
+
+	lastHandover map[topology.NodeID]handoverSeq // the last batch that each node handed over to this one
+	emptied      map[topology.NodeID]uint64      // as announced
+}
+
+// observeRoster adds the possible owners in the roster, and discards what is known about nodes that left or were
+// evicted.
+func (t *ownerTracker) observeRoster(s *consensus.State) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, n := range s.Roster {
+		if n.Disk && isPersistent(n) && !slices.Contains(n.Tags, topology.TagCaller) { // A command's own node is skipped, because its pipeline ends with it.
+			t.boots[n.ID] = n.Boot
+		}
+	}
+	maps.DeleteFunc(t.boots, func(id topology.NodeID, boot uint64) bool { return s.HasLeft(id, boot) || s.GaveUp(id) })
+	maps.DeleteFunc(t.roles, func(id topology.NodeID, roles []string) bool { return len(roles) == 0 || s.GaveUp(id) })
+	maps.DeleteFunc(t.lastHandover, func(id topology.NodeID, _ handoverSeq) bool { return s.GaveUp(id) })
+	maps.DeleteFunc(t.emptied, func(id topology.NodeID, _ uint64) bool { return s.GaveUp(id) })
+}
+
+func (t *ownerTracker) recordHandover(id topology.NodeID, seq handoverSeq) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.lastHandover[id].before(seq) {
+		t.lastHandover[id] = seq
+	}
+}
+
+// predatesHandover reports whether a node has handed dead letters over to this one since it took the given inventory.
+// An inventory from an older release has no sequence number, and never counts as outdated.
+func (t *ownerTracker) predatesHandover(theirs inventory) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return theirs.Stamp != handoverSeq{} && theirs.Stamp.before(t.lastHandover[theirs.Node])
+}
+
+func (t *ownerTracker) handleAnnouncement(_ context.Context, a ownerAnnouncement) (struct{}, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.roles[a.Node] = a.Roles
+	if a.Emptied != 0 {
+		t.emptied[a.Node] = a.Emptied
+	}
+	return struct{}{}, nil
+}
+
+// Keeps reports whether a node has announced that it stores dead letters.
+func (ls *Letters) Keeps(id topology.NodeID) bool {
+	ls.owners.mu.Lock()
+	defer ls.owners.mu.Unlock()
+	return len(ls.owners.roles[id]) > 0
+}
+
+// HandedOver reports whether a node has left in the given boot, after handing over all its dead letters.
+func (ls *Letters) HandedOver(id topology.NodeID, boot uint64) bool {
+	ls.owners.mu.Lock()
+	defer ls.owners.mu.Unlock()
+	return boot != 0 && ls.owners.emptied[id] >= boot
+}
+
+// Absent returns the nodes outside the roster that may store dead letters for name, which is PIPELINE, PIPELINE/ROLE,
+// or "" for all.
+func (ls *Letters) Absent(name string) []topology.NodeID {
+	s, t := ls.State(), &ls.owners
+	t.observeRoster(s)
+	matches := func(role string) bool { return name == "" || strings.HasPrefix(role+"/", name+"/") }
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	ids := slices.DeleteFunc(slices.Collect(maps.Keys(t.boots)), func(id topology.NodeID) bool { return t.emptied[id] >= max(t.boots[id], 1) })
+	for id, roles := range t.roles {
+		if slices.ContainsFunc(roles, matches) && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return slices.DeleteFunc(ids, func(id topology.NodeID) bool {
+		_, admitted := s.Node(id)
+		return admitted
+	})
+}
+
+// announce tells all nodes for which roles this node stores dead letters, if that or the roster has changed. It is
+// enough that one node receives it, because a listing asks every node who is absent. The caller must hold
+// backlog.lock.
+func (ls *Letters) announce(ctx context.Context, rosterChanged bool) {
+	self, _ := ls.State().Node(ls.Self)
+	if slices.Contains(self.Tags, topology.TagCaller) {
+		return
+	}
+	roles := slices.Sorted(maps.Keys(ls.Store.Counts()))
+	a := ownerAnnouncement{Node: ls.Self, Roles: roles}
+	if ls.backlog.emptied {
+		ls.backlog.emptied = false
+		a.Emptied = ls.Boot
+	} else if slices.Equal(roles, ls.backlog.announced) && (!rosterChanged || len(roles) == 0) {
+		return
+	}
+	ls.backlog.announced = roles
+	peers.AskAll[struct{}](ctx, ls.Peers, ls.Peers.Roster(), "dead/announce", a, briefCompareTimeout)
+}

@@ -1,0 +1,191 @@
+package letters
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"weir/internal/base/wait"
+	"weir/node/dead"
+	"weir/node/runner"
+	"weir/stream"
+	"weir/topology"
+)
+
+// A fork is a record that was copied to several branches, whose outputs a merge joins again. If a branch fails, the
+// fork is stored as pieces: a dead letter for each failed branch, and a part for each output that had reached the
+// merge. The merge can complete only with all of them, so the pieces of a fork are replayed together. This file
+// selects and reads them. The mechanism that sends them is in stream/assemble_replay.go.
+
+// forkPlanner decides which forks of a pipeline can be replayed. It is pure.
+type forkPlanner struct {
+	pipeline topology.Pipeline
+	merges   map[string][]string // cache of topology.Pipeline.MergesOf
+}
+
+func newForkPlanner(p topology.Pipeline) *forkPlanner {
+	return &forkPlanner{p, make(map[string][]string)}
+}
+
+func (fp *forkPlanner) mergesOf(role string) []string {
+	merges, known := fp.merges[role]
+	if !known {
+		merges = fp.pipeline.MergesOf(role)
+		fp.merges[role] = merges
+	}
+	return merges
+}
+
+// planFork returns the IDs of the pieces to send, and the outermost merge. It returns nothing if a piece is missing,
+// or if the graph no longer leads all pieces to that one merge.
+func (fp *forkPlanner) planFork(fork []dead.Letter) (ids []string, merge string) {
+	fork = slices.Concat(
+		slices.DeleteFunc(slices.Clone(fork), func(l dead.Letter) bool { return l.Part }),
+		// Parts come last, and so win over a dead letter for the same branch: their work is already done.
+		slices.DeleteFunc(slices.Clone(fork), func(l dead.Letter) bool { return !l.Part }),
+	)
+	pieces := make([]stream.Letter, len(fork))
+	for i, l := range fork {
+		pieces[i].Trail = l.Trail
+	}
+	for _, i := range stream.CompleteFork(pieces) {
+		merges := fp.mergesOf(fork[i].Role)
+		outer := slices.DeleteFunc(slices.Clone(merges), func(m string) bool { return len(fp.mergesOf(m)) > 1 })
+		if len(merges) != pieces[i].Forks() || len(outer) != 1 || merge != "" && merge != outer[0] {
+			return nil, ""
+		}
+		ids = append(ids, fork[i].ID)
+		merge = outer[0]
+	}
+	return ids, merge
+}
+
+// Stranded counts the dead letters of a pipeline that cannot be replayed, because their merge could not complete. all
+// has the pipeline's dead letters and stored parts.
+func Stranded(p topology.Pipeline, all []dead.Letter) (count int) {
+	fp, forks := newForkPlanner(p), make(map[string][]dead.Letter)
+	for _, l := range all {
+		if l.Fork != "" {
+			forks[l.Fork] = append(forks[l.Fork], l)
+		} else if len(fp.mergesOf(l.Role)) > 0 {
+			count++
+		}
+	}
+	for _, fork := range forks {
+		if ids, _ := fp.planFork(fork); ids == nil {
+			count += len(filterIDs(fork, false))
+		}
+	}
+	return count
+}
+
+// filterIDs returns the IDs of the stored parts if wantParts is true, and otherwise those of the dead letters.
+func filterIDs(all []dead.Letter, wantParts bool) (ids []string) {
+	for _, l := range all {
+		if l.Part == wantParts {
+			ids = append(ids, l.ID)
+		}
+	}
+	return ids
+}
+
+// forkReplay is a fork that can be replayed.
+type forkReplay struct {
+	toSend         []string // the pieces that together make the fork complete
+	letters, parts []string // all pieces, which are deleted when the fork is acked
+}
+
+// replayForks replays the forks of one pipeline. claimed has their pieces, oldest first.
+func (r *localReplay) replayForks(ctx context.Context, pipeline string, claimed []lockedLetter) {
+	p, _ := r.letters.State().Pipeline(pipeline)
+	var names []string
+	pieces := make(map[string][]dead.Letter)
+	for _, l := range claimed {
+		if pieces[l.fork] == nil {
+			names = append(names, l.fork)
+		}
+		pieces[l.fork] = append(pieces[l.fork], dead.Letter{ID: l.id, Role: l.role.Role, Trail: l.sequencePath, Part: l.isPart})
+	}
+	fp, incomplete := newForkPlanner(p.Pipeline), 0
+	// Each fork is represented by a lead piece, which carries the record ID (dead.Ticket) of the replay.
+	forks := make(map[string]forkReplay) // by the ID of the lead piece
+	leadIDs := make(map[string][]string) // by merge
+	for _, name := range names {
+		f := forkReplay{letters: filterIDs(pieces[name], false), parts: filterIDs(pieces[name], true)}
+		var merge string
+		f.toSend, merge = fp.planFork(pieces[name])
+		switch {
+		case f.toSend == nil:
+			incomplete += len(f.letters)
+		case !slices.ContainsFunc(f.toSend, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.RecordMax) }):
+			all := slices.Concat(f.letters, f.parts)
+			lead := all[max(slices.IndexFunc(all, func(id string) bool { return r.tickets[id] != dead.Ticket{} }), 0)]
+			forks[lead] = f
+			leadIDs[merge] = append(leadIDs[merge], lead)
+		}
+	}
+	if incomplete > 0 {
+		r.warnf("%s: %d cannot be replayed, since no node that answers has the other parts of their records: %s", pipeline, incomplete, runner.MergeAgain)
+	}
+	var group sync.WaitGroup
+	for _, merge := range slices.Sorted(maps.Keys(leadIDs)) {
+		group.Go(func() { // runs until all records are acked, or ctx is done
+			r.inject(ctx, runner.Key{Pipeline: pipeline, Role: merge}, leadIDs[merge], func(lr *letterReader) stream.Reader {
+				return &forkReader{letterReader: lr, forks: forks}
+			})
+		})
+	}
+	group.Wait()
+}
+
+// forkReader yields one placeholder record for each fork of a replayGeneration. The outlet calls Pieces to get the real
+// records behind each placeholder.
+type forkReader struct {
+	*letterReader
+	forks  map[string]forkReplay
+	pieces []stream.Letter // of the last placeholder
+}
+
+func (fr *forkReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	seq := fr.next
+	_, position, err := fr.letterReader.Next(ctx)
+	out := stream.Out{Port: fr.injection.Port}
+	if err != nil {
+		return out, position, err
+	}
+	out.Body = []byte(fr.ids[seq])
+	fr.pieces = nil
+	for _, id := range fr.forks[fr.ids[seq]].toSend {
+		l, c, err := fr.replay.letters.Store.Get(id)
+		if errors.Is(err, dead.ErrNone) { // Another node has retired it meanwhile.
+			fr.ids[seq] = ""
+			return out, position, stream.ErrGap
+		}
+		if err != nil {
+			return out, position, err
+		}
+		if !l.Part {
+			c.Header = withLetterID(c.Header, l.ID)
+		}
+		record := stream.Record{From: l.From, Out: stream.Out{Body: c.Body, Key: c.Key, Header: c.Header}}
+		fr.pieces = append(fr.pieces, stream.Letter{Role: l.Role, Record: record, Trail: l.Trail, Part: l.Part})
+	}
+	return out, position, nil
+}
+
+// Pieces returns the pieces behind the last placeholder, for stream.OutletConfig.Pieces.
+func (fr *forkReader) Pieces() []stream.Letter { return fr.pieces }
+
+// Done queues all pieces of an acked fork for deletion.
+func (fr *forkReader) Done(pos stream.Position, _ error) {
+	seq, _ := binary.Uvarint(pos)
+	f := fr.forks[fr.ids[seq]]
+	fr.replay.mu.Lock()
+	fr.replay.acked = append(fr.replay.acked, f.letters...)
+	fr.replay.ackedParts = append(fr.replay.ackedParts, f.parts...)
+	fr.replay.mu.Unlock()
+	wait.Notify(fr.replay.hasAcks)
+}

@@ -1,0 +1,201 @@
+package letters
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"weir/internal/base/wait"
+	"weir/node/api"
+	"weir/node/dead"
+	"weir/node/peers"
+	"weir/topology"
+)
+
+// Dead letters are stored by group commit. All that arrive while one batch is being stored form the next batch, which
+// shares one transaction, and one request if another node stores it. There is no background writer: the goroutine of
+// one of the waiting dead letters stores the batch.
+
+// maxBatchLetters and maxBatchBytes limit a batch. IDs are random, so a transaction touches about 10 KiB of pages for
+// each dead letter.
+const (
+	maxBatchLetters = 1024
+	maxBatchBytes   = 4 << 20
+)
+
+// errNoStorageNode means that no node can store a dead letter.
+var errNoStorageNode = errors.New("no node has a data dir: start one of this cluster with --data-dir")
+
+// pendingWrite is a dead letter that is waiting to be stored.
+type pendingWrite struct {
+	wireLetter
+	done chan struct{} // closed when id or err is set
+	id   string
+	err  error
+}
+
+// tryStore makes one attempt to store a dead letter, and returns its ID.
+func (ls *Letters) tryStore(ctx context.Context, letter wireLetter) (id string, err error) {
+	caller, err := ls.callerOf(letter.Letter.Pipeline)
+	if err != nil {
+		return "", err
+	}
+	if caller != "" && caller != ls.Self {
+		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
+		defer cancel()
+		return peers.AskOne[string](reqCtx, ls.Peers, caller, "dead/keep", letter)
+	}
+	w := &pendingWrite{wireLetter: letter, done: make(chan struct{})}
+	ls.writeQueue.Do(ctx, w, w.done, func(batch []*pendingWrite) { ls.commitBatch(ctx, batch) })
+	if !wait.Poll(w.done) {
+		return "", context.Cause(ctx)
+	}
+	return w.id, w.err
+}
+
+// callerOf returns the node of the command that runs a pipeline, which stores that pipeline's dead letters. It returns
+// "" if the pipeline belongs to the cluster.
+func (ls *Letters) callerOf(pipeline string) (topology.NodeID, error) {
+	if ls.State == nil {
+		return "", nil
+	}
+	p, known := ls.State().Pipeline(pipeline)
+	if !known && pipeline != topology.FirstPass(pipeline) {
+		return "", errors.New("the run of its caller has ended")
+	}
+	return p.Owner, nil
+}
+
+// newBatchLimiter returns a function that accepts writes until a batch is full. It always accepts the first one.
+func newBatchLimiter() func(*pendingWrite) bool {
+	count, bytes := 0, 0
+	return func(w *pendingWrite) bool {
+		count, bytes = count+1, bytes+len(w.Record)
+		return count == 1 || count <= maxBatchLetters && bytes <= maxBatchBytes
+	}
+}
+
+// commitBatch stores a batch, and reports the outcome to each of its writers.
+func (ls *Letters) commitBatch(ctx context.Context, batch []*pendingWrite) {
+	letters := make([]wireLetter, len(batch))
+	for i, w := range batch {
+		letters[i] = w.wireLetter
+	}
+	ids, err := ls.storeAnywhere(ctx, letters)
+	for i, w := range batch {
+		if w.err = err; i < len(ids) {
+			w.id = ids[i]
+		}
+		close(w.done)
+	}
+}
+
+// storeAnywhere stores dead letters on this node if it accepts them. Otherwise it tries the node that stored the last
+// batch, then the voters, and then all other nodes.
+func (ls *Letters) storeAnywhere(ctx context.Context, letters []wireLetter) (ids []string, err error) {
+	if ls.Store != nil {
+		ids, err = ls.handleStoreBatch(ctx, letters)
+		if err != errNoStorageNode || ls.OwnPipeline != "" {
+			return ids, err
+		}
+	}
+	s := ls.State()
+	ls.mu.Lock()
+	nodes := slices.Concat([]topology.NodeID{ls.lastOwner}, s.Voters)
+	ls.mu.Unlock()
+	for _, node := range s.Roster {
+		nodes = append(nodes, node.ID)
+	}
+	err = errNoStorageNode
+	tried := map[topology.NodeID]bool{ls.Self: true, "": true}
+	for _, to := range nodes {
+		if _, admitted := s.Node(to); tried[to] || !admitted {
+			continue
+		}
+		tried[to] = true
+		ids, peerErr := ls.storeOnPeer(ctx, to, letters)
+		if peerErr == nil {
+			ls.mu.Lock()
+			ls.lastOwner = to
+			ls.mu.Unlock()
+			return ids, nil
+		}
+		if apiErr, ok := errors.AsType[*api.Error](peerErr); !ok || apiErr.Text != errNoStorageNode.Error() {
+			err = peerErr // more informative than the fact that a node has no disk
+		}
+	}
+	return nil, err
+}
+
+// storeOnPeer has another node store dead letters. A node with an older release accepts only one per request.
+func (ls *Letters) storeOnPeer(ctx context.Context, to topology.NodeID, letters []wireLetter) (ids []string, err error) {
+	if len(letters) > 1 {
+		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
+		defer cancel()
+		if ids, err = peers.AskOne[[]string](reqCtx, ls.Peers, to, "dead/keep-all", letters); !peers.Unknown(err) {
+			return ids, err
+		}
+	}
+	for _, letter := range letters {
+		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
+		id, err := peers.AskOne[string](reqCtx, ls.Peers, to, "dead/keep", letter)
+		cancel()
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, id)
+	}
+	return ids, nil
+}
+
+// handleStore stores one dead letter on this node.
+func (ls *Letters) handleStore(ctx context.Context, letter wireLetter) (id string, err error) {
+	ids, err := ls.handleStoreBatch(ctx, []wireLetter{letter})
+	if err != nil {
+		return "", err
+	}
+	return ids[0], nil
+}
+
+// handleStoreBatch stores dead letters on this node. It rejects them if the node is leaving, or if the node is
+// ephemeral and a persistent node has a disk.
+func (ls *Letters) handleStoreBatch(_ context.Context, batch []wireLetter) (ids []string, err error) {
+	foreign := func(w wireLetter) bool { return ls.OwnPipeline != "" && w.Letter.Pipeline != ls.OwnPipeline }
+	if ls.Store == nil || slices.ContainsFunc(batch, foreign) {
+		return nil, errNoStorageNode
+	}
+	if ls.Ephemeral && ls.OwnPipeline == "" && len(ls.candidateOwners(isPersistent)) > 0 || !ls.beginWrite() {
+		return nil, errNoStorageNode
+	}
+	defer ls.endWrite()
+	if len(batch) == 0 {
+		return nil, nil
+	}
+	letters, contents := make([]dead.Letter, len(batch)), make([]dead.Content, len(batch))
+	for i, w := range batch {
+		letters[i] = w.Letter
+		if contents[i], err = dead.Decode(w.Record); err != nil {
+			return nil, err
+		}
+	}
+	if ids, err = ls.Store.PutAll(letters, contents); err == nil {
+		ls.markChanged(ids...)
+	}
+	return ids, err
+}
+
+// beginWrite reports whether this node still accepts dead letters. If so, the caller must call endWrite afterwards.
+func (ls *Letters) beginWrite() bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if !ls.writesClosed {
+		ls.activeWrites++
+	}
+	return !ls.writesClosed
+}
+
+func (ls *Letters) endWrite() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.activeWrites--
+}

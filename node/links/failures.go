@@ -1,0 +1,143 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"weir/gossip"
+	"weir/internal/base/platform"
+	"weir/stream"
+	"weir/stream/mux"
+	"weir/topology"
+)
+
+const (
+	// minReportedFailure is how long a link must have been failing before status reports it.
+	minReportedFailure = stream.Silence
+	// maxFailureGap is the longest time between two errors that count as the same outage. It exceeds one attempt plus
+	// the backoff before it.
+	maxFailureGap = 3 * maxRetryDelay
+	// maxReportedLinks limits the failing links that status lists for a role, because a person reads the list.
+	maxReportedLinks = 3
+)
+
+// linkFailure records why a link does not open or carries no data. Links reconnect on their own, so a lasting failure
+// would only look like a stalled pipeline. The Opener tracks failures so that weir status can explain the stall.
+type linkFailure struct {
+	firstAt, lastAt time.Time // the first and the last error of this outage
+	reason          string
+}
+
+// sourceRole identifies the role at which links start.
+type sourceRole struct{ pipeline, role string }
+
+func sourceRoleOf(l topology.Link) sourceRole { return sourceRole{l.Pipeline, l.Edge.From} }
+
+func (op *Opener) setFailureLocked(l topology.Link, f linkFailure) {
+	from := sourceRoleOf(l)
+	if op.failures[from] == nil {
+		op.failures[from] = make(map[topology.Link]linkFailure)
+	}
+	op.failures[from][l] = f
+}
+
+// markOpening records a new link as failing until it is seen to carry data, so that status also reports a hung attempt.
+func (op *Opener) markOpening(l topology.Link, now time.Time) {
+	op.mu.Lock()
+	defer op.mu.Unlock()
+	op.setFailureLocked(l, linkFailure{now, now, "it does not open"})
+}
+
+// recordFailure records why a link failed. start is when the attempt started.
+func (op *Opener) recordFailure(l topology.Link, err error, start, now time.Time) {
+	silent := errors.Is(err, stream.ErrSilent)
+	reason := op.explainFailure(l.To, err)
+	op.mu.Lock()
+	f := op.failures[sourceRoleOf(l)][l]
+	isNew := now.Sub(f.lastAt) > maxFailureGap
+	switch {
+	case silent:
+		f.firstAt = now.Add(-stream.Silence)
+	case isNew && now.Sub(start) > maxRetryDelay: // The link worked until now.
+		f.firstAt = now
+	case isNew:
+		f.firstAt = start
+	}
+	f.lastAt, f.reason = now, reason
+	op.setFailureLocked(l, f)
+	op.mu.Unlock()
+	if silent && isNew {
+		op.cfg.Log.Warn("link carries nothing, its records go to other nodes", "link", l.Edge, "peer", l.To, "why", reason)
+	}
+}
+
+// clearFailure deletes the record of a link that is no longer needed.
+func (op *Opener) clearFailure(l topology.Link) {
+	op.mu.Lock()
+	defer op.mu.Unlock()
+	from := sourceRoleOf(l)
+	delete(op.failures[from], l)
+	if len(op.failures[from]) == 0 {
+		delete(op.failures, from)
+	}
+}
+
+// Troubles describes the links of a role that do not work although gossip considers their peers alive. edges has the
+// stats of the role's edges. Links of lossy edges are listed separately, because the role does not wait for them.
+func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (needed, lossy []string) {
+	now := time.Now()
+	alive := make(map[topology.NodeID]bool)
+	for _, m := range op.cfg.Members() {
+		alive[m.ID] = m.State == gossip.StateAlive
+	}
+	op.mu.Lock()
+	defer op.mu.Unlock()
+	failures := op.failures[sourceRole{pipeline, role}]
+	for l, f := range failures {
+		works := func(st stream.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
+		list := &needed
+		if slices.ContainsFunc(edges, func(st stream.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
+			list = &lossy
+		}
+		switch {
+		case slices.ContainsFunc(edges, works):
+			delete(failures, l)
+		case alive[l.To] && now.Sub(f.firstAt) >= minReportedFailure:
+			*list = append(*list, fmt.Sprintf("link %s to %s carries nothing: %s", l.Edge, l.To, f.reason))
+		}
+	}
+	slices.Sort(needed)
+	slices.Sort(lossy)
+	return needed[:min(len(needed), maxReportedLinks)], lossy[:min(len(lossy), maxReportedLinks)]
+}
+
+// explainFailure describes why a link to a live peer does not work. A timeout most likely means that the network path
+// drops large packets, since the small heartbeats get through.
+func (op *Opener) explainFailure(to topology.NodeID, err error) string {
+	timeouts := []error{stream.ErrSilent, mux.ErrNoAnswer, os.ErrDeadlineExceeded, context.DeadlineExceeded}
+	if !slices.ContainsFunc(timeouts, func(timeout error) bool { return errors.Is(err, timeout) }) {
+		return err.Error()
+	}
+	addr := op.cfg.AddrOf(to)
+	return fmt.Sprintf("small packets get through to %s: %s", to, PathHint(addr))
+}
+
+// PathHint returns advice about the MTU of the path to an address: the packet size that QUIC needs, and the path's
+// limit if the kernel knows it.
+func PathHint(addr string) string {
+	need := mux.PathBytesMin(addr)
+	if size := platform.PathMTU(addr); size > 0 && size < need {
+		return fmt.Sprintf("the path carries packets of %d bytes, and QUIC needs %d: raise its MTU", size, need)
+	}
+	return fmt.Sprintf("does every part of the path carry packets of %d bytes (MTU)?", need)
+}
+
+// TooNarrow reports whether the kernel knows that the MTU of the path to an address is too small for QUIC.
+func TooNarrow(addr string) bool {
+	size := platform.PathMTU(addr)
+	return size > 0 && size < mux.PathBytesMin(addr)
+}

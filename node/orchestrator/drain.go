@@ -1,0 +1,92 @@
+package orchestrator
+
+import (
+	"context"
+	"slices"
+
+	"weir/consensus"
+	"weir/node/report"
+	"weir/topology"
+)
+
+// finishDraining completes the removal of roles and edges. When a pipeline is removed, or a new version drops some of
+// its roles or edges, these are first only marked as leaving, and keep running so that in-flight records are not lost.
+// Once every node involved has seen the change and reports nothing in flight, finishDraining proposes Settle, which
+// deletes them.
+func (o *Orchestrator) finishDraining(ctx context.Context) {
+	s := o.cfg.Ledger.State()
+	draining := slices.DeleteFunc(slices.Clone(s.Pipelines), func(p consensus.Pipeline) bool { return !p.Ends() })
+	if len(draining) == 0 {
+		return
+	}
+	var ids []topology.NodeID
+	for _, p := range draining {
+		ids = append(ids, nodesWithRecords(s, p)...)
+	}
+	slices.Sort(ids)
+	reports := o.cfg.Reports(ctx, slices.Compact(ids))
+	for _, p := range draining {
+		fresh, complete := reportsAtEpoch(reports, nodesWithRecords(s, p), s.Epoch)
+		if !complete || !isDrained(p, fresh) || p.Removed && p.Jobs.AwaitsCallbacks() {
+			continue
+		}
+		if err := o.cfg.Ledger.Propose(ctx, consensus.Settle(p.Name, p.Version)); err != nil {
+			o.cfg.Log.Info("leaving roles and edges not ended, trying again", "pipeline", p.Name, "err", err)
+			continue
+		}
+		o.cfg.Log.Info("leaving roles and edges have ended", "pipeline", p.Name, "version", p.Version, "removed", p.Removed)
+	}
+}
+
+// nodesWithRecords returns the nodes that may hold records of p. In general that is every node, because any node can
+// accept a `weir put`. But a pipeline that is owned by a command does not wait for the temporary nodes of other
+// commands: in a busy cluster, one of those is always starting or has just gone.
+func nodesWithRecords(s *consensus.State, p consensus.Pipeline) (ids []topology.NodeID) {
+	graph := p.Whole()
+	for _, n := range s.Roster {
+		otherClient := p.Owner != "" && n.ID != p.Owner && isClientNode(s, n.ID)
+		if !otherClient || slices.ContainsFunc(graph.Roles, func(r topology.Role) bool { return r.Put || graph.ServedBy(n, r.Name) }) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// reportsAtEpoch returns the reports of the nodes in ids that have reached epoch, and whether all of them have.
+func reportsAtEpoch(reports map[topology.NodeID]report.Node, ids []topology.NodeID, epoch uint64) (fresh []report.Node, complete bool) {
+	for _, id := range ids {
+		if r, ok := reports[id]; ok && r.Epoch >= epoch {
+			fresh = append(fresh, r)
+		}
+	}
+	return fresh, len(fresh) == len(ids)
+}
+
+// isDrained reports whether the leaving edges of p have no records in flight, and no leaving tap is still reading.
+// Nothing can then be in flight downstream either, because a record stays unacked on the first edge until everything
+// derived from it is acked.
+//
+// A leaving role need not finish records that may be dropped anyway: those on its lossy edges, and those that reached
+// it through a lossy edge.
+func isDrained(p consensus.Pipeline, reports []report.Node) bool {
+	graph := p.Whole()
+	isLeaving := func(e report.Edge) bool {
+		return p.Removed || slices.ContainsFunc(p.Leaving.Edges, func(x topology.Edge) bool { return x.Source() == e.From && x.To == e.To })
+	}
+	for _, r := range reports {
+		for _, role := range r.Roles {
+			if _, has := graph.Role(role.Role); role.Pipeline != p.Name || !has { // A role that has been deleted may still be reported.
+				continue
+			}
+			if role.Tap && p.Leaves(role.Role) && !role.Over {
+				return false
+			}
+			for _, e := range role.Edges {
+				if isLeaving(e) && e.InflightRecords > 0 && !(p.Leaves(role.Role) && (e.Lossy || graph.BehindLossy(role.Role))) {
+					return false
+				}
+			}
+		}
+	}
+	return true
+}

@@ -1,0 +1,101 @@
+package orchestrator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"weir/consensus"
+	"weir/consensus/state"
+	"weir/gossip"
+	"weir/internal/jobs"
+	"weir/topology"
+)
+
+// AllKnow reports whether all nodes support a feature version, so that the cluster may switch to it. It may be called
+// on any node. The feature version, State.Rules, determines which commands the log may contain. Once it is raised,
+// older releases can no longer take part.
+//
+// skipUnseen ignores the nodes that the log lists but whose current incarnation gossip has not seen, and the voters
+// that gossip does not know.
+func AllKnow(version int, s *consensus.State, members []gossip.Member, skipUnseen bool) bool {
+	seen := clusterMembers(members, s.LogID)
+	for _, n := range s.Roster {
+		if skipUnseen && seen[n.ID].node.Boot < n.Boot {
+			seen[n.ID] = memberInfo{node: n, featureVersion: version}
+		}
+	}
+	for _, id := range s.Voters { // An evicted voter is not in the roster.
+		if _, known := seen[id]; skipUnseen && !known {
+			seen[id] = memberInfo{featureVersion: version}
+		}
+	}
+	return allSupport(version, s, seen)
+}
+
+// NewFeature describes a feature of the pipeline that requires release 0.4.0, or returns "" if it uses none.
+func NewFeature(p topology.Pipeline) string {
+	switch {
+	case p.Schedule.Cron != "":
+		return "a schedule"
+	case slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil && state.NeedsBacklog(*r.Jobs) }):
+		return "room for more than 10,000 jobs or 4 MiB"
+	}
+	return ""
+}
+
+// CheckRelease rejects a pipeline that uses a NewFeature, unless all nodes are known to support it. It may be called on
+// any node.
+func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
+	feature := NewFeature(p)
+	if feature == "" || s.Rules >= consensus.RulesQueue || AllKnow(consensus.RulesQueue, s, members, false) {
+		return nil
+	}
+	return fmt.Errorf("pipeline %s has %s, which releases before 0.4.0 lack: upgrade all nodes first", p.Name, feature)
+}
+
+// dueFeatureVersion returns the feature version that the cluster should have.
+//
+// A pipeline that accepts jobs needs RulesQueue. Its first job would raise the version too, but by then a voter may be
+// dead and no node may remember its release. Pipelines whose jobs would crowd each other out need the newest version,
+// which reserves capacity for each of them.
+func dueFeatureVersion(s *consensus.State, members map[topology.NodeID]memberInfo) int {
+	takesJobs := func(p consensus.Pipeline) bool { return jobs.HasJobTap(p.Pipeline) }
+	switch {
+	case s.NeedsReserves() && allSupport(consensus.NewestRules(), s, members):
+		return consensus.NewestRules()
+	case s.Rules < consensus.RulesQueue && slices.ContainsFunc(s.Pipelines, takesJobs) && allSupport(consensus.RulesQueue, s, members):
+		return consensus.RulesQueue
+	case s.Rules < consensus.RulesNow && allSupport(consensus.RulesNow, s, members):
+		return consensus.RulesNow
+	}
+	return s.Rules
+}
+
+// raiseFeatureVersion raises the cluster's feature version when a newer one is due and all nodes support it.
+func (o *Orchestrator) raiseFeatureVersion(ctx context.Context, members map[topology.NodeID]memberInfo) {
+	s := o.cfg.Ledger.State()
+	version := dueFeatureVersion(s, members)
+	if version == s.Rules {
+		return
+	}
+	if err := o.cfg.Ledger.Propose(ctx, consensus.Raise(version)); err != nil {
+		o.cfg.Log.Info("rules not raised, trying again", "err", err)
+		return
+	}
+	o.cfg.Log.Info("all nodes are upgraded: older programs cannot join from now on", "rules", version)
+}
+
+// allSupport reports whether the nodes in the roster, the voters and all live members support a feature version. A
+// voter counts even while it is down, because the cluster may need its vote.
+func allSupport(version int, s *consensus.State, members map[topology.NodeID]memberInfo) bool {
+	for _, m := range members {
+		if m.state == gossip.StateAlive && m.featureVersion < version {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(slices.Concat(nodeIDs(s.Roster), s.Voters), func(id topology.NodeID) bool {
+		known, _ := s.Node(id)
+		return members[id].featureVersion < version || members[id].node.Boot < known.Boot
+	})
+}

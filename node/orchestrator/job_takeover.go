@@ -1,0 +1,61 @@
+package orchestrator
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/internal/base/wait"
+	"weir/topology"
+)
+
+const (
+	// prevLeaderTimeout is how long the previous leader may take to respond to the new one, after the new leader's
+	// first commit.
+	prevLeaderTimeout      = 100 * time.Millisecond
+	prevLeaderPollInterval = 10 * time.Millisecond
+)
+
+// takeOverJobs speeds up the failover of job queues. It reassigns the `tap: jobs` partitions that the previous leader
+// was reading, unless that node responds promptly. An unresponsive previous leader has already been silent for an
+// entire election, and gossip would need several more seconds to declare it dead. takeOverJobs runs once in each term.
+func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.NodeID]memberInfo) {
+	s := o.cfg.Ledger.State()
+	if s.Leader != o.cfg.Self || s.Term == o.jobTakeoverTerm || len(s.Recent) < 2 {
+		return
+	}
+	o.jobTakeoverTerm = s.Term
+	prevLeader := s.Recent[len(s.Recent)-2].Leader
+	if prevLeader == o.cfg.Self || !s.Votes(prevLeader) {
+		return
+	}
+	alive := func(id topology.NodeID) bool {
+		return id == o.cfg.Self || id != prevLeader && members[id].state == gossip.StateAlive
+	}
+	deadline := time.Now().Add(prevLeaderTimeout + o.cfg.Slack())
+	for _, p := range s.Pipelines {
+		claims := planAssignments(s, p, alive, func(topology.NodeID) time.Duration { return jobsTakeoverDelay })
+		claims = slices.DeleteFunc(claims, func(c consensus.Claim) bool {
+			role, _ := p.Role(c.Role)
+			old, _ := p.Claim(c.Role, c.Partition)
+			return role.Jobs == nil || old.Holder != prevLeader
+		})
+		if len(claims) > 0 && (o.respondsBy(ctx, prevLeader, deadline) || !o.proposeClaims(ctx, p.Name, claims)) {
+			return
+		}
+	}
+}
+
+// respondsBy reports whether a voter has just responded to this leader's raft RPCs, or does so before the deadline.
+func (o *Orchestrator) respondsBy(ctx context.Context, id topology.NodeID, deadline time.Time) bool {
+	for {
+		if respondedAt, _ := o.cfg.Electorate.Answered(id); time.Since(respondedAt) < silentVoterTimeout {
+			return true
+		}
+		if !time.Now().Before(deadline) || wait.Sleep(ctx, prevLeaderPollInterval) != nil {
+			return false
+		}
+	}
+}

@@ -1,0 +1,140 @@
+package orchestrator
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/topology"
+)
+
+// defaultTakeoverDelay is how long the holder of a shared partition may be unreachable before the partition is
+// reassigned, unless the role sets takeover. A node that is alive but cut off stops reading 6 s after its last contact
+// with a leader.
+const defaultTakeoverDelay = 10 * time.Second
+
+// jobsTakeoverDelay replaces defaultTakeoverDelay for `tap: jobs`, where clients are waiting. It is safe even if the
+// old holder is still alive: both nodes produce records with the same IDs, and those under the older claim are
+// rejected.
+const jobsTakeoverDelay = time.Second
+
+// assignPartitions distributes shared partitions over the nodes that can read them, much like a Kafka group
+// coordinator. A shared partition is a part of a tap's input that any node of the tap's role can read. It is assigned
+// through a claim in the log, which names the holder and acts as a fencing token.
+//
+// Before that, it retires the node-local partitions that no node can read any more.
+func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
+	o.retirePartitions(ctx, members)
+	s := o.cfg.Ledger.State()
+	alive := func(id topology.NodeID) bool {
+		return id == o.cfg.Self || members[id].state == gossip.StateAlive || now.Sub(o.probedAliveAt[id]) < probeValidity
+	}
+	downSince := make(map[topology.NodeID]time.Time)
+	for _, p := range s.Pipelines {
+		for _, c := range p.Claims {
+			if c.Shared && c.Holder != "" && !alive(c.Holder) {
+				downSince[c.Holder] = cmp.Or(o.holderDownSince[c.Holder], now)
+			}
+		}
+	}
+	o.holderDownSince = downSince
+	for _, p := range s.Pipelines {
+		claims := planAssignments(s, p, alive, func(id topology.NodeID) time.Duration { return now.Sub(cmp.Or(downSince[id], now)) })
+		if !o.proposeClaims(ctx, p.Name, claims) {
+			return
+		}
+	}
+}
+
+// proposeClaims proposes claims in batches, and reports whether all of them were committed.
+func (o *Orchestrator) proposeClaims(ctx context.Context, pipeline string, claims []consensus.Claim) bool {
+	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) {
+		if err := o.cfg.Ledger.Propose(ctx, consensus.Claims(pipeline, batch...)); err != nil {
+			o.cfg.Log.Info("partitions not assigned, trying again", "pipeline", pipeline, "err", err)
+			return false
+		}
+		for _, c := range batch {
+			o.cfg.Log.Info("partition assigned", "pipeline", pipeline, "partition", c.Partition, "peer", c.Holder)
+		}
+	}
+	return true
+}
+
+// planAssignments returns the new claims for the shared partitions of p. A partition needs a new claim if it has no
+// holder, or if its holder has left, has restarted, or has been down for too long. Other partitions move so that all
+// live nodes of the role hold about the same number. The function is pure.
+func planAssignments(s *consensus.State, p consensus.Pipeline, alive func(topology.NodeID) bool, downFor func(topology.NodeID) time.Duration) (
+	claims []consensus.Claim,
+) {
+	if p.Failed != nil {
+		return nil
+	}
+	for _, r := range p.Roles {
+		var eligible []topology.Node
+		for _, n := range s.Roster {
+			if p.ServedBy(n, r.Name) && alive(n.ID) {
+				eligible = append(eligible, n)
+			}
+		}
+		if len(eligible) == 0 {
+			continue
+		}
+		held := make(map[topology.NodeID][]consensus.Claim) // claims of the eligible nodes
+		var restarted, free []consensus.Claim
+		for _, c := range p.Claims {
+			if c.Role != r.Name || !c.Shared || c.Done {
+				continue
+			}
+			switch i := slices.IndexFunc(eligible, func(n topology.Node) bool { return n.ID == c.Holder }); {
+			case i >= 0 && eligible[i].Boot == c.Boot:
+				held[c.Holder] = append(held[c.Holder], c)
+			case i >= 0:
+				c.Boot = eligible[i].Boot
+				held[c.Holder] = append(held[c.Holder], c)
+				restarted = append(restarted, c)
+			case c.Holder == "" || s.HasLeft(c.Holder, c.Boot) || isClaimExpired(s, p, r, c, downFor):
+				free = append(free, c)
+			}
+		}
+		claims = append(claims, balancePartitions(eligible, held, restarted, free)...)
+	}
+	return claims
+}
+
+// isClaimExpired reports whether a partition should stop waiting for its holder: the holder has restarted, no longer
+// serves the role, or has been down for longer than the takeover delay.
+func isClaimExpired(s *consensus.State, p consensus.Pipeline, r topology.Role, c consensus.Claim, downFor func(topology.NodeID) time.Duration) bool {
+	if n, admitted := s.Node(c.Holder); admitted && (n.Boot > c.Boot || !p.ServedBy(n, r.Name)) {
+		return true
+	}
+	delay := cmp.Or(r.Takeover, defaultTakeoverDelay)
+	if r.Jobs != nil {
+		delay = cmp.Or(r.Takeover, jobsTakeoverDelay)
+	}
+	return delay != topology.TakeoverNever && downFor(c.Holder) >= delay
+}
+
+// balancePartitions assigns each free partition to the node that holds the fewest. It then moves partitions until the
+// nodes' counts differ by at most one. It appends the new claims to claims, and updates held.
+func balancePartitions(eligible []topology.Node, held map[topology.NodeID][]consensus.Claim, claims, free []consensus.Claim) []consensus.Claim {
+	byHeld := func(a, b topology.Node) int { return cmp.Compare(len(held[a.ID]), len(held[b.ID])) }
+	for {
+		least, most := slices.MinFunc(eligible, byHeld), slices.MaxFunc(eligible, byHeld)
+		var c consensus.Claim
+		switch from := held[most.ID]; {
+		case len(free) > 0:
+			c, free = free[0], free[1:]
+		case len(from) >= len(held[least.ID])+2:
+			c, held[most.ID] = from[len(from)-1], from[:len(from)-1]
+			claims = slices.DeleteFunc(claims, func(g consensus.Claim) bool { return g.Partition == c.Partition && g.Role == c.Role })
+		default:
+			return claims
+		}
+		c.Holder, c.Boot = least.ID, least.Boot
+		claims = append(claims, c)
+		held[least.ID] = append(held[least.ID], c)
+	}
+}

@@ -1,0 +1,51 @@
+package orchestrator
+
+import (
+	"context"
+	"slices"
+
+	"weir/consensus"
+	"weir/consensus/state"
+	"weir/topology"
+)
+
+// retirePartitions retires the partitions of a tap's input that were local to a node that has been declared lost, such
+// as files on its disk. No other node can read them, so their claims, the log's records of who reads them, move to the
+// pipeline's list of retired claims. That requires the newest feature version, so nothing is retired while any node
+// runs an older release.
+func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topology.NodeID]memberInfo) {
+	s := o.cfg.Ledger.State()
+	for _, p := range s.Pipelines {
+		claims := claimsToRetire(s, p)
+		if len(claims) == 0 || s.Rules < consensus.NewestRules() && !allSupport(consensus.NewestRules(), s, members) {
+			continue
+		}
+		for batch := range slices.Chunk(claims, consensus.CheckpointsMax) {
+			if err := o.cfg.Ledger.Propose(ctx, state.Retire(p.Name, batch...)); err != nil {
+				o.cfg.Log.Info("partitions not retired, trying again", "pipeline", p.Name, "err", err)
+				return
+			}
+			for _, c := range batch {
+				o.cfg.Log.Info("partition retired, since its node is gone for good", "pipeline", p.Name, "partition", c.Partition,
+					"peer", c.Holder, "read_to_its_end", c.Done)
+			}
+		}
+	}
+}
+
+// claimsToRetire returns the claims on the local input of nodes that have been declared lost. A pipeline that is owned
+// by a command keeps such claims, because the command must not succeed with only part of its input.
+func claimsToRetire(s *consensus.State, p consensus.Pipeline) (claims []consensus.Claim) {
+	if p.Owner != "" {
+		return nil
+	}
+	for _, c := range p.Claims {
+		if c.Shared || !s.Orphaned(c) {
+			continue
+		}
+		if role, _ := p.Whole().Role(c.Role); role.Kind == topology.KindTap {
+			claims = append(claims, c)
+		}
+	}
+	return claims
+}

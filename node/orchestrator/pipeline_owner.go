@@ -1,0 +1,117 @@
+package orchestrator
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/internal/idlereason"
+	"weir/topology"
+)
+
+// A command such as `weir pipe --join` joins a cluster as a temporary node, and runs a pipeline that lives only as long
+// as the command does. That node is the pipeline's owner (see topology.Pipeline.Owner). This file cleans up after
+// owners that have disappeared, and fails owned pipelines that could otherwise wait forever for a node.
+
+const (
+	// ownerGrace is how long an owner may be missing from the roster, the log's list of nodes, before its pipeline is
+	// removed. A new leader restarts this wait.
+	ownerGrace = 10 * time.Second
+	// unstartableGrace is how long a role may be unable to start on any node before its pipeline fails. More nodes may
+	// be about to join.
+	unstartableGrace = 3 * time.Second
+	// exitUnstartable is the exit code of such a pipeline: EX_CONFIG, as for a program that cannot be executed.
+	exitUnstartable = 78
+)
+
+// checkOwnedPipelines removes the pipelines whose owner is gone, and fails the owned pipelines that cannot start.
+func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
+	s, prev := o.cfg.Ledger.State(), o.problemSince
+	o.problemSince = make(map[pipelineProblem]time.Time)
+	problemAge := func(key pipelineProblem) time.Duration {
+		o.problemSince[key] = cmp.Or(prev[key], now)
+		return now.Sub(o.problemSince[key])
+	}
+	for _, p := range s.Pipelines {
+		if p.Owner == "" {
+			continue
+		}
+		if _, inRoster := s.Node(p.Owner); inRoster {
+			if reason := o.unstartableReason(ctx, s, p); reason != "" && problemAge(pipelineProblem{p.Created, true}) >= unstartableGrace {
+				_ = o.cfg.Ledger.Propose(ctx, consensus.Fail(p.Name, reason, exitUnstartable)) // The next round retries.
+			}
+			continue
+		}
+		// An owner that is draining has left the roster, but is still working.
+		m, known := members[p.Owner]
+		absent := !known || m.state != gossip.StateAlive
+		if absent && (m.state == gossip.StateLeft || s.HasLeft(p.Owner, m.node.Boot) || problemAge(pipelineProblem{p.Created, false}) >= ownerGrace) {
+			o.removeOrphanedPipeline(ctx, p, m)
+		}
+	}
+}
+
+// pipelineProblem identifies a problem of an owned pipeline that is tolerated for a grace period.
+type pipelineProblem struct {
+	created     uint64 // Pipeline.Created, which identifies the pipeline
+	unstartable bool   // true if a role cannot start, false if the owner is missing
+}
+
+// removeOrphanedPipeline removes a pipeline whose owner is gone. Unless the owner left gracefully, it also declares the
+// owner lost.
+func (o *Orchestrator) removeOrphanedPipeline(ctx context.Context, p consensus.Pipeline, owner memberInfo) {
+	var err error
+	if owner.state != gossip.StateLeft {
+		err = o.cfg.Ledger.Propose(ctx, consensus.GiveUp(p.Owner, owner.node.Boot))
+	}
+	cmd := consensus.Remove(p.Name, p.Version)
+	if p.Removed { // The pipeline is waiting for in-flight records, whose sinks are gone with the owner.
+		cmd = consensus.Settle(p.Name, p.Version)
+	}
+	if err == nil {
+		err = o.cfg.Ledger.Propose(ctx, cmd)
+	}
+	if err != nil {
+		o.cfg.Log.Info("pipeline of a caller that is gone not removed, trying again", "pipeline", p.Name, "err", err)
+		return
+	}
+	o.cfg.Log.Info("pipeline removed, since its caller is gone", "pipeline", p.Name, "peer", p.Owner)
+}
+
+// unstartableReason looks for a shipped role that has permanently failed to start on every node that could run it. It
+// returns a message that describes the failure, or "" if there is no such role.
+func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State, p consensus.Pipeline) string {
+	for _, r := range p.Roles {
+		if r.Spec == "" || p.Failed != nil {
+			continue
+		}
+		var ids []topology.NodeID
+		canRun := len(p.Partitions(r.Name)) > 0 || len(p.ShardsOf(r.Name)) > 0
+		for _, n := range s.Roster {
+			if slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == "" {
+				ids = append(ids, n.ID)
+				canRun = canRun || r.Kind != topology.KindWhole && p.ServedBy(n, r.Name)
+			}
+		}
+		if canRun || len(ids) == 0 {
+			continue
+		}
+		reports := o.cfg.Reports(ctx, ids)
+		idleReason := func(id topology.NodeID) string { return reports[id].Idle[p.Name+"/"+r.Name] }
+		if !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !idlereason.IsPermanent(idleReason(id)) }) {
+			return fmt.Sprintf("no node can start role %s: on %s: %s", r.Name, ids[0], idleReason(ids[0]))
+		}
+	}
+	return ""
+}
+
+// isClientNode reports whether a node is the temporary node of a command, even before or after its pipeline exists.
+// Such a node is never made a voter, since it will soon be gone.
+func isClientNode(s *consensus.State, id topology.NodeID) bool {
+	n, _ := s.Node(id)
+	return slices.Contains(n.Tags, topology.TagCaller) || slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Owner == id })
+}

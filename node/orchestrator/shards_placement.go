@@ -1,0 +1,259 @@
+package orchestrator
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/topology"
+)
+
+// shardPlanner decides which nodes should hold the shards of one stateful role, in one round of the orchestrator. It
+// does no I/O of its own.
+//
+// Each shard has an owner, which serves it, and usually a backup, which has everything that the owner has committed. It
+// may also have a candidate, a node that is still copying the state. A node becomes eligible for shards by recording an
+// offer in the log, which states that it can run the role. Moving a shard takes several rounds:
+//
+//  1. ShardCopy makes the target the candidate.
+//  2. When the copy is complete, the owner reports it, and the candidate becomes the backup.
+//  3. ShardSwap exchanges owner and backup.
+//
+// A wrong decision costs time but never state, because the log allows only a backup to become the owner.
+type shardPlanner struct {
+	state     *consensus.State
+	pipeline  consensus.Pipeline
+	role      string
+	locations map[topology.NodeID]topology.Place
+	waitedFor func(pendingOffer) time.Duration // how long the leader has been waiting for an offer
+	// responds probes a node. It is called before a shard is reduced to a single replica: nodes that die together are
+	// evicted one by one, and either of them may be the one that returns.
+	responds func(topology.NodeID) bool
+
+	// countLoad sets the remaining fields.
+	eligible   []topology.NodeID       // the nodes that may receive replicas
+	owned      map[topology.NodeID]int // number of this role's shards that each node owns
+	copies     map[topology.NodeID]int // number of this role's shards for which it is the backup or the candidate
+	otherOwned map[topology.NodeID]int // number of shards of other roles that it owns
+	isCopying  bool                    // some shard of this role has a candidate
+}
+
+// planChanges returns at most one change for each shard. It updates the load counts as it goes, so that later decisions
+// take earlier ones into account.
+func (pl *shardPlanner) planChanges() (changes []consensus.ShardChange) {
+	pl.countLoad()
+	for _, sh := range pl.pipeline.ShardsOf(pl.role) {
+		kind, id := pl.nextChange(sh)
+		if id == "" {
+			continue
+		}
+		c := consensus.ShardChange{Kind: kind, Number: sh.Number, Epoch: sh.Epoch, Replica: consensus.Replica{Node: id}}
+		switch kind {
+		case consensus.ShardPlace:
+			if pl.pipeline.Copies(pl.role) > 1 {
+				c.Candidate = pl.bestCopyTarget(consensus.Shard{Owner: c.Replica})
+				pl.copies[c.Candidate]++
+			}
+			pl.owned[id]++
+		case consensus.ShardSwap, consensus.ShardLost:
+			if kind == consensus.ShardSwap || id == sh.Owner.Node {
+				pl.owned[sh.Owner.Node]--
+				pl.owned[sh.Backup.Node]++
+			}
+		case consensus.ShardCopy:
+			pl.copies[id]++
+			pl.isCopying = true
+		}
+		changes = append(changes, c)
+	}
+	return changes
+}
+
+// countLoad determines the eligible nodes, and counts their replicas. Ephemeral nodes are eligible only if there are
+// too few others.
+func (pl *shardPlanner) countLoad() {
+	pl.eligible = pl.pipeline.Takers(pl.role)
+	if persistent := slices.DeleteFunc(slices.Clone(pl.eligible), pl.isEphemeral); len(persistent) >= pl.pipeline.Copies(pl.role) {
+		pl.eligible = persistent
+	}
+	pl.owned = make(map[topology.NodeID]int)
+	pl.copies = make(map[topology.NodeID]int)
+	pl.otherOwned = make(map[topology.NodeID]int)
+	for _, sh := range pl.pipeline.ShardsOf(pl.role) {
+		pl.owned[sh.Owner.Node]++
+		pl.copies[cmp.Or(sh.Candidate, sh.Backup.Node)]++
+		pl.isCopying = pl.isCopying || sh.Candidate != ""
+	}
+	for _, p := range pl.state.Pipelines {
+		for _, sh := range p.Shards {
+			if p.Name != pl.pipeline.Name || sh.Role != pl.role {
+				pl.otherOwned[sh.Owner.Node]++
+			}
+		}
+	}
+}
+
+// nextChange returns the most urgent change for a shard, and the node that it applies to. An empty node ID means that
+// there is nothing to do. A shard is bound once its first owner has created a store for it. Until then it can be placed
+// freely.
+func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKind, topology.NodeID) {
+	owner, backup := sh.Owner.Node, sh.Backup.Node
+	bound, ownerStays := sh.Owner.Store != 0, pl.mayKeepReplica(sh, owner)
+	switch {
+	case sh.Lost, pl.pipeline.Obsolete(sh):
+	case bound && !pl.inRoster(owner):
+		if pl.shouldAbandonOwner(sh) {
+			return consensus.ShardLost, owner
+		}
+	case pl.pipeline.Failed != nil: // The nodes of a failed pipeline do not copy state.
+	case !bound:
+		if !ownerStays && (owner != "" || pl.allHostsOffered() || pl.waitedFor(pendingOffer{born: sh.Born}) >= initialPlacementTimeout) {
+			return consensus.ShardPlace, pl.bestOwner(pl.eligible)
+		}
+	case backup != "" && !pl.inRoster(backup):
+		if pl.responds(owner) {
+			return consensus.ShardDrop, backup
+		}
+	case sh.Candidate != "" && !pl.mayKeepReplica(sh, sh.Candidate):
+		return consensus.ShardDrop, sh.Candidate
+	case !ownerStays && slices.Contains(pl.eligible, backup):
+		return consensus.ShardSwap, backup
+	case sh.Candidate != "":
+	case !ownerStays:
+		return consensus.ShardCopy, pl.bestCopyTarget(sh)
+	default:
+		return pl.nextRebalanceChange(sh)
+	}
+	return "", ""
+}
+
+// shouldAbandonOwner reports whether a shard should stop waiting for an owner that is no longer in the roster, the
+// log's list of nodes. If the shard has no backup, its pipeline then fails.
+func (pl *shardPlanner) shouldAbandonOwner(sh consensus.Shard) bool {
+	backup := sh.Backup.Node
+	if pl.pipeline.Emitted(sh) { // All output is acked. Leave the pipeline finished, unless a node can finish it again.
+		return slices.Contains(pl.eligible, backup) && pl.responds(backup)
+	}
+	if h, _ := pl.pipeline.Host(pl.role, backup); h.Leaving && len(pl.eligible) == 0 { // All nodes are stopping, and the owner may be emitting its last rows.
+		return false
+	}
+	return pl.state.GaveUp(sh.Owner.Node) || pl.inRoster(backup) && pl.responds(backup)
+}
+
+// nextRebalanceChange is the case of nextChange for a shard with a healthy owner and no candidate. It restores the
+// desired number of replicas, moves the backup to another failure domain, and evens out ownership. Only one shard at a
+// time is copied for the sake of balance.
+func (pl *shardPlanner) nextRebalanceChange(sh consensus.Shard) (consensus.ShardChangeKind, topology.NodeID) {
+	owner, backup := sh.Owner.Node, sh.Backup.Node
+	isBetterOwner := func(id topology.NodeID) bool {
+		switch {
+		case !slices.Contains(pl.eligible, id):
+			return false
+		case pl.isEphemeral(id) != pl.isEphemeral(owner):
+			return pl.isEphemeral(owner)
+		}
+		return pl.owned[owner] >= pl.owned[id]+2 && !pl.pipeline.Emitted(sh)
+	}
+	var (
+		single      = pl.pipeline.Copies(pl.role) == 1
+		best        = pl.bestCopyTarget(sh)
+		farther     = best != sh.Dropped && pl.distance(owner, best) > pl.distance(owner, backup)
+		leastLoaded = pl.bestOwner(pl.nodesWithoutReplica(sh))
+	)
+	switch {
+	case isBetterOwner(backup):
+		return consensus.ShardSwap, backup
+	case single && backup != "":
+		if pl.responds(owner) {
+			return consensus.ShardLost, backup // Unlike ShardDrop, this does not mark the node as failed, so it may get the shard again.
+		}
+	case !single && best != "" && (!pl.mayKeepReplica(sh, backup) || farther):
+		return consensus.ShardCopy, best
+	case isBetterOwner(leastLoaded) && leastLoaded != sh.Dropped && !pl.isCopying:
+		return consensus.ShardCopy, leastLoaded
+	}
+	return "", ""
+}
+
+func (pl *shardPlanner) inRoster(id topology.NodeID) bool {
+	_, ok := pl.state.Node(id)
+	return ok
+}
+
+// isEphemeral reports whether a node may disappear for good. Such a node gets a replica only if there are too few other
+// nodes, and then preferably the backup.
+func (pl *shardPlanner) isEphemeral(id topology.NodeID) bool {
+	n, _ := pl.state.Node(id)
+	return n.Ephemeral()
+}
+
+// mayKeepReplica reports whether a node may remain the owner, backup or candidate of a shard. A node that has made no
+// offer yet, for example after a restart, may do so for offerTimeout.
+func (pl *shardPlanner) mayKeepReplica(sh consensus.Shard, id topology.NodeID) bool {
+	if _, offered := pl.pipeline.Host(pl.role, id); offered {
+		return slices.Contains(pl.eligible, id)
+	}
+	return pl.inRoster(id) && pl.waitedFor(pendingOffer{sh.Born, id}) < offerTimeout
+}
+
+// allHostsOffered reports whether there are enough eligible nodes to give each shard its own owner, and every node of
+// the role has made its offer.
+func (pl *shardPlanner) allHostsOffered() bool {
+	graph := pl.pipeline.Whole()
+	return len(pl.eligible) >= len(pl.pipeline.ShardsOf(pl.role)) && !slices.ContainsFunc(pl.state.Roster, func(n topology.Node) bool {
+		_, offered := pl.pipeline.Host(pl.role, n.ID)
+		return !offered && graph.ServedBy(n, pl.role)
+	})
+}
+
+// nodesWithoutReplica returns the eligible nodes that are neither the owner nor the backup of a shard.
+func (pl *shardPlanner) nodesWithoutReplica(sh consensus.Shard) []topology.NodeID {
+	return slices.DeleteFunc(slices.Clone(pl.eligible), func(id topology.NodeID) bool { return id == sh.Owner.Node || id == sh.Backup.Node })
+}
+
+// bestOwner returns the node that is best suited to own another shard, or "". Persistent nodes come before ephemeral
+// ones, and then the node that owns the fewest shards wins.
+func (pl *shardPlanner) bestOwner(among []topology.NodeID) topology.NodeID {
+	return cheapestNode(among, func(id topology.NodeID) []int {
+		n, _ := pl.state.Node(id)
+		return []int{penalty(n.Ephemeral()), pl.owned[id], penalty(!n.Disk), pl.otherOwned[id]}
+	})
+}
+
+// bestCopyTarget returns the best node for a new replica of a shard, or "". Among equals it picks the next ID after the
+// owner's, so that the replicas form a ring.
+func (pl *shardPlanner) bestCopyTarget(sh consensus.Shard) topology.NodeID {
+	owner := sh.Owner.Node
+	return cheapestNode(pl.nodesWithoutReplica(sh), func(id topology.NodeID) []int {
+		n, _ := pl.state.Node(id)
+		return []int{penalty(id == sh.Dropped), penalty(n.Ephemeral()), -pl.distance(owner, id), penalty(!n.Disk), pl.copies[id], penalty(id < owner)}
+	})
+}
+
+// distance returns 2 for nodes in different zones, 1 for nodes on different machines, and 0 otherwise.
+func (pl *shardPlanner) distance(a, b topology.NodeID) int {
+	switch locA, locB := pl.locations[a], pl.locations[b]; {
+	case locA.Zone != locB.Zone && locA.Zone != "" && locB.Zone != "":
+		return 2
+	case locA.Machine != locB.Machine:
+		return 1
+	}
+	return 0
+}
+
+// cheapestNode returns the first node with the lowest costs, compared lexicographically, or "" if ids is empty.
+func cheapestNode(ids []topology.NodeID, costs func(topology.NodeID) []int) topology.NodeID {
+	if len(ids) == 0 {
+		return ""
+	}
+	return slices.MinFunc(ids, func(a, b topology.NodeID) int { return slices.Compare(costs(a), costs(b)) })
+}
+
+// penalty converts a condition to a cost of 0 or 1.
+func penalty(applies bool) int {
+	if applies {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,81 @@
+package post
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"weir/internal/base/bisect"
+	"weir/stream"
+)
+
+// maxLineNumbersBytes limits the list of line numbers in a dead letter, because all headers of a record must fit into
+// 4 KiB (see stream.Out).
+const maxLineNumbersBytes = 1 << 10
+
+// Refused collects the rejected lines of a block. When a destination rejects a block because of a few bad lines, Sift
+// finds those by bisection, so that all other lines are delivered and only the bad ones become a dead letter. The zero
+// value is empty.
+type Refused struct {
+	lines    [][]byte
+	ranges   [][2]int // first and last line number, from 1, of each run of consecutive rejected lines
+	firstErr error    // why the first line was rejected
+}
+
+// Sift delivers as many of the lines as possible, and adds the rejected ones to r.
+//
+// try must deliver lines[lo:hi] atomically. If it returns a stream.Poison, it has delivered none of them, and Sift
+// tries each half separately. Any other error aborts Sift. One bad line among n costs 2·log2(n) calls of try, and no
+// number of bad lines costs more than 2n.
+//
+// firstIndex is the zero-based index of lines[0] within its block. batchErr is the error if all the lines together have
+// already been rejected, or nil if they have not been tried yet.
+func (r *Refused) Sift(lines [][]byte, firstIndex int, batchErr error, try func(lo, hi int) error) error {
+	return bisect.Search(0, len(lines), func(lo, hi int) (bool, error) {
+		err := batchErr
+		if err == nil || hi-lo < len(lines) {
+			err = try(lo, hi)
+		}
+		if !stream.IsPoison(err) {
+			return false, err
+		}
+		if hi-lo == 1 {
+			r.add(lines[lo], firstIndex+lo+1, err)
+		}
+		return true, nil
+	})
+}
+
+func (r *Refused) add(line []byte, number int, cause error) {
+	r.firstErr = cmp.Or(r.firstErr, cause)
+	r.lines = append(r.lines, line)
+	if n := len(r.ranges); n > 0 && r.ranges[n-1][1] == number-1 {
+		r.ranges[n-1][1] = number
+		return
+	}
+	r.ranges = append(r.ranges, [2]int{number, number})
+}
+
+// Err returns a stream.Poison that carries the rejected lines and their numbers, or nil if there are none.
+func (r *Refused) Err() error {
+	if len(r.lines) == 0 {
+		return nil
+	}
+	var numbers strings.Builder
+	for i, lineRange := range r.ranges {
+		if i > 0 {
+			numbers.WriteByte(',')
+		}
+		if numbers.Len() > maxLineNumbersBytes {
+			numbers.WriteString("...")
+			break
+		}
+		numbers.WriteString(strconv.Itoa(lineRange[0]))
+		if lineRange[1] > lineRange[0] {
+			numbers.WriteString("-" + strconv.Itoa(lineRange[1]))
+		}
+	}
+	return stream.PoisonLines(fmt.Errorf("line %d of it: %w", r.ranges[0][0], r.firstErr), bytes.Join(r.lines, []byte{'\n'}), numbers.String())
+}

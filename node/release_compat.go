@@ -1,0 +1,134 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/internal/base/wait"
+	"weir/node/orchestrator"
+	"weir/node/peers"
+	"weir/stream"
+	"weir/topology"
+)
+
+// During a rolling upgrade, a cluster mixes releases, and a node must not use features that its peers lack. The
+// functions in this file find out which releases the peers run. Newer nodes announce a feature version (Rules)
+// through gossip.
+//
+// The first release, 0.1.0, is harder to detect. It has the same protocol versions as 0.2.0, but encodes records
+// differently and supports fewer commands. The version string in gossip does not help, because all releases before
+// 0.4.0 call themselves 0.1.0. The only sign is that its status report has no boot number.
+
+const (
+	// releaseProbeTimeout is how long a node may take to send its status report.
+	releaseProbeTimeout = time.Second
+	// releaseCacheTTL is how long the result of probing all nodes is reused, as long as the roster does not change.
+	releaseCacheTTL = 10 * time.Second
+)
+
+// bootReport is the part of a status report that identifies the first release, in which Boot is absent.
+type bootReport struct {
+	Boot uint64 `json:"boot"`
+}
+
+// firstReleaseCache records which nodes of the roster ran the first release at a given epoch.
+type firstReleaseCache struct {
+	ids      []topology.NodeID
+	epoch    uint64
+	cachedAt time.Time
+}
+
+// firstReleaseCandidates returns those of ids that might run the first release, and so must be probed. A feature
+// version above 0 rules that out. The function modifies ids in place.
+func (n *Node) firstReleaseCandidates(ids ...topology.NodeID) []topology.NodeID {
+	if n.consensus.State().Rules > 0 {
+		return nil
+	}
+	isNewer := map[topology.NodeID]bool{n.self.ID: true}
+	for _, m := range n.gossip.Members() {
+		isNewer[m.ID] = isNewer[m.ID] || m.Rules > 0 && m.State == gossip.StateAlive
+	}
+	return slices.DeleteFunc(ids, func(id topology.NodeID) bool { return isNewer[id] })
+}
+
+// runsFirstRelease reports whether a node runs the first release. It probes the node if necessary.
+func (n *Node) runsFirstRelease(ctx context.Context, id topology.NodeID) (bool, error) {
+	if len(n.firstReleaseCandidates(id)) == 0 {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, releaseProbeTimeout+n.slack.extraWait())
+	defer cancel()
+	r, err := peers.AskOne[bootReport](ctx, n.peers, id, "status", struct{}{})
+	if err != nil {
+		return false, fmt.Errorf("find out its release: %w", err)
+	}
+	return r.Boot == 0, nil
+}
+
+// predatesRelease040 reports whether, according to gossip, a node runs a release before 0.4.0.
+func (n *Node) predatesRelease040(id topology.NodeID) bool {
+	return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Version == "0.1.0" })
+}
+
+// allSupportRelease040 reports whether the roster, the voters and all live members support the feature version of
+// release 0.4.0. skipUnseen ignores nodes that gossip has not seen.
+func (n *Node) allSupportRelease040(s *consensus.State, skipUnseen bool) bool {
+	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, n.gossip.Members(), skipUnseen)
+}
+
+// allSupportNewestFeatures reports whether all those nodes support the feature version of this release.
+func (n *Node) allSupportNewestFeatures(s *consensus.State) bool {
+	return orchestrator.AllKnow(consensus.NewestRules(), s, n.gossip.Members(), false)
+}
+
+// newFirstReleaseFinder returns a function that lists the nodes of a roster that respond and run the first release.
+// The function caches its result for releaseCacheTTL.
+func (n *Node) newFirstReleaseFinder() func(context.Context, *consensus.State) []topology.NodeID {
+	var cache atomic.Pointer[firstReleaseCache]
+	return func(ctx context.Context, s *consensus.State) []topology.NodeID {
+		if f := cache.Load(); f != nil && f.epoch == s.Epoch && time.Since(f.cachedAt) < releaseCacheTTL {
+			return f.ids
+		}
+		var all []topology.NodeID
+		for _, node := range s.Roster {
+			all = append(all, node.ID)
+		}
+		all = n.firstReleaseCandidates(all...)
+		reports, _ := peers.AskAll[bootReport](ctx, n.peers, all, "status", struct{}{}, releaseProbeTimeout+n.slack.extraWait())
+		ids := slices.DeleteFunc(all, func(id topology.NodeID) bool { r, ok := reports[id]; return !ok || r.Boot > 0 })
+		if ctx.Err() == nil {
+			cache.Store(&firstReleaseCache{ids, s.Epoch, time.Now()})
+		}
+		return ids
+	}
+}
+
+// gossipPollInterval is how often a node checks whether gossip has reported the releases of all other nodes.
+const gossipPollInterval = 50 * time.Millisecond
+
+// waitForFeatureSupport blocks until p may be proposed. It returns an error if p uses a feature, such as a schedule,
+// that an older node in the cluster would silently ignore.
+func (n *Node) waitForFeatureSupport(ctx context.Context, p topology.Pipeline) error {
+	for since := time.Now(); orchestrator.NewFeature(p) != ""; {
+		s, members := n.consensus.State(), n.gossip.Members()
+		self, _ := s.Node(n.self.ID)
+		_, exists := s.Pipeline(p.Name)
+		switch err := orchestrator.CheckRelease(p, s, members); {
+		case self.Boot != n.self.Boot: // Not admitted yet: the state saved on disk may be missing nodes.
+			since = time.Now()
+		case err == nil || exists:
+			return nil
+		case !orchestrator.AllKnow(consensus.RulesQueue, s, members, true) && time.Since(since) > releaseProbeTimeout:
+			return &stream.ConfigError{Err: err}
+		}
+		if err := wait.Sleep(ctx, gossipPollInterval); err != nil {
+			return err
+		}
+	}
+	return nil
+}

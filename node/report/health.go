@@ -1,0 +1,138 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/health"
+	"weir/node/api"
+	"weir/node/internal/healthreport"
+	"weir/topology"
+)
+
+// longWriteThreshold is how long a sink's write must have been running for the status to mention it. A busy store often
+// takes a second or two.
+const longWriteThreshold = 3 * time.Second
+
+// unhealthyNodes returns the unhealthy ("sick") nodes of a pipeline. Each sender evaluates the nodes that it sends
+// records to, and ejects those that fail or hang: they then receive only probes. Some ejections are also recorded in
+// the Raft log. unhealthyNodes merges both sources into one entry per role and node.
+func (v Survey) unhealthyNodes(s *consensus.State, p consensus.Pipeline) []api.SickNode {
+	all := v.senderFindings(s, p.Name)
+	for _, e := range p.Ejected {
+		// A node that cannot start a role ejects itself, so there may be no sender that knows about it. This entry is
+		// marked as Over so that any finding from a sender takes precedence in the merge.
+		evidence := cmp.Or(v.Last[e.Node].Idle[p.Name+"/"+e.Role], "weir logs "+e.Role+" says why")
+		all = append(all, healthreport.FromFinding(e.Role, health.Finding{Node: string(e.Node), Cause: health.CauseFailing, Evidence: evidence, Over: true, Times: 1}))
+	}
+	all = healthreport.Merge(all)
+	for i, n := range all {
+		id := topology.NodeID(n.Node)
+		if _, inRoster := s.Node(id); !inRoster {
+			all[i] = healthreport.WithState(api.SickGone, n)
+		} else if _, ejected := p.Ejection(n.Role, id); ejected {
+			all[i] = healthreport.WithState(api.SickOut, n)
+		}
+	}
+	return all
+}
+
+// isReplaced reports whether node id is ejected from a role, and another node that is not ejected serves that role.
+func isReplaced(s *consensus.State, p consensus.Pipeline, all []api.SickNode, role string, id topology.NodeID) bool {
+	isEjected := func(id topology.NodeID) bool {
+		return slices.ContainsFunc(all, func(n api.SickNode) bool { return n.Role == role && n.Node == string(id) && n.State == api.SickOut })
+	}
+	return isEjected(id) && slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return p.ServedBy(n, role) && !isEjected(n.ID) })
+}
+
+// senderFindings returns the health findings of all senders of a pipeline. Those of a sender that has left the roster
+// are marked as ended.
+func (v Survey) senderFindings(s *consensus.State, pipeline string) (all []api.SickNode) {
+	for id, r := range v.roleReports(pipeline) {
+		_, inRoster := s.Node(id)
+		for _, e := range r.Edges {
+			if !inRoster {
+				e.Sick = healthreport.MarkRecovered(e.Sick)
+			}
+			all = append(all, e.Sick...)
+		}
+	}
+	return all
+}
+
+// describeLongWrites describes the sinks whose current write has exceeded longWriteThreshold. It returns "" if there
+// are none.
+func (v Survey) describeLongWrites(s *consensus.State, pipeline string) string {
+	var texts []string
+	for _, node := range s.Roster {
+		for _, r := range v.Last[node.ID].Roles {
+			if r.Pipeline == pipeline && r.Hung >= longWriteThreshold && v.Answered[node.ID] {
+				texts = append(texts, fmt.Sprintf("a write of role %s on node %s has lasted %v", r.Role, node.ID, r.Hung.Truncate(time.Second)))
+			}
+		}
+	}
+	return strings.Join(texts, "; ")
+}
+
+// SickDisks returns the unhealthy disks of the nodes that responded, sorted by node.
+func (v Survey) SickDisks() (all []api.SickDisk) {
+	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
+		disk := v.Last[id].SickDisk
+		if v.Answered[id] && disk.Cause != "" {
+			all = append(all, disk)
+		}
+	}
+	return all
+}
+
+// AwaitedDisk returns the unhealthy disk that a role is waiting for, if there is one. That is a disk which holds the
+// role's state, or the response cache of a role with `remember`.
+func (v Survey) AwaitedDisk(s *consensus.State, p consensus.Pipeline, role string) (api.SickDisk, bool) {
+	for _, disk := range v.SickDisks() {
+		id := topology.NodeID(disk.Node)
+		owns := func(sh consensus.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) }
+		if slices.ContainsFunc(p.ShardsOf(role), owns) || v.cachesResponses(p.Name, role) && storesResponseCache(s, p, id) {
+			return disk, true
+		}
+	}
+	return api.SickDisk{}, false
+}
+
+// cachesResponses reports whether any node reports that the role uses the response cache.
+func (v Survey) cachesResponses(pipeline, role string) bool {
+	for _, r := range v.roleReports(pipeline) {
+		if r.Role == role && r.Remembers && !r.Past {
+			return true
+		}
+	}
+	return false
+}
+
+// storesResponseCache reports whether the response cache that p uses is on the disk of node id.
+func storesResponseCache(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
+	switch {
+	case p.Owner != "":
+		return id == p.Owner
+	case s.Answers != nil:
+		return slices.ContainsFunc(s.Answers.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == id })
+	}
+	return true // the nodes of `weir run` and `weir up` share one data directory
+}
+
+// describeCacheWaits describes the roles that have stopped making calls, because an unhealthy disk could not store the
+// responses.
+func (v Survey) describeCacheWaits(s *consensus.State, p consensus.Pipeline) (reasons []string) {
+	afterLossy := p.LossyRoles()
+	for _, r := range p.Roles {
+		disk, waits := v.AwaitedDisk(s, p, r.Name)
+		if waits && v.cachesResponses(p.Name, r.Name) && !afterLossy[r.Name] {
+			reasons = append(reasons, fmt.Sprintf("role %s cannot store its answers: %s", r.Name, disk.Text))
+		}
+	}
+	return reasons
+}

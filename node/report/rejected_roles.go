@@ -1,0 +1,27 @@
+package report
+
+import (
+	"weir/consensus"
+	"weir/internal/idlereason"
+)
+
+// Refused returns the roles that node n was assigned but rejects, as a map from "pipeline/role" to the reason. A node
+// with such a role fails its readiness probe. Pipelines that have failed or are being removed do not count, since a
+// failed one runs nowhere. Nor does a pipeline with an Owner, which is the concern of the command that runs it.
+func Refused(s *consensus.State, n Node) map[string]string {
+	reasons := make(map[string]string)
+	entry, _ := s.Node(n.ID)
+	for _, p := range s.Pipelines {
+		if p.Failed != nil || p.Removed || p.Owner != "" {
+			continue
+		}
+		for _, r := range p.Roles {
+			name := p.Name + "/" + r.Name
+			assigned := entry.Serves(p.Name, r.Name) || r.Lacks(entry) == "" // a shell command is also sent to nodes that lack its tags
+			if assigned && idlereason.IsNodeFault(n.Idle[name]) {
+				reasons[name] = n.Idle[name]
+			}
+		}
+	}
+	return reasons
+}

@@ -1,0 +1,45 @@
+package report
+
+import (
+	"time"
+
+	"weir/internal/responsecache"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// A role counts as slow if its calls take at least slowCallThreshold on average, and it has been busy for at least
+// minBusyTime. In a shorter run, process startup would dominate the average.
+const (
+	slowCallThreshold = time.Millisecond
+	minBusyTime       = time.Second
+)
+
+// roleCalls returns, for `weir status`, how many calls each expensive role has made to its program or HTTP endpoint, in
+// graph order. A role is expensive if it is slow, has a rate limit, or caches its responses with `remember`.
+func (v Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
+	sums := make(map[string]responsecache.Calls)
+	busy := make(map[string]time.Duration)
+	for _, r := range v.roleReports(p.Name) {
+		sums[r.Role] = sums[r.Role].Plus(r.Calls)
+		busy[r.Role] += r.Times.Busy
+	}
+	for _, name := range p.Graph.Roles() {
+		role, _ := p.Role(name)
+		sum := sums[name]
+		if !MakesCalls(role.Kind) {
+			continue
+		}
+		slow := sum.Made > 0 && busy[name] >= max(minBusyTime, time.Duration(sum.Made)*slowCallThreshold)
+		if slow || sum.Remembered > 0 || role.Settings["remember"] != "" || role.Settings["rate"] != "" {
+			repeated := min(sum.Repeated-sum.Reused, sum.Made)
+			all = append(all, api.RoleCalls{Role: name, Made: sum.Made, Repeated: repeated, Remembered: sum.Remembered})
+		}
+	}
+	return all
+}
+
+// MakesCalls reports whether a role of this kind calls a program or an endpoint.
+func MakesCalls(k topology.Kind) bool {
+	return k == topology.KindEach || k == topology.KindLine || k == topology.KindFrame || k == topology.KindHTTP
+}

@@ -1,0 +1,115 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"weir/consensus"
+	"weir/consensus/state"
+	"weir/internal/exitcode"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// This file decides when a run of a scheduled pipeline has finished, or cannot start. The Raft log alone cannot show
+// that: when a run starts, all partitions are still marked as done from the previous run, until a tap has checked for
+// new input. So the decision also needs the nodes' reports.
+
+// CannotStart returns the prefix of the reason in Node.Idle for a role that could not be created for the current run.
+func CannotStart(p consensus.Pipeline) string {
+	return fmt.Sprintf("it cannot start for run %d", p.Runs.Newest().Number)
+}
+
+// TakesPart reports whether node n serves any role of p.
+func TakesPart(n topology.Node, p consensus.Pipeline) bool {
+	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return p.ServedBy(n, r.Name) })
+}
+
+// RunFinished reports whether all input of the current run has been read and acked.
+func (v Survey) RunFinished(s *consensus.State, p consensus.Pipeline) bool {
+	unresponsive := func(n topology.Node) bool { return TakesPart(n, p) && !v.Answered[n.ID] }
+	stillReading := func(r topology.Role) bool { return r.Kind.Reads() && !v.sourceEnded(s, p, r) }
+	return p.Runs.Running() && !p.Ends() && !slices.ContainsFunc(s.Roster, unresponsive) && !slices.ContainsFunc(p.Roles, stillReading)
+}
+
+// hasJoinedRun reports whether role r has started for the current run on at least one node, and on every node that may
+// have input of its own.
+func (v Survey) hasJoinedRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+	inRun := func(o Role) bool { return o.Pipeline == p.Name && o.Role == r.Name && o.Round == p.Round() }
+	started := false
+	for _, n := range s.Roster {
+		switch {
+		case slices.ContainsFunc(v.Last[n.ID].Roles, inRun):
+			started = true
+		case p.ServedBy(n, r.Name) && !r.Shared && p.MayServe(r, n.ID) == nil:
+			return false
+		}
+	}
+	return started
+}
+
+// Unstartable returns the reason why the current run cannot start, or "" if there is none. A run cannot start if a role
+// has failed to start and no other node can do its work. Another node cannot stand in for a tap that is not shared,
+// because each node has its own input.
+func (v Survey) Unstartable(s *consensus.State, p consensus.Pipeline) string {
+	for _, r := range p.Roles {
+		reason, hasFallback := "", false
+		for _, n := range s.Roster {
+			switch cause, failed := strings.CutPrefix(v.Last[n.ID].Idle[p.Name+"/"+r.Name], CannotStart(p)+": "); {
+			case failed:
+				reason = fmt.Sprintf("role %s cannot start on %s: %s", r.Name, n.ID, strings.TrimPrefix(cause, "role "+r.Name+": "))
+			case p.ServedBy(n, r.Name):
+				hasFallback = r.Shared || r.Kind != topology.KindTap
+			}
+		}
+		if reason != "" && !hasFallback {
+			return reason
+		}
+	}
+	return ""
+}
+
+// RunLacks checks whether a finished run has skipped any input, because files were unreadable or lines failed. It
+// returns the zero Failure if the run is complete.
+func (v Survey) RunLacks(s *consensus.State, p consensus.Pipeline) consensus.Failure {
+	sum := v.Pipeline(s, p, nil)
+	for _, t := range sum.Taps {
+		if t.Files.Unreadable > 0 {
+			return consensus.Failure{Reason: fmt.Sprintf("role %s cannot read %s", t.Role, t.Unreadable), ExitCode: exitcode.Failed}
+		}
+	}
+	if sum.FailedLines > 0 {
+		return consensus.Failure{Reason: api.Plural(sum.FailedLines, "line") + " failed: see weir dead list", ExitCode: exitcode.Data}
+	}
+	return consensus.Failure{}
+}
+
+// Schedule returns the schedule of a pipeline with its recent runs, or nil if it has no schedule.
+func Schedule(p consensus.Pipeline) *api.Schedule {
+	if p.Schedule.Cron == "" {
+		return nil
+	}
+	out := &api.Schedule{
+		Cron: p.Schedule.Cron, Zone: cmp.Or(p.Schedule.Zone, "UTC"), NextMS: p.Runs.NextMS, LastSuccessMS: p.Runs.SucceededMS, Runs: []api.Run{},
+	}
+	for _, r := range slices.Backward(p.Runs.Last) {
+		if r.Job != "" && r.State == state.RunFailed { // the status needs no token, and a job's failure may quote its document
+			r.Reason = "its job did not succeed"
+		}
+		out.Runs = append(out.Runs, Run(r))
+	}
+	return out
+}
+
+// Run converts a run to its API form.
+func Run(r state.Run) api.Run {
+	run := api.Run{
+		Number: r.Number, State: api.RunState(r.State), DueMS: r.DueMS, StartedMS: r.StartedMS, EndedMS: r.EndedMS, Reason: r.Reason, Job: r.Job,
+	}
+	if r.State == state.RunFailed {
+		run.ExitCode = cmp.Or(r.ExitCode, 1)
+	}
+	return run
+}

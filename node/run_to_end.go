@@ -1,0 +1,118 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/runmonitor"
+	"weir/node/api"
+)
+
+const (
+	// pollBackoffDivisor sets the delay between two status polls to a quarter of the time since the Raft log last changed.
+	pollBackoffDivisor = 4
+	// minPollInterval is the shortest delay between two status polls. One poll takes about 0.1 ms.
+	minPollInterval = time.Millisecond
+)
+
+// FailedError reports that a pipeline failed. Its message is the reason for the failure.
+type FailedError struct{ Pipeline api.Pipeline }
+
+func (e *FailedError) Error() string { return e.Pipeline.Reason }
+
+// ExitCode returns the exit code for a process that ran the pipeline.
+func (e *FailedError) ExitCode() int { return max(e.Pipeline.ExitCode, 1) }
+
+// ErrUnreadable reports that a pipeline finished without reading some of its input files. A later run reads them once
+// they can be opened.
+var ErrUnreadable = errors.New("all other input is done")
+
+// Unreadable returns an error that wraps [ErrUnreadable] and names the cause if the taps of p have skipped files that
+// they could not read. Otherwise it returns nil.
+func Unreadable(p api.Pipeline) error {
+	var first api.Tap
+	n := 0
+	for _, t := range p.Taps {
+		if n == 0 {
+			first = t
+		}
+		n += t.Files.Unreadable
+	}
+	switch n {
+	case 0:
+		return nil
+	case 1:
+		return fmt.Errorf("role %s cannot read %s; %w", first.Role, first.Unreadable, ErrUnreadable)
+	}
+	return fmt.Errorf("role %s cannot read %s; the log names %d more; %w", first.Role, first.Unreadable, n-1, ErrUnreadable)
+}
+
+// runnable is the part of a Node that RunToEnd needs.
+type runnable interface {
+	api.Source
+	Run(ctx context.Context) error
+}
+
+// RunToEnd runs n as a batch job: until the named pipeline has finished or failed, or ctx is done. The node has
+// stopped completely when RunToEnd returns.
+//
+// RunToEnd polls the status at least once per interval, and more often after a change in the Raft log, such as the end
+// of a partition. Each status is passed to onStatus, which may be nil. An error from onStatus stops the node.
+func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Duration, onStatus func(api.Status) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var runErr error
+	stopped := make(chan struct{})
+	go func() { // stopped by cancel
+		defer close(stopped)
+		runErr = n.Run(ctx)
+	}()
+	target := runmonitor.StatusSource{Status: n.Status, Ended: stopped}
+	target.Pause = func(sinceChange time.Duration) time.Duration {
+		return min(max(sinceChange/pollBackoffDivisor, minPollInterval), interval)
+	}
+	if n, ok := n.(*Node); ok {
+		target.Changed = n.consensus.Changed
+	}
+	p, err := runmonitor.Watch(ctx, target, pipeline, onStatus)
+	switch {
+	case errors.Is(err, runmonitor.ErrStoppedEarly): // The node stopped by itself, or is draining because ctx is done.
+		<-stopped
+		return errors.Join(runErr, context.Cause(ctx))
+	case p.State == "failed":
+		err = &FailedError{Pipeline: p}
+	case p.State == "finished":
+		err = Unreadable(p)
+	}
+	cancel(nil)
+	<-stopped
+	return errors.Join(err, runErr)
+}
+
+// Dismiss removes a pipeline that exists only for the command that runs this node, such as weir run --join. If abort
+// is set, the pipeline is failed first, so that all nodes stop its programs and drop the records in flight. Dismiss
+// returns once the removal is in the Raft log, which may be before the cluster has finished cleaning up.
+func (n *Node) Dismiss(ctx context.Context, pipeline string, abort bool) error {
+	p, exists := n.consensus.State().Pipeline(pipeline)
+	proposeUntil := func(c consensus.Command, done func(consensus.Pipeline) bool) error {
+		return n.consensus.ProposeUntil(ctx, c, func(s *consensus.State) bool {
+			current, exists := s.Pipeline(pipeline)
+			return !exists || done(current)
+		})
+	}
+	if exists && p.Owner != "" && p.Owner != n.self.ID {
+		// The pipeline belongs to another command's node. The leader declares such a node lost only when it removes the
+		// pipeline itself, so do that here. If the proposal fails, the only effect is a stale row in the status.
+		defer n.consensus.Propose(ctx, consensus.GiveUp(p.Owner, 1))
+	}
+	if exists && abort {
+		fail := consensus.Fail(pipeline, "the command that ran it has ended", 1)
+		if err := proposeUntil(fail, func(p consensus.Pipeline) bool { return p.Failed != nil }); err != nil {
+			return err
+		}
+	}
+	return proposeUntil(consensus.Remove(pipeline, p.Version), func(p consensus.Pipeline) bool { return p.Removed })
+}

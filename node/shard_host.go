@@ -1,0 +1,42 @@
+package node
+
+import (
+	"context"
+	"net"
+
+	"weir/internal/state/shardhost"
+	"weir/stream/mux"
+	"weir/topology"
+)
+
+// newShardHost creates the component that stores this node's replicas of keyed state. The state of a stateful role is
+// divided into shards, and a node hosts a shard either as its owner or as its backup.
+func (n *Node) newShardHost() *shardhost.Host {
+	cfg := shardhost.Config{
+		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log, AskFlow: n.queryFlow,
+		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
+			return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindReplica)
+		},
+	}
+	if n.cfg.DataDir != "" {
+		cfg.Dir = n.dir.filePath("state")
+	}
+	if n.cfg.Hooks != nil {
+		cfg.Fault = n.cfg.Hooks.StateDisk
+	}
+	return shardhost.New(cfg)
+}
+
+// startShardHost runs the shard host until stop is called. The host keeps running after ctx is done, because a store
+// must not close under a role that is still stopping. Unless ctx is done, stop first waits until no other node uses
+// this one as a backup.
+func (n *Node) startShardHost(ctx context.Context) (stop func() error) {
+	hostCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	result := make(chan error)
+	go func() { result <- n.shards.Run(hostCtx) }() // stopped by stop
+	return func() error {
+		n.shards.Linger(ctx)
+		cancel()
+		return wrapExit("state", <-result)
+	}
+}

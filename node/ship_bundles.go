@@ -1,0 +1,160 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/ship"
+	"weir/node/api"
+	"weir/node/peers"
+	"weir/topology"
+)
+
+// A long-running pipeline outlives the command that applied it, so the cluster itself must store the pipeline's
+// bundle: the files that its roles need, identified by a hash.
+//
+//  1. The client uploads the bundle to one node.
+//  2. That node has all other nodes with AllowExec fetch a copy, before the pipeline is applied.
+//  3. Each node pins the bundle against cache eviction for as long as a pipeline refers to it.
+//
+// A node without AllowExec fetches nothing. It stores and serves what was uploaded to it, but never unpacks it.
+
+const (
+	// uploadPinDuration is how long an uploaded bundle is protected from eviction while no pipeline refers to it. It
+	// covers the time until the apply that follows the upload.
+	uploadPinDuration = 2 * time.Minute
+	// minPinRetryDelay and maxPinRetryDelay bound the backoff between attempts to fetch a pipeline's bundle.
+	minPinRetryDelay, maxPinRetryDelay = time.Second, time.Minute
+)
+
+// registerRoutes adds the HTTP routes for uploading files to t.
+func (sh *shipManager) registerRoutes(t *api.Table) {
+	type knownFilesRequest struct {
+		Pipeline string `path:"pipeline"`
+		Body     api.FileHashes
+	}
+	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files/known", "List the files that the node already has, which need no upload",
+		func(_ context.Context, in *knownFilesRequest) (*api.Answer[api.FileHashes], error) {
+			return api.Reply(api.FileHashes{Hashes: append([]string{}, sh.store.CachedHashes(in.Body.Hashes)...)}, nil)
+		})
+	api.AddStream(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files", "Upload the files that a pipeline ships", sh.handleUpload)
+}
+
+// handleUpload stores an uploaded bundle, and sends the result once other nodes have a copy too. Until then it sends
+// empty keep-alive responses.
+func (sh *shipManager) handleUpload(ctx context.Context, in *api.Upload, send func(...api.Uploaded) error) error {
+	stop := context.AfterFunc(ctx, in.Stop)
+	hash, release, err := sh.store.Import(ctx, in)
+	if stop(); errors.Is(err, ship.ErrRejected) {
+		return api.BadConfig.Errorf("node %s: %v", sh.self.ID, err)
+	} else if err != nil {
+		return api.Unavailable.Errorf("node %s: %v", sh.self.ID, err)
+	}
+	time.AfterFunc(uploadPinDuration, release)
+	done := make(chan api.Uploaded, 1)                    // buffered, since the receiver may be busy sending a keep-alive
+	go func() { done <- sh.replicateBundle(ctx, hash) }() // stopped by ctx
+	for {
+		select {
+		case result := <-done:
+			return send(result)
+		case <-time.After(api.TellEvery):
+			_ = send() // if the client has disconnected, ctx is canceled
+		}
+	}
+}
+
+// replicateBundle makes all other nodes with AllowExec fetch and pin a bundle, and reports which of them succeeded.
+func (sh *shipManager) replicateBundle(ctx context.Context, hash string) api.Uploaded {
+	out := api.Uploaded{Bundle: hash, Nodes: []string{string(sh.self.ID)}}
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	for _, n := range sh.consensus.State().Roster {
+		if n.ID == sh.self.ID || !slices.Contains(n.Tags, topology.TagExec) {
+			continue
+		}
+		group.Go(func() { // bounded by ctx, and by the fetch timeout of the peer's store
+			_, err := peers.AskOne[struct{}](ctx, sh.peers, n.ID, "ship/keep", hash)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				out.Faults = append(out.Faults, fmt.Sprintf("%s did not get the files: %v", n.ID, err))
+			} else {
+				out.Nodes = append(out.Nodes, string(n.ID))
+			}
+		})
+	}
+	group.Wait()
+	slices.Sort(out.Faults)
+	return out
+}
+
+// handlePinRequest serves the peer call of replicateBundle. It fetches the bundle, and pins it for uploadPinDuration.
+func (sh *shipManager) handlePinRequest(ctx context.Context, hash string) (struct{}, error) {
+	if !sh.cfg.AllowExec {
+		return struct{}{}, errors.New("it runs without --allow-exec")
+	}
+	release, err := sh.store.Pin(ctx, hash)
+	if err == nil {
+		time.AfterFunc(uploadPinDuration, release)
+	}
+	return struct{}{}, err
+}
+
+// pinBundles protects the bundles of all long-running pipelines, those without an Owner, from cache eviction until ctx
+// is done. A node with AllowExec also fetches missing bundles, even for roles that it does not serve. Each bundle has
+// its own goroutine.
+func (sh *shipManager) pinBundles(ctx context.Context) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	pinned := make(map[string]context.CancelFunc)
+	return wait.Until(ctx, sh.consensus.Changed, func() bool {
+		wanted := make(map[string]bool)
+		for _, p := range sh.consensus.State().Pipelines {
+			if p.Owner != "" {
+				continue
+			}
+			wanted[p.Bundle] = true
+			for _, r := range p.Leaving.Roles {
+				wanted[r.Bundle] = true
+			}
+		}
+		maps.DeleteFunc(pinned, func(hash string, cancel context.CancelFunc) bool {
+			if !wanted[hash] {
+				cancel()
+			}
+			return !wanted[hash]
+		})
+		for hash := range wanted {
+			if hash != "" && pinned[hash] == nil {
+				pinCtx, cancel := context.WithCancel(ctx)
+				pinned[hash] = cancel
+				group.Go(func() { sh.pinBundle(pinCtx, hash) }) // stopped by cancel
+			}
+		}
+		return false
+	})
+}
+
+// pinBundle pins one bundle until ctx is done, and retries with backoff while the bundle is unavailable. Failures are
+// not logged here, because a role that needs the bundle reports why it is missing.
+func (sh *shipManager) pinBundle(ctx context.Context, hash string) {
+	store := sh.localStore
+	if sh.cfg.AllowExec {
+		store = sh.store
+	}
+	for backoff := (wait.Backoff{Min: minPinRetryDelay, Max: maxPinRetryDelay}); ctx.Err() == nil; _ = wait.Sleep(ctx, backoff.Next()) {
+		if !sh.cfg.AllowExec && len(store.CachedHashes([]string{hash})) == 0 { // store.Keep would needlessly create a cache
+			continue
+		}
+		if release, err := store.Pin(ctx, hash); err == nil {
+			<-ctx.Done()
+			release()
+		}
+	}
+}

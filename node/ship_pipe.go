@@ -1,0 +1,43 @@
+package node
+
+import (
+	"cmp"
+	"context"
+
+	"weir/internal/base/platform"
+	"weir/internal/cmdchain"
+	"weir/internal/pipefile"
+	"weir/node/runner"
+	"weir/node/worker"
+	"weir/topology"
+)
+
+// preparePipeRole is the variant of prepareRole for `weir pipe --join`, which ships a chain of shell commands to the
+// cluster instead of a pipeline file. It fetches the files that the commands need. It returns a factory for the role,
+// and a function that releases the role's working directory.
+func (sh *shipManager) preparePipeRole(ctx context.Context, p topology.Pipeline, r topology.Role) (runner.Maker, func(), error) {
+	dir, release, err := sh.acquireWorkDir(ctx, workDirKey{p.Name, p.BundleOf(r)})
+	if err != nil {
+		return nil, nil, err
+	}
+	role, err := sh.buildPipeRole(p, r, dir)
+	if err != nil {
+		release()
+		return nil, nil, err
+	}
+	return func(topology.Pipeline, topology.Role) (Role, error) { return role, nil }, release, nil
+}
+
+// buildPipeRole builds the role that runs the commands of `weir pipe` on each block, with dir as working directory.
+func (sh *shipManager) buildPipeRole(p topology.Pipeline, r topology.Role, dir string) (Role, error) {
+	work, err := cmdchain.ParsePipeSpec(r.Spec)
+	if err != nil {
+		return Role{}, err
+	}
+	steps, err := work.NewSteps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: sh.warnings.loggerFor(sh.Node, p)})
+	procs := min(cmp.Or(max(work.Procs, 0), platform.AvailableCPUs()), pipefile.MaxCapacity)
+	return Role{
+		Name: p.Name + "/" + r.Name, Capacity: procs, Procs: procs,
+		Handler: &cmdchain.Handler{Commands: steps, Spans: work.Spans, RecordMax: p.RecordMax},
+	}, err
+}

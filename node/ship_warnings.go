@@ -1,0 +1,181 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"weir/node/peers"
+	"weir/topology"
+)
+
+// When a command such as weir run --join ships its roles to other nodes, the user still expects to see the roles'
+// warnings, which include the stderr of their programs. So each node buffers these log lines by pipeline, and the
+// command polls for them with LogWarnings. Lines have sequence numbers, and each request acknowledges the lines that
+// were received before, so a lost response loses no lines.
+
+const (
+	// maxWarningBytes limits what a node buffers for one pipeline until the command fetches it.
+	maxWarningBytes = 1 << 20
+	// warningsTimeout is how long a node may take to send its warnings. After a timeout, the next poll returns them.
+	warningsTimeout = 2 * time.Second
+)
+
+// warningStore holds the warning buffers of one node. The zero value is ready to use, and is safe for concurrent use.
+type warningStore struct {
+	mu      sync.Mutex
+	buffers map[string]*warningBuffer // keyed by pipeline name
+}
+
+// warningBuffer holds the lines of one pipeline that its command has not acknowledged yet.
+type warningBuffer struct {
+	mu       sync.Mutex
+	firstSeq int // sequence number of lines[0]
+	lines    []warningLine
+	bytes    int // total memorySize of lines
+	dropped  int // lines dropped since the last read, because the buffer was full
+}
+
+// warningLine is one log record, in a form that can be sent as JSON.
+type warningLine struct {
+	Time    time.Time   `json:"time"`
+	Level   slog.Level  `json:"level"`
+	Message string      `json:"message"`
+	Attrs   [][2]string `json:"attrs"` // key-value pairs
+}
+
+// memorySize estimates how many bytes the line occupies in memory.
+func (w warningLine) memorySize() int {
+	size := 100 + len(w.Message)
+	for _, a := range w.Attrs {
+		size += len(a[0]) + len(a[1])
+	}
+	return size
+}
+
+// warningsRequest requests the lines of a pipeline. From holds, for each node, the next sequence number that the
+// caller needs, and so acknowledges all earlier lines.
+type warningsRequest struct {
+	Pipeline string                  `json:"pipeline"`
+	From     map[topology.NodeID]int `json:"from"`
+}
+
+// warningsResponse carries the unacknowledged lines. Next is the sequence number to request in the next call.
+type warningsResponse struct {
+	Lines []warningLine `json:"lines"`
+	Next  int           `json:"next"`
+}
+
+// loggerFor returns the logger for the shipped roles of p. If p is owned by a command, the logger also copies warnings
+// to the pipeline's buffer. As a side effect, loggerFor discards the buffers of pipelines that no longer exist.
+func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
+	if p.Owner == "" {
+		return n.log
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := n.consensus.State()
+	maps.DeleteFunc(w.buffers, func(name string, _ *warningBuffer) bool {
+		_, exists := s.Pipeline(name)
+		return !exists
+	})
+	if w.buffers == nil {
+		w.buffers = make(map[string]*warningBuffer)
+	}
+	if w.buffers[p.Name] == nil {
+		w.buffers[p.Name] = new(warningBuffer)
+	}
+	return slog.New(slog.NewMultiHandler(n.log.Handler(), warningHandler{buffer: w.buffers[p.Name]}))
+}
+
+// callHandler returns the handler with which the node self serves the peer call of LogWarnings.
+func (w *warningStore) callHandler(self topology.NodeID) peers.Answer {
+	return peers.Once(func(_ context.Context, req warningsRequest) (warningsResponse, error) {
+		w.mu.Lock()
+		b := w.buffers[req.Pipeline]
+		w.mu.Unlock()
+		if b == nil {
+			return warningsResponse{}, nil
+		}
+		return b.readFrom(req.From[self]), nil
+	})
+}
+
+// add appends a line, or counts it as dropped if the buffer is full.
+func (b *warningBuffer) add(w warningLine) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.bytes+w.memorySize() > maxWarningBytes {
+		b.dropped++
+		return
+	}
+	b.lines, b.bytes = append(b.lines, w), b.bytes+w.memorySize()
+}
+
+// readFrom discards the lines before seq, and returns the rest. If lines were dropped, it adds one that reports how
+// many.
+func (b *warningBuffer) readFrom(seq int) warningsResponse {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if acked := seq - b.firstSeq; acked > 0 && acked <= len(b.lines) { // a higher seq refers to an earlier incarnation of this node
+		for _, w := range b.lines[:acked] {
+			b.bytes -= w.memorySize()
+		}
+		b.firstSeq, b.lines = seq, slices.Delete(b.lines, 0, acked)
+	}
+	if b.dropped > 0 {
+		w := warningLine{time.Now(), slog.LevelWarn, "more warnings are in the node's own log", [][2]string{{"lines", strconv.Itoa(b.dropped)}}}
+		b.lines, b.bytes, b.dropped = append(b.lines, w), b.bytes+w.memorySize(), 0
+	}
+	return warningsResponse{slices.Clone(b.lines), b.firstSeq + len(b.lines)}
+}
+
+// LogWarnings fetches the messages of level Warn and above that nodes have logged for the shipped roles of a pipeline
+// with an Owner, and writes them to this node's log. They include the stderr of programs. Pass the same cursors map,
+// initially empty, to every call for one pipeline: each line is then logged exactly once.
+func (n *Node) LogWarnings(ctx context.Context, pipeline string, nodes []topology.NodeID, cursors map[topology.NodeID]int) {
+	responses, _ := peers.AskAll[warningsResponse](ctx, n.peers, nodes, "ship/warnings", warningsRequest{pipeline, cursors}, warningsTimeout+n.slack.extraWait())
+	log := n.cfg.Log.Handler()
+	for _, id := range slices.Sorted(maps.Keys(responses)) {
+		cursors[id] = responses[id].Next
+		for _, w := range responses[id].Lines {
+			r := slog.NewRecord(w.Time, w.Level, w.Message, 0)
+			r.Add("node", id)
+			for _, a := range w.Attrs {
+				r.Add(a[0], a[1])
+			}
+			if log.Enabled(ctx, w.Level) {
+				_ = log.Handle(ctx, r) // slog.Logger ignores this error too
+			}
+		}
+	}
+}
+
+// warningHandler is a slog.Handler that appends records of level Warn and above to a warningBuffer.
+type warningHandler struct {
+	buffer *warningBuffer
+	attrs  []slog.Attr // accumulated by WithAttrs
+}
+
+func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelWarn
+}
+
+func (h warningHandler) Handle(_ context.Context, r slog.Record) error {
+	w := warningLine{Time: r.Time, Level: r.Level, Message: r.Message}
+	for _, a := range slices.AppendSeq(slices.Clone(h.attrs), r.Attrs) {
+		w.Attrs = append(w.Attrs, [2]string{a.Key, a.Value.Resolve().String()})
+	}
+	h.buffer.add(w)
+	return nil
+}
+
+func (h warningHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return warningHandler{h.buffer, slices.Concat(h.attrs, attrs)}
+}
+
+func (h warningHandler) WithGroup(string) slog.Handler { return h }

@@ -1,0 +1,38 @@
+package node
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestWarningBufferRetainsLinesUntilAcked(t *testing.T) {
+	var b warningBuffer
+	log := slog.New(warningHandler{buffer: &b})
+	expect := func(from, next int, want ...string) {
+		t.Helper()
+		answer := b.readFrom(from)
+		var got []string
+		for _, w := range answer.Lines {
+			got = append(got, w.Message)
+		}
+		if answer.Next != next || !slices.Equal(got, want) {
+			t.Errorf("from %d: %.80q and next %d, want %.80q and %d", from, got, answer.Next, want, next)
+		}
+	}
+	log.Info("no warning")
+	log.Warn("one")
+	expect(7, 1, "one") // the caller's cursor is from an earlier incarnation of the node
+	log.Error("two")
+	expect(0, 2, "one", "two") // the previous response was lost
+	expect(2, 2)
+
+	long := strings.Repeat("x", maxWarningBytes/2)
+	log.Warn(long)
+	log.Warn(long)
+	expect(2, 4, long, "more warnings are in the node's own log")
+	expect(4, 4)
+	log.Warn(long)
+	expect(4, 5, long)
+}

@@ -1,0 +1,145 @@
+package spec
+
+import (
+	"weir/internal/base/glob"
+	"weir/internal/base/shellcmd"
+	"weir/internal/base/spellcheck"
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/csv"
+	"weir/internal/connector/file"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/generate"
+	"weir/internal/connector/http"
+	"weir/internal/connector/jobs"
+	"weir/internal/connector/kafka"
+	"weir/internal/connector/kinds"
+	"weir/internal/connector/postgres"
+	"weir/internal/connector/redis"
+	"weir/internal/connector/s3"
+	"weir/internal/connector/sqlite"
+	"weir/internal/step"
+	"weir/internal/step/aggregate"
+	"weir/internal/step/parse"
+	"weir/node/worker"
+)
+
+// Settings of taps and sinks. These types are aliases of internal types, so each comment lists the fields that go doc
+// cannot show. Each field holds the pipeline file key of the same name, which docs/reference/connectors describes.
+type (
+	// Tap configures where records come from: one of File, Glob, Stdin, Generate, HTTP, Redis, S3, Kafka, Postgres,
+	// Exec, Sh, Put and Jobs. Follow, FromEnd, UntilEnd and Watch control how files are read. CSV with its Dialect,
+	// Events, JSON and Columns control how input is converted to lines. Encoding is the character encoding, and Hive
+	// adds columns from Hive-style directory names. Only a pipeline file can set Other.
+	Tap = kinds.Tap
+	// Sink configures where records are written: one of File, Directory, Stdout, Discard, Result, Postgres, SQLite,
+	// Redis, HTTP, S3, Kafka, Exec and Sh. Append, Header, Rotate, Name, Time, Zone, CSV, KeepFormulas, Columns and
+	// Hive control how files are written. Only a pipeline file can set Other and ByLine.
+	Sink = kinds.Sink
+	// Dialect describes a CSV format with Sep, Skip, Encoding, Names, Numbers, Decimal, Quotes and Ragged.
+	Dialect = csv.Dialect
+	// Endpoint holds the URL, Header, Timeout and Method of an HTTP request. Dead lists the statuses that make a record
+	// a dead letter, and Retry lists those that cause a retry.
+	Endpoint = http.Endpoint
+	// Generate configures a tap that generates a number of Records of Size bytes each, at a Rate per second.
+	Generate = generate.TapSettings
+	// HTTPTap holds the address to Listen on, a Path, a Token, the files of its Cert and Key, and the request Headers
+	// to forward.
+	HTTPTap = http.TapSettings
+	// JobsTap limits unfinished jobs by count (Max) and by size (Bytes), finished jobs by History, and the duration of
+	// each job by Timeout. Partial accepts an incomplete result.
+	JobsTap = jobs.TapSettings
+	// KafkaSASL holds a SASL Mechanism, a User and a Password.
+	KafkaSASL = kafka.SASL
+	// KafkaSink holds a KafkaTopic, and the Key of the messages to produce.
+	KafkaSink = kafka.SinkSettings
+	// KafkaTLS holds the files of a CA, and of the client's Cert and Key.
+	KafkaTLS = kafka.TLS
+	// KafkaTap holds a KafkaTopic or several Topics, and a consumer Group. It starts at the Latest record, or at the
+	// time Since in Unix milliseconds. UntilEnd stops it at the current end of the topic, and Trim truncates a message
+	// that is too large.
+	KafkaTap = kafka.TapSettings
+	// KafkaTopic holds the Brokers, the Topic, and the TLS and SASL settings for connecting.
+	KafkaTopic = kafka.KafkaTopic
+	// PostgresTable holds the URL of a database, a Table, its Columns, and the key columns for an Upsert.
+	PostgresTable = postgres.SinkSettings
+	// PostgresTap reads from the database at URL, either a Query or a Table ordered by the columns in Cursor. Poll is
+	// the polling interval.
+	PostgresTap = postgres.TapSettings
+	// RedisStream holds the URL of a server, and a Stream that is trimmed to about MaxLen entries.
+	RedisStream = redis.SinkSettings
+	// RedisTap holds the URL of a server, a Stream, and the Field that becomes the body of a record.
+	RedisTap = redis.TapSettings
+	// Rotate starts a new file after Size bytes, or after the interval Every.
+	Rotate = connector.Rotate
+	// S3Sink holds an Address of the form s3://BUCKET/KEY.
+	S3Sink = s3.SinkSettings
+	// S3Tap holds the Patterns of the objects to read.
+	S3Tap = s3.TapSettings
+	// SQLiteTable holds the File of a database, a Table, its Columns, and the key columns for an Upsert.
+	SQLiteTable = sqlite.SinkSettings
+)
+
+// Settings of steps and programs. docs/reference/steps.md describes their keys.
+type (
+	// Step configures a built-in step: one of JQ, Routes, Lookup, Parse, Aggregate, Dedupe and Go. With Raw, JQ emits
+	// strings without JSON quoting. Only a pipeline file can set Other.
+	Step = step.Settings
+	// Route holds a Port, and the Filter that selects the lines which leave through it.
+	Route = step.Route
+	// LineFormat converts a line, or its field From, to a JSON object, using a named Format, a Regex, or Fields
+	// separated by Sep. Numbers lists the members that are numeric, and Zone is the time zone of syslog timestamps.
+	LineFormat = parse.Spec
+	// Aggregate groups lines By some fields and optionally by a Window, and computes the fields in Into for each group.
+	Aggregate = aggregate.Spec
+	// AggregateField is one member of an aggregate's result rows, with its Name and its Expr.
+	AggregateField = aggregate.Field
+	// AggregateWindow divides groups by the event Time of their lines: into windows of a Size and a Step in a Zone, or
+	// into sessions separated by a Gap. Late and Idle apply to unbounded input, and HasLate is true if Late was set.
+	// Weeks aligns windows to Mondays, and Months and StepMonths follow the calendar.
+	AggregateWindow = aggregate.Window
+
+	Batch    = worker.Batch    // how many lines a program or an endpoint receives per call
+	Document = worker.Document // how a role handles records that are JSON objects
+)
+
+// Values and errors.
+type (
+	URL         = connector.URL         // an address that is printed without its password
+	Secret      = configkey.Secret      // a string that is never printed
+	Pos         = configkey.Pos         // a position in a pipeline File, with Line and Col
+	Error       = configkey.Error       // a problem at a Pos, described by the sentence Text
+	NotYetError = configkey.NotYetError // What the file uses at a Pos is not implemented in this version.
+)
+
+// Nearest returns the candidate that is most similar to word, or "" if none is close enough.
+func Nearest(word string, candidates []string) string { return spellcheck.Nearest(word, candidates) }
+
+// Literal returns a glob pattern that matches only path.
+func Literal(path string) string { return glob.Quote(path) }
+
+// CheckGlob returns an error if pattern is not a valid glob. The result is the same on every machine.
+func CheckGlob(pattern string) error { return glob.Validate(pattern) }
+
+// IsPerProcessStream reports whether a path, such as /dev/stdin, refers to a different stream in each process that opens it.
+func OwnStream(path string) bool { return file.IsPerProcessStream(path) }
+
+// CheckFileName returns an error if name is not a valid template for the file names of a sink.
+func CheckFileName(name string) error { return write.CheckFileName(name) }
+
+// FillFileName scans the template name. It calls word for each placeholder in braces, and text for the literal text
+// between placeholders. It stops at the first error that word returns.
+func FillFileName(name string, word func(string) error, text func(string)) error {
+	return write.WalkNameTemplate(name, word, text)
+}
+
+// SplitObjectKey splits the template of an object key into the leading directories that do not depend on a record, and
+// the rest.
+func SplitObjectKey(key string) (prefix, name string) { return s3.SplitObjectKey(key) }
+
+// DefaultOKCodes returns the exit codes that ack a record by default: 0, and also 1 for a program such as grep.
+func DefaultOK(exec []string, sh string) []int { return shellcmd.DefaultOKCodes(exec, sh) }
+
+// UnbufferedHint suggests how to stop a command from buffering its output, such as "sed -u". It returns "" if the command
+// is not known to buffer.
+func Unbuffered(exec []string, sh string) string { return shellcmd.UnbufferedHint(exec, sh) }

@@ -1,0 +1,60 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/base/wait"
+)
+
+const (
+	// slackSampleInterval is how often a node measures its timer delay.
+	slackSampleInterval = 100 * time.Millisecond
+	// idleSlackSampleInterval is used instead while the node is in idle mode and its timers fire on time.
+	idleSlackSampleInterval = 200 * time.Millisecond
+	// normalTimerDelay is how late a timer may fire on a machine that is not overloaded, for example while several nodes
+	// start at the same time.
+	normalTimerDelay = 100 * time.Millisecond
+	// maxTimerDelay caps a single sample: a process that was suspended for an hour is not overloaded.
+	maxTimerDelay = time.Second
+	// stallsPerRoundTrip is how many stalls can delay one response: while the request is sent, while the peer handles it,
+	// while the response is sent, and while it is read.
+	stallsPerRoundTrip = 4
+	// slackDecaySamples is the mean lifetime of a recorded delay, in samples. It amounts to 15 s.
+	slackDecaySamples = 150
+)
+
+// timeoutSlack extends a node's timeouts while its machine is overloaded, so that slow peers are not declared dead.
+//
+// On a busy machine, a process occasionally stalls for a few tenths of a second. Responses from its peers then arrive
+// late, especially if the peers share the machine. So the node measures how late its own timers fire, and waits
+// correspondingly longer for responses. A timeoutSlack is safe for concurrent use.
+type timeoutSlack struct {
+	peakDelay atomic.Int64 // the longest recent timer delay, decaying exponentially, in nanoseconds
+}
+
+// addSample records how late a timer fired. Only run calls it.
+func (s *timeoutSlack) addSample(delay time.Duration) {
+	peak := s.peakDelay.Load()
+	s.peakDelay.Store(max(int64(min(delay, maxTimerDelay)), peak-peak/slackDecaySamples))
+}
+
+// extraWait returns the time to add to a response timeout. It is 0 on a machine that is not overloaded.
+func (s *timeoutSlack) extraWait() time.Duration {
+	return stallsPerRoundTrip * max(0, time.Duration(s.peakDelay.Load())-normalTimerDelay)
+}
+
+// run samples the timer delay until ctx is done. After each sample it calls updateIdle, which reports whether the node
+// is in idle mode. untilTick aligns the timer with that of gossip, so that sampling causes no additional wake-ups.
+func (s *timeoutSlack) run(ctx context.Context, updateIdle func() bool, untilTick func(period time.Duration) time.Duration) error {
+	for sleptAt, sleep := time.Now(), slackSampleInterval; wait.Sleep(ctx, sleep) == nil; sleptAt = time.Now() {
+		s.addSample(time.Since(sleptAt) - sleep)
+		period := slackSampleInterval
+		if updateIdle() && time.Duration(s.peakDelay.Load()) < normalTimerDelay/2 {
+			period = idleSlackSampleInterval
+		}
+		sleep = untilTick(period)
+	}
+	return nil
+}

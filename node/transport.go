@@ -1,0 +1,133 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/internal/jobs/admit"
+	"weir/internal/state"
+	"weir/node/peers"
+	"weir/stream/mux"
+	"weir/topology"
+)
+
+// All traffic between nodes shares one UDP port, which the mux divides into gossip packets and QUIC streams of several
+// kinds. gossipTransport and consensusTransport adapt the mux to the network interfaces of gossip and consensus.
+type (
+	gossipTransport    struct{ *mux.Mux }
+	consensusTransport struct{ n *Node }
+)
+
+func (g gossipTransport) Open(ctx context.Context, id topology.NodeID, addr string) (net.Conn, error) {
+	return g.Mux.Open(ctx, id, addr, mux.KindGossip)
+}
+
+func (c consensusTransport) Open(ctx context.Context, id topology.NodeID, addr string, s consensus.Stream) (net.Conn, error) {
+	kinds := map[consensus.Stream]mux.Kind{
+		consensus.StreamRaft: mux.KindRaft, consensus.StreamWatch: mux.KindWatch, consensus.StreamPropose: mux.KindPropose,
+	}
+	if id != "" {
+		addr = c.n.peerAddr(id)
+	}
+	return c.n.mux.Open(ctx, id, addr, kinds[s])
+}
+
+// peerAddr returns the best known address of a node, or "" if there is none. It prefers the address in gossip while
+// the node is alive, then the one in the roster, and then the last one that gossip saw.
+func (n *Node) peerAddr(id topology.NodeID) string {
+	members := n.gossip.Members()
+	i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.ID == id })
+	if i >= 0 && members[i].State == gossip.StateAlive {
+		return members[i].Addr
+	}
+	if entry, ok := n.consensus.State().Node(id); ok || i < 0 {
+		return entry.Addr
+	}
+	return members[i].Addr
+}
+
+// membersWithRaftLog returns the live gossip members that have a Raft log, and so belong to a cluster.
+func (n *Node) membersWithRaftLog() (ids []topology.NodeID) {
+	for _, m := range n.gossip.Members() {
+		if m.State == gossip.StateAlive && m.LogID != 0 && !n.ignoresLogOf(m) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// registerHandlers routes each kind of incoming packet, stream and peer call to the component that serves it.
+func (n *Node) registerHandlers() {
+	n.mux.HandlePacket(n.gossip.HandlePacket)
+	n.mux.Handle(mux.KindGossip, func(_ context.Context, _ mux.Peer, c net.Conn) { n.gossip.HandleStream(c) })
+	n.mux.Handle(mux.KindRaft, withPeerID(n.consensus.HandleRaft))
+	n.mux.Handle(mux.KindWatch, withPeerID(n.consensus.HandleWatch))
+	n.mux.Handle(mux.KindPropose, withPeerID(n.consensus.HandlePropose))
+	handlers := n.Answers()
+	maps.Copy(handlers, n.processors.Answers())
+	maps.Copy(handlers, n.rotator.PeerHandlers())
+	handlers[haltCall] = peers.Once(n.runner.Halt)
+	handlers[loadsCall] = peers.Once(n.runner.AnswerLoads)
+	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
+	handlers[flowCall] = peers.Once(n.runner.AnswerFlow)
+	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)
+	handlers["ship/warnings"] = n.shipping.warnings.callHandler(n.self.ID)
+	handlers["ship/keep"] = peers.Once(n.shipping.handlePinRequest)
+	n.mux.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shipping.store.Handle(ctx, c) })
+	n.mux.Handle(mux.KindReplica, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shards.Serve(ctx, c) })
+	n.mux.Handle(mux.KindCall, n.peers.Handle(handlers))
+	n.mux.Handle(mux.KindLink, n.runner.HandleLink)
+}
+
+// withPeerID adapts a stream handler that needs only the peer's ID.
+func withPeerID(h func(context.Context, topology.NodeID, net.Conn)) func(context.Context, mux.Peer, net.Conn) {
+	return func(ctx context.Context, p mux.Peer, c net.Conn) { h(ctx, p.ID, c) }
+}
+
+const (
+	// leaderSilenceTimeout is how long a leader must be silent before the voters may replace it.
+	leaderSilenceTimeout = 300 * time.Millisecond
+	// deposedLeaderSuspectPeriod is how long after an election the previous leader remains suspect. Within that time,
+	// ordinary heartbeats settle whether it is alive.
+	deposedLeaderSuspectPeriod = time.Second
+)
+
+// isSuspectLeader reports whether jobs are queued and the peer is a leader that has gone silent or was just replaced.
+// The mux lets such a peer miss fewer heartbeats, so its links close at about the time of the election. Otherwise due
+// jobs would be sent to the dead node, and would fill the job tap's window of open jobs.
+func (n *Node) isSuspectLeader(id topology.NodeID) bool {
+	s := n.consensus.State()
+	if !slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Jobs != nil && p.Jobs.Backlog.Len() > 0 }) {
+		return false
+	}
+	if s.Leader == id {
+		return n.consensus.Age() > leaderSilenceTimeout
+	}
+	last := len(s.Recent) - 1
+	return last > 0 && s.Recent[last-1].Leader == id && time.Since(time.UnixMilli(s.Recent[last].CommittedMS)) < deposedLeaderSuspectPeriod
+}
+
+// loadsCall is the name of the peer call with which a job tap finds out how many jobs a node's roles could start.
+const loadsCall = "jobs/loads"
+
+// queryLoads sends loadsCall to nodes, and returns the responses that arrive within timeout.
+func (n *Node) queryLoads(ctx context.Context, nodes []topology.NodeID, pipeline string, timeout time.Duration) map[topology.NodeID][]admit.Load {
+	loads, _ := peers.AskAll[[]admit.Load](ctx, n.peers, nodes, loadsCall, pipeline, timeout) // an unresponsive node can start nothing
+	return loads
+}
+
+// flowCall is the name of the peer call with which a windowed aggregate finds out how far a node's taps have read.
+const flowCall = "windows/flow"
+
+// queryFlow sends flowCall to others, and returns the responses that arrive within timeout, along with this node's
+// own.
+func (n *Node) queryFlow(ctx context.Context, others []topology.NodeID, pipeline string, timeout time.Duration) map[topology.NodeID]state.Flow {
+	flows, _ := peers.AskAll[state.Flow](ctx, n.peers, others, flowCall, pipeline, timeout) // an unresponsive node's partitions become idle
+	flows[n.self.ID], _ = n.runner.AnswerFlow(ctx, pipeline)                                // never fails
+	return flows
+}

@@ -1,0 +1,153 @@
+package whole
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"time"
+
+	"weir/internal/base/glob"
+	"weir/stream"
+)
+
+// fileBackend is the storageBackend of a whole-input role that stores its inputs and results as files in a directory on
+// its node. Input n is the file input.n, and the program's output for it is result.n. Each has a checksum file.
+type fileBackend struct{ *wholeRole }
+
+func (fb fileBackend) appendLocked(ctx context.Context, rs []stream.Record, seen stream.Seen, _ time.Time) error {
+	path := fb.inputPath(fb.activeInput)
+	if info, err := os.Stat(path); err != nil {
+		return damagedError(path, err)
+	} else if info.Size() != fb.inputSum.Bytes { // The file sink would otherwise append to the altered file.
+		return fb.inputSum.compare(path, checksum{Bytes: info.Size()})
+	}
+	if err := fb.spool.Write(ctx, rs, seen); err != nil {
+		return err
+	}
+	_, _ = fb.inputSum.Write(fb.spool.Written()) // This never fails.
+	_ = fb.inputSum.save(path, false)            // The saved checksum may lag until the input is sealed.
+	return nil
+}
+
+func (fb fileBackend) startNextInputLocked() error {
+	if err := fb.inputSum.save(fb.inputPath(fb.activeInput), fb.IsDurable()); err != nil {
+		return err
+	}
+	return fb.spool.Next(fb.inputPath(fb.activeInput + 1))
+}
+
+func (fb fileBackend) hasInput(n int) bool {
+	_, err := os.Stat(fb.inputPath(n))
+	return err == nil
+}
+
+func (fb fileBackend) openInput(n int) (inputReader, error) {
+	input, err := os.Open(fb.inputPath(n))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, damagedError(fb.inputPath(n), err)
+	} else if err != nil {
+		return nil, &stream.ConfigError{Err: err}
+	}
+	return &inputFileReader{file: input}, nil
+}
+
+func (fb fileBackend) inputBytes() (bytes int64) {
+	for _, path := range glob.FindIn(fb.dir, "input.*") {
+		if info, err := os.Stat(path); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
+}
+
+func (fb fileBackend) commitResult(_ context.Context, _ int, res *resultWriter) error {
+	return res.commit(fb.IsDurable())
+}
+
+func (fb fileBackend) ensureResultFile(_ context.Context, n int) (bool, error) {
+	_, err := os.Stat(fb.resultPath(n))
+	return err == nil, nil
+}
+
+func (fb fileBackend) releaseInput(n int) {
+	obsolete := []string{fb.journalPath(n)}
+	if !fb.cfg.Accumulates {
+		obsolete = append(obsolete, fb.inputPath(n), checksumPath(fb.inputPath(n)))
+	}
+	for _, path := range obsolete {
+		_ = os.Remove(path) // An earlier reader may have removed it.
+	}
+}
+
+func (fb fileBackend) removeResult(n int) {
+	_, _ = os.Remove(fb.resultPath(n)), os.Remove(checksumPath(fb.resultPath(n))) // They may have been removed before a restart.
+}
+
+// IsDurable reports whether the node uses the same directory after a restart.
+func (fb fileBackend) IsDurable() bool { return fb.cfg.Dir != "" }
+
+// inputFileReader reads an input file, and computes its checksum on the way.
+type inputFileReader struct {
+	file *os.File
+	sum  checksum // of the bytes read so far
+}
+
+func (r *inputFileReader) Read(p []byte) (int, error) {
+	n, err := r.file.Read(p)
+	_, _ = r.sum.Write(p[:n]) // This never fails.
+	return n, err
+}
+
+func (r *inputFileReader) Close() error { return r.file.Close() }
+
+func (r *inputFileReader) verify() error {
+	want, hasSum, err := loadChecksum(r.file.Name())
+	if !hasSum {
+		return err
+	}
+	if err := r.sum.extendFromFile(r.file, math.MaxInt64); err != nil { // Include whatever the program did not read.
+		return damagedError(r.file.Name(), err)
+	}
+	return want.compare(r.file.Name(), r.sum)
+}
+
+// noteFileBytes is the size of the file that SaveNote writes. It holds the value's CRC-32 (4 bytes), its length
+// (2 bytes), the value itself, and zero padding.
+const noteFileBytes = 512
+
+// SaveNote atomically stores a small, opaque value next to the inputs. The node uses it to record where to resume.
+func (fb fileBackend) SaveNote(note []byte) error {
+	if len(note) > noteFileBytes-6 {
+		return fmt.Errorf("keep a note of %d bytes: at most %d fit", len(note), noteFileBytes-6)
+	}
+	b := make([]byte, noteFileBytes)
+	binary.BigEndian.PutUint32(b, crc32.ChecksumIEEE(note))
+	binary.BigEndian.PutUint16(b[4:], uint16(len(note)))
+	copy(b[6:], note)
+	return overwriteSector(fb.notePath(), b, fb.IsDurable())
+}
+
+// LoadNote returns the value that SaveNote stored last, or nil if there is none or it is corrupt.
+func (fb fileBackend) LoadNote() []byte {
+	b, _ := os.ReadFile(fb.notePath())
+	if len(b) != noteFileBytes {
+		return nil
+	}
+	note := b[6:min(6+int(binary.BigEndian.Uint16(b[4:])), noteFileBytes)]
+	if len(note) == 0 || crc32.ChecksumIEEE(note) != binary.BigEndian.Uint32(b) {
+		return nil
+	}
+	return note
+}
+
+func (r *wholeRole) notePath() string {
+	r.statusMu.Lock()
+	defer r.statusMu.Unlock()
+	return filepath.Join(r.dir, ".note")
+}

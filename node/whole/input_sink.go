@@ -1,0 +1,188 @@
+package whole
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/internal/base/atomicfile"
+	"weir/node/sink"
+	"weir/stream"
+)
+
+// inputSink is the sink half of a whole-input role that stores its data in files. It appends records to the active
+// input, the newest of the files input.0, input.1 and so on, which the role's program reads later. It delegates to the
+// ordinary file sink, whose journal ensures that each record is stored exactly once, even across a restart.
+type inputSink struct{ role *wholeRole }
+
+// Path identifies the input by its node, because every node of the role has a separate input.
+func (in *inputSink) Path() string { return "/input of/" + in.role.cfg.Node }
+
+// Begin resumes the newest input, or removes all files if fresh is set.
+func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
+	r := in.role
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.spool != nil { // An earlier call of Begin failed.
+		_ = r.spool.Close()
+		r.spool = nil
+	}
+	if err := r.prepareDir(fresh); err != nil {
+		return err
+	}
+	if err := r.checkFormat(); err != nil {
+		return err
+	}
+	file, err := sink.OpenFile(sink.FileConfig{Path: r.inputPath(r.activeInput), Hasty: r.cfg.Dir == "", Disk: r.cfg.Disk, Log: r.cfg.Log})
+	if err != nil {
+		return err
+	}
+	r.spool = file.(spoolFile) // The sink for a regular file has these methods.
+	if !fresh {
+		if err := r.spool.Intact(); err != nil {
+			return damagedError(r.inputPath(r.activeInput), err)
+		}
+	}
+	info, err := os.Stat(r.inputPath(r.activeInput))
+	if err == nil {
+		err = r.spool.Begin(ctx, fresh)
+	}
+	if err == nil {
+		err = r.resumeSumLocked()
+	}
+	r.lastWriteAt, r.oldestResult, r.inputEnded = time.Time{}, 0, false
+	if err == nil && r.inputSum.Bytes > 0 {
+		r.lastWriteAt = info.ModTime()
+	}
+	r.setReadingResult(0)
+	r.publishStatusLocked()
+	return err
+}
+
+// resumeSumLocked verifies the active input against its saved checksum, and then extends the checksum over any final
+// writes that it did not cover.
+func (r *wholeRole) resumeSumLocked() error {
+	path := r.inputPath(r.activeInput)
+	want, _, err := loadChecksum(path)
+	if err != nil {
+		return err
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return damagedError(path, err)
+	}
+	defer f.Close() // The file is only read.
+	r.inputSum = checksum{}
+	err = r.inputSum.extendFromFile(f, want.Bytes)
+	prefixSum := r.inputSum
+	if err = cmp.Or(err, r.inputSum.extendFromFile(f, math.MaxInt64)); err != nil {
+		return damagedError(path, err)
+	}
+	if err := want.compare(path, prefixSum); err != nil {
+		return err
+	}
+	return r.inputSum.save(path, false)
+}
+
+func (r *wholeRole) setDir(dir string) {
+	r.statusMu.Lock()
+	defer r.statusMu.Unlock()
+	r.dir = dir
+}
+
+// prepareDir sets activeInput to the newest input that has a journal. If fresh is set, it empties the directory
+// instead, or creates a temporary one.
+func (r *wholeRole) prepareDir(fresh bool) (err error) {
+	r.activeInput = -1
+	if r.dir == "" && fresh {
+		dir, err := os.MkdirTemp("", "weir-")
+		if err != nil {
+			return sink.DiskFailed(os.TempDir(), err)
+		}
+		r.setDir(dir)
+	}
+	files, err := os.ReadDir(r.dir)
+	for _, f := range files {
+		if fresh {
+			if info, _ := f.Info(); info != nil && info.Size() > 0 && strings.HasPrefix(f.Name(), "input.") {
+				r.cfg.Log.Warn("the run begins anew: lines that an earlier run has gathered are dropped", "dir", r.dir, "bytes", info.Size())
+			}
+			err = errors.Join(err, os.Remove(filepath.Join(r.dir, f.Name())))
+		} else if name, ok := strings.CutSuffix(f.Name(), ".seen"); ok {
+			n, _ := strconv.Atoi(strings.TrimPrefix(name, ".input."))
+			r.activeInput = max(r.activeInput, n)
+		}
+	}
+	switch {
+	case fresh && err != nil:
+		return sink.DiskFailed(r.dir, err)
+	case fresh:
+		r.activeInput = 0
+	case r.activeInput < 0:
+		return &stream.ConfigError{Err: errors.New("the input that this node had is lost with it: start over with --from-start, and keep a --data-dir if nodes may die")}
+	default:
+		if next, err := os.Stat(r.inputPath(r.activeInput + 1)); err == nil && next.Size() > 0 {
+			return damagedError(r.journalPath(r.activeInput+1), fs.ErrNotExist)
+		}
+	}
+	return nil
+}
+
+func (in *inputSink) Load(ctx context.Context, source uint64) ([]byte, error) {
+	in.role.mu.Lock()
+	defer in.role.mu.Unlock()
+	return in.role.spool.Load(ctx, source)
+}
+
+func (in *inputSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	return in.role.writeRecords(ctx, rs, seen)
+}
+
+func (in *inputSink) Close() error {
+	r := in.role
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.spool == nil {
+		return nil
+	}
+	err := r.spool.Close()
+	r.spool = nil
+	r.stopEagerRunLocked()
+	if r.cfg.Dir == "" {
+		err = errors.Join(err, os.RemoveAll(r.dir))
+		r.setDir("")
+	}
+	return err
+}
+
+// checkFormat records Config.Format in a file next to the inputs. It fails if an input holds records of a format that
+// the program cannot read.
+func (r *wholeRole) checkFormat() error {
+	if r.cfg.Format == "" || r.cfg.Dir == "" {
+		return nil
+	}
+	path := filepath.Join(r.dir, "format")
+	storedFormat, err := os.ReadFile(path)
+	switch {
+	case r.canReadFormat(string(storedFormat)):
+		return nil
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return damagedError(path, err)
+	}
+	for n := range r.activeInput + 1 {
+		if input, err := os.Stat(r.inputPath(n)); err == nil && input.Size() > 0 {
+			return &stream.ConfigError{Err: errFormatMismatch}
+		}
+	}
+	if err := atomicfile.Replace(path, []byte(r.cfg.Format), true); err != nil {
+		return sink.DiskFailed(path, err)
+	}
+	return nil
+}

@@ -1,0 +1,178 @@
+package whole
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/exitcode"
+	"weir/node/pipes"
+	"weir/node/sink"
+	"weir/stream"
+)
+
+const (
+	// minRerunDelay and maxRerunDelay bound the exponential backoff between runs of a program that has failed.
+	minRerunDelay = 100 * time.Millisecond
+	maxRerunDelay = 30 * time.Second
+)
+
+// runWithRetries runs the program of a whole-input role over input n until it succeeds, and stores its output as result
+// n. It gives up after Config.Attempts failures, or on an error that a retry cannot fix. A stream.Retry does not count
+// as a failure.
+func (r *wholeRole) runWithRetries(ctx context.Context, n int) error {
+	defer r.setStatus(false, nil)
+	backoff, failures := (wait.Backoff{Min: minRerunDelay, Max: maxRerunDelay}), 0
+	for {
+		r.setStatus(true, nil)
+		err := r.runOnce(ctx, n)
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		r.setStatus(false, err)
+		delay, retry := stream.RetryAfter(err)
+		if !retry {
+			failures++
+			delay = r.cfg.Backoff.Pause(failures)
+		}
+		if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr {
+			return err
+		}
+		if r.cfg.Print != nil && stream.ExitCode(err) == exitcode.Data { // The same input would fail again.
+			return err
+		}
+		if failures == r.cfg.Attempts {
+			return fmt.Errorf("its program failed %d times: %w", failures, err)
+		}
+		delay = max(delay, backoff.Next())
+		r.cfg.Log.Warn("the program of a whole input has failed: it runs again", "after", delay, "err", err)
+		if err := wait.Sleep(ctx, delay); err != nil {
+			return err
+		}
+	}
+}
+
+// setStatus records for the role's status whether the program is running, and the error that is being retried, if any.
+func (r *wholeRole) setStatus(running bool, err error) {
+	r.reportIfDiskFull(err)
+	r.statusMu.Lock()
+	defer r.statusMu.Unlock()
+	r.programRunning, r.retryReason = running, ""
+	if err != nil && !errors.Is(err, io.EOF) {
+		r.retryReason = err.Error()
+	}
+}
+
+// setStallReason records for the role's status why the running program is blocked. A nil error clears the reason.
+func (r *wholeRole) setStallReason(err error) {
+	r.reportIfDiskFull(err)
+	r.statusMu.Lock()
+	defer r.statusMu.Unlock()
+	if r.retryReason = ""; err != nil {
+		r.retryReason = err.Error()
+	}
+}
+
+// runOnce makes one attempt: it runs the program over input n, and commits the result. If the program was started
+// eagerly, while the input was still being written, runOnce completes that run.
+func (r *wholeRole) runOnce(ctx context.Context, n int) (err error) {
+	r.mu.Lock()
+	p := r.eagerRun
+	r.eagerRun = nil
+	r.mu.Unlock()
+	if p == nil {
+		if p, err = r.startProgram(ctx, n); err != nil {
+			return err
+		}
+	}
+	defer context.AfterFunc(ctx, p.kill)()
+	defer p.result.discard()
+	if err := p.finish(); err != nil {
+		return err
+	}
+	p.result.sum.Block = r.cfg.Tap.Block
+	p.result.sum.RecordMax = int64(r.cfg.Tap.RecordMax)
+	return r.backend.commitResult(ctx, n, p.result)
+}
+
+// programRun is one execution of the role's program.
+type programRun struct {
+	earlierInputs int         // how many earlier inputs are fed to the program first
+	input         inputReader // positioned after the data that has been fed so far
+	stdin         *os.File    // a pipe rather than the input file, because sort takes twice as long on a file
+	result        *resultWriter
+	kill          context.CancelFunc
+	exited        chan error // receives the program's error
+}
+
+// startProgram starts the program for input n. The caller must call finish, and then discard on the run's result.
+func (r *wholeRole) startProgram(ctx context.Context, n int) (*programRun, error) {
+	input, err := r.backend.openInput(n)
+	if err != nil {
+		return nil, err
+	}
+	file, err := r.createFile(r.resultPath(n) + ".new")
+	if err != nil {
+		_ = input.Close() // The input was never read.
+		return nil, sink.DiskFailed(r.resultPath(n), err)
+	}
+	stdinReader, stdinWriter, err := os.Pipe()
+	if err != nil {
+		return nil, stream.Retry(0, errors.Join(err, input.Close(), file.Close()))
+	}
+	pipes.Grow(stdinWriter)
+	p := &programRun{earlierInputs: r.earlierInputCount(n), input: input, stdin: stdinWriter, exited: make(chan error, 1)} // Buffered, since finish may be called later.
+	p.result = &resultWriter{role: r, path: r.resultPath(n), file: file}
+	ctx, p.kill = context.WithCancel(ctx)
+	go func() { // This goroutine ends with the program, and finish waits for it.
+		err := p.result.captureOutput(ctx, stdinReader)
+		_ = stdinReader.Close() // Further writes to the pipe fail.
+		p.exited <- err
+	}()
+	return p, nil
+}
+
+// feed copies the input that has been written since the last call to the program's stdin.
+func (p *programRun) feed() error {
+	_, err := io.Copy(p.stdin, p.input)
+	if errors.Is(err, syscall.EPIPE) {
+		return nil // The program does not want more input.
+	}
+	return err
+}
+
+// finish feeds the rest of the input to the program, and waits until the program has exited.
+func (p *programRun) finish() error {
+	defer p.kill()
+	err := p.feedAll()
+	if err != nil {
+		p.kill() // The program must not mistake partial input for the complete input.
+	}
+	_, _ = p.input.Close(), p.stdin.Close() // Neither has anything to flush.
+	return cmp.Or(err, <-p.exited)
+}
+
+// feedAll feeds the earlier inputs and then the rest of the run's own input, and verifies each of them.
+func (p *programRun) feedAll() error {
+	for n := range p.earlierInputs {
+		input, err := p.result.role.backend.openInput(n)
+		if err != nil {
+			return err
+		}
+		err = (&programRun{input: input, stdin: p.stdin}).feedAll()
+		_ = input.Close() // The input was only read.
+		if err != nil {
+			return err
+		}
+	}
+	if err := p.feed(); err != nil {
+		return err
+	}
+	return p.input.verify()
+}

@@ -1,0 +1,168 @@
+package whole
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"syscall"
+	"time"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/wait"
+	"weir/node/pipes"
+	"weir/node/sink"
+	"weir/stream"
+)
+
+// resultWriter writes the output of one run of a whole-input role's program to a result file. It writes to path+".new",
+// and commit renames that file, so a file at path is always complete.
+type resultWriter struct {
+	role *wholeRole
+	path string
+	file resultFile
+	sum  checksum // of the bytes written so far
+}
+
+// resultFile is the part of *os.File that a resultWriter needs. Tests and the simulator substitute their own.
+type resultFile interface {
+	io.WriteCloser
+	Sync() error
+}
+
+// createResult creates an empty file, through Config.Disk if that is set.
+func (r *wholeRole) createResult(path string) (resultFile, error) {
+	if r.cfg.Disk == nil {
+		return os.Create(path)
+	}
+	_ = r.cfg.Disk.Remove(path) // A node that crashed may have left the file behind.
+	f, err := r.cfg.Disk.Open(path)
+	return struct {
+		io.Writer
+		sink.File
+	}{io.NewOffsetWriter(f, 0), f}, err
+}
+
+// writerFunc adapts a function to io.Writer.
+type writerFunc func([]byte) error
+
+func (w writerFunc) Write(p []byte) (int, error) {
+	if err := w(p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// captureOutput runs the program, and writes its output to the result file. The program's stdout is a pipe rather than
+// the file itself, because many programs ignore a failed write and still exit with 0.
+func (w *resultWriter) captureOutput(ctx context.Context, stdin *os.File) error {
+	if run := w.role.cfg.Print; run != nil {
+		return run(ctx, stdin, writerFunc(func(p []byte) error { return w.write(ctx, p) }))
+	}
+	stdoutReader, stdoutWriter, err := os.Pipe()
+	if err != nil {
+		return stream.Retry(0, err)
+	}
+	pipes.Grow(stdoutWriter)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	copyDone := make(chan error)
+	go func() { // The deadline below ends this goroutine.
+		err := w.copyFromPipe(ctx, stdoutReader)
+		if err != nil {
+			cancel()
+		}
+		_ = stdoutReader.Close() // Further writes to the pipe fail.
+		copyDone <- err
+	}()
+	err = w.role.cfg.Run(ctx, stdin, stdoutWriter)
+	_ = stdoutWriter.Close()                          // The program may have closed it already.
+	_ = stdoutReader.SetReadDeadline(time.Unix(1, 0)) // A process that the program left behind may keep the pipe open.
+	if copyErr := <-copyDone; copyErr != nil {
+		return copyErr
+	}
+	return err
+}
+
+// copyFromPipe copies a pipe to the result file until EOF. Once the pipe's read deadline has passed, it copies only
+// what is already in the pipe.
+func (w *resultWriter) copyFromPipe(ctx context.Context, pipe *os.File) error {
+	buf := make([]byte, pipes.Size/4)
+	for src := io.Reader(pipe); ; {
+		n, err := src.Read(buf)
+		if err := w.write(ctx, buf[:n]); err != nil {
+			return err
+		}
+		switch {
+		case errors.Is(err, os.ErrDeadlineExceeded):
+			_ = pipe.SetReadDeadline(time.Time{}) // Otherwise the next Read would fail too.
+			src = io.LimitReader(nonblockingPipeReader{pipe}, 2*pipes.Size)
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return err
+		}
+	}
+}
+
+// nonblockingPipeReader reads a pipe, and returns io.EOF as soon as the pipe is empty.
+type nonblockingPipeReader struct{ pipe *os.File }
+
+func (r nonblockingPipeReader) Read(p []byte) (n int, err error) {
+	conn, err := r.pipe.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	if connErr := conn.Read(func(fd uintptr) bool { n, err = syscall.Read(int(fd), p); return true }); connErr != nil {
+		return 0, connErr
+	}
+	if err == syscall.EAGAIN || err == nil && n == 0 {
+		return 0, io.EOF
+	}
+	return max(n, 0), err
+}
+
+// write writes all of p to the result file. While the disk is full, it waits and retries.
+func (w *resultWriter) write(ctx context.Context, p []byte) error {
+	for len(p) > 0 {
+		n, err := w.file.Write(p)
+		_, _ = w.sum.Write(p[:n]) // This never fails.
+		if p = p[n:]; err == nil {
+			continue
+		}
+		err = sink.DiskFailed(w.path, err)
+		if _, full := stream.RetryAfter(err); !full {
+			return err
+		}
+		w.role.setStallReason(err)
+		_ = wait.Sleep(ctx, fullDiskPollInterval) // ctx is checked below.
+		if w.role.setStallReason(nil); ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// commit saves the checksum, and renames the file to its final name. If durable is set, it syncs both to disk.
+func (w *resultWriter) commit(durable bool) error {
+	if err := w.sum.save(w.path, durable); err != nil {
+		return err
+	}
+	var err error
+	if durable {
+		err = w.file.Sync()
+	}
+	if err = errors.Join(err, w.file.Close()); err == nil {
+		err = atomicfile.Rename(w.path+".new", w.path, durable)
+	}
+	if err != nil {
+		_ = os.Remove(w.path) // Otherwise the result would count as committed, and its input be removed.
+		return sink.DiskFailed(w.path, err)
+	}
+	return nil
+}
+
+// discard removes the temporary file. It does nothing after a successful commit.
+func (w *resultWriter) discard() {
+	_, _ = w.file.Close(), os.Remove(w.path+".new")
+}

@@ -1,0 +1,120 @@
+package why
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/node/api"
+	"weir/topology"
+)
+
+// blame returns a diagnosis that names the role as its pipeline's bottleneck. The rules call it to produce the text
+// that `weir why` prints: the role's load during the sample, followed by the formatted reason.
+func (r *roleLoad) blame(cause api.Cause, advice, reason string, args ...any) *api.Limit {
+	stats := fmt.Sprintf("%s, busy %s, %s", api.Plural(len(r.instances), "node"), api.Percent(r.busy()), formatRate(r.perSecond))
+	if blocked := r.upstreamBlocked(); blocked >= minBlocked {
+		stats += "; upstream blocked " + api.Percent(blocked)
+	}
+	text := fmt.Sprintf("%s limits it (%s). %s", r.Name, stats, fmt.Sprintf(reason, args...))
+	return &api.Limit{Cause: cause, Role: r.Name, Text: text, Advice: advice}
+}
+
+// blame returns a diagnosis that names the edge as its pipeline's bottleneck, with its load and the formatted reason.
+func (e *edgeLoad) blame(cause api.Cause, advice, reason string, args ...any) *api.Limit {
+	text := fmt.Sprintf("the edge %s -> %s limits it (%s; %s blocked %s, %s busy %s). %s", e.From, e.To, formatRate(e.PerSecond),
+		e.from.Name, api.Percent(e.from.blocked()), e.To, api.Percent(e.to.busy()), fmt.Sprintf(reason, args...))
+	return &api.Limit{Cause: cause, Role: e.To, Text: text, Advice: advice}
+}
+
+// withInterpreted appends to a diagnosis the parts of a step's jq filters that are interpreted instead of compiled. It
+// only does so if that step's compute time is the bottleneck.
+func (p *pipelineLoad) withInterpreted(limit api.Limit) api.Limit {
+	r, ok := find(p.roles, func(r *roleLoad) bool { return r.Name == limit.Role })
+	if !ok || !slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause) {
+		return limit
+	}
+	if inst, ok := find(r.instances, func(inst roleInstance) bool { return len(inst.after.Interpreted) > 0 }); ok {
+		limit.Text += fmt.Sprintf(" Its filter interprets `%s`, which is slower than compiled jq.", strings.Join(inst.after.Interpreted, "` and `"))
+	}
+	return limit
+}
+
+// describeKeepingUp returns the text for a pipeline without a bottleneck. It mentions any records that nevertheless do
+// not reach their destination.
+func (p *pipelineLoad) describeKeepingUp() string {
+	read, caveats := p.inputRate()
+	return fmt.Sprintf("nothing limits it: it keeps up with its input (%s).%s", formatRate(read), caveats)
+}
+
+// inputRate returns the records per second that the taps read. caveats has a sentence for each place where records are
+// buffered, dead-lettered or dropped.
+func (p *pipelineLoad) inputRate() (read float64, caveats string) {
+	for _, r := range p.allRoles {
+		if r.Kind == topology.KindTap {
+			read += r.perSecond
+		}
+		if n := r.bufferedRecords(); n > 0 {
+			caveats += fmt.Sprintf(" %s has %s in an open object, and acks when that is closed.", r.Name, api.Plural(n, "record"))
+		}
+		if slices.ContainsFunc(r.instances, func(p roleInstance) bool { return p.after.Dead > p.before.Dead }) {
+			caveats += fmt.Sprintf(" But %s gives records up as dead letters.", r.Name)
+		}
+		if e, ok := find(r.in, func(e *edgeLoad) bool { return e.dropped }); ok {
+			caveats += fmt.Sprintf(" But the lossy edge %s -> %s drops records.", e.From, e.To)
+		}
+	}
+	return read, caveats
+}
+
+// describeSpeed describes the role's time per record. If the window has too few records, it uses the lifetime average.
+func (r *roleLoad) describeSpeed() string {
+	switch total := r.lifetime(); {
+	case r.records >= minSamples*uint64(max(r.Handlers, 1)):
+		return formatDuration(r.timePerRecord()) + " a record"
+	case total.records > 0:
+		return formatDuration(total.timePerRecord()) + " a record so far"
+	}
+	return "no record is done yet"
+}
+
+// isProgram reports whether the role runs an external program for its records.
+func (r *roleLoad) isProgram() bool {
+	return r.Kind == topology.KindEach || r.Kind == topology.KindLine || r.Kind == topology.KindFrame
+}
+
+// workerNoun returns the word that messages use for whatever does the role's work.
+func (r *roleLoad) workerNoun() string {
+	switch {
+	case r.isProgram():
+		return "program"
+	case r.Kind == topology.KindHTTP:
+		return "endpoint"
+	case r.Kind.Ends():
+		return "store"
+	}
+	return "handler"
+}
+
+// concurrencyKey returns the pipeline file key that sets the role's number of handlers.
+func (r *roleLoad) concurrencyKey() string {
+	if r.isProgram() {
+		return "procs"
+	}
+	return "capacity"
+}
+
+func formatRate(perSecond float64) string { return api.Count(uint64(perSecond+0.5)) + " records/s" }
+
+// formatDuration formats a duration with two significant digits, such as "20 ms".
+func formatDuration(d time.Duration) string {
+	unit := time.Nanosecond
+	for d >= 100*unit {
+		unit *= 10
+	}
+	if d = d.Round(unit); d >= time.Minute {
+		return fmt.Sprintf("%.0f s", d.Seconds())
+	}
+	return strings.NewReplacer("ns", " ns", "µs", " µs", "ms", " ms", "s", " s").Replace(d.String())
+}

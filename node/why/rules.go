@@ -1,0 +1,448 @@
+package why
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/consensus"
+	"weir/node/api"
+	"weir/node/report"
+	"weir/stream"
+	"weir/topology"
+)
+
+// Thresholds of the rules. They are heuristics: the tests provoke each cause, and the resulting measurements are far
+// from these values.
+const (
+	// minBusy is the fraction of its time that a role must be busy to count as saturated. It is below 1 because
+	// handlers pause briefly between batches.
+	minBusy = 0.75
+	// minThrottled is the fraction of its time that a role must wait for its rate limit to count as throttled. Timers
+	// that fire late reduce the measured value.
+	minThrottled = 0.65
+	// minBlocked is the fraction of its time that a role must be blocked to count as under backpressure.
+	minBlocked = 0.3
+	// skewFactor is the multiple of the other nodes' load, or of their time per record, at which one node is an
+	// outlier.
+	skewFactor = 3
+	// minSamples is the smallest number of records, or of lost packets, that is significant.
+	minSamples = 5
+	// idleCPUs is the CPU usage of a node during a sample if its role only waits (measured: 1.2 CPUs for 28 nodes). A
+	// node whose role computes uses at least activeCPUs more, unless many such nodes share the machine.
+	idleCPUs, activeCPUs = 0.04, 0.1
+	// shortRunTime is the time per record below which, on a busy machine, starting a process is a large part of the
+	// work.
+	shortRunTime = 50 * time.Millisecond
+	// maxHotKeyHandlers is the highest average number of busy handlers that is seen when most records have the same
+	// key.
+	maxHotKeyHandlers = 2
+	// minPacketLoss is the fraction of lost packets that slows a link down. A link that merely probes for more
+	// bandwidth loses fewer.
+	minPacketLoss = 0.02
+)
+
+// A bottleneckRule tests one role for one kind of bottleneck. It returns the diagnosis, or nil if it does not apply.
+type bottleneckRule func(*roleLoad) *api.Limit
+
+// findBottleneck determines what limits the pipeline's throughput, for `weir why`. It works on the load that was
+// measured during the sampling window, and on status, the pipeline's status at the end of that window.
+//
+// The rules run in order from the most to the least certain, and the first match wins:
+//
+//  1. Hard stops: a pause, a missing node, an unhealthy disk or node.
+//  2. Roles under pressure that are saturated, or limited by a rate or by a link's memory.
+//  3. Waits that a role reports itself, and packet loss.
+//  4. Roles under pressure that are not saturated: hot keys, slow branches, low memory, slow records, slow links.
+//  5. A tap that cannot read any faster.
+//
+// If no rule matches, the fallbacks look for other signs that the pipeline does not keep up.
+func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
+	switch status.State {
+	case "failed":
+		return api.Limit{Cause: api.CauseFailed, Text: "it has failed: " + status.Reason, Advice: "Mend that, and weir apply its file again."}
+	case "scheduled":
+		if status.Reason == "" {
+			return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it waits for its next run.", Advice: "weir trigger starts one now."}
+		}
+	case "finished":
+		return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it has finished."}
+	}
+	candidates := p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() && !r.onlySeemsBusy() })
+	for _, stage := range []struct {
+		roles []*roleLoad
+		rules []bottleneckRule
+	}{
+		{p.roles, []bottleneckRule{p.checkPaused, p.checkLostInputNode, p.checkNoNode, checkUnhealthyDisk, checkEjectedKeyOwner, checkHungWrite}},
+		{candidates, []bottleneckRule{checkLinkMemory, p.checkSaturated, p.checkRateLimit}},
+		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.Reads() }), []bottleneckRule{checkReportedWait, checkPacketLoss}},
+		{candidates, []bottleneckRule{checkHotKey, checkSlowBranch, checkSenderMemory, checkProcessesFull, checkSlowRecords, checkSlowLink}},
+		{p.rolesWhere(func(r *roleLoad) bool { return r.Kind.Reads() }), []bottleneckRule{checkSlowTap}},
+	} {
+		for _, check := range stage.rules {
+			for _, r := range stage.roles {
+				if limit := check(r); limit != nil {
+					return *limit
+				}
+			}
+		}
+	}
+	return *cmp.Or(p.checkStalled(status), p.checkIdleTap(), p.checkTapLag(status), p.checkJobBacklog(), &api.Limit{Cause: api.CauseNone, Text: p.describeKeepingUp()})
+}
+
+// checkStalled detects a pipeline that is stalled for a reason that no rule has identified. Either its status is
+// "waiting", or an edge has records in flight and none was acked during the window.
+func (p *pipelineLoad) checkStalled(status api.Pipeline) *api.Limit {
+	const advice = "weir status and weir logs may say more."
+	if status.State == "waiting" {
+		return &api.Limit{Cause: api.CauseUnknown, Text: "it waits: " + status.Reason + ".", Advice: advice}
+	}
+	for _, r := range p.roles {
+		if e, ok := find(r.out, func(e *edgeLoad) bool { return e.waitingSlots > 0 }); ok {
+			return e.blame(api.CauseUnknown, advice, "The records of some keys wait for their node.")
+		}
+		stalled := func(e *edgeLoad) bool {
+			return e.acked == 0 && (e.lingering > 0 && !p.awaitsOpenObject(e.to) || r.records == 0 && r.blocked() >= minBlocked)
+		}
+		if e, ok := find(r.out, stalled); ok {
+			return e.blame(api.CauseUnknown, advice, "It stands: records wait, and none was acked in %s.", formatDuration(Window))
+		}
+	}
+	return nil
+}
+
+// checkIdleTap detects a tap that reads nothing, and that reports why it has no input.
+func (p *pipelineLoad) checkIdleTap() *api.Limit {
+	for _, r := range p.roles {
+		if inst, ok := find(r.instances, func(inst roleInstance) bool { return inst.after.Idle != "" }); ok && r.records == 0 {
+			text := fmt.Sprintf("%s waits for input on %s: %s.", r.Name, inst.nodeID(), inst.after.Idle)
+			return &api.Limit{Cause: api.CauseUnknown, Role: r.Name, Text: text}
+		}
+	}
+	return nil
+}
+
+// awaitsOpenObject reports whether the acks of a role wait for an open object, its own or that of a sink downstream, or for a batch
+// that is being written in good time.
+func (p *pipelineLoad) awaitsOpenObject(r *roleLoad) bool {
+	return slices.ContainsFunc(p.roles, func(sink *roleLoad) bool {
+		writes := sink.busy() >= minBusy && sink.onlySeemsBusy()
+		return (sink.bufferedRecords() > 0 || writes) && (sink == r || slices.Contains(sink.upstream(), r))
+	})
+}
+
+// checkLostInputNode detects a whole-input role (`mode: whole`) that is waiting for a node which stores part of its
+// input. No other node can replace that one.
+func (p *pipelineLoad) checkLostInputNode(r *roleLoad) *api.Limit {
+	if len(p.ShardsOf(r.Name)) > 0 {
+		return p.checkLostShardOwner(r)
+	}
+	c, lost := find(p.Claims, func(c consensus.Claim) bool {
+		return c.Role == r.Name && !c.Done && !slices.ContainsFunc(p.roster, func(n topology.Node) bool { return n.ID == c.Holder })
+	})
+	if !lost || r.Kind != topology.KindWhole {
+		return nil
+	}
+	return &api.Limit{
+		Cause: api.CauseNoNode, Role: r.Name, Text: fmt.Sprintf("%s waits for node %s, which has a part of its input.", r.Name, c.Holder),
+		Advice: fmt.Sprintf("Start that node again, with its data directory. If it is gone for good, weir cluster evict %s ends the run.", c.Holder),
+	}
+}
+
+// checkLostShardOwner detects a state shard whose owner has left the roster, and whose backup has not taken over.
+func (p *pipelineLoad) checkLostShardOwner(r *roleLoad) *api.Limit {
+	for _, sh := range p.ShardsOf(r.Name) {
+		if nodes := report.AwaitedFor(p.Pipeline, sh, p.roster); nodes != "" {
+			return &api.Limit{
+				Cause: api.CauseNoNode, Role: r.Name, Text: fmt.Sprintf("%s waits for node %s, which has a part of its state.", r.Name, nodes),
+				Advice: "Start that node again, with its data directory. If it is gone for good, weir cluster evict NODE ends the run.",
+			}
+		}
+	}
+	return nil
+}
+
+// checkPaused detects that the pipeline or the role is paused.
+func (p *pipelineLoad) checkPaused(r *roleLoad) *api.Limit {
+	switch {
+	case p.Paused:
+		return &api.Limit{Cause: api.CausePaused, Text: "it is paused.", Advice: "weir resume " + p.Name + " lets it go on."}
+	case slices.Contains(p.PausedRoles, r.Name):
+		return &api.Limit{
+			Cause: api.CausePaused, Role: r.Name, Text: r.Name + " is paused.", Advice: "weir resume " + p.Name + "/" + r.Name + " lets it go on.",
+		}
+	}
+	return nil
+}
+
+// checkNoNode detects a role that runs on no node, or whose node or processor (a registered HTTP worker) does not
+// respond.
+func (p *pipelineLoad) checkNoNode(r *roleLoad) *api.Limit {
+	available := func(other consensus.Processor) bool { return other.Name == r.Processor && other.AwayMS == 0 }
+	if r.Processor != "" && !slices.ContainsFunc(p.processors, available) {
+		return &api.Limit{Cause: api.CauseNoNode, Role: r.Name, Text: "no processor " + r.Processor + " answers.", Advice: "Start one."}
+	}
+	n, unresponsive := find(p.unresponsive, func(n topology.Node) bool { return p.ServedBy(n, r.Name) })
+	if unresponsive && len(r.instances) > 0 && r.records == 0 && slices.ContainsFunc(r.in, func(e *edgeLoad) bool { return e.waitingSlots > 0 }) {
+		return r.blame(api.CauseNoNode, "Start that node again: without a leader no other node takes its part.",
+			"Records wait for node %s, which does not answer.", n.ID)
+	}
+	if len(r.instances) > 0 || r.Put {
+		return nil
+	}
+	if unresponsive {
+		return &api.Limit{
+			Cause: api.CauseUnknown, Role: r.Name, Text: fmt.Sprintf("nothing is known of %s: its node %s did not answer in time.", r.Name, n.ID),
+			Advice: "That node is dead, or its machine is overloaded: ask again.",
+		}
+	}
+	flags := strings.Join(append([]string{"--role " + r.Name}, r.Needs...), " --tag ")
+	return &api.Limit{
+		Cause: api.CauseNoNode, Role: r.Name, Text: r.Name + " runs on no node.",
+		Advice: "Start a node with " + flags + "; if there is one, weir status says what it lacks.",
+	}
+}
+
+// checkSaturated detects a role whose handlers are always busy on at least one node, and determines what they spend
+// their time on.
+func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
+	if r.busiest().busy() < minBusy {
+		return nil
+	}
+	limit := cmp.Or(checkReportedWait(r), checkSlowNode(r), checkHotNode(r), checkAvoidedNode(r), checkCPU(r), checkSlowSink(r), checkFewHandlers(r), blameProgram(r))
+	if tap, ok := p.findLineTap(r); ok && slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause) {
+		limit.Advice += fmt.Sprintf(" Its program starts for each line: if %s follows a file or reads other text, records: block there "+
+			"gives it many lines a run.", tap.Name)
+	}
+	if m, waits := find(p.roles, func(m *roleLoad) bool { return m.Gather == topology.GatherParts && m.awaitsBranchOf(r) }); waits {
+		limit.Text += fmt.Sprintf(" The merge at %s waits for this branch.", m.Name)
+	}
+	return limit
+}
+
+// findLineTap finds an upstream tap whose single-line records make r start its program once per line, and which might
+// emit blocks of lines instead. That is only a suggestion, since the replicated state does not show what a tap reads.
+func (p *pipelineLoad) findLineTap(r *roleLoad) (tap *roleLoad, ok bool) {
+	if r.Kind != topology.KindEach {
+		return nil, false
+	}
+	return find(r.upstream(), func(tap *roleLoad) bool {
+		merges := func(m *roleLoad) bool { return m.Gather == topology.GatherParts && slices.Contains(m.upstream(), tap) }
+		return tap.Kind == topology.KindTap && tap.Records == "line" && tap.Jobs == nil && !slices.ContainsFunc(p.allRoles, merges)
+	})
+}
+
+// awaitsBranchOf reports whether other is on some of the branches that lead to r, but not on all of them.
+func (r *roleLoad) awaitsBranchOf(other *roleLoad) bool {
+	via := func(e *edgeLoad) bool { return e.from == other || slices.Contains(e.from.upstream(), other) }
+	return slices.ContainsFunc(r.in, via) && slices.ContainsFunc(r.in, func(e *edgeLoad) bool { return !via(e) })
+}
+
+// checkReportedWait detects a role whose own report explains its wait: a quarantine, a retry, an unavailable store,
+// hung handlers or a rate limit.
+func checkReportedWait(r *roleLoad) *api.Limit {
+	logs := "weir logs " + r.Name + " says more."
+	if e, ok := find(r.in, func(e *edgeLoad) bool { return e.suspects > 0 }); ok {
+		return r.blame(api.CauseQuarantine, "Wait: this finds a record that kills nodes, and ends by itself.",
+			"A node died with %s in hand, which now go on one at a time.", api.Plural(e.suspects, "record"))
+	}
+	for _, p := range r.instances {
+		switch waits := cmp.Or(p.after.Waits, p.before.Waits); {
+		case p.after.DeadWaits != "":
+			return r.blame(api.CauseStoreAway, "", "On %s, %s.", p.nodeID(), p.after.DeadWaits)
+		case waits != "" && r.Kind == topology.KindSink:
+			return r.blame(api.CauseStoreAway, "Bring the store back: nothing is lost meanwhile.", "On %s it cannot write: %s.", p.nodeID(), waits)
+		case waits != "":
+			return r.blame(api.CauseRetry, logs, "On %s it pauses and tries again: %s.", p.nodeID(), waits)
+		case p.after.Stuck > 0:
+			return r.blame(api.CauseSlowProgram, logs, "On %s its handlers hang, past their deadline.", p.nodeID())
+		case p.throttled() >= minThrottled, p.lifetime().Paced == 0 && p.after.RateLimited: // nodes before 0.5.0 only report RateLimited
+			return r.rateBottleneck()
+		}
+	}
+	if e, ok := find(r.in, func(e *edgeLoad) bool { return e.retries > 0 }); ok {
+		return r.blame(api.CauseRetry, logs, "It has asked to get %s again later.", api.Plural(e.retries, "record"))
+	}
+	return nil
+}
+
+// checkSlowNode detects a saturated node that takes much longer per record than the role's other nodes.
+func checkSlowNode(r *roleLoad) *api.Limit {
+	p := slices.MaxFunc(r.instances, func(a, b roleInstance) int { return cmp.Compare(a.timePerRecord(), b.timePerRecord()) })
+	others := r.workExcept(p)
+	if p.busy() < minBusy || others.records < minSamples*uint64(len(r.instances)) || p.timePerRecord() < skewFactor*others.timePerRecord() {
+		return nil
+	}
+	return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", p.nodeID()),
+		"Node %s takes %s a record, the others take %s.", p.nodeID(), formatDuration(p.timePerRecord()), formatDuration(others.timePerRecord()))
+}
+
+const skewedKeyAdvice = "Choose a key with more values: more nodes do not help."
+
+// checkHotNode detects a node that receives most of the records of a keyed edge.
+func checkHotNode(r *roleLoad) *api.Limit {
+	e, keyed := find(r.in, func(e *edgeLoad) bool { return e.key != "" })
+	p := r.busiest()
+	if !keyed || len(r.instances) < 2 || p.busy() < skewFactor*r.workExcept(p).busy() {
+		return nil
+	}
+	return r.blame(api.CauseSkewedKey, skewedKeyAdvice, "The key %s is skewed: node %s is busy %s, the others %s.",
+		e.key, p.nodeID(), api.Percent(p.busy()), api.Percent(r.workExcept(p).busy()))
+}
+
+// checkHotKey detects a role whose handlers are mostly idle while records queue behind earlier records with the same
+// key.
+func checkHotKey(r *roleLoad) *api.Limit {
+	e, keyed := find(r.in, func(e *edgeLoad) bool { return e.key != "" })
+	p := r.busiest()
+	working := r.busy() * float64(r.Handlers) // average number of busy handlers
+	if !keyed || working > maxHotKeyHandlers || r.heldRecords() < minSamples*maxHotKeyHandlers || working < minBusy && !(r.holdsRecords() && p.Busy > p.Blocked) {
+		return nil
+	}
+	return r.blame(api.CauseSkewedKey, skewedKeyAdvice, "The key %s is skewed: most records have the same, and node %s takes those one at a time.",
+		e.key, p.nodeID())
+}
+
+// checkCPU detects a role that is computing on machines with no CPU to spare.
+func checkCPU(r *roleLoad) *api.Limit {
+	var used float64
+	for _, p := range r.instances {
+		if p.sample.CPUSpent {
+			used += p.sample.CPU
+		}
+	}
+	if nodes := float64(len(r.instances)); used < idleCPUs*nodes+min(activeCPUs*nodes, float64(r.busiest().sample.CPUs)/4) {
+		return nil
+	}
+	advice := "Start nodes on another machine."
+	if r.Kind == topology.KindEach && r.lifetime().timePerRecord() < shortRunTime {
+		advice = "Try mode: line, which starts no process for each record, or start nodes on another machine."
+	}
+	return r.blame(api.CauseCPU, advice, "Its machine has no CPU left: its nodes and their programs get %.1f cores.", used)
+}
+
+// checkSlowSink attributes the bottleneck to the role's writes if records end at that role. The caller has established
+// that the role is slow.
+func checkSlowSink(r *roleLoad) *api.Limit {
+	if !r.Kind.Ends() {
+		return nil
+	}
+	return r.blame(api.CauseSlowSink, "Give it a faster disk, server or program, or more nodes.", "It waits until its writes are durable.")
+}
+
+// checkFewHandlers detects a role that is configured with less concurrency than the default.
+func checkFewHandlers(r *roleLoad) *api.Limit {
+	p := r.busiest()
+	defaultN := stream.CapacityDefault
+	if r.isProgram() {
+		defaultN = p.sample.CPUs
+	}
+	if p.Handlers >= defaultN {
+		return nil
+	}
+	return r.blame(api.CauseFewHandlers, fmt.Sprintf("Raise %s: the default is %d.", r.concurrencyKey(), defaultN),
+		"It has only %s on %s: %s.", api.Plural(p.Handlers, "handler"), p.nodeID(), r.describeSpeed())
+}
+
+// blameProgram is the last resort for a saturated role: its program, endpoint or handler is simply slow.
+func blameProgram(r *roleLoad) *api.Limit {
+	return r.blame(api.CauseSlowProgram, fmt.Sprintf("Start more nodes, or raise %s.", r.concurrencyKey()),
+		"It waits for its %s: %s.", r.workerNoun(), r.describeSpeed())
+}
+
+// checkPacketLoss detects network problems on an edge into the role.
+func checkPacketLoss(r *roleLoad) *api.Limit {
+	const advice = "Check the network between these machines, and its MTU."
+	for _, e := range r.in {
+		for _, p := range e.from.instances {
+			if problem, ok := find(p.after.Links, func(text string) bool { return strings.Contains(text, e.From+" -> "+e.To+" ") }); ok {
+				return e.blame(api.CauseNetworkLoss, advice, "On %s, %s.", p.nodeID(), problem)
+			}
+			if path := p.networkStats(r); path.Lost >= minSamples && float64(path.Lost) >= minPacketLoss*float64(path.Sent) {
+				return e.blame(api.CauseNetworkLoss, advice, "The network loses %s of the packets of %s.",
+					api.Percent(float64(path.Lost)/float64(max(path.Sent, path.Lost))), p.nodeID())
+			}
+		}
+	}
+	return nil
+}
+
+// checkSlowBranch detects a merge or an ordered role whose records are waiting for a few others, which an upstream role
+// is still working on.
+func checkSlowBranch(r *roleLoad) *api.Limit {
+	if r.Gather == "" || !r.holdsRecords() {
+		return nil
+	}
+	late, ok := find(r.upstream(), func(up *roleLoad) bool { return up.holdsRecords() && up.Busy > up.Blocked })
+	if !ok {
+		return nil
+	}
+	return late.blame(api.CauseBranch, "Give it a deadline, so that one slow record cannot hold up the others.",
+		"It still works on a few records, and the others wait for those at %s.", r.Name)
+}
+
+// checkLinkMemory detects a high-latency link into the role that one of its nodes has too little memory to keep full.
+// The ends of the link measure this directly, so it is more certain than inferences from timings and lost packets.
+func checkLinkMemory(r *roleLoad) *api.Limit {
+	for _, e := range r.in {
+		if link := e.lowMemLink; link.Peer != "" {
+			lowNode := e.lowMemSender
+			if link.AtPeer {
+				lowNode = link.Peer
+			}
+			return e.blame(api.CauseMemory, fmt.Sprintf("Raise --memory of node %s.", lowNode),
+				"On the link from %s to %s, a round trip to the sinks takes %s, and %s has too little memory to keep so long a path full.",
+				e.lowMemSender, link.Peer, formatDuration(link.RoundTrip), lowNode)
+		}
+	}
+	return nil
+}
+
+// checkSenderMemory detects a node that would send more to the role, but has reached its memory limit for records in
+// flight.
+func checkSenderMemory(r *roleLoad) *api.Limit {
+	for _, e := range r.in {
+		if p, ok := find(e.from.instances, func(p roleInstance) bool { return p.blocked() >= minBlocked && p.after.LacksMemory }); ok {
+			return e.from.blame(api.CauseMemory, "Raise --memory of that node.",
+				"Node %s has no memory for more records in flight: it holds %s of %s.",
+				p.nodeID(), api.Size(p.sample.After.Held), api.Size(p.sample.After.Memory))
+		}
+	}
+	return nil
+}
+
+// checkSlowRecords detects a role that has idle handlers, because the pipeline is waiting for the few slow records that
+// the role is working on.
+func checkSlowRecords(r *roleLoad) *api.Limit {
+	if !r.holdsRecords() || r.Busy <= r.Blocked || slices.ContainsFunc(r.in, func(e *edgeLoad) bool { return e.CreditUsed > 0 }) {
+		return nil
+	}
+	return r.blame(api.CauseSlowProgram, "It has handlers to spare: if its records are blocks, records: line at the tap gives work to all.",
+		"It waits for its %s: %s.", r.workerNoun(), r.describeSpeed())
+}
+
+// checkSlowLink detects an edge whose sender is blocked, although the receiving role could accept more.
+func checkSlowLink(r *roleLoad) *api.Limit {
+	e, ok := find(r.in, func(e *edgeLoad) bool { return e.from.blocked() >= minBlocked })
+	if !ok || r.blocked() >= minBlocked {
+		return nil
+	}
+	return cmp.Or(checkCPU(r), checkCPU(e.from), e.blame(api.CauseLink, "Send blocks of lines, or start more nodes: each link has its own window.",
+		"Its records are on their way, or wait for their acks: %d are in flight, and a round trip takes %s.",
+		e.InflightRecords, formatDuration(e.from.busiest().networkStats(r).RTT)))
+}
+
+// checkSlowTap detects a source that is reading as fast as it can, or a whole-input role whose program is running.
+func checkSlowTap(r *roleLoad) *api.Limit {
+	if p, ok := find(r.instances, func(p roleInstance) bool { return p.after.Gathers == stream.WholeRuns }); ok {
+		return r.blame(api.CauseSlowProgram, "With a key, several nodes share that work.",
+			"Its program runs over %s of input on %s.", api.Size(p.after.Gathered), p.nodeID())
+	}
+	if r.busy() < minBusy {
+		return nil
+	}
+	return cmp.Or(checkCPU(r), r.blame(api.CauseSlowTap, "Split its input, and read the parts on several nodes with shared: true.",
+		"It reads no faster: %s.", r.describeSpeed()))
+}

@@ -1,0 +1,94 @@
+package why
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// This file has the bottleneck rules for pipelines that process jobs. Waiting jobs queue in a backlog in the replicated
+// state, and not on the edges. So the usual sign of a bottleneck, a blocked role upstream of it, does not appear.
+
+// starvationThreshold is how long jobs of one priority must have been passed over to count as starving.
+const starvationThreshold = 10 * time.Second
+
+// hasJobBacklog reports whether jobs are waiting at a tap upstream of the role.
+func (r *roleLoad) hasJobBacklog() bool {
+	return slices.ContainsFunc(r.upstream(), func(tap *roleLoad) bool { return tap.backlog > 0 })
+}
+
+// checkProcessesFull detects a program with `mode: frame` whose processes all have a job. Such a program only receives
+// a job when it reads one, so its handlers look idle even though it is at capacity.
+func checkProcessesFull(r *roleLoad) *api.Limit {
+	if r.Kind != topology.KindFrame || !r.hasJobBacklog() || r.Busy <= r.Blocked || r.heldRecords() < int64(r.Handlers) {
+		return nil
+	}
+	return cmp.Or(checkCPU(r), r.blame(api.CauseSlowProgram, "Start more nodes, or raise procs.", "Each process of its program has a job."))
+}
+
+// checkJobBacklog detects a backlog that no role explains.
+func (p *pipelineLoad) checkJobBacklog() *api.Limit {
+	tap, ok := find(p.roles, func(r *roleLoad) bool { return r.backlog > 0 })
+	if !ok {
+		return nil
+	}
+	read, caveats := p.inputRate()
+	return &api.Limit{
+		Cause: api.CauseBehind, Role: tap.Name, Text: fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(read), caveats),
+		Advice: "Ask again: the jobs may just have come. Otherwise they wait for the cluster's log, or for callbacks to make room in it.",
+	}
+}
+
+// withBacklog appends to a result the number of waiting jobs, and the highest priority that is starving.
+func withBacklog(limit api.Limit, jobs *consensus.Jobs) api.Limit {
+	if jobs == nil || jobs.Backlog.Ready() == 0 {
+		return limit
+	}
+	limit.Text += fmt.Sprintf(" The backlog has %s waiting for a worker.", api.Plural(jobs.Backlog.Ready(), "job"))
+	if len(jobs.Open) == 0 {
+		return limit
+	}
+	started := jobs.Open[len(jobs.Open)-1]
+	nowMS := max(jobs.EndedMS, dueAtMS(started)) // a lower bound for the current time, since this package reads no clock
+	for job, ok := nextLowerPriority(jobs, started.Priority); ok; job, ok = nextLowerPriority(jobs, job.Priority) {
+		if waited := time.Duration(nowMS-dueAtMS(&job)) * time.Millisecond; waited >= starvationThreshold && isPassedOver(jobs, &job) {
+			limit.Text += fmt.Sprintf(" Priority %d starves: its next job has waited %s, while jobs of priority %d start.",
+				job.Priority, formatDuration(waited), started.Priority)
+			break
+		}
+	}
+	return limit
+}
+
+// isPassedOver reports whether all jobs that completed recently had a higher priority than the waiting one. A single
+// urgent job in a long queue does not starve the others.
+func isPassedOver(jobs *consensus.Jobs, waiting *consensus.Job) bool {
+	for _, job := range slices.Backward(jobs.Ended) {
+		if job.EndedMS < jobs.EndedMS-starvationThreshold.Milliseconds() {
+			break
+		}
+		if job.Priority <= waiting.Priority && (job.State == consensus.JobDone || job.State == consensus.JobFailed) {
+			return false
+		}
+	}
+	return true
+}
+
+// nextLowerPriority returns the first ready job with a priority below the given one.
+func nextLowerPriority(jobs *consensus.Jobs, priority int32) (consensus.Job, bool) {
+	if priority > math.MinInt32 {
+		for job := range jobs.Backlog.InTurn(priority - 1) {
+			return job, true
+		}
+	}
+	return consensus.Job{}, false
+}
+
+// dueAtMS returns when a job became eligible to start, in Unix milliseconds.
+func dueAtMS(j *consensus.Job) int64 { return max(j.AcceptedMS, j.AtMS) }

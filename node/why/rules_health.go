@@ -1,0 +1,98 @@
+package why
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/node/api"
+	"weir/topology"
+)
+
+// longWriteThreshold is how long a sink's write must have been running to count as the bottleneck, regardless of all
+// other measurements.
+const longWriteThreshold = 2 * time.Second
+
+// markUnhealthy attaches to each role its unhealthy ("sick") nodes, for the bottleneck rules in this file. Senders
+// eject a node that fails or hangs in a role, and send it only probes. An ejected node is removed from the role's
+// stats, unless it is the only one: its handlers may hang or pause, but no record is waiting for them.
+func (p *pipelineLoad) markUnhealthy(all []api.SickNode) {
+	for _, r := range p.allRoles {
+		r.unhealthy = slices.DeleteFunc(slices.Clone(all), func(n api.SickNode) bool { return n.Role != r.Name })
+		for _, n := range r.unhealthy {
+			i := slices.IndexFunc(r.instances, func(inst roleInstance) bool { return string(inst.nodeID()) == n.Node })
+			if n.State == api.SickOut && i >= 0 && len(r.instances) > 1 {
+				r.workStats = r.workExcept(r.instances[i])
+				r.instances = slices.Delete(r.instances, i, i+1)
+			}
+		}
+	}
+}
+
+// checkUnhealthyDisk detects a role whose state or cached responses (`remember`) are on a disk that accepts no writes.
+func checkUnhealthyDisk(r *roleLoad) *api.Limit {
+	if r.disk.Cause == "" {
+		return nil
+	}
+	advice := "Look at that disk: nothing is lost meanwhile."
+	if r.disk.Cause == "full" {
+		advice = "Make room there: nothing is lost meanwhile."
+	}
+	what := "its answers"
+	if r.Kind == topology.KindWhole {
+		what = "its state"
+	}
+	return r.blame(api.CauseSickNode, advice, "It cannot store %s, since %s.", what, r.disk.Text)
+}
+
+// checkEjectedKeyOwner detects a node that has been ejected, but still owns keys.
+func checkEjectedKeyOwner(r *roleLoad) *api.Limit {
+	n, ok := find(r.unhealthy, func(n api.SickNode) bool { return n.State == api.SickMoving })
+	if !ok {
+		return nil
+	}
+	return r.blame(api.CauseSickNode, "Only a leader can move them: weir status says whether there is one.",
+		"The records of some keys wait for node %s, which is sick.", n.Node)
+}
+
+// checkHungWrite detects a sink's write that neither completes nor fails, even before a sender has classified its node
+// as unhealthy. If writes are slow on all nodes, it blames the sink and not the node.
+func checkHungWrite(r *roleLoad) *api.Limit {
+	if len(r.instances) == 0 {
+		return nil
+	}
+	p := slices.MaxFunc(r.instances, func(a, b roleInstance) int { return cmp.Compare(a.after.Hung, b.after.Hung) })
+	if p.after.Hung < longWriteThreshold || p.after.Waits != "" {
+		return nil
+	}
+	msg := fmt.Sprintf("A write on node %s has lasted %s", p.nodeID(), formatDuration(p.after.Hung))
+	peer, hasHealthyPeer := find(r.instances, func(inst roleInstance) bool { return inst.before.Hung == 0 && inst.after.Hung == 0 })
+	if !hasHealthyPeer && p.after.Hung < longBatchWrite && r.onlySeemsBusy() && slices.ContainsFunc(r.upstream(), (*roleLoad).setsPace) {
+		return nil
+	}
+	if !hasHealthyPeer {
+		limit := checkSlowSink(r)
+		if limit != nil {
+			limit.Text += " " + msg + "."
+		}
+		return limit
+	}
+	return r.blame(api.CauseSickNode, fmt.Sprintf("Look at the disk or server that %s writes to.", p.nodeID()),
+		"%s, while none is late on %s.", msg, peer.nodeID())
+}
+
+// checkAvoidedNode detects a slow node to which the senders currently give almost no work. The window has too little
+// data on such a node, so this rule uses its lifetime totals.
+func checkAvoidedNode(r *roleLoad) *api.Limit {
+	peer := r.busiest()
+	baseline := peer.lifetime()
+	for _, p := range r.instances {
+		own := p.lifetime()
+		if p.busy() < minBusy && p.records < minSamples && own.records > 0 && baseline.records >= minSamples*own.records && own.timePerRecord() >= minSamples*baseline.timePerRecord() {
+			return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", p.nodeID()),
+				"Node %s takes %s a record so far, and gets little work: %s takes %s.", p.nodeID(), formatDuration(own.timePerRecord()), peer.nodeID(), formatDuration(baseline.timePerRecord()))
+		}
+	}
+	return nil
+}
