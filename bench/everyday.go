@@ -2,102 +2,105 @@ package main
 
 import "slices"
 
-// These jobs are the ones that DuckDB does by one query.
+// This file defines the everyday benchmark jobs that DuckDB can do with a single SQL query.
 
-// worstRatio is the target of a job that has no stricter one.
-const worstRatio = 2
+// defaultTargetRatio is the highest acceptable ratio of weir's wall time to DuckDB's, for a job that sets no stricter
+// target.
+const defaultTargetRatio = 2
 
-// query is a job of a tap and a step, with the SQL that gives the same lines.
-type query struct {
+// queryJob is a compact description of a benchmark job that compares weir with DuckDB. It consists of a pipeline with
+// one tap (source) and one processing step, and of the SQL that produces the same output lines.
+type queryJob struct {
 	name   string
-	setup  string
-	tap    string
-	parse  string // a step before the other; "": none
-	step   string
+	setup  string // shell commands that prepare the input; not measured
+	tap    string // YAML of the tap
+	parse  string // YAML of a parse step between the tap and step; empty for none
+	step   string // YAML of the processing step
 	sql    string
-	target float64 // 0: worstRatio
+	target float64 // highest acceptable ratio of weir's wall time to DuckDB's; 0 means defaultTargetRatio
 }
 
-func (q query) job() job {
+// toJob expands q into a pipeline file, a SQL file and the commands that run them.
+func (q queryJob) toJob() benchJob {
 	graph := "in -> step -> out"
 	roles := "\n  in: {tap: " + q.tap + "}\n  step: " + q.step + "\n  out: {sink: {file: out}}"
 	if q.parse != "" {
 		graph = "in -> fields -> step -> out"
 		roles += "\n  fields: {parse: " + q.parse + "}"
 	}
-	files := pipeline(graph, roles)
+	files := pipelineFiles(graph, roles)
 	files["query.sql"] = "copy (" + q.sql + ") to 'out' (format json);"
 	duckDB := tool{"DuckDB", "duckdb", "duckdb -f query.sql", q.target}
 	if q.target == 0 {
-		duckDB.target = worstRatio
+		duckDB.target = defaultTargetRatio
 	}
-	return job{name: q.name, json: true, needs: "duckdb", setup: q.setup, files: files, tools: []tool{weirRun, duckDB}}
+	return benchJob{name: q.name, isJSON: true, requiredProgram: "duckdb", setup: q.setup, files: files, tools: []tool{weirRun, duckDB}}
 }
 
-// allJobs returns the jobs in the order of the table.
-func allJobs() []job {
-	var all []job
-	for _, q := range queries {
-		all = append(all, q.job())
+// allJobs returns every job of the benchmark, in the order in which the result table lists them.
+func allJobs() []benchJob {
+	var all []benchJob
+	for _, q := range queryJobs {
+		all = append(all, q.toJob())
 	}
-	return slices.Concat(all, jobs, ownJobs())
+	return slices.Concat(all, generalJobs, userCodeAndDedupeJobs())
 }
 
 const (
-	requests = "{file: in.jsonl}"
-	orders   = "{file: orders.jsonl}"
+	requestsTap = "{file: in.jsonl}"
+	ordersTap   = "{file: orders.jsonl}"
 
-	perURL    = "{aggregate: {by: {url: .url}, into: {hits: count, bytes: sum(.bytes)}}}"
-	perURLSQL = "select url, count(*) as hits, sum(bytes)::bigint as bytes from "
+	sumPerURLStep = "{aggregate: {by: {url: .url}, into: {hits: count, bytes: sum(.bytes)}}}"
+	sumPerURLSQL  = "select url, count(*) as hits, sum(bytes)::bigint as bytes from "
 
-	makeParquet = `[ -e in.parquet ] || duckdb -c "copy (from 'in.jsonl') to 'in.parquet' (compression zstd)"`
+	createParquetInput = `[ -e in.parquet ] || duckdb -c "copy (from 'in.jsonl') to 'in.parquet' (compression zstd)"`
 )
 
-var queries = []query{{
-	name: "dates, sub and sort", tap: orders, target: 1,
+var queryJobs = []queryJob{{
+	name: "dates, sub and sort", tap: ordersTap, target: 1,
 	step: `{jq: '{id, hour: (.ts | fromdate | strftime("%Y-%m-%d %H")), host: (.email | sub("^.*@"; "")), tags: (.tags | sort)}'}`,
 	sql: `select id, strftime(ts::timestamp, '%Y-%m-%d %H') as hour, regexp_replace(email, '^.*@', '') as host, list_sort(tags) as tags
 		from 'orders.jsonl'`,
 }, {
-	name: "strptime and mktime", tap: requests,
+	name: "strptime and mktime", tap: requestsTap,
 	step: `{jq: '{id, due: (.ts | strptime("%Y-%m-%dT%H:%M:%SZ") | mktime + 3600 | todate)}'}`,
 	sql:  `select id, strftime(ts::timestamp + interval 1 hour, '%Y-%m-%dT%H:%M:%SZ') as due from 'in.jsonl'`,
 }, {
-	name: "select by test", tap: requests,
+	name: "select by test", tap: requestsTap,
 	step: `{jq: 'select(.url | test("ITEMS/[0-9]*7$"; "i")) | {id, url}'}`,
 	sql:  `select id, url from 'in.jsonl' where regexp_matches(url, 'ITEMS/[0-9]*7$', 'i')`,
 }, {
-	name: "capture and gsub", tap: requests,
+	name: "capture and gsub", tap: requestsTap,
 	step: `{jq: '{id, api: (.url | capture("^/api/(?<version>v[0-9]+)/(?<kind>[a-z]+)")), route: (.url | gsub("[0-9]+"; "N"))}'}`,
 	sql: `select id, regexp_extract(url, '^/api/(v[0-9]+)/([a-z]+)', ['version', 'kind']) as api,
 		regexp_replace(url, '[0-9]+', 'N', 'g') as route from 'in.jsonl'`,
 }, {
-	name: "split and interpolate", tap: requests,
+	name: "split and interpolate", tap: requestsTap,
 	step: `{jq: '{item: (.url | split("/") | last | tonumber), who: "\(.user.name)/\(.user.country | ascii_downcase)"}'}`,
 	sql:  `select split(url, '/')[-1]::int as item, r.user.name || '/' || lower(r.user.country) as who from 'in.jsonl' r`,
 }, {
-	name: "sort_by and unique", tap: orders,
+	name: "sort_by and unique", tap: ordersTap,
 	step: `{jq: '{id, skus: (.items | sort_by(.price) | map(.sku)), tags: (.tags | unique)}'}`,
 	sql: `select id, [s.sku for s in list_sort([{price: i.price, sku: i.sku} for i in items])] as skus,
 		list_sort(list_distinct(tags)) as tags from 'orders.jsonl'`,
 }, {
-	name: "reduce", tap: orders,
+	name: "reduce", tap: ordersTap,
 	step: `{jq: '{id, total: (reduce .items[] as $i (0; . + $i.qty * $i.price))}'}`,
 	sql:  `select id, list_sum([i.qty * i.price for i in items])::bigint as total from 'orders.jsonl'`,
 }, {
-	name: "def", tap: requests,
+	name: "def", tap: requestsTap,
 	step: `{jq: 'def above(f; $n): if f > $n then "high" else "low" end; {id, size: above(.bytes; 50000), time: above(.ms; 300)}'}`,
 	sql:  `select id, if(bytes > 50000, 'high', 'low') as size, if(ms > 300, 'high', 'low') as time from 'in.jsonl'`,
 }, {
-	name: "a line for each nested item", tap: orders,
+	name: "a line for each nested item", tap: ordersTap,
 	step: `{jq: '.id as $id | .items[] | {id: $id, sku, qty}'}`,
 	sql:  `select id, i.sku, i.qty from (select id, unnest(items) as i from 'orders.jsonl')`,
 }, {
-	name: "select by an array", tap: orders,
+	name: "select by an array", tap: ordersTap,
 	step: `{jq: 'select((.tags | index("gift")) and any(.items[]; .qty > 5)) | {id, email}'}`,
 	sql:  `select id, email from 'orders.jsonl' where list_contains(tags, 'gift') and list_max([i.qty for i in items]) > 5`,
 }, {
-	name: "del and update", tap: requests,
+	name: "del and update", tap: requestsTap,
 	step: `{jq: 'del(.ts, .user) | .bytes += 40 | .method |= ascii_downcase'}`,
 	sql:  `select id, lower(method) as method, url, status, bytes + 40 as bytes, ms from 'in.jsonl'`,
 }, {
@@ -105,13 +108,13 @@ var queries = []query{{
 	step: `{jq: 'select(.c40 < 5000) | {c1, c58}'}`,
 	sql:  `select c1, c58 from 'wide.jsonl' where c40 < 5000`,
 }, {
-	name: "2,000 small files", tap: "{glob: 'small/*'}", step: perURL,
+	name: "2,000 small files", tap: "{glob: 'small/*'}", step: sumPerURLStep,
 	setup: `[ -e small ] || { mkdir small; split -a 3 -l $(((N + 1999) / 2000)) in.jsonl small/; }`,
-	sql:   perURLSQL + "read_json('small/*') group by url",
+	sql:   sumPerURLSQL + "read_json('small/*') group by url",
 }, {
-	name: "gzip: count and sum", tap: "{file: in.jsonl.gz}", step: perURL,
+	name: "gzip: count and sum", tap: "{file: in.jsonl.gz}", step: sumPerURLStep,
 	setup: "[ -e in.jsonl.gz ] || gzip -k in.jsonl",
-	sql:   perURLSQL + "'in.jsonl.gz' group by url",
+	sql:   sumPerURLSQL + "'in.jsonl.gz' group by url",
 }, {
 	name: "CSV: count and sum", tap: "{file: in.csv, csv: true}", target: 1.2,
 	step: "{aggregate: {by: {url: .url}, into: {hits: count, total: sum(.n | tonumber)}}}",
@@ -121,22 +124,22 @@ var queries = []query{{
 	step: "{aggregate: {by: {c1: .c1}, into: {hits: count, total: sum(.c40 | tonumber)}}}",
 	sql:  "select c1, count(*) as hits, sum(c40)::bigint as total from 'wide.csv' group by c1",
 }, {
-	name: "Parquet: count and sum", tap: "{file: in.parquet}", step: perURL,
-	setup: makeParquet,
-	sql:   perURLSQL + "'in.parquet' group by url",
+	name: "Parquet: count and sum", tap: "{file: in.parquet}", step: sumPerURLStep,
+	setup: createParquetInput,
+	sql:   sumPerURLSQL + "'in.parquet' group by url",
 }, {
 	name: "regex, then count and sum", tap: "{file: in.log}", target: 1,
 	parse: `{regex: '^(?P<ip>\S+) \S+ \S+ \[[^\]]+\] "\S+ (?P<url>\S+) [^"]*" (?P<status>\d+) (?P<bytes>\d+)', numbers: [bytes]}`,
-	step:  perURL,
+	step:  sumPerURLStep,
 	sql: `select m.url, count(*) as hits, sum(m.bytes::int)::bigint as bytes from (
 		select regexp_extract(line, '^(\S+) \S+ \S+ \[[^\]]+\] "\S+ (\S+) [^"]*" (\d+) (\d+)', ['ip', 'url', 'status', 'bytes']) as m
 		from read_csv('in.log', columns = {line: 'text'}, delim = '\t', quote = '', auto_detect = false)) group by all`,
 }, {
-	name: "many groups", tap: requests, target: 1, // 450,000 in 600,000 lines
+	name: "many groups", tap: requestsTap, target: 1, // 450,000 groups in 600,000 lines
 	step: "{aggregate: {by: {who: .user.name, country: .user.country}, into: {hits: count, bytes: sum(.bytes)}}}",
 	sql:  "select r.user.name as who, r.user.country, count(*) as hits, sum(bytes)::bigint as bytes from 'in.jsonl' r group by all",
 }, {
-	name: "count distinct", tap: requests,
+	name: "count distinct", tap: requestsTap,
 	step: "{aggregate: {by: {url: .url}, into: {users: distinct(.user.id)}}}",
 	sql:  "select url, count(distinct r.user.id) as users from 'in.jsonl' r group by url",
 }}

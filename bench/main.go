@@ -1,7 +1,8 @@
-// Bench runs everyday jobs by weir and by the tools that a user has already, on generated data. It checks that all give the same
-// result, and prints a table of wall time, CPU time and peak memory. docs/figures.md has the method and the figures.
+// Bench runs everyday data-processing jobs on generated data, with weir and with tools that a user already has. It
+// checks that all tools produce the same result, and prints a table of wall time, CPU time and peak memory.
+// docs/figures.md describes the method and lists the results.
 //
-// It is a module of its own, so that weir does not depend on Benthos.
+// The benchmarks are a separate module, so that weir does not depend on Benthos.
 package main
 
 import (
@@ -19,60 +20,62 @@ import (
 	"weir/bench/internal/driver"
 )
 
-// bench is one run of the command.
-type bench struct {
-	lines, runs int
-	jobs, tools driver.NameFilter
-	inputs      string
+// benchRunner holds the flags and the state of one invocation of the benchmark.
+type benchRunner struct {
+	lines, runs           int // lines in each input file, and runs of each tool
+	jobFilter, toolFilter driver.NameFilter
+	inputCacheDir         string // keeps the generated inputs between invocations; empty for a temporary directory
 
-	dir    string // It has the inputs, and the commands run there.
-	table  driver.Table
-	duckDB summary
+	workDir       string // holds the input files; all commands run here
+	table         driver.Table
+	duckDBSummary ratioSummary
 }
 
 func main() {
-	var b bench
+	var b benchRunner
 	driver.CountFlag(&b.lines, "lines", 600_000, 100_000_000, "lines of each input")
 	driver.RunsFlag(&b.runs, 5)
-	b.jobs.RegisterFlag("jobs")
-	b.tools.RegisterFlag("tools")
-	flag.StringVar(&b.inputs, "inputs", "", "keep the inputs below this directory, and use them again")
-	driver.Main("bench", b.all)
+	b.jobFilter.RegisterFlag("jobs")
+	b.toolFilter.RegisterFlag("tools")
+	flag.StringVar(&b.inputCacheDir, "inputs", "", "keep the inputs below this directory, and use them again")
+	driver.Main("bench", b.runAll)
 }
 
-// all runs the jobs. A missed target is printed, and a wrong result is an error.
-func (b *bench) all(ctx context.Context, scratch string) error {
-	b.dir = filepath.Join(cmp.Or(b.inputs, scratch), strconv.Itoa(b.lines))
-	if err := errors.Join(os.MkdirAll(b.dir, 0o755), generate(b.dir, b.lines), os.Setenv("N", strconv.Itoa(b.lines))); err != nil {
+// runAll generates the inputs and runs the selected jobs. A missed performance target is only printed, but a wrong
+// result is an error.
+func (b *benchRunner) runAll(ctx context.Context, scratch string) error {
+	b.workDir = filepath.Join(cmp.Or(b.inputCacheDir, scratch), strconv.Itoa(b.lines))
+	if err := errors.Join(os.MkdirAll(b.workDir, 0o755), generateInputs(b.workDir, b.lines), os.Setenv("N", strconv.Itoa(b.lines))); err != nil {
 		return err
 	}
 	b.table = driver.NewTable(os.Stdout, "job", "tool", "wall", "CPU", "peak RSS", "weir's wall time, as a share of this", "target")
 	var errs []error
 	for _, j := range allJobs() {
-		if !b.jobs.Matches(j.name) || ctx.Err() != nil {
+		if !b.jobFilter.Matches(j.name) || ctx.Err() != nil {
 			continue
 		}
-		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !b.tools.Matches(t.name) || !b.installed(j, t) })
-		costs, err := j.run(ctx, b.dir, b.runs)
+		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !b.toolFilter.Matches(t.name) || !b.checkPrerequisites(j, t) })
+		usages, err := j.run(ctx, b.workDir, b.runs)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", j.name, err))
 			continue
 		}
-		b.print(j, costs)
+		b.printRows(j, usages)
 	}
-	if b.duckDB.jobs > 0 {
-		fmt.Printf("\n%s\n", &b.duckDB)
+	if b.duckDBSummary.jobCount > 0 {
+		fmt.Printf("\n%s\n", &b.duckDBSummary)
 	}
 	return errors.Join(errs...)
 }
 
-// installed reports whether a tool can run, and says why not.
-func (b *bench) installed(j job, t tool) bool {
-	if j.env != "" && os.Getenv(j.env) == "" {
-		b.table.PrintRow(j.name, t.name, "not run: "+j.env+" is not set")
+// checkPrerequisites reports whether tool t can run job j on this machine. If not, it prints a table row with the
+// reason.
+func (b *benchRunner) checkPrerequisites(j benchJob, t tool) bool {
+	if j.requiredEnv != "" && os.Getenv(j.requiredEnv) == "" {
+		b.table.PrintRow(j.name, t.name, "not run: "+j.requiredEnv+" is not set")
 		return false
 	}
-	for _, program := range []string{t.program, j.needs} {
+	for _, program := range []string{t.program, j.requiredProgram} {
 		if _, err := exec.LookPath(program); program != "" && err != nil {
 			b.table.PrintRow(j.name, t.name, "not run: "+program+" is not on PATH")
 			return false
@@ -81,25 +84,26 @@ func (b *bench) installed(j job, t tool) bool {
 	return true
 }
 
-// print prints a row for each tool of a job.
-func (b *bench) print(j job, costs [][]cost) {
+// printRows prints a table row for each tool of a job. usages[i] holds the measured runs of j.tools[i].
+func (b *benchRunner) printRows(j benchJob, usages [][]resourceUsage) {
 	for i, t := range j.tools {
-		c, share, target := median(costs[i]), "", ""
+		usage, ratioCell, target := medianUsage(usages[i]), "", ""
 		if i > 0 && j.tools[0].program == "weir" {
-			ratio := median(costs[0]).wall.Seconds() / c.wall.Seconds()
-			share, target = fmt.Sprintf("%.2f", ratio), driver.FormatMaxTarget(ratio, t.target, "")
-			if t.program == "duckdb" && !j.special {
-				b.duckDB.add(j.name, ratio)
+			ratio := medianUsage(usages[0]).wall.Seconds() / usage.wall.Seconds()
+			ratioCell, target = fmt.Sprintf("%.2f", ratio), driver.FormatMaxTarget(ratio, t.target, "")
+			if t.program == "duckdb" && !j.excludeFromMean {
+				b.duckDBSummary.add(j.name, ratio)
 			}
 		} else if t.program == "weir" {
-			target = driver.FormatMaxTarget(c.wall.Seconds(), t.target, " s")
+			target = driver.FormatMaxTarget(usage.wall.Seconds(), t.target, " s")
 		}
-		b.table.PrintRow(j.name, t.name, fmt.Sprintf("%.2f s", c.wall.Seconds()), fmt.Sprintf("%.2f s", c.cpu.Seconds()), fmt.Sprint(c.rss>>20, " MiB"), share, target)
+		b.table.PrintRow(j.name, t.name, fmt.Sprintf("%.2f s", usage.wall.Seconds()), fmt.Sprintf("%.2f s", usage.cpu.Seconds()), fmt.Sprint(usage.peakRSS>>20, " MiB"), ratioCell, target)
 	}
 }
 
-// run returns what each run of each tool has cost.
-func (j job) run(ctx context.Context, dir string, runs int) ([][]cost, error) {
+// run prepares the job and measures each of its tools runs times. It returns the measurements, indexed by tool and run.
+// Every run must produce the same non-empty result as the first one.
+func (j benchJob) run(ctx context.Context, dir string, runs int) ([][]resourceUsage, error) {
 	if len(j.tools) == 0 {
 		return nil, nil
 	}
@@ -108,45 +112,45 @@ func (j job) run(ctx context.Context, dir string, runs int) ([][]cost, error) {
 			return nil, err
 		}
 	}
-	if j.serve != nil {
-		stop, err := j.serve(ctx, dir)
+	if j.startServer != nil {
+		stop, err := j.startServer(ctx, dir)
 		if err != nil {
 			return nil, err
 		}
 		defer stop()
 	}
-	if _, err := shell(dir, j.setup); err != nil {
+	if _, err := runShell(dir, j.setup); err != nil {
 		return nil, err
 	}
-	var want digest
+	var want resultDigest
 	var first string
-	return driver.RunInterleaved(ctx, runs, j.tools, func(t tool, _ int) (cost, error) {
-		c, got, err := j.once(dir, t)
+	return driver.RunInterleaved(ctx, runs, j.tools, func(t tool, _ int) (resourceUsage, error) {
+		usage, got, err := j.runOnce(dir, t)
 		switch {
 		case err != nil:
-			return c, fmt.Errorf("%s: %w", t.name, err)
+			return usage, fmt.Errorf("%s: %w", t.name, err)
 		case got.lines == 0:
-			return c, fmt.Errorf("%s has no result", t.name)
+			return usage, fmt.Errorf("%s has no result", t.name)
 		case first == "":
 			want, first = got, t.name
 		case got != want:
-			return c, fmt.Errorf("the result of %s (%d lines) is not that of %s (%d lines)", t.name, got.lines, first, want.lines)
+			return usage, fmt.Errorf("the result of %s (%d lines) is not that of %s (%d lines)", t.name, got.lines, first, want.lines)
 		}
-		return c, nil
+		return usage, nil
 	})
 }
 
-// once measures a tool, and reads its result.
-func (j job) once(dir string, t tool) (c cost, d digest, err error) {
-	if _, err := shell(dir, "rm -f out out.* .out.*; sync\n"+j.before); err != nil {
-		return c, d, err
+// runOnce measures one run of a tool, and returns the digest of its result.
+func (j benchJob) runOnce(dir string, t tool) (usage resourceUsage, d resultDigest, err error) {
+	if _, err := runShell(dir, "rm -f out out.* .out.*; sync\n"+j.beforeRun); err != nil {
+		return usage, d, err
 	}
-	if c, err = shell(dir, t.command); err != nil {
-		return c, d, err
+	if usage, err = runShell(dir, t.command); err != nil {
+		return usage, d, err
 	}
-	if _, err := shell(dir, j.after); err != nil {
-		return c, d, err
+	if _, err := runShell(dir, j.afterRun); err != nil {
+		return usage, d, err
 	}
-	d, err = digestOf(filepath.Join(dir, "out"), j.json)
-	return c, d, err
+	d, err = digestFile(filepath.Join(dir, "out"), j.isJSON)
+	return usage, d, err
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestResultsMustBeEqual(t *testing.T) {
-	prints := func(text string) tool { return tool{name: text, program: "sh", command: "printf '" + text + "' >out"} }
+func TestJobFailsWhenToolResultsDiffer(t *testing.T) {
+	printingTool := func(text string) tool { return tool{name: text, program: "sh", command: "printf '" + text + "' >out"} }
 	for other, want := range map[string]string{
 		`{"b": 2}\n{"c": 3, "a": 1}\n`:      "",
 		`{"b":2}\n{"c":4,"a":1}\n`:          "is not that of",
@@ -14,15 +14,15 @@ func TestResultsMustBeEqual(t *testing.T) {
 		`{"b":2}\n{"a":1,\n`:                "line 2 of the result",
 		``:                                  "has no result",
 	} {
-		j := job{name: "test", json: true, tools: []tool{prints(`{"a":1,"c":3}\n{"b":2}\n`), prints(other)}}
+		j := benchJob{name: "test", isJSON: true, tools: []tool{printingTool(`{"a":1,"c":3}\n{"b":2}\n`), printingTool(other)}}
 		if _, err := j.run(t.Context(), t.TempDir(), 1); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", other, err, want)
 		}
 	}
 }
 
-func TestSummary(t *testing.T) {
-	var s summary
+func TestRatioSummaryReportsMeanAndWorst(t *testing.T) {
+	var s ratioSummary
 	s.add("slow", 4)
 	s.add("fast", 0.0625)
 	want := `Beside DuckDB on 2 jobs: geometric mean 0.50 (target 0.8), worst 4.00 on "slow" (target 2: missed).`

@@ -17,50 +17,53 @@ import (
 	"weir/internal/benchharness"
 )
 
-// cost is what a command and its children took. A server's work is only in wall.
-type cost struct {
+// resourceUsage is what one benchmarked command and its child processes consumed. Work that a separate server does for
+// the command shows up only in the wall time.
+type resourceUsage struct {
 	wall, cpu time.Duration
-	rss       int64 // bytes, of the largest process
+	peakRSS   int64 // in bytes, of the largest process
 }
 
-// shell runs a command of sh in dir.
-func shell(dir, command string) (cost, error) {
+// runShell runs a shell command in dir, and measures it.
+func runShell(dir, command string) (resourceUsage, error) {
 	cmd := exec.Command("sh", "-ec", command)
 	cmd.Dir = dir
-	began := time.Now()
-	said, err := cmd.CombinedOutput()
-	wall := time.Since(began)
+	startedAt := time.Now()
+	output, err := cmd.CombinedOutput()
+	wall := time.Since(startedAt)
 	if err != nil {
-		return cost{}, fmt.Errorf("%s: %w: %s", command, err, bytes.TrimSpace(said))
+		return resourceUsage{}, fmt.Errorf("%s: %w: %s", command, err, bytes.TrimSpace(output))
 	}
 	state := cmd.ProcessState
 	rss := int64(state.SysUsage().(*syscall.Rusage).Maxrss)
-	if runtime.GOOS == "linux" { // getrusage(2) counts KiB there
+	if runtime.GOOS == "linux" { // getrusage(2) reports KiB on Linux.
 		rss <<= 10
 	}
-	return cost{wall, state.UserTime() + state.SystemTime(), rss}, nil
+	return resourceUsage{wall, state.UserTime() + state.SystemTime(), rss}, nil
 }
 
-// median has the median of each figure.
-func median(costs []cost) cost {
-	return cost{
-		wall: benchharness.Median(costs, func(c cost) time.Duration { return c.wall }),
-		cpu:  benchharness.Median(costs, func(c cost) time.Duration { return c.cpu }),
-		rss:  benchharness.Median(costs, func(c cost) int64 { return c.rss }),
+// medianUsage returns the median of each metric, taken independently.
+func medianUsage(usages []resourceUsage) resourceUsage {
+	return resourceUsage{
+		wall:    benchharness.Median(usages, func(u resourceUsage) time.Duration { return u.wall }),
+		cpu:     benchharness.Median(usages, func(u resourceUsage) time.Duration { return u.cpu }),
+		peakRSS: benchharness.Median(usages, func(u resourceUsage) int64 { return u.peakRSS }),
 	}
 }
 
-// digest is equal for two files that have the same lines, in any order. It needs no memory, which would count as that of the next
-// command: a child begins with the peak of its parent.
-type digest struct {
+// resultDigest is an order-independent hash of a file's lines, by which the results of different tools are compared.
+// Unlike a sorted copy, it needs no memory. That matters because a child process starts with its parent's peak RSS, so
+// memory used here would be charged to the next command.
+type resultDigest struct {
 	lines int
 	sum   uint64
 }
 
-var seed = maphash.MakeSeed()
+var hashSeed = maphash.MakeSeed()
 
-// digestOf reads a file. With asJSON the order of an object's members and blanks do not count.
-func digestOf(path string, asJSON bool) (d digest, err error) {
+// digestFile computes the digest of a file. With asJSON, each line is normalized first, so that whitespace and the
+// order of an object's fields do not matter.
+func digestFile(path string, asJSON bool) (d resultDigest, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return d, err
@@ -74,33 +77,34 @@ func digestOf(path string, asJSON bool) (d digest, err error) {
 			if err := json.Unmarshal(line, &doc); err != nil {
 				return d, fmt.Errorf("line %d of the result: %w", d.lines, err)
 			}
-			line, _ = json.Marshal(doc) // it came from JSON
+			line, _ = json.Marshal(doc) // A value decoded from JSON always encodes.
 		}
-		d.sum += maphash.Bytes(seed, line)
+		d.sum += maphash.Bytes(hashSeed, line)
 	}
 	return d, lines.Err()
 }
 
-const meanTarget = 0.8
+// targetMeanRatio is the highest acceptable geometric mean of the ratios in a ratioSummary.
+const targetMeanRatio = 0.8
 
-// summary collects weir's wall time as a share of DuckDB's.
-type summary struct {
-	jobs     int
-	logSum   float64
-	worst    float64
-	worstJob string
+// ratioSummary accumulates the ratio of weir's wall time to DuckDB's over several jobs.
+type ratioSummary struct {
+	jobCount   int
+	logSum     float64 // sum of the ratios' logarithms, for the geometric mean
+	worstRatio float64
+	worstJob   string
 }
 
-func (s *summary) add(job string, ratio float64) {
-	s.jobs++
+func (s *ratioSummary) add(job string, ratio float64) {
+	s.jobCount++
 	s.logSum += math.Log(ratio)
-	if ratio > s.worst {
-		s.worst, s.worstJob = ratio, job
+	if ratio > s.worstRatio {
+		s.worstRatio, s.worstJob = ratio, job
 	}
 }
 
-func (s *summary) String() string {
-	mean := math.Exp(s.logSum / float64(s.jobs))
+func (s *ratioSummary) String() string {
+	mean := math.Exp(s.logSum / float64(s.jobCount))
 	return fmt.Sprintf("Beside DuckDB on %d jobs: geometric mean %.2f (target %s), worst %.2f on %q (target %s).",
-		s.jobs, mean, driver.FormatMaxTarget(mean, meanTarget, ""), s.worst, s.worstJob, driver.FormatMaxTarget(s.worst, worstRatio, ""))
+		s.jobCount, mean, driver.FormatMaxTarget(mean, targetMeanRatio, ""), s.worstRatio, s.worstJob, driver.FormatMaxTarget(s.worstRatio, defaultTargetRatio, ""))
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// nginxConfig has a fixed answer at each of two paths. One process serves them, and keeps each connection open.
+// nginxConfig serves a fixed response at each of two paths, from a single process and with keep-alive connections.
 const nginxConfig = `daemon off; master_process off; pid nginx.pid; error_log stderr;
 events { worker_connections 1000; }
 http {
@@ -26,16 +26,18 @@ http {
 }
 `
 
-// startNginx serves the endpoints on loopback until stop is called, and sets $ENDPOINTS to their origin.
+// startNginx starts the HTTP server that the benchmark's endpoint jobs call. It picks a free port on loopback, sets
+// $ENDPOINTS to the server's base URL, and returns once nginx accepts connections. The server runs until stop is
+// called.
 func startNginx(ctx context.Context, dir string) (stop func(), err error) {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	portProbe, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	address := free.Addr().String()
+	address := portProbe.Addr().String()
 	dir, err = filepath.Abs(dir)
 	config := filepath.Join(dir, "nginx.conf")
-	err = errors.Join(err, free.Close(), os.WriteFile(config, fmt.Appendf(nil, nginxConfig, address), 0o644), os.Setenv("ENDPOINTS", "http://"+address))
+	err = errors.Join(err, portProbe.Close(), os.WriteFile(config, fmt.Appendf(nil, nginxConfig, address), 0o644), os.Setenv("ENDPOINTS", "http://"+address))
 	if err != nil {
 		return nil, err
 	}
@@ -45,14 +47,14 @@ func startNginx(ctx context.Context, dir string) (stop func(), err error) {
 		return nil, err
 	}
 	stop = func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // It may have ended already.
+		_ = cmd.Process.Signal(syscall.SIGTERM) // nginx may have exited already.
 		_ = cmd.Wait()
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 		if conn, err := net.Dial("tcp", address); err == nil {
-			_ = conn.Close() // It was not used.
+			_ = conn.Close() // The connection was only a probe.
 			return stop, nil
 		}
 	}

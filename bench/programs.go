@@ -2,11 +2,12 @@ package main
 
 import "maps"
 
-// These jobs run a user's program or endpoint. Each is compared with the same work in a plain loop.
+// This file defines the benchmark jobs in which weir calls a user's program or HTTP endpoint. Each is compared with a
+// baseline that does the same work in a plain loop, which shows weir's overhead. The dedupe jobs are here too.
 
 const (
-	// makeDocuments takes a fifth of the lines for programs, and a tenth for endpoints.
-	makeDocuments = `head -n $(((N + 4) / 5)) in.jsonl >docs.jsonl; head -n $(((N + 9) / 10)) in.jsonl >calls.jsonl`
+	// createDocuments copies a fifth of the input lines for the program jobs, and a tenth for the endpoint jobs.
+	createDocuments = `head -n $(((N + 4) / 5)) in.jsonl >docs.jsonl; head -n $(((N + 9) / 10)) in.jsonl >calls.jsonl`
 
 	lineWorker = `import json, sys
 for line in sys.stdin:
@@ -26,134 +27,139 @@ for line in sys.stdin:
     print(json.dumps({"id": frame["id"], "body": answer, "done": True}), flush=True)
 `
 
-	// The program alone gets its input in the form that weir would give it.
-	makeFrames  = `awk '{ gsub(/"/, "\\\""); printf "{\"id\":%d,\"attempt\":1,\"body\":\"%s\"}\n", NR, $0 }' docs.jsonl >docs.frames`
-	makeBatches = `awk '{ l[++n] = $0 } n == 256 { f() } END { if (n) f() }
+	// createFramedInput and createBatchedInput prepare the baseline's input in the format in which weir would send it.
+	createFramedInput  = `awk '{ gsub(/"/, "\\\""); printf "{\"id\":%d,\"attempt\":1,\"body\":\"%s\"}\n", NR, $0 }' docs.jsonl >docs.frames`
+	createBatchedInput = `awk '{ l[++n] = $0 } n == 256 { f() } END { if (n) f() }
 		function f(i) { print n; for (i = 1; i <= n; i++) print l[i]; n = 0 }' docs.jsonl >docs.batches`
 
-	// These make of what a program alone has printed what weir writes.
-	takeAnswers  = `[ ! -e out.alone ] || mv out.alone out`
-	takeBodies   = `[ ! -e out.alone ] || jq -r .body out.alone >out`
-	mergeAnswers = `[ ! -e out.alone ] || paste docs.jsonl out.alone | sed 's/}\t{/,/' >out`
+	// The next three commands convert the baseline's output, out.alone, into what weir writes, so that the two can be
+	// compared. They do nothing after a run of another tool.
+	useResponses       = `[ ! -e out.alone ] || mv out.alone out`
+	extractFrameBodies = `[ ! -e out.alone ] || jq -r .body out.alone >out`
+	mergeResponses     = `[ ! -e out.alone ] || paste docs.jsonl out.alone | sed 's/}\t{/,/' >out`
 
-	benthosEnds = `
+	benthosConfigFooter = `
 output: {file: {path: out, codec: lines}}
 http: {enabled: false}
 logger: {level: error}
 `
-	benthosWorker = `{subprocess: {name: python3, args: [worker.py]}}`
-	benthosMerges = `{branch: {processors: [` + benthosWorker + `], result_map: 'root = root.assign(this)'}}`
+	benthosSubprocess        = `{subprocess: {name: python3, args: [worker.py]}}`
+	benthosMergingSubprocess = `{branch: {processors: [` + benthosSubprocess + `], result_map: 'root = root.assign(this)'}}`
 )
 
-// program is a job of a Python worker.
-type program struct {
-	name    string
-	worker  string
-	keys    string // of its role
-	edges   string
-	order   string // of the sink
-	input   string // of the program alone; "": the documents
-	setup   string
-	after   string
-	benthos string // its processor; "": it has none for this
-	tool    tool   // the zero value: weir run
-	target  float64
+// programJob is a compact description of a job that passes every document through a Python program. The baseline is
+// the same program in a plain shell pipe.
+type programJob struct {
+	name             string
+	workerSource     string  // Python source of the program
+	roleOptions      string  // YAML options of the role that runs the program
+	edges            string  // YAML edges section of the pipeline file, if any
+	sinkOptions      string  // further YAML options of the sink, with a leading comma
+	baselineInput    string  // the file that the baseline reads; empty means docs.jsonl
+	setup            string  // appended to benchJob.setup
+	afterRun         string  // becomes benchJob.afterRun
+	benthosProcessor string  // the equivalent Benthos processor; empty if there is none
+	weirTool         tool    // the zero value means weirRun
+	target           float64 // highest acceptable ratio of weir's wall time to the baseline's
 }
 
-func (p program) job() job {
-	files := pipeline("in -> work -> out", `
+// toJob expands p into the files and commands of a job.
+func (p programJob) toJob() benchJob {
+	files := pipelineFiles("in -> work -> out", `
   in:   {tap: {file: docs.jsonl}}
-  work: {exec: [python3, worker.py], `+p.keys+`}
-  out:  {sink: {file: out}`+p.order+`}`+p.edges)
-	files["worker.py"] = p.worker
-	if p.input == "" {
-		p.input = "docs.jsonl"
+  work: {exec: [python3, worker.py], `+p.roleOptions+`}
+  out:  {sink: {file: out}`+p.sinkOptions+`}`+p.edges)
+	files["worker.py"] = p.workerSource
+	if p.baselineInput == "" {
+		p.baselineInput = "docs.jsonl"
 	}
-	if p.tool == (tool{}) {
-		p.tool = weirRun
+	if p.weirTool == (tool{}) {
+		p.weirTool = weirRun
 	}
-	tools := []tool{p.tool, {"the program alone", "python3", "cat " + p.input + " | python3 worker.py | cat >out.alone", p.target}}
-	if p.benthos != "" {
+	tools := []tool{p.weirTool, {"the program alone", "python3", "cat " + p.baselineInput + " | python3 worker.py | cat >out.alone", p.target}}
+	if p.benthosProcessor != "" {
 		tools = append(tools, benthosTool)
-		maps.Copy(files, benthosFile("docs.jsonl", "-1", p.benthos))
+		maps.Copy(files, benthosConfigFiles("docs.jsonl", "-1", p.benthosProcessor))
 	}
-	return job{name: p.name, json: true, needs: "python3", files: files, setup: makeDocuments + "\n" + p.setup, after: p.after, tools: tools}
+	return benchJob{name: p.name, isJSON: true, requiredProgram: "python3", files: files, setup: createDocuments + "\n" + p.setup, afterRun: p.afterRun, tools: tools}
 }
 
 var benthosTool = tool{"Benthos", "benthos", "benthos run benthos.yaml", 1}
 
-func benthosFile(input, threads, processor string) map[string]string {
+func benthosConfigFiles(input, threads, processor string) map[string]string {
 	return map[string]string{"benthos.yaml": "input: {file: {paths: [" + input + "], scanner: {lines: {}}}}\n" +
-		"pipeline: {threads: " + threads + ", processors: [" + processor + "]}" + benthosEnds}
+		"pipeline: {threads: " + threads + ", processors: [" + processor + "]}" + benthosConfigFooter}
 }
 
-var programs = []program{{
-	name: "program: mode line", worker: lineWorker, keys: "mode: line", after: takeAnswers, benthos: benthosWorker, target: 0.8,
+var programJobs = []programJob{{
+	name: "program: mode line", workerSource: lineWorker, roleOptions: "mode: line", afterRun: useResponses, benthosProcessor: benthosSubprocess, target: 0.8,
 }, {
-	name: "program: output merge", worker: lineWorker, keys: "mode: line, output: merge", after: mergeAnswers, benthos: benthosMerges, target: 1,
+	name: "program: output merge", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeResponses, benthosProcessor: benthosMergingSubprocess, target: 1,
 }, {
-	name: "program: output merge on two nodes", worker: lineWorker, keys: "mode: line, output: merge, nodes: 2", after: mergeAnswers,
-	tool: tool{"weir up", "weir", "weir up weir.yaml", 0}, benthos: benthosMerges, target: 2,
+	name: "program: output merge on two nodes", workerSource: lineWorker, roleOptions: "mode: line, output: merge, nodes: 2", afterRun: mergeResponses,
+	weirTool: tool{"weir up", "weir", "weir up weir.yaml", 0}, benthosProcessor: benthosMergingSubprocess, target: 2,
 }, {
-	name: "program: requires", worker: lineWorker, keys: "mode: line, requires: [id, ms]", after: takeAnswers, benthos: benthosWorker, target: 2,
+	name: "program: requires", workerSource: lineWorker, roleOptions: "mode: line, requires: [id, ms]", afterRun: useResponses, benthosProcessor: benthosSubprocess, target: 2,
 }, {
-	name: "program: a key", worker: lineWorker, keys: "mode: line, output: merge", after: mergeAnswers, benthos: benthosMerges, target: 2,
+	name: "program: a key", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeResponses, benthosProcessor: benthosMergingSubprocess, target: 2,
 	edges: "\nedges: {in -> work: {by: key, key: 'json:user.id'}}",
 }, {
-	name: "program: an order", worker: lineWorker, keys: "mode: line, output: merge", after: mergeAnswers, benthos: benthosMerges, target: 2,
-	order: ", order: source",
+	name: "program: an order", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeResponses, benthosProcessor: benthosMergingSubprocess, target: 2,
+	sinkOptions: ", order: source",
 }, {
-	name: "program: mode frame", worker: frameWorker, keys: "mode: frame", input: "docs.frames", setup: makeFrames, after: takeBodies, target: 2,
+	name: "program: mode frame", workerSource: frameWorker, roleOptions: "mode: frame", baselineInput: "docs.frames", setup: createFramedInput, afterRun: extractFrameBodies, target: 2,
 }, {
-	name: "program: mode frame, output merge", worker: frameWorker, keys: "mode: frame, output: merge", input: "docs.frames", setup: makeFrames,
-	after: `[ ! -e out.alone ] || { jq -r .body out.alone >out.bodies; mv out.bodies out.alone; }; ` + mergeAnswers, target: 2,
+	name: "program: mode frame, output merge", workerSource: frameWorker, roleOptions: "mode: frame, output: merge", baselineInput: "docs.frames", setup: createFramedInput,
+	afterRun: `[ ! -e out.alone ] || { jq -r .body out.alone >out.bodies; mv out.bodies out.alone; }; ` + mergeResponses, target: 2,
 }, {
-	name: "program: batch", worker: batchWorker, keys: "mode: line, output: merge, batch: {lines: 256}", input: "docs.batches", setup: makeBatches,
-	after: mergeAnswers, target: 2,
+	name: "program: batch", workerSource: batchWorker, roleOptions: "mode: line, output: merge, batch: {lines: 256}", baselineInput: "docs.batches", setup: createBatchedInput,
+	afterRun: mergeResponses, target: 2,
 }}
 
-// calls is a job of endpoints, whose answers go into the documents. Benthos has as many threads as the loop has goroutines.
-func calls(name, graph, roles string, target float64, paths ...string) job {
-	files := pipeline(graph, "\n  in: {tap: {file: calls.jsonl}}\n  out: {sink: {file: out}}"+roles)
+// endpointJob returns a job that posts each document to the given HTTP paths, and merges the responses into it. The
+// baseline is the program in bench/loop. Benthos gets as many threads as that program has goroutines.
+func endpointJob(name, graph, roles string, target float64, paths ...string) benchJob {
+	files := pipelineFiles(graph, "\n  in: {tap: {file: calls.jsonl}}\n  out: {sink: {file: out}}"+roles)
 	loop, branches := "loop", ""
 	for _, path := range paths {
 		loop += ` "$ENDPOINTS/` + path + `"`
 		branches += `{branch: {processors: [{http: {url: '${ENDPOINTS}/` + path + `', verb: POST}}], result_map: 'root = root.assign(this)'}}, `
 	}
-	maps.Copy(files, benthosFile("calls.jsonl", "50", branches))
-	return job{
-		name: name, json: true, needs: "nginx", serve: startNginx, files: files, setup: makeDocuments,
+	maps.Copy(files, benthosConfigFiles("calls.jsonl", "50", branches))
+	return benchJob{
+		name: name, isJSON: true, requiredProgram: "nginx", startServer: startNginx, files: files, setup: createDocuments,
 		tools: []tool{weirRun, {"a loop in Go", "loop", loop + " <calls.jsonl >out", target}, benthosTool},
 	}
 }
 
-// distinct is dedupe over five times the lines of the other jobs. keys is an expression of the shell.
-func distinct(name, keys string) job {
-	return job{
-		name: name, json: true, needs: "duckdb", special: true,
-		files: pipeline("in -> first -> out", `
+// dedupeJob returns a job that removes duplicates from five times as many lines as the other jobs read. keyCount is a
+// shell arithmetic expression for the number of distinct keys.
+func dedupeJob(name, keyCount string) benchJob {
+	return benchJob{
+		name: name, isJSON: true, requiredProgram: "duckdb", excludeFromMean: true,
+		files: pipelineFiles("in -> first -> out", `
   in:    {tap: {file: events.jsonl}}
   first: {dedupe: {key: .id}}
   out:   {sink: {file: out}}`),
-		// Lines with one key are equal, since DuckDB keeps any of them.
-		setup: `awk -v lines=$((5 * N)) -v keys=$((` + keys + `)) 'BEGIN { srand(1); for (i = 0; i < lines; i++) {
+		// All lines with the same key are identical, because DuckDB may keep any one of them.
+		setup: `awk -v lines=$((5 * N)) -v keys=$((` + keyCount + `)) 'BEGIN { srand(1); for (i = 0; i < lines; i++) {
 			k = i < keys ? i * 7919 % keys : int(rand() * keys); printf "{\"id\":\"order-%d\",\"amount\":%d,\"shop\":\"shop-%d\"}\n", k, k % 977, k % 50 } }' >events.jsonl`,
 		tools: []tool{weirRun, {"DuckDB", "duckdb", `duckdb -c "copy (select distinct on (id) * from 'events.jsonl') to 'out' (format json)"`, 1.5}},
 	}
 }
 
-// ownJobs returns the jobs of this file.
-func ownJobs() (all []job) {
-	for _, p := range programs {
-		all = append(all, p.job())
+// userCodeAndDedupeJobs returns all jobs that this file defines.
+func userCodeAndDedupeJobs() (all []benchJob) {
+	for _, p := range programJobs {
+		all = append(all, p.toJob())
 	}
 	const score = "\n  score: {http: '${ENDPOINTS}/score', output: merge}"
 	return append(all,
-		calls("endpoint: output merge", "in -> score -> out", score, 1.15, "score"),
-		calls("endpoint: two and a merge", "in -> score, place -> both -> out", score+`
+		endpointJob("endpoint: output merge", "in -> score -> out", score, 1.15, "score"),
+		endpointJob("endpoint: two and a merge", "in -> score, place -> both -> out", score+`
   place: {http: '${ENDPOINTS}/place', output: merge}
   both: {merge: object}`, 1.3, "score", "place"),
-		distinct("dedupe: many keys", "4 * N / 3 + 1"),
-		distinct("dedupe: few keys", "N / 6 + 1"),
+		dedupeJob("dedupe: many keys", "4 * N / 3 + 1"),
+		dedupeJob("dedupe: few keys", "N / 6 + 1"),
 	)
 }

@@ -1,10 +1,12 @@
-// Package mapreduce runs Go functions over lines in parallel, and one function over all that comes of them:
+// Package mapreduce runs Go map functions over lines in parallel, and one reduce function over all their results:
 //
 //	lines ──> Maps[0] ──> Maps[1] ──> … ──> Reduce
-//	              └──────────┴── lines that failed ──> Failed
+//	             └──────────┴── lines that failed ──> Failed
 //
-// It is a pipeline on one node in this process. A program that needs several nodes makes such a pipeline itself: see package node.
-// One goroutine runs Reduce. Run waits for it and for those of the node.
+// A job is a weir pipeline on a single node in this process. A program that needs several nodes must build such a
+// pipeline itself: see package node.
+//
+// Reduce runs on one goroutine. Run waits for that goroutine, and for those of the node.
 package mapreduce
 
 import (
@@ -27,47 +29,53 @@ import (
 	"weir/topology"
 )
 
-// name is the pipeline's.
-const name = "mapreduce"
+const pipelineName = "mapreduce"
 
-// Map makes results of a line, or of a result of the Map before it: it calls emit for each, and returns the error of emit. The line
-// is lent, and emit copies. A result may be empty. If Map fails, it gets the line again, three times in all.
+// Map transforms an input line, or a result of the previous Map, into any number of results. It calls emit for each
+// result, and must return any error from emit. A result may be empty. line is valid only during the call, and emit
+// copies its argument. If Map fails, it is retried with the same line, for three attempts in total.
 type Map = func(ctx context.Context, line []byte, emit func(result []byte) error) error
 
-// Job is what Run does. All but Workers and Failed are needed.
+// Job describes a map-reduce computation. All fields except Workers and Failed are required.
 type Job struct {
-	Input   io.Reader
-	Maps    []Map                                  // are called from several goroutines
-	Reduce  func(results iter.Seq[[]byte]) error   // gets all results of the last Map, in any order
-	Workers int                                    // calls of each Map at once; 0 = one a CPU
-	Failed  func(role, reason string, line []byte) // is told of each line that map-1, map-2 … could not handle; nil: the first one ends Run
+	// Input provides the lines.
+	Input io.Reader
+	// Maps are applied in order. Each is called concurrently from several goroutines.
+	Maps []Map
+	// Reduce receives all results of the last Map, in no particular order.
+	Reduce func(results iter.Seq[[]byte]) error
+	// Workers is the number of concurrent calls of each Map. 0 means one per CPU.
+	Workers int
+	// Failed is called for each line that a Map could not handle. role identifies the Map as "map-1", "map-2" and so on. If
+	// Failed is nil, the first such line makes Run fail.
+	Failed func(role, reason string, line []byte)
 }
 
-// Run runs a job to its end, or until ctx is done.
+// Run runs a job to completion, or until ctx is done.
 func Run(ctx context.Context, job Job) error {
 	if job.Input == nil || len(job.Maps) == 0 || job.Reduce == nil {
 		return errors.New("mapreduce: a job needs Input, Maps and Reduce")
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	results, reduced := make(chan []byte), make(chan error, 1) // length 1: Run may end before it looks
-	over, stop := context.WithCancel(context.Background())     // nobody takes results any more
-	cfg, err := job.config(func(_ map[string]string, body []byte) {
+	results, reduceDone := make(chan []byte), make(chan error, 1)           // Buffered, so that the reducer never blocks on sending its error.
+	reducerStopped, markStopped := context.WithCancel(context.Background()) // Done once Reduce has returned, so that the sink drops further results.
+	cfg, err := job.pipelineConfig(func(_ map[string]string, body []byte) {
 		select {
 		case results <- bytes.Clone(body):
-		case <-over.Done():
+		case <-reducerStopped.Done():
 		}
 	})
-	var here run.InProcess
+	var target run.InProcess
 	if err == nil {
-		here.Node, err = run.NewNode(cfg) // Reduce must not begin if this fails.
+		target.Node, err = run.NewNode(cfg) // Reduce must not start if this fails.
 	}
 	if err != nil {
-		stop()
+		markStopped()
 		return err
 	}
-	go func() { // ended by the end of results, or by ctx
-		defer stop()
+	go func() { // This goroutine ends when results is closed or ctx is done.
+		defer markStopped()
 		err := job.Reduce(func(yield func([]byte) bool) {
 			for {
 				select {
@@ -83,35 +91,36 @@ func Run(ctx context.Context, job Job) error {
 		if err != nil {
 			cancel(err)
 		}
-		reduced <- err
+		reduceDone <- err
 	}()
-	if err = cmp.Or(run.Run(ctx, cfg, here), context.Cause(ctx)); err != nil {
-		cancel(err) // what was reduced is not all
+	if err = cmp.Or(run.Run(ctx, cfg, target), context.Cause(ctx)); err != nil {
+		cancel(err) // Reduce has seen only part of the results.
 	}
 	close(results)
-	return cmp.Or(<-reduced, err)
+	return cmp.Or(<-reduceDone, err)
 }
 
-// config makes the pipeline and the roles of a job. result is told of each result.
-func (job Job) config(result func(header map[string]string, body []byte)) (run.Config, error) {
+// pipelineConfig builds the pipeline and the roles of a job. The pipeline's sink calls onResult for each result of the
+// last Map.
+func (job Job) pipelineConfig(onResult func(header map[string]string, body []byte)) (run.Config, error) {
 	lines, err := tap.Stdin(job.Input, tap.Config{})
 	if err != nil {
 		return run.Config{}, err
 	}
-	roles := []node.Role{{Name: "input", Tap: lines}, {Name: "reduce", Sink: sink.Func(result)}}
-	kinds := []topology.Role{{Name: "input", Kind: topology.KindTap}, {Name: "reduce", Kind: topology.KindSink}}
+	roles := []node.Role{{Name: "input", Tap: lines}, {Name: "reduce", Sink: sink.Func(onResult)}}
+	roleSpecs := []topology.Role{{Name: "input", Kind: topology.KindTap}, {Name: "reduce", Kind: topology.KindSink}}
 	graph := topology.New().From("input")
-	for i, do := range job.Maps {
+	for i, mapFunc := range job.Maps {
 		role := fmt.Sprintf("map-%d", i+1)
 		graph.To(role)
 		handler := stream.Each(func(ctx context.Context, r stream.Record, out stream.Emitter) error {
-			return do(ctx, r.Body, func(result []byte) error { return out.Emit(ctx, stream.Out{Body: result}) })
+			return mapFunc(ctx, r.Body, func(result []byte) error { return out.Emit(ctx, stream.Out{Body: result}) })
 		})
 		workers := cmp.Or(job.Workers, platform.AvailableCPUs())
 		roles = append(roles, node.Role{Name: role, Capacity: workers, HandlerLoops: workers, Handler: handler})
-		kinds = append(kinds, topology.Role{Name: role, Kind: topology.KindGo})
+		roleSpecs = append(roleSpecs, topology.Role{Name: role, Kind: topology.KindGo})
 	}
-	p := topology.Pipeline{Name: name}
+	p := topology.Pipeline{Name: pipelineName}
 	if p.Graph, err = graph.To("reduce").Graph(); err != nil {
 		return run.Config{}, err
 	}
@@ -122,9 +131,9 @@ func (job Job) config(result func(header map[string]string, body []byte)) (run.C
 		roles = append(roles, node.Role{Name: "failures", Sink: sink.DeadLetters(func(role, reason string, line []byte) {
 			job.Failed(role, reason, bytes.Clone(line))
 		})})
-		kinds = append(kinds, topology.Role{Name: "failures", Kind: topology.KindSink})
+		roleSpecs = append(roleSpecs, topology.Role{Name: "failures", Kind: topology.KindSink})
 	}
-	slices.SortFunc(kinds, func(a, b topology.Role) int { return strings.Compare(a.Name, b.Name) })
-	p.Roles = kinds
+	slices.SortFunc(roleSpecs, func(a, b topology.Role) int { return strings.Compare(a.Name, b.Name) })
+	p.Roles = roleSpecs
 	return run.Config{Pipeline: p, Node: node.Config{Roles: roles}}, nil
 }

@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// containerArg makes the test binary the first process of a container. It then reads the container from stdin.
+// containerArg makes the test binary act as the first process of a container. It then reads a containerSpec from
+// stdin.
 const containerArg = "be-a-container"
 
 func TestMain(m *testing.M) {
@@ -26,12 +27,13 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// container is what a runtime needs to know. The process that reads it has new network, mount, PID and UTS namespaces.
-type container struct {
+// containerSpec describes a container for the minimal runtime in this file. The process that reads it already has new
+// network, mount, PID and UTS namespaces.
+type containerSpec struct {
 	Hostname string
 	Network  []string // commands for ip -batch
-	Root     string   // becomes a read-only /
-	Mounts   []mount
+	Root     string   // mounted read-only as /
+	Mounts   []bindMount
 	User     int
 	Group    int
 	Groups   []int
@@ -40,23 +42,23 @@ type container struct {
 	Env      []string
 }
 
-type mount struct {
+type bindMount struct {
 	Source   string
 	Target   string
 	ReadOnly bool
 }
 
-// enterContainer executes the container's command, and returns only if that fails.
+// enterContainer executes the container's command, and returns only on failure.
 func enterContainer() error {
-	runtime.LockOSThread() // prctl acts on a thread.
-	var c container
+	runtime.LockOSThread() // prctl applies to a single thread.
+	var c containerSpec
 	err := json.NewDecoder(os.Stdin).Decode(&c)
 	if err != nil {
 		return err
 	}
 	ip := exec.Command("ip", "-batch", "-")
 	ip.Stdin = strings.NewReader(strings.Join(c.Network, "\n") + "\n")
-	_, err = output(ip)
+	_, err = commandOutput(ip)
 	if err != nil {
 		return err
 	}
@@ -70,7 +72,7 @@ func enterContainer() error {
 		syscall.Setgid(c.Group),
 		syscall.Setuid(c.User),
 		unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0),
-		unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0), // A change of user clears it.
+		unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0), // Changing the user clears this setting.
 		os.Chdir(c.Dir),
 	)
 	if err != nil {
@@ -80,12 +82,12 @@ func enterContainer() error {
 	return fmt.Errorf("execute %s: %w", c.Command[0], err)
 }
 
-func (c *container) changeRoot() error {
+func (c *containerSpec) changeRoot() error {
 	err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, "")
 	if err != nil {
 		return err
 	}
-	for _, m := range append([]mount{{c.Root, "/", true}}, c.Mounts...) {
+	for _, m := range append([]bindMount{{c.Root, "/", true}}, c.Mounts...) {
 		target := filepath.Join(c.Root, m.Target)
 		err = unix.Mount(m.Source, target, "", unix.MS_BIND, "")
 		if err == nil && m.ReadOnly {
@@ -102,17 +104,17 @@ func (c *container) changeRoot() error {
 	return unix.Chroot(c.Root)
 }
 
-// makeMountPoints creates what the container's root lacks.
-func (c *container) makeMountPoints(t *testing.T) {
+// makeMountPoints creates the mount points that are missing from the container's root.
+func (c *containerSpec) makeMountPoints(t *testing.T) {
 	t.Helper()
-	check(t, os.MkdirAll(filepath.Join(c.Root, "proc"), 0o755))
+	must(t, os.MkdirAll(filepath.Join(c.Root, "proc"), 0o755))
 	for _, m := range c.Mounts {
 		source, err := os.Stat(m.Source)
-		check(t, err)
+		must(t, err)
 		if source.IsDir() {
-			check(t, os.MkdirAll(filepath.Join(c.Root, m.Target), 0o755))
+			must(t, os.MkdirAll(filepath.Join(c.Root, m.Target), 0o755))
 		} else {
-			check(t, tree{m.Target: nil}.write(c.Root))
+			must(t, fileTree{m.Target: nil}.writeToDir(c.Root))
 		}
 	}
 }

@@ -16,35 +16,36 @@ import (
 )
 
 const (
-	unitPath     = "lib/systemd/system/weir.service"
-	settingsPath = "etc/default/weir"
+	systemdUnitPath = "lib/systemd/system/weir.service"
+	settingsPath    = "etc/default/weir"
 )
 
-// archive returns a .tar.gz with the files in a directory of that name.
-func (r *release) archive(name string, t tree) ([]byte, error) {
-	content, err := r.tarFile(name+"/", t, nil)
+// buildArchive returns the release's .tar.gz for one target. It contains the files of t in a top-level directory name.
+func (r *release) buildArchive(name string, t fileTree) ([]byte, error) {
+	content, err := r.buildTar(name+"/", t, nil)
 	if err != nil {
 		return nil, err
 	}
 	return gzipped(content), nil
 }
 
-// tarFile returns a tar file of directories, whose headers give their modes and owners, and of files. All paths begin with prefix.
-func (r *release) tarFile(prefix string, t tree, dirs map[string]tar.Header) ([]byte, error) {
+// buildTar returns a reproducible tar file with the directories dirs, whose headers supply their modes and owners,
+// followed by the files of t. Every path is prefixed with prefix.
+func (r *release) buildTar(prefix string, t fileTree, dirs map[string]tar.Header) ([]byte, error) {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for _, path := range slices.Sorted(maps.Keys(dirs)) {
 		header := dirs[path]
 		header.Typeflag = tar.TypeDir
 		header.Name = prefix + path + "/"
-		header.ModTime = r.time
+		header.ModTime = r.modTime
 		err := w.WriteHeader(&header)
 		if err != nil {
 			return nil, err
 		}
 	}
-	for _, path := range t.names() {
-		header := &tar.Header{Name: prefix + path, Mode: int64(t.mode(path)), Size: int64(len(t[path])), ModTime: r.time}
+	for _, path := range t.sortedPaths() {
+		header := &tar.Header{Name: prefix + path, Mode: int64(t.fileMode(path)), Size: int64(len(t[path])), ModTime: r.modTime}
 		if err := w.WriteHeader(header); err != nil {
 			return nil, err
 		}
@@ -59,23 +60,23 @@ func (r *release) tarFile(prefix string, t tree, dirs map[string]tar.Header) ([]
 func gzipped(content []byte) []byte {
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
-	_, _ = w.Write(content) // a buffer takes everything
+	_, _ = w.Write(content) // writing to a bytes.Buffer cannot fail
 	_ = w.Close()
 	return b.Bytes()
 }
 
-// deb returns a Debian package with the files and the service.
-func (r *release) deb(arch string, t tree) ([]byte, error) {
+// buildDeb returns a Debian package with the files of t and the systemd service.
+func (r *release) buildDeb(arch string, t fileTree) ([]byte, error) {
 	t, err := debianLayout(t)
 	if err != nil {
 		return nil, err
 	}
-	dir := filepath.Join(r.work, "deb", arch)
-	if err := t.write(dir); err != nil {
+	dir := filepath.Join(r.workDir, "deb", arch)
+	if err := t.writeToDir(dir); err != nil {
 		return nil, err
 	}
 	info := &nfpm.Info{
-		Name: "weir", Version: r.version, Arch: arch, Section: "net", Priority: "optional", Maintainer: "The weir authors", MTime: r.time,
+		Name: "weir", Version: r.version, Arch: arch, Section: "net", Priority: "optional", Maintainer: "The weir authors", MTime: r.modTime,
 		Description: "stream records through a graph of programs, on one machine or many\n" +
 			"A stage can be any Unix filter, an HTTP endpoint or a built-in step. There is no\n" +
 			"broker: every node runs the same program, and the nodes elect their orchestrator.",
@@ -83,10 +84,10 @@ func (r *release) deb(arch string, t tree) ([]byte, error) {
 	}
 	info.Depends = []string{"passwd"}
 	info.Scripts = nfpm.Scripts{PostInstall: "postinst", PreRemove: "prerm", PostRemove: "postrm"}
-	for _, name := range t.names() {
-		c := &files.Content{Source: filepath.Join(dir, name), Destination: "/" + name, FileInfo: &files.ContentFileInfo{Mode: t.mode(name)}}
+	for _, name := range t.sortedPaths() {
+		c := &files.Content{Source: filepath.Join(dir, name), Destination: "/" + name, FileInfo: &files.ContentFileInfo{Mode: t.fileMode(name)}}
 		if name == settingsPath {
-			c.Type, c.FileInfo.Mode = files.TypeConfig, 0o640 // it may get the passwords of programs
+			c.Type, c.FileInfo.Mode = files.TypeConfig, 0o640 // users may add passwords for their programs to this file
 		}
 		info.Contents = append(info.Contents, c)
 	}
@@ -95,16 +96,16 @@ func (r *release) deb(arch string, t tree) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// debianLayout puts the files where Debian has them, and adds those of the service.
-func debianLayout(t tree) (debian tree, err error) {
-	debian = tree{}
+// debianLayout moves the files to their Debian locations, and adds the systemd unit and its environment file.
+func debianLayout(t fileTree) (debian fileTree, err error) {
+	debian = fileTree{}
 	for name, content := range t {
 		if strings.HasPrefix(name, manDir) {
 			name, content = name+".gz", gzipped(content)
 		}
 		debian["usr/"+strings.Replace(name, zshDir, "share/zsh/vendor-completions/", 1)] = content
 	}
-	if debian[unitPath], err = os.ReadFile("weir.service"); err != nil {
+	if debian[systemdUnitPath], err = os.ReadFile("weir.service"); err != nil {
 		return nil, err
 	}
 	debian[settingsPath], err = os.ReadFile("weir.env")

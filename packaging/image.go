@@ -21,28 +21,28 @@ import (
 )
 
 const (
-	// imageUser is the ID of the image's user and group. Distroless images have the same one.
+	// imageUser is the numeric ID of the image's user and group. Distroless images use the same one.
 	imageUser = 65532
-	// imageHome is the directory that this user owns.
+	// imageHome is the working directory, which that user owns.
 	imageHome    = "var/lib/weir"
-	imageProgram = "usr/local/" + program
-	// imageRoots is the first place where Go looks for CA certificates on Linux.
-	imageRoots = "etc/ssl/certs/ca-certificates.crt"
+	imageProgram = "usr/local/" + binaryPath
+	// imageCACerts is the first path at which Go searches for CA certificates on Linux.
+	imageCACerts = "etc/ssl/certs/ca-certificates.crt"
 )
 
-// image returns a tar file of an OCI image layout. It has one image, tagged with the version, for all architectures of linux, which
-// holds the files of the archive of each.
-func (r *release) image(linux map[string]tree) ([]byte, error) {
+// buildImageLayout returns the release's container image, as a tar file in the OCI image layout. It holds one
+// multi-architecture image, tagged with the version. linux maps each architecture to the files of its release archive.
+func (r *release) buildImageLayout(linux map[string]fileTree) ([]byte, error) {
 	index := v1.ImageIndex(empty.Index)
 	for _, arch := range slices.Sorted(maps.Keys(linux)) {
-		image, err := r.imageFor(arch, linux[arch])
+		image, err := r.buildImage(arch, linux[arch])
 		if err != nil {
 			return nil, err
 		}
 		platform := &v1.Platform{OS: "linux", Architecture: arch}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: platform}})
 	}
-	dir, err := os.MkdirTemp(r.work, "image")
+	dir, err := os.MkdirTemp(r.workDir, "image")
 	if err != nil {
 		return nil, err
 	}
@@ -54,18 +54,18 @@ func (r *release) image(linux map[string]tree) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	files := tree{}
+	files := fileTree{}
 	for _, pattern := range []string{"oci-layout", "index.json", "blobs/*/*"} {
-		err = files.add("", dir, pattern)
+		err = files.addMatching("", dir, pattern)
 		if err != nil {
 			return nil, err
 		}
 	}
-	return r.tarFile("", files, directoriesOf(files))
+	return r.buildTar("", files, parentDirHeaders(files))
 }
 
-// imageFor returns the image of one architecture, which has one layer.
-func (r *release) imageFor(arch string, files tree) (v1.Image, error) {
+// buildImage returns the single-layer image for one architecture.
+func (r *release) buildImage(arch string, files fileTree) (v1.Image, error) {
 	content, err := r.rootFileSystem(files)
 	if err != nil {
 		return nil, err
@@ -76,13 +76,13 @@ func (r *release) imageFor(arch string, files tree) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	created := v1.Time{Time: r.time}
+	created := v1.Time{Time: r.modTime}
 	image := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	image, err = mutate.ConfigFile(image, &v1.ConfigFile{
 		OS: "linux", Architecture: arch, Created: created, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
 			Entrypoint: []string{"/" + imageProgram},
-			User:       fmt.Sprintf("%d:%d", imageUser, imageUser), // Kubernetes checks runAsNonRoot only against a number.
+			User:       fmt.Sprintf("%d:%d", imageUser, imageUser), // Kubernetes can verify runAsNonRoot only for a numeric user.
 			WorkingDir: "/" + imageHome,
 			Env:        []string{"PATH=/usr/local/bin:/usr/bin:/bin"},
 			Labels: map[string]string{
@@ -98,26 +98,26 @@ func (r *release) imageFor(arch string, files tree) (v1.Image, error) {
 	return mutate.Append(image, mutate.Addendum{Layer: layer, History: v1.History{Created: created, CreatedBy: "make dist"}})
 }
 
-// rootFileSystem returns a tar file of all that a container sees, given the files of an archive.
-func (r *release) rootFileSystem(archive tree) ([]byte, error) {
-	files := tree{
-		imageProgram:                  archive[program],
+// rootFileSystem returns a tar file of the container's entire file system, built from the files of a release archive.
+func (r *release) rootFileSystem(archive fileTree) ([]byte, error) {
+	files := fileTree{
+		imageProgram:                  archive[binaryPath],
 		"usr/" + docDir + "LICENSE":   archive[docDir+"LICENSE"],
 		"usr/" + docDir + "copyright": archive[docDir+"copyright"],
-		imageRoots:                    rootCertificates(),
+		imageCACerts:                  rootCertificates(),
 		"etc/passwd":                  fmt.Appendf(nil, "root:x:0:0::/:\nweir:x:%d:%d::/%s:\n", imageUser, imageUser, imageHome),
 		"etc/group":                   fmt.Appendf(nil, "root:x:0:\nweir:x:%d:\n", imageUser),
 	}
-	dirs := directoriesOf(files)
+	dirs := parentDirHeaders(files)
 	dirs["tmp"] = tar.Header{Mode: 0o1777}
 	dirs["var"] = tar.Header{Mode: 0o755}
 	dirs["var/lib"] = tar.Header{Mode: 0o755}
 	dirs[imageHome] = tar.Header{Mode: 0o755, Uid: imageUser, Gid: imageUser}
-	return r.tarFile("", files, dirs)
+	return r.buildTar("", files, dirs)
 }
 
-// directoriesOf returns the headers of all directories above the files, by their paths.
-func directoriesOf(files tree) map[string]tar.Header {
+// parentDirHeaders returns tar headers for all ancestor directories of files, keyed by path.
+func parentDirHeaders(files fileTree) map[string]tar.Header {
 	dirs := map[string]tar.Header{}
 	for name := range files {
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
@@ -127,8 +127,8 @@ func directoriesOf(files tree) map[string]tar.Header {
 	return dirs
 }
 
-// rootCertificates returns Mozilla's CA certificates as PEM. It leaves out those that Mozilla trusts only up to a date, which PEM
-// cannot say.
+// rootCertificates returns Mozilla's CA certificates in PEM format. It omits those that Mozilla trusts only until a
+// certain date, because PEM cannot express that constraint.
 func rootCertificates() []byte {
 	text := []byte("# From Mozilla's NSS, under the Mozilla Public License 2.0: https://mozilla.org/MPL/2.0/\n")
 	for root := range bundle.Roots() {

@@ -17,41 +17,42 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 )
 
-// TestKubernetes runs the pods of examples/kubernetes from the image. Nobody helps them: the only command is weir put.
+// TestKubernetes runs the pods of examples/kubernetes from the image. The cluster must form and recover without an
+// operator: the only command that the test issues is weir put.
 func TestKubernetes(t *testing.T) {
-	need(t, "skopeo", "tar", "ip", "nsenter", "unshare")
+	requirePrograms(t, "skopeo", "tar", "ip", "nsenter", "unshare")
 	if os.Getuid() != 0 || exec.Command("unshare", "--net", "--mount", "--pid", "--fork", "ip", "link", "add", "type", "bridge").Run() != nil {
 		t.Skip("only root can run pods, and needs namespaces and bridges for it")
 	}
-	image, secret := realImage(t)
+	image, secret := buildRealImage(t)
 
 	t.Run("together", func(t *testing.T) {
 		t.Parallel()
-		c := &cluster{kubelet: newKubelet(t, readManifests(t), image, secret)}
+		c := &exampleCluster{fakeKubelet: newFakeKubelet(t, readManifests(t), image, secret)}
 		servers := c.createServers()
-		c.put(servers[0])
+		c.putLines(servers[0])
 
 		t.Log("The workers go from 0 to 10 to 0.")
-		finish := c.stream(servers[0])
+		finish := c.streamLines(servers[0])
 		workers := c.createWorkers(10)
 		c.awaitNodes(servers, workers)
 		c.awaitWork(servers[0], workers)
-		c.delete(workers...)
+		c.deletePods(workers...)
 		c.awaitNodes(servers, nil)
 		finish()
 
 		t.Log("A server gets a new volume.")
-		finish = c.stream(servers[1])
-		c.delete(servers[0])
-		check(t, os.Rename(c.claims(servers[0].name), c.claims("lost"))) // Its output still counts.
-		servers[0] = c.create(servers[0].name, c.servers.Spec.Template)
+		finish = c.streamLines(servers[1])
+		c.deletePods(servers[0])
+		must(t, os.Rename(c.claimsDir(servers[0].name), c.claimsDir("lost"))) // The output on the lost volume still counts.
+		servers[0] = c.createPod(servers[0].name, c.servers.Spec.Template)
 		c.awaitNodes(servers, nil)
 		finish()
 
 		t.Log("All pods are deleted.")
-		c.delete(servers...)
+		c.deletePods(servers...)
 		servers = c.createServers()
-		c.put(servers[0])
+		c.putLines(servers[0])
 	})
 
 	t.Run("in order", func(t *testing.T) {
@@ -59,57 +60,58 @@ func TestKubernetes(t *testing.T) {
 		m := readManifests(t)
 		m.servers.Spec.PodManagementPolicy = appsv1.OrderedReadyPodManagement
 		m.service.Spec.PublishNotReadyAddresses = false
-		c := &cluster{kubelet: newKubelet(t, m, image, secret)}
+		c := &exampleCluster{fakeKubelet: newFakeKubelet(t, m, image, secret)}
 		workers := c.createWorkers(int(*m.workers.Spec.Replicas))
 		servers := c.createServers(workers...)
-		c.put(servers[0])
+		c.putLines(servers[0])
 
 		t.Log("A worker's container is restarted.")
-		workers[0] = c.crash(workers[0])
-		c.put(servers[1])
+		workers[0] = c.crashAndRestart(workers[0])
+		c.putLines(servers[1])
 		c.awaitNodes(servers, workers)
 
 		t.Log("The servers are deleted, and the workers must find their new addresses.")
 		for _, p := range slices.Backward(servers) {
-			c.delete(p)
+			c.deletePods(p)
 		}
 		servers = c.createServers(workers...)
-		finish := c.stream(servers[2])
+		finish := c.streamLines(servers[2])
 		c.awaitWork(servers[2], workers)
 		finish()
 	})
 }
 
-// realImage puts weir into an image, and pulls the tag that the manifests name. It also returns a new secret. Unlike make dist, it builds
-// with the flags of an ordinary build, whose packages are in the build cache.
-func realImage(t *testing.T) (image pulled, secret string) {
+// buildRealImage builds an image with the real weir binary, and pulls the tag that the manifests name. It also
+// returns a new cluster secret. Unlike make dist, it uses the default build flags, so that the build cache applies.
+func buildRealImage(t *testing.T) (image pulledImage, secret string) {
 	t.Helper()
 	t.Setenv("CGO_ENABLED", "0")
 	weir := filepath.Join(t.TempDir(), "weir")
-	execute(t, "go", "build", "-C", root, "-ldflags=-s -w", "-o", weir, "./cmd/weir")
+	runProgram(t, "go", "build", "-C", repoRoot, "-ldflags=-s -w", "-o", weir, "./cmd/weir")
 	var v struct{ Version string }
-	check(t, json.Unmarshal(execute(t, weir, "version", "--json"), &v))
+	must(t, json.Unmarshal(runProgram(t, weir, "version", "--json"), &v))
 	m := readManifests(t)
 	name := m.servers.Spec.Template.Spec.Containers[0].Image
 	if m.workers.Spec.Template.Spec.Containers[0].Image != name {
 		t.Fatalf("the workers do not have the image %s", name)
 	}
 	_, tag, _ := strings.Cut(name, ":")
-	file := writeImage(t, v.Version, map[string]tree{runtime.GOARCH: {program: readFile(t, weir)}})
-	return pull(t, file+":"+tag, runtime.GOARCH), string(execute(t, weir, "cluster", "secret"))
+	file := writeImage(t, v.Version, map[string]fileTree{runtime.GOARCH: {binaryPath: readFile(t, weir)}})
+	return pullImage(t, file+":"+tag, runtime.GOARCH), string(runProgram(t, weir, "cluster", "secret"))
 }
 
-// cluster is the example's cluster, as its user sees it.
-type cluster struct {
-	*kubelet
+// exampleCluster is the cluster of examples/kubernetes, as its user sees it.
+type exampleCluster struct {
+	*fakeKubelet
 	linesSent int
 }
 
-// createServers starts the pods of the StatefulSet by its policy, and waits until they are one cluster with the workers.
-func (c *cluster) createServers(workers ...*pod) (servers []*pod) {
+// createServers starts the pods of the StatefulSet according to its pod management policy, and waits until they form
+// one cluster with the workers.
+func (c *exampleCluster) createServers(workers ...*pod) (servers []*pod) {
 	c.t.Helper()
 	for i := range *c.servers.Spec.Replicas {
-		p := c.create(fmt.Sprint(c.servers.Name, "-", i), c.servers.Spec.Template)
+		p := c.createPod(fmt.Sprint(c.servers.Name, "-", i), c.servers.Spec.Template)
 		servers = append(servers, p)
 		if c.servers.Spec.PodManagementPolicy != appsv1.ParallelPodManagement {
 			c.await(p.name+" is ready", func() bool { return p.ready })
@@ -119,16 +121,16 @@ func (c *cluster) createServers(workers ...*pod) (servers []*pod) {
 	return servers
 }
 
-func (c *cluster) createWorkers(n int) (workers []*pod) {
+func (c *exampleCluster) createWorkers(n int) (workers []*pod) {
 	for range n {
 		name := fmt.Sprintf("%s-7c9d5b6f48-%05d", c.workers.Name, len(c.pods))
-		workers = append(workers, c.create(name, c.workers.Spec.Template))
+		workers = append(workers, c.createPod(name, c.workers.Spec.Template))
 	}
 	return workers
 }
 
-// status is a part of GET /v1/status.
-type status struct {
+// clusterStatus is a subset of the response to GET /v1/status.
+type clusterStatus struct {
 	Leader string
 	Nodes  []struct {
 		ID       string
@@ -143,17 +145,18 @@ type status struct {
 	}
 }
 
-// status returns the zero value if the pod does not answer.
-func (c *cluster) status(p *pod) (s status) {
-	body, ok := p.get("http", "/v1/status", 5*time.Second)
+// fetchStatus returns the status that a pod reports, or the zero value if it does not respond.
+func (c *exampleCluster) fetchStatus(p *pod) (s clusterStatus) {
+	body, ok := p.httpGet("http", "/v1/status", 5*time.Second)
 	if ok {
-		check(c.t, json.Unmarshal(body, &s))
+		must(c.t, json.Unmarshal(body, &s))
 	}
 	return s
 }
 
-// awaitNodes waits until these pods are ready, and each server sees a leader and just these nodes, with the servers as voters.
-func (c *cluster) awaitNodes(servers, workers []*pod) {
+// awaitNodes waits until the pods are ready, and every server sees a leader and exactly these nodes, with the servers
+// as voters.
+func (c *exampleCluster) awaitNodes(servers, workers []*pod) {
 	c.t.Helper()
 	pods := slices.Concat(servers, workers)
 	var want []string
@@ -162,7 +165,7 @@ func (c *cluster) awaitNodes(servers, workers []*pod) {
 	}
 	slices.Sort(want)
 	disagrees := func(p *pod) bool {
-		s := c.status(p)
+		s := c.fetchStatus(p)
 		var got []string
 		for _, n := range s.Nodes {
 			if n.State == "alive" {
@@ -177,12 +180,12 @@ func (c *cluster) awaitNodes(servers, workers []*pod) {
 	})
 }
 
-// awaitWork waits until each worker has handled a record more.
-func (c *cluster) awaitWork(server *pod, workers []*pod) {
+// awaitWork waits until every worker has handled at least one more record.
+func (c *exampleCluster) awaitWork(server *pod, workers []*pod) {
 	c.t.Helper()
 	handled := func() map[string]int {
 		records := map[string]int{}
-		for _, role := range c.status(server).Roles {
+		for _, role := range c.fetchStatus(server).Roles {
 			records[role.Node] += role.Records
 		}
 		return records
@@ -194,18 +197,19 @@ func (c *cluster) awaitWork(server *pod, workers []*pod) {
 	})
 }
 
-// put sends a few lines through a pod, and checks the output.
-func (c *cluster) put(p *pod) {
+// putLines sends a few lines through a pod, and checks the output.
+func (c *exampleCluster) putLines(p *pod) {
 	c.t.Helper()
-	c.stream(p)()
+	c.streamLines(p)()
 }
 
-// stream sends numbered lines through a pod until finish is called. That checks that each line so far is on the volumes once.
-func (c *cluster) stream(p *pod) (finish func()) {
+// streamLines sends numbered lines through a pod until finish is called. finish checks that every line sent so far is
+// on the volumes exactly once.
+func (c *exampleCluster) streamLines(p *pod) (finish func()) {
 	ctx, stop := context.WithCancel(c.t.Context())
 	lines, w := io.Pipe()
 	c.t.Cleanup(func() { lines.Close() })
-	go func() { // ended by ctx
+	go func() { // stopped by ctx
 		defer w.Close()
 		for {
 			var block []byte
@@ -213,7 +217,7 @@ func (c *cluster) stream(p *pod) (finish func()) {
 				c.linesSent++
 				block = fmt.Appendf(block, `192.0.2.1 - - [01/Oct/2026:12:00:00 +0000] "GET /%d HTTP/1.1" 503 0 "-" "-"`+"\n", c.linesSent)
 			}
-			_, _ = w.Write(block) // If weir put has ended, finish says why.
+			_, _ = w.Write(block) // If weir put has exited, finish reports why.
 			select {
 			case <-ctx.Done():
 				return
@@ -230,15 +234,15 @@ func (c *cluster) stream(p *pod) (finish func()) {
 	}
 }
 
-func (c *cluster) checkOutput() {
+func (c *exampleCluster) checkOutput() {
 	c.t.Helper()
 	times := map[string]int{}
-	files, err := filepath.Glob(filepath.Join(c.claims("*"), "data", "errors-*.jsonl*"))
-	check(c.t, err)
+	files, err := filepath.Glob(filepath.Join(c.claimsDir("*"), "data", "errors-*.jsonl*"))
+	must(c.t, err)
 	for _, file := range files {
 		for line := range strings.Lines(string(readFile(c.t, file))) {
 			var row struct{ URL string }
-			check(c.t, json.Unmarshal([]byte(line), &row))
+			must(c.t, json.Unmarshal([]byte(line), &row))
 			times[row.URL]++
 		}
 	}

@@ -1,8 +1,10 @@
-// Command packaging is make dist. It writes an archive for each target, a Debian package for each Linux target, one OCI image for
-// all Linux targets, and their checksums to dist/. Run it in its own directory, with targets such as linux/amd64 as arguments.
+// Command packaging implements make dist. It writes to dist/ an archive for each target, a Debian package for each
+// Linux target, one OCI image for all Linux targets, and their checksums. Run it in its own directory, with targets
+// such as linux/amd64 as arguments.
 //
-// The bytes depend only on the sources, the Go release and SOURCE_DATE_EPOCH: not on git, the directory, the clock or the umask.
-// It is a module of its own, so that nfpm, go-containerregistry and the types of Kubernetes are no dependencies of weir.
+// The output is reproducible. It depends only on the sources, the Go release and SOURCE_DATE_EPOCH, and not on git,
+// the directory, the clock or the umask. The command is a separate module, so that nfpm, go-containerregistry and the
+// Kubernetes types do not become dependencies of weir.
 package main
 
 import (
@@ -23,20 +25,20 @@ import (
 )
 
 const (
-	// root is the repository.
-	root = ".."
-	// epochDefault is the time of all files without SOURCE_DATE_EPOCH: 2026-01-01, in seconds.
-	epochDefault = "1767225600"
+	// repoRoot is the root of the repository, relative to this directory.
+	repoRoot = ".."
+	// defaultSourceDateEpoch is the timestamp of all files if SOURCE_DATE_EPOCH is unset: 2026-01-01, in Unix seconds.
+	defaultSourceDateEpoch = "1767225600"
 )
 
-var targetsAll = []string{"linux/amd64", "linux/arm64", "darwin/amd64", "darwin/arm64"}
+var allTargets = []string{"linux/amd64", "linux/arm64", "darwin/amd64", "darwin/arm64"}
 
-// release is what all targets share.
+// release holds what is common to all targets.
 type release struct {
 	version string
-	time    time.Time
-	shared  tree   // all that is the same on every target
-	work    string // a temporary directory
+	modTime time.Time // the timestamp of every file
+	shared  fileTree  // the files that are identical on every target
+	workDir string    // a temporary directory
 }
 
 func main() {
@@ -48,11 +50,11 @@ func main() {
 
 func run(targets []string) error {
 	if len(targets) == 0 {
-		targets = targetsAll
+		targets = allTargets
 	}
 	for _, target := range targets {
-		if !slices.Contains(targetsAll, target) {
-			return fmt.Errorf("there is no target %s: choose from %s", target, strings.Join(targetsAll, ", "))
+		if !slices.Contains(allTargets, target) {
+			return fmt.Errorf("there is no target %s: choose from %s", target, strings.Join(allTargets, ", "))
 		}
 	}
 	work, err := os.MkdirTemp("", "weir-dist")
@@ -64,10 +66,10 @@ func run(targets []string) error {
 	if err != nil {
 		return err
 	}
-	made := tree{}
-	linux := map[string]tree{}
+	artifacts := fileTree{}
+	linux := map[string]fileTree{}
 	for _, target := range targets {
-		files, err := r.pack(target, made)
+		files, err := r.packageTarget(target, artifacts)
 		if err != nil {
 			return fmt.Errorf("%s: %w", target, err)
 		}
@@ -77,36 +79,36 @@ func run(targets []string) error {
 		}
 	}
 	if len(linux) > 0 {
-		made[fmt.Sprintf("weir_%s_oci.tar", r.version)], err = r.image(linux)
+		artifacts[fmt.Sprintf("weir_%s_oci.tar", r.version)], err = r.buildImageLayout(linux)
 		if err != nil {
 			return fmt.Errorf("write the image: %w", err)
 		}
 	}
 	var sums []byte
-	for _, name := range made.names() {
-		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(made[name]), name)
+	for _, name := range artifacts.sortedPaths() {
+		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(artifacts[name]), name)
 	}
-	made["SHA256SUMS"] = sums
-	dist := filepath.Join(root, "dist")
+	artifacts["SHA256SUMS"] = sums
+	dist := filepath.Join(repoRoot, "dist")
 	if err := os.RemoveAll(dist); err != nil {
 		return err
 	}
 	fmt.Printf("%s", sums)
-	return made.write(dist)
+	return artifacts.writeToDir(dist)
 }
 
-// newRelease builds weir for this machine, and asks it for its version, manual pages and completions.
+// newRelease builds weir for this machine, and runs it to obtain its version, manual pages and shell completions.
 func newRelease(work string) (*release, error) {
-	epoch, err := strconv.ParseUint(cmp.Or(os.Getenv("SOURCE_DATE_EPOCH"), epochDefault), 10, 32)
+	epoch, err := strconv.ParseUint(cmp.Or(os.Getenv("SOURCE_DATE_EPOCH"), defaultSourceDateEpoch), 10, 32)
 	if err != nil {
 		return nil, fmt.Errorf("SOURCE_DATE_EPOCH is no number of seconds: %w", err)
 	}
-	r := &release{time: time.Unix(int64(epoch), 0).UTC(), work: work}
-	weir, err := r.build(runtime.GOOS + "/" + runtime.GOARCH)
+	r := &release{modTime: time.Unix(int64(epoch), 0).UTC(), workDir: work}
+	weir, err := r.buildBinary(runtime.GOOS + "/" + runtime.GOARCH)
 	if err != nil {
 		return nil, err
 	}
-	text, err := ask(weir, "version", "--json")
+	text, err := runWeir(weir, "version", "--json")
 	if err != nil {
 		return nil, err
 	}
@@ -119,55 +121,56 @@ func newRelease(work string) (*release, error) {
 	return r, err
 }
 
-// pack adds the archive and the package of a target to made, and returns the files of the archive.
-func (r *release) pack(target string, made tree) (tree, error) {
-	weir, err := r.build(target)
+// packageTarget builds weir for target, and adds its archive and, on Linux, its Debian package to artifacts. It
+// returns the files of the archive.
+func (r *release) packageTarget(target string, artifacts fileTree) (fileTree, error) {
+	weir, err := r.buildBinary(target)
 	if err != nil {
 		return nil, err
 	}
 	files := maps.Clone(r.shared)
-	if files[program], err = os.ReadFile(weir); err != nil {
+	if files[binaryPath], err = os.ReadFile(weir); err != nil {
 		return nil, err
 	}
-	if files[docDir+"copyright"], err = licenses(target); err != nil {
+	if files[docDir+"copyright"], err = collectLicenses(target); err != nil {
 		return nil, err
 	}
 	system, arch, _ := strings.Cut(target, "/")
 	if system == "linux" {
-		if made[fmt.Sprintf("weir_%s_%s.deb", r.version, arch)], err = r.deb(arch, files); err != nil {
+		if artifacts[fmt.Sprintf("weir_%s_%s.deb", r.version, arch)], err = r.buildDeb(arch, files); err != nil {
 			return nil, err
 		}
 	}
 	name := fmt.Sprintf("weir_%s_%s_%s", r.version, system, arch)
-	made[name+".tar.gz"], err = r.archive(name, files)
+	artifacts[name+".tar.gz"], err = r.buildArchive(name, files)
 	return files, err
 }
 
-// build compiles a static weir, and returns its path.
-func (r *release) build(target string) (string, error) {
-	path := filepath.Join(r.work, target, "weir")
-	_, err := goFor(target, "build", "-trimpath", "-ldflags=-s -w", "-o", path, "./cmd/weir")
+// buildBinary compiles a statically linked weir for target, and returns its path.
+func (r *release) buildBinary(target string) (string, error) {
+	path := filepath.Join(r.workDir, target, "weir")
+	_, err := runGo(target, "build", "-trimpath", "-ldflags=-s -w", "-o", path, "./cmd/weir")
 	return path, err
 }
 
-// goFor runs go in the repository, with every setting fixed that changes the program.
-func goFor(target string, args ...string) ([]byte, error) {
+// runGo runs the go command for target in the repository. It pins every setting that could change the binary.
+func runGo(target string, args ...string) ([]byte, error) {
 	system, arch, _ := strings.Cut(target, "/")
 	cmd := exec.Command("go", args...)
-	cmd.Dir = root
+	cmd.Dir = repoRoot
 	cmd.Env = append(os.Environ(), "GOOS="+system, "GOARCH="+arch, "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false", "GOWORK=off",
 		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFIPS140=off")
-	return output(cmd)
+	return commandOutput(cmd)
 }
 
-// ask runs weir without an environment, in which it would find flags.
-func ask(weir string, args ...string) ([]byte, error) {
+// runWeir runs weir with an empty environment, because environment variables can set its flags.
+func runWeir(weir string, args ...string) ([]byte, error) {
 	cmd := exec.Command(weir, args...)
 	cmd.Env = []string{}
-	return output(cmd)
+	return commandOutput(cmd)
 }
 
-func output(cmd *exec.Cmd) ([]byte, error) {
+func commandOutput(cmd *exec.Cmd) ([]byte, error) {
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

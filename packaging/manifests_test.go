@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// manifests are the objects of examples/kubernetes.
+// manifests holds the Kubernetes objects of examples/kubernetes.
 type manifests struct {
 	pipeline corev1.ConfigMap
 	service  corev1.Service
@@ -24,7 +24,8 @@ type manifests struct {
 	workers  appsv1.Deployment
 }
 
-// readManifests decodes as strictly as the API server can: it refuses fields that are unknown, repeated or in the wrong case.
+// readManifests decodes the manifests as strictly as the API server can: it rejects fields that are unknown,
+// duplicated or in the wrong case.
 func readManifests(t *testing.T) *manifests {
 	t.Helper()
 	m := &manifests{}
@@ -32,14 +33,14 @@ func readManifests(t *testing.T) *manifests {
 		"v1 ConfigMap": &m.pipeline, "v1 Service": &m.service, "policy/v1 PodDisruptionBudget": &m.budget,
 		"apps/v1 StatefulSet": &m.servers, "apps/v1 Deployment": &m.workers,
 	}
-	paths, err := filepath.Glob(filepath.Join(root, "examples", "kubernetes", "*"))
-	check(t, err)
+	paths, err := filepath.Glob(filepath.Join(repoRoot, "examples", "kubernetes", "*"))
+	must(t, err)
 	for _, path := range paths {
 		for document := range strings.SplitSeq(string(readFile(t, path)), "\n---\n") {
 			text, err := yaml.YAMLToJSONStrict([]byte(document))
-			check(t, err)
+			must(t, err)
 			var meta metav1.TypeMeta
-			check(t, json.UnmarshalCaseSensitivePreserveInts(text, &meta))
+			must(t, json.UnmarshalCaseSensitivePreserveInts(text, &meta))
 			kind := meta.APIVersion + " " + meta.Kind
 			if missing[kind] == nil {
 				t.Fatalf("%s has an unexpected %s", path, kind)
@@ -57,14 +58,14 @@ func readManifests(t *testing.T) *manifests {
 	return m
 }
 
-// TestManifests checks what TestKubernetes does not act on.
+// TestManifests checks the settings that TestKubernetes does not exercise.
 func TestManifests(t *testing.T) {
 	m := readManifests(t)
 	server := m.servers.Spec.Template
 	worker := m.workers.Spec.Template
 	selectsOnly := func(selector *metav1.LabelSelector, wanted, other corev1.PodTemplateSpec) bool {
 		s, err := metav1.LabelSelectorAsSelector(selector)
-		check(t, err)
+		must(t, err)
 		return s.Matches(labels.Set(wanted.Labels)) && !s.Matches(labels.Set(other.Labels))
 	}
 	claims := map[string]bool{

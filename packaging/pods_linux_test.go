@@ -25,55 +25,56 @@ import (
 )
 
 const (
-	// patience is how long a test waits for a state.
-	patience = 2 * time.Minute
-	// subnet is that of the pods, in a network namespace that has no other link.
-	subnet = "10.9.0."
+	// awaitTimeout is how long a test waits for a condition.
+	awaitTimeout = 2 * time.Minute
+	// podSubnet is the address prefix of the pods. Their network namespace has no other link.
+	podSubnet = "10.9.0."
 )
 
-// kubelet stands in for Kubernetes. It runs the pods of the manifests, probes them, and lists those of the Service in their hosts file.
-// Only the goroutine that made it may use it, since only that goroutine's thread is in the pods' network.
-type kubelet struct {
+// fakeKubelet simulates the parts of Kubernetes that the example needs. It runs the pods of the manifests, probes
+// them, and lists the pods of the Service in their hosts file. Only the goroutine that created it may use it, because
+// only that goroutine's thread is in the pods' network namespace.
+type fakeKubelet struct {
 	t *testing.T
 	*manifests
-	image   pulled
-	secret  string
-	dir     string
-	pods    []*pod // all that ever ran
-	address int    // the last byte of the last pod's address
-	hosts   string
+	image     pulledImage
+	secret    string
+	dir       string
+	pods      []*pod // every pod that has ever run
+	lastOctet int    // the last byte of the newest pod's IP address
+	hosts     string
 }
 
 type pod struct {
-	name      string
-	address   int
-	template  corev1.PodTemplateSpec
-	container container
-	log       string // the path of its stderr
-	process   *os.Process
-	exited    chan struct{}
-	exit      error // is set before exited is closed
-	deleted   bool
-	ready     bool
-	lastLive  time.Time
+	name       string
+	octet      int
+	template   corev1.PodTemplateSpec
+	container  containerSpec
+	log        string // the path of its stderr
+	process    *os.Process
+	exited     chan struct{}
+	exitErr    error // set before exited is closed
+	deleted    bool
+	ready      bool
+	lastLiveAt time.Time
 }
 
-func (p *pod) ip() string { return subnet + strconv.Itoa(p.address) }
+func (p *pod) ip() string { return podSubnet + strconv.Itoa(p.octet) }
 
 func (p *pod) spec() corev1.Container { return p.template.Spec.Containers[0] }
 
-func newKubelet(t *testing.T, m *manifests, image pulled, secret string) *kubelet {
+func newFakeKubelet(t *testing.T, m *manifests, image pulledImage, secret string) *fakeKubelet {
 	t.Helper()
-	runtime.LockOSThread() // The thread ends with the goroutine, and the network with it.
-	check(t, unix.Unshare(unix.CLONE_NEWNET))
-	execute(t, "ip", "link", "add", "pods", "address", "02:00:00:00:00:fe", "type", "bridge")
-	execute(t, "ip", "address", "add", subnet+"254/24", "dev", "pods")
-	execute(t, "ip", "link", "set", "pods", "up")
-	k := &kubelet{t: t, manifests: m, image: image, secret: secret, dir: t.TempDir()}
-	check(t, tree{"hosts": nil, "resolv.conf": []byte("nameserver 127.0.0.1\n")}.write(k.dir))
+	runtime.LockOSThread() // The thread exits with the goroutine, and takes the network namespace with it.
+	must(t, unix.Unshare(unix.CLONE_NEWNET))
+	runProgram(t, "ip", "link", "add", "pods", "address", "02:00:00:00:00:fe", "type", "bridge")
+	runProgram(t, "ip", "address", "add", podSubnet+"254/24", "dev", "pods")
+	runProgram(t, "ip", "link", "set", "pods", "up")
+	k := &fakeKubelet{t: t, manifests: m, image: image, secret: secret, dir: t.TempDir()}
+	must(t, fileTree{"hosts": nil, "resolv.conf": []byte("nameserver 127.0.0.1\n")}.writeToDir(k.dir))
 	t.Cleanup(func() {
 		for _, p := range k.pods {
-			_ = p.process.Kill() // It may have exited.
+			_ = p.process.Kill() // It may have exited already.
 			<-p.exited
 			if t.Failed() {
 				t.Logf("the log of %s at %s:\n%s", p.name, p.ip(), readFile(t, p.log))
@@ -83,20 +84,20 @@ func newKubelet(t *testing.T, m *manifests, image pulled, secret string) *kubele
 	return k
 }
 
-// create starts a pod with a new address.
-func (k *kubelet) create(name string, template corev1.PodTemplateSpec) *pod {
-	k.address++
-	p := &pod{name: name, address: k.address, template: template}
+// createPod starts a pod with a new IP address.
+func (k *fakeKubelet) createPod(name string, template corev1.PodTemplateSpec) *pod {
+	k.lastOctet++
+	p := &pod{name: name, octet: k.lastOctet, template: template}
 	security := template.Spec.SecurityContext
-	p.container = container{
+	p.container = containerSpec{
 		Hostname: name,
 		Network: []string{
 			"link set lo up",
-			fmt.Sprintf("link set eth0 address 02:00:00:00:00:%02x up", p.address),
+			fmt.Sprintf("link set eth0 address 02:00:00:00:00:%02x up", p.octet),
 			"address add " + p.ip() + "/24 dev eth0",
 		},
 		Root: k.image.root,
-		Mounts: []mount{
+		Mounts: []bindMount{
 			{filepath.Join(k.dir, "hosts"), "/etc/hosts", true},
 			{filepath.Join(k.dir, "resolv.conf"), "/etc/resolv.conf", true},
 			{os.DevNull, os.DevNull, false},
@@ -111,11 +112,11 @@ func (k *kubelet) create(name string, template corev1.PodTemplateSpec) *pod {
 		p.container.Groups = []int{int(*security.FSGroup)}
 	}
 	for _, m := range p.spec().VolumeMounts {
-		p.container.Mounts = append(p.container.Mounts, mount{k.volume(p, m.Name), m.MountPath, m.ReadOnly})
+		p.container.Mounts = append(p.container.Mounts, bindMount{k.volumeDir(p, m.Name), m.MountPath, m.ReadOnly})
 	}
 	var references []string
 	for _, variable := range p.spec().Env {
-		value := k.value(p, variable)
+		value := k.envValue(p, variable)
 		p.container.Env = append(p.container.Env, variable.Name+"="+value)
 		references = append(references, "$("+variable.Name+")", value)
 	}
@@ -125,12 +126,12 @@ func (k *kubelet) create(name string, template corev1.PodTemplateSpec) *pod {
 	for _, arg := range p.spec().Args {
 		p.container.Command = append(p.container.Command, strings.NewReplacer(references...).Replace(arg))
 	}
-	k.start(p)
+	k.startContainer(p)
 	return p
 }
 
-// value returns the value of a pod's variable.
-func (k *kubelet) value(p *pod, variable corev1.EnvVar) string {
+// envValue returns the value of one of a pod's environment variables.
+func (k *fakeKubelet) envValue(p *pod, variable corev1.EnvVar) string {
 	switch from := variable.ValueFrom; {
 	case from == nil:
 		return variable.Value
@@ -145,21 +146,21 @@ func (k *kubelet) value(p *pod, variable corev1.EnvVar) string {
 	return ""
 }
 
-// volume returns the directory of a pod's volume. That of a claim outlives the pod.
-func (k *kubelet) volume(p *pod, name string) string {
+// volumeDir returns the directory behind a pod's volume. The directory of a persistent volume claim outlives the pod.
+func (k *fakeKubelet) volumeDir(p *pod, name string) string {
 	t := k.t
 	for _, volume := range p.template.Spec.Volumes {
 		switch {
 		case volume.Name != name:
 		case volume.EmptyDir != nil:
 			dir := t.TempDir()
-			check(t, os.Chmod(dir, 0o777))
+			must(t, os.Chmod(dir, 0o777))
 			return dir
 		case volume.ConfigMap != nil && volume.ConfigMap.Name == k.pipeline.Name:
 			dir := t.TempDir()
-			check(t, os.Chmod(dir, 0o755))
+			must(t, os.Chmod(dir, 0o755))
 			for file, text := range k.pipeline.Data {
-				check(t, tree{file: []byte(text)}.write(dir))
+				must(t, fileTree{file: []byte(text)}.writeToDir(dir))
 			}
 			return dir
 		}
@@ -167,103 +168,103 @@ func (k *kubelet) volume(p *pod, name string) string {
 	if !slices.ContainsFunc(k.servers.Spec.VolumeClaimTemplates, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name }) {
 		t.Fatalf("%s has no volume %s", p.name, name)
 	}
-	dir := filepath.Join(k.claims(p.name), name)
-	check(t, os.MkdirAll(filepath.Join(dir, "lost+found"), 0o755))
+	dir := filepath.Join(k.claimsDir(p.name), name)
+	must(t, os.MkdirAll(filepath.Join(dir, "lost+found"), 0o755))
 	for _, group := range p.container.Groups {
-		check(t, os.Chown(dir, 0, group))
-		check(t, os.Chmod(dir, 0o775|os.ModeSetgid))
+		must(t, os.Chown(dir, 0, group))
+		must(t, os.Chmod(dir, 0o775|os.ModeSetgid))
 	}
 	return dir
 }
 
-// claims is the directory of the persistent volumes of a pod.
-func (k *kubelet) claims(pod string) string { return filepath.Join(k.dir, "claims", pod) }
+// claimsDir returns the directory that holds a pod's persistent volumes.
+func (k *fakeKubelet) claimsDir(pod string) string { return filepath.Join(k.dir, "claims", pod) }
 
-// start starts a pod's container.
-func (k *kubelet) start(p *pod) {
+// startContainer starts a pod's container.
+func (k *fakeKubelet) startContainer(p *pod) {
 	t := k.t
 	p.container.makeMountPoints(t)
 	p.log = filepath.Join(t.TempDir(), "log")
 	stderr, err := os.Create(p.log)
-	check(t, err)
+	must(t, err)
 	defer stderr.Close()
 	cmd := exec.Command("/proc/self/exe", containerArg)
 	cmd.Stderr = stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWUTS}
 	stdin, err := cmd.StdinPipe()
-	check(t, err)
+	must(t, err)
 	defer stdin.Close()
-	check(t, cmd.Start())
+	must(t, cmd.Start())
 	p.process = cmd.Process
 	p.exited = make(chan struct{})
-	p.lastLive = time.Now()
+	p.lastLiveAt = time.Now()
 	k.pods = append(k.pods, p)
-	go func() { // ends with the process
-		p.exit = cmd.Wait()
+	go func() { // exits with the process
+		p.exitErr = cmd.Wait()
 		close(p.exited)
 	}()
 	link := fmt.Sprint("pod", len(k.pods))
-	execute(t, "ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(p.process.Pid))
-	execute(t, "ip", "link", "set", link, "master", "pods", "up")
-	check(t, json.NewEncoder(stdin).Encode(p.container))
+	runProgram(t, "ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(p.process.Pid))
+	runProgram(t, "ip", "link", "set", link, "master", "pods", "up")
+	must(t, json.NewEncoder(stdin).Encode(p.container))
 }
 
-// crash kills a pod's container, and starts it again with the same name, address and volumes.
-func (k *kubelet) crash(p *pod) *pod {
+// crashAndRestart kills a pod's container, and restarts it with the same name, address and volumes.
+func (k *fakeKubelet) crashAndRestart(p *pod) *pod {
 	p.deleted = true
-	check(k.t, p.process.Kill())
+	must(k.t, p.process.Kill())
 	<-p.exited
-	again := &pod{name: p.name, address: p.address, template: p.template, container: p.container}
-	k.start(again)
+	again := &pod{name: p.name, octet: p.octet, template: p.template, container: p.container}
+	k.startContainer(again)
 	return again
 }
 
-// delete sends SIGTERM to the pods, and waits until they have exited with code 0.
-func (k *kubelet) delete(pods ...*pod) {
+// deletePods sends SIGTERM to the pods, and waits until they have exited with code 0.
+func (k *fakeKubelet) deletePods(pods ...*pod) {
 	k.t.Helper()
 	for _, p := range pods {
 		p.deleted = true
-		check(k.t, p.process.Signal(syscall.SIGTERM))
+		must(k.t, p.process.Signal(syscall.SIGTERM))
 	}
 	k.await("the deleted pods have exited", func() bool {
-		return !slices.ContainsFunc(pods, func(p *pod) bool { return !closed(p.exited) })
+		return !slices.ContainsFunc(pods, func(p *pod) bool { return !isClosed(p.exited) })
 	})
 	for _, p := range pods {
-		if p.exit != nil {
-			k.t.Fatalf("%s after SIGTERM: %v", p.name, p.exit)
+		if p.exitErr != nil {
+			k.t.Fatalf("%s after SIGTERM: %v", p.name, p.exitErr)
 		}
 	}
 }
 
-// await looks after the pods until a condition holds.
-func (k *kubelet) await(what string, holds func() bool) {
+// await calls syncPods until cond is true.
+func (k *fakeKubelet) await(what string, cond func() bool) {
 	k.t.Helper()
 	began := time.Now()
-	for k.sync(); !holds(); k.sync() {
-		if time.Since(began) > patience {
-			k.t.Fatalf("it is not true after %v that %s", patience, what)
+	for k.syncPods(); !cond(); k.syncPods() {
+		if time.Since(began) > awaitTimeout {
+			k.t.Fatalf("it is not true after %v that %s", awaitTimeout, what)
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
 	k.t.Logf("%5.1f s until %s", time.Since(began).Seconds(), what)
 }
 
-// sync probes the pods and updates the hosts file. It fails the test where Kubernetes would restart a container.
-func (k *kubelet) sync() {
+// syncPods probes the pods and updates the hosts file. It fails the test if Kubernetes would restart a container.
+func (k *fakeKubelet) syncPods() {
 	k.t.Helper()
 	hosts := "127.0.0.1 localhost\n"
 	for _, p := range k.pods {
 		if p.deleted {
 			continue
 		}
-		if closed(p.exited) {
-			k.t.Fatalf("%s has exited by itself: %v", p.name, p.exit)
+		if isClosed(p.exited) {
+			k.t.Fatalf("%s has exited by itself: %v", p.name, p.exitErr)
 		}
 		liveness := p.spec().LivenessProbe
 		if p.probe(liveness) {
-			p.lastLive = time.Now()
+			p.lastLiveAt = time.Now()
 		}
-		if time.Since(p.lastLive) > time.Duration(liveness.PeriodSeconds*liveness.FailureThreshold)*time.Second {
+		if time.Since(p.lastLiveAt) > time.Duration(liveness.PeriodSeconds*liveness.FailureThreshold)*time.Second {
 			k.t.Fatalf("%s fails its liveness probe", p.name)
 		}
 		p.ready = p.probe(p.spec().ReadinessProbe)
@@ -274,18 +275,18 @@ func (k *kubelet) sync() {
 	}
 	if hosts != k.hosts {
 		k.hosts = hosts
-		check(k.t, os.WriteFile(filepath.Join(k.dir, "hosts"), []byte(hosts), 0o644))
+		must(k.t, os.WriteFile(filepath.Join(k.dir, "hosts"), []byte(hosts), 0o644))
 	}
 }
 
 func (p *pod) probe(probe *corev1.Probe) bool {
-	_, ok := p.get(probe.HTTPGet.Port.String(), probe.HTTPGet.Path, time.Duration(probe.TimeoutSeconds)*time.Second)
+	_, ok := p.httpGet(probe.HTTPGet.Port.String(), probe.HTTPGet.Path, time.Duration(probe.TimeoutSeconds)*time.Second)
 	return ok
 }
 
-// get asks a named port of the pod, and reports whether the answer was 200. An http.Client would dial on another thread, outside
-// the pods' network.
-func (p *pod) get(port, path string, timeout time.Duration) ([]byte, bool) {
+// httpGet sends a GET request to a named port of the pod, and reports whether the status was 200. It cannot use an
+// http.Client, which would dial on another thread, outside the pods' network namespace.
+func (p *pod) httpGet(port, path string, timeout time.Duration) ([]byte, bool) {
 	i := slices.IndexFunc(p.spec().Ports, func(c corev1.ContainerPort) bool { return c.Name == port })
 	addr := fmt.Sprint(p.ip(), ":", p.spec().Ports[i].ContainerPort)
 	conn, err := net.DialTimeout("tcp4", addr, 200*time.Millisecond)
@@ -293,7 +294,7 @@ func (p *pod) get(port, path string, timeout time.Duration) ([]byte, bool) {
 		return nil, false
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(timeout)) // If this or the write fails, so does the read.
+	_ = conn.SetDeadline(time.Now().Add(timeout)) // If this or the write fails, the read fails too.
 	fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", path, addr)
 	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
@@ -303,8 +304,8 @@ func (p *pod) get(port, path string, timeout time.Duration) ([]byte, bool) {
 	return body, err == nil && response.StatusCode == http.StatusOK
 }
 
-// exec is kubectl exec -i. It returns a function that waits until the command has exited with code 0.
-func (k *kubelet) exec(p *pod, stdin io.Reader, command ...string) (wait func()) {
+// exec is the equivalent of kubectl exec -i. The returned function waits until the command has exited with code 0.
+func (k *fakeKubelet) exec(p *pod, stdin io.Reader, command ...string) (wait func()) {
 	c := p.container
 	args := []string{"--target", strconv.Itoa(p.process.Pid), "--net", "--mount", "--pid", "--uts", "--root", "--wd",
 		"--setuid", strconv.Itoa(c.User), "--setgid", strconv.Itoa(c.Group)}
@@ -314,23 +315,23 @@ func (k *kubelet) exec(p *pod, stdin io.Reader, command ...string) (wait func())
 	var out bytes.Buffer
 	cmd.Stdout = &out
 	cmd.Stderr = &out
-	check(k.t, cmd.Start())
+	must(k.t, cmd.Start())
 	exited := make(chan struct{})
 	var exit error
-	go func() { // ends with the command, which ends with the pod at the latest
+	go func() { // exits with the command, at the latest when the pod stops
 		exit = cmd.Wait()
 		close(exited)
 	}()
 	return func() {
 		k.t.Helper()
-		k.await(fmt.Sprint(command, " has exited in ", p.name), func() bool { return closed(exited) })
+		k.await(fmt.Sprint(command, " has exited in ", p.name), func() bool { return isClosed(exited) })
 		if exit != nil {
 			k.t.Fatalf("%s in %s: %v\n%s", command, p.name, exit, &out)
 		}
 	}
 }
 
-func closed(c <-chan struct{}) bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true

@@ -9,45 +9,51 @@ import (
 	"strings"
 )
 
-// change is a difference that can break a program.
-type change struct {
-	what   string // as the exceptions list it
-	detail string
+// breakingChange is a difference from a released API that can break a program written against that release.
+type breakingChange struct {
+	summary string // in the form that the exceptions file uses
+	detail  string // the old and the current declaration, if they help
 }
 
-// comparison pairs each named type of a release with its successor, and compares everything else by structure.
-// A type's successor is what its public name stands for today. For a type without such a name, it is the first one found in its place.
-type comparison struct {
-	successors map[*types.Named]*types.Named
-	paired     []*types.Named // the keys of successors, in the order in which they were found
-	changes    []change
+// apiComparer compares the API of a release with the current one. Types may move to other packages and change their
+// names, as long as an alias preserves the released name, so named types cannot be matched by name.
+//
+// Instead, the comparer pairs each named type of the release with a counterpart in the current code, and compares
+// everything else by structure. A type's counterpart is whatever its public name refers to today. For a type without a
+// public name, it is the first type found in the same position, for example as the type of the same field.
+type apiComparer struct {
+	counterparts map[*types.Named]*types.Named // from the released type to the current one
+	paired       []*types.Named                // the keys of counterparts, in order of discovery
+	changes      []breakingChange
 }
 
-func compare(old, now api) []change {
-	c := comparison{successors: map[*types.Named]*types.Named{}}
+// findBreakingChanges returns the changes from old to cur that can break a program, sorted and without duplicates.
+func findBreakingChanges(old, cur exportedAPI) []breakingChange {
+	c := apiComparer{counterparts: map[*types.Named]*types.Named{}}
 	names := slices.Sorted(maps.Keys(old))
+	// Pair the types that have public names first, so that those pairs take precedence.
 	for _, name := range names {
 		_, named := types.Unalias(old[name].Type()).(*types.Named)
-		if named && kindOf(old[name]) == "type" && kindOf(now[name]) == "type" {
-			c.same(old[name].Type(), now[name].Type())
+		if named && kindOf(old[name]) == "type" && kindOf(cur[name]) == "type" {
+			c.sameType(old[name].Type(), cur[name].Type())
 		}
 	}
 	for _, name := range names {
-		c.object(name, old[name], now[name])
+		c.compareObject(name, old[name], cur[name])
 	}
-	for i := 0; i < len(c.paired); i++ { // Members may lead to more types.
-		c.members(c.paired[i], c.successors[c.paired[i]])
+	for i := 0; i < len(c.paired); i++ { // Comparing members may append further types.
+		c.compareMembers(c.paired[i], c.counterparts[c.paired[i]])
 	}
-	slices.SortStableFunc(c.changes, func(a, b change) int { return strings.Compare(a.what, b.what) })
-	return slices.CompactFunc(c.changes, func(a, b change) bool { return a.what == b.what })
+	slices.SortStableFunc(c.changes, func(a, b breakingChange) int { return strings.Compare(a.summary, b.summary) })
+	return slices.CompactFunc(c.changes, func(a, b breakingChange) bool { return a.summary == b.summary })
 }
 
-func (c *comparison) report(name, what string) {
-	c.changes = append(c.changes, change{what: name + ": " + what})
+func (c *apiComparer) report(name, problem string) {
+	c.changes = append(c.changes, breakingChange{summary: name + ": " + problem})
 }
 
-func (c *comparison) changed(name, what string, old, now fmt.Stringer) {
-	c.changes = append(c.changes, change{name + ": " + what, fmt.Sprintf("\n\twas %s\n\tis  %s", old, now)})
+func (c *apiComparer) reportChanged(name, problem string, old, cur fmt.Stringer) {
+	c.changes = append(c.changes, breakingChange{name + ": " + problem, fmt.Sprintf("\n\twas %s\n\tis  %s", old, cur)})
 }
 
 func kindOf(o types.Object) string {
@@ -64,76 +70,77 @@ func kindOf(o types.Object) string {
 	return ""
 }
 
-// forwards reports whether a function has become a variable, which programs can use in all the same ways.
-func forwards(old, now types.Object) bool {
+// isFuncTurnedVar reports whether a function has become a variable. That is compatible, because programs can use the
+// variable in all the same ways.
+func isFuncTurnedVar(old, cur types.Object) bool {
 	f, ok := old.(*types.Func)
-	return ok && f.Signature().Recv() == nil && kindOf(now) == "var"
+	return ok && f.Signature().Recv() == nil && kindOf(cur) == "var"
 }
 
-// object compares a declaration, a field or a method. now is nil if it is gone.
-func (c *comparison) object(name string, old, now types.Object) {
+// compareObject compares a declaration, a field or a method. cur is nil if it has been removed.
+func (c *apiComparer) compareObject(name string, old, cur types.Object) {
 	switch {
-	case now == nil:
+	case cur == nil:
 		c.report(name, "removed")
-	case kindOf(old) != kindOf(now) && !forwards(old, now) || !c.same(old.Type(), now.Type()):
-		c.changed(name, "changed", old, now)
+	case kindOf(old) != kindOf(cur) && !isFuncTurnedVar(old, cur) || !c.sameType(old.Type(), cur.Type()):
+		c.reportChanged(name, "changed", old, cur)
 	case kindOf(old) == "const":
-		if was, is := old.(*types.Const).Val(), now.(*types.Const).Val(); was.ExactString() != is.ExactString() {
-			c.changed(name, "another value", was, is)
+		if oldValue, curValue := old.(*types.Const).Val(), cur.(*types.Const).Val(); oldValue.ExactString() != curValue.ExactString() {
+			c.reportChanged(name, "another value", oldValue, curValue)
 		}
 	}
 }
 
-// members compares a named type with its successor.
-func (c *comparison) members(old, now *types.Named) {
+// compareMembers compares the methods, fields and underlying type of a named type with those of its counterpart.
+func (c *apiComparer) compareMembers(old, cur *types.Named) {
 	name := old.Obj().Pkg().Path() + "." + old.Obj().Name()
-	if types.Comparable(old) && !types.Comparable(now) {
+	if types.Comparable(old) && !types.Comparable(cur) {
 		c.report(name, "no longer comparable")
 	}
-	c.methods(name, old, now)
-	c.methods(name, types.NewPointer(old), types.NewPointer(now))
-	var same bool
-	switch was := old.Underlying().(type) {
+	c.compareMethods(name, old, cur)
+	c.compareMethods(name, types.NewPointer(old), types.NewPointer(cur))
+	var compatible bool
+	switch oldUnderlying := old.Underlying().(type) {
 	case *types.Struct:
-		_, same = now.Underlying().(*types.Struct)
-		c.fields(name, old, now)
+		_, compatible = cur.Underlying().(*types.Struct)
+		c.compareFields(name, old, cur)
 	case *types.Interface:
-		// Users may implement an interface, unless it has an unexported method. So only such a one may grow.
-		sealed := slices.ContainsFunc(slices.Collect(was.Methods()), func(m *types.Func) bool { return !m.Exported() })
-		same = sealed && types.IsInterface(now) || c.same(was, now.Underlying())
+		// Users may implement an interface unless it has an unexported method, so only such a sealed one may gain methods.
+		sealed := slices.ContainsFunc(slices.Collect(oldUnderlying.Methods()), func(m *types.Func) bool { return !m.Exported() })
+		compatible = sealed && types.IsInterface(cur) || c.sameType(oldUnderlying, cur.Underlying())
 	default:
-		same = c.same(was, now.Underlying())
+		compatible = c.sameType(oldUnderlying, cur.Underlying())
 	}
-	if !same || !c.sameConstraints(old.TypeParams(), now.TypeParams()) {
-		c.changed(name, "changed", old.Obj(), now.Obj())
+	if !compatible || !c.sameConstraints(old.TypeParams(), cur.TypeParams()) {
+		c.reportChanged(name, "changed", old.Obj(), cur.Obj())
 	}
 }
 
-func (c *comparison) methods(name string, old, now types.Type) {
+func (c *apiComparer) compareMethods(name string, old, cur types.Type) {
 	for m := range types.NewMethodSet(old).Methods() {
-		if was := m.Obj(); was.Exported() {
-			is, _, _ := types.LookupFieldOrMethod(now, false, nil, was.Name())
-			c.object(name+"."+was.Name(), was, is)
+		if oldMethod := m.Obj(); oldMethod.Exported() {
+			curMethod, _, _ := types.LookupFieldOrMethod(cur, false, nil, oldMethod.Name())
+			c.compareObject(name+"."+oldMethod.Name(), oldMethod, curMethod)
 		}
 	}
 }
 
-func (c *comparison) fields(name string, old, now types.Type) {
-	for _, field := range fieldNames(old, map[*types.Struct]bool{}) {
-		was, wasAt, _ := types.LookupFieldOrMethod(old, true, nil, field)
-		if was == nil {
-			continue // Two embedded structs have it, so nobody could select it.
+func (c *apiComparer) compareFields(name string, old, cur types.Type) {
+	for _, field := range exportedFieldNames(old, map[*types.Struct]bool{}) {
+		oldField, oldIndex, _ := types.LookupFieldOrMethod(old, true, nil, field)
+		if oldField == nil {
+			continue // The name is ambiguous between two embedded structs, so no program could use it.
 		}
-		is, isAt, _ := types.LookupFieldOrMethod(now, true, nil, field)
-		c.object(name+"."+field, was, is)
-		if len(wasAt) == 1 && len(isAt) > 1 {
+		curField, curIndex, _ := types.LookupFieldOrMethod(cur, true, nil, field)
+		c.compareObject(name+"."+field, oldField, curField)
+		if len(oldIndex) == 1 && len(curIndex) > 1 {
 			c.report(name+"."+field, "promoted, so no literal can set it")
 		}
 	}
 }
 
-// fieldNames returns the exported fields of a struct, and those of the structs that it embeds.
-func fieldNames(t types.Type, seen map[*types.Struct]bool) (names []string) {
+// exportedFieldNames returns the exported fields of a struct, including those of the structs that it embeds.
+func exportedFieldNames(t types.Type, seen map[*types.Struct]bool) (names []string) {
 	if p, ok := t.Underlying().(*types.Pointer); ok {
 		t = p.Elem()
 	}
@@ -147,75 +154,77 @@ func fieldNames(t types.Type, seen map[*types.Struct]bool) (names []string) {
 			names = append(names, f.Name())
 		}
 		if f.Embedded() {
-			names = append(names, fieldNames(f.Type(), seen)...)
+			names = append(names, exportedFieldNames(f.Type(), seen)...)
 		}
 	}
 	return names
 }
 
-// same is types.Identical, except that a named type of the module equals its successor.
-func (c *comparison) same(old, now types.Type) bool {
-	now = types.Unalias(now)
+// sameType is like types.Identical, except that a named type of this module equals its counterpart. As a side effect,
+// it pairs named types that have no counterpart yet.
+func (c *apiComparer) sameType(old, cur types.Type) bool {
+	cur = types.Unalias(cur)
 	switch a := types.Unalias(old).(type) {
 	case *types.Named:
-		b, ok := now.(*types.Named)
-		return ok && c.successor(a.Origin(), b.Origin()) == b.Origin() && pairwise(a.TypeArgs().Types(), b.TypeArgs().Types(), c.same)
+		b, ok := cur.(*types.Named)
+		return ok && c.counterpartOf(a.Origin(), b.Origin()) == b.Origin() && equalPairwise(a.TypeArgs().Types(), b.TypeArgs().Types(), c.sameType)
 	case *types.Pointer:
-		b, ok := now.(*types.Pointer)
-		return ok && c.same(a.Elem(), b.Elem())
+		b, ok := cur.(*types.Pointer)
+		return ok && c.sameType(a.Elem(), b.Elem())
 	case *types.Slice:
-		b, ok := now.(*types.Slice)
-		return ok && c.same(a.Elem(), b.Elem())
+		b, ok := cur.(*types.Slice)
+		return ok && c.sameType(a.Elem(), b.Elem())
 	case *types.Array:
-		b, ok := now.(*types.Array)
-		return ok && a.Len() == b.Len() && c.same(a.Elem(), b.Elem())
+		b, ok := cur.(*types.Array)
+		return ok && a.Len() == b.Len() && c.sameType(a.Elem(), b.Elem())
 	case *types.Chan:
-		b, ok := now.(*types.Chan)
-		return ok && a.Dir() == b.Dir() && c.same(a.Elem(), b.Elem())
+		b, ok := cur.(*types.Chan)
+		return ok && a.Dir() == b.Dir() && c.sameType(a.Elem(), b.Elem())
 	case *types.Map:
-		b, ok := now.(*types.Map)
-		return ok && c.same(a.Key(), b.Key()) && c.same(a.Elem(), b.Elem())
+		b, ok := cur.(*types.Map)
+		return ok && c.sameType(a.Key(), b.Key()) && c.sameType(a.Elem(), b.Elem())
 	case *types.TypeParam:
-		b, ok := now.(*types.TypeParam)
+		b, ok := cur.(*types.TypeParam)
 		return ok && a.Index() == b.Index()
 	case *types.Signature:
-		b, ok := now.(*types.Signature)
+		b, ok := cur.(*types.Signature)
 		return ok && a.Variadic() == b.Variadic() && c.sameConstraints(a.TypeParams(), b.TypeParams()) &&
-			c.same(a.Params(), b.Params()) && c.same(a.Results(), b.Results())
+			c.sameType(a.Params(), b.Params()) && c.sameType(a.Results(), b.Results())
 	case *types.Tuple:
-		b, ok := now.(*types.Tuple)
-		return ok && pairwise(a.Variables(), b.Variables(), func(x, y *types.Var) bool { return c.same(x.Type(), y.Type()) })
+		b, ok := cur.(*types.Tuple)
+		return ok && equalPairwise(a.Variables(), b.Variables(), func(x, y *types.Var) bool { return c.sameType(x.Type(), y.Type()) })
 	case *types.Struct:
-		b, ok := now.(*types.Struct)
-		return ok && pairwise(a.Fields(), b.Fields(), func(x, y *types.Var) bool { return c.sameMember(x, y) })
+		b, ok := cur.(*types.Struct)
+		return ok && equalPairwise(a.Fields(), b.Fields(), func(x, y *types.Var) bool { return c.sameMember(x, y) })
 	case *types.Interface:
-		b, ok := now.(*types.Interface)
-		return ok && pairwise(a.Methods(), b.Methods(), func(x, y *types.Func) bool { return c.sameMember(x, y) }) &&
-			(a.IsMethodSet() && b.IsMethodSet() || pairwise(a.EmbeddedTypes(), b.EmbeddedTypes(), c.same))
+		b, ok := cur.(*types.Interface)
+		return ok && equalPairwise(a.Methods(), b.Methods(), func(x, y *types.Func) bool { return c.sameMember(x, y) }) &&
+			(a.IsMethodSet() && b.IsMethodSet() || equalPairwise(a.EmbeddedTypes(), b.EmbeddedTypes(), c.sameType))
 	}
-	return types.Identical(old, now)
+	return types.Identical(old, cur)
 }
 
-func (c *comparison) sameMember(old, now types.Object) bool {
-	return old.Name() == now.Name() && c.same(old.Type(), now.Type())
+func (c *apiComparer) sameMember(old, cur types.Object) bool {
+	return old.Name() == cur.Name() && c.sameType(old.Type(), cur.Type())
 }
 
-func (c *comparison) sameConstraints(old, now *types.TypeParamList) bool {
-	return pairwise(old.TypeParams(), now.TypeParams(), func(x, y *types.TypeParam) bool { return c.same(x.Constraint(), y.Constraint()) })
+func (c *apiComparer) sameConstraints(old, cur *types.TypeParamList) bool {
+	return equalPairwise(old.TypeParams(), cur.TypeParams(), func(x, y *types.TypeParam) bool { return c.sameType(x.Constraint(), y.Constraint()) })
 }
 
-// successor returns the type that has taken the place of old. If none has yet, candidate does.
-func (c *comparison) successor(old, candidate *types.Named) *types.Named {
+// counterpartOf returns the current type that corresponds to old. If there is none yet, candidate becomes the
+// counterpart. A type from outside the module is its own counterpart.
+func (c *apiComparer) counterpartOf(old, candidate *types.Named) *types.Named {
 	if pkg := old.Obj().Pkg(); pkg == nil || !inModule(pkg.Path()) {
 		return old
 	}
-	if c.successors[old] == nil {
-		c.successors[old] = candidate
+	if c.counterparts[old] == nil {
+		c.counterparts[old] = candidate
 		c.paired = append(c.paired, old)
 	}
-	return c.successors[old]
+	return c.counterparts[old]
 }
 
-func pairwise[T any](a, b iter.Seq[T], same func(T, T) bool) bool {
+func equalPairwise[T any](a, b iter.Seq[T], same func(T, T) bool) bool {
 	return slices.EqualFunc(slices.Collect(a), slices.Collect(b), same)
 }

@@ -6,7 +6,7 @@ import (
 	"testing/fstest"
 )
 
-const released = `package p
+const releasedSource = `package p
 type Tap struct { Topic string; TLS *tls }
 type tls struct { CA string }
 func (Tap) Ends() bool
@@ -15,16 +15,16 @@ func Open(...Tap) map[string]Sink
 const Max = 1
 `
 
-// In the next version the types have moved to an internal package, under other names.
+// In the next version, the types have moved to an internal package under other names, and aliases remain.
 const (
-	forwarding = `package p
+	aliasSource = `package p
 import "weir/internal/k"
 type Tap = k.Settings
 type Sink = k.Writer
 func Open(...k.Settings) map[string]Sink
 const Max = 1
 `
-	moved = `package k
+	internalSource = `package k
 type Settings struct { Topic string; TLS *Secure }
 type Secure struct { CA string }
 func (Settings) Ends() bool
@@ -33,7 +33,7 @@ type Common struct { Topic string }
 `
 )
 
-func TestCompare(t *testing.T) {
+func TestFindBreakingChanges(t *testing.T) {
 	for _, c := range []struct{ from, to, want string }{
 		{"", "", ""},
 		{"Topic string;", "Topic, Group string;", ""},
@@ -53,16 +53,16 @@ func TestCompare(t *testing.T) {
 		{"Max = 1", "Max = 2", "Max: another value"},
 		{"const Max", "var Max", "Max: changed"},
 	} {
-		now, old, err := load(fstest.MapFS{
-			"p/p.go":          {Data: []byte(strings.Replace(forwarding, c.from, c.to, 1))},
-			"internal/k/k.go": {Data: []byte(strings.Replace(moved, c.from, c.to, 1))},
-		}, fstest.MapFS{"p/p.go": {Data: []byte(released)}})
+		cur, old, err := loadAPIs(fstest.MapFS{
+			"p/p.go":          {Data: []byte(strings.Replace(aliasSource, c.from, c.to, 1))},
+			"internal/k/k.go": {Data: []byte(strings.Replace(internalSource, c.from, c.to, 1))},
+		}, fstest.MapFS{"p/p.go": {Data: []byte(releasedSource)}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var changes []string
-		for _, change := range compare(old[0], now) {
-			changes = append(changes, strings.TrimPrefix(change.what, "weir/p."))
+		for _, change := range findBreakingChanges(old[0], cur) {
+			changes = append(changes, strings.TrimPrefix(change.summary, "weir/p."))
 		}
 		if got := strings.Join(changes, "; "); got != c.want {
 			t.Errorf("with %q for %q the changes are %q, want %q", c.to, c.from, got, c.want)

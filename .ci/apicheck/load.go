@@ -18,52 +18,56 @@ import (
 	"strings"
 )
 
-const module = "weir"
+const modulePath = "weir"
 
-func inModule(importPath string) bool { return strings.HasPrefix(importPath+"/", module+"/") }
+func inModule(importPath string) bool { return strings.HasPrefix(importPath+"/", modulePath+"/") }
 
-// api is the exported declarations of the public packages, by names such as weir/node.Config.
-type api map[string]types.Object
+// exportedAPI maps qualified names, such as weir/node.Config, to the exported declarations of the public packages.
+type exportedAPI map[string]types.Object
 
-// tree is one version of the module.
-type tree struct {
-	set      *token.FileSet
-	files    map[string][]*ast.File // by import path
-	packages map[string]*types.Package
-	outside  types.Importer
-	errs     []error
+// sourceTree is the parsed source of one version of the module. It type-checks its packages on demand.
+type sourceTree struct {
+	fset             *token.FileSet
+	files            map[string][]*ast.File    // by import path
+	packages         map[string]*types.Package // by import path; nil while the package is being checked
+	externalImporter types.Importer            // for packages from outside the module
+	errs             []error                   // type errors
 }
 
-// load returns the APIs of the current sources and of releases. All share today's dependencies, whose types are therefore identical.
-// A release may import one that is gone, so its type errors are ignored: a type that they leave invalid counts as changed.
-func load(current fs.FS, releases ...fs.FS) (api, []api, error) {
-	set := token.NewFileSet()
+// loadAPIs type-checks the current sources and those of the releases, and returns their APIs for comparison.
+//
+// All versions are checked against today's dependencies, so types from outside the module are identical in all of them.
+// A release may import a dependency that has since been removed, so type errors in releases are ignored. A type that
+// such an error leaves invalid counts as changed.
+func loadAPIs(current fs.FS, releases ...fs.FS) (exportedAPI, []exportedAPI, error) {
+	fset := token.NewFileSet()
 	imports := map[string]bool{}
-	var trees []*tree
+	var trees []*sourceTree
 	for _, files := range append([]fs.FS{current}, releases...) {
-		t := &tree{set: set, files: map[string][]*ast.File{}, packages: map[string]*types.Package{}}
-		if err := t.parse(files, imports); err != nil {
+		t := &sourceTree{fset: fset, files: map[string][]*ast.File{}, packages: map[string]*types.Package{}}
+		if err := t.parseFiles(files, imports); err != nil {
 			return nil, nil, err
 		}
 		trees = append(trees, t)
 	}
-	outside, err := compiled(set, slices.Sorted(maps.Keys(imports)))
+	externalImporter, err := newExportDataImporter(fset, slices.Sorted(maps.Keys(imports)))
 	if err != nil {
 		return nil, nil, err
 	}
-	var apis []api
+	var apis []exportedAPI
 	for _, t := range trees {
-		t.outside = outside
-		apis = append(apis, t.api())
+		t.externalImporter = externalImporter
+		apis = append(apis, t.collectAPI())
 	}
 	return apis[0], apis[1:], errors.Join(trees[0].errs...)
 }
 
-// compiled returns an importer that reads these packages from the build cache.
-func compiled(set *token.FileSet, imports []string) (types.Importer, error) {
+// newExportDataImporter returns an importer that reads the compiled export data of the given packages from the build
+// cache.
+func newExportDataImporter(fset *token.FileSet, imports []string) (types.Importer, error) {
 	files := map[string]string{}
 	if len(imports) > 0 {
-		out, err := output("go", append([]string{"list", "-e", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, imports...)...)
+		out, err := commandOutput("go", append([]string{"list", "-e", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, imports...)...)
 		if err != nil {
 			return nil, err
 		}
@@ -72,13 +76,14 @@ func compiled(set *token.FileSet, imports []string) (types.Importer, error) {
 			files[name] = file
 		}
 	}
-	return importer.ForCompiler(set, "gc", func(name string) (io.ReadCloser, error) { return os.Open(files[name]) }), nil
+	return importer.ForCompiler(fset, "gc", func(name string) (io.ReadCloser, error) { return os.Open(files[name]) }), nil
 }
 
-// parse reads the module's libraries, and adds what they import from outside it to imports.
-func (t *tree) parse(files fs.FS, imports map[string]bool) error {
+// parseFiles parses the module's library packages, skipping tests, commands and nested modules. It adds their imports
+// from outside the module to imports.
+func (t *sourceTree) parseFiles(files fs.FS, imports map[string]bool) error {
 	platform := build.Default
-	platform.CgoEnabled = false // Releases are built without it.
+	platform.CgoEnabled = false // Releases are built without cgo.
 	platform.OpenFile = func(name string) (io.ReadCloser, error) { return files.Open(name) }
 	return fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || name == "." {
@@ -100,7 +105,7 @@ func (t *tree) parse(files fs.FS, imports map[string]bool) error {
 		if err != nil {
 			return err
 		}
-		file, err := parser.ParseFile(t.set, name, text, parser.SkipObjectResolution)
+		file, err := parser.ParseFile(t.fset, name, text, parser.SkipObjectResolution)
 		if err != nil || file.Name.Name == "main" {
 			return err
 		}
@@ -109,19 +114,20 @@ func (t *tree) parse(files fs.FS, imports map[string]bool) error {
 				imports[imported] = true
 			}
 		}
-		pkg := path.Join(module, path.Dir(name))
+		pkg := path.Join(modulePath, path.Dir(name))
 		t.files[pkg] = append(t.files[pkg], file)
 		return nil
 	})
 }
 
-func (t *tree) api() api {
-	all := api{}
+// collectAPI returns the exported declarations of all packages that are not internal.
+func (t *sourceTree) collectAPI() exportedAPI {
+	all := exportedAPI{}
 	for pkg := range t.files {
 		if strings.Contains(pkg+"/", "/internal/") {
 			continue
 		}
-		scope := t.check(pkg).Scope()
+		scope := t.typeCheck(pkg).Scope()
 		for _, name := range scope.Names() {
 			if token.IsExported(name) {
 				all[pkg+"."+name] = scope.Lookup(name)
@@ -132,22 +138,23 @@ func (t *tree) api() api {
 }
 
 // Import implements types.Importer.
-func (t *tree) Import(name string) (*types.Package, error) {
+func (t *sourceTree) Import(name string) (*types.Package, error) {
 	if !inModule(name) {
-		return t.outside.Import(name)
+		return t.externalImporter.Import(name)
 	}
-	if pkg := t.check(name); pkg != nil {
+	if pkg := t.typeCheck(name); pkg != nil {
 		return pkg, nil
 	}
 	return nil, fmt.Errorf("%s is in an import cycle", name)
 }
 
-// check type-checks a package once. It returns nil while that is under way.
-func (t *tree) check(name string) *types.Package {
-	if _, begun := t.packages[name]; !begun {
+// typeCheck type-checks a package on first use, and caches the result. It returns nil if the check of that package is
+// still in progress, which means an import cycle.
+func (t *sourceTree) typeCheck(name string) *types.Package {
+	if _, started := t.packages[name]; !started {
 		t.packages[name] = nil
 		cfg := types.Config{Importer: t, IgnoreFuncBodies: true, Error: func(err error) { t.errs = append(t.errs, err) }}
-		t.packages[name], _ = cfg.Check(name, t.set, t.files[name], nil) // Error has got them all.
+		t.packages[name], _ = cfg.Check(name, t.fset, t.files[name], nil) // cfg.Error has collected all errors.
 	}
 	return t.packages[name]
 }

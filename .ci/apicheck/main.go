@@ -1,9 +1,12 @@
-// Apicheck compares the exported Go API of the working directory with that of releases. It is run by .ci/api:
+// Apicheck compares the exported Go API of the working directory with that of earlier releases, and fails on breaking
+// changes. It is run by .ci/api:
 //
 //	apicheck EXCEPTIONS NUMBER=COMMIT...
 //
-// A type may move to any package and take any name, as long as an alias keeps its released name. apidiff would call that a change.
-// Only declarations are type-checked, and no release is compiled.
+// EXCEPTIONS is a file that lists accepted changes. Each further argument gives a release's version and its commit.
+//
+// A type may move to any package and take any name, as long as an alias preserves its released name. The apidiff tool
+// would report that as a change. Only declarations are type-checked, and no release is compiled.
 package main
 
 import (
@@ -34,25 +37,25 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	var numbers []string
+	var versions []string
 	var releases []fs.FS
 	for _, arg := range args[1:] {
-		number, commit, _ := strings.Cut(arg, "=")
-		files, err := checkout(commit)
+		version, commit, _ := strings.Cut(arg, "=")
+		files, err := sourcesAtCommit(commit)
 		if err != nil {
 			return err
 		}
-		numbers = append(numbers, number)
+		versions = append(versions, version)
 		releases = append(releases, files)
 	}
-	now, old, err := load(os.DirFS("."), releases...)
+	cur, old, err := loadAPIs(os.DirFS("."), releases...)
 	if err != nil {
 		return err
 	}
 	var problems []string
-	for i, number := range numbers {
-		for _, c := range compare(old[i], now) {
-			line := number + " " + c.what
+	for i, version := range versions {
+		for _, c := range findBreakingChanges(old[i], cur) {
+			line := version + " " + c.summary
 			if !exceptions[line] {
 				problems = append(problems, line+c.detail)
 			}
@@ -62,6 +65,7 @@ func run(args []string) error {
 	if len(problems) > 0 {
 		problems = append(problems, "These changes break programs written against a release. Deprecate and forward instead.")
 	}
+	// Any remaining exception matched no change, and is stale.
 	for _, line := range slices.Sorted(maps.Keys(exceptions)) {
 		problems = append(problems, fmt.Sprintf("%s: remove %q, which is no longer true", args[0], line))
 	}
@@ -83,16 +87,16 @@ func readExceptions(path string) (map[string]bool, error) {
 	return lines, err
 }
 
-// checkout returns the sources of a commit.
-func checkout(commit string) (fs.FS, error) {
-	packed, err := output("git", "archive", "--format=zip", "-0", commit, "*.go", "*go.mod", ":!*_test.go")
+// sourcesAtCommit returns the non-test Go sources of a Git commit, as an in-memory file system.
+func sourcesAtCommit(commit string) (fs.FS, error) {
+	archive, err := commandOutput("git", "archive", "--format=zip", "-0", commit, "*.go", "*go.mod", ":!*_test.go")
 	if err != nil {
 		return nil, err
 	}
-	return zip.NewReader(bytes.NewReader(packed), int64(len(packed)))
+	return zip.NewReader(bytes.NewReader(archive), int64(len(archive)))
 }
 
-func output(program string, args ...string) ([]byte, error) {
+func commandOutput(program string, args ...string) ([]byte, error) {
 	cmd := exec.Command(program, args...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()

@@ -17,8 +17,8 @@ import (
 	"weir/internal/benchharness"
 )
 
-// Each record that gRPC or raw QUIC sends is counted once at the receiver, and is timed.
-func TestPeers(t *testing.T) {
+// The receiver counts each record that gRPC or raw QUIC sends exactly once, and measures its latency.
+func TestPeersCountAndTimeEachRecord(t *testing.T) {
 	dir := t.TempDir()
 	if err := writeCertificate(dir); err != nil {
 		t.Fatal(err)
@@ -27,37 +27,37 @@ func TestPeers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tool := range []tool{grpcTLS, rawQUIC} {
-		to := &peer{seat: seat{ChildConfig: benchharness.ChildConfig{Index: 1, Size: 100, Host: "127.0.0.1"}, Tool: tool, Dir: dir, Light: true}}
-		addr, err := to.open()
+		receiver := &peer{childConfig: childConfig{ChildConfig: benchharness.ChildConfig{Index: 1, Size: 100, Host: "127.0.0.1"}, Tool: tool, Dir: dir, Light: true}}
+		addr, err := receiver.open()
 		if err != nil {
 			t.Fatal(err)
 		}
-		from := &peer{seat: seat{ChildConfig: benchharness.ChildConfig{Size: 100, Join: addr}, Tool: tool, Dir: dir, Light: true}}
-		if _, err := from.open(); err != nil {
+		sender := &peer{childConfig: childConfig{ChildConfig: benchharness.ChildConfig{Size: 100, Join: addr}, Tool: tool, Dir: dir, Light: true}}
+		if _, err := sender.open(); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {
-			sent, err := from.records(benchharness.Request{For: 10 * time.Millisecond, Every: time.Millisecond})
-			got := to.await(sent.Records, time.Minute)
-			lags, _ := to.do(benchharness.Request{Do: benchharness.OpLatencies})
-			if err != nil || got.Records == 0 || got.Records != sent.Records || lags.P50 <= 0 || lags.P99 > time.Hour {
-				t.Errorf("%s: %d of %d records arrived, after %s to %s: %v", tool, got.Records, sent.Records, lags.P50, lags.P99, err)
+			sent, err := sender.sendRecords(benchharness.Request{For: 10 * time.Millisecond, Every: time.Millisecond})
+			got := receiver.awaitArrivals(sent.Records, time.Minute)
+			latencies, _ := receiver.handleRequest(benchharness.Request{Do: benchharness.OpLatencies})
+			if err != nil || got.Records == 0 || got.Records != sent.Records || latencies.P50 <= 0 || latencies.P99 > time.Hour {
+				t.Errorf("%s: %d of %d records arrived, after %s to %s: %v", tool, got.Records, sent.Records, latencies.P50, latencies.P99, err)
 			}
 		}
 	}
 }
 
-func TestOnlyWholeRecordsCount(t *testing.T) {
-	p := &peer{seat: seat{ChildConfig: benchharness.ChildConfig{Size: 2}}}
-	p.take([]byte("ab"))
-	p.take([]byte("a"))
-	if got := p.await(2, time.Millisecond); got.Records != 1 || got.Took != 0 {
+func TestTruncatedRecordIsNotCounted(t *testing.T) {
+	p := &peer{childConfig: childConfig{ChildConfig: benchharness.ChildConfig{Size: 2}}}
+	p.countRecord([]byte("ab"))
+	p.countRecord([]byte("a"))
+	if got := p.awaitArrivals(2, time.Millisecond); got.Records != 1 || got.Took != 0 {
 		t.Errorf("%d records in %s", got.Records, got.Took)
 	}
 }
 
-// The relay keeps the order and the bytes of packets, and delays each.
-func TestRelay(t *testing.T) {
+// The relay preserves the order and the contents of packets, and delays each one.
+func TestRelayDelaysPacketsInOrder(t *testing.T) {
 	pair := func(flags int) [2]int {
 		fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_DGRAM|flags, 0)
 		if err != nil {
@@ -65,34 +65,34 @@ func TestRelay(t *testing.T) {
 		}
 		return fds
 	}
-	in, out, r := pair(unix.SOCK_NONBLOCK), pair(0), relay{Delay: 20 * time.Millisecond}
-	go r.carry(in[1], out[0])
+	in, out, r := pair(unix.SOCK_NONBLOCK), pair(0), packetRelay{Delay: 20 * time.Millisecond}
+	go r.forward(in[1], out[0])
 	const packets = 2 * ringBytes / 60_000 // The ring wraps around.
 	packet := func(i int) []byte { return bytes.Repeat(binary.BigEndian.AppendUint32(nil, uint32(i)), 15_000) }
-	began := time.Now()
+	startedAt := time.Now()
 	go func() {
 		w := os.NewFile(uintptr(in[0]), "in")
 		for i := range packets {
 			_, _ = w.Write(packet(i))
 		}
 	}()
-	from, got := os.NewFile(uintptr(out[1]), "out"), make([]byte, packetBytesMax)
+	from, got := os.NewFile(uintptr(out[1]), "out"), make([]byte, maxPacketBytes)
 	for i := range packets {
-		if n, err := from.Read(got); err != nil || !bytes.Equal(got[:n], packet(i)) || time.Since(began) < r.Delay {
-			t.Fatalf("packet %d is wrong or early: %d bytes after %s, %v", i, n, time.Since(began), err)
+		if n, err := from.Read(got); err != nil || !bytes.Equal(got[:n], packet(i)) || time.Since(startedAt) < r.Delay {
+			t.Fatalf("packet %d is wrong or early: %d bytes after %s, %v", i, n, time.Since(startedAt), err)
 		}
 	}
 }
 
-func TestRows(t *testing.T) {
-	c := benchCase{name: "c", size: 100, tools: []tool{weirAuto, natsPlain, grpcTLS, jetStream}, rate: 2e6, ratios: map[tool]float64{natsPlain: 2, grpcTLS: 1.2}}
+func TestPrintRowsShowsMediansAndTargets(t *testing.T) {
+	c := benchCase{name: "c", recordBytes: 100, tools: []tool{weirAuto, natsPlain, grpcTLS, jetStream}, minBytesPerSecond: 2e6, minRatios: map[tool]float64{natsPlain: 2, grpcTLS: 1.2}}
 	var printed strings.Builder
-	table := driver.NewTable(&printed, columns...)
+	table := driver.NewTable(&printed, tableColumns...)
 	printed.Reset()
-	c.print(table, map[tool][]result{
-		weirAuto:  {{bytes: 9e6, cpu: 1}, {bytes: 1e6, cpu: 3}, {bytes: 3e6, cpu: 2}},
-		natsPlain: {{bytes: 2e6, cpu: 4, lost: 5}},
-		grpcTLS:   {{bytes: 1e6, cpu: 5}},
+	c.printRows(table, map[tool][]runResult{
+		weirAuto:  {{bytesPerSecond: 9e6, cpuMicrosPerRecord: 1}, {bytesPerSecond: 1e6, cpuMicrosPerRecord: 3}, {bytesPerSecond: 3e6, cpuMicrosPerRecord: 2}},
+		natsPlain: {{bytesPerSecond: 2e6, cpuMicrosPerRecord: 4, lostPercent: 5}},
+		grpcTLS:   {{bytesPerSecond: 1e6, cpuMicrosPerRecord: 5}},
 	})
 	want := strings.Join([]string{
 		"| c | weir auto | 30000 | 3.0 (1.0 to 9.0) | 2.00 µs |  |  | 2 MB/s |",

@@ -1,10 +1,12 @@
 //go:build linux
 
-// Links measures how fast records go from one process to another, by weir, NATS, gRPC and raw QUIC, on loopback and on paths with
-// delay, loss or a low rate. docs/figures.md has the method and the figures.
+// Links measures how fast records travel from one process to another with weir, NATS, gRPC and raw QUIC. It runs on
+// loopback, and on emulated networks with delay, packet loss or limited bandwidth. docs/figures.md describes the method
+// and lists the results.
 //
-// weir's two nodes are processes of `weir bench-node`. The ends of the other tools are processes of this program, which take the same
-// orders. So it links none of weir's nodes, and measures the program as it is built for users.
+// weir's two nodes are `weir bench-node` processes. For the other tools, the sender and the receiver are child
+// processes of this program that speak the same control protocol. This program therefore links none of weir's node
+// code, and measures the weir binary exactly as it is built for users.
 package main
 
 import (
@@ -23,99 +25,101 @@ import (
 	"weir/internal/benchharness"
 )
 
-// bench is one run of the command.
-type bench struct {
-	cases, tools driver.NameFilter
-	runs         int
-	length       time.Duration // of a run on loopback
-	weir, before string        // programs
-	profiles     string        // a directory; "" = none
-	dir          string        // for scratch files
+// benchRunner holds the flags of one invocation of the benchmark.
+type benchRunner struct {
+	caseFilter, toolFilter     driver.NameFilter
+	runs                       int
+	runDuration                time.Duration // of one run on loopback
+	weirPath, previousWeirPath string        // the binary to measure, and an optional earlier release to compare it with
+	profileDir                 string        // receives CPU profiles; empty for none
+	scratchDir                 string
 }
 
 func main() {
-	runtime.LockOSThread() // The children are killed when the thread that started them ends.
+	runtime.LockOSThread() // The children are killed when the thread that started them exits.
 	if len(os.Args) == 2 && os.Args[1] == benchharness.ChildSubcommand {
-		if err := serve(os.Stdin, os.Stdout); err != nil {
+		if err := servePeer(os.Stdin, os.Stdout); err != nil {
 			log.Fatal(err)
 		}
 		return
 	}
-	var b bench
-	b.cases.RegisterFlag("cases")
-	b.tools.RegisterFlag("tools")
+	var b benchRunner
+	b.caseFilter.RegisterFlag("cases")
+	b.toolFilter.RegisterFlag("tools")
 	driver.RunsFlag(&b.runs, 5)
 	seconds := flag.Float64("seconds", 1, "length of a run on loopback; a run on another path takes four times as long")
 	list := flag.Bool("list", false, "print the cases and their tools, and run nothing")
-	flag.StringVar(&b.weir, "weir", "weir", "the weir `program` to measure")
-	flag.StringVar(&b.before, "before", "", "an earlier weir `program`, to compare with on loopback")
-	flag.StringVar(&b.profiles, "profile", "", "write a CPU profile of each run of weir's two processes to this `directory`")
+	flag.StringVar(&b.weirPath, "weir", "weir", "the weir `program` to measure")
+	flag.StringVar(&b.previousWeirPath, "before", "", "an earlier weir `program`, to compare with on loopback")
+	flag.StringVar(&b.profileDir, "profile", "", "write a CPU profile of each run of weir's two processes to this `directory`")
 	driver.Main("links", func(ctx context.Context, scratch string) error {
 		if !(*seconds >= 0.01 && *seconds <= 600) {
 			return errors.New("-seconds must be 0.01 to 600")
 		}
-		b.length, b.dir = time.Duration(*seconds*float64(time.Second)), scratch
+		b.runDuration, b.scratchDir = time.Duration(*seconds*float64(time.Second)), scratch
 		return b.run(ctx, *list)
 	})
 }
 
-func (b bench) run(ctx context.Context, list bool) error {
-	chosen := b.choose()
-	if len(chosen) == 0 {
+// run runs the selected cases, or only prints them if list is set.
+func (b benchRunner) run(ctx context.Context, list bool) error {
+	selected := b.selectCases()
+	if len(selected) == 0 {
 		return errors.New("-cases and -tools select nothing; -list prints their names")
 	}
 	if list {
-		for _, c := range chosen {
+		for _, c := range selected {
 			fmt.Printf("%-24s %v\n", c.name, c.tools)
 		}
 		return nil
 	}
-	if b.profiles != "" {
-		if err := os.MkdirAll(b.profiles, 0o755); err != nil {
+	if b.profileDir != "" {
+		if err := os.MkdirAll(b.profileDir, 0o755); err != nil {
 			return err
 		}
 	}
-	return b.all(ctx, chosen)
+	return b.runCases(ctx, selected)
 }
 
-// choose returns the cases that the flags select, each with the selected tools.
-func (b bench) choose() (chosen []benchCase) {
+// selectCases returns the cases that the flags select, each reduced to the selected tools.
+func (b benchRunner) selectCases() (selected []benchCase) {
 	for _, c := range allCases() {
 		c.tools = slices.DeleteFunc(slices.Clone(c.tools), func(t tool) bool {
-			return !b.tools.Matches(string(t)) || t == weirBefore && b.before == ""
+			return !b.toolFilter.Matches(string(t)) || t == weirPrevious && b.previousWeirPath == ""
 		})
-		if b.cases.Matches(c.name) && len(c.tools) > 0 {
-			chosen = append(chosen, c)
+		if b.caseFilter.Matches(c.name) && len(c.tools) > 0 {
+			selected = append(selected, c)
 		}
 	}
-	return chosen
+	return selected
 }
 
-// all runs the cases. A missed target is printed, and a run that fails is an error.
-func (b bench) all(ctx context.Context, cases []benchCase) error {
-	if err := writeCertificate(b.dir); err != nil {
+// runCases runs those of the cases that this machine supports. A missed performance target is only printed, but a
+// failed run is an error.
+func (b benchRunner) runCases(ctx context.Context, cases []benchCase) error {
+	if err := writeCertificate(b.scratchDir); err != nil {
 		return err
 	}
-	if _, err := exec.LookPath(natsServer); err != nil {
-		fmt.Printf("NATS is not run, because %s is not on PATH.\n", natsServer)
+	if _, err := exec.LookPath(natsServerProgram); err != nil {
+		fmt.Printf("NATS is not run, because %s is not on PATH.\n", natsServerProgram)
 		for i := range cases {
 			cases[i].tools = slices.DeleteFunc(cases[i].tools, tool.isNATS)
 		}
 	}
-	if far := func(c benchCase) bool { return c.path != loopback }; os.Geteuid() != 0 && slices.ContainsFunc(cases, far) {
+	if needsNamespaces := func(c benchCase) bool { return c.network != loopback }; os.Geteuid() != 0 && slices.ContainsFunc(cases, needsNamespaces) {
 		fmt.Println("Only loopback is measured, because the other paths need root to make network namespaces.")
-		cases = slices.DeleteFunc(cases, far)
+		cases = slices.DeleteFunc(cases, needsNamespaces)
 	}
-	for _, data := range []string{text, random} {
-		if err := b.describe(ctx, data); err != nil {
+	for _, data := range []string{dataText, dataRandom} {
+		if err := b.printCompressibility(ctx, data); err != nil {
 			return err
 		}
 	}
 	fmt.Println()
-	table := driver.NewTable(os.Stdout, columns...)
+	table := driver.NewTable(os.Stdout, tableColumns...)
 	var errs []error
 	for _, c := range cases {
-		if err := b.one(ctx, c, table); ctx.Err() != nil {
+		if err := b.runCase(ctx, c, table); ctx.Err() != nil {
 			return context.Cause(ctx)
 		} else if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", c.name, err))
@@ -124,18 +128,18 @@ func (b bench) all(ctx context.Context, cases []benchCase) error {
 	return errors.Join(errs...)
 }
 
-// one measures the tools of a case, and prints their rows.
-func (b bench) one(ctx context.Context, c benchCase, table driver.Table) (err error) {
-	if _, err := b.corpus(ctx, c.data, c.size); err != nil {
+// runCase sets up the network of a case, measures each of its tools, and prints their table rows.
+func (b benchRunner) runCase(ctx context.Context, c benchCase, table driver.Table) (err error) {
+	if _, err := b.fetchCorpus(ctx, c.dataKind, c.recordBytes); err != nil {
 		return err
 	}
-	ends, err := c.path.open(ctx)
-	defer func() { err = errors.Join(err, ends.close()) }()
+	endpoints, err := c.network.setUp(ctx)
+	defer func() { err = errors.Join(err, endpoints.close()) }()
 	if err != nil {
 		return err
 	}
-	results, err := driver.RunInterleaved(ctx, b.runs, c.tools, func(t tool, run int) (result, error) {
-		r, err := b.measure(ctx, c, t, ends, run)
+	results, err := driver.RunInterleaved(ctx, b.runs, c.tools, func(t tool, run int) (runResult, error) {
+		r, err := b.measureRun(ctx, c, t, endpoints, run)
 		if err != nil {
 			return r, fmt.Errorf("%s: %w", t, err)
 		}
@@ -144,10 +148,10 @@ func (b bench) one(ctx context.Context, c benchCase, table driver.Table) (err er
 	if ctx.Err() != nil {
 		return nil
 	}
-	byTool := make(map[tool][]result)
+	byTool := make(map[tool][]runResult)
 	for i, t := range c.tools {
 		byTool[t] = results[i]
 	}
-	c.print(table, byTool)
-	return errors.Join(err, ends.check(ctx))
+	c.printRows(table, byTool)
+	return errors.Join(err, endpoints.checkRelayDrops(ctx))
 }

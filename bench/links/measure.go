@@ -16,142 +16,149 @@ import (
 )
 
 const (
-	// lightEvery is the time between two records of a light load.
-	lightEvery = time.Millisecond
-	// pathFactor is how many times longer a run takes on a path other than loopback, where windows need many round trips to grow.
-	pathFactor = 4
-	// drainMax bounds the wait for records in flight. A full window takes tens of seconds on a path with loss.
-	drainMax = 2 * time.Minute
+	// lightLoadInterval is the time between two records in a light-load case.
+	lightLoadInterval = time.Millisecond
+	// wanDurationFactor is how many times longer a run lasts on an emulated network than on loopback. Windows need many
+	// round trips to grow there.
+	wanDurationFactor = 4
+	// drainTimeout bounds the wait for records in flight. On a lossy network, a full window takes tens of seconds to drain.
+	drainTimeout = 2 * time.Minute
 )
 
-// team is the processes of one run.
-type team struct {
+// toolProcesses is the set of child processes that take part in one run of one tool.
+type toolProcesses struct {
 	tool             tool
-	sender, receiver *process
-	all              []*process // with the broker, if there is one
+	sender, receiver *childProcess
+	all              []*childProcess // the sender, the receiver, and the broker if the tool has one
 }
 
-// measure starts the processes of a tool, warms them up, and measures one run. No process of another tool runs meanwhile.
-func (b bench) measure(ctx context.Context, c benchCase, t tool, at ends, run int) (r result, err error) {
-	o := benchharness.Request{Do: benchharness.OpRecords, For: b.length, Wait: drainMax}
-	if c.path != loopback {
-		o.For *= pathFactor
+// measureRun starts the processes of a tool, warms them up, measures one run, and stops them again. No process of
+// another tool is alive meanwhile.
+func (b benchRunner) measureRun(ctx context.Context, c benchCase, t tool, endpoints networkEndpoints, run int) (r runResult, err error) {
+	req := benchharness.Request{Do: benchharness.OpRecords, For: b.runDuration, Wait: drainTimeout}
+	if c.network != loopback {
+		req.For *= wanDurationFactor
 	}
-	if c.light {
-		o.Every = lightEvery
+	if c.isLightLoad {
+		req.Every = lightLoadInterval
 	}
-	size := c.size
+	size := c.recordBytes
 	if t == rawQUIC {
 		size = chunkBytes // A raw stream has no records.
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*(o.For+drainMax))
+	ctx, cancel := context.WithTimeout(ctx, 2*(req.For+drainTimeout))
 	defer cancel()
-	m := &team{tool: t}
-	defer m.stop()
-	s := seat{ChildConfig: benchharness.ChildConfig{Hops: 1, Size: size, Bulk: c.bulk, Data: c.data}, Tool: t, Dir: b.dir, Light: c.light}
-	if err := m.start(ctx, b, s, at); err != nil {
+	procs := &toolProcesses{tool: t}
+	defer procs.stop()
+	cfg := childConfig{ChildConfig: benchharness.ChildConfig{Hops: 1, Size: size, Bulk: c.bulkRecordBytes, Data: c.dataKind}, Tool: t, Dir: b.scratchDir, Light: c.isLightLoad}
+	if err := procs.start(ctx, b, cfg, endpoints); err != nil {
 		return r, err
 	}
-	if err := m.warm(o); err != nil {
+	if err := procs.warmUp(req); err != nil {
 		return r, err
 	}
-	if b.profiles != "" && t.isWeir() && t != weirBefore {
-		name := filepath.Join(b.profiles, fmt.Sprintf("%s.%s.%d", c.name, strings.TrimPrefix(string(t), "weir "), run+1))
-		if err := m.profile(name+".tap.prof", name+".sink.prof"); err != nil {
+	if b.profileDir != "" && t.isWeir() && t != weirPrevious {
+		name := filepath.Join(b.profileDir, fmt.Sprintf("%s.%s.%d", c.name, strings.TrimPrefix(string(t), "weir "), run+1))
+		if err := procs.setProfileFiles(name+".tap.prof", name+".sink.prof"); err != nil {
 			return r, err
 		}
-		defer func() { err = errors.Join(err, m.profile("", "")) }()
+		defer func() { err = errors.Join(err, procs.setProfileFiles("", "")) }()
 	}
-	before, beforeErr := m.cpu()
-	sent, got, err := m.records(o)
-	after, afterErr := m.cpu()
-	lags, lagsErr := m.receiver.ask(benchharness.Request{Do: benchharness.OpLatencies})
-	if err := errors.Join(beforeErr, err, afterErr, lagsErr); err != nil {
+	cpuBefore, beforeErr := procs.totalCPUTime()
+	sent, got, err := procs.sendRecords(req)
+	cpuAfter, afterErr := procs.totalCPUTime()
+	latencies, latenciesErr := procs.receiver.roundTrip(benchharness.Request{Do: benchharness.OpLatencies})
+	if err := errors.Join(beforeErr, err, afterErr, latenciesErr); err != nil {
 		return r, err
 	}
 	if got.Records == 0 {
 		return r, errors.New("no record arrived")
 	}
 	bytes := float64(got.Records) * float64(size)
-	r = result{
-		bytes: bytes / got.Took.Seconds(), cpu: benchharness.Micros(after-before) / bytes * float64(c.size),
-		lost: 100 * (1 - float64(got.Records)/float64(sent)), p50: benchharness.Micros(lags.P50), p99: benchharness.Micros(lags.P99),
+	r = runResult{
+		bytesPerSecond: bytes / got.Took.Seconds(), cpuMicrosPerRecord: benchharness.Micros(cpuAfter-cpuBefore) / bytes * float64(c.recordBytes),
+		lostPercent: 100 * (1 - float64(got.Records)/float64(sent)), p50: benchharness.Micros(latencies.P50), p99: benchharness.Micros(latencies.P99),
 	}
-	if c.bulk > 0 {
-		r.bytes = float64(got.Bulk) * float64(c.bulk) / got.BulkTook.Seconds()
+	if c.bulkRecordBytes > 0 {
+		r.bytesPerSecond = float64(got.Bulk) * float64(c.bulkRecordBytes) / got.BulkTook.Seconds()
 	}
 	return r, nil
 }
 
-// start starts the processes. weir's sink joins its tap, and the senders of other tools dial the receiver or the broker.
-func (m *team) start(ctx context.Context, b bench, s seat, at ends) error {
+// start launches the processes, and sends each its configuration. Index 0 is the sender, and index 1 the receiver. The
+// process that is connected to must start first: weir's receiver joins its sender, whereas the senders of the other
+// tools dial the receiver or the broker.
+func (tp *toolProcesses) start(ctx context.Context, b benchRunner, cfg childConfig, endpoints networkEndpoints) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	indexes := []int{1, 0}
+	startOrder := []int{1, 0}
 	switch {
-	case m.tool.isWeir():
-		program, indexes = b.weir, []int{0, 1}
-		s.Secret, s.Compress = []byte(rand.Text() + rand.Text())[:32], strings.TrimPrefix(string(m.tool), "weir ")
-		if m.tool == weirBefore {
-			program, s.Compress = b.before, ""
+	case tp.tool.isWeir():
+		program, startOrder = b.weirPath, []int{0, 1}
+		cfg.Secret, cfg.Compress = []byte(rand.Text() + rand.Text())[:32], strings.TrimPrefix(string(tp.tool), "weir ")
+		if tp.tool == weirPrevious {
+			program, cfg.Compress = b.previousWeirPath, ""
 		}
-	case m.tool.isNATS():
-		if s.Join, err = m.startNATS(ctx, b.dir); err != nil {
+	case tp.tool.isNATS():
+		if cfg.Join, err = tp.startNATS(ctx, b.scratchDir); err != nil {
 			return err
 		}
 	}
-	var both [2]*process
-	for _, i := range indexes {
-		if both[i], err = start(ctx, at.namespaces[i], program, benchharness.ChildSubcommand); err != nil {
+	var children [2]*childProcess
+	for _, i := range startOrder {
+		if children[i], err = startProcess(ctx, endpoints.namespaces[i], program, benchharness.ChildSubcommand); err != nil {
 			return err
 		}
-		m.all = append(m.all, both[i])
-		s.Index, s.Host = i, at.hosts[i]
-		hello, err := both[i].ask(s)
+		tp.all = append(tp.all, children[i])
+		cfg.Index, cfg.Host = i, endpoints.hosts[i]
+		resp, err := children[i].roundTrip(cfg)
 		if err != nil {
 			return err
 		}
-		if s.Join == "" {
-			s.Join = hello.Addr
+		if cfg.Join == "" {
+			cfg.Join = resp.Addr
 		}
 	}
-	m.sender, m.receiver = both[0], both[1]
+	tp.sender, tp.receiver = children[0], children[1]
 	return nil
 }
 
-// warm waits until records arrive, and then sends for half of a run, so that windows and heaps have grown.
-func (m *team) warm(o benchharness.Request) error {
-	o.For /= 2
-	for _, o := range []benchharness.Request{{Do: benchharness.OpRecords, For: 20 * time.Millisecond, Every: lightEvery, Wait: o.Wait}, o} {
-		if _, _, err := m.records(o); err != nil {
+// warmUp waits until records get through, and then sends for half the duration of a run, so that windows and heaps
+// have grown before the measurement. It discards the latencies recorded so far.
+func (tp *toolProcesses) warmUp(req benchharness.Request) error {
+	req.For /= 2
+	for _, phase := range []benchharness.Request{{Do: benchharness.OpRecords, For: 20 * time.Millisecond, Every: lightLoadInterval, Wait: req.Wait}, req} {
+		if _, _, err := tp.sendRecords(phase); err != nil {
 			return err
 		}
 	}
-	_, err := m.receiver.ask(benchharness.Request{Do: benchharness.OpLatencies})
+	_, err := tp.receiver.roundTrip(benchharness.Request{Do: benchharness.OpLatencies})
 	return err
 }
 
-// records carries out an order to send. It returns how many records were sent, how many arrived, and how long it took until the last did.
-func (m *team) records(o benchharness.Request) (sent uint64, got benchharness.Response, err error) {
-	got, err = m.sender.ask(o)
-	if err != nil || m.tool.isWeir() { // weir's tap counts only what the sink has acked.
+// sendRecords has the sender execute req. It returns the number of records sent, and a response with the number that
+// arrived and the time until the last one did.
+func (tp *toolProcesses) sendRecords(req benchharness.Request) (sent uint64, got benchharness.Response, err error) {
+	got, err = tp.sender.roundTrip(req)
+	if err != nil || tp.tool.isWeir() { // weir's tap counts only what the sink has acked.
 		return got.Records, got, err
 	}
-	rest, err := m.receiver.ask(benchharness.Request{Do: benchharness.OpArrived, Records: got.Records})
-	return got.Records, benchharness.Response{Records: rest.Records, Took: got.Took + rest.Took}, err
+	arrived, err := tp.receiver.roundTrip(benchharness.Request{Do: benchharness.OpArrived, Records: got.Records})
+	return got.Records, benchharness.Response{Records: arrived.Records, Took: got.Took + arrived.Took}, err
 }
 
-func (m *team) profile(sender, receiver string) error {
-	_, senderErr := m.sender.ask(benchharness.Request{Do: benchharness.OpProfile, File: sender})
-	_, receiverErr := m.receiver.ask(benchharness.Request{Do: benchharness.OpProfile, File: receiver})
+// setProfileFiles starts CPU profiles of the sender and the receiver in the named files. Empty names stop the profiles.
+func (tp *toolProcesses) setProfileFiles(sender, receiver string) error {
+	_, senderErr := tp.sender.roundTrip(benchharness.Request{Do: benchharness.OpProfile, File: sender})
+	_, receiverErr := tp.receiver.roundTrip(benchharness.Request{Do: benchharness.OpProfile, File: receiver})
 	return errors.Join(senderErr, receiverErr)
 }
 
-func (m *team) cpu() (sum time.Duration, err error) {
-	for _, p := range m.all {
-		used, err := p.cpu()
+func (tp *toolProcesses) totalCPUTime() (sum time.Duration, err error) {
+	for _, p := range tp.all {
+		used, err := p.cpuTime()
 		if err != nil {
 			return 0, err
 		}
@@ -160,8 +167,8 @@ func (m *team) cpu() (sum time.Duration, err error) {
 	return sum, nil
 }
 
-func (m *team) stop() {
-	for _, p := range m.all {
+func (tp *toolProcesses) stop() {
+	for _, p := range tp.all {
 		p.stop()
 	}
 }

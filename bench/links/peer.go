@@ -18,55 +18,60 @@ import (
 	"weir/internal/benchharness"
 )
 
-// quietMax is how long a receiver waits for one more record before it takes the rest for lost.
-const quietMax = 3 * time.Second
+// receiveIdleTimeout is how long a receiver waits for another record before it considers the remaining ones lost.
+const receiveIdleTimeout = 3 * time.Second
 
-// sender is the sending end of a tool other than weir.
-type sender struct {
-	send  func(body []byte) error // may keep body, which never changes
-	flush func(sent uint64) error // waits until the tool has confirmed all records so far, as far as it confirms any
+// recordSender is the sending end of a tool other than weir.
+type recordSender struct {
+	send  func(body []byte) error // may retain body, which is never modified
+	flush func(sent uint64) error // waits until all records sent so far are confirmed, if the tool confirms any
 }
 
-// peer is a process of a tool other than weir. Its goroutines end with the process.
+// peer is a child process of the benchmark that acts as the sender or the receiver for NATS, gRPC or raw QUIC. It
+// speaks the same control protocol as `weir bench-node`, so the parent measures all tools in the same way. Its
+// goroutines end with the process.
 type peer struct {
-	seat
+	childConfig
 	tls *tls.Config
 
-	sender
-	corpus, rest []byte
-	sent         uint64
+	// These fields are used by a sending peer. Record bodies are consecutive slices of corpus, wrapping around at its end.
+	recordSender
+	corpus, unsentCorpus []byte
+	sent                 uint64
 
-	arrived atomic.Uint64
-	told    uint64 // how many of arrived have been reported
+	// These fields are used by a receiving peer, and count records.
+	arrived  atomic.Uint64
+	reported uint64 // the part of arrived that awaitArrivals has already returned
 
-	mu   sync.Mutex
-	lags []time.Duration
+	mu        sync.Mutex
+	latencies []time.Duration // since the parent last fetched them; protected by mu
 }
 
-// serve reads a seat and then orders, and answers each until stdin ends.
-func serve(stdin io.Reader, stdout io.Writer) error {
+// servePeer is the main loop of a child process. It reads its configuration from stdin, and then responds to requests
+// until stdin is closed.
+func servePeer(stdin io.Reader, stdout io.Writer) error {
 	in, out := json.NewDecoder(stdin), json.NewEncoder(stdout)
 	p := new(peer)
-	if err := in.Decode(&p.seat); err != nil {
+	if err := in.Decode(&p.childConfig); err != nil {
 		return err
 	}
 	addr, err := p.open()
-	for a := (benchharness.Response{Addr: addr}); err == nil; {
-		var o benchharness.Request
-		if out.Encode(a) != nil || in.Decode(&o) != nil {
+	for resp := (benchharness.Response{Addr: addr}); err == nil; {
+		var req benchharness.Request
+		if out.Encode(resp) != nil || in.Decode(&req) != nil {
 			return nil // The parent is done.
 		}
-		a, err = p.do(o)
+		resp, err = p.handleRequest(req)
 	}
 	return err
 }
 
-// open makes the end that the seat names, and returns its address if it listens.
+// open starts the sender, receiver or relay that the configuration describes. It returns the address if it listens.
 func (p *peer) open() (addr string, err error) {
 	if p.Relay != nil {
-		return "", p.Relay.open()
+		return "", p.Relay.start()
 	}
-	if p.tls, err = readTLS(p.Dir); err != nil {
+	if p.tls, err = loadTLSConfig(p.Dir); err != nil {
 		return "", err
 	}
 	dial, listen := p.dialNATS, p.subscribeNATS
@@ -84,85 +89,88 @@ func (p *peer) open() (addr string, err error) {
 	if p.corpus, err = os.ReadFile(filepath.Join(p.Dir, corpusFile)); err != nil {
 		return "", err
 	}
-	p.sender, err = dial()
+	p.recordSender, err = dial()
 	return "", err
 }
 
-func (p *peer) do(o benchharness.Request) (a benchharness.Response, err error) {
-	switch o.Do {
+func (p *peer) handleRequest(req benchharness.Request) (resp benchharness.Response, err error) {
+	switch req.Do {
 	case benchharness.OpRecords:
-		return p.records(o)
+		return p.sendRecords(req)
 	case benchharness.OpArrived:
-		return p.await(o.Records, quietMax), nil
+		return p.awaitArrivals(req.Records, receiveIdleTimeout), nil
 	case benchharness.OpLatencies:
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		a = benchharness.LatencyResponse(p.lags)
-		p.lags = nil
-		return a, nil
+		resp = benchharness.LatencyResponse(p.latencies)
+		p.latencies = nil
+		return resp, nil
 	}
-	return a, fmt.Errorf("unknown order %q", o.Do)
+	return resp, fmt.Errorf("unknown order %q", req.Do)
 }
 
-// records cuts records from the corpus as weir's tap does, and sends at least one.
-func (p *peer) records(o benchharness.Request) (a benchharness.Response, err error) {
-	var over atomic.Bool
-	began := time.Now()
-	time.AfterFunc(o.For, func() { over.Store(true) })
-	for ; a.Records == 0 || !over.Load(); a.Records++ {
-		if len(p.rest) < p.Size {
-			p.rest = p.corpus
+// sendRecords sends records for the requested time, and always at least one. It slices them from the corpus in the
+// same way as weir's benchmark tap.
+func (p *peer) sendRecords(req benchharness.Request) (resp benchharness.Response, err error) {
+	var timeUp atomic.Bool
+	startedAt := time.Now()
+	time.AfterFunc(req.For, func() { timeUp.Store(true) })
+	for ; resp.Records == 0 || !timeUp.Load(); resp.Records++ {
+		if len(p.unsentCorpus) < p.Size {
+			p.unsentCorpus = p.corpus
 		}
-		body := p.rest[:p.Size:p.Size]
-		p.rest = p.rest[p.Size:]
-		if o.Every > 0 {
-			time.Sleep(time.Until(began.Add(time.Duration(a.Records) * o.Every)))
+		body := p.unsentCorpus[:p.Size:p.Size]
+		p.unsentCorpus = p.unsentCorpus[p.Size:]
+		if req.Every > 0 {
+			time.Sleep(time.Until(startedAt.Add(time.Duration(resp.Records) * req.Every)))
 		}
 		if p.Light {
 			body = slices.Clone(body)
 			binary.BigEndian.PutUint64(body, uint64(time.Now().UnixNano()))
 		}
 		if err := p.send(body); err != nil {
-			return a, err
+			return resp, err
 		}
 	}
-	p.sent += a.Records
+	p.sent += resp.Records
 	err = p.flush(p.sent)
-	a.Took = time.Since(began)
-	return a, err
+	resp.Took = time.Since(startedAt)
+	return resp, err
 }
 
-// take counts a record that has arrived, and returns how many have. A body of another size does not count.
-func (p *peer) take(body []byte) uint64 {
+// countRecord counts a received record, and returns the total so far. A body of the wrong size is not counted.
+func (p *peer) countRecord(body []byte) uint64 {
 	if len(body) != p.Size {
 		return p.arrived.Load()
 	}
 	if p.Light {
-		lag := time.Duration(time.Now().UnixNano() - int64(binary.BigEndian.Uint64(body)))
+		latency := time.Duration(time.Now().UnixNano() - int64(binary.BigEndian.Uint64(body)))
 		p.mu.Lock()
-		p.lags = append(p.lags, lag)
+		p.latencies = append(p.latencies, latency)
 		p.mu.Unlock()
 	}
 	return p.arrived.Add(1)
 }
 
-// await waits until want records have arrived since the last call, or none has for quiet. The quiet time does not count.
-func (p *peer) await(want uint64, quiet time.Duration) benchharness.Response {
-	began := time.Now()
-	last, seen := began, p.arrived.Load()
-	for seen-p.told < want && time.Since(last) < quiet {
+// awaitArrivals waits until want records have arrived since the previous call, or until none has arrived for
+// idleTimeout. The reported duration ends at the last arrival.
+func (p *peer) awaitArrivals(want uint64, idleTimeout time.Duration) benchharness.Response {
+	startedAt := time.Now()
+	lastArrivalAt, seen := startedAt, p.arrived.Load()
+	for seen-p.reported < want && time.Since(lastArrivalAt) < idleTimeout {
 		time.Sleep(time.Millisecond)
 		if n := p.arrived.Load(); n > seen {
-			last, seen = time.Now(), n
+			lastArrivalAt, seen = time.Now(), n
 		}
 	}
-	a := benchharness.Response{Records: seen - p.told, Took: last.Sub(began)}
-	p.told = seen
-	return a
+	resp := benchharness.Response{Records: seen - p.reported, Took: lastArrivalAt.Sub(startedAt)}
+	p.reported = seen
+	return resp
 }
 
-// fatal ends the process if a goroutine that nobody waits for has failed. The parent reports the message.
-func fatal(err error) {
+// exitOnError exits the process if err is not nil. It is for goroutines that nobody waits for. The parent reports the
+// message.
+func exitOnError(err error) {
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

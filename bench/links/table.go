@@ -9,54 +9,55 @@ import (
 	"weir/internal/benchharness"
 )
 
-var columns = []string{"case", "tool", "records/s", "MB/s (least to most)", "CPU per record", "latency: p50, p99", "weir auto / this", "target"}
+var tableColumns = []string{"case", "tool", "records/s", "MB/s (least to most)", "CPU per record", "latency: p50, p99", "weir auto / this", "target"}
 
-// result is what one run measured.
-type result struct {
-	bytes    float64 // of records that arrived, per second; those of the second edge if there is one
-	cpu      float64 // µs of all processes per record
-	lost     float64 // the percentage of the records that did not arrive
-	p50, p99 float64 // µs
+// runResult is what one run of one tool measured.
+type runResult struct {
+	bytesPerSecond     float64 // of the records that arrived; of the background edge if the case has one
+	cpuMicrosPerRecord float64 // summed over all processes
+	lostPercent        float64 // percentage of the sent records that did not arrive
+	p50, p99           float64 // latency percentiles, in µs
 }
 
-// medians returns the median of each figure, and the upper one of two.
-func medians(rs []result) result {
-	of := func(figure func(result) float64) float64 { return benchharness.Median(rs, figure) }
-	return result{
-		bytes: of(func(r result) float64 { return r.bytes }), cpu: of(func(r result) float64 { return r.cpu }),
-		lost: of(func(r result) float64 { return r.lost }),
-		p50:  of(func(r result) float64 { return r.p50 }), p99: of(func(r result) float64 { return r.p99 }),
+// medianResult returns the median of each metric, taken independently. Of two middle values it takes the upper one.
+func medianResult(results []runResult) runResult {
+	medianOf := func(metric func(runResult) float64) float64 { return benchharness.Median(results, metric) }
+	return runResult{
+		bytesPerSecond: medianOf(func(r runResult) float64 { return r.bytesPerSecond }), cpuMicrosPerRecord: medianOf(func(r runResult) float64 { return r.cpuMicrosPerRecord }),
+		lostPercent: medianOf(func(r runResult) float64 { return r.lostPercent }),
+		p50:         medianOf(func(r runResult) float64 { return r.p50 }), p99: medianOf(func(r runResult) float64 { return r.p99 }),
 	}
 }
 
-// print prints a row for each tool of the case. A tool without results has failed.
-func (c benchCase) print(table driver.Table, results map[tool][]result) {
+// printRows prints a table row for each tool of the case. Each tool is compared with weirAuto, which is weir with
+// automatic compression. A tool without results is shown as failed.
+func (c benchCase) printRows(table driver.Table, results map[tool][]runResult) {
 	for _, t := range c.tools {
 		if len(results[t]) == 0 {
 			table.PrintRow(c.name, string(t), "failed")
 			continue
 		}
-		m := medians(results[t])
+		median := medianResult(results[t])
 		var records, rate, cpu, latency, ratio, target string
-		if c.light {
-			latency = fmt.Sprintf("%.0f µs, %.0f µs", m.p50, m.p99)
+		if c.isLightLoad {
+			latency = fmt.Sprintf("%.0f µs, %.0f µs", median.p50, median.p99)
 		} else {
-			records, cpu = fmt.Sprintf("%.0f", m.bytes/float64(c.size)), fmt.Sprintf("%.2f µs", m.cpu)
+			records, cpu = fmt.Sprintf("%.0f", median.bytesPerSecond/float64(c.recordBytes)), fmt.Sprintf("%.2f µs", median.cpuMicrosPerRecord)
 		}
-		if m.lost > 0 {
-			records += fmt.Sprintf(" (%.2g %% lost)", m.lost)
+		if median.lostPercent > 0 {
+			records += fmt.Sprintf(" (%.2g %% lost)", median.lostPercent)
 		}
-		if rates := benchharness.Sorted(results[t], func(r result) float64 { return r.bytes / 1e6 }); !c.light || c.bulk > 0 {
-			rate = fmt.Sprintf("%.1f (%.1f to %.1f)", m.bytes/1e6, rates[0], rates[len(rates)-1])
+		if rates := benchharness.Sorted(results[t], func(r runResult) float64 { return r.bytesPerSecond / 1e6 }); !c.isLightLoad || c.bulkRecordBytes > 0 {
+			rate = fmt.Sprintf("%.1f (%.1f to %.1f)", median.bytesPerSecond/1e6, rates[0], rates[len(rates)-1])
 		}
-		switch auto := results[weirAuto]; {
+		switch autoResults := results[weirAuto]; {
 		case t == weirAuto:
-			target = driver.FormatMinTarget(m.bytes/1e6, c.rate/1e6, " MB/s")
-		case len(auto) > 0 && c.light:
-			ratio = fmt.Sprintf("%.2f of its p50", medians(auto).p50/m.p50)
-		case len(auto) > 0:
-			share := medians(auto).bytes / m.bytes
-			ratio, target = fmt.Sprintf("%.2f", share), driver.FormatMinTarget(share, c.ratios[t], "")
+			target = driver.FormatMinTarget(median.bytesPerSecond/1e6, c.minBytesPerSecond/1e6, " MB/s")
+		case len(autoResults) > 0 && c.isLightLoad:
+			ratio = fmt.Sprintf("%.2f of its p50", medianResult(autoResults).p50/median.p50)
+		case len(autoResults) > 0:
+			relativeRate := medianResult(autoResults).bytesPerSecond / median.bytesPerSecond
+			ratio, target = fmt.Sprintf("%.2f", relativeRate), driver.FormatMinTarget(relativeRate, c.minRatios[t], "")
 		}
 		table.PrintRow(c.name, string(t), records, rate, cpu, latency, ratio, target)
 	}

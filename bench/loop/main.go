@@ -1,5 +1,6 @@
-// Loop is the plain program that weir's endpoints are compared with. Its 50 goroutines post each line of stdin to the URLs of its
-// arguments, one after the other, and print the line with the members of the answers. Lines and answers are JSON objects.
+// Loop is the hand-written baseline with which the benchmark compares weir's calls to HTTP endpoints. It posts each
+// line of stdin to each URL among its arguments, one URL after the other, and prints the line with the fields of the
+// responses added. It works on 50 lines concurrently. Lines and responses must be JSON objects.
 package main
 
 import (
@@ -13,13 +14,13 @@ import (
 	"sync"
 )
 
-const goroutines = 50
+const concurrency = 50
 
 func main() {
-	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: goroutines}}
-	lines, rows := make(chan []byte, goroutines), make(chan []byte, goroutines)
+	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: concurrency}}
+	lines, rows := make(chan []byte, concurrency), make(chan []byte, concurrency)
 	var callers sync.WaitGroup
-	for range goroutines {
+	for range concurrency {
 		callers.Go(func() {
 			for line := range lines {
 				rows <- enrich(client, line, os.Args[1:])
@@ -31,37 +32,38 @@ func main() {
 		for in.Scan() {
 			lines <- bytes.Clone(in.Bytes())
 		}
-		check(in.Err())
+		exitOnError(in.Err())
 		close(lines)
 		callers.Wait()
 		close(rows)
 	}()
 	out := bufio.NewWriter(os.Stdout)
 	for row := range rows {
-		_, _ = out.Write(row) // Flush has the error.
+		_, _ = out.Write(row) // Flush reports any write error.
 	}
-	check(out.Flush())
+	exitOnError(out.Flush())
 }
 
-// enrich joins the texts of the objects, and parses nothing.
+// enrich posts line to each URL, and returns the line merged with the responses. It merges the JSON objects by
+// concatenating their text, without parsing them.
 func enrich(client *http.Client, line []byte, urls []string) []byte {
 	row := bytes.Clone(line)
 	for _, url := range urls {
 		response, err := client.Post(url, "application/json", bytes.NewReader(line))
-		check(err)
-		answer, err := io.ReadAll(response.Body)
-		check(err)
-		check(response.Body.Close())
-		if response.StatusCode != http.StatusOK || !bytes.HasPrefix(answer, []byte("{")) {
-			check(fmt.Errorf("%s: %s: %.80q", url, response.Status, answer))
+		exitOnError(err)
+		body, err := io.ReadAll(response.Body)
+		exitOnError(err)
+		exitOnError(response.Body.Close())
+		if response.StatusCode != http.StatusOK || !bytes.HasPrefix(body, []byte("{")) {
+			exitOnError(fmt.Errorf("%s: %s: %.80q", url, response.Status, body))
 		}
 		row[len(row)-1] = ','
-		row = append(row, bytes.TrimSpace(answer[1:])...)
+		row = append(row, bytes.TrimSpace(body[1:])...)
 	}
 	return append(row, '\n')
 }
 
-func check(err error) {
+func exitOnError(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}

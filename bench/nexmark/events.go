@@ -12,53 +12,55 @@ import (
 	"time"
 )
 
-// These follow the defaults of Nexmark.
+// These parameters follow the defaults of the Nexmark benchmark.
 const (
-	round            = 50   // events: one person, then the auctions, and then bids
-	auctionsPerRound = 3    // of these
-	openAuctions     = 100  // the newest, which get the bids
-	activePeople     = 1000 // the newest, who sell and bid
-	hotEvery         = 100  // IDs from one hot auction, seller or bidder to the next
-	lead             = 10   // IDs that are used before they exist
+	eventsPerRound   = 50 // a round is one new person, then the new auctions, and then bids
+	auctionsPerRound = 3
+	openAuctions     = 100  // bids go to this many of the newest auctions
+	activePeople     = 1000 // sellers and bidders are among this many of the newest people
+	hotIDStride      = 100  // distance between the IDs of successive hot (very popular) auctions, sellers or bidders
+	idLookahead      = 10   // events may refer to this many IDs that do not exist yet
 	firstID          = 1000
-	channels         = 10_000
-	sideRows         = 10_000
-	delayMax         = 3 * time.Second // of every tenth event; the pipelines allow for 4s
+	channelCount     = 10_000
+	sideInputRows    = 10_000          // rows of the lookup table in side.csv
+	maxEventDelay    = 3 * time.Second // every tenth event is late by up to this much; the pipelines allow 4 s
 )
 
 const (
-	// span is the time that the events cover, however many they are. A million then have Nexmark's rate, and a few still fill many windows.
-	span       = 100 * time.Second
-	timeLayout = "2006-01-02T15:04:05.000Z"
+	// eventTimeSpan is the event time that the events cover, regardless of their number. A million events then have
+	// Nexmark's rate, and a small test run still fills many windows.
+	eventTimeSpan = 100 * time.Second
+	timeLayout    = "2006-01-02T15:04:05.000Z"
 )
 
-// opening is just before midnight, so that the reports have two days.
-var opening = time.Date(2026, 3, 1, 23, 59, 15, 0, time.UTC)
+// firstEventAt is just before midnight, so that the daily reports cover two days.
+var firstEventAt = time.Date(2026, 3, 1, 23, 59, 15, 0, time.UTC)
 
-// market makes the events of an auction site, the same in every run.
-type market struct {
-	random           *rand.Rand
-	interval         time.Duration // between two events
-	urls             []string      // by channel
-	people, auctions int           // so far
+// eventGenerator produces the input of the Nexmark benchmark: the people, auctions and bids of an auction site, as JSON
+// lines. Its seed is fixed, so the events are the same in every run.
+type eventGenerator struct {
+	random                    *rand.Rand
+	interval                  time.Duration // event time between two events
+	urls                      []string      // indexed by channel
+	peopleCount, auctionCount int           // generated so far
 }
 
-func newMarket(events int) *market {
-	m := &market{random: rand.New(rand.NewPCG(1, 2)), interval: span / time.Duration(events)}
-	for i := range channels {
-		url := fmt.Sprintf("https://shop.example.com/%s/%s/%s/item.htm?query=1", m.word(3, 5), m.word(3, 5), m.word(3, 5))
+func newEventGenerator(events int) *eventGenerator {
+	g := &eventGenerator{random: rand.New(rand.NewPCG(1, 2)), interval: eventTimeSpan / time.Duration(events)}
+	for i := range channelCount {
+		url := fmt.Sprintf("https://shop.example.com/%s/%s/%s/item.htm?query=1", g.randomWord(3, 5), g.randomWord(3, 5), g.randomWord(3, 5))
 		if i%10 != 0 {
-			url += fmt.Sprint("&channel_id=", m.random.Int32())
+			url += fmt.Sprint("&channel_id=", g.random.Int32())
 		}
-		m.urls = append(m.urls, url)
+		g.urls = append(g.urls, url)
 	}
-	return m
+	return g
 }
 
-// generate writes events.jsonl and side.csv.
-func generate(dir string, events int) error {
+// generateInputs writes events.jsonl and side.csv to dir.
+func generateInputs(dir string, events int) error {
 	side := []byte("key,value\n")
-	for i := range sideRows {
+	for i := range sideInputRows {
 		side = fmt.Appendf(side, "%d,v%d\n", i, i)
 	}
 	f, err := os.Create(filepath.Join(dir, "events.jsonl"))
@@ -66,87 +68,89 @@ func generate(dir string, events int) error {
 		return err
 	}
 	w := bufio.NewWriter(f)
-	m := newMarket(events)
+	g := newEventGenerator(events)
 	for i := range events {
-		at := opening.Add(time.Duration(i) * m.interval)
-		if m.random.IntN(10) == 0 {
-			at = at.Add(-time.Duration(m.random.Int64N(int64(delayMax))))
+		eventTime := firstEventAt.Add(time.Duration(i) * g.interval)
+		if g.random.IntN(10) == 0 {
+			eventTime = eventTime.Add(-time.Duration(g.random.Int64N(int64(maxEventDelay))))
 		}
-		switch place := i % round; {
-		case place == 0:
-			m.person(w, at)
-		case place <= auctionsPerRound:
-			m.auction(w, at)
+		switch indexInRound := i % eventsPerRound; {
+		case indexInRound == 0:
+			g.writePerson(w, eventTime)
+		case indexInRound <= auctionsPerRound:
+			g.writeAuction(w, eventTime)
 		default:
-			m.bid(w, at)
+			g.writeBid(w, eventTime)
 		}
 	}
 	return errors.Join(w.Flush(), f.Sync(), f.Close(), os.WriteFile(filepath.Join(dir, "side.csv"), side, 0o644))
 }
 
-// closing writes events that close all windows of the others. Their own windows stay open, so they add no row. Each comes once for
-// each partition, in a row.
-func closing(w io.Writer) {
-	m := newMarket(1)
-	for _, event := range []func(io.Writer, time.Time){m.person, m.auction, m.bid} {
-		for range partitions {
-			event(w, opening.Add(span+time.Hour))
+// writeWindowClosingEvents writes events that lie so far in the future that they advance the watermark past all earlier
+// windows. Their own windows stay open, so they add no output rows. Each kind of event is repeated consecutively, once
+// per Kafka partition, so that every partition gets one.
+func writeWindowClosingEvents(w io.Writer) {
+	g := newEventGenerator(1)
+	for _, event := range []func(io.Writer, time.Time){g.writePerson, g.writeAuction, g.writeBid} {
+		for range kafkaPartitions {
+			event(w, firstEventAt.Add(eventTimeSpan+time.Hour))
 		}
 	}
 }
 
-func (m *market) person(w io.Writer, at time.Time) {
+func (g *eventGenerator) writePerson(w io.Writer, eventTime time.Time) {
 	fmt.Fprintf(w, `{"type":"person","id":%d,"name":"%s %s","email":"%s@example.com","card":"%016d","city":"%s","state":"%s"`,
-		firstID+m.people, m.word(3, 7), m.word(4, 9), m.word(3, 7), m.random.Int64N(1e16), m.word(4, 12),
-		[]string{"AZ", "CA", "ID", "OR", "WA", "WY"}[m.random.IntN(6)])
-	m.finish(w, at, 130)
-	m.people++
+		firstID+g.peopleCount, g.randomWord(3, 7), g.randomWord(4, 9), g.randomWord(3, 7), g.random.Int64N(1e16), g.randomWord(4, 12),
+		[]string{"AZ", "CA", "ID", "OR", "WA", "WY"}[g.random.IntN(6)])
+	g.finishEvent(w, eventTime, 130)
+	g.peopleCount++
 }
 
-func (m *market) auction(w io.Writer, at time.Time) {
-	// On average an auction lasts until it is no longer among the newest.
-	length := time.Duration(m.random.Int64N(int64(2 * m.interval * openAuctions * round / auctionsPerRound)))
-	initial := m.price()
+func (g *eventGenerator) writeAuction(w io.Writer, eventTime time.Time) {
+	// On average, an auction stays open until it is no longer among the newest ones.
+	duration := time.Duration(g.random.Int64N(int64(2 * g.interval * openAuctions * eventsPerRound / auctionsPerRound)))
+	initial := g.randomPrice()
 	fmt.Fprintf(w, `{"type":"auction","id":%d,"item":"%s","description":"%s","initial":%d,"reserve":%d,"expires":"%s","seller":%d,"category":%d`,
-		firstID+m.auctions, m.word(3, 20), m.word(3, 100), initial, initial+m.price(), at.Add(length).Format(timeLayout),
-		m.pick(m.people, activePeople, 0.75), 10+m.random.IntN(5))
-	m.finish(w, at, 390)
-	m.auctions++
+		firstID+g.auctionCount, g.randomWord(3, 20), g.randomWord(3, 100), initial, initial+g.randomPrice(), eventTime.Add(duration).Format(timeLayout),
+		g.pickID(g.peopleCount, activePeople, 0.75), 10+g.random.IntN(5))
+	g.finishEvent(w, eventTime, 390)
+	g.auctionCount++
 }
 
-func (m *market) bid(w io.Writer, at time.Time) {
-	channel := m.random.IntN(channels)
+func (g *eventGenerator) writeBid(w io.Writer, eventTime time.Time) {
+	channel := g.random.IntN(channelCount)
 	name := fmt.Sprint("channel-", channel)
-	if hot := []string{"Apple", "Google", "Facebook", "Baidu"}; m.random.IntN(2) == 0 {
+	if hot := []string{"Apple", "Google", "Facebook", "Baidu"}; g.random.IntN(2) == 0 {
 		channel %= len(hot)
 		name = hot[channel]
 	}
 	fmt.Fprintf(w, `{"type":"bid","auction":%d,"bidder":%d,"price":%d,"channel":"%s","url":"%s"`,
-		m.pick(m.auctions, openAuctions, 0.5), m.pick(m.people, activePeople, 0.75), m.price(), name, m.urls[channel])
-	m.finish(w, at, 68)
+		g.pickID(g.auctionCount, openAuctions, 0.5), g.pickID(g.peopleCount, activePeople, 0.75), g.randomPrice(), name, g.urls[channel])
+	g.finishEvent(w, eventTime, 68)
 }
 
-// finish ends an event with its time, and about so many bytes of padding.
-func (m *market) finish(w io.Writer, at time.Time, padding int) {
-	fmt.Fprintf(w, `,"time":"%s","extra":"%s"}`+"\n", at.Format(timeLayout), m.word(padding*4/5, padding*6/5))
+// finishEvent ends an event's JSON object with its timestamp and roughly padding bytes of filler.
+func (g *eventGenerator) finishEvent(w io.Writer, eventTime time.Time, padding int) {
+	fmt.Fprintf(w, `,"time":"%s","extra":"%s"}`+"\n", eventTime.Format(timeLayout), g.randomWord(padding*4/5, padding*6/5))
 }
 
-// pick returns the hot one of count IDs with the probability hot, and otherwise one of the newest.
-func (m *market) pick(count, newest int, hot float64) int {
-	if m.random.Float64() < hot {
-		return firstID + (count-1)/hotEvery*hotEvery
+// pickID chooses one of the count IDs generated so far. With probability hotProbability it returns the current hot ID,
+// and otherwise a random one of the newest.
+func (g *eventGenerator) pickID(count, newest int, hotProbability float64) int {
+	if g.random.Float64() < hotProbability {
+		return firstID + (count-1)/hotIDStride*hotIDStride
 	}
 	newest = min(newest, count)
-	return firstID + count - newest + m.random.IntN(newest+lead)
+	return firstID + count - newest + g.random.IntN(newest+idLookahead)
 }
 
-// price is in cents, from a dollar to a million, with each magnitude equally likely.
-func (m *market) price() int { return int(math.Pow(10, 2+6*m.random.Float64())) }
+// randomPrice returns a price in cents, log-uniformly distributed between one dollar and a million dollars.
+func (g *eventGenerator) randomPrice() int { return int(math.Pow(10, 2+6*g.random.Float64())) }
 
-func (m *market) word(shortest, longest int) []byte {
-	letters := make([]byte, shortest+m.random.IntN(longest-shortest+1))
-	for i := range letters {
-		letters[i] = 'a' + byte(m.random.IntN(26))
+func (g *eventGenerator) randomWord(minLen, maxLen int) []byte {
+	word := make([]byte, minLen+g.random.IntN(maxLen-minLen+1))
+	for i := range word {
+		word[i] = 'a' + byte(g.random.IntN(26))
 	}
-	return letters
+	return word
 }

@@ -1,6 +1,6 @@
-// Nexmark runs the queries q0 to q22 of the Nexmark benchmark (github.com/nexmark/nexmark) in weir and in DuckDB, over one file of
-// generated events. It checks that both give the same rows, and prints the tables of docs/figures.md. The queries with windows also
-// run over a followed file and a Kafka topic.
+// Nexmark runs queries q0 to q22 of the Nexmark benchmark (github.com/nexmark/nexmark) in weir and in DuckDB, over one
+// file of generated events. It checks that both produce the same rows, and prints the tables shown in docs/figures.md.
+// The windowed queries also run over unbounded inputs: a followed file and a Kafka topic.
 package main
 
 import (
@@ -19,120 +19,125 @@ import (
 	"weir/internal/benchharness"
 )
 
-// target is the most that the geometric mean of weir's wall times, relative to DuckDB's, should be.
-const target = 1.5
+// targetMeanRatio is the highest acceptable geometric mean of the ratios of weir's wall time to DuckDB's.
+const targetMeanRatio = 1.5
 
-type config struct {
-	site
-	events, runs int
-	only         string
-	live         bool
+// benchRunner holds the flags of one invocation of the benchmark.
+type benchRunner struct {
+	workspace
+	events, runs     int
+	queryPattern     string
+	includeUnbounded bool
 }
 
 func main() {
-	var c config
-	driver.CountFlag(&c.events, "events", 1_000_000, 1_000_000_000, "events")
-	driver.RunsFlag(&c.runs, 3)
-	flag.StringVar(&c.only, "queries", ".*", "run only the queries whose whole names match this regular expression")
-	flag.BoolVar(&c.live, "live", true, "also run the queries with windows over endless inputs")
-	flag.StringVar(&c.weir, "weir", "weir", "the program to measure: a name on PATH, or an absolute path")
+	var b benchRunner
+	driver.CountFlag(&b.events, "events", 1_000_000, 1_000_000_000, "events")
+	driver.RunsFlag(&b.runs, 3)
+	flag.StringVar(&b.queryPattern, "queries", ".*", "run only the queries whose whole names match this regular expression")
+	flag.BoolVar(&b.includeUnbounded, "live", true, "also run the queries with windows over endless inputs")
+	flag.StringVar(&b.weirPath, "weir", "weir", "the program to measure: a name on PATH, or an absolute path")
 	driver.Main("nexmark", func(ctx context.Context, scratch string) error {
-		c.dir = scratch
-		return c.run(ctx, os.Stdout)
+		b.dir = scratch
+		return b.run(ctx, os.Stdout)
 	})
 }
 
-// run prints the tables. A missed target is printed, and a wrong result is an error.
-func (c config) run(ctx context.Context, w io.Writer) error {
-	names, err := regexp.Compile("^(" + c.only + ")$")
+// run generates the events, runs the selected queries, and prints the tables to w. A missed performance target is only
+// printed, but a wrong result is an error.
+func (b benchRunner) run(ctx context.Context, w io.Writer) error {
+	names, err := regexp.Compile("^(" + b.queryPattern + ")$")
 	if err != nil {
 		return err
 	}
-	chosen := slices.DeleteFunc(queries(), func(q query) bool { return !names.MatchString(q.name) })
-	if len(chosen) == 0 {
+	selected := slices.DeleteFunc(loadQueries(), func(q query) bool { return !names.MatchString(q.name) })
+	if len(selected) == 0 {
 		return errors.New("-queries must match one of q0 to q22")
 	}
-	if err := generate(c.dir, c.events); err != nil {
+	if err := generateInputs(b.dir, b.events); err != nil {
 		return err
 	}
-	answers, err := c.printBounded(ctx, w, chosen)
-	chosen = slices.DeleteFunc(chosen, func(q query) bool { return !q.windowed() })
-	if err != nil || !c.live || len(chosen) == 0 {
+	wantRows, err := b.benchBounded(ctx, w, selected)
+	selected = slices.DeleteFunc(selected, func(q query) bool { return !q.isWindowed() })
+	if err != nil || !b.includeUnbounded || len(selected) == 0 {
 		return err
 	}
-	return c.printLive(ctx, w, chosen, answers)
+	return b.benchUnbounded(ctx, w, selected, wantRows)
 }
 
-// printBounded measures the queries over the file, and returns DuckDB's rows by the query's name.
-func (c config) printBounded(ctx context.Context, w io.Writer, chosen []query) (map[string]rows, error) {
+// benchBounded measures the queries over the file of events, and prints their table. It returns the digest of DuckDB's
+// rows for each query name.
+func (b benchRunner) benchBounded(ctx context.Context, w io.Writer, selected []query) (map[string]rowDigest, error) {
 	table := driver.NewTable(w, "query", "rows", "weir (s)", "DuckDB (s)", "ratio", "CPU ratio")
-	answers := map[string]rows{}
+	wantRows := map[string]rowDigest{}
 	var errs []error
-	var wallLogs, cpuLogs float64
-	for _, q := range chosen {
-		weir, duckdb, err := c.medians(ctx, q)
+	var wallLogSum, cpuLogSum float64
+	for _, q := range selected {
+		weir, duckdb, err := b.measureQuery(ctx, q)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", q.name, err))
 			continue
 		}
-		answers[q.name] = duckdb.rows
+		wantRows[q.name] = duckdb.rows
 		wall := weir.wall.Seconds() / duckdb.wall.Seconds()
 		cpu := weir.cpu.Seconds() / duckdb.cpu.Seconds()
-		wallLogs += math.Log(wall)
-		cpuLogs += math.Log(cpu)
-		table.PrintRow(q.name+" "+q.title, fmt.Sprint(weir.rows.count), cell(weir.wall.Seconds()), cell(duckdb.wall.Seconds()), cell(wall), cell(cpu))
+		wallLogSum += math.Log(wall)
+		cpuLogSum += math.Log(cpu)
+		table.PrintRow(q.name+" "+q.title, fmt.Sprint(weir.rows.count), formatCell(weir.wall.Seconds()), formatCell(duckdb.wall.Seconds()), formatCell(wall), formatCell(cpu))
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
-	n := float64(len(chosen))
-	mean := math.Exp(wallLogs / n)
-	table.PrintRow("geometric mean", "", "", "", cell(mean), cell(math.Exp(cpuLogs/n)))
-	if mean > target {
-		fmt.Fprintf(w, "\nThe target of %g is missed.\n", target)
+	n := float64(len(selected))
+	mean := math.Exp(wallLogSum / n)
+	table.PrintRow("geometric mean", "", "", "", formatCell(mean), formatCell(math.Exp(cpuLogSum/n)))
+	if mean > targetMeanRatio {
+		fmt.Fprintf(w, "\nThe target of %g is missed.\n", targetMeanRatio)
 	}
-	return answers, nil
+	return wantRows, nil
 }
 
-func cell(figure float64) string { return fmt.Sprintf("%.2f", figure) }
+func formatCell(value float64) string { return fmt.Sprintf("%.2f", value) }
 
-// medians measures a query in both tools. Each run of DuckDB is compared with the run of weir before it.
-func (c config) medians(ctx context.Context, q query) (weir, duckdb result, err error) {
-	runs, err := driver.RunInterleaved(ctx, c.runs, []query{q}, func(q query, _ int) (both [2]result, err error) {
-		both[0], both[1], err = c.compare(q)
+// measureQuery runs a query several times in both tools, and returns the median result of each. The rows of the two
+// tools are compared in every run.
+func (b benchRunner) measureQuery(ctx context.Context, q query) (weir, duckdb runResult, err error) {
+	runs, err := driver.RunInterleaved(ctx, b.runs, []query{q}, func(q query, _ int) (both [2]runResult, err error) {
+		both[0], both[1], err = b.runInBothTools(q)
 		return both, err
 	})
 	if err != nil {
 		return weir, duckdb, err
 	}
-	return median(runs[0], 0), median(runs[0], 1), nil
+	return medianResult(runs[0], 0), medianResult(runs[0], 1), nil
 }
 
-func median(runs [][2]result, tool int) result {
-	return result{
+// medianResult returns the median times of one tool: 0 for weir, or 1 for DuckDB.
+func medianResult(runs [][2]runResult, tool int) runResult {
+	return runResult{
 		rows: runs[0][tool].rows,
-		wall: benchharness.Median(runs, func(r [2]result) time.Duration { return r[tool].wall }),
-		cpu:  benchharness.Median(runs, func(r [2]result) time.Duration { return r[tool].cpu }),
+		wall: benchharness.Median(runs, func(r [2]runResult) time.Duration { return r[tool].wall }),
+		cpu:  benchharness.Median(runs, func(r [2]runResult) time.Duration { return r[tool].cpu }),
 	}
 }
 
-// printLive runs each query once over each endless input.
-func (c config) printLive(ctx context.Context, w io.Writer, chosen []query, answers map[string]rows) error {
-	sources, stop, err := c.openSources(ctx)
+// benchUnbounded runs each query once over each unbounded input, and prints their table.
+func (b benchRunner) benchUnbounded(ctx context.Context, w io.Writer, selected []query, wantRows map[string]rowDigest) error {
+	sources, stop, err := b.openUnboundedSources(ctx)
 	if err != nil {
 		return err
 	}
 	defer stop()
 	fmt.Fprintln(w)
 	table := driver.NewTable(w, "query", sources[0].name+" (s)", sources[1].name+" (s)")
-	for _, q := range chosen {
+	for _, q := range selected {
 		row := []string{q.name}
-		for _, from := range sources {
-			took, err := c.follow(ctx, q, from, answers[q.name])
+		for _, source := range sources {
+			elapsed, err := b.runUnbounded(ctx, q, source, wantRows[q.name])
 			if err != nil {
-				return fmt.Errorf("%s, %s: %w", q.name, from.name, err)
+				return fmt.Errorf("%s, %s: %w", q.name, source.name, err)
 			}
-			row = append(row, cell(took.Seconds()))
+			row = append(row, formatCell(elapsed.Seconds()))
 		}
 		table.PrintRow(row...)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestRowsAreThoseOfDuckDB(t *testing.T) {
+func TestAllQueriesMatchDuckDB(t *testing.T) {
 	if _, err := exec.LookPath("duckdb"); err != nil && os.Getenv("CI") == "" {
 		t.Skip("duckdb is not on PATH")
 	}
@@ -17,7 +17,7 @@ func TestRowsAreThoseOfDuckDB(t *testing.T) {
 		t.Fatalf("build weir: %v: %s", err, out)
 	}
 	var tables strings.Builder
-	c := config{site: site{weir: weir, dir: t.TempDir()}, events: 20_000, runs: 1, only: ".*", live: true}
+	c := benchRunner{workspace: workspace{weirPath: weir, dir: t.TempDir()}, events: 20_000, runs: 1, queryPattern: ".*", includeUnbounded: true}
 	if err := c.run(t.Context(), &tables); err != nil {
 		t.Fatal(err)
 	}
@@ -27,27 +27,27 @@ func TestRowsAreThoseOfDuckDB(t *testing.T) {
 }
 
 func TestOnlyEqualRowsMatch(t *testing.T) {
-	of := func(dir, lines string) (r rows) {
+	digestOf := func(dir, lines string) (r rowDigest) {
 		for line := range strings.FieldsSeq(lines) {
 			r.add(dir, []byte(line))
 		}
 		return r
 	}
-	want := of(".", `{"a":1.0,"b":2.0} {"a":3}`)
-	if err := of(".", `{"a":3} {"a":1,"b":2}`).check(want); err != nil {
+	want := digestOf(".", `{"a":1.0,"b":2.0} {"a":3}`)
+	if err := digestOf(".", `{"a":3} {"a":1,"b":2}`).verify(want); err != nil {
 		t.Error(err)
 	}
-	for name, got := range map[string]rows{
-		"another value":     of(".", `{"a":3} {"a":1.01,"b":2}`),
-		"a missing row":     of(".", `{"a":3}`),
-		"a repeated row":    of(".", `{"a":3} {"a":3} {"a":1,"b":2}`),
-		"another partition": of("day=1", `{"a":3} {"a":1,"b":2}`),
+	for name, got := range map[string]rowDigest{
+		"another value":     digestOf(".", `{"a":3} {"a":1.01,"b":2}`),
+		"a missing row":     digestOf(".", `{"a":3}`),
+		"a repeated row":    digestOf(".", `{"a":3} {"a":3} {"a":1,"b":2}`),
+		"another partition": digestOf("day=1", `{"a":3} {"a":1,"b":2}`),
 	} {
-		if got.check(want) == nil {
+		if got.verify(want) == nil {
 			t.Errorf("%s matches", name)
 		}
 	}
-	if of(".", "").check(rows{}) == nil {
+	if digestOf(".", "").verify(rowDigest{}) == nil {
 		t.Error("empty results match")
 	}
 }

@@ -13,18 +13,19 @@ import (
 )
 
 //go:embed queries
-var files embed.FS
+var queryFiles embed.FS
 
-// query is one question in both languages.
+// query is one Nexmark query, written both as a weir pipeline file and as SQL for DuckDB.
 type query struct {
 	name, title   string
 	pipeline, sql string
 }
 
-// queries returns q0 to q22. The first line of a pipeline is its title.
-func queries() (all []query) {
+// loadQueries returns q0 to q22 from the embedded files. A query's title is the comment on the first line of its
+// pipeline file.
+func loadQueries() (all []query) {
 	read := func(name string) string {
-		text, err := files.ReadFile("queries/" + name)
+		text, err := queryFiles.ReadFile("queries/" + name)
 		if err != nil {
 			panic(err)
 		}
@@ -44,38 +45,39 @@ func queries() (all []query) {
 	return all
 }
 
-// windowed reports whether the query also has rows if its input never ends.
-func (q query) windowed() bool { return strings.Contains(q.pipeline, " window: ") }
+// isWindowed reports whether the query uses windows, and therefore produces rows even if its input never ends.
+func (q query) isWindowed() bool { return strings.Contains(q.pipeline, " window: ") }
 
-// site is a directory with generated events, in which one query runs at a time.
-type site struct {
-	dir  string
-	weir string // the program
+// workspace is a directory with generated events, in which one query runs at a time.
+type workspace struct {
+	dir      string
+	weirPath string // the binary to measure
 }
 
-// result is what a run gave and took.
-type result struct {
-	rows      rows
+// runResult is the output and the cost of one run of a query.
+type runResult struct {
+	rows      rowDigest
 	wall, cpu time.Duration
 }
 
-// compare runs a query over the file of events with both tools. Different rows are an error.
-func (s site) compare(q query) (weir, duckdb result, err error) {
-	if duckdb, err = s.measure(exec.Command("duckdb", "-c", q.sql)); err != nil {
+// runInBothTools runs a query over the file of events, first in DuckDB and then in weir. It returns an error if their
+// rows differ.
+func (w workspace) runInBothTools(q query) (weir, duckdb runResult, err error) {
+	if duckdb, err = w.measureCommand(exec.Command("duckdb", "-c", q.sql)); err != nil {
 		return weir, duckdb, err
 	}
-	if err := os.WriteFile(filepath.Join(s.dir, "weir.yaml"), []byte(q.pipeline), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(w.dir, "weir.yaml"), []byte(q.pipeline), 0o644); err != nil {
 		return weir, duckdb, err
 	}
-	if weir, err = s.measure(exec.Command(s.weir, "run", "weir.yaml")); err != nil {
+	if weir, err = w.measureCommand(exec.Command(w.weirPath, "run", "weir.yaml")); err != nil {
 		return weir, duckdb, err
 	}
-	return weir, duckdb, weir.rows.check(duckdb.rows)
+	return weir, duckdb, weir.rows.verify(duckdb.rows)
 }
 
-// measure runs a command that writes rows to stdout or below the directory out.
-func (s site) measure(cmd *exec.Cmd) (r result, err error) {
-	out := filepath.Join(s.dir, "out")
+// measureCommand runs and times a command that writes its rows to stdout, or to files below the directory "out".
+func (w workspace) measureCommand(cmd *exec.Cmd) (r runResult, err error) {
+	out := filepath.Join(w.dir, "out")
 	if err := errors.Join(os.RemoveAll(out), os.Mkdir(out, 0o755)); err != nil {
 		return r, err
 	}
@@ -85,15 +87,15 @@ func (s site) measure(cmd *exec.Cmd) (r result, err error) {
 	}
 	defer stdout.Close()
 	var stderr bytes.Buffer
-	cmd.Dir = s.dir
+	cmd.Dir = w.dir
 	cmd.Stdout = stdout
 	cmd.Stderr = &stderr
-	began := time.Now()
+	startedAt := time.Now()
 	if err := cmd.Run(); err != nil {
 		return r, fmt.Errorf("%s: %w: %s", cmd.Args[0], err, &stderr)
 	}
-	r.wall = time.Since(began)
+	r.wall = time.Since(startedAt)
 	r.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-	r.rows, err = readRows(out)
+	r.rows, err = digestDirectory(out)
 	return r, err
 }

@@ -12,24 +12,26 @@ import (
 	"github.com/hibiken/asynq"
 )
 
-// asynqQueue is a Redis and some worker servers. Each server fetches one job at a time, so only several can share an fsync for that.
+// asynqQueue is the jobQueue for asynq, one of the queues that weir is compared with. It runs a Redis and one or more
+// worker servers. Each server fetches one job at a time, so fetches can share an fsync only if there are several
+// servers.
 type asynqQueue struct {
 	options
-	size int
+	serverCount int
 
-	client    *asynq.Client
-	inspector *asynq.Inspector
-	worked    atomic.Int64
+	client      *asynq.Client
+	inspector   *asynq.Inspector
+	handledJobs atomic.Int64
 }
 
-func (q *asynqQueue) start(ctx context.Context, s *site) error {
-	socket := filepath.Join(s.dir, "redis.sock")
-	err := s.serve(exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", s.dir,
+func (q *asynqQueue) start(ctx context.Context, env *runEnv) error {
+	socket := filepath.Join(env.dir, "redis.sock")
+	err := env.startServer(exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", env.dir,
 		"--appendonly", "yes", "--appendfsync", "always", "--save", ""))
 	if err != nil {
 		return err
 	}
-	err = until(ctx, func() (bool, error) {
+	err = pollUntil(ctx, func() (bool, error) {
 		conn, err := net.Dial("unix", socket)
 		if err != nil {
 			return false, err
@@ -43,7 +45,7 @@ func (q *asynqQueue) start(ctx context.Context, s *site) error {
 	q.client = asynq.NewClient(redis)
 	q.inspector = asynq.NewInspector(redis)
 	var servers []*asynq.Server
-	s.atClose(func() {
+	env.addCleanup(func() {
 		var stopping sync.WaitGroup
 		for _, server := range servers {
 			stopping.Go(server.Shutdown)
@@ -52,9 +54,9 @@ func (q *asynqQueue) start(ctx context.Context, s *site) error {
 		q.client.Close()
 		q.inspector.Close()
 	})
-	for range q.size {
-		// By default, a server sleeps for a second when it finds the queue empty.
-		server := asynq.NewServer(redis, asynq.Config{Concurrency: 100, TaskCheckInterval: pollGap, LogLevel: asynq.ErrorLevel})
+	for range q.serverCount {
+		// Set a short poll interval, because by default a server sleeps for a second when it finds the queue empty.
+		server := asynq.NewServer(redis, asynq.Config{Concurrency: 100, TaskCheckInterval: pollInterval, LogLevel: asynq.ErrorLevel})
 		if err := server.Start(q); err != nil {
 			return err
 		}
@@ -65,12 +67,12 @@ func (q *asynqQueue) start(ctx context.Context, s *site) error {
 
 // ProcessTask implements asynq.Handler.
 func (q *asynqQueue) ProcessTask(context.Context, *asynq.Task) error {
-	q.worked.Add(1)
+	q.handledJobs.Add(1)
 	return nil
 }
 
 func (q *asynqQueue) submit(ctx context.Context, _ int) error {
-	for range q.batch {
+	for range q.batchSize {
 		if _, err := q.client.EnqueueContext(ctx, asynq.NewTask("empty", []byte("{}"))); err != nil {
 			return err
 		}
@@ -79,8 +81,8 @@ func (q *asynqQueue) submit(ctx context.Context, _ int) error {
 }
 
 func (q *asynqQueue) wait(ctx context.Context) error {
-	return until(ctx, func() (bool, error) {
-		if int(q.worked.Load()) < q.jobs {
+	return pollUntil(ctx, func() (bool, error) {
+		if int(q.handledJobs.Load()) < q.jobs {
 			return false, nil
 		}
 		info, err := q.inspector.GetQueueInfo("default")
@@ -93,5 +95,5 @@ func (q *asynqQueue) verify(context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(q.same(int(q.worked.Load()), "reached a worker"), q.same(info.ProcessedTotal-info.FailedTotal, "succeeded"))
+	return errors.Join(q.checkJobCount(int(q.handledJobs.Load()), "reached a worker"), q.checkJobCount(info.ProcessedTotal-info.FailedTotal, "succeeded"))
 }

@@ -1,5 +1,6 @@
-// Queues measures empty jobs a second in weir, asynq and River. Each run starts new servers on loopback, which sync a job to disk before
-// they accept it. docs/figures.md has the method and the figures.
+// Queues measures how many no-op jobs per second weir, asynq and River complete. Each run starts fresh servers on
+// loopback, configured to sync a job to disk before they accept it. docs/figures.md describes the method and lists the
+// results.
 package main
 
 import (
@@ -15,28 +16,28 @@ import (
 	"weir/internal/benchharness"
 )
 
-// options are the flags.
+// options holds the command-line flags, which main describes.
 type options struct {
-	jobs, batch, clients, runs, conns int
-	weir, step, profiles              string
-	only                              driver.NameFilter
+	jobs, batchSize, clients, runs, poolSize int
+	weirPath, workerRole, profileDir         string
+	toolFilter                               driver.NameFilter
 }
 
-// tool is a row of the table.
+// tool is one queue configuration to measure, and one row of the result table.
 type tool struct {
-	name   string
-	needs  string  // a program without which it is skipped
-	target float64 // the least ratio to the best rival; 0: it is a rival
-	new    func() queue
+	name            string
+	requiredProgram string  // the tool is skipped if this is not on PATH
+	minRatio        float64 // target for weir's rate, relative to the fastest competitor; 0 marks a competitor
+	newQueue        func() jobQueue
 }
 
 func (o options) tools() []tool {
 	return []tool{
-		{name: "weir-1", target: 1.11, new: func() queue { return &weirQueue{options: o, size: 1} }},
-		{name: "weir-3", target: 1, new: func() queue { return &weirQueue{options: o, size: 3} }},
-		{name: "asynq-1", needs: "redis-server", new: func() queue { return &asynqQueue{options: o, size: 1} }},
-		{name: "asynq-16", needs: "redis-server", new: func() queue { return &asynqQueue{options: o, size: 16} }},
-		{name: "river", needs: "pg_virtualenv", new: func() queue { return &riverQueue{options: o} }},
+		{name: "weir-1", minRatio: 1.11, newQueue: func() jobQueue { return &weirQueue{options: o, nodeCount: 1} }},
+		{name: "weir-3", minRatio: 1, newQueue: func() jobQueue { return &weirQueue{options: o, nodeCount: 3} }},
+		{name: "asynq-1", requiredProgram: "redis-server", newQueue: func() jobQueue { return &asynqQueue{options: o, serverCount: 1} }},
+		{name: "asynq-16", requiredProgram: "redis-server", newQueue: func() jobQueue { return &asynqQueue{options: o, serverCount: 16} }},
+		{name: "river", requiredProgram: "pg_virtualenv", newQueue: func() jobQueue { return &riverQueue{options: o} }},
 	}
 }
 
@@ -44,26 +45,26 @@ func main() {
 	var o options
 	driver.CountFlag(&o.jobs, "jobs", 20_000, 1_000_000, "jobs of a run")
 	driver.CountFlag(&o.clients, "clients", 64, 1000, "concurrent clients")
-	driver.CountFlag(&o.batch, "batch", 1, 1000, "jobs that a client submits in one call; asynq has no such call")
-	driver.CountFlag(&o.conns, "conns", 8, 1000, "connections in River's pool")
+	driver.CountFlag(&o.batchSize, "batch", 1, 1000, "jobs that a client submits in one call; asynq has no such call")
+	driver.CountFlag(&o.poolSize, "conns", 8, 1000, "connections in River's pool")
 	driver.RunsFlag(&o.runs, 5)
-	o.only.RegisterFlag("tools")
-	flag.StringVar(&o.weir, "weir", "weir", "the `program` to measure")
-	flag.StringVar(&o.step, "step", `{jq: ., capacity: 1000}`, "the `role` that does the jobs in weir")
-	flag.StringVar(&o.profiles, "profiles", "", "save CPU profiles of weir's nodes in this `directory`, one for each second")
+	o.toolFilter.RegisterFlag("tools")
+	flag.StringVar(&o.weirPath, "weir", "weir", "the `program` to measure")
+	flag.StringVar(&o.workerRole, "step", `{jq: ., capacity: 1000}`, "the `role` that does the jobs in weir")
+	flag.StringVar(&o.profileDir, "profiles", "", "save CPU profiles of weir's nodes in this `directory`, one for each second")
 	driver.Main("queues", func(ctx context.Context, _ string) error { return o.run(ctx) })
 }
 
 func (o options) run(ctx context.Context) error {
-	if o.jobs < o.clients || o.jobs%o.batch != 0 {
+	if o.jobs < o.clients || o.jobs%o.batchSize != 0 {
 		return errors.New("-jobs must be at least -clients, and a multiple of -batch")
 	}
 	var tools []tool
 	for _, t := range o.tools() {
-		if !o.only.Matches(t.name) {
+		if !o.toolFilter.Matches(t.name) {
 			continue
 		}
-		if _, err := exec.LookPath(t.needs); t.needs != "" && err != nil {
+		if _, err := exec.LookPath(t.requiredProgram); t.requiredProgram != "" && err != nil {
 			fmt.Fprintf(os.Stderr, "skipped %s: %v\n", t.name, err)
 			continue
 		}
@@ -72,25 +73,26 @@ func (o options) run(ctx context.Context) error {
 	if len(tools) == 0 {
 		return errors.New("-tools selects none that is installed of weir-1, weir-3 (voters), asynq-1, asynq-16 (worker servers) and river")
 	}
-	return o.compare(ctx, tools)
+	return o.compareTools(ctx, tools)
 }
 
-// compare runs the tools in turn. A missed target is printed, and a job that is not done is an error.
-func (o options) compare(ctx context.Context, tools []tool) error {
+// compareTools measures the tools in interleaved runs, and prints the table. A missed performance target is only
+// printed, but a job that does not complete is an error.
+func (o options) compareTools(ctx context.Context, tools []tool) error {
 	rates, err := driver.RunInterleaved(ctx, o.runs, tools, func(t tool, _ int) (float64, error) {
-		took, err := o.measure(ctx, t.new())
+		times, err := o.measureRun(ctx, t.newQueue())
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", t.name, err)
 		}
-		fmt.Fprintf(os.Stderr, "%s: accepted after %.2f s, done after %.2f s\n", t.name, took.accepted.Seconds(), took.done.Seconds())
-		return float64(o.jobs) / took.done.Seconds(), nil
+		fmt.Fprintf(os.Stderr, "%s: accepted after %.2f s, done after %.2f s\n", t.name, times.accepted.Seconds(), times.done.Seconds())
+		return float64(o.jobs) / times.done.Seconds(), nil
 	})
 	if err != nil {
 		return err
 	}
 	best := 0.0
 	for i, t := range tools {
-		if t.target == 0 {
+		if t.minRatio == 0 {
 			best = max(best, median(rates[i]))
 		}
 	}
@@ -99,7 +101,7 @@ func (o options) compare(ctx context.Context, tools []tool) error {
 		rate := median(rates[i])
 		row := []string{t.name, fmt.Sprintf("%.0f", rate), fmt.Sprintf("%.0f to %.0f", slices.Min(rates[i]), slices.Max(rates[i]))}
 		if best > 0 {
-			row = append(row, fmt.Sprintf("%.2f", rate/best), driver.FormatMinTarget(rate/best, t.target, ""))
+			row = append(row, fmt.Sprintf("%.2f", rate/best), driver.FormatMinTarget(rate/best, t.minRatio, ""))
 		}
 		table.PrintRow(row...)
 	}

@@ -15,47 +15,48 @@ import (
 )
 
 const (
-	// A run may take startMax, and jobMax for each job.
-	startMax = time.Minute
-	jobMax   = 10 * time.Millisecond
-	// pollGap is short beside a run, which takes seconds.
-	pollGap = 10 * time.Millisecond
+	// The timeout of a run is baseRunTimeout, plus perJobTimeout for each job.
+	baseRunTimeout = time.Minute
+	perJobTimeout  = 10 * time.Millisecond
+	// pollInterval is short compared with a run, which takes seconds.
+	pollInterval = 10 * time.Millisecond
 )
 
-// queue is a tool with its servers and workers, for one run.
-type queue interface {
-	// start returns when the workers wait for jobs.
-	start(ctx context.Context, s *site) error
-	// submit returns when batch number n is on disk.
+// jobQueue is a queue system under test, including its servers and workers. A value is used for a single run.
+type jobQueue interface {
+	// start launches the servers and workers, and returns when the workers are waiting for jobs.
+	start(ctx context.Context, env *runEnv) error
+	// submit enqueues batch number n, and returns when its jobs are on disk.
 	submit(ctx context.Context, n int) error
-	// wait returns when the queue has stored the end of all jobs.
+	// wait returns when the queue has stored the completion of all jobs.
 	wait(ctx context.Context) error
-	// verify checks that all were done. It is not timed.
+	// verify checks that every job was executed. It is not timed.
 	verify(ctx context.Context) error
 }
 
-// timing counts from the first submit.
-type timing struct{ accepted, done time.Duration }
+// runTimes holds the time until all jobs were accepted and until all were done, counted from the first submit.
+type runTimes struct{ accepted, done time.Duration }
 
-func (o options) measure(ctx context.Context, q queue) (took timing, err error) {
-	ctx, cancel := context.WithTimeout(ctx, startMax+time.Duration(o.jobs)*jobMax)
+// measureRun starts q, submits all jobs from concurrent clients, and waits until they are done.
+func (o options) measureRun(ctx context.Context, q jobQueue) (times runTimes, err error) {
+	ctx, cancel := context.WithTimeout(ctx, baseRunTimeout+time.Duration(o.jobs)*perJobTimeout)
 	defer cancel()
 	dir, err := os.MkdirTemp("", "weir-queues-")
 	if err != nil {
-		return took, err
+		return times, err
 	}
-	s := &site{dir: dir}
-	defer s.close()
-	if err := q.start(ctx, s); err != nil {
-		return took, fmt.Errorf("start: %w", err)
+	env := &runEnv{dir: dir}
+	defer env.close()
+	if err := q.start(ctx, env); err != nil {
+		return times, fmt.Errorf("start: %w", err)
 	}
-	began := time.Now()
-	clients, submitting := errgroup.WithContext(ctx)
-	var taken atomic.Int64
+	startedAt := time.Now()
+	clients, submitCtx := errgroup.WithContext(ctx)
+	var claimedBatches atomic.Int64
 	for range o.clients {
 		clients.Go(func() error {
-			for n := int(taken.Add(1)); n <= o.jobs/o.batch; n = int(taken.Add(1)) {
-				if err := q.submit(submitting, n-1); err != nil {
+			for n := int(claimedBatches.Add(1)); n <= o.jobs/o.batchSize; n = int(claimedBatches.Add(1)) {
+				if err := q.submit(submitCtx, n-1); err != nil {
 					return err
 				}
 			}
@@ -63,67 +64,69 @@ func (o options) measure(ctx context.Context, q queue) (took timing, err error) 
 		})
 	}
 	if err := clients.Wait(); err != nil {
-		return took, fmt.Errorf("submit: %w", err)
+		return times, fmt.Errorf("submit: %w", err)
 	}
-	took.accepted = time.Since(began)
+	times.accepted = time.Since(startedAt)
 	if err := q.wait(ctx); err != nil {
-		return took, fmt.Errorf("wait: %w", err)
+		return times, fmt.Errorf("wait: %w", err)
 	}
-	took.done = time.Since(began)
-	return took, q.verify(ctx)
+	times.done = time.Since(startedAt)
+	return times, q.verify(ctx)
 }
 
-// site is the directory of a run, and what must be stopped after it.
-type site struct {
-	dir   string
-	stops []func()
+// runEnv is the temporary directory of one run, together with the cleanups that stop its servers.
+type runEnv struct {
+	dir      string
+	cleanups []func() // close calls them in reverse order
 }
 
-func (s *site) atClose(stop func()) { s.stops = append(s.stops, stop) }
+func (e *runEnv) addCleanup(stop func()) { e.cleanups = append(e.cleanups, stop) }
 
-// serve starts a server.
-func (s *site) serve(cmd *exec.Cmd) error {
-	var said bytes.Buffer
-	cmd.Stdout = &said
-	cmd.Stderr = &said
+// startServer starts a server process that is killed when the run ends. If the server has exited by itself before then,
+// its output is printed.
+func (e *runEnv) startServer(cmd *exec.Cmd) error {
+	var output bytes.Buffer
+	cmd.Stdout = &output
+	cmd.Stderr = &output
 	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	s.atClose(func() {
-		_ = cmd.Process.Kill() // It may have ended already.
+	e.addCleanup(func() {
+		_ = cmd.Process.Kill() // The server may have exited already.
 		_ = cmd.Wait()
 		if cmd.ProcessState.Exited() {
-			fmt.Fprintf(os.Stderr, "%s ended early:\n%s", cmd.Path, &said)
+			fmt.Fprintf(os.Stderr, "%s ended early:\n%s", cmd.Path, &output)
 		}
 	})
 	return nil
 }
 
-func (s *site) close() {
-	for _, stop := range slices.Backward(s.stops) {
+func (e *runEnv) close() {
+	for _, stop := range slices.Backward(e.cleanups) {
 		stop()
 	}
-	os.RemoveAll(s.dir)
+	os.RemoveAll(e.dir)
 }
 
-// until polls until reached returns true and no error.
-func until(ctx context.Context, reached func() (bool, error)) error {
+// pollUntil calls condition until it returns true and no error, or until ctx is done. An error does not end the
+// polling, but the last one is reported on timeout.
+func pollUntil(ctx context.Context, condition func() (bool, error)) error {
 	for {
-		ok, err := reached()
+		ok, err := condition()
 		if ok && err == nil {
 			return nil
 		}
 		select {
-		case <-time.After(pollGap):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
 		}
 	}
 }
 
-// same compares a count of jobs with the number that was submitted.
-func (o options) same(count int, what string) error {
+// checkJobCount returns an error unless count equals the number of submitted jobs. what completes the error's sentence.
+func (o options) checkJobCount(count int, what string) error {
 	if count != o.jobs {
 		return fmt.Errorf("%d of %d jobs %s", count, o.jobs, what)
 	}

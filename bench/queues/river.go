@@ -21,24 +21,26 @@ import (
 	"github.com/riverqueue/river/rivermigrate"
 )
 
-// spareConns are allowed beside the pool, as for River's listener.
+// spareConns is how many connections Postgres allows beyond the pool, for example for River's listener.
 const spareConns = 8
 
-// riverQueue is a Postgres and one River client.
+// riverQueue is the jobQueue for River, one of the queues that weir is compared with. It runs a Postgres and one River
+// client.
 type riverQueue struct {
 	options
 
-	pool   *pgxpool.Pool
-	client *river.Client[pgx.Tx]
-	worked atomic.Int64
+	pool        *pgxpool.Pool
+	client      *river.Client[pgx.Tx]
+	handledJobs atomic.Int64
 }
 
 type emptyJob struct{}
 
 func (emptyJob) Kind() string { return "empty" }
 
-// startPostgres starts Debian's private Postgres, which is removed when its stdin closes. It returns the connection string.
-func startPostgres(s *site, conns int) (string, error) {
+// startPostgres starts a throwaway Postgres with Debian's pg_virtualenv, and returns the connection string. The server
+// is removed when the command's stdin is closed.
+func startPostgres(env *runEnv, conns int) (string, error) {
 	const script = `[ "$(id -u)" != 0 ] || createuser --superuser root
 		echo "host=$(psql -Atc 'show unix_socket_directories') port=$PGPORT user=$(id -un) dbname=postgres"
 		cat`
@@ -49,10 +51,10 @@ func startPostgres(s *site, conns int) (string, error) {
 	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
 		return "", err
 	}
-	s.atClose(func() {
+	env.addCleanup(func() {
 		stdin.Close()
 		_, _ = io.Copy(io.Discard, stdout)
-		_ = cmd.Wait() // It reports its errors on stderr.
+		_ = cmd.Wait() // pg_virtualenv reports its errors on stderr.
 	})
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		if strings.HasPrefix(lines.Text(), "host=") {
@@ -62,15 +64,15 @@ func startPostgres(s *site, conns int) (string, error) {
 	return "", errors.New("pg_virtualenv started no Postgres")
 }
 
-func (q *riverQueue) start(ctx context.Context, s *site) error {
-	address, err := startPostgres(s, q.conns)
+func (q *riverQueue) start(ctx context.Context, env *runEnv) error {
+	address, err := startPostgres(env, q.poolSize)
 	if err != nil {
 		return err
 	}
 	if q.pool, err = pgxpool.New(ctx, address); err != nil {
 		return err
 	}
-	s.atClose(q.pool.Close)
+	env.addCleanup(q.pool.Close)
 	driver := riverpgxv5.New(q.pool)
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	migrator, err := rivermigrate.New(driver, &rivermigrate.Config{Logger: log})
@@ -82,10 +84,10 @@ func (q *riverQueue) start(ctx context.Context, s *site) error {
 	}
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(context.Context, *river.Job[emptyJob]) error {
-		q.worked.Add(1)
+		q.handledJobs.Add(1)
 		return nil
 	}))
-	// River does at most MaxWorkers jobs in each FetchCooldown. These values allow 100,000 a second.
+	// River executes at most MaxWorkers jobs per FetchCooldown. These values allow 100,000 jobs per second.
 	q.client, err = river.NewClient(driver, &river.Config{
 		Logger:            log,
 		Workers:           workers,
@@ -99,18 +101,18 @@ func (q *riverQueue) start(ctx context.Context, s *site) error {
 	if err := q.client.Start(ctx); err != nil {
 		return err
 	}
-	s.atClose(func() { _ = q.client.Stop(ctx) }) // It fails only if ctx has ended, which stops the client too.
-	return until(ctx, func() (bool, error) { return q.pool.Stat().ConstructingConns() == 0, nil })
+	env.addCleanup(func() { _ = q.client.Stop(ctx) }) // Stop fails only if ctx is done, which also stops the client.
+	return pollUntil(ctx, func() (bool, error) { return q.pool.Stat().ConstructingConns() == 0, nil })
 }
 
 func (q *riverQueue) submit(ctx context.Context, _ int) error {
-	_, err := q.client.InsertMany(ctx, slices.Repeat([]river.InsertManyParams{{Args: emptyJob{}}}, q.batch))
+	_, err := q.client.InsertMany(ctx, slices.Repeat([]river.InsertManyParams{{Args: emptyJob{}}}, q.batchSize))
 	return err
 }
 
 func (q *riverQueue) wait(ctx context.Context) error {
-	return until(ctx, func() (bool, error) {
-		if int(q.worked.Load()) < q.jobs {
+	return pollUntil(ctx, func() (bool, error) {
+		if int(q.handledJobs.Load()) < q.jobs {
 			return false, nil
 		}
 		var completed int
@@ -125,5 +127,5 @@ func (q *riverQueue) verify(ctx context.Context) error {
 	if err == nil && !durable {
 		err = errors.New("the server does not sync its commits")
 	}
-	return errors.Join(err, q.same(int(q.worked.Load()), "reached a worker"))
+	return errors.Join(err, q.checkJobCount(int(q.handledJobs.Load()), "reached a worker"))
 }

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-const pipeline = `pipeline: bench
+const pipelineTemplate = `pipeline: bench
 graph: accept -> work -> answer
 roles:
   accept: {tap: jobs}
@@ -26,24 +26,25 @@ roles:
   answer: {sink: result}
 `
 
-// settleTime lets the last node open its links.
-const settleTime = time.Second
+// settleDelay gives the last node time to open its links before the measurement starts.
+const settleDelay = time.Second
 
-var errBusy = errors.New("the queue is full")
+var errQueueFull = errors.New("the queue is full")
 
-// weirQueue is voters with data directories. Each serves all roles, and accepts an equal share of the jobs.
+// weirQueue is the jobQueue for weir: a cluster in which every node is a Raft voter with a data directory. Each node
+// runs all roles of the pipeline, and accepts an equal share of the jobs.
 type weirQueue struct {
 	options
-	size int
+	nodeCount int
 
-	nodes     []*http.Client
-	last      atomic.Pointer[[]byte] // the latest answer to a submit
-	ended     atomic.Bool
-	profiling errgroup.Group
+	nodes         []*http.Client         // one client per node, connected to the node's Unix socket
+	lastSubmitted atomic.Pointer[[]byte] // JSON of the job that was accepted last
+	finished      atomic.Bool            // set when wait returns, to stop the profiling
+	profiling     errgroup.Group
 }
 
-// status is a part of GET /v1/status.
-type status struct {
+// clusterStatus is the part of the response to GET /v1/status that the benchmark needs.
+type clusterStatus struct {
 	Voters    []string `json:"voters_there"`
 	Pipelines []struct {
 		State    string
@@ -51,71 +52,72 @@ type status struct {
 	}
 }
 
-func (q *weirQueue) start(ctx context.Context, s *site) error {
-	secret, err := exec.CommandContext(ctx, q.weir, "cluster", "secret").Output()
+func (q *weirQueue) start(ctx context.Context, env *runEnv) error {
+	secret, err := exec.CommandContext(ctx, q.weirPath, "cluster", "secret").Output()
 	if err != nil {
 		return err
 	}
-	free, err := net.ListenPacket("udp", "127.0.0.1:0")
+	portProbe, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
-	seed := free.LocalAddr().String()
+	seed := portProbe.LocalAddr().String()
 	errs := []error{
-		free.Close(),
-		os.WriteFile(filepath.Join(s.dir, "secret"), secret, 0o600),
-		os.WriteFile(filepath.Join(s.dir, "weir.yaml"), fmt.Appendf(nil, pipeline, q.step), 0o600),
-		q.startNode(s, "--listen", seed),
+		portProbe.Close(),
+		os.WriteFile(filepath.Join(env.dir, "secret"), secret, 0o600),
+		os.WriteFile(filepath.Join(env.dir, "weir.yaml"), fmt.Appendf(nil, pipelineTemplate, q.workerRole), 0o600),
+		q.startNode(env, "--listen", seed),
 	}
-	for range q.size - 1 {
-		errs = append(errs, q.startNode(s, "--listen", "127.0.0.1:0", "--join", seed))
+	for range q.nodeCount - 1 {
+		errs = append(errs, q.startNode(env, "--listen", "127.0.0.1:0", "--join", seed))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	err = until(ctx, func() (bool, error) {
-		st, err := get[status](ctx, q.nodes[0], "/v1/status")
-		return len(st.Voters) == q.size && len(st.Pipelines) == 1 && st.Pipelines[0].State == "running", err
+	err = pollUntil(ctx, func() (bool, error) {
+		st, err := getJSON[clusterStatus](ctx, q.nodes[0], "/v1/status")
+		return len(st.Voters) == q.nodeCount && len(st.Pipelines) == 1 && st.Pipelines[0].State == "running", err
 	})
 	if err != nil {
 		return err
 	}
-	time.Sleep(settleTime)
-	if q.profiles != "" {
+	time.Sleep(settleDelay)
+	if q.profileDir != "" {
 		for i := range q.nodes {
-			q.profiling.Go(func() error { return q.profile(ctx, i) })
+			q.profiling.Go(func() error { return q.saveProfiles(ctx, i) })
 		}
 	}
 	return nil
 }
 
-func (q *weirQueue) startNode(s *site, flags ...string) error {
+func (q *weirQueue) startNode(env *runEnv, flags ...string) error {
 	id := fmt.Sprint("n", len(q.nodes))
-	dir := filepath.Join(s.dir, id)
+	dir := filepath.Join(env.dir, id)
 	q.nodes = append(q.nodes, &http.Client{Transport: &http.Transport{
 		MaxIdleConnsPerHost: q.clients,
 		DisableCompression:  true,
 		DialContext:         func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", dir+".sock") },
 	}})
-	cmd := exec.Command(q.weir, "start", "--id", id, "--data-dir", dir, "--socket", dir+".sock", "--log-level", "error",
+	cmd := exec.Command(q.weirPath, "start", "--id", id, "--data-dir", dir, "--socket", dir+".sock", "--log-level", "error",
 		"--role", "accept", "--role", "work", "--role", "answer",
-		"--secret-file", filepath.Join(s.dir, "secret"), "--file", filepath.Join(s.dir, "weir.yaml"))
+		"--secret-file", filepath.Join(env.dir, "secret"), "--file", filepath.Join(env.dir, "weir.yaml"))
 	cmd.Args = append(cmd.Args, flags...)
-	return s.serve(cmd)
+	return env.startServer(cmd)
 }
 
-// profile saves a node's profiles until the run has ended. go tool pprof merges the files that it is given.
-func (q *weirQueue) profile(ctx context.Context, node int) error {
-	if err := os.MkdirAll(q.profiles, 0o777); err != nil {
+// saveProfiles saves one CPU profile per second of a node, until the run has finished. go tool pprof can merge the
+// files.
+func (q *weirQueue) saveProfiles(ctx context.Context, node int) error {
+	if err := os.MkdirAll(q.profileDir, 0o777); err != nil {
 		return err
 	}
-	for second := 0; !q.ended.Load(); second++ {
-		data, err := call(ctx, q.nodes[node], "GET", "/debug/pprof/profile?seconds=1", "")
+	for second := 0; !q.finished.Load(); second++ {
+		data, err := doRequest(ctx, q.nodes[node], "GET", "/debug/pprof/profile?seconds=1", "")
 		if err != nil {
 			return err
 		}
-		name := fmt.Sprintf("weir-%d-n%d-%d.pprof", q.size, node, second)
-		if err := os.WriteFile(filepath.Join(q.profiles, name), data, 0o666); err != nil {
+		name := fmt.Sprintf("weir-%d-n%d-%d.pprof", q.nodeCount, node, second)
+		if err := os.WriteFile(filepath.Join(q.profileDir, name), data, 0o666); err != nil {
 			return err
 		}
 	}
@@ -123,58 +125,59 @@ func (q *weirQueue) profile(ctx context.Context, node int) error {
 }
 
 func (q *weirQueue) submit(ctx context.Context, n int) error {
-	if q.batch > 1 {
-		return q.submitBatch(ctx, q.nodes[n%q.size])
+	if q.batchSize > 1 {
+		return q.submitBatch(ctx, q.nodes[n%q.nodeCount])
 	}
 	for {
-		job, err := call(ctx, q.nodes[n%q.size], "POST", "/v1/pipelines/bench/jobs", "{}")
-		if !errors.Is(err, errBusy) {
-			q.last.Store(&job)
+		job, err := doRequest(ctx, q.nodes[n%q.nodeCount], "POST", "/v1/pipelines/bench/jobs", "{}")
+		if !errors.Is(err, errQueueFull) {
+			q.lastSubmitted.Store(&job)
 			return err
 		}
-		time.Sleep(pollGap)
+		time.Sleep(pollInterval)
 	}
 }
 
-// submitBatch submits again those jobs for which the queue had no room.
+// submitBatch submits one batch. It resubmits the jobs that were rejected because the queue was full.
 func (q *weirQueue) submitBatch(ctx context.Context, node *http.Client) error {
-	for left := q.batch; ; time.Sleep(pollGap) {
-		body := `{"jobs":[` + strings.Repeat(`{"doc":{}},`, left-1) + `{"doc":{}}]}`
-		data, err := call(ctx, node, "POST", "/v1/pipelines/bench/jobs/batch", body)
-		var answer struct {
+	for remaining := q.batchSize; ; time.Sleep(pollInterval) {
+		body := `{"jobs":[` + strings.Repeat(`{"doc":{}},`, remaining-1) + `{"doc":{}}]}`
+		data, err := doRequest(ctx, node, "POST", "/v1/pipelines/bench/jobs/batch", body)
+		var response struct {
 			Outcomes []struct{ Job json.RawMessage }
 		}
-		if err := errors.Join(err, json.Unmarshal(data, &answer)); err != nil {
+		if err := errors.Join(err, json.Unmarshal(data, &response)); err != nil {
 			return err
 		}
-		for _, outcome := range answer.Outcomes {
+		for _, outcome := range response.Outcomes {
 			if job := []byte(outcome.Job); job != nil {
-				q.last.Store(&job)
-				left--
+				q.lastSubmitted.Store(&job)
+				remaining--
 			}
 		}
-		if left == 0 {
+		if remaining == 0 {
 			return nil
 		}
 	}
 }
 
-// wait begins with the last job, because polling the list would slow the node down.
+// wait first blocks on the job that was submitted last, and only then polls the job counts, because polling them during
+// the run would slow the node down.
 func (q *weirQueue) wait(ctx context.Context) error {
-	defer q.ended.Store(true)
+	defer q.finished.Store(true)
 	var last struct{ ID string }
-	if err := json.Unmarshal(*q.last.Load(), &last); err != nil {
+	if err := json.Unmarshal(*q.lastSubmitted.Load(), &last); err != nil {
 		return err
 	}
-	err := until(ctx, func() (bool, error) { // This node may not know the job yet.
-		_, err := call(ctx, q.nodes[0], "GET", "/v1/jobs/"+last.ID+"?wait=10m", "")
+	err := pollUntil(ctx, func() (bool, error) { // Retry, since this node may not know the job yet.
+		_, err := doRequest(ctx, q.nodes[0], "GET", "/v1/jobs/"+last.ID+"?wait=10m", "")
 		return true, err
 	})
 	if err != nil {
 		return err
 	}
-	return until(ctx, func() (bool, error) {
-		list, err := get[struct{ Counts map[string]int }](ctx, q.nodes[0], "/v1/jobs?limit=1&state=failed")
+	return pollUntil(ctx, func() (bool, error) {
+		list, err := getJSON[struct{ Counts map[string]int }](ctx, q.nodes[0], "/v1/jobs?limit=1&state=failed")
 		for state, count := range list.Counts {
 			if state != "done" && count > 0 {
 				return false, fmt.Errorf("%d jobs are %s", count, state)
@@ -184,24 +187,25 @@ func (q *weirQueue) wait(ctx context.Context) error {
 	})
 }
 
-// verify counts the results, since the history has only the latest jobs.
+// verify counts the lines that the pipeline has output, since the job history retains only the latest jobs.
 func (q *weirQueue) verify(ctx context.Context) error {
-	st, err := get[status](ctx, q.nodes[0], "/v1/status")
+	st, err := getJSON[clusterStatus](ctx, q.nodes[0], "/v1/status")
 	if err := errors.Join(err, q.profiling.Wait()); err != nil {
 		return err
 	}
-	return q.same(st.Pipelines[0].LinesOut, "have a result")
+	return q.checkJobCount(st.Pipelines[0].LinesOut, "have a result")
 }
 
-func get[T any](ctx context.Context, node *http.Client, path string) (answer T, err error) {
-	data, err := call(ctx, node, "GET", path, "")
+func getJSON[T any](ctx context.Context, node *http.Client, path string) (response T, err error) {
+	data, err := doRequest(ctx, node, "GET", path, "")
 	if err == nil {
-		err = json.Unmarshal(data, &answer)
+		err = json.Unmarshal(data, &response)
 	}
-	return answer, err
+	return response, err
 }
 
-func call(ctx context.Context, node *http.Client, method, path, body string) ([]byte, error) {
+// doRequest sends a request to a node's API, and returns the response body. It returns errQueueFull for status 429.
+func doRequest(ctx context.Context, node *http.Client, method, path, body string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, method, "http://weir"+path, strings.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -215,7 +219,7 @@ func call(ctx context.Context, node *http.Client, method, path, body string) ([]
 	data, err := io.ReadAll(response.Body)
 	switch {
 	case response.StatusCode == http.StatusTooManyRequests:
-		return nil, errBusy
+		return nil, errQueueFull
 	case response.StatusCode >= http.StatusMultipleChoices:
 		return nil, fmt.Errorf("%s %s: %s: %s", method, path, response.Status, data)
 	}

@@ -1,5 +1,6 @@
-// Sick measures what a slow, broken or flapping worker costs a batch. The nodes are real processes on loopback. Their workers sleep,
-// so they do not compete for cores. docs/figures.md has the method and the figures.
+// Sick measures how much an unhealthy (slow, broken or flapping) worker delays a batch of lines. The nodes are real
+// weir processes on loopback. Their workers only sleep, so they do not compete for CPU cores. docs/figures.md describes
+// the method and lists the results.
 package main
 
 import (
@@ -16,31 +17,34 @@ import (
 	"weir/bench/internal/driver"
 )
 
-// lineTime is how long a healthy worker takes for a line.
-const lineTime = 10 * time.Millisecond
+// healthyLineTime is how long a healthy worker takes per line.
+const healthyLineTime = 10 * time.Millisecond
 
-var healthy = worker{Takes: lineTime}
+var healthyWorker = workerBehavior{Takes: healthyLineTime}
 
-// trial is a batch on a new cluster.
-type trial struct {
+// scenario is a set of workers that processes one batch on a new cluster.
+type scenario struct {
 	name    string
-	workers []worker
-	ideal   bool    // It is compared with a perfect share of the lines, and not with the first trial.
-	target  float64 // the largest ratio; 0 = none
+	workers []workerBehavior
+	// compareWithIdeal compares the batch's time with that of a perfect distribution of the lines over the workers. By
+	// default it is compared with the first scenario.
+	compareWithIdeal bool
+	maxRatio         float64 // target for that comparison; 0 for none
 }
 
-func fourth(name string, w worker) trial {
-	return trial{name: name, workers: []worker{healthy, healthy, healthy, w}, target: 1.2}
+// withFourthWorker returns a scenario that adds w to three healthy workers.
+func withFourthWorker(name string, w workerBehavior) scenario {
+	return scenario{name: name, workers: []workerBehavior{healthyWorker, healthyWorker, healthyWorker, w}, maxRatio: 1.2}
 }
 
-var trials = []trial{
-	{name: "three alone", workers: []worker{healthy, healthy, healthy}, ideal: true},
-	fourth("a fourth is 3 times slower", worker{Takes: 3 * lineTime}),
-	fourth("a fourth is 30 times slower", worker{Takes: 30 * lineTime}),
-	fourth("a fourth is 300 times slower", worker{Takes: 300 * lineTime}),
-	fourth("a fourth is broken", worker{Broken: flapPeriod}),
-	fourth("a fourth is flapping", worker{Takes: lineTime, Broken: flapPeriod / 2}),
-	{name: "speeds 1, 2 and 4", workers: []worker{{Takes: 2 * lineTime}, healthy, {Takes: lineTime / 2}}, ideal: true, target: 1.15},
+var scenarios = []scenario{
+	{name: "three alone", workers: []workerBehavior{healthyWorker, healthyWorker, healthyWorker}, compareWithIdeal: true},
+	withFourthWorker("a fourth is 3 times slower", workerBehavior{Takes: 3 * healthyLineTime}),
+	withFourthWorker("a fourth is 30 times slower", workerBehavior{Takes: 30 * healthyLineTime}),
+	withFourthWorker("a fourth is 300 times slower", workerBehavior{Takes: 300 * healthyLineTime}),
+	withFourthWorker("a fourth is broken", workerBehavior{Broken: flapPeriod}),
+	withFourthWorker("a fourth is flapping", workerBehavior{Takes: healthyLineTime, Broken: flapPeriod / 2}),
+	{name: "speeds 1, 2 and 4", workers: []workerBehavior{{Takes: 2 * healthyLineTime}, healthyWorker, {Takes: healthyLineTime / 2}}, compareWithIdeal: true, maxRatio: 1.15},
 }
 
 func main() {
@@ -49,59 +53,61 @@ func main() {
 	driver.CountFlag(&lines, "lines", 6000, 1_000_000, "lines of a batch")
 	var cases driver.NameFilter
 	cases.RegisterFlag("cases")
-	if text := os.Getenv(workerVariable); text != "" {
-		if err := work(text); err != nil {
+	// The nodes start this same executable as their worker program.
+	if text := os.Getenv(workerEnvVar); text != "" {
+		if err := runWorker(text); err != nil {
 			log.Fatal(err)
 		}
 		return
 	}
 	driver.Main("sick", func(ctx context.Context, _ string) error {
 		found, findErr := exec.LookPath(*program)
-		weir, pathErr := filepath.Abs(found)
+		weirPath, pathErr := filepath.Abs(found)
 		if err := errors.Join(findErr, pathErr); err != nil {
 			return err
 		}
-		return compare(ctx, weir, lines, cases)
+		return runScenarios(ctx, weirPath, lines, cases)
 	})
 }
 
-// compare runs the first trial, and those that cases selects. A missed target is printed, and a wrong or missing result is an error.
-func compare(ctx context.Context, weir string, lines int, cases driver.NameFilter) error {
+// runScenarios runs the first scenario, which is the baseline, and then those that cases selects. A missed performance
+// target is only printed, but a wrong or missing result is an error.
+func runScenarios(ctx context.Context, weirPath string, lines int, cases driver.NameFilter) error {
 	table := driver.NewTable(os.Stdout, "workers", "batch", "relative to", "target")
-	var alone time.Duration
+	var baseline time.Duration
 	var errs []error
-	for i, t := range trials {
-		if i > 0 && !cases.Matches(t.name) {
+	for i, s := range scenarios {
+		if i > 0 && !cases.Matches(s.name) {
 			continue
 		}
-		took, err := measure(ctx, weir, t.workers, lines)
+		elapsed, err := measureBatch(ctx, weirPath, s.workers, lines)
 		if err != nil {
-			table.PrintRow(t.name, "failed")
-			errs = append(errs, fmt.Errorf("%s: %w", t.name, err))
+			table.PrintRow(s.name, "failed")
+			errs = append(errs, fmt.Errorf("%s: %w", s.name, err))
 			if i == 0 || ctx.Err() != nil {
 				break
 			}
 			continue
 		}
 		if i == 0 {
-			alone = took
+			baseline = elapsed
 		}
-		table.PrintRow(t.row(took, alone, lines)...)
+		table.PrintRow(s.tableRow(elapsed, baseline, lines)...)
 	}
 	return errors.Join(errs...)
 }
 
-// row returns the cells of the table.
-func (t trial) row(took, alone time.Duration, lines int) []string {
-	base := trials[0].name
-	ratio := took.Seconds() / alone.Seconds()
-	if t.ideal {
+// tableRow returns the cells of the scenario's row in the result table.
+func (s scenario) tableRow(elapsed, baseline time.Duration, lines int) []string {
+	baseName := scenarios[0].name
+	ratio := elapsed.Seconds() / baseline.Seconds()
+	if s.compareWithIdeal {
 		rate := 0.0
-		for _, w := range t.workers {
+		for _, w := range s.workers {
 			rate += 1 / w.Takes.Seconds()
 		}
-		base = "ideal"
-		ratio = took.Seconds() * rate / float64(lines)
+		baseName = "ideal"
+		ratio = elapsed.Seconds() * rate / float64(lines)
 	}
-	return []string{t.name, fmt.Sprintf("%.1f s", took.Seconds()), fmt.Sprintf("%s: %.2f", base, ratio), driver.FormatMaxTarget(ratio, t.target, "")}
+	return []string{s.name, fmt.Sprintf("%.1f s", elapsed.Seconds()), fmt.Sprintf("%s: %.2f", baseName, ratio), driver.FormatMaxTarget(ratio, s.maxRatio, "")}
 }

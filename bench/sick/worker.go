@@ -10,33 +10,34 @@ import (
 )
 
 const (
-	// workerVariable makes this program a worker. It holds the worker as JSON, and each node passes its own on.
-	workerVariable = "SICK_WORKER"
-	// flapPeriod lets a worker break and recover five times in a batch.
+	// workerEnvVar, if set, makes this executable act as a worker program. It holds a workerBehavior as JSON. Each node has
+	// its own value, which its worker inherits.
+	workerEnvVar = "SICK_WORKER"
+	// flapPeriod is short enough for a flapping worker to break and recover five times during a batch.
 	flapPeriod = 4 * time.Second
 )
 
-// worker is how the program behaves on one node.
-type worker struct {
-	Takes  time.Duration // for a line
-	Broken time.Duration // For so long in each flapPeriod, it dies at any line.
+// workerBehavior describes how slow or faulty the benchmark's worker program is on one node.
+type workerBehavior struct {
+	Takes  time.Duration // processing time per line
+	Broken time.Duration // for this long in each flapPeriod, the worker exits with an error on any line
 }
 
-// work copies lines from stdin to stdout.
-func work(text string) error {
-	var w worker
-	if err := json.Unmarshal([]byte(text), &w); err != nil {
-		return fmt.Errorf("read %s: %w", workerVariable, err)
+// runWorker copies lines from stdin to stdout, with the delays and failures of the given behavior.
+func runWorker(behaviorJSON string) error {
+	var w workerBehavior
+	if err := json.Unmarshal([]byte(behaviorJSON), &w); err != nil {
+		return fmt.Errorf("read %s: %w", workerEnvVar, err)
 	}
-	var overslept time.Duration // The next sleep is that much shorter, so that the average is exact.
+	var overslept time.Duration // The next sleep is shortened by this much, so that the average is exact.
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
-		began := time.Now()
-		if time.Duration(began.UnixNano())%flapPeriod < w.Broken {
+		startedAt := time.Now()
+		if time.Duration(startedAt.UnixNano())%flapPeriod < w.Broken {
 			return errors.New("this worker is broken")
 		}
 		time.Sleep(w.Takes - overslept)
-		overslept += time.Since(began) - w.Takes
+		overslept += time.Since(startedAt) - w.Takes
 		fmt.Println(lines.Text())
 	}
 	return lines.Err()

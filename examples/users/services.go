@@ -1,5 +1,5 @@
-// Command users is two slow services for the example. Each adds a field to the user that is posted to it: POST /facebook
-// answers {"id":7} with {"id":7,"fb":"f7"}, and POST /twitter with {"id":7,"tw":"t7"}.
+// Command users provides two slow HTTP services for the example pipelines. Each adds a field to the user that is posted
+// to it. Given {"id":7}, POST /facebook responds with {"id":7,"fb":"f7"}, and POST /twitter with {"id":7,"tw":"t7"}.
 package main
 
 import (
@@ -23,17 +23,17 @@ func main() {
 	log.Fatal(http.ListenAndServe("127.0.0.1:8750", nil))
 }
 
-// serve answers at most 500 requests a second, and refuses the others with 429.
-func serve(path string, add func(*user)) {
-	var asked atomic.Int64
-	go func() { // until the program ends
+// serve registers a service that accepts at most 500 requests per second, and rejects further ones with status 429.
+func serve(pattern string, addField func(*user)) {
+	var requestsThisSecond atomic.Int64
+	go func() { // This goroutine runs until the program exits.
 		for range time.Tick(time.Second) {
-			asked.Store(0)
+			requestsThisSecond.Store(0)
 		}
 	}()
-	http.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+	http.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(5 * time.Millisecond)
-		if asked.Add(1) > 500 {
+		if requestsThisSecond.Add(1) > 500 {
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "too fast", http.StatusTooManyRequests)
 			return
@@ -43,7 +43,7 @@ func serve(path string, add func(*user)) {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		add(&u)
+		addField(&u)
 		json.NewEncoder(w).Encode(u)
 	})
 }

@@ -1,5 +1,6 @@
-// Package driver is what the five benchmark programs share: how they start and end, their common flags, the turns of their tools, and
-// their tables. Each program says only what a run of a tool is, and what its rows show.
+// Package driver holds the code that the five benchmark programs share: startup and cleanup, common flags, interleaved
+// runs of the tools being compared, and result tables. Each program only defines how to measure one run of a tool, and
+// what its table rows show.
 package driver
 
 import (
@@ -16,16 +17,17 @@ import (
 	"syscall"
 )
 
-// Main parses the flags, calls run with a new directory, and removes that. A signal ends the context, and an error exits with 1.
+// Main is the entry point of a benchmark program. It parses the flags, calls run with a new temporary directory, and
+// removes that directory afterwards. A signal cancels the context. If run fails, the process exits with code 1.
 func Main(name string, run func(ctx context.Context, scratch string) error) {
 	flag.Parse()
-	if err := inScratch(name, run); err != nil {
+	if err := runInScratchDir(name, run); err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", name, err)
 		os.Exit(1)
 	}
 }
 
-func inScratch(name string, run func(context.Context, string) error) error {
+func runInScratchDir(name string, run func(context.Context, string) error) error {
 	if flag.NArg() > 0 {
 		return errors.New("it takes flags, and no arguments")
 	}
@@ -39,38 +41,40 @@ func inScratch(name string, run func(context.Context, string) error) error {
 	return run(ctx, scratch)
 }
 
-// NameFilter selects rows by a regular expression. Its zero value selects all.
-type NameFilter struct{ names *regexp.Regexp }
+// NameFilter selects jobs, cases or tools by a regular expression on their names. The zero value selects everything.
+type NameFilter struct{ pattern *regexp.Regexp }
 
-// RegisterFlag defines the flag that sets f. what is its name, and says what it selects, such as jobs.
-func (f *NameFilter) RegisterFlag(what string) {
-	flag.Func(what, "run only the "+what+" whose names match this regular `expression`", func(text string) (err error) {
-		f.names, err = regexp.Compile(text)
+// RegisterFlag defines the command-line flag that sets f. flagName is a plural noun such as "jobs", since the help text
+// also uses it to describe what is selected.
+func (f *NameFilter) RegisterFlag(flagName string) {
+	flag.Func(flagName, "run only the "+flagName+" whose names match this regular `expression`", func(text string) (err error) {
+		f.pattern, err = regexp.Compile(text)
 		return err
 	})
 }
 
-// Matches reports whether a name is selected.
-func (f NameFilter) Matches(name string) bool { return f.names == nil || f.names.MatchString(name) }
+// Matches reports whether the filter selects name.
+func (f NameFilter) Matches(name string) bool { return f.pattern == nil || f.pattern.MatchString(name) }
 
-// CountFlag defines a flag for a number from 1 to most, and gives n its default.
-func CountFlag(n *int, name string, value, most int, usage string) {
-	*n = value
-	flag.Func(name, fmt.Sprintf("the `number` of %s (default %d)", usage, value), func(text string) (err error) {
-		if *n, err = strconv.Atoi(text); err != nil || *n < 1 || *n > most {
-			return fmt.Errorf("it must be from 1 to %d", most)
+// CountFlag defines a flag for an integer from 1 to maxValue, and sets *n to its default.
+func CountFlag(n *int, name string, defaultValue, maxValue int, usage string) {
+	*n = defaultValue
+	flag.Func(name, fmt.Sprintf("the `number` of %s (default %d)", usage, defaultValue), func(text string) (err error) {
+		if *n, err = strconv.Atoi(text); err != nil || *n < 1 || *n > maxValue {
+			return fmt.Errorf("it must be from 1 to %d", maxValue)
 		}
 		return nil
 	})
 }
 
-// RunsFlag defines the flag -runs.
-func RunsFlag(n *int, value int) {
-	CountFlag(n, "runs", value, 1000, "runs of each tool, whose median counts")
+// RunsFlag defines the -runs flag.
+func RunsFlag(n *int, defaultValue int) {
+	CountFlag(n, "runs", defaultValue, 1000, "runs of each tool, whose median counts")
 }
 
-// RunInterleaved lets the tools take turns, so that a machine whose speed drifts slows all of them alike. It returns the results of each tool. One
-// that fails has none, and gets no further turn.
+// RunInterleaved measures each tool runs times in round-robin order, so that drift in the machine's speed affects all
+// tools equally. It returns the results indexed by tool and run. A tool that fails is not run again, and its earlier
+// results are discarded.
 func RunInterleaved[Tool, Result any](ctx context.Context, runs int, tools []Tool, measure func(t Tool, run int) (Result, error)) ([][]Result, error) {
 	results, errs := make([][]Result, len(tools)), make([]error, len(tools))
 	for run := range runs {
@@ -91,13 +95,13 @@ func RunInterleaved[Tool, Result any](ctx context.Context, runs int, tools []Too
 	return results, errors.Join(errs...)
 }
 
-// Table is a table of Markdown that is printed row by row.
+// Table prints a Markdown table one row at a time, so that results appear as soon as they are measured.
 type Table struct {
 	w       io.Writer
 	columns int
 }
 
-// NewTable prints the head of a table.
+// NewTable prints the table's header.
 func NewTable(w io.Writer, columns ...string) Table {
 	t := Table{w, len(columns)}
 	t.PrintRow(columns...)
@@ -105,22 +109,23 @@ func NewTable(w io.Writer, columns ...string) Table {
 	return t
 }
 
-// PrintRow prints a row. The cells that it lacks are empty.
+// PrintRow prints a row, padded with empty cells to the width of the table.
 func (t Table) PrintRow(cells ...string) {
 	fmt.Fprintf(t.w, "| %s |%s\n", strings.Join(cells, " | "), strings.Repeat(" |", t.columns-len(cells)))
 }
 
-// FormatMaxTarget says whether a figure stays within its target. A target of 0 is none.
-func FormatMaxTarget(figure, target float64, unit string) string {
-	return verdict(figure <= target, target, unit)
+// FormatMaxTarget returns the table cell for an upper limit: the target, marked as missed if value exceeds it. A target
+// of 0 means that there is none, and gives an empty cell.
+func FormatMaxTarget(value, target float64, unit string) string {
+	return formatTarget(value <= target, target, unit)
 }
 
-// FormatMinTarget says whether a figure reaches its target. A target of 0 is none.
-func FormatMinTarget(figure, target float64, unit string) string {
-	return verdict(figure >= target, target, unit)
+// FormatMinTarget is like FormatMaxTarget, for a lower limit.
+func FormatMinTarget(value, target float64, unit string) string {
+	return formatTarget(value >= target, target, unit)
 }
 
-func verdict(met bool, target float64, unit string) string {
+func formatTarget(met bool, target float64, unit string) string {
 	switch {
 	case target == 0:
 		return ""

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestFailedToolGetsNoFurtherTurn(t *testing.T) {
+func TestFailedToolIsNotRunAgain(t *testing.T) {
 	var order []string
 	failure := errors.New("it broke")
 	results, err := RunInterleaved(t.Context(), 3, []string{"a", "b"}, func(tool string, run int) (int, error) {
@@ -22,7 +22,7 @@ func TestFailedToolGetsNoFurtherTurn(t *testing.T) {
 	}
 }
 
-func TestTable(t *testing.T) {
+func TestTablePadsRowsAndMarksMissedTargets(t *testing.T) {
 	var got strings.Builder
 	table := NewTable(&got, "job", "time", "rate")
 	table.PrintRow("a", FormatMaxTarget(2, 1.5, " s"), FormatMinTarget(2, 1.5, ""))

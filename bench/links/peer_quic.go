@@ -10,7 +10,8 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// quicWindowBytes is the window of the stream and of the connection from the start. It allows 1.3 GB/s at 50 ms of round trip.
+// quicWindowBytes is the initial and maximum flow-control window of both the stream and the connection. It allows
+// 1.3 GB/s at a round-trip time of 50 ms.
 const quicWindowBytes = 64 << 20
 
 func (p *peer) quicConfig() *quic.Config {
@@ -21,14 +22,15 @@ func (p *peer) quicConfig() *quic.Config {
 	}
 }
 
-// dialQUIC writes to one stream, without frames or acks of its own.
-func (p *peer) dialQUIC() (sender, error) {
+// dialQUIC opens the sending end of the raw QUIC benchmark, which shows the throughput of the transport below weir's
+// links. It writes to a single stream, and adds no framing or acks.
+func (p *peer) dialQUIC() (recordSender, error) {
 	c, err := quic.DialAddr(context.Background(), p.Join, p.tls, p.quicConfig())
 	if err != nil {
-		return sender{}, err
+		return recordSender{}, err
 	}
 	s, err := c.OpenUniStream()
-	return sender{
+	return recordSender{
 		send: func(body []byte) error {
 			_, err := s.Write(body)
 			return err
@@ -37,6 +39,7 @@ func (p *peer) dialQUIC() (sender, error) {
 	}, err
 }
 
+// listenQUIC starts the receiving end, and returns its address. Every p.Size bytes of the stream count as one record.
 func (p *peer) listenQUIC() (string, error) {
 	l, err := quic.ListenAddr(net.JoinHostPort(p.Host, "0"), p.tls, p.quicConfig())
 	if err != nil {
@@ -44,12 +47,12 @@ func (p *peer) listenQUIC() (string, error) {
 	}
 	go func() {
 		c, err := l.Accept(context.Background())
-		fatal(err)
+		exitOnError(err)
 		s, err := c.AcceptUniStream(context.Background())
-		fatal(err)
-		for body := make([]byte, p.Size); ; p.take(body) {
+		exitOnError(err)
+		for body := make([]byte, p.Size); ; p.countRecord(body) {
 			if _, err := io.ReadFull(s, body); err != nil {
-				return // The parent sees that the rest has not arrived.
+				return // The parent notices that the remaining records have not arrived.
 			}
 		}
 	}()

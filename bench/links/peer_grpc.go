@@ -15,16 +15,17 @@ import (
 )
 
 const (
-	// grpcWindowBytes is the flow control window. It is the most that gRPC's own estimate grows to.
+	// grpcWindowBytes is the flow-control window. It is the largest value that gRPC's own estimator would reach.
 	grpcWindowBytes = 16 << 20
-	// grpcBufferBytes is what gRPC reads and writes its socket by. The default is 32 KiB.
+	// grpcBufferBytes is the size of gRPC's socket read and write buffers. The default is 32 KiB.
 	grpcBufferBytes = 256 << 10
-	// grpcRecordBytesMax is more than the largest record.
-	grpcRecordBytesMax = 32 << 20
+	// maxGRPCRecordBytes is the limit on a message's size. It exceeds the largest record of any case.
+	maxGRPCRecordBytes = 32 << 20
 )
 
-// rawCodec sends a *[]byte without a copy. It receives into a func([]byte), which gets the message in one piece from gRPC's pool,
-// as the codec of protobuf does.
+// rawCodec is a gRPC codec that passes bytes through, so that serialization does not count against gRPC. Marshal takes
+// a *[]byte, and does not copy it. Unmarshal takes a func([]byte), and calls it with the message in one contiguous
+// buffer from gRPC's pool, which is also how the protobuf codec reads a message.
 type rawCodec struct{}
 
 func (rawCodec) Name() string { return "raw" }
@@ -34,22 +35,23 @@ func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
-	defer whole.Free()
-	v.(func([]byte))(whole.ReadOnlyData())
+	contiguous := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer contiguous.Free()
+	v.(func([]byte))(contiguous.ReadOnlyData())
 	return nil
 }
 
-// dialGRPC opens one stream. Each record is a message, and each message that comes back is the number of records that have arrived.
-func (p *peer) dialGRPC() (sender, error) {
+// dialGRPC opens the sending end of the gRPC benchmark, a single bidirectional stream. Each record is one message. Each
+// message from the receiver is a cumulative ack: the number of records that have arrived.
+func (p *peer) dialGRPC() (recordSender, error) {
 	c, err := grpc.NewClient("passthrough:///"+p.Join, grpc.WithTransportCredentials(credentials.NewTLS(p.tls)), grpc.WithNoProxy(),
 		grpc.WithWriteBufferSize(grpcBufferBytes), grpc.WithReadBufferSize(grpcBufferBytes), grpc.WithDisableRetry())
 	if err != nil {
-		return sender{}, err
+		return recordSender{}, err
 	}
 	s, err := c.NewStream(context.Background(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/links/Records", grpc.ForceCodecV2(rawCodec{}))
 	if err != nil {
-		return sender{}, err
+		return recordSender{}, err
 	}
 	var acked atomic.Uint64
 	go func() {
@@ -57,7 +59,7 @@ func (p *peer) dialGRPC() (sender, error) {
 		for s.RecvMsg(ack) == nil {
 		}
 	}()
-	return sender{
+	return recordSender{
 		send: func(body []byte) error { return s.SendMsg(&body) },
 		flush: func(sent uint64) error {
 			for acked.Load() < sent && s.Context().Err() == nil {
@@ -68,36 +70,37 @@ func (p *peer) dialGRPC() (sender, error) {
 	}, nil
 }
 
+// listenGRPC starts the receiving end of the gRPC benchmark, and returns its address.
 func (p *peer) listenGRPC() (string, error) {
 	l, err := net.Listen("tcp", net.JoinHostPort(p.Host, "0"))
 	if err != nil {
 		return "", err
 	}
-	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(p.tls)), grpc.ForceServerCodecV2(rawCodec{}), grpc.MaxRecvMsgSize(grpcRecordBytesMax),
+	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(p.tls)), grpc.ForceServerCodecV2(rawCodec{}), grpc.MaxRecvMsgSize(maxGRPCRecordBytes),
 		grpc.StaticStreamWindowSize(grpcWindowBytes), grpc.StaticConnWindowSize(grpcWindowBytes),
 		grpc.WriteBufferSize(grpcBufferBytes), grpc.ReadBufferSize(grpcBufferBytes), grpc.UnknownServiceHandler(p.receiveGRPC))
-	go func() { fatal(server.Serve(l)) }()
+	go func() { exitOnError(server.Serve(l)) }()
 	return l.Addr().String(), nil
 }
 
-// receiveGRPC takes records, and acks them cumulatively, at most once in a millisecond.
+// receiveGRPC counts the records of a stream, and acks them cumulatively, at most once per millisecond.
 func (p *peer) receiveGRPC(_ any, s grpc.ServerStream) error {
-	news := make(chan struct{}, 1)
-	defer close(news)
+	recordArrived := make(chan struct{}, 1)
+	defer close(recordArrived)
 	go func() {
-		for range news {
+		for range recordArrived {
 			ack := binary.BigEndian.AppendUint64(nil, p.arrived.Load())
-			_ = s.SendMsg(&ack) // RecvMsg fails too if the stream has broken.
+			_ = s.SendMsg(&ack) // If the stream is broken, RecvMsg fails too.
 			time.Sleep(time.Millisecond)
 		}
 	}()
-	take := func(body []byte) { p.take(body) }
+	onRecord := func(body []byte) { p.countRecord(body) }
 	for {
-		if err := s.RecvMsg(take); err != nil {
+		if err := s.RecvMsg(onRecord); err != nil {
 			return err
 		}
 		select {
-		case news <- struct{}{}:
+		case recordArrived <- struct{}{}:
 		default:
 		}
 	}

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"strings"
+	"time"
+)
+
+// wideColumns is the number of fields in a line of the "wide" inputs, which measure how cheaply a tool skips fields
+// that it does not need. Wide inputs have fewer lines, so that all input files are about the same size.
+const wideColumns = 60
+
+var orderTags = []string{"new", "gift", "sale", "bulk", "express", "return", "b2b", "app"}
+
+// writeOrder writes one line of orders.jsonl: a nested document with an array of strings and an array of objects. The
+// contents are derived from r, so they are the same in every run.
+func writeOrder(w io.Writer, r webRequest) {
+	rng := rand.New(rand.NewPCG(2, uint64(r.id)))
+	var labels, items []string
+	for range 1 + rng.IntN(4) {
+		labels = append(labels, `"`+orderTags[rng.IntN(len(orderTags))]+`"`)
+	}
+	for i := range 1 + rng.IntN(3) {
+		price := 4*rng.IntN(2500) + i // Prices within an order are distinct, so that all tools sort the items identically.
+		items = append(items, fmt.Sprintf(`{"sku":"S%d","qty":%d,"price":%d}`, rng.IntN(5000), 1+rng.IntN(9), price))
+	}
+	fmt.Fprintf(w, `{"id":%d,"ts":%q,"email":"user%d@%s.example","tags":[%s],"items":[%s]}`+"\n",
+		r.id, r.receivedAt.Format(time.RFC3339), r.user, strings.ToLower(r.country), strings.Join(labels, ","), strings.Join(items, ","))
+}
+
+// joinWideCells calls cell for each column of a wide line, and joins the results with commas.
+func joinWideCells(cell func(column int) string) string {
+	cells := make([]string, wideColumns)
+	for i := range cells {
+		cells[i] = cell(i)
+	}
+	return strings.Join(cells, ",")
+}
+
+func wideHeader() string {
+	return joinWideCells(func(i int) string { return fmt.Sprint("c", i) }) + "\n"
+}
+
+func writeWideJSON(w io.Writer, r webRequest) {
+	fmt.Fprintf(w, "{%s}\n", joinWideCells(func(i int) string {
+		if i%2 == 0 {
+			return fmt.Sprintf(`"c%d":%d`, i, (r.bytes+i*r.user)%10_000)
+		}
+		return fmt.Sprintf(`"c%d":"%s-%d"`, i, r.country, (r.user+i)%50)
+	}))
+}
+
+func writeWideCSV(w io.Writer, r webRequest) {
+	fmt.Fprintln(w, joinWideCells(func(i int) string {
+		if i%2 == 0 {
+			return fmt.Sprint((r.bytes + i*r.user) % 10_000)
+		}
+		return fmt.Sprint(r.country, "-", (r.user+i)%50)
+	}))
+}
