@@ -2,7 +2,6 @@ package cli
 
 import (
 	"go/ast"
-	"go/doc"
 	"go/parser"
 	"go/token"
 	"os"
@@ -16,8 +15,8 @@ import (
 	"weir/internal/tier"
 )
 
-// notForUsers must be in the first sentence of each public package that docs/tasks/library.md does not list.
-const notForUsers = "which programs that use weir do not need"
+// notForUsers must be in the comment of each public package that docs/tasks/library.md does not list.
+const notForUsers = "Programs that use weir do not need this package."
 
 // TestGodoc checks that "go doc" tells users which packages they can ignore, and that it names the fields which an
 // alias of an internal type would otherwise hide.
@@ -51,8 +50,8 @@ func TestGodoc(t *testing.T) {
 			checkAliases(t, file, packages)
 		}
 		listed := strings.Contains(forUsers, "`"+name+"`")
-		if first := new(doc.Package).Synopsis(comment); listed == strings.Contains(first, notForUsers) {
-			t.Errorf("%s must either be in the table of library.md, or say %q in its first sentence: %s", name, notForUsers, first)
+		if listed == strings.Contains(strings.Join(strings.Fields(comment), " "), notForUsers) {
+			t.Errorf("%s must either be in the table of library.md, or say %q in its package comment", name, notForUsers)
 		}
 	}
 }

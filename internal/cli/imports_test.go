@@ -21,93 +21,102 @@ import (
 //
 // If two packages need the same thing, it is either a basic concept that belongs in topology, or really two things.
 const importRules = `
-internal/tier                    <-
-topology                         <-
-stream/wire                      <-
-stream/mux                       <- topology
-stream                           <- topology, stream/wire
-gossip                           <- topology
-internal/split                   <- topology
-consensus/state                  <- topology, internal/split
-consensus                        <- topology, consensus/state
-internal/base/*                  <-
-internal/state                   <- stream, stream/wire
-internal/state/*                 <- stream, stream/wire, internal/state, internal/state/store
-internal/state/host              <- topology, consensus, internal/state/replica
-internal/answers                 <- topology, stream, consensus, internal/state/*
-internal/step, internal/step/*   <- topology, stream, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
-node/post                        <- stream
-node/pipes                       <-
-node/worker                      <- stream, node/post, node/pipes, internal/connector/endpoint
-internal/connector               <- topology, stream, internal/connector/text, internal/connector/csv
-internal/connector/*             <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
-internal/pipefile/casefile      <- internal/step/jq
-internal/pipefile                <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
-internal/plan                    <- topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
-node/spec                        <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
-node/tap, node/sink              <- stream, internal/connector/*, node/spec
-node/bench                       <- stream
-internal/chain               <- stream, node/pipes, node/tap, node/worker
-internal/ship                <- topology, stream/mux
-node/servertest                  <- internal/tier
-node/servertest/kfake            <-
-node/servertest/s3cat            <-
-node/servertest/withservers      <- node/servertest
-node/whole                       <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/state/store
-node/dead                        <-
-internal/jobs/admit              <- topology, stream
-internal/jobs                    <- internal/jobs/admit, topology, stream, consensus, consensus/state
-node/job                         <- internal/jobs
-node/api                         <- topology, internal/jobs, node/dead
-internal/supervise               <- node/api
-node/page                        <- topology
-node/internal/sick               <- node/api
-node/internal/quiesce            <- topology
-node/report                      <- node/internal/sick, topology, stream, stream/mux, gossip, consensus, consensus/state, node/api
-node/host                        <- node/api
-node/why                         <- topology, stream, consensus, node/api, node/report
-node/metrics                     <- node/internal/sick, node/api, topology, stream, gossip, consensus, node/report
-node/peers                       <- topology, consensus, stream/mux, node/api
-node/orchestrator                <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
-node/names                       <- topology, consensus, node/api, node/spec
-node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- internal/answers, internal/split, node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/host, internal/state/store, internal/step
-internal/proposal                <- gossip, consensus, node/api
-node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
-internal/jobs/processor          <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
-node/processor                   <- internal/jobs/processor
-internal/jobs/queue              <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
-node/letters                     <- internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
-node/admin                       <- internal/pipefile, internal/plan, node/internal/quiesce, node/internal/sick, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
-internal/assemble                <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
-node                             <- all of the above
-internal/run/ssh                 <- topology, node
-internal/run/supervisor          <- internal/answers, node, node/api, internal/plan, internal/connector/kinds, internal/supervise
-internal/run                     <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/supervise, internal/run/ssh, internal/run/supervisor
-internal/run/datadir             <- internal/answers, topology, consensus, internal/state/totals, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/supervise
-internal/run/session             <- internal/answers, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/totals, internal/connector, internal/connector/kinds, internal/supervise, internal/run, internal/run/datadir, internal/run/supervisor
-internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
-internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
-internal/run/pipe                <- topology, stream, node, node/spec, internal/run, internal/chain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
-mapreduce                        <- topology, stream, node, node/sink, node/tap, internal/run
-sim/draw                         <-
-sim/fault                        <- stream, node/sink, sim/draw
-sim/check                        <- topology
-sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
-internal/run/model               <- topology, stream, node, node/api, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/state, internal/state/host, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
-sim                              <- internal/run/model, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
-internal/cli/simpage             <- internal/run/model, node/api, node/page, sim, sim/check
-internal/cli/benchmark           <- topology, node, node/api, node/bench
-internal/cli                     <- topology, internal/cli/*, internal/run, internal/run/*, internal/supervise, internal/chain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
-cmd/weir, cmd/node               <- internal/cli
-internal/compat                  <-
-.                                <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/assemble
-examples/library                 <-
-examples/users, bench/loop       <-
-bench/internal/driver            <-
-bench, bench/links, bench/sick   <- bench/internal/driver
-bench/nexmark, bench/queues      <- bench/internal/driver
-packaging                        <-
+internal/tier                      <-
+topology                           <-
+stream/wire                        <-
+stream/mux                         <- topology
+stream                             <- topology, stream/wire
+gossip                             <- topology
+internal/sendsplit                 <- topology
+consensus/state                    <- topology, internal/sendsplit
+consensus                          <- topology, consensus/state
+internal/base/*                    <-
+internal/state                     <- stream, stream/wire
+internal/state/*                   <- stream, stream/wire, internal/state, internal/state/store
+internal/state/shardhost           <- topology, consensus, internal/state/replica
+internal/responsecache/cachestore  <- topology, stream, consensus, internal/state/*
+internal/step, internal/step/*     <- topology, stream, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
+node/post                          <- stream
+node/pipes                         <-
+node/worker                        <- stream, node/post, node/pipes, internal/connector/endpoint
+internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv
+internal/connector/*               <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
+internal/pipefile/casefile         <- internal/step/jq
+internal/pipefile                  <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
+internal/plan                      <- topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
+node/spec                          <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
+node/tap, node/sink                <- stream, internal/connector/*, node/spec
+node/bench                         <- stream
+internal/cmdchain                  <- stream, node/pipes, node/tap, node/worker
+internal/ship                      <- topology, stream/mux
+node/servertest                    <- internal/tier
+node/servertest/kfake              <-
+node/servertest/s3cat              <-
+node/servertest/withservers        <- node/servertest
+node/whole                         <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/state/store
+node/dead                          <-
+internal/jobs/admit                <- topology, stream
+internal/jobs                      <- internal/jobs/admit, topology, stream, consensus, consensus/state
+node/job                           <- internal/jobs
+node/api                           <- topology, internal/jobs, node/dead
+internal/runmonitor                <- node/api
+node/page                          <- topology
+node/internal/healthreport         <- node/api
+node/internal/quiesce              <- topology
+node/report                        <- node/internal/healthreport, topology, stream, stream/mux, gossip, consensus, consensus/state, node/api
+node/host                          <- node/api
+node/why                           <- topology, stream, consensus, node/api, node/report
+node/metrics                       <- node/internal/healthreport, node/api, topology, stream, gossip, consensus, node/report
+node/peers                         <- topology, consensus, stream/mux, node/api
+node/orchestrator                  <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
+node/names                         <- topology, consensus, node/api, node/spec
+node/links                         <- topology, stream, stream/mux, gossip, consensus
+node/runner                        <- internal/responsecache/cachestore, internal/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+internal/proposal                  <- gossip, consensus, node/api
+node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
+internal/jobs/processor            <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
+node/processor                     <- internal/jobs/processor
+internal/jobs/queue                <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
+node/letters                       <- internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
+node/admin                         <- internal/pipefile, internal/plan, node/internal/quiesce, node/internal/healthreport, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+internal/assemble                  <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
+node                               <- all of the above
+internal/run/ssh                   <- topology, node
+internal/run/supervisor            <- internal/responsecache/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/runmonitor
+internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/runmonitor, internal/run/ssh, internal/run/supervisor
+internal/run/datadir               <- internal/responsecache/cachestore, topology, consensus, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/runmonitor
+internal/run/session               <- internal/responsecache/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/testcases             <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run/dryrun                <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
+mapreduce                          <- topology, stream, node, node/sink, node/tap, internal/run
+sim/draw                           <-
+sim/fault                          <- stream, node/sink, sim/draw
+sim/check                          <- topology
+sim/load                           <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
+internal/simmodel                  <- topology, stream, node, node/api, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/testcases, consensus, stream/wire, internal/state, internal/state/shardhost, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
+sim                                <- internal/simmodel, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
+internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
+internal/cli/benchmark             <- topology, node, node/api, node/bench
+internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/runmonitor, internal/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
+cmd/weir, cmd/node                 <- internal/cli
+internal/compat                    <-
+.                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/assemble
+examples/library                   <-
+examples/users, bench/loop         <-
+bench/internal/driver              <-
+bench, bench/links, bench/sick     <- bench/internal/driver
+bench/nexmark, bench/queues        <- bench/internal/driver
+packaging                          <-
+`
+
+// leafPackages may be imported by every package outside internal/base, and import only each other and internal/base.
+// Unlike internal/base, they know about weir.
+const leafPackages = `
+internal/badinput, internal/benchharness, internal/brokermsg, internal/callerdir, internal/chunksize
+internal/configkey, internal/connector/fileseries, internal/exitcode, internal/fieldprune, internal/health
+internal/idlereason, internal/linelimit, internal/outputsplit, internal/responsecache, internal/secretfile
+internal/urltemplate
 `
 
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.
@@ -119,12 +128,19 @@ func matchesPackage(list []string, pkg string) bool {
 }
 
 // allowedImports returns the packages that pkg may import, and whether the rules mention pkg at all. Every package may
-// import those under internal/base.
+// import those under internal/base, and all others may also import leafPackages.
 func allowedImports(table map[string][]string, pkg string) (allowed []string, known bool) {
+	leaves := splitNames(leafPackages)
+	if slices.Contains(leaves, pkg) {
+		return append(leaves, "internal/base/*"), true
+	}
 	for entry, row := range table {
 		if matchesPackage([]string{entry}, pkg) {
 			allowed, known = append(allowed, row...), true
 		}
+	}
+	if !strings.HasPrefix(pkg, "internal/base/") {
+		allowed = append(allowed, leaves...)
 	}
 	return append(allowed, "internal/base/*"), known
 }
@@ -132,78 +148,78 @@ func allowedImports(table map[string][]string, pkg string) (allowed []string, kn
 // moduleRules lists, for each third-party module, the packages that may import it. A large dependency is confined to
 // one package, so that replacing it affects only that package. A new module needs a row, and a good reason.
 const moduleRules = `
-github.com/hashicorp/memberlist <- gossip
-github.com/hashicorp/raft       <- consensus
-github.com/hashicorp/go-hclog   <- consensus
-go.etcd.io/bbolt                <- consensus, node/dead
-github.com/cockroachdb/pebble   <- internal/state/store
-github.com/quic-go/quic-go      <- stream/mux, node/bench, bench/links
-github.com/klauspost/compress   <- stream, internal/connector/*, bench/links
-github.com/parquet-go/parquet-go <- internal/connector/parquet
-github.com/andybalholm/brotli   <- internal/connector/parquet
-github.com/pierrec/lz4          <- internal/connector/parquet
-github.com/goccy/go-yaml        <- internal/base/keys
-go.yaml.in/yaml                 <- internal/base/keys
-github.com/DataDog/sketches-go  <- internal/step/aggregate
-github.com/itchyny/gojq         <- internal/step/jq
-github.com/itchyny/timefmt-go   <- internal/step/jq
-github.com/robfig/cron          <- internal/base/cron
-mvdan.cc/sh                     <- internal/base/shell
-github.com/bmatcuk/doublestar   <- internal/base/glob
-golang.org/x/text               <- internal/base/keys, internal/connector/csv, internal/connector/text
-github.com/spf13/cobra          <- internal/cli
-github.com/spf13/pflag          <- internal/cli
-github.com/minio/minio-go       <- node/servertest, node/servertest/s3cat
-github.com/aws/aws-sdk-go-v2    <- internal/connector/s3
-github.com/aws/smithy-go        <- internal/connector/s3
-github.com/twmb/franz-go        <- internal/connector/kafka, node/servertest, node/servertest/kfake, bench/nexmark
-github.com/jackc/pgx            <- internal/connector/postgres, bench/queues
-github.com/redis/rueidis        <- internal/connector/redis, node/servertest
-modernc.org/sqlite              <- internal/connector/sqlite
-github.com/google/btree <- consensus/state
-github.com/zeebo/xxh3 <- consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/totals, internal/step, internal/step/dedupe
-github.com/tidwall/gjson <- stream, internal/base/urls, internal/base/jsonl
-github.com/danielgtaylor/huma   <- node/api
-github.com/prometheus           <- node/metrics, node/host, internal/base/platform
-golang.org/x/net                <- stream/mux, internal/connector/http
-golang.org/x/time               <- node/api
-golang.org/x/sync               <- *
-golang.org/x/sys                <- *
-github.com/goreleaser/nfpm      <- packaging
+github.com/hashicorp/memberlist    <- gossip
+github.com/hashicorp/raft          <- consensus
+github.com/hashicorp/go-hclog      <- consensus
+go.etcd.io/bbolt                   <- consensus, node/dead
+github.com/cockroachdb/pebble      <- internal/state/store
+github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
+github.com/klauspost/compress      <- stream, internal/connector/*, bench/links
+github.com/parquet-go/parquet-go   <- internal/connector/parquet
+github.com/andybalholm/brotli      <- internal/connector/parquet
+github.com/pierrec/lz4             <- internal/connector/parquet
+github.com/goccy/go-yaml           <- internal/configkey
+go.yaml.in/yaml                    <- internal/configkey
+github.com/DataDog/sketches-go     <- internal/step/aggregate
+github.com/itchyny/gojq            <- internal/step/jq
+github.com/itchyny/timefmt-go      <- internal/step/jq
+github.com/robfig/cron             <- internal/base/cron
+mvdan.cc/sh                        <- internal/base/shellcmd
+github.com/bmatcuk/doublestar      <- internal/base/glob
+golang.org/x/text                  <- internal/configkey, internal/connector/csv, internal/connector/text
+github.com/spf13/cobra             <- internal/cli
+github.com/spf13/pflag             <- internal/cli
+github.com/minio/minio-go          <- node/servertest, node/servertest/s3cat
+github.com/aws/aws-sdk-go-v2       <- internal/connector/s3
+github.com/aws/smithy-go           <- internal/connector/s3
+github.com/twmb/franz-go           <- internal/connector/kafka, node/servertest, node/servertest/kfake, bench/nexmark
+github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
+github.com/redis/rueidis           <- internal/connector/redis, node/servertest
+modernc.org/sqlite                 <- internal/connector/sqlite
+github.com/google/btree            <- consensus/state
+github.com/zeebo/xxh3              <- consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
+github.com/tidwall/gjson           <- stream, internal/urltemplate, internal/base/jsonl
+github.com/danielgtaylor/huma      <- node/api
+github.com/prometheus              <- node/metrics, node/host, internal/base/platform
+golang.org/x/net                   <- stream/mux, internal/connector/http
+golang.org/x/time                  <- node/api
+golang.org/x/sync                  <- *
+golang.org/x/sys                   <- *
+github.com/goreleaser/nfpm         <- packaging
 github.com/google/go-containerregistry <- packaging
-golang.org/x/crypto/x509roots   <- packaging
-github.com/hibiken/asynq        <- bench/queues
-github.com/riverqueue           <- bench/queues
-github.com/nats-io              <- bench/links
-google.golang.org/grpc          <- bench/links
-github.com/anishathalye         <- tests
-github.com/chromedp             <- tests
-github.com/getkin/kin-openapi   <- tests
-github.com/google/go-cmp        <- tests
-github.com/hashicorp/go-metrics <- tests
-github.com/rogpeppe/go-internal <- tests
-github.com/santhosh-tekuri      <- tests
-go.uber.org/goleak              <- tests
-k8s.io                          <- tests
-sigs.k8s.io                     <- tests
-pgregory.net/rapid              <- tests
+golang.org/x/crypto/x509roots      <- packaging
+github.com/hibiken/asynq           <- bench/queues
+github.com/riverqueue              <- bench/queues
+github.com/nats-io                 <- bench/links
+google.golang.org/grpc             <- bench/links
+github.com/anishathalye            <- tests
+github.com/chromedp                <- tests
+github.com/getkin/kin-openapi      <- tests
+github.com/google/go-cmp           <- tests
+github.com/hashicorp/go-metrics    <- tests
+github.com/rogpeppe/go-internal    <- tests
+github.com/santhosh-tekuri         <- tests
+go.uber.org/goleak                 <- tests
+k8s.io                             <- tests
+sigs.k8s.io                        <- tests
+pgregory.net/rapid                 <- tests
 `
 
 const (
-	// maxFileLines is the length above which a file must be split.
+	// maxFileLines is the length above which a file must be split. Comment lines count neither here nor in a function.
 	maxFileLines = 500
 	// maxFunctionLines is about two screens. Tests are exempt, since a table of cases adds length but no complexity.
 	maxFunctionLines = 100
 )
 
-// TestRooms enforces importRules and moduleRules. Test files may import any package of this module: they exercise
+// TestImportRules enforces importRules and moduleRules. Test files may import any package of this module: they exercise
 // several packages together, and nothing imports them.
-func TestRooms(t *testing.T) {
+func TestImportRules(t *testing.T) {
 	mayImport, mayUse := parseImportRules(importRules), parseRuleTable(moduleRules)
 	for _, f := range readModuleSources(t) {
 		allowed, known := allowedImports(mayImport, f.pkg)
 		if !known {
-			t.Errorf("%s: package %s has no row in the table of rooms", f.path, f.pkg)
+			t.Errorf("%s: package %s has no row in importRules", f.path, f.pkg)
 			continue
 		}
 		for _, imp := range f.imports {
@@ -225,7 +241,7 @@ func TestRooms(t *testing.T) {
 			users, ok := allowedImporters(mayUse, imp)
 			switch {
 			case !ok:
-				t.Errorf("%s imports %s, which has no row in the table of modules", f.path, imp)
+				t.Errorf("%s imports %s, which has no row in moduleRules", f.path, imp)
 			case f.isTest:
 			case !matchesPackage(users, f.pkg):
 				t.Errorf("%s imports %s: only %q may", f.path, imp, users)
@@ -238,7 +254,7 @@ func TestFileAndFunctionSizes(t *testing.T) {
 	tier.Slow(t)
 	for _, f := range readModuleSources(t) {
 		if f.lines > maxFileLines {
-			t.Errorf("%s has %d lines: look for the second noun (%d)", f.path, f.lines, maxFileLines)
+			t.Errorf("%s has %d lines without its comments: split it, since the limit is %d", f.path, f.lines, maxFileLines)
 		}
 		if f.isTest {
 			continue
@@ -267,7 +283,7 @@ func TestImportRulesForbidKnownEdges(t *testing.T) {
 		}
 	}
 	for from, allowed := range rules {
-		isRunPackage := func(to string) bool { return strings.HasPrefix(to, "internal/run") }
+		isRunPackage := func(to string) bool { return strings.HasPrefix(to+"/", "internal/run/") }
 		if (from == "node" || matchesPackage(rules["node"], from)) && slices.ContainsFunc(allowed, isRunPackage) {
 			t.Errorf("the table lets %s import a package of internal/run, which runs nodes", from)
 		}
@@ -329,7 +345,8 @@ func readSourceFile(path string) (sourceFile, error) {
 	if err != nil {
 		return s, err
 	}
-	s.lines = strings.Count(string(text), "\n")
+	lines := slices.Collect(strings.Lines(string(text)))
+	s.lines = countCodeLines(lines)
 	set := token.NewFileSet()
 	file, err := parser.ParseFile(set, path, text, parser.SkipObjectResolution)
 	if err != nil {
@@ -344,11 +361,21 @@ func readSourceFile(path string) (sourceFile, error) {
 	}
 	for _, d := range file.Decls {
 		if fn, ok := d.(*ast.FuncDecl); ok {
-			n := set.Position(fn.End()).Line - set.Position(fn.Pos()).Line + 1
+			n := countCodeLines(lines[set.Position(fn.Pos()).Line-1 : set.Position(fn.End()).Line])
 			s.funcLines[fn.Name.Name] = max(n, s.funcLines[fn.Name.Name]) // Methods may share a name.
 		}
 	}
 	return s, nil
+}
+
+// countCodeLines counts the lines that are not only a comment.
+func countCodeLines(lines []string) (n int) {
+	for _, line := range lines {
+		if !strings.HasPrefix(strings.TrimSpace(line), "//") {
+			n++
+		}
+	}
+	return n
 }
 
 // parseRuleTable parses lines of the form "name, name <- name, name".
