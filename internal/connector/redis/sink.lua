@@ -1,15 +1,15 @@
--- A Write of a sink, once: entries of a stream and what was seen with them.
--- KEYS: the stream, its writer, what was seen of the source.
--- ARGV: the writer before and after, how many entries to keep, how to keep what was seen, that;
--- then the ID and the body of each record; where a number is behind the ID, so many names and values of further
--- fields follow. A body whose number is below 0 is a file, and is not cut into lines.
--- Returns the writer after; it is another than asked for where nothing was done.
+-- Applies one Write of a sink atomically and at most once: appends the stream entries, and updates the dedup set.
+-- KEYS: the stream, its writer key, and the dedup set of the source.
+-- ARGV: the expected writer token, the next token, the stream's MAXLEN, 'append' or 'replace', and the dedup set update.
+-- Then, for each record: its ID (80 hex digits) and its body. A number n after the ID means that |n| more arguments
+-- follow, which are field names and values. If n is negative, the body is a file, and is not split into lines.
+-- Returns the stored writer token. Any token but the requested next one means that the Write was not applied.
 local last = redis.call('GET', KEYS[2]) or ''
 if last ~= ARGV[1] then
-  return last -- done by a try whose answer was lost, or not ours to do
+  return last -- an attempt whose response was lost has applied this Write, or the token is not this sink's
 end
--- Redis keeps what a script wrote before one of its commands failed. So the commands that follow the entries are tried first,
--- in a way that changes nothing: a missing right or a key of another type then fails the script before its first entry.
+-- Redis does not roll back a script when a command fails. So the commands that follow the entries are first run as no-ops:
+-- a missing permission or a key of the wrong type then fails the script before its first entry.
 redis.call('APPEND', KEYS[3], '')
 redis.call('SET', KEYS[2], last)
 local i = 6
