@@ -79,7 +79,7 @@ type raftTransport struct {
 	slack func() time.Duration // Config.Slack: extra time for timeouts while this machine is overloaded
 
 	probation voterProbation
-	raft      atomic.Pointer[raft.Raft] // the user of this transport; nil until it has started
+	raft      atomic.Pointer[raft.Raft] // the raft instance that uses this transport; nil until it has started
 
 	idleEnded chan struct{} // capacity 1; signaled when RPC activity ends idle mode (see idle.go)
 
@@ -173,7 +173,7 @@ func (t *raftTransport) AppendEntries(
 	return err
 }
 
-// sendAppend makes one AppendEntries call.
+// sendAppend makes one AppendEntries call. Unlike AppendEntries, it returns a failure without delay.
 func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	timeout := rpcTimeout + t.slack()
 	if len(in.Entries) > 0 {

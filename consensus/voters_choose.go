@@ -140,9 +140,11 @@ func hasQuorumWithout(s *State, id topology.NodeID, silent map[topology.NodeID]b
 	return 2*responsive > total
 }
 
-// rankCandidates returns the living nodes that may vote, the best voters first. Nodes with a data dir are best, because they keep their votes over a
-// restart. Then a low burden decides, then whether the node votes already; with keep, the present vote comes before the burden, and
-// voters that are the only node of a role are the first to lose theirs. So a vote that was added to get a better leader stays.
+// rankCandidates returns the live nodes that may vote, best first. Nodes with a data directory come first, because they
+// keep their raft state across a restart. Ties are broken by the lower voterCost, and then in favor of current voters.
+//
+// With preferVoters, these two criteria swap places, and a voter that is the only node of a role costs more. Such
+// voters are thus the first to lose their vote, and a voter that was added to become a better leader keeps its own.
 func rankCandidates(s *State, alive map[topology.NodeID]bool, preferVoters bool) []topology.NodeID {
 	var list []topology.NodeID
 	cost, hasDisk := make(map[topology.NodeID]int), make(map[topology.NodeID]bool)
@@ -150,7 +152,7 @@ func rankCandidates(s *State, alive map[topology.NodeID]bool, preferVoters bool)
 		if alive[n.ID] && !n.Ephemeral() {
 			list = append(list, n.ID)
 			cost[n.ID], hasDisk[n.ID] = voterCost(n, s, alive), n.Disk
-			if preferVoters && s.Votes(n.ID) && isSoleNode(n, s, alive) {
+			if preferVoters && s.Votes(n.ID) && isOnlyNodeOfRole(n, s, alive) {
 				cost[n.ID] += 2
 			}
 		}
@@ -245,8 +247,8 @@ func voterCost(n topology.Node, s *State, alive map[topology.NodeID]bool) int {
 	return cost
 }
 
-// isSoleNode reports whether n is the only living node of any role.
-func isSoleNode(n topology.Node, s *State, alive map[topology.NodeID]bool) bool {
+// isOnlyNodeOfRole reports whether some role has no live node other than n.
+func isOnlyNodeOfRole(n topology.Node, s *State, alive map[topology.NodeID]bool) bool {
 	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool {
 		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
 			return !r.Put && p.ServedBy(n, r.Name) && !servedByOthers(n.ID, p, r.Name, s, alive)

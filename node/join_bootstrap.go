@@ -54,7 +54,7 @@ func (n *Node) runBootstrap(ctx context.Context) {
 func (n *Node) candidateAddrs(ctx context.Context) []string {
 	addrs := resolveSeeds(ctx, n.cfg.Join)
 	for _, m := range n.gossip.Members() {
-		if m.State == gossip.StateAlive && !n.ignoresLogOf(m) {
+		if m.State == gossip.StateAlive && !n.shouldIgnoreLogOf(m) {
 			addrs = append(addrs, m.Addr)
 		}
 	}

@@ -91,7 +91,7 @@ type Node struct {
 	ownsSocket        atomic.Bool                     // this node has created its Unix socket file
 	leaveRequested    chan struct{}                   // closed to make Run leave the cluster
 	allDrained        atomic.Pointer[<-chan struct{}] // the result of Config.Drained, once that has been called
-	replaced          atomic.Pointer[error]           // the last result of watchForReplacement
+	replacedErr       atomic.Pointer[error]           // the latest result of watchForReplacement
 }
 
 // New validates cfg, opens the data directory and binds the UDP socket. It starts no goroutines.

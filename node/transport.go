@@ -54,7 +54,7 @@ func (n *Node) peerAddr(id topology.NodeID) string {
 // membersWithRaftLog returns the live gossip members that have a Raft log, and so belong to a cluster.
 func (n *Node) membersWithRaftLog() (ids []topology.NodeID) {
 	for _, m := range n.gossip.Members() {
-		if m.State == gossip.StateAlive && m.LogID != 0 && !n.ignoresLogOf(m) {
+		if m.State == gossip.StateAlive && m.LogID != 0 && !n.shouldIgnoreLogOf(m) {
 			ids = append(ids, m.ID)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"weir/stream"
 )
 
-// pacedTap is an endless Tap that takes some time to read each record.
+// pacedTap is an unbounded Tap that takes perRecord to read each record.
 type pacedTap struct {
 	numberedTap
 	numberedReader
@@ -59,7 +59,8 @@ func randomTree(rng *rand.Rand) string {
 	return strings.Join(edges, "\n")
 }
 
-// TestWhyNamesTheSlowRole limits one role of a random graph to 50 records a second. All other sinks write in batches, and never rest.
+// TestWhyNamesTheSlowRole limits one role of a random graph to 50 records per second, and checks that Why reports it as
+// the bottleneck. All other sinks write in batches, so they are never idle either.
 func TestWhyNamesTheSlowRole(t *testing.T) {
 	tier.Slow(t)
 	const slowPerRecord, handlers = 20 * time.Millisecond, 4
@@ -87,7 +88,7 @@ func TestWhyNamesTheSlowRole(t *testing.T) {
 					default:
 						role.Capacity = handlers
 						role.Handler = stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
-							_ = wait.Sleep(ctx, handlers*perRecord) // Emit fails too.
+							_ = wait.Sleep(ctx, handlers*perRecord) // if this fails, so does Emit
 							return e.Emit(ctx, r.Out)
 						})
 					}
@@ -95,7 +96,7 @@ func TestWhyNamesTheSlowRole(t *testing.T) {
 				}
 				n, _ := c.addNode(roles[0], func(cfg *Config) { cfg.Roles = roles })
 				c.waitFor("all sinks have written", func(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipelines[0].RecordsOut > 0 })
-				time.Sleep(10 * time.Second) // virtual: the queues fill
+				time.Sleep(10 * time.Second) // virtual time, in which the queues fill
 				for range 5 {
 					why, err := n.Why(c.ctx, "p")
 					if err != nil || why.Limits[0].Role != slow {

@@ -45,8 +45,9 @@ type Config struct {
 	Realtime bool         // run on the real clock instead of in virtual time
 	Log      *slog.Logger // receives the nodes' logs; nil discards them
 
-	// Progress, if set, is called a few times a second of real time with the simulated time so far, and never after Run returns.
-	// A scenario with real roles first runs without faults, and undisturbed is true during that run.
+	// Progress, if set, is called a few times per second of real time with the simulated time so far. It is never
+	// called after Run has returned. A scenario with real roles starts with a reference run without faults, during
+	// which undisturbed is true.
 	Progress func(simulated time.Duration, undisturbed bool)
 
 	// plantBug is set by tests. It edits each node's config before the node starts, to plant a bug that the checks

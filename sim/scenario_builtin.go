@@ -72,8 +72,8 @@ var numberedAliases = []string{
 	"f32-power-loss-of-all", "f33-many-join-and-leave", "f34-overload", "f35-out-of-files",
 }
 
-// FindBuiltin returns the text of a scenario that comes with the program. It also takes the numbered names, such as
-// f1-leader-dies for leader-dies, and "orchestrator" in place of "leader".
+// FindBuiltin returns the text of an embedded scenario. It also accepts the numbered aliases, such as f1-leader-dies
+// for leader-dies, and "orchestrator" in place of "leader".
 func FindBuiltin(name string) (string, error) {
 	wanted := strings.ReplaceAll(name, leaderSynonym, "leader")
 	if slices.Contains(numberedAliases, wanted) {

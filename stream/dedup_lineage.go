@@ -34,8 +34,8 @@ type weightSplitter struct {
 	lastPath uint64 // ID path of the last output, which counts once even if it must be offered again
 }
 
-// inherited returns the record's lineage as an output inherits it.
-func (s *weightSplitter) inherited() wire.Lineage {
+// outputLineage returns the lineage that an output inherits from its record, before the weight is split.
+func (s *weightSplitter) outputLineage() wire.Lineage {
 	l := s.parent
 	l.Redelivered, l.OutputsRedelivered = l.Redelivered || l.OutputsRedelivered, false
 	return l
@@ -43,7 +43,7 @@ func (s *weightSplitter) inherited() wire.Lineage {
 
 // nextLineage returns the lineage for an output that is not the last.
 func (s *weightSplitter) nextLineage(path uint64, body []byte) wire.Lineage {
-	l := s.inherited()
+	l := s.outputLineage()
 	l.Share = xxh3.HashSeed(body, l.Share^path^uint64(l.Origin))
 	if path != s.lastPath {
 		s.lastPath = path
@@ -58,7 +58,7 @@ func (s *weightSplitter) withhold() { s.assigned -= withheldWeight }
 
 // finalLineage returns the lineage for the last output, which gets the remaining weight.
 func (s *weightSplitter) finalLineage() wire.Lineage {
-	l := s.inherited()
+	l := s.outputLineage()
 	l.Share -= s.assigned
 	return l
 }

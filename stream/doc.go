@@ -81,6 +81,14 @@
 // journal through [Inlet.WatchCalls]. [Inlet.Halt] lets a slow role finish and journal its calls in flight without
 // starting new ones, so that a stopped run resumes without repeating a call (slowrole_halt.go).
 //
+// # Repeated calls
+//
+// [Inlet.Repeats] counts the calls to a program or an endpoint that a role repeats (slowrole_repeats.go). A node that
+// discards a result, because the record is retried or a helper was faster, counts those calls exactly. A lost node
+// reports nothing, so the records that it may have processed are flagged as redelivered, and all calls for them count.
+// That gives an upper bound. To cover the loss of a tap, each source publishes its high-water mark, the first sequence
+// number that it has not sent (source_high_water.go).
+//
 // # Deduplication and lineage
 //
 // Delivery is at least once, and sinks drop the duplicates. A source record is a record that a tap has read, and the
@@ -115,8 +123,8 @@
 //	record_      records, their IDs, and the errors that handlers return
 //	retry_       nacks and backoff
 //	sink_        the Sink API, and the handler that writes to a sink
-//	slowrole_    detecting and halting slow roles
-//	source_      reading one partition of a tap, and low-water marks
+//	slowrole_    detecting and halting slow roles, and counting repeated calls
+//	source_      reading one partition of a tap, and its low-water and high-water marks
 //	stats_       counters and utilization
 //	steal_       work stealing
 //	tap_         the Tap API and its optional interfaces
@@ -129,6 +137,7 @@
 //   - [Inlet.Run] runs the handler loops. It starts them when there is work, up to the role's capacity. A loop that
 //     holds back a failure is replaced. If the handler takes records in bulk, all but a few idle loops exit.
 //   - [Source.Run] runs one goroutine that reads, one that sends low-water marks, and one that writes ack receipts.
+//     If its [SourceConfig] has an OnHighWater callback, a further goroutine publishes high-water marks.
 //
 // Each of these functions returns only after its goroutines have exited.
 //

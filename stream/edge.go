@@ -70,8 +70,8 @@ type outboundEdge struct {
 	parked                           int // sum of sendWindow.parked; at most inflight
 	blockedEmitters                  int // emitters that are waiting for capacity
 
-	blocked      time.Duration // how long waiting was above 0, without the present period
-	blockedSince time.Time     // the start of the present period
+	blockedTotal time.Duration // total time with blockedEmitters above 0, excluding the current period
+	blockedSince time.Time     // start of the current period
 }
 
 func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
@@ -150,17 +150,17 @@ func (e *outboundEdge) waitForCapacity(ctx context.Context, size int, releaseSeq
 	}
 	err := e.outlet.waitForCapacity(ctx, size, releaseSeq)
 	if e.blockedEmitters--; e.blockedEmitters == 0 {
-		e.blocked += time.Since(e.blockedSince)
+		e.blockedTotal += time.Since(e.blockedSince)
 	}
 	return err
 }
 
-// blockedTime returns how long at least one emitter has waited for the edge.
+// blockedTime returns the total time during which at least one emitter has waited for the edge.
 func (e *outboundEdge) blockedTime() time.Duration {
 	if e.blockedEmitters == 0 {
-		return e.blocked
+		return e.blockedTotal
 	}
-	return e.blocked + time.Since(e.blockedSince)
+	return e.blockedTotal + time.Since(e.blockedSince)
 }
 
 // resume assigns queued records to links, unless the outlet has failed or is closed. It then wakes blocked emitters, so

@@ -54,9 +54,11 @@ func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord
 		return
 	}
 	classifier := s.edge.quarantine.newClassifier(s, peerMayBeDead)
-	mayHaveBegun := s.sentBelow() // The peer may have worked on after its last ACK, unless it has closed the link itself.
+	// The peer may have started any record that was sent, even after its last ACK. Only if it closed the link itself is
+	// its count of taken records final.
+	startedBelow := s.sentBelow()
 	if s.closedByPeer {
-		mayHaveBegun = s.taken
+		startedBelow = s.taken
 	}
 	for seq := s.window.base; seq < s.window.next; seq++ {
 		buf := s.window.entryAt(seq).buffer
@@ -66,7 +68,7 @@ func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord
 		buf.forEachRecord(func(seq uint64, r *wire.Record) bool { // process the entire buffer, because it must be decoded in order
 			if entry, ok := s.removeEntry(seq); ok {
 				u := unassignedRecord{ackParent: entry.ackParent, buffer: buf, rec: *r, crashes: classifier.classify(&entry, seq)}
-				u.rec.Lineage.Redelivered = r.Lineage.Redelivered || seq < mayHaveBegun
+				u.rec.Lineage.Redelivered = r.Lineage.Redelivered || seq < startedBelow
 				requeue(u)
 				s.edge.inflight--
 			}

@@ -50,7 +50,7 @@ type recordEmitter struct {
 	unrouted      []Out
 	unroutedBytes int
 
-	calls responsecache.Attempt // Record.Calls points here
+	calls responsecache.Attempt // the calls of the current attempt; Record.Calls points here
 }
 
 // maxUnroutedOutputs limits the outputs of one record that go to ports without an edge. Every line of a block may be

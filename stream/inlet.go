@@ -140,8 +140,8 @@ type Inlet struct {
 
 	flushPending bool // a FLUSH is postponed until the handlers are idle
 
-	repeats        responsecache.Repeats // atomic
-	sinkHighWaters highWaters            // used if the role has no outlet; has its own lock
+	repeats        responsecache.Repeats // counts repeated calls; needs no lock
+	sinkHighWaters highWaters            // high-water marks, if the role has no outlet; has its own lock
 }
 
 // linkKey identifies a link across all its generations, that is, across reconnects.

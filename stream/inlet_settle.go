@@ -153,7 +153,7 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 		t.stopRun(n)
 	} else {
 		rec.Calls.Discard()
-		n.OutputsSent = b.sentOutputs(i)
+		n.OutputsSent = b.hasSentOutputs(i)
 		b.intake.retryRecord(b, i, n)
 	}
 	return false

@@ -54,7 +54,7 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 		j.mu.Lock()
 		if !j.discarded {
 			c.journal.Add(c.entries[j.index].key, responsecache.Piece{Outputs: encodeOutputs(j.outputs)})
-			j.calls.Take(responsecache.AllCalls)
+			j.calls.Take(responsecache.AllCalls) // no longer pending: a retry replays the journal
 		}
 		j.mu.Unlock()
 	}

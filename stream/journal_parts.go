@@ -23,8 +23,8 @@ type Parts struct {
 	inlet   *Inlet
 	journal responsecache.Journal
 	key     responsecache.Record
-	calls   *responsecache.Attempt
-	chunks  map[[2]int][]byte // encoded outputs, by first line and number of lines
+	calls   *responsecache.Attempt // the record's pending calls; may be nil
+	chunks  map[[2]int][]byte      // encoded outputs, by first line and number of lines
 }
 
 // PartsOf returns the Parts for a record, or nil if the role is not using a journal at the moment. ctx must be the
@@ -73,7 +73,9 @@ func (p *Parts) Add(first, lines int, outs []Out) {
 		outputs[i] = cloneOutput(&outs[i], nil)
 	}
 	p.journal.Add(p.key, responsecache.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
-	if lines == 1 { // A call for several lines follows a failed one for their block, which a retry repeats.
+	// The call for a single line is no longer pending, because a retry finds it in the journal. A call for several
+	// lines follows a failed call for their entire block. A retry repeats that one, so it stays pending.
+	if lines == 1 {
 		p.calls.Take(1)
 	}
 }

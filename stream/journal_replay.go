@@ -123,8 +123,8 @@ func (b *Batch) journaledChunks() (chunks []journalChunk) {
 	return chunks
 }
 
-// journalChunkOutputs stores the outputs for a range of lines of the batch's only record, unless they include a dead
-// letter. It does not block.
+// journalChunkOutputs stores the outputs for a range of lines of the batch's only record, and reports whether it did.
+// It stores nothing if the call has no journal, or if the outputs include a dead letter. It does not block.
 func (b *Batch) journalChunkOutputs(first, lines int, outputs []wire.Record) (added bool) {
 	isDeadLetter := func(o wire.Record) bool { return string(o.Body[:o.Path]) == PortDead }
 	if c := &b.call; c.journal != nil && !slices.ContainsFunc(outputs, isDeadLetter) {

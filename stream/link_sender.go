@@ -60,7 +60,7 @@ type Sender struct {
 	peer        topology.NodeID
 	incarnation uint64 // identifies one start of the role on the peer
 	capacity    uint64 // the most records that the peer's handlers have at a time
-	version     uint64 // of the link protocol
+	version     uint64 // the negotiated version of the link protocol
 	conn        net.Conn
 	writer      *frameWriter
 	hello       Hello         // what this sender sent in the handshake
@@ -83,7 +83,7 @@ type Sender struct {
 	balancer             linkBalancer
 	health               linkHealth
 	scansSinceAck        int            // scans of parked records since the last ack or the start of the drain
-	highWaterDue         []generationID // generations whose high-water mark is to be sent
+	pendingHighWaters    []generationID // generations whose high-water mark has yet to be sent
 	draining             bool
 	monitorIdle          bool // monitorLink has stopped its ticker until wakeMonitor is signaled
 	gotAck               bool // an ACK frame has arrived

@@ -87,7 +87,7 @@ type Outlet struct {
 	timer      outletTimer     // calls onTimer
 	knownMarks lowWaterMarks   // low-water marks that receivers reported in their handshakes
 
-	highWaters  highWaters // has its own lock
+	highWaters  highWaters // high-water marks of the sources, shared with the inlet; has its own lock
 	routes      map[topology.Edge]topology.Route
 	wantedLinks map[topology.Edge]int // number of links that are open or being opened
 	sources     sourceCounts

@@ -58,7 +58,8 @@ type Record struct {
 	// Repeated reports that a handler may have received the record before, because an attempt failed or a node was lost
 	// with it.
 	Repeated bool
-	// Calls is where weir's own handlers count their calls of a program or an endpoint. It may be nil.
+	// Calls is where weir's own handlers count their calls to a program or an endpoint, so that repeated calls can be
+	// reported. It may be nil.
 	Calls *responsecache.Attempt
 }
 

@@ -55,10 +55,11 @@ type SourceConfig struct {
 	// when the quota is used up.
 	Quota *linelimit.Tap
 
-	// OnHighWater is told the first seq that the source has not sent, within a few milliseconds of each change. If it is nil, roles
-	// downstream are not told either, and do not count the calls that a crash of the tap repeats.
+	// OnHighWater is called with the high-water mark, the first sequence number that the source has not sent, within a
+	// few milliseconds of each change. If it is nil, the mark is not sent downstream either, and the roles there do not
+	// count the calls that are repeated after a crash of the tap.
 	OnHighWater func(next uint64)
-	// HighWater is the last such value before a crash, or 0.
+	// HighWater is the last value that OnHighWater received before a crash, or 0.
 	HighWater uint64
 }
 
@@ -86,9 +87,9 @@ type Source struct {
 	windowAdvanced  chan struct{} // wakes waitForAcks when the low-water mark has advanced
 	lowWaterChanged chan struct{} // wakes lowWaterLoop for the same reason
 
-	numbered chan struct{} // a flag for publishHighWater: sourceWindow.next has risen
-	fenced   chan struct{} // signaled when a newer claim has taken over the partition
-	returned atomic.Bool   // Run has returned, so nobody awaits acks
+	highWaterChanged chan struct{} // wakes highWaterLoop when sourceWindow.next has advanced
+	fenced           chan struct{} // signaled when a newer claim has taken over the partition
+	returned         atomic.Bool   // Run has returned, so nobody awaits acks
 }
 
 // sourceWindow tracks the records of a source from the low-water mark (low) up to the next sequence number (next), in a
@@ -140,7 +141,7 @@ func (w *sourceWindow) markAcked(lo, hi uint64) (advanced bool) {
 // NewSource returns a source, which reads nothing until Run is called.
 func NewSource(cfg SourceConfig) *Source {
 	s := &Source{cfg: cfg, windowAdvanced: make(chan struct{}, 1), lowWaterChanged: make(chan struct{}, 1), fenced: make(chan struct{}, 1)}
-	s.numbered = make(chan struct{}, 1)
+	s.highWaterChanged = make(chan struct{}, 1)
 	s.receipts = openReceipts(&cfg)
 	s.window.low, s.window.next = cfg.Next, cfg.Next
 	s.window.position = cfg.Position
@@ -183,7 +184,7 @@ func (s *Source) Run(ctx, reading context.Context) error {
 		writing.Go(func() { s.receipts.run(ctx) }) // exits on ctx, which g.Wait cancels at the latest
 	}
 	if s.cfg.OnHighWater != nil {
-		writing.Go(func() { s.publishHighWater(ctx) }) // likewise
+		writing.Go(func() { s.highWaterLoop(ctx) }) // also exits on ctx
 	}
 	err := g.Wait()
 	if writing.Wait(); err == nil && s.receipts != nil {
@@ -350,7 +351,7 @@ func (s *Source) assignSeq(position Position, receipt uint64, out *Out, gap bool
 		s.bytes += uint64(len(out.Body)) + 1
 	}
 	seq = s.window.push(position, receipt)
-	wait.Notify(s.numbered)
+	wait.Notify(s.highWaterChanged)
 	return seq, s.window.next - s.window.low
 }
 

@@ -36,7 +36,7 @@ type EdgeStats struct {
 	WireBytes        uint64   // their size after compression
 	Cramped          *Cramped // a long-distance link that memory limits; nil if there is none
 
-	Blocked time.Duration // how long at least one emitter has waited for the edge
+	Blocked time.Duration // total time during which at least one emitter waited for the edge
 
 	Sick []health.Finding // health findings about the downstream nodes, sorted by node
 }

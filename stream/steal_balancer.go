@@ -340,7 +340,7 @@ func (b *linkBalancer) cancelTasks() {
 	b.offerKinds = 0
 	for id, task := range b.shared.tasks {
 		if b == task.owner || b == task.helper {
-			b.relayTaskMessage(wire.Share{Kind: wire.ShareOver, ID: id, Count: peerLost}, time.Now())
+			b.relayTaskMessage(wire.Share{Kind: wire.ShareOver, ID: id, Count: stealPeerLost}, time.Now())
 		}
 	}
 }

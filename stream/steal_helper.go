@@ -106,26 +106,31 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 	return nil
 }
 
-// runCaptured gives records to the handler as if they had come on a link, and returns their outputs. It fails unless all were handled.
-// Only a piece of the node's own block may have dead letters among its outputs. calls counts the calls whose only result they are.
+// runCaptured calls the handler with records as if they had arrived on link r, and returns their outputs instead of
+// emitting them. It fails unless all records were handled. The outputs may include dead letters only if the records are
+// a chunk of one of this node's own blocks.
+//
+// calls is the number of calls to a program or an endpoint whose results are stored nowhere else. The caller must count
+// them as repeated if it drops the outputs.
 func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []wire.Record) (outputs []wire.Record, calls uint64, err error) {
 	unacked := []*ackTracker{{slab: &trackerSlab{owner: r}}}
 	b := ws.inlet.newStandaloneBatch(records, slices.Repeat(unacked, len(records)), true) // a sequenced batch defers all outputs
 	b.captureOnly = true
 	defer b.closeEmitters(nil)
 	ws.inlet.trackCalls(b)
-	ownPiece := ctx.Value(firstLineContextKey{}) != nil
-	discardIfOvertaken := func() {
-		if cause := context.Cause(ctx); cause == errHelperFinishedFirst || cause != nil && !ownPiece {
-			ws.inlet.repeats.AddDiscarded(b.takeCalls())
+	isOwnChunk := ctx.Value(firstLineContextKey{}) != nil
+	discardIfSuperseded := func() {
+		if cause := context.Cause(ctx); cause == errHelperFinishedFirst || cause != nil && !isOwnChunk {
+			ws.inlet.repeats.AddDiscarded(b.takePendingCalls())
 		}
 	}
-	defer context.AfterFunc(ctx, discardIfOvertaken)() // The run may end before the handler returns.
+	// Count the calls as soon as ctx is cancelled, because the run may end before the handler returns.
+	defer context.AfterFunc(ctx, discardIfSuperseded)()
 	if err = cmp.Or(b.callHandler(ctx), context.Cause(ctx)); err == nil {
-		outputs, err = b.capturedOutputs(ownPiece)
+		outputs, err = b.capturedOutputs(isOwnChunk)
 	}
-	discardIfOvertaken()
-	if calls = b.takeCalls(); err != nil {
+	discardIfSuperseded()
+	if calls = b.takePendingCalls(); err != nil {
 		return nil, calls, err
 	}
 	units := b.workUnits()
@@ -156,7 +161,8 @@ func (b *Batch) inputRecords() []wire.Record {
 		records[i] = wire.Record{
 			Source: r.ID.Source, Gen: r.ID.Gen, Claim: b.claims[i], Seq: r.ID.Seq, Path: r.ID.Path, Attempt: uint64(r.Attempt),
 			Trail: b.emitters[i].seqPath, At: b.emitters[i].inputLocation, Key: r.Key, Body: r.Body, Header: r.Header,
-			Suspect: r.Calls.Redelivered(), // A loan has no lineage, which older nodes could not read.
+			// A stolen task carries no lineage, because older nodes could not decode it. Suspect carries the flag instead.
+			Suspect: r.Calls.Redelivered(),
 		}
 	}
 	return records

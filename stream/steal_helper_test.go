@@ -46,9 +46,9 @@ func TestHelperOutputsEqualLocalOutputs(t *testing.T) {
 	}
 	in, owner := newTwoRecordTask(t, h)
 	stolen := must(decodeTaskRecords(encodeTaskMessage(wire.ShareLoan, 1, owner.inputRecords())))
-	outputs, _, asideErr := in.stealer.runCaptured(t.Context(), new(Receiver), stolen)
-	if asideErr != nil {
-		t.Fatal(asideErr)
+	outputs, _, runErr := in.stealer.runCaptured(t.Context(), new(Receiver), stolen)
+	if runErr != nil {
+		t.Fatal(runErr)
 	}
 	done := chunkedBatch{chunks: []*workChunk{{outputs: must(decodeTaskRecords(encodeTaskMessage(wire.ShareResult, 1, outputs)))}}}
 	_, alone := newTwoRecordTask(t, h)

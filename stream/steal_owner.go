@@ -229,7 +229,8 @@ func (chunk *workChunk) inputRecords() []wire.Record {
 	return records
 }
 
-// setResult keeps the outputs of a piece, unless it has some. calls counts the calls whose only result they are.
+// setResult stores the chunk's outputs, unless it already has a result. calls is the number of calls to a program or an
+// endpoint whose results are stored nowhere else. They count as repeated if the outputs are dropped.
 func (chunk *workChunk) setResult(outputs []wire.Record, calls uint64) {
 	if chunk.done {
 		chunk.parent.stealer.inlet.repeats.AddDiscarded(calls)
@@ -319,7 +320,7 @@ func (ws *workStealer) handleTaskEnd(r *Receiver, m wire.Share) error {
 	}
 	ws.removeStolenTask(r, m.ID)
 	if m.Kind == wire.ShareOver {
-		if m.Count == peerLost {
+		if m.Count == stealPeerLost {
 			ws.inlet.repeats.AddRedelivered(chunk.maxCalls())
 		}
 		return nil
@@ -332,14 +333,14 @@ func (ws *workStealer) handleTaskEnd(r *Receiver, m wire.Share) error {
 	if slices.ContainsFunc(outputs, func(o wire.Record) bool { return o.Seq >= uint64(cb.batch.Len()) || o.Path > uint64(len(o.Body)) }) {
 		return fmt.Errorf("a result that does not fit its loan: %w", wire.ErrBad)
 	}
-	first := !chunk.done
+	isFirstResult := !chunk.done
 	chunk.setResult(outputs, m.Width)
 	if cb.isComplete() && cb.batch.canReplaceResult(true) {
 		cb.unregister()
 		cb.settled = make(chan struct{})
 		cb.cancel(errHelperFinishedFirst)
 		go cb.settleWithHelperResult(ws.ctx) // the batch's handler loop waits for this goroutine
-	} else if first && !cb.isSplit { // The owner's handler has emitted meanwhile, so its result counts.
+	} else if isFirstResult && !cb.isSplit { // the owner's handler has emitted in the meantime, so its result wins
 		ws.inlet.repeats.AddDiscarded(m.Width)
 	}
 	return nil
@@ -410,7 +411,7 @@ func (b *Batch) canReplaceResult(closeEmitters bool) bool {
 func (cb *chunkedBatch) settleWithHelperResult(ctx context.Context) {
 	defer close(cb.settled)
 	in := cb.stealer.inlet
-	cb.batch.discardOvertaken() // The run may end before the handler returns.
+	cb.batch.discardSupersededCalls() // count them now, because the run may end before the handler returns
 	b := in.newStandaloneBatch(cb.batch.inputRecords(), cb.batch.trackers, cb.batch.sequenced)
 	b.startedAt = cb.batch.startedAt
 	for i := range b.weights {
@@ -430,7 +431,7 @@ func (cb *chunkedBatch) settleWithHelperResult(ctx context.Context) {
 // finishSuperseded replaces finishBatch for a batch that settleWithHelperResult has already settled.
 func (in *Inlet) finishSuperseded(b *Batch) {
 	b.closeEmitters(errHelperFinishedFirst)
-	b.discardOvertaken()
+	b.discardSupersededCalls()
 	b.releaseBuffers()
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -72,7 +72,7 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 // A node of an older release rejects fields that it does not know. RunE retries without the fields that are optional,
 // and otherwise tells the user to upgrade.
 func setUpRevisionCommand(cmd *cobra.Command, send func(*cobra.Command, string, *pipefile.File, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = oneFile, completeFile
+	cmd.Args, cmd.ValidArgsFunction = oneFileArg, completeFile
 	client := newNodeClient(cmd, "print the changes as JSON")
 	shipFiles := cmd.Flags().Bool("ship", false, "send the programs and their files to the nodes that have --allow-exec")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {

@@ -112,7 +112,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 130 interrupted, 141 stdout closed.`,
 		SilenceErrors:      true,
 		SilenceUsage:       true,
-		DisableSuggestions: true,                                             // usageHint makes them.
+		DisableSuggestions: true,                                             // usageHint provides the suggestions
 		CompletionOptions:  cobra.CompletionOptions{DisableDefaultCmd: true}, // newCompletionCommand replaces it
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); dash >= 0 { // The arguments after -- belong to another program, and may be empty.

@@ -41,7 +41,7 @@ files, the input of taps or the files of sinks.`,
 		if b.Stale {
 			printWarnings(cmd, "no leader answers, so the backup has this node's state, which may be old")
 		}
-		warnOfOmissions(cmd, client.addr)
+		warnAboutOmissions(cmd, client.addr)
 		if info, err := os.Stat(args[0]); args[0] == "-" || err != nil || !info.Mode().IsRegular() {
 			return nil // The backup may have gone to stdout under another name, such as /dev/stdout. Do not append to it.
 		}
@@ -50,8 +50,9 @@ files, the input of taps or the files of sinks.`,
 	return cmd
 }
 
-// warnOfOmissions names the state that a backup lacks. If the node cannot tell, as an older one cannot, the warning is general.
-func warnOfOmissions(cmd *cobra.Command, addr string) {
+// warnAboutOmissions prints a warning that lists the state which a backup does not contain. If the node cannot provide
+// the list, for example because it runs an older release, the warning is generic.
+func warnAboutOmissions(cmd *cobra.Command, addr string) {
 	var omissions []string
 	addr, err := resolveNodeAddr(cmd.Context(), addr)
 	if err == nil {

@@ -46,7 +46,7 @@ data directory stores the record with the reason, and the pipeline continues. Th
 letters of the whole cluster, through any node.`,
 		Example: "  weir dead list",
 		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }, // Without it, cobra would not check Args.
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }, // cobra checks Args only if RunE is set
 	}
 	cmd.AddCommand(newDeadListCommand(), newDeadShowCommand(), newDeadReplayCommand(), newDeadDropCommand())
 	return cmd

@@ -22,7 +22,7 @@ import (
 type snippet struct {
 	script  string
 	output  string        // empty if the page shows no output
-	timeMax time.Duration // the target for the time until its output is complete; 0 = none
+	maxTime time.Duration // target for the time until the output is complete; 0 if there is none
 }
 
 func parseSnippets(text string) (snippets []snippet) {
@@ -41,8 +41,8 @@ func parseSnippets(text string) (snippets []snippet) {
 // introPages are the pages that a new user follows from top to bottom.
 var introPages = []string{"README.md", "docs/learn/tutorial.md"}
 
-// readmeBlockTimeMax is how long a new user waits for the result of a block of the README.
-const readmeBlockTimeMax = 30 * time.Second
+// maxReadmeBlockTime is the longest that a new user should wait for the output of one sh block of the README.
+const maxReadmeBlockTime = 30 * time.Second
 
 // TestIntroPagesShell runs all sh blocks of each of introPages in one bash, and compares their output with the page.
 func TestIntroPagesShell(t *testing.T) {
@@ -56,7 +56,7 @@ func TestIntroPagesShell(t *testing.T) {
 		}
 		if name == "README.md" {
 			for i := range snippets {
-				snippets[i].timeMax = readmeBlockTimeMax
+				snippets[i].maxTime = maxReadmeBlockTime
 			}
 		}
 		t.Run(name, func(t *testing.T) { runInOneShell(t, snippets) })
@@ -177,8 +177,8 @@ func (e docsEnv) runSnippets(t *testing.T, shell, atExit string, snippets []snip
 		if err != nil {
 			break // The previous snippet has failed.
 		}
-		if info, err := os.Stat(path); err == nil && s.timeMax > 0 {
-			tier.AtMost(t, fmt.Sprintf("the output of block %d", i+1), info.ModTime().Sub(previousEnd).Round(time.Millisecond), s.timeMax)
+		if info, err := os.Stat(path); err == nil && s.maxTime > 0 {
+			tier.AtMost(t, fmt.Sprintf("the output of block %d", i+1), info.ModTime().Sub(previousEnd).Round(time.Millisecond), s.maxTime)
 			previousEnd = info.ModTime()
 		}
 		last, lastOutput = s.script, string(got)
@@ -191,10 +191,10 @@ func (e docsEnv) runSnippets(t *testing.T, shell, atExit string, snippets []snip
 	}
 }
 
-// varying matches what a page shows as it was in one run, although chance decides it: the bars of a chart, which voter leads, and how
-// many calls were in flight. Each pattern must also match the real output in that place. A space is written as \x20, so that it
-// survives the widening of spaces in shows.
-var varying = []*regexp.Regexp{
+// varyingOutputs matches the parts of a page's sample output that differ from run to run: the bars of a chart, which
+// voter leads, and how many calls were in flight. Where a pattern matches the page, it must also match the real output.
+// Spaces are written as \x20, because outputMatches lets a literal space match any number of spaces.
+var varyingOutputs = []*regexp.Regexp{
 	regexp.MustCompile(`\x20[\x20▁-█▲─]*[▁-█▲─]`),
 	regexp.MustCompile(`square\x20+(leads|votes)`),
 	regexp.MustCompile(`leader:\x20worker-\d`),
@@ -205,7 +205,7 @@ var varying = []*regexp.Regexp{
 // line, and column widths may differ.
 func outputMatches(page, got string) bool {
 	pattern := strings.ReplaceAll(regexp.QuoteMeta(page), `\.\.\.`, `.*`)
-	for _, v := range varying {
+	for _, v := range varyingOutputs {
 		pattern = v.ReplaceAllLiteralString(pattern, v.String())
 	}
 	pattern = regexp.MustCompile(` +`).ReplaceAllString(pattern, ` +`)

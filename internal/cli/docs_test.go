@@ -161,7 +161,8 @@ func lintText(t *testing.T, name, text string) {
 	}
 }
 
-// TestDocsConnectors checks that the page of each connector has the same sections, and that the table of taps and sinks links to it.
+// TestDocsConnectors checks that all connector pages have the same sections, and that the table of taps and sinks in
+// the pipeline reference links to each.
 func TestDocsConnectors(t *testing.T) {
 	all := readDocPages(t)
 	want := []string{"## Example", "## Keys", "## Guarantees", "## Limits"}

@@ -13,7 +13,7 @@ import (
 	"weir/internal/tier"
 )
 
-// TestFigureTestCommand measures weir test of a small pipeline of the manual, as a whole process.
+// TestFigureTestCommand measures the wall time of a "weir test" process on a small pipeline from the manual.
 func TestFigureTestCommand(t *testing.T) {
 	tier.In(t, tier.Figures)
 	log, err := filepath.Abs(filepath.Join(repoRoot, "examples", "steps", "access.log"))

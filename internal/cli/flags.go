@@ -198,5 +198,5 @@ func argsBetween(minArgs, maxArgs int, expected string) cobra.PositionalArgs {
 	}
 }
 
-// optionalTargetArg accepts an optional pipeline or role.
+// optionalTargetArg validates the arguments of subcommands that accept an optional pipeline or role.
 var optionalTargetArg = argsBetween(0, 1, "one pipeline, or a role of one as PIPELINE/ROLE, not %d")

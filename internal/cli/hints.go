@@ -1,7 +1,8 @@
 package cli
 
-// Hints for wrong guesses on the command line. A word that other tools use gets its hint from a table. Only a word that is in no
-// table is treated as a typing error, because spelling says nothing about meaning: "stop" is one letter away from "top".
+// This file adds hints to usage errors, for users who guess a subcommand or a flag. A word that other tools use gets
+// its hint from a table. Only a word that is in no table is treated as a typo, because similar spelling does not imply
+// similar meaning: "stop" is one letter away from "top".
 
 import (
 	"errors"
@@ -18,16 +19,17 @@ import (
 	"weir/internal/base/spellcheck"
 )
 
-// A guessHint tells a user who typed one of some words what to type instead.
-type guessHint struct {
-	guesses string // separated by spaces
-	// scope lists the commands that the hint applies to, separated by spaces: each by its name, or by a flag that it has.
+// A hintRule maps wrong guesses to a hint that names what to type instead.
+type hintRule struct {
+	guesses string // the words that trigger the hint, separated by spaces
+	// scope lists the commands that the hint applies to, separated by spaces. An entry is either the name of a command,
+	// or a flag such as --join, which selects all commands that have that flag.
 	scope string
 	text  string
 }
 
-// commandHints are for subcommands that do not exist.
-var commandHints = []guessHint{
+// commandHints holds the hints for unknown subcommands.
+var commandHints = []hintRule{
 	{"stop kill down shutdown leave quit exit terminate halt restart", "weir cluster",
 		"to stop a node, use weir drain NODE or send it SIGTERM; for a pipeline, use weir pause or weir remove"},
 	{"nodes node members member peers ps servers voters", "weir cluster status", "to list the nodes, use weir status nodes"},
@@ -60,8 +62,8 @@ var commandHints = []guessHint{
 	{"add new", "token", "to make a token, use weir token create NAME"},
 }
 
-// flagHints are for flags that a command does not have. A single letter is a short flag.
-var flagHints = []guessHint{
+// flagHints holds the hints for unknown flags. A guess of a single letter is a short flag.
+var flagHints = []hintRule{
 	{"roles r", "--role", "use --role ROLE, which may be repeated"},
 	{"port p bind bind-addr address addr host listen-addr", "--listen", "use --listen HOST:PORT, as in --listen :7411"},
 	{"port p listen bind ui web metrics", "--http", "to serve the web page, the API and metrics, use --http HOST:PORT"},
@@ -71,7 +73,7 @@ var flagHints = []guessHint{
 	{"name node node-name node-id hostname", "--id", "to name the node, use --id NAME"},
 	{"advertise-addr advertise-address", "--advertise", "use --advertise HOST[:PORT]"},
 	{"bootstrap bootstrap-expect", "--expect", "a node without --join creates a cluster; nodes that start together use --join and --expect N"},
-	{"leader orchestrator master server voter", "start", electedHint},
+	{"leader orchestrator master server voter", "start", electionHint},
 	{"secret password token key encrypt", "--secret-file", "a flag would show the secret to other users: set " + secretEnv + ", or use --secret-file FILE"},
 	{"token", "--addr", "a flag would show the token to other users: set WEIR_TOKEN"},
 	{"config c f pipeline", "start", "to name the pipeline file, use --file FILE"},
@@ -105,18 +107,20 @@ var flagHints = []guessHint{
 	{"rate", "sim", scenarioHint("rate 1000")},
 }
 
-// electedHint is for a user who tries to appoint the orchestrator.
-const electedHint = "the nodes elect the orchestrator among themselves, so leave this out; weir status leader shows which node it is"
+// electionHint is the hint for a user who tries to choose which node is the orchestrator (the Raft leader).
+const electionHint = "the nodes elect the orchestrator among themselves, so leave this out; weir status leader shows which node it is"
 
-// electedRoles are the names by which users try to appoint it with --role. A pipeline may still have a role of such a name.
-var electedRoles = []string{"orchestrator", "leader", "master", "coordinator", "controller", "manager", "server", "voter"}
+// orchestratorAliases lists the names that users pass to --role in order to make a node the orchestrator. A pipeline
+// may still define a role with one of these names.
+var orchestratorAliases = []string{"orchestrator", "leader", "master", "coordinator", "controller", "manager", "server", "voter"}
 
+// scenarioHint returns the hint for a flag of "weir sim" whose setting belongs in a scenario, with line as the example.
 func scenarioHint(line string) string {
 	return fmt.Sprintf("that is a line of a scenario, as in %q: save one with weir sim --print >FILE, edit it, and run weir sim --scenario FILE", line)
 }
 
 // findHint returns the text of the first hint for a guess that applies to cmd, or "".
-func findHint(hints []guessHint, cmd *cobra.Command, guess string) string {
+func findHint(hints []hintRule, cmd *cobra.Command, guess string) string {
 	inScope := func(scope string) bool {
 		flag, isFlag := strings.CutPrefix(scope, "--")
 		return scope == cmd.Name() || isFlag && cmd.Flags().Lookup(flag) != nil
@@ -141,6 +145,7 @@ func usageHint(cmd *cobra.Command, err error) string {
 	return ""
 }
 
+// commandHint returns the text to append to the error for an unknown subcommand of cmd, or "".
 func commandHint(cmd *cobra.Command, guess string) string {
 	if hint := findHint(commandHints, cmd, strings.ToLower(guess)); hint != "" {
 		return ": " + hint
@@ -154,12 +159,13 @@ func commandHint(cmd *cobra.Command, guess string) string {
 			names = append(names, sub.Name())
 		}
 	}
-	if meant := spellcheck.Corrections(guess, names); len(meant) > 0 {
-		return "\n\nDid you mean this?\n\t" + strings.Join(meant, "\n\t") + "\n"
+	if matches := spellcheck.Corrections(guess, names); len(matches) > 0 {
+		return "\n\nDid you mean this?\n\t" + strings.Join(matches, "\n\t") + "\n"
 	}
 	return ""
 }
 
+// flagHint returns the text to append to the error for an unknown flag of cmd, or "".
 func flagHint(cmd *cobra.Command, unknown *pflag.NotExistError) string {
 	guess := unknown.GetSpecifiedName()
 	if word, _, _ := strings.Cut(unknown.GetSpecifiedShortnames(), "="); len(word) > 1 { // a long flag with one dash, as in -join
@@ -174,13 +180,13 @@ func flagHint(cmd *cobra.Command, unknown *pflag.NotExistError) string {
 			names = append(names, f.Name)
 		}
 	})
-	if meant := spellcheck.Corrections(guess, names); len(meant) > 0 {
-		return ": did you mean --" + strings.Join(meant, " or --") + "?"
+	if matches := spellcheck.Corrections(guess, names); len(matches) > 0 {
+		return ": did you mean --" + strings.Join(matches, " or --") + "?"
 	}
 	return ""
 }
 
-// startArgumentHint says where an argument of weir start belongs. The command takes none before --.
+// startArgumentHint returns the hint for a positional argument of "weir start", which accepts none before "--".
 func startArgumentHint(arg string) string {
 	if isYAMLPath(arg) {
 		return fmt.Sprintf("for one node of that pipeline, use weir start --file %s --role ROLE; for all its nodes, use weir up %[1]s", arg)
@@ -191,14 +197,15 @@ func startArgumentHint(arg string) string {
 	return "the program of a role comes after --, and the name of a role after --role"
 }
 
-// oneFile accepts exactly one argument. If there is none, its error suggests the pipeline file in the current directory.
-func oneFile(cmd *cobra.Command, args []string) error {
+// oneFileArg validates the arguments of subcommands that require exactly one pipeline file. If the argument is missing
+// and the current directory has a file with a conventional name, the error suggests that file.
+func oneFileArg(cmd *cobra.Command, args []string) error {
 	err := argsBetween(1, 1, "one pipeline file, not %d")(cmd, args)
 	if len(args) > 0 {
 		return err
 	}
 	for _, name := range []string{"weir.yaml", "weir.yml", "pipeline.yaml", "pipeline.yml"} {
-		if _, missing := os.Stat(name); missing == nil {
+		if _, statErr := os.Stat(name); statErr == nil {
 			return fmt.Errorf("%w: did you mean %s %s?", err, cmd.CommandPath(), name)
 		}
 	}

@@ -11,8 +11,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// stderrOfFailure runs a command line in this process, and returns its stderr. The command must fail with the given exit code.
-func stderrOfFailure(t *testing.T, code int, line string) string {
+// runFailingCommand runs a command line in this process, and returns its stderr. The command must fail with the given
+// exit code.
+func runFailingCommand(t *testing.T, code int, line string) string {
 	t.Helper()
 	stderr := new(strings.Builder)
 	if got := execute(nil, strings.Fields(line), io.Discard, stderr); got != code {
@@ -92,7 +93,7 @@ func TestCommandLineHints(t *testing.T) {
 		"apply":                                      "did you mean weir apply weir.yaml?",
 		"sim leader-dies":                            "weir sim --scenario leader-dies",
 	} {
-		if got := stderrOfFailure(t, 2, line); !strings.Contains(got, want) {
+		if got := runFailingCommand(t, 2, line); !strings.Contains(got, want) {
 			t.Errorf("weir %s: %q, want %q in it", line, got, want)
 		}
 	}
@@ -116,13 +117,14 @@ func TestPipelineFileHints(t *testing.T) {
 		"sh: cat, batch: {size: 32}":                "write lines",
 	} {
 		writeRolePipeline(t, role)
-		if got := stderrOfFailure(t, 78, "lint weir.yaml"); !strings.Contains(got, want) {
+		if got := runFailingCommand(t, 78, "lint weir.yaml"); !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q in it", role, got, want)
 		}
 	}
 }
 
-// Each hint can be reached by each of its guesses, and names only commands and flags that exist.
+// TestHintTables checks that every guess of every rule leads to that rule's hint, and that hints name only commands and
+// flags that exist.
 func TestHintTables(t *testing.T) {
 	weir := newTestRootCommand()
 	commands := append(visibleSubcommands(weir), weir)
@@ -132,7 +134,7 @@ func TestHintTables(t *testing.T) {
 	isFlag := func(cmd *cobra.Command, name string) bool {
 		return cmd.Flags().Lookup(name) != nil || len(name) == 1 && cmd.Flags().ShorthandLookup(name) != nil
 	}
-	check := func(hints []guessHint, exists func(*cobra.Command, string) bool) {
+	check := func(hints []hintRule, exists func(*cobra.Command, string) bool) {
 		for _, h := range hints {
 			for _, guess := range strings.Fields(h.guesses) {
 				if !slices.ContainsFunc(commands, func(c *cobra.Command) bool { return !exists(c, guess) && findHint(hints, c, guess) == h.text }) {

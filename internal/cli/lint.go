@@ -47,7 +47,7 @@ that of weir run, unless --as names another way to run.
 
 With --as join, lint also warns of each role whose state --data-dir cannot resume under weir run --join or --on.`,
 		Example:           "  weir lint enrich.yaml\n  weir lint --explain --as up enrich.yaml",
-		Args:              oneFile,
+		Args:              oneFileArg,
 		ValidArgsFunction: completeFile,
 	}
 	set := addSetFlag(cmd.Flags())

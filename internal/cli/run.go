@@ -51,7 +51,7 @@ With --join, only taps, sinks and Go roles run here. All other roles run on the 
 with --allow-exec, and their programs and files are sent there. --data-dir stays on this machine, so the run
 can resume on any cluster.`,
 		Example:           "  weir run examples/gosrc/weir.yaml --set src=$(go env GOROOT)/src",
-		Args:              oneFile,
+		Args:              oneFileArg,
 		ValidArgsFunction: completeFile,
 	}
 	var remote remoteFlags

@@ -191,8 +191,9 @@ func stdioUsage(f *pipefile.File) (usesStdout, readsTerminal bool) {
 	return usesStdout, readsTerminal
 }
 
-// runSubmittedJob submits the job of --submit once the cluster has the pipeline, and prints its result. It then waits for all other jobs that were
-// accepted meanwhile, such as those that the first one has submitted.
+// runSubmittedJob implements --submit. It submits the job as soon as the cluster has the pipeline, waits for the job to
+// finish, and prints the result. It then waits for all other jobs that were accepted in the meantime, such as those
+// that the first job submitted.
 func (r *pipelineRunner) runSubmittedJob(ctx context.Context) error {
 	s := r.watchdog.Session()
 	client, cfg := &jobClient{addr: "unix:" + s.Socket}, submitConfig{}
@@ -210,7 +211,7 @@ func (r *pipelineRunner) runSubmittedJob(ctx context.Context) error {
 	}
 	failure := jobError(job)
 	if failure == nil {
-		if err := r.printResult(job); err != nil {
+		if err := r.printJobResult(job); err != nil {
 			return err
 		}
 	}
@@ -221,12 +222,12 @@ func (r *pipelineRunner) runSubmittedJob(ctx context.Context) error {
 	return cmp.Or(failure, err)
 }
 
-func (v *pipelineRunner) printResult(job api.Job) error {
-	v.con.SetProgress("")
+func (r *pipelineRunner) printJobResult(job api.Job) error {
+	r.con.SetProgress("")
 	if job.Partial {
-		v.Notify(formatPartialResult(job))
+		r.Notify(formatPartialResult(job))
 	}
-	_, err := fmt.Fprintf(v.stdout, "%s\n", job.Result)
+	_, err := fmt.Fprintf(r.stdout, "%s\n", job.Result)
 	return err
 }
 

@@ -11,15 +11,18 @@ import (
 	"weir/node/api"
 )
 
-// unfinishedJobsShown is how many jobs of each state an error names.
-const unfinishedJobsShown = 20
+// maxListedJobs is the most job IDs that the error of awaitOtherJobs lists for each state.
+const maxListedJobs = 20
 
-// awaitOtherJobs waits until no job of first's pipeline runs or is ready to run. It returns an error that names the other jobs that have
-// not succeeded, and those that are scheduled for later.
-func awaitOtherJobs(ctx context.Context, node *jobClient, first api.Job) error {
+// awaitOtherJobs keeps "weir run --submit" alive after its own job, first, has finished. That job may have submitted
+// further jobs, which would be abandoned if the run exited.
+//
+// awaitOtherJobs polls until no job of the pipeline is running or ready to run. It returns an error that lists the
+// other jobs that failed or timed out, and those that are scheduled for later.
+func awaitOtherJobs(ctx context.Context, client *jobClient, first api.Job) error {
 	for {
 		var list api.Jobs
-		if err := node.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", first.Pipeline), nil, &list); err != nil {
+		if err := client.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", first.Pipeline), nil, &list); err != nil {
 			return err
 		}
 		if list.Counts["accepted"]+list.Counts[api.JobRunning] > 0 {
@@ -33,12 +36,12 @@ func awaitOtherJobs(ctx context.Context, node *jobClient, first api.Job) error {
 			if list.Counts[state] == 0 {
 				continue
 			}
-			ids, err := otherJobIDs(ctx, node, first, state)
+			ids, err := otherJobIDs(ctx, client, first, state)
 			if err != nil {
 				return err
 			}
-			if state == "scheduled" && len(ids) == 0 { // They have just become due.
-				return awaitOtherJobs(ctx, node, first)
+			if state == "scheduled" && len(ids) == 0 { // the scheduled jobs have just become due
+				return awaitOtherJobs(ctx, client, first)
 			}
 			lines = appendJobIDs(lines, state, ids)
 		}
@@ -50,12 +53,13 @@ func awaitOtherJobs(ctx context.Context, node *jobClient, first api.Job) error {
 	}
 }
 
-// otherJobIDs lists the jobs in a state, except first and those that ended in an earlier run.
-func otherJobIDs(ctx context.Context, node *jobClient, first api.Job, state string) (ids []string, err error) {
+// otherJobIDs returns the IDs of the jobs in the given state, except for first and for jobs that ended in an earlier
+// run.
+func otherJobIDs(ctx context.Context, client *jobClient, first api.Job, state string) (ids []string, err error) {
 	for after := ""; ; {
 		var list api.Jobs
 		params := encodeQuery(map[string]string{"pipeline": first.Pipeline, "state": state, "limit": "1000", "after": after})
-		if err := node.callWithRetry(ctx, "GET /v1/jobs"+params, nil, &list); err != nil {
+		if err := client.callWithRetry(ctx, "GET /v1/jobs"+params, nil, &list); err != nil {
 			return nil, err
 		}
 		for _, job := range list.Jobs {
@@ -69,12 +73,13 @@ func otherJobIDs(ctx context.Context, node *jobClient, first api.Job, state stri
 	}
 }
 
+// appendJobIDs appends a line that lists the jobs in one state, unless there are none.
 func appendJobIDs(lines []string, state string, ids []string) []string {
 	if len(ids) == 0 {
 		return lines
 	}
-	line := fmt.Sprintf("%s %s: %s", formatPlural(uint64(len(ids)), "job"), state, strings.Join(ids[:min(len(ids), unfinishedJobsShown)], ", "))
-	if len(ids) > unfinishedJobsShown {
+	line := fmt.Sprintf("%s %s: %s", formatPlural(uint64(len(ids)), "job"), state, strings.Join(ids[:min(len(ids), maxListedJobs)], ", "))
+	if len(ids) > maxListedJobs {
 		line += ", ..."
 	}
 	return append(lines, line)

@@ -28,8 +28,9 @@ const (
 	secretFDEnv = secretEnv + "_FD"
 	// secretBytes is the length of a secret before hex encoding.
 	secretBytes = 32
-	// truncatedSecretMin is how many hex digits suggest a part of a secret, and not a password such as 123456.
-	truncatedSecretMin = 16
+	// minTruncatedSecretLen is the number of hex digits from which a value of the wrong length is taken for a badly
+	// copied secret, and not for a password such as 123456.
+	minTruncatedSecretLen = 16
 	// maxSecretFileBytes bounds how much is read in search of a secret. Anything longer is not one.
 	maxSecretFileBytes = 4 << 10
 )
@@ -130,7 +131,7 @@ func parseSecret(source, text string) ([]byte, error) {
 	text = strings.TrimSpace(text)
 	if want := hex.EncodedLen(secretBytes); len(text) != want {
 		hint := "it cannot be a password, so generate one with weir cluster secret, and give the same one to every node"
-		if isHex := strings.Trim(text, "0123456789abcdefABCDEF \r\n") == ""; isHex && len(text) >= truncatedSecretMin {
+		if isHex := strings.Trim(text, "0123456789abcdefABCDEF \r\n") == ""; isHex && len(text) >= minTruncatedSecretLen {
 			hint = "was it copied whole?"
 		}
 		return nil, exitcode.Errorf(exitcode.Usage, "%s has %d characters, a secret has %d: %s", source, len(text), want, hint)

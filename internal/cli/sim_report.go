@@ -135,7 +135,7 @@ func (r *simReporter) recordResult(s sim.Scenario, res *sim.Result) {
 	r.summary.Violated = append(r.summary.Violated, first)
 }
 
-// writeTimeline prints the result of one run, and shows the run on its time axis.
+// writeTimeline prints the result of one run in a sentence, and plots the run along its time axis.
 func (r *simReporter) writeTimeline(s sim.Scenario, res *sim.Result) error {
 	fmt.Fprintf(r.w, "%s\n\n%s: %s\n%d nodes, seed %d\n\n", simpage.Headline(res), s.Name, s.About, res.Nodes, res.Seed)
 	columns := 100
@@ -218,7 +218,7 @@ func (r *simReporter) writeFinalReport() error {
 	s.FailedSeeds = append([]uint64{}, s.FailedSeeds...)
 	s.Violated = append([]string{}, s.Violated...)
 	b := new(strings.Builder)
-	if s.Seeds > 1 { // draw has printed the headline of a single seed.
+	if s.Seeds > 1 { // for a single seed, writeTimeline has printed the headline
 		fmt.Fprintln(b, s.headline())
 	}
 	for _, line := range s.Model {

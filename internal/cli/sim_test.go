@@ -29,7 +29,7 @@ func TestSimReportExplainsDuplicates(t *testing.T) {
 	}
 }
 
-func TestSimReportLeadsWithResult(t *testing.T) {
+func TestSimReportStartsWithResult(t *testing.T) {
 	loss := simmodel.Finding{Counts: simmodel.Counts{Lost: 3}, Text: "role in reads stdin"}
 	for want, runs := range map[string][]*sim.Result{
 		"All guarantees held: 1,200 records read, 0 lost.":                   {{Tally: check.Tally{Read: 1200}}},
@@ -48,14 +48,15 @@ func TestSimReportLeadsWithResult(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		_ = r.writeFinalReport() // It returns the exit code of a violation.
+		_ = r.writeFinalReport() // a violation makes it return an error, which is expected here
 		if !strings.HasPrefix(out.String(), want) || strings.Contains(out.String(), "  I20") {
 			t.Errorf("want %q first, and no line that begins with a rule:\n%s", want, out)
 		}
 	}
 }
 
-// Every listed scenario is accepted by --scenario. The soak tier of package sim runs each to its end.
+// TestSimListsOnlyScenariosThatRun checks that --scenario accepts every listed scenario. The soak tier of package sim
+// runs each of them to completion.
 func TestSimListsOnlyScenariosThatRun(t *testing.T) {
 	list := new(strings.Builder)
 	execute(nil, []string{"sim", "--list"}, list, t.Output())
@@ -80,11 +81,11 @@ func TestSimShowsProgressOnlyOnTerminal(t *testing.T) {
 		r := &simReporter{cfg: simConfig{LogLevel: slog.LevelError + 1}, con: &terminal.Console{Out: stderr, Live: live}}
 		r.runSeed(s, 7)
 		got := stderr.String()
-		if shownAndWiped := strings.HasPrefix(got, "seed 7: ") && strings.HasSuffix(got, "\r\x1b[K"); live && !shownAndWiped || !live && got != "" {
+		if shownAndErased := strings.HasPrefix(got, "seed 7: ") && strings.HasSuffix(got, "\r\x1b[K"); live && !shownAndErased || !live && got != "" {
 			t.Errorf("on a terminal: %t, stderr: %q", live, got)
 		}
 	}
-	if got, want := simPhase(1250*time.Millisecond, time.Minute, true), "simulated 1.25 of 60 s without faults"; got != want {
+	if got, want := formatSimPhase(1250*time.Millisecond, time.Minute, true), "simulated 1.25 of 60 s without faults"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -112,7 +112,7 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 	return result
 }
 
-// whatIfHeadline sums up the table in one plain sentence.
+// whatIfHeadline summarizes the table of failures for the first line of the report.
 func whatIfHeadline(rows []whatIfRow) string {
 	var violating, losing, stopping int
 	for _, row := range rows {

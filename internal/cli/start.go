@@ -181,7 +181,7 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 // validate rejects invalid values and combinations of flags.
 func (cfg *startConfig) validate() error {
 	if cfg.File == "" && len(cfg.Program) == 0 {
-		if err := cfg.checkElectedRoles(nil); err != nil {
+		if err := cfg.rejectOrchestratorRole(nil); err != nil {
 			return err
 		}
 	}
@@ -215,11 +215,12 @@ func (cfg *startConfig) validate() error {
 	return nil
 }
 
-// checkElectedRoles rejects a --role that tries to appoint the orchestrator, unless a role of that name is defined.
-func (cfg *startConfig) checkElectedRoles(defined map[string]pipefile.Role) error {
+// rejectOrchestratorRole returns an error for a --role such as "leader", with which a user tries to make this node the
+// orchestrator. The name is allowed if it is in defined, the roles of the pipeline file.
+func (cfg *startConfig) rejectOrchestratorRole(defined map[string]pipefile.Role) error {
 	for _, role := range cfg.Roles {
-		if _, ok := defined[role]; !ok && slices.Contains(electedRoles, role) {
-			return exitcode.Errorf(exitcode.Usage, "--role %s is no role of a pipeline: %s", role, electedHint)
+		if _, ok := defined[role]; !ok && slices.Contains(orchestratorAliases, role) {
+			return exitcode.Errorf(exitcode.Usage, "--role %s is no role of a pipeline: %s", role, electionHint)
 		}
 	}
 	return nil
@@ -350,7 +351,7 @@ func buildNode(
 	}
 	f, err := cfg.loadPipelineFile()
 	if err == nil {
-		err = cfg.checkElectedRoles(f.Roles)
+		err = cfg.rejectOrchestratorRole(f.Roles)
 	}
 	if err != nil {
 		return nil, nil, err

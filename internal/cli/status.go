@@ -234,7 +234,8 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 	}
 }
 
-// writeCountedSince explains totals that a restart has made incomplete.
+// writeCountedSince prints since when the IN and OUT totals of a pipeline are complete, if a node restart has reset
+// some of the counters.
 func writeCountedSince(b *strings.Builder, p api.Pipeline) {
 	var parts []string
 	if p.InSinceMS != 0 {

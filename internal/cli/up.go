@@ -36,7 +36,7 @@ flight. A second one stops at once.
 Dead letters, resuming with --data-dir, --from-start and jobs work as in weir run. FILE cannot be a pipe, because
 every node reads it.`,
 		Example:           "  weir up examples/gosrc/weir.yaml --set src=$(go env GOROOT)/src",
-		Args:              oneFile,
+		Args:              oneFileArg,
 		ValidArgsFunction: completeFile,
 	}
 	r.addFlags(cmd)

@@ -5,11 +5,12 @@ import (
 	"strings"
 )
 
-// foreignKeys lists the keys of other tools, with what to write instead. The first row that applies is used.
-var foreignKeys = []struct {
-	guesses string // separated by spaces, in lower case, and without the -, _ and . between words
-	beside  string // The row applies to mappings that can have this key.
-	hint    string
+// foreignKeyHints helps users who write a key from another tool, such as "replicas" or "image", in a pipeline file. It
+// maps such keys to a hint that names the weir equivalent. The first row that applies is used.
+var foreignKeyHints = []struct {
+	guesses    string // foreign keys, separated by spaces; in lower case, and without "-", "_" and "."
+	siblingKey string // the row applies only to mappings that declare this weir key
+	hint       string
 }{
 	{"retries retry maxretries maxattempts", "attempts", "write attempts, which counts the first try too"},
 	{"retries maxretries attempts", "method", "write attempts with the role, as in {http: URL, attempts: 5}"},
@@ -41,19 +42,19 @@ var foreignKeys = []struct {
 	{"cron", "schedule", "write schedule, as in schedule: '0 3 * * *'"},
 }
 
-// foreignKeyHint says what to write instead of a key that a mapping with the known keys cannot have, or returns "".
+// foreignKeyHint returns the hint for an unknown key in a mapping that declares the keys in known, or "".
 func foreignKeyHint(key string, known Set) string {
 	guess := strings.ToLower(strings.NewReplacer("-", "", "_", "", ".", "").Replace(key))
-	for _, row := range foreignKeys {
-		if _, applies := known[row.beside]; applies && slices.Contains(strings.Fields(row.guesses), guess) {
+	for _, row := range foreignKeyHints {
+		if _, applies := known[row.siblingKey]; applies && slices.Contains(strings.Fields(row.guesses), guess) {
 			return row.hint
 		}
 	}
 	return ""
 }
 
-// notMappingError is the error for a value n that stands where the Object's mapping should be. If n is a valid value for the
-// only required key, as in batch: 32, the error shows it in that place.
+// notMappingError returns the error for a value n that should have been the Object's mapping. If n is a valid value for
+// the only required key, as in "batch: 32", the error's example uses it: "batch: {lines: 32}".
 func (o Object[T]) notMappingError(d *Decoder, n Node, key string, set Set) error {
 	example := o.Example
 	if len(o.Needs) == 1 && isPlain(n) && !strings.ContainsAny(n.Value, ",[]{}") && set[o.Needs[0]].Read(d, n, o.Needs[0]) == nil {

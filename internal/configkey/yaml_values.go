@@ -119,8 +119,8 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 			return d.Errorf(keyNode, "%s has no key %q: %s", subject, key, hint)
 		}
 		names := slices.Sorted(maps.Keys(known))
-		if meant := spellcheck.Corrections(key, names); len(meant) > 0 {
-			return d.Errorf(keyNode, `%s has no key %q: did you mean "%s"?`, subject, key, strings.Join(meant, `" or "`))
+		if matches := spellcheck.Corrections(key, names); len(matches) > 0 {
+			return d.Errorf(keyNode, `%s has no key %q: did you mean "%s"?`, subject, key, strings.Join(matches, `" or "`))
 		}
 		if known["graph"].Read != nil && value != nil && value.Anchor != "" {
 			return d.Errorf(keyNode, "%s has no key %q: to hold shared settings, call it x-%[2]s", subject, key)

@@ -158,8 +158,8 @@ var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", anyBuiltInStep}},
 }
 
-// endpointEquivalents says what an http role writes instead of a key that only programs have.
-var endpointEquivalents = map[string]string{
+// httpRoleHints maps keys that only programs have to a hint that names the equivalent for an http role.
+var httpRoleHints = map[string]string{
 	"procs":    ": for the number of concurrent requests, write capacity, as in {http: URL, capacity: 8}",
 	"deadline": ": for the time limit of a request, write {http: {url: URL, timeout: 2m}}",
 }
@@ -193,7 +193,7 @@ func checkKeyCombination(d *configkey.Decoder, subject string, nameNode configke
 			if n := keyNodes[key]; n != nil && (key != "attempts" || primary != "tap") { // checkTapKeys validates the attempts of a tap.
 				hint := ""
 				if primary == "http" {
-					hint = endpointEquivalents[key]
+					hint = httpRoleHints[key]
 				}
 				return d.Errorf(n, "%s has %s, which goes with %s, not with %s%s", subject, key, configkey.JoinOr(rule.allowedWith), primary, hint)
 			}

@@ -9,8 +9,8 @@ import (
 // without batch, and lines otherwise.
 type Calls struct {
 	Made       uint64 `json:"made,omitempty"`
-	Repeated   uint64 `json:"repeated,omitempty"`   // Repeated is counted as Repeats describes, and includes Reused.
-	Reused     uint64 `json:"reused,omitempty"`     // Reused counts discarded calls whose result a retry could use after all.
+	Repeated   uint64 `json:"repeated,omitempty"`   // repeated calls, as counted by Repeats; includes Reused
+	Reused     uint64 `json:"reused,omitempty"`     // calls that were counted as discarded, but whose result a retry used
 	Remembered uint64 `json:"remembered,omitempty"` // calls that were saved by the response cache or the output journal
 }
 
@@ -19,50 +19,54 @@ func (c Calls) Plus(o Calls) Calls {
 	return Calls{c.Made + o.Made, c.Repeated + o.Repeated, c.Reused + o.Reused, c.Remembered + o.Remembered}
 }
 
-// Repeats counts the repeated calls of a role on one node.
+// Repeats counts the repeated calls of a role on one node, so that users can see what retries and failures have cost.
 //
-// A node that makes a call cannot know whether another node has made it before. So each repetition is counted where it is known:
+// A node that makes a call cannot know whether another node has made it before. Each repetition is therefore counted
+// by the node that can detect it:
 //
-//  1. A node that throws a result away, because the record is retried or a helper was faster, counts that call as discarded. This is exact.
-//  2. A lost node reports nothing. Every record that it may have had is redelivered with a flag, and all calls for such a record count.
-//     This is an upper bound.
+//  1. A node may discard a result, because the record is retried, or because another node finished the same work first
+//     (work stealing). The node counts that call as discarded. This count is exact.
+//  2. A lost node reports nothing. Every record that it may have received is redelivered with a flag, and all calls for
+//     a flagged record count as redelivered. This count is an upper bound.
 //
-// No call counts in both ways. Only the sum over all nodes of the role is meaningful.
+// No call is in both counts. Only the sum over all nodes of the role is meaningful.
 type Repeats struct {
 	discarded, redelivered, reused atomic.Uint64
 }
 
-// AddDiscarded counts calls whose result was thrown away.
+// AddDiscarded counts calls whose result was discarded.
 func (r *Repeats) AddDiscarded(calls uint64) { r.discarded.Add(calls) }
 
 // AddRedelivered counts calls that a lost node may have made too.
 func (r *Repeats) AddRedelivered(calls uint64) { r.redelivered.Add(calls) }
 
-// Certain returns the exact part of the count.
+// Certain returns the exact part of the count: the discarded calls whose result was not reused.
 func (r *Repeats) Certain() uint64 {
 	reused := r.reused.Load()
 	discarded := r.discarded.Load()
 	return discarded - min(reused, discarded)
 }
 
-// Calls returns the counts Repeated and Reused.
+// Calls returns the counts as a Calls in which only Repeated and Reused are set.
 func (r *Repeats) Calls() Calls {
 	reused := r.reused.Load()
 	return Calls{Repeated: r.discarded.Load() + r.redelivered.Load(), Reused: reused}
 }
 
-// AllCalls stands for all pending calls of an Attempt.
+// AllCalls is the limit that makes Attempt.Take remove all pending calls.
 const AllCalls = math.MaxUint64
 
-// Attempt tracks the calls that are made during one attempt at a record. A call is pending while its result exists only in that attempt.
-// A nil Attempt counts nothing. All methods but Reset are safe for concurrent use.
+// Attempt tracks the calls that are made during one attempt at a record. A call is pending while its result exists only
+// in that attempt, so that a retry of the record would have to repeat it.
+//
+// A nil *Attempt is valid, and counts nothing. All methods except Reset are safe for concurrent use.
 type Attempt struct {
 	repeats     *Repeats
 	redelivered bool
 	pending     atomic.Uint64
 }
 
-// Reset begins another attempt.
+// Reset starts a new attempt, which counts its repeated calls in repeats.
 func (a *Attempt) Reset(repeats *Repeats, redelivered bool) {
 	a.repeats, a.redelivered = repeats, redelivered
 	a.pending.Store(0)
@@ -79,7 +83,8 @@ func (a *Attempt) ForLine() *Attempt {
 // Redelivered reports whether a lost node may have made the record's calls.
 func (a *Attempt) Redelivered() bool { return a != nil && a.redelivered }
 
-// Add counts calls for lines that had none in this attempt.
+// Add counts calls for lines that have had no call yet in this attempt. The calls become pending, unless the record was
+// redelivered: then they count as repeated immediately.
 func (a *Attempt) Add(calls uint64) {
 	switch {
 	case a == nil:
@@ -90,14 +95,15 @@ func (a *Attempt) Add(calls uint64) {
 	}
 }
 
-// AddRepeated counts calls for lines that already had one in this attempt.
+// AddRepeated counts calls for lines that have already had a call in this attempt.
 func (a *Attempt) AddRepeated(calls uint64) {
 	if a != nil {
 		a.repeats.AddDiscarded(calls)
 	}
 }
 
-// Reuse takes back a discarded call of an earlier attempt, whose result this node still has.
+// Reuse records that this node still has the result of a call that an earlier attempt counted as discarded. The call no
+// longer counts as repeated, and is pending again.
 func (a *Attempt) Reuse() {
 	if a != nil {
 		a.repeats.reused.Add(1)
@@ -105,7 +111,8 @@ func (a *Attempt) Reuse() {
 	}
 }
 
-// Take removes up to limit pending calls, and returns their number. Their results are stored, or the caller accounts for them.
+// Take removes up to limit pending calls, and returns how many it removed. Use it when their results have been stored,
+// or when the caller accounts for the calls itself.
 func (a *Attempt) Take(limit uint64) uint64 {
 	if a == nil {
 		return 0
@@ -118,5 +125,5 @@ func (a *Attempt) Take(limit uint64) uint64 {
 	}
 }
 
-// Discard counts all pending calls as repeated, since their results are thrown away.
+// Discard counts all pending calls as repeated. Use it when the results of the attempt are dropped.
 func (a *Attempt) Discard() { a.AddRepeated(a.Take(AllCalls)) }

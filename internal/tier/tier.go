@@ -1,7 +1,8 @@
 // Package tier divides tests into tiers by the time and tools that they need. Only tests import it.
 //
 //	go test ./...  pure tests, virtual time, fixed seeds and a few smoke scripts; needs only Go and a shell
-//	make gate      also the slow tests that -short skips, the README's examples, all stored data, one kill per connector
+//	make gate      the whole default tier, including the slow tests that -short skips; also the README's examples,
+//	               all stored data, one kill per connector
 //	make e2e       real clusters under all faults, the remaining scripts and docs, a browser
 //	make soak      random seeds, chaos tests, injected bugs, rolling upgrades
 //	make figures   benchmarks: every documented time or memory figure, printed beside its target

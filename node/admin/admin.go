@@ -50,14 +50,19 @@ type Config struct {
 	Slack func() time.Duration
 	Log   *slog.Logger
 
-	Supervised bool // weir run or weir up has started the node, and prints the failure of its pipeline itself
+	// Supervised is set if "weir run" or "weir up" started the node. That command reports the failure of its pipeline,
+	// so the node does not log it.
+	Supervised bool
 
 	// ClusterNow returns the current name of the cluster, which changes when the secret is rotated. If ClusterNow is
 	// nil, the name is Cluster.
 	ClusterNow func() string
 
-	Voters          int          // how many voters the cluster should have
-	ClusterReplaced func() error // returns the evidence that the node's cluster no longer exists, or nil; may be nil
+	// Voters is the number of voters that the cluster should have.
+	Voters int
+	// ClusterReplaced returns an error that explains why the node's cluster no longer exists, or nil if there is no
+	// sign of that. The field may be nil.
+	ClusterReplaced func() error
 }
 
 // clusterName returns the current name of the cluster.
@@ -188,7 +193,7 @@ func (a *Admin) WatchEvents(ctx context.Context, since *consensus.State) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { a.broadcastHealth(ctx) }) // stops when ctx is done
-	group.Go(func() { a.logFailures(ctx) })     // likewise
+	group.Go(func() { a.logFailures(ctx) })     // stops when ctx is done
 	return a.events.watchState(ctx, since)
 }
 

@@ -62,14 +62,15 @@ func (a *Admin) writeBackup(ctx context.Context, w io.Writer) error {
 	return api.Backup{Cluster: a.cfg.clusterName(), TakenMS: time.Now().UnixMilli(), Stale: stale}.Stream(w, state)
 }
 
-// backupOmissions returns a sentence for each pipeline that has state outside the cluster's log. st supplies the dead letters.
+// backupOmissions returns one sentence for each pipeline that has state outside the Raft log, which a backup therefore
+// does not contain. The dead letter counts come from st.
 func backupOmissions(s *consensus.State, st api.Status) []string {
 	sentences := []string{}
 	for _, p := range s.Pipelines {
 		var missing []string
 		for _, r := range p.Roles {
 			if r.Kind == topology.KindWhole {
-				missing = append(missing, fmt.Sprintf("the state of role %s%s", r.Name, stateKind(r)))
+				missing = append(missing, fmt.Sprintf("the state of role %s%s", r.Name, statefulStepSuffix(r)))
 			}
 			if remember := r.Settings["remember"]; remember != "" && remember != "false" {
 				missing = append(missing, "the remembered answers of role "+r.Name)
@@ -94,8 +95,8 @@ func backupOmissions(s *consensus.State, st api.Status) []string {
 	return sentences
 }
 
-// stateKind names the step of a role with state, in parentheses, or returns "".
-func stateKind(r topology.Role) string {
+// statefulStepSuffix returns the name of the role's stateful built-in step, as in " (dedupe)", or "" if it has none.
+func statefulStepSuffix(r topology.Role) string {
 	for _, step := range []string{"dedupe", "window", "aggregate"} {
 		if r.Settings[step] != "" {
 			return " (" + step + ")"

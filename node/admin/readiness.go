@@ -20,9 +20,9 @@ import (
 // this one has rejoined the cluster.
 const leaderlessGracePeriod = 3 * time.Second
 
-// vacantVoteWait is how long a node is not ready because it expects a vote that the leader has not offered yet. The bound matters only if
-// the leader wants fewer voters than this node does.
-const vacantVoteWait = 15 * time.Second
+// vacantVoteTimeout is the longest that a node stays unready because it expects to become a voter, although the leader
+// has not started to add it. The limit matters only if the leader is configured for fewer voters than this node.
+const vacantVoteTimeout = 15 * time.Second
 
 // readinessProbe serves GET /readyz, which tells Kubernetes and load balancers whether this node is ready. A node is
 // ready once it is in the cluster's roster and runs its roles, and until it drains.
@@ -33,9 +33,10 @@ type readinessProbe struct {
 	// node. It is never cleared.
 	rolesStarted atomic.Bool
 
-	// admittedAt is when a probe first found this start of the node in the roster.
+	// admittedAt is when a probe first found this incarnation of the node in the roster.
 	admittedAt atomic.Pointer[time.Time]
-	// voteSettled is set once the node has its vote or needs none. Later changes of the voters do not make it unready.
+	// voteSettled is set once the node has become a voter, or is not expected to become one. Later changes of the voters
+	// do not make the node unready.
 	voteSettled atomic.Bool
 }
 
@@ -59,7 +60,7 @@ func (p *readinessProbe) serveReady(_ context.Context, in *readyParams) (text []
 		leaderless: !own.Quorum && time.Since(p.createdAt) >= leaderlessGracePeriod, rejections: rejectedRoles(s, own), awaitsVote: admitted && p.awaitsVote(s, entry),
 	}
 	if cfg.ClusterReplaced != nil {
-		state.replaced = cfg.ClusterReplaced()
+		state.replacedErr = cfg.ClusterReplaced()
 	}
 	var failures []string
 	for _, c := range state.evaluate() {
@@ -75,18 +76,19 @@ func (p *readinessProbe) serveReady(_ context.Context, in *readyParams) (text []
 	return append(text, "ok\n"...), nil
 }
 
-// awaitsVote reports whether an admitted node has yet to get its vote. A rollout that stopped the next voter now could cost the quorum.
+// awaitsVote reports whether a node that is in the roster has yet to become a working voter. Such a node must not be
+// ready, because a rolling update would then stop the next voter, which could cost the quorum.
 func (p *readinessProbe) awaitsVote(s *consensus.State, self topology.Node) bool {
 	if p.voteSettled.Load() {
 		return false
 	}
 	cfg := p.monitor.cfg
 	p.admittedAt.CompareAndSwap(nil, new(time.Now()))
-	expectsChange := time.Since(*p.admittedAt.Load()) < vacantVoteWait+cfg.Slack()
+	expectsChange := time.Since(*p.admittedAt.Load()) < vacantVoteTimeout+cfg.Slack()
 	var awaits bool
-	if listed, votes := s.Server(self.ID); votes {
+	if serverID, isVoter := s.Server(self.ID); isVoter {
 		// With an even number of voters, the leader is in the middle of a change.
-		awaits = listed != cfg.Consensus.Server() || !cfg.Consensus.HasVote() || expectsChange && len(s.Voters)%2 == 0
+		awaits = serverID != cfg.Consensus.Server() || !cfg.Consensus.HasVote() || expectsChange && len(s.Voters)%2 == 0
 	} else if !self.Ephemeral() {
 		awaits = expectsChange && hasVacantVote(s, self, cfg.Voters) || cfg.Consensus.HasVote() && cfg.Consensus.Quorum()
 	}
@@ -96,8 +98,8 @@ func (p *readinessProbe) awaitsVote(s *consensus.State, self topology.Node) bool
 	return awaits
 }
 
-// hasVacantVote reports whether the leader is expected to give a vote to a node like self: there are too few voters, or one of them is
-// gone, or one lacks the data directory that self has.
+// hasVacantVote reports whether the leader is expected to make a node like self a voter. That is the case if there are
+// too few voters, if a voter has left the roster, or if self has a data directory and a voter has none.
 func hasVacantVote(s *consensus.State, self topology.Node, target int) bool {
 	eligible := 0
 	for _, n := range s.Roster {
@@ -106,7 +108,7 @@ func hasVacantVote(s *consensus.State, self topology.Node, target int) bool {
 		}
 	}
 	wanted := min(target, eligible)
-	wanted -= 1 - wanted%2 // The number of voters is odd.
+	wanted -= 1 - wanted%2 // round down to an odd number of voters
 	return len(s.Voters) < wanted || slices.ContainsFunc(s.Voters, func(id topology.NodeID) bool {
 		voter, admitted := s.Node(id)
 		return !admitted || self.Disk && !voter.Disk
@@ -123,8 +125,8 @@ type readinessState struct {
 	leaderless bool     // the node has no leader, and leaderlessGracePeriod has passed
 	rejections []string // one message per role that the node was assigned but does not run
 
-	awaitsVote bool  // The node is admitted, and its vote is still to come.
-	replaced   error // why the node's cluster no longer exists; nil = it does
+	awaitsVote  bool  // the node is in the roster, and is expected to become a voter
+	replacedErr error // why the node's cluster no longer exists; nil if it does
 }
 
 // readinessCheck is the result of one condition that a ready node must meet. failure is the message if it does not.
@@ -145,8 +147,8 @@ func (s readinessState) evaluate() []readinessCheck {
 		roles = readinessCheck{"roles", strings.Join(s.rejections, ", "), false}
 	}
 	cluster := readinessCheck{"cluster", "it belongs to no cluster yet", s.inCluster || s.bootstraps && awaitsLeader}
-	if s.replaced != nil {
-		cluster = readinessCheck{"cluster", s.replaced.Error(), false}
+	if s.replacedErr != nil {
+		cluster = readinessCheck{"cluster", s.replacedErr.Error(), false}
 	}
 	return []readinessCheck{
 		cluster,

@@ -28,7 +28,7 @@ func TestReadiness(t *testing.T) {
 		"it refuses, and has no leader":  {readinessState{inCluster: true, admitted: true, started: true, leaderless: true, rejections: rejected}, "roles"},
 		"it drains, and has no leader":   {readinessState{inCluster: true, started: true, leaderless: true, draining: true}, "staying"},
 		"its vote is still to come":      {readinessState{inCluster: true, admitted: true, started: true, awaitsVote: true}, "vote"},
-		"its cluster was replaced":       {readinessState{inCluster: true, admitted: true, started: true, leaderless: true, replaced: errors.New("")}, "cluster"},
+		"its cluster was replaced":       {readinessState{inCluster: true, admitted: true, started: true, leaderless: true, replacedErr: errors.New("")}, "cluster"},
 		"the leader has found it absent": {readinessState{inCluster: true, started: true}, "admitted"},
 	} {
 		var failed []string
@@ -45,7 +45,7 @@ func TestReadiness(t *testing.T) {
 }
 
 func TestHasVacantVote(t *testing.T) {
-	// In a roster, + marks a data directory and ! an ephemeral node. The node that asks is a.
+	// In a roster, + marks a node with a data directory, and ! an ephemeral node. The node under test is a.
 	for _, tt := range []struct {
 		name, roster, voters string
 		target               int

@@ -5,6 +5,8 @@
 // to reconcile the two. It:
 //
 //   - keeps the roster, the log's list of nodes, in step with gossip, and chooses the voters (this file);
+//   - decides whether a voter that has stopped keeps its vote (voters_stopped.go);
+//   - moves the leadership away from nodes that the flow of records depends on (leader_placement.go);
 //   - assigns shared partitions (partitions_assign.go) and shards (shards_placement.go) to nodes;
 //   - removes the roles and edges that a new version of a pipeline lacks, once they have drained (drain.go);
 //   - starts and ends scheduled runs (schedule.go);
@@ -118,9 +120,10 @@ type Orchestrator struct {
 
 	ephemerals map[topology.NodeID]ephemeralNode // see ephemeral.go
 
-	// Leader placement does not act before nextPlacementAt. Both fields outlast a term, so that they limit the rate of elections.
-	nextPlacementAt time.Time
-	placementPause  wait.Backoff
+	// Leader placement does nothing before nextPlacementAt. Both fields are kept across terms, so that they limit the
+	// rate of elections.
+	nextPlacementAt  time.Time
+	placementBackoff wait.Backoff
 
 	jobTakeoverTerm uint64 // the last term in which takeOverJobs has run
 
@@ -137,7 +140,7 @@ func New(cfg Config) *Orchestrator {
 		cfg.Places = func() map[topology.NodeID]topology.Place { return nil }
 	}
 	cfg.Voters = cmp.Or(cfg.Voters, defaultVoters)
-	o := &Orchestrator{cfg: cfg, startedAt: time.Now(), placementPause: wait.Backoff{Min: minPlacementPause, Max: maxPlacementPause}}
+	o := &Orchestrator{cfg: cfg, startedAt: time.Now(), placementBackoff: wait.Backoff{Min: minPlacementBackoff, Max: maxPlacementBackoff}}
 	o.installStepCounters()
 	return o
 }
@@ -147,7 +150,7 @@ type memberInfo struct {
 	node           topology.Node
 	state          gossip.State
 	featureVersion int       // the newest one that the node supports
-	since          time.Time // when state began
+	since          time.Time // when the node entered state, by this node's clock
 }
 
 // Run reconciles the cluster whenever this node is the leader, until ctx is done.
@@ -303,13 +306,14 @@ func (o *Orchestrator) reconcileVoters(ctx context.Context, members map[topology
 	}
 }
 
-// nextVoterChange returns the next change of voters.
+// nextVoterChange returns the next change to the voters, not counting leader placement.
 func (o *Orchestrator) nextVoterChange(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
 	alive, left, lost, silent := o.classifyNodes(s, members, now)
-	return o.chooseVoters(s, alive, releasedVotes(s, members, left, now), lost, silent, voterTarget(s, members, alive, left, o.cfg.Voters))
+	return o.chooseVoters(s, alive, votersToRelease(s, members, left, now), lost, silent, targetVoterCount(s, members, alive, left, o.cfg.Voters))
 }
 
-// chooseVoters applies the policy that suits the cluster. Nodes that start together are those of one run on one machine.
+// chooseVoters selects the voters, and spreads them over zones and machines. Nodes that were launched as a group belong
+// to a single run on one machine, so there is no point in spreading them.
 func (o *Orchestrator) chooseVoters(s *consensus.State, alive, released, lost, silent map[topology.NodeID]bool, target int) consensus.Change {
 	if o.cfg.Together > 0 {
 		return consensus.ChooseVoters(s, o.cfg.Self, alive, released, lost, silent, target)
@@ -338,9 +342,10 @@ func (o *Orchestrator) classifyNodes(s *consensus.State, members map[topology.No
 	alive, left = map[topology.NodeID]bool{o.cfg.Self: true}, make(map[topology.NodeID]bool)
 	lost, silent = make(map[topology.NodeID]bool), make(map[topology.NodeID]bool)
 	for id, m := range members {
-		known, _ := s.Node(id)
+		listed, _ := s.Node(id)
 		switch departed := m.state == gossip.StateLeft || s.HasLeft(id, m.node.Boot); {
-		case departed && known.Boot > m.node.Boot: // The last leader has admitted a restart that gossip has not reported here yet.
+		// The previous leader admitted a newer incarnation of the node, which gossip has not reported here yet.
+		case departed && listed.Boot > m.node.Boot:
 			alive[id] = s.Votes(id)
 		case departed:
 			left[id] = true

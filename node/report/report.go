@@ -116,8 +116,8 @@ type Role struct {
 
 	Round uint64 `json:"round,omitempty"` // the pipeline's Round (which scheduled run) when the role started
 
-	StartedMS int64 `json:"started_ms,omitempty"` // when its counts began
-	Resumed   bool  `json:"resumed,omitempty"`    // the pipeline had already acked input then
+	StartedMS int64 `json:"started_ms,omitempty"` // when the role started, and with it its counters, in Unix milliseconds
+	Resumed   bool  `json:"resumed,omitempty"`    // the pipeline had already acked input when the role started
 
 	Past bool `json:"-"` // from earlier incarnations of the node; only the counters are valid
 }
@@ -140,7 +140,7 @@ type Edge struct {
 	Cramped Cramped         `json:"cramped,omitzero"`
 	Sick    []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes of the receiving role
 
-	Blocked time.Duration `json:"blocked,omitempty"` // how long at least one emitter has waited for the edge
+	Blocked time.Duration `json:"blocked,omitempty"` // total time during which at least one emitter waited for the edge
 }
 
 // Cramped describes a memory-limited link: one with a high latency that could carry more if one of its nodes had more

@@ -39,7 +39,7 @@ func (v Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 	return all
 }
 
-// MakesCalls reports whether a role of this kind calls a program or an endpoint.
+// MakesCalls reports whether roles of kind k call a program or an HTTP endpoint.
 func MakesCalls(k topology.Kind) bool {
 	return k == topology.KindEach || k == topology.KindLine || k == topology.KindFrame || k == topology.KindHTTP
 }

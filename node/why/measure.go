@@ -61,7 +61,7 @@ type edgeLoad struct {
 	retries, suspects int64  // records awaiting a retry, and in quarantine, at the end of the window
 	waitingSlots      int    // key slots whose records are waiting for their node
 
-	blockedTime time.Duration // in the window, summed over the senders
+	blockedTime time.Duration // time that emitters waited for the edge during the window, summed over the senders
 
 	lowMemLink   report.Cramped  // a link that is limited by memory at the end of the window
 	lowMemSender topology.NodeID // the sender on that link

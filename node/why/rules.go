@@ -104,7 +104,7 @@ func (p *pipelineLoad) checkStalled(status api.Pipeline) *api.Limit {
 			return e.blame(api.CauseUnknown, advice, "The records of some keys wait for their node.")
 		}
 		stalled := func(e *edgeLoad) bool {
-			return e.acked == 0 && (e.lingering > 0 && !p.awaitsOpenObject(e.to) || r.records == 0 && r.blocked() >= minBlocked)
+			return e.acked == 0 && (e.lingering > 0 && !p.awaitsSinkFlush(e.to) || r.records == 0 && r.blocked() >= minBlocked)
 		}
 		if e, ok := find(r.out, stalled); ok {
 			return e.blame(api.CauseUnknown, advice, "It stands: records wait, and none was acked in %s.", formatDuration(Window))
@@ -124,12 +124,13 @@ func (p *pipelineLoad) checkIdleTap() *api.Limit {
 	return nil
 }
 
-// awaitsOpenObject reports whether the acks of a role wait for an open object, its own or that of a sink downstream, or for a batch
-// that is being written in good time.
-func (p *pipelineLoad) awaitsOpenObject(r *roleLoad) bool {
+// awaitsSinkFlush reports whether the acks of a role are delayed for a harmless reason. The role, or a sink downstream
+// of it, either buffers records in an object (such as an S3 upload) that it has not closed yet, or is writing a batch
+// and keeps up with its input.
+func (p *pipelineLoad) awaitsSinkFlush(r *roleLoad) bool {
 	return slices.ContainsFunc(p.roles, func(sink *roleLoad) bool {
-		writes := sink.busy() >= minBusy && sink.onlySeemsBusy()
-		return (sink.bufferedRecords() > 0 || writes) && (sink == r || slices.Contains(sink.upstream(), r))
+		writesBatch := sink.busy() >= minBusy && sink.onlySeemsBusy()
+		return (sink.bufferedRecords() > 0 || writesBatch) && (sink == r || slices.Contains(sink.upstream(), r))
 	})
 }
 

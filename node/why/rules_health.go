@@ -68,7 +68,7 @@ func checkHungWrite(r *roleLoad) *api.Limit {
 	}
 	msg := fmt.Sprintf("A write on node %s has lasted %s", p.nodeID(), formatDuration(p.after.Hung))
 	peer, hasHealthyPeer := find(r.instances, func(inst roleInstance) bool { return inst.before.Hung == 0 && inst.after.Hung == 0 })
-	if !hasHealthyPeer && p.after.Hung < longBatchWrite && r.onlySeemsBusy() && slices.ContainsFunc(r.upstream(), (*roleLoad).setsPace) {
+	if !hasHealthyPeer && p.after.Hung < maxBatchWriteTime && r.onlySeemsBusy() && slices.ContainsFunc(r.upstream(), (*roleLoad).isAtOwnLimit) {
 		return nil
 	}
 	if !hasHealthyPeer {

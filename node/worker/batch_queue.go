@@ -120,7 +120,7 @@ type batchLine struct {
 	number      int             // line number within its block, starting at 1
 	dueAt       time.Time       // when the line stops waiting for its batch to fill
 	sendAlone   bool            // the line failed an earlier attempt
-	sent        bool            // The target has had the line in this attempt.
+	sent        bool            // the line has already been sent to the target in this attempt
 	suspect     bool            // its last batch failed, possibly because of another line
 	awaitRate   func(lines int) // blocks until the role's rate limit allows resending that many lines
 	checkHalted func() error    // returns an error if the role has halted and may start no new call

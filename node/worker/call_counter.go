@@ -8,40 +8,44 @@ import (
 	"weir/stream"
 )
 
-// maxTrackedFailures is how many records of failed groups a role remembers: as many as one sender keeps.
+// maxTrackedFailures is how many records of failed groups a role tracks, which equals the number of records that one
+// sender retains. When the set is full, it is cleared.
 const maxTrackedFailures = 4096
 
-// callCounter counts the calls of a role. Repeated ones are counted through stream.Record.Calls. The zero value is ready, and safe for
-// concurrent use.
+// callCounter counts a role's calls to its program or endpoint, so that users can see what a run has cost: calls made,
+// and calls saved by the response cache. Repeated calls are counted through stream.Record.Calls. The zero value is
+// ready to use, and safe for concurrent use.
 type callCounter struct {
 	made, cached atomic.Uint64
 	anyFailed    atomic.Bool // lets hasFailed skip the lock until the first failure
 
 	mu sync.Mutex
-	// failed is the set of calls that have failed, protected by mu. It is needed because a record that is asked to
-	// retry later keeps its attempt number, so nothing else shows that it was tried before.
+	// failed is the set of documents that were sent in a group that failed, and must be retried alone. It is needed
+	// because a record that is asked to retry later keeps its attempt number, so nothing else shows that it was tried
+	// before. Protected by mu.
 	failed map[stream.ID]bool
 }
 
-// addCalls counts calls for a record. again says that their lines have already had a call in this attempt.
-func (c *callCounter) addCalls(r *stream.Record, calls uint64, again bool) {
+// addCalls counts calls for a record. isRepeat means that their lines have already had a call in this attempt.
+func (c *callCounter) addCalls(r *stream.Record, calls uint64, isRepeat bool) {
 	c.made.Add(calls)
-	if again {
+	if isRepeat {
 		r.Calls.AddRepeated(calls)
 	} else {
 		r.Calls.Add(calls)
 	}
 }
 
-// callsFor returns the number of calls for a body, which is that of r or a part of it.
-func callsFor(r *stream.Record, body []byte) uint64 {
+// callsForBody returns the number of calls that body takes, which is r's body or a slice of it. Each line counts as one
+// call, and so does a file.
+func callsForBody(r *stream.Record, body []byte) uint64 {
 	if r.IsFile() {
 		return 1
 	}
 	return stream.Lines(body)
 }
 
-// recordFailure records that the group of a record has failed.
+// recordFailure marks a record as a member of a group that has failed.
 func (c *callCounter) recordFailure(id stream.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,39 +65,43 @@ func (c *callCounter) hasFailed(id stream.ID) bool {
 	return c.failed[id]
 }
 
-// A process of mode line works on one line at a time, so the lines that wait in its pipe have had no call yet. The first line of a record
-// counts when the process reaches it, and the others when the record is answered or the process has ended. A batcher counts for itself.
+// A process in mode line works on one line at a time, so the lines that are still waiting in its pipe do not count as
+// calls yet. The first line of a record is counted when the process reaches it. The other lines are counted when the
+// record's response is complete, or when the process has exited. A role with batch counts its lines when it sends a
+// batch, so the two methods below count no calls for it.
 
-// countAnswered counts the other lines of the record at index at, and the first line of the next one. Only read calls it.
-func (d *lineProtocol) countAnswered(j *task, at int) {
-	r := &j.records[at]
-	d.counted += int(stream.Lines(r.Body))
-	if d.handler.batched {
+// countFinishedRecord is called when the record at index has its response. It counts the remaining lines of that
+// record, and the first line of the next one. Only readResponses calls it.
+func (p *lineProtocol) countFinishedRecord(t *task, index int) {
+	r := &t.records[index]
+	p.linesCounted += int(stream.Lines(r.Body))
+	if p.handler.batched {
 		return
 	}
-	if calls := callsFor(r, r.Body); calls > 1 {
-		d.pool.calls.addCalls(r, calls-1, false)
+	if calls := callsForBody(r, r.Body); calls > 1 {
+		p.pool.calls.addCalls(r, calls-1, false)
 	}
-	if at+1 < j.end {
-		d.pool.calls.addCalls(&j.records[at+1], 1, false)
+	if index+1 < t.end {
+		p.pool.calls.addCalls(&t.records[index+1], 1, false)
 	}
 }
 
-// countUnfinished counts the lines that an ended process has begun of its last job: the answered ones, and the next. A process that has
-// ended normally after its input was closed may have skipped answers, so all its lines count. The caller holds mu.
-func (d *lineProtocol) countUnfinished(j *task) {
-	lines := d.linesSent - d.counted
-	if ps := d.cmd.ProcessState; !d.draining || ps == nil || !ps.Success() {
-		lines = min(lines, d.linesAnswered-d.counted+1)
+// countUnfinishedTask counts the lines of its last task that a process started before it exited: those with a response,
+// and the next one. A process that exited successfully after its stdin was closed may have omitted responses, so all
+// lines that it was sent count. The caller must hold pooledProcess.mu.
+func (p *lineProtocol) countUnfinishedTask(t *task) {
+	lines := p.linesSent - p.linesCounted
+	if ps := p.cmd.ProcessState; !p.draining || ps == nil || !ps.Success() {
+		lines = min(lines, p.linesAnswered-p.linesCounted+1)
 	}
-	current := j.next + d.recordsDone
-	for i := current; i < j.end && lines > 0 && !d.handler.batched; i++ {
-		r := &j.records[i]
-		calls := min(callsFor(r, r.Body), uint64(lines))
+	current := t.next + p.recordsDone
+	for i := current; i < t.end && lines > 0 && !p.handler.batched; i++ {
+		r := &t.records[i]
+		calls := min(callsForBody(r, r.Body), uint64(lines))
 		if i == current {
 			calls--
 		}
-		d.pool.calls.addCalls(r, calls, false)
+		p.pool.calls.addCalls(r, calls, false)
 		lines -= int(stream.Lines(r.Body))
 	}
 }

@@ -94,7 +94,7 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 	if err := p.startWithWatchedStdin(cmd); err != nil {
 		return err
 	}
-	p.calls.addCalls(r, callsFor(r, body), len(body) < len(r.Body))
+	p.calls.addCalls(r, callsForBody(r, body), len(body) < len(r.Body))
 	stop := cmd.startWatchdog(deadline, func() int64 { return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() }, kill)
 	err := p.wait(ctx, cmd)
 	stop()

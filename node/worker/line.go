@@ -91,7 +91,7 @@ type lineProtocol struct {
 	neverSleeps   bool           // the process keeps running after its last response, so do not wait for it to sleep
 	tasksEnded    uint64         // number of tasks whose last response has arrived
 
-	counted int // of read: lines of all answered records
+	linesCounted int // lines of all records that have their response; owned by readResponses
 
 	// The fields below are protected by pooledProcess.mu.
 	linesSent      int
@@ -230,7 +230,7 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 		} else if stderr := p.takeStderr(); len(stderr.text)+stderr.dropped > 0 {
 			p.heldStderr = append(p.heldStderr, recordStderr{index, stderr})
 		}
-		p.countAnswered(&t, index)
+		p.countFinishedRecord(&t, index)
 		if p.recordsDone++; index == t.end-1 {
 			p.finishTask(ctx, &t)
 		}

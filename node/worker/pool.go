@@ -165,7 +165,7 @@ func (pool *processPool) submit(ctx context.Context, queue chan<- task, records 
 			from = t.end
 		}
 		for ; from < t.end; from++ {
-			pool.calls.addCalls(&records[from], callsFor(&records[from], records[from].Body), false)
+			pool.calls.addCalls(&records[from], callsForBody(&records[from], records[from].Body), false)
 		}
 	}
 	return nil

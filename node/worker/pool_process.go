@@ -327,8 +327,8 @@ func (p *pooledProcess) nackInFlight(err error) {
 	p.mu.Lock()
 	unanswered := p.inFlight
 	p.inFlight = nil
-	if d, ok := p.protocol.(*lineProtocol); ok && len(unanswered) > 0 {
-		d.countUnfinished(&unanswered[0])
+	if line, ok := p.protocol.(*lineProtocol); ok && len(unanswered) > 0 {
+		line.countUnfinishedTask(&unanswered[0])
 	}
 	p.madeProgress = p.madeProgress || len(unanswered) > 0 && (unanswered[0].record().Attempt > 1 || p.pool.batched)
 	p.mu.Unlock()

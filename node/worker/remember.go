@@ -289,9 +289,10 @@ func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineReq
 // resolve obtains the result of a line, from the cache or by a call.
 func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
 	l.stderrCollector = h.newStderrCollector()
-	ofRecord := l.record.Calls
-	l.record.Calls = ofRecord.ForLine()
-	defer func() { ofRecord.Add(l.record.Calls.Take(responsecache.AllCalls)) }()
+	// Track the line's calls separately. Those whose response was not cached stay pending for the entire record.
+	recordCalls := l.record.Calls
+	l.record.Calls = recordCalls.ForLine()
+	defer func() { recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls)) }()
 	if h.versions == nil {
 		l.err = h.callWithSlot(ctx, l)
 	} else {
@@ -333,7 +334,7 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 		return err
 	}
 	v.recordReply()
-	l.record.Calls.Take(responsecache.AllCalls)           // A retry finds the answer.
+	l.record.Calls.Take(responsecache.AllCalls)           // no longer pending: a retry finds the cached response
 	l.outs, err = decodeCachedResponse(stored, &l.record) // another node may have stored its response first
 	return err
 }

@@ -266,8 +266,8 @@ func lookUpExecutable(name, dir string) (string, error) {
 	return path, nil
 }
 
-// notOnPathHint returns the text to append to the error for a program that is not on PATH, or "". The name may be that of a file in
-// dir, or a whole command line.
+// notOnPathHint returns the text to append to the error for a program that is not on PATH, or "". It recognizes two
+// mistakes: name is a file in dir that lacks the "./" prefix, or name is an entire command line.
 func notOnPathHint(name, dir string) string {
 	info, err := os.Stat(filepath.Join(dir, name))
 	switch isFile := err == nil && info.Mode().IsRegular(); {

@@ -55,7 +55,7 @@ const (
 	TypeTrial          Type = 0x83 // start or end of a suspect record's isolation run
 	TypeVitals         Type = 0x84 // the receiver's health stats
 	TypeStanding       Type = 0x85 // the health status that the sender assigns to the receiver
-	TypeHighWater      Type = 0x86
+	TypeHighWater      Type = 0x86 // how far a source has sent its records
 )
 
 // Skippable reports whether a reader that does not recognize the type may ignore the frame.
@@ -264,8 +264,8 @@ func (m LowWater) appendBody(b []byte) []byte {
 	return appendLengthPrefixed(b, m.Position)
 }
 
-// AppendHighWater appends m as a HIGH-WATER frame, which says that the source has sent no root from Next on under this claim. The frame
-// goes in both directions, and ParseLowWater reads its body.
+// AppendHighWater appends m as a HIGH-WATER frame. The frame states that, under this claim, the source has sent no
+// record with a sequence number of Next or above. It flows in both directions, and ParseLowWater decodes its body.
 func (m LowWater) AppendHighWater(b []byte) []byte {
 	return appendFrame(b, TypeHighWater, m.appendBody)
 }
@@ -352,7 +352,7 @@ type Nack struct {
 	After  uint64 // minimum retry delay in ms; with CodeStop, nonzero if another node might succeed
 	Reason string
 
-	// OutputsSent says that the failed attempt has already sent outputs. It needs VersionRepeats.
+	// OutputsSent is set if the failed attempt has already sent outputs downstream. It requires VersionRepeats.
 	OutputsSent bool
 }
 

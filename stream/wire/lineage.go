@@ -20,8 +20,9 @@ type Lineage struct {
 	// complete result.
 	Share uint64
 
-	// Redelivered says that a handler may have had the record before, in an attempt that nobody has reported. Outputs inherit the flag.
-	// OutputsRedelivered sets it only for the outputs. Both need VersionRepeats, and sinks ignore them.
+	// Redelivered is set if a handler may have processed the record before, in an attempt that no node has reported.
+	// Outputs inherit the flag. OutputsRedelivered sets the flag on the outputs, but not on the record itself. Both
+	// serve to count repeated calls and require VersionRepeats. Sinks ignore them.
 	Redelivered, OutputsRedelivered bool
 }
 
@@ -32,6 +33,7 @@ const (
 	hasForkPath = 1 << 7 // 4 bytes
 	hasWeight   = 1 << 8 // 8 bytes
 
+	// These two bits are the values of Redelivered and OutputsRedelivered, and add no bytes.
 	isRedelivered      = 1 << 9
 	outputsRedelivered = 1 << 10
 

@@ -42,9 +42,14 @@ const (
 
 // The kinds that a sender relays from one receiver to another.
 const (
-	ShareLoan   ShareKind = 8  // Data holds the Count input records of the stolen task ID.
-	ShareResult ShareKind = 9  // Data has the Count outputs of loan ID, which took Width calls.
-	ShareOver   ShareKind = 10 // Loan ID ends without a result. That of Width calls was dropped. Count is 1 if the peer is lost.
+	// ShareLoan delivers the stolen task ID. Data holds its Count input records.
+	ShareLoan ShareKind = 8
+	// ShareResult returns the result of the stolen task ID. Data holds its Count outputs, which took Width calls to a
+	// program or an endpoint.
+	ShareResult ShareKind = 9
+	// ShareOver ends the stolen task ID without a result. If a result was dropped, Width is the number of calls that it
+	// took. Count is 1 if the task ended because the other node was lost.
+	ShareOver ShareKind = 10
 )
 
 const (

@@ -22,23 +22,24 @@ func Nearest(word string, candidates []string) string {
 	return best
 }
 
-// Corrections returns the candidates of which word is a typing error or an abbreviation, sorted. It is stricter than Nearest,
-// for vocabularies in which a user may guess a different word: "name" is no misspelling of "rate". Case is ignored.
+// Corrections returns the candidates of which word is a typo or an abbreviation, sorted. It ignores the case of word.
+// It is stricter than Nearest, and suits vocabularies in which a user may have guessed an entirely different word:
+// "name" is not a misspelling of "rate".
 func Corrections(word string, candidates []string) []string {
-	const abbreviationMin = 3 // bytes
+	const minAbbreviation = 3 // bytes
 	word = strings.ToLower(word)
 	if slices.Contains(candidates, word) {
 		return []string{word}
 	}
 	return slices.DeleteFunc(slices.Sorted(slices.Values(candidates)), func(c string) bool {
-		return !isTypo(word, c) && (len(word) < abbreviationMin || !strings.HasPrefix(c, word))
+		return !isTypo(word, c) && (len(word) < minAbbreviation || !strings.HasPrefix(c, word))
 	})
 }
 
-// isTypo reports whether word is the candidate with two neighbouring letters swapped, or with one edit. A long word may have two
-// edits. A short one must keep its first letter, or it is probably another word.
+// isTypo reports whether word differs from candidate by a swap of two adjacent letters, or by one edit. A long word may
+// have two edits. An edit of a short word must leave its first letter alone, or it is probably a different word.
 func isTypo(word, candidate string) bool {
-	const shortMax, longMin = 5, 8 // bytes
+	const maxShortWord, minLongWord = 5, 8 // bytes
 	if len(word) < 3 || len(word) > len(candidate)+2 {
 		return false
 	}
@@ -47,7 +48,7 @@ func isTypo(word, candidate string) bool {
 		return true
 	}
 	edits := editDistance(word, candidate)
-	return edits == 1 && (i > 0 || len(word) > shortMax) || edits == 2 && len(word) >= longMin
+	return edits == 1 && (i > 0 || len(word) > maxShortWord) || edits == 2 && len(word) >= minLongWord
 }
 
 // commonPrefixLen returns the length in bytes of the common prefix of a and b.

@@ -10,7 +10,8 @@ import (
 	"weir/sim/check"
 )
 
-// Headline returns the result of a run as one plain sentence. The page and the report on the terminal both begin with it.
+// Headline returns the result of a simulation run as one plain sentence, for readers who only want to know whether
+// weir's guarantees held. The HTML page and the terminal report of "weir sim" both start with it.
 func Headline(res *sim.Result) string {
 	switch {
 	case res.Err != nil:
@@ -24,17 +25,17 @@ func Headline(res *sim.Result) string {
 	case len(res.Outcome.Findings) == 0:
 		return fmt.Sprintf("All guarantees held: the sinks have the same %s as without faults.", api.Plural(res.Outcome.Compared, "line"))
 	}
-	var cost simmodel.Counts
+	var total simmodel.Counts
 	for _, f := range res.Outcome.Findings {
-		cost.Add(f.Counts)
+		total.Add(f.Counts)
 	}
-	if cost == (simmodel.Counts{}) {
+	if total == (simmodel.Counts{}) {
 		return fmt.Sprintf("No guarantee was violated, but %s.", res.Outcome.Findings[0].Text)
 	}
-	return fmt.Sprintf("No guarantee was violated, but this pipeline's settings allowed a different result: %v.", cost)
+	return fmt.Sprintf("No guarantee was violated, but this pipeline's settings allowed a different result: %v.", total)
 }
 
-// Guarantee returns the guarantee that a violation of the run breaks, in words and then by its rule's code.
+// Guarantee describes the guarantee that v violates: in words, followed by the code of the checker's rule.
 func Guarantee(res *sim.Result, v *check.Violation) string {
 	for _, p := range res.Properties {
 		if p.Rule == v.Rule {

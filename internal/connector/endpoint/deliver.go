@@ -155,7 +155,7 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 	}
 	res, cached := d.finished.byPart[part]
 	if cached {
-		if res.discarded {
+		if res.discardedOnRetry {
 			d.record.Calls.Reuse()
 		}
 		return res.response, res.err
@@ -164,7 +164,7 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 		return outs[0].Body, nil
 	}
 	res.response, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
-	res.discarded = d.url.HasFields() && res.err == nil && d.journal == nil && !d.record.Calls.Redelivered()
+	res.discardedOnRetry = d.url.HasFields() && res.err == nil && d.journal == nil && !d.record.Calls.Redelivered()
 	d.finished.add(part, res)
 	if res.err == nil && part != "" { // The inlet journals the result of a complete record.
 		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response}})
@@ -233,8 +233,9 @@ func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
 type partResult struct {
 	response []byte
 	err      error
-	// discarded says that the request counts as repeated if its block is retried, which may happen on another node.
-	discarded bool
+	// discardedOnRetry is set if a retry of the block counts this request as a repeated call, because the retry may run
+	// on another node. A retry that finds this result in the cache corrects the count.
+	discardedOnRetry bool
 }
 
 // blockResults holds the final results of a block's parts: successes and permanent rejections.

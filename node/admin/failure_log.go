@@ -10,20 +10,23 @@ import (
 	"weir/consensus/state"
 )
 
-// overdueAfter is how late a scheduled run must be to be logged, and how often that is checked. An election takes far less.
-const overdueAfter = time.Minute
+// overdueThreshold is how late a scheduled run must be before it is logged as overdue, and also the interval of that
+// check. An election takes far less time.
+const overdueThreshold = time.Minute
 
-// logFailures logs failed pipelines, and failed, skipped and overdue runs, until ctx is done. Every node logs them, so that an operator
-// can watch the journal of any machine.
+// logFailures makes the failures of unattended pipelines visible in the node's log output. It watches the replicated
+// state until ctx is done, and logs failed pipelines, and scheduled runs that failed, were skipped or are overdue.
+// Every node logs them, so that an operator can watch the system log of any machine.
 func (a *Admin) logFailures(ctx context.Context) {
 	l := failureLogger{log: a.cfg.Log, supervised: a.cfg.Supervised, startedAt: time.Now()}
-	tick := time.Tick(overdueAfter)
-	current := false // Until the log knows this start of the node, its changes are replayed history.
+	tick := time.Tick(overdueThreshold)
+	// Until the roster lists this incarnation of the node, or the node leads, state changes may be replayed history.
+	caughtUp := false
 	for {
 		changed := a.cfg.Consensus.Changed()
 		s := a.cfg.Consensus.State()
 		self, _ := s.Node(a.cfg.Self.ID)
-		if current = current || self.Boot == a.cfg.Self.Boot || a.cfg.Consensus.IsLeader(); current {
+		if caughtUp = caughtUp || self.Boot == a.cfg.Self.Boot || a.cfg.Consensus.IsLeader(); caughtUp {
 			l.logChanges(s.Pipelines)
 		}
 		select {
@@ -36,39 +39,41 @@ func (a *Admin) logFailures(ctx context.Context) {
 	}
 }
 
-// failureLogger logs each failure once.
+// failureLogger compares successive states of the pipelines, so that it logs each failure only once.
 type failureLogger struct {
 	log        *slog.Logger
-	supervised bool
+	supervised bool // see Config.Supervised
 	startedAt  time.Time
 
 	previous  map[string]pipelineOutcome // by pipeline, as of the last call of logChanges
 	overdueMS map[string]int64           // by pipeline, the due time that was logged as overdue
 }
 
-// pipelineOutcome is the part of a pipeline that failureLogger compares. It does not keep a backlog of jobs alive.
+// pipelineOutcome is the part of a pipeline that failureLogger compares. Retaining the entire pipeline would keep its
+// backlog of jobs from being garbage collected.
 type pipelineOutcome struct {
 	failed *consensus.Failure
 	runs   state.Runs
 }
 
-// logChanges logs what has failed since the last call. Of the time before the node started, it logs only pipelines that are still failed.
+// logChanges logs what has failed since the previous call. Of the failures from before the node started, it logs only
+// pipelines that are still in the failed state.
 func (l *failureLogger) logChanges(pipelines []consensus.Pipeline) {
 	outcomes := make(map[string]pipelineOutcome, len(pipelines))
 	for _, p := range pipelines {
 		outcomes[p.Name] = pipelineOutcome{p.Failed, p.Runs}
-		was, known := l.previous[p.Name]
-		attended := l.supervised || p.Owner != ""
-		if p.Failed != nil && (was.failed == nil || *was.failed != *p.Failed) && !attended {
+		prev, known := l.previous[p.Name]
+		hasReporter := l.supervised || p.Owner != "" // a running command reports the pipeline's failure
+		if p.Failed != nil && (prev.failed == nil || *prev.failed != *p.Failed) && !hasReporter {
 			l.log.Error("pipeline failed", "pipeline", p.Name, "reason", p.Failed.Reason)
 		}
 		for _, run := range p.Runs.Last {
-			isNew := !slices.Contains(was.runs.Last, run) && (known || run.EndedMS >= l.startedAt.UnixMilli())
+			isNew := !slices.Contains(prev.runs.Last, run) && (known || run.EndedMS >= l.startedAt.UnixMilli())
 			if isNew && run.State == state.RunFailed {
 				l.log.Error("scheduled run failed", "pipeline", p.Name, "run", run.Number, "reason", run.Reason)
 			}
-			if run.Number == was.runs.Newest().Number+1 && was.runs.NextMS != 0 && run.DueMS > was.runs.NextMS {
-				l.log.Warn("scheduled runs were skipped", "pipeline", p.Name, "first_due", time.UnixMilli(was.runs.NextMS), "next_run", run.Number)
+			if run.Number == prev.runs.Newest().Number+1 && prev.runs.NextMS != 0 && run.DueMS > prev.runs.NextMS {
+				l.log.Warn("scheduled runs were skipped", "pipeline", p.Name, "first_due", time.UnixMilli(prev.runs.NextMS), "next_run", run.Number)
 			}
 		}
 	}
@@ -80,7 +85,7 @@ func (l *failureLogger) logOverdue(pipelines []consensus.Pipeline, now time.Time
 	overdueMS := make(map[string]int64)
 	for _, p := range pipelines {
 		due := time.UnixMilli(p.Runs.NextMS)
-		if p.Runs.NextMS == 0 || now.Sub(due) < overdueAfter || p.Paused || p.Removed {
+		if p.Runs.NextMS == 0 || now.Sub(due) < overdueThreshold || p.Paused || p.Removed {
 			continue
 		}
 		overdueMS[p.Name] = p.Runs.NextMS

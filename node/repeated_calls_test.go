@@ -18,50 +18,51 @@ import (
 	"weir/topology"
 )
 
-// bill counts the calls for each body, on all nodes.
-type bill struct {
+// callTally counts the calls that were really made for each record body, across all nodes.
+type callTally struct {
 	mu    sync.Mutex
 	calls map[string]int
 }
 
-func (b *bill) add(body []byte) (calls int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.calls[string(body)]++
-	return b.calls[string(body)]
+func (c *callTally) add(body []byte) (calls int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.calls[string(body)]++
+	return c.calls[string(body)]
 }
 
-func (b *bill) repeated() (n uint64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, calls := range b.calls {
+func (c *callTally) repeated() (n uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, calls := range c.calls {
 		n += uint64(calls - 1)
 	}
 	return n
 }
 
-// billedHandler counts its calls as the handlers of programs do.
-type billedHandler struct {
+// callCountingHandler reports its number of calls, like the handlers that run programs.
+type callCountingHandler struct {
 	stream.Handler
 	mu   sync.Mutex
 	made uint64
 }
 
-func (h *billedHandler) Calls() responsecache.Calls {
+func (h *callCountingHandler) Calls() responsecache.Calls {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return responsecache.Calls{Made: h.made}
 }
 
-// billedRole takes 100 ms for a call. The first call for every tenth record ends with firstErr.
-func billedRole(b *bill, firstErr error) Role {
-	h := new(billedHandler)
+// newCallingRole returns a role whose calls take 100 ms and are counted in tally. If firstErr is not nil, the first
+// call for every tenth record fails with it.
+func newCallingRole(tally *callTally, firstErr error) Role {
+	h := new(callCountingHandler)
 	h.Handler = stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 		h.mu.Lock()
 		h.made++
 		h.mu.Unlock()
 		r.Calls.Add(1)
-		first := b.add(r.Body) == 1
+		first := tally.add(r.Body) == 1
 		if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
@@ -78,8 +79,8 @@ type resumableTap struct{ numberedTap }
 
 func (resumableTap) Shared() bool { return true }
 
-func (resumableTap) Open(_ context.Context, _ string, at stream.Position) (stream.Reader, error) {
-	read, _ := strconv.Atoi(string(at)) // nil is 0.
+func (resumableTap) Open(_ context.Context, _ string, pos stream.Position) (stream.Reader, error) {
+	read, _ := strconv.Atoi(string(pos)) // a nil position yields 0
 	return &numberedReader{n: 100, next: read}, nil
 }
 
@@ -93,13 +94,14 @@ func (s *gatedSink) Write(ctx context.Context, _ []stream.Record, _ stream.Seen)
 	return wait.For(ctx, s.open)
 }
 
-// TestRepeatedCalls compares the reported count with a bill. The sink holds back its acks, so a lost node has finished, unacked records.
+// TestRepeatedCalls compares the reported number of repeated calls with the true number. The sink withholds its acks,
+// so that a lost node has records that are finished but unacked.
 func TestRepeatedCalls(t *testing.T) {
 	tier.Slow(t)
 	for name, tc := range map[string]struct {
 		firstErr    error
-		kill, drain string // roles that lose a node
-		partial     bool   // the role upstream fails once, after one of its outputs has left
+		kill, drain string // the role that loses a node in this way, if any
+		partial     bool   // the upstream role fails once, after it has sent one of its outputs
 	}{
 		"no fault":       {},
 		"failed calls":   {firstErr: errors.New("failed")},
@@ -120,10 +122,10 @@ func TestRepeatedCalls(t *testing.T) {
 						c.def.Roles[i].Kind = topology.KindFrame
 					}
 				}
-				calls, open := &bill{calls: make(map[string]int)}, make(chan struct{})
+				calls, open := &callTally{calls: make(map[string]int)}, make(chan struct{})
 				pass := stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 					if tc.partial && r.ID.Seq == 5 {
-						_ = e.Emit(ctx, stream.Out{Body: []byte("extra")}) // The next call fails too.
+						_ = e.Emit(ctx, stream.Out{Body: []byte("extra")}) // if this fails, so does the next Emit
 						if r.Attempt == 1 {
 							return cmp.Or(e.Emit(ctx, r.Out), io.ErrUnexpectedEOF)
 						}
@@ -133,7 +135,7 @@ func TestRepeatedCalls(t *testing.T) {
 				roleOf := map[string]func() Role{
 					"tap":  func() Role { return Role{Name: "tap", Tap: resumableTap{}} },
 					"pass": func() Role { return Role{Name: "pass", Handler: pass} },
-					"call": func() Role { return billedRole(calls, tc.firstErr) },
+					"call": func() Role { return newCallingRole(calls, tc.firstErr) },
 					"sink": func() Role { return Role{Name: "sink", Sink: &gatedSink{open: open}} },
 				}
 				oneVoter := func(cfg *Config) { cfg.Voters = 1 }
@@ -156,7 +158,7 @@ func TestRepeatedCalls(t *testing.T) {
 				if tc.kill != "" {
 					stop[tc.kill](ErrKilled)
 					c.addNode(roleOf[tc.kill](), oneVoter)
-					time.Sleep(20 * time.Second) // virtual: another node takes over
+					time.Sleep(20 * time.Second) // virtual time, in which another node takes over
 				} else if tc.drain != "" {
 					stop[tc.drain](nil)
 					c.addNode(roleOf[tc.drain](), oneVoter)

@@ -16,7 +16,8 @@ import (
 	"weir/topology"
 )
 
-// voterCluster is a cluster without a network or a clock. Each change takes effect immediately, and the leadership really moves.
+// voterCluster is a fake cluster without a network or a clock. Each change of the voters takes effect immediately, and
+// a leadership transfer changes the leader.
 type voterCluster struct {
 	*fakeCluster
 	leader    topology.NodeID
@@ -25,7 +26,8 @@ type voterCluster struct {
 	unhealthy map[topology.NodeID]report.Node
 }
 
-// newVoterCluster parses nodes such as "a=tap,sink:disk:zone1". The first voter leads.
+// newVoterCluster builds a cluster from two lists that are separated by spaces. Each node has an ID, optional roles and
+// optional traits, as in "a=tap,sink:disk:zone1". The first voter is the leader.
 func newVoterCluster(nodes, voters string) *voterCluster {
 	c := &voterCluster{fakeCluster: new(fakeCluster), places: make(map[topology.NodeID]topology.Place), unhealthy: make(map[topology.NodeID]report.Node)}
 	c.state.LogID = 7
@@ -59,7 +61,7 @@ func newVoterCluster(nodes, voters string) *voterCluster {
 			case trait == "stopped":
 				m.State = gossip.StateLeft
 			case trait == "gone":
-				m.State, m.Since = gossip.StateLeft, time.Now().Add(-departedVoterGrace)
+				m.State, m.Since = gossip.StateLeft, time.Now().Add(-stoppedVoterGracePeriod)
 			}
 		}
 		if has("leaving") || m.State == gossip.StateLeft {
@@ -97,8 +99,9 @@ func (c *voterCluster) reports(ctx context.Context, ids []topology.NodeID) map[t
 	return reports
 }
 
-// settle runs enough rounds for any sequence of changes, each with a new orchestrator that has no pause, and returns the changes.
-func (c *voterCluster) settle() string {
+// runUntilStable runs enough rounds for any sequence of changes, and returns the changes. Each round uses a new
+// orchestrator, so that no backoff applies.
+func (c *voterCluster) runUntilStable() string {
 	for range 10 {
 		o := New(Config{
 			Self: c.leader, Voters: c.target, Ledger: c, Electorate: c, Reports: c.reports, Log: slog.New(slog.DiscardHandler),
@@ -135,7 +138,7 @@ func TestLeaderPlacement(t *testing.T) {
 		{"a dead voter", "a=tap b:dead c", "a b c", "transfer c"},
 		{"a leader that leaves", "a:disk:leaving b=tap:disk c:disk", "a b c", "transfer c"},
 	} {
-		if got := newVoterCluster(tt.nodes, tt.voters).settle(); got != tt.want {
+		if got := newVoterCluster(tt.nodes, tt.voters).runUntilStable(); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
 	}
@@ -161,16 +164,17 @@ func TestVotesOfStoppedNodes(t *testing.T) {
 			nodes, voters = append(nodes, word+":disk"), append(voters, word[:1])
 		}
 		c := newVoterCluster(strings.Join(nodes, " "), strings.Join(voters, " "))
-		changes := c.settle()
+		changes := c.runUntilStable()
 		if got := fmt.Sprint(c.state.Voters); got != "["+tt.want+"]" {
 			t.Errorf("%s: the voters are %s after %q, want %s", tt.name, got, changes, tt.want)
 		}
 	}
 	for nodes, want := range map[string]string{
-		"a b c:stopped":                       "remove c, remove b", // Without a disk the vote cannot return, and a alone is no weaker than a and b.
+		// Without a disk, c cannot return as a voter, and a alone is no less fault tolerant than a and b.
+		"a b c:stopped":                       "remove c, remove b",
 		"a:disk b:disk c:disk:stopped d:disk": "add [d], remove c",
 	} {
-		if got := newVoterCluster(nodes, "a b c").settle(); got != want {
+		if got := newVoterCluster(nodes, "a b c").runUntilStable(); got != want {
 			t.Errorf("%s: got %q, want %q", nodes, got, want)
 		}
 	}

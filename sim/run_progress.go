@@ -8,8 +8,9 @@ import (
 // progressInterval is the real time between two calls of Config.Progress.
 const progressInterval = 200 * time.Millisecond
 
-// reportProgress calls Config.Progress until stop is called. Its goroutine is outside the simulation, so its timer runs in real
-// time, and the nodes never wait for the callback.
+// reportProgress lets the caller of Run show how far a long simulation has progressed. It starts a goroutine that calls
+// Config.Progress periodically, until stop is called. The goroutine runs outside the simulation, so its ticker uses
+// real time, and the nodes never wait for the callback.
 func (r *simRun) reportProgress() (stop func()) {
 	if r.cfg.Progress == nil {
 		return func() {}

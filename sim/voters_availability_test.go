@@ -23,19 +23,20 @@ import (
 
 var leaderSeeds = flag.Uint64("leader-seeds", tier.Size[uint64](3, 100), "how many seeds TestFlowSurvivesTheLeader and TestRollingRestartWithACrash run")
 
-// forLeaderSeeds runs a measurement for each seed, fails those above the limit, and logs the worst.
-func forLeaderSeeds(t *testing.T, what string, limit time.Duration, measure func(*testing.T, *rand.Rand) time.Duration) {
+// forLeaderSeeds runs measure once for each seed, fails the seeds whose result exceeds limit, and logs the worst
+// result.
+func forLeaderSeeds(t *testing.T, metric string, limit time.Duration, measure func(*testing.T, *rand.Rand) time.Duration) {
 	var worst time.Duration
 	for seed := range *leaderSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			got := measure(t, rand.New(rand.NewPCG(seed, 0)))
 			worst = max(worst, got)
 			if got > limit {
-				t.Errorf("%s: %v, want at most %v", what, got, limit)
+				t.Errorf("%s: %v, want at most %v", metric, got, limit)
 			}
 		})
 	}
-	t.Logf("%s: at worst %v in %d seeds", what, worst, *leaderSeeds)
+	t.Logf("%s: at worst %v in %d seeds", metric, worst, *leaderSeeds)
 }
 
 func randomDuration(r *rand.Rand, limit time.Duration) time.Duration {
@@ -52,15 +53,16 @@ func (s *countingSink) firstMissing(start int) int {
 	return start
 }
 
-// The first of five to eight nodes has the tap. The others join in a random order, and then the leader is killed. The flow counts as
-// paused while the sink lacks the oldest record, even if later ones arrive.
+// TestFlowSurvivesTheLeader checks that leader placement keeps records flowing when the leader fails. The first of five
+// to eight nodes runs the tap. The others join in random order, and then the leader is killed. The flow counts as
+// paused while the oldest outstanding record has not reached the sink, even if later ones arrive.
 func TestFlowSurvivesTheLeader(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	tier.Slow(t)
 	forLeaderSeeds(t, "pause of the flow", 2*time.Second, func(t *testing.T, r *rand.Rand) (longest time.Duration) {
-		withCluster(t, "tap -> a -> b -> sink", func(l *testCluster) {
+		withCluster(t, "tap -> a -> b -> sink", func(c *testCluster) {
 			if r.IntN(2) == 0 {
-				l.dataRoot = l.t.TempDir()
+				c.dataRoot = c.t.TempDir()
 			}
 			sink := newCountingSink()
 			a, b := node.Role{Name: "a", Handler: appendName("a")}, node.Role{Name: "b", Handler: appendName("b")}
@@ -69,18 +71,18 @@ func TestFlowSurvivesTheLeader(t *testing.T) {
 				others = append(others, [][]node.Role{nil, {a}, {b}, {a, b}}[r.IntN(4)])
 			}
 			r.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-			l.start("first", numberTap{n: unbounded, interval: 50 * time.Millisecond}.role())
+			c.start("first", numberTap{n: unbounded, interval: 50 * time.Millisecond}.role())
 			for i, roles := range others {
 				time.Sleep(randomDuration(r, 2*time.Second))
-				l.start(nthNodeName(i), roles...)
+				c.start(nthNodeName(i), roles...)
 			}
-			time.Sleep(4 * time.Second) // Placement must not take longer.
-			placed := l.nodes["first"].View()
+			time.Sleep(4 * time.Second) // leader placement must finish within this time
+			placed := c.nodes["first"].View()
 			time.Sleep(randomDuration(r, 3*time.Second))
-			if now := l.nodes["first"].View(); now.Term != placed.Term || !slices.Equal(now.Voters, placed.Voters) {
-				l.t.Errorf("%s led %v in term %d, and then %s led %v in term %d", placed.Leader, placed.Voters, placed.Term, now.Leader, now.Voters, now.Term)
+			if now := c.nodes["first"].View(); now.Term != placed.Term || !slices.Equal(now.Voters, placed.Voters) {
+				c.t.Errorf("%s led %v in term %d, and then %s led %v in term %d", placed.Leader, placed.Voters, placed.Term, now.Leader, now.Voters, now.Term)
 			}
-			l.kill(string(placed.Leader))
+			c.kill(string(placed.Leader))
 			missing, progressAt := sink.firstMissing(0), time.Now()
 			for killedAt := time.Now(); time.Since(killedAt) < 8*time.Second; time.Sleep(10 * time.Millisecond) {
 				longest = max(longest, time.Since(progressAt))
@@ -93,7 +95,8 @@ func TestFlowSurvivesTheLeader(t *testing.T) {
 	})
 }
 
-// memorySocket stands in for a node's Unix socket, because virtual time cannot pass while a goroutine waits for a real one.
+// memorySocket is an in-memory stub for a node's Unix socket. Virtual time cannot advance while a goroutine waits for a
+// real socket.
 type memorySocket struct {
 	conns  chan net.Conn
 	closed context.Context
@@ -119,14 +122,15 @@ func (s memorySocket) Accept() (net.Conn, error) {
 	}
 }
 
-// readinessProbe returns a function that requests /readyz of a node that has just started.
-func readinessProbe(t *testing.T, n *testNode) func() bool {
+// newReadinessProbe serves the API of a node that has just started. It returns a function that requests /readyz, and
+// reports whether the node is ready.
+func newReadinessProbe(t *testing.T, n *testNode) func() bool {
 	table := api.NewTable(t.Context(), api.Config{Source: n.Node, Log: slog.New(slog.DiscardHandler)})
 	n.Routes(table)
 	socket := memorySocket{conns: make(chan net.Conn)}
 	socket.closed, socket.close = context.WithCancel(t.Context())
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = api.Serve(t.Context(), socket, table) }) // ended by the end of the test
+	serving.Go(func() { _ = api.Serve(t.Context(), socket, table) }) // stops when the test ends
 	t.Cleanup(serving.Wait)
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
 		ours, theirs := net.Pipe()
@@ -143,36 +147,38 @@ func readinessProbe(t *testing.T, n *testNode) func() bool {
 	}
 }
 
-// rollout restarts three servers one after another, each when the previous one is ready, while one crash hits a random server.
-type rollout struct {
+// rollingRestart restarts three servers one after another, each as soon as the previous one is ready. The test may
+// crash a random server in the meantime.
+type rollingRestart struct {
 	*expectCluster
-	r        *rand.Rand
+	rng      *rand.Rand
 	pending  []int // the servers that have yet to be stopped
-	current  int   // the server that was stopped last; 0 = none
+	current  int   // the server that was stopped last, or 0
 	stopping bool  // current has not exited yet
 	startAt  map[int]time.Time
 	ready    map[int]func() bool
-	paused   bool // the pipeline's state, which commits toggles
+	paused   bool // whether the pipeline is paused; canCommit toggles it
 }
 
-func (ro *rollout) start(i int) {
+func (ro *rollingRestart) start(i int) {
 	ro.startNth(i, func(cfg *node.Config) { cfg.Pipelines = append(cfg.Pipelines, ro.initial) })
-	ro.ready[i] = readinessProbe(ro.t, ro.nodes[nthNodeName(i)])
+	ro.ready[i] = newReadinessProbe(ro.t, ro.nodes[nthNodeName(i)])
 	delete(ro.startAt, i)
 }
 
-// scheduleStart draws a downtime. One in four is long enough for raft to reach its longest pause between retries.
-func (ro *rollout) scheduleStart(i int) {
-	limit := []time.Duration{time.Second, 5 * time.Second, 10 * time.Second, 40 * time.Second}[ro.r.IntN(4)]
-	ro.startAt[i] = time.Now().Add(randomDuration(ro.r, limit))
+// scheduleStart picks a random downtime for server i. One in four may be long enough for raft to reach its maximum
+// backoff.
+func (ro *rollingRestart) scheduleStart(i int) {
+	limit := []time.Duration{time.Second, 5 * time.Second, 10 * time.Second, 40 * time.Second}[ro.rng.IntN(4)]
+	ro.startAt[i] = time.Now().Add(randomDuration(ro.rng, limit))
 }
 
-func (ro *rollout) isUp(i int) bool {
+func (ro *rollingRestart) isUp(i int) bool {
 	return ro.nodes[nthNodeName(i)] != nil && !(ro.stopping && i == ro.current)
 }
 
-// advance does what is due, and reports whether the rollout is over and all servers are up.
-func (ro *rollout) advance() (done bool) {
+// advance stops and starts the servers that are due. It reports whether all servers have been restarted and are up.
+func (ro *rollingRestart) advance() (done bool) {
 	if n := ro.nodes[nthNodeName(ro.current)]; ro.stopping && len(n.done) > 0 {
 		ro.leave(nthNodeName(ro.current))
 		ro.stopping = false
@@ -194,8 +200,8 @@ func (ro *rollout) advance() (done bool) {
 	return len(ro.pending) == 0 && len(ro.startAt) == 0
 }
 
-// commits reports whether some leader can commit an entry now.
-func (ro *rollout) commits() bool {
+// canCommit reports whether some leader can commit an entry now. It tries by pausing or resuming the pipeline.
+func (ro *rollingRestart) canCommit() bool {
 	for _, n := range ro.nodes {
 		if n.View().Leads {
 			ctx, cancel := context.WithTimeout(ro.t.Context(), 100*time.Millisecond)
@@ -210,27 +216,28 @@ func (ro *rollout) commits() bool {
 	return false
 }
 
-// Whenever two of the three servers are up, the log takes entries again within the time of a restart and a few elections.
+// TestRollingRestartWithACrash checks that whenever two of the three servers are up, the log commits entries again
+// within the time of a restart and a few elections.
 func TestRollingRestartWithACrash(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	tier.Slow(t)
 	forLeaderSeeds(t, "time without a commit while two servers are up", 4*time.Second, func(t *testing.T, r *rand.Rand) (longest time.Duration) {
-		withExpectCluster(t, 3, 3, func(f *expectCluster) {
-			ro := &rollout{expectCluster: f, r: r, startAt: make(map[int]time.Time), ready: make(map[int]func() bool)}
-			for _, i := range r.Perm(f.size) {
+		withExpectCluster(t, 3, 3, func(c *expectCluster) {
+			ro := &rollingRestart{expectCluster: c, rng: r, startAt: make(map[int]time.Time), ready: make(map[int]func() bool)}
+			for _, i := range r.Perm(c.size) {
 				ro.start(i + 1)
 				ro.pending = append(ro.pending, i+1)
 			}
-			f.waitFor("n1", "three voters and the pipeline", func(st api.Status) bool { return hasVoters(3)(st) && len(st.Pipelines) == 1 })
-			// The crash follows a random stop or start, since a moment drawn from the whole rollout would mostly hit long downtimes.
-			crashStep, crashDelay := 1+r.IntN(2*f.size), randomDuration(r, 3*time.Second)
+			c.waitFor("n1", "three voters and the pipeline", func(st api.Status) bool { return hasVoters(3)(st) && len(st.Pipelines) == 1 })
+			// The crash follows a random stop or start. A uniformly random moment would mostly fall into a long downtime.
+			crashStep, crashDelay := 1+r.IntN(2*c.size), randomDuration(r, 3*time.Second)
 			var crashAt time.Time
 			crashed, steps := false, 0
-			began, healthyAt := time.Now(), time.Now()
+			startedAt, healthyAt := time.Now(), time.Now()
 			for done := false; !done || !crashed || time.Since(healthyAt) > 0; {
 				time.Sleep(100 * time.Millisecond)
-				if time.Since(began) > 5*time.Minute {
-					f.t.Fatalf("the rollout is stuck at server %d", ro.current)
+				if time.Since(startedAt) > 5*time.Minute {
+					c.t.Fatalf("the rollout is stuck at server %d", ro.current)
 				}
 				wasUp := ro.current == 0 || ro.isUp(ro.current)
 				previous := ro.current
@@ -244,109 +251,112 @@ func TestRollingRestartWithACrash(t *testing.T) {
 				up := slices.DeleteFunc([]int{1, 2, 3}, func(i int) bool { return !ro.isUp(i) })
 				if !crashed && !crashAt.IsZero() && time.Now().After(crashAt) {
 					victim := up[r.IntN(len(up))]
-					f.kill(nthNodeName(victim))
-					ro.startAt[victim] = time.Now().Add(randomDuration(r, 30*time.Second)) // The other two mostly have to do without it.
+					c.kill(nthNodeName(victim))
+					ro.startAt[victim] = time.Now().Add(randomDuration(r, 30*time.Second)) // usually long enough that the other two must manage alone
 					crashed, done = true, false
 					continue
 				}
-				if len(up) < 2 || ro.commits() {
+				if len(up) < 2 || ro.canCommit() {
 					healthyAt = time.Now()
 				}
 				longest = max(longest, time.Since(healthyAt))
 			}
-			f.waitFor("n1", "three voters again", hasVoters(3))
+			c.waitFor("n1", "three voters again", hasVoters(3))
 		})
 		return longest
 	})
 }
 
-// A voter that returns after a long stop must get entries immediately, since the leader may need its acks.
+// TestReturningVoterCommits checks that a voter which returns after a long downtime receives entries immediately,
+// because the leader may need its acks.
 func TestReturningVoterCommits(t *testing.T) {
 	tier.Slow(t)
-	withExpectCluster(t, 3, 3, func(f *expectCluster) {
-		ro := &rollout{expectCluster: f, ready: make(map[int]func() bool)}
-		for i := range f.size {
+	withExpectCluster(t, 3, 3, func(c *expectCluster) {
+		ro := &rollingRestart{expectCluster: c, ready: make(map[int]func() bool)}
+		for i := range c.size {
 			ro.start(i + 1)
 		}
-		leader := f.waitFor("n1", "three voters", hasVoters(3)).Leader
+		leader := c.waitFor("n1", "three voters", hasVoters(3)).Leader
 		follower := 1 + slices.IndexFunc([]int{1, 2, 3}, func(i int) bool { return nthNodeName(i) != leader })
 		for _, downtime := range []time.Duration{60 * time.Second, 65 * time.Second} {
-			f.leave(nthNodeName(follower))
+			c.leave(nthNodeName(follower))
 			time.Sleep(downtime)
 			ro.start(follower)
-			for began := time.Now(); !f.nodes[nthNodeName(follower)].View().Quorum || !ro.ready[follower](); time.Sleep(100 * time.Millisecond) {
-				if time.Since(began) > 2*time.Second {
-					f.t.Fatalf("a voter that was down for %v is not ready after 2 s", downtime)
+			for start := time.Now(); !c.nodes[nthNodeName(follower)].View().Quorum || !ro.ready[follower](); time.Sleep(100 * time.Millisecond) {
+				if time.Since(start) > 2*time.Second {
+					c.t.Fatalf("a voter that was down for %v is not ready after 2 s", downtime)
 				}
 			}
 		}
 	})
 }
 
-// A server that has lost its disk is ready only when all three servers vote again.
+// TestServerIsReadyWithItsVote checks that a server which has lost its disk becomes ready only when all three servers
+// are voters again.
 func TestServerIsReadyWithItsVote(t *testing.T) {
 	tier.Slow(t)
-	withExpectCluster(t, 3, 3, func(f *expectCluster) {
-		for i := range f.size {
-			f.startNth(i + 1)
+	withExpectCluster(t, 3, 3, func(c *expectCluster) {
+		for i := range c.size {
+			c.startNth(i + 1)
 		}
-		f.waitFor("n1", "three voters", hasVoters(3))
-		f.wipe(3)
-		f.startNth(3)
-		ready := readinessProbe(f.t, f.nodes["n3"])
-		for began := time.Now(); !ready(); time.Sleep(10 * time.Millisecond) {
-			if time.Since(began) > time.Minute {
-				f.t.Fatal("n3 does not become ready")
+		c.waitFor("n1", "three voters", hasVoters(3))
+		c.wipe(3)
+		c.startNth(3)
+		ready := newReadinessProbe(c.t, c.nodes["n3"])
+		for start := time.Now(); !ready(); time.Sleep(10 * time.Millisecond) {
+			if time.Since(start) > time.Minute {
+				c.t.Fatal("n3 does not become ready")
 			}
 		}
-		if st, err := f.nodes["n3"].Status(f.t.Context()); err != nil || !hasVoters(3)(st) {
-			f.t.Errorf("n3 is ready while %v of the voters %v have their votes: %v", st.VotersThere, st.Voters, err)
+		if st, err := c.nodes["n3"].Status(c.t.Context()); err != nil || !hasVoters(3)(st) {
+			c.t.Errorf("n3 is ready while %v of the voters %v have their votes: %v", st.VotersThere, st.Voters, err)
 		}
 	})
 }
 
-// All servers are set up again with empty disks, while a worker keeps running.
+// TestWorkerOfAReplacedCluster sets up all servers again with empty disks, while a worker keeps running. The worker
+// must become unready, or exit if it is ephemeral and has no disk.
 func TestWorkerOfAReplacedCluster(t *testing.T) {
 	tier.Slow(t)
 	for name, worker := range map[string]struct{ ephemeral, disk bool }{
 		"ephemeral": {true, false}, "ephemeral with a disk": {true, true}, "plain": {false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withExpectCluster(t, 3, 3, func(f *expectCluster) {
-				for i := range f.size {
-					f.startNth(i + 1)
+			withExpectCluster(t, 3, 3, func(c *expectCluster) {
+				for i := range c.size {
+					c.startNth(i + 1)
 				}
-				f.waitFor("n1", "three voters", hasVoters(3))
-				f.startNth(4, func(cfg *node.Config) {
+				c.waitFor("n1", "three voters", hasVoters(3))
+				c.startNth(4, func(cfg *node.Config) {
 					cfg.Ephemeral, cfg.Expect = worker.ephemeral, 0
 					if !worker.disk {
 						cfg.DataDir = ""
 					}
 				})
-				n := f.nodes["n4"]
-				ready := readinessProbe(f.t, n)
-				f.waitFor("n1", "a ready worker", func(api.Status) bool { return ready() })
-				for i := range f.size {
-					f.wipe(i + 1)
+				n := c.nodes["n4"]
+				ready := newReadinessProbe(c.t, n)
+				c.waitFor("n1", "a ready worker", func(api.Status) bool { return ready() })
+				for i := range c.size {
+					c.wipe(i + 1)
 				}
 				time.Sleep(10 * time.Second)
 				if !ready() || len(n.done) > 0 {
-					f.t.Fatal("the worker has given up on servers that may still return")
+					c.t.Fatal("the worker has given up on servers that may still return")
 				}
-				for i := range f.size {
-					f.startNth(i + 1)
+				for i := range c.size {
+					c.startNth(i + 1)
 				}
 				if worker.ephemeral {
-					f.waitFor("n1", "a new cluster", hasVoters(3))
+					c.waitFor("n1", "a new cluster", hasVoters(3))
 				}
 				if !worker.ephemeral || worker.disk {
-					f.waitFor("n1", "a worker that is not ready", func(api.Status) bool { return !ready() })
+					c.waitFor("n1", "a worker that is not ready", func(api.Status) bool { return !ready() })
 					return
 				}
-				f.waitFor("n1", "a worker that has exited", func(api.Status) bool { return len(n.done) > 0 })
+				c.waitFor("n1", "a worker that has exited", func(api.Status) bool { return len(n.done) > 0 })
 				err := <-n.done
-				if ended, ok := errors.AsType[*exitcode.Error](err); !ok || ended.Code != exitcode.Busy {
-					f.t.Errorf("the worker has ended with %v, want exit code %d", err, exitcode.Busy)
+				if exitErr, ok := errors.AsType[*exitcode.Error](err); !ok || exitErr.Code != exitcode.Busy {
+					c.t.Errorf("the worker has ended with %v, want exit code %d", err, exitcode.Busy)
 				}
 			})
 		})

@@ -12,18 +12,24 @@ import (
 	"weir/topology"
 )
 
-// highWaterFileBytes is the size of a high-water file, which holds a generation and its first unsent seq.
+// highWaterFileBytes is the size of a high-water file. The file holds two big-endian uint64 values: a generation, and
+// the first sequence number of that generation that has not been sent.
 const highWaterFileBytes = 16
 
-// trackHighWater has a source publish how far it has read, if its pipeline counts repeated calls. With a data directory the mark is also
-// kept in a file, for a crash of all nodes. Call stop when the source has returned: it removes the file, so only a crash leaves one.
-// The file is not synced and errors are ignored, since only a count depends on it.
+// trackHighWater configures a source to publish its high-water mark, the sequence number up to which it has sent
+// records. After a crash of the tap, downstream roles use the mark to recognize records that are read again, and count
+// the calls for them as repeated. trackHighWater does nothing if no role of the pipeline calls a program or an
+// endpoint, or if the tap cannot read its input again.
+//
+// With a data directory, the mark is also stored in a file, in case all nodes crash. The file is not synced, and errors
+// are ignored, because only a statistic depends on it. Call stop when the source has returned. It removes the file, so
+// that only a crash leaves one behind.
 func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig) (stop func()) {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	if rr.caps.ReadsOnce || !slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return report.MakesCalls(r.Kind) }) {
 		return func() {}
 	}
-	cfg.OnHighWater = func(uint64) {}
+	cfg.OnHighWater = func(uint64) {} // any non-nil callback makes the source send its marks downstream
 	if rr.DataDir == "" {
 		return func() {}
 	}

@@ -24,7 +24,7 @@ func TestFailureLogger(t *testing.T) {
 	for name, c := range map[string]struct {
 		steps      []consensus.Pipeline
 		supervised bool
-		want       string // the only line
+		want       string // part of the only line that is logged; empty if there is none
 	}{
 		"failed pipeline":  {steps: []consensus.Pipeline{{}, failed, failed}, want: `ERROR msg="pipeline failed"`},
 		"under weir run":   {steps: []consensus.Pipeline{{}, failed}, supervised: true},

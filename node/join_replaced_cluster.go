@@ -1,0 +1,135 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/internal/base/wait"
+	"weir/internal/exitcode"
+	"weir/stream/mux"
+	"weir/topology"
+)
+
+// This file detects that a node has outlived its cluster. That happens when the voters are set up again with empty
+// disks and the same secret, while this node keeps running with the old Raft log. No leader will ever contact the node,
+// so it must not look like a healthy node that is waiting for an election: it logs an error and fails its readiness
+// probe.
+
+const (
+	// replacementCheckInterval is how often a node without a leader checks whether its cluster was replaced. It is long
+	// enough for several elections.
+	replacementCheckInterval = 3 * time.Second
+	// logQueryTimeout is how long a peer may take to report which Raft log it has. It allows for a handshake and one
+	// frame on a slow network.
+	logQueryTimeout = 2 * time.Second
+)
+
+var errAllVotesLost = errors.New("all voters of its cluster have restarted without their data: run weir cluster recover, " +
+	"or stop all nodes and start them with empty data directories")
+
+// watchForReplacement keeps Node.replacedErr up to date until ctx is done. It queries peers only if two consecutive
+// checks have found no leader. If an ephemeral node without a data directory finds a new cluster, watchForReplacement
+// returns an error that stops the node, because a restart is enough to make it join that cluster.
+func (n *Node) watchForReplacement(ctx context.Context) error {
+	wasLeaderless := false
+	for wait.Sleep(ctx, n.gossip.UntilTick(replacementCheckInterval)) == nil {
+		s := n.consensus.State()
+		leaderless := s.LogID != 0 && !n.consensus.Quorum()
+		var reason error
+		if leaderless && wasLeaderless {
+			if addr := n.findOtherCluster(ctx, s); addr != "" && !n.consensus.Quorum() {
+				reason = fmt.Errorf("its cluster has no leader, and %s belongs to a new cluster with the same secret: "+
+					"to join that one, restart this node with --join and without its old data", addr)
+				if n.cfg.Ephemeral && n.cfg.DataDir == "" {
+					return exitcode.Errorf(exitcode.Busy, "node %s cannot continue: %v", n.self.ID, reason)
+				}
+			} else if allVotesLost(s, n.gossip.Members()) {
+				reason = errAllVotesLost
+			}
+		}
+		if reason != nil && n.clusterReplaced() == nil {
+			n.log.Error("the cluster of this node was replaced", "why", reason)
+		}
+		n.replacedErr.Store(&reason)
+		wasLeaderless = leaderless
+	}
+	return nil
+}
+
+// clusterReplaced returns an error that explains why the node's cluster no longer exists, or nil if there is no sign of
+// that.
+func (n *Node) clusterReplaced() error {
+	if reason := n.replacedErr.Load(); reason != nil && !n.consensus.Quorum() {
+		return *reason
+	}
+	return nil
+}
+
+// findOtherCluster returns the address of a seed, or of a voter in s, whose Raft log has a different ID than s. It
+// returns "" if there is none, or if a majority of the voters still has this node's log and can elect a leader.
+func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string {
+	addrs := resolveSeeds(ctx, n.cfg.Join)
+	for _, id := range s.Voters {
+		addrs = append(addrs, n.peerAddr(id))
+	}
+	slices.Sort(addrs)
+	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || addr == n.self.Addr })
+	ctx, cancel := context.WithTimeout(ctx, logQueryTimeout+n.slack.extraWait())
+	defer cancel()
+	var (
+		queries    sync.WaitGroup
+		mu         sync.Mutex
+		otherAddr  string
+		liveVoters = make(map[topology.NodeID]bool)
+	)
+	if s.Votes(n.self.ID) {
+		liveVoters[n.self.ID] = true
+	}
+	for _, addr := range addrs {
+		queries.Go(func() { // bounded by logQueryTimeout
+			peer, err := n.mux.Resolve(ctx, addr)
+			var peerState *consensus.State
+			// Resolve can succeed despite a different log, because the mux keeps a connection that was opened before the
+			// peer had any log.
+			if err == nil && peer.ID != n.self.ID {
+				peerState = fetchPeerState(ctx, n.mux, peer)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if errors.Is(err, mux.ErrOtherLog) || peerState != nil && peerState.LogID != s.LogID {
+				otherAddr = addr
+			} else if peerState != nil && s.Votes(peer.ID) {
+				liveVoters[peer.ID] = true
+			}
+		})
+	}
+	queries.Wait()
+	if 2*len(liveVoters) > len(s.Voters) {
+		return ""
+	}
+	return otherAddr
+}
+
+// allVotesLost reports whether every voter is alive and has a copy of the log, but none of them runs as a voter. Voters
+// that restart with empty disks end up in this state if they copy the log from a surviving node.
+func allVotesLost(s *consensus.State, members []gossip.Member) bool {
+	lost := 0
+	for _, m := range members {
+		if s.Votes(m.ID) && m.State == gossip.StateAlive && m.LogID == s.LogID && !m.Voter {
+			lost++
+		}
+	}
+	return lost > 0 && lost == len(s.Voters)
+}
+
+// shouldIgnoreLogOf reports whether this node must not copy its first Raft log from m. A node that is about to
+// bootstrap a cluster ignores ephemeral nodes, which may be left over from a cluster whose voters no longer exist.
+func (n *Node) shouldIgnoreLogOf(m gossip.Member) bool {
+	return n.cfg.joinsBootstrap() && n.consensus.State().LogID == 0 && slices.Contains(m.Tags, topology.TagEphemeral)
+}

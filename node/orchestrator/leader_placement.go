@@ -1,0 +1,186 @@
+package orchestrator
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/health"
+	"weir/topology"
+)
+
+// Leader placement keeps the Raft leadership away from nodes that the flow of records depends on. If such a node failed
+// while it was the leader, the flow and the control plane would stop together.
+//
+// Once the set of voters needs no other change:
+//
+//  1. The leader transfers the leadership to a voter whose failure has a lower lossImpact than its own.
+//  2. If every voter is the only node of some role, the leader first adds a voter that is not. The regular voter
+//     selection then removes one of the others.
+//
+// The impact depends only on the roster and the pipelines in the log, so all leaders agree on it. Each step lowers the
+// leader's impact, and a tie changes nothing. Placement therefore terminates, and its result is stable until the roster
+// or a pipeline changes.
+
+const (
+	// minPlacementBackoff and maxPlacementBackoff bound the exponential backoff between two placement attempts of one
+	// node. A voter that keeps losing the leadership, for example on a bad link, therefore causes few elections.
+	minPlacementBackoff = time.Second
+	maxPlacementBackoff = 10 * time.Minute
+	// placementResetDelay is how long a node must have made no placement attempt, once its backoff has expired, before
+	// the backoff is reset to its minimum.
+	placementResetDelay = time.Minute
+	// stepDownExclusionPeriod is how long a leader that stepped down because of a slow disk or a stall is not given the
+	// leadership again.
+	stepDownExclusionPeriod = 10 * time.Minute
+	// maxVoteCandidates is the most nodes that one round considers as a new voter. Each candidate costs a voter
+	// selection over the entire roster.
+	maxVoteCandidates = 8
+)
+
+// lossImpact ranks how badly the failure of a node disrupts the flow of records. Lower is better.
+type lossImpact int
+
+const (
+	// impactNone means that senders immediately redeliver the node's records to other nodes.
+	impactNone lossImpact = iota
+	// impactDelaysRecords means that some partitions, keys or shards wait until another node takes them over.
+	impactDelaysRecords
+	// impactStopsPartitions means that the node has local input, which no other node can read.
+	impactStopsPartitions
+	// impactStopsRole means that the node is the only node of a role.
+	impactStopsRole
+	// impactLeaving is for a node that has left the roster. It makes that node the worst choice.
+	impactLeaving
+)
+
+// lossImpactOf returns the worst impact that the failure of a node has on any pipeline.
+func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
+	node, admitted := s.Node(id)
+	if !admitted {
+		return impactLeaving
+	}
+	impact := impactNone
+	for _, p := range s.Pipelines {
+		if p.Failed != nil || p.Removed {
+			continue
+		}
+		for _, r := range p.Roles {
+			if r.Put || !p.ServedBy(node, r.Name) {
+				continue
+			}
+			isPeer := func(n topology.Node) bool { return n.ID != id && p.ServedBy(n, r.Name) }
+			isKeyedInput := func(k topology.EdgeKey) bool { return k.To == r.Name }
+			switch {
+			case !slices.ContainsFunc(s.Roster, isPeer):
+				return impactStopsRole
+			case r.Kind == topology.KindTap && !r.Shared && r.Jobs == nil:
+				impact = max(impact, impactStopsPartitions)
+			case r.Kind.Reads(), r.Gather != "", slices.ContainsFunc(p.Keys, isKeyedInput):
+				impact = max(impact, impactDelaysRecords)
+			}
+		}
+	}
+	return impact
+}
+
+// betterLeaders returns the voters that would be better leaders than self, best first. If every voter is the only node
+// of some role, it instead returns the non-voters that would be. Both lists contain only available nodes.
+func betterLeaders(s *consensus.State, self topology.NodeID, available func(topology.NodeID) bool) (voters, nonVoters []topology.NodeID) {
+	own := lossImpactOf(s, self)
+	if own == impactNone {
+		return nil, nil
+	}
+	// A cluster with a single voter keeps it: moving the vote to another node would add a second point of failure.
+	needsNewVoter := len(s.Voters) > 1 && !slices.ContainsFunc(s.Voters, func(id topology.NodeID) bool {
+		return !available(id) || lossImpactOf(s, id) != impactStopsRole
+	})
+	var better []topology.NodeID
+	impacts := make(map[topology.NodeID]lossImpact)
+	hasDisk := make(map[topology.NodeID]bool)
+	for _, n := range s.Roster {
+		if (needsNewVoter || s.Votes(n.ID)) && available(n.ID) && !n.Ephemeral() {
+			impacts[n.ID], hasDisk[n.ID] = lossImpactOf(s, n.ID), n.Disk
+			if impacts[n.ID] < own {
+				better = append(better, n.ID)
+			}
+		}
+	}
+	slices.SortStableFunc(better, func(a, b topology.NodeID) int {
+		switch {
+		case !needsNewVoter || hasDisk[a] == hasDisk[b]:
+			return cmp.Compare(impacts[a], impacts[b])
+		case hasDisk[a]:
+			return -1
+		}
+		return 1
+	})
+	if needsNewVoter {
+		return nil, better
+	}
+	return better, nil
+}
+
+// nextPlacement returns the next step of leader placement: a leadership transfer, or one additional voter. The change
+// is empty if there is no better leader.
+func (o *Orchestrator) nextPlacement(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
+	alive, _, lost, silent := o.classifyNodes(s, members, now)
+	available := func(id topology.NodeID) bool { return alive[id] && !silent[id] && !steppedDownRecently(s, id, now) }
+	voters, nonVoters := betterLeaders(s, o.cfg.Self, available)
+	for _, id := range nonVoters[:min(len(nonVoters), maxVoteCandidates)] {
+		if members[id].featureVersion <= consensus.RulesQueue {
+			continue // a leader of release 0.4.0 selects voters by other criteria, and could undo the change
+		}
+		// Predict what voter selection does next. It removes the new voter again if the quorum would otherwise tolerate
+		// the loss of fewer disks, zones or machines, and then there is no point in adding it.
+		enlarged := *s
+		enlarged.Voters = append(slices.Clone(s.Voters), id)
+		next := o.chooseVoters(&enlarged, alive, nil, lost, silent, o.cfg.Voters)
+		if next.Remove != "" && next.Remove != id || slices.Contains(next.Transfer, id) {
+			return consensus.Change{Add: []topology.NodeID{id}}
+		}
+	}
+	return consensus.Change{Transfer: voters}
+}
+
+// steppedDownRecently reports whether a node gave up the leadership because it performed badly, less than
+// stepDownExclusionPeriod ago.
+func steppedDownRecently(s *consensus.State, id topology.NodeID, now time.Time) bool {
+	for i := 1; i < len(s.Recent); i++ {
+		next := s.Recent[i]
+		if s.Recent[i-1].Leader == id && next.Reason != "" && now.Sub(time.UnixMilli(next.CommittedMS)) < stepDownExclusionPeriod {
+			return true
+		}
+	}
+	return false
+}
+
+// placeLeader returns the step of leader placement to take now, which is empty during the backoff. It leaves out nodes
+// that are draining, have a slow disk, or do not respond to a request for their status report.
+func (o *Orchestrator) placeLeader(ctx context.Context, s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
+	if now.Before(o.nextPlacementAt) {
+		return consensus.Change{}
+	}
+	c := o.nextPlacement(s, members, now)
+	targets := slices.Concat(c.Add, c.Transfer)
+	if len(targets) == 0 {
+		return c
+	}
+	reports := o.cfg.Reports(ctx, targets)
+	isUnsuitable := func(id topology.NodeID) bool {
+		r, responded := reports[id]
+		return !responded || r.Draining || r.LogWrite >= health.SlowWriteThreshold
+	}
+	c.Add, c.Transfer = slices.DeleteFunc(c.Add, isUnsuitable), slices.DeleteFunc(c.Transfer, isUnsuitable)
+	if now.Sub(o.nextPlacementAt) > placementResetDelay {
+		o.placementBackoff.Reset()
+	}
+	delay := minPlacementBackoff
+	if len(c.Transfer) > 0 || len(c.Add) > 0 {
+		delay = o.placementBackoff.Next()
+	}
+	o.nextPlacementAt = now.Add(delay)
+	return c
+}

@@ -1,0 +1,70 @@
+package orchestrator
+
+import (
+	"time"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/topology"
+)
+
+// This file decides what happens to the vote of a node that shuts down cleanly. Such a node is usually being restarted,
+// so it stays a voter, like one that has crashed, until another node replaces it. Removing it would shrink three voters
+// to one, because their number is kept odd. The failure of that voter would then leave two healthy nodes without a
+// quorum.
+//
+// The number of voters shrinks only in these cases:
+//
+//  1. The stopped voter has no data directory, so it cannot return with its raft state.
+//  2. A voter is leaving, and the remaining nodes would not be a majority of the voters. It waits while voters are
+//     removed until they are. A crash at that point would have cost the quorum.
+//  3. Two of five voters have been stopped for stoppedVoterGracePeriod. Without them, the other three can tolerate a
+//     failure again.
+
+const (
+	// stoppedVoterGracePeriod is how long two of five voters may be stopped before they count as permanently removed.
+	// It is longer than a restart takes.
+	stoppedVoterGracePeriod = time.Minute
+	// minFaultTolerantVoters is the smallest number of voters that tolerates the failure of one.
+	minFaultTolerantVoters = 3
+)
+
+// votersToRelease returns the voters in left that are to be removed even if no node replaces them (cases 1 and 3
+// above).
+func votersToRelease(s *consensus.State, members map[topology.NodeID]memberInfo, left map[topology.NodeID]bool, now time.Time) map[topology.NodeID]bool {
+	released := make(map[topology.NodeID]bool)
+	var expired []topology.NodeID
+	for _, id := range s.Voters {
+		switch m := members[id]; {
+		case !left[id]:
+		case !m.node.Disk || m.node.Ephemeral():
+			released[id] = true
+		case m.state != gossip.StateAlive && now.Sub(m.since) >= stoppedVoterGracePeriod:
+			expired = append(expired, id)
+		}
+	}
+	if len(expired) >= 2 && len(s.Voters)-len(expired) >= minFaultTolerantVoters {
+		for _, id := range expired {
+			released[id] = true
+		}
+	}
+	return released
+}
+
+// targetVoterCount returns how many voters the cluster should have, which is normally the configured number. While a
+// voter is leaving, it is capped at the largest number of which the remaining live nodes are a majority (case 2 above).
+func targetVoterCount(s *consensus.State, members map[topology.NodeID]memberInfo, alive, left map[topology.NodeID]bool, configured int) int {
+	live, voterIsLeaving := 0, false
+	for id, isAlive := range alive {
+		if node, admitted := s.Node(id); isAlive && !left[id] && !node.Ephemeral() && (admitted || s.Votes(id)) {
+			live++
+		}
+	}
+	for _, id := range s.Voters {
+		voterIsLeaving = voterIsLeaving || left[id] && members[id].state == gossip.StateAlive
+	}
+	if !voterIsLeaving {
+		return configured
+	}
+	return min(configured, max(2*live-1, 0))
+}

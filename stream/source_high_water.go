@@ -1,0 +1,168 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+)
+
+// highWaters holds the high-water marks that a role knows. The high-water mark of a source is the first sequence number
+// that it has not sent. The marks serve only to count repeated calls (slowrole_repeats.go).
+//
+// When a link closes, its sender knows which records may have been processed already. When a tap's node is lost, no
+// sender survives to know that, so each source publishes in advance how far it has read:
+//
+//  1. The source sends its mark downstream, and SourceConfig.OnHighWater may store it.
+//  2. Every role stores the marks and forwards them. It also sends them upstream on each new link, for the benefit of
+//     roles that have restarted.
+//  3. A record counts as redelivered if its source record is below the mark of an earlier claim (an earlier reader of
+//     the partition), or below SourceConfig.HighWater.
+//
+// A highWaters tracks at most maxTrackedSources generations, and evicts an arbitrary one when it is full. The zero
+// value is empty. No other lock is acquired while mu is held.
+type highWaters struct {
+	mu    sync.Mutex
+	marks map[generationID]highWaterMark
+}
+
+// highWaterMark records how far one generation of a source has been sent.
+type highWaterMark struct {
+	claim, next uint64 // the newest claim, and the first sequence number that it has not sent
+	earlierNext uint64 // the first sequence number that no earlier claim has sent
+}
+
+// raise merges m into the mark of its generation, and reports whether the mark changed. High-water frames have the same
+// body as low-water frames, hence the type of m.
+func (h *highWaters) raise(m wire.LowWater) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	id := generationID{m.Source, m.Gen}
+	old, known := h.marks[id]
+	mark := old
+	switch {
+	case m.Claim > old.claim:
+		mark = highWaterMark{claim: m.Claim, next: m.Next, earlierNext: max(old.earlierNext, old.next)}
+	case m.Claim == old.claim:
+		mark.next = max(old.next, m.Next)
+	default:
+		mark.earlierNext = max(old.earlierNext, m.Next)
+	}
+	if h.marks == nil {
+		h.marks = make(map[generationID]highWaterMark)
+	}
+	if !known && len(h.marks) == maxTrackedSources {
+		for other := range h.marks {
+			delete(h.marks, other)
+			break
+		}
+	}
+	h.marks[id] = mark
+	return mark != old
+}
+
+// sentBeforeClaim returns the sequence number below which claims older than claim may have sent the records of a
+// generation.
+func (h *highWaters) sentBeforeClaim(id generationID, claim uint64) uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	mark := h.marks[id]
+	if claim > mark.claim {
+		return max(mark.earlierNext, mark.next)
+	}
+	return mark.earlierNext
+}
+
+func (h *highWaters) generations() []generationID {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Collect(maps.Keys(h.marks))
+}
+
+// appendFrames appends the HIGH-WATER frames for the given generations. The mark of all earlier claims is sent as that
+// of the claim before the newest.
+func (h *highWaters) appendFrames(frames []byte, ids []generationID) []byte {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, id := range ids {
+		mark := h.marks[id]
+		if mark.earlierNext > 0 {
+			frames = wire.LowWater{Source: id.source, Gen: id.gen, Claim: mark.claim - 1, Next: mark.earlierNext}.AppendHighWater(frames)
+		}
+		frames = wire.LowWater{Source: id.source, Gen: id.gen, Claim: mark.claim, Next: mark.next}.AppendHighWater(frames)
+	}
+	return frames
+}
+
+func (h *highWaters) appendAll(frames []byte) []byte { return h.appendFrames(frames, h.generations()) }
+
+// highWaters returns the marks of the role, which its inlet and its outlet share.
+func (in *Inlet) highWaters() *highWaters {
+	if in.cfg.Outlet != nil {
+		return &in.cfg.Outlet.highWaters
+	}
+	return &in.sinkHighWaters
+}
+
+// receiveHighWater handles a HIGH-WATER frame from upstream.
+func (in *Inlet) receiveHighWater(body []byte) error {
+	m, err := wire.ParseLowWater(body)
+	switch {
+	case err != nil:
+		return fmt.Errorf("high-water: %w", err)
+	case in.cfg.Outlet != nil:
+		in.cfg.Outlet.sendHighWater(m)
+	default:
+		in.sinkHighWaters.raise(m)
+	}
+	return nil
+}
+
+// sendHighWater stores a mark and, if it is new, sends it on all links.
+func (o *Outlet) sendHighWater(m wire.LowWater) {
+	if !o.highWaters.raise(m) {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, e := range o.edges {
+		for _, s := range e.senders {
+			s.queueHighWater(generationID{m.Source, m.Gen})
+		}
+	}
+}
+
+// queueHighWater schedules the marks of a generation for the link's writer, unless the peer's protocol version is too
+// old. The caller must hold Outlet.mu.
+func (s *Sender) queueHighWater(id generationID) {
+	if s.version >= wire.VersionRepeats && !slices.Contains(s.pendingHighWaters, id) {
+		s.pendingHighWaters = append(s.pendingHighWaters, id)
+		wait.Notify(s.wakeWriter)
+	}
+}
+
+// appendHighWaters appends the frames for the queued marks, and empties the queue. The caller must hold Outlet.mu.
+func (s *Sender) appendHighWaters(frames []byte) []byte {
+	if len(s.pendingHighWaters) > 0 {
+		frames = s.outlet.highWaters.appendFrames(frames, s.pendingHighWaters)
+		s.pendingHighWaters = s.pendingHighWaters[:0]
+	}
+	return frames
+}
+
+// highWaterLoop publishes the source's high-water mark whenever it advances, but at most once per lowWaterInterval. It
+// returns when ctx is done.
+func (s *Source) highWaterLoop(ctx context.Context) {
+	for wait.For(ctx, s.highWaterChanged) == nil {
+		s.mu.Lock()
+		next := s.window.next
+		s.mu.Unlock()
+		s.cfg.Outlet.sendHighWater(wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: next})
+		s.cfg.OnHighWater(next)
+		_ = wait.Sleep(ctx, lowWaterInterval) // if ctx is done, the loop condition fails too
+	}
+}
