@@ -77,11 +77,13 @@ func (p Pipeline) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Plan a run on one node. Prune lets roles omit the fields that no later step reads.
 	localPlan := plan.New((*pipefile.File)(f), plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), Memory: runMemoryBytes, Prune: true})
 	if err := localPlan.CheckResponseCache(localPlan.Roles()...); err != nil {
 		return &stream.ConfigError{Err: err}
 	}
-	n, err := p.buildNode(localPlan, run.StandaloneConfig(localPlan.Pipeline(), Config{ID: "run", Memory: runMemoryBytes}), localPlan.Roles(), assemble.BuildRole)
+	n, err := p.buildNode(localPlan, run.StandaloneConfig(localPlan.Pipeline(), Config{ID: "run", Memory: runMemoryBytes}),
+		localPlan.Roles(), assemble.BuildRole)
 	if err != nil {
 		return err
 	}
@@ -107,6 +109,7 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	// With Keep, a sink renames the file of an earlier run instead of replacing it.
 	clusterPlan := plan.New((*pipefile.File)(f), plan.RunMode{Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true})
 	if len(roles) == 0 {
 		roles = clusterPlan.GoRoles()
@@ -116,19 +119,23 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 			return nil, errors.New("WEIR_SECRET must be 64 hex digits")
 		}
 	}
+	// Reuse the node ID that the data directory has stored, if any.
 	storedID, err := node.KeptID(cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
 	cfg.ID, cfg.DeadLetters = cmp.Or(cfg.ID, storedID, node.NewID(f.Pipeline.Name)), true
-	stored := f.Pipeline
-	stored.Basis = clusterPlan.Fingerprint().Encode()
-	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), stored)
+	definition := f.Pipeline
+	// Store a digest of the plan with the pipeline (Basis). It records what positions, state and output depend on.
+	definition.Basis = clusterPlan.Fingerprint().Encode()
+	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), definition)
+	// These roles use the cluster's definition of the pipeline, even where it differs from the file.
 	return p.buildNode(clusterPlan, cfg, roles, assemble.BuildAdoptingRole)
 }
 
 // buildNode calls build for each of the named roles of the plan, and creates a node that serves them.
-func (p Pipeline) buildNode(pl *plan.Plan, cfg Config, roles []string, build func(*plan.Plan, string, assemble.Env) (node.Role, error)) (n *node.Node, err error) {
+func (p Pipeline) buildNode(pl *plan.Plan, cfg Config, roles []string,
+	build func(*plan.Plan, string, assemble.Env) (node.Role, error)) (n *node.Node, err error) {
 	cfg.Log = cmp.Or(cfg.Log, p.logger())
 	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Stdin: p.Stdin, Stdout: p.Stdout, Log: cfg.Log, Funcs: p.Funcs}
 	for _, name := range roles {

@@ -4,20 +4,19 @@ import "slices"
 
 // This file defines the everyday benchmark jobs that DuckDB can do with a single SQL query.
 
-// defaultTargetRatio is the highest acceptable ratio of weir's wall time to DuckDB's, for a job that sets no stricter
-// target.
-const defaultTargetRatio = 2
+// defaultMaxRatio is the highest acceptable ratio of weir's wall time to DuckDB's, for a job that sets no stricter one.
+const defaultMaxRatio = 2
 
 // queryJob is a compact description of a benchmark job that compares weir with DuckDB. It consists of a pipeline with
 // one tap (source) and one processing step, and of the SQL that produces the same output lines.
 type queryJob struct {
-	name   string
-	setup  string // shell commands that prepare the input; not measured
-	tap    string // YAML of the tap
-	parse  string // YAML of a parse step between the tap and step; empty for none
-	step   string // YAML of the processing step
-	sql    string
-	target float64 // highest acceptable ratio of weir's wall time to DuckDB's; 0 means defaultTargetRatio
+	name     string
+	setup    string // shell commands that prepare the input, whose line count is $N; not measured
+	tap      string // YAML of the tap
+	parse    string // YAML of a parse step between the tap and step; empty for none
+	step     string // YAML of the processing step
+	sql      string
+	maxRatio float64 // highest acceptable ratio of weir's wall time to DuckDB's; 0 means defaultMaxRatio
 }
 
 // toJob expands q into a pipeline file, a SQL file and the commands that run them.
@@ -30,11 +29,12 @@ func (q queryJob) toJob() benchJob {
 	}
 	files := pipelineFiles(graph, roles)
 	files["query.sql"] = "copy (" + q.sql + ") to 'out' (format json);"
-	duckDB := tool{"DuckDB", "duckdb", "duckdb -f query.sql", q.target}
-	if q.target == 0 {
-		duckDB.target = defaultTargetRatio
+	// A tool is one competitor: its label in the table, the program that it needs, its command, and the target ratio.
+	duckDB := tool{"DuckDB", "duckdb", "duckdb -f query.sql", q.maxRatio}
+	if q.maxRatio == 0 {
+		duckDB.target = defaultMaxRatio
 	}
-	return benchJob{name: q.name, isJSON: true, requiredProgram: "duckdb", setup: q.setup, files: files, tools: []tool{weirRun, duckDB}}
+	return benchJob{name: q.name, isJSON: true, requiredProgram: "duckdb", setup: q.setup, files: files, tools: []tool{weirRunTool, duckDB}}
 }
 
 // allJobs returns every job of the benchmark, in the order in which the result table lists them.
@@ -57,7 +57,7 @@ const (
 )
 
 var queryJobs = []queryJob{{
-	name: "dates, sub and sort", tap: ordersTap, target: 1,
+	name: "dates, sub and sort", tap: ordersTap, maxRatio: 1,
 	step: `{jq: '{id, hour: (.ts | fromdate | strftime("%Y-%m-%d %H")), host: (.email | sub("^.*@"; "")), tags: (.tags | sort)}'}`,
 	sql: `select id, strftime(ts::timestamp, '%Y-%m-%d %H') as hour, regexp_replace(email, '^.*@', '') as host, list_sort(tags) as tags
 		from 'orders.jsonl'`,
@@ -116,11 +116,11 @@ var queryJobs = []queryJob{{
 	setup: "[ -e in.jsonl.gz ] || gzip -k in.jsonl",
 	sql:   sumPerURLSQL + "'in.jsonl.gz' group by url",
 }, {
-	name: "CSV: count and sum", tap: "{file: in.csv, csv: true}", target: 1.2,
+	name: "CSV: count and sum", tap: "{file: in.csv, csv: true}", maxRatio: 1.2,
 	step: "{aggregate: {by: {url: .url}, into: {hits: count, total: sum(.n | tonumber)}}}",
 	sql:  "select url, count(*) as hits, sum(n)::bigint as total from 'in.csv' group by url",
 }, {
-	name: "CSV: two of 60 columns", tap: "{file: wide.csv, csv: true}", target: 1.2,
+	name: "CSV: two of 60 columns", tap: "{file: wide.csv, csv: true}", maxRatio: 1.2,
 	step: "{aggregate: {by: {c1: .c1}, into: {hits: count, total: sum(.c40 | tonumber)}}}",
 	sql:  "select c1, count(*) as hits, sum(c40)::bigint as total from 'wide.csv' group by c1",
 }, {
@@ -128,14 +128,14 @@ var queryJobs = []queryJob{{
 	setup: createParquetInput,
 	sql:   sumPerURLSQL + "'in.parquet' group by url",
 }, {
-	name: "regex, then count and sum", tap: "{file: in.log}", target: 1,
+	name: "regex, then count and sum", tap: "{file: in.log}", maxRatio: 1,
 	parse: `{regex: '^(?P<ip>\S+) \S+ \S+ \[[^\]]+\] "\S+ (?P<url>\S+) [^"]*" (?P<status>\d+) (?P<bytes>\d+)', numbers: [bytes]}`,
 	step:  sumPerURLStep,
 	sql: `select m.url, count(*) as hits, sum(m.bytes::int)::bigint as bytes from (
 		select regexp_extract(line, '^(\S+) \S+ \S+ \[[^\]]+\] "\S+ (\S+) [^"]*" (\d+) (\d+)', ['ip', 'url', 'status', 'bytes']) as m
 		from read_csv('in.log', columns = {line: 'text'}, delim = '\t', quote = '', auto_detect = false)) group by all`,
 }, {
-	name: "many groups", tap: requestsTap, target: 1, // 450,000 groups in 600,000 lines
+	name: "many groups", tap: requestsTap, maxRatio: 1, // 450,000 groups in 600,000 lines
 	step: "{aggregate: {by: {who: .user.name, country: .user.country}, into: {hits: count, bytes: sum(.bytes)}}}",
 	sql:  "select r.user.name as who, r.user.country, count(*) as hits, sum(bytes)::bigint as bytes from 'in.jsonl' r group by all",
 }, {

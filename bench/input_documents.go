@@ -12,6 +12,7 @@ import (
 // that it does not need. Wide inputs have fewer lines, so that all input files are about the same size.
 const wideColumns = 60
 
+// orderTags are the values from which an order's tags are chosen.
 var orderTags = []string{"new", "gift", "sale", "bulk", "express", "return", "b2b", "app"}
 
 // writeOrder writes one line of orders.jsonl: a nested document with an array of strings and an array of objects. The
@@ -43,6 +44,7 @@ func wideHeader() string {
 	return joinWideCells(func(i int) string { return fmt.Sprint("c", i) }) + "\n"
 }
 
+// writeWideJSON writes one line of wide.jsonl. Even columns are numbers, and odd ones strings.
 func writeWideJSON(w io.Writer, r webRequest) {
 	fmt.Fprintf(w, "{%s}\n", joinWideCells(func(i int) string {
 		if i%2 == 0 {
@@ -52,6 +54,7 @@ func writeWideJSON(w io.Writer, r webRequest) {
 	}))
 }
 
+// writeWideCSV writes one row of wide.csv, with the same values as writeWideJSON.
 func writeWideCSV(w io.Writer, r webRequest) {
 	fmt.Fprintln(w, joinWideCells(func(i int) string {
 		if i%2 == 0 {

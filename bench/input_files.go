@@ -37,6 +37,7 @@ func generateInputs(dir string, lines int) error {
 			fmt.Fprintf(w, "%d,%s,%d,%.2f\n", r.id, r.url, r.status, r.latencyMillis)
 		}),
 		writeInputFile(filepath.Join(dir, "orders.jsonl"), "", lines, writeOrder),
+		// Wide lines have 60 fields, so these files get fewer lines, to keep all files about the same size.
 		writeInputFile(filepath.Join(dir, "wide.jsonl"), "", (lines+3)/4, writeWideJSON),
 		writeInputFile(filepath.Join(dir, "wide.csv"), wideHeader(), (lines+1)/2, writeWideCSV),
 	)
@@ -63,6 +64,7 @@ func writeInputFile(path, header string, lines int, format func(io.Writer, webRe
 			id: i, status: 200, bytes: rng.IntN(100_000), user: rng.IntN(100_000), receivedAt: time.Unix(1_790_000_000+int64(i/50), 0).UTC(),
 			url: fmt.Sprint("/api/v1/items/", rng.IntN(1000)), country: countries[rng.IntN(len(countries))], latencyMillis: 900 * rng.Float64(),
 		}
+		// Each of the four statuses replaces 200 in one request of 20.
 		if n := rng.IntN(20); n < len(statuses) {
 			r.status = statuses[n]
 		}

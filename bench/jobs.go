@@ -16,7 +16,8 @@ type benchJob struct {
 	isJSON          bool              // the result is JSON lines, and is compared by value
 	tools           []tool            // the first one is weir
 
-	// excludeFromMean marks a job that is not an everyday one, and so does not count towards the mean ratio to DuckDB.
+	// excludeFromMean leaves the job out of the final summary, which is the geometric mean of weir's wall time relative
+	// to DuckDB's on everyday jobs.
 	excludeFromMean bool
 
 	// startServer starts a server that the job needs. It is nil for most jobs.
@@ -31,7 +32,8 @@ type tool struct {
 	target float64
 }
 
-var weirRun = tool{"weir run", "weir", "weir run weir.yaml", 0}
+// weirRunTool runs the job's weir.yaml in one process, and has no time limit.
+var weirRunTool = tool{"weir run", "weir", "weir run weir.yaml", 0}
 
 // pipelineFiles returns a value for benchJob.files that holds a weir.yaml with the given graph and roles.
 func pipelineFiles(graph, roles string) map[string]string {
@@ -88,8 +90,8 @@ pipeline:
 )
 
 var (
-	weirRunToStdout = tool{"weir run", "weir", "weir run weir.yaml >out", 0}
-	psqlCopyOut     = tool{`psql, \copy`, "psql", `psql -q "$BENCH_POSTGRES" -c '\copy weir_bench_rows to out.tsv'`, 2}
+	weirStdoutTool = tool{"weir run", "weir", "weir run weir.yaml >out", 0}
+	psqlCopyOut    = tool{`psql, \copy`, "psql", `psql -q "$BENCH_POSTGRES" -c '\copy weir_bench_rows to out.tsv'`, 2}
 )
 
 // generalJobs compare weir with shell tools, database clients and other stream processors.
@@ -100,7 +102,7 @@ var generalJobs = []benchJob{{
   short: {jq: '`+jqFilter+`'}
   out:   {sink: {file: out}}`)["weir.yaml"]},
 	tools: []tool{
-		weirRun,
+		weirRunTool,
 		{"jq", "jq", jqCommand + " in.jsonl >out", 0.15},
 		{"DuckDB", "duckdb", `duckdb -c "copy (select url, status, \"user\".country from 'in.jsonl' where status >= 500) to 'out' (format json)"`, 0.5},
 		{"Benthos", "benthos", "benthos run benthos.yaml", 0.05},
@@ -112,7 +114,7 @@ var generalJobs = []benchJob{{
   perurl: {aggregate: {by: {url: .url}, into: {hits: count, bytes: sum(.bytes)}}}
   out:    {sink: {file: out}}`),
 	tools: []tool{
-		weirRun,
+		weirRunTool,
 		{"awk", "awk", `awk -F '"' '{ n[$14]++; s[$14] += substr($19, 2) }
 			END { for (u in n) printf "{\"url\":\"%s\",\"hits\":%d,\"bytes\":%.0f}\n", u, n[u], s[u] }' in.jsonl >out`, 1.5},
 		{"DuckDB", "duckdb", `duckdb -c "copy (select url, count(*) as hits, sum(bytes)::bigint as bytes from 'in.jsonl' group by url) to 'out' (format json)"`, 2},
@@ -126,7 +128,7 @@ var generalJobs = []benchJob{{
   perurl: {aggregate: {by: {url: .url}, into: {hits: count}}}
   out:    {sink: {file: out}}`),
 	tools: []tool{
-		weirRun,
+		weirRunTool,
 		{"awk", "awk", `awk '$9 >= 500 { n[$7]++ } END { for (u in n) printf "{\"url\":\"%s\",\"hits\":%d}\n", u, n[u] }' in.log >out`, 2},
 	},
 }, {
@@ -150,7 +152,7 @@ var generalJobs = []benchJob{{
   in:    {tap: {file: in.jsonl}}
   short: {jq: '`+jqFilter+`'}
   out:   {sink: {file: out}}`),
-	tools: []tool{{"weir up", "weir", "weir up weir.yaml", 0}, {weirRun.name, "weir", weirRun.command, 3}},
+	tools: []tool{{"weir up", "weir", "weir up weir.yaml", 0}, {weirRunTool.name, "weir", weirRunTool.command, 3}},
 }, {
 	name: "JSON to CSV",
 	files: pipelineFiles("in -> flat -> out", `
@@ -158,29 +160,29 @@ var generalJobs = []benchJob{{
   flat: {jq: '{id, url, status, country: .user.country}'}
   out:  {sink: {file: out, csv: true}}`),
 	tools: []tool{
-		weirRun,
-		{"DuckDB", "duckdb", `duckdb -c "copy (select id, url, status, r.user.country from 'in.jsonl' r) to 'out' (format csv)"`, defaultTargetRatio},
+		weirRunTool,
+		{"DuckDB", "duckdb", `duckdb -c "copy (select id, url, status, r.user.country from 'in.jsonl' r) to 'out' (format csv)"`, defaultMaxRatio},
 	},
 }, {
 	name: "file to file",
 	files: pipelineFiles("in -> out", `
   in:  {tap: {file: in.jsonl}}
   out: {sink: {file: out}}`),
-	tools: []tool{weirRun, {`cat \| cat, and sync`, "cat", "cat in.jsonl | cat >out; sync out", 3}},
+	tools: []tool{weirRunTool, {`cat \| cat, and sync`, "cat", "cat in.jsonl | cat >out; sync out", 3}},
 }, {
 	name: "JSON to Parquet", requiredProgram: "duckdb",
 	files: pipelineFiles("in -> out", `
   in:  {tap: {file: in.jsonl}}
   out: {sink: {file: out.parquet}}`),
 	afterRun: `duckdb -c "copy (select * replace (ts::timestamp as ts) from 'out.parquet') to 'out' (format json)"`,
-	tools:    []tool{weirRun, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.jsonl') to 'out.parquet' (compression zstd)"`, 1.5}},
+	tools:    []tool{weirRunTool, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.jsonl') to 'out.parquet' (compression zstd)"`, 1.5}},
 }, {
 	name: "Parquet to JSON", requiredProgram: "duckdb",
 	files: pipelineFiles("in -> out", `
   in:  {tap: {file: in.parquet}}
   out: {sink: {file: out}}`),
 	setup: createParquetInput,
-	tools: []tool{weirRun, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.parquet') to 'out' (format json)"`, 1.5}},
+	tools: []tool{weirRunTool, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.parquet') to 'out' (format json)"`, 1.5}},
 }, partitionedOutputJob("jsonl"), partitionedOutputJob("gz"), partitionedOutputJob("parquet"), {
 	name: "three fields into SQLite",
 	files: pipelineFiles("in -> out", `
@@ -188,7 +190,7 @@ var generalJobs = []benchJob{{
   out: {sink: {sqlite: {file: out.db, table: hits, columns: {url: json:url, status: json:status, country: json:user.country}}}}`),
 	afterRun: `sqlite3 out.db 'select url, status, country from hits' >out`,
 	tools: []tool{
-		weirRun,
+		weirRunTool,
 		{"sqlite3", "sqlite3", `sqlite3 out.db 'create temp table raw (doc)' '.mode ascii' '.separator "\037" "\n"' '.import in.jsonl raw' \
 			"create table hits as select doc->>'url' as url, doc->>'status' as status, doc->>'$.user.country' as country from raw"`, 2},
 	},
@@ -199,14 +201,14 @@ var generalJobs = []benchJob{{
   out: {sink: {postgres: {url: '${BENCH_POSTGRES}', table: weir_bench, columns: {n: json:n, url: json:url, status: json:status, ms: json:ms}}}}`),
 	beforeRun: createSinkTable,
 	afterRun:  `psql -q "$BENCH_POSTGRES" -c '\copy weir_bench (n, url, status, ms) to out' -c 'drop table weir_bench'`,
-	tools:     []tool{weirRun, {`psql, \copy`, "psql", `psql -q "$BENCH_POSTGRES" -c '\copy weir_bench (n, url, status, ms) from in.csv csv header'`, 2}},
+	tools:     []tool{weirRunTool, {`psql, \copy`, "psql", `psql -q "$BENCH_POSTGRES" -c '\copy weir_bench (n, url, status, ms) from in.csv csv header'`, 2}},
 }, {
 	name: "read S3", requiredEnv: "BENCH_BUCKET",
 	files: pipelineFiles("in -> out", `
   in:  {tap: {s3: 's3://${BENCH_BUCKET}/in.jsonl'}}
   out: {sink: stdout}`),
 	setup: `s3cat -put in.jsonl "$BENCH_BUCKET" in.jsonl`,
-	tools: []tool{weirRunToStdout, {"minio-go", "s3cat", `s3cat "$BENCH_BUCKET" in.jsonl >out`, 1.43}},
+	tools: []tool{weirStdoutTool, {"minio-go", "s3cat", `s3cat "$BENCH_BUCKET" in.jsonl >out`, 1.43}},
 }, {
 	name: "read Kafka", requiredEnv: "BENCH_BROKER",
 	files: pipelineFiles("in -> out", `
@@ -214,7 +216,7 @@ var generalJobs = []benchJob{{
   out: {sink: stdout}`),
 	setup: `kcat -P -b "$BENCH_BROKER" -t bench -l in.jsonl`,
 	tools: []tool{
-		weirRunToStdout,
+		weirStdoutTool,
 		// With its default queue size, librdkafka pauses for a second whenever it has prefetched 100,000 records.
 		{"kcat", "kcat", `kcat -C -q -b "$BENCH_BROKER" -t bench -o beginning -c $N -X queued.min.messages=10000000 -X queued.max.messages.kbytes=2097151 >out`, 1.43},
 	},
@@ -224,14 +226,14 @@ var generalJobs = []benchJob{{
   in:  {tap: {postgres: {url: '${BENCH_POSTGRES}', query: 'select * from weir_bench_rows'}}}
   out: {sink: stdout}`),
 	setup: createSourceTable, afterRun: convertRowsToJSON,
-	tools: []tool{weirRunToStdout, psqlCopyOut},
+	tools: []tool{weirStdoutTool, psqlCopyOut},
 }, {
 	name: "read Postgres by a cursor", requiredEnv: "BENCH_POSTGRES", isJSON: true,
 	files: pipelineFiles("in -> out", `
   in:  {tap: {postgres: {url: '${BENCH_POSTGRES}', table: weir_bench_rows, cursor: [n]}}}
   out: {sink: stdout}`),
 	setup: createSourceTable, afterRun: convertRowsToJSON,
-	tools: []tool{weirRunToStdout, psqlCopyOut},
+	tools: []tool{weirStdoutTool, psqlCopyOut},
 }, {
 	name: "a followed log through cut",
 	files: pipelineFiles("in -> url -> out", `
@@ -254,5 +256,5 @@ var generalJobs = []benchJob{{
   short: {jq: '{url, status}'}
   out:   {sink: {file: out}}`),
 	beforeRun: "head -n 1 in.jsonl >one.jsonl",
-	tools:     []tool{{"weir run", "weir", weirRun.command, 0.15}, {"jq", "jq", "jq -c '{url, status}' one.jsonl >out", 0}},
+	tools:     []tool{{"weir run", "weir", weirRunTool.command, 0.15}, {"jq", "jq", "jq -c '{url, status}' one.jsonl >out", 0}},
 }}

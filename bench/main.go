@@ -45,6 +45,7 @@ func main() {
 // result is an error.
 func (b *benchRunner) runAll(ctx context.Context, scratch string) error {
 	b.workDir = filepath.Join(cmp.Or(b.inputCacheDir, scratch), strconv.Itoa(b.lines))
+	// The jobs' shell commands read the number of input lines from $N.
 	if err := errors.Join(os.MkdirAll(b.workDir, 0o755), generateInputs(b.workDir, b.lines), os.Setenv("N", strconv.Itoa(b.lines))); err != nil {
 		return err
 	}
@@ -54,7 +55,7 @@ func (b *benchRunner) runAll(ctx context.Context, scratch string) error {
 		if !b.jobFilter.Matches(j.name) || ctx.Err() != nil {
 			continue
 		}
-		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !b.toolFilter.Matches(t.name) || !b.checkPrerequisites(j, t) })
+		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !b.toolFilter.Matches(t.name) || !b.canRunTool(j, t) })
 		usages, err := j.run(ctx, b.workDir, b.runs)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", j.name, err))
@@ -68,9 +69,8 @@ func (b *benchRunner) runAll(ctx context.Context, scratch string) error {
 	return errors.Join(errs...)
 }
 
-// checkPrerequisites reports whether tool t can run job j on this machine. If not, it prints a table row with the
-// reason.
-func (b *benchRunner) checkPrerequisites(j benchJob, t tool) bool {
+// canRunTool reports whether tool t can run job j on this machine. If not, it prints a table row with the reason.
+func (b *benchRunner) canRunTool(j benchJob, t tool) bool {
 	if j.requiredEnv != "" && os.Getenv(j.requiredEnv) == "" {
 		b.table.PrintRow(j.name, t.name, "not run: "+j.requiredEnv+" is not set")
 		return false
@@ -88,6 +88,8 @@ func (b *benchRunner) checkPrerequisites(j benchJob, t tool) bool {
 func (b *benchRunner) printRows(j benchJob, usages [][]resourceUsage) {
 	for i, t := range j.tools {
 		usage, ratioCell, target := medianUsage(usages[i]), "", ""
+		// A job lists weir first, unless it was filtered out. On weir's own row, t.target is a limit in seconds. On the
+		// other rows, it is a limit on the ratio of weir's wall time to that tool's.
 		if i > 0 && j.tools[0].program == "weir" {
 			ratio := medianUsage(usages[0]).wall.Seconds() / usage.wall.Seconds()
 			ratioCell, target = fmt.Sprintf("%.2f", ratio), driver.FormatMaxTarget(ratio, t.target, "")
@@ -97,7 +99,8 @@ func (b *benchRunner) printRows(j benchJob, usages [][]resourceUsage) {
 		} else if t.program == "weir" {
 			target = driver.FormatMaxTarget(usage.wall.Seconds(), t.target, " s")
 		}
-		b.table.PrintRow(j.name, t.name, fmt.Sprintf("%.2f s", usage.wall.Seconds()), fmt.Sprintf("%.2f s", usage.cpu.Seconds()), fmt.Sprint(usage.peakRSS>>20, " MiB"), ratioCell, target)
+		b.table.PrintRow(j.name, t.name, fmt.Sprintf("%.2f s", usage.wall.Seconds()), fmt.Sprintf("%.2f s", usage.cpu.Seconds()),
+			fmt.Sprint(usage.peakRSS>>20, " MiB"), ratioCell, target)
 	}
 }
 
@@ -123,7 +126,7 @@ func (j benchJob) run(ctx context.Context, dir string, runs int) ([][]resourceUs
 		return nil, err
 	}
 	var want resultDigest
-	var first string
+	var firstToolName string
 	return driver.RunInterleaved(ctx, runs, j.tools, func(t tool, _ int) (resourceUsage, error) {
 		usage, got, err := j.runOnce(dir, t)
 		switch {
@@ -131,16 +134,16 @@ func (j benchJob) run(ctx context.Context, dir string, runs int) ([][]resourceUs
 			return usage, fmt.Errorf("%s: %w", t.name, err)
 		case got.lines == 0:
 			return usage, fmt.Errorf("%s has no result", t.name)
-		case first == "":
-			want, first = got, t.name
+		case firstToolName == "":
+			want, firstToolName = got, t.name
 		case got != want:
-			return usage, fmt.Errorf("the result of %s (%d lines) is not that of %s (%d lines)", t.name, got.lines, first, want.lines)
+			return usage, fmt.Errorf("the result of %s (%d lines) is not that of %s (%d lines)", t.name, got.lines, firstToolName, want.lines)
 		}
 		return usage, nil
 	})
 }
 
-// runOnce measures one run of a tool, and returns the digest of its result.
+// runOnce measures one run of a tool, and returns the digest of its result, which every job leaves in the file "out".
 func (j benchJob) runOnce(dir string, t tool) (usage resourceUsage, d resultDigest, err error) {
 	if _, err := runShell(dir, "rm -f out out.* .out.*; sync\n"+j.beforeRun); err != nil {
 		return usage, d, err

@@ -106,5 +106,6 @@ func (s *ratioSummary) add(job string, ratio float64) {
 func (s *ratioSummary) String() string {
 	mean := math.Exp(s.logSum / float64(s.jobCount))
 	return fmt.Sprintf("Beside DuckDB on %d jobs: geometric mean %.2f (target %s), worst %.2f on %q (target %s).",
-		s.jobCount, mean, driver.FormatMaxTarget(mean, targetMeanRatio, ""), s.worstRatio, s.worstJob, driver.FormatMaxTarget(s.worstRatio, defaultTargetRatio, ""))
+		s.jobCount, mean, driver.FormatMaxTarget(mean, targetMeanRatio, ""),
+		s.worstRatio, s.worstJob, driver.FormatMaxTarget(s.worstRatio, defaultMaxRatio, ""))
 }

@@ -6,9 +6,11 @@ import "maps"
 // baseline that does the same work in a plain loop, which shows weir's overhead. The dedupe jobs are here too.
 
 const (
-	// createDocuments copies a fifth of the input lines for the program jobs, and a tenth for the endpoint jobs.
+	// createDocuments copies a fifth of the $N input lines for the program jobs, and a tenth for the endpoint jobs.
 	createDocuments = `head -n $(((N + 4) / 5)) in.jsonl >docs.jsonl; head -n $(((N + 9) / 10)) in.jsonl >calls.jsonl`
 
+	// These Python programs do the same work in each of weir's three protocols: one line per document, a count followed
+	// by that many lines, and a "frame", which is a JSON envelope around each document.
 	lineWorker = `import json, sys
 for line in sys.stdin:
     doc = json.loads(line)
@@ -34,10 +36,11 @@ for line in sys.stdin:
 
 	// The next three commands convert the baseline's output, out.alone, into what weir writes, so that the two can be
 	// compared. They do nothing after a run of another tool.
-	useResponses       = `[ ! -e out.alone ] || mv out.alone out`
-	extractFrameBodies = `[ ! -e out.alone ] || jq -r .body out.alone >out`
-	mergeResponses     = `[ ! -e out.alone ] || paste docs.jsonl out.alone | sed 's/}\t{/,/' >out`
+	renameBaselineOutput = `[ ! -e out.alone ] || mv out.alone out`
+	extractFrameBodies   = `[ ! -e out.alone ] || jq -r .body out.alone >out`
+	mergeBaselineOutput  = `[ ! -e out.alone ] || paste docs.jsonl out.alone | sed 's/}\t{/,/' >out`
 
+	// Benthos is a stream processor that weir is compared with. These are fragments of its configuration.
 	benthosConfigFooter = `
 output: {file: {path: out, codec: lines}}
 http: {enabled: false}
@@ -59,8 +62,8 @@ type programJob struct {
 	setup            string  // appended to benchJob.setup
 	afterRun         string  // becomes benchJob.afterRun
 	benthosProcessor string  // the equivalent Benthos processor; empty if there is none
-	weirTool         tool    // the zero value means weirRun
-	target           float64 // highest acceptable ratio of weir's wall time to the baseline's
+	weirTool         tool    // the zero value means weirRunTool
+	maxRatio         float64 // highest acceptable ratio of weir's wall time to the baseline's
 }
 
 // toJob expands p into the files and commands of a job.
@@ -74,51 +77,63 @@ func (p programJob) toJob() benchJob {
 		p.baselineInput = "docs.jsonl"
 	}
 	if p.weirTool == (tool{}) {
-		p.weirTool = weirRun
+		p.weirTool = weirRunTool
 	}
-	tools := []tool{p.weirTool, {"the program alone", "python3", "cat " + p.baselineInput + " | python3 worker.py | cat >out.alone", p.target}}
+	// A tool is one competitor: its label in the table, the program that it needs, its command, and the target ratio.
+	tools := []tool{p.weirTool, {"the program alone", "python3", "cat " + p.baselineInput + " | python3 worker.py | cat >out.alone", p.maxRatio}}
 	if p.benthosProcessor != "" {
 		tools = append(tools, benthosTool)
 		maps.Copy(files, benthosConfigFiles("docs.jsonl", "-1", p.benthosProcessor))
 	}
-	return benchJob{name: p.name, isJSON: true, requiredProgram: "python3", files: files, setup: createDocuments + "\n" + p.setup, afterRun: p.afterRun, tools: tools}
+	return benchJob{name: p.name, isJSON: true, requiredProgram: "python3", files: files,
+		setup: createDocuments + "\n" + p.setup, afterRun: p.afterRun, tools: tools}
 }
 
 var benthosTool = tool{"Benthos", "benthos", "benthos run benthos.yaml", 1}
 
+// benthosConfigFiles returns a Benthos configuration that passes input through processor. threads "-1" means one per CPU.
 func benthosConfigFiles(input, threads, processor string) map[string]string {
 	return map[string]string{"benthos.yaml": "input: {file: {paths: [" + input + "], scanner: {lines: {}}}}\n" +
 		"pipeline: {threads: " + threads + ", processors: [" + processor + "]}" + benthosConfigFooter}
 }
 
 var programJobs = []programJob{{
-	name: "program: mode line", workerSource: lineWorker, roleOptions: "mode: line", afterRun: useResponses, benthosProcessor: benthosSubprocess, target: 0.8,
+	name: "program: mode line", workerSource: lineWorker, roleOptions: "mode: line", afterRun: renameBaselineOutput,
+	benthosProcessor: benthosSubprocess, maxRatio: 0.8,
 }, {
-	name: "program: output merge", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeResponses, benthosProcessor: benthosMergingSubprocess, target: 1,
+	name: "program: output merge", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineOutput,
+	benthosProcessor: benthosMergingSubprocess, maxRatio: 1,
 }, {
-	name: "program: output merge on two nodes", workerSource: lineWorker, roleOptions: "mode: line, output: merge, nodes: 2", afterRun: mergeResponses,
-	weirTool: tool{"weir up", "weir", "weir up weir.yaml", 0}, benthosProcessor: benthosMergingSubprocess, target: 2,
+	name: "program: output merge on two nodes", workerSource: lineWorker, roleOptions: "mode: line, output: merge, nodes: 2",
+	afterRun: mergeBaselineOutput,
+	weirTool: tool{"weir up", "weir", "weir up weir.yaml", 0}, benthosProcessor: benthosMergingSubprocess, maxRatio: 2,
 }, {
-	name: "program: requires", workerSource: lineWorker, roleOptions: "mode: line, requires: [id, ms]", afterRun: useResponses, benthosProcessor: benthosSubprocess, target: 2,
+	name: "program: requires", workerSource: lineWorker, roleOptions: "mode: line, requires: [id, ms]", afterRun: renameBaselineOutput,
+	benthosProcessor: benthosSubprocess, maxRatio: 2,
 }, {
-	name: "program: a key", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeResponses, benthosProcessor: benthosMergingSubprocess, target: 2,
+	name: "program: a key", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineOutput,
+	benthosProcessor: benthosMergingSubprocess, maxRatio: 2,
 	edges: "\nedges: {in -> work: {by: key, key: 'json:user.id'}}",
 }, {
-	name: "program: an order", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeResponses, benthosProcessor: benthosMergingSubprocess, target: 2,
+	name: "program: an order", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineOutput,
+	benthosProcessor: benthosMergingSubprocess, maxRatio: 2,
 	sinkOptions: ", order: source",
 }, {
-	name: "program: mode frame", workerSource: frameWorker, roleOptions: "mode: frame", baselineInput: "docs.frames", setup: createFramedInput, afterRun: extractFrameBodies, target: 2,
+	name: "program: mode frame", workerSource: frameWorker, roleOptions: "mode: frame", baselineInput: "docs.frames",
+	setup: createFramedInput, afterRun: extractFrameBodies, maxRatio: 2,
 }, {
-	name: "program: mode frame, output merge", workerSource: frameWorker, roleOptions: "mode: frame, output: merge", baselineInput: "docs.frames", setup: createFramedInput,
-	afterRun: `[ ! -e out.alone ] || { jq -r .body out.alone >out.bodies; mv out.bodies out.alone; }; ` + mergeResponses, target: 2,
+	name: "program: mode frame, output merge", workerSource: frameWorker, roleOptions: "mode: frame, output: merge",
+	baselineInput: "docs.frames", setup: createFramedInput,
+	afterRun: `[ ! -e out.alone ] || { jq -r .body out.alone >out.bodies; mv out.bodies out.alone; }; ` + mergeBaselineOutput, maxRatio: 2,
 }, {
-	name: "program: batch", workerSource: batchWorker, roleOptions: "mode: line, output: merge, batch: {lines: 256}", baselineInput: "docs.batches", setup: createBatchedInput,
-	afterRun: mergeResponses, target: 2,
+	name: "program: batch", workerSource: batchWorker, roleOptions: "mode: line, output: merge, batch: {lines: 256}",
+	baselineInput: "docs.batches", setup: createBatchedInput,
+	afterRun: mergeBaselineOutput, maxRatio: 2,
 }}
 
 // endpointJob returns a job that posts each document to the given HTTP paths, and merges the responses into it. The
 // baseline is the program in bench/loop. Benthos gets as many threads as that program has goroutines.
-func endpointJob(name, graph, roles string, target float64, paths ...string) benchJob {
+func endpointJob(name, graph, roles string, maxRatio float64, paths ...string) benchJob {
 	files := pipelineFiles(graph, "\n  in: {tap: {file: calls.jsonl}}\n  out: {sink: {file: out}}"+roles)
 	loop, branches := "loop", ""
 	for _, path := range paths {
@@ -128,7 +143,7 @@ func endpointJob(name, graph, roles string, target float64, paths ...string) ben
 	maps.Copy(files, benthosConfigFiles("calls.jsonl", "50", branches))
 	return benchJob{
 		name: name, isJSON: true, requiredProgram: "nginx", startServer: startNginx, files: files, setup: createDocuments,
-		tools: []tool{weirRun, {"a loop in Go", "loop", loop + " <calls.jsonl >out", target}, benthosTool},
+		tools: []tool{weirRunTool, {"a loop in Go", "loop", loop + " <calls.jsonl >out", maxRatio}, benthosTool},
 	}
 }
 
@@ -144,7 +159,7 @@ func dedupeJob(name, keyCount string) benchJob {
 		// All lines with the same key are identical, because DuckDB may keep any one of them.
 		setup: `awk -v lines=$((5 * N)) -v keys=$((` + keyCount + `)) 'BEGIN { srand(1); for (i = 0; i < lines; i++) {
 			k = i < keys ? i * 7919 % keys : int(rand() * keys); printf "{\"id\":\"order-%d\",\"amount\":%d,\"shop\":\"shop-%d\"}\n", k, k % 977, k % 50 } }' >events.jsonl`,
-		tools: []tool{weirRun, {"DuckDB", "duckdb", `duckdb -c "copy (select distinct on (id) * from 'events.jsonl') to 'out' (format json)"`, 1.5}},
+		tools: []tool{weirRunTool, {"DuckDB", "duckdb", `duckdb -c "copy (select distinct on (id) * from 'events.jsonl') to 'out' (format json)"`, 1.5}},
 	}
 }
 

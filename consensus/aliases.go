@@ -10,37 +10,37 @@ type (
 	Checkpoint      = state.Checkpoint
 	Claim           = state.Claim
 	Command         = state.Command
-	Departure       = state.Departure
+	Departure       = state.Departure // a node that has left the roster
 	Election        = state.Election
-	Failure         = state.Failure
-	Host            = state.Host
+	Failure         = state.Failure // why a pipeline has failed
+	Host            = state.Host    // a node that offers to store a role's shards
 	Job             = state.Job
 	JobFailure      = state.JobFailure
-	JobFence        = state.JobFence
+	JobFence        = state.JobFence // the most recent rejection of a job
 	JobResult       = state.JobResult
 	JobState        = state.JobState
-	JobStep         = state.JobStep
+	JobStep         = state.JobStep // a record of a job that a role has processed
 	Jobs            = state.Jobs
-	Leaving         = state.Leaving
-	News            = state.News
-	Opening         = state.Opening
+	Leaving         = state.Leaving // the roles and edges of a pipeline that are draining before their removal
+	News            = state.News    // a job update
+	Opening         = state.Opening // a record that a sink has opened and truncated a file
 	Pipeline        = state.Pipeline
-	Processor       = state.Processor
-	Refusal         = state.Refusal
+	Processor       = state.Processor // a registered HTTP worker
+	Refusal         = state.Refusal   // the state machine's rejection of a command
 	Replica         = state.Replica
-	Server          = state.Server
+	Server          = state.Server // a raft server ID
 	Shard           = state.Shard
 	ShardChange     = state.ShardChange
 	ShardChangeKind = state.ShardChangeKind
 	State           = state.State
-	Token           = state.Token
+	Token           = state.Token // an API access token
 )
 
 // Constants of package state.
 const (
-	AnswersName    = state.AnswersName
-	CheckpointsMax = state.CheckpointsMax
-	ErrBusy        = state.ErrBusy
+	AnswersName    = state.AnswersName    // name of the pseudo-pipeline that holds the response cache
+	CheckpointsMax = state.CheckpointsMax // maximum number of checkpoints in one command
+	ErrBusy        = state.ErrBusy        // the State has no space for a job or its result
 	JobAccepted    = state.JobAccepted
 	JobBytesMax    = state.JobBytesMax
 	JobCancelled   = state.JobCancelled
@@ -48,57 +48,58 @@ const (
 	JobFailed      = state.JobFailed
 	JobScheduled   = state.JobScheduled
 	JobTimedOut    = state.JobTimedOut
-	LedgerBytesMax = state.LedgerBytesMax
-	NewsMax        = state.NewsMax
-	NoRoom         = state.NoRoom
-	RulesNow       = state.RulesNow
-	RulesQueue     = state.RulesQueue
-	ShardBind      = state.ShardBind
-	ShardCopied    = state.ShardCopied
-	ShardCopy      = state.ShardCopy
-	ShardDrop      = state.ShardDrop
-	ShardLost      = state.ShardLost
-	ShardPlace     = state.ShardPlace
-	ShardSwap      = state.ShardSwap
-	Vacant         = state.Vacant
+	LedgerBytesMax = state.LedgerBytesMax // maximum size of a read history
+	NewsMax        = state.NewsMax        // maximum number of job updates in one command
+	NoRoom         = state.NoRoom         // failure reason of a job whose outcome did not fit into the State
+	RulesNow       = state.RulesNow       // feature version that a cluster adopts as soon as all nodes support it
+	RulesQueue     = state.RulesQueue     // feature version that adds shards, ejections, job backlogs and schedules
+	ShardBind      = state.ShardBind      // record the store that a shard's first owner has created
+	ShardCopied    = state.ShardCopied    // the candidate has caught up, and replaces the backup
+	ShardCopy      = state.ShardCopy      // make a node the candidate
+	ShardDrop      = state.ShardDrop      // remove a failed backup or candidate
+	ShardLost      = state.ShardLost      // remove a replica; the backup succeeds a removed owner
+	ShardPlace     = state.ShardPlace     // choose the owner of a shard that has no store yet
+	ShardSwap      = state.ShardSwap      // swap the owner and the backup
+	Vacant         = state.Vacant         // placeholder successor of a restored claim that no node has taken over yet
 )
 
 // Command constructors and helper functions of package state.
 var (
-	Admit       = state.Admit
-	Apply       = state.Apply
-	Begin       = state.Begin
+	Admit       = state.Admit // adds nodes to the roster
+	Apply       = state.Apply // creates or updates a pipeline
+	Begin       = state.Begin // stores the position after the first record of a generation
 	Checkpoints = state.Checkpoints
-	Claims      = state.Claims
-	Continue    = state.Continue
-	Create      = state.Create
-	Eject       = state.Eject
-	Evict       = state.Evict
-	Fail        = state.Fail
-	GiveUp      = state.GiveUp
-	Grant       = state.Grant
-	KeepAnswers = state.KeepAnswers
-	Offer       = state.Offer
-	Open        = state.Open
-	Pause       = state.Pause
-	Probe       = state.Probe
-	Raise       = state.Raise
-	Register    = state.Register
-	Regroup     = state.Regroup
-	Reinstate   = state.Reinstate
-	Remove      = state.Remove
-	Reset       = state.Reset
-	Retry       = state.Retry
-	Revoke      = state.Revoke
-	Settle      = state.Settle
-	ShardOf     = state.ShardOf
-	Submit      = state.Submit
-	Tell        = state.Tell
-	Unregister  = state.Unregister
-	Withdraw    = state.Withdraw
+	Claims      = state.Claims      // assigns partitions to nodes
+	Continue    = state.Continue    // like Reset, but also sets the read history
+	Create      = state.Create      // creates a pipeline unless it exists
+	Eject       = state.Eject       // ejects an unhealthy node from a role
+	Evict       = state.Evict       // removes nodes from the roster
+	Fail        = state.Fail        // marks a pipeline as failed
+	GiveUp      = state.GiveUp      // declares a node lost
+	Grant       = state.Grant       // adds an access token
+	KeepAnswers = state.KeepAnswers // creates the response cache
+	Offer       = state.Offer       // offers a node as a host for a role's shards
+	Open        = state.Open        // records that a sink has opened a file
+	Pause       = state.Pause       // pauses or resumes a role
+	Probe       = state.Probe       // tests whether jobs exist
+	Raise       = state.Raise       // raises the feature version
+	Register    = state.Register    // adds or updates an HTTP worker
+	Regroup     = state.Regroup     // changes the replica sets of a role's shards
+	Reinstate   = state.Reinstate   // ends a node's ejection
+	Remove      = state.Remove      // removes a pipeline
+	Reset       = state.Reset       // restarts a partition from its first record
+	Retry       = state.Retry       // starts a new attempt of an ended job
+	Revoke      = state.Revoke      // removes an access token
+	Settle      = state.Settle      // deletes the roles and edges that have finished draining
+	ShardOf     = state.ShardOf     // maps a slot to its shard
+	Submit      = state.Submit      // submits jobs
+	Tell        = state.Tell        // applies updates to jobs
+	Unregister  = state.Unregister  // removes an HTTP worker
+	Withdraw    = state.Withdraw    // ejects a node that cannot run a role at all
 )
 
-// Unfit returns a command that records whether a node is unable to start a shipped role, that is, a role with a Spec.
+// Unfit returns a command that records whether a node is unable to start a shipped role: one whose definition the node
+// gets from the log.
 func Unfit(pipeline, role string, id topology.NodeID, unfit bool) Command {
 	return state.Unfit(pipeline, role, id, unfit)
 }

@@ -25,7 +25,8 @@ const (
 
 // Errors of a restore.
 var (
-	// ErrNotEmpty is returned if a restore would overwrite a State that is not empty.
+	// ErrNotEmpty is returned if a restore would overwrite a State that has pipelines, access tokens or processors
+	// (registered HTTP workers).
 	ErrNotEmpty = errors.New("it has pipelines, tokens or processors already")
 	// ErrCannotApply is returned if the State was produced by a newer release.
 	ErrCannotApply = state.ErrCannotApply
@@ -52,7 +53,7 @@ func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) err
 		}
 	}
 	return func(w io.Writer) error {
-		encoded, err := state.Encode(s.Lasting())
+		encoded, err := state.Encode(s.Lasting()) // Only the part that outlives the current nodes is backed up.
 		if err != nil {
 			return err
 		}
@@ -71,23 +72,26 @@ func DecodeBackup(backup io.Reader) (s *State, warnings []string, err error) {
 	if s, err = state.Decode(backup, nil); err != nil {
 		return nil, nil, err
 	}
+	// Move each partition to a new generation, so that sinks do not drop its next records as duplicates.
 	s, warnings = state.Restored(s, 1+rand.Uint64N(math.MaxUint64))
 	return s, warnings, nil
 }
 
 // Restore starts a new log from a State returned by ReadBackup, and returns once that log has a leader.
 //
-// A node that has no log yet creates a cluster as Init does, and may fail with ErrInitialised. A node that already has
-// a log replaces it as Recover does, but only if the cluster is empty. Otherwise Restore returns ErrNotEmpty.
-func (c *Consensus) Restore(ctx context.Context, backup *State, others ...string) error {
+// A node that has no log yet creates a cluster as Init does, and may fail with ErrInitialised. It first checks that no
+// seed and no node at extraAddrs (host:port) has a cluster. A node that already has a log replaces it as Recover does,
+// but only if the cluster is empty. Otherwise Restore returns ErrNotEmpty.
+func (c *Consensus) Restore(ctx context.Context, backup *State, extraAddrs ...string) error {
 	if c.restoring.Swap(true) {
 		return ErrNotEmpty
 	}
 	defer c.restoring.Store(false)
 	next, cur := *backup, c.State()
-	if next.LogID = cur.LogID; cur.LogID == 0 {
+	if next.LogID = cur.LogID; cur.LogID == 0 { // A log ID of 0 means that this node has no log yet.
+		// Nodes that try to create a cluster concurrently each advertise a random nonce, and the highest one wins.
 		defer c.initNonce.Store(0)
-		if err := c.winInitRace(ctx, slices.Concat(c.seeds, others)); err != nil {
+		if err := c.winInitRace(ctx, slices.Concat(c.seeds, extraAddrs)); err != nil {
 			return err
 		}
 		if err := c.checkNoCluster(); err != nil {
@@ -106,7 +110,8 @@ func (c *Consensus) Restore(ctx context.Context, backup *State, others ...string
 		return ErrNotEmpty
 	}
 	next.Index, next.Epoch, next.Term = max(next.Index, cur.Index), max(next.Epoch, cur.Epoch)+1, max(next.Term, cur.Term)+restoreTermGap
-	next.Rotation = cur.Rotation // Secret rotation concerns the current nodes, not those of the backup.
+	// Keep the progress of any rotation of the cluster's secret. It concerns the current nodes, not those of the backup.
+	next.Rotation = cur.Rotation
 	return c.startNewLog(ctx, &next)
 }
 

@@ -23,8 +23,9 @@ const (
 	silentPeerTimeout = 3 * time.Second
 	// firstElectionGrace is how long the initial voters may take to elect a leader before Form reports the delay.
 	firstElectionGrace = 10 * time.Second
-	// paxosInitNonce is the nonce that a node advertises to Init while its ballots may be creating a cluster. When
-	// nodes race to create a cluster, the highest nonce wins, so Init always yields to it.
+	// paxosInitNonce keeps Init, which creates a single-node cluster, from racing with Form. A node that is creating a
+	// cluster advertises a nonce in watchFrame.Making, and Init yields to any higher nonce. A node whose ballots may be
+	// creating a cluster therefore advertises the highest possible one.
 	paxosInitNonce = math.MaxUint64
 )
 
@@ -39,8 +40,8 @@ type formationState struct {
 	writeLock    chanMutex // held while the promise is updated
 
 	// The remaining fields are used only by Form.
-	quorumAt time.Time // since when the expected number of nodes has been responding
-	chosenAt time.Time // since when the initial voters have been known
+	quorumSince time.Time // since when the expected number of nodes has been responding
+	chosenAt    time.Time // since when the initial voters have been known
 }
 
 // loadFormationState reads the node's promise from the store, which may be nil.
@@ -86,33 +87,34 @@ func (f *formationState) hasAccepted() bool { return len(f.promise.Load().Accept
 func (c *Consensus) Form(ctx context.Context, expect, maxVoters int, addrs []string) (waitReason string) {
 	f := c.formation
 	f.expect.Store(int64(expect))
-	var query paxosBallot
+	var statusQuery paxosBallot
 	if own := f.promise.Load(); own.Accepted.Chosen {
-		query = own.Accepted // Repeat the decision, in case an initial voter has missed it.
+		statusQuery = own.Accepted // Repeat the decision, in case an initial voter has missed it.
 	}
-	seen := c.broadcastBallot(ctx, query, addrs)
-	chosen := slices.IndexFunc(seen.promises, func(p paxosPromise) bool { return p.Accepted.Chosen })
-	if len(seen.promises) < expect {
-		f.quorumAt = time.Time{}
+	tally := c.broadcastBallot(ctx, statusQuery, addrs)
+	chosen := slices.IndexFunc(tally.promises, func(p paxosPromise) bool { return p.Accepted.Chosen })
+	if len(tally.promises) < expect {
+		f.quorumSince = time.Time{}
 	}
 	switch {
-	case seen.clusterExists:
+	case tally.clusterExists:
 		return ""
 	case chosen >= 0:
-		c.handleBallot(seen.promises[chosen].Accepted)
-		if elapsedSince(&f.chosenAt) < firstElectionGrace {
+		c.handleBallot(tally.promises[chosen].Accepted)
+		if elapsedSinceFirstCall(&f.chosenAt) < firstElectionGrace {
 			return ""
 		}
 		return fmt.Sprintf("a majority of the first voters must elect a leader: %s; if their data is lost, empty the data directories of all nodes",
-			formatNodes(seen.promises[chosen].Accepted.Voters))
-	case seen.otherExpect != 0:
-		return fmt.Sprintf("this node has --expect %d, and another one --expect %d: give all the same number", expect, seen.otherExpect)
-	case len(seen.promises) < expect:
-		return fmt.Sprintf("it sees %d of %d nodes with --expect: %s", len(seen.promises), expect, formatNodes(promisedServers(seen.promises)))
-	case len(seen.responders) < len(addrs) && elapsedSince(&f.quorumAt) < silentPeerTimeout+c.slack():
+			formatNodes(tally.promises[chosen].Accepted.Voters))
+	case tally.otherExpect != 0:
+		return fmt.Sprintf("this node has --expect %d, and another one --expect %d: give all the same number", expect, tally.otherExpect)
+	case len(tally.promises) < expect:
+		return fmt.Sprintf("it sees %d of %d nodes with --expect: %s", len(tally.promises), expect, formatNodes(promisedServers(tally.promises)))
+	// Some address has not responded. c.slack() extends the wait while this machine is overloaded.
+	case len(tally.responders) < len(addrs) && elapsedSinceFirstCall(&f.quorumSince) < silentPeerTimeout+c.slack():
 		return ""
 	}
-	c.proposeVoters(ctx, paxosBallot{Number: nextBallotNumber(seen.promises)}, maxVoters, seen.responders)
+	c.proposeVoters(ctx, paxosBallot{Number: nextBallotNumber(tally.promises)}, maxVoters, tally.responders)
 	return ""
 }
 
@@ -149,8 +151,10 @@ func (t ballotTally) succeeded(expect int) bool {
 
 // broadcastBallot sends a ballot to this node and, concurrently, to all addresses, and tallies the responses.
 func (c *Consensus) broadcastBallot(ctx context.Context, b paxosBallot, addrs []string) (t ballotTally) {
+	// Ballots travel as one-off queries of the watch protocol, by which observers normally follow the log.
 	req := newWatchRequest(c.State())
-	req.Brief = true // An older release ignores the ballot, and then only reports whether it has a log.
+	// Brief requests the peer's status only. An older release ignores the ballot, and then reports whether it has a log.
+	req.Brief = true
 	req.Ballot = &b
 	frames := make([]watchFrame, len(addrs))
 	errs := make([]error, len(addrs))
@@ -175,9 +179,9 @@ func (c *Consensus) broadcastBallot(ctx context.Context, b paxosBallot, addrs []
 // add counts one response. expect is this node's --expect.
 func (t *ballotTally) add(f watchFrame, expect int) {
 	switch {
-	case f.LogID != 0 || f.Making != 0:
+	case f.LogID != 0 || f.Making != 0: // The peer has a log, or is creating a cluster.
 		t.clusterExists = true
-	case f.Pledge == nil:
+	case f.Pledge == nil: // The peer sent no promise, so it is not running Form.
 	case f.Expect != expect:
 		t.otherExpect = f.Expect
 	case slices.ContainsFunc(t.promises, func(p paxosPromise) bool { return p.Server.Node() == f.Pledge.Server.Node() }):
@@ -198,6 +202,7 @@ func (c *Consensus) handleBallot(b paxosBallot) watchFrame {
 	switch logID := c.State().LogID; {
 	case logID != 0:
 		return watchFrame{LogID: logID}
+	// This node is creating or joining a cluster by other means, so the proposer must back off.
 	case !own.Accepted.Chosen && (c.bootstrap || c.initNonce.Load() != 0 || c.restoring.Load() || c.Server() != ""):
 		return watchFrame{Making: paxosInitNonce}
 	case expect == 0:
@@ -227,7 +232,7 @@ func (c *Consensus) startInitialVoter(ctx context.Context) error {
 	if c.initialVoters() == nil {
 		return nil
 	}
-	return c.startVoter(ctx, false)
+	return c.startVoter(ctx, false) // false: do not create a single-node cluster
 }
 
 // nextServerID returns the ID for a new raft server on this node: the promised ID for an initial voter, and otherwise a
@@ -247,8 +252,8 @@ func (s *Store) savePromise(p paxosPromise) error {
 	return s.update("write the pledge", func(tx *bbolt.Tx) error { return putValue(tx, bucketNode, keyPromise, data) })
 }
 
-// elapsedSince returns the time since *since, which it first sets to the current time if it is zero.
-func elapsedSince(since *time.Time) time.Duration {
+// elapsedSinceFirstCall returns the time since *since. If *since is zero, it is first set to the current time.
+func elapsedSinceFirstCall(since *time.Time) time.Duration {
 	if since.IsZero() {
 		*since = time.Now()
 	}

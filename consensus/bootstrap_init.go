@@ -26,17 +26,17 @@ const (
 var ErrInitialised = errors.New("there is a cluster already")
 
 // Init creates a single-node cluster that other nodes can join, and returns the ID of its log. It first queries the
-// seeds and others, given as host:port. If this node or any node that responds already belongs to a cluster, Init
-// returns ErrInitialised.
+// seeds, the configured addresses of peers, and extraAddrs, given as host:port. If this node or any node that responds
+// already belongs to a cluster, Init returns ErrInitialised.
 //
 // If Init runs on two nodes concurrently, only one of them creates a cluster. If they cannot reach each other, both do,
 // and the two clusters reject each other from then on.
-func (c *Consensus) Init(ctx context.Context, others ...string) (logID uint64, err error) {
+func (c *Consensus) Init(ctx context.Context, extraAddrs ...string) (logID uint64, err error) {
 	if err := c.checkNoCluster(); err != nil {
 		return 0, err
 	}
 	defer c.initNonce.Store(0)
-	if err := c.winInitRace(ctx, slices.Concat(c.seeds, others)); err != nil {
+	if err := c.winInitRace(ctx, slices.Concat(c.seeds, extraAddrs)); err != nil {
 		return 0, err
 	}
 	result := make(chan error, 1)
@@ -67,11 +67,11 @@ func (c *Consensus) winInitRace(ctx context.Context, addrs []string) error {
 		} else {
 			c.initNonce.Store(0)
 		}
-		rival, err := c.highestPeerNonce(ctx, addrs, nonce)
-		if err != nil || advertise && rival == 0 {
+		rivalNonce, err := c.highestPeerNonce(ctx, addrs, nonce)
+		if err != nil || advertise && rivalNonce == 0 {
 			return err
 		}
-		advertise = rival < nonce
+		advertise = rivalNonce < nonce
 		if wait.Sleep(ctx, initRetryDelay) != nil {
 			return fmt.Errorf("%w: another node makes it at this moment", ErrInitialised)
 		}
@@ -93,7 +93,8 @@ func (c *Consensus) highestPeerNonce(ctx context.Context, addrs []string, own ui
 			case resp.LogID != 0:
 				return fmt.Errorf("%w: the node at %s belongs to log %016x, and this one is about to join it",
 					ErrInitialised, addr, resp.LogID)
-			case resp.Making != own: // A node may be its own seed.
+			// Making is the nonce that the peer advertises. Skip this node's own nonce, since a node may be its own seed.
+			case resp.Making != own:
 				nonces[i] = resp.Making
 			}
 			return nil
@@ -111,15 +112,17 @@ func (c *Consensus) handleInitRequest(ctx context.Context) error {
 	if c.currentVoter() != nil {
 		return fmt.Errorf("%w: this node is being made one of its voters", ErrInitialised)
 	}
-	return c.startVoter(ctx, true)
+	return c.startVoter(ctx, true) // true: create a single-node cluster
 }
 
-// checkNoCluster returns ErrInitialised if this node has a log, or has accepted initial voters through Form.
+// checkNoCluster returns ErrInitialised if this node has a log, or has accepted a set of initial voters. Nodes that are
+// started with --expect agree on that set by Paxos (see Form), and may then start a log at any time.
 func (c *Consensus) checkNoCluster() error {
 	if s := c.State(); s.LogID != 0 {
 		return fmt.Errorf("%w: this node belongs to log %016x", ErrInitialised, s.LogID)
 	}
-	defer c.formation.writeLock.acquire()() // A ballot that arrived before Init advertised its nonce may still be being written.
+	// A Paxos ballot that arrived before Init advertised its nonce may still be being stored, so wait for it.
+	defer c.formation.writeLock.acquire()()
 	if c.formation.hasAccepted() {
 		return fmt.Errorf("%w: the nodes with --expect make it at this moment", ErrInitialised)
 	}

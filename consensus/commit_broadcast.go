@@ -25,7 +25,7 @@ func needsCommitBroadcast(encoded []byte) bool {
 func (c *Consensus) commitBroadcastLoop(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	finished := make(chan Server)
+	callDone := make(chan Server)
 	inFlight := make(map[Server]bool)
 	pending := make(map[Server]bool)
 	for {
@@ -34,7 +34,7 @@ func (c *Consensus) commitBroadcastLoop(ctx context.Context) {
 			for _, server := range c.State().Servers {
 				pending[server] = server.Node() != c.id
 			}
-		case server := <-finished:
+		case server := <-callDone:
 			delete(inFlight, server)
 		case <-ctx.Done():
 			return
@@ -48,7 +48,7 @@ func (c *Consensus) commitBroadcastLoop(ctx context.Context) {
 			calls.Go(func() { // bounded by the RPC's timeout, and by closing the transport
 				c.sendCommitIndex(raft.ServerID(server))
 				select {
-				case finished <- server:
+				case callDone <- server:
 				case <-ctx.Done():
 				}
 			})
@@ -67,6 +67,7 @@ func (c *Consensus) sendCommitIndex(to raft.ServerID) {
 	if !v.isRaftLeader() || v.raft.CurrentTerm() != s.Term { // The index may belong to an entry of a later leader.
 		return
 	}
+	// Only the header of the TimeoutNow request is used. It identifies this server.
 	req := raft.AppendEntriesRequest{
 		RPCHeader: v.transport.timeoutNowRequest().RPCHeader, Term: s.Term, PrevLogTerm: s.Term, PrevLogEntry: index, LeaderCommitIndex: index,
 	}

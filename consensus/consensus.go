@@ -86,17 +86,18 @@ const (
 type Config struct {
 	ID        topology.NodeID
 	Bootstrap bool     // create a single-node cluster
-	Seeds     []string // host:port of nodes to watch while no others are known
+	Seeds     []string // host:port of nodes to fetch the log from while no others are known
 	Net       Net
 	Store     *Store // persists the node's state across restarts; nil keeps everything in memory
 	Log       *slog.Logger
 	Hooks     *Hooks // set by the simulator; may be nil
-	// Slack returns the extra time to add to timeouts, because this process is being scheduled late. Nil means zero.
+	// Slack returns the extra time to add to timeouts while the machine is overloaded, so that this process is scheduled
+	// late. Nil means zero.
 	Slack func() time.Duration
-	// Others returns the live nodes that have a log. The node also watches those that are missing from its roster, the
-	// log's list of nodes. May be nil.
+	// Others returns the live peers that have a log. The node also watches those that are missing from its roster. May be
+	// nil.
 	Others func() []topology.NodeID
-	// FirstRelease returns the nodes in a State's roster that run release 0.1.0. May be nil.
+	// FirstRelease returns the legacy nodes: those in a State's roster that run release 0.1.0. May be nil.
 	FirstRelease func(context.Context, *State) []topology.NodeID
 	// Progress returns a counter that advances while the leader's other work, the orchestrator, makes progress. If the
 	// counter stalls, the leader steps down. Nil disables this check.
@@ -122,7 +123,7 @@ type Consensus struct {
 	log           *slog.Logger
 	hooks         *Hooks
 	untilTick     func(time.Duration) time.Duration
-	slack         func() time.Duration
+	slack         func() time.Duration     // Config.Slack: extra time for timeouts while this machine is overloaded
 	livePeers     func() []topology.NodeID // Config.Others, may be nil
 	progressCount func() uint64            // Config.Progress, may be nil
 	clusterEnding func() bool              // Config.ClusterEnds, may be nil
@@ -130,28 +131,28 @@ type Consensus struct {
 
 	legacyNodes func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
 	// applyLock is held while entries are applied or the State is replaced. It is acquired before mu.
-	applyLock chanMutex // held while entries are applied or the State is replaced; acquired before mu
+	applyLock chanMutex
 
 	startRequests    chan chan<- raftResponse // asks raftLoop to start raft and respond with the server ID
 	initRequests     chan chan<- error        // asks raftLoop to create a single-node cluster
 	recoverRequests  chan recoverRequest      // asks raftLoop to start a new log
 	fatalErr         chan error               // capacity 1; the reason why the node must stop
 	commandCommitted chan struct{}            // capacity 1; wakes commitBroadcastLoop
-	initNonce        atomic.Uint64            // advertised to peers while Init is creating a cluster, else 0
+	initNonce        atomic.Uint64            // random bid in the race between nodes that run Init concurrently; 0 outside Init
 	restoring        atomic.Bool              // true while Restore runs
 	incomingStates   atomic.Int32             // number of States that are being received
 
 	lastSave  saveTracker
-	formation *formationState
+	formation *formationState // this node's part in agreeing on the initial voters; see Form
 
 	mu                sync.Mutex
 	state             *State
-	advancedAt        time.Time // when state was last replaced
-	movedIndex        uint64    // index of the last State that was signaled through Moved
-	changedIndex      uint64    // index of the last State that was signaled through Changed
-	repairUnsaved     bool      // state was replaced by the leader's, and has not been saved yet
-	history           entryHistory
-	awaitedJobs       state.Awaited
+	stateReplacedAt   time.Time     // when state was last replaced
+	movedIndex        uint64        // State.Index at the last change other than a checkpoint; see Moved
+	changedIndex      uint64        // State.Index at the last change other than a checkpoint or a job; see Changed
+	repairUnsaved     bool          // state had diverged and was replaced by the leader's, which has not been saved yet
+	history           entryHistory  // recent entries, for sending to observers
+	awaitedJobs       state.Awaited // the jobs whose results local clients are waiting for
 	changed           chan struct{} // closed and replaced when state changes in more than checkpoints and jobs
 	moved             chan struct{} // closed and replaced when state changes in more than checkpoints
 	voter             *voter        // nil unless raft is running
@@ -202,7 +203,7 @@ func New(c Config) (*Consensus, error) {
 		fatalErr:         make(chan error, 1),
 		commandCommitted: make(chan struct{}, 1),
 		untilTick:        c.UntilTick,
-		advancedAt:       time.Now(),
+		stateReplacedAt:  time.Now(),
 		state:            state,
 		history:          entryHistory{baseIndex: state.Index},
 		movedIndex:       state.Index,
@@ -235,7 +236,9 @@ func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) 
 	defer c.lastSave.writer.Wait()
 	defer func() { err = errors.Join(err, c.stopRaft()) }()
 	id, err := c.store.serverID()
-	bootstrap := c.bootstrap && c.State().LogID == 0 // An empty raft log is no proof: the first node may have become a voter again.
+	// Test the State's log ID instead of raft's log. The node that created the cluster has an empty raft log again if it
+	// lost its vote and was promoted anew, and must not create a second cluster then.
+	bootstrap := c.bootstrap && c.State().LogID == 0
 	if err == nil && (id != "" || bootstrap && !willRestore) {
 		err = c.startVoter(ctx, bootstrap)
 	}
@@ -267,11 +270,12 @@ func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) 
 		case r := <-c.recoverRequests:
 			r.result <- c.handleRecoverRequest(ctx, r.state) // buffered
 		case isLeader := <-leaderCh:
+			// An overloaded leader is often deposed only because its own process stalled, so it runs for election again.
 			if !isLeader && c.slack() > 0 {
 				v.campaignAgain()
 			}
 		case <-c.Changed():
-		case <-idleEnded:
+		case <-idleEnded: // Raft leaves idle mode, in which it sends fewer messages, and needs its normal timeouts again.
 		case <-time.After(c.tickInterval(voterCheckInterval, c.isRaftIdle())):
 		}
 		now := time.Now()
@@ -307,21 +311,23 @@ func (c *Consensus) startVoterWith(ctx context.Context, storage raftStorage, boo
 
 // handleStartRequest starts raft for a leader that wants to promote this node, and reports how far it has caught up.
 func (c *Consensus) handleStartRequest(ctx context.Context) raftResponse {
-	if err := errors.Join(c.maintainVoter(time.Now()), c.startVoter(ctx, false)); err != nil { // discards a server of a replaced log first
+	// maintainVoter first discards a raft server whose log a recovery has replaced. false: do not create a cluster.
+	if err := errors.Join(c.maintainVoter(time.Now()), c.startVoter(ctx, false)); err != nil {
 		return raftResponse{Err: err.Error()}
 	}
-	// A node that is leaving calls HasVote. Because this check comes after raft has started, either that node sees that
-	// it is a voter, or the leader's request is rejected.
+	// A node that is about to shut down calls HasVote to see whether it must hand over a vote first. Because this check
+	// comes after raft has started, either that node sees that it is a voter, or the leader's request is rejected.
 	if c.isLeaving != nil && c.isLeaving() && !c.State().Votes(c.id) {
 		return raftResponse{Err: "it is leaving"}
 	}
 	v := c.currentVoter()
+	// Behind is set while the server is catching up from a large snapshot.
 	return raftResponse{Server: v.id, Applied: v.raft.AppliedIndex(), Behind: v.catchUp.inProgress()}
 }
 
 // discardVoter stops raft and deletes its stored log, vote and server ID. The node continues as an observer.
 func (c *Consensus) discardVoter(reason string) error {
-	c.hooks.reportBranch("a vote is given up")
+	c.hooks.reportRareBranch("a vote is given up") // lets the simulator count this rare path
 	c.log.Info("vote given up", "server", c.currentVoter().id, "why", reason)
 	if err := c.stopRaft(); err != nil {
 		return err
@@ -343,7 +349,8 @@ func (c *Consensus) stopRaft() error {
 		contact = time.Now()
 	}
 	c.mu.Lock()
-	if contact.After(c.lastLeaderContact) { // The node has no watch yet that would report on the leader.
+	// Preserve the last contact for Age. The node is not yet watching a peer that would report on the leader.
+	if contact.After(c.lastLeaderContact) {
 		c.lastLeaderContact = contact
 	}
 	c.mu.Unlock()
@@ -369,16 +376,20 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 		return c.discardVoter("the log began anew")
 	case slices.Contains(s.Servers, Server(v.id)):
 		v.wasVoter = true
-	case v.wasVoter && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()): // A State older than raft's log proves nothing.
+	// The server was removed from the voters. Raft's configuration must confirm that, unless the State is newer than
+	// raft's log: an older State may predate the server's promotion.
+	case v.wasVoter && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):
 		return c.discardVoter("the others took it")
-	case !c.Quorum(): // Keep the server: a candidate's log may have promoted it, in an entry that this node lacks.
+	// There is no leader, so keep the server. A candidate's log may have promoted it, in an entry that this node lacks,
+	// and the candidate may then need its vote.
+	case !c.Quorum():
 	case v.sinceLeaderContact(now) > unusedVoterTimeout && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):
 		return c.discardVoter("nobody asked for it again")
 	}
 	if term := v.raft.CurrentTerm(); v.isRaftLeader() && s.Term < term && (term > v.proposedTerm || now.Sub(v.proposedAt) > leaderEntryRetryDelay) {
 		c.hooks.reportElected(v, term)
 		if term == v.proposedTerm {
-			c.hooks.reportBranch("a leader proposes its first entry again")
+			c.hooks.reportRareBranch("a leader proposes its first entry again")
 		}
 		v.proposedAt, v.proposedTerm = now, term
 		return c.proposeLeaderEntry(v)
@@ -401,7 +412,8 @@ func (c *Consensus) Changed() <-chan struct{} {
 	return c.changed
 }
 
-// Moved is like Changed, but also signals changes to jobs. Only checkpoint updates are not signaled.
+// Moved returns a channel that is closed on any change to the State other than a checkpoint. Unlike Changed, it also
+// signals changes to jobs.
 func (c *Consensus) Moved() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -450,7 +462,7 @@ func (c *Consensus) Quorum() bool {
 	return age >= 0 && age < quorumTimeout+c.slack()
 }
 
-// Age returns the time since the last contact with a leader, or -1 if there was none. An observer reports the last
+// Age returns the time since the last contact with a leader, or -1 if there was none. For an observer, that is the last
 // contact of the voter that it watches, directly or through other observers.
 func (c *Consensus) Age() time.Duration {
 	c.mu.Lock()

@@ -9,7 +9,7 @@ const maxRecentElections = 64
 // the replicated log, so each node maintains its own. It prefers fromPeer, the history of the node that sent s, so that
 // an observer shows the same times as a voter. Otherwise a new election is recorded with the given reason and time.
 func recentElections(s, prev *State, fromPeer []Election, reason string, nowMS int64) []Election {
-	if s.Elections == prev.Elections {
+	if s.Elections == prev.Elections { // Elections counts the leaders so far, so there was no new election.
 		return prev.Recent
 	}
 	fromPeer = slices.DeleteFunc(slices.Clone(fromPeer), func(x Election) bool { return x.Term > s.Term })

@@ -56,9 +56,9 @@ func (h *Hooks) reportElected(v *voter, term uint64) {
 	}
 }
 
-func (h *Hooks) reportBranch(branch string) {
+func (h *Hooks) reportRareBranch(name string) {
 	if h != nil {
-		h.Reached(branch)
+		h.Reached(name)
 	}
 }
 

@@ -23,8 +23,8 @@ const (
 	idleDelay = 2 * time.Second
 	// idleTickInterval is the interval of watch heartbeats, and of the periodic checks of a voter, in idle mode.
 	idleTickInterval = time.Second
-	// idleLogCheckInterval replaces newerLogCheckInterval in idle mode. If a recovery has superseded an idle log, no
-	// new entries are at risk, so finding out is less urgent.
+	// idleLogCheckInterval is how often an idle voter checks whether a recovery has replaced its log. It is longer than
+	// the usual newerLogCheckInterval, because an idle log has no new entries that could be lost.
 	idleLogCheckInterval = 5 * time.Second
 	// idleHeartbeatTimeout is raft's HeartbeatTimeout on an idle leader. Raft sends a heartbeat after a tenth to a
 	// fifth of it.
@@ -41,12 +41,12 @@ const (
 // isLogIdle reports whether the log has been unchanged for idleDelay and, on a voter, the leader is in contact.
 func (c *Consensus) isLogIdle() bool {
 	c.mu.Lock()
-	isVoter, idle := c.voter != nil, time.Since(c.advancedAt) > idleDelay
+	isVoter, idle := c.voter != nil, time.Since(c.stateReplacedAt) > idleDelay
 	c.mu.Unlock()
 	if !idle || !isVoter {
 		return idle
 	}
-	age := c.Age()
+	age := c.Age() // time since the last contact with a leader; negative if there was none
 	return age >= 0 && age < electionTimeout
 }
 
@@ -54,19 +54,21 @@ func (c *Consensus) isLogIdle() bool {
 // also requires that the machine, the network and the disks are not busy.
 func (c *Consensus) isRaftIdle() bool {
 	v := c.currentVoter()
+	// c.slack() is nonzero while this machine is overloaded.
 	return c.isLogIdle() && (v == nil || c.slack() == 0 && v.transport.allowsIdle() && !v.isWaitingForDisk())
 }
 
 // isWaitingForDisk reports whether a write is in progress on this voter or a follower, or this voter's disk is slow.
-// Unlike heartbeats, commit index updates queue behind writes, so an idle leader would lose its lease.
+// Unlike heartbeats, commit index updates queue behind writes. An idle leader would then hear from no majority in time,
+// and raft would depose it.
 func (v *voter) isWaitingForDisk() bool {
-	if own := v.writeLatency.stats(); own.pending > 0 || own.low >= health.SlowWriteThreshold {
+	if own := v.writeLatency.stats(); own.inProgress > 0 || own.lowEstimate >= health.SlowWriteThreshold {
 		return true
 	}
 	v.transport.mu.Lock()
-	meters := slices.Collect(maps.Values(v.transport.meters))
+	meters := slices.Collect(maps.Values(v.transport.followerMeters))
 	v.transport.mu.Unlock()
-	return slices.ContainsFunc(meters, func(m *latencyMeter) bool { return m.stats().pending > 0 })
+	return slices.ContainsFunc(meters, func(m *latencyMeter) bool { return m.stats().inProgress > 0 })
 }
 
 // tickInterval returns how long a periodic loop should sleep: normal, or in idle mode the time until the next multiple

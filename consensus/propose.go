@@ -41,7 +41,7 @@ type proposeRequest struct {
 // proposeResponse is the result of a proposeRequest. The zero value means that the leader has applied the command.
 type proposeResponse struct {
 	NotLeader bool   `json:"not_leader,omitempty"`
-	Refused   string `json:"refused,omitempty"`
+	Refused   string `json:"refused,omitempty"` // the reason why the command was rejected
 }
 
 // Propose appends a command to the replicated log. It may be called on any node, and forwards the command to the
@@ -82,7 +82,7 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 		if !errors.Is(err, ErrNoLeader) {
 			return fmt.Errorf("propose %s: %w", cmd.Kind, err)
 		}
-		c.hooks.reportBranch("a proposal waits for a leader")
+		c.hooks.reportRareBranch("a proposal waits for a leader")
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("propose %s: %w", cmd.Kind, err)
@@ -96,7 +96,7 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 // or until ctx is done.
 func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*State) bool) error {
 	for backoff := (wait.Backoff{Min: minProposeBackoff, Max: maxProposeBackoff}); ; {
-		changed := c.Moved()
+		changed := c.Moved() // signals every change to the State except checkpoints
 		if done(c.State()) {
 			return nil
 		}
@@ -277,8 +277,9 @@ func (c *Consensus) proposeForPeer(ctx context.Context, encoded []byte) error {
 // fields. It returns the command to propose instead of cmd, or a Refusal if those nodes would apply it differently.
 func (c *Consensus) adaptForLegacyNodes(ctx context.Context, cmd Command) (Command, error) {
 	s := c.State()
-	if s.Rules > 0 || c.legacyNodes == nil {
+	if s.Rules > 0 || c.legacyNodes == nil { // A raised feature version proves that no node runs 0.1.0.
 		return cmd, nil
 	}
+	// Screen rewrites or rejects the command as described above.
 	return state.Screen(s, cmd, func() []topology.NodeID { return c.legacyNodes(ctx, s) })
 }

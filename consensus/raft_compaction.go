@@ -62,10 +62,12 @@ func (v *voter) tuneCompaction(s *State) error {
 	conf := v.raft.ReloadableConfig()
 	next := v.compaction.scaledFor(v.fsm.growth.entries.Load(), v.fsm.growth.cost.Load(), s.BacklogBytes())
 	if latest := v.snaps.latest.Load(); latest != nil && latest.state.BacklogBytes() > 2*s.BacklogBytes()+largeBacklogBytes {
-		next.threshold = 1 // The last snapshot pins many deleted jobs, in memory and on disk.
+		next.threshold = 1 // Snapshot now: the last snapshot keeps many deleted jobs alive, in memory and on disk.
 	}
 	if next.threshold == math.MaxUint64 {
-		next.trailing = conf.TrailingLogs // A snapshot may be in progress, and its entries are no longer counted.
+		// Keep the current value. A snapshot in progress has already reset the growth counters, so a value computed from them
+		// would be wrong for the compaction that follows it.
+		next.trailing = conf.TrailingLogs
 	}
 	if next == (compactionPolicy{conf.SnapshotThreshold, conf.TrailingLogs}) {
 		return nil
@@ -88,7 +90,8 @@ func (l compactingLogStore) DeleteRange(from, to uint64) error {
 	if to > l.snaps.latestIndex() { // Not a compaction: raft is truncating the entries of a deposed leader.
 		return l.LogStore.DeleteRange(from, to)
 	}
-	to = min(to, l.snaps.oldestPinned()-1)
+	// Keep the entries after any snapshot that a follower is still receiving.
+	to = min(to, l.snaps.oldestPinnedIndex()-1)
 	for {
 		first, err := l.FirstIndex()
 		if err != nil || first == 0 || first > to {

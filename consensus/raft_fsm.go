@@ -14,13 +14,15 @@ import (
 type raftFSM struct {
 	applyLock chanMutex // guards state and lastIndex
 	state     *State
-	// lastIndex is the index of the last entry that raft delivered. state can be ahead of it, after a diverged State
-	// was replaced by the leader's.
+	// lastIndex is the index of the last entry that raft delivered. state can be ahead of it: a node whose State has
+	// diverged replaces it with a copy of the leader's, which may include later entries.
 	lastIndex uint64
-	growth    logGrowth
+	growth    logGrowth // entries applied since the last snapshot
 
-	publish func(*State, *state.Entry, []Election) // Consensus.publish
-	onFatal func(error)                            // stops the node if an entry cannot be applied
+	// publish makes a State the node's current one. It also takes the entry that produced the State, or nil for a
+	// snapshot, and a peer's election history, which is always nil here.
+	publish func(*State, *state.Entry, []Election)
+	onFatal func(error) // stops the node if an entry cannot be applied
 }
 
 var _ raft.ConfigurationStore = (*raftFSM)(nil)

@@ -54,7 +54,8 @@ func (c *Consensus) receiveSnapshot(ctx context.Context, from topology.NodeID, c
 		return resp, fmt.Errorf("%d bytes is the most", state.EncodedBytesLimit())
 	}
 	v := c.currentVoter()
-	if v == nil || v.id != req.To || nodeOfServer(raft.ServerID(req.sender())) != from || req.validate() != nil { // about to be rejected
+	// If dispatchRequest is going to reject the request, skip the State without decoding it.
+	if v == nil || v.id != req.To || nodeOfServer(raft.ServerID(req.sender())) != from || req.validate() != nil {
 		_, err = io.CopyN(io.Discard, transferConn{conn: conn}, size)
 	} else {
 		if size > largeBacklogBytes {
@@ -62,11 +63,12 @@ func (c *Consensus) receiveSnapshot(ctx context.Context, from topology.NodeID, c
 			defer func() { v.catchUp.endSnapshot(resp.Snapshot != nil && resp.Snapshot.Success) }()
 		}
 		if req.state, err = c.receiveState(transferConn{conn: conn}, size); err == nil {
+			// Write the State's large job backlog to its file now, so that raft can store the snapshot quickly.
 			defer c.store.releaseBacklogFile(req.state)
 			err = c.store.prepareBacklogFile(req.state)
 		}
 	}
-	if errors.Is(err, state.ErrCannotApply) {
+	if errors.Is(err, state.ErrCannotApply) { // The State comes from a newer release, so this node must stop.
 		c.abort(err)
 	}
 	if err != nil {
@@ -81,6 +83,7 @@ func (c *Consensus) dispatchRequest(ctx context.Context, from topology.NodeID, r
 	if req.Start {
 		return c.serveStart(ctx, from, req.Began)
 	}
+	// A leader that may step down asks for a test write (TestDisk), or announces its reason (Resigns).
 	if req.TestDisk || req.Resigns != "" {
 		return c.serveStepDownRequest(from, req)
 	}
@@ -100,8 +103,9 @@ func (c *Consensus) dispatchRequest(ctx context.Context, from topology.NodeID, r
 	return raftResponse{Err: errUnknownServer.Error()}
 }
 
-// serveStart handles a request to start raft. The requester must be a voter, and its State.Began, given as logStart,
-// must match this node's. Otherwise one of the two is still on a log that a recovery has replaced.
+// serveStart handles a leader's request to start raft on this node, which precedes a promotion. The requester must be
+// a voter. logStart is its State.Began, the first log index after the last recovery, and must match this node's.
+// Otherwise one of the two is still on a log that a recovery has replaced.
 func (c *Consensus) serveStart(ctx context.Context, from topology.NodeID, logStart uint64) raftResponse {
 	if s := c.State(); !s.Votes(from) || s.Began != logStart {
 		return raftResponse{Err: fmt.Sprintf("%s is no voter as far as this node knows", from)}

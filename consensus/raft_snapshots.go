@@ -70,9 +70,9 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return new(latest.meta), &snapshotReader{savedSnapshot: latest, owner: s}, nil
 }
 
-// oldestPinned returns the index of the oldest large snapshot whose receiver may still need the entries after it, or
+// oldestPinnedIndex returns the index of the oldest large snapshot whose receiver may still need the entries after it, or
 // math.MaxUint64 if there is none.
-func (s *snapshotStore) oldestPinned() uint64 {
+func (s *snapshotStore) oldestPinnedIndex() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	oldest := uint64(math.MaxUint64)
@@ -166,6 +166,7 @@ type pinningWriter struct {
 func (w pinningWriter) Write(p []byte) (int, error) {
 	owner := w.snap.owner
 	owner.mu.Lock()
+	// StoreTime estimates how long the receiver's disk takes to write the State.
 	owner.pinnedUntil[w.snap.meta.Index] = time.Now().Add(snapshotAckTimeout + StoreTime(w.snap.state))
 	owner.mu.Unlock()
 	return w.dst.Write(p)

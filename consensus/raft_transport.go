@@ -22,11 +22,12 @@ const (
 	rpcTimeout = 3 * electionTimeout
 	// appendTimeout is the timeout of an RPC with entries. A full frame takes 1.6 s at 10 MiB/s.
 	appendTimeout = 5 * time.Second
-	// snapshotAckTimeout is how long a voter may take to respond after the last byte of a snapshot. StoreTime is added.
+	// snapshotAckTimeout is how long a voter may take to respond after the last byte of a snapshot. StoreTime, the
+	// estimated time to write the snapshot to disk, is added.
 	snapshotAckTimeout = 30 * time.Second
-	// maxIdleStreams is the number of unused streams kept open to each server: one each for heartbeats, entries and
+	// maxPooledStreams is the number of unused streams kept open to each server: one each for heartbeats, entries and
 	// votes.
-	maxIdleStreams = 3
+	maxPooledStreams = 3
 )
 
 var (
@@ -46,11 +47,12 @@ type raftRequest struct {
 	Timeout  *raft.TimeoutNowRequest      `json:"timeout,omitempty"`
 	Snapshot *raft.InstallSnapshotRequest `json:"snapshot,omitempty"` // the encoded State follows the frame
 	Start    bool                         `json:"stand,omitempty"`    // asks the node to start raft
-	Began    uint64                       `json:"began,omitempty"`    // with Start: the caller's State.Began, which identifies the last recovery
+	Began    uint64                       `json:"began,omitempty"`    // with Start: the caller's first log index after the last recovery, or 0
 
-	// Releases before 0.4.0 respond to the next two requests with an error.
-	TestDisk bool   `json:"test_disk,omitempty"` // asks the node to respond after a test write
-	Resigns  string `json:"resigns,omitempty"`   // the reason why the leader is about to step down
+	// TestDisk asks the node to respond after a test write. A leader that suspects its own health sends this request and
+	// the next one. Releases before 0.4.0 respond to both with an error.
+	TestDisk bool   `json:"test_disk,omitempty"`
+	Resigns  string `json:"resigns,omitempty"` // the reason why the leader is about to step down
 
 	state *State // with Snapshot, on the receiver: the decoded State
 }
@@ -78,10 +80,13 @@ type raftTransport struct {
 	id    raft.ServerID
 	slack func() time.Duration // Config.Slack: extra time for timeouts while this machine is overloaded
 
+	// probation tracks a newly promoted voter, which the leader removes again if it fails before the promotion commits.
 	probation voterProbation
 	raft      atomic.Pointer[raft.Raft] // the raft instance that uses this transport; nil until it has started
 
-	idleEnded chan struct{} // capacity 1; signaled when RPC activity ends idle mode (see idle.go)
+	// idleEnded is signaled when RPC activity ends idle mode, in which a leader whose log is unchanged sends almost no
+	// heartbeats (see idle.go). It has capacity 1.
+	idleEnded chan struct{}
 
 	incoming   chan raft.RPC   // RPCs for the local raft server
 	done       <-chan struct{} // closed by Close
@@ -95,8 +100,8 @@ type raftTransport struct {
 	busyUntil        time.Time // idle mode is not allowed before this time
 	heartbeatHandler func(raft.RPC)
 	lastResponses    map[raft.ServerID]responseInfo
-	meters           map[raft.ServerID]*latencyMeter
-	idleStreams      map[raft.ServerID][]net.Conn
+	followerMeters   map[raft.ServerID]*latencyMeter // write latency of each follower
+	pooledStreams    map[raft.ServerID][]net.Conn
 	openStreams      map[net.Conn]struct{}
 	closed           bool
 }
@@ -104,7 +109,7 @@ type raftTransport struct {
 // responseInfo describes the last response from a server.
 type responseInfo struct {
 	receivedAt time.Time
-	lost       bool // the node no longer has that server's store
+	storeLost  bool // the node no longer has that server's store
 }
 
 // If the transport did not implement WithPreVote, raft would silently disable pre-vote.
@@ -122,10 +127,10 @@ func newRaftTransport(ctx context.Context, n Net, id raft.ServerID, slack func()
 		withTimeout: func(timeout time.Duration) (context.Context, context.CancelFunc) {
 			return context.WithTimeout(ctx, timeout)
 		},
-		idleStreams:   make(map[raft.ServerID][]net.Conn),
-		openStreams:   make(map[net.Conn]struct{}),
-		lastResponses: make(map[raft.ServerID]responseInfo),
-		meters:        make(map[raft.ServerID]*latencyMeter),
+		pooledStreams:  make(map[raft.ServerID][]net.Conn),
+		openStreams:    make(map[net.Conn]struct{}),
+		lastResponses:  make(map[raft.ServerID]responseInfo),
+		followerMeters: make(map[raft.ServerID]*latencyMeter),
 	}
 }
 
@@ -134,7 +139,7 @@ func (t *raftTransport) Close() error {
 	t.mu.Lock()
 	t.closed = true
 	open := t.openStreams
-	t.openStreams, t.idleStreams = nil, nil
+	t.openStreams, t.pooledStreams = nil, nil
 	t.mu.Unlock()
 	t.cancel()
 	for c := range open {
@@ -161,8 +166,9 @@ func (t *raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress)
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// AppendEntries sends entries or a heartbeat, and measures the follower's write latency. If the follower is a new voter
-// on probation and the RPC fails, AppendEntries reports success on its behalf (see voterProbation).
+// AppendEntries sends entries or a heartbeat. If entries cannot be delivered, it returns the error only once the voter
+// responds again or is no longer replicated to. Raft's backoff therefore stays short, and a restarted voter catches up
+// quickly.
 func (t *raftTransport) AppendEntries(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
 ) error {
@@ -173,7 +179,9 @@ func (t *raftTransport) AppendEntries(
 	return err
 }
 
-// sendAppend makes one AppendEntries call. Unlike AppendEntries, it returns a failure without delay.
+// sendAppend makes one AppendEntries call, and measures the follower's write latency. Unlike AppendEntries, it returns
+// a failure without delay. If the follower is on probation and the RPC fails, sendAppend reports success on its behalf,
+// so that the leader keeps its quorum and can remove that voter again (see voterProbation).
 func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	timeout := rpcTimeout + t.slack()
 	if len(in.Entries) > 0 {
@@ -184,11 +192,12 @@ func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesReque
 		defer meter.finishWrite()
 	}
 	r, err := raftResponse{}, errUnknownServer
+	// A timeout of 0 means that the server has failed its probation, and is not called.
 	if timeout = t.probation.appendTimeoutFor(id, in, timeout, t.slack()); timeout > 0 {
 		r, err = t.call(id, timeout, raftRequest{Append: in}, nil)
 	}
 	if err != nil {
-		t.markBusy(idleDelay) // Raft backs off after a failed append, but keeps sending heartbeats.
+		t.markBusy(idleDelay) // Leave idle mode: raft backs off after a failed append, so only heartbeats keep up contact.
 	}
 	if err != nil && t.probation.ackOnBehalf(id, in) {
 		r.Append, err = &raft.AppendEntriesResponse{Term: in.Term, Success: true}, nil
@@ -266,7 +275,7 @@ func (t *raftTransport) call(id raft.ServerID, timeout time.Duration, req raftRe
 		t.discardStreams(id, c)
 		return raftResponse{}, fmt.Errorf("raft call to %s: %w", id, err)
 	}
-	t.releaseStream(id, c, responseInfo{receivedAt: time.Now(), lost: resp.Err == errUnknownServer.Error()})
+	t.releaseStream(id, c, responseInfo{receivedAt: time.Now(), storeLost: resp.Err == errUnknownServer.Error()})
 	if resp.Err != "" {
 		return raftResponse{}, fmt.Errorf("raft call to %s: %s", id, resp.Err)
 	}
@@ -290,12 +299,12 @@ func roundTrip(c net.Conn, timeout time.Duration, req raftRequest, writeBody fun
 	return resp, err
 }
 
-// acquireStream takes an idle stream to the server from the pool, or opens a new one.
+// acquireStream takes an unused stream to the server from the pool, or opens a new one.
 func (t *raftTransport) acquireStream(id raft.ServerID, timeout time.Duration) (net.Conn, error) {
 	t.mu.Lock()
-	if idle := t.idleStreams[id]; len(idle) > 0 {
-		c := idle[len(idle)-1]
-		t.idleStreams[id] = idle[:len(idle)-1]
+	if pooled := t.pooledStreams[id]; len(pooled) > 0 {
+		c := pooled[len(pooled)-1]
+		t.pooledStreams[id] = pooled[:len(pooled)-1]
 		t.mu.Unlock()
 		return c, nil
 	}
@@ -320,12 +329,13 @@ func (t *raftTransport) acquireStream(id raft.ServerID, timeout time.Duration) (
 // full.
 func (t *raftTransport) releaseStream(id raft.ServerID, c net.Conn, info responseInfo) {
 	t.mu.Lock()
+	// A long gap between responses means that the network or the peer is too slow for idle mode.
 	if last, ok := t.lastResponses[id]; ok && info.receivedAt.Sub(last.receivedAt) > maxIdleResponseGap {
 		t.markBusyLocked(idleHoldoff)
 	}
 	t.lastResponses[id] = info
-	if !t.closed && len(t.idleStreams[id]) < maxIdleStreams {
-		t.idleStreams[id] = append(t.idleStreams[id], c)
+	if !t.closed && len(t.pooledStreams[id]) < maxPooledStreams {
+		t.pooledStreams[id] = append(t.pooledStreams[id], c)
 		t.mu.Unlock()
 		return
 	}
@@ -340,13 +350,13 @@ func (t *raftTransport) lastResponse(id raft.ServerID) responseInfo {
 	return t.lastResponses[id]
 }
 
-// discardStreams closes a stream that failed, along with the idle streams to the same server, which would probably fail
-// too.
+// discardStreams closes a stream that failed, along with the pooled streams to the same server, which would probably
+// fail too.
 func (t *raftTransport) discardStreams(id raft.ServerID, c net.Conn) {
 	t.mu.Lock()
-	failed := append(t.idleStreams[id], c)
+	failed := append(t.pooledStreams[id], c)
 	if !t.closed {
-		t.idleStreams[id] = nil
+		t.pooledStreams[id] = nil
 	}
 	for _, c := range failed {
 		delete(t.openStreams, c)

@@ -100,8 +100,8 @@ func TestRPCsDoNotBlockEachOther(t *testing.T) {
 			t.Errorf("call without an answer: %v after %v", err, time.Since(start))
 		}
 		// The idle stream to an unresponsive server is closed too.
-		if tr.mu.Lock(); len(tr.idleStreams["n2/b"]) != 0 || len(tr.openStreams) != 0 {
-			t.Errorf("%d idle, %d open streams, want none", len(tr.idleStreams["n2/b"]), len(tr.openStreams))
+		if tr.mu.Lock(); len(tr.pooledStreams["n2/b"]) != 0 || len(tr.openStreams) != 0 {
+			t.Errorf("%d idle, %d open streams, want none", len(tr.pooledStreams["n2/b"]), len(tr.openStreams))
 		}
 		tr.mu.Unlock()
 		last := call()

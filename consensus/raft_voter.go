@@ -50,7 +50,7 @@ type voter struct {
 	startedAt  time.Time
 
 	compaction compactionPolicy // the base policy, before it is scaled to the size of the job backlogs
-	catchUp    catchUpTracker
+	catchUp    catchUpTracker   // whether this server is catching up from a large snapshot
 
 	writeLatency *latencyMeter // of the local log
 	stopped      chan struct{} // closed when raft has shut down
@@ -62,9 +62,9 @@ type voter struct {
 	proposedTerm uint64        // the term of that entry
 }
 
-// newVoter starts raft. If the storage has a log, raft resumes it. Otherwise, if Form has chosen this node as an
-// initial voter, a log is bootstrapped with those voters. Otherwise, with bootstrap, a log is bootstrapped with this
-// node alone. In all other cases raft starts empty and waits for a leader's entries.
+// newVoter starts raft. If the storage has a log, raft resumes it. Otherwise, if the nodes started with --expect have
+// chosen this one as an initial voter (see Form), a log is bootstrapped with those voters. Otherwise, with bootstrap, a
+// log is bootstrapped with this node alone. In all other cases raft starts empty and waits for a leader's entries.
 func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool) (*voter, error) {
 	initial := c.initialVoters()
 	if !slices.Contains(initial, Server(st.id)) {
@@ -119,7 +119,7 @@ func (c *Consensus) proposeLeaderEntry(v *voter) error {
 	var logID [8]byte
 	rand.Read(logID[:])
 	cmd := state.Lead(c.id, max(1, binary.BigEndian.Uint64(logID[:])))
-	cmd.Rules = RulesNow
+	cmd.Rules = RulesNow // the feature version that a new log starts with
 	b, err := json.Marshal(cmd)
 	if err != nil {
 		return fmt.Errorf("encode leader entry: %w", err)
@@ -137,7 +137,8 @@ func (v *voter) campaign() {
 }
 
 // setTimeouts extends a follower's timeouts by slack, the extra time needed while this machine is overloaded. On a
-// leader the timeouts only determine the heartbeat rate, so there they are extended only in idle mode (see idle.go).
+// leader the timeouts only determine the heartbeat rate. There they are extended only in idle mode, which saves CPU
+// while the log is unchanged (see idle.go).
 func (v *voter) setTimeouts(slack time.Duration, idle bool) error {
 	timeout := electionTimeout
 	if !v.isRaftLeader() {
@@ -235,7 +236,8 @@ func (s *Store) raftStorage(id raft.ServerID, latest *savedSnapshot) raftStorage
 // tryTransferLeadership hands leadership to another voter, if this one is the leader and another can take over.
 func (v *voter) tryTransferLeadership() {
 	if v.raft.State() == raft.Leader {
-		_ = v.setTimeouts(0, false)         // Raft waits for one election timeout for the other voter to win.
+		// Reset the timeouts to normal (no slack, not idle), because raft waits one election timeout for the new leader.
+		_ = v.setTimeouts(0, false)
 		v.raft.LeadershipTransfer().Error() // If this fails, the others hold a normal election.
 	}
 }
@@ -276,10 +278,10 @@ func (v *voter) serve(req raftRequest) raftResponse {
 // an empty AppendEntries RPC for the snapshot's last entry, which also checks the leader's term.
 func (v *voter) serveSnapshot(req raftRequest) raftResponse {
 	s := req.Snapshot
-	probe := v.serveAppend(raftRequest{To: req.To, Append: &raft.AppendEntriesRequest{
+	check := v.serveAppend(raftRequest{To: req.To, Append: &raft.AppendEntriesRequest{
 		RPCHeader: s.RPCHeader, Term: s.Term, PrevLogEntry: s.LastLogIndex, PrevLogTerm: s.LastLogTerm,
 	}})
-	if probe.Append != nil && probe.Append.Success {
+	if check.Append != nil && check.Append.Success {
 		return raftResponse{Snapshot: &raft.InstallSnapshotResponse{Term: s.Term, Success: true}}
 	}
 	v.snaps.incoming.Store(req.state)

@@ -82,7 +82,8 @@ func (c *Consensus) Newest() (*State, error) {
 func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*State, error) {
 	s := c.State()
 	r := newWatchRequest(s)
-	r.Ask = queryNewest
+	r.Ask = queryNewest // Request a single response instead of a stream of entries.
+	// The timeout includes StoreTime, an estimate of the time that the job backlogs take to write.
 	resp, err := c.queryPeer(ctx, watchTarget{id: id}, r, snapshotAckTimeout+StoreTime(s))
 	if err == nil && resp.State == nil {
 		err = errors.New(cmp.Or(resp.Err, "it has none"))
@@ -112,6 +113,7 @@ func (c *Consensus) Recover(ctx context.Context, states ...*State) error {
 func (c *Consensus) startNewLog(ctx context.Context, states ...*State) error {
 	var random [4]byte
 	rand.Read(random[:])
+	// Merge the states into the first State of the new log, with this node as the only voter.
 	initial := state.Recovered(states, randomServerID(c.id), binary.BigEndian.Uint32(random[:]))
 	result := make(chan error, 1)
 	select {
@@ -150,28 +152,29 @@ func (c *Consensus) handleRecoverRequest(ctx context.Context, s *State) error {
 	if err != nil {
 		return err
 	}
-	return c.startVoterWith(ctx, storage, false)
+	return c.startVoterWith(ctx, storage, false) // false: do not bootstrap, since the snapshot has the configuration
 }
 
 // isSuperseded reports whether s belongs to a log that a recovery has started after this voter's log.
 func (v *voter) isSuperseded(s *State) bool {
 	last := v.raft.LastIndex()
-	return last > 0 && last < s.Began // last is 0 for a new server that has no entries yet.
+	// s.Began is the first index after the last recovery. last is 0 for a new server that has no entries yet.
+	return last > 0 && last < s.Began
 }
 
-// checkForNewerLog adopts the State of p if it belongs to a log that was started by a later recovery.
-func (c *Consensus) checkForNewerLog(ctx context.Context, p watchTarget) {
+// checkForNewerLog adopts the State of peer if it belongs to a log that was started by a later recovery.
+func (c *Consensus) checkForNewerLog(ctx context.Context, peer watchTarget) {
 	queryCtx, cancel := context.WithTimeout(ctx, newerLogCheckTimeout)
 	defer cancel()
-	f, err := c.fetchStatus(queryCtx, p)
+	f, err := c.fetchStatus(queryCtx, peer)
 	if s := c.State(); err == nil && f.Began > s.Began {
-		f, err = c.queryPeer(ctx, p, newWatchRequest(s), stateQueryTimeout)
+		f, err = c.queryPeer(ctx, peer, newWatchRequest(s), stateQueryTimeout)
 	}
 	if err == nil && f.State != nil && f.State.Began > c.State().Began {
 		err = c.applyFrame(&f, time.Now())
 	}
 	if err != nil {
-		c.log.Debug("check for a newer log failed", "peer", p.id, "addr", p.addr, "err", err)
+		c.log.Debug("check for a newer log failed", "peer", peer.id, "addr", peer.addr, "err", err)
 	}
 }
 

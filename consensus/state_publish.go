@@ -7,7 +7,7 @@ import (
 )
 
 // publish makes next the node's current State, unless it is not newer, and wakes the goroutines that wait for changes.
-// Both the raft FSM and the watch of another node deliver States this way.
+// States come from the raft FSM, or from a watch: a stream of committed entries from another node.
 //
 // e is the entry that produced next, or nil if next is a complete State from a snapshot or another node. elections is
 // the election history of the node that sent it, if any.
@@ -21,11 +21,13 @@ func (c *Consensus) publish(next *State, e *state.Entry, elections []Election) {
 
 // publishLocked is like publish, but replaces the State unconditionally. The caller holds c.mu.
 //
-// Frequent changes wake fewer goroutines: checkpoints signal neither Moved nor Changed, and jobs signal only Moved.
+// Waiters choose between two channels, so that frequent changes wake fewer goroutines. c.moved is closed on every
+// change except a checkpoint. c.changed is not closed for changes to jobs either.
 func (c *Consensus) publishLocked(next *State, e *state.Entry, elections []Election) {
 	s := *next
+	// Extend the election history, which each node keeps outside the log.
 	s.Recent = recentElections(&s, c.state, elections, c.lastStepDown.electionReason(&s), time.Now().UnixMilli())
-	c.state, c.advancedAt = &s, time.Now()
+	c.state, c.stateReplacedAt = &s, time.Now()
 	c.history.backlogBytes = s.BacklogBytes()
 	limitHeapForBacklog(c.history.backlogBytes)
 	switch {
@@ -34,13 +36,13 @@ func (c *Consensus) publishLocked(next *State, e *state.Entry, elections []Elect
 	case e.CheckpointsOnly:
 		return
 	default:
-		c.awaitedJobs.Take(e)
-		c.history.add(e)
+		c.awaitedJobs.Take(e) // Retain the results of ended jobs that local clients are waiting for.
+		c.history.add(e)      // for sending to observers
 	}
 	c.movedIndex = s.Index
 	close(c.moved)
 	c.moved = make(chan struct{})
-	if e == nil || !e.Frequent {
+	if e == nil || !e.Frequent { // Frequent marks the entries, such as job updates, that do not signal c.changed.
 		c.changedIndex = s.Index
 		close(c.changed)
 		c.changed = make(chan struct{})

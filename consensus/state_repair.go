@@ -29,7 +29,8 @@ const (
 	stateQueryTimeout = watchWriteTimeout
 )
 
-// Values of watchRequest.Ask, which turn a watch into a one-off query.
+// The kinds of query. Setting watchRequest.Ask to one of them requests a single response, instead of the stream of
+// entries by which an observer follows the log.
 const (
 	queryHashes = "hashes"
 	queryState  = "state"
@@ -43,13 +44,15 @@ var errNotComparable = errors.New("it does not lead, has another index, or runs 
 func (c *Consensus) handleLeaderQuery(r watchRequest) watchFrame {
 	isLeader := c.IsLeader()
 	c.mu.Lock()
+	// movedIndex is the index of the last change other than a checkpoint. changedIndex also disregards changes to jobs.
 	s, changedIndex, movedIndex := c.state, c.changedIndex, c.movedIndex
 	c.mu.Unlock()
 	f := watchFrame{LogID: s.LogID, Index: s.Index}
 	switch {
+	// Send nothing to compare with. r.Rules is the newest feature version that the requester supports.
 	case !isLeader || r.LogID != s.LogID || r.Rules < s.Rules || r.Index > s.Index:
 	case r.Ask == queryState:
-		f.State, f.Recent = s, s.Recent
+		f.State, f.Recent = s, s.Recent // Recent, the election history, is not encoded with the State.
 	case r.Index >= movedIndex:
 		f.Hash, f.JobsHash = s.Hash(), state.JobsHash(s)
 	case r.Index >= changedIndex:
@@ -67,11 +70,11 @@ func (c *Consensus) queryLeader(ctx context.Context, s *State, query string) (wa
 
 // stateCheck records a node's last comparison with the leader.
 type stateCheck struct {
-	state         weak.Pointer[State] // weak, so that it does not keep an old job backlog in memory
-	hash          string
-	movedIndex    uint64 // Consensus.movedIndex at the time
-	checkedAt     time.Time
-	needsSnapshot *voter // the raft server whose State was repaired, until it has taken a snapshot
+	state           weak.Pointer[State] // weak, so that it does not keep an old job backlog in memory
+	hash            string
+	lastChangeIndex uint64 // index of the last change other than a checkpoint, at the time
+	checkedAt       time.Time
+	needsSnapshot   *voter // the raft server whose State was repaired, until it has taken a snapshot
 }
 
 // stateCheckLoop keeps this node's State equal to the leader's, until ctx is done.
@@ -97,7 +100,7 @@ func (c *Consensus) checkState(ctx context.Context, last *stateCheck) error {
 		return nil
 	}
 	hash := s.Hash()
-	if hash == last.hash && (movedIndex == last.movedIndex || time.Since(last.checkedAt) < jobsCheckInterval) {
+	if hash == last.hash && (movedIndex == last.lastChangeIndex || time.Since(last.checkedAt) < jobsCheckInterval) {
 		return nil
 	}
 	resp, err := c.queryLeader(ctx, s, queryHashes)
@@ -113,7 +116,7 @@ func (c *Consensus) checkState(ctx context.Context, last *stateCheck) error {
 	}
 	last.state = weak.Make(s)
 	last.hash = hash
-	last.movedIndex = movedIndex
+	last.lastChangeIndex = movedIndex
 	last.checkedAt = time.Now()
 	return nil
 }
@@ -127,6 +130,7 @@ func (c *Consensus) repairState(ctx context.Context, last *stateCheck) error {
 	switch {
 	case err != nil:
 		return err
+	// Began, the first index after the last recovery, differs if the two nodes are on different logs.
 	case resp.State == nil || resp.State.Began != own.Began:
 		return errNotComparable
 	}

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// minSaveInterval is the minimum time between two writes of the State to the store. StoreTime is added to it.
+// minSaveInterval is the minimum time between two writes of the State to the store. StoreTime, the estimated time to
+// write the State's job backlogs, is added to it.
 const minSaveInterval = time.Second
 
 // saveTracker describes the last State that was saved. It is owned by raftLoop.
@@ -33,14 +34,18 @@ func (c *Consensus) maybeSave(now time.Time) error {
 		return nil
 	}
 	c.mu.Lock()
+	// index is that of the last change worth saving. movedIndex disregards checkpoints, and changedIndex also jobs.
 	s, index, repaired := c.state, c.movedIndex, c.repairUnsaved
 	if c.voter != nil {
 		index = c.changedIndex // A voter's raft log has the jobs, which change often and can amount to megabytes.
 	}
 	c.repairUnsaved = false
 	c.mu.Unlock()
-	changed := index != last.index || last.isLarge && !hasLargeBacklog(s) // The second case frees the backlog file.
-	shardEpoch := newestShardEpoch(s)                                     // After a recovery, the saved State must show which shard replicas were outdated.
+	// Also save once a large backlog has shrunk, so that its file can be deleted.
+	changed := index != last.index || last.isLarge && !hasLargeBacklog(s)
+	// A shard change is saved without delay. A recovery may start from the saved State, and must not take an outdated
+	// replica for the current one.
+	shardEpoch := newestShardEpoch(s)
 	tooSoon := s.LogID == last.logID && shardEpoch == last.shardEpoch && now.Sub(last.savedAt) < minSaveInterval+StoreTime(s)
 	if !repaired && (!changed || tooSoon) {
 		return nil

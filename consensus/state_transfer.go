@@ -76,8 +76,9 @@ func (c *Consensus) receiveState(from transferConn, size int64) (*State, error) 
 // Receiving reports whether this node is receiving a snapshot, or a State with job backlogs.
 func (c *Consensus) Receiving() bool { return c.incomingStates.Load() > 0 }
 
-// sendWatchFrame writes a frame to a watch stream. If the frame's State could exceed the frame size limit, because it
-// has backlogs or its feature version is newer than RulesQueue, the State is streamed after the frame instead.
+// sendWatchFrame writes a frame to a watch stream, by which an observer follows the log. If the frame's State could
+// exceed the frame size limit, the State is streamed after the frame instead. That applies if it has backlogs, or if
+// its feature version (Rules) is newer than RulesQueue, the version that introduced backlogs.
 func sendWatchFrame(conn net.Conn, f watchFrame) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err

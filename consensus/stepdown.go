@@ -38,10 +38,10 @@ const (
 
 // stepDownNotice records the last step-down that this voter was notified of.
 type stepDownNotice struct {
-	leader     topology.NodeID
-	reason     string
-	elections  uint64 // State.Elections at the time
-	receivedAt time.Time
+	leader        topology.NodeID
+	reason        string
+	electionCount uint64 // the number of elections so far, at the time
+	receivedAt    time.Time
 }
 
 // stepDownLoop monitors this node while it leads other voters, until ctx is done. It neither writes to disk nor logs
@@ -50,8 +50,9 @@ func (c *Consensus) stepDownLoop(ctx context.Context) {
 	backoff := wait.Backoff{Min: minStepDownBackoff, Max: maxStepDownBackoff}
 	leadsOthers := func() bool { return c.IsLeader() && len(c.State().Voters) > 1 }
 	for wait.Until(ctx, c.Changed, leadsOthers) == nil && ctx.Err() == nil {
-		var steps uint64
-		var stalled time.Duration // Sums the pauses, not wall time, so a suspended process does not count as stalled.
+		var lastProgress uint64
+		// stalled sums the pauses without progress, not wall time, so that a suspended process does not count as stalled.
+		var stalled time.Duration
 		for v := c.currentVoter(); v != nil && leadsOthers(); v = c.currentVoter() {
 			if next, reason := c.collectLeaderStats(v, stalled).ChooseSuccessor(); next != "" {
 				c.stepDown(v, raft.ServerID(next), reason)
@@ -66,38 +67,41 @@ func (c *Consensus) stepDownLoop(ctx context.Context) {
 				continue
 			}
 			stalled += pause
-			if current := c.progressCount(); current != steps {
-				steps, stalled = current, 0
+			if current := c.progressCount(); current != lastProgress {
+				lastProgress, stalled = current, 0
 			}
 		}
 	}
 }
 
-// collectLeaderStats gathers the measurements for the decision to step down. stalled is the time since the orchestrator
-// last made progress. A write that hangs never reaches the followers, so in that case they are asked to test their
-// disks.
+// collectLeaderStats collects the measurements for the decision to step down. stalled is the time since the
+// orchestrator last made progress. A write that hangs never reaches the followers, so in that case they are asked to
+// test their disks.
 func (c *Consensus) collectLeaderStats(v *voter, stalled time.Duration) health.LeaderStats {
 	c.mu.Lock()
 	s, last := c.state, c.lastStepDown
 	c.mu.Unlock()
 	own := v.writeLatency.stats()
-	isHung := own.pending >= health.HungWriteThreshold
+	isHung := own.inProgress >= health.HungWriteThreshold
 	var diskTests map[raft.ServerID]time.Duration
 	if isHung {
 		diskTests = v.callOtherVoters(s, rpcTimeout, raftRequest{TestDisk: true})
-		own.pending = min(own.pending, v.writeLatency.stats().pending) // A shared disk may just have recovered for all voters.
+		own.inProgress = min(own.inProgress, v.writeLatency.stats().inProgress) // A shared disk may just have recovered for all voters.
 	}
-	stats := health.LeaderStats{Write: own.low, Pending: own.pending, Stalled: stalled, Slack: c.slack(), Voters: len(s.Servers)}
+	// The leader is rated by a low estimate of its latency, and followers by a high one, so that noise causes no
+	// step-down. Slack is the extra time that this node needs because its machine is overloaded.
+	stats := health.LeaderStats{Write: own.lowEstimate, Pending: own.inProgress, Stalled: stalled, Slack: c.slack(), Voters: len(s.Servers)}
 	for _, server := range s.Servers {
 		id := raft.ServerID(server)
 		resp := v.transport.lastResponse(id)
 		latency, passed := diskTests[id]
-		if id == v.id || resp.lost || time.Since(resp.receivedAt) > rpcTimeout || isHung && !passed {
+		if id == v.id || resp.storeLost || time.Since(resp.receivedAt) > rpcTimeout || isHung && !passed {
 			continue
 		}
 		stats.Followers = append(stats.Followers, health.FollowerStats{
-			Node: string(id), Write: max(latency, v.transport.followerMeter(id).stats().high),
-			Resigned: last.leader == server.Node() && last.elections+1 == s.Elections,
+			Node: string(id), Write: max(latency, v.transport.followerMeter(id).stats().highEstimate),
+			// A follower that has just stepped down in favor of this leader does not get the leadership back.
+			Resigned: last.leader == server.Node() && last.electionCount+1 == s.Elections,
 		})
 	}
 	return stats
@@ -129,7 +133,7 @@ func (v *voter) callOtherVoters(s *State, timeout time.Duration, req raftRequest
 // lacks an entry, another voter wins.
 func (c *Consensus) stepDown(v *voter, next raft.ServerID, reason string) {
 	c.recordStepDown(c.id, reason)
-	v.callOtherVoters(c.State(), leaderTransferTimeout, raftRequest{Resigns: reason})
+	v.callOtherVoters(c.State(), leaderTransferTimeout, raftRequest{Resigns: reason}) // Resigns carries the reason.
 	if !v.isRaftLeader() {
 		return
 	}
@@ -185,7 +189,7 @@ func (c *Consensus) recordStepDown(leader topology.NodeID, cause string) {
 // electionReason returns the reason for the election that led to s, or "" if that election did not follow this
 // step-down.
 func (n stepDownNotice) electionReason(s *State) string {
-	if s.Elections != n.elections+1 || s.Leader == n.leader || time.Since(n.receivedAt) > stepDownReasonTTL {
+	if s.Elections != n.electionCount+1 || s.Leader == n.leader || time.Since(n.receivedAt) > stepDownReasonTTL {
 		return ""
 	}
 	return n.reason

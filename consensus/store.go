@@ -348,6 +348,7 @@ func (s *Store) deleteRaftState() error {
 		if err := errors.Join(clearBucket(tx, bucketLog), clearBucket(tx, bucketStable)); err != nil {
 			return err
 		}
+		// Storing the zero storedState deletes the snapshot.
 		return errors.Join(deleteValue(tx, bucketNode, keyServer), deleteValue(tx, bucketNode, keySnapshotMeta), storedState{}.put(tx, keySnapshot))
 	})
 }

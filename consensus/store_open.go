@@ -29,9 +29,9 @@ const fileLockTimeout = time.Second
 type StoreConfig struct {
 	Path   string
 	NoSync bool // skip fsync, so a machine crash may lose data; for the simulator
-	// Broken is called once, from any goroutine, when a write has failed. It should exit the process, because a system
-	// call that hangs cannot be joined, and raft panics if it cannot persist its term. If Broken is nil, Run returns
-	// the error if it can.
+	// Broken is the failure callback. It is called once, from any goroutine, when a write has failed. It should exit the
+	// process, because a goroutine in a hung system call cannot be waited for, and raft panics if it cannot persist its
+	// term. If Broken is nil, Consensus.Run returns the error if it can.
 	Broken func(error)
 	// Commit, if not nil, wraps each write to the file, which it performs by calling next. Calls are serialized. The
 	// simulator uses it to inject torn writes.
@@ -44,7 +44,8 @@ func OpenStore(c StoreConfig) (*Store, error) {
 	if err != nil {
 		return nil, &StoreError{Path: c.Path, Err: describeDiskError(c.Path, err), Newer: errors.Is(err, errNewerFormat)}
 	}
-	return &Store{db: db, path: c.Path, onFailure: c.Broken, wrapCommit: c.Commit, failed: make(chan struct{}), fileLock: make(chanMutex, 1), mayHaveFiles: true}, nil
+	return &Store{db: db, path: c.Path, onFailure: c.Broken, wrapCommit: c.Commit,
+		failed: make(chan struct{}), fileLock: make(chanMutex, 1), mayHaveFiles: true}, nil
 }
 
 // verifyAndRewrite replaces the store's file with a new one that holds the same values, and returns the new database.

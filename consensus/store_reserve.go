@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// minReserveBytes is the minimum disk space that a store keeps allocated beyond its last page. It is enough for a
-	// few hundred checkpoints. A write that runs out of space terminates the process, which loses the responses that it
-	// has buffered in memory.
+	// minReserveBytes is the minimum disk space that a store keeps allocated beyond its last page. It is enough for a few
+	// hundred checkpoints. A write that runs out of space terminates the process, which loses whatever responses to its
+	// roles' calls it has buffered in memory.
 	minReserveBytes = 256 << 10
 	// voterFileBytes is the minimum total allocation for a voter's store. Pipelines keep running while the voter's
 	// disk is full, so the file must hold all checkpoints between two snapshots. After a snapshot, their pages are

@@ -116,7 +116,9 @@ func (s *Store) loadState() (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if meta.Index > saved.Index && (v.fileHash != nil || snapshot.fileHash != nil) { // Raft would restore the snapshot too, but only seconds later.
+	// Start from a newer snapshot if either State has a backlog file. Raft would restore the snapshot anyway, but only
+	// after the seconds that a large State takes to load.
+	if meta.Index > saved.Index && (v.fileHash != nil || snapshot.fileHash != nil) {
 		v = snapshot
 	}
 	return s.decodeState(v, nil)

@@ -63,8 +63,9 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 			return n, fmt.Errorf("add voter %s: it votes as %s", n, ids[i])
 		}
 	}
-	v.transport.probation.setJoining(ids)
-	defer v.transport.probation.setJoining(nil)
+	// Servers that are about to be promoted get a shorter heartbeat timeout, so that a failure is noticed in time.
+	v.transport.probation.setPromoting(ids)
+	defer v.transport.probation.setPromoting(nil)
 	if prevIndex, err = c.removeStaleLearners(ctx, v, ids, prevIndex); err != nil {
 		return "", fmt.Errorf("add voters: %w", err)
 	}
@@ -90,9 +91,11 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 
 // promote turns a learner that has caught up into a voter, and returns the new ConfigIndex.
 //
-// If the promotion raises the quorum, the server is on probation until the change has committed, and is removed again
-// if it fails (see voterProbation). Raft can also miss the server's ack of the change, and then waits for the ack of a
-// later entry. An empty entry is therefore appended if the change takes long.
+// If the promotion raises the quorum, the server is on probation until the change has committed: should it fail, the
+// leader acks entries on its behalf to keep the quorum, and then removes it again (see voterProbation).
+//
+// Raft can also miss the server's ack of the change, and then waits for the ack of a later entry. An empty entry is
+// therefore appended if the change takes long.
 func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, prevIndex uint64) (uint64, error) {
 	term, onProbation := v.raft.CurrentTerm(), v.raisesQuorum(id)
 	if onProbation {
@@ -102,7 +105,9 @@ func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, pre
 	f := v.raft.AddVoter(id, raft.ServerAddress(id), prevIndex, configChangeTimeout)
 	defer time.AfterFunc(configChangeTimeout, func() { v.raft.Barrier(0) }).Stop()
 	if v.awaitFuture(f) == nil && onProbation { // awaitConfig reports the errors
-		_ = v.awaitFuture(v.raft.Barrier(0)) // Raft may have committed the change with the old quorum, as a single voter always does.
+		// Commit one more entry under the new quorum. Raft may have committed the change itself under the old one, as it
+		// always does with a single voter.
+		_ = v.awaitFuture(v.raft.Barrier(0))
 	}
 	if !v.transport.probation.tryPass() {
 		// The leader has acked entries on the server's behalf, so no other change may come next. The removal therefore
@@ -189,7 +194,7 @@ func (c *Consensus) Answered(id topology.NodeID) (respondedAt time.Time, lost bo
 		return time.Time{}, false
 	}
 	last := v.transport.lastResponse(raft.ServerID(s))
-	return last.receivedAt, last.lost
+	return last.receivedAt, last.storeLost
 }
 
 // TransferLeadership makes another voter the leader. It succeeds or fails within two election timeouts.
@@ -235,13 +240,14 @@ func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id raf
 		return "", 0, fmt.Errorf("open: %w", err)
 	}
 	defer conn.Close()
+	// Began, the first index after the last recovery, lets the node reject a leader whose log has been replaced.
 	resp, err := roundTrip(conn, rpcTimeout, raftRequest{Start: true, Began: c.State().Began}, nil)
 	switch {
 	case err != nil:
 		return "", 0, fmt.Errorf("ask it to start raft: %w", err)
 	case resp.Err != "":
 		return "", 0, fmt.Errorf("ask it to start raft: %s", resp.Err)
-	case resp.Behind:
+	case resp.Behind: // The node is still catching up from a large snapshot.
 		return "", resp.Applied, errCatchingUp
 	}
 	return resp.Server, resp.Applied, nil

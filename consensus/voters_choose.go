@@ -38,10 +38,11 @@ type Change struct {
 //
 //   - alive: nodes that are alive.
 //   - left: nodes that shut down gracefully. Their votes are removed immediately.
-//   - lost: voters that restarted without their store, and so can never vote again. These are removed first.
-//   - silent: voters that are not responding at the moment.
-func ChooseVoters(s *State, self topology.NodeID, alive, left, lost, silent map[topology.NodeID]bool, target int) Change {
-	return nextVoterChange(s, self, nodeLiveness{alive, left, lost, silent}, target, func(int) []topology.NodeID {
+//   - storeLost: voters that restarted without their store, and so can never vote again. These are removed first.
+//   - unresponsive: voters that are not responding at the moment.
+func ChooseVoters(s *State, self topology.NodeID, alive, left, storeLost, unresponsive map[topology.NodeID]bool, target int) Change {
+	return nextVoterChange(s, self, nodeLiveness{alive, left, storeLost, unresponsive}, target, func(int) []topology.NodeID {
+		// Rank by voterCost first. If there are too few candidates, prefer the current voters instead.
 		if ranked := rankCandidates(s, alive, false); len(ranked) >= target {
 			return ranked
 		}
@@ -53,39 +54,40 @@ func ChooseVoters(s *State, self topology.NodeID, alive, left, lost, silent map[
 // the zone and on the machine with the fewest voters. A live voter is replaced only if the quorum can then survive the
 // loss of one more disk, zone or machine.
 func SpreadVoters(
-	s *State, self topology.NodeID, locations map[topology.NodeID]topology.Place, alive, left, lost, silent map[topology.NodeID]bool, target int,
+	s *State, self topology.NodeID, locations map[topology.NodeID]topology.Place, alive, left, storeLost, unresponsive map[topology.NodeID]bool, target int,
 ) Change {
-	return nextVoterChange(s, self, nodeLiveness{alive, left, lost, silent}, target, func(size int) []topology.NodeID {
+	return nextVoterChange(s, self, nodeLiveness{alive, left, storeLost, unresponsive}, target, func(size int) []topology.NodeID {
 		ranked := rankCandidates(s, alive, true)
-		kept := spreadOverLocations(s, ranked, locations, size, s.Votes)
-		moved := spreadOverLocations(s, ranked, locations, size, func(topology.NodeID) bool { return false })
+		// Compare two selections: one that retains the current voters (s.Votes), and one that is free to replace them.
+		keepingVoters := spreadOverLocations(s, ranked, locations, size, s.Votes)
+		fromScratch := spreadOverLocations(s, ranked, locations, size, func(topology.NodeID) bool { return false })
 		size = min(size, len(ranked))
-		if slices.Compare(resilienceScore(s, moved[:size], locations), resilienceScore(s, kept[:size], locations)) > 0 {
-			return moved
+		if slices.Compare(resilienceScore(s, fromScratch[:size], locations), resilienceScore(s, keepingVoters[:size], locations)) > 0 {
+			return fromScratch
 		}
-		return kept
+		return keepingVoters
 	})
 }
 
 // nodeLiveness is the leader's view of the nodes. ChooseVoters describes the four sets.
-type nodeLiveness struct{ alive, left, lost, silent map[topology.NodeID]bool }
+type nodeLiveness struct{ alive, left, storeLost, unresponsive map[topology.NodeID]bool }
 
 // nextVoterChange returns one step towards the desired set of voters. Given the desired number of voters, rankNodes
 // returns the candidates, best first.
 func nextVoterChange(s *State, self topology.NodeID, liveness nodeLiveness, target int, rankNodes func(size int) []topology.NodeID) Change {
-	if i := slices.IndexFunc(s.Voters, func(id topology.NodeID) bool { return liveness.lost[id] }); i >= 0 {
+	if i := slices.IndexFunc(s.Voters, func(id topology.NodeID) bool { return liveness.storeLost[id] }); i >= 0 {
 		return Change{Remove: s.Voters[i]}
 	}
-	remaining := 0
+	stayingVoters := 0
 	for _, id := range s.Voters {
 		node, _ := s.Node(id)
-		remaining += boolToInt(!liveness.left[id] && !node.Ephemeral())
+		stayingVoters += boolToInt(!liveness.left[id] && !node.Ephemeral())
 	}
-	living := 0
+	liveNodes := 0
 	for _, n := range s.Roster {
-		living += boolToInt(liveness.alive[n.ID] && !n.Ephemeral())
+		liveNodes += boolToInt(liveness.alive[n.ID] && !n.Ephemeral())
 	}
-	size := min(target, VotersMax, max(living, remaining))
+	size := min(target, VotersMax, max(liveNodes, stayingVoters))
 	if size == 0 {
 		return Change{} // All nodes are leaving, including this one, which leads until it has left.
 	}
@@ -94,7 +96,7 @@ func nextVoterChange(s *State, self topology.NodeID, liveness nodeLiveness, targ
 	wanted := ranked[:min(size, len(ranked))]
 
 	if len(s.Voters) > size {
-		return chooseRemoval(s, self, liveness.silent, ranked, wanted)
+		return chooseRemoval(s, self, liveness.unresponsive, ranked, wanted)
 	}
 	missing := slices.DeleteFunc(slices.Clone(wanted), s.Votes)
 	return Change{Add: missing[:min(len(missing), size+1-len(s.Voters))]}
@@ -103,9 +105,9 @@ func nextVoterChange(s *State, self topology.NodeID, liveness nodeLiveness, targ
 // chooseRemoval picks a voter that is not in wanted: a dead one first, then the one with the lowest rank, and the
 // leader last. Among voters that have left it picks the one that left first, because the last one to leave waits until
 // the others no longer need it.
-func chooseRemoval(s *State, self topology.NodeID, silent map[topology.NodeID]bool, ranked, wanted []topology.NodeID) Change {
+func chooseRemoval(s *State, self topology.NodeID, unresponsive map[topology.NodeID]bool, ranked, wanted []topology.NodeID) Change {
 	surplus := slices.DeleteFunc(slices.Clone(s.Voters), func(id topology.NodeID) bool {
-		return slices.Contains(wanted, id) || !hasQuorumWithout(s, id, silent)
+		return slices.Contains(wanted, id) || !hasQuorumWithout(s, id, unresponsive)
 	})
 	rankOf := func(id topology.NodeID) int {
 		if i := slices.Index(ranked, id); i >= 0 {
@@ -129,12 +131,12 @@ func chooseRemoval(s *State, self topology.NodeID, silent map[topology.NodeID]bo
 }
 
 // hasQuorumWithout reports whether a majority of the voters other than id is responsive.
-func hasQuorumWithout(s *State, id topology.NodeID, silent map[topology.NodeID]bool) bool {
+func hasQuorumWithout(s *State, id topology.NodeID, unresponsive map[topology.NodeID]bool) bool {
 	responsive, total := 0, 0
 	for _, v := range s.Voters {
 		if v != id {
 			total++
-			responsive += boolToInt(!silent[v])
+			responsive += boolToInt(!unresponsive[v])
 		}
 	}
 	return 2*responsive > total
@@ -144,7 +146,8 @@ func hasQuorumWithout(s *State, id topology.NodeID, silent map[topology.NodeID]b
 // keep their raft state across a restart. Ties are broken by the lower voterCost, and then in favor of current voters.
 //
 // With preferVoters, these two criteria swap places, and a voter that is the only node of a role costs more. Such
-// voters are thus the first to lose their vote, and a voter that was added to become a better leader keeps its own.
+// voters are thus the first to lose their vote. That matters when the orchestrator adds a voter in order to move the
+// leadership off such a node: the surplus vote is then taken from one of them, not from the new voter.
 func rankCandidates(s *State, alive map[topology.NodeID]bool, preferVoters bool) []topology.NodeID {
 	var list []topology.NodeID
 	cost, hasDisk := make(map[topology.NodeID]int), make(map[topology.NodeID]bool)
@@ -218,15 +221,15 @@ func resilienceScore(s *State, voters []topology.NodeID, locations map[topology.
 // of the voters remains. perDomain counts the voters in each domain. Every voter that it does not count is assumed to
 // have a domain of its own.
 func survivableFailures(voters int, perDomain map[string]int) (failures int) {
-	spare := (voters - 1) / 2
+	tolerated := (voters - 1) / 2
 	for _, n := range slices.Backward(slices.Sorted(maps.Values(perDomain))) {
-		if n > spare {
+		if n > tolerated {
 			return failures
 		}
-		spare -= n
+		tolerated -= n
 		failures++
 	}
-	return failures + spare
+	return failures + tolerated
 }
 
 // voterCost rates how undesirable n is as a voter: 2 if it runs a tap or a sink, 1 if it is the only live node of some
@@ -237,7 +240,7 @@ func voterCost(n topology.Node, s *State, alive map[topology.NodeID]bool) int {
 		for _, r := range p.Roles {
 			switch {
 			case !p.ServedBy(n, r.Name):
-			case r.Kind.Reads(), r.Kind.Ends():
+			case r.Kind.Reads(), r.Kind.Ends(): // The role is a source of records or a destination: a tap, a sink or a whole-input role.
 				return 2
 			case !servedByOthers(n.ID, p, r.Name, s, alive):
 				cost = 1
@@ -251,6 +254,7 @@ func voterCost(n topology.Node, s *State, alive map[topology.NodeID]bool) int {
 func isOnlyNodeOfRole(n topology.Node, s *State, alive map[topology.NodeID]bool) bool {
 	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool {
 		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
+			// A role that is fed by `weir put` needs no node.
 			return !r.Put && p.ServedBy(n, r.Name) && !servedByOthers(n.ID, p, r.Name, s, alive)
 		})
 	})

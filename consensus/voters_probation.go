@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// joinHeartbeatTimeout is how long a server that is being promoted may take to respond to a heartbeat. Raft deposes a
+// promotionHeartbeatTimeout is how long a server that is being promoted may take to respond to a heartbeat. Raft deposes a
 // leader that has not heard from a majority for twice this time.
-const joinHeartbeatTimeout = electionTimeout / 2
+const promotionHeartbeatTimeout = electionTimeout / 2
 
 // voterProbation keeps a failed promotion from costing the cluster its quorum.
 //
@@ -26,18 +26,18 @@ const joinHeartbeatTimeout = electionTimeout / 2
 // This is safe because the previous number of voters is odd: any majority of the new configuration, minus the new
 // voter, is still a majority of the old one. See also DESIGN.md.
 type voterProbation struct {
-	mu      sync.Mutex
-	joining []raft.ServerID // all servers that the leader is about to promote
-	id      raft.ServerID   // the server on probation, or ""
-	term    uint64          // the only term in which the leader may ack on its behalf
-	failed  bool            // the leader has acked entries on its behalf
+	mu        sync.Mutex
+	promoting []raft.ServerID // all servers that the leader is about to promote
+	id        raft.ServerID   // the server on probation, or ""
+	term      uint64          // the only term in which the leader may ack on its behalf
+	failed    bool            // the leader has acked entries on its behalf
 }
 
-// setJoining records the servers that are about to be promoted.
-func (p *voterProbation) setJoining(ids []raft.ServerID) {
+// setPromoting records the servers that are about to be promoted.
+func (p *voterProbation) setPromoting(ids []raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.joining = ids
+	p.promoting = ids
 }
 
 // start puts a server on probation.
@@ -69,8 +69,8 @@ func (p *voterProbation) appendTimeoutFor(id raft.ServerID, req *raft.AppendEntr
 	switch {
 	case onProbation && p.failed:
 		return 0
-	case isHeartbeat(req) && (onProbation || slices.Contains(p.joining, id)):
-		return joinHeartbeatTimeout
+	case isHeartbeat(req) && (onProbation || slices.Contains(p.promoting, id)):
+		return promotionHeartbeatTimeout
 	case onProbation:
 		return rpcTimeout + slack
 	}

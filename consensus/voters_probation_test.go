@@ -20,7 +20,7 @@ func addLearner(t *testing.T, lead, m *testMember) raft.ServerID {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lead.currentVoter().transport.probation.setJoining([]raft.ServerID{id})
+	lead.currentVoter().transport.probation.setPromoting([]raft.ServerID{id})
 	if err := lead.currentVoter().raft.AddNonvoter(id, raft.ServerAddress(id), 0, configChangeTimeout).Error(); err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// watchHeartbeatInterval is how often a watched node sends a frame if there are no new entries, outside idle mode.
+	// watchHeartbeatInterval is how often a watched node sends a frame if there are no new entries. In idle mode, which
+	// begins when the log has been unchanged for a while, the longer idleTickInterval applies.
 	watchHeartbeatInterval = 200 * time.Millisecond
 	// watchReadTimeout is how long an observer waits for a frame before it tries another node: four heartbeats.
 	watchReadTimeout = 800 * time.Millisecond
@@ -51,8 +52,8 @@ var (
 // The watch protocol lets observers, the nodes that do not run raft, follow the log. An observer reports the index that
 // it has applied. The watched node, a voter or another observer, then streams watchFrames with the committed entries
 // after that index, or with its complete State if it no longer has them. Empty frames serve as heartbeats, and report
-// how recently a leader was heard from. The observer switches to another node if its source is silent, lags or has no
-// leader.
+// how recently a leader was heard from. The observer switches to another node if the watched one is silent, lags or has
+// no leader.
 //
 // With Ask or Ballot set, the request is a one-off query instead, and the response is a single frame.
 type watchRequest struct {
@@ -60,11 +61,11 @@ type watchRequest struct {
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
 	Rules   int    `json:"rules,omitempty"` // the newest feature version that the observer supports
-	Ask     string `json:"ask,omitempty"`   // queryHashes, queryState or queryNewest
-	Rests   bool   `json:"rests,omitempty"` // the observer supports idle mode; see watchFrame.Rests
+	Ask     string `json:"ask,omitempty"`   // kind of query: queryHashes, queryState or queryNewest
+	Rests   bool   `json:"rests,omitempty"` // the observer accepts the less frequent heartbeats of idle mode
 	Brief   bool   `json:"brief,omitempty"` // status only: send neither entries nor the State
 
-	Ballot *paxosBallot `json:"ballot,omitempty"` // a Paxos message from Form
+	Ballot *paxosBallot `json:"ballot,omitempty"` // a Paxos message, by which new nodes agree on the first voters; see Form
 }
 
 // newWatchRequest returns the request of a node whose current State is s.
@@ -79,22 +80,22 @@ type watchFrame struct {
 	LogID   uint64         `json:"log_id,omitempty"`
 	Index   uint64         `json:"index,omitempty"`  // index of the sender's State
 	AgeMS   int64          `json:"age_ms,omitempty"` // time since the sender's last contact with a leader; negative if never
-	Making  uint64         `json:"making,omitempty"` // the sender's Init nonce, while it is creating a cluster
+	Making  uint64         `json:"making,omitempty"` // nonzero while the sender is creating a cluster; the highest value wins a race
 	State   *State         `json:"state,omitempty"`  // set if the sender no longer has all missing entries
 	Entries []*state.Entry `json:"entries,omitempty"`
 	Recent  []Election     `json:"recent,omitempty"` // election history; sent with State or Entries
 	Rests   bool           `json:"rests,omitempty"`  // idle mode: the next heartbeat may take idleTickInterval
 
-	Began      uint64 `json:"began,omitempty"`       // the sender's State.Began: the first index after the last recovery
+	Began      uint64 `json:"began,omitempty"`       // first log index after the sender's last recovery; 0 if none
 	StateBytes int64  `json:"state_bytes,omitempty"` // replaces State: size of the encoded State that follows the frame
-	partial    bool   // more entries are pending, and Index is that of the last entry in this frame
+	hasMore    bool   // more entries are pending, and Index is that of the last entry in this frame
 
 	Hash     string `json:"hash,omitempty"` // response to queryHashes: the hash of the leader's State
 	JobsHash string `json:"jobs_hash,omitempty"`
 
 	// The remaining fields are the response to a ballot, if the sender is running Form.
 	Expect  int           `json:"expect,omitempty"`  // the sender's --expect
-	Pledge  *paxosPromise `json:"pledge,omitempty"`  // the sender's acceptor state
+	Pledge  *paxosPromise `json:"pledge,omitempty"`  // the sender's Paxos promise: its state as an acceptor
 	Granted bool          `json:"granted,omitempty"` // the sender has granted the ballot
 }
 
@@ -140,10 +141,12 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	}
 	defer setCatchingUp(false)
 	for sentIndex := r.Index; ; {
-		changed := c.Moved()
+		changed := c.Moved() // signals every change to the State except checkpoints
 		f := c.nextWatchFrame(r, sentIndex)
-		f.Rests = r.Rests && c.HasVote() && c.isLogIdle() // Voters only: along a chain of observers, the pauses would add up to quorumTimeout.
-		if next := f.partial || f.State != nil && hasLargeBacklog(f.State); next != catchingUp {
+		// Only voters slow their heartbeats. Along a chain of observers, the pauses would add up to quorumTimeout, and the
+		// last one would conclude that there is no leader.
+		f.Rests = r.Rests && c.HasVote() && c.isLogIdle()
+		if next := f.hasMore || f.State != nil && hasLargeBacklog(f.State); next != catchingUp {
 			setCatchingUp(next)
 		}
 		if err := sendWatchFrame(conn, f); err != nil {
@@ -167,7 +170,7 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 
 // nextWatchFrame returns the next frame for an observer that has applied the log up to index.
 func (c *Consensus) nextWatchFrame(r watchRequest, index uint64) watchFrame {
-	server, age := c.Server(), c.Age()
+	server, age := c.Server(), c.Age() // age is the time since the last contact with a leader, or negative.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.state
@@ -187,16 +190,18 @@ func (c *Consensus) nextWatchFrame(r watchRequest, index uint64) watchFrame {
 		}
 		return f
 	case r.Rules < s.Rules:
+		// The observer's release is too old. Send an entry that makes it exit with a request to upgrade.
 		f.Entries = []*state.Entry{state.StopEntry(s, r.Index)}
 		return f
 	case index >= s.Index || r.Brief:
 		return f
 	}
 	f.Recent = s.Recent
-	if entries, ok := c.history.entriesAfter(index); ok && index > 0 { // Do not replay history to a new node: it would start roles from outdated States.
+	// Do not replay history to a new node, whose index is 0. It would start roles from outdated States.
+	if entries, ok := c.history.entriesAfter(index); ok && index > 0 {
 		f.Entries = limitToFrame(entries)
-		f.partial = len(f.Entries) < len(entries)
-		if f.partial {
+		f.hasMore = len(f.Entries) < len(entries)
+		if f.hasMore {
 			f.Index = f.Entries[len(f.Entries)-1].Index
 		}
 	} else {
@@ -300,6 +305,7 @@ func (c *Consensus) watchPeer(ctx context.Context, p watchTarget) time.Duration 
 // isReplicating reports whether this node is receiving the log through raft, or is the leader.
 func (c *Consensus) isReplicating() bool {
 	v := c.currentVoter()
+	// c.slack() extends each timeout while this machine is overloaded.
 	return v != nil && (v.isRaftLeader() || time.Since(v.raft.LastContact()) < replicationTimeout+c.slack())
 }
 
@@ -309,6 +315,7 @@ func (c *Consensus) isReplicating() bool {
 // one.
 func (c *Consensus) leaderToWatch() topology.NodeID {
 	v := c.currentVoter()
+	// WriteTime is the latency of this node's writes to the raft log.
 	if v == nil || v.isRaftLeader() || c.WriteTime() < health.SlowWriteThreshold && !v.catchUp.inProgress() {
 		return ""
 	}
@@ -407,13 +414,13 @@ func (c *Consensus) readTrailingState(conn net.Conn, f *watchFrame) (err error) 
 	if f.StateBytes == 0 {
 		return nil
 	}
-	check := func() error {
+	checkAbort := func() error {
 		if f.StateBytes > maxFrameBytes && c.isReplicating() && f.Began <= c.State().Began {
 			return errRaftTookOver
 		}
 		return nil
 	}
-	f.State, err = c.receiveState(transferConn{conn, check}, f.StateBytes)
+	f.State, err = c.receiveState(transferConn{conn, checkAbort}, f.StateBytes)
 	return err
 }
 
@@ -437,7 +444,7 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 			c.abort(err)
 			return err
 		}
-		c.hooks.reportBranch("a watcher is sent a whole state")
+		c.hooks.reportRareBranch("a watcher is sent a whole state") // lets the simulator count this rare path
 		next := f.State
 		if next.Began > s.Began {
 			next = state.WithCheckpointsOf(next, s) // The recovery may have missed newer checkpoints.
@@ -465,10 +472,10 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 	}
 	switch {
 	case f.Index < c.State().Index:
-		c.hooks.reportBranch("a watched node is behind")
+		c.hooks.reportRareBranch("a watched node is behind")
 		return errPeerLagging
 	case f.AgeMS < 0 || f.AgeMS > (quorumTimeout+c.slack()).Milliseconds():
-		c.hooks.reportBranch("a watched node has not heard of a leader")
+		c.hooks.reportRareBranch("a watched node has not heard of a leader")
 		return errPeerLeaderless
 	}
 	return nil

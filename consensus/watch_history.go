@@ -38,8 +38,9 @@ func (h *entryHistory) add(e *state.Entry) {
 	h.bytes += e.Size()
 	extra := h.backlogBytes
 	if h.catchingUp == 0 {
-		extra /= trailingDivisor
+		extra /= trailingDivisor // the same fraction that a voter retains of its raft log after a snapshot
 	}
+	// entryOverheadBytes, the assumed minimum cost of an entry, converts the extra bytes to a number of entries.
 	for int64(len(h.entries)) > maxHistoryEntries+extra/entryOverheadBytes || int64(h.bytes) > maxHistoryBytes+extra {
 		h.baseIndex = h.entries[0].Index
 		h.bytes -= h.entries[0].Size()

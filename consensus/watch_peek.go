@@ -17,6 +17,7 @@ func Peek(conn net.Conn) (*State, error) {
 	if err := readFrame(conn, maxFrameBytes, &f); err != nil || f.StateBytes == 0 {
 		return f.State, err
 	}
+	// The State follows the frame. Decode only its JSON head, which precedes the backlogs.
 	head := new(State)
 	return head, json.NewDecoder(io.LimitReader(conn, maxFrameBytes)).Decode(head)
 }

@@ -155,7 +155,7 @@ func TestReadFrame(t *testing.T) {
 		{"cut head", "\x00\x00", "unexpected EOF"},
 		{"cut body", good.String()[:10], "unexpected EOF"},
 		{"too long", "\xff\xff\xff\xff", "announces 4294967295 bytes, 100 is the most"},
-		{"no JSON", "\x00\x00\x00\x01{", "decode *consensus.proposal"},
+		{"no JSON", "\x00\x00\x00\x01{", "decode *consensus.proposeRequest"},
 	} {
 		err := readFrame(strings.NewReader(tt.in), 100, new(proposeRequest))
 		if got := fmt.Sprint(err); err == nil && tt.want != "" || err != nil && (tt.want == "" || !strings.Contains(got, tt.want)) {

@@ -51,14 +51,14 @@ func (m *latencyMeter) finishWrite() {
 	}
 }
 
-// latencyStats is a snapshot of a latencyMeter. A leader rates itself by low and its followers by high, so that noise
-// does not cause a change of leader.
+// latencyStats is a snapshot of a latencyMeter. A leader rates itself by lowEstimate and its followers by highEstimate,
+// so that noise does not cause a change of leader.
 type latencyStats struct {
-	pending time.Duration // how long the write in progress has taken so far
-	last    time.Duration
-	low     time.Duration // the last write and most samples took at least this long
-	high    time.Duration // maximum of pending, last and the mean of the samples
-	stale   bool          // no sample was taken within maxSampleAge
+	inProgress   time.Duration // how long the write in progress has taken so far
+	last         time.Duration
+	lowEstimate  time.Duration // the last write and most samples took at least this long
+	highEstimate time.Duration // maximum of inProgress, last and the mean of the samples
+	stale        bool          // no sample was taken within maxSampleAge
 }
 
 func (m *latencyMeter) stats() latencyStats {
@@ -66,7 +66,7 @@ func (m *latencyMeter) stats() latencyStats {
 	defer m.mu.Unlock()
 	s := latencyStats{last: m.last, stale: time.Since(m.sampledAt) >= maxSampleAge}
 	if !m.startedAt.IsZero() {
-		s.pending = time.Since(m.startedAt)
+		s.inProgress = time.Since(m.startedAt)
 	}
 	sorted := m.samples
 	slices.Sort(sorted[:])
@@ -74,8 +74,8 @@ func (m *latencyMeter) stats() latencyStats {
 	for _, sample := range sorted {
 		sum += sample
 	}
-	s.low = min(s.last, sorted[latencySamples/2-1])
-	s.high = max(s.pending, s.last, sum/latencySamples)
+	s.lowEstimate = min(s.last, sorted[latencySamples/2-1])
+	s.highEstimate = max(s.inProgress, s.last, sum/latencySamples)
 	return s
 }
 
@@ -83,10 +83,10 @@ func (m *latencyMeter) stats() latencyStats {
 func (t *raftTransport) followerMeter(id raft.ServerID) *latencyMeter {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.meters[id] == nil {
-		t.meters[id] = new(latencyMeter)
+	if t.followerMeters[id] == nil {
+		t.followerMeters[id] = new(latencyMeter)
 	}
-	return t.meters[id]
+	return t.followerMeters[id]
 }
 
 // meteredLogStore measures the latency of this voter's own log writes.
@@ -110,16 +110,17 @@ func (c *Consensus) WriteTime() time.Duration {
 	if v == nil {
 		return 0
 	}
-	return v.writeLatency.stats().reported()
+	return v.writeLatency.stats().displayLatency()
 }
 
-// reported returns the write latency to show to users. A single slow write counts only if it takes at least a second.
-func (s latencyStats) reported() time.Duration {
+// displayLatency returns the write latency to show to users. A single slow write counts only if it takes at least a
+// second.
+func (s latencyStats) displayLatency() time.Duration {
 	if s.stale {
-		s = latencyStats{pending: s.pending}
+		s = latencyStats{inProgress: s.inProgress}
 	}
-	if single := max(s.last, s.pending); single >= time.Second {
-		return single
+	if singleWrite := max(s.last, s.inProgress); singleWrite >= time.Second {
+		return singleWrite
 	}
-	return s.low
+	return s.lowEstimate
 }

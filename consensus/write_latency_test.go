@@ -11,7 +11,7 @@ func TestSlowWriteReportExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var m latencyMeter
 		shows := func(when string, want time.Duration) {
-			if got := m.stats().reported(); got != want {
+			if got := m.stats().displayLatency(); got != want {
 				t.Errorf("%s: %v, want %v", when, got, want)
 			}
 		}

@@ -39,8 +39,8 @@ const (
 	maxMembers = 4096
 	// maxIDBytes is the maximum length of a node ID.
 	maxIDBytes = 64
-	// deadRetention is how long a member that vanished without leaving is retried. Most network failures are repaired
-	// by then. Seeds, and the nodes that the replicated log lists, are retried forever.
+	// deadRetention is how long a member that vanished without leaving is retried. Most network failures are repaired by
+	// then. Seeds, the configured addresses of peers, are retried forever, and so are the nodes in the roster.
 	deadRetention = time.Hour
 	// leftRetention is how long a member that has left remains in Members.
 	leftRetention = 10 * time.Minute
@@ -55,10 +55,10 @@ const (
 	// itself after a partition. With 5 s, the two sides merge after 1 s in a cluster of 10 nodes, and after 60 s with
 	// 200 nodes.
 	rejoinInterval = 5 * time.Second
-	// resyncWindow is how long after a membership change every rejoin round also fetches the full member list from a
+	// resyncPeriod is how long after a membership change every rejoin round also fetches the full member list from a
 	// peer, to repair lost broadcasts. At other times memberlist does so every pushPullInterval, which it scales up
 	// above 32 members.
-	resyncWindow     = 3 * rejoinInterval
+	resyncPeriod     = 3 * rejoinInterval
 	pushPullInterval = 30 * time.Second
 	// maxRejoinsPerRound is the number of unreachable nodes that are tried in one round.
 	maxRejoinsPerRound = 3
@@ -94,13 +94,13 @@ type Member struct {
 	Version string // release of its program
 	Host    string // host name of its machine; "" if unknown
 	Zone    string // contains no spaces; may be ""
-	Rules   int    // newest feature version of the log that it supports, at most 31
+	Rules   int    // feature version: the newest that it supports, at most 31
 	Voter   bool   // it claims to be a voter; only the log is authoritative
 	Disk    bool   // it has a data directory
 	State   State
 	Since   time.Time // when it entered State, by this node's clock
 
-	listsPending bool // Roles and Tags did not fit into its metadata, and have not arrived yet (see overflow.go)
+	rolesPending bool // Roles and Tags did not fit into its metadata, and have not arrived yet (see overflow.go)
 }
 
 // Net carries gossip between nodes. Packets may be lost, whereas streams are ordered and reliable.
@@ -142,8 +142,8 @@ type Gossip struct {
 	transport     *memberlistTransport
 	clusterEnding func() bool
 	selfChanged   chan struct{} // capacity 1; wakes Run to broadcast new metadata
-	listsNeeded   chan struct{} // capacity 1; wakes Run to fetch a member's roles and tags
-	overflowLists []byte        // this node's encoded roles and tags; nil if they fit into its metadata
+	rolesNeeded   chan struct{} // capacity 1; wakes Run to fetch a member's roles and tags
+	overflowRoles []byte        // this node's encoded roles and tags; nil if they fit into its metadata
 
 	timersStartedAt atomic.Pointer[time.Time] // when memberlist started its timers; nil before that
 
@@ -184,8 +184,8 @@ func New(c Config) (*Gossip, error) {
 		log:           c.Log,
 		transport:     newTransport(c.Net, cipher, addr),
 		selfChanged:   make(chan struct{}, 1),
-		listsNeeded:   make(chan struct{}, 1),
-		overflowLists: lists,
+		rolesNeeded:   make(chan struct{}, 1),
+		overflowRoles: lists,
 		self:          c.Self,
 		members:       make(map[topology.NodeID]Member),
 		changed:       make(chan struct{}),
@@ -212,7 +212,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		g.pruneMembers(time.Now())
 		select {
 		case <-ctx.Done():
-		case <-g.listsNeeded:
+		case <-g.rolesNeeded:
 		case <-g.selfChanged:
 			_ = list.UpdateNode(metaUpdateTimeout) // The only possible error is the timeout.
 		case <-time.After(g.rejoinDelay(alone, syncsLeft > 0)):
@@ -241,7 +241,7 @@ func (g *Gossip) Members() []Member {
 	defer g.mu.Unlock()
 	if g.sorted == nil {
 		ms := slices.AppendSeq(make([]Member, 0, len(g.members)), maps.Values(g.members))
-		ms = slices.DeleteFunc(ms, func(m Member) bool { return m.listsPending })
+		ms = slices.DeleteFunc(ms, func(m Member) bool { return m.rolesPending })
 		slices.SortFunc(ms, func(a, b Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
 		g.sorted = ms
 	}
@@ -326,6 +326,7 @@ func (g *Gossip) joinTargets(seeds []string) (alive, targets []string) {
 		case id == g.self.ID:
 		case m.State == StateAlive:
 			known[m.Addr] = true
+			// memberlist's Join accepts "name/address".
 			alive = append(alive, string(m.ID)+"/"+m.Addr)
 		case m.State == StateDead:
 			targets = append(targets, string(m.ID)+"/"+m.Addr)
@@ -339,7 +340,7 @@ func (g *Gossip) joinTargets(seeds []string) (alive, targets []string) {
 	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 	targets = targets[:min(len(targets), maxRejoinsPerRound)]
 	for _, m := range g.members {
-		if m.listsPending && m.State == StateAlive {
+		if m.rolesPending && m.State == StateAlive {
 			targets = append(targets, string(m.ID)+"/"+m.Addr)
 		}
 	}
@@ -391,13 +392,13 @@ func (g *Gossip) updateMember(m Member) {
 		m.Since = old.Since
 	}
 	switch {
-	case !m.listsPending:
+	case !m.rolesPending:
 	case m.ID == g.self.ID:
 		m.setRolesAndTags(g.self.Roles, g.self.Tags)
-	case known && old.Boot == m.Boot && !old.listsPending:
+	case known && old.Boot == m.Boot && !old.rolesPending:
 		m.setRolesAndTags(old.Roles, old.Tags)
 	default:
-		wait.Notify(g.listsNeeded)
+		wait.Notify(g.rolesNeeded)
 	}
 	g.members[m.ID] = m
 	g.notifyLocked()
@@ -416,11 +417,11 @@ func (g *Gossip) pruneMembers(now time.Time) {
 	}
 }
 
-// changedRecently reports whether the membership has changed within resyncWindow.
+// changedRecently reports whether the membership has changed within resyncPeriod.
 func (g *Gossip) changedRecently() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return time.Since(g.changedAt) < resyncWindow
+	return time.Since(g.changedAt) < resyncPeriod
 }
 
 func (g *Gossip) notifyLocked() {

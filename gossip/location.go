@@ -8,8 +8,8 @@ import (
 	"weir/topology"
 )
 
-// Places returns the zone and the machine of each member. The orchestrator uses these failure domains to spread voters
-// and shard replicas.
+// Places returns the location of each member: its zone and its machine. The orchestrator uses these failure domains to
+// spread voters and shard replicas.
 //
 // Members with the same IP address share a machine, even if they are containers with distinct host names. Members with
 // different addresses do not, even if they are cloned VMs with the same host name. A loopback address carries no
@@ -38,6 +38,7 @@ func Places(members []Member, simulated bool) map[topology.NodeID]topology.Place
 			machine = hostByIP[ip]
 		}
 		if ip = cmp.Or(ip, ipByHost[machine]); ip != "" {
+			// Name the machine "host/ip", or just "ip" if its host name is unknown.
 			machine = strings.TrimPrefix(cmp.Or(hostByIP[ip], machine)+"/"+ip, "/")
 		}
 		places[m.ID] = topology.Place{Zone: m.Zone, Machine: machine}

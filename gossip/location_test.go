@@ -47,7 +47,7 @@ func TestLocationInMetadata(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if m, err := decodeMeta(b); err != nil || m.Version != "0.4.0" || m.Zone != c.zone || m.Host != c.host || m.listsPending != c.apart {
+		if m, err := decodeMeta(b); err != nil || m.Version != "0.4.0" || m.Zone != c.zone || m.Host != c.host || m.rolesPending != c.apart {
 			t.Errorf("%+v: decoded %+v, %v", c, m, err)
 		}
 	}

@@ -44,7 +44,7 @@ type memberMeta struct {
 // zone. Otherwise it drops the roles and tags.
 func (m memberMeta) encode() ([]byte, error) {
 	b := []byte{metaVersion, byte(m.Rules << featureVersionShift)}
-	if m.listsPending {
+	if m.rolesPending { // The roles and tags did not fit, and are sent separately.
 		b[0] = metaVersionOverflow
 	}
 	if m.Voter {
@@ -63,14 +63,14 @@ func (m memberMeta) encode() ([]byte, error) {
 	if len(b) <= maxMetaBytes {
 		return b, nil
 	}
-	if m.listsPending {
+	if m.rolesPending {
 		return nil, fmt.Errorf("a version of %d bytes does not fit into %d bytes of gossip", len(m.Version), maxMetaBytes)
 	}
 	if m.Host != "" && m.Zone == "" && len(b)-len(m.versionAndLocation())+len(m.Version) <= maxMetaBytes {
 		m.Host = "" // The host name alone must not make older nodes reject the member. Its address still identifies its machine.
 		return m.encode()
 	}
-	m.listsPending = true
+	m.rolesPending = true
 	m.Roles = nil
 	m.Tags = nil
 	return m.encode()
@@ -96,7 +96,7 @@ func decodeMeta(b []byte) (memberMeta, error) {
 	m := memberMeta{leaving: b[1]&flagLeaving != 0}
 	m.Member = Member{Voter: b[1]&flagVoter != 0, Disk: b[1]&flagDisk != 0, LogID: binary.BigEndian.Uint64(b[2:])}
 	m.Rules = int(b[1] >> featureVersionShift)
-	m.listsPending = b[0] == metaVersionOverflow
+	m.rolesPending = b[0] == metaVersionOverflow
 	r := varint.Reader{Rest: b[10:]}
 	m.Boot = r.Uvarint()
 	version, location, _ := strings.Cut(string(r.Bytes()), " ")
@@ -106,7 +106,7 @@ func decodeMeta(b []byte) (memberMeta, error) {
 	if b[0] > 1 {
 		m.Tags = readStrings(&r)
 	}
-	if r.Short || len(r.Rest) > 0 {
+	if r.Short || len(r.Rest) > 0 { // The input is truncated, or has trailing bytes.
 		return memberMeta{}, errCorruptMeta
 	}
 	return m, nil

@@ -35,7 +35,7 @@ func encodeOverflowLists(m Member) ([]byte, error) {
 }
 
 // LocalState returns this node's overflow lists, if any.
-func (d *memberlistDelegate) LocalState(bool) []byte { return d.g.overflowLists }
+func (d *memberlistDelegate) LocalState(bool) []byte { return d.g.overflowRoles }
 
 // MergeRemoteState stores the roles and tags of the peer in a push/pull exchange. memberlist has already reported that
 // member by the time it calls this.
@@ -50,7 +50,8 @@ func (d *memberlistDelegate) MergeRemoteState(b []byte, _ bool) {
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
 	m := d.g.members[nodeIDFromName(name)]
-	if r.Short || !m.listsPending || name != memberlistName(m.ID, m.Boot) {
+	// Ignore truncated input (r.Short), and lists that are not needed or that come from another incarnation.
+	if r.Short || !m.rolesPending || name != memberlistName(m.ID, m.Boot) {
 		return
 	}
 	m.setRolesAndTags(roles, tags)
@@ -61,5 +62,5 @@ func (d *memberlistDelegate) MergeRemoteState(b []byte, _ bool) {
 func (m *Member) setRolesAndTags(roles, tags []string) {
 	m.Roles = roles
 	m.Tags = tags
-	m.listsPending = false
+	m.rolesPending = false
 }

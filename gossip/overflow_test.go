@@ -43,7 +43,7 @@ func FuzzLists(f *testing.F) {
 	f.Add([]byte("\x04n1@1\x01\x01r\x00"))
 	f.Add([]byte("\x04n1@2\x01\x01r\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		g := &Gossip{members: map[topology.NodeID]Member{"n1": {ID: "n1", Boot: 1, listsPending: true}}, changed: make(chan struct{})}
+		g := &Gossip{members: map[topology.NodeID]Member{"n1": {ID: "n1", Boot: 1, rolesPending: true}}, changed: make(chan struct{})}
 		(&memberlistDelegate{g}).MergeRemoteState(b, false)
 		if ms := g.Members(); len(ms) > 0 && !bytes.Contains(b, []byte("n1@1")) {
 			t.Errorf("members %+v", ms)

@@ -31,13 +31,13 @@ var errStreamTooLong = fmt.Errorf("the stream has more than %d bytes", maxStream
 // memberlistTransport implements memberlist's transport on top of a Net, so that gossip shares the node's UDP port and
 // QUIC connections. It encrypts packets, and bounds the resources that peers can consume.
 type memberlistTransport struct {
-	net         Net
-	keyring     atomic.Pointer[keyring]
-	self        netip.AddrPort
-	packets     chan *memberlist.Packet
-	streams     chan net.Conn
-	streamSlots chan struct{} // semaphore that limits inbound streams to maxInboundStreams
-	done        chan struct{} // closed by close
+	net        Net
+	keyring    atomic.Pointer[keyring]
+	self       netip.AddrPort
+	packets    chan *memberlist.Packet
+	streams    chan net.Conn
+	inboundSem chan struct{} // semaphore that limits inbound streams to maxInboundStreams
+	done       chan struct{} // closed by close
 
 	// dialContext supplies a context for each dial, since memberlist passes none. It is set before memberlist starts.
 	dialContext func(time.Duration) (context.Context, context.CancelFunc)
@@ -54,7 +54,7 @@ func newTransport(n Net, cipher packetCipher, self netip.AddrPort) *memberlistTr
 		net: n, self: self,
 		packets:     make(chan *memberlist.Packet, maxQueuedPackets),
 		streams:     make(chan net.Conn),
-		streamSlots: make(chan struct{}, maxInboundStreams),
+		inboundSem:  make(chan struct{}, maxInboundStreams),
 		done:        make(chan struct{}),
 		openStreams: make(map[*limitedStream]struct{}),
 	}
@@ -98,13 +98,12 @@ func (t *memberlistTransport) handlePacket(b []byte, from net.Addr) {
 	}
 }
 
-// handleStream waits for a semaphore slot, passes an inbound stream to memberlist, and waits until memberlist closes
-// it.
+// handleStream acquires the semaphore, passes an inbound stream to memberlist, and waits until memberlist closes it.
 func (t *memberlistTransport) handleStream(c net.Conn) {
 	timeout := time.NewTimer(streamTimeout)
 	defer timeout.Stop()
 	select {
-	case t.streamSlots <- struct{}{}:
+	case t.inboundSem <- struct{}{}:
 	case <-timeout.C:
 		c.Close()
 		return
@@ -112,7 +111,7 @@ func (t *memberlistTransport) handleStream(c net.Conn) {
 		c.Close()
 		return
 	}
-	defer func() { <-t.streamSlots }()
+	defer func() { <-t.inboundSem }()
 	s := t.trackStream(c)
 	defer s.Close()
 	select {
@@ -151,6 +150,7 @@ func (t *memberlistTransport) WriteToAddress(b []byte, a memberlist.Address) (ti
 }
 
 func (t *memberlistTransport) WriteTo(b []byte, addr string) (time.Time, error) {
+	// Encrypt with the first key, the oldest, which all nodes have while the secret is being rotated.
 	if err := t.net.Send((*t.keyring.Load())[0].encrypt(b), addr); err != nil {
 		return time.Time{}, fmt.Errorf("send gossip to %s: %w", addr, err)
 	}

@@ -76,7 +76,7 @@ func TestStreamsAreBounded(t *testing.T) {
 			waiting.Close()
 
 			synctest.Wait()
-			for len(tr.streamSlots) < maxInboundStreams {
+			for len(tr.inboundSem) < maxInboundStreams {
 				handle()
 				<-served
 			}

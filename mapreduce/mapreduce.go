@@ -58,14 +58,17 @@ func Run(ctx context.Context, job Job) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	results, reduceDone := make(chan []byte), make(chan error, 1)           // Buffered, so that the reducer never blocks on sending its error.
-	reducerStopped, markStopped := context.WithCancel(context.Background()) // Done once Reduce has returned, so that the sink drops further results.
+	// reduceDone is buffered, so that the reducer never blocks on sending its error.
+	results, reduceDone := make(chan []byte), make(chan error, 1)
+	// reducerStopped is done once Reduce has returned, so that the sink drops further results.
+	reducerStopped, markStopped := context.WithCancel(context.Background())
 	cfg, err := job.pipelineConfig(func(_ map[string]string, body []byte) {
 		select {
 		case results <- bytes.Clone(body):
 		case <-reducerStopped.Done():
 		}
 	})
+	// Run the pipeline on one node in this process.
 	var target run.InProcess
 	if err == nil {
 		target.Node, err = run.NewNode(cfg) // Reduce must not start if this fails.
@@ -103,6 +106,7 @@ func Run(ctx context.Context, job Job) error {
 // pipelineConfig builds the pipeline and the roles of a job. The pipeline's sink calls onResult for each result of the
 // last Map.
 func (job Job) pipelineConfig(onResult func(header map[string]string, body []byte)) (run.Config, error) {
+	// tap.Stdin reads lines from any io.Reader.
 	lines, err := tap.Stdin(job.Input, tap.Config{})
 	if err != nil {
 		return run.Config{}, err
@@ -117,6 +121,7 @@ func (job Job) pipelineConfig(onResult func(header map[string]string, body []byt
 			return mapFunc(ctx, r.Body, func(result []byte) error { return out.Emit(ctx, stream.Out{Body: result}) })
 		})
 		workers := cmp.Or(job.Workers, platform.AvailableCPUs())
+		// The role holds at most Capacity records at a time, and HandlerLoops goroutines call its handler.
 		roles = append(roles, node.Role{Name: role, Capacity: workers, HandlerLoops: workers, Handler: handler})
 		roleSpecs = append(roleSpecs, topology.Role{Name: role, Kind: topology.KindGo})
 	}

@@ -104,7 +104,7 @@ func parseAdvertise(ctx context.Context, text string, port uint16) (netip.AddrPo
 	return netip.AddrPortFrom(ip, port), nil
 }
 
-// resolveHost returns one IP address of host. It prefers IPv4, as the mux does when it dials.
+// resolveHost returns one IP address of host. It prefers IPv4, as weir's QUIC transport does when it dials.
 func resolveHost(ctx context.Context, host string) (ip netip.Addr, err error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.Unmap(), nil

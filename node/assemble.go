@@ -20,9 +20,10 @@ type AssembleOptions struct {
 	DataDir string          // stores the input of roles that need all of it; "" = a temporary directory
 	Stdin   io.Reader       // input of a stdin tap; nil = os.Stdin
 	Stdout  io.Writer       // output of a stdout sink; nil = os.Stdout
-	Keep    bool            // a sink renames the file of an earlier run instead of replacing it
-	Log     *slog.Logger    // nil = discard
-	Funcs   funcFinder      // a [Funcs] with the code for roles that have the key `go`; nil rejects such roles
+	// Keep preserves the output of an earlier run: a sink renames that file instead of replacing it.
+	Keep  bool
+	Log   *slog.Logger // nil = discard
+	Funcs funcsHolder  // a [Funcs] with the code for roles that have the key `go`; nil rejects such roles
 
 	// Memory is the memory limit of each node, in bytes. Set it only if all nodes of the pipeline are in this process and
 	// use these options, and leave it 0 otherwise. Taps then size their blocks to fit the input and the machine.
@@ -32,11 +33,13 @@ type AssembleOptions struct {
 	// they were assembled, and stores no dead letters. It has no effect with a DataDir.
 	Prune bool
 
-	// Together declares that the caller's sinks keep the records of each source contiguous, as the sink of weir mapreduce
-	// does. A role in `mode: whole` then passes on its result byte for byte, even if it runs on several nodes.
+	// Together promises contiguous output: the caller's sinks never interleave the records of different sources, as is
+	// true of the sink of weir mapreduce. A role in `mode: whole` then passes on its result byte for byte, even if it runs
+	// on several nodes.
 	Together bool
 
-	// Spread sizes the blocks of a tap to suit the workers of a cluster, in a run that is never resumed. It may be nil.
+	// Spread is the block sizing for a run on a cluster: a tap sizes its blocks to suit the cluster's workers. It is for
+	// runs that are never resumed, and may be nil.
 	Spread *tap.Spread
 
 	// Whole lets the simulator change the settings of a role in `mode: whole`, such as its disk. It may be nil.
@@ -53,8 +56,8 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	return assemble.BuildRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 
-// Adopting is like [Assemble], but the role follows the definition that the cluster has for the pipeline, even where f
-// differs: see spec.File.Adopt. The node may rebuild such a role, and does so for each run of a schedule, so changes
+// Adopting is like [Assemble], but the role uses the definition of the pipeline that the cluster has stored, even where
+// f differs: see spec.File.Adopt. The node may rebuild such a role, and does so for each run of a schedule, so changes
 // that the caller makes to the returned Role do not persist.
 func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	return assemble.BuildAdoptingRole(opt.buildPlan(f), role, opt.buildEnv())
@@ -70,7 +73,7 @@ func (opt AssembleOptions) buildPlan(f *spec.File) *plan.Plan {
 func (opt AssembleOptions) buildEnv() assemble.Env {
 	env := assemble.Env{Node: opt.Node, DataDir: opt.DataDir, Stdin: opt.Stdin, Stdout: opt.Stdout, Log: opt.Log, Spread: opt.Spread, Whole: opt.Whole}
 	if opt.Funcs != nil {
-		env.Funcs = opt.Funcs.all()
+		env.Funcs = opt.Funcs.funcMap()
 	}
 	return env
 }
@@ -78,13 +81,15 @@ func (opt AssembleOptions) buildEnv() assemble.Env {
 // buildCommandRole builds a role from a shell command that is stored in the Raft log. Only weir mapreduce of an
 // earlier release stores commands that way. The role's files are temporary, and are deleted when the role stops.
 func (n *Node) buildCommandRole(p topology.Pipeline, r topology.Role) (Role, error) {
+	// Recreate the role's entry of a pipeline file. Sh is the shell command, and OK the exit codes that count as success.
 	roleSpec := spec.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: spec.DefaultOK(nil, r.Sh), Order: r.Gather == topology.GatherOrder}
 	f := &spec.File{Pipeline: p, Roles: map[string]spec.Role{r.Name: roleSpec}}
 	return Assemble(f, p.Name+"/"+r.Name, AssembleOptions{Node: n.self.ID, Log: n.log, Together: true})
 }
 
-// buildProcessorRole builds a role of a pipeline of registered processors: the tap that emits jobs, the sink that
-// receives their results, or a handler that passes records to the processors.
+// buildProcessorRole builds a role of a pipeline that is served by processors, which are HTTP workers that register
+// themselves with a node. The role is the tap that emits jobs, the sink that receives their results, or a handler that
+// passes records to the processors.
 func (n *Node) buildProcessorRole(p topology.Pipeline, r topology.Role) (Role, error) {
 	role := Role{Name: p.Name + "/" + r.Name}
 	switch {

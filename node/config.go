@@ -61,8 +61,8 @@ type Config struct {
 	// DataDir stores what the node needs after a restart. No other node may use the same directory. If it is empty,
 	// nothing is persisted.
 	DataDir string
-	// Machine identifies the local input of a node without a DataDir: a later node with the same Machine resumes where
-	// this node's taps stopped. The default is ID.
+	// Machine is a stable name for the machine of a node without a DataDir. The positions of taps that read local input,
+	// such as files, are stored under it, so a later node with the same Machine resumes there. The default is ID.
 	Machine string
 	// Memory limits the bytes of records that the node holds. The default is 64 MiB.
 	Memory int64
@@ -79,9 +79,10 @@ type Config struct {
 	// Logbook is a buffer of the recent lines of Log, which weir logs reads. If it is nil, no lines are retained.
 	Logbook *admin.Logbook
 
-	// Expect bootstraps a cluster as soon as this many nodes with the same Expect have found each other through Join,
-	// provided that none of them knows an existing cluster. It must be more than half of the nodes that start together.
-	// An Ephemeral node ignores it. If it is 0, the node waits for an existing cluster or for Init.
+	// Expect is the bootstrap size, like Consul's bootstrap_expect. A cluster is created as soon as this many nodes with
+	// the same Expect have found each other through Join, provided that none of them knows an existing cluster. It must be
+	// more than half of the nodes that start together. An Ephemeral node ignores it. If it is 0, the node waits for an
+	// existing cluster or for Init (weir cluster init).
 	Expect int
 
 	// Ephemeral marks a node that may disappear permanently, such as a spot instance. Such a node never votes, and holds
@@ -94,11 +95,11 @@ type Config struct {
 	// fails its pipeline.
 	DeadLetters bool
 
-	// Caller is set by weir run --join --data-dir in place of DataDir, for the temporary node with which that command
-	// joins a cluster. Other programs leave it unset.
+	// Caller is the data directory of the temporary node with which weir run --join --data-dir joins a cluster. That
+	// command sets it in place of DataDir. Other programs leave it unset.
 	Caller callerdir.Dir
-	// AnswersDir is for weir's own subcommands. It holds the response cache of the slow roles of one run, and several
-	// nodes on one machine may share it.
+	// AnswersDir is the directory of the response cache for the slow roles of one run. Several nodes on one machine may
+	// share it. Only weir's own subcommands set it.
 	AnswersDir string
 
 	// SecretFile is the file that Secret was read from. A secret rotation writes the new secret to DataDir, and also to
@@ -107,25 +108,27 @@ type Config struct {
 	// FixedSecret makes the cluster reject a secret rotation, because whatever starts this node and its peers manages
 	// the secret.
 	FixedSecret bool
-	// Expected gives, for each role, the number of nodes that start together with this one. Taps wait for all nodes that
-	// share the keys of a program, because a key that moves to another node leaves the program's state behind. Taps also
-	// wait briefly for the nodes of other programs.
+	// Expected is the number of nodes for each role, by role name, among the nodes that start together with this one. It is
+	// unrelated to Expect, and delays only the taps. If a program gets its input by key, taps wait for all its nodes: a
+	// late node would take over keys, but not the state that the program holds for them. For the nodes of other programs,
+	// taps wait briefly.
 	Expected map[string]int
-	// Together is the number of nodes that start together, including this one, or 0 if unknown. They are admitted as soon
-	// as all of them are present.
+	// Together is the size of the group of nodes that start together, including this one, or 0 if unknown. The leader adds
+	// them to the roster as soon as all of them are present.
 	Together int
-	// Drained coordinates the shutdown of an entire cluster. It is called when this node is leaving and no longer needs
-	// any other node. The returned channel must be closed only when the same is true of every node in the cluster. The
-	// node then stops without handing off its vote or announcing its departure. If Drained is nil, the node assumes that
-	// the others keep running.
+	// Drained is a barrier for the shutdown of an entire cluster. It is called when this node is leaving and no longer
+	// needs any other node. The returned channel must be closed only when the same is true of every node in the cluster.
+	// The node then stops without handing off its vote or announcing its departure. If Drained is nil, the node assumes
+	// that the others keep running.
 	Drained func() <-chan struct{}
 
 	// Admitted, if set, is called once, as soon as the Raft log lists this incarnation of the node. It receives the
 	// pipelines that have not failed. Until then the node knows only the state that it had saved.
 	Admitted func([]topology.Pipeline)
 
-	// Broken is called, from any goroutine, when DataDir can no longer be written. It should exit the process
-	// immediately, because a system call on a hung disk never returns. If Broken is nil, Run returns the error if it can.
+	// Broken is the handler for fatal disk errors. It is called, from any goroutine, when DataDir can no longer be
+	// written. It should exit the process immediately, because a system call on a hung disk never returns. If Broken is
+	// nil, Run returns the error if it can.
 	Broken func(error)
 }
 
@@ -147,7 +150,7 @@ func (c Config) validate() error {
 				kinds++
 			}
 		}
-		// A stateful role has either both a tap and a sink, or only a Shard.
+		// A stateful role has either both a tap and a sink, or only Shard, the function that opens it over a shard's store.
 		isStateful := r.Handler == nil && (kinds == 2 || kinds == 0 && r.Shard != nil)
 		if kinds != 1 && !isStateful {
 			return fmt.Errorf("role %s: want exactly one of Handler, Tap and Sink, got %d", r.Name, kinds)

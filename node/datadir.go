@@ -79,8 +79,8 @@ func (e *DirError) Unwrap() error { return e.Err }
 // ExitCode returns the exit code for the process.
 func (e *DirError) ExitCode() int { return e.Code }
 
-// KeptID returns the ID of the node that a data directory belongs to. It returns "" if dir is empty or has not been
-// used by a node yet.
+// KeptID returns the node ID that is stored in a data directory. It returns "" if dir is empty or has not been used by
+// a node yet.
 func KeptID(dir string) (topology.NodeID, error) {
 	if dir == "" {
 		return "", nil
@@ -93,10 +93,11 @@ func KeptID(dir string) (topology.NodeID, error) {
 // openDataDir locks the data directory for this process, opens its stores and increments the node's boot number.
 // Errors that are caused by the directory have the type *DirError.
 func openDataDir(cfg Config) (*dataDir, error) {
-	cluster := ClusterOf(cfg.Secret)
+	clusterName := ClusterOf(cfg.Secret) // derived from the secret
 	d := &dataDir{path: cfg.DataDir, noSync: cfg.Hooks.noSync()}
 	if d.path == "" {
-		err := cmp.Or(d.generateIdentity(cfg, cluster), d.openSecrets(cfg))
+		err := cmp.Or(d.generateIdentity(cfg, clusterName), d.openSecrets(cfg))
+		// The temporary node of weir run --join has no DataDir, but may store dead letters in that command's directory.
 		if err == nil && cfg.Caller.Path != "" {
 			d.deadLetters, err = openCallerDeadLetters(cfg.Caller)
 		}
@@ -105,20 +106,21 @@ func openDataDir(cfg Config) (*dataDir, error) {
 	if err := d.createAndLock(); err != nil {
 		return nil, err
 	}
-	if err := d.openStores(cfg, cluster); err != nil {
+	if err := d.openStores(cfg, clusterName); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
 }
 
 // generateIdentity creates the name and key of a node that starts for the first time.
-func (d *dataDir) generateIdentity(cfg Config, cluster string) error {
+func (d *dataDir) generateIdentity(cfg Config, clusterName string) error {
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return fmt.Errorf("make the node's key: %w", err)
 	}
+	// Without a configured ID, name the node after its first role, or "node" if it has no roles.
 	id := cmp.Or(cfg.ID, NewID(append(roleNames(cfg.Roles), "node")[0]))
-	d.nodeIdentity = nodeIdentity{Version: dataDirVersion, ID: id, Seed: key.Seed(), Cluster: cluster, Boot: cfg.firstBoot()}
+	d.nodeIdentity = nodeIdentity{Version: dataDirVersion, ID: id, Seed: key.Seed(), Cluster: clusterName, Boot: cfg.firstBoot()}
 	return nil
 }
 
@@ -154,7 +156,7 @@ func (d *dataDir) createAndLock() error {
 
 // openStores loads or creates the node's identity, opens the secrets, the Raft store and the dead letters, and
 // finally persists the next boot number.
-func (d *dataDir) openStores(cfg Config, cluster string) error {
+func (d *dataDir) openStores(cfg Config, clusterName string) error {
 	exists, err := d.readIdentity()
 	switch {
 	case err != nil:
@@ -165,7 +167,7 @@ func (d *dataDir) openStores(cfg Config, cluster string) error {
 	case d.hasFile("log"):
 		err = &DirError{d.path, fmt.Errorf("node.json, which says whose log this is, is missing: put it back, or %s", d.recoveryHint()), 74}
 	default:
-		if err = d.generateIdentity(cfg, cluster); err == nil {
+		if err = d.generateIdentity(cfg, clusterName); err == nil {
 			d.Boot = 0 // marks a node that has never started, and so may have no Raft log yet
 			err = d.writeIdentity()
 		}
@@ -179,6 +181,7 @@ func (d *dataDir) openStores(cfg Config, cluster string) error {
 	if d.Boot > 0 && !d.hasFile("log") {
 		return &DirError{d.path, fmt.Errorf("log, which the node must not forget, is missing: put it back, or %s", d.recoveryHint()), 74}
 	}
+	// Broken is the callback for a failed write, and Commit lets the simulator intercept writes.
 	d.raftStore, err = consensus.OpenStore(consensus.StoreConfig{Path: d.filePath("log"), NoSync: d.noSync, Broken: cfg.Broken, Commit: cfg.Hooks.commitHook()})
 	if errors.Is(err, consensus.ErrDamaged) {
 		return &DirError{d.path, fmt.Errorf("%w: %s", err, d.recoveryHint()), 74}
@@ -218,6 +221,7 @@ func openCallerDeadLetters(dir callerdir.Dir) (*dead.Store, error) {
 	if err := d.openDeadLetters(); err != nil {
 		return nil, err
 	}
+	// Show the entries stored under the name in the pipeline file (Pipeline) under the name of this run (Pass).
 	d.deadLetters.Alias(dir.Pipeline, dir.Pass)
 	return d.deadLetters, nil
 }
@@ -225,6 +229,7 @@ func openCallerDeadLetters(dir callerdir.Dir) (*dead.Store, error) {
 // openSecrets loads the cluster secrets that the node has stored. It does not check that the directory belongs to this
 // cluster: Node.verifySecret does that.
 func (d *dataDir) openSecrets(cfg Config) (err error) {
+	// Given is the configured secret, and First the cluster's name when this directory was created.
 	d.secrets, err = secretrotation.OpenStore(secretrotation.StoreConfig{
 		Given: cfg.Secret, File: cfg.SecretFile, Dir: d.path, First: d.Cluster, NoSync: d.noSync,
 	})

@@ -37,35 +37,35 @@ func NewLogbook(next slog.Handler) *Logbook { return admin.NewLogbook(next) }
 // Deprecated: Use [DuplicateError].
 type TwinError = DuplicateError
 
-// BugDeaf names a deliberately injected bug that the simulator's checks must detect.
+// BugDeaf is a planted bug that the simulator must find: heartbeats never detect a dead peer.
 //
 // Deprecated: Use [links.BugDeaf].
 const BugDeaf = links.BugDeaf
 
-// BugEpochGen names a deliberately injected bug that the simulator's checks must detect.
+// BugEpochGen is a planted bug that the simulator must find: sources use the pipeline's version as their generation.
 //
 // Deprecated: Use [runner.BugEpochGen].
 const BugEpochGen = runner.BugEpochGen
 
-// DeadList lists the cluster's dead letters that p selects, newest first.
+// DeadList lists the cluster's dead letters that match filter, newest first.
 //
 // Deprecated: Use [api.Do] with GET /v1/dead.
-func (n *Node) DeadList(ctx context.Context, p api.Pick) (api.Letters, error) {
-	return n.deadLetters.List(ctx, p)
+func (n *Node) DeadList(ctx context.Context, filter api.Pick) (api.Letters, error) {
+	return n.deadLetters.List(ctx, filter)
 }
 
 // DeadShow returns one dead letter with its body.
 //
 // Deprecated: Use [api.Do] with GET /v1/dead/{letter}.
-func (n *Node) DeadShow(ctx context.Context, p api.Pick) (api.Letter, error) {
-	return n.deadLetters.Show(ctx, p)
+func (n *Node) DeadShow(ctx context.Context, filter api.Pick) (api.Letter, error) {
+	return n.deadLetters.Show(ctx, filter)
 }
 
-// DeadDrop permanently deletes the dead letters that p selects.
+// DeadDrop permanently deletes the dead letters that match filter.
 //
 // Deprecated: Use [api.Do] with DELETE /v1/dead.
-func (n *Node) DeadDrop(ctx context.Context, p api.Pick) (api.Dropped, error) {
-	return n.deadLetters.Drop(ctx, p)
+func (n *Node) DeadDrop(ctx context.Context, filter api.Pick) (api.Dropped, error) {
+	return n.deadLetters.Drop(ctx, filter)
 }
 
 // Writable reports whether the role, named as pipeline/role, could emit a small record now.

@@ -23,6 +23,7 @@ func (n *Node) checkEphemeralSupport(ctx context.Context) error {
 		return len(voters) > 0
 	})
 	for _, m := range voters {
+		// Compare feature versions. RulesQueue is that of release 0.4.0.
 		if m.Rules <= consensus.RulesQueue {
 			return exitcode.Errorf(exitcode.Config, "--ephemeral needs release 0.5.0 on all voters, and node %s has an older one: upgrade it first", m.ID)
 		}

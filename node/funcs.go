@@ -22,10 +22,10 @@ type Funcs map[string]stream.Handler
 // Its type is func(ctx context.Context, line []byte, emit func(out []byte)) error.
 type Lines = assemble.Lines
 
-// funcFinder lets AssembleOptions hold a Funcs. That struct must stay comparable, so it cannot have a map field.
-type funcFinder interface{ all() Funcs }
+// funcsHolder lets AssembleOptions hold a Funcs. That struct must stay comparable, so it cannot have a map field.
+type funcsHolder interface{ funcMap() Funcs }
 
-func (fs Funcs) all() Funcs { return fs }
+func (fs Funcs) funcMap() Funcs { return fs }
 
 // Check returns a *stream.ConfigError if a role of f needs Go code that fs cannot provide.
 func (fs Funcs) Check(f *spec.File) error {

@@ -15,12 +15,12 @@ import (
 )
 
 // Halting keeps a slow role, such as one that calls a model, from delaying a shutdown until its entire queue is worked
-// off. A halted role finishes the calls in flight and starts no new ones (see stream/slowrole_halt.go). The records that it has
-// not started are never acked, so they go to another node or are read again by the next run.
+// off. A halted role finishes the calls in flight and starts no new ones (see stream/slowrole_halt.go). The records
+// that it has not started are never acked, so they go to another node or are read again by the next run.
 //
 // A leaving node halts its own slow roles, and those of all nodes if the run ends with it. It works in rounds:
 //
-//  1. It renews the halt, which is a lease, and collects the status of each node involved.
+//  1. It repeats the halt request, which expires unless it is renewed, and collects the status of each node involved.
 //  2. A quiesce.HaltDetector decides from these whether only unstarted records remain.
 //  3. It tells the runner which roles are blocked by a halted role, so that the drain does not wait for them.
 
@@ -42,14 +42,15 @@ const (
 // haltCoordinator drives the halt of one pipeline. It is not safe for concurrent use.
 type haltCoordinator struct {
 	*Node
-	request        quiesce.Halt         // updated after each round, and sent in the next
-	cluster, local quiesce.HaltDetector // fed with the statuses of all nodes, and of this node alone
+	request                        quiesce.Halt         // updated after each round, and sent in the next
+	clusterDetector, localDetector quiesce.HaltDetector // fed with the statuses of all nodes, and of this node alone
 }
 
 func (n *Node) newHaltCoordinator(pipeline string, runEnds bool) *haltCoordinator {
+	// A detector reports completion only after it has seen no activity for the period Still.
 	return &haltCoordinator{
 		Node: n, request: quiesce.Halt{Pipeline: pipeline, Ends: runEnds},
-		cluster: quiesce.HaltDetector{Still: clusterIdlePeriod + n.slack.extraWait()}, local: quiesce.HaltDetector{Still: localIdlePeriod},
+		clusterDetector: quiesce.HaltDetector{Still: clusterIdlePeriod + n.slack.extraWait()}, localDetector: quiesce.HaltDetector{Still: localIdlePeriod},
 	}
 }
 
@@ -59,28 +60,38 @@ func (n *Node) newHaltCoordinator(pipeline string, runEnds bool) *haltCoordinato
 func (h *haltCoordinator) runRound(ctx context.Context) (hasCalls, done bool) {
 	s := h.consensus.State()
 	p, _ := s.Pipeline(h.request.Pipeline)
-	served := p.Whole()
-	h.request.Roles = h.runner.Haltable(p)
+	definition := p.Whole()                // includes the roles that an update has removed but that are still draining
+	h.request.Roles = h.runner.Haltable(p) // the roles whose records can all be sent again
 	if len(h.request.Roles) == 0 {
 		return false, false
 	}
-	own, _ := h.runner.Halt(ctx, h.request) // never fails
-	local := h.local.Observe(map[topology.NodeID]quiesce.Halted{h.self.ID: own}, true, time.Now())
+	ownStatus, _ := h.runner.Halt(ctx, h.request) // never fails
+	// Evaluate this node alone first. Its own status is always present, so the round counts as complete.
+	local := h.localDetector.Observe(map[topology.NodeID]quiesce.Halted{h.self.ID: ownStatus}, true, time.Now())
+	// The result says whether any role has halted (Begun), whether sinks should flush their buffers (Stores), and how long
+	// the longest call took (Longest).
 	result := quiesce.HaltResult{Begun: local.Begun, Stores: local.Stores, Longest: local.Longest}
+	// Other nodes matter only if records originate on this node or its command runs the pipeline, and only once the whole
+	// run is ending or a role has halted here.
 	if (h.runner.Reads(p.Name) || p.Owner == h.self.ID) && (h.request.Ends || local.Begun) {
 		remote := h.request
 		if !remote.Ends {
 			remote.Roles = nil // only query the other nodes, without halting their roles
 		}
-		statuses, unresponsive := peers.AskAll[quiesce.Halted](ctx, h.peers, h.livePeersServing(s, served), haltCall, remote, haltResponseTimeout+h.slack.extraWait())
-		statuses[h.self.ID] = own
-		result = h.cluster.Observe(statuses, len(unresponsive) == 0, time.Now())
+		statuses, unresponsive := peers.AskAll[quiesce.Halted](ctx, h.peers, h.livePeersServing(s, definition),
+			haltCall, remote, haltResponseTimeout+h.slack.extraWait())
+		statuses[h.self.ID] = ownStatus
+		result = h.clusterDetector.Observe(statuses, len(unresponsive) == 0, time.Now())
 	}
 	h.request.Begun = result.Begun
 	h.request.Stores = result.Stores
-	blocked := quiesce.BlockedRoles(served, result.Held)
-	heldLocally := slices.DeleteFunc(local.Held, func(role string) bool { return !slices.Contains(own.Holding, role) })
-	h.runner.Block(p.Name, blocked, quiesce.BlockedRoles(served, heldLocally), result.Longest)
+	// Held lists the halted roles that no record will pass. They block themselves and the roles upstream of them.
+	blocked := quiesce.BlockedRoles(definition, result.Held)
+	// Of the roles that are held on this node, count only those that keep their queue instead of returning it to senders.
+	heldLocally := slices.DeleteFunc(local.Held, func(role string) bool { return !slices.Contains(ownStatus.Holding, role) })
+	// The drain skips sources that are blocked anywhere in the cluster, and other roles only if they are blocked here.
+	h.runner.Block(p.Name, blocked, quiesce.BlockedRoles(definition, heldLocally), result.Longest)
+	// Reading lists the sources that still have unacked records.
 	return result.Calls, len(result.Held) > 0 && !slices.ContainsFunc(result.Reading, func(role string) bool { return !blocked[role] })
 }
 
@@ -98,15 +109,17 @@ func (n *Node) livePeersServing(s *consensus.State, p topology.Pipeline) []topol
 func (n *Node) haltAllPipelines(ctx context.Context, runEnds bool) (finish func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	drained := make(chan struct{})
-	var rounds, calls sync.WaitGroup
+	var rounds, pipelinesWithCalls sync.WaitGroup
 	for _, p := range n.consensus.State().Pipelines {
 		hasTap := slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Kind == topology.KindTap && p.ServedBy(n.self, r.Name) })
 		h := n.newHaltCoordinator(p.Name, runEnds && hasTap)
 		callsDone := func() {}
-		othersRead := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done && c.Holder != n.self.ID })
-		if h.request.Ends && (othersRead || n.deadLetters.Replays()) { // A replay of dead letters is a source without a claim.
-			calls.Add(1)
-			callsDone = sync.OnceFunc(calls.Done)
+		othersAreReading := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done && c.Holder != n.self.ID })
+		// If the run ends, finish must wait for calls while records still come from other nodes' partitions, or from a replay
+		// of dead letters that this node coordinates. A replay has no claim, so it is checked separately.
+		if h.request.Ends && (othersAreReading || n.deadLetters.Replays()) {
+			pipelinesWithCalls.Add(1)
+			callsDone = sync.OnceFunc(pipelinesWithCalls.Done)
 		}
 		rounds.Go(func() { // stopped by cancel
 			defer callsDone()
@@ -121,8 +134,9 @@ func (n *Node) haltAllPipelines(ctx context.Context, runEnds bool) (finish func(
 	}
 	return func() {
 		close(drained)
+		// Bound the wait by the time that a drain grants to a role that finishes no record.
 		defer time.AfterFunc(runner.DrainIdle, cancel).Stop()
-		calls.Wait()
+		pipelinesWithCalls.Wait()
 		cancel()
 		rounds.Wait()
 	}

@@ -22,14 +22,14 @@ type Hooks struct {
 	Layout  func(epoch uint64, links []topology.Link) // called with the links that the node computes for an epoch
 	Letter  func(stream.Letter)                       // called when a dead letter from one of this node's roles is stored
 	Log     consensus.Wraps                           // wrappers for the Raft layer; each may be nil
-	// Commit is passed on as consensus.StoreConfig.Commit. It may be nil.
+	// Commit wraps each write to the Raft store's file, which it performs by calling next. It may be nil.
 	Commit func(path string, next func() error) error
 	// StateDisk, if set, is called before each write to the shard store. While it returns syscall.ENOSPC the disk is
 	// full, and while it returns syscall.EAGAIN the write hangs.
 	StateDisk func() error
 }
 
-// StateSeen summarizes a consensus.State, so that the simulator can compare the states of different nodes.
+// StateSeen is a digest of a consensus.State, with which the simulator compares the states of different nodes.
 type StateSeen struct {
 	Index, Epoch, LogID, Term uint64
 	Leader                    topology.NodeID
@@ -47,6 +47,7 @@ func (h *Hooks) observeState(s *consensus.State) {
 	if h == nil {
 		return
 	}
+	// Hash only the part of the state that is identical on all nodes, which excludes checkpoints.
 	b, err := json.Marshal(s.Agreed())
 	if err != nil {
 		panic(fmt.Sprintf("node: encode state: %v", err)) // the state was decoded from JSON
@@ -86,10 +87,11 @@ func (h *Hooks) consensusHooks() *consensus.Hooks {
 	if h == nil {
 		return nil
 	}
+	// Reached reports rarely taken branches. ForgetVotes plants the bug: a voter may vote twice in one term.
 	return &consensus.Hooks{Elected: h.Elected, Reached: h.Reached, ForgetVotes: h.Bug == BugTwoLeaders, Wraps: h.Log}
 }
 
-// muxBranchHook returns the function that the mux calls when it takes a rarely reached branch.
+// muxBranchHook returns the function that the QUIC transport (mux) calls when it takes a rarely reached branch.
 func (h *Hooks) muxBranchHook() func(branch string) {
 	if h == nil {
 		return nil

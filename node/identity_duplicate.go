@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// duplicateProbeTimeout is how long another node with this node's ID may take to respond: enough for a handshake and
-	// a hello at a round-trip time of 100 ms. A node that restarts at a new address waits this long before it does
-	// anything else.
+	// duplicateProbeTimeout is how long another node with this node's ID may take to respond: enough for a QUIC handshake
+	// and an exchange of identities at a round-trip time of 100 ms. A node that restarts at a new address waits this long
+	// before it does anything else.
 	duplicateProbeTimeout = time.Second
 	// duplicateProbeInterval is how often the probe is repeated while the roster lists this ID at another address.
 	duplicateProbeInterval = 5 * time.Second
@@ -25,10 +25,11 @@ const (
 // DuplicateError reports that a node cannot use its ID: another node has or had the same ID, or the cluster has
 // evicted this node.
 type DuplicateError struct {
-	ID      topology.NodeID
-	Addr    string // address of the other node; "" if that node is no longer running
-	Kept    bool   // the ID comes from a data directory that has been part of the cluster
-	Evicted bool   // the cluster evicted the node while it was unreachable
+	ID   topology.NodeID
+	Addr string // address of the other node; "" if that node is no longer running
+	// Kept means that the ID was loaded from a data directory that has been part of the cluster.
+	Kept    bool
+	Evicted bool // the cluster evicted the node while it was unreachable
 }
 
 func (e *DuplicateError) Error() string {
@@ -65,7 +66,8 @@ func (n *Node) checkForDuplicate(ctx context.Context) error {
 	}
 	for _, m := range n.gossip.Members() {
 		if m.ID == n.self.ID && m.Boot > n.self.Boot && m.State != gossip.StateAlive && !n.runner.Leaving() {
-			// Gossip tracks only the highest boot number of each ID, so it reports this node as dead too.
+			// A later incarnation with this ID has died. Gossip tracks only the highest boot number of each ID, so it reports this
+			// node as dead too. Stop, so that the next start can use a higher number.
 			return n.restartAboveBoot(m.Boot)
 		}
 	}
@@ -79,6 +81,7 @@ func (n *Node) duplicateRespondsAt(ctx context.Context, addr string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, duplicateProbeTimeout)
 	defer cancel()
+	// Dial addr and identify the node there.
 	_, err := n.mux.Resolve(ctx, addr)
 	return errors.Is(err, mux.ErrSameID)
 }

@@ -43,6 +43,7 @@ func (n *Node) watchForNewerBoot(ctx context.Context) error {
 		case n.startedWithoutLog:
 			return n.restartAboveBoot(boot)
 		default:
+			// This node's data directory (Kept) is older than an incarnation that the cluster has seen.
 			return &DuplicateError{ID: n.self.ID, Kept: true}
 		}
 	}

@@ -18,16 +18,16 @@ import (
 // their connections to all others. A node that starts without a data directory, or with a new one, therefore does two
 // things:
 //
-//  1. It takes its first boot number from the clock, so that it outranks its predecessor.
-//  2. Before it sends anything under the ID, it checks that no live node holds it. It does so as a guest, which dials
-//     under a random ID and so displaces no connections.
+//  1. It takes its first boot number from the clock, so that the number exceeds those of earlier nodes with the ID.
+//  2. Before it sends anything under the ID, it checks that no live node holds it. For that it uses a guest: a
+//     temporary QUIC transport (mux) that dials under a random ID, and so displaces no connections.
 
 // idCheckTimeout is how long a new node waits for its seeds, and then for another node with its ID: enough for a
 // handshake and a transfer of the cluster state on a slow network.
 const idCheckTimeout = 2 * time.Second
 
 // mayReuseID reports whether another node may have had this node's ID before. That is never so for generated IDs, for
-// the temporary nodes of commands (topology.TagCaller), or for the nodes of weir up.
+// the temporary nodes of commands (topology.TagCaller), or for nodes that start as a group (Together), as under weir up.
 func (c Config) mayReuseID() bool {
 	return c.ID != "" && len(c.Join) > 0 && c.Together == 0 && !slices.Contains(c.Tags, topology.TagCaller)
 }
@@ -43,20 +43,20 @@ func (c Config) firstBoot() uint64 {
 // checkIDAvailable returns an error if this node has no Raft log yet and its ID is in use. If no seed responds, the
 // check passes, and watchForDuplicate decides later. It also sets n.startedWithoutLog.
 func (n *Node) checkIDAvailable(ctx context.Context) error {
-	n.startedWithoutLog = n.consensus.State().LogID == 0
+	n.startedWithoutLog = n.consensus.State().LogID == 0 // a log ID of 0 means no Raft log
 	if !n.startedWithoutLog || !n.cfg.mayReuseID() {
 		return nil
 	}
 	var conflict error
 	err := n.mux.AsGuest(ctx, func(guest *mux.Mux) {
-		s, holder := n.fetchSeedState(ctx, guest)
-		if entry, inRoster := s.Node(n.self.ID); holder == "" && inRoster && entry.Addr != n.self.Addr {
+		s, holderAddr := n.fetchSeedState(ctx, guest)
+		if entry, inRoster := s.Node(n.self.ID); holderAddr == "" && inRoster && entry.Addr != n.self.Addr {
 			if peer := n.identifyPeer(ctx, guest, entry.Addr); peer.ID == n.self.ID && peer.Boot != n.self.Boot {
-				holder = entry.Addr
+				holderAddr = entry.Addr
 			}
 		}
-		if holder != "" {
-			conflict = &DuplicateError{ID: n.self.ID, Addr: holder}
+		if holderAddr != "" {
+			conflict = &DuplicateError{ID: n.self.ID, Addr: holderAddr}
 		} else {
 			conflict = n.checkIncarnation(s)
 		}
@@ -64,14 +64,15 @@ func (n *Node) checkIDAvailable(ctx context.Context) error {
 	return cmp.Or(err, conflict)
 }
 
-// fetchSeedState contacts all seeds concurrently. It returns the first cluster state that arrives, or else an empty
-// one. If a seed is itself an earlier incarnation with this node's ID, holder is its address.
-func (n *Node) fetchSeedState(ctx context.Context, guest *mux.Mux) (s *consensus.State, holder string) {
+// fetchSeedState contacts all seeds (the --join addresses) concurrently. It returns the first cluster state that
+// arrives, or else an empty one. If a seed is itself an earlier incarnation with this node's ID, holderAddr is its
+// address.
+func (n *Node) fetchSeedState(ctx context.Context, guest *mux.Mux) (s *consensus.State, holderAddr string) {
 	addrs := n.candidateAddrs(ctx)
 	ctx, cancel := context.WithTimeout(ctx, idCheckTimeout)
 	defer cancel()
 	states := make([]*consensus.State, len(addrs))
-	holders := make([]string, len(addrs))
+	holderAddrs := make([]string, len(addrs))
 	var group sync.WaitGroup
 	for i, addr := range addrs {
 		group.Go(func() { // stopped by cancel or idCheckTimeout
@@ -79,17 +80,17 @@ func (n *Node) fetchSeedState(ctx context.Context, guest *mux.Mux) (s *consensus
 			case peer.ID == "":
 				return
 			case peer.ID == n.self.ID && peer.Boot < n.self.Boot:
-				holders[i] = addr
+				holderAddrs[i] = addr
 			default:
 				states[i] = fetchPeerState(ctx, guest, peer)
 			}
-			if holders[i] != "" || states[i] != nil {
+			if holderAddrs[i] != "" || states[i] != nil {
 				cancel()
 			}
 		})
 	}
 	group.Wait()
-	return cmp.Or(cmp.Or(states...), new(consensus.State)), cmp.Or(holders...)
+	return cmp.Or(cmp.Or(states...), new(consensus.State)), cmp.Or(holderAddrs...)
 }
 
 // identifyPeer returns the node at addr, or the zero value if none responds in time. A concurrent UDP probe ends the
@@ -112,6 +113,7 @@ func (n *Node) identifyPeer(ctx context.Context, guest *mux.Mux, addr string) mu
 
 // fetchPeerState returns the cluster state of a connected peer, or nil if the peer has none or does not send it.
 func fetchPeerState(ctx context.Context, guest *mux.Mux, peer mux.Peer) *consensus.State {
+	// Open the kind of stream on which observers follow the state, and read just the current state from it.
 	conn, err := guest.Open(ctx, peer.ID, peer.Addr, mux.KindWatch)
 	if err != nil {
 		return nil
@@ -128,21 +130,22 @@ func fetchPeerState(ctx context.Context, guest *mux.Mux, peer mux.Peer) *consens
 // checkIncarnation returns an error if, according to s, the cluster will never admit this incarnation of the node: the
 // cluster has declared it lost, or has seen a later one.
 func (n *Node) checkIncarnation(s *consensus.State) error {
-	var last consensus.Departure
+	var lastDeparture consensus.Departure
 	for _, d := range s.Departed {
-		if d.ID == n.self.ID && d.Boot >= last.Boot {
-			last = d
+		if d.ID == n.self.ID && d.Boot >= lastDeparture.Boot {
+			lastDeparture = d
 		}
 	}
 	entry, _ := s.Node(n.self.ID)
-	switch latest := max(entry.Boot, last.Boot); {
-	case n.runner.Leaving(), entry.Boot <= n.self.Boot && last.Boot < n.self.Boot:
+	switch latest := max(entry.Boot, lastDeparture.Boot); {
+	case n.runner.Leaving(), entry.Boot <= n.self.Boot && lastDeparture.Boot < n.self.Boot:
 		return nil
-	case latest == n.self.Boot && last.GaveUp:
+	case latest == n.self.Boot && lastDeparture.GaveUp: // the cluster declared this very incarnation lost
 		return n.evictedError()
 	case n.startedWithoutLog:
 		return n.restartAboveBoot(latest)
 	}
+	// The ID comes from a data directory (Kept) that the cluster has moved past, such as an old copy.
 	return &DuplicateError{ID: n.self.ID, Kept: true}
 }
 

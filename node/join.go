@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// seedProbeInterval is the delay between two rounds of probing the seeds. The probes only serve to tell the user what
-	// the node is waiting for: consensus and gossip find the cluster on their own.
+	// seedProbeInterval is the delay between two rounds of probing the seeds, which are the --join addresses. The probes
+	// only serve to tell the user what the node is waiting for: consensus and gossip find the cluster on their own.
 	seedProbeInterval = time.Second
 	// raftLogTimeout is how long the Raft log may take to arrive from a seed that responds: one second on a busy machine,
 	// plus a margin of one second.
@@ -57,13 +57,13 @@ func (e *JoinError) ExitCode() int { return 69 }
 //
 // If Config.JoinWait is set, the reasons are not logged, and the last one is returned as a *JoinError after that time.
 func (n *Node) monitorJoin(ctx context.Context) error {
-	if n.consensus.State().LogID != 0 {
+	if n.consensus.State().LogID != 0 { // the node has a Raft log, so it already belongs to a cluster
 		return n.warnWhileLeaderless(ctx)
 	}
 	if len(n.cfg.Join) == 0 {
 		return nil
 	}
-	if n.cfg.joinsBootstrap() {
+	if n.cfg.takesPartInBootstrap() {
 		var bootstrap sync.WaitGroup
 		defer bootstrap.Wait()
 		ctx, cancel := context.WithCancel(ctx)
@@ -84,7 +84,7 @@ func (n *Node) monitorJoin(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case joined, n.consensus.Receiving():
+		case joined, n.consensus.Receiving(): // the cluster's state has arrived, or is being transferred
 			continue
 		case n.cfg.JoinWait > 0 && time.Since(startedAt) < n.cfg.JoinWait && !n.isSecretRejected(reason):
 			continue
@@ -173,13 +173,14 @@ func (n *Node) probeSeed(ctx context.Context, seed string) string {
 		}
 		udpResult <- probeUDP(probeCtx, seed)
 	}()
+	// Dial the seed over QUIC and identify the node there.
 	peer, err := n.mux.Resolve(ctx, seed)
 	if err == nil || !errors.Is(err, mux.ErrNoAnswer) {
 		stop()
 	}
 	udpErr := <-udpResult
 	switch {
-	case err == nil && n.cfg.joinsBootstrap():
+	case err == nil && n.cfg.takesPartInBootstrap():
 		return "" // runBootstrap reports what is missing
 	case err == nil && peer.ID == n.self.ID && len(n.cfg.Join) > 1:
 		return "" // all nodes are started with the same list of seeds
@@ -189,7 +190,7 @@ func (n *Node) probeSeed(ctx context.Context, seed string) string {
 		return reasonNoCluster
 	case errors.Is(err, mux.ErrNoAnswer) && udpErr != nil:
 		err = udpErr
-	case errors.Is(err, mux.ErrNoAnswer) && links.TooNarrow(seed):
+	case errors.Is(err, mux.ErrNoAnswer) && links.TooNarrow(seed): // the path's MTU is too small for QUIC
 		return links.PathHint(seed)
 	}
 	return explainDialError(err)

@@ -25,8 +25,8 @@ const (
 	defaultVoters = 3
 )
 
-// joinsBootstrap reports whether the node takes part in bootstrapping a cluster with --expect.
-func (c Config) joinsBootstrap() bool { return c.Expect > 0 && len(c.Join) > 0 && !c.Ephemeral }
+// takesPartInBootstrap reports whether the node takes part in bootstrapping a cluster with --expect.
+func (c Config) takesPartInBootstrap() bool { return c.Expect > 0 && len(c.Join) > 0 && !c.Ephemeral }
 
 // runBootstrap implements --expect, which lets identically configured nodes create a cluster without an operator
 // running weir cluster init. It repeats the bootstrap protocol of package consensus with all known nodes until this
@@ -40,6 +40,7 @@ func (n *Node) runBootstrap(ctx context.Context) {
 		if len(n.membersWithRaftLog()) > 0 {
 			continue // A cluster exists already, and consensus will fetch its log from these nodes.
 		}
+		// Make one attempt to bootstrap. If it fails, the result says what the nodes are waiting for.
 		reason := n.consensus.Form(ctx, n.cfg.Expect, cmp.Or(n.cfg.Voters, defaultVoters), addrs)
 		if reason != "" && ctx.Err() == nil && (reason != lastReason || time.Since(loggedAt) > repeatWarningInterval) {
 			n.log.Warn("waiting for a cluster", "why", reason)
@@ -49,8 +50,8 @@ func (n *Node) runBootstrap(ctx context.Context) {
 	}
 }
 
-// candidateAddrs returns the sorted, distinct addresses of the seeds and of the live gossip members, excluding this
-// node's own.
+// candidateAddrs returns the sorted, distinct addresses of the seeds (the --join addresses) and of the live gossip
+// members, excluding this node's own.
 func (n *Node) candidateAddrs(ctx context.Context) []string {
 	addrs := resolveSeeds(ctx, n.cfg.Join)
 	for _, m := range n.gossip.Members() {

@@ -30,7 +30,7 @@ const (
 	logQueryTimeout = 2 * time.Second
 )
 
-var errAllVotesLost = errors.New("all voters of its cluster have restarted without their data: run weir cluster recover, " +
+var errAllVotersWiped = errors.New("all voters of its cluster have restarted without their data: run weir cluster recover, " +
 	"or stop all nodes and start them with empty data directories")
 
 // watchForReplacement keeps Node.replacedErr up to date until ctx is done. It queries peers only if two consecutive
@@ -38,9 +38,10 @@ var errAllVotesLost = errors.New("all voters of its cluster have restarted witho
 // returns an error that stops the node, because a restart is enough to make it join that cluster.
 func (n *Node) watchForReplacement(ctx context.Context) error {
 	wasLeaderless := false
+	// Align the checks with gossip's timers, so that they cause no additional wake-ups.
 	for wait.Sleep(ctx, n.gossip.UntilTick(replacementCheckInterval)) == nil {
 		s := n.consensus.State()
-		leaderless := s.LogID != 0 && !n.consensus.Quorum()
+		leaderless := s.LogID != 0 && !n.consensus.Quorum() // the node has a Raft log, but no recent contact with a leader
 		var reason error
 		if leaderless && wasLeaderless {
 			if addr := n.findOtherCluster(ctx, s); addr != "" && !n.consensus.Quorum() {
@@ -49,11 +50,11 @@ func (n *Node) watchForReplacement(ctx context.Context) error {
 				if n.cfg.Ephemeral && n.cfg.DataDir == "" {
 					return exitcode.Errorf(exitcode.Busy, "node %s cannot continue: %v", n.self.ID, reason)
 				}
-			} else if allVotesLost(s, n.gossip.Members()) {
-				reason = errAllVotesLost
+			} else if allVotersWiped(s, n.gossip.Members()) {
+				reason = errAllVotersWiped
 			}
 		}
-		if reason != nil && n.clusterReplaced() == nil {
+		if reason != nil && n.clusterReplacedError() == nil {
 			n.log.Error("the cluster of this node was replaced", "why", reason)
 		}
 		n.replacedErr.Store(&reason)
@@ -62,9 +63,9 @@ func (n *Node) watchForReplacement(ctx context.Context) error {
 	return nil
 }
 
-// clusterReplaced returns an error that explains why the node's cluster no longer exists, or nil if there is no sign of
+// clusterReplacedError returns an error that explains why the node's cluster no longer exists, or nil if there is no sign of
 // that.
-func (n *Node) clusterReplaced() error {
+func (n *Node) clusterReplacedError() error {
 	if reason := n.replacedErr.Load(); reason != nil && !n.consensus.Quorum() {
 		return *reason
 	}
@@ -80,6 +81,7 @@ func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string 
 	}
 	slices.Sort(addrs)
 	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || addr == n.self.Addr })
+	// extraWait extends the timeout while this machine is overloaded.
 	ctx, cancel := context.WithTimeout(ctx, logQueryTimeout+n.slack.extraWait())
 	defer cancel()
 	var (
@@ -88,15 +90,15 @@ func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string 
 		otherAddr  string
 		liveVoters = make(map[topology.NodeID]bool)
 	)
-	if s.Votes(n.self.ID) {
+	if s.Votes(n.self.ID) { // this node is a voter
 		liveVoters[n.self.ID] = true
 	}
 	for _, addr := range addrs {
 		queries.Go(func() { // bounded by logQueryTimeout
 			peer, err := n.mux.Resolve(ctx, addr)
 			var peerState *consensus.State
-			// Resolve can succeed despite a different log, because the mux keeps a connection that was opened before the
-			// peer had any log.
+			// Resolve dials addr and identifies the peer. It usually rejects a peer with a different log, but can succeed over a
+			// connection that was opened before the peer had any log. So fetch the peer's state too.
 			if err == nil && peer.ID != n.self.ID {
 				peerState = fetchPeerState(ctx, n.mux, peer)
 			}
@@ -116,20 +118,20 @@ func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string 
 	return otherAddr
 }
 
-// allVotesLost reports whether every voter is alive and has a copy of the log, but none of them runs as a voter. Voters
+// allVotersWiped reports whether every voter is alive and has a copy of the log, but none of them runs as a voter. Voters
 // that restart with empty disks end up in this state if they copy the log from a surviving node.
-func allVotesLost(s *consensus.State, members []gossip.Member) bool {
-	lost := 0
+func allVotersWiped(s *consensus.State, members []gossip.Member) bool {
+	wiped := 0
 	for _, m := range members {
 		if s.Votes(m.ID) && m.State == gossip.StateAlive && m.LogID == s.LogID && !m.Voter {
-			lost++
+			wiped++
 		}
 	}
-	return lost > 0 && lost == len(s.Voters)
+	return wiped > 0 && wiped == len(s.Voters)
 }
 
 // shouldIgnoreLogOf reports whether this node must not copy its first Raft log from m. A node that is about to
 // bootstrap a cluster ignores ephemeral nodes, which may be left over from a cluster whose voters no longer exist.
 func (n *Node) shouldIgnoreLogOf(m gossip.Member) bool {
-	return n.cfg.joinsBootstrap() && n.consensus.State().LogID == 0 && slices.Contains(m.Tags, topology.TagEphemeral)
+	return n.cfg.takesPartInBootstrap() && n.consensus.State().LogID == 0 && slices.Contains(m.Tags, topology.TagEphemeral)
 }

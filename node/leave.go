@@ -30,7 +30,7 @@ const (
 
 // requestLeave makes Run leave the cluster, just as canceling its context does. It returns immediately.
 func (n *Node) requestLeave() {
-	if n.runner.StopReading() {
+	if n.runner.StopReading() { // stops the taps; true only for the first call
 		close(n.leaveRequested)
 	}
 }
@@ -43,15 +43,19 @@ func (n *Node) requestLeave() {
 //  4. Give up the vote without costing the cluster its quorum, and save the checkpoints.
 //  5. Transfer leadership, if this node is the leader.
 func (n *Node) drainAndLeave(ctx context.Context, stopRoles func()) {
-	signalled := n.runner.StopReading() // false if requestLeave came first, as after weir drain
-	finishHalt := n.haltAllPipelines(ctx, signalled && n.cfg.Together > 0)
+	// StopReading stops the taps, and returns true only for its first call. If requestLeave came first, as after
+	// weir drain, this node leaves alone. Otherwise Run's context was canceled, usually by a signal.
+	stoppedBySignal := n.runner.StopReading()
+	// A signal to nodes that were started as a group (Together) ends the whole run.
+	finishHalt := n.haltAllPipelines(ctx, stoppedBySignal && n.cfg.Together > 0)
 	err := n.runner.Drain(ctx)
 	finishHalt()
 	if err != nil {
 		n.log.Warn("leave with records in flight", "err", err)
 	}
-	// Skip the handover if the entire cluster may be stopping, since its data directories then stay together.
-	if n.cfg.Drained == nil || !signalled {
+	// Hand the dead letters over to another node. Skip that if the entire cluster may be stopping, since its data
+	// directories then stay together. Config.Drained is set only if all nodes can be stopped as a group.
+	if n.cfg.Drained == nil || !stoppedBySignal {
 		n.deadLetters.Leave(ctx)
 	}
 	if n.cfg.Drained != nil {
@@ -72,8 +76,8 @@ func (n *Node) leaveTogether(ctx context.Context, drained bool, stopRoles func()
 	if drained {
 		n.runner.SaveCheckpoints(ctx)
 	}
-	stopRoles() // Downstream nodes finish draining only once these roles' links have closed.
-	allDrained := n.cfg.Drained()
+	stopRoles()                   // Downstream nodes finish draining only once these roles' links have closed.
+	allDrained := n.cfg.Drained() // closed once every node of the cluster has drained
 	n.allDrained.Store(&allDrained)
 	ctx, cancel := context.WithCancel(ctx)
 	var handoff sync.WaitGroup
@@ -104,13 +108,14 @@ func (n *Node) isClusterStopping() bool {
 // When several voters leave concurrently, the Raft log orders their withdrawals, and the later one waits. The majority
 // is therefore counted only after the withdrawal: an earlier state might miss another voter's departure.
 func (n *Node) handOffVote(ctx context.Context) {
-	timeout := voteHandoffTimeout + n.slack.extraWait()
+	timeout := voteHandoffTimeout + n.slack.extraWait() // longer while the machine is overloaded
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for withdrawn := false; !n.isClusterStopping(); {
 		changed := n.consensus.Changed()
 		s := n.consensus.State()
 		others := n.liveRosterPeers(s)
+		// Stop if this node does not run Raft, if it is alone, or if the others no longer need its vote after the withdrawal.
 		if !n.consensus.HasVote() || len(others) == 0 || withdrawn && (!s.Votes(n.self.ID) || n.hasLiveMajority(ctx, s, others)) {
 			return
 		}

@@ -72,18 +72,18 @@ type Node struct {
 	slack  timeoutSlack   // extends timeouts while the machine is overloaded
 	idle   idleTracker    // suspends heartbeats while the node holds no records
 
-	mux         *mux.Mux
-	gossip      *gossip.Gossip
-	consensus   *consensus.Consensus
-	peers       *peers.Peers
-	shards      *shardhost.Host     // this node's replicas of keyed state
-	responses   *cachestore.Service // the response cache of slow roles
-	runner      *runner.Runner
-	deadLetters *letters.Letters
-	shipping    *shipManager
+	mux           *mux.Mux
+	gossip        *gossip.Gossip
+	consensus     *consensus.Consensus
+	peers         *peers.Peers
+	shards        *shardhost.Host     // this node's replicas of keyed state
+	responseCache *cachestore.Service // the response cache of slow roles
+	runner        *runner.Runner
+	deadLetters   *letters.Letters
+	shipping      *shipManager
 
 	rotator    *secretrotation.Rotator
-	processors *processor.Processors
+	processors *processor.Processors // HTTP workers that have registered themselves
 	*admin.Admin
 	orchestrator *orchestrator.Orchestrator
 
@@ -129,6 +129,7 @@ func New(cfg Config) (*Node, error) {
 		n.self.Tags = append(slices.Clone(n.self.Tags), topology.TagEphemeral)
 	}
 	n.log = cfg.Log.With("node", dir.ID)
+	// Records that wait at a merge or an ordered role go to the data directory if they exceed the memory budget.
 	n.budget.SpillTo(cfg.DataDir, n.log)
 	if err := n.buildComponents(); err != nil {
 		return nil, errors.Join(err, cfg.Conn.Close(), dir.close())
@@ -168,6 +169,8 @@ func roleNames(roles []Role) (names []string) {
 // are passed as closures, which read the field of n only when they are called.
 func (n *Node) buildComponents() error {
 	var err error
+	// The mux carries all traffic over the one UDP socket. Reached reports rare branches to the simulator, Slack extends
+	// timeouts under load, and Doubts names peers that may miss fewer heartbeats before they count as dead.
 	n.mux, err = mux.New(mux.Config{
 		Conn: n.conn, Secret: n.cfg.Secret, ID: n.self.ID, Boot: n.self.Boot, Key: n.dir.privateKey(), Log: n.log,
 		LogID: func() uint64 { return n.consensus.State().LogID },
@@ -177,6 +180,8 @@ func (n *Node) buildComponents() error {
 	if err != nil {
 		return err
 	}
+	// Others lists the live nodes that have a Raft log, and FirstRelease those that run weir 0.1.0. Progress is a watchdog
+	// counter: a leader whose orchestrator stalls steps down. ClusterEnds reports that all nodes are shutting down.
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
 		Hooks: n.cfg.Hooks.consensusHooks(), Slack: n.slack.extraWait, Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(),
@@ -204,23 +209,30 @@ func (n *Node) buildComponents() error {
 	n.peers = peers.New(peers.Config{Self: n.self.ID, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Log: n.log})
 	n.shipping = newShipManager(n)
 	n.shards = n.newShardHost()
-	n.responses = n.newResponseCache()
+	n.responseCache = n.newResponseCache()
 	n.runner = runner.New(n.withRemoteExec(runner.Config{
-		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responses, AskLoads: n.queryLoads,
-		Older: n.predatesRelease040, Upgraded: n.allSupportRelease040, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
+		// Process builds roles for registered HTTP workers, Stores hosts shards, and AskLoads polls peers for free capacity.
+		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responseCache, AskLoads: n.queryJobCapacity,
+		// Older and Upgraded detect nodes of earlier releases during a rolling upgrade.
+		Older: n.isOlderThanV040, Upgraded: n.allSupportV040, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
+		// Caller is set on the temporary node of weir run --join. Its Pass is the pipeline's name for this run, and
+		// DeadOfCaller stores that pipeline's dead letters.
 		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass, KnowNewestRules: n.allSupportNewestFeatures,
 		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) },
 		Self:         n.self, Owner: n.cfg.partitionOwner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
 		Links: links.New(links.Config{
-			Resting: n.idle.idleEndedChan,
+			Resting: n.idle.idleEndedChan, // suspends heartbeats in idle mode
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 			FirstRelease: n.runsFirstRelease,
 		}),
+		// Dead stores a dead letter, DeadWaits explains why one cannot be stored yet, and DeadBefore returns those that a role
+		// produced before its current start.
 		Dead: writeDead, DeadWaits: func(pipeline, role string) string { return n.deadLetters.WaitsOf(pipeline, role) },
 		DeadBefore: func(pipeline, role string) []stream.Letter { return n.deadLetters.Recent(pipeline, role) },
 		InputEnded: func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
 		Layout:     n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))
+	// Kept notifies the simulator of each stored dead letter.
 	n.deadLetters = letters.New(letters.Config{
 		Self: n.self.ID, Store: n.dir.deadLetters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.observeDeadLetter, Log: n.log,
 		OwnPipeline: n.cfg.Caller.Pass, Boot: n.self.Boot, Ephemeral: n.cfg.Ephemeral,
@@ -229,11 +241,13 @@ func (n *Node) buildComponents() error {
 		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.deadLetters,
 		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.requestLeave, Log: n.log,
 		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.isSimulated(), Paths: n.mux.Paths, Slack: n.slack.extraWait,
+		// Expects: the node bootstraps through --expect. Supervised: weir run or weir up started it.
 		Expects: n.cfg.Expect > 0 && !n.cfg.Ephemeral, Supervised: n.cfg.FixedSecret,
-		Voters: cmp.Or(n.cfg.Voters, defaultVoters), ClusterReplaced: n.clusterReplaced,
+		Voters: cmp.Or(n.cfg.Voters, defaultVoters), ClusterReplaced: n.clusterReplacedError,
 	})
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{
+		// Consensus serves as both the Raft log (Ledger) and the API for changing voters (Electorate).
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
 		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, Log: n.log,
 		Together: n.cfg.Together, MembersChanged: n.gossip.Changed,
@@ -241,8 +255,8 @@ func (n *Node) buildComponents() error {
 	return n.buildRotator()
 }
 
-// withRemoteExec lets the runner execute programs that other nodes send, if Config.AllowExec is set. These two
-// callbacks are the only path to such programs.
+// withRemoteExec lets the runner execute programs that other nodes send, if Config.AllowExec is set. Exec builds roles
+// from shell commands in the Raft log, and Receive fetches shipped roles. They are the only path to such programs.
 func (n *Node) withRemoteExec(cfg runner.Config) runner.Config {
 	if n.cfg.AllowExec {
 		cfg.Exec, cfg.Receive = n.buildCommandRole, n.shipping.prepareRole
@@ -328,7 +342,8 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		}
 	}
 	if netCtx.Err() == nil { // the node was not killed
-		n.responses.Linger(workCtx)
+		// Wait for calls in flight whose responses only this node could store.
+		n.responseCache.Linger(workCtx)
 	}
 	n.ownsSocket.Store(false) // the API removes its socket as it stops, and another node may reuse the path
 	stopWork()
@@ -350,7 +365,7 @@ func (n *Node) updateIdle() bool { return n.idle.observe(time.Now(), !n.budget.E
 // startComponents starts in g everything that runs until ctx is done, except the roles and the API. initial is the
 // cluster state with which the node started.
 func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *consensus.State) {
-	g.Go(func() error { return wrapExit("answers", n.responses.Run(ctx)) })
+	g.Go(func() error { return wrapExit("answers", n.responseCache.Run(ctx)) })
 	g.Go(func() error { return wrapExit("gossip", n.gossip.Run(ctx)) })
 	g.Go(func() error { return wrapExit("orchestrator", n.orchestrator.Run(ctx)) })
 	g.Go(func() error { return wrapExit("announce", n.announceToGossip(ctx)) })
@@ -364,7 +379,7 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { n.rotator.Run(ctx); return nil })
 	g.Go(func() error { n.dir.watchForRemoval(ctx, n.log); return nil })
 	g.Go(func() error { return wrapExit("events", n.WatchEvents(ctx, initial)) })
-	g.Go(func() error { return wrapExit("callbacks", n.CallBack(ctx)) })
+	g.Go(func() error { return wrapExit("callbacks", n.CallBack(ctx)) }) // posts finished jobs to their callback URLs
 	g.Go(func() error { return wrapExit("letters", n.deadLetters.Run(ctx, n.consensus.Changed)) })
 	g.Go(func() error { return wrapExit("files", n.shipping.pinBundles(ctx)) })
 	g.Go(func() error { return wrapExit("create", n.createPipelines(ctx)) })
@@ -382,12 +397,12 @@ func wrapExit(component string, err error) error {
 // buildAPIRoutes builds the node's HTTP route table, which serves requests until ctx is done.
 func (n *Node) buildAPIRoutes(ctx context.Context) *api.Table {
 	t := api.NewTable(ctx, api.Config{Version: Version, Source: n, TokenOf: n.TokenOf, Log: n.log})
-	n.Routes(t)
+	n.Routes(t) // the admin routes
 	n.processors.Routes(t)
 	n.rotator.RegisterRoutes(t)
 	n.shipping.registerRoutes(t)
 	for _, pattern := range []string{"GET /{$}", "GET /page/"} {
-		t.Plain(pattern, page.Handler(n.pipelineGraph))
+		t.Plain(pattern, page.Handler(n.pipelineGraph)) // outside the OpenAPI document
 	}
 	return t
 }
@@ -423,8 +438,8 @@ func (n *Node) listenAPI() (ls []net.Listener, err error) {
 	return ls, nil
 }
 
-// Abandon removes the Unix socket file of a node whose process is about to exit without waiting for Run to return. The
-// receiver may be nil.
+// Abandon cleans up before a forced exit: it removes the Unix socket file of a node whose process is about to exit
+// without waiting for Run to return. The receiver may be nil.
 func (n *Node) Abandon() {
 	if n != nil && n.ownsSocket.Load() {
 		_ = os.Remove(n.cfg.Socket) // a missing socket is fine
@@ -441,7 +456,9 @@ func (n *Node) announceToGossip(ctx context.Context) error {
 		for i, node := range s.Roster {
 			roster[i] = node.Addr
 		}
-		n.gossip.Announce(s.LogID, slices.Contains(s.Servers, n.consensus.Server()), roster) // a vote lost with the Raft store does not count
+		// Announce this node as a voter only if the log lists its current Raft server ID. A node that has lost its Raft store
+		// has lost that ID, and its vote with it.
+		n.gossip.Announce(s.LogID, slices.Contains(s.Servers, n.consensus.Server()), roster)
 		return false
 	})
 	return nil
@@ -480,9 +497,11 @@ func (n *Node) createPipelines(ctx context.Context) error {
 			return err
 		}
 	}
-	// A pipeline that was created by an older release has no stored plan (Basis). Proposing the same file again adds one.
+	// Upgrade the pipelines that already existed.
 	for _, p := range n.cfg.Pipelines {
 		logged, _ := n.consensus.State().Pipeline(p.Name)
+		// A pipeline that was created by an older release has no stored plan (Basis). Once there is a leader, propose the same
+		// file again, which adds one.
 		if logged.Basis == "" && p.Basis != "" && wait.Until(ctx, n.consensus.Moved, n.consensus.Quorum) == nil {
 			_ = n.consensus.Propose(ctx, consensus.Create(p)) // the next start or apply retries
 		}

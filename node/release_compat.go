@@ -61,6 +61,7 @@ func (n *Node) runsFirstRelease(ctx context.Context, id topology.NodeID) (bool, 
 	if len(n.firstReleaseCandidates(id)) == 0 {
 		return false, nil
 	}
+	// extraWait extends the timeout while this machine is overloaded.
 	ctx, cancel := context.WithTimeout(ctx, releaseProbeTimeout+n.slack.extraWait())
 	defer cancel()
 	r, err := peers.AskOne[bootReport](ctx, n.peers, id, "status", struct{}{})
@@ -70,18 +71,19 @@ func (n *Node) runsFirstRelease(ctx context.Context, id topology.NodeID) (bool, 
 	return r.Boot == 0, nil
 }
 
-// predatesRelease040 reports whether, according to gossip, a node runs a release before 0.4.0.
-func (n *Node) predatesRelease040(id topology.NodeID) bool {
+// isOlderThanV040 reports whether, according to gossip, a node runs a release before 0.4.0.
+func (n *Node) isOlderThanV040(id topology.NodeID) bool {
 	return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Version == "0.1.0" })
 }
 
-// allSupportRelease040 reports whether the roster, the voters and all live members support the feature version of
-// release 0.4.0. skipUnseen ignores nodes that gossip has not seen.
-func (n *Node) allSupportRelease040(s *consensus.State, skipUnseen bool) bool {
+// allSupportV040 reports whether the roster, the voters and all live members support RulesQueue, the feature version
+// of release 0.4.0. skipUnseen ignores nodes that gossip has not seen.
+func (n *Node) allSupportV040(s *consensus.State, skipUnseen bool) bool {
 	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, n.gossip.Members(), skipUnseen)
 }
 
-// allSupportNewestFeatures reports whether all those nodes support the feature version of this release.
+// allSupportNewestFeatures reports whether the roster, the voters and all live members support the feature version of
+// this release. Nodes that gossip has not seen are not skipped.
 func (n *Node) allSupportNewestFeatures(s *consensus.State) bool {
 	return orchestrator.AllKnow(consensus.NewestRules(), s, n.gossip.Members(), false)
 }
@@ -114,16 +116,18 @@ const gossipPollInterval = 50 * time.Millisecond
 // waitForFeatureSupport blocks until p may be proposed. It returns an error if p uses a feature, such as a schedule,
 // that an older node in the cluster would silently ignore.
 func (n *Node) waitForFeatureSupport(ctx context.Context, p topology.Pipeline) error {
-	for since := time.Now(); orchestrator.NewFeature(p) != ""; {
+	// NewFeature names a feature of p that requires release 0.4.0, or is "" if p uses none.
+	for waitingSince := time.Now(); orchestrator.NewFeature(p) != ""; {
 		s, members := n.consensus.State(), n.gossip.Members()
 		self, _ := s.Node(n.self.ID)
 		_, exists := s.Pipeline(p.Name)
 		switch err := orchestrator.CheckRelease(p, s, members); {
 		case self.Boot != n.self.Boot: // Not admitted yet: the state saved on disk may be missing nodes.
-			since = time.Now()
+			waitingSince = time.Now()
 		case err == nil || exists:
 			return nil
-		case !orchestrator.AllKnow(consensus.RulesQueue, s, members, true) && time.Since(since) > releaseProbeTimeout:
+		// Fail only for a node that is known to be too old. Nodes that gossip has not seen yet are skipped, and waited for.
+		case !orchestrator.AllKnow(consensus.RulesQueue, s, members, true) && time.Since(waitingSince) > releaseProbeTimeout:
 			return &stream.ConfigError{Err: err}
 		}
 		if err := wait.Sleep(ctx, gossipPollInterval); err != nil {

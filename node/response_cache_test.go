@@ -65,7 +65,7 @@ func (c *responseCacheCluster) checkResponses(when string) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
 	defer cancel()
-	memory := c.caller.responses.Memory("p", "model", [16]byte{1}, 0)
+	memory := c.caller.responseCache.Memory("p", "model", [16]byte{1}, 0)
 	for line := range c.stored + 1 {
 		text, found, err := memory.Recall(ctx, responsecache.Key{line})
 		if err != nil || found != (line < c.stored) || found && string(text) != fmt.Sprint(line) {
@@ -114,7 +114,7 @@ func TestCachedResponsesSurviveNodeLoss(t *testing.T) {
 			t.Errorf("calls have waited for %v after a drain", time.Since(began))
 		}
 
-		c.must(c.caller.responses.Forget(c.ctx, "p", "model"))
+		c.must(c.caller.responseCache.Forget(c.ctx, "p", "model"))
 		c.stored = 0
 		c.checkResponses("after --forget")
 

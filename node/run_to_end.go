@@ -34,20 +34,20 @@ var ErrUnreadable = errors.New("all other input is done")
 // they could not read. Otherwise it returns nil.
 func Unreadable(p api.Pipeline) error {
 	var first api.Tap
-	n := 0
+	numFiles := 0
 	for _, t := range p.Taps {
-		if n == 0 {
+		if numFiles == 0 {
 			first = t
 		}
-		n += t.Files.Unreadable
+		numFiles += t.Files.Unreadable
 	}
-	switch n {
+	switch numFiles {
 	case 0:
 		return nil
 	case 1:
 		return fmt.Errorf("role %s cannot read %s; %w", first.Role, first.Unreadable, ErrUnreadable)
 	}
-	return fmt.Errorf("role %s cannot read %s; the log names %d more; %w", first.Role, first.Unreadable, n-1, ErrUnreadable)
+	return fmt.Errorf("role %s cannot read %s; the log names %d more; %w", first.Role, first.Unreadable, numFiles-1, ErrUnreadable)
 }
 
 // runnable is the part of a Node that RunToEnd needs.
@@ -71,8 +71,9 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Du
 		runErr = n.Run(ctx)
 	}()
 	target := runmonitor.StatusSource{Status: n.Status, Ended: stopped}
-	target.Pause = func(sinceChange time.Duration) time.Duration {
-		return min(max(sinceChange/pollBackoffDivisor, minPollInterval), interval)
+	// Pause returns the delay before the next poll.
+	target.Pause = func(sinceLogChange time.Duration) time.Duration {
+		return min(max(sinceLogChange/pollBackoffDivisor, minPollInterval), interval)
 	}
 	if n, ok := n.(*Node); ok {
 		target.Changed = n.consensus.Changed
@@ -92,9 +93,10 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Du
 	return errors.Join(err, runErr)
 }
 
-// Dismiss removes a pipeline that exists only for the command that runs this node, such as weir run --join. If abort
-// is set, the pipeline is failed first, so that all nodes stop its programs and drop the records in flight. Dismiss
-// returns once the removal is in the Raft log, which may be before the cluster has finished cleaning up.
+// Dismiss removes a temporary pipeline: one that exists only for the command that runs this node, such as
+// weir run --join. If abort is set, the pipeline is failed first, so that all nodes stop its programs and drop the
+// records in flight. Dismiss returns once the removal is in the Raft log, which may be before the cluster has finished
+// cleaning up.
 func (n *Node) Dismiss(ctx context.Context, pipeline string, abort bool) error {
 	p, exists := n.consensus.State().Pipeline(pipeline)
 	proposeUntil := func(c consensus.Command, done func(consensus.Pipeline) bool) error {
@@ -104,12 +106,13 @@ func (n *Node) Dismiss(ctx context.Context, pipeline string, abort bool) error {
 		})
 	}
 	if exists && p.Owner != "" && p.Owner != n.self.ID {
-		// The pipeline belongs to another command's node. The leader declares such a node lost only when it removes the
-		// pipeline itself, so do that here. If the proposal fails, the only effect is a stale row in the status.
+		// The pipeline's Owner is the temporary node of another command. The leader declares such a node lost only when it
+		// removes the pipeline itself, so do that here. Such a node always has boot number 1. If the proposal fails, the only
+		// effect is a stale row in the status.
 		defer n.consensus.Propose(ctx, consensus.GiveUp(p.Owner, 1))
 	}
 	if exists && abort {
-		fail := consensus.Fail(pipeline, "the command that ran it has ended", 1)
+		fail := consensus.Fail(pipeline, "the command that ran it has ended", 1) // 1 is the exit code
 		if err := proposeUntil(fail, func(p consensus.Pipeline) bool { return p.Failed != nil }); err != nil {
 			return err
 		}

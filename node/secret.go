@@ -42,12 +42,13 @@ func (n *Node) Rotate(ctx context.Context, secret []byte) (api.Rotation, error) 
 }
 
 // buildRotator creates the component that carries out secret rotations, which passes the node's stored secrets to the
-// mux and to gossip. It fails early if the data directory does not know the configured secret, and there is no peer
-// that could confirm it.
+// QUIC transport (mux) and to gossip. It fails early if the data directory does not know the configured secret, and
+// there is no peer that could confirm it.
 func (n *Node) buildRotator() (err error) {
 	if n.dir.secrets.IsUnknownSecret() && len(n.secretCheckAddrs()) == 0 {
 		return n.dir.wrongClusterError(n.cfg.Secret, "")
 	}
+	// Fixed forbids rotations. Log is the Raft log, and Slack extends timeouts while the machine is overloaded.
 	n.rotator, err = secretrotation.New(secretrotation.Config{
 		Self: n.self.ID, Fixed: n.cfg.FixedSecret, Store: n.dir.secrets,
 		Mux: n.mux, Gossip: n.gossip, Log: n.consensus, Peers: n.peers, Slack: n.slack.extraWait, Slog: n.log,
@@ -55,8 +56,8 @@ func (n *Node) buildRotator() (err error) {
 	return err
 }
 
-// secretCheckAddrs returns the addresses at which other nodes of this cluster may be found: first the seeds, then the
-// voters, and then the rest of the roster.
+// secretCheckAddrs returns the addresses at which other nodes of this cluster may be found: first the seeds (the --join
+// addresses), then the voters, and then the rest of the roster.
 func (n *Node) secretCheckAddrs() []string {
 	s := n.consensus.State()
 	addrs := slices.Clone(n.cfg.Join)
@@ -87,7 +88,7 @@ func (n *Node) verifySecret(ctx context.Context) error {
 	for _, addr := range n.secretCheckAddrs() {
 		group.Go(func() { // stopped by stop or secretCheckTimeout
 			for ; probeCtx.Err() == nil; _ = wait.Sleep(probeCtx, seedProbeInterval) {
-				if id, _ := n.mux.LogAt(probeCtx, addr); id != 0 {
+				if logID, _ := n.mux.LogAt(probeCtx, addr); logID != 0 { // 0 if the dial fails or the peer has no Raft log
 					wait.Notify(confirmed)
 					stop()
 				}
@@ -97,26 +98,26 @@ func (n *Node) verifySecret(ctx context.Context) error {
 	group.Wait()
 	switch {
 	case len(confirmed) > 0:
-	case len(n.mux.LockedOut()) > 0:
+	case len(n.mux.LockedOut()) > 0: // a peer rejected the secret as one that a rotation has replaced
 		return &OldSecretError{}
 	default:
 		return n.dir.wrongClusterError(n.cfg.Secret, "; if this secret comes from weir cluster rotate, start the node while another one runs")
 	}
 	if err := n.rotator.AdoptSecret(); err != nil {
-		return &DirError{n.dir.path, err, 74}
+		return &DirError{n.dir.path, err, 74} // 74 is EX_IOERR
 	}
 	n.log.Info("the secret was changed while this node was down, and the data dir has the new one now")
 	return nil
 }
 
-// wrongClusterError returns the error for a secret that does not match the data directory. hint is appended to the
-// message.
+// wrongClusterError returns the error for a secret that does not match the data directory, with exit code 78
+// (EX_CONFIG). hint is appended to the message.
 func (d *dataDir) wrongClusterError(secret []byte, hint string) error {
 	return &DirError{d.path, fmt.Errorf("it belongs to cluster %s, and the secret is that of cluster %s: "+
 		"start with the other secret, or choose another directory%s", d.secrets.LastClusterName(), ClusterOf(secret), hint), 78}
 }
 
-// watchForRetiredSecret returns an error, which stops the node, when a peer proves that the cluster has retired this
+// watchForRetiredSecret returns an error, which stops the node, when a peer proves that a rotation has replaced this
 // node's secret. It returns nil when ctx is done.
 func (n *Node) watchForRetiredSecret(ctx context.Context) error {
 	if wait.For(ctx, n.mux.LockedOut()) != nil {

@@ -13,7 +13,8 @@ import (
 // divided into shards, and a node hosts a shard either as its owner or as its backup.
 func (n *Node) newShardHost() *shardhost.Host {
 	cfg := shardhost.Config{
-		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log, AskFlow: n.queryFlow,
+		// Ledger is the Raft log here. AskFlow lets a windowed aggregate find out how far the taps of all nodes have read.
+		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log, AskFlow: n.queryTapProgress,
 		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 			return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindReplica)
 		},
@@ -22,7 +23,7 @@ func (n *Node) newShardHost() *shardhost.Host {
 		cfg.Dir = n.dir.filePath("state")
 	}
 	if n.cfg.Hooks != nil {
-		cfg.Fault = n.cfg.Hooks.StateDisk
+		cfg.Fault = n.cfg.Hooks.StateDisk // lets the simulator inject disk errors
 	}
 	return shardhost.New(cfg)
 }
@@ -35,7 +36,7 @@ func (n *Node) startShardHost(ctx context.Context) (stop func() error) {
 	result := make(chan error)
 	go func() { result <- n.shards.Run(hostCtx) }() // stopped by stop
 	return func() error {
-		n.shards.Linger(ctx)
+		n.shards.Linger(ctx) // waits, for a limited time, until no shard owner uses this node as its backup
 		cancel()
 		return wrapExit("state", <-result)
 	}

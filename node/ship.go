@@ -27,15 +27,15 @@ import (
 )
 
 // Shipping lets a command such as weir run --join execute a pipeline file on nodes that have AllowExec but not the
-// file. The role definitions travel in the Raft log. The files that the roles need travel from node to node as a
-// bundle, which is identified by its hash. The values of variables are requested from the pipeline's owner, the
-// command's own node.
+// file. Each role's definition (its Spec) travels in the Raft log. The files that the roles need travel from node to
+// node as a bundle, which is identified by its hash. The values of the file's variables are requested from the
+// pipeline's Owner, which is the command's own node.
 //
 // The command takes these steps:
 //
-//	s, err := node.Pack(f)   // sets Spec and Bundle in f.Pipeline
-//	n, err := node.New(cfg)  // with the roles that have no Spec
-//	defer n.Offer(s)()       // before the pipeline is applied
+//	s, err := node.Pack(f)  // sets Spec and Bundle in f.Pipeline
+//	n, err := node.New(cfg) // with the roles that have no Spec
+//	defer n.Offer(s)()      // before the pipeline is applied
 //	f.Pipeline.Owner = n.ID()
 //	n.Apply(ctx, api.Revision{Pipeline: f.Pipeline})
 //
@@ -82,6 +82,7 @@ func (n *Node) Offer(s *Shipment) (withdraw func()) {
 	if s.bundle != nil {
 		withdrawFiles = sh.store.Offer(s.bundle)
 	}
+	// The cluster's name for a run may have a suffix. Index the shipment by the pipeline's name without it.
 	name := topology.FirstPass(s.file.Pipeline.Name)
 	sh.offers.Store(name, s.file)
 	return func() {
@@ -110,26 +111,27 @@ type workDirKey struct{ pipeline, bundle string }
 // workDir is a reference-counted directory that holds an unpacked bundle.
 type workDir struct {
 	refs      int           // guarded by shipManager.mu
-	fetchLock chan struct{} // a cancelable mutex that guards path and release
+	fetchLock chan struct{} // a cancelable mutex that guards path and unpin
 	path      string        // "" until the bundle has been fetched
-	release   func()
+	unpin     func()        // allows the cache to evict the bundle
 }
 
 func newShipManager(n *Node) *shipManager {
+	// Patience is the timeout for a fetch that makes no progress. The local store has no peers to wait for.
 	cfg := ship.Config{BytesMax: n.cfg.ShipCache, Log: n.log, Patience: time.Millisecond}
 	if n.cfg.DataDir != "" {
 		cfg.Dir, _ = filepath.Abs(filepath.Join(n.cfg.DataDir, "ship")) // the data directory is open, so its path resolves
 	}
 	local := ship.New(cfg)
-	cfg.Peers, cfg.Patience = n.peers.Roster, 0
+	cfg.Peers, cfg.Patience = n.peers.Roster, 0 // 0 selects the default timeout
 	cfg.Open = func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 		return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindShip)
 	}
 	return &shipManager{Node: n, store: ship.New(cfg), localStore: local, dirs: make(map[workDirKey]*workDir)}
 }
 
-// prepareRole implements runner.Config.Receive. It fetches what the shipped role r needs, and checks that the role can
-// start. It returns a factory for the role, and a function that releases the role's working directory.
+// prepareRole is the runner's callback for a shipped role r. It fetches what the role needs, and checks that the role
+// can start. It returns a factory for the role, and a function that releases the role's working directory.
 func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r topology.Role) (runner.Maker, func(), error) {
 	if cmdchain.IsPipeSpec(r.Spec) {
 		return sh.preparePipeRole(ctx, p, r)
@@ -140,14 +142,14 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	}
 	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.loggerFor(sh.Node, p)}
 	// Only a pipeline without an owner is long-running. A command's run leaves no input on disk, and its programs never
-	// change.
+	// change. WholeRun is the function that runs the program of a whole-input role.
 	if p.Owner == "" {
 		env.DataDir, env.WholeRun = sh.cfg.DataDir, sh.latestProgramRunner(p, r)
 	}
 	// Build the role once now, so that a role that cannot start is reported immediately. A stateful role is not built,
 	// because it opens its state only when it really starts. For `mode: whole`, only the program is checked.
 	switch rolePlan.Kind(r.Name) {
-	case plan.KindOperator, plan.KindTotal:
+	case plan.KindOperator, plan.KindTotal: // a stateful step, or the role that adds up an aggregate's partial sums
 	case plan.KindWhole:
 		_, err = assemble.WholeProgramRunner(rolePlan, r.Name, env)
 	default:
@@ -159,6 +161,7 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	}
 	return func(topology.Pipeline, topology.Role) (Role, error) {
 		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
+		// The runner restarts the role when what it derived from the pipeline at start-up (its Premises) changes.
 		role.Premises = assemble.StartupDependencies(rolePlan, r.Name)
 		return role, err
 	}, release, nil
@@ -186,7 +189,7 @@ func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline,
 		return nil, nil, err
 	}
 	// A role without Settings comes from a pipeline that one of weir's own commands built in Go. The sinks of such
-	// pipelines keep the records of each source contiguous.
+	// pipelines keep the records of each source contiguous, which Together declares.
 	mode := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
 	return plan.New(f, mode), release, nil
 }
@@ -215,12 +218,12 @@ func (sh *shipManager) acquireWorkDir(ctx context.Context, key workDirKey) (dir 
 		}
 		sh.mu.Unlock()
 		if last && d.path != "" {
-			d.release()
+			d.unpin()
 		}
 	}
 	if err = wait.Acquire(ctx, d.fetchLock); err == nil {
 		if d.path == "" {
-			d.path, d.release, err = sh.store.Fetch(ctx, key.bundle)
+			d.path, d.unpin, err = sh.store.Fetch(ctx, key.bundle)
 		}
 		dir = d.path
 		<-d.fetchLock
@@ -238,7 +241,7 @@ func (sh *shipManager) acquireWorkDir(ctx context.Context, key workDirKey) (dir 
 func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRole topology.Role) whole.Run {
 	return func(ctx context.Context, stdin, stdout *os.File) error {
 		stored, _ := sh.consensus.State().Pipeline(initial.Name)
-		p := stored.Whole()
+		p := stored.Whole() // includes the roles that an update has removed but that are still draining
 		r, _ := p.Role(initialRole.Name)
 		if r.Spec == "" || r.Kind != initialRole.Kind {
 			p, r = initial, initialRole

@@ -43,12 +43,14 @@ func (sh *shipManager) registerRoutes(t *api.Table) {
 		func(_ context.Context, in *knownFilesRequest) (*api.Answer[api.FileHashes], error) {
 			return api.Reply(api.FileHashes{Hashes: append([]string{}, sh.store.CachedHashes(in.Body.Hashes)...)}, nil)
 		})
+	// AddStream registers a route that may send several responses.
 	api.AddStream(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files", "Upload the files that a pipeline ships", sh.handleUpload)
 }
 
 // handleUpload stores an uploaded bundle, and sends the result once other nodes have a copy too. Until then it sends
 // empty keep-alive responses.
 func (sh *shipManager) handleUpload(ctx context.Context, in *api.Upload, send func(...api.Uploaded) error) error {
+	// Interrupt the reading of the request body if ctx ends first.
 	stop := context.AfterFunc(ctx, in.Stop)
 	hash, release, err := sh.store.Import(ctx, in)
 	if stop(); errors.Is(err, ship.ErrRejected) {
@@ -63,13 +65,14 @@ func (sh *shipManager) handleUpload(ctx context.Context, in *api.Upload, send fu
 		select {
 		case result := <-done:
 			return send(result)
-		case <-time.After(api.TellEvery):
+		case <-time.After(api.TellEvery): // the interval of the API's progress updates
 			_ = send() // if the client has disconnected, ctx is canceled
 		}
 	}
 }
 
-// replicateBundle makes all other nodes with AllowExec fetch and pin a bundle, and reports which of them succeeded.
+// replicateBundle makes all other nodes with AllowExec fetch and pin a bundle. The result lists the nodes that have it,
+// and in Faults an error message for each of the others.
 func (sh *shipManager) replicateBundle(ctx context.Context, hash string) api.Uploaded {
 	out := api.Uploaded{Bundle: hash, Nodes: []string{string(sh.self.ID)}}
 	var mu sync.Mutex
@@ -106,9 +109,9 @@ func (sh *shipManager) handlePinRequest(ctx context.Context, hash string) (struc
 	return struct{}{}, err
 }
 
-// pinBundles protects the bundles of all long-running pipelines, those without an Owner, from cache eviction until ctx
-// is done. A node with AllowExec also fetches missing bundles, even for roles that it does not serve. Each bundle has
-// its own goroutine.
+// pinBundles protects the bundles of all long-running pipelines from cache eviction until ctx is done. A pipeline is
+// long-running if no command's node is its Owner. A node with AllowExec also fetches missing bundles, even for roles
+// that it does not serve. Each bundle has its own goroutine.
 func (sh *shipManager) pinBundles(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
@@ -120,6 +123,7 @@ func (sh *shipManager) pinBundles(ctx context.Context) error {
 				continue
 			}
 			wanted[p.Bundle] = true
+			// Roles that an update has removed still need their old bundle while they drain.
 			for _, r := range p.Leaving.Roles {
 				wanted[r.Bundle] = true
 			}
@@ -149,7 +153,8 @@ func (sh *shipManager) pinBundle(ctx context.Context, hash string) {
 		store = sh.store
 	}
 	for backoff := (wait.Backoff{Min: minPinRetryDelay, Max: maxPinRetryDelay}); ctx.Err() == nil; _ = wait.Sleep(ctx, backoff.Next()) {
-		if !sh.cfg.AllowExec && len(store.CachedHashes([]string{hash})) == 0 { // store.Keep would needlessly create a cache
+		// A node that fetches nothing can pin only what it already has. Pin would needlessly create a cache.
+		if !sh.cfg.AllowExec && len(store.CachedHashes([]string{hash})) == 0 {
 			continue
 		}
 		if release, err := store.Pin(ctx, hash); err == nil {

@@ -30,14 +30,16 @@ func (sh *shipManager) preparePipeRole(ctx context.Context, p topology.Pipeline,
 
 // buildPipeRole builds the role that runs the commands of `weir pipe` on each block, with dir as working directory.
 func (sh *shipManager) buildPipeRole(p topology.Pipeline, r topology.Role, dir string) (Role, error) {
-	work, err := cmdchain.ParsePipeSpec(r.Spec)
+	chain, err := cmdchain.ParsePipeSpec(r.Spec)
 	if err != nil {
 		return Role{}, err
 	}
-	steps, err := work.NewSteps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: sh.warnings.loggerFor(sh.Node, p)})
-	procs := min(cmp.Or(max(work.Procs, 0), platform.AvailableCPUs()), pipefile.MaxCapacity)
+	commands, err := chain.NewSteps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: sh.warnings.loggerFor(sh.Node, p)})
+	// Run the requested number of processes, or else one for each CPU.
+	numProcesses := min(cmp.Or(max(chain.Procs, 0), platform.AvailableCPUs()), pipefile.MaxCapacity)
 	return Role{
-		Name: p.Name + "/" + r.Name, Capacity: procs, Procs: procs,
-		Handler: &cmdchain.Handler{Commands: steps, Spans: work.Spans, RecordMax: p.RecordMax},
+		Name: p.Name + "/" + r.Name, Capacity: numProcesses, Procs: numProcesses,
+		// Spans means that a JSON value may span lines, so a block may end within a value. RecordMax limits a record's size.
+		Handler: &cmdchain.Handler{Commands: commands, Spans: chain.Spans, RecordMax: p.RecordMax},
 	}, err
 }

@@ -50,7 +50,7 @@ type warningLine struct {
 
 // memorySize estimates how many bytes the line occupies in memory.
 func (w warningLine) memorySize() int {
-	size := 100 + len(w.Message)
+	size := 100 + len(w.Message) // 100 is an allowance for the fixed overhead
 	for _, a := range w.Attrs {
 		size += len(a[0]) + len(a[1])
 	}
@@ -70,8 +70,9 @@ type warningsResponse struct {
 	Next  int           `json:"next"`
 }
 
-// loggerFor returns the logger for the shipped roles of p. If p is owned by a command, the logger also copies warnings
-// to the pipeline's buffer. As a side effect, loggerFor discards the buffers of pipelines that no longer exist.
+// loggerFor returns the logger for the shipped roles of p. If p has an Owner, the node of the command that runs it, the
+// logger also copies warnings to the pipeline's buffer. As a side effect, loggerFor discards the buffers of pipelines
+// that no longer exist.
 func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
 	if p.Owner == "" {
 		return n.log
@@ -92,7 +93,7 @@ func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
 	return slog.New(slog.NewMultiHandler(n.log.Handler(), warningHandler{buffer: w.buffers[p.Name]}))
 }
 
-// callHandler returns the handler with which the node self serves the peer call of LogWarnings.
+// callHandler returns the RPC handler that responds to LogWarnings with a single response. self is this node's ID.
 func (w *warningStore) callHandler(self topology.NodeID) peers.Answer {
 	return peers.Once(func(_ context.Context, req warningsRequest) (warningsResponse, error) {
 		w.mu.Lock()
@@ -138,7 +139,8 @@ func (b *warningBuffer) readFrom(seq int) warningsResponse {
 // with an Owner, and writes them to this node's log. They include the stderr of programs. Pass the same cursors map,
 // initially empty, to every call for one pipeline: each line is then logged exactly once.
 func (n *Node) LogWarnings(ctx context.Context, pipeline string, nodes []topology.NodeID, cursors map[topology.NodeID]int) {
-	responses, _ := peers.AskAll[warningsResponse](ctx, n.peers, nodes, "ship/warnings", warningsRequest{pipeline, cursors}, warningsTimeout+n.slack.extraWait())
+	responses, _ := peers.AskAll[warningsResponse](ctx, n.peers, nodes, "ship/warnings",
+		warningsRequest{pipeline, cursors}, warningsTimeout+n.slack.extraWait())
 	log := n.cfg.Log.Handler()
 	for _, id := range slices.Sorted(maps.Keys(responses)) {
 		cursors[id] = responses[id].Next

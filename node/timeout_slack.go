@@ -11,7 +11,8 @@ import (
 const (
 	// slackSampleInterval is how often a node measures its timer delay.
 	slackSampleInterval = 100 * time.Millisecond
-	// idleSlackSampleInterval is used instead while the node is in idle mode and its timers fire on time.
+	// idleSlackSampleInterval is used instead while the node is in idle mode (it has held no records for a while) and its
+	// timers fire on time.
 	idleSlackSampleInterval = 200 * time.Millisecond
 	// normalTimerDelay is how late a timer may fire on a machine that is not overloaded, for example while several nodes
 	// start at the same time.

@@ -68,13 +68,15 @@ func (n *Node) registerHandlers() {
 	n.mux.Handle(mux.KindRaft, withPeerID(n.consensus.HandleRaft))
 	n.mux.Handle(mux.KindWatch, withPeerID(n.consensus.HandleWatch))
 	n.mux.Handle(mux.KindPropose, withPeerID(n.consensus.HandlePropose))
+	// Collect the RPC handlers by call name, starting with the admin component's. peers.Once adapts a function to a
+	// handler with a single response.
 	handlers := n.Answers()
 	maps.Copy(handlers, n.processors.Answers())
 	maps.Copy(handlers, n.rotator.PeerHandlers())
 	handlers[haltCall] = peers.Once(n.runner.Halt)
-	handlers[loadsCall] = peers.Once(n.runner.AnswerLoads)
+	handlers[jobCapacityCall] = peers.Once(n.runner.AnswerLoads)
 	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
-	handlers[flowCall] = peers.Once(n.runner.AnswerFlow)
+	handlers[tapProgressCall] = peers.Once(n.runner.AnswerFlow)
 	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)
 	handlers["ship/warnings"] = n.shipping.warnings.callHandler(n.self.ID)
 	handlers["ship/keep"] = peers.Once(n.shipping.handlePinRequest)
@@ -98,36 +100,37 @@ const (
 )
 
 // isSuspectLeader reports whether jobs are queued and the peer is a leader that has gone silent or was just replaced.
-// The mux lets such a peer miss fewer heartbeats, so its links close at about the time of the election. Otherwise due
-// jobs would be sent to the dead node, and would fill the job tap's window of open jobs.
+// The mux lets such a peer miss fewer heartbeats, so its links close at about the time of the election. Otherwise the
+// job tap would send due jobs to the dead node, where they would use up its limit of unfinished jobs.
 func (n *Node) isSuspectLeader(id topology.NodeID) bool {
 	s := n.consensus.State()
 	if !slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Jobs != nil && p.Jobs.Backlog.Len() > 0 }) {
 		return false
 	}
 	if s.Leader == id {
-		return n.consensus.Age() > leaderSilenceTimeout
+		return n.consensus.Age() > leaderSilenceTimeout // Age is the time since the last contact with a leader
 	}
+	// Recent lists the latest elections, oldest first. Check whether id won the one before the last.
 	last := len(s.Recent) - 1
 	return last > 0 && s.Recent[last-1].Leader == id && time.Since(time.UnixMilli(s.Recent[last].CommittedMS)) < deposedLeaderSuspectPeriod
 }
 
-// loadsCall is the name of the peer call with which a job tap finds out how many jobs a node's roles could start.
-const loadsCall = "jobs/loads"
+// jobCapacityCall is the name of the peer call with which a job tap finds out how many jobs a node's roles could start.
+const jobCapacityCall = "jobs/loads"
 
-// queryLoads sends loadsCall to nodes, and returns the responses that arrive within timeout.
-func (n *Node) queryLoads(ctx context.Context, nodes []topology.NodeID, pipeline string, timeout time.Duration) map[topology.NodeID][]admit.Load {
-	loads, _ := peers.AskAll[[]admit.Load](ctx, n.peers, nodes, loadsCall, pipeline, timeout) // an unresponsive node can start nothing
+// queryJobCapacity sends jobCapacityCall to nodes, and returns the responses that arrive within timeout.
+func (n *Node) queryJobCapacity(ctx context.Context, nodes []topology.NodeID, pipeline string, timeout time.Duration) map[topology.NodeID][]admit.Load {
+	loads, _ := peers.AskAll[[]admit.Load](ctx, n.peers, nodes, jobCapacityCall, pipeline, timeout) // an unresponsive node can start nothing
 	return loads
 }
 
-// flowCall is the name of the peer call with which a windowed aggregate finds out how far a node's taps have read.
-const flowCall = "windows/flow"
+// tapProgressCall is the name of the peer call with which a windowed aggregate finds out how far a node's taps have read.
+const tapProgressCall = "windows/flow"
 
-// queryFlow sends flowCall to others, and returns the responses that arrive within timeout, along with this node's
+// queryTapProgress sends tapProgressCall to others, and returns the responses that arrive within timeout, along with this node's
 // own.
-func (n *Node) queryFlow(ctx context.Context, others []topology.NodeID, pipeline string, timeout time.Duration) map[topology.NodeID]state.Flow {
-	flows, _ := peers.AskAll[state.Flow](ctx, n.peers, others, flowCall, pipeline, timeout) // an unresponsive node's partitions become idle
-	flows[n.self.ID], _ = n.runner.AnswerFlow(ctx, pipeline)                                // never fails
+func (n *Node) queryTapProgress(ctx context.Context, others []topology.NodeID, pipeline string, timeout time.Duration) map[topology.NodeID]state.Flow {
+	flows, _ := peers.AskAll[state.Flow](ctx, n.peers, others, tapProgressCall, pipeline, timeout) // an unresponsive node's partitions become idle
+	flows[n.self.ID], _ = n.runner.AnswerFlow(ctx, pipeline)                                       // never fails
 	return flows
 }

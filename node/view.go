@@ -12,16 +12,18 @@ import (
 // View is a snapshot of what one node knows about its cluster locally. Unlike Status, it requires no calls to other
 // nodes.
 type View struct {
-	Leads    bool            // this node is the leader of Term
-	Leader   topology.NodeID // the leader of Term according to the Raft log; it may have died since
-	Term     uint64
-	Epoch    uint64
-	Quorum   bool // this node has had recent contact with a leader
-	Voters   []topology.NodeID
-	Stands   bool // this node is a voter, or is about to become one
+	Leads  bool            // this node is the leader of Term
+	Leader topology.NodeID // the leader of Term according to the Raft log; it may have died since
+	Term   uint64
+	Epoch  uint64
+	Quorum bool // this node has had recent contact with a leader
+	Voters []topology.NodeID
+	// Stands reports whether this node runs Raft: it is a voter, or is about to become one.
+	Stands   bool
 	Roster   []topology.NodeID
 	Rotation string // the phase of the last secret rotation; "" if there has been none
-	Held     int64  // bytes of records that are not yet acked
+	// Held is the size, in bytes, of the unacked records on this node.
+	Held int64
 
 	Shards []consensus.Shard // which nodes hold the keyed state, for all pipelines
 

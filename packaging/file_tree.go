@@ -81,7 +81,7 @@ func (t fileTree) writeToDir(dir string) error {
 
 // sharedFiles returns the files that are the same for every target: the documentation, and the manual pages and shell
 // completions that the weir binary generates.
-func sharedFiles(weir, work string) (t fileTree, err error) {
+func sharedFiles(weirPath, workDir string) (t fileTree, err error) {
 	t = fileTree{}
 	for _, pattern := range docPatterns {
 		if err := t.addMatching(docDir, repoRoot, pattern); err != nil {
@@ -91,12 +91,12 @@ func sharedFiles(weir, work string) (t fileTree, err error) {
 	for shell, name := range map[string]string{
 		"bash": "share/bash-completion/completions/weir", "zsh": zshDir + "_weir", "fish": "share/fish/vendor_completions.d/weir.fish",
 	} {
-		if t[name], err = runWeir(weir, "completion", shell); err != nil {
+		if t[name], err = runWeir(weirPath, "completion", shell); err != nil {
 			return nil, err
 		}
 	}
-	pages := filepath.Join(work, "man")
-	if _, err := runWeir(weir, "manual", pages); err != nil {
+	pages := filepath.Join(workDir, "man")
+	if _, err := runWeir(weirPath, "manual", pages); err != nil {
 		return nil, err
 	}
 	return t, t.addMatching(manDir, pages, "*.1")

@@ -16,11 +16,12 @@ import (
 )
 
 const (
-	systemdUnitPath = "lib/systemd/system/weir.service"
-	settingsPath    = "etc/default/weir"
+	systemdUnitPath     = "lib/systemd/system/weir.service"
+	environmentFilePath = "etc/default/weir"
 )
 
-// buildArchive returns the release's .tar.gz for one target. It contains the files of t in a top-level directory name.
+// buildArchive returns the release's .tar.gz for one target. It contains the files of t in a top-level directory with
+// the given name.
 func (r *release) buildArchive(name string, t fileTree) ([]byte, error) {
 	content, err := r.buildTar(name+"/", t, nil)
 	if err != nil {
@@ -86,7 +87,7 @@ func (r *release) buildDeb(arch string, t fileTree) ([]byte, error) {
 	info.Scripts = nfpm.Scripts{PostInstall: "postinst", PreRemove: "prerm", PostRemove: "postrm"}
 	for _, name := range t.sortedPaths() {
 		c := &files.Content{Source: filepath.Join(dir, name), Destination: "/" + name, FileInfo: &files.ContentFileInfo{Mode: t.fileMode(name)}}
-		if name == settingsPath {
+		if name == environmentFilePath {
 			c.Type, c.FileInfo.Mode = files.TypeConfig, 0o640 // users may add passwords for their programs to this file
 		}
 		info.Contents = append(info.Contents, c)
@@ -108,6 +109,6 @@ func debianLayout(t fileTree) (debian fileTree, err error) {
 	if debian[systemdUnitPath], err = os.ReadFile("weir.service"); err != nil {
 		return nil, err
 	}
-	debian[settingsPath], err = os.ReadFile("weir.env")
+	debian[environmentFilePath], err = os.ReadFile("weir.env")
 	return debian, err
 }

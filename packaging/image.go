@@ -31,11 +31,11 @@ const (
 )
 
 // buildImageLayout returns the release's container image, as a tar file in the OCI image layout. It holds one
-// multi-architecture image, tagged with the version. linux maps each architecture to the files of its release archive.
-func (r *release) buildImageLayout(linux map[string]fileTree) ([]byte, error) {
+// multi-architecture image, tagged with the version. filesByArch holds the files of each Linux release archive.
+func (r *release) buildImageLayout(filesByArch map[string]fileTree) ([]byte, error) {
 	index := v1.ImageIndex(empty.Index)
-	for _, arch := range slices.Sorted(maps.Keys(linux)) {
-		image, err := r.buildImage(arch, linux[arch])
+	for _, arch := range slices.Sorted(maps.Keys(filesByArch)) {
+		image, err := r.buildImage(arch, filesByArch[arch])
 		if err != nil {
 			return nil, err
 		}

@@ -57,17 +57,17 @@ func run(targets []string) error {
 			return fmt.Errorf("there is no target %s: choose from %s", target, strings.Join(allTargets, ", "))
 		}
 	}
-	work, err := os.MkdirTemp("", "weir-dist")
+	workDir, err := os.MkdirTemp("", "weir-dist")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(work)
-	r, err := newRelease(work)
+	defer os.RemoveAll(workDir)
+	r, err := newRelease(workDir)
 	if err != nil {
 		return err
 	}
 	artifacts := fileTree{}
-	linux := map[string]fileTree{}
+	linuxFiles := map[string]fileTree{}
 	for _, target := range targets {
 		files, err := r.packageTarget(target, artifacts)
 		if err != nil {
@@ -75,11 +75,11 @@ func run(targets []string) error {
 		}
 		arch, isLinux := strings.CutPrefix(target, "linux/")
 		if isLinux {
-			linux[arch] = files
+			linuxFiles[arch] = files
 		}
 	}
-	if len(linux) > 0 {
-		artifacts[fmt.Sprintf("weir_%s_oci.tar", r.version)], err = r.buildImageLayout(linux)
+	if len(linuxFiles) > 0 {
+		artifacts[fmt.Sprintf("weir_%s_oci.tar", r.version)], err = r.buildImageLayout(linuxFiles)
 		if err != nil {
 			return fmt.Errorf("write the image: %w", err)
 		}
@@ -98,17 +98,17 @@ func run(targets []string) error {
 }
 
 // newRelease builds weir for this machine, and runs it to obtain its version, manual pages and shell completions.
-func newRelease(work string) (*release, error) {
+func newRelease(workDir string) (*release, error) {
 	epoch, err := strconv.ParseUint(cmp.Or(os.Getenv("SOURCE_DATE_EPOCH"), defaultSourceDateEpoch), 10, 32)
 	if err != nil {
 		return nil, fmt.Errorf("SOURCE_DATE_EPOCH is no number of seconds: %w", err)
 	}
-	r := &release{modTime: time.Unix(int64(epoch), 0).UTC(), workDir: work}
-	weir, err := r.buildBinary(runtime.GOOS + "/" + runtime.GOARCH)
+	r := &release{modTime: time.Unix(int64(epoch), 0).UTC(), workDir: workDir}
+	weirPath, err := r.buildBinary(runtime.GOOS + "/" + runtime.GOARCH)
 	if err != nil {
 		return nil, err
 	}
-	text, err := runWeir(weir, "version", "--json")
+	text, err := runWeir(weirPath, "version", "--json")
 	if err != nil {
 		return nil, err
 	}
@@ -117,19 +117,19 @@ func newRelease(work string) (*release, error) {
 		return nil, fmt.Errorf("read the version: %w", err)
 	}
 	r.version = v.Version
-	r.shared, err = sharedFiles(weir, work)
+	r.shared, err = sharedFiles(weirPath, workDir)
 	return r, err
 }
 
 // packageTarget builds weir for target, and adds its archive and, on Linux, its Debian package to artifacts. It
 // returns the files of the archive.
 func (r *release) packageTarget(target string, artifacts fileTree) (fileTree, error) {
-	weir, err := r.buildBinary(target)
+	weirPath, err := r.buildBinary(target)
 	if err != nil {
 		return nil, err
 	}
 	files := maps.Clone(r.shared)
-	if files[binaryPath], err = os.ReadFile(weir); err != nil {
+	if files[binaryPath], err = os.ReadFile(weirPath); err != nil {
 		return nil, err
 	}
 	if files[docDir+"copyright"], err = collectLicenses(target); err != nil {
@@ -164,8 +164,8 @@ func runGo(target string, args ...string) ([]byte, error) {
 }
 
 // runWeir runs weir with an empty environment, because environment variables can set its flags.
-func runWeir(weir string, args ...string) ([]byte, error) {
-	cmd := exec.Command(weir, args...)
+func runWeir(weirPath string, args ...string) ([]byte, error) {
+	cmd := exec.Command(weirPath, args...)
 	cmd.Env = []string{}
 	return commandOutput(cmd)
 }

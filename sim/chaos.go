@@ -13,6 +13,9 @@ import (
 
 // This file generates random scenarios for "weir sim --chaos". The result is ordinary scenario text (see Scenario), so
 // a user can read, edit and rerun a seed that has found a bug. All functions are pure.
+//
+// A scenario has statements that set up the cluster, and steps, which inject a fault at a given time. The default graph
+// is source -> work -> sink. draw.Hash and draw.Mix are hash functions, which derive independent choices from one seed.
 
 // Level is the intensity of the faults in a random scenario.
 type Level string
@@ -34,9 +37,9 @@ type chaosProfile struct {
 	maxReordered   float64       // percent of packets
 	hasPauses      bool          // one seed in pauseOdds pauses a role or the pipeline
 	badRecordScale float64       // fraction of records that can never be handled, relative to LevelHigh
-	// severe adds tap restarts, power cuts, full disks, replaced inputs, and the steps of generateOperatorSteps and
-	// generateDegradations.
-	severe bool
+	// hasSevereFaults adds tap restarts, power cuts, full disks, replaced inputs, and the steps of generateOperatorSteps
+	// and generateDegradations.
+	hasSevereFaults bool
 }
 
 var chaosProfiles = map[Level]chaosProfile{
@@ -44,7 +47,7 @@ var chaosProfiles = map[Level]chaosProfile{
 	LevelMedium: {meanInterval: 3 * time.Second, maxDuration: 8 * time.Second, maxLoss: 3, maxJitter: 5 * time.Millisecond,
 		maxDuplicates: 2, maxReordered: 10, hasPauses: true, badRecordScale: 0.3},
 	LevelHigh: {meanInterval: time.Second, maxDuration: 10 * time.Second, maxLoss: 10, maxJitter: 40 * time.Millisecond,
-		maxDuplicates: 10, maxReordered: 25, hasPauses: true, badRecordScale: 1, severe: true},
+		maxDuplicates: 10, maxReordered: 25, hasPauses: true, badRecordScale: 1, hasSevereFaults: true},
 }
 
 // Parameters of random scenarios. A constant named xOdds with the value n means that one seed in n has the feature x.
@@ -53,8 +56,8 @@ const (
 	chaosLength = 40 * time.Second
 	// chaosRate is in records per second. It is a third of what the fewest and slowest workers can handle.
 	chaosRate = 250
-	// largeRecordOdds selects large records and little memory. A stalled sink then fills the send windows within a
-	// few seconds.
+	// largeRecordOdds selects large records and little memory. If a sink stalls, unacked records then fill the senders'
+	// memory within a few seconds.
 	largeRecordOdds = 8
 	// expansionOdds selects, among the seeds with little memory, those in which the role "work" expands small records
 	// into large ones. Their rate is low, so that they run no longer than a seed with large records throughout.
@@ -63,7 +66,8 @@ const (
 	keyedOdds = 4
 	// wholeInputOdds selects a whole-input role (mode: whole). Such a seed also has keys and disks.
 	wholeInputOdds = 8
-	// lossyEdgeOdds selects a lossy edge, among the seeds that have no keys and the default graph.
+	// lossyEdgeOdds selects an edge that drops records instead of applying backpressure, among the seeds that have no keys
+	// and the default graph.
 	lossyEdgeOdds = 4
 	// disklessOdds selects nodes without disks. They restart under new IDs, and there are no dead letters.
 	disklessOdds = 3
@@ -78,8 +82,8 @@ const (
 // Chaos generates the text of a random scenario for a cluster with the given number of nodes. If nodes is 0, the
 // cluster has as many as the generated graph needs. The same arguments always give the same text.
 //
-// Most faults name their victim as "random", and the run chooses it when the fault starts. That lets the run ensure
-// that the cluster never loses a second vote before it has replaced the first.
+// Most faults name their victim as "random", and the run chooses it when the fault starts. A voter that stops without a
+// disk is lost for good, so the run can then spare the other voters until the cluster has replaced it.
 func Chaos(level Level, seed uint64, nodes int) (string, error) {
 	profile, ok := chaosProfiles[level]
 	if !ok {
@@ -107,14 +111,14 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 	fmt.Fprintf(b, "\n%s%s", taps, c.graphText)
 	b.WriteString(profile.generateNetworkFaults(r))
 	faults := slices.Clone(commonFaults)
-	if profile.severe {
+	if profile.hasSevereFaults {
 		faults = append(faults, "restart random tap")
 	}
 	if c.hasDisks {
 		b.WriteString("disks\n")
 		faults = append(faults, durableNodeFaults...)
 	}
-	if profile.severe {
+	if profile.hasSevereFaults {
 		faults = append(faults, storageFaults...)
 	}
 	b.WriteString(profile.generateFaults(r, faults, chaosLength))
@@ -124,13 +128,14 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 		roles := []string{"", " tap", " worker", " sink"}[r.IntN(4)]
 		fmt.Fprintf(b, "at %v pause%s for %v\n", at, roles, randomMillis(r, 500, int(profile.maxDuration/time.Millisecond)))
 	}
-	if profile.severe {
-		operator := generateOperatorSteps(seed, c, hasPause)
-		b.WriteString(operator)
+	if profile.hasSevereFaults {
+		operatorSteps := generateOperatorSteps(seed, c, hasPause)
+		b.WriteString(operatorSteps)
 		b.WriteString(generateDegradations(seed, c))
 		b.WriteString(generateEphemeral(seed, "work", chaosLength))
-		// A replay would legitimately miss the dead letters on the lost disk, so it excludes a reinstall.
-		if c.hasDisks && !strings.Contains(operator, verbReplay) {
+		// A "reinstall" step erases a node's disk. A replay of dead letters would legitimately miss those on that disk, so a
+		// seed has only one of the two steps.
+		if c.hasDisks && !strings.Contains(operatorSteps, verbReplay) {
 			b.WriteString(generateReinstall(seed, chaosLength, "voter", "leader", "worker"))
 		}
 	}
@@ -175,43 +180,44 @@ type generatedCluster struct {
 
 // generateCluster chooses the graph, rate, record size, memory, keys and disks of a seed.
 func generateCluster(seed uint64, nodes int) (c generatedCluster) {
-	chosen := func(feature string, odds uint64) bool { return draw.Mix(seed, draw.Hash(feature))%odds == 0 }
-	whole, keys := chosen("whole", wholeInputOdds), chosen("keys", keyedOdds)
-	c.hasWholeInput, c.hasDisks = whole, whole || !chosen("disks", disklessOdds)
-	if !whole {
-		c.graphText, c.sinkOptions = generateGraph(seed, nodes, c.hasDisks, keys)
+	hasFeature := func(feature string, odds uint64) bool { return draw.Mix(seed, draw.Hash(feature))%odds == 0 }
+	wholeInput, keyed := hasFeature("whole", wholeInputOdds), hasFeature("keys", keyedOdds)
+	c.hasWholeInput, c.hasDisks = wholeInput, wholeInput || !hasFeature("disks", disklessOdds)
+	if !wholeInput {
+		c.graphText, c.sinkOptions = generateGraph(seed, nodes, c.hasDisks, keyed)
 	}
 	rate, size := chaosRate, "2KiB"
 	if c.graphText != "" {
 		rate /= 2
 	}
-	if chosen("large", largeRecordOdds) {
+	if hasFeature("large", largeRecordOdds) {
 		if c.graphText != "" {
 			rate, size = rate/4, "16KiB"
 		}
 		c.header = fmt.Sprintf("size %s\nmemory 1MiB\n", size)
-		if chosen("expands", expansionOdds) {
+		if hasFeature("expands", expansionOdds) {
 			rate, c.header, c.workOptions = chaosRate/10, "memory 1MiB\n", " expands 40KiB"
 		}
 	}
 	c.header += fmt.Sprintf("rate %d\n", rate)
-	if whole {
+	if wholeInput {
 		every := []string{"", " every 5s"}[draw.Mix(seed, draw.Hash("every"))%2]
 		c.header += fmt.Sprintf("graph source -> work -> sort -> sink\nrole sort mode whole%s\n", every)
 	}
-	lossy := !whole && !keys && c.graphText == "" && chosen("lossy", lossyEdgeOdds)
+	lossy := !wholeInput && !keyed && c.graphText == "" && hasFeature("lossy", lossyEdgeOdds)
 	switch {
-	case whole || keys:
+	case wholeInput || keyed:
 		c.header += "keys 50\n"
 	case lossy:
 		c.header += fmt.Sprintf(lossyGraphFormat, []string{"newest", "oldest"}[draw.Mix(seed, draw.Hash("drops"))%2])
 	}
-	c.hasExtraRoles = whole || lossy || c.graphText != ""
+	c.hasExtraRoles = wholeInput || lossy || c.graphText != ""
 	return c
 }
 
-// badRecordOptions lists the role options that make records fail for good or yield two outputs, each with the largest
-// percentage that is generated. Hangs and kills are rare, because each such record stops a node three times or more.
+// badRecordOptions lists the role options that make records fail on every attempt (poisons), block (hangs), crash their
+// node (kills) or yield two outputs (pairs), each with the largest percentage that is generated. Hangs and kills are
+// rare, because each such record stops a node three times or more.
 var badRecordOptions = []struct {
 	option     string
 	maxPercent float64
@@ -220,10 +226,12 @@ var badRecordOptions = []struct {
 // lossyGraphFormat is the graph of a seed with a lossy edge. Its argument is "newest" or "oldest".
 const lossyGraphFormat = "graph source -> work -> sink; source -> some\nlossy %s source -> some\nrole some nodes 1\n"
 
-// tapVariants are the tap configurations from which a seed chooses. The empty string selects the default.
+// tapVariants are the tap configurations from which a seed chooses. The empty string selects the default. A "live" tap
+// cannot read a record again.
 var tapVariants = []string{"", "", "role source nodes 2 partitions 2\n", "role source nodes 2 shared 3\n", "role source live 1\n"}
 
 // commonFaults are the fault templates for all levels. expandFault replaces the placeholders LASTS, PERCENT and TIMES.
+// A "bare" node has no role, "cut" drops the packets between nodes, and a "busy" node asks for records to be retried.
 var commonFaults = []string{
 	"kill random worker for LASTS",
 	"kill random sink for LASTS",
@@ -260,7 +268,8 @@ var commonFaults = []string{
 	"busy random sink for LASTS",
 }
 
-// storageFaults are the fault templates for the disks of sinks and the inputs of taps.
+// storageFaults are the fault templates for the disks of sinks and the inputs of taps. "crash" is a power cut, "full"
+// fills the disk, and "replace" gives a tap a different input.
 var storageFaults = []string{
 	"crash random sink for LASTS",
 	"crash random sink for LASTS",
@@ -311,8 +320,8 @@ const (
 	replayOdds   = 2
 )
 
-// firstRerunAt is when the input of the first pipeline run ends, so that the second run starts at about the same time
-// as the faults.
+// firstRerunAt is the time of the first "rerun" step, which lets the pipeline finish and then runs it again over more
+// input. The step is early, so that the second run starts at about the same time as the faults.
 const firstRerunAt = 3 * time.Second
 
 // generateOperatorSteps returns the steps that involve data directories: reruns, a cluster recovery, replays of dead
@@ -329,8 +338,8 @@ func generateOperatorSteps(seed uint64, c generatedCluster, hasPause bool) strin
 	if r.IntN(rerunOdds) == 0 {
 		fmt.Fprintf(b, "at %v rerun\nat %v rerun\n", firstRerunAt, timeBefore(chaosLength))
 	}
-	// A recovery rolls the log back, and may lose the end of a pause or a graph change. A real operator would repeat
-	// the command; here the combination is avoided.
+	// A recovery from quorum loss continues from the Raft log of one lagging node, and so may lose the end of a pause or a
+	// graph change ("omit"). A real operator would repeat the command; here the combination is avoided.
 	if r.IntN(recoveryOdds) == 0 && !hasPause && !strings.Contains(c.graphText, verbOmit) {
 		logLag := randomMillis(r, 0, 8000)
 		duration := logLag + randomMillis(r, 8000, 12000)

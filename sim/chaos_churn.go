@@ -10,15 +10,15 @@ import (
 )
 
 // This file generates the rare events that a long-lived cluster meets, for random scenarios: machines that disappear,
-// are reinstalled or degrade, failing disks under stateful roles, and cluster recoveries. Each kind of event has its
-// own random source, so the other steps of a seed do not depend on it. All functions return scenario text, and are
-// pure.
+// are reinstalled or degrade, failing disks under stateful roles, and recoveries from quorum loss. Each kind of event
+// has its own random source, derived from the seed and a hash of its name, so the other steps of a seed do not depend
+// on it. All functions return text in the scenario language (see Scenario), and are pure.
 
 // churnOdds says that each kind of event appears in one of this many seeds that can have it.
 const churnOdds = 3
 
 // churnRand returns the random source for one kind of event, and whether the seed has that event.
-func churnRand(seed uint64, kind string) (r *rand.Rand, chosen bool) {
+func churnRand(seed uint64, kind string) (r *rand.Rand, hasEvent bool) {
 	r = rand.New(rand.NewPCG(seed, draw.Hash(kind)))
 	return r, r.IntN(churnOdds) == 0
 }
@@ -28,7 +28,8 @@ func randomFaultTime(r *rand.Rand, end time.Duration) time.Duration {
 	return randomMillis(r, int(chaosWarmup.Milliseconds()), int((end - chaosCooldown).Milliseconds()))
 }
 
-// generateEphemeral makes the given nodes ephemeral, and replaces one of them with a fresh node.
+// generateEphemeral marks the given nodes as ephemeral, which means that they never become voters. It also destroys
+// ("wipes") one of them with its disk, and replaces it with a fresh node.
 func generateEphemeral(seed uint64, nodes string, length time.Duration) string {
 	r, chosen := churnRand(seed, keywordEphemeral)
 	if !chosen {
@@ -38,7 +39,8 @@ func generateEphemeral(seed uint64, nodes string, length time.Duration) string {
 }
 
 // generateReinstall makes one of the given nodes return under its old name with an empty disk. The time is biased
-// towards the end of the run, because the cluster cannot afford to lose another vote afterwards.
+// towards the end of the run, because a reinstalled voter has lost its Raft state, and the quorum may not survive the
+// loss of another.
 func generateReinstall(seed uint64, length time.Duration, nodes ...string) string {
 	r, chosen := churnRand(seed, verbReinstall)
 	if !chosen {
@@ -50,6 +52,7 @@ func generateReinstall(seed uint64, length time.Duration, nodes ...string) strin
 
 // generateStateChurn returns the events for a stateful pipeline, on a cluster in which every node serves every role.
 func generateStateChurn(seed uint64, nodes int) string {
+	// The reinstall hits the node with the primary replica of a shard (its owner), the node with its backup, or the leader.
 	text := generateReinstall(seed, statefulLength, classOwner, classBackup, "leader") + generateOwnerDiskFault(seed) + generateStateRecovery(seed)
 	if nodes > 1 {
 		text += generateEphemeral(seed, nodeName(sharedNodePrefix, nodes), statefulLength)
@@ -67,7 +70,8 @@ func generateOwnerDiskFault(seed uint64) string {
 	return fmt.Sprintf("at %v %s for %v\n", randomFaultTime(r, statefulLength-duration), randomChoice(r, "full random owner", "lag random owner 1m"), duration)
 }
 
-// generateStateRecovery forces a new Raft log to start on a node whose old log may be missing the latest shard moves.
+// generateStateRecovery simulates quorum loss, and "weir cluster recover" on a voter whose Raft log lags by logLag. That
+// log may be missing the latest reassignments of shards to nodes.
 func generateStateRecovery(seed uint64) string {
 	r, chosen := churnRand(seed, verbRecover)
 	if !chosen {
@@ -89,6 +93,7 @@ const (
 // random source, so the other steps of the seed do not depend on them.
 func generateDegradations(seed uint64, c generatedCluster) string {
 	r := rand.New(rand.NewPCG(seed, draw.Hash("sickness")))
+	// "lag" delays each sync of a disk, "break" makes a node fail every record, and "lose" powers off a whole machine.
 	faults := []string{"slow random worker 300x", "lag random sink 15s"}
 	if c.hasDisks { // Only with disks are dead letters stored, the log synced, and votes preserved.
 		faults = append(faults, "break random worker", "lag leader 700ms", "lose random voter")

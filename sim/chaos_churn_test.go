@@ -36,7 +36,7 @@ func TestEphemeralNodesNeverVote(t *testing.T) {
 		t.Errorf("%d nodes, want a fresh one beside the five: %v", res.Nodes, res.Timeline.Faults)
 	}
 	ignoreFlag := func(_ *member, cfg *node.Config) { cfg.Ephemeral = false }
-	res = Run(Config{Scenario: mustParse(t, "ephemeral", text, Shape{}), Seed: 1, plantBug: ignoreFlag})
+	res = Run(Config{Scenario: mustParse(t, "ephemeral", text, Shape{}), Seed: 1, injectBug: ignoreFlag})
 	if !slices.ContainsFunc(res.Violations, func(v check.Violation) bool { return v.Rule == "I26" }) {
 		t.Errorf("violations %v, want I26", res.Violations)
 	}

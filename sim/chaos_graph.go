@@ -9,8 +9,9 @@ import (
 	"weir/sim/draw"
 )
 
-// This file generates graphs with forks, merges and ordered roles for random scenarios (see Chaos). All functions are
-// pure.
+// This file generates graphs with forks, merges and ordered roles for random scenarios (see Chaos). A fork copies each
+// record to several branches, and a merge joins their outputs again. An ordered role receives records in the order in
+// which their tap read them. All functions are pure.
 
 const (
 	// complexGraphOdds says that one of this many seeds has merges, ordered roles, or both.
@@ -26,20 +27,21 @@ type graphGenerator struct {
 	hasDisks      bool     // the nodes can store dead letters
 	rolesLeft     int      // how many roles may still be added
 	nameCounter   int      // workers and merges so far; numbers their names
-	chains        []string // parts of the graph statement, such as "a -> b"
+	graphParts    []string // parts of the graph statement, such as "a -> b"
 	roleLines     []string // the statements that configure the roles
-	omitSteps     []string // the steps that change the graph during the run
+	omitSteps     []string // the "omit" steps, which remove an optional role from the graph for a while
 	allowOptional bool     // branches may have roles that are removed from time to time
 }
 
 // generateGraph returns the statements for the graph of a seed, and for its roles other than "work" and "sink". It also
 // returns the options for "sink". The graph fits on the given number of nodes. Most seeds keep the default graph, and
 // both results are then empty.
-func generateGraph(seed uint64, nodes int, disks, keys bool) (text, sinkOptions string) {
+func generateGraph(seed uint64, nodes int, hasDisks, hasKeys bool) (text, sinkOptions string) {
+	// Hashing the seed with a label makes this choice independent of the seed's other choices.
 	if draw.Mix(seed, draw.Hash("graph"))%complexGraphOdds != 0 {
 		return "", ""
 	}
-	g := &graphGenerator{Rand: rand.New(rand.NewPCG(seed, draw.Hash("graph"))), hasDisks: disks}
+	g := &graphGenerator{Rand: rand.New(rand.NewPCG(seed, draw.Hash("graph"))), hasDisks: hasDisks}
 	g.rolesLeft = min(nodes, maxGeneratedRoles) - 2 // two are reserved for source and sink
 	g.allowOptional = g.IntN(3) > 0
 	sinkOptions = " nodes 1"
@@ -54,15 +56,15 @@ func generateGraph(seed uint64, nodes int, disks, keys bool) (text, sinkOptions 
 	if g.nameCounter == 0 {
 		last = g.addWorker(last)
 	}
-	g.chains = append(g.chains, g.maybeAddOrdered(last)+" -> sink")
+	g.graphParts = append(g.graphParts, g.maybeAddOrdered(last)+" -> sink")
 	if g.rolesLeft > 0 && g.IntN(3) == 0 {
-		g.chains = append(g.chains, "work -> log")
+		g.graphParts = append(g.graphParts, "work -> log")
 		g.roleLines = append(g.roleLines, "role log nodes 1")
-		if !keys && g.IntN(2) == 0 {
+		if !hasKeys && g.IntN(2) == 0 {
 			g.roleLines = append(g.roleLines, "lossy "+[]string{"newest", "oldest"}[g.IntN(2)]+" work -> log")
 		}
 	}
-	return "graph " + strings.Join(g.chains, "; ") + "\n" + strings.Join(slices.Concat(g.roleLines, g.omitSteps, []string{""}), "\n"), sinkOptions
+	return "graph " + strings.Join(g.graphParts, "; ") + "\n" + strings.Join(slices.Concat(g.roleLines, g.omitSteps, []string{""}), "\n"), sinkOptions
 }
 
 // addMerges appends zero or more consecutive fork-and-merge sections after the role from. It returns the last merge,
@@ -77,17 +79,20 @@ func (g *graphGenerator) addMerges(from string) string {
 				branchEnds = append(branchEnds, extra)
 			}
 			first := g.maybeAddOptional(from, 8)
-			g.rolesLeft++ // this branch's worker was reserved above, and addWorker subtracts it again
+			// This branch's worker was reserved above, and addWorker subtracts it again.
+			g.rolesLeft++
 			branchEnds = append(branchEnds, g.maybeAddOptional(g.addMerges(g.addWorker(first)), 8))
 		}
 		g.nameCounter++
 		from = fmt.Sprintf("join%d", g.nameCounter)
-		g.chains = append(g.chains, strings.Join(branchEnds, ", ")+" -> "+from)
+		g.graphParts = append(g.graphParts, strings.Join(branchEnds, ", ")+" -> "+from)
+		// A merge of "any" tolerates missing branches. One of "all" makes a dead letter instead, which needs disks.
 		mode := "any"
 		if g.hasDisks && g.IntN(4) > 0 {
 			mode = "all"
 		}
-		g.roleLines = append(g.roleLines, fmt.Sprintf("role %s merges %s takes %v capacity 64 fails %.1f%%", from, mode, randomMillis(g.Rand, 1, 20), g.Float64()))
+		g.roleLines = append(g.roleLines, fmt.Sprintf("role %s merges %s takes %v capacity 64 fails %.1f%%",
+			from, mode, randomMillis(g.Rand, 1, 20), g.Float64()))
 	}
 	return from
 }
@@ -117,7 +122,7 @@ func (g *graphGenerator) maybeAddOptional(from string, odds int) string {
 func (g *graphGenerator) appendRole(from, kind, options string) string {
 	g.rolesLeft--
 	name := fmt.Sprintf("%s%d", kind, len(g.roleLines)+1)
-	g.chains, g.roleLines = append(g.chains, from+" -> "+name), append(g.roleLines, "role "+name+" "+options)
+	g.graphParts, g.roleLines = append(g.graphParts, from+" -> "+name), append(g.roleLines, "role "+name+" "+options)
 	return name
 }
 
@@ -132,12 +137,14 @@ func (g *graphGenerator) addWorker(from string) (name string) {
 		if g.IntN(4) == 0 {
 			takes = randomMillis(g.Rand, 100, 300) // much slower than the others
 		}
+		// The percentages are of records that fail a few times, that yield two outputs, and that yield none. "poisons" adds
+		// records that always fail.
 		line := fmt.Sprintf("role %s takes %v capacity 64 fails %.1f%% pairs %.1f%% drops %.1f%%", name, takes, g.Float64(), 5*g.Float64(), g.Float64())
 		if g.hasDisks {
 			line += fmt.Sprintf(" poisons %.2f%%", 0.2*g.Float64())
 		}
 		g.roleLines = append(g.roleLines, line)
 	}
-	g.chains = append(g.chains, from+" -> "+name)
+	g.graphParts = append(g.graphParts, from+" -> "+name)
 	return name
 }

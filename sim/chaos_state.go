@@ -23,7 +23,7 @@ const (
 	statefulLength = 22 * time.Second
 	// statefulRate is in lines per second. Each tap then sends a block of a few lines five times a second.
 	statefulRate = 60
-	// wipesPerRun is how many nodes a seed at LevelHigh loses for good, if the cluster can afford it.
+	// wipesPerRun is how many nodes a seed at LevelHigh destroys together with their disks, if the cluster can afford it.
 	wipesPerRun = 3
 	// firstEventTime is the event time of the first input lines, in seconds since 1970.
 	firstEventTime = 1_700_000_000
@@ -31,7 +31,8 @@ const (
 	aggregateFunctions = "{hits: count, ms: sum(.ms), users: distinct(.user), p95: 'quantile(0.95; .ms)', slowest: 'top(2; .ms; .id)', ids: collect(.id)}"
 )
 
-// statefulFaults are the fault templates for a cluster in which every node serves every role. See expandFault.
+// statefulFaults are the fault templates for a cluster in which every node serves every role. "owner" and "backup" are
+// the nodes with the primary and the second replica of a shard. expandFault replaces LASTS by a duration.
 var statefulFaults = []string{
 	"kill random owner for LASTS",
 	"kill random backup for LASTS",
@@ -61,8 +62,9 @@ var statefulFaults = []string{
 	"full random owner for LASTS",
 }
 
-// StatefulShape generates a pipeline and its input from a seed. The pipeline has a windowed aggregate over unbounded
-// input, and often also a dedupe step and a sharded aggregate.
+// StatefulShape generates a pipeline and its input from a seed, and returns them as a Shape, which overrides the graph
+// and roles of a scenario. The pipeline has a windowed aggregate over unbounded input, and often also a dedupe step and
+// a sharded aggregate.
 func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
 	r := rand.New(rand.NewPCG(seed, draw.Hash("pipeline")))
 	text := generatePipeline(r)
@@ -70,6 +72,7 @@ func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
 	if err != nil {
 		return Shape{}, fmt.Errorf("the pipeline of seed %d: %w", seed, err)
 	}
+	// With Exact, only data loss can excuse a difference from the reference run.
 	opt := simmodel.Options{Samples: make(map[string][]simmodel.Sample), Exact: true}
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if f.Roles[name].Tap != nil {
@@ -80,6 +83,7 @@ func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
 	if err != nil {
 		return Shape{}, fmt.Errorf("the pipeline of seed %d: %w", seed, err)
 	}
+	// The pipeline's own steps run, rather than synthetic workers.
 	shape := RealShape(p)
 	shape.generatedYAML = text
 	shape.About = []string{"real: the steps that each seed draws", "modelled: taps that resume, and a sink that drops duplicates"}
@@ -104,7 +108,8 @@ func generatePipeline(r *rand.Rand) string {
 		graph = append(graph, upstream+" -> fresh"+randomChoice(r, "", "; fresh.duplicate -> out"))
 		upstream = "fresh"
 	}
-	addRole("perurl", fmt.Sprintf("aggregate: {by: {url: .url}, window: {%s, time: .time, late: 1s}, into: %s}", randomChoice(r, windows...), aggregateFunctions))
+	addRole("perurl", fmt.Sprintf("aggregate: {by: {url: .url}, window: {%s, time: .time, late: 1s}, into: %s}",
+		randomChoice(r, windows...), aggregateFunctions))
 	graph = append(graph, upstream+" -> perurl -> out"+randomChoice(r, "", "; perurl.late -> out"))
 	if r.IntN(3) == 0 {
 		addRole("busiest", "aggregate: {window: {size: 4s, time: .window_end}, into: {url: 'max_by(.hits; .url)', hits: sum(.hits)}}")
@@ -148,6 +153,7 @@ func ChaosFor(level Level, seed uint64, shape Shape) (string, error) {
 		return "", err
 	}
 	r, profile := rand.New(rand.NewPCG(seed, draw.Hash("state"))), chaosProfiles[level]
+	// Rewrite the scenario, which assumes its own graph, for the roles of shape.
 	text, length := Fit(text, shape), chaosLength
 	nodes := 0
 	if shape.generatedYAML != "" {
@@ -156,11 +162,13 @@ func ChaosFor(level Level, seed uint64, shape Shape) (string, error) {
 		text = fmt.Sprintf("about chaos %s for steps with state, drawn from seed %d\n%s", level, seed, generateStatefulScenario(r, profile, shape, nodes))
 		length = statefulLength
 	}
-	// Wipes exclude a recovery, which needs the voters that it has killed to return.
-	if profile.severe && shape.Real != nil && slices.ContainsFunc(shape.Graph.Roles(), shape.Real.Copied) && !strings.Contains(text, " "+verbRecover+" ") {
+	// Wipe nodes only if some role's state is replicated (Copied). Skip that if the scenario has a "recover" step, which
+	// kills all voters but one and needs them to return.
+	if profile.hasSevereFaults && shape.Real != nil && slices.ContainsFunc(shape.Graph.Roles(), shape.Real.Copied) &&
+		!strings.Contains(text, " "+verbRecover+" ") {
 		text += generateWipes(r, length)
 	}
-	if profile.severe && shape.generatedYAML != "" {
+	if profile.hasSevereFaults && shape.generatedYAML != "" {
 		text += generateStateChurn(seed, nodes)
 	}
 	return text, nil
@@ -184,7 +192,7 @@ func generateStatefulScenario(r *rand.Rand, profile chaosProfile, shape Shape, n
 	return b.String()
 }
 
-// generateWipes returns wipesPerRun steps that destroy a node, one in each of as many equal periods of the run.
+// generateWipes divides the run into wipesPerRun equal periods, and returns for each a step that destroys a node.
 func generateWipes(r *rand.Rand, length time.Duration) (text string) {
 	period := (length - chaosWarmup - chaosCooldown) / wipesPerRun
 	for i := range time.Duration(wipesPerRun) {

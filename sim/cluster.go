@@ -41,13 +41,13 @@ const (
 type simCluster struct {
 	seed         uint64
 	net          *fault.Network
-	workload     *load.Workload
-	modelRun     *simmodel.Run // creates a pipeline file's real roles in place of workload; nil if the work is synthetic
+	workload     *load.Workload // generates synthetic records, and the roles that handle them
+	modelRun     *simmodel.Run  // creates a pipeline file's real roles in place of workload; nil if the work is synthetic
 	history      *check.History
 	log          *slog.Logger
 	secret       []byte                      // the secret that a new node is given
 	targetSecret []byte                      // the secret requested by the latest "rotate" step; nil if there was none
-	plantBug     func(*member, *node.Config) // see Config.plantBug
+	injectBug    func(*member, *node.Config) // set by tests: edits a node's config to inject a bug that the checks must find
 	pipeline     topology.Pipeline
 	dataRoot     string // parent of the nodes' data directories; empty if they have none
 	machines     int    // number of machines that the nodes share; 0 if each has its own
@@ -63,23 +63,23 @@ type simCluster struct {
 // member is a node as a scenario sees it: a name, an address and a disk, which outlive restarts. Each start of the
 // node's process is a new incarnation.
 type member struct {
-	name           string
-	roles          []string
-	addr           netip.AddrPort
-	machine        int    // numbered from 1
-	secret         []byte // the secret that the node is started with
-	startCount     int
-	moveCount      int            // address changes so far
-	current        *incarnation   // the running incarnation; nil if the member is down or draining
-	latest         *incarnation   // the most recently started incarnation, which may have stopped
-	draining       *incarnation   // the incarnation that was told to drain, if any
-	startBlockers  int            // number of active steps that keep the member down
-	startPending   bool           // the member must start when startBlockers reaches 0
-	wiped          bool           // the member is lost for good, and another one takes over its roles
-	drainSettledAt time.Duration  // when the last drain can no longer affect the set of voters
-	goroutines     sync.WaitGroup // those of all incarnations, and of the API calls to them
-	disk           *fault.Disk
-	sinkFiles      []string // paths on disk that the member's sinks write
+	name              string
+	roles             []string
+	addr              netip.AddrPort
+	machine           int    // numbered from 1
+	secret            []byte // the secret that the node is started with
+	startCount        int
+	moveCount         int            // address changes so far
+	current           *incarnation   // the running incarnation; nil if the member is down or draining
+	latest            *incarnation   // the most recently started incarnation, which may have stopped
+	draining          *incarnation   // the incarnation that was told to drain, if any
+	startBlockers     int            // number of scenario steps in progress that keep the member down
+	startPending      bool           // the member must start when startBlockers reaches 0
+	wiped             bool           // the member is lost for good, and another one takes over its roles
+	drainEffectsEndAt time.Duration  // when the last drain can no longer affect the set of voters
+	goroutines        sync.WaitGroup // those of all incarnations, and of the API calls to them
+	disk              *fault.Disk
+	sinkFiles         []string // paths on disk that the member's sinks write
 
 	dirName   string // name of the data directory; differs from that of a wiped member with the same name
 	ephemeral bool
@@ -91,10 +91,10 @@ type incarnation struct {
 	id           topology.NodeID
 	node         *node.Node
 	port         *fault.Port
-	mount        *fault.Mount
+	mount        *fault.Mount    // the process's access to the member's disk; revoked when it is killed
 	ctx          context.Context // for API calls to the node; canceled by stop
 	stop         context.CancelCauseFunc
-	paces        map[string]*load.Pace // by role: the controls that stall, slow down or break its work
+	workFaults   map[string]*load.Pace // by role: the controls that stall, slow down or break its work
 	done         chan struct{}         // closed when the node's Run has returned
 	freezeCount  int                   // number of active freeze steps
 	forceStopped atomic.Bool           // the node was killed while it was draining
@@ -105,7 +105,7 @@ type incarnation struct {
 // newSimCluster creates a member for each node of the scenario. It starts none of them.
 func newSimCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workload, h *check.History) *simCluster {
 	seed := cfg.Seed
-	c := &simCluster{seed: seed, net: net, workload: work, history: h, log: cfg.Log, plantBug: cfg.plantBug, pipeline: work.Pipeline()}
+	c := &simCluster{seed: seed, net: net, workload: work, history: h, log: cfg.Log, injectBug: cfg.injectBug, pipeline: work.Pipeline()}
 	c.secret = secretFromSeed(seed)
 	c.machines = s.Machines
 	for _, name := range s.allNames() {
@@ -118,7 +118,7 @@ func newSimCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workl
 	return c
 }
 
-// secretFromSeed derives a cluster secret from a seed.
+// secretFromSeed derives a cluster secret by hashing a seed.
 func secretFromSeed(seed uint64) (secret []byte) {
 	for i := range uint64(4) { // 32 bytes
 		secret = binary.LittleEndian.AppendUint64(secret, draw.Mix(seed, i))
@@ -188,7 +188,8 @@ func (c *simCluster) startNode(m *member) error {
 			}
 		}
 	}
-	paces, mount := make(map[string]*load.Pace), m.disk.Mount()
+	workFaults, mount := make(map[string]*load.Pace), m.disk.Mount()
+	// Expose the Raft log and the shard store, which use real files, to the faults of the simulated disk.
 	if c.dataRoot != "" {
 		cfg.Hooks.Log.Disk = mount.AwaitSync
 		cfg.Hooks.Commit = mount.Commit
@@ -198,36 +199,38 @@ func (c *simCluster) startNode(m *member) error {
 		cfg.Hooks.Machine = nodeName("machine", m.machine)
 	}
 	for _, name := range m.roles {
-		paces[name] = load.NewPace()
+		workFaults[name] = load.NewPace()
 		if c.modelRun != nil {
 			continue
 		}
 		number := 1 + slices.Index(c.nodesByRole()[name], m.name)
 		cfg.Tags = append(cfg.Tags, c.workload.Tags(name, nodeName(name, number))...)
-		role, err := c.workload.Role(name, id, mount, cfg.DataDir, paces[name])
+		role, err := c.workload.Role(name, id, mount, cfg.DataDir, workFaults[name])
 		if err != nil {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
 		cfg.Roles = append(cfg.Roles, role)
-		if store := load.StoreOf(name, id); role.Sink != nil && role.Tap == nil && !slices.Contains(m.sinkFiles, store) {
-			m.sinkFiles = append(m.sinkFiles, store)
+		if sinkFile := load.StoreOf(name, id); role.Sink != nil && role.Tap == nil && !slices.Contains(m.sinkFiles, sinkFile) {
+			m.sinkFiles = append(m.sinkFiles, sinkFile)
 		}
 	}
 	if c.modelRun != nil {
-		if err := c.modelRun.Equip(&cfg, paces, mount); err != nil {
+		// Add the pipeline's real roles to cfg.
+		if err := c.modelRun.Equip(&cfg, workFaults, mount); err != nil {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
 	}
-	if c.plantBug != nil {
-		c.plantBug(m, &cfg)
+	if c.injectBug != nil {
+		c.injectBug(m, &cfg)
 	}
 	n, err := node.New(cfg)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", id, err)
 	}
 	ctx, stop := context.WithCancelCause(context.Background()) // canceled by close at the latest
-	inc := &incarnation{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, paces: paces, mount: mount, done: make(chan struct{})}
+	inc := &incarnation{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, workFaults: workFaults, mount: mount, done: make(chan struct{})}
 	m.current, m.latest = inc, inc
+	// N is an event's numeric argument: here, which start of the member this is.
 	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.startCount)})
 	m.goroutines.Go(func() { // stopped by stop; joined by close
 		defer close(inc.done)
@@ -267,8 +270,10 @@ func (c *simCluster) kill(m *member) {
 	inc := m.current
 	m.current = nil
 	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
+	// Cut off the network, the disk and the modelled taps and sinks first, so that the node cannot clean up.
 	inc.port.Crash()
 	inc.mount.End()
+	// The last argument says that the node was killed.
 	c.modelRun.End(inc.mount, true)
 	inc.stop(node.ErrKilled)
 }
@@ -281,7 +286,7 @@ func (c *simCluster) drain(m *member) {
 	m.goroutines.Go(func() { // returns when the node has exited
 		<-inc.done
 		if !inc.forceStopped.Load() {
-			c.modelRun.End(inc.mount, false)
+			c.modelRun.End(inc.mount, false) // false: the node was not killed
 			c.history.Add(check.Event{Kind: check.EventStopped, Node: inc.id})
 		}
 	})
@@ -293,7 +298,7 @@ func (c *simCluster) forceStop(m *member) {
 	if inc == nil {
 		return
 	}
-	m.draining, m.drainSettledAt = nil, c.net.Now()+drainSettleDelay
+	m.draining, m.drainEffectsEndAt = nil, c.net.Now()+maxVoterRemovalDelay
 	if wait.Poll(inc.done) {
 		return
 	}
@@ -301,16 +306,16 @@ func (c *simCluster) forceStop(m *member) {
 	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
 	inc.port.Crash()
 	inc.mount.End()
-	c.modelRun.End(inc.mount, true)
-	_ = inc.port.Close() // never fails; a draining node exits when it loses its socket
+	c.modelRun.End(inc.mount, true) // true: the node was killed
+	_ = inc.port.Close()            // never fails; a draining node exits when it loses its socket
 }
 
 // freeze suspends a node's packets and work, until each call has been matched by a call to thaw.
 func (c *simCluster) freeze(inc *incarnation) {
 	if inc.freezeCount++; inc.freezeCount == 1 {
 		inc.port.Freeze()
-		for _, pace := range inc.paces {
-			pace.Hold()
+		for _, faults := range inc.workFaults {
+			faults.Hold()
 		}
 		c.history.Add(check.Event{Kind: check.EventFrozen, Node: inc.id})
 	}
@@ -320,14 +325,15 @@ func (c *simCluster) freeze(inc *incarnation) {
 func (c *simCluster) thaw(inc *incarnation) {
 	if inc.freezeCount--; inc.freezeCount == 0 {
 		c.history.Add(check.Event{Kind: check.EventThawed, Node: inc.id})
-		for _, pace := range inc.paces {
-			pace.Release()
+		for _, faults := range inc.workFaults {
+			faults.Release()
 		}
 		inc.port.Thaw()
 	}
 }
 
-// recordSinkFiles simulates a power cut on all disks, and then adds what is left of the sinks' files to the history.
+// recordSinkFiles simulates a power cut on all disks (Disk.Cut). It then reads the sinks' files, and adds an event to the
+// history for each record that has survived (Workload.Stored).
 func (c *simCluster) recordSinkFiles() error {
 	for _, m := range c.members {
 		if m.current != nil {
@@ -356,7 +362,7 @@ func (c *simCluster) close() {
 	}
 }
 
-// nodesByRole returns the names of the members of each role. Members without a role are listed under bareName.
+// nodesByRole returns the names of the members of each role. Members without a role are listed under "bare".
 func (c *simCluster) nodesByRole() map[string][]string {
 	nodes := make(map[string][]string)
 	for _, m := range c.members {
@@ -375,7 +381,8 @@ func (c *simCluster) runningMembers() []*member {
 	return slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.current == nil })
 }
 
-// heldRecordEvents returns a history event for each running node that still holds records in its send windows.
+// heldRecordEvents returns a history event (EventLeft) for each running node that still holds unacked records, with
+// their size in bytes.
 func (c *simCluster) heldRecordEvents() (events []check.Event) {
 	for _, m := range c.runningMembers() {
 		if held := m.current.node.View().Held; held > 0 {
@@ -412,10 +419,10 @@ func (c *simCluster) voters() (running []*member, total int) {
 	return running, len(best.Voters)
 }
 
-// canLoseVote reports whether the cluster survives the removal of m's node. A node without a disk loses its vote when
-// it stops. That is safe if the node neither is a voter nor is about to become one, or if there are at least three
-// voters, all of them are running, and no node is draining.
-func (c *simCluster) canLoseVote(m *member) bool {
+// canStopSafely reports whether the Raft quorum survives if m's node stops. A node without a disk then ceases to be a
+// voter for good. That is safe if the node neither is a voter nor is about to become one (View.Stands), or if there are
+// at least three voters, all of them are running, and no node is draining.
+func (c *simCluster) canStopSafely(m *member) bool {
 	if c.dataRoot != "" {
 		return true
 	}

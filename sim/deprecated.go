@@ -13,8 +13,8 @@ type (
 	EventKind = check.EventKind
 	Expect    = check.Expect
 	History   = check.History
-	Life      = check.Life
-	LifeID    = check.LifeID
+	Life      = check.Life   // one lifetime of a link, from its opening to its close
+	LifeID    = check.LifeID // identifies such a lifetime
 	LinkSeen  = check.LinkSeen
 	StateSeen = check.StateSeen
 	Violation = check.Violation

@@ -15,11 +15,12 @@ import (
 	"weir/sim/load"
 )
 
-// scenarioDriver executes the steps of a scenario against a simCluster.
+// scenarioDriver executes the steps of a scenario against a simCluster. A step has a start time, a verb such as "kill",
+// and groups of target nodes; the verb constants describe each one. A member is a node across all its restarts.
 //
-// It is a single-threaded event loop over a queue of timed tasks. Starting a step injects its fault, and queues a task
-// that undoes the fault. Periodic work, such as sampling or retrying an API call, queues itself again until finished is
-// set, and the loop ends when the queue is empty. All times are offsets from the start of the run.
+// The driver is a single-threaded event loop over a queue of timed tasks. Starting a step injects its fault, and queues
+// a task that undoes the fault. Periodic work, such as sampling or retrying an API call, queues itself again until
+// finished is set, and the loop ends when the queue is empty. All times are offsets from the start of the run.
 //
 // Only the goroutine of simRun.run may use a scenarioDriver, except for its atomic field.
 type scenarioDriver struct {
@@ -31,10 +32,10 @@ type scenarioDriver struct {
 	lastUnackedAt   time.Duration              // when the run was last seen with unacked records; 0 before the first check
 	finished        bool                       // periodic tasks stop queueing themselves
 	rerunPending    bool                       // a "rerun" step is waiting for the current pipeline run to end
-	requests        map[string]*pendingRequest // by subject: the API requests that have not succeeded yet
+	requests        map[string]*pendingRequest // the admin commands that have not succeeded yet, by what they change
 	omitted         map[string]bool            // the roles that "omit" steps have currently removed from the graph
-	maybePaused     bool                       // the cluster may have the whole pipeline paused
-	lostShardChange bool                       // a recovery has rolled the log back to before a change of a shard
+	maybePaused     bool                       // a pause of the whole pipeline was requested, and no resume has succeeded since
+	lostShardChange bool                       // a recovery from quorum loss has rolled the Raft log back to before a change of a shard
 	activeReplays   atomic.Int64               // dead-letter replays in progress
 
 	timeline *Timeline
@@ -99,6 +100,7 @@ func (d *scenarioDriver) queueScenario() {
 			continue
 		}
 		d.runAt(at, func() error { return d.cluster.startNode(m) })
+		// Stagger the starts by a fraction of maxStartInterval that is derived from the seed.
 		at += time.Duration(draw.Unit(draw.Mix(d.cluster.seed, draw.Hash(m.name))) * float64(maxStartInterval))
 	}
 	for i, st := range d.scenario.steps {
@@ -109,11 +111,11 @@ func (d *scenarioDriver) queueScenario() {
 // startStep starts st, which is step i of the scenario, and queues the task that undoes it.
 func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	groups := d.resolveGroups(i, st)
-	var first []*member
+	var targets []*member
 	if len(groups) > 0 {
-		first = groups[0]
+		targets = groups[0]
 	}
-	if len(first) == 0 && st.action.groups != nil {
+	if len(targets) == 0 && st.action.groups != nil {
 		if !d.postponeWipe(i, st) {
 			d.addToTimeline(st, ": there is no such node now", true)
 		}
@@ -130,30 +132,30 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	var undo func() error
 	switch st.action.verb {
 	case verbKill, verbDrain, verbRestart, verbCrash, verbMove:
-		undo, end = d.stopNodes(st, first, end)
-	case verbLose:
-		groups[0] = d.cluster.colocatedMembers(first)
+		undo, end = d.stopNodes(st, targets, end)
+	case verbLose: // a power cut for all nodes on the targets' machines
+		groups[0] = d.cluster.colocatedMembers(targets)
 		undo, end = d.stopNodes(st, groups[0], end)
 	case verbWipe, verbReinstall:
-		undo, end = d.startWipe(st, first)
+		undo, end = d.startWipe(st, targets)
 	case verbExpect: // Nothing to inject: the checks get the expectation from the scenario.
 		undo = func() error { return nil }
 	case verbAdd:
 		d.addNodes(st)
-	case verbReplace:
-		for _, m := range first {
+	case verbReplace: // the taps find a different input at their next start
+		for _, m := range targets {
 			for _, role := range m.roles {
 				d.cluster.workload.Replace(role, m.name)
 			}
 		}
 	case verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag:
-		undo = d.degradeNodes(st, first)
+		undo = d.degradeNodes(st, targets)
 	case verbOmit:
 		undo = d.startOmit(st)
 	case verbPause:
 		undo = d.startPause(st)
 	case verbRecover:
-		undo = d.startRecovery(st, first[0])
+		undo = d.startRecovery(st, targets[0])
 	case verbRotate:
 		d.startRotation(i, st)
 	case verbReplay:
@@ -176,6 +178,7 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 // end time is set later.
 func (d *scenarioDriver) addToTimeline(st scenarioStep, suffix string, instant bool) (row int) {
 	text, _, _ := strings.Cut(st.text, " for ") // the bar in the timeline shows the duration
+	// To stays -1 until the step ends.
 	span := Span{Step: st.text, Text: text + suffix, From: d.net.Now(), To: -1}
 	if instant {
 		span.To = span.From
@@ -194,7 +197,7 @@ func (d *scenarioDriver) stopNodes(st scenarioStep, members []*member, end time.
 		}
 		d.cluster.kill(m)
 		if st.action.verb == verbCrash || st.action.verb == verbLose {
-			m.disk.Cut()
+			m.disk.Cut() // a power cut: unsynced writes may be lost
 		}
 	}
 	switch {
@@ -254,23 +257,23 @@ func (d *scenarioDriver) addNodes(st scenarioStep) {
 }
 
 // startNetworkFault imposes the network fault that st describes on the given groups of members.
-func (d *scenarioDriver) startNetworkFault(st scenarioStep, sides [][]*member) (undo func() error) {
+func (d *scenarioDriver) startNetworkFault(st scenarioStep, groups [][]*member) (undo func() error) {
 	a := st.action
 	scope := fault.Scope{Both: a.bidirectional}
-	if len(sides) > 0 {
-		scope.From = memberNames(sides[0])
+	if len(groups) > 0 {
+		scope.From = memberNames(groups[0])
 	}
-	if len(sides) > 1 {
-		scope.To = memberNames(sides[1])
+	if len(groups) > 1 {
+		scope.To = memberNames(groups[1])
 	}
 	var f fault.Fault
 	switch a.verb {
 	case verbPartition:
-		groups := make([][]string, len(sides))
-		for i, side := range sides {
-			groups[i] = memberNames(side)
+		groupNames := make([][]string, len(groups))
+		for i, group := range groups {
+			groupNames[i] = memberNames(group)
 		}
-		f, scope = fault.NewPartition(groups), fault.Scope{}
+		f, scope = fault.NewPartition(groupNames), fault.Scope{}
 	case verbCut:
 		f = fault.Cut{}
 	case verbLoss:
@@ -289,10 +292,10 @@ func (d *scenarioDriver) startNetworkFault(st scenarioStep, sides [][]*member) (
 	case verbMTU:
 		f = fault.MTU{Bytes: a.bytes}
 	}
-	lift := d.net.Impose(f, scope)
+	endFault := d.net.Impose(f, scope)
 	d.cluster.history.Add(check.Event{Kind: check.EventFaultBegin, Text: st.text})
 	return func() error {
-		lift()
+		endFault()
 		d.cluster.history.Add(check.Event{Kind: check.EventFaultEnd, Text: st.text})
 		return nil
 	}
@@ -300,11 +303,11 @@ func (d *scenarioDriver) startNetworkFault(st scenarioStep, sides [][]*member) (
 
 // resolveGroups returns the members that step i targets, with one list for each group of targets. No member is in more
 // than one group by name or class.
-func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (sides [][]*member) {
+func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (groups [][]*member) {
 	var rest []int // indexes of the groups with the target "rest": all members that no target selects
 	named := make(map[*member]bool)
 	for k, g := range st.action.groups {
-		var side []*member
+		var group []*member
 		for j, t := range g {
 			if t.word == "rest" {
 				rest = append(rest, k)
@@ -313,29 +316,29 @@ func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (sides [][]*membe
 			for _, m := range d.resolveTarget(st, t, draw.Mix(draw.Mix(d.cluster.seed, uint64(i)), uint64(j))) {
 				if !named[m] {
 					named[m] = true
-					side = append(side, m)
+					group = append(group, m)
 				}
 			}
 		}
-		sides = append(sides, side)
+		groups = append(groups, group)
 	}
 	for _, k := range rest {
 		for _, m := range d.cluster.members {
 			if !named[m] && !m.wiped {
-				sides[k] = append(sides[k], m)
+				groups[k] = append(groups[k], m)
 			}
 		}
 	}
-	return sides
+	return groups
 }
 
 // resolveTarget returns the members that one target selects now. Steps that act on a node skip members that are down.
 // For a random target, the hash value random picks one member among those whose failure the cluster must survive.
 func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uint64) (found []*member) {
-	removes := slices.Contains(nodeRemovalVerbs, st.action.verb)
-	wipes := slices.Contains(diskLossVerbs, st.action.verb)
-	permanent := removes && st.duration == 0 && st.action.verb != verbRestart && st.action.verb != verbMove && !wipes
-	needsNode := removes || st.action.verb == verbRecover || slices.Contains(degradationVerbs, st.action.verb)
+	stopsNode := slices.Contains(nodeRemovalVerbs, st.action.verb)
+	losesDisk := slices.Contains(diskLossVerbs, st.action.verb)
+	permanent := stopsNode && st.duration == 0 && st.action.verb != verbRestart && st.action.verb != verbMove && !losesDisk
+	needsNode := stopsNode || st.action.verb == verbRecover || slices.Contains(degradationVerbs, st.action.verb)
 	leader, _ := d.cluster.leader()
 	voters, _ := d.cluster.voters()
 	for _, m := range d.cluster.members {
@@ -350,13 +353,14 @@ func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uin
 		default:
 			matches = matches || slices.Contains(d.scenario.staticNodes(stepTarget{word: t.word}), m.name) || d.scenario.isReplacementInClass(m, t.word)
 		}
+		// The target is the "owner" or the "backup" of a shard.
 		if t.isReplica {
 			matches = d.cluster.isReplica(m, t.word)
 		}
-		if !matches || m.wiped || needsNode && m.current == nil || t.random && removes && !d.cluster.canLoseVote(m) {
+		if !matches || m.wiped || needsNode && m.current == nil || t.random && stopsNode && !d.cluster.canStopSafely(m) {
 			continue
 		}
-		if t.random && wipes && !d.canWipe(m) {
+		if t.random && losesDisk && !d.canWipe(m) {
 			continue
 		}
 		if t.random && permanent && d.scenario.isIrreplaceable(m) {
@@ -375,7 +379,7 @@ func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uin
 }
 
 // isIrreplaceable reports whether a random fault must not remove m for good. That is the case if m serves a whole-input
-// role, or if nodes share roles and one of m's roles cannot work without it.
+// role, or if nodes have several roles each (s.placement) and one of m's roles cannot work without it.
 func (s *Scenario) isIrreplaceable(m *member) bool {
 	if s.placement != nil {
 		return s.rolesDisabledBy(m.name) != nil
@@ -393,11 +397,11 @@ func memberNames(members []*member) []string {
 
 // formatChosenNodes returns the names of the nodes that were selected at run time, by chance or by their status in the
 // cluster, as a suffix for the step's text.
-func formatChosenNodes(st scenarioStep, sides [][]*member) string {
+func formatChosenNodes(st scenarioStep, groups [][]*member) string {
 	var chosen []string
 	for i, g := range st.action.groups {
 		if slices.ContainsFunc(g, func(t stepTarget) bool { return t.random || t.isReplica || slices.Contains(raftClasses, t.word) }) {
-			chosen = append(chosen, strings.Join(memberNames(sides[i]), " "))
+			chosen = append(chosen, strings.Join(memberNames(groups[i]), " "))
 		}
 	}
 	if len(chosen) == 0 {
@@ -418,12 +422,12 @@ func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo 
 			d.cluster.freeze(m.current)
 			continue
 		case verbFull:
-			m.disk.Fill(1)
+			m.disk.Fill(1) // counts active disk-full faults, since they may overlap; the undo subtracts 1
 		case verbLag:
 			m.disk.Lag(st.action.delay)
 		default:
 			for _, role := range d.scenario.affectedRoles(st, m.name) {
-				restores = append(restores, applyWorkFault(m.current.paces[role], st.action))
+				restores = append(restores, applyWorkFault(m.current.workFaults[role], st.action))
 			}
 		}
 		d.cluster.history.Add(check.Event{Kind: check.EventFaultBegin, Node: m.current.id, Text: st.text})
@@ -451,18 +455,19 @@ func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo 
 }
 
 // applyWorkFault stalls, slows down or breaks one role of a node, or makes it ask for its records to be retried later.
-func applyWorkFault(pace *load.Pace, a stepAction) (restore func()) {
+// Faults may overlap, so faults counts them: 1 adds one, and -1 removes it.
+func applyWorkFault(faults *load.Pace, a stepAction) (restore func()) {
 	switch a.verb {
 	case verbStall:
-		pace.Hold()
-		return pace.Release
+		faults.Hold()
+		return faults.Release
 	case verbSlow:
-		pace.Stretch(a.factor)
-		return func() { pace.Stretch(1 / a.factor) }
+		faults.Stretch(a.factor)
+		return func() { faults.Stretch(1 / a.factor) }
 	case verbBusy:
-		pace.Refuse(1)
-		return func() { pace.Refuse(-1) }
+		faults.Refuse(1) // respond to each record with "retry later"
+		return func() { faults.Refuse(-1) }
 	}
-	pace.Break(1)
-	return func() { pace.Break(-1) }
+	faults.Break(1) // fail every record
+	return func() { faults.Break(-1) }
 }

@@ -65,6 +65,7 @@ func (d *scenarioDriver) pollRequest(r *pendingRequest) {
 	if r.response == nil && len(up) > 0 {
 		r.calls++
 		r.sent, r.response = r.latest, make(chan error, 1) // buffered, because the response may never be received
+		// Pick a node pseudo-randomly, by hashing the seed, the subject and the number of the call.
 		m := up[draw.Mix(draw.Mix(d.cluster.seed, draw.Hash(r.subject)), r.calls)%uint64(len(up))]
 		call, response, n := r.sent.call, r.response, m.current.node
 		m.goroutines.Go(func() { response <- call(n) }) // bounded by the node's API timeout; joined by simCluster.close
@@ -72,8 +73,8 @@ func (d *scenarioDriver) pollRequest(r *pendingRequest) {
 	d.runAt(d.net.Now()+requestPollInterval, func() error { d.pollRequest(r); return nil })
 }
 
-// startPause executes a "pause" step, for some roles or for the whole pipeline. For the checks, the fault lasts from
-// this request until undo requests the resume. The cluster must then resume in time.
+// startPause executes a "pause" step, for some roles or for the whole pipeline. The checks that run afterwards expect no
+// progress from this request until undo requests the resume. The cluster must then resume in time.
 func (d *scenarioDriver) startPause(st scenarioStep) (undo func() error) {
 	roles := st.action.roles
 	if len(roles) == 0 {

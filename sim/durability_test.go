@@ -33,7 +33,7 @@ func TestNodesStartFromTornLogs(t *testing.T) {
 			return errors.Join(failed, err)
 		}
 	}
-	checkAllAcked(t, Run(Config{Scenario: mustBuiltin(t, "torn-log"), Seed: 1, plantBug: watch}))
+	checkAllAcked(t, Run(Config{Scenario: mustBuiltin(t, "torn-log"), Seed: 1, injectBug: watch}))
 	if t.Logf("%d torn logs", torn); torn == 0 {
 		t.Error("no log was torn")
 	}

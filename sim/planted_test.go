@@ -288,7 +288,7 @@ func TestChecksFindPlantedBugs(t *testing.T) {
 		t.Run(p.name, func(t *testing.T) {
 			s := plantedScenario(t, p.scenario)
 			for seed := uint64(1); seed <= maxPlantedSeeds; seed++ {
-				r := Run(Config{Scenario: s, Seed: seed, plantBug: p.plant})
+				r := Run(Config{Scenario: s, Seed: seed, injectBug: p.plant})
 				i := slices.IndexFunc(r.Violations, func(v check.Violation) bool { return v.Rule == p.rule })
 				if i >= 0 {
 					t.Logf("seed %d\n%s", seed, r.History.Story(&r.Violations[i]))
@@ -335,7 +335,7 @@ func TestChecksFindLostUnconfirmedDeadLetters(t *testing.T) {
 	for name, loses := range map[string]bool{"planted": true, "nothing planted": false} {
 		t.Run(name, func(t *testing.T) {
 			watch := &unconfirmedTracker{loses: loses}
-			r := Run(Config{Scenario: mustParse(t, "unconfirmed", unconfirmedDeadLetterScenario, Shape{}), Seed: 1, plantBug: watch.plant})
+			r := Run(Config{Scenario: mustParse(t, "unconfirmed", unconfirmedDeadLetterScenario, Shape{}), Seed: 1, injectBug: watch.plant})
 			if watch.replayed.Load() == 0 {
 				t.Fatalf("no unconfirmed dead letter was replayed; the run's error is %v", r.Err)
 			}

@@ -9,11 +9,13 @@ import "fmt"
 // held. incidental covers what depends on Go's scheduler: which nodes a fault hit, the elections, and the flow of
 // records.
 func Difference(a, b *Result) (deterministic, incidental string) {
+	// Held is true if a run has completed without violating a guarantee.
 	if a.Held() != b.Held() {
 		deterministic = fmt.Sprintf("the first run %s, the second %s", outcomeWord(a), outcomeWord(b))
 	}
 	fa, fb := a.Timeline.Faults, b.Timeline.Faults
 	for i := range min(len(fa), len(fb)) {
+		// From is a fault's start time, and Step is its text in the scenario. Text also names the nodes that it hit.
 		if fa[i].From != fb[i].From || fa[i].Step != fb[i].Step {
 			deterministic = fmt.Sprintf("fault %d: %s at %v, then %s at %v", i+1, fa[i].Step, fa[i].From, fb[i].Step, fb[i].From)
 			break

@@ -22,9 +22,9 @@ const (
 	// lanDelay and lanJitter model the network between machines on one switch. They apply to every packet.
 	lanDelay  = 300 * time.Microsecond
 	lanJitter = 100 * time.Microsecond
-	// settleMargin is how long a run continues after the deadline by which all records must be acked. The checks need
+	// ackDeadlineMargin is how long a run continues after the deadline by which all records must be acked. The checks need
 	// the history to extend beyond that deadline.
-	settleMargin = time.Second
+	ackDeadlineMargin = time.Second
 	// settlePollInterval is how often a run checks whether all records are acked.
 	settlePollInterval = 50 * time.Millisecond
 	// maxTimerLinger is longer than any library keeps timers after its Close: quic-go keeps closed connections for a
@@ -33,9 +33,9 @@ const (
 	// stallTimeout is how much real time may pass without virtual time advancing. After that, some goroutine must be
 	// waiting for a lock or for something outside the simulation, and the run is abandoned.
 	stallTimeout = 60 * time.Second
-	// heartbeatInterval is how far virtual time must advance within stallTimeout. It is small, because one virtual
+	// clockPublishInterval is how far virtual time must advance within stallTimeout. It is small, because one virtual
 	// second can take minutes while hundreds of nodes are joining.
-	heartbeatInterval = 10 * time.Millisecond
+	clockPublishInterval = 10 * time.Millisecond
 )
 
 // Config configures one simulated run. Only Scenario is required.
@@ -50,17 +50,17 @@ type Config struct {
 	// which undisturbed is true.
 	Progress func(simulated time.Duration, undisturbed bool)
 
-	// plantBug is set by tests. It edits each node's config before the node starts, to plant a bug that the checks
-	// must find.
-	plantBug func(*member, *node.Config)
+	// injectBug is set by tests. It edits each node's config before the node starts, to inject a bug that the checks must
+	// find.
+	injectBug func(*member, *node.Config)
 }
 
 // Result holds the findings and statistics of one run.
 type Result struct {
-	check.Tally
+	check.Tally   // the numbers of records that were read, acked, lost, duplicated and dead-lettered
 	Seed          uint64
 	Violations    []check.Violation
-	Properties    []check.Property
+	Properties    []check.Property  // for each guarantee, how often it was checked and violated
 	Outcome       *simmodel.Outcome // the comparison with the run without faults; nil if the work was synthetic
 	Runs          []api.Run         // the pipeline runs that a cron schedule has started, oldest first
 	LeaderChanges int
@@ -84,7 +84,8 @@ func Run(cfg Config) *Result {
 	return runSimulation(cfg, nil)
 }
 
-// runSimulation performs one run. real is nil if the work is synthetic.
+// runSimulation performs one run. The work is either synthetic (numbered records and simulated workers), or done by the
+// real roles of a user's pipeline file. real is nil in the first case.
 func runSimulation(cfg Config, real *realRoles) *Result {
 	r := &simRun{cfg: cfg, real: real, result: &Result{Seed: cfg.Seed}}
 	defer r.reportProgress()()
@@ -136,6 +137,7 @@ func (r *simRun) runWithWatchdog() {
 // unless Config.Realtime is set.
 func (r *simRun) run() error {
 	s := &r.cfg.Scenario
+	// Start the reference run at a different date, which exposes steps whose output depends on the clock.
 	if r.real != nil && r.real.cfg.Reference == nil {
 		time.Sleep(referenceClockOffset)
 	}
@@ -176,7 +178,7 @@ func (r *simRun) run() error {
 	var netGroup sync.WaitGroup
 	netGroup.Go(func() { _ = net.Run(ctx) }) // stopped by cancel
 	d.queueScenario()
-	r.heartbeat(d)
+	r.publishClock(d)
 	d.runAt(0, func() error { return d.sampleProgress(acked) })
 	if r.real != nil {
 		err = r.executeReal(ctx, d)
@@ -196,7 +198,7 @@ func (r *simRun) executeSynthetic(ctx context.Context, d *scenarioDriver) error 
 	s, c := d.scenario, d.cluster
 	work, history := c.workload, c.history
 	if s.wholeInputRoles() != nil {
-		d.runAt(s.Length/2, func() error { work.Stop(); return nil })
+		d.runAt(s.Length/2, func() error { work.Stop(); return nil }) // end the input early, so that whole-input roles have time to run their program
 	}
 	d.runAt(s.Length, func() error { work.Stop(); return r.pollUntilSettled(d, work) })
 	err := d.runTasks(ctx)
@@ -206,7 +208,7 @@ func (r *simRun) executeSynthetic(ctx context.Context, d *scenarioDriver) error 
 	c.close()
 	err = errors.Join(err, c.recordFinalDeadLetters())
 	expect := work.Expect()
-	expect.Flows = s.expectedFlows()
+	expect.Flows = s.throughputRequirements() // minimum throughputs
 	expect.Nodes = c.nodesByRole()
 	expect.Ephemeral = c.ephemeralNames()
 	r.result.Tally = check.Count(history, expect.Outcomes)
@@ -215,12 +217,12 @@ func (r *simRun) executeSynthetic(ctx context.Context, d *scenarioDriver) error 
 	return err
 }
 
-// heartbeat publishes the virtual time for the watchdog, every heartbeatInterval until the run is finished.
-func (r *simRun) heartbeat(d *scenarioDriver) {
+// publishClock publishes the virtual time for the watchdog, every clockPublishInterval until the run is finished.
+func (r *simRun) publishClock(d *scenarioDriver) {
 	now := d.net.Now()
 	r.virtualNow.Store(int64(now))
 	if !d.finished {
-		d.runAt(now+heartbeatInterval, func() error { r.heartbeat(d); return nil })
+		d.runAt(now+clockPublishInterval, func() error { r.publishClock(d); return nil })
 	}
 }
 
@@ -233,8 +235,8 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 	for _, m := range d.cluster.runningMembers() {
 		v := m.current.node.View()
 		views = append(views, v)
-		sample.Held += v.Held
-		sample.Led = sample.Led || v.Leads
+		sample.Held += v.Held              // bytes of unacked records
+		sample.Led = sample.Led || v.Leads // whether any node is the leader
 		if n := len(t.Elections); v.Leads && (n == 0 || t.Elections[n-1].Term < v.Term) {
 			t.Elections = append(t.Elections, Election{now, m.name, v.Term})
 		}
@@ -248,9 +250,9 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 	return nil
 }
 
-// pollUntilSettled finishes the run once, for check.DeliveryMax, all records have been acked and no node has held any,
-// or else once the deadline has passed. During that wait the links become idle, so that the checks can compare the
-// states of their two ends.
+// pollUntilSettled finishes the run once it has settled, or else once the ack deadline has passed. A run has settled if
+// all records have been acked, and no node has held any, for check.DeliveryMax. During that wait the links become idle,
+// so that the checks can compare the states of their two ends.
 func (r *simRun) pollUntilSettled(d *scenarioDriver, work *load.Workload) error {
 	now := d.net.Now()
 	busy := d.activeReplays.Load() > 0 || d.rerunPending || d.schedule.hasUnfinishedRun(d.scenario.Length)
@@ -258,7 +260,8 @@ func (r *simRun) pollUntilSettled(d *scenarioDriver, work *load.Workload) error 
 		d.lastUnackedAt = now
 	}
 	last := max(d.lastFaultEndAt, d.scenario.Length, now-time.Since(work.LastRead())) // taps may still be catching up
-	if now-d.lastUnackedAt > check.DeliveryMax || now >= last+work.Settle()+settleMargin {
+	// work.Settle is the time within which all records must be acked, after the last fault and the last read.
+	if now-d.lastUnackedAt > check.DeliveryMax || now >= last+work.Settle()+ackDeadlineMargin {
 		d.finished = true
 		return nil
 	}
@@ -281,5 +284,6 @@ func (r *simRun) finishResult(d *scenarioDriver, h *check.History) {
 	for _, e := range d.cluster.heldRecordEvents() {
 		h.Add(e)
 	}
+	// Mark the end of the run. N = 1 tells the checks that an event follows for each dead letter that is still stored.
 	h.Add(check.Event{Kind: check.EventOver, N: 1})
 }

@@ -15,14 +15,15 @@ func (r *simRun) reportProgress() (stop func()) {
 	if r.cfg.Progress == nil {
 		return func() {}
 	}
-	undisturbed := r.real != nil && r.real.cfg.Reference == nil
+	// A run with a pipeline file's real roles is preceded by a reference run without faults, which has no Reference itself.
+	isReferenceRun := r.real != nil && r.real.cfg.Reference == nil
 	done := make(chan struct{})
 	var reporter sync.WaitGroup
 	reporter.Go(func() {
 		ticker := time.NewTicker(progressInterval)
 		defer ticker.Stop()
 		for {
-			r.cfg.Progress(time.Duration(r.virtualNow.Load()), undisturbed)
+			r.cfg.Progress(time.Duration(r.virtualNow.Load()), isReferenceRun)
 			select {
 			case <-done:
 				return

@@ -21,8 +21,9 @@ import (
 const (
 	// statusPollInterval is how often a run checks whether its pipeline has finished.
 	statusPollInterval = 500 * time.Millisecond
-	// stubCheckAt is when the reference run has read a short sample. It is aborted then if the stubs that replace
-	// some roles have caused all input to be rejected.
+	// stubCheckAt is when the reference run has read a short sample. Stubs, which pass their input on unchanged, replace
+	// the roles that would reach outside the simulation. The run is aborted at this time if they have caused all input to
+	// be rejected.
 	stubCheckAt = 2 * time.Second
 	// referenceClockOffset is how much later in virtual time the reference run starts. Every field of its date and
 	// time differs from the other run's, which exposes a step that reads any of them.
@@ -39,7 +40,8 @@ const (
 // ErrUndisturbed means that the reference run has failed. The pipeline cannot be simulated until it is fixed.
 var ErrUndisturbed = errors.New("the pipeline fails even without faults")
 
-// Verdict classifies a run that has an Outcome, as one of the Verdict constants.
+// Verdict classifies a run with real roles as one of the Verdict constants. Held is true if no guarantee was violated,
+// and Findings are the differences that the pipeline's settings allow.
 func (r *Result) Verdict() string {
 	switch {
 	case !r.Held():
@@ -95,6 +97,7 @@ func (r *simRun) executeReal(ctx context.Context, d *scenarioDriver) error {
 	defer c.close()
 	d.runAt(d.scenario.Length+statusPollInterval, func() error { return r.pollUntilEnded(ctx, d) })
 	if r.real.cfg.Reference == nil {
+		// Miscast returns an error if the stubs have turned the entire sample into dead letters.
 		d.runAt(min(stubCheckAt, d.scenario.Length), c.modelRun.Miscast)
 	}
 	err := errors.Join(d.runTasks(ctx), c.checkRotationDone())
@@ -110,13 +113,16 @@ func (r *simRun) executeReal(ctx context.Context, d *scenarioDriver) error {
 func (r *simRun) pollUntilEnded(ctx context.Context, d *scenarioDriver) error {
 	c, now := d.cluster, d.net.Now()
 	p, hasLeader := c.pipelineStatus(ctx)
+	// Anew: the only node has restarted without a data directory, and has thus created a new cluster.
 	r.real.endState = simmodel.Ending{Leaderless: !hasLeader, Shards: c.shards(), Anew: c.dataRoot == "" && len(c.members) == 1 && c.bootstrap.startCount > 1}
+	// Rewound: a recovery from quorum loss has rolled the Raft log back to before a change of a shard.
 	r.real.endState.Rewound = d.lostShardChange
 	r.real.endState.Split = p.State == "failed" && c.hadSplitBrain()
 	if p.State != "finished" {
 		r.real.endState.Stuck = cmp.Or(p.Reason, "its records do not move")
 	}
 	idle := c.checkRotationDone() == nil && len(c.heldRecordEvents()) == 0 && now > d.lastFaultEndAt
+	// Drained means that all input is read and acked, and Stuck that nothing has progressed for too long.
 	d.finished = p.State == "finished" && idle && c.modelRun.Drained() || p.State == "failed" || c.modelRun.Stuck(now-max(d.lastFaultEndAt, d.scenario.Length))
 	if d.finished && !c.modelRun.Drained() {
 		r.real.endState.Stuck = cmp.Or(r.real.endState.Stuck, "some of its input is not delivered")
@@ -150,17 +156,19 @@ func (r *simRun) verifyReal(c *simCluster) error {
 		}
 		return c.modelRun.Miscast()
 	}
-	j := r.real.modelRun.Judge(r.real.endState)
+	// Compare the sinks with those of the reference run.
+	judgment := r.real.modelRun.Judge(r.real.endState)
 	res := r.result
-	res.Outcome = &j.Outcome
-	res.Tally = j.Tally
-	res.Violations = j.Violations
-	res.Properties = j.Properties
+	res.Outcome = &judgment.Outcome
+	res.Tally = judgment.Tally
+	res.Violations = judgment.Violations
+	res.Properties = judgment.Properties
 	if r.real.endState.Anew {
 		return nil // Each restart has legitimately created a new cluster, so the checks of the log do not apply.
 	}
-	expect := check.Expect{Flows: r.cfg.Scenario.expectedFlows(), Ephemeral: c.ephemeralNames()}
-	violations, properties := check.VerifyNodes(c.history, expect, j.Stuck == "")
+	expect := check.Expect{Flows: r.cfg.Scenario.throughputRequirements(), Ephemeral: c.ephemeralNames()}
+	// The links are checked only if the pipeline has finished, that is, if there is no reason why it is stuck.
+	violations, properties := check.VerifyNodes(c.history, expect, judgment.Stuck == "")
 	res.Violations = append(res.Violations, violations...)
 	res.Properties = append(res.Properties, properties...)
 	return nil

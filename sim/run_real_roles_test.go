@@ -60,7 +60,7 @@ func (c realPipelineCase) run(t *testing.T, plant func(*member, *node.Config)) *
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Run(Config{Scenario: s, Seed: 1, plantBug: plant})
+	return Run(Config{Scenario: s, Seed: 1, injectBug: plant})
 }
 
 // A pipeline whose settings allow lost, repeated or changed lines gets a finding. Its corrected form gets none.

@@ -87,22 +87,22 @@ type Scenario struct {
 	Bare   int         // number of nodes without a role
 	Rate   int         // records per second, of all taps together
 	Length time.Duration
-	Size   int // minimum size of a record, in bytes
-	Keys   int // number of distinct record keys; 0 if the edges are not keyed
-	Lossy  []topology.EdgeLossy
+	Size   int                  // minimum size of a record, in bytes
+	Keys   int                  // number of distinct record keys; 0 if the edges are not keyed
+	Lossy  []topology.EdgeLossy // the edges that drop records instead of applying backpressure
 	Disks  bool
-	Memory int // bytes that a node's send windows may hold; 0 selects weir's default
+	Memory int // bytes of unacked records that a node may hold; 0 selects weir's default
 
 	Schedule string // a cron expression; empty if the pipeline has no schedule
 	Machines int    // number of machines that the nodes share; 0 if each has its own
 
-	Real *simmodel.Pipeline // see Shape.Real
+	Real *simmodel.Pipeline // the user's pipeline, if its real roles run; nil if the work is synthetic
 
 	steps        []scenarioStep // sorted by start time
 	placement    []nodeSpec     // the roles of each node; nil if each has at most one role and is named after it
-	replacements []nodeSpec     // the nodes that have replaced wiped ones; appended to during a run
+	replacements []nodeSpec     // the nodes that have replaced destroyed ("wiped") ones; appended to during a run
 
-	ephemeral []string // the nodes, roles and classes that "ephemeral" statements name
+	ephemeral []string // the nodes, roles and classes that "ephemeral" statements bar from becoming voters
 }
 
 // scenarioStep is an action that starts at a given time of the run.
@@ -252,6 +252,7 @@ func (p *scenarioParser) parse(text string, shape Shape) error {
 			return fmt.Errorf("two nodes would be called %s: choose another name", names[i])
 		}
 	}
+	// A cluster that the user has described, by a pipeline file or node by node, may lose all nodes of a role.
 	return p.s.checkConflicts(len(shape.Roles) > 0 || p.s.placement != nil)
 }
 
@@ -360,7 +361,7 @@ func (p *scenarioParser) buildCluster(shape Shape) error {
 			return err
 		}
 	}
-	return p.s.checkAssemblingRoles()
+	return p.s.checkMergesAndOrderedRoles()
 }
 
 // assignNodeCounts decides how many nodes each role has, and how many have no role. Roles with an explicit count get
@@ -371,24 +372,24 @@ func (p *scenarioParser) assignNodeCounts() {
 		p.s.spreadRoles(cmp.Or(p.nodes, defaultFailureNodes))
 		return
 	}
-	fixed, flexible := 0, 0
+	explicitNodes, unsizedRoles := 0, 0
 	for _, r := range p.s.Roles {
-		fixed += r.Nodes
+		explicitNodes += r.Nodes
 		if r.Nodes == 0 {
-			flexible++
+			unsizedRoles++
 		}
 	}
 	nodes := p.nodes
 	switch {
 	case nodes > 0:
-	case flexible > 0:
-		nodes = max(defaultNodes, fixed+flexible+max(p.bare, 0))
+	case unsizedRoles > 0:
+		nodes = max(defaultNodes, explicitNodes+unsizedRoles+max(p.bare, 0))
 	case p.bare >= 0:
-		nodes = fixed + p.bare
+		nodes = explicitNodes + p.bare
 	default:
-		nodes = fixed + defaultBareNodes
+		nodes = explicitNodes + defaultBareNodes
 	}
-	spare := nodes - fixed - flexible
+	spare := nodes - explicitNodes - unsizedRoles
 	if spare < max(p.bare, 0) {
 		p.s.spreadRoles(nodes)
 		return
@@ -398,14 +399,14 @@ func (p *scenarioParser) assignNodeCounts() {
 		p.s.Bare = min(defaultBareNodes, spare)
 	}
 	spare -= p.s.Bare
-	if flexible == 0 {
+	if unsizedRoles == 0 {
 		p.s.Bare += spare
 	}
 	for i := range p.s.Roles {
 		if r := &p.s.Roles[i]; r.Nodes == 0 { // an equal share; the first roles get the remainder
-			r.Nodes = 1 + (spare+flexible-1)/flexible
+			r.Nodes = 1 + (spare+unsizedRoles-1)/unsizedRoles
 			spare -= r.Nodes - 1
-			flexible--
+			unsizedRoles--
 		}
 	}
 }
@@ -415,9 +416,9 @@ func (s *Scenario) validationWorkload() *load.Workload {
 	return load.New(load.Config{Graph: s.Graph, Roles: s.Roles, Keys: s.Keys, Lossy: s.Lossy})
 }
 
-// checkAssemblingRoles checks that the graph is valid for the roles that merge or keep order. For example, a merge
-// needs a fork upstream.
-func (s *Scenario) checkAssemblingRoles() error {
+// checkMergesAndOrderedRoles checks that the graph is valid for the roles that merge or keep order, which are those with
+// Gather set. For example, a merge needs a fork upstream.
+func (s *Scenario) checkMergesAndOrderedRoles() error {
 	if !slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Gather != "" }) {
 		return nil
 	}
@@ -451,6 +452,7 @@ func (p *scenarioParser) buildRoles(shape Shape) error {
 				r.Nodes = cmp.Or(r.Nodes, 1)
 			}
 		}
+		// Takes is the service time, and is negative if the text has not set it.
 		if r.Takes < 0 {
 			r.Takes = defaultServiceTime(r.Kind)
 		}
@@ -473,7 +475,7 @@ func findRole(roles []load.Role, name string) load.Role {
 	return load.Role{Name: name, Takes: -1}
 }
 
-// inferKind returns the kind of a role from its position in the graph.
+// inferKind returns the kind of a role from its place in the graph. A role between others is a Go handler (KindGo).
 func inferKind(g topology.Graph, name string) topology.Kind {
 	switch {
 	case len(g.In(name)) == 0:

@@ -20,7 +20,7 @@ type Builtin struct {
 	Name  string
 	About string // one sentence that says what the scenario shows
 	Text  string // the scenario, as input for ParseScenario
-	Lacks string // why the fault cannot be simulated; empty if it can
+	Lacks string // the reason why the fault cannot be simulated; empty if it can
 }
 
 // unsupportedFaults lists the faults that have a name, but cannot be simulated yet.

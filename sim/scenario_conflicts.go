@@ -13,8 +13,9 @@ import (
 // This file finds scenario steps that conflict with earlier ones, such as freezing a node that is dead. The parser
 // rejects them, so that the user gets an error with a line number instead of a misleading run. All functions are pure.
 
-// staticNodes returns the names of the nodes that a target always selects. The result is empty if the selection is only
-// known at run time, because it depends on chance, on the Raft log, or on the step's other groups.
+// staticNodes returns the names of the nodes that a target always selects. A target's word names a node, a role, or a
+// class of nodes such as "sink". The result is empty if the selection is only known at run time: by chance, by the Raft
+// state (the leader, or a replica of a shard), or as the "rest" that the step's other targets leave.
 func (s *Scenario) staticNodes(t stepTarget) (names []string) {
 	if t.random || t.isReplica || t.word == "rest" || slices.Contains(raftClasses, t.word) {
 		return nil
@@ -92,9 +93,11 @@ func recordOutage(st *scenarioStep, name string, outages map[string]outage, node
 	if o := outages[name]; o.isActiveAt(st.at) {
 		return fmt.Errorf("%s at %v: %s has been away since %v (line %d)", st.text, st.at, name, o.step.at, o.step.line)
 	}
+	// Only these steps keep a node down: "lose" powers off its machine, and "wipe" and "reinstall" destroy it with its disk.
 	if !slices.Contains([]string{verbKill, verbDrain, verbCrash, verbLose, verbWipe, verbReinstall}, st.action.verb) {
 		return nil
 	}
+	// A reinstalled node returns under its old name, whereas a wiped one is replaced under a new name.
 	if st.action.verb == verbReinstall {
 		outages[name] = outage{st, st.at + cmp.Or(st.duration, defaultReplaceDelay)}
 		return nil
@@ -104,6 +107,7 @@ func recordOutage(st *scenarioStep, name string, outages map[string]outage, node
 		return nil
 	}
 	outages[name] = outage{step: st}
+	// A node is named after its role, as in work-1. Nodes without a role are named bare-1, and so on.
 	role := check.RoleOf(name)
 	if nodesLeft[role]--; nodesLeft[role] == 0 && role != bareName {
 		return fmt.Errorf("%s leaves role %s without a node for good: add a time, as in %q", st.text, role, st.text+" for 10s")

@@ -50,7 +50,7 @@ func (s *Scenario) isEphemeral(name string) bool {
 	return slices.Contains(s.ephemeral, name) || name != s.bootstrapNode() && slices.ContainsFunc(s.rolesOf(name), isListed)
 }
 
-// ephemeralNames returns the names of the ephemeral members.
+// ephemeralNames returns the names of the cluster's ephemeral nodes.
 func (c *simCluster) ephemeralNames() (names []string) {
 	for _, m := range c.members {
 		if m.ephemeral {

@@ -24,14 +24,15 @@ func Fit(text string, shape Shape) string {
 	if len(shape.Roles) == 0 {
 		return text
 	}
-	first := make(map[string]string) // by class: its first role in shape
+	firstRole := make(map[string]string) // by class: its first role in shape
 	for _, r := range shape.Roles {
-		if class := classOf(r.Kind); first[class] == "" && r.Kind != topology.KindWhole {
-			first[class] = r.Name
+		if class := classOf(r.Kind); firstRole[class] == "" && r.Kind != topology.KindWhole {
+			firstRole[class] = r.Name
 		}
 	}
-	classes, described := roleClasses(text), make(map[string]bool)
-	hasAssembler := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Gather != "" })
+	classes, configured := roleClasses(text), make(map[string]bool)
+	// Gather is set for a role that merges branches or keeps records in order.
+	hasMergeOrOrder := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Gather != "" })
 	var b strings.Builder
 	for line := range strings.Lines(text) {
 		words := strings.Fields(line)
@@ -39,40 +40,41 @@ func Fit(text string, shape Shape) string {
 			b.WriteString(line)
 			continue
 		}
-		if words[0] == "graph" || words[0] == "nodes" || slices.Contains(words, verbOmit) || words[0] == "role" && slices.ContainsFunc(words, isStructuralOption) {
+		if words[0] == "graph" || words[0] == "nodes" || slices.Contains(words, verbOmit) ||
+			words[0] == "role" && slices.ContainsFunc(words, isStructuralOption) {
 			continue // shape determines the graph, the nodes, and which roles merge, keep order or need their whole input
 		}
 		if slices.Contains(words, verbExpect) && slices.Contains(words, "within") {
 			continue // a different graph has a different throughput
 		}
-		if hasAssembler && isReplayStep(words) {
-			continue
+		if hasMergeOrOrder && isReplayStep(words) {
+			continue // the checks cannot verify a replay of dead letters through such a role
 		}
 		for i := 1; i < len(words); i++ {
 			word := words[i]
-			class, node := classes[word], ""
+			class, nodeSuffix := classes[word], ""
 			if class == "" {
-				class, node = classes[check.RoleOf(word)], strings.TrimPrefix(word, check.RoleOf(word))
+				class, nodeSuffix = classes[check.RoleOf(word)], strings.TrimPrefix(word, check.RoleOf(word)) // a node name, such as work-2
 			}
-			name := first[class]
+			name := firstRole[class]
 			needsRole := words[i-1] == "role" || i > 1 && words[i-2] == "add"
 			switch {
 			case class == "":
 			case name == "" && (needsRole || words[i-1] == "pause"):
 				words[0] = "# no " + class + " in this graph: " + words[0]
-			case name == "" && node != "":
+			case name == "" && nodeSuffix != "":
 				words[i] = "random " + class // the timeline will report that there is no such node
-			case needsRole || node != "":
-				words[i] = name + node
+			case needsRole || nodeSuffix != "":
+				words[i] = name + nodeSuffix
 			default:
 				words[i] = class
 			}
 		}
 		if words[0] == "role" {
-			if described[words[1]] {
+			if configured[words[1]] {
 				continue // an earlier line about a role of the same class has configured this role
 			}
-			described[words[1]] = true
+			configured[words[1]] = true
 		}
 		b.WriteString(strings.Join(words, " ") + "\n")
 	}
@@ -119,16 +121,18 @@ func classOf(kind topology.Kind) string {
 	return string(kind)
 }
 
-// ShapeOf returns the shape for simulating a pipeline file with synthetic work. It keeps the graph, but taps read
-// numbered records, and simulated workers replace the programs. It also simplifies:
+// ShapeOf returns the Shape (the graph and roles that override a scenario's own) for simulating a pipeline file with
+// synthetic work. It keeps the graph, but taps read numbered records, and simulated workers replace the programs. It
+// also simplifies:
 //
 //   - If any edge has a key, all edges do.
 //   - A merge accepts whichever parts arrive, because dead letters would need disks.
 //   - Every route of a step gets all records.
-//   - The role that computes the total of an aggregate has its own nodes.
+//   - The role that combines the partial results of an aggregate has its own nodes.
 func ShapeOf(f *spec.File) Shape {
 	s := Shape{About: simmodel.DescribeSynthetic(f)}
 	p := simmodel.PlanOf(f)
+	// The simulated workers do not route, so take the graph without named ports. Lossy lists the edges that may drop records.
 	s.Graph, s.Lossy = p.StubGraph()
 	if len(f.Pipeline.Keys) > 0 {
 		s.Keys = defaultKeys
@@ -144,8 +148,10 @@ func ShapeOf(f *spec.File) Shape {
 			kind = topology.KindGo
 			role.Gather = ""
 		}
+		// Takes is the service time, Every the period of a whole-input role, and Any lets a merge proceed with missing parts.
 		s.Roles = append(s.Roles, load.Role{
-			Name: name, Kind: kind, Nodes: roleSpec.Nodes, Capacity: roleSpec.Capacity, Send: roleSpec.Send, Takes: defaultServiceTime(kind), Every: roleSpec.Every,
+			Name: name, Kind: kind, Nodes: roleSpec.Nodes, Capacity: roleSpec.Capacity, Send: roleSpec.Send,
+			Takes: defaultServiceTime(kind), Every: roleSpec.Every,
 			Gather: role.Gather, Any: role.Gather == topology.GatherParts, // the simulated workers emit an output for each record
 		})
 	}

@@ -12,6 +12,7 @@ import (
 
 // parseLossy parses the arguments of "lossy newest EDGES" or "lossy oldest EDGES".
 func (p *scenarioParser) parseLossy(words []string, shape Shape) error {
+	// shape has roles if a user's pipeline file overrides the scenario's graph.
 	if len(shape.Roles) > 0 {
 		return nil // the pipeline file determines the lossy edges
 	}
@@ -20,7 +21,7 @@ func (p *scenarioParser) parseLossy(words []string, shape Shape) error {
 	}
 	named, err := topology.Parse(strings.Join(words[1:], " "))
 	for _, e := range named.Edges {
-		p.s.Lossy = append(p.s.Lossy, topology.EdgeLossy{Edge: e, Drops: topology.Lossy(words[0])})
+		p.s.Lossy = append(p.s.Lossy, topology.EdgeLossy{Edge: e, Drops: topology.Lossy(words[0])}) // Drops is "newest" or "oldest"
 	}
 	return err
 }

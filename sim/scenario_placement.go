@@ -86,11 +86,11 @@ func (s *Scenario) spreadRoles(nodes int) {
 	}
 	next := 0
 	for _, r := range s.Roles {
-		if s.totaledAggregate(r) != "" {
+		if s.aggregateCombinedBy(r) != "" {
 			continue
 		}
 		count := min(cmp.Or(r.Nodes, nodes), nodes)
-		isAggregate := slices.ContainsFunc(s.Roles, func(total load.Role) bool { return s.totaledAggregate(total) == r.Name })
+		isAggregate := slices.ContainsFunc(s.Roles, func(total load.Role) bool { return s.aggregateCombinedBy(total) == r.Name })
 		if r.Kind == topology.KindGo && !isAggregate {
 			count = nodes
 		}
@@ -102,8 +102,9 @@ func (s *Scenario) spreadRoles(nodes int) {
 	}
 }
 
-// totaledAggregate returns the name of the aggregate whose partial results r combines, or "" if r is not such a role.
-func (s *Scenario) totaledAggregate(r load.Role) string {
+// aggregateCombinedBy returns the name of the aggregate whose partial results r combines, or "" if r is not such a role.
+// The plan adds that role after an aggregate, and names it with the suffix "-total".
+func (s *Scenario) aggregateCombinedBy(r load.Role) string {
 	in := s.Graph.In(r.Name)
 	if r.Kind == topology.KindWhole && len(in) == 1 && r.Name == in[0].From+"-total" {
 		return in[0].From
@@ -117,7 +118,7 @@ func (s *Scenario) countPlacedNodes() error {
 	tagged := 0
 	for i := range s.Roles {
 		r := &s.Roles[i]
-		if aggregate := s.totaledAggregate(*r); aggregate != "" && s.nodeNames(r.Name) == nil {
+		if aggregate := s.aggregateCombinedBy(*r); aggregate != "" && s.nodeNames(r.Name) == nil {
 			for k, n := range s.placement {
 				if slices.Contains(n.roles, aggregate) && len(s.nodeNames(r.Name)) < max(r.Nodes, 1) {
 					s.placement[k].roles = append(n.roles, r.Name)
@@ -128,12 +129,12 @@ func (s *Scenario) countPlacedNodes() error {
 		if r.Nodes == 0 {
 			return fmt.Errorf("no node serves role %s: add it to the roles of one", r.Name)
 		}
-		tagged += min(r.Tagged, 1)
+		tagged += min(r.Tagged, 1) // a tagged role runs only on nodes that have its tag
 	}
 	if tagged > 1 {
 		return errors.New("where nodes share roles, only one role can be tagged")
 	}
-	s.Bare = len(s.nodeNames(bareName))
+	s.Bare = len(s.nodeNames(bareName)) // the number of nodes without a role
 	return nil
 }
 
@@ -215,11 +216,11 @@ func (s *Scenario) resolveNodeName(word string) string {
 func (s *Scenario) rolesDisabledBy(lost ...string) (roles []string) {
 	for _, r := range s.Roles {
 		left := slices.DeleteFunc(s.nodeNames(r.Name), func(name string) bool { return slices.Contains(lost, name) })
-		spare := 0
-		if s.Real != nil && s.Real.Copied(r.Name) {
-			spare = 1
+		toleratedLosses := 0
+		if s.Real != nil && s.Real.Copied(r.Name) { // the role's state is replicated
+			toleratedLosses = 1
 		}
-		if len(left) == 0 || r.Kind == topology.KindWhole && len(left)+spare < r.Nodes {
+		if len(left) == 0 || r.Kind == topology.KindWhole && len(left)+toleratedLosses < r.Nodes {
 			roles = append(roles, r.Name)
 		}
 	}
@@ -236,6 +237,7 @@ func (s *Scenario) affectedRoles(st scenarioStep, name string) (roles []string) 
 		}
 		isRole := slices.Contains(s.Graph.Roles(), t.word)
 		for _, role := range all {
+			// A target may also name a class of roles: tap, worker or sink.
 			named := role == t.word || !isRole && classOf(findRole(s.Roles, role).Kind) == t.word
 			if named && !slices.Contains(roles, role) {
 				roles = append(roles, role)

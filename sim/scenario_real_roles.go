@@ -22,14 +22,17 @@ var (
 	syntheticKeywords = []string{"size", "keys", "lossy", keywordSchedule, verbOmit, verbRerun, verbReplay, verbReplace}
 )
 
-// RealShape returns the shape for simulating a pipeline with its real roles. An aggregate is a single role, as it is in
-// the pipeline file.
+// RealShape returns the Shape (the graph and roles that override a scenario's own) for simulating a pipeline with its
+// real roles. An aggregate is a single role, as it is in the pipeline file.
 func RealShape(p *simmodel.Pipeline) Shape {
-	s := Shape{Real: p, About: p.Describe(), Keys: defaultKeys} // Keys only satisfies checkRole; lint has checked the real keys.
+	// checkRole demands a key count if a whole-input role has several nodes. The value is otherwise unused, and lint has
+	// checked the real keys.
+	s := Shape{Real: p, About: p.Describe(), Keys: defaultKeys}
 	filePlan := simmodel.PlanOf(p.File)
 	s.Graph, _ = filePlan.DeclaredGraph()
 	for _, name := range s.Graph.Roles() {
 		roleSpec := p.File.Roles[name]
+		// Takes is the service time of a batch.
 		r := load.Role{Name: name, Kind: topology.KindGo, Nodes: roleSpec.Nodes, Takes: simmodel.DefaultHandlerTime}
 		switch {
 		case roleSpec.Tap != nil:
@@ -39,6 +42,7 @@ func RealShape(p *simmodel.Pipeline) Shape {
 			r.Takes = simmodel.DefaultSinkTime
 		case p.HasState(name):
 			r.Kind = topology.KindWhole
+			// Copied means that the state is replicated if there is a second node. An operator is a stateful step such as dedupe.
 			if p.Copied(name) && (filePlan.Kind(name) == plan.KindOperator || roleSpec.Copies > 1) {
 				r.Nodes = max(r.Nodes, 2) // the second node holds the replica
 			}
@@ -66,8 +70,8 @@ func findSyntheticWord(words []string) string {
 	return ""
 }
 
-// adaptToRealRoles removes everything that needs synthetic work from a text that Fit has rewritten. It also limits the
-// rate to what the pipeline can handle, and gives the nodes disks.
+// adaptToRealRoles removes everything that needs synthetic work from a scenario text, whose role names Fit has already
+// translated. It also limits the rate to what the pipeline can handle, and gives the nodes disks.
 func adaptToRealRoles(text string, p *simmodel.Pipeline) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {

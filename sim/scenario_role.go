@@ -40,46 +40,46 @@ func setRoleOption(r *load.Role, option, value string) (err error) {
 		r.Nodes, err = parseInt(value, 1, maxNodes)
 	case "capacity":
 		r.Capacity, err = parseInt(value, 1, 4096)
-	case "takes":
+	case "takes": // the service time
 		r.Takes, err = parseDuration(value)
-	case "fails":
+	case "fails": // records that fail a few times, and then succeed
 		r.Fails, err = parsePercent(value)
-	case "tagged":
+	case "tagged": // the role needs a tag, which this many of its nodes have
 		r.Tagged, err = parseInt(value, 1, maxNodes)
 	case "deadline":
 		r.Deadline, err = parseDuration(value)
-	case "poisons":
+	case "poisons": // records that fail on every attempt
 		r.Poisons, err = parsePercent(value)
-	case "runs":
+	case "runs": // failures come in runs of this many consecutive records
 		r.Runs, err = parseInt(value, 1, maxBurst)
-	case "varies":
+	case "varies": // one record in n takes n times as long
 		r.Varies, err = parseInt(value, 2, maxSlowdown)
 	case "hangs":
 		r.Hangs, err = parsePercent(value)
-	case "kills":
+	case "kills": // records that crash their node
 		r.Kills, err = parsePercent(value)
-	case "pairs":
+	case "pairs": // records that yield two outputs
 		r.Pairs, err = parsePercent(value)
 	case "drops":
 		r.Drops, err = parsePercent(value)
-	case "expands":
+	case "expands": // the minimum size of an output
 		if r.Expands, err = parseBytes(value); err == nil && r.Expands > maxRecordSize {
 			err = fmt.Errorf("expands %s: at most %dKiB", value, maxRecordSize>>10)
 		}
-	case "merges":
+	case "merges": // joins the outputs of branches; "any" tolerates missing ones
 		if r.Gather, r.Any = topology.GatherParts, value == "any"; value != "all" && value != "any" {
 			err = unknownWordError("value of merges", value, "all", "any")
 		}
-	case "keeps":
+	case "keeps": // "keeps order": receives records in the order in which their tap read them
 		if r.Gather = topology.GatherOrder; value != string(r.Gather) {
 			err = unknownWordError("value of keeps", value, string(r.Gather))
 		}
-	case "partitions", "shared", "live":
+	case "partitions", "shared", "live": // a tap's partitions: per node, shared by all nodes, or per node and not rereadable
 		r.Partitions, err = parseInt(value, 1, 64)
 		r.Shared, r.Live = option == "shared", option == "live"
-	case "takeover":
+	case "takeover": // how long a shared partition waits for its failed node
 		r.Takeover, err = parseDuration(value)
-	case "every":
+	case "every": // the period after which a whole-input role emits a result
 		r.Every, err = parseDuration(value)
 	case "mode":
 		if r.Kind = topology.KindWhole; value != string(r.Kind) {
@@ -122,7 +122,7 @@ func checkRole(r *load.Role, s *Scenario) error {
 		return fail("takeover needs shared partitions, such as shared 3")
 	case r.Kind == topology.KindSink && (r.Fails > 0 || r.Hangs > 0 || r.Kills > 0 || r.Deadline > 0 || r.Pairs+r.Drops > 0):
 		return fail("a sink cannot fail, hang, kill, drop records, make pairs or have a deadline: only poisons is allowed")
-	case r.Expands > 0 && r.Kind != topology.KindGo:
+	case r.Expands > 0 && r.Kind != topology.KindGo: // KindGo is a worker, which handles single records
 		return fail("only a role that handles single records expands them")
 	case r.Varies > 0 && r.Kind != topology.KindGo:
 		return fail("only a role that handles single records varies their cost")

@@ -15,8 +15,9 @@ import (
 // This file parses the steps of a scenario, each of which injects a fault or performs an operator's action at a given
 // time. The scenarioDriver executes them. All functions are pure.
 
-// A step's verb says what it does. NODES stands for one or more targets, as described at Scenario. A step may end with
-// "for TIME". Without that, it lasts until the end of the scenario, and killed or drained nodes stay down.
+// A step's verb says what it does. NODES stands for one or more targets: a node, a role, or a class of nodes such as
+// "leader", optionally prefixed by "random". A step may end with "for TIME". Without that, it lasts until the end of the
+// scenario, and killed or drained nodes stay down.
 const (
 	verbKill      = "kill"      // kill NODES: like SIGKILL; with "for", the nodes are restarted afterwards
 	verbDrain     = "drain"     // drain NODES: shut down gracefully
@@ -26,7 +27,7 @@ const (
 	verbFreeze    = "freeze"    // freeze NODES: like SIGSTOP
 	verbPause     = "pause"     // pause [ROLE]: like weir pause, for a role or the whole pipeline
 	verbOmit      = "omit"      // omit ROLE: like weir apply, with a graph that lacks this role of a branch
-	verbRecover   = "recover"   // recover NODE [behind 5s]: lose all other voters, and run weir cluster recover
+	verbRecover   = "recover"   // recover NODE [behind 5s]: NODE's log lags, all other voters die, and weir cluster recover runs
 	verbReplay    = "replay"    // replay: like weir dead replay --all, after the cause has been fixed
 	verbRotate    = "rotate"    // rotate [kill NODES]: like weir cluster rotate; the nodes die partway through
 	verbRerun     = "rerun"     // rerun: let the pipeline finish, then restart all nodes with more input
@@ -41,7 +42,7 @@ const (
 	verbWipe      = "wipe"      // wipe NODES: lose nodes and disks for good; fresh nodes join after "for"
 	verbReinstall = "reinstall" // reinstall NODES: like wipe, but the fresh nodes have the old names
 	verbExpect    = "expect"    // expect 95% within 2s: this part of the rate must be read and acked in time
-	verbAdd       = "add"       // add COUNT ROLE: start more nodes; ROLE may be "bare"
+	verbAdd       = "add"       // add COUNT ROLE: start more nodes; ROLE is "bare" for nodes without a role
 	verbPartition = "partition" // partition NODES | NODES: drop all packets between the groups
 	verbCut       = "cut"       // cut NODES -> NODES: drop packets in this direction, or in both with <->
 	verbLoss      = "loss"      // loss 5% [bursts 20] [on NODES [-> NODES]]
@@ -83,11 +84,12 @@ type stepAction struct {
 type stepTarget struct {
 	random    bool   // select only one of the matching nodes
 	word      string // a node, a role, or a class of nodes
-	isReplica bool   // word is classOwner or classBackup, and no role or node has that name
+	isReplica bool   // word selects the "owner" or "backup" replicas of shards, and no role or node has that name
 }
 
 var (
-	// nodeClasses are the keywords that select several nodes, as the name of a role does.
+	// nodeClasses are the keywords that select several nodes, as the name of a role does. "rest" is all nodes that the
+	// step's other targets leave.
 	nodeClasses = append([]string{"all", "rest", "worker", "tap", "sink", bareName}, raftClasses...)
 	// raftClasses are the classes whose members depend on the current Raft state.
 	raftClasses = []string{"leader", "follower", "voter"}
@@ -165,7 +167,7 @@ func (p *scenarioParser) parseStep(words []string) (err error) {
 	return p.appendSteps(st, every, until)
 }
 
-// parseTimeClause parses a keyword followed by a time, such as "at 5s". It also returns the remaining words.
+// parseTimeClause parses a keyword followed by a time, such as "at 5s". It returns the time and the remaining words.
 func parseTimeClause(words []string) (time.Duration, []string, error) {
 	if len(words) < 2 {
 		return 0, nil, fmt.Errorf("%s needs a time", words[0])
@@ -323,6 +325,7 @@ func (p *scenarioParser) parseNetworkFault(a *stepAction, words []string) (err e
 	if len(words) != 1 && len(words) != 3 {
 		return fmt.Errorf("%s: want an amount, and at most one more word with its value", a.verb)
 	}
+	// Pad words, so that a missing option and its value read as "".
 	words = append(slices.Clone(words), "", "")
 	word, value := words[1], words[2]
 	switch a.verb {
@@ -393,6 +396,7 @@ func (p *scenarioParser) parseGroups(words []string, sep string, minGroups int) 
 			t.word = "leader"
 		}
 		err := p.checkTargetExists(t)
+		// Shards exist only if the real roles of a pipeline file run (Real), and not with synthetic work.
 		t.isReplica = err != nil && p.s.Real != nil && (t.word == classOwner || t.word == classBackup)
 		if err != nil && !t.isReplica {
 			return nil, err

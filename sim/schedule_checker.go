@@ -30,7 +30,8 @@ const (
 	propertyDeliversInput
 )
 
-// Schedules reports whether the text of a scenario has a "schedule" statement, which needs synthetic work.
+// Schedules reports whether the text of a scenario has a "schedule" statement. Such a scenario needs synthetic work, and
+// cannot run the real roles of a pipeline file.
 func Schedules(text string) bool {
 	for line := range strings.Lines(text) {
 		if words := strings.Fields(line); len(words) > 0 && words[0] == keywordSchedule {
@@ -53,6 +54,7 @@ func (s *Scenario) checkSchedule() error {
 	if !s.Disks {
 		return errors.New("a schedule needs the data dirs of earlier runs: add a line \"disks\"")
 	}
+	// A live tap cannot read a record again, and so has no input that a later run could continue.
 	if slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Live }) {
 		return errors.New("a schedule needs taps that end: take away live")
 	}
@@ -67,7 +69,7 @@ func (s *Scenario) checkSchedule() error {
 // nil *scheduleChecker stands for a scenario without a schedule, and checks nothing.
 type scheduleChecker struct {
 	times       cron.Schedule
-	undelivered func(before time.Time) string // see load.Workload.Undelivered
+	undelivered func(before time.Time) string // names a partition with an unacked record from before that time, or returns ""
 	startedAt   time.Time                     // when the simulation started
 
 	runs      []api.Run // the runs seen so far; run n is at index n-1
@@ -86,6 +88,7 @@ func newScheduleChecker(cronExpr string, undelivered func(time.Time) string) (*s
 		return nil, nil
 	}
 	times, err := cron.Parse(cronExpr, "")
+	// Rule is the identifier under which reports list a property, and Promise is its description.
 	return &scheduleChecker{times: times, undelivered: undelivered, startedAt: time.Now(), properties: []check.Property{
 		propertyRunsOnce:      {Rule: "I26", Unit: "run", Promise: "a run is for the latest due time, and no due time runs twice"},
 		propertyNoOverlap:     {Rule: "I27", Unit: "run", Promise: "runs never overlap"},
@@ -94,9 +97,9 @@ func newScheduleChecker(cronExpr string, undelivered func(time.Time) string) (*s
 	}}, err
 }
 
-// expect counts one check of a property, which has failed unless ok is set. Only the first violation of each property
-// is recorded in detail.
-func (c *scheduleChecker) expect(property int, ok bool, format string, args ...any) {
+// checkProperty counts one check of a property, which has failed unless ok is set. Only the first violation of each
+// property is recorded in detail.
+func (c *scheduleChecker) checkProperty(property int, ok bool, format string, args ...any) {
 	p := &c.properties[property]
 	p.Checks++
 	if ok {
@@ -119,10 +122,10 @@ func (c *scheduleChecker) observe(views []node.View, paused bool) {
 			for _, run := range slices.Backward(s.Runs) {
 				c.observeRun(run)
 			}
-			if c.nextDueAt.IsZero() && s.NextMS != 0 {
+			if c.nextDueAt.IsZero() && s.NextMS != 0 { // NextMS is the next due time, in Unix milliseconds
 				c.nextDueAt = c.times.Next(time.Now())
 			}
-			if v.Leads && v.Quorum {
+			if v.Leads && v.Quorum { // the node is the leader, and in contact with a quorum
 				term = max(term, v.Term)
 			}
 		}
@@ -133,7 +136,7 @@ func (c *scheduleChecker) observe(views []node.View, paused bool) {
 	case c.startableSince.IsZero() || term != c.term:
 		c.startableSince, c.term = now, term
 	}
-	c.expect(propertyStartsInTime, c.startableSince.IsZero() || time.Since(c.startableSince) <= maxRunStartDelay,
+	c.checkProperty(propertyStartsInTime, c.startableSince.IsZero() || time.Since(c.startableSince) <= maxRunStartDelay,
 		"run %d is overdue, though one node has led for %v", len(c.runs)+1, maxRunStartDelay)
 }
 
@@ -144,12 +147,13 @@ func (c *scheduleChecker) observeRun(run api.Run) {
 	}
 	known := &c.runs[min(run.Number, uint64(len(c.runs)))-1]
 	if run.DueMS != known.DueMS || run.StartedMS != known.StartedMS {
-		c.expect(propertyRunsOnce, false, "run %d has started twice", run.Number)
+		c.checkProperty(propertyRunsOnce, false, "run %d has started twice", run.Number)
 	}
 	if run.Ended() && !known.Ended() {
 		*known = run
 		unacked := c.undelivered(time.UnixMilli(run.StartedMS))
-		c.expect(propertyDeliversInput, run.State == api.RunFailed || unacked == "", "run %d is done, but older input of %s is not acked", run.Number, unacked)
+		c.checkProperty(propertyDeliversInput, run.State == api.RunFailed || unacked == "",
+			"run %d is done, but older input of %s is not acked", run.Number, unacked)
 	}
 }
 
@@ -159,9 +163,9 @@ func (c *scheduleChecker) checkNewRun(run api.Run) {
 	due, start := time.UnixMilli(run.DueMS), time.UnixMilli(run.StartedMS)
 	c.nextDueAt, c.startableSince = c.times.Next(due), time.Time{}
 	isLatestDue := c.times.Next(due.Add(-time.Millisecond)).Equal(due) && !start.Before(due) && start.Before(c.nextDueAt)
-	c.expect(propertyRunsOnce, isLatestDue && run.DueMS > prev.DueMS,
+	c.checkProperty(propertyRunsOnce, isLatestDue && run.DueMS > prev.DueMS,
 		"run %d starts at %v for %v, which is not the latest due time, or has had its run", run.Number, start.Sub(c.startedAt), due.Sub(c.startedAt))
-	c.expect(propertyNoOverlap, !c.isRunning() && prev.EndedMS <= run.StartedMS, "run %d starts before run %d has ended", run.Number, prev.Number)
+	c.checkProperty(propertyNoOverlap, !c.isRunning() && prev.EndedMS <= run.StartedMS, "run %d starts before run %d has ended", run.Number, prev.Number)
 	run.State = api.RunRunning // so that observeRun checks the end of the run
 	c.runs = append(c.runs, run)
 }
@@ -187,7 +191,7 @@ func (c *scheduleChecker) finish(res *Result, length time.Duration, allUp bool) 
 		return
 	}
 	if allUp && c.hasUnfinishedRun(length) {
-		c.expect(propertyDeliversInput, false, "run %d does not end, though all faults are over", len(c.runs))
+		c.checkProperty(propertyDeliversInput, false, "run %d does not end, though all faults are over", len(c.runs))
 	}
 	res.Runs = c.runs
 	res.Violations = append(res.Violations, c.violations...)

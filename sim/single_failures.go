@@ -47,16 +47,18 @@ func Failures(name, text string, shape Shape) ([]Failure, error) {
 	}
 	ignored := append([]string{"about", "length", "at", "every"}, allVerbs...)
 	text = filterStatements(text, func(word string) bool { return !slices.Contains(ignored, word) })
+	// The last argument makes each node serve several roles, as in a small real cluster.
 	s, err := parseScenario(name, text, shape, true)
 	switch {
 	case err != nil:
 		return nil, err
-	case s.Real == nil:
+	case s.Real == nil: // no pipeline file supplies real roles
 		return nil, &ScenarioError{Name: name, Text: "single failures need a pipeline file"}
 	case len(s.placement) > maxFailureNodes:
 		return nil, &ScenarioError{Name: name, Text: fmt.Sprintf("nodes %d: single failures are tried on at most %d", len(s.placement), maxFailureNodes)}
 	}
 	rest := filterStatements(text, func(word string) bool { return !slices.Contains([]string{"node", "nodes", "bare", "disks"}, word) })
+	// Placement lists each node with its roles.
 	cluster := strings.TrimSpace(s.Placement() + strings.TrimSpace(rest))
 	if !strings.Contains(cluster, "\nrate ") {
 		cluster += fmt.Sprintf("\nrate %d", min(s.Rate, maxFailureRate))
@@ -66,7 +68,8 @@ func Failures(name, text string, shape Shape) ([]Failure, error) {
 	}
 	var all []Failure
 	for _, failure := range s.singleFailures() {
-		f := Failure{Text: fmt.Sprintf("about %s\n%s\nlength %v\nat %v %s\n", failure.about, cluster, failureAt+failureDuration+steadyPeriod, failureAt, failure.step)}
+		f := Failure{Text: fmt.Sprintf("about %s\n%s\nlength %v\nat %v %s\n",
+			failure.about, cluster, failureAt+failureDuration+steadyPeriod, failureAt, failure.step)}
 		f.Scenario, err = ParseScenario(name, f.Text, shape)
 		if err != nil {
 			return nil, err
@@ -114,6 +117,7 @@ func (s *Scenario) singleFailures() (all []singleFailure) {
 			writers = append(writers, s.nodeNames(r.Name)[0])
 		}
 	}
+	// Slow down the first node of the last role, which is usually a sink.
 	last := s.nodeNames(s.Roles[len(s.Roles)-1].Name)[0]
 	add(last+" is 10x slower"+forClause, "slow "+last+" 10x"+forClause)
 	if writers == nil {
@@ -131,10 +135,10 @@ func (s *Scenario) singleFailures() (all []singleFailure) {
 
 // A Cost describes the effect of a failure on a pipeline.
 type Cost struct {
-	simmodel.Outcome
-	MayRepeat bool          // the kinds of taps and sinks involved allow duplicates
-	Killed    []string      // the names of the nodes that died
-	Pause     time.Duration // how long the failure held up the input; meaningless if the pipeline is stuck
+	simmodel.Outcome               // the differences from a run without faults
+	MayRepeat        bool          // the kinds of taps and sinks involved allow duplicates
+	Killed           []string      // the names of the nodes that died
+	Pause            time.Duration // how long the failure held up the input; meaningless if the pipeline is stuck
 }
 
 // Cost computes the cost of the failure from the result of running it. One run may be lucky and hit no record in
@@ -147,7 +151,7 @@ func (f *Failure) Cost(res *Result) (c Cost) {
 	c.Findings = slices.Clone(c.Findings)
 	c.Pause = measurePause(res.History)
 	for _, e := range res.History.All {
-		if e.Kind == check.EventOver {
+		if e.Kind == check.EventOver { // the run has ended; later kills are only its cleanup
 			break
 		}
 		if e.Kind == check.EventKilled {
@@ -157,6 +161,8 @@ func (f *Failure) Cost(res *Result) (c Cost) {
 	slices.Sort(c.Killed)
 	for _, name := range c.Killed {
 		for _, role := range f.rolesOf(name) {
+			// Risk says what the death of one of the role's nodes can cause: data loss if Loses is set, and otherwise duplicates.
+			// Duplicates are not reported for a pipeline that never finishes.
 			risk, ok := f.Real.Risk(role, len(f.nodeNames(role)), f.Disks)
 			if !ok || !risk.Loses && c.Stuck != "" {
 				continue
@@ -183,6 +189,7 @@ func measurePause(h *check.History) time.Duration {
 	var usual, longest time.Duration
 	allAckedAt := make(map[uint64]time.Duration) // by input: when all lines so far had been acked
 	for _, line := range slices.Sorted(maps.Keys(acked)) {
+		// The high bits of a line's number identify its input partition.
 		input, at := line>>check.RecordBits, acked[line]
 		switch prev := allAckedAt[input]; {
 		case at > failureAt:

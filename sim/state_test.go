@@ -50,7 +50,7 @@ func runStatefulRole(t *testing.T, work, steps string, bug stream.Bug) *Result {
 		t.Fatal(err)
 	}
 	const cluster = "node a roles in out\nnode b roles work\nnode c roles work\ndisks\nrate 30\nlength 16s\n"
-	res := Run(Config{Scenario: mustParse(t, "state", cluster+steps, RealShape(p)), Seed: 1, plantBug: withBug(bug)})
+	res := Run(Config{Scenario: mustParse(t, "state", cluster+steps, RealShape(p)), Seed: 1, injectBug: withBug(bug)})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
@@ -190,7 +190,7 @@ func TestStatefulSeedsFindBugs(t *testing.T) {
 	for _, bug := range []stream.Bug{shardhost.BugAckBeforeCopy, window.BugWatermarkAhead} {
 		t.Run(string(bug), func(t *testing.T) {
 			for seed := uint64(1); seed <= 100; seed++ {
-				if hasWrongOutput(Run(Config{Scenario: statefulChaos(t, seed), Seed: seed, plantBug: withBug(bug)})) {
+				if hasWrongOutput(Run(Config{Scenario: statefulChaos(t, seed), Seed: seed, injectBug: withBug(bug)})) {
 					t.Logf("seed %d finds it", seed)
 					return
 				}

@@ -9,8 +9,9 @@ import (
 	"weir/sim/check"
 )
 
-// This file supports the scenario steps that degrade or power off machines ("lag", "break" and "lose"), and the step
-// "expect", which demands a minimum throughput in the meantime.
+// This file supports the scenario steps that degrade machines: "lag" delays each sync of a disk, "break" makes a node
+// fail every record, and "lose" powers a machine off. It also supports the step "expect", which demands a minimum
+// throughput in the meantime.
 
 // parseLag parses the arguments of "lag NODES TIME".
 func (p *scenarioParser) parseLag(a *stepAction, words []string) (err error) {
@@ -31,14 +32,15 @@ func (p *scenarioParser) parseExpect(a *stepAction, words []string) error {
 	if len(words) != 3 || words[1] != "within" {
 		return errors.New("want: expect 95% within 2s")
 	}
-	var shareErr, timeErr error
-	a.fraction, shareErr = parsePercent(words[0])
+	var percentErr, timeErr error
+	a.fraction, percentErr = parsePercent(words[0])
 	a.delay, timeErr = parseDuration(words[2])
-	return cmp.Or(shareErr, timeErr)
+	return cmp.Or(percentErr, timeErr)
 }
 
-// expectedFlows converts the "expect" steps into throughput requirements for the checks.
-func (s *Scenario) expectedFlows() (flows []check.Flow) {
+// throughputRequirements converts the "expect" steps for the checks that follow the run. Each check.Flow demands that a
+// number of records be read between From and To, and each be acked within a time limit.
+func (s *Scenario) throughputRequirements() (flows []check.Flow) {
 	for _, st := range s.steps {
 		if st.action.verb == verbExpect {
 			duration := min(cmp.Or(st.duration, s.Length), s.Length-st.at)
@@ -49,7 +51,7 @@ func (s *Scenario) expectedFlows() (flows []check.Flow) {
 	return flows
 }
 
-// colocatedMembers returns all running members on the machines of the given members.
+// colocatedMembers returns all running members (simulated nodes) on the machines of the given members.
 func (c *simCluster) colocatedMembers(members []*member) []*member {
 	return slices.DeleteFunc(c.runningMembers(), func(m *member) bool {
 		return !slices.ContainsFunc(members, func(other *member) bool { return other.machine == m.machine })
@@ -60,8 +62,8 @@ func (c *simCluster) colocatedMembers(members []*member) []*member {
 func (c *simCluster) hasHealthyPeer(m *member, roles []string) bool {
 	for _, role := range roles {
 		isHealthyPeer := func(other *member) bool {
-			pace := other.current.paces[role]
-			return other != m && pace != nil && !pace.Broken()
+			faults := other.current.workFaults[role]
+			return other != m && faults != nil && !faults.Broken()
 		}
 		if !slices.ContainsFunc(c.runningMembers(), isHealthyPeer) {
 			return false

@@ -26,8 +26,10 @@ func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 	}
 	r := &s.Roles[i]
 	switch {
+	// The role must not itself merge or order records (Gather), and must lie in a branch that leads to a merge.
 	case r.Gather != "" || len(s.Graph.In(name)) != 1 || len(s.Graph.Out(name)) != 1 || s.validationWorkload().Pipeline().MergeOf(name) == "":
 		return nil, fmt.Errorf("omit %s: want a role in a branch of a merge, with one role before it and one behind it", name)
+	// These are the fractions of records that never succeed, or that yield two outputs or none.
 	case r.Poisons+r.Hangs+r.Kills+r.Pairs+r.Drops > 0:
 		return nil, fmt.Errorf("omit %s: the role must give one record for each: take away poisons, hangs, kills, pairs and drops", name)
 	}
@@ -38,8 +40,8 @@ func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 	return words, nil
 }
 
-// startOmit requests a change to a graph without the step's role. For the checks, the fault lasts until undo requests
-// the role back.
+// startOmit requests a change to a graph without the step's role. The run's history records this as a fault, which lasts
+// until undo requests the role back.
 func (d *scenarioDriver) startOmit(st scenarioStep) (undo func() error) {
 	change := func(kind check.EventKind, omitted bool) {
 		d.cluster.history.Add(check.Event{Kind: kind, Text: st.text})

@@ -43,7 +43,8 @@ func (p *scenarioParser) parseRecover(a *stepAction, words []string) (err error)
 func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo func() error) {
 	c := d.cluster
 	c.history.Add(check.Event{Kind: check.EventFaultBegin, Text: st.text})
-	lift := d.net.Impose(fault.Cut{}, fault.Scope{From: []string{survivor.name}, To: memberNames(c.possibleVoters(survivor)), Both: true})
+	// Drop all packets between survivor and the voters, in both directions.
+	healPartition := d.net.Impose(fault.Cut{}, fault.Scope{From: []string{survivor.name}, To: memberNames(c.possibleVoters(survivor)), Both: true})
 	var lost []*member
 	var ended atomic.Bool
 	d.runAt(st.at+st.action.delay, func() error {
@@ -54,6 +55,7 @@ func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo 
 		d.lostShardChange = d.lostShardChange || c.missesShardChange(survivor)
 		for _, m := range lost {
 			c.forceStop(m)
+			// Keep the voter down until undo, which restarts it if startPending is set.
 			if m.startBlockers++; m.current != nil {
 				m.startPending = true
 				c.kill(m)
@@ -73,7 +75,7 @@ func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo 
 	})
 	return func() error {
 		ended.Store(true)
-		lift()
+		healPartition()
 		c.history.Add(check.Event{Kind: check.EventFaultEnd, Text: st.text})
 		if st.duration == 0 {
 			return nil
@@ -86,7 +88,8 @@ func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo 
 	}
 }
 
-// missesShardChange reports whether any node has seen a newer change of a shard than survivor has.
+// missesShardChange reports whether any node has seen a newer change of a shard's replicas than survivor has. Each change
+// raises the shard's epoch. A member's latest is its most recently started process, which may have stopped.
 func (c *simCluster) missesShardChange(survivor *member) bool {
 	newestEpoch := func(m *member) (epoch uint64) {
 		for _, sh := range m.latest.node.View().Shards {
@@ -106,7 +109,7 @@ const recoveryIndexGap = 1 << 32
 func (c *simCluster) hasOldLog(m *member) bool {
 	var own, newest uint64
 	for _, e := range c.history.All {
-		if e.Kind == check.EventState {
+		if e.Kind == check.EventState { // a node has applied the log up to State.Index
 			newest = max(newest, e.State.Index)
 			if e.Node == m.latest.id {
 				own = e.State.Index
@@ -137,12 +140,12 @@ func (c *simCluster) hadSplitBrain() bool {
 // possibleVoters returns the members, other than except, that any running node considers to be voters. If all nodes are
 // down, it uses their last views.
 func (c *simCluster) possibleVoters(except *member) (voters []*member) {
-	sources := c.runningMembers()
-	if len(sources) == 0 {
-		sources = slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.latest == nil })
+	observers := c.runningMembers()
+	if len(observers) == 0 {
+		observers = slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.latest == nil })
 	}
-	for _, source := range sources {
-		ids := source.latest.node.View().Voters
+	for _, observer := range observers {
+		ids := observer.latest.node.View().Voters
 		for _, m := range c.members {
 			if m != except && m.latest != nil && slices.Contains(ids, m.latest.id) && !slices.Contains(voters, m) {
 				voters = append(voters, m)

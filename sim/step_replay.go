@@ -20,7 +20,7 @@ func (p *scenarioParser) validateReplay(words []string) error {
 		return fmt.Errorf("replay: %q has no meaning here", words[0])
 	case !p.s.Disks:
 		return errors.New("replay needs dead letters, which need disks: add a line \"disks\"")
-	case slices.ContainsFunc(p.s.Roles, func(r load.Role) bool { return r.Gather != "" }):
+	case slices.ContainsFunc(p.s.Roles, func(r load.Role) bool { return r.Gather != "" }): // a role merges branches or keeps records in order
 		return errors.New("replay cannot be checked where a role merges or keeps an order")
 	}
 	return nil
@@ -29,26 +29,29 @@ func (p *scenarioParser) validateReplay(words []string) error {
 // startReplay executes step i, a "replay" step. It asks a random running node, once, to send all dead letters to their
 // roles again, as "weir dead replay --all" does. The run does not end until the node has responded or exited.
 //
-// The checks need three scans of the dead-letter stores. The scan before the request finds what the replay must
-// deliver. The scans at its start and at its end find what it may deliver.
+// The checks that follow the run need three scans of the dead-letter stores, because dead letters may be added at any
+// time. The scan before the request finds what the replay must deliver. The scans at its start and at its end find what
+// it may deliver.
 func (d *scenarioDriver) startReplay(i int) {
 	up, h := d.cluster.runningMembers(), d.cluster.history
 	if len(up) == 0 {
 		return
 	}
 	m := up[draw.Mix(d.cluster.seed, uint64(i))%uint64(len(up))]
-	inc := m.current
+	process := m.current
 	d.cluster.scanDeadLetters()
-	h.Add(check.Event{Kind: check.EventReplayAsked, Node: inc.id, N: uint64(i)})
+	h.Add(check.Event{Kind: check.EventReplayAsked, Node: process.id, N: uint64(i)})
 	d.cluster.scanDeadLetters()
 	d.activeReplays.Add(1)
 	m.goroutines.Go(func() { // returns when the node responds or exits; joined by simCluster.close
 		defer d.activeReplays.Add(-1)
 		var last api.Replayed
-		err := inc.node.ReplayDead(inc.ctx, api.Pick{}, func(rs ...api.Replayed) error { last = rs[len(rs)-1]; return nil })
-		ended := check.Event{Kind: check.EventReplayEnded, Node: inc.id, N: uint64(i)}
+		// The empty Pick selects all dead letters. The callback receives progress reports, of which the last one counts.
+		err := process.node.ReplayDead(process.ctx, api.Pick{}, func(rs ...api.Replayed) error { last = rs[len(rs)-1]; return nil })
+		ended := check.Event{Kind: check.EventReplayEnded, Node: process.id, N: uint64(i)}
 		if err != nil {
 			ended.Text = err.Error()
+			// The replay is incomplete if a node has failed (Partial) or not responded (Silent), or if Notes explains an omission.
 		} else if last.Partial || len(last.Silent)+len(last.Notes) > 0 {
 			ended.Text = fmt.Sprintf("%+v", last)
 		}
@@ -74,6 +77,7 @@ func (c *simCluster) recordFinalDeadLetters() error {
 		if _, err := os.Stat(path); c.dataRoot == "" || err != nil {
 			continue // the member has no dead-letter store
 		}
+		// Kept reads the store, and adds an event for each dead letter.
 		if err := c.workload.Kept(m.latest.id, path); err != nil {
 			return fmt.Errorf("read the dead letters of %s: %w", m.name, err)
 		}

@@ -30,7 +30,7 @@ func (s *Scenario) hasRerun() bool {
 }
 
 // startRerun executes step i, a "rerun" step, which simulates a user who runs a finished pipeline again over input that
-// has grown. It ends the input of the current run. Once all records have been acked for check.DeliveryMax, it calls
+// has grown. It ends the input of the current run. Once no record has been unacked for check.DeliveryMax, it calls
 // restartPipeline.
 func (d *scenarioDriver) startRerun(i int, st scenarioStep) {
 	if d.rerunPending {
@@ -43,12 +43,13 @@ func (d *scenarioDriver) startRerun(i int, st scenarioStep) {
 	var poll func() error
 	poll = func() error {
 		now := d.net.Now()
-		if !d.cluster.workload.Settled() || d.activeReplays.Load() > 0 {
+		if !d.cluster.workload.Settled() || d.activeReplays.Load() > 0 { // some records are unread or unacked, or dead letters are being replayed
 			unackedAt = now
 		}
 		switch {
 		case d.finished:
 		case now-unackedAt > check.DeliveryMax:
+			// A hash of the seed decides whether the nodes shut down gracefully or are killed.
 			d.restartPipeline(row, draw.Mix(d.cluster.seed, uint64(i))%2 == 0)
 		default:
 			d.runAt(now+settlePollInterval, poll)
@@ -71,13 +72,14 @@ func (d *scenarioDriver) restartPipeline(row int, graceful bool) {
 			c.kill(m)
 		}
 	}
-	everyone := slices.Clone(c.members)
-	for _, m := range everyone {
+	allMembers := slices.Clone(c.members)
+	// Keep other steps from starting a node before the inputs have grown. A blocked start sets startPending instead.
+	for _, m := range allMembers {
 		m.startBlockers++
 	}
 	d.lastFaultEndAt = d.net.Now()
 	d.runAt(d.net.Now()+delay, func() error {
-		for _, m := range everyone {
+		for _, m := range allMembers {
 			c.forceStop(m)
 			if m.startBlockers--; m.startPending && !slices.Contains(members, m) {
 				members = append(members, m)

@@ -33,22 +33,24 @@ func (p *scenarioParser) parseRotate(a *stepAction, words []string) (err error) 
 func (d *scenarioDriver) startRotation(i int, st scenarioStep) {
 	c := d.cluster
 	random := draw.Mix(draw.Mix(c.seed, draw.Hash(verbRotate)), uint64(i))
-	secret, first := secretFromSeed(random), c.targetSecret == nil
+	secret, isFirstRotation := secretFromSeed(random), c.targetSecret == nil
 	c.targetSecret = secret
 	d.submitCommand(verbRotate, adminCommand{call: func(n *node.Node) error {
 		r, err := n.Rotate(context.Background(), secret)
+		// In the phase "spread", the new secret is still being distributed. Retry until a second node has it.
 		if err == nil && r.Phase == "spread" && len(r.Nodes) < 2 {
 			return errors.New("the secret may die with its only node")
 		}
 		return err
 	}})
-	if first {
+	if isFirstRotation {
 		d.runAt(st.at, d.updateNodeSecrets)
 	}
 	if st.action.victims == nil {
 		return
 	}
 	kill := scenarioStep{line: st.line, duration: st.duration, action: stepAction{verb: verbKill, groups: st.action.victims}}
+	// draw.Unit maps the hash to [0, 1), and cubing it favors early moments.
 	kill.at = st.at + time.Duration(math.Pow(draw.Unit(random), 3)*float64(typicalRotationTime))
 	d.runAt(kill.at, func() error {
 		kill.text = "kill before the first phase"
@@ -64,13 +66,14 @@ func (d *scenarioDriver) startRotation(i int, st scenarioStep) {
 // with the current one. All other nodes with disks keep the secret of their first start.
 func (d *scenarioDriver) updateNodeSecrets() error {
 	c := d.cluster
+	// A cluster's name is derived from its secret, so the name shows which secret the leader uses.
 	if leader, _ := c.leader(); leader != nil && leader.current.node.Cluster() == node.ClusterOf(c.targetSecret) {
 		c.secret = c.targetSecret
 	}
 	for _, m := range c.runningMembers() {
 		if m.current.secretRejected.Load() {
 			c.kill(m)
-			m.secret = nil
+			m.secret = nil // the next start takes the cluster's current secret
 			d.runAt(d.net.Now()+restartDelay, func() error { return d.restartMember(m) })
 		}
 	}
@@ -84,7 +87,8 @@ func (d *scenarioDriver) updateNodeSecrets() error {
 func isSecretRejected(err error) bool {
 	_, old := errors.AsType[*node.OldSecretError](err)
 	dir, isDirErr := errors.AsType[*node.DirError](err)
-	return old || isDirErr && dir.Code == 78 // no node has confirmed the new secret in time
+	// A DirError with exit code 78 (EX_CONFIG) means that no node has confirmed the new secret in time.
+	return old || isDirErr && dir.Code == 78
 }
 
 // checkRotationDone returns an error unless all running nodes have completed the latest rotation, if there was one.

@@ -14,15 +14,16 @@ import (
 )
 
 // This file implements the scenario steps "wipe" and "reinstall", which destroy a node together with its disk and start
-// a fresh one. It also implements the targets that select the replicas of a stateful role's shards.
+// a fresh one: under a new name for a wipe, and under the old name for a reinstall. It also implements the targets that
+// select the replicas of a stateful role's shards. A member is a simulated node across all its restarts.
 
 const (
 	// defaultReplaceDelay is the default time from a wipe until the fresh node starts.
 	defaultReplaceDelay = time.Second
 	// wipeRetryInterval is how often a random wipe tries again to find a node that the cluster can afford to lose.
 	wipeRetryInterval = 250 * time.Millisecond
-	// drainSettleDelay is how long after the end of a drain the leader may still remove that node from the voters.
-	drainSettleDelay = 3 * time.Second
+	// maxVoterRemovalDelay is how long after the end of a drain the leader may still remove that node from the voters.
+	maxVoterRemovalDelay = 3 * time.Second
 )
 
 // These targets select the nodes that hold the primary or the backup replica of a shard. A role or a node with the same
@@ -32,9 +33,9 @@ const (
 	classBackup = "backup"
 )
 
-// parseWipe parses the arguments of "wipe NODES" and "reinstall NODES". The checks of synthetic work cannot tell which
-// records are legitimately lost with a disk. With synthetic work the target must therefore be random, so that the run
-// can choose a node whose loss is harmless.
+// parseWipe parses the arguments of "wipe NODES" and "reinstall NODES". Without the real roles of a pipeline file
+// (Scenario.Real), the work is synthetic, and its checks cannot tell which records are legitimately lost with a disk.
+// The target must then be random, so that the run can choose a node whose loss is harmless.
 func (p *scenarioParser) parseWipe(a *stepAction, words []string) (err error) {
 	a.groups, err = p.parseGroups(words, "|", 1)
 	isFixed := func(t stepTarget) bool { return !t.random }
@@ -66,7 +67,7 @@ func (d *scenarioDriver) startWipe(st scenarioStep, members []*member) (replace 
 			fresh := d.cluster.addMember(name, m.roles)
 			fresh.ephemeral = m.ephemeral
 			if name == m.name {
-				fresh.dirName = m.dirName + "+"
+				fresh.dirName = m.dirName + "+" // a new, empty data directory
 			}
 			if draw.Mix(d.cluster.seed, draw.Hash(fresh.dirName))%2 == 0 { // Half of the time, only the disk was replaced.
 				fresh.addr = m.addr
@@ -115,10 +116,11 @@ func (s *Scenario) isReplacementInClass(m *member, word string) bool {
 // it can read, no last replica of any state, and no vote that the quorum needs.
 func (d *scenarioDriver) canWipe(m *member) bool {
 	c := d.cluster
-	if slices.ContainsFunc(m.roles, func(role string) bool { return !d.scenario.isPortable(role) }) || d.hasPendingRecovery() {
+	if slices.ContainsFunc(m.roles, func(role string) bool { return !d.scenario.canMoveToEmptyNode(role) }) || d.hasPendingRecovery() {
 		return false
 	}
 	leader, view := c.leader()
+	// The leader's view is unreliable if it lacks a quorum, or follows a log that "weir cluster recover" has replaced.
 	if leader == nil || !view.Quorum || c.hasOldLog(leader) {
 		return false
 	}
@@ -128,11 +130,12 @@ func (d *scenarioDriver) canWipe(m *member) bool {
 	survives := func(id topology.NodeID) bool {
 		return slices.ContainsFunc(c.members, func(other *member) bool {
 			hasOriginalDisk := !other.wiped && other.dirName == other.name
-			isDraining := other.draining != nil || d.net.Now() < other.drainSettledAt
+			isDraining := other.draining != nil || d.net.Now() < other.drainEffectsEndAt
 			return other != m && other.latest != nil && other.latest.id == id && hasOriginalDisk && !isDraining && (other.current != nil || c.dataRoot != "")
 		})
 	}
 	lostVoters := slices.DeleteFunc(slices.Clone(view.Voters), survives)
+	// Keep a majority of the voters, and spare a node that is about to become a voter (Stands).
 	if 2*len(lostVoters) >= len(view.Voters) || m.current.node.View().Stands && !slices.Contains(view.Voters, m.current.id) {
 		return false
 	}
@@ -141,13 +144,13 @@ func (d *scenarioDriver) canWipe(m *member) bool {
 	return !slices.ContainsFunc(view.Shards, func(sh consensus.Shard) bool { return !isSafe(sh.Owner) && !isSafe(sh.Backup) })
 }
 
-// isPortable reports whether a node with an empty disk can take over the work of a role.
-func (s *Scenario) isPortable(role string) bool {
+// canMoveToEmptyNode reports whether a node with an empty disk can take over the work of a role.
+func (s *Scenario) canMoveToEmptyNode(role string) bool {
 	if s.Real != nil {
 		return s.Real.Portable(role)
 	}
 	r := findRole(s.Roles, role)
-	return r.Kind == topology.KindGo && r.Tagged == 0
+	return r.Kind == topology.KindGo && r.Tagged == 0 // a stateless worker that needs no node tag
 }
 
 // hasPendingRecovery reports whether the scenario has a "recover" step that has not ended yet. Such a step needs the

@@ -22,7 +22,7 @@ type Timeline struct {
 type Sample struct {
 	At    time.Duration
 	Acked uint64 // records acked end to end so far
-	Held  int64  // bytes in the send windows of all nodes
+	Held  int64  // bytes of unacked records in the memory of all nodes
 	Led   bool   // the cluster has a leader
 }
 
@@ -59,7 +59,7 @@ func (t *Timeline) Write(w io.Writer, width int) error {
 	b := new(strings.Builder)
 	a.writeRow(b, "", a.formatScale())
 	rates, held := t.columnValues(a)
-	a.writeRow(b, fmt.Sprintf("records/s, at most %.0f", slices.Max(rates)), sparkline(rates, fullBarMedians*positiveMedian(rates)))
+	a.writeRow(b, fmt.Sprintf("records/s, at most %.0f", slices.Max(rates)), sparkline(rates, fullBarMedianMultiple*positiveMedian(rates)))
 	a.writeRow(b, "held, at most "+formatBytes(slices.Max(held)), sparkline(held, slices.Max(held)))
 	a.writeRow(b, fmt.Sprintf("leaders, %d", len(t.Elections)), a.formatElections(t.Elections))
 	for i, s := range t.Faults {
@@ -156,9 +156,9 @@ func (a timeAxis) formatSpan(s Span) string {
 	return strings.Repeat(" ", from) + strings.Repeat(mark, to-from+1)
 }
 
-// fullBarMedians is the rate that a full-height bar represents, as a multiple of the median rate. Scaling to the
+// fullBarMedianMultiple is the rate that a full-height bar represents, as a multiple of the median rate. Scaling to the
 // maximum would let the peak after an outage make all other bars look empty.
-const fullBarMedians = 2
+const fullBarMedianMultiple = 2
 
 // positiveMedian returns the median of the values above 0, or 0 if there are none.
 func positiveMedian(xs []float64) float64 {

@@ -30,18 +30,18 @@ type ackOwner interface {
 	// ack is called when all outputs of the inputs [lo, hi) are acked. Any goroutine may call it, with no lock of this
 	// package held.
 	ack(lo, hi uint64)
-	// fence is called when an output was rejected because a newer claim is reading its source. The caller may hold
-	// locks.
+	// fence is called when an output was rejected because another node has taken over its source with a newer claim.
+	// A Source then stops reading. The caller may hold locks.
 	fence()
-	// isOrphanSeq reports whether nobody awaits the ack of an input any more. The caller may hold locks.
-	isOrphanSeq(seq uint64) bool
+	// isCancelled reports whether nobody awaits the ack of an input any more. The caller may hold locks.
+	isCancelled(seq uint64) bool
 }
 
 // trackerSlab holds the ack trackers of one batch, so that they are allocated and freed together.
 type trackerSlab struct {
 	owner    ackOwner // the same for all trackers
 	trackers []ackTracker
-	live     atomic.Int32 // trackers that are not finished yet
+	live     atomic.Int32 // trackers that still have references
 }
 
 // slabSizeClasses is the number of slab sizes, which are powers of two. A batch may have as many records as its link
@@ -128,17 +128,17 @@ func (a *ackBatch) flush() {
 	a.slab, a.finished = nil, 0
 }
 
-// origin returns the link on which the tracked record arrived, and its sequence number on that link. For a record that
-// was assembled from a group, it returns those of the first part.
-func (t *ackTracker) origin() (*Receiver, uint64) {
+// inboundLink returns the link on which the tracked record arrived, and its sequence number on that link. For a
+// record that an assembling role built from a group of parts, it returns those of the first part.
+func (t *ackTracker) inboundLink() (*Receiver, uint64) {
 	if g, ok := t.slab.owner.(*assemblyGroup); ok {
 		t = g.parts[0].tracker
 	}
 	return t.slab.owner.(*Receiver), t.seq
 }
 
-// stopRun tells the sender of the tracked record that the run must stop. For a group, it tells the senders of all
-// parts, because some of their links may have closed.
+// stopRun sends n as a nack that stops the pipeline's run, to the sender of the tracked record. For a record
+// built from a group, it goes to the senders of all parts, because some of their links may have closed.
 func (t *ackTracker) stopRun(n wire.Nack) {
 	g, ok := t.slab.owner.(*assemblyGroup)
 	if !ok {

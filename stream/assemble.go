@@ -7,8 +7,8 @@ import (
 	"weir/stream/wire"
 )
 
-// Gather makes an inlet assemble its records, which means that it holds them until all that belong together have
-// arrived. The role is then either a merge or an ordered role.
+// Gather configures an assembling role, which holds its records until all that belong together have arrived. The
+// role is either a merge or an ordered role.
 type Gather struct {
 	// Order makes the role an ordered role, whose handler receives the records in the order in which their tap read
 	// them. Otherwise the role is a merge, whose handler receives all parts of a fork together, in Record.Parts.
@@ -26,16 +26,17 @@ const (
 	// minGroupsBeforeGC is the number of groups from which creating another one can trigger the eviction of acked
 	// groups.
 	minGroupsBeforeGC = 1024
-	// maxRetainedGroups is how many groups a merge with a Timeout retains before it also evicts acked groups above the
-	// low-water mark. They take about 12 MiB.
+	// maxRetainedGroups is how many groups a merge with a Timeout retains before it also evicts acked groups above
+	// the low-water mark. That many groups take about 12 MiB.
 	maxRetainedGroups = 1 << 15
 	// groupGCInterval is how often acked groups are evicted even if there are few. They may still pin the buffers of
 	// duplicate records.
 	groupGCInterval = time.Second
 )
 
-// maxAmplifiedBytes returns how many bytes of outputs one input line may produce upstream of a merge or an ordered
-// role. The limit is a quarter of the memory budget, and small enough that sums cannot overflow.
+// maxAmplifiedBytes limits amplification: it returns how many bytes of outputs one input line may produce
+// upstream of a merge or an ordered role. The limit is a quarter of the memory budget, and small enough that
+// sums cannot overflow.
 func maxAmplifiedBytes(b *Budget) int { return int(min(b.limit/4, math.MaxInt/2)) }
 
 // assemblerOutput receives the records that an assembler releases. In an inlet, assemblyIntake implements it.
@@ -67,18 +68,20 @@ type assembler struct {
 	out       assemblerOutput
 	budget    *Budget
 	hooks     *Hooks
-	marks     lowWaterMarks  // below its low-water mark, all records of a source are acked
+	lowWater  lowWaterMarks  // below its low-water mark, all records of a source are acked
 	partStore *forkPartStore // stores the parts of failed forks for a replay; if nil, they are discarded
 
 	groups        map[groupID]*assemblyGroup
-	groupsAfterGC int                           // len(groups) after the last eviction
-	freeGroups    []*assemblyGroup              // evicted groups, for reuse
-	lastGCAt      time.Time                     // time of the last periodic eviction
-	cursors       map[generationID]*orderCursor // only in an ordered role
-	lastCursor    *orderCursor                  // cursor of the most recent record
-	lastRingOwner *orderCursor                  // the cursor that most recently got a ring
-	totalRingSize int                           // total entries in the rings of all cursors
-	current       groupPart                     // the record that add is processing
+	groupsAfterGC int              // len(groups) after the last eviction
+	freeGroups    []*assemblyGroup // evicted groups, for reuse
+	lastGCAt      time.Time        // time of the last periodic eviction
+	// cursors has the reorder buffer of each source generation, in an ordered role. A cursor keeps early records in
+	// a ring buffer, which it takes over from lastRingOwner if that one is empty.
+	cursors       map[generationID]*orderCursor
+	lastCursor    *orderCursor // cursor of the most recent record
+	lastRingOwner *orderCursor // the cursor that most recently got a ring
+	totalRingSize int          // total entries in the rings of all cursors
+	current       groupPart    // the record that add is processing
 }
 
 // groupID identifies the records that belong together: those that descend from the source record seq and, in a merge,
@@ -90,15 +93,16 @@ type groupID struct {
 
 func newAssembler(cfg *InletConfig, marks lowWaterMarks, out assemblerOutput) *assembler {
 	return &assembler{
-		Gather: *cfg.Gather, out: out, budget: cfg.Budget, hooks: cfg.Hooks, marks: marks,
+		Gather: *cfg.Gather, out: out, budget: cfg.Budget, hooks: cfg.Hooks, lowWater: marks,
 		groups: make(map[groupID]*assemblyGroup), cursors: make(map[generationID]*orderCursor),
 	}
 }
 
-// add consumes the peeked record of rb. The record is delivered to a handler once all records that it must wait for
-// have arrived.
+// add consumes the next record of rb, which is already decoded in rb.rec. The record is delivered to a handler
+// once all records that it must wait for have arrived.
 func (a *assembler) add(rb *receivedBatch) {
-	rb.rec.Lane = 0 // an assembling role has no lanes, whatever the peer sent
+	// Lanes let the keys of one slot run concurrently. An assembling role has none, whatever the peer sent.
+	rb.rec.Lane = 0
 	if a.Order {
 		rb.rec.Keyed, rb.rec.Slot = true, 0 // a single slot makes the records run one at a time
 		if a.tryDeliverDirect(rb) {
@@ -107,12 +111,12 @@ func (a *assembler) add(rb *receivedBatch) {
 	}
 	a.current = groupPart{rec: rb.rec, tracker: rb.take(), received: rb}
 	p := &a.current
-	if rb.receiver.isOrphanSeq(p.tracker.seq) { // its sender has since given it to another node
+	if rb.receiver.isCancelled(p.tracker.seq) { // its sender has since given it to another node
 		return
 	}
 	rb.refs.Add(1)
 	if a.Order {
-		p.elems = sequencePath(p.rec.Trail).elements()
+		p.elems = sequencePath(p.rec.Trail).elements() // Trail is the sequence path
 		a.addToOrder(p)
 		return
 	}
@@ -144,7 +148,7 @@ func (a *assembler) findOrCreateGroup(id groupID) *assemblyGroup {
 //   - Any group of a merge with a Timeout, because a part that is redelivered alone must not time out.
 func (a *assembler) evictAckedGroups() {
 	for id, group := range a.groups {
-		belowMark := id.seq < a.marks.firstUnacked(id.generationID)
+		belowMark := id.seq < a.lowWater.firstUnacked(id.generationID)
 		if belowMark && !group.delivered {
 			group.ackWithoutDelivery()
 		}
@@ -163,11 +167,12 @@ func (a *assembler) evictAckedGroups() {
 	a.groupsAfterGC = len(a.groups)
 }
 
-// isEvictedGeneration reports whether a generation has no low-water mark, while other generations of its source occupy
-// all entries for marks. That is common, because every put into a pipeline is a generation of its own. The result is
-// also true for a generation that is too new to have a mark.
-func (a *assembler) isEvictedGeneration(id generationID) bool {
-	return a.marks.find(id) == nil && len(a.marks[id.source]) == maxMarksPerSource
+// isMarkEvicted reports whether the low-water mark of a generation seems to have been evicted: it has none, and
+// its source already has the maximum of maxMarksPerSource marks, one for each generation. That is common,
+// because every put command that sends records into a pipeline starts a generation. The result is also true for
+// a generation that is too new to have a mark.
+func (a *assembler) isMarkEvicted(id generationID) bool {
+	return a.lowWater.find(id) == nil && len(a.lowWater[id.source]) == maxMarksPerSource
 }
 
 // deliverIfComplete delivers a group that has all its parts. In an ordered role, the group also waits for all earlier
@@ -193,13 +198,14 @@ func (a *assembler) deliverPart(p *groupPart) {
 	a.out.queueForHandler(queuedRecord{rec: p.rec, tracker: p.tracker, received: p.received})
 }
 
-// recordLowWater records a low-water mark, and reports whether it is new. It also discards waiting records whose source
-// records are acked.
+// recordLowWater stores a low-water mark, and reports whether it is new. It also discards waiting records whose
+// source records are acked.
 func (a *assembler) recordLowWater(m wire.LowWater, now time.Time) bool {
-	if a.Timeout > 0 && a.isEvictedGeneration(generationID{m.Source, m.Gen}) {
-		a.evictAckedGroups() // m will evict a mark, the only evidence that its generation's forks are acked
+	if a.Timeout > 0 && a.isMarkEvicted(generationID{m.Source, m.Gen}) {
+		// Storing m will evict another generation's mark, the only evidence that its forks are acked. Use it first.
+		a.evictAckedGroups()
 	}
-	if !a.marks.record(m) {
+	if !a.lowWater.record(m) {
 		return false
 	}
 	if a.Order {
@@ -241,8 +247,9 @@ func (a *assembler) dropOrphans() {
 				group.seal()
 				group.releaseBuffers()
 			}
-		case len(group.displaced) > 0:
-			group.restoreDisplaced()
+		// Parts that a conflicting part has replaced may fit again, if the replacement was an orphan.
+		case len(group.replacedParts) > 0:
+			group.restoreReplaced()
 			a.deliverIfComplete(id, group)
 		}
 	}

@@ -5,9 +5,10 @@ import (
 	"encoding/binary"
 )
 
-// Noter is implemented by the Emitters of a Batch. It lets a role between a fork and its merge annotate an output with
-// a note, which is a short byte string. The merge receives the note with each part that descends from that output. No
-// other role sees the note, and it ends at that merge.
+// Noter attaches annotations to outputs, and is implemented by the Emitters of a Batch. An annotation, called a
+// note in this interface, is a short byte string that a role between a fork and its merge passes to that merge.
+// The merge receives it with each part that descends from the output. No other role sees it, and it ends at that
+// merge.
 type Noter interface {
 	// NoteRoom returns the maximum size of the next note, in bytes. awaited is false if no downstream merge waits for
 	// the outputs.
@@ -20,10 +21,10 @@ type Noter interface {
 	Notes(part int) (notes [][]byte, direct bool)
 }
 
-// A note, called an annotation in the code below, is stored in the output's sequence path (assemble_path.go), after the
-// element for the output's index. It is encoded as elements that look like digests. Nodes that do not support
-// annotations therefore forward them, and records with different annotations are treated as coming from different
-// attempts.
+// An annotation is stored in the output's sequence path (assemble_path.go), after the element for the output's
+// index. A path is a list of varint elements, whose low two bits give their type. Annotations use the type of
+// digests, which are hashes that tell the attempts of a record apart. Nodes that do not support annotations
+// therefore forward them, and records with different annotations are treated as coming from different attempts.
 const (
 	annotationBytesPerElem     = 7                                   // payload bytes in one element
 	annotationFlag             = 1 << (8*annotationBytesPerElem + 2) // the bit above the payload, which no digest has
@@ -49,12 +50,12 @@ func (p sequencePath) appendAnnotation(data []byte) sequencePath {
 func (p sequencePath) annotationCapacity() (bytes int, forked bool) {
 	used := 0
 	for rest := p.elements(); len(rest) > 0; {
-		if rest[0] == elemFork && len(rest) > 8 {
+		if rest[0] == elemFork && len(rest) > 8 { // a fork element is one marker byte and an 8-byte ID
 			rest, forked = rest[9:], true
 			continue
 		}
 		var elem uint64
-		if elem, rest = rest.next(); isAnnotation(elem) || isForkSize(elem) {
+		if elem, rest = rest.next(); isAnnotation(elem) || isForkSize(elem) { // the line counts of a fork use the same space
 			used += encodedAnnotationElemBytes
 		}
 	}
@@ -80,6 +81,8 @@ func (p sequencePath) annotations() (all [][]byte, direct bool) {
 		}
 		inAnnotation = isAnnotation(elem)
 	}
+	// A direct route has the index of the fork's copy and, if there is an annotation, that of the role that added
+	// it.
 	return all, hops == 1+min(len(all), 1)
 }
 
@@ -92,6 +95,7 @@ func (e *recordEmitter) EmitNoted(ctx context.Context, o Out, note []byte) error
 	e.batch.mu.Lock()
 	defer e.batch.mu.Unlock()
 	if err := e.checkOutput(&o); err != nil {
+		// If no edge starts at the output's port, the output may become a dead letter instead of an error.
 		return e.storeUnrouted(&o, err)
 	}
 	if err := e.deferOutput(&o); err != nil {
@@ -108,5 +112,5 @@ func (e *recordEmitter) Notes(part int) ([][]byte, bool) {
 	if e.group == nil || part >= len(e.group.dataParts) {
 		return nil, false
 	}
-	return sequencePath(e.group.dataParts[part].rec.Trail).annotations()
+	return sequencePath(e.group.dataParts[part].rec.Trail).annotations() // Trail is the sequence path
 }

@@ -33,11 +33,12 @@ func (g *ackGroup) markAcked() {
 	}
 }
 
-// anyAcked reports whether an output of the group, or of its outer group, is acked. g may be nil.
-func (g *ackGroup) anyAcked() bool { return g != nil && (g.acked || g.outer.anyAcked()) }
+// hasAckedOutput reports whether an output of the group, or of its outer group, is acked. g may be nil.
+func (g *ackGroup) hasAckedOutput() bool { return g != nil && (g.acked || g.outer.hasAckedOutput()) }
 
-// siblingsIfAnyAcked returns the set of all outputs of the group's input, if they go to several edge groups and those
-// of at least one edge group are acked. Otherwise it returns nil. g may be nil.
+// siblingsIfAnyAcked returns the set of all outputs of the group's input, if they go to several edge groups and
+// those of at least one edge group are acked. Otherwise it returns nil. An edge group is a set of edges that
+// lead to the same assembling roles. g may be nil.
 func (g *ackGroup) siblingsIfAnyAcked() *siblingSet {
 	if g != nil && g.outer != nil {
 		g = g.outer
@@ -57,19 +58,23 @@ func (g *ackGroup) siblingsIfAnyAcked() *siblingSet {
 // usually the record's own ack is about to arrive.
 func (s *Sender) scanParked() {
 	s.scansSinceAck++
+	// Wake the writer for a CANCEL frame that is due or whose last list was cut short, or to finish a drain.
 	if s.cancelDue = s.cancelDue || s.cancelTruncated; s.cancelDue || s.draining {
 		wait.Notify(s.wakeWriter)
 	}
-	hasLaterOrphans := s.slotsWithUnhandledOrphans()
+	slotHasUnhandledOrphans := s.slotsWithUnhandledOrphans()
 	for seq := s.window.base; seq < s.window.next; seq++ {
 		switch entry := s.window.entryAt(seq); {
 		case !entry.sequenced || !entry.handled:
-		case entry.tracker.isOrphan() && hasLaterOrphans[entry.slot]:
+		// Keep an orphan while its slot has unhandled ones, or a new owner could get a key's records with a gap.
+		case entry.tracker.isOrphan() && slotHasUnhandledOrphans[entry.slot]:
 		case entry.tracker.isOrphan() && !s.outlet.cfg.Hooks.Has(BugOrphans):
+			// Sometimes reports to the simulator that a rare branch was reached.
 			s.outlet.cfg.Hooks.Sometimes("a sender drops an orphan")
 			s.cancelRecord(seq)
 		case s.isGroupAcked(entry):
-			if entry.doneScans++; entry.doneScans&(entry.doneScans-1) == 0 && entry.doneScans > 1 { // at scans 2, 4, 8 and so on
+			// Send the tombstone at scans 2, 4, 8 and so on.
+			if entry.scansSinceGroupAcked++; entry.scansSinceGroupAcked&(entry.scansSinceGroupAcked-1) == 0 && entry.scansSinceGroupAcked > 1 {
 				s.edge.sendDoneTombstone(entry, seq)
 			}
 		case entry.ackGroup.siblingsIfAnyAcked() != nil:
@@ -83,17 +88,19 @@ func (s *Sender) scanParked() {
 // record.
 func (s *Sender) isGroupAcked(entry *windowEntry) bool {
 	group, inGroup := entry.tracker.slab.owner.(*assemblyGroup)
-	return entry.ackGroup.anyAcked() || inGroup && s.edge.sequencing.For != "" && group.partlyAcked.Load()
+	// sequencing.For names the downstream assembling roles that wait for this role's outputs.
+	return entry.ackGroup.hasAckedOutput() || inGroup && s.edge.sequencing.For != "" && group.partlyAcked.Load()
 }
 
 // sendDoneTombstone queues a tombstone with the same position as a parked record, to report that its group is acked.
 func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	var r wire.Record
+	// Trail is the sequence path. Its tombstone kind grows by tombstoneForkLevel for each fork that it has to skip.
 	if entry.buffer.decodeRecord(seq, &r); sequencePath(r.Trail).tombstoneKind()%tombstoneForkLevel == tombstoneDone {
 		return // otherwise done tombstones would multiply while the downstream role is away
 	}
 	e.outlet.cfg.Hooks.Sometimes("a sender says that a group is done with")
-	r.Key, r.Header, r.At, r.Body, r.Attempt, r.Suspect = nil, nil, "", nil, 1, false
+	r.Key, r.Header, r.At, r.Body, r.Attempt, r.Suspect = nil, nil, "", nil, 1, false // a tombstone has no payload
 	tombstone := byte(tombstoneDone)
 	if g := entry.ackGroup; g != nil && g.isFork && !g.acked { // only a role after the merge is done
 		tombstone += tombstoneForkLevel
@@ -128,11 +135,12 @@ func (se *sequencedEdges) sendDoneToOtherGroups(siblings *siblingSet, entry *win
 	}
 	var r wire.Record
 	entry.buffer.decodeRecord(seq, &r)
-	item := outputItem{ackParent: ackParent{tracker: entry.tracker}, pos: outputPosition{parentPath: siblings.parentPath, noOutput: true, tombstoneKind: tombstoneDone, last: true}}
+	item := outputItem{ackParent: ackParent{tracker: entry.tracker},
+		pos: outputPosition{parentPath: siblings.parentPath, noOutput: true, tombstoneKind: tombstoneDone, last: true}}
 	item.rec = wire.Record{Source: r.Source, Gen: r.Gen, Claim: r.Claim, Seq: r.Seq, Path: r.Path, Attempt: 1}
 	tombstones := slices.DeleteFunc(se.buildCopies(&item), func(c edgeCopy) bool {
 		unreachable := len(c.edge.senders) == 0 && c.edge.plain.bestSender(0) == nil // if the role splits, another edge may take it
-		return unreachable || !siblings.ackGroups[c.edge.sequencing.For].anyAcked()
+		return unreachable || !siblings.ackGroups[c.edge.sequencing.For].hasAckedOutput()
 	})
 	if trySendCopies(tombstones, &item) == nil {
 		siblings.doneSentAt, siblings.doneInterval = now, 2*siblings.doneInterval

@@ -7,18 +7,20 @@ import (
 	"weir/internal/base/fieldpath"
 )
 
-// forkSize is the number of lines that a block had at its fork, and the number of those that were not blank. The merge
-// that joins the fork's branches needs it, for example to apply memory limits per line.
+// forkSize is the number of lines that a block had at its fork, and the number of those that were not blank. The
+// merge that joins the fork's branches needs it, for example to apply memory limits per line.
 //
-// The size travels in the record's sequence path (assemble_path.go), as an element that looks like a digest, so that
-// older nodes forward it unchanged. The zero value stands for a single line, or for a fork on an older node.
+// The size travels in the record's sequence path (assemble_path.go). That is a list of varint elements, whose
+// low two bits give their type: an output's index, a fork, or a digest, which is a hash. The size has the type
+// of a digest, so that older nodes forward it unchanged. The zero value stands for a single line, or for a fork
+// on an older node.
 type forkSize struct{ lines, nonBlank int }
 
 const (
 	// forkSizeBits is the width of each of the two counts. It is enough for the largest record.
 	forkSizeBits = 27
-	// forkSizeFlag is the bit that marks a path element as a fork size. It lies above both counts. No real digest has
-	// it set, and every annotation element is greater.
+	// forkSizeFlag is the bit that marks a path element as a fork size. It lies above both counts. No real digest
+	// has it set. Annotations, the bytes that a role attaches to an output for its merge, use the next higher bit.
 	forkSizeFlag = annotationFlag >> 1
 	// maxPathBytesForSize is the length of the longest sequence path to which a fork size is still added. Fork sizes
 	// thus fit into the space that is reserved for annotations.
@@ -58,8 +60,8 @@ func (elems pathElements) findForkSize() forkSize {
 	return forkSize{}
 }
 
-// ForkLines returns the number of lines, and of non-blank lines, that a merged record had at its fork. Both are 0 if
-// the record was a single line or has no Parts.
+// ForkLines returns the number of lines, and of non-blank lines, that a merged record had at its fork. Both are
+// 0 if the record was a single line or is not the result of a merge.
 func (e *recordEmitter) ForkLines() (lines, nonBlank int) {
 	if e.group == nil || len(e.group.dataParts) == 0 {
 		return 0, 0
@@ -72,7 +74,7 @@ func (e *recordEmitter) ForkLines() (lines, nonBlank int) {
 func (e *recordEmitter) Branch(part int) int {
 	for elems := e.group.dataParts[part].elems; len(elems) > 0; {
 		var elem uint64
-		if elem, elems = elems.next(); !isDigest(elem) {
+		if elem, elems = elems.next(); !isDigest(elem) { // the first index after the fork numbers the branch
 			return int(elem >> 2)
 		}
 	}

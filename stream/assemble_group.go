@@ -20,22 +20,22 @@ const truncatedBodyBytes = 256
 // All parts are acked together, once everything that was produced from them is acked. A sender that has the ack for one
 // part can therefore conclude that the others are finished too (assemble_done.go).
 type assemblyGroup struct {
-	parts       []groupPart // sorted by sequence path; protected by Inlet.mu until delivery
-	displaced   []groupPart // parts replaced by a duplicate, or by a part from another attempt
-	gaps        int         // positions before, between or after the parts where something is missing
-	tombstones  int         // parts that are placeholders for missing outputs
-	bytes       int
-	alreadyDone bool // the group was finished earlier, so it needs no more parts
-	delivered   bool // the group has been released to a handler or closed
-	timedOut    bool // the group was delivered before all parts had arrived
+	parts         []groupPart // sorted by sequence path; protected by Inlet.mu until delivery
+	replacedParts []groupPart // parts that a duplicate, or a part from another attempt, has pushed out
+	gaps          int         // positions before, between or after the parts where something is missing
+	tombstones    int         // parts that are placeholders for missing outputs
+	bytes         int
+	ackedEarlier  bool // a sender reports that the group was acked before, so it needs no more parts
+	delivered     bool // the group has gone to a handler or been discarded, and accepts no more parts
+	timedOut      bool // the group was delivered before all parts had arrived
 
-	merged     wire.Record // in a merge: the record that stands for all parts
-	dataParts  []groupPart // in a merge: the parts that are not tombstones
-	rejectErr  error       // why the fork becomes a dead letter, or nil
-	storedName string      // name of the fork, if its parts were stored for a replay
-	ticks      int         // ticks of the timeout clock since the first part arrived
+	merged         wire.Record // in a merge: the record that stands for all parts
+	dataParts      []groupPart // in a merge: the parts that are not tombstones
+	rejectErr      error       // why the fork becomes a dead letter, or nil
+	storedForkName string      // name of the fork, if its parts were stored for a replay
+	ticks          int         // ticks of the merge's timeout clock since the first part arrived
 
-	slabs       *slabPool
+	slabs       *slabPool    // pool of ack trackers
 	unacked     atomic.Int32 // delivered records that are not acked yet
 	partlyAcked atomic.Bool  // some of the delivered records are acked
 
@@ -56,7 +56,7 @@ func (g *assemblyGroup) reset() {
 // groupPart is a record that waits for other records. Its slices point into the buffer of received.
 type groupPart struct {
 	rec      wire.Record
-	elems    pathElements
+	elems    pathElements // decides the part's position: the elements of its sequence path, rec.Trail
 	tracker  *ackTracker
 	received *receivedBatch
 }
@@ -85,14 +85,14 @@ func (g *assemblyGroup) conflictRange(p *groupPart) (from, to int) {
 	return from, to
 }
 
-// add inserts a part, and displaces any that conflict with it. If those came from another attempt, previously displaced
-// parts of p's own attempt may fit again, and are restored.
+// add inserts a part, and replaces any that conflict with it. If those came from another attempt, previously
+// replaced parts of p's own attempt may fit again, and are restored.
 func (g *assemblyGroup) add(p *groupPart) {
 	from, to := g.conflictRange(p)
 	otherAttempt := from < to && !slices.Equal(g.parts[from].elems, p.elems)
 	g.replaceRange(p, from, to)
 	if otherAttempt {
-		g.displaced = slices.DeleteFunc(g.displaced, func(old groupPart) bool {
+		g.replacedParts = slices.DeleteFunc(g.replacedParts, func(old groupPart) bool {
 			from, to := g.conflictRange(&old)
 			if from == to {
 				g.replaceRange(&old, from, to)
@@ -109,7 +109,7 @@ func (g *assemblyGroup) replaceRange(p *groupPart, from, to int) {
 	}
 	for i := from; i < to; i++ {
 		g.adjustTotals(&g.parts[i], -1)
-		g.displaced = append(g.displaced, g.parts[i])
+		g.replacedParts = append(g.replacedParts, g.parts[i])
 	}
 	if g.rejectErr != nil {
 		p.truncateBody()
@@ -126,7 +126,7 @@ func (g *assemblyGroup) replaceRange(p *groupPart, from, to int) {
 // adjustTotals updates the group's counters for a part that is added (sign 1) or removed (sign -1).
 func (g *assemblyGroup) adjustTotals(p *groupPart, sign int) {
 	g.bytes += sign * (len(p.rec.Body) + queuedRecordOverhead)
-	if sequencePath(p.rec.Trail).tombstoneKind() != 0 {
+	if sequencePath(p.rec.Trail).tombstoneKind() != 0 { // Trail is the sequence path, and kind 0 an ordinary record
 		g.tombstones += sign
 	}
 }
@@ -151,7 +151,7 @@ func (g *assemblyGroup) gapBefore(i int) int {
 }
 
 // isComplete reports whether the group needs no more parts.
-func (g *assemblyGroup) isComplete() bool { return g.alreadyDone || len(g.parts) > 0 && g.gaps == 0 }
+func (g *assemblyGroup) isComplete() bool { return g.ackedEarlier || len(g.parts) > 0 && g.gaps == 0 }
 
 // release drops the part's reference to the buffer that holds its body.
 func (p *groupPart) release() {
@@ -168,18 +168,18 @@ func (p *groupPart) truncateBody() {
 	p.release()
 }
 
-// seal marks the group as delivered, so that it accepts no more parts. The displaced parts will be acked with it.
+// seal marks the group as delivered, so that it accepts no more parts. The replaced parts will be acked with it.
 func (g *assemblyGroup) seal() {
 	g.delivered = true
-	for i := range g.displaced {
-		g.displaced[i].release()
-		g.duplicates = append(g.duplicates, g.displaced[i].tracker)
+	for i := range g.replacedParts {
+		g.replacedParts[i].release()
+		g.duplicates = append(g.duplicates, g.replacedParts[i].tracker)
 	}
-	g.displaced = nil
+	g.replacedParts = nil
 }
 
-// ack implements ackOwner. It is called when records that were delivered from the group are acked. After the last one,
-// it acks all parts.
+// ack implements ackOwner. It is called when the records [lo, hi) that were delivered from the group are acked.
+// After the last one, it acks all parts.
 func (g *assemblyGroup) ack(lo, hi uint64) {
 	g.partlyAcked.Store(true)
 	if g.unacked.Add(-int32(hi-lo)) == 0 {
@@ -252,10 +252,10 @@ func (g *assemblyGroup) addDuplicate(t *ackTracker) {
 	g.slabs.releaseOne(t)
 }
 
-// fence implements ackOwner. It does nothing, because only sources can be fenced.
+// fence implements ackOwner. It does nothing, because only a source must stop when its claim is taken over.
 func (g *assemblyGroup) fence() {}
 
-func (g *assemblyGroup) isOrphanSeq(uint64) bool { return g.abandoned.Load() }
+func (g *assemblyGroup) isCancelled(uint64) bool { return g.abandoned.Load() }
 
 // isAwaited reports whether a sender still waits for the part's ack.
 func (p groupPart) isAwaited() bool { return !p.tracker.isOrphan() }
@@ -264,17 +264,17 @@ func (p groupPart) isAwaited() bool { return !p.tracker.isOrphan() }
 func (g *assemblyGroup) hasOnlyOrphans() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !g.acked && // after the ack, the trackers belong to other records
-		!slices.ContainsFunc(g.parts, groupPart.isAwaited) && !slices.ContainsFunc(g.displaced, groupPart.isAwaited) &&
+	return !g.acked && // after the ack, the pooled trackers are reused for other records
+		!slices.ContainsFunc(g.parts, groupPart.isAwaited) && !slices.ContainsFunc(g.replacedParts, groupPart.isAwaited) &&
 		!slices.ContainsFunc(g.duplicates, func(t *ackTracker) bool { return !t.isOrphan() })
 }
 
-// restoreDisplaced puts the displaced parts back into the group, and drops those that are orphans. They may have been
-// displaced by a late part from an earlier attempt.
-func (g *assemblyGroup) restoreDisplaced() {
-	displaced := g.displaced
-	g.displaced = nil
-	for _, p := range displaced {
+// restoreReplaced puts the replaced parts back into the group, and drops those that are orphans. A late part
+// from an earlier attempt may have replaced them.
+func (g *assemblyGroup) restoreReplaced() {
+	replaced := g.replacedParts
+	g.replacedParts = nil
+	for _, p := range replaced {
 		if p.tracker.isOrphan() {
 			p.release()
 		} else {

@@ -7,10 +7,10 @@ import (
 	"weir/stream/wire"
 )
 
-// assemblyIntake is the intake of a merge or an ordered role. It connects the assembler, which holds records until all
-// that belong together have arrived, to the inlet. It feeds each received record to the assembler, and runs the timer
-// for its timeout. A record that the assembler releases goes directly into the batch that is being filled, or else into
-// the queue of its slot. Protected by Inlet.mu.
+// assemblyIntake moves records from the inlet's queue into handler batches, for a merge or an ordered role. It
+// feeds each received record to the assembler, which holds records until all that belong together have arrived,
+// and runs the timer for the merge's timeout. A record that the assembler releases goes directly into the batch
+// that is being filled, or else into the queue of its slot. Protected by Inlet.mu.
 type assemblyIntake struct {
 	*assembler
 	inlet         *Inlet
@@ -30,7 +30,9 @@ func (ai *assemblyIntake) fillBatch(b *Batch, now time.Time) {
 	ai.inlet.fillFromQueue(b, now)
 	ai.filling = nil
 	ai.inlet.keyed.fillFromReady(b)
-	if b.hasSuspects && b.Len() > 0 && b.Records[0].Attempt <= ai.inlet.cfg.Attempts { // no isolation run for a known poison record
+	// A record that is suspected of crashing nodes runs alone, with all other work stopped, to test the suspicion.
+	// That is needless once it has exceeded its attempts, because it then becomes a dead letter.
+	if b.hasSuspects && b.Len() > 0 && b.Records[0].Attempt <= ai.inlet.cfg.Attempts {
 		ai.inlet.keyed.isolation.start(b, now)
 	}
 }
@@ -42,7 +44,7 @@ func (ai *assemblyIntake) admitRecord(rb *receivedBatch, _ *Batch) bool {
 
 func (ai *assemblyIntake) retryRecord(b *Batch, i int, n wire.Nack) {
 	qr := ai.inlet.keyed.prepareRetry(b, i, n)
-	qr.receiver = nil // it must survive its link, like the records queued after it
+	qr.receiver = nil // detach it from its link: like the records queued after it, it must survive a close
 	if qr.group = b.emitters[i].group; qr.group != nil {
 		qr.group.retainBuffers()
 	}
@@ -53,7 +55,10 @@ func (ai *assemblyIntake) retryRecord(b *Batch, i int, n wire.Nack) {
 // does not need a batch of its own.
 func (ai *assemblyIntake) canDeliverNow(r *wire.Record) bool {
 	b, queue := ai.filling, &ai.inlet.keyed.slots[r.Slot]
-	return b != nil && !b.singleOnly && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 && !ai.inlet.cfg.singleAttempt() && sequencePath(r.Trail).tombstoneKind() == 0 &&
+	// busyLanes is 0 if no handler has a record of the slot. Trail is the sequence path, whose kind 0 is an ordinary
+	// record. Suspect means that the record may have crashed a node.
+	return b != nil && !b.runsAlone && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 &&
+		!ai.inlet.cfg.singleAttempt() && sequencePath(r.Trail).tombstoneKind() == 0 &&
 		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r)
 }
 
@@ -81,7 +86,8 @@ func (ai *assemblyIntake) requestTick() {
 	in.afterFuncLocked(max(ai.Timeout/ticksPerTimeout, time.Millisecond), func() {
 		switch ai.tickScheduled = false; {
 		case in.closed:
-		case in.paused || in.halt.requested != HaltNone || in.keyed.isFull() || len(in.queue) > 0 && time.Since(in.queue[0].receivedAt) > maxDispatchDelay:
+		case in.paused || in.halt.requested != HaltNone || in.keyed.isAssembledQueueFull() ||
+			len(in.queue) > 0 && time.Since(in.queue[0].receivedAt) > maxDispatchDelay:
 			ai.requestTick()
 		default:
 			ai.tick(maps.Keys(in.links))
@@ -93,13 +99,13 @@ func (ai *assemblyIntake) requestTick() {
 func (b *Batch) attachParts(group *assemblyGroup) {
 	i := len(b.Records) - 1
 	b.emitters[i].group = group
-	b.weights[i].parent = mergedLineage(group.dataParts)
-	b.Records[i].KeySlot = 0 // the slot of a fork does not correspond to any key
+	b.weights[i].parent = mergedLineage(group.dataParts) // the merged record's lineage follows from its parts
+	b.Records[i].KeySlot = 0                             // the slot of a fork does not correspond to any key
 	start := len(b.parts)
 	for k := range group.dataParts {
 		p := &group.dataParts[k]
 		b.parts = appendRecord(b.parts, &p.rec, p.tracker)
-		b.parts[len(b.parts)-1].restoreFrom()
+		b.parts[len(b.parts)-1].restoreFrom() // a replayed part names its upstream role in a header
 		b.bytes += len(p.rec.Body)
 		if p.received != nil {
 			b.received = append(b.received, p.received)

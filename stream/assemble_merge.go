@@ -30,49 +30,54 @@ const ticksPerTimeout = 8
 // output sends a tombstone, so a fork is complete when its parts and tombstones leave no gap. The merged record
 // continues with the prefix of the path before the fork, which lets merges nest.
 func (a *assembler) addToMerge(p *groupPart) {
-	prefix, fork, elems, ok := sequencePath(p.rec.Trail).splitAtLastFork()
+	prefix, forkID, elems, ok := sequencePath(p.rec.Trail).splitAtLastFork()
 	p.elems = elems
-	if tombstone := sequencePath(p.rec.Trail).tombstoneKind(); ok && tombstone > tombstoneForkLevel && tombstone%tombstoneForkLevel == tombstoneDone {
-		a.forwardDoneTombstone(p, prefix.withKind(tombstone-tombstoneForkLevel), fork)
+	// Trail is the sequence path. A done tombstone reports that a group is already acked. A tombstone's kind grows
+	// by tombstoneForkLevel at each fork that it passes, so a kind above that level is meant for a role after this
+	// merge.
+	if kind := sequencePath(p.rec.Trail).tombstoneKind(); ok && kind > tombstoneForkLevel && kind%tombstoneForkLevel == tombstoneDone {
+		a.forwardDoneTombstone(p, prefix.withKind(kind-tombstoneForkLevel), forkID)
 		return
 	}
 	gen := generationID{p.rec.Source, p.rec.Gen}
 	var group *assemblyGroup
 	if ok {
-		group = a.findOrCreateGroup(groupID{gen, p.rec.Seq, forkGroupKey(fork, prefix, elems)})
+		group = a.findOrCreateGroup(groupID{gen, p.rec.Seq, forkGroupKey(forkID, prefix, elems)})
 	} else { // the record has not passed through a fork, so it is merged alone
-		prefix, fork = p.rec.Trail, p.rec.Path
+		prefix, forkID = p.rec.Trail, p.rec.Path
 		group = &assemblyGroup{slabs: &a.budget.slabs}
 	}
 	if group.delivered {
 		a.handleLatePart(group, p, prefix)
 		return
 	}
-	if p.rec.Seq < a.marks.firstUnacked(gen) { // already acked end to end; its sender must have been partitioned
+	if p.rec.Seq < a.lowWater.firstUnacked(gen) { // already acked end to end; its sender must have been cut off by the network
 		group.add(p)
 		group.ackWithoutDelivery()
 		return
 	}
-	if group.merged.Attempt == 0 {
+	if group.merged.Attempt == 0 { // this is the fork's first part
 		group.merged = wire.Record{
-			Source: p.rec.Source, Gen: p.rec.Gen, Claim: p.rec.Claim, Seq: p.rec.Seq, Path: fork,
+			Source: p.rec.Source, Gen: p.rec.Gen, Claim: p.rec.Claim, Seq: p.rec.Seq, Path: forkID,
 			Attempt: 1, Keyed: true, Slot: p.rec.Slot,
 		}
 		if len(prefix) > 1 || prefix.isOrdered() { // another assembling role waits beyond this fork
-			group.merged.Trail = prefix.withKind(0)
+			group.merged.Trail = prefix.withKind(0) // kind 0 is an ordinary record
 		}
 		a.out.requestTick()
 	}
 	if sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone {
+		// Sometimes reports to the simulator that a rare branch was reached.
 		a.hooks.Sometimes("a merge hears that a fork is done with")
 		group.ackWithoutDelivery()
 		a.handleLatePart(group, p, prefix)
 		return
 	}
 	group.add(p)
-	if p.rec.Suspect {
+	if p.rec.Suspect { // the part is suspected of crashing nodes
 		group.merged.Suspect = true
-		group.merged.Attempt = max(group.merged.Attempt, p.rec.Attempt) // a part that is a poison record makes the entire fork one
+		// If a part has used up its attempts by crashing nodes, the entire fork becomes a dead letter.
+		group.merged.Attempt = max(group.merged.Attempt, p.rec.Attempt)
 	}
 	if limit := maxAmplifiedBytes(a.budget); group.bytes > limit && group.bytes/max(p.elems.findForkSize().lines, 1) > limit {
 		group.reject(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", limit, amplificationHint))
@@ -99,7 +104,7 @@ func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath sequencePath, for
 // be mixed.
 func forkGroupKey(fork uint64, prefix sequencePath, elems pathElements) uint64 {
 	if len(elems) > 0 {
-		content, _ := elems.next()
+		content, _ := elems.next() // a hash of the body that the fork copied
 		fork ^= content
 	}
 	if len(prefix) <= 1 {
@@ -110,7 +115,7 @@ func forkGroupKey(fork uint64, prefix sequencePath, elems pathElements) uint64 {
 
 // handleLatePart handles a part that arrives after its fork has been delivered.
 func (a *assembler) handleLatePart(group *assemblyGroup, p *groupPart, prefix sequencePath) {
-	if group.timedOut && group.storedName != "" {
+	if group.timedOut && group.storedForkName != "" {
 		a.partStore.storeLatePart(p)
 	}
 	p.release()
@@ -135,7 +140,7 @@ func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
 		fragments, fork := a.partStore.collectFragments(group)
 		tombstone := a.resolveMissingBranches(group, missing)
 		if fork != "" && (tombstone == tombstoneDeadLetter || group.rejectErr != nil) {
-			group.storedName = fork
+			group.storedForkName = fork
 			a.partStore.storeAsync(fragments, group.parts)
 		}
 		if tombstone != 0 {
@@ -149,7 +154,7 @@ func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
 		}
 	}
 	group.unacked.Store(1)
-	t := &group.slabs.get(1, group, 0).trackers[0]
+	t := &group.slabs.get(1, group, 0).trackers[0] // one ack tracker, numbered 0 and owned by the group
 	if group.rejectErr == nil && a.out.canDeliverNow(&group.merged) {
 		a.out.deliverNow(&group.merged, t, nil, group)
 		return
@@ -167,6 +172,7 @@ func (a *assembler) resolveMissingBranches(group *assemblyGroup, missing []strin
 		if kind := sequencePath(p.rec.Trail).tombstoneKind(); kind == 0 {
 			group.dataParts = append(group.dataParts, *p)
 		} else {
+			// The body of a tombstone names the role that produced no output.
 			tombstone, missing = max(tombstone, kind), append(missing, string(p.rec.Body))
 			p.release()
 		}
@@ -175,9 +181,11 @@ func (a *assembler) resolveMissingBranches(group *assemblyGroup, missing []strin
 		group.merged.Body = []byte(missing[len(missing)-1])
 		return tombstone - tombstoneForkLevel
 	}
+	// A tombstone with placeholderBody only fills a gap in the sequence, and names no role.
 	missing = slices.DeleteFunc(missing, func(role string) bool { return role == placeholderBody })
 	switch {
 	case group.rejectErr != nil,
+		// Gather.Any lets the merge proceed although branches are missing.
 		len(group.dataParts) > 0 && (len(missing) == 0 || a.Any || tombstone == tombstoneDeadLetter && group.dataParts[0].rec.Header[HeaderPartial] != ""):
 		return 0
 	case a.Any, tombstone == tombstoneDeadLetter: // nothing to merge, or the record already has its dead letter

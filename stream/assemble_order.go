@@ -28,12 +28,12 @@ func (cursor *orderCursor) groupIDFor(seq uint64) groupID {
 	return groupID{generationID: cursor.generationID, seq: seq}
 }
 
-// ringEntry returns the ring entry for the source record seq, and grows the ring if necessary. It returns nil if seq is
-// too far ahead, or has already been delivered.
+// ringEntry returns the ring entry for the source record seq, and grows the ring if necessary. It returns nil if
+// seq is too far ahead, or has already been delivered.
 func (a *assembler) ringEntry(cursor *orderCursor, seq uint64) *groupPart {
 	if last := a.lastRingOwner; last != cursor && cursor.ring == nil {
 		if last != nil && last.ringCount == 0 {
-			cursor.ring, last.ring = last.ring, nil // short sources that follow each other share one ring
+			cursor.ring, last.ring = last.ring, nil // reuse the empty ring of the previous cursor
 		}
 		a.lastRingOwner = cursor
 	}
@@ -61,11 +61,12 @@ func (a *assembler) tryDeliverDirect(rb *receivedBatch) bool {
 		return false
 	}
 	cursor := a.cursorFor(r)
-	if r.Seq != cursor.nextSeq || r.Trail == nil || !sequencePath(r.Trail).elements().isOnly() || a.groups[cursor.groupIDFor(r.Seq)] != nil ||
+	// Trail is the sequence path. The fast path takes only the sole descendant of the next source record.
+	if r.Seq != cursor.nextSeq || r.Trail == nil || !sequencePath(r.Trail).elements().isOnlyDescendant() || a.groups[cursor.groupIDFor(r.Seq)] != nil ||
 		cursor.ringCount > 0 && a.ringEntry(cursor, r.Seq).tracker != nil {
 		return false
 	}
-	a.out.deliverNow(r, rb.take(), nil, nil) // Inlet.fillFromReceived attaches rb to the batch
+	a.out.deliverNow(r, rb.take(), nil, nil) // no buffer and no group: Inlet.fillFromReceived attaches rb to the batch
 	cursor.nextSeq++
 	a.deliverReady(cursor)
 	return true
@@ -75,7 +76,7 @@ func (a *assembler) tryDeliverDirect(rb *receivedBatch) bool {
 func (a *assembler) addToOrder(p *groupPart) {
 	cursor := a.cursorFor(&p.rec)
 	if p.rec.Trail == nil {
-		a.deliverPart(p) // without a sequence path, it has no predecessor to wait for
+		a.deliverPart(p) // without a sequence path, it has no earlier record to wait for
 		return
 	}
 	id := cursor.groupIDFor(p.rec.Seq)
@@ -85,13 +86,14 @@ func (a *assembler) addToOrder(p *groupPart) {
 		p.release()
 		group.addDuplicate(p.tracker)
 		return
-	case group == nil && p.rec.Seq < cursor.nextSeq && (p.elems.isOnly() || p.rec.Seq < a.marks.firstUnacked(cursor.generationID)):
+	case group == nil && p.rec.Seq < cursor.nextSeq && (p.elems.isOnlyDescendant() || p.rec.Seq < a.lowWater.firstUnacked(cursor.generationID)):
 		a.deliverPart(p) // a redelivery, which a sink will drop
 		return
 	}
+	// A done tombstone reports that the descendants of this source record were acked before, so no more will arrive.
 	done := sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone
 	if entry := a.ringEntry(cursor, p.rec.Seq); entry != nil && group == nil {
-		if entry.tracker == nil && !done && p.elems.isOnly() {
+		if entry.tracker == nil && !done && p.elems.isOnlyDescendant() {
 			*entry = *p
 			cursor.ringCount++
 			a.deliverReady(cursor)
@@ -104,7 +106,7 @@ func (a *assembler) addToOrder(p *groupPart) {
 		}
 	}
 	group = a.findOrCreateGroup(id)
-	group.alreadyDone = group.alreadyDone || done
+	group.ackedEarlier = group.ackedEarlier || done
 	group.add(p)
 	a.deliverIfComplete(id, group)
 }
@@ -114,7 +116,7 @@ func (a *assembler) cursorFor(r *wire.Record) *orderCursor {
 	id := generationID{r.Source, r.Gen}
 	if a.lastCursor == nil || a.lastCursor.generationID != id {
 		if a.cursors[id] == nil {
-			a.cursors[id] = &orderCursor{generationID: id, nextSeq: a.marks.firstUnacked(id)}
+			a.cursors[id] = &orderCursor{generationID: id, nextSeq: a.lowWater.firstUnacked(id)}
 		}
 		a.lastCursor = a.cursors[id]
 	}
@@ -137,7 +139,7 @@ func (a *assembler) evictIdleCursors() {
 		}
 		a.totalRingSize -= len(cursor.ring)
 		cursor.ring = nil
-		if a.isEvictedGeneration(id) {
+		if a.isMarkEvicted(id) {
 			delete(a.cursors, id)
 		}
 	}
@@ -170,7 +172,7 @@ func (a *assembler) deliverReady(cursor *orderCursor) {
 func (a *assembler) deliverGroup(id groupID, group *assemblyGroup) {
 	group.seal()
 	switch n := len(group.parts); {
-	case group.alreadyDone:
+	case group.ackedEarlier:
 		group.ackWithoutDelivery()
 		delete(a.groups, id)
 	case n == 1 && len(group.duplicates) == 0:
@@ -178,7 +180,7 @@ func (a *assembler) deliverGroup(id groupID, group *assemblyGroup) {
 		delete(a.groups, id)
 	default:
 		group.unacked.Store(int32(n))
-		var trackers []ackTracker
+		var trackers []ackTracker // ack trackers are allocated in slabs of at most maxSlabTrackers
 		for i, p := range group.parts {
 			if len(trackers) == 0 {
 				trackers = group.slabs.get(min(n-i, maxSlabTrackers), group, uint64(i)).trackers[:min(n-i, maxSlabTrackers)]
@@ -193,7 +195,7 @@ func (a *assembler) deliverGroup(id groupID, group *assemblyGroup) {
 // their waiting descendants are acked without delivery.
 func (a *assembler) skipToLowWater(m wire.LowWater) {
 	cursor := a.cursors[generationID{m.Source, m.Gen}]
-	if cursor == nil || m.Next <= cursor.nextSeq {
+	if cursor == nil || m.Next <= cursor.nextSeq { // Next is the first unacked sequence number
 		return
 	}
 	for i := range cursor.ring {
@@ -210,16 +212,16 @@ func (a *assembler) skipToLowWater(m wire.LowWater) {
 
 // Awaited returns the IDs of the source records that an ordered role is waiting for: one for each generation in which
 // the role is ahead of the low-water mark. For other roles it returns nil.
-func (in *Inlet) Awaited() (roots []ID) {
+func (in *Inlet) Awaited() (ids []ID) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.assembly == nil {
 		return nil
 	}
 	for id, cursor := range in.assembly.cursors {
-		if cursor.nextSeq > in.assembly.marks.firstUnacked(id) {
-			roots = append(roots, ID{Source: id.source, Gen: id.gen, Seq: cursor.nextSeq})
+		if cursor.nextSeq > in.assembly.lowWater.firstUnacked(id) {
+			ids = append(ids, ID{Source: id.source, Gen: id.gen, Seq: cursor.nextSeq})
 		}
 	}
-	return roots
+	return ids
 }

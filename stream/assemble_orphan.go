@@ -17,16 +17,17 @@ import (
 // record.
 
 // isOrphan reports whether nobody awaits the ack of the tracked input.
-func (t *ackTracker) isOrphan() bool { return t.slab.owner.isOrphanSeq(t.seq) }
+func (t *ackTracker) isOrphan() bool { return t.slab.owner.isCancelled(t.seq) }
 
-func (s *Source) isOrphanSeq(uint64) bool { return s.returned.Load() }
+// isCancelled reports whether Source.Run has returned, after which nobody awaits any ack.
+func (s *Source) isCancelled(uint64) bool { return s.returned.Load() }
 
 // slotsWithUnhandledOrphans returns the slots of a keyed edge that have orphans which no handler has finished. The
 // earlier orphans in those slots must not be dropped. If the link closed, the next node would otherwise get the later
 // records of a key without the earlier ones. The caller must hold Outlet.mu.
 func (s *Sender) slotsWithUnhandledOrphans() (slots [topology.Slots]bool) {
 	k := s.edge.keyed
-	if k == nil || k.key.Gathers() {
+	if k == nil || k.key.Gathers() { // skip edges without a key, and those to a merge or an ordered role
 		return slots
 	}
 	for _, slot := range k.queuedSlots {
@@ -46,7 +47,7 @@ func (s *Sender) cancelRecord(seq uint64) {
 	entry, _ := s.removeEntry(seq)
 	s.releaseRecords(entry.buffer, 1, int(entry.bytes))
 	s.traceEvent(EventWithdrawn, seq, seq+1)
-	s.cancelDue = true
+	s.cancelDue = true // the writer must send a CANCEL frame
 	wait.Notify(s.wakeWriter)
 }
 
@@ -59,10 +60,11 @@ func (s *Sender) appendCancelFrame(frames []byte) []byte {
 	}
 	seq := s.window.base
 	for ; seq < s.window.next && len(removed) < wire.RangesMax; seq++ {
-		if s.window.entryAt(seq).tracker == nil {
+		if s.window.entryAt(seq).tracker == nil { // the record has left the window
 			removed.add(seq, seq+1)
 		}
 	}
+	// A frame has at most wire.RangesMax ranges. If the list was cut short, a later scan sends another frame.
 	s.cancelDue, s.cancelTruncated = false, seq < s.window.next
 	return wire.Cancel{Seqs: removed}.Append(frames)
 }

@@ -93,7 +93,7 @@ func (p sequencePath) elements() pathElements {
 // false if the path has no fork.
 func (p sequencePath) splitAtLastFork() (prefix sequencePath, id uint64, elems pathElements, ok bool) {
 	for rest := p.elements(); len(rest) > 0; {
-		if rest[0] == elemFork && len(rest) > 8 {
+		if rest[0] == elemFork && len(rest) > 8 { // a fork element is one marker byte and an 8-byte ID
 			prefix, id, ok = p[:len(p)-len(rest)], binary.BigEndian.Uint64(rest[1:]), true
 			rest = rest[9:]
 			elems = rest
@@ -109,7 +109,7 @@ type pathElements []byte
 
 // next returns the first element, and the remaining ones.
 func (elems pathElements) next() (uint64, pathElements) {
-	if elems[0] < 0x80 {
+	if elems[0] < 0x80 { // a varint of one byte
 		return uint64(elems[0]), elems[1:]
 	}
 	elem, n := binary.Uvarint(elems)
@@ -141,8 +141,8 @@ func (elems pathElements) isLast() bool {
 	return true
 }
 
-// isOnly reports whether a record with these elements is the only descendant of its source record.
-func (elems pathElements) isOnly() bool {
+// isOnlyDescendant reports whether a record with these elements is the only descendant of its source record.
+func (elems pathElements) isOnlyDescendant() bool {
 	return !slices.ContainsFunc(elems, func(elem byte) bool { return elem != elemLast })
 }
 
@@ -166,7 +166,7 @@ func (a pathElements) compare(b pathElements) (before bool, relation pathRelatio
 			continue
 		case isDigest(x) || isDigest(y):
 			return false, pathsConflict
-		case x>>2 == y>>2:
+		case x>>2 == y>>2: // the same index, but only one is marked as last
 			return y&elemLast == 0, pathsConflict
 		case x > y:
 			x, y, a, b = y, x, b, a
@@ -174,7 +174,7 @@ func (a pathElements) compare(b pathElements) (before bool, relation pathRelatio
 			before = true
 		}
 		switch {
-		case x&elemLast != 0:
+		case x&elemLast != 0: // y follows an output that claims to be the last
 			return before, pathsConflict
 		case y>>2 == x>>2+1 && a.isLast() && b.isFirst():
 			return before, pathsAdjacent

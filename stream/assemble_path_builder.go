@@ -16,24 +16,26 @@ import (
 // Exactly one output of a parent has last set. siblings is set if index is above 0 or last is false.
 type outputPosition struct {
 	parentPath    sequencePath // nil if the parent has no sequence path
-	annotation    sequencePath // the encoded elements of the output's annotation
+	annotation    sequencePath // encoded bytes that the handler attached to the output for the merge
 	isRoot        bool         // the output is a source record, and has no parent
 	noOutput      bool         // there is no output, so only tombstones are sent
-	tombstoneKind byte         // for the edge groups that do not get the output
+	tombstoneKind byte         // the kind of tombstone for each edge group (see pathBuilder) that does not get the output
 	index         int          // from 0
 	last          bool
-	siblings      *siblingSet // nil if this is the only output, and its edge groups are independent
+	siblings      *siblingSet // state shared with the other outputs; may be nil for an only output
 	sentDirect    bool        // the edges without sequence paths already have their copies
 }
 
 // siblingSet is the state that all outputs of one parent share.
 type siblingSet struct {
-	ports        []string             // the ports of the outputs
-	digest       uint64               // hash of all outputs, in order
-	ackGroups    map[string]*ackGroup // keyed by topology.Trail.For
-	parentPath   sequencePath         // set only if there are several edge groups, and other records wait for the parent
-	doneSentAt   time.Time            // when sendDoneToOtherGroups last sent tombstones, or was first called
-	doneInterval time.Duration        // how long after doneSentAt it sends them again
+	ports      []string             // the ports of the outputs
+	digest     uint64               // hash of all outputs, in order
+	ackGroups  map[string]*ackGroup // keyed by the names of the assembling roles that wait (topology.Trail.For)
+	parentPath sequencePath         // set only if there are several edge groups, and other records wait for the parent
+	// doneSentAt is when sendDoneToOtherGroups last sent done tombstones, which report that a group is already
+	// acked, or when it was first called.
+	doneSentAt   time.Time
+	doneInterval time.Duration // how long after doneSentAt it sends them again
 }
 
 func newSiblingSet() *siblingSet { return &siblingSet{ackGroups: make(map[string]*ackGroup)} }
@@ -50,30 +52,32 @@ func (s *siblingSet) add(item *outputItem) {
 // lead to the same assembling roles. It keeps no pointer to the outputItem, because that would make every item escape
 // to the heap.
 type pathBuilder struct {
-	sequencing    topology.Trail // the same for all edges of the group
-	awaited       bool           // a downstream role waits for the parent's descendants
-	tombstoneKind byte           // 0 if the copies are records
+	// sequencing is the same for all edges of the group. Its field For names the assembling roles that wait for this
+	// role's outputs, and Fork is set if the copies will be merged.
+	sequencing    topology.Trail
+	parentAwaited bool // a downstream role waits for the parent's descendants
+	tombstoneKind byte // 0 if the copies are records
 	copies        int
-	size          forkSize
-	bodyHash      uint64 // distinguishes attempts that produced different outputs
-	branchHash    uint64 // hash of the roles that get copies; distinguishes versions of the graph
+	size          forkSize // line counts of a block that is forked
+	bodyHash      uint64   // distinguishes attempts that produced different outputs
+	branchHash    uint64   // hash of the roles that get copies; distinguishes versions of the graph
 }
 
 func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks *Hooks) pathBuilder {
 	pb := pathBuilder{sequencing: copies[0].edge.sequencing, copies: len(copies)}
-	pb.awaited = pb.sequencing.For != "" && item.pos.parentPath != nil
+	pb.parentAwaited = pb.sequencing.For != "" && item.pos.parentPath != nil
 	if isTombstone {
 		if pb.tombstoneKind = item.pos.tombstoneKind; pb.sequencing.Fork {
-			pb.tombstoneKind += tombstoneForkLevel
+			pb.tombstoneKind += tombstoneForkLevel // the merge subtracts this, and sees that no branch caused the tombstone
 		}
 	}
-	if pb.sequencing.Fork && !isTombstone && item.rec.Header[HeaderRecord] != RecordFile {
+	if pb.sequencing.Fork && !isTombstone && item.rec.Header[HeaderRecord] != RecordFile { // a file is not counted in lines
 		pb.size = forkSizeOf(item.rec.Body)
 	}
 	if len(copies) > 1 && !item.pos.isRoot { // a source record is the same on every attempt
 		pb.bodyHash = xxh3.Hash(item.rec.Body)
 	}
-	if len(copies) > 1 && !hooks.Has(BugNoShape) {
+	if len(copies) > 1 && !hooks.Has(BugNoShape) { // the simulator can inject the bug of omitting this hash
 		for i := range copies {
 			pb.branchHash = xxh3.HashStringSeed(copies[i].edge.spec.To, pb.branchHash)
 		}
@@ -93,7 +97,7 @@ func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks
 func (pb *pathBuilder) appendPath(p sequencePath, item *outputItem, i int) sequencePath {
 	pos, start := &item.pos, len(p)
 	p = append(p, pb.tombstoneKind)
-	if pb.awaited {
+	if pb.parentAwaited {
 		p = append(p, pos.parentPath[1:]...)
 		p[start] |= pos.parentPath[0] & pathOrderedFlag
 		if pos.index > 0 || !pos.last {
@@ -104,7 +108,7 @@ func (pb *pathBuilder) appendPath(p sequencePath, item *outputItem, i int) seque
 		}
 	}
 	if pb.sequencing.Fork {
-		p = p.appendFork(item.rec.Path).appendDigest(pb.bodyHash)
+		p = p.appendFork(item.rec.Path).appendDigest(pb.bodyHash) // rec.Path, the output's ID path, serves as the fork's ID
 	}
 	if pb.size.lines > 0 && len(p)-start <= maxPathBytesForSize {
 		p = p.appendForkSize(pb.size)
@@ -118,7 +122,7 @@ func (pb *pathBuilder) appendPath(p sequencePath, item *outputItem, i int) seque
 // ackGroupFor returns the group with which the copies are acked, or nil if there is a single copy that is acked alone.
 // All outputs of the parent on this edge group share one ackGroup. The copies of a fork form a nested group within it.
 func (pb *pathBuilder) ackGroupFor(siblings *siblingSet) (group *ackGroup) {
-	if pb.awaited && siblings != nil {
+	if pb.parentAwaited && siblings != nil {
 		if group = siblings.ackGroups[pb.sequencing.For]; group == nil {
 			group = &ackGroup{outputs: siblings}
 			siblings.ackGroups[pb.sequencing.For] = group

@@ -32,15 +32,15 @@ const headerFrom = "weir-from"
 // dropped because a replay is a source of its own, and has no position in the order of the original source.
 func (p sequencePath) fromOutermostFork() sequencePath {
 	for rest := p.elements(); len(rest) > 0; _, rest = rest.next() {
-		if rest[0] == elemFork && len(rest) > 8 {
+		if rest[0] == elemFork && len(rest) > 8 { // a fork element is one marker byte and an 8-byte ID
 			return append(sequencePath{p.tombstoneKind()}, rest...)
 		}
 	}
 	return nil
 }
 
-// flatten returns the elements of the path without its fork IDs, and the number of forks.
-func (p sequencePath) flatten() (elems pathElements, forks int) {
+// withoutForkIDs returns the elements of the path without its fork IDs, and the number of forks.
+func (p sequencePath) withoutForkIDs() (elems pathElements, forks int) {
 	for rest := p.elements(); len(rest) > 0; {
 		if rest[0] == elemFork && len(rest) > 8 {
 			rest = rest[9:]
@@ -54,8 +54,9 @@ func (p sequencePath) flatten() (elems pathElements, forks int) {
 	return elems, forks
 }
 
-// forkName returns a name that is the same for all fragments of one fork. p must come from fromOutermostFork. The name
-// covers the digests after the fork's ID, which distinguish attempts and edge groups.
+// forkName returns a name that is the same for all fragments of one fork. p must come from fromOutermostFork.
+// The name covers the hashes (digest elements) after the fork's ID, which distinguish attempts and sets of
+// branches.
 func forkName(id ID, p sequencePath) string {
 	rest := p.elements()[9:]
 	for len(rest) > 0 {
@@ -68,7 +69,8 @@ func forkName(id ID, p sequencePath) string {
 	return fmt.Sprintf("%016x-%016x-%d-%016x", id.Source, id.Gen, id.Seq, xxh3.Hash(p[1:len(p)-len(rest)]))
 }
 
-// setForkPosition sets Fork and Trail from the record's sequence path, if the record is within a fork.
+// setForkPosition sets the dead letter's fork name (Fork) and sequence path (Trail) from p, if the record is
+// within a fork.
 func (l *Letter) setForkPosition(p sequencePath) {
 	l.Trail = p.fromOutermostFork()
 	if l.Trail != nil {
@@ -78,7 +80,7 @@ func (l *Letter) setForkPosition(p sequencePath) {
 
 // Forks returns the number of nested forks that contain the dead letter.
 func (l Letter) Forks() int {
-	_, forks := sequencePath(l.Trail).flatten()
+	_, forks := sequencePath(l.Trail).withoutForkIDs()
 	return forks
 }
 
@@ -89,8 +91,8 @@ func CompleteFork(fragments []Letter) (indices []int) {
 	var group assemblyGroup
 	for i := range fragments {
 		if len(fragments[i].Trail) > 0 {
-			elems, _ := sequencePath(fragments[i].Trail).flatten()
-			group.add(&groupPart{rec: wire.Record{Seq: uint64(i)}, elems: elems})
+			elems, _ := sequencePath(fragments[i].Trail).withoutForkIDs()
+			group.add(&groupPart{rec: wire.Record{Seq: uint64(i)}, elems: elems}) // Seq carries the fragment's index
 		}
 	}
 	if !group.isComplete() {
@@ -104,7 +106,7 @@ func CompleteFork(fragments []Letter) (indices []int) {
 
 // senderRole returns the role that produced the part.
 func (p *groupPart) senderRole() string {
-	receiver, _ := p.tracker.origin()
+	receiver, _ := p.tracker.inboundLink()
 	return cmp.Or(receiver.key.edge.From, p.rec.Header[headerFrom])
 }
 
@@ -125,7 +127,7 @@ func (r *Record) restoreFrom() {
 func (r *Record) headerWithFrom() map[string]string {
 	rec := wire.Record{Header: map[string]string{headerFrom: r.From}}
 	maps.Copy(rec.Header, r.Header)
-	if rec.Check() != nil {
+	if rec.Check() != nil { // the headers are too large
 		return r.Header
 	}
 	return rec.Header
@@ -139,9 +141,10 @@ type forkPartStore struct {
 	store             func(context.Context, Letter) error
 }
 
-// KeepParts makes a merge store the parts of each fork that it abandons because of dead letters, so that the fork can
-// be replayed. It applies only if storesDeadLetters reports true for all roles that produced those dead letters.
-// storesDeadLetters must not block, and store has the same contract as InletConfig.Dead. Call KeepParts before Run.
+// KeepParts makes a merge store the parts of each fork that it abandons because of dead letters, so that the
+// fork can be replayed. It applies only if storesDeadLetters reports true for all roles that produced those dead
+// letters. storesDeadLetters must not block. Like the dead letter store InletConfig.Dead, store returns nil once
+// the entry is durable. Call KeepParts before Run.
 func (in *Inlet) KeepParts(storesDeadLetters func(role string) bool, store func(context.Context, Letter) error) {
 	if in.assembly != nil && !in.assembly.Order {
 		in.assembly.partStore = &forkPartStore{in, storesDeadLetters, store}
@@ -157,7 +160,7 @@ func (ps *forkPartStore) collectFragments(group *assemblyGroup) (fragments []Let
 	var failedRoles []string
 	for i := range group.parts {
 		if r := &group.parts[i].rec; sequencePath(r.Trail).tombstoneKind() == tombstoneDeadLetter {
-			failedRoles = append(failedRoles, string(r.Body))
+			failedRoles = append(failedRoles, string(r.Body)) // a tombstone's body names the role that failed
 		}
 	}
 	if group.timedOut && len(failedRoles) == 0 {
@@ -179,15 +182,17 @@ func (ps *forkPartStore) collectFragments(group *assemblyGroup) (fragments []Let
 // toFragment returns a copy of a part in the form in which it is stored. needed is false if a dead letter already fills
 // the part's position.
 func (ps *forkPartStore) toFragment(p *groupPart) (_ Letter, needed bool) {
-	receiver, _ := p.tracker.origin()
+	receiver, _ := p.tracker.inboundLink()
 	r := appendRecord(nil, &p.rec, p.tracker)[0]
 	r.restoreFrom()
 	r.ID.Sum = xxh3.Hash(p.rec.Trail)
 	r.Body = slices.Clone(r.Body)
 	r.Key = slices.Clone(r.Key)
 	r.Header = maps.Clone(r.Header)
+	// Part marks the entry as a stored part, which has not failed itself.
 	l := Letter{Pipeline: receiver.hello.Pipeline, Role: ps.inlet.cfg.Role, Record: r, Part: true}
 	l.setForkPosition(p.rec.Trail)
+	// Records and "no output" tombstones are needed. The remainder ignores how many forks a tombstone has passed.
 	return l, sequencePath(p.rec.Trail).tombstoneKind()%tombstoneForkLevel <= tombstoneNoOutput
 }
 
@@ -205,7 +210,7 @@ func (ps *forkPartStore) storeAsync(fragments []Letter, parts []groupPart) {
 	if in.closed {
 		return // the parts stay unacked, and are redelivered when their links close
 	}
-	ctx := in.stealer.ctx
+	ctx := in.stealer.ctx         // the context of Inlet.Run
 	in.deadLetters.wg.Go(func() { // exits when the fragments are stored or ctx is done
 		if wait.Acquire(ctx, in.deadLetters.sem) != nil {
 			return
@@ -233,10 +238,10 @@ func (ps *forkPartStore) storeLatePart(p *groupPart) {
 // emitReplayedFork sends the fragments of a fork in place of the source record root, each on the edge to its role. The
 // caller must hold o.mu.
 func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
-	acks := &ackGroup{isFork: true}
-	for i, l := range o.cfg.Pieces() {
+	forkAcks := &ackGroup{isFork: true}
+	for i, l := range o.cfg.Pieces() { // Pieces returns the fragments of the fork
 		item := *root
-		item.rec.Path = childIDPath(root.rec.Path, 0, i, true)
+		item.rec.Path = childIDPath(root.rec.Path, 0, i, true) // derive an ID for output i
 		item.rec.Key, item.rec.Header, item.rec.Body = l.Record.Key, l.Record.Header, l.Record.Body
 		if l.Part {
 			item.rec.Header = l.Record.headerWithFrom()
@@ -246,8 +251,9 @@ func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
 			if edgeIndex < 0 {
 				return fmt.Errorf("role %s is no longer in a branch of this merge", l.Role)
 			}
+			// Read the count of memory releases first, so that the wait cannot miss one.
 			releaseSeq := o.cfg.Budget.releaseCount()
-			busy := trySendCopies([]edgeCopy{{edge: o.openEdges[edgeIndex], seqPath: l.Trail, ackGroup: acks}}, &item)
+			busy := trySendCopies([]edgeCopy{{edge: o.openEdges[edgeIndex], seqPath: l.Trail, ackGroup: forkAcks}}, &item)
 			if busy == nil {
 				break
 			}

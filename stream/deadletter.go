@@ -34,8 +34,8 @@ const (
 	// down to minReasonBytes before the record's own headers are dropped.
 	maxReasonBytes = 1 << 10
 	minReasonBytes = 128
-	// deadLetterOrdinal is the output ordinal in the ID of a record that leaves through PortDead. Regular outputs have
-	// ordinals from 0 up, and outputs for ports without an edge have those below deadLetterOrdinal.
+	// deadLetterOrdinal is the output number that goes into the ID of a record that leaves through PortDead. Regular
+	// outputs have ordinals from 0 up. Unrouted outputs, whose port has no edge, have those below deadLetterOrdinal.
 	deadLetterOrdinal = -1
 	// minUnroutedOrdinal is the lowest ordinal of an output for a port without an edge. Outputs at PortErr have the
 	// ordinals below it.
@@ -53,7 +53,7 @@ const (
 // pendingDeadLetter is a dead letter that is being written.
 type pendingDeadLetter struct {
 	Letter
-	claim   uint64
+	claim   uint64       // the fencing token under which the tap read the record
 	tracker *ackTracker  // of the failed record; the dead letter counts as its output
 	seqPath sequencePath // the record's position at a downstream merge or ordered role, or nil
 }
@@ -77,11 +77,13 @@ func (w *deadLetterWriter) hasDestination() bool {
 func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec Record, err error) {
 	rec.Body, rec.Key, rec.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
 	l := b.newDeadLetter(i, rec, err)
-	if !isPartialFailure(err) { // otherwise the outputs for the good lines fill the record's position
+	// After a partial failure, only some lines are dead letters, and the outputs for the others fill the record's
+	// position.
+	if !isPartialFailure(err) {
 		l.seqPath = slices.Clone(b.emitters[i].seqPath)
 	}
 	if group := b.emitters[i].group; group != nil {
-		l.Fork = group.storedName
+		l.Fork = group.storedForkName // lets a replay find the stored parts of the merged record
 	} else if rec.Port == "" {
 		l.setForkPosition(l.seqPath)
 	}
@@ -99,7 +101,7 @@ func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec 
 
 // newDeadLetter returns a dead letter, without a sequence path, for rec, which is record i or a part of it.
 func (b *Batch) newDeadLetter(i int, rec Record, err error) *pendingDeadLetter {
-	r, _ := b.trackers[i].origin()
+	r, _ := b.trackers[i].inboundLink()
 	l := &pendingDeadLetter{tracker: b.trackers[i], claim: b.claims[i], Letter: Letter{
 		Pipeline: r.hello.Pipeline, Role: b.inlet.cfg.Role, Record: rec, Reason: err.Error(),
 	}}
@@ -129,6 +131,7 @@ func (w *deadLetterWriter) writeOrStopRun(ctx context.Context, l *pendingDeadLet
 func (w *deadLetterWriter) writeUnrouted(ctx context.Context, b *Batch, i int) {
 	for k, o := range b.emitters[i].unrouted {
 		rec := b.Records[i]
+		// Derive the ID as for an output that is not the input's last. Sum is the hash of the body.
 		rec.ID.Path = childIDPath(rec.ID.Path, b.outlet.roleHash, deadLetterOrdinal-1-k, false)
 		rec.ID.Sum = xxh3.Hash(o.Body)
 		rec.Out = o
@@ -148,11 +151,11 @@ func (w *deadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) er
 	id := &l.Record.ID
 	item := outputItem{port: PortDead, ackParent: ackParent{tracker: l.tracker}, rec: wire.Record{
 		Source: id.Source, Gen: id.Gen, Claim: l.claim, Seq: id.Seq,
-		Path:    childIDPath(id.Path, o.roleHash, deadLetterOrdinal, true),
+		Path:    childIDPath(id.Path, o.roleHash, deadLetterOrdinal, true), // true: the record's last output
 		Attempt: 1,
 	}}
 	item.pos = outputPosition{parentPath: l.seqPath, tombstoneKind: tombstoneDeadLetter, last: true}
-	if o.hasOpenEdge(PortDead) && len(l.Record.Body) <= o.cfg.RecordMax {
+	if o.hasOpenEdge(PortDead) && len(l.Record.Body) <= o.cfg.RecordMax { // RecordMax is the largest body, in bytes
 		item := item
 		item.rec.Key, item.rec.Body, item.rec.Header = l.Record.Key, l.Record.Body, l.buildHeader()
 		if err := o.emit(ctx, []outputItem{item}); !errors.Is(err, ErrNoEdge) {
@@ -187,7 +190,7 @@ func (l *pendingDeadLetter) buildHeader() map[string]string {
 		}
 		r := wire.Record{Header: h}
 		switch {
-		case r.Check() == nil:
+		case r.Check() == nil: // the headers fit the size limit
 			return h
 		case len(reason) > minReasonBytes:
 			reason = reason[:max(len(reason)/2, minReasonBytes)]

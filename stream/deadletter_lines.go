@@ -27,8 +27,8 @@ const (
 	// has at most 4096 dead letters in progress, each in its own goroutine.
 	maxBundleDeadLetters = 256
 	maxBundleBytes       = 256 << 10
-	// lineDeadLetterSalt replaces the role hash in the ID path of a line's dead letter. The parts of a split block use
-	// 0.
+	// lineDeadLetterSalt goes into the ID of a line's dead letter, in place of the hash of the role. It keeps that
+	// ID apart from those of the parts into which a keyed edge splits a block, which use 0.
 	lineDeadLetterSalt = 1
 )
 
@@ -40,9 +40,9 @@ type FailedLine struct {
 	Err    error             // the reason, which should identify the line
 }
 
-// FailedLines is an error that a [Sink] wraps with [Poison] to report that it has stored a block except for these
-// lines. Each line becomes a separate dead letter. Err need not identify the line here, because the location is added
-// to the dead letter's reason.
+// FailedLines is an error that a [Sink] wraps with [Poison], which marks an error as the fault of the data, to
+// report that it has stored a block except for these lines. Each line becomes a separate dead letter. Err need
+// not identify the line here, because the location is added to the dead letter's reason.
 type FailedLines []FailedLine
 
 func (lines FailedLines) Error() string {
@@ -63,15 +63,15 @@ func (lines FailedLines) totalBytes() (n int) {
 // deadLetterLines creates dead letters for the lines of record i that a sink has rejected.
 func (b *Batch) deadLetterLines(ctx context.Context, i int, lines FailedLines) {
 	for _, l := range lines {
-		l.Err = fmt.Errorf("%s: %w", l.describe(b.At(i)), l.Err)
+		l.Err = fmt.Errorf("%s: %w", l.describe(b.At(i)), l.Err) // At returns the block's location in the input
 		if b.PoisonLine(ctx, i, l) != nil {
 			return // the record has been nacked
 		}
 	}
 }
 
-// describe identifies the line for an error message. If location is the HeaderAt of a block of consecutive input lines,
-// it gives the line number in the input. Otherwise it quotes the line.
+// describe identifies the line for an error message. If location has the number of the block's first line and an
+// optional file name (see HeaderAt), it gives the line number in the input. Otherwise it quotes the line.
 func (l FailedLine) describe(location string) string {
 	digits, file, _ := strings.Cut(location, " ")
 	if first, err := strconv.ParseUint(digits, 10, 63); err == nil && first > 0 {
@@ -87,9 +87,12 @@ func (l FailedLine) describe(location string) string {
 // If PoisonLine returns an error, the record has been nacked, and the handler should stop working on it. If dead
 // letters have no destination, the nack stops the run with l.Err and exit code 65.
 func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
-	if b.viewOf != nil {
-		return b.viewOf.PoisonLine(ctx, b.journaling[i].discard(), l)
+	// A view is the subset of a batch whose outputs go to the output journal. Keep this record out of the journal,
+	// and pass the call to the full batch, with the record's index there.
+	if b.fullBatch != nil {
+		return b.fullBatch.PoisonLine(ctx, b.journaling[i].discardOutputs(), l)
 	}
+	// A batch that only collects outputs, for work stealing, cannot write dead letters.
 	if b.captureOnly {
 		b.Nack(i, errCapturedFailure)
 		return errCapturedFailure
@@ -109,10 +112,12 @@ func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
 	maps.Copy(rec.Header, b.Records[i].Header)
 	maps.Copy(rec.Header, l.Header)
 	switch entireRecord := rec.IsFile() || len(l.Body) == len(rec.Body); {
-	case entireRecord && b.sequenced: // the dead letter takes the record's position in the sequence
+	// Upstream of a merge or an ordered role, the dead letter must take the record's position, so fail the record.
+	case entireRecord && b.defersOutputs:
 		b.Records[i].Header, e.nackErr = rec.Header, Poison(l.Err)
 		return nil
 	case !entireRecord:
+		// Give the line an ID of its own, as an output that is not the last. Sum is the hash of the body.
 		rec.ID.Path, rec.ID.Sum = childIDPath(rec.ID.Path, lineDeadLetterSalt, l.Index, false), xxh3.Hash(l.Body)
 	}
 	rec.Body, rec.Key = bytes.Clone(l.Body), bytes.Clone(rec.Key)
@@ -128,7 +133,7 @@ func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
 // the record's position at a downstream merge or ordered role.
 type lineDeadLetter struct {
 	*pendingDeadLetter
-	emitter *recordEmitter // of the record; valid until the batch is settled
+	emitter *recordEmitter // of the record; valid until the batch has acked or nacked its records
 }
 
 // takeBundle removes the collected dead letters from the batch, and counts each as an unacked output of its record. It
@@ -212,7 +217,8 @@ func (w *deadLetterWriter) releaseBundle(bundle []lineDeadLetter) {
 // markTombstoneIfAllFailed handles a block whose lines have all become dead letters. It marks the block's tombstone,
 // which is the last of items, as standing for a dead letter, so that a downstream merge does not create a second one.
 func (e *recordEmitter) markTombstoneIfAllFailed(items []outputItem) {
-	if e.failedLines > 0 && !e.hasLast && len(items) > 0 && uint64(e.failedLines) == e.batch.Records[e.index].lineCount() {
+	// hasPendingOutput is false if the record has no output.
+	if e.failedLines > 0 && !e.hasPendingOutput && len(items) > 0 && uint64(e.failedLines) == e.batch.Records[e.index].lineCount() {
 		items[len(items)-1].pos.tombstoneKind = tombstoneDeadLetter
 	}
 }

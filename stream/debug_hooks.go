@@ -16,14 +16,15 @@ type Hooks struct {
 	Bug Bug
 }
 
-// Event describes something that a link, a source or a sink did.
+// Event describes something that a link, a source or a sink did. The comments on the EventKind constants say
+// what the fields mean for each kind.
 type Event struct {
-	Kind EventKind
-	Hello
-	Lo, Hi uint64
-	Again  int // for EventSent: how many of the records are redeliveries
-	Held   int64
-	Text   string
+	Kind   EventKind
+	Hello         // identifies the link and its generation
+	Lo, Hi uint64 // usually the half-open range [Lo, Hi) of link sequence numbers
+	Again  int    // number of redelivered records, for EventSent
+	Held   int64  // memory in use on the node, in bytes; for EventSeen, a number of IDs
+	Text   string // the partition, for EventSource
 }
 
 // EventKind is the type of an Event, and determines the meaning of its fields Lo and Hi. The events of a receiver leave
@@ -36,7 +37,7 @@ const (
 	EventOpen                // sender: the link has opened, and may send records below Hi
 	EventClose               // sender: the link has closed, and its unacked records go elsewhere
 	EventSent                // sender: [Lo, Hi) are being written; the node holds Held bytes
-	EventGrant               // sender: records below Lo were taken, and those below Hi may be sent
+	EventGrant               // sender: new credit; handlers took the records below Lo, and those below Hi may be sent
 	EventFreed               // sender: [Lo, Hi) are acked, and no longer retained
 	EventAccept              // receiver: this link generation is accepted, and may send below Hi
 	EventEnd                 // receiver: this link generation is no longer read
@@ -46,7 +47,7 @@ const (
 	EventClaimed             // receiver: records with claim Hi are accepted directly from source Lo
 	EventLowWater            // generation Generation of source Lo is acked below Hi
 	EventDropped             // sender: a lossy edge dropped Hi records; of Link, only Edge is set
-	EventSeen                // sink: for Generation of source Lo, the fullest ID path has Held IDs, all below Hi
+	EventSeen                // sink: the largest dedup set for Generation of source Lo has Held IDs, all below Hi
 	EventHeld                // records were queued at an inlet, and the node holds Held bytes
 	EventWithdrawn           // sender: [Lo, Hi) leave the link unacked, being nacked or cancelled
 )
@@ -68,7 +69,7 @@ const (
 	BugUncounted  Bug = "uncounted drops"           // a lossy edge does not count drops due to a full queue
 )
 
-// Sometimes reports that a rare branch was taken. h may be nil.
+// Sometimes is a coverage probe: it reports to the simulator that a rare branch was taken. h may be nil.
 func (h *Hooks) Sometimes(branch string) {
 	if h != nil {
 		h.Reached(branch)
@@ -81,8 +82,8 @@ func (h *Hooks) Has(b Bug) bool { return h != nil && h.Bug == b }
 // Divert lets the simulator intercept the outputs of a handler. While handle runs, Batch.To returns the given emitters,
 // one for each record. Divert returns which records are nacked afterward.
 func (b *Batch) Divert(to []Emitter, handle func()) (nacked []bool) {
-	b.diverted = to
-	defer func() { b.diverted = nil }()
+	b.simulatorEmitters = to
+	defer func() { b.simulatorEmitters = nil }()
 	handle()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -136,10 +137,11 @@ func (s *Source) traceEvent(kind EventKind, low uint64) {
 	}
 }
 
-// traceEvent reports an event of this link to the hooks, with its taken and limit. The caller must hold Inlet.mu.
+// traceEvent reports an event of this link to the hooks, with the link sequence numbers below which handlers
+// have taken records (Lo) and the sender has credit (Hi). The caller must hold Inlet.mu.
 func (r *Receiver) traceEvent(kind EventKind) {
 	if h := r.inlet.cfg.Hooks; h != nil {
-		h.Watch(Event{Kind: kind, Hello: r.linkInfo(), Lo: r.taken, Hi: r.limit})
+		h.Watch(Event{Kind: kind, Hello: r.linkInfo(), Lo: r.takenBelow, Hi: r.creditLimit})
 	}
 }
 

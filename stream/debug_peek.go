@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// maxPeekRecords is how many records a Peek buffers between two calls of Take, and PeekBytesMax is how many bytes
-	// of each body. That is as much as a person can read, and too little to slow down the edge.
+	// maxPeekRecords is how many records a Peek buffers between two calls of Take, and PeekBytesMax is how many
+	// bytes of each body it copies. That is as much as a person can read, and too little to slow down the edge.
 	maxPeekRecords = 64
 	PeekBytesMax   = 4 << 10
 	// maxPeeksPerEdge limits the concurrent Peeks on one edge.
 	maxPeeksPerEdge = 16
 )
 
-// Peek lets a user watch the records that leave on one edge. If there are many, it shows only a sample. It never delays
-// a record.
+// Peek is a sampler that lets a user watch the records that leave on one edge. It skips records while its buffer
+// is full, and never delays one.
 type Peek struct {
 	outlet         *Outlet
 	edge           *outboundEdge
@@ -28,13 +28,13 @@ type Peek struct {
 
 	// Protected by Outlet.mu.
 	samples []Peeked
-	missed  uint64
+	skipped uint64
 }
 
 // Peeked is a copy of a record that a Peek has sampled.
 type Peeked struct {
-	ID    ID  // Sum is not set
-	Out       // Body is truncated to PeekBytesMax
+	ID    ID  // without Sum, the hash of the body
+	Out       // the body, key and headers; Body is truncated to PeekBytesMax
 	Bytes int // size of the complete body
 }
 
@@ -58,12 +58,12 @@ func (o *Outlet) Peek(edge topology.Edge) (*Peek, error) {
 var errTooManyPeeks = errors.Join(ErrBusy, errors.New("as many as may look at this edge already do"))
 
 // Take returns the records sampled since the last Take, and the number of records that were skipped.
-func (p *Peek) Take() (samples []Peeked, missed uint64) {
+func (p *Peek) Take() (samples []Peeked, skipped uint64) {
 	p.outlet.mu.Lock()
 	defer p.outlet.mu.Unlock()
-	samples, missed = p.samples, p.missed
-	p.samples, p.missed = nil, 0
-	return samples, missed
+	samples, skipped = p.samples, p.skipped
+	p.samples, p.skipped = nil, 0
+	return samples, skipped
 }
 
 // Close stops the sampling.
@@ -76,11 +76,11 @@ func (p *Peek) Close() {
 // sample copies a record into the buffer, unless that is full. The caller must hold Outlet.mu.
 func (p *Peek) sample(r *wire.Record) {
 	if len(p.samples) == maxPeekRecords {
-		p.missed++
+		p.skipped++
 		return
 	}
 	header := maps.Clone(r.Header)
-	if delete(header, HeaderAt); len(header) == 0 {
+	if delete(header, HeaderAt); len(header) == 0 { // the header with input line numbers is internal
 		header = nil
 	}
 	peeked := Peeked{
@@ -90,7 +90,7 @@ func (p *Peek) sample(r *wire.Record) {
 	}
 	if !p.forwardsToHook {
 		p.samples = append(p.samples, peeked)
-	} else if sequencePath(r.Trail).tombstoneKind() == 0 {
+	} else if sequencePath(r.Trail).tombstoneKind() == 0 { // skip tombstones, which the sequence path (Trail) marks
 		peeked.Body = bytes.Clone(r.Body)
 		p.outlet.cfg.Hooks.Emitted(p.edge.spec, peeked)
 	}

@@ -20,8 +20,8 @@ import (
 // sink therefore add up to 0 only if no record is missing, and the records fit together as the outputs of one attempt
 // do.
 
-// withheldWeight is added to a weight that must never complete a result. No realistic multiple of it is 0.
-const withheldWeight = 1
+// incompleteWeight is added to a weight that must never complete a result. No realistic multiple of it is 0.
+const incompleteWeight = 1
 
 // originHash returns the lineage origin of a source record whose body has the hash sum. It is never 0, which means "no
 // lineage".
@@ -31,7 +31,9 @@ func originHash(sum uint64) uint32 { return max(uint32(sum), 1) }
 type weightSplitter struct {
 	parent   wire.Lineage
 	assigned uint64 // sum of the weights assigned so far
-	lastPath uint64 // ID path of the last output, which counts once even if it must be offered again
+	// lastIDPath is the ID path (the hash that identifies an output within its source record) of the previous
+	// output. An output that is emitted again, because the edge was busy, must count only once.
+	lastIDPath uint64
 }
 
 // outputLineage returns the lineage that an output inherits from its record, before the weight is split.
@@ -45,16 +47,16 @@ func (s *weightSplitter) outputLineage() wire.Lineage {
 func (s *weightSplitter) nextLineage(path uint64, body []byte) wire.Lineage {
 	l := s.outputLineage()
 	l.Share = xxh3.HashSeed(body, l.Share^path^uint64(l.Origin))
-	if path != s.lastPath {
-		s.lastPath = path
+	if path != s.lastIDPath {
+		s.lastIDPath = path
 		s.assigned += l.Share
 	}
 	return l
 }
 
-// withhold assigns some weight to no output, so that the result can never be complete at a sink. It accounts for dead
-// letters, because a sink cannot know whether they are stored.
-func (s *weightSplitter) withhold() { s.assigned -= withheldWeight }
+// preventCompletion assigns some weight to no output, so that the result can never be complete at a sink. It
+// accounts for dead letters, because a sink cannot know whether they are stored.
+func (s *weightSplitter) preventCompletion() { s.assigned -= incompleteWeight }
 
 // finalLineage returns the lineage for the last output, which gets the remaining weight.
 func (s *weightSplitter) finalLineage() wire.Lineage {
@@ -75,7 +77,7 @@ func (b *Batch) lineage(i int) wire.Lineage {
 // Batch.flushOutputs, after all others. It also skips outputs at PortErr, because stderr is not part of a result. The
 // caller must hold Batch.mu.
 func (e *recordEmitter) withLineage(item outputItem) outputItem {
-	if item.rec.Path&1 == 0 && item.port != PortErr {
+	if item.rec.Path&1 == 0 && item.port != PortErr { // the lowest bit of the ID path marks the last output
 		item.rec.Lineage = e.batch.weights[e.index].nextLineage(item.rec.Path, item.rec.Body)
 	}
 	return item
@@ -84,8 +86,8 @@ func (e *recordEmitter) withLineage(item outputItem) outputItem {
 // assignFinalLineage gives the input's remaining weight to the last output among items. The caller must hold Batch.mu.
 func (e *recordEmitter) assignFinalLineage(items []outputItem) {
 	s := &e.batch.weights[e.index]
-	if e.failedLines > 0 || e.unrouted != nil || e.nackErr != nil {
-		s.withhold()
+	if e.failedLines > 0 || e.unrouted != nil || e.nackErr != nil { // some of the input became dead letters, or failed
+		s.preventCompletion()
 	}
 	for i := range items {
 		if r := &items[i].rec; r.Path&1 == 1 {
@@ -113,7 +115,7 @@ func mergedLineage(parts []groupPart) (l wire.Lineage) {
 		case other.Origin != l.Origin:
 			return wire.Lineage{}
 		case other.Share != l.Share:
-			l.Share = withheldWeight
+			l.Share = incompleteWeight
 		}
 		l.Redelivered = l.Redelivered || parts[i].rec.Lineage.Redelivered
 	}
@@ -124,7 +126,7 @@ func mergedLineage(parts []groupPart) (l wire.Lineage) {
 // copies of the same records.
 func forkPathHashOf(edge topology.Edge, all []topology.Edge, send topology.Send) uint32 {
 	for _, other := range all {
-		if other.Port == edge.Port && other.To != edge.To && send != topology.SendSplit {
+		if other.Port == edge.Port && other.To != edge.To && send != topology.SendSplit { // under SendSplit, a record takes only one edge
 			return uint32(hashString(edge.From + "\x00" + edge.To))
 		}
 	}

@@ -2,27 +2,28 @@ package stream
 
 import "weir/stream/wire"
 
-// A nondeterministic handler may produce different outputs when a record is retried, and those have different IDs. A
-// sink drops them if it already has the complete first result of that source record, which it recognizes by the lineage
-// weights adding up to 0 (dedup_lineage.go).
+// A nondeterministic handler may produce different outputs when a record is retried, and those have different
+// IDs. A sink drops them if it already has the complete first result of that source record, which it recognizes
+// by the lineage weights adding up to 0 (dedup_lineage.go).
 //
-// For each result, the dedup set records two facts: that the sink has some of it, and that the sink has all of it. Both
-// are stored as ordinary IDs, under two reserved ID paths, with the lineage's origin (a hash of the source record's
-// body) in place of the body hash. Older releases can therefore read the stored set, and a source record whose body has
-// changed gets a result of its own.
+// For each result, the dedup set records two facts: that the sink has some of it, and that the sink has all of
+// it. Both are stored as ordinary IDs. An ID has an ID path, a hash of how the record derives from its source
+// record, and these use two reserved ones. The lineage's Origin, a hash of the source record's body, replaces
+// the body hash. Older releases can therefore read the stored set, and a source record whose body has changed
+// gets a result of its own.
 
-// resultPathPrefix is the upper half of the reserved ID paths, and spells "rslt". The lower half holds the lineage's
-// fork path, and a lowest bit that means "complete".
+// resultPathPrefix is the upper half of the reserved ID paths, and spells "rslt". The lower half holds the
+// lineage's fork path, a hash of the branches that the record took, and a lowest bit that means "complete".
 const resultPathPrefix = 0x72736c74
 
-// resultSets caches the sets of results for one fork path.
-type resultSets struct {
+// resultSetCache caches the sets of results for one fork path.
+type resultSetCache struct {
 	forkPath uint32
-	complete *seqSet // its sibling holds the partial results
+	complete *seqSet // source records with a complete result; complete.sibling has those with a partial one
 }
 
-// pendingWeight is a lineage weight that a pending record has added to the sum of its result. A rollback subtracts it
-// again.
+// pendingWeight is a lineage weight that a pending record, one in the sink's current write, has added to the sum
+// of its result. A rollback subtracts it again.
 type pendingWeight struct {
 	sum    *uint64
 	weight uint64
@@ -37,11 +38,11 @@ func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) dedupResult {
 		return resultDuplicate
 	}
 	var complete *seqSet
-	prior := resultNew
-	if lineage.Origin != 0 {
-		complete = g.completeResults(lineage.Way)
-		if prior = complete.find(id.Seq, lineage.Origin); prior == resultDuplicate || prior == resultPending {
-			return prior
+	priorResult := resultNew
+	if lineage.Origin != 0 { // 0 means that the record has no lineage
+		complete = g.completeResults(lineage.Way) // Way is the fork path
+		if priorResult = complete.find(id.Seq, lineage.Origin); priorResult == resultDuplicate || priorResult == resultPending {
+			return priorResult
 		}
 	}
 	set := g.setFor(id.Path)
@@ -49,8 +50,9 @@ func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) dedupResult {
 	if result == resultDuplicate || result == resultPending {
 		return result
 	}
-	// An output that was the last in one attempt, but not in another, is in the sibling set.
-	if prior == resultConflict || set.sibling.containsSeq(id.Seq) || complete != nil && lineage.Share == 0 && complete.sibling.containsSeq(id.Seq) {
+	// The lowest bit of an ID path marks the last output, and a set's sibling is the set with that bit flipped. An
+	// output that was the last in one attempt, but not in another, is found there. Share is the lineage weight.
+	if priorResult == resultConflict || set.sibling.containsSeq(id.Seq) || complete != nil && lineage.Share == 0 && complete.sibling.containsSeq(id.Seq) {
 		result = resultConflict
 	}
 	if complete != nil && (lineage.Share == 0 || s.addPartialResult(g, complete, id.Seq, lineage)) {
@@ -62,7 +64,7 @@ func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) dedupResult {
 // completeResults returns the set of source records for which the sink has a complete result on the given fork path.
 func (g *dedupGeneration) completeResults(forkPath uint32) *seqSet {
 	if r := &g.lastResults; r.complete == nil || r.forkPath != forkPath {
-		*r = resultSets{forkPath, g.setFor(resultPathPrefix<<32 | uint64(forkPath<<1) | 1)}
+		*r = resultSetCache{forkPath, g.setFor(resultPathPrefix<<32 | uint64(forkPath<<1) | 1)}
 	}
 	return g.lastResults.complete
 }

@@ -23,7 +23,7 @@ type dedupSet struct {
 	generations    []*dedupGeneration // in order of first use; at most maxGenerations
 	lastGen        *dedupGeneration   // generation of the previous record
 	dirty          []pageRef          // pages that have pending IDs
-	pendingWeights []pendingWeight    // lineage weights added by pending records
+	pendingWeights []pendingWeight    // lineage weights that pending records have added, for a rollback
 	pool           *pagePool          // if nil, pages are not reused
 
 	loaded        bool   // the sink's stored state has been loaded
@@ -33,13 +33,17 @@ type dedupSet struct {
 }
 
 // dedupGeneration is the part of a dedupSet for one generation, which is one numbering of the source's records.
+// It has one seqSet for each ID path, the hash that tells apart the descendants of a source record. The lowest
+// bit of an ID path marks the last output of an input.
 type dedupGeneration struct {
-	gen              uint64
-	lowWater         uint64             // all sequence numbers below this count as written
-	deferredLowWater uint64             // downstream of a lossy edge: the mark to which lowWater may be raised
+	gen      uint64
+	lowWater uint64 // all sequence numbers below this count as written
+	// deferredLowWater is a received mark that is applied only when the set grows too large. It is used downstream
+	// of a lossy edge, whose records can arrive after their mark.
+	deferredLowWater uint64
 	byPath           map[uint64]*seqSet // by ID path
 	recent           [16]*seqSet        // cache for byPath, indexed by four bits of the path
-	lastResults      resultSets         // cache for completeResults
+	lastResults      resultSetCache     // cache for completeResults
 }
 
 // seqSet is the set of written sequence numbers for one ID path, from the low-water mark on.
@@ -56,7 +60,7 @@ type dedupPage struct {
 	committed  uint64 // one bit for each sequence number
 	pending    uint64 // likewise
 	dirty      bool   // the page is in dedupSet.dirty
-	sums       [seqsPerPage]uint32
+	bodyHashes [seqsPerPage]uint32
 	alternates []alternateBody // at most maxAlternatesPerPage
 
 	weightSums *[seqsPerPage]uint64 // lineage weights of partial results; nil on other pages
@@ -64,15 +68,15 @@ type dedupPage struct {
 
 // alternateBody is a further body for a sequence number, which a handler produced on another attempt.
 type alternateBody struct {
-	offset  uint8 // within the page
-	pending bool
-	sum     uint32
+	offset   uint8 // within the page
+	pending  bool
+	bodyHash uint32
 }
 
 // pagePool holds up to maxPooledPages free pages for reuse. Its methods accept a nil receiver.
 type pagePool struct {
 	free      []*dedupPage
-	allocated int // pages handed out since a sink downstream of a lossy edge last evicted some
+	allocated int // pages handed out since the last eviction; a sink downstream of a lossy edge resets it
 }
 
 func (pp *pagePool) get() *dedupPage {
@@ -149,7 +153,7 @@ func (s *dedupSet) add(id *ID) dedupResult {
 	if id.Seq < g.lowWater {
 		return resultDuplicate
 	}
-	return s.markPending(g, g.setFor(id.Path), id.Seq, uint32(id.Sum))
+	return s.markPending(g, g.setFor(id.Path), id.Seq, uint32(id.Sum)) // Sum is the hash of the body
 }
 
 // setFor returns the set for an ID path, and creates it if necessary.
@@ -175,7 +179,7 @@ func (s *dedupSet) markPending(g *dedupGeneration, set *seqSet, seq uint64, sum 
 	switch {
 	case result == resultNew:
 		p.pending |= 1 << offset
-		p.sums[offset] = sum
+		p.bodyHashes[offset] = sum
 	case result != resultConflict:
 		return result
 	case len(p.alternates) < maxAlternatesPerPage:
@@ -228,14 +232,14 @@ func (p *dedupPage) find(seq uint64, sum uint32) dedupResult {
 	switch {
 	case (p.committed|p.pending)&bit == 0:
 		return resultNew
-	case p.sums[offset] == sum && p.committed&bit != 0:
+	case p.bodyHashes[offset] == sum && p.committed&bit != 0:
 		return resultDuplicate
-	case p.sums[offset] == sum:
+	case p.bodyHashes[offset] == sum:
 		return resultPending
 	}
 	for _, alt := range p.alternates {
 		switch {
-		case uint64(alt.offset) != offset || alt.sum != sum:
+		case uint64(alt.offset) != offset || alt.bodyHash != sum:
 		case alt.pending:
 			return resultPending
 		default:
@@ -279,7 +283,7 @@ func (s *dedupSet) forgetBelow(gen, low uint64) {
 	}
 	g.lowWater = low
 	clear(g.recent[:])
-	g.lastResults = resultSets{}
+	g.lastResults = resultSetCache{}
 	for path, set := range g.byPath {
 		n := 0
 		for n < len(set.pages) && set.pages[n].firstSeq+seqsPerPage <= low {
@@ -301,13 +305,13 @@ func (s *dedupSet) forgetBelow(gen, low uint64) {
 func (s *dedupSet) idCount() (n int) {
 	for _, g := range s.generations {
 		for _, set := range g.byPath {
-			if set.path>>32 == resultPathPrefix {
+			if set.path>>32 == resultPathPrefix { // these reserved paths track complete results, not records
 				continue
 			}
 			for _, p := range set.pages {
-				n += bits.OnesCount64(g.maskBelowLowWater(p, p.committed))
+				n += bits.OnesCount64(g.clearBelowLowWater(p, p.committed))
 				for _, alt := range p.alternates {
-					n += bits.OnesCount64(g.maskBelowLowWater(p, 1<<alt.offset))
+					n += bits.OnesCount64(g.clearBelowLowWater(p, 1<<alt.offset))
 				}
 			}
 		}
@@ -329,8 +333,8 @@ func (g *dedupGeneration) largestSet() (count int, end uint64) {
 	return count, end
 }
 
-// maskBelowLowWater returns a bit mask of page p with the bits below the low-water mark cleared.
-func (g *dedupGeneration) maskBelowLowWater(p *dedupPage, mask uint64) uint64 {
+// clearBelowLowWater returns mask, a bitmap of page p, with the bits below the low-water mark cleared.
+func (g *dedupGeneration) clearBelowLowWater(p *dedupPage, mask uint64) uint64 {
 	if g.lowWater > p.firstSeq {
 		mask &= ^uint64(0) << (g.lowWater - p.firstSeq)
 	}
@@ -365,7 +369,7 @@ func (s *dedupSet) encode(b []byte) (_ []byte, isSnapshot bool) {
 			if n < 0 {
 				n = len(refs)
 			}
-			b = g.encode(b, refs[:n], false)
+			b = g.encode(b, refs[:n], false) // a delta, not a snapshot
 			refs = refs[n:]
 		}
 		s.deltaBytes += len(b) - start
@@ -407,15 +411,15 @@ func (g *dedupGeneration) encode(b []byte, refs []pageRef, snapshot bool) []byte
 		if snapshot {
 			mask |= ref.page.committed
 		}
-		mask = g.maskBelowLowWater(ref.page, mask)
+		mask = g.clearBelowLowWater(ref.page, mask)
 		b = g.encodePageHeader(b, ref, mask)
 		for ; mask != 0; mask &= mask - 1 {
-			b = binary.BigEndian.AppendUint32(b, ref.page.sums[bits.TrailingZeros64(mask)])
+			b = binary.BigEndian.AppendUint32(b, ref.page.bodyHashes[bits.TrailingZeros64(mask)])
 		}
 		for _, alt := range ref.page.alternates {
 			if g.shouldEncode(ref.page, alt, snapshot) {
 				b = g.encodePageHeader(b, ref, 1<<alt.offset)
-				b = binary.BigEndian.AppendUint32(b, alt.sum)
+				b = binary.BigEndian.AppendUint32(b, alt.bodyHash)
 			}
 		}
 	}
@@ -424,7 +428,7 @@ func (g *dedupGeneration) encode(b []byte, refs []pageRef, snapshot bool) []byte
 
 // shouldEncode reports whether an alternate body belongs in the segment that is being encoded.
 func (g *dedupGeneration) shouldEncode(p *dedupPage, alt alternateBody, snapshot bool) bool {
-	return (snapshot || alt.pending) && g.maskBelowLowWater(p, 1<<alt.offset) != 0
+	return (snapshot || alt.pending) && g.clearBelowLowWater(p, 1<<alt.offset) != 0
 }
 
 func (g *dedupGeneration) encodePageHeader(b []byte, ref pageRef, mask uint64) []byte {

@@ -214,9 +214,11 @@ func dump(s *dedupSet) []byte {
 		fmt.Fprintf(&b, "generation %d from %d\n", l.gen, l.lowWater)
 		for _, path := range slices.Sorted(maps.Keys(l.byPath)) {
 			for _, p := range l.byPath[path].pages {
-				slices.SortFunc(p.alternates, func(a, b alternateBody) int { return int(a.offset)<<8 + int(a.sum) - int(b.offset)<<8 - int(b.sum) })
-				has := l.maskBelowLowWater(p, p.committed)
-				for at, sum := range p.sums {
+				slices.SortFunc(p.alternates, func(a, b alternateBody) int {
+					return int(a.offset)<<8 + int(a.bodyHash) - int(b.offset)<<8 - int(b.bodyHash)
+				})
+				has := l.clearBelowLowWater(p, p.committed)
+				for at, sum := range p.bodyHashes {
 					if has>>at&1 != 0 {
 						fmt.Fprintf(&b, "%x %d %x\n", path, p.firstSeq+uint64(at), sum)
 					}
@@ -225,7 +227,7 @@ func dump(s *dedupSet) []byte {
 					if !l.shouldEncode(p, o, true) {
 						continue
 					}
-					fmt.Fprintf(&b, "%x %d otherwise %x\n", path, p.firstSeq+uint64(o.offset), o.sum)
+					fmt.Fprintf(&b, "%x %d otherwise %x\n", path, p.firstSeq+uint64(o.offset), o.bodyHash)
 				}
 			}
 		}

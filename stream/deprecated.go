@@ -22,7 +22,8 @@ func (o *Outlet) Mark(m wire.LowWater) { o.SendLowWater(m) }
 // Deprecated: Use [SinkHandler.ForgetBelow].
 func (h *SinkHandler) Mark(m wire.LowWater) { h.ForgetBelow(m) }
 
-// BugCustody is BugFreedEarly.
+// BugCustody is the former name of BugFreedEarly, the simulator bug in which a sender frees a record before its
+// ack.
 //
 // Deprecated: Use [BugFreedEarly].
 const BugCustody = BugFreedEarly

@@ -41,33 +41,35 @@ type outboundEdge struct {
 	outlet       *Outlet
 	spec         topology.Edge
 	closed       bool           // accepts no new records, but still delivers those that it has
-	isDirect     bool           // open, not lossy and without sequence paths, so Outlet.emitDirect serves it
+	usesFastPath bool           // open, not lossy and without sequence paths, so Outlet.emitDirect serves it
 	splitByID    bool           // the role splits its output among edges, and the record ID selects the edge
 	forkPathHash uint32         // added to the lineage of each record, to tell the copies of a fork apart
 	sequencing   topology.Trail // sequence path settings for downstream merges and ordered roles
 	compression  topology.Compression
 	senders      []*Sender
 	backoff      sharedBackoff
-	marks        lowWaterMarks // low-water marks, which each new link receives
-	peeks        []*Peek
+	lowWater     lowWaterMarks // low-water marks, which each new link receives
+	peeks        []*Peek       // samplers through which users watch the edge's records
 
 	kind edgeKind // keyed or lossy if one of them is set, and &plain otherwise
 	// plain also selects the links of a lossy edge. A keyed edge uses it only to retain a record that has stopped the
 	// run.
 	plain      plainEdge
-	keyed      *keyedEdge // nil unless the edge has a key
-	lossy      *lossyEdge // nil unless the edge may drop records
-	quarantine quarantine
-	balancer   edgeBalancer
+	keyed      *keyedEdge   // nil unless the edge has a key
+	lossy      *lossyEdge   // nil unless the edge may drop records
+	quarantine quarantine   // holds records that are suspected of crashing nodes
+	balancer   edgeBalancer // work stealing between the edge's links
 	health     edgeHealth
 
+	// records counts the new records, deliveries how often one was put on a link, and redelivered the repeats among
+	// those.
 	records, deliveries, redelivered uint64
 	acks, nacks                      uint64
 	batchBytes, wireBytes            uint64    // bytes sent to other nodes, before and after compression
 	firstRedeliveryAckedAt           time.Time // when a redelivered record was first acked
 	latency                          latencyHistogram
 	inflight                         int // sum of sendWindow.records over all senders
-	parked                           int // sum of sendWindow.parked; at most inflight
+	parked                           int // inflight records that are handled, but whose ack waits for other records
 	blockedEmitters                  int // emitters that are waiting for capacity
 
 	blockedTotal time.Duration // total time with blockedEmitters above 0, excluding the current period
@@ -75,7 +77,7 @@ type outboundEdge struct {
 }
 
 func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
-	e := &outboundEdge{outlet: o, spec: edge, marks: make(lowWaterMarks), quarantine: quarantine{hooks: o.cfg.Hooks}}
+	e := &outboundEdge{outlet: o, spec: edge, lowWater: make(lowWaterMarks), quarantine: quarantine{hooks: o.cfg.Hooks}}
 	e.plain.edge = e
 	e.health.edge = e
 	if h := o.cfg.Hooks; h != nil && h.Emitted != nil {
@@ -87,13 +89,15 @@ func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
 // open opens the edge as the kind that route specifies. If the kind and its settings are unchanged, the edge keeps its
 // state.
 func (e *outboundEdge) open(route topology.Route) {
-	e.closed, e.sequencing, e.isDirect = false, route.Trail, route.Lossy == "" && route.Trail.Way == 0
+	// route.Trail has the settings for sequence paths. Its Way numbers the edge's group, and is 0 if no assembling
+	// role is downstream. route.Lossy is the drop policy, or "".
+	e.closed, e.sequencing, e.usesFastPath = false, route.Trail, route.Lossy == "" && route.Trail.Way == 0
 	e.compression = route.Compress
 	e.splitByID = route.ByID
 	keyed, lossy := e.keyed, e.lossy
 	e.kind, e.keyed, e.lossy = &e.plain, nil, nil
 	switch {
-	case route.Owners != nil:
+	case route.Owners != nil: // the edge is keyed
 		if keyed == nil || keyed.key != route.Key {
 			keyed = &keyedEdge{edge: e, key: route.Key, owners: route.Owners}
 			keyed.resolveOwners()
@@ -101,7 +105,9 @@ func (e *outboundEdge) open(route topology.Route) {
 		e.kind, e.keyed = keyed, keyed
 	case route.Lossy != "":
 		if lossy == nil || lossy.dropPolicy != route.Lossy {
-			lossy = &lossyEdge{edge: e, dropPolicy: route.Lossy, tracker: ackTracker{refs: 1}} // refs never reaches 0
+			// Inputs do not wait for the acks of a lossy edge, so its records share an ack tracker whose count never reaches
+			// 0.
+			lossy = &lossyEdge{edge: e, dropPolicy: route.Lossy, tracker: ackTracker{refs: 1}}
 		}
 		e.kind, e.lossy = lossy, lossy
 	}
@@ -144,6 +150,7 @@ func (e *outboundEdge) trackNewRecord(r *wire.Record, t *ackTracker) {
 }
 
 // waitForCapacity calls Outlet.waitForCapacity, and counts the emitter as blocked on this edge in the meantime.
+// releaseSeq is the Budget.releaseCount from before the caller's check, so that no release of memory is missed.
 func (e *outboundEdge) waitForCapacity(ctx context.Context, size int, releaseSeq uint64) error {
 	if e.blockedEmitters++; e.blockedEmitters == 1 {
 		e.blockedSince = time.Now()

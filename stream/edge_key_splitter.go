@@ -41,8 +41,8 @@ var keySplitterPool = sync.Pool{New: func() any { return new(keySplitter) }}
 // split returns the parts of r, each with its slot set. The result is valid until the next call.
 func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
 	ks.parts, ks.lineCount, ks.missingKeyCount, ks.missingKeySample = append(ks.parts[:0], *r), 0, 0, nil
-	ks.parts[0].Keyed, ks.parts[0].Lane = true, 0
-	if k.Gathers() {
+	ks.parts[0].Keyed, ks.parts[0].Lane = true, 0 // lane 0: the record may have any key of its slot
+	if k.Gathers() {                              // the edge leads to a merge or an ordered role
 		ks.parts[0].Slot = assemblySlot(k, r)
 		return ks.parts
 	}
@@ -67,7 +67,7 @@ func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
 		ks.parts[0].Slot = ks.lineSlots[0]
 		return ks.parts
 	}
-	if r.Trail != nil {
+	if r.Trail != nil { // the record has a sequence path
 		ks.splitIntoRuns(r)
 	} else {
 		ks.splitBySlot(r, &bytesPerSlot, slots)
@@ -81,7 +81,9 @@ func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
 func (ks *keySplitter) splitIntoRuns(r *wire.Record) {
 	ks.parts = ks.parts[:0]
 	start, rest := 0, r.Body
-	digest := xxh3.HashSeed(r.Body, xxh3.Hash(ks.lineSlots))                         // covers the slots, because another version may split elsewhere
+	// The digest is a hash in the sequence path that keeps the parts of different attempts from being assembled
+	// together. It covers the slots, because another version may split elsewhere.
+	digest := xxh3.HashSeed(r.Body, xxh3.Hash(ks.lineSlots))
 	basePath := slices.Clip(slices.Clip(sequencePath(r.Trail)).appendDigest(digest)) // clipped, so that each append copies it
 	for i, slot := range ks.lineSlots {
 		line, after, more := bytes.Cut(rest, newline)
@@ -91,6 +93,8 @@ func (ks *keySplitter) splitIntoRuns(r *wire.Record) {
 		}
 		part := *r
 		part.Keyed, part.Slot, part.Body = true, slot, r.Body[start:end]
+		// Derive the part's ID. Its number lies above those that splitBySlot uses. The lowest bit of an ID path marks
+		// the last output, which only the last part of a last output is.
 		part.Path = childIDPath(r.Path, 0, topology.Slots+len(ks.parts), !more && r.Path&1 == 1)
 		part.Trail = basePath.appendIndex(len(ks.parts), !more)
 		ks.parts, start = append(ks.parts, part), end+1
@@ -129,7 +133,7 @@ func (ks *keySplitter) splitBySlot(r *wire.Record, bytesPerSlot *[topology.Slots
 // hasKeyPerLine reports whether body has several lines, each with its own key. A single JSON value that spans several
 // lines has only one key.
 func hasKeyPerLine(k *topology.Key, body []byte) bool {
-	if !k.OfLines() {
+	if !k.OfLines() { // the key belongs to the entire record
 		return false
 	}
 	first, _, more := bytes.Cut(body, newline)
@@ -172,8 +176,8 @@ func (ks *keySplitter) extractKey(k *topology.Key, r *wire.Record, line []byte) 
 func (ks *keySplitter) addKeyStats(k *keyedEdge, r *wire.Record) {
 	k.keyStats.Lines += ks.lineCount
 	k.keyStats.Missing += ks.missingKeyCount
-	if ks.missingKeyCount > 0 && k.keyStats.WantsSample() {
-		k.keyStats.Near = suggestKey(k.key, r, ks.missingKeySample)
+	if ks.missingKeyCount > 0 && k.keyStats.WantsSample() { // there is no suggestion yet, and few lines have been searched for one
+		k.keyStats.Near = suggestKey(k.key, r, ks.missingKeySample) // a similar key, for "did you mean"
 	}
 }
 
@@ -201,7 +205,7 @@ func suggestKey(k topology.Key, r *wire.Record, line []byte) string {
 // assemblySlot returns the slot of a record on an edge to a merge or an ordered role. For a merge, all parts of a fork
 // get the same slot. For an ordered role, all records do.
 func assemblySlot(k *topology.Key, r *wire.Record) uint8 {
-	if k.Kind == topology.KeyAll {
+	if k.Kind == topology.KeyAll { // the key of an ordered role
 		return 0
 	}
 	_, fork, _, ok := sequencePath(r.Trail).splitAtLastFork()
@@ -211,7 +215,8 @@ func assemblySlot(k *topology.Key, r *wire.Record) uint8 {
 	return uint8(xxh3.Hash(encodeID(r, fork)))
 }
 
-// encodeID returns the ID of r as bytes, with path in place of the record's own ID path.
+// encodeID returns the ID of r as bytes, with path in place of the record's own ID path, the hash that
+// identifies it among the descendants of its source record.
 func encodeID(r *wire.Record, path uint64) []byte {
 	id := make([]byte, 0, 32)
 	for _, n := range [...]uint64{r.Source, r.Gen, r.Seq, path} {

@@ -53,7 +53,7 @@ type keyedEdge struct {
 type outboundSlot struct {
 	owner      *Sender            // link to the slot's owner; nil if there is none
 	inflightOn *Sender            // link on which the slot's records are in flight
-	inflight   int                // records in flight, excluding those parked at a merge or an ordered role
+	inflight   int                // records in flight, excluding those that wait for others at a merge or an ordered role
 	queue      []unassignedRecord // records that are on no link yet, in order
 }
 
@@ -71,10 +71,12 @@ func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 	if large {
 		k.edge.outlet.mu.Lock()
 	}
-	switch changed := k.edge.keyed != k; { // the edge may have been revised while the lock was released
-	case changed && k.edge.isDirect:
+	// A reconfiguration may have changed the kind of the edge while the lock was released.
+	switch changed := k.edge.keyed != k; {
+	case changed && k.edge.usesFastPath: // now an ordinary edge: not lossy, and without sequence paths
 		return k.edge.kind.emitRecord(ctx, r, parent)
-	case changed || k.edge.closed: // if the edge is lossy or sequenced now, Outlet.emit will still offer it the record
+	// If the edge is lossy or has sequence paths now, Outlet.emit sends it the record in a later step.
+	case changed || k.edge.closed:
 		return false, nil
 	}
 	for i := range parts {
@@ -94,6 +96,7 @@ func (k *keyedEdge) emitPart(ctx context.Context, r *wire.Record, parent ackPare
 		if k.edge.closed && !force {
 			return false, nil
 		}
+		// Read the count of memory releases first, so that the wait cannot miss one.
 		releaseSeq := k.edge.outlet.cfg.Budget.releaseCount()
 		if k.route(r, parent, size, k.edge.closed) { // memory may have been released in the meantime
 			break
@@ -117,11 +120,11 @@ func (k *keyedEdge) sendReserved(r wire.Record, parent ackParent) {
 	ks := keySplitterPool.Get().(*keySplitter)
 	defer keySplitterPool.Put(ks)
 	parts := ks.split(&k.key, &r)
-	if len(parts) > 1 && r.Trail != nil {
+	if len(parts) > 1 && r.Trail != nil { // parts with a sequence path (Trail) are acked together
 		parent.ackGroup = cmp.Or(parent.ackGroup, new(ackGroup))
 	}
 	for i := range parts {
-		k.route(&parts[i], parent, wire.RecordBytes(&parts[i]), true)
+		k.route(&parts[i], parent, wire.RecordBytes(&parts[i]), true) // true: queue the part rather than wait
 	}
 	ks.addKeyStats(k, &r)
 }
@@ -140,6 +143,7 @@ func (k *keyedEdge) route(r *wire.Record, parent ackParent, size int, force bool
 	if !force && (len(e.senders) == 0 || !k.isStalled(slotState) || k.queuesFull(size)) {
 		return false
 	}
+	// Sometimes reports to the simulator that a rare branch was reached.
 	o.cfg.Hooks.Sometimes("a record waits until its slot has moved")
 	e.trackNewRecord(r, parent.tracker)
 	k.insertQueued(len(slotState.queue), o.newUnassigned(r, parent))
@@ -148,6 +152,8 @@ func (k *keyedEdge) route(r *wire.Record, parent ackParent, size int, force bool
 
 // senderFor returns the link for the slot's next record, or nil if the record must wait.
 func (k *keyedEdge) senderFor(slotState *outboundSlot) *Sender {
+	// Wait until the previous owner has acked its records. That does not apply if the edge leads to a merge or an
+	// ordered role (Gathers), because reroute takes those records back.
 	if !k.key.Gathers() && slotState.isMoving() && !slotState.owner.outlet.cfg.Hooks.Has(BugSlotEarly) {
 		return nil
 	}
@@ -159,8 +165,8 @@ func (sl *outboundSlot) isMoving() bool {
 	return sl.owner != nil && sl.inflight > 0 && sl.inflightOn != sl.owner
 }
 
-// recordSent records that one of the slot's records was appended to the link s.
-func (sl *outboundSlot) recordSent(s *Sender) {
+// countSent records that one of the slot's records was appended to the link s.
+func (sl *outboundSlot) countSent(s *Sender) {
 	sl.inflightOn = s
 	sl.inflight++
 }
@@ -182,8 +188,8 @@ func (k *keyedEdge) queuesFull(size int) bool {
 	return k.queuedRecords >= maxQueuedRecords || k.queuedBytes+size > maxQueuedBytes && k.queuedRecords > 0 || !k.edge.outlet.hasMemoryFor(int64(size))
 }
 
-// isStalled reports whether a slot is waiting for something other than credit: for a link, for a move to finish, or for
-// a quarantined record at the head of its queue.
+// isStalled reports whether a slot is waiting for something other than credit: for a link, for a move to finish,
+// or for the record at the head of its queue, which is quarantined on suspicion of crashing nodes.
 func (k *keyedEdge) isStalled(slotState *outboundSlot) bool {
 	return k.senderFor(slotState) == nil || len(slotState.queue) > 0 && slotState.queue[0].crashes.isQuarantined()
 }
@@ -284,12 +290,13 @@ func (k *keyedEdge) trySendHead(slotState *outboundSlot, u *unassignedRecord, no
 	if s == nil {
 		return false
 	}
-	if u.crashes != nil {
+	if u.crashes != nil { // a node has died while it had this record
 		u.crashes.isolation.recordResend(s.incarnation)
 	}
 	if u.crashes.isQuarantined() && (slotState.inflight > 0 || s.suspects.count > 0) {
 		return false
 	}
+	// An isolation run handles the record alone, to test whether it crashes the node.
 	if u.crashes.isQuarantined() || u.crashes.needsIsolationRun() {
 		if retryAt := k.edge.quarantine.evaluateSuspect(u, now, k.edge.senders); !retryAt.IsZero() {
 			k.edge.outlet.timer.schedule(retryAt, now)
@@ -311,6 +318,7 @@ func (k *keyedEdge) handleLinkClosed(s *Sender, peerMayBeDead bool) {
 	var unacked []unassignedRecord
 	s.reclaimWindow(peerMayBeDead, func(u unassignedRecord) {
 		if u.crashes != nil {
+			// Testing a suspect waits for the edge's links to stop changing, but only until this deadline.
 			u.crashes.stabilityDeadline = k.edge.quarantine.linksChangedAt.Add(maxStabilityWait)
 		}
 		unacked = append(unacked, u)

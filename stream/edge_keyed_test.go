@@ -432,7 +432,7 @@ func TestKeyChangesDuringSplit(t *testing.T) {
 		e := o.findEdge(edge)
 		before := e.kind
 		revise(route)
-		s := &Sender{outlet: o, edge: e, peer: "n", limit: 1}
+		s := &Sender{outlet: o, edge: e, peer: "n", creditLimit: 1}
 		e.senders = append(e.senders, s)
 
 		o.mu.Lock()

@@ -29,11 +29,11 @@ const (
 type lossyEdge struct {
 	edge         *outboundEdge
 	dropPolicy   topology.Lossy
-	tracker      ackTracker // stands in for the records' inputs, which do not wait for acks
+	tracker      ackTracker // replaces the ack trackers of the inputs, so that no input waits for this edge's acks
 	queuedBytes  int64      // memory used by the records that wait for a link
-	full         bool       // the queue has no capacity, and no link has changed since that was found
+	full         bool       // cached result: the queue is full; cleared when a link may have gained capacity
 	oldestIndex  int        // index of the oldest queued record, while the full queue is used as a ring
-	needsReorder bool       // replaceOldest has rotated the queue, and left records undecoded
+	needsReorder bool       // replaceOldest has rotated the queue, and has not decoded the new records
 	dropped      uint64
 }
 
@@ -44,7 +44,7 @@ type lossyEdges []*lossyEdge
 func (ls lossyEdges) sendItem(item *outputItem) (sent bool) {
 	for _, l := range ls {
 		if l.edge.spec.Port == item.port {
-			r := l.edge.withForkPath(item.rec)
+			r := l.edge.withForkPath(item.rec) // mark the lineage with this branch
 			l.sendOrDrop(&r)
 			sent = true
 		}
@@ -62,7 +62,8 @@ func (l *lossyEdge) sendReserved(r wire.Record, _ ackParent) { l.sendOrDrop(&r) 
 
 // sendOrDrop puts a record on a link, queues it, or drops it. The record's input does not wait for its ack.
 func (l *lossyEdge) sendOrDrop(r *wire.Record) {
-	if l.full && (l.dropPolicy == topology.LossyNewest || l.replaceOldest(r)) { // hot path for a stalled branch
+	// Fast path for a stalled edge: the policy LossyNewest drops r, and LossyOldest overwrites the oldest record.
+	if l.full && (l.dropPolicy == topology.LossyNewest || l.replaceOldest(r)) {
 		l.edge.records++
 		l.countDropped(1)
 		return
@@ -79,14 +80,14 @@ func (l *lossyEdge) sendOrDrop(r *wire.Record) {
 // handleLinkClosed drops the link's unacked records.
 func (l *lossyEdge) handleLinkClosed(s *Sender, _ bool) {
 	l.edge.inflight -= s.window.records
-	l.dropTracked(s.window.records)
-	s.charge(-s.pinned)
+	l.untrackAndCountDropped(s.window.records)
+	s.charge(-s.pinned) // return the memory of the link's buffers to the budget
 }
 
 // dropAll drops all unacked records of the edge, so that a stalled branch cannot keep a removed edge alive.
 func (l *lossyEdge) dropAll() {
 	e, p := l.edge, &l.edge.plain
-	l.dropTracked(e.unackedCount())
+	l.untrackAndCountDropped(e.unackedCount())
 	for _, u := range slices.Concat(p.unassigned, p.nacked, p.retries) {
 		l.edge.outlet.charge(-int64(cap(u.buffer.data)))
 	}
@@ -99,8 +100,8 @@ func (l *lossyEdge) dropAll() {
 	}
 }
 
-// dropTracked counts n records as dropped, and undoes their outboundEdge.trackNewRecord.
-func (l *lossyEdge) dropTracked(n int) {
+// untrackAndCountDropped counts n records as dropped, and releases the references that they hold to l.tracker.
+func (l *lossyEdge) untrackAndCountDropped(n int) {
 	atomic.AddInt32(&l.tracker.refs, -int32(n))
 	l.countDropped(n)
 }
@@ -118,16 +119,16 @@ func (l *lossyEdge) countDropped(n int) {
 func (l *lossyEdge) enqueueOrDrop(r *wire.Record, size int) {
 	p := &l.edge.plain
 	l.restoreOrder()
-	fits := func() bool { return len(p.unassigned) < maxLossyQueued && l.canPin(int64(wire.BatchPrefix+size)) }
+	fits := func() bool { return len(p.unassigned) < maxLossyQueued && l.hasMemoryFor(int64(wire.BatchPrefix+size)) }
 	for l.dropPolicy == topology.LossyOldest && len(p.unassigned) > 0 && !fits() {
 		capacity := int64(cap(p.unassigned[0].buffer.data))
 		l.edge.outlet.charge(-capacity)
 		l.popOldest(capacity)
-		l.dropTracked(1)
+		l.untrackAndCountDropped(1)
 	}
 	if !fits() {
 		l.full = true
-		l.dropTracked(1)
+		l.untrackAndCountDropped(1)
 		return
 	}
 	u := l.edge.outlet.newUnassigned(r, ackParent{tracker: &l.tracker})
@@ -190,29 +191,31 @@ func (l *lossyEdge) sendQueued() {
 	p.sendNacked()
 }
 
-// canPin reports whether the edge may use size more bytes of memory for records that are queued or in flight.
-func (l *lossyEdge) canPin(size int64) bool {
-	pinned := l.queuedBytes + size
+// hasMemoryFor reports whether the edge may use size more bytes of memory for records that are queued or in
+// flight.
+func (l *lossyEdge) hasMemoryFor(size int64) bool {
+	used := l.queuedBytes + size
 	for _, s := range l.edge.senders {
-		pinned += s.pinned
+		used += s.pinned
 	}
-	return pinned <= l.memoryLimit() && l.edge.outlet.hasMemoryFor(size)
+	return used <= l.memoryLimit() && l.edge.outlet.hasMemoryFor(size)
 }
 
 // memoryLimit returns the number of bytes that one lossy edge may use.
 func (l *lossyEdge) memoryLimit() int64 {
+	// cfg.Share is the outlet's part of the memory budget, in bytes.
 	return l.edge.outlet.cfg.Share / lossyMemoryDivisor / int64(max(len(l.edge.outlet.lossy), 1))
 }
 
 // shouldDropNacked reports whether a record that a handler rejected must be dropped, because too many records already
 // wait for a retry.
 func (l *lossyEdge) shouldDropNacked(code wire.Code) bool {
-	if code == wire.CodeStop {
+	if code == wire.CodeStop { // a nack that stops the run must not be lost
 		return false
 	}
-	pinned := int64(0)
+	used := int64(0)
 	for _, u := range slices.Concat(l.edge.plain.nacked, l.edge.plain.retries) {
-		pinned += int64(cap(u.buffer.data))
+		used += int64(cap(u.buffer.data))
 	}
-	return l.edge.requeuedCount() >= maxLossyQueued || pinned >= l.memoryLimit()
+	return l.edge.requeuedCount() >= maxLossyQueued || used >= l.memoryLimit()
 }

@@ -9,9 +9,9 @@ import (
 	"weir/topology"
 )
 
-// maxNackedSendMisses is how many nacked records sendNacked tries in vain before it skips the rest. It keeps the
-// processing of an ack cheap while no link has credit.
-const maxNackedSendMisses = 16
+// maxFailedNackedSends is how many nacked records sendNacked tries in vain before it skips the rest. It keeps
+// the processing of an ack cheap while no link has credit.
+const maxFailedNackedSends = 16
 
 // plainEdge is the edgeKind for edges without a key, on which any downstream node may receive any record. It sends each
 // record to the least loaded link, which is the one with the fewest records that no handler has taken yet. While
@@ -31,6 +31,7 @@ func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 	for !p.edge.closed {
 		s, releaseSeq := p.bestSender(size), uint64(0)
 		if s == nil {
+			// Read the count of memory releases before the second check, so that the wait cannot miss one.
 			releaseSeq = p.edge.outlet.cfg.Budget.releaseCount()
 			s = p.bestSender(size) // memory may have been released in the meantime
 		}
@@ -54,8 +55,9 @@ func (p *plainEdge) sendReserved(r wire.Record, parent ackParent) {
 	p.reserved.sendNew(&r, parent, wire.RecordBytes(&r))
 }
 
-// bestSender returns the least loaded link that can take a new record of size bytes now, or nil. If the role splits its
-// output, the links of all edges of the port are candidates. An edge that has unassigned records takes no new ones.
+// bestSender returns the least loaded link that can take a new record of size bytes now, or nil. If the role has
+// "send: split", which sends each record on only one edge, the links of all edges of the port are candidates,
+// unless the record's ID selects the edge. An edge that has unassigned records takes no new ones.
 func (p *plainEdge) bestSender(size int) *Sender {
 	e, o := p.edge, p.edge.outlet
 	var best *Sender
@@ -71,9 +73,9 @@ func (p *plainEdge) bestSender(size int) *Sender {
 	return best
 }
 
-// isOverloaded reports whether so many records have come back to the edge that it must not accept new ones. Returned
-// records are in no send window, so they need a bound of their own. New records would also delay quarantined records
-// that an ordered role is waiting for.
+// isOverloaded reports whether so many records have come back to the edge that it must not accept new ones.
+// Returned records are in no send window, so they need a bound of their own. New records would also delay those
+// in quarantine, which are suspected of crashing nodes, while an ordered role is waiting for them.
 func (p *plainEdge) isOverloaded(size int) bool {
 	e := p.edge
 	switch {
@@ -82,16 +84,16 @@ func (p *plainEdge) isOverloaded(size int) bool {
 	case e.inflight == 0:
 		return !e.outlet.hasMemoryFor(newBufferBytes(size))
 	}
-	// A retry may have been given a buffer beyond the memory budget. New records must not fill that buffer, because all
-	// of them may come back too.
+	// A retry may have been given a buffer beyond the memory budget. New records must not fill that buffer, because
+	// all of them may come back too. Parked records, which are handled but wait for others, do not count here.
 	return e.inflight > e.parked && !e.outlet.hasMemoryFor(0)
 }
 
 // linkFilter specifies the links to which a record must not go.
 type linkFilter struct {
-	node         topology.NodeID // the link to this node, unless it is the only one
+	avoidNode    topology.NodeID // the link to this node, unless it is the only one
 	withSuspect  bool            // links that carry a record suspected of crashing nodes
-	withIsolated bool            // links that carry such a record in isolation
+	withIsolated bool            // links on which such a record is being tested alone
 	unhealthy    bool            // links to unhealthy nodes
 	lowerRanked  rankFilter      // links to nodes that are less likely than others to succeed with the record
 }
@@ -105,28 +107,30 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 	for k := range e.senders {
 		i := (p.nextIndex + k) % len(e.senders)
 		s := e.senders[i]
+		// The work-stealing balancer may hold records back from a slow link.
 		if exclude.unhealthy && s.health.isUnhealthy() || exclude.lowerRanked.excludes(s) || s.balancer.maybeThrottled && s.balancer.shouldSkip(exclude) {
 			continue
 		}
-		hasOtherNode = hasOtherNode || s.peer != exclude.node && !s.draining
-		if s.peer == exclude.node || exclude.withSuspect && s.suspects.count > 0 || exclude.withIsolated && s.suspects.hasIsolated ||
+		hasOtherNode = hasOtherNode || s.peer != exclude.avoidNode && !s.draining
+		if s.peer == exclude.avoidNode || exclude.withSuspect && s.suspects.count > 0 || exclude.withIsolated && s.suspects.hasIsolated ||
 			!s.canSend(size) || best != nil && !s.isLessLoaded(best) {
 			continue
 		}
 		best, bestIndex = s, i
 	}
-	if best == nil && exclude.node != "" && !hasOtherNode {
+	if best == nil && exclude.avoidNode != "" && !hasOtherNode {
+		// Sometimes reports to the simulator that a rare branch was reached.
 		e.outlet.cfg.Hooks.Sometimes("a nacked record goes back to the only node")
-		exclude.node = ""
+		exclude.avoidNode = ""
 		return p.pickSender(size, exclude)
 	}
 	p.nextIndex = bestIndex + 1
 	return best
 }
 
-// isLessLoaded reports whether s has fewer untaken records than other. In a pipeline of jobs (OutletConfig.Stamp is
-// set), records seldom queue on a link, so the number of unacked records breaks a tie. The next job then goes to a node
-// whose last job has finished.
+// isLessLoaded reports whether s has fewer records than other that no handler has taken. In a pipeline of jobs,
+// the only kind that sets the header callback OutletConfig.Stamp, records seldom queue on a link, so the number
+// of unacked records breaks a tie. The next job then goes to a node whose last job has finished.
 func (s *Sender) isLessLoaded(other *Sender) bool {
 	if s.untakenCount() == other.untakenCount() && s.outlet.cfg.Stamp != nil {
 		return s.window.records < other.window.records
@@ -146,12 +150,12 @@ func (p *plainEdge) sendQueued() {
 // sendNacked assigns nacked and quarantined records to links. A record that must avoid a node does not block the
 // others.
 func (p *plainEdge) sendNacked() {
-	e, misses := p.edge, 0
+	e, failedSends := p.edge, 0
 	p.nacked = slices.DeleteFunc(p.nacked, func(u unassignedRecord) bool {
-		if misses < maxNackedSendMisses && p.trySend(&u) {
+		if failedSends < maxFailedNackedSends && p.trySend(&u) {
 			return true
 		}
-		misses++
+		failedSends++
 		return false
 	})
 	if q := &e.quarantine; q.queuedCount() > 0 {
@@ -164,7 +168,7 @@ func (p *plainEdge) sendNacked() {
 // trySend assigns a queued record to a link. It reports false if no link can take the record.
 func (p *plainEdge) trySend(u *unassignedRecord) bool {
 	size := wire.RecordBytes(&u.rec)
-	exclude := linkFilter{node: u.avoidNode, withIsolated: u.crashes.isQuarantined()}
+	exclude := linkFilter{avoidNode: u.avoidNode, withIsolated: u.crashes.isQuarantined()}
 	exclude.withSuspect = exclude.withIsolated && (u.crashes.state == stateIsolated || hasLinkWithoutSuspect(p.edge.senders))
 	exclude.unhealthy = (u.failure != nil || exclude.withIsolated) && p.edge.health.hasHealthyNode()
 	if u.failure != nil {

@@ -13,7 +13,7 @@ func TestRetryMakesNoRoomForNewRecords(t *testing.T) {
 	b := NewBudget(1 << 20)
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
 	e := o.edges[0]
-	o.addSender(&Sender{outlet: o, edge: e, peer: "n1", limit: maxLANCredit}, 1)
+	o.addSender(&Sender{outlet: o, edge: e, peer: "n1", creditLimit: maxLANCredit}, 1)
 	r := wire.Record{Attempt: 1, Body: make([]byte, 2<<10)}
 	for b.Held() < b.Max() {
 		e.plain.retries = append(e.plain.retries, o.newUnassigned(&r, ackParent{tracker: new(ackTracker)}))
@@ -33,7 +33,7 @@ func TestNackedRecordsAreNotHeldTwice(t *testing.T) {
 	b := NewBudget(1 << 20)
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
 	defer o.Close()
-	s := &Sender{outlet: o, edge: o.edges[0], peer: "n1", limit: maxLANCredit}
+	s := &Sender{outlet: o, edge: o.edges[0], peer: "n1", creditLimit: maxLANCredit}
 	o.addSender(s, 1)
 	r := wire.Record{Attempt: 1, Body: make([]byte, 2<<10)}
 	need := wire.RecordBytes(&r)

@@ -19,23 +19,26 @@ import (
 func (o *Outlet) Redirect(edge topology.Edge) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	source := o.findEdgeLocked(edge)
-	if o.closed || o.failed || source == nil || !source.closed || source.lossy != nil {
+	from := o.findEdgeLocked(edge)
+	if o.closed || o.failed || from == nil || !from.closed || from.lossy != nil {
 		return
 	}
 	targets := slices.DeleteFunc(slices.Clone(o.openEdges), func(e *outboundEdge) bool { return e.spec.Port != edge.Port || e.lossy != nil })
+	// sequencing.Way is above 0 if the edge leads to a merge or an ordered role.
 	isKeyedOrSequenced := func(e *outboundEdge) bool { return e.keyed != nil || e.sequencing.Way > 0 }
-	if len(targets) == 0 || isKeyedOrSequenced(source) || slices.ContainsFunc(targets, isKeyedOrSequenced) {
+	if len(targets) == 0 || isKeyedOrSequenced(from) || slices.ContainsFunc(targets, isKeyedOrSequenced) {
 		return
 	}
-	if o.isSplit() {
+	if o.isSplit() { // the role sends each record on only one edge
 		targets = targets[:1]
 	}
-	for _, u := range source.withdrawAll() {
+	for _, u := range from.withdrawAll() {
 		// The record's failures and crash history concerned another role, so it starts afresh.
 		moved := unassignedRecord{ackParent: u.ackParent, buffer: u.buffer, rec: u.rec, neverSent: true}
 		moved.rec.Attempt = 1
-		moved.rec.Lineage = wire.Lineage{} // its copies would all have the same fork path
+		// Drop the lineage. Its hash of the branches taken would be the same for all copies, and sinks could not tell
+		// them apart.
+		moved.rec.Lineage = wire.Lineage{}
 		moved.failure = nil
 		for _, e := range targets {
 			e.trackNewRecord(&moved.rec, u.tracker)
@@ -50,12 +53,13 @@ func (o *Outlet) Redirect(edge topology.Edge) {
 	}
 }
 
-// withdrawAll removes all unacked records from a plain edge, and returns them ordered by source sequence number. Their
-// buffers remain charged to the outlet. The caller must hold Outlet.mu.
+// withdrawAll removes all unacked records from a plain edge, including those in quarantine on suspicion of
+// crashing nodes, and returns them ordered by source sequence number. Their buffers still count toward the
+// outlet's memory. The caller must hold Outlet.mu.
 func (e *outboundEdge) withdrawAll() []unassignedRecord {
-	all := slices.Concat(e.quarantine.pending, e.quarantine.waiting, e.plain.retries, e.plain.nacked, e.plain.unassigned)
-	e.quarantine.pending = nil
-	e.quarantine.waiting = nil
+	all := slices.Concat(e.quarantine.pendingSuspects, e.quarantine.readyToSend, e.plain.retries, e.plain.nacked, e.plain.unassigned)
+	e.quarantine.pendingSuspects = nil
+	e.quarantine.readyToSend = nil
 	e.plain.retries = nil
 	e.plain.nacked = nil
 	e.plain.unassigned = nil
@@ -64,7 +68,7 @@ func (e *outboundEdge) withdrawAll() []unassignedRecord {
 			seq := s.window.base
 			entry := *s.window.entryAt(seq)
 			if !entry.handled {
-				e.quarantine.recordHandled(s, entry.crashes)
+				e.quarantine.recordHandled(s, entry.crashes) // the link no longer carries this suspect
 			}
 			all = append(all, e.outlet.copyFromWindow(entry, seq))
 			s.cancelRecord(seq)

@@ -33,7 +33,7 @@ func summarizeEdgeGroups(open []*outboundEdge) *edgeGroupSummary {
 		if e.sequencing.Way > 0 && !slices.Contains(sum.ports, e.spec.Port) {
 			sum.ports = append(sum.ports, e.spec.Port)
 		}
-		sum.splitsLines = sum.splitsLines || e.sequencing.Way > 0 && e.keyed != nil && e.keyed.key.OfLines()
+		sum.splitsLines = sum.splitsLines || e.sequencing.Way > 0 && e.keyed != nil && e.keyed.key.OfLines() // OfLines: each line has its own key
 		sum.count = max(sum.count, e.sequencing.Way)
 	}
 	return sum
@@ -61,10 +61,10 @@ type edgeCopy struct {
 
 // toRecord builds the record to send for this copy of item.
 func (c *edgeCopy) toRecord(item *outputItem) wire.Record {
-	r := c.edge.withForkPath(item.rec)
-	r.Trail = c.seqPath
+	r := c.edge.withForkPath(item.rec) // mark the lineage with this branch
+	r.Trail = c.seqPath                // the wire's name for the sequence path
 	if c.tombstoneBody != nil {
-		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.tombstoneBody
+		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.tombstoneBody // a tombstone has no key, headers or input location
 	}
 	return r
 }
@@ -72,12 +72,13 @@ func (c *edgeCopy) toRecord(item *outputItem) wire.Record {
 // emit sends an output and the tombstones that accompany it. It blocks until all their edges have capacity.
 func (se *sequencedEdges) emit(ctx context.Context, item *outputItem) error {
 	for {
+		// Read the count of memory releases first, so that the wait cannot miss one.
 		releaseSeq := se.outlet.cfg.Budget.releaseCount()
-		busy, err := se.trySend(item)
-		if busy == nil {
+		fullEdge, err := se.trySend(item)
+		if fullEdge == nil {
 			return err
 		}
-		if err := busy.waitForCapacity(ctx, wire.RecordBytes(&item.rec), releaseSeq); err != nil {
+		if err := fullEdge.waitForCapacity(ctx, wire.RecordBytes(&item.rec), releaseSeq); err != nil {
 			return err
 		}
 	}
@@ -85,11 +86,13 @@ func (se *sequencedEdges) emit(ctx context.Context, item *outputItem) error {
 
 // trySend sends all copies of an output without blocking. If some edge has no capacity for its copy, trySend sends
 // nothing and returns that edge.
-func (se *sequencedEdges) trySend(item *outputItem) (busy *outboundEdge, err error) {
+func (se *sequencedEdges) trySend(item *outputItem) (fullEdge *outboundEdge, err error) {
 	copies := se.buildCopies(item)
-	if busy := trySendCopies(copies, item); busy != nil {
-		return busy, nil
+	if fullEdge := trySendCopies(copies, item); fullEdge != nil {
+		return fullEdge, nil
 	}
+	// The output is an error if nothing took it: no copy here, no lossy edge, and no edge that got it earlier
+	// (sentDirect).
 	if !item.pos.noOutput && !item.pos.sentDirect && !se.outlet.lossy.sendItem(item) && len(copies) == 0 {
 		return nil, se.outlet.noEdgeError(item.port)
 	}
@@ -97,10 +100,10 @@ func (se *sequencedEdges) trySend(item *outputItem) (busy *outboundEdge, err err
 }
 
 // trySendCopies sends either all of the copies, or none. In the latter case it returns an edge that has no capacity.
-func trySendCopies(copies []edgeCopy, item *outputItem) (busy *outboundEdge) {
+func trySendCopies(copies []edgeCopy, item *outputItem) (fullEdge *outboundEdge) {
 	for i := range copies {
 		c := &copies[i]
-		if r := c.toRecord(item); !c.edge.kind.reserveCapacity(wire.RecordBytes(&r), true) {
+		if r := c.toRecord(item); !c.edge.kind.reserveCapacity(wire.RecordBytes(&r), true) { // true: all copies or none
 			return c.edge
 		}
 	}
@@ -116,7 +119,10 @@ func trySendCopies(copies []edgeCopy, item *outputItem) (busy *outboundEdge) {
 func (se *sequencedEdges) buildCopies(item *outputItem) []edgeCopy {
 	se.copies, se.pathBuf = se.copies[:0], se.pathBuf[:0]
 	groups := se.outlet.edgeGroups.Load().count
-	if pos := &item.pos; groups > 1 && !pos.parentPath.elements().isOnly() && pos.tombstoneKind%tombstoneForkLevel != tombstoneDone {
+	// With several edge groups, one may ack while another still waits. The sender then follows up with done
+	// tombstones, which need the parent's path. That is unnecessary if the parent is its source record's only
+	// descendant, or if the item is itself a done tombstone, at any fork level.
+	if pos := &item.pos; groups > 1 && !pos.parentPath.elements().isOnlyDescendant() && pos.tombstoneKind%tombstoneForkLevel != tombstoneDone {
 		if pos.siblings == nil {
 			pos.siblings = newSiblingSet()
 		}
@@ -125,7 +131,8 @@ func (se *sequencedEdges) buildCopies(item *outputItem) []edgeCopy {
 	for group := 1; group <= groups; group++ {
 		se.addGroupCopies(group, item)
 	}
-	if !item.pos.noOutput && !item.pos.sentDirect { // if the role splits, a port's edges are all in one group, or in none
+	// Under "send: split", each output takes only one edge, and a port's edges are all in one group or in none.
+	if !item.pos.noOutput && !item.pos.sentDirect {
 		se.addEdgeCopies(0, &item.port, item)
 	}
 	return se.copies
@@ -149,9 +156,9 @@ func (se *sequencedEdges) addGroupCopies(group int, item *outputItem) {
 	}
 	builder := newPathBuilder(item, copies, tombstoneBody != nil, se.outlet.cfg.Hooks)
 	switch {
-	case !builder.awaited && tombstoneBody != nil: // no role is waiting for this tombstone
+	case !builder.parentAwaited && tombstoneBody != nil: // no role is waiting for this tombstone
 		se.copies = se.copies[:firstCopy]
-	case builder.awaited || builder.sequencing.Fork:
+	case builder.parentAwaited || builder.sequencing.Fork:
 		acks := builder.ackGroupFor(item.pos.siblings)
 		for i := range copies {
 			start := len(se.pathBuf)

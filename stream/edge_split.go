@@ -2,14 +2,17 @@ package stream
 
 import "weir/stream/wire"
 
-// isSkippedBySplit reports whether r must take another edge of the same port. It applies if the role splits its output
-// by record ID, so that every attempt sends a record down the same branch. The edge is chosen by rendezvous hashing,
-// which makes the order of the edges irrelevant. The caller must hold Outlet.mu.
+// isSkippedBySplit reports whether r must take another edge of the same port. With "send: split", each record
+// takes only one edge. If the record's ID selects that edge (splitByID), every attempt sends the record down the
+// same branch. The edge is chosen by rendezvous hashing, which makes the order of the edges irrelevant. The
+// caller must hold Outlet.mu.
 func (e *outboundEdge) isSkippedBySplit(r *wire.Record) bool {
 	if !e.splitByID {
 		return false
 	}
-	id := childIDPath(r.Path&^1, r.Seq, 0, false) // ignore the "last output" bit, which may differ between attempts
+	// childIDPath serves only as a hash function here. r.Path identifies the record within its source record. Its
+	// lowest bit marks the last output of an input, and is ignored because it may differ between attempts.
+	id := childIDPath(r.Path&^1, r.Seq, 0, false)
 	rank := func(e *outboundEdge) uint64 { return childIDPath(id, hashString(e.spec.To), 0, false) }
 	ownRank := rank(e)
 	for _, other := range e.outlet.openEdges {

@@ -12,7 +12,7 @@ import (
 // link yet. It waits in a queue of its edge until a link takes it. Its buffer stays charged to the memory budget in the
 // meantime.
 type unassignedRecord struct {
-	ackParent
+	ackParent // the input whose ack waits for this record
 	buffer    *batchBuffer
 	rec       wire.Record     // its slices point into buffer
 	avoidNode topology.NodeID // the node that nacked it
@@ -28,10 +28,12 @@ func (o *Outlet) copyFromWindow(entry windowEntry, seq uint64) unassignedRecord 
 	entry.buffer.decodeRecord(seq, &r)
 	u := o.newUnassigned(&r, entry.ackParent)
 	u.neverSent = false
-	if entry.sequenced && entry.handled { // all records that were parked at a node may come back together
-		mapped, spilled := o.held.spillIfOverBudget(u.buffer.data)
-		o.charge(o.moveToDisk(u.buffer, mapped, spilled))
-		u.buffer.decodeRecord(0, &u.rec)
+	// Records that waited at a merge or an ordered role may all come back together, so spill them to disk if memory
+	// is short.
+	if entry.sequenced && entry.handled {
+		onDisk, segment := o.held.spillIfOverBudget(u.buffer.data)
+		o.charge(o.moveToDisk(u.buffer, onDisk, segment))
+		u.buffer.decodeRecord(0, &u.rec) // decode again, because the buffer may have moved
 	}
 	return u
 }
@@ -50,15 +52,16 @@ func (o *Outlet) newUnassigned(r *wire.Record, parent ackParent) unassignedRecor
 // outlet is closed, it discards the records instead.
 func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord)) {
 	if s.outlet.closed {
-		s.charge(-s.pinned)
+		s.charge(-s.pinned) // return the memory of the link's buffers to the budget
 		return
 	}
+	// The classifier decides which records are suspected of having crashed the peer.
 	classifier := s.edge.quarantine.newClassifier(s, peerMayBeDead)
 	// The peer may have started any record that was sent, even after its last ACK. Only if it closed the link itself is
 	// its count of taken records final.
 	startedBelow := s.sentBelow()
 	if s.closedByPeer {
-		startedBelow = s.taken
+		startedBelow = s.takenBelow
 	}
 	for seq := s.window.base; seq < s.window.next; seq++ {
 		buf := s.window.entryAt(seq).buffer
@@ -75,7 +78,7 @@ func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord
 			return true
 		})
 	}
-	if buf := s.pending; buf != nil && buf.unacked == 0 { // all its records have moved to other links
+	if buf := s.pending; buf != nil && buf.unacked == 0 { // the batch that was being filled is empty now
 		s.pending = nil
 		s.freeIfEmpty(buf)
 	}
@@ -86,6 +89,7 @@ func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord
 
 // sendUnassigned puts an unassigned record on the link.
 func (s *Sender) sendUnassigned(u *unassignedRecord, size int) {
+	// Flag a record that may have crashed a node, so that the receiver handles it apart from others.
 	u.rec.Suspect = u.crashes.isQuarantined() || u.crashes.needsIsolationRun()
 	s.appendRecord(&u.rec, u.ackParent, size)
 	entry := s.window.entryAt(s.window.next - 1)
@@ -112,7 +116,7 @@ func (s *Sender) reassignRecalled(r wire.Range, target *Sender, limit uint64) {
 		}
 		u := s.outlet.copyFromWindow(entry, seq)
 		s.releaseCopied(entry)
-		e.quarantine.recordHandled(s, entry.crashes)
+		e.quarantine.recordHandled(s, entry.crashes) // the link no longer carries this suspect
 		u.crashes = entry.crashes
 		u.neverSent = !entry.redelivered
 		e.deliveries--
@@ -120,7 +124,7 @@ func (s *Sender) reassignRecalled(r wire.Range, target *Sender, limit uint64) {
 			e.redelivered--
 		}
 		switch size := wire.RecordBytes(&u.rec); {
-		case e.quarantine.admitIfSuspect(&u, e.senders):
+		case e.quarantine.admitIfSuspect(&u, e.senders): // quarantined, because it may have crashed a node
 		case u.failure != nil:
 			u.avoidNode = topology.NodeID(u.failure.node.Name)
 			e.plain.nacked = append(e.plain.nacked, u)

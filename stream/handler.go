@@ -29,15 +29,15 @@ type HandlerRunner interface {
 	Run(context.Context) error
 }
 
-// HandlerWaiter may be implemented by a Handler. Waits returns the reason why the handler cannot process records at the
-// moment, or "" if it can.
+// HandlerWaiter may be implemented by a Handler that can be temporarily unable to work.
 type HandlerWaiter interface {
+	// Waits returns the reason why the handler cannot process records at the moment, or "" if it can.
 	Waits() string
 }
 
-// StderrCounter may be implemented by a Handler that emits at PortErr. ErrLost returns the number of lines that it
-// could not emit there.
+// StderrCounter may be implemented by a Handler that emits a program's stderr at PortErr.
 type StderrCounter interface {
+	// ErrLost returns the number of stderr lines that the handler had to drop.
 	ErrLost() uint64
 }
 
@@ -50,7 +50,7 @@ type Emitter interface {
 	Emit(ctx context.Context, o Out) error
 	// EmitBatch is like Emit, but sends several outputs with one lock acquisition.
 	EmitBatch(ctx context.Context, outs []Out) error
-	// Offer is like Emit, but returns ErrBusy instead of blocking.
+	// Offer is a non-blocking Emit: it returns ErrBusy instead of waiting for credit.
 	Offer(o Out) error
 }
 
@@ -60,33 +60,36 @@ type Batch struct {
 	Records []Record
 
 	inlet       *Inlet
-	outlet      *Outlet           // nil for a sink
-	intake      intake            // the intake that filled the batch
-	singleOnly  bool              // holds one record that must run alone, usually because it failed before
-	hasSuspects bool              // all records are suspected of crashing nodes, and came on one link
-	hasKeyed    bool              // some record came on a keyed edge
-	failureHeld bool              // Inlet.holdLastFailure has already counted the call in the health stats
-	sequenced   bool              // a merge or an ordered role is downstream, so outputs are deferred
-	tombstones  []tombstoneRecord // forwarded without going to the handler
-	parts       []Record          // backing array for Record.Parts
-	retries     []queuedRecord    // failed records that will be retried on this node
-	trackers    []*ackTracker     // one for each record
-	claims      []uint64          // one for each record
-	weights     []weightSplitter  // lineage of each record; mu protects all but weightSplitter.parent
-	received    []*receivedBatch  // the buffers that the records point into
-	bytes       int               // total size of the bodies
-	items       []outputItem      // scratch space for flushOutputs
-	startedAt   time.Time         // when the handler was called
+	outlet      *Outlet // nil for a sink
+	intake      intake  // the strategy that moved the records from the inlet's queue into the batch
+	runsAlone   bool    // holds one record that must run alone, usually because it failed before
+	hasSuspects bool    // all records are suspected of crashing nodes, and came on one link
+	hasKeyed    bool    // some record came on a keyed edge
+	// heldFinalFailure is set if Inlet.holdFinalFailure has delayed the failure of a last attempt, to see whether
+	// this node is at fault. The call is then already counted in the health stats.
+	heldFinalFailure bool
+	defersOutputs    bool              // a merge or an ordered role is downstream, so outputs are deferred
+	tombstones       []tombstoneRecord // forwarded without going to the handler
+	parts            []Record          // backing array for Record.Parts
+	retries          []queuedRecord    // failed records that will be retried on this node
+	trackers         []*ackTracker     // one for each record
+	claims           []uint64          // for each record, the fencing token under which the tap read it
+	weights          []weightSplitter  // lineage of each record; mu protects all but weightSplitter.parent
+	received         []*receivedBatch  // the buffers that the records point into
+	bytes            int               // total size of the bodies
+	items            []outputItem      // scratch space for flushOutputs
+	startedAt        time.Time         // when the handler was called
 
 	receiver    *Receiver // link of the first record; nil unless the work stealer handles the batch
-	timedUnits  int       // number of records that the call counts as in speed reports
-	captureOnly bool      // outputs are captured instead of sent; see workStealer.runCaptured
+	timedUnits  int       // number of records that the call counts as, when work stealing compares the speed of nodes
+	captureOnly bool      // outputs are collected for work stealing instead of sent
 
-	call       callState            // halt and output journal state of this call
-	viewOf     *Batch               // set if this batch is a view of another; see callHandlerJournaled
+	call callState // halt and output journal state of this call
+	// fullBatch is set if this batch is a view: the records of fullBatch that the output journal did not have.
+	fullBatch  *Batch
 	journaling []*journalingEmitter // in a view: one for each record
 
-	diverted []Emitter // returned by To instead of emitters; nil except in the simulator
+	simulatorEmitters []Emitter // returned by To instead of emitters; nil except in the simulator
 
 	maxRecords, maxBytes int // limits for filling the batch
 
@@ -110,10 +113,10 @@ func (b *Batch) HasEdge(port string) bool { return b.outlet != nil && b.outlet.h
 // To returns the Emitter for the outputs of record i. It must not be used after Handle has returned, because emitters
 // are reused.
 func (b *Batch) To(i int) Emitter {
-	if b.diverted != nil {
-		return b.diverted[i]
+	if b.simulatorEmitters != nil {
+		return b.simulatorEmitters[i]
 	}
-	if b.viewOf != nil {
+	if b.fullBatch != nil {
 		return b.journaling[i]
 	}
 	return b.emitters[i]
@@ -126,8 +129,8 @@ func (b *Batch) To(i int) Emitter {
 //   - Any other error is a failed attempt. After the role's Backoff, the record goes to another node, whose handler
 //     receives it in a batch of its own. It becomes a dead letter when it has failed too often.
 func (b *Batch) Nack(i int, err error) {
-	if b.viewOf != nil {
-		b.viewOf.Nack(b.journaling[i].discard(), err)
+	if b.fullBatch != nil {
+		b.fullBatch.Nack(b.journaling[i].discardOutputs(), err)
 		return
 	}
 	b.mu.Lock()
@@ -139,7 +142,7 @@ func (b *Batch) Nack(i int, err error) {
 
 // Progress signals that the handler is still working. A handler must call it if its role has a deadline, and neither
 // outputs nor nacks show its progress.
-func (b *Batch) Progress() { cmp.Or(b.viewOf, b).progressCalls.Add(1) }
+func (b *Batch) Progress() { cmp.Or(b.fullBatch, b).progressCalls.Add(1) }
 
 // Each returns a Handler that calls f for each record of a batch in turn. An error from f nacks only that record.
 func Each(f func(context.Context, Record, Emitter) error) Handler { return perRecordHandler(f) }
@@ -168,9 +171,9 @@ type tombstoneRecord struct {
 // reset empties the batch for reuse.
 func (b *Batch) reset() {
 	b.Records, b.trackers, b.claims, b.received, b.bytes = b.Records[:0], b.trackers[:0], b.claims[:0], b.received[:0], 0
-	b.singleOnly, b.hasSuspects, b.hasKeyed, b.tombstones, b.parts = false, false, false, b.tombstones[:0], b.parts[:0]
+	b.runsAlone, b.hasSuspects, b.hasKeyed, b.tombstones, b.parts = false, false, false, b.tombstones[:0], b.parts[:0]
 	b.weights = b.weights[:0]
-	b.sequenced, b.bundle, b.bundleBytes = b.outlet.feedsAssembler(), nil, 0
+	b.defersOutputs, b.bundle, b.bundleBytes = b.outlet.feedsAssembler(), nil, 0
 }
 
 // releaseBuffers drops the batch's references to the buffers that its records point into.
@@ -185,9 +188,11 @@ func (b *Batch) releaseBuffers() {
 func appendRecord(records []Record, rec *wire.Record, t *ackTracker) []Record {
 	records = append(records, Record{})
 	r := &records[len(records)-1]
-	receiver, _ := t.origin()
+	receiver, _ := t.inboundLink()
 	r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path = rec.Source, rec.Gen, rec.Seq, rec.Path
 	r.From, r.Attempt = receiver.key.edge.From, int(rec.Attempt)
+	// Repeated means that a handler may have seen the record before: it failed, may have crashed a node, or lost its
+	// link.
 	r.Repeated = rec.Attempt > 1 || rec.Suspect || rec.Lineage.Redelivered
 	if r.Body, r.Key = rec.Body, rec.Key; rec.Header != nil {
 		r.Header = rec.Header
@@ -207,14 +212,14 @@ func (b *Batch) add(rec *wire.Record, t *ackTracker) {
 		b.emitters = append(b.emitters, &recordEmitter{batch: b, index: i})
 	}
 	e := b.emitters[i]
-	e.hasLast, e.nackErr, e.closed, e.ordinal, e.stderrCount = false, nil, false, -1, 0
+	e.hasPendingOutput, e.nackErr, e.closed, e.ordinal, e.stderrCount = false, nil, false, -1, 0 // -1: no output yet
 	e.keyed, e.slot, e.lane, e.group = rec.Keyed, rec.Slot, rec.Lane, nil
 	e.failedLines, e.inputLocation = 0, rec.At
 	if rec.Keyed {
 		b.hasKeyed = true
-		b.Records[i].KeySlot = 1 + int(rec.Slot)
+		b.Records[i].KeySlot = 1 + int(rec.Slot) // 0 would mean "not keyed"
 	}
-	if e.seqPath = nil; b.sequenced { // otherwise the sequence path ends at this role
+	if e.seqPath = nil; b.defersOutputs { // otherwise the sequence path ends at this role
 		e.seqPath, e.deferred, e.deferredBytes, e.annotations = rec.Trail, e.deferred[:0], 0, nil
 		e.inputLineCount = 0
 	}
@@ -231,17 +236,17 @@ func (b *Batch) flushOutputs(ctx context.Context) error {
 	for _, e := range b.emitters[:len(b.Records)] {
 		start := len(b.items)
 		switch {
-		case e.nackErr != nil && !isPartialFailure(e.nackErr):
-		case b.sequenced:
-			b.items = e.appendPositioned(b.items)
+		case e.nackErr != nil && !isPartialFailure(e.nackErr): // in a partial failure, the good lines still have outputs
+		case b.defersOutputs:
+			b.items = e.appendDeferredItems(b.items)
 			e.markTombstoneIfAllFailed(b.items[start:])
-		case e.hasLast:
-			b.items = append(b.items, e.newItem(&e.last, e.ordinal, true))
+		case e.hasPendingOutput: // the emitter always holds back its newest output
+			b.items = append(b.items, e.newItem(&e.pendingOutput, e.ordinal, true))
 		}
 		e.assignFinalLineage(b.items[start:])
 	}
 	if slices.ContainsFunc(b.heldOutputs, (*heldBuffer).onDisk) {
-		b.inlet.cfg.Budget.spill.dropAllPages() // appendPositioned paged them in to hash them
+		b.inlet.cfg.Budget.spill.dropAllPages() // hashing the outputs has paged the spilled ones in
 	}
 	hasDeadLetters := len(b.bundle) > 0
 	b.mu.Unlock()
@@ -256,9 +261,10 @@ func (b *Batch) flushOutputs(ctx context.Context) error {
 	return nil
 }
 
-// closeEmitters closes the batch's emitters, nacks with err all records that were not nacked individually, and drops
-// large buffers. A Poison error for a batch of several records is downgraded to a failed attempt, because it is unknown
-// which record caused it. In a sequenced batch, closeEmitters returns the memory that the deferred outputs needed.
+// closeEmitters closes the batch's emitters, nacks with err all records that were not nacked individually, and
+// drops large buffers. A Poison error for a batch of several records is downgraded to a failed attempt, because
+// it is unknown which record caused it. If outputs were deferred, closeEmitters returns the memory that they
+// needed.
 func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -270,13 +276,14 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 		if e.nackErr == nil {
 			e.nackErr = err
 		}
+		// Only the first emitter keeps large buffers, and not even that if the handler takes records in bulk.
 		if (i > 0 || b.inlet.pool.bulk) && cap(e.buf)+cap(e.spareBuf) > maxRetainedBufferBytes {
-			e.buf, e.spareBuf, e.last = nil, nil, Out{}
+			e.buf, e.spareBuf, e.pendingOutput = nil, nil, Out{}
 		}
 		if len(e.deferred) > 1 {
 			e.deferred = nil
 		}
-		if b.sequenced {
+		if b.defersOutputs {
 			deferredBytes += e.deferredBytes
 		}
 	}
@@ -285,7 +292,7 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 	}
 	if b.heldOutputs = nil; len(b.items) > maxBatchRecords {
 		b.items = nil
-	} else if b.sequenced {
+	} else if b.defersOutputs {
 		clear(b.items) // drop the references to the outputs
 	}
 	return deferredBytes

@@ -26,9 +26,10 @@ func (b *Batch) capturedOutputs(allowDeadLetters bool) (outputs []wire.Record, e
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, e := range b.emitters {
-		if e.hasLast {
-			e.deferred = append(e.deferred, e.last)
+		if e.hasPendingOutput { // the emitter holds back its newest output
+			e.deferred = append(e.deferred, e.pendingOutput)
 		}
+		// Unrouted outputs have no edge, and become dead letters.
 		hasDeadLetter := e.unrouted != nil || slices.ContainsFunc(e.deferred, func(o Out) bool { return o.Port == PortDead })
 		if e.nackErr != nil || hasDeadLetter && !allowDeadLetters {
 			return nil, cmp.Or(e.nackErr, errCapturedFailure)
@@ -48,8 +49,8 @@ func packOutput(i int, o Out, annotation sequencePath) wire.Record {
 	}
 }
 
-// emitCaptured emits an output that was captured earlier, along with its annotation. No handler may be using the
-// emitter.
+// emitCaptured emits an output that was captured earlier, along with its annotation, the bytes that the handler
+// attached for a downstream merge. No handler may be using the emitter.
 func (e *recordEmitter) emitCaptured(ctx context.Context, r *wire.Record) error {
 	if err := e.Emit(ctx, unpackOutput(r)); err != nil || r.Trail == nil {
 		return err
@@ -77,6 +78,7 @@ func decodeOutputs(data []byte) ([]wire.Record, bool) {
 	if size <= 0 {
 		return nil, false
 	}
+	// Reuse the decoder of work stealing, whose frame (wire.Share) also holds a count and encoded records.
 	outputs, err := decodeTaskRecords(wire.Share{Count: count, Data: data[size:]})
 	isMalformed := func(o wire.Record) bool { return o.Seq != 0 || o.Path > uint64(len(o.Body)) }
 	return outputs, err == nil && !slices.ContainsFunc(outputs, isMalformed)
@@ -92,7 +94,7 @@ func cloneOutput(o *Out, annotation sequencePath) wire.Record {
 // unpackOutput converts a captured output back into an Out. It ignores the annotation.
 func unpackOutput(r *wire.Record) Out {
 	o := Out{Port: string(r.Body[:r.Path]), Body: r.Body[r.Path:], Key: r.Key, Header: r.Header}
-	if r.At != "" {
+	if r.At != "" { // decoding has moved the header with the input line numbers to this field
 		o.Header = map[string]string{HeaderAt: r.At}
 		maps.Copy(o.Header, r.Header)
 	}

@@ -14,51 +14,52 @@ import (
 
 // recordEmitter implements Emitter for one input record of a batch.
 //
-// The ID of an output says whether it is the last output of its input. The emitter therefore holds back the newest
-// output until the next one arrives or the handler returns. As a side benefit, the last outputs of all records in a
-// batch are sent together, under one lock. If a merge or an ordered role is downstream (Batch.sequenced), all outputs
-// are deferred until the handler returns.
+// The ID of an output says whether it is the last output of its input. The emitter therefore holds back the
+// newest output until the next one arrives or the handler returns. As a side benefit, the last outputs of all
+// records in a batch are sent together, under one lock. If a merge or an ordered role is downstream
+// (Batch.defersOutputs), all outputs are deferred until the handler returns.
 //
 // Protected by Batch.mu.
 type recordEmitter struct {
 	batch *Batch
 	index int // of the input in Batch.Records
 
-	last          Out               // the output that is held back; its slices point into buf
-	buf           []byte            // reused across batches
-	spareBuf      []byte            // alternates with buf while an output is being sent
-	headers       map[string]string // backing map for last.Header; reused like buf
-	hasLast       bool              // last is valid
-	ordinal       int               // number of last among the outputs, from 0
-	stderrCount   int               // outputs at PortErr so far
-	failedLines   int               // lines of the input that became dead letters
-	inputLocation string            // the input's HeaderAt
-	nackErr       error             // why the input failed; nil if it has not
-	closed        bool
-	keyed         bool // the input came on a keyed edge, so slot and lane are valid
-	slot          uint8
-	lane          uint8
-	group         *assemblyGroup // the merged parts that make up the input, or nil
+	pendingOutput    Out               // the output that is held back; its slices point into buf
+	buf              []byte            // reused across batches
+	spareBuf         []byte            // alternates with buf while an output is being sent
+	headers          map[string]string // backing map for pendingOutput.Header; reused like buf
+	hasPendingOutput bool              // pendingOutput is valid
+	ordinal          int               // number of pendingOutput among the outputs, from 0
+	stderrCount      int               // outputs at PortErr so far
+	failedLines      int               // lines of the input that became dead letters
+	inputLocation    string            // line number and file at which the input starts; see HeaderAt
+	nackErr          error             // why the input failed; nil if it has not
+	closed           bool
+	keyed            bool // the input came on a keyed edge, so slot and lane are valid
+	slot             uint8
+	lane             uint8          // hash bucket of the key within the slot
+	group            *assemblyGroup // the merged parts that make up the input, or nil
 
 	seqPath        sequencePath // of the input
-	deferred       []Out        // in a sequenced batch, the outputs before last
+	deferred       []Out        // the outputs before pendingOutput, if a merge or an ordered role is downstream
 	deferredBytes  int64
 	inputLineCount int64                // cache for inputLines; 0 until it is computed
-	annotations    map[int]sequencePath // encoded annotations of the deferred outputs, by ordinal
+	annotations    map[int]sequencePath // by ordinal: encoded bytes that the handler attached for the merge
 
 	// unrouted holds outputs for ports without an edge. They become dead letters once the input has been handled.
 	unrouted      []Out
 	unroutedBytes int
 
-	calls responsecache.Attempt // the calls of the current attempt; Record.Calls points here
+	calls responsecache.Attempt // counts the program or endpoint calls of this attempt; Record.Calls points here
 }
 
 // maxUnroutedOutputs limits the outputs of one record that go to ports without an edge. Every line of a block may be
 // such an output, and a tap's block rarely has more lines.
 const maxUnroutedOutputs = 1 << 16
 
-// maxRetainedBufferBytes limits the buffer space that an emitter retains between batches. The first emitter of a batch
-// is exempt, unless the handler takes records in bulk, in which case the role has hundreds of batches.
+// maxRetainedBufferBytes limits the buffer space that an emitter retains between batches. The first emitter of a
+// batch is exempt, unless the handler works on all records of a batch concurrently (bulkHandler). Such a role
+// has hundreds of batches.
 const maxRetainedBufferBytes = 4 << 10
 
 // newItem converts an output into the form that the outlet sends, with its ID and lineage.
@@ -79,6 +80,7 @@ func (e *recordEmitter) newItem(o *Out, ordinal int, last bool) outputItem {
 // different diagnostics on each attempt, and that must not change the IDs of its other outputs.
 func (e *recordEmitter) newStderrItem(o *Out) outputItem {
 	e.stderrCount++
+	// Their ordinals count down, below those of all other outputs, and none is the last output.
 	return e.newItem(o, minUnroutedOrdinal-e.stderrCount, false)
 }
 
@@ -91,8 +93,8 @@ func lastOutputIndex(outs []Out) int {
 	return last
 }
 
-// outputHeader returns the headers for an output, after applying OutletConfig.Stamp. If the stamped headers would
-// exceed the size limit, it returns the original ones.
+// outputHeader returns the headers for an output, as rewritten by the callback OutletConfig.Stamp. If the new
+// headers would exceed the size limit, it returns the original ones.
 func (e *recordEmitter) outputHeader(o *Out) map[string]string {
 	stamp := e.batch.outlet.cfg.Stamp
 	if stamp == nil {
@@ -105,12 +107,12 @@ func (e *recordEmitter) outputHeader(o *Out) map[string]string {
 	return r.Header
 }
 
-// setLast stores a copy of o as the held-back output.
-func (e *recordEmitter) setLast(o *Out) {
+// setPendingOutput stores a copy of o as the held-back output.
+func (e *recordEmitter) setPendingOutput(o *Out) {
 	e.buf = append(append(e.buf[:0], o.Body...), o.Key...)
 	n := len(o.Body)
-	e.last = Out{Body: e.buf[:n:n], Port: o.Port}
-	if e.hasLast { // the previous output still uses the map
+	e.pendingOutput = Out{Body: e.buf[:n:n], Port: o.Port}
+	if e.hasPendingOutput { // the previous output still uses the map
 		e.headers = nil
 	}
 	if o.Header != nil {
@@ -118,12 +120,12 @@ func (e *recordEmitter) setLast(o *Out) {
 			e.headers = make(map[string]string, len(o.Header))
 		}
 		maps.Copy(e.headers, o.Header)
-		e.last.Header = e.headers
+		e.pendingOutput.Header = e.headers
 	}
 	if o.Key != nil {
-		e.last.Key = e.buf[n:]
+		e.pendingOutput.Key = e.buf[n:]
 	}
-	e.hasLast = true
+	e.hasPendingOutput = true
 	e.ordinal++
 }
 
@@ -142,7 +144,7 @@ func (e *recordEmitter) checkOutput(o *Out) error {
 // role has a dead letter store, it saves the output as a future dead letter and returns nil. Otherwise it returns an
 // error. The caller must hold Batch.mu.
 func (e *recordEmitter) storeUnrouted(o *Out, err error) error {
-	if !errors.Is(err, ErrNoEdge) || o.Port == "" || o.Port == PortErr || e.batch.outlet == nil || e.batch.inlet.cfg.Dead == nil {
+	if !errors.Is(err, ErrNoEdge) || o.Port == "" || o.Port == PortErr || e.batch.outlet == nil || e.batch.inlet.cfg.Dead == nil { // Dead is the dead letter store
 		return err
 	}
 	if e.unroutedBytes += len(o.Body); len(e.unrouted) == maxUnroutedOutputs || e.unroutedBytes > e.batch.inlet.cfg.RecordMax {
@@ -159,22 +161,22 @@ func (e *recordEmitter) Emit(ctx context.Context, o Out) error {
 		e.batch.mu.Unlock()
 		return err
 	}
-	if e.batch.sequenced {
+	if e.batch.defersOutputs {
 		defer e.batch.mu.Unlock()
 		return e.deferOutput(&o)
 	}
 	if o.Port == PortErr {
 		return e.sendAndUnlock(ctx, []outputItem{e.newStderrItem(&o)}, nil)
 	}
-	if !e.hasLast {
-		e.setLast(&o)
+	if !e.hasPendingOutput {
+		e.setPendingOutput(&o)
 		e.batch.mu.Unlock()
 		return nil
 	}
-	items := [1]outputItem{e.newItem(&e.last, e.ordinal, false)}
+	items := [1]outputItem{e.newItem(&e.pendingOutput, e.ordinal, false)}
 	inUseBuf := e.buf
 	e.buf, e.spareBuf = e.spareBuf, nil
-	e.setLast(&o)
+	e.setPendingOutput(&o)
 	return e.sendAndUnlock(ctx, items[:], inUseBuf)
 }
 
@@ -231,7 +233,7 @@ func (e *recordEmitter) EmitBatch(ctx context.Context, outs []Out) error {
 		e.batch.mu.Unlock()
 		return err
 	}
-	if e.batch.sequenced {
+	if e.batch.defersOutputs {
 		defer e.batch.mu.Unlock()
 		for i := range outs {
 			if err := e.deferOutput(&outs[i]); err != nil {
@@ -242,8 +244,8 @@ func (e *recordEmitter) EmitBatch(ctx context.Context, outs []Out) error {
 	}
 	items := make([]outputItem, 0, len(outs))
 	last := lastOutputIndex(outs)
-	if e.hasLast && last >= 0 {
-		items = append(items, e.newItem(&e.last, e.ordinal, false))
+	if e.hasPendingOutput && last >= 0 {
+		items = append(items, e.newItem(&e.pendingOutput, e.ordinal, false))
 		e.buf = nil // the item owns the buffer now
 	}
 	for i := range outs {
@@ -251,7 +253,7 @@ func (e *recordEmitter) EmitBatch(ctx context.Context, outs []Out) error {
 		case outs[i].Port == PortErr:
 			items = append(items, e.newStderrItem(&outs[i]))
 		case i == last:
-			e.setLast(&outs[i])
+			e.setPendingOutput(&outs[i])
 		default:
 			e.ordinal++
 			items = append(items, e.newItem(&outs[i], e.ordinal, false))
@@ -270,7 +272,7 @@ func (e *recordEmitter) Offer(o Out) error {
 	if err := e.checkOutput(&o); err != nil {
 		return e.storeUnrouted(&o, err)
 	}
-	if e.batch.sequenced {
+	if e.batch.defersOutputs {
 		return e.deferOutput(&o)
 	}
 	if o.Port == PortErr {
@@ -282,8 +284,8 @@ func (e *recordEmitter) Offer(o Out) error {
 		}
 		return err
 	}
-	if e.hasLast {
-		previous := e.newItem(&e.last, e.ordinal, false)
+	if e.hasPendingOutput {
+		previous := e.newItem(&e.pendingOutput, e.ordinal, false)
 		if err := e.batch.outlet.tryEmit(&previous); err != nil {
 			e.batch.Progress() // the handler is not the one that is stalled
 			return err
@@ -292,7 +294,7 @@ func (e *recordEmitter) Offer(o Out) error {
 		e.batch.Progress()
 		return ErrBusy
 	}
-	e.setLast(&o)
+	e.setPendingOutput(&o)
 	return nil
 }
 
@@ -301,7 +303,7 @@ func (e *recordEmitter) Offer(o Out) error {
 func (e *recordEmitter) deferOutput(o *Out) error {
 	limit := int64(maxAmplifiedBytes(e.batch.outlet.cfg.Budget))
 	records := 1
-	if e.batch.outlet.edgeGroups.Load().splitsLines {
+	if e.batch.outlet.edgeGroups.Load().splitsLines { // a keyed edge may turn each line into a record
 		records = int(Lines(o.Body))
 	}
 	e.deferredBytes += int64(len(o.Body) + records*queuedRecordOverhead)
@@ -310,12 +312,12 @@ func (e *recordEmitter) deferOutput(o *Out) error {
 			limit, amplificationHint))
 		return e.nackErr // the input fails even if the handler ignores this error
 	}
-	if e.hasLast {
+	if e.hasPendingOutput {
 		e.chargeLastOutput()
-		e.deferred = append(e.deferred, e.last)
+		e.deferred = append(e.deferred, e.pendingOutput)
 		e.buf = nil // the deferred output owns the buffer now
 	}
-	e.setLast(o)
+	e.setPendingOutput(o)
 	return nil
 }
 
@@ -329,11 +331,11 @@ func (e *recordEmitter) inputLines() int64 {
 	return e.inputLineCount
 }
 
-// appendPositioned appends all deferred outputs to items, each with its position among its siblings. If no output goes
+// appendDeferredItems appends all deferred outputs to items, each with its position among its siblings. If no output goes
 // toward a merge or an ordered role that is waiting for this input, it appends a tombstone.
-func (e *recordEmitter) appendPositioned(items []outputItem) []outputItem {
-	if e.hasLast {
-		e.deferred = append(e.deferred, e.last)
+func (e *recordEmitter) appendDeferredItems(items []outputItem) []outputItem {
+	if e.hasPendingOutput {
+		e.deferred = append(e.deferred, e.pendingOutput)
 	}
 	groups := e.batch.outlet.edgeGroups.Load()
 	isSequenced := func(o *Out) bool { return groups.count == 0 || slices.Contains(groups.ports, o.Port) }
@@ -349,7 +351,7 @@ func (e *recordEmitter) appendPositioned(items []outputItem) []outputItem {
 	}
 	items = slices.Grow(items, len(e.deferred))
 	n, last := 0, lastOutputIndex(e.deferred)
-	byPort := ordinalsByPort(e.batch.inlet.cfg.Handler, e.deferred)
+	byPort := ordinalsByPort(e.batch.inlet.cfg.Handler, e.deferred) // nil unless the handler wants its outputs numbered port by port
 	for i := range e.deferred {
 		var item outputItem
 		switch {
@@ -361,7 +363,8 @@ func (e *recordEmitter) appendPositioned(items []outputItem) []outputItem {
 			item = e.newItem(&e.deferred[i], i-e.stderrCount, i == last)
 		}
 		if isSequenced(&e.deferred[i]) {
-			item.pos = outputPosition{parentPath: e.seqPath, annotation: e.annotations[i], tombstoneKind: tombstoneNoOutput, index: n, last: n == total-1, siblings: siblings}
+			item.pos = outputPosition{parentPath: e.seqPath, annotation: e.annotations[i], tombstoneKind: tombstoneNoOutput,
+				index: n, last: n == total-1, siblings: siblings}
 			if siblings != nil {
 				siblings.add(&item)
 			}
@@ -369,7 +372,7 @@ func (e *recordEmitter) appendPositioned(items []outputItem) []outputItem {
 		}
 		items = append(items, item)
 	}
-	if total == 0 && e.seqPath != nil && !e.batch.outlet.cfg.Hooks.Has(BugNoVoid) {
+	if total == 0 && e.seqPath != nil && !e.batch.outlet.cfg.Hooks.Has(BugNoVoid) { // BugNoVoid is the simulator's bug of omitting the tombstone
 		item := e.newItem(&Out{}, 0, true)
 		item.pos = outputPosition{parentPath: e.seqPath, noOutput: true, tombstoneKind: tombstoneNoOutput, last: true}
 		items = append(items, item)

@@ -41,17 +41,17 @@ type edgeHealth struct {
 
 // nodeHealth is the health history of one node. It outlives the node's links.
 type nodeHealth struct {
-	health.NodeState
-	incarnation uint64
-	finding     health.Finding // the last problem reported; its Cause is "" if there was none
-	probeDelay  time.Duration  // delay before the next probe
-	writeHung   bool           // the current write hangs, so its completion is no sign of recovery
-	recoveredAt time.Time
-	unlinkedAt  time.Time // zero while the node has a link
+	health.NodeState // its stats, and its health status in the field Standing
+	incarnation      uint64
+	finding          health.Finding // the last problem reported; its Cause is "" if there was none
+	probeDelay       time.Duration  // delay before the next probe
+	writeHung        bool           // the current write hangs, so its completion is no sign of recovery
+	recoveredAt      time.Time
+	unlinkedAt       time.Time // zero while the node has a link
 }
 
-// Want declares that a link of the edge is open or being opened, until done is called. Without it, a broken node that
-// happens to connect first would be taken for the role's only node.
+// Want registers an expected link: it declares that a link of the edge is open or being opened, until done is
+// called. Without it, a broken node that happens to connect first would be taken for the role's only node.
 func (o *Outlet) Want(edge topology.Edge) (done func()) {
 	edge.From = ""
 	add := func(n int) {
@@ -104,6 +104,7 @@ func (h *edgeHealth) expireNodes(now time.Time) {
 
 // edgeTraits returns the properties of the edge that affect how package health evaluates its nodes.
 func (h *edgeHealth) edgeTraits() health.EdgeTraits {
+	// Once means that a record has only one attempt.
 	return health.EdgeTraits{Keyed: h.edge.keyed != nil, Once: h.edge.quarantine.maxAttempts == 1}
 }
 
@@ -135,18 +136,20 @@ func (h *edgeHealth) evaluateNodes(now time.Time) {
 			h.peers = append(h.peers, &s.health.NodeState)
 		}
 	}
-	alone := len(e.senders) < 2 && !h.hasPendingLinks()
+	cannotCompare := len(e.senders) < 2 && !h.hasPendingLinks()
 	switch {
+	// Nothing can be done about a keyed node if its slots cannot move (Pinned), or if nobody can be asked to move
+	// them.
 	case e.keyed != nil && (e.outlet.routes[e.spec].Pinned || e.outlet.cfg.OnHealth == nil):
-		alone = true
+		cannotCompare = true
 	case h.hasStandby():
-		alone = false
-		h.peers = append(h.peers, &health.NodeState{Name: "its standby", Through: now})
+		cannotCompare = false
+		h.peers = append(h.peers, &health.NodeState{Name: "its standby", Through: now}) // Through: it has no older record left to handle
 	}
 	for _, s := range e.senders {
 		n := s.health.nodeHealth
-		result := health.Evaluation{Standing: health.Unrated}
-		if !alone {
+		result := health.Evaluation{Standing: health.Unrated} // no status, for lack of a peer
+		if !cannotCompare {
 			result = health.Evaluate(&n.NodeState, h.peers, h.edgeTraits(), now)
 		}
 		if result.Standing == health.FailingLikePeers && e.keyed != nil && len(h.peers) < 2 && h.hasPendingLinks() { // no peer has reported yet
@@ -166,7 +169,7 @@ func (h *edgeHealth) evaluateNodes(now time.Time) {
 // node, hasStandby reports false, so that a second failure is attributed to the input.
 func (h *edgeHealth) hasStandby() bool {
 	k := h.edge.keyed
-	if k == nil || k.key.Kind != topology.KeyAll {
+	if k == nil || k.key.Kind != topology.KeyAll { // KeyAll is the single key of an ordered role
 		return false
 	}
 	for id, n := range h.nodes {
@@ -183,19 +186,21 @@ func (h *edgeHealth) ejectNode(s *Sender, result health.Evaluation, now time.Tim
 	hung := result.Cause == health.CauseHung
 	newlyEjected := n.Standing != health.Ejected
 	n.writeHung = n.writeHung || hung
-	// A receiver that is retrying keyed records may have stopped reading its link. Close the link, because a new link
-	// starts with the health status.
+	// A receiver that is retrying keyed records may have stopped reading its link, and would never see its new
+	// status. Close the link, because the status is the first thing sent on a new one.
 	if hung || newlyEjected && h.edge.keyed != nil {
 		s.health.closeLink(now)
 	}
 	if !newlyEjected {
 		return
 	}
+	// Sometimes reports to the simulator that a rare branch was reached.
 	h.edge.outlet.cfg.Hooks.Sometimes("a node is taken out of its role")
 	if hung {
 		result.Evidence += "; its records may be stored twice"
 	}
 	n.Standing = health.Ejected
+	// Out marks the node as ejected, Times counts its ejections, and Move asks the cluster to reassign its slots.
 	n.finding = health.Finding{Node: n.Name, Cause: result.Cause, Evidence: result.Evidence, Since: now, Out: true,
 		Times: n.finding.Times + 1, Move: h.ownsSlots(s.peer)}
 	h.reportFinding(n)
@@ -209,7 +214,7 @@ func (h *edgeHealth) ejectNode(s *Sender, result health.Evaluation, now time.Tim
 
 // markRecovered closes the node's open finding, if any, and readmits the node if it was ejected.
 func (h *edgeHealth) markRecovered(n *nodeHealth, now time.Time) {
-	if n.finding.Cause == "" || n.finding.Over {
+	if n.finding.Cause == "" || n.finding.Over { // Over: the node has already recovered
 		return
 	}
 	if n.Standing == health.Ejected {

@@ -26,31 +26,32 @@ const (
 	maxHeldFailures = 256
 )
 
-// holdLastFailure runs after each call, with the error that the handler returned. It returns false immediately, unless
-// the call failed a record's last attempt and this node may be at fault. In that case it waits for evidence, and
-// refunds the attempt if the node is unhealthy.
+// holdFinalFailure runs after each call, with the error that the handler returned. It returns false immediately,
+// unless the call failed a record's last attempt and this node may be at fault. In that case it waits for
+// evidence, and refunds the attempt if the node is unhealthy.
 //
-// While it waits, the calling handler loop leaves the pool so that another can replace it. holdLastFailure then returns
-// true, and the loop must exit after this batch.
-func (in *Inlet) holdLastFailure(ctx context.Context, b *Batch, err error) (held bool) {
+// While it waits, the calling goroutine stops counting as one of the inlet's handler loops, so that another can
+// replace it. holdFinalFailure then returns true, and the goroutine must exit after this batch.
+func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (detached bool) {
 	if !in.nodeMayBeAtFault(b) || ctx.Err() != nil {
 		return false
 	}
 	failure := b.finalAttemptError(err)
-	receiver, _ := b.trackers[0].origin()
+	receiver, _ := b.trackers[0].inboundLink()
 	if failure == nil || !in.detachFromPool(receiver) {
 		return false
 	}
 	in.health.recordCall(b)
 	if in.awaitRefundDecision(ctx, b, receiver) {
+		// Sometimes reports to the simulator that a rare branch was reached.
 		in.cfg.Hooks.Sometimes("a last attempt on a sick node is refunded")
 		b.mu.Lock()
-		b.emitters[0].nackErr = Retry(0, failure)
+		b.emitters[0].nackErr = Retry(0, failure) // retry without delay, and without using an attempt
 		b.mu.Unlock()
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.pool.holding--
+	in.pool.heldFailures--
 	in.pool.loops++
 	in.pool.busyRecords++
 	return true
@@ -61,10 +62,10 @@ func (in *Inlet) holdLastFailure(ctx context.Context, b *Batch, err error) (held
 // if the node owns only a few keys.
 func (in *Inlet) nodeMayBeAtFault(b *Batch) bool {
 	attempt := b.Records[0].Attempt
-	if attempt == 1 || attempt != in.cfg.Attempts || b.Len() > 1 || in.healthStatus() == health.Unrated {
+	if attempt == 1 || attempt != in.cfg.Attempts || b.Len() > 1 || in.healthStatus() == health.Unrated { // Unrated: there is no peer to move the work to
 		return false
 	}
-	return !b.hasKeyed || !in.cfg.Serial && in.health.hasManyKeys()
+	return !b.hasKeyed || !in.cfg.Serial && in.health.hasManyKeys() // Serial is set for a sink
 }
 
 // finalAttemptError returns the error of the batch's only record if that error uses up an attempt, and nil otherwise.
@@ -76,7 +77,7 @@ func (b *Batch) finalAttemptError(err error) error {
 	nack := cmp.Or(e.nackErr, err)
 	_, isRetry := RetryAfter(nack)
 	_, isConfigError := errors.AsType[*ConfigError](nack)
-	if isRetry || isConfigError || IsPoison(nack) {
+	if isRetry || isConfigError || IsPoison(nack) { // only other errors use up an attempt
 		return nil
 	}
 	e.nackErr = nack
@@ -90,10 +91,10 @@ func (b *Batch) finalAttemptError(err error) error {
 func (in *Inlet) detachFromPool(receiver *Receiver) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if receiver.closed || in.pool.holding == maxHeldFailures {
+	if receiver.closed || in.pool.heldFailures == maxHeldFailures {
 		return false
 	}
-	in.pool.holding++
+	in.pool.heldFailures++
 	in.pool.loops--
 	in.pool.busyRecords--
 	in.pool.updateMeter(time.Now())
@@ -107,13 +108,14 @@ func (in *Inlet) detachFromPool(receiver *Receiver) bool {
 func (in *Inlet) awaitRefundDecision(ctx context.Context, b *Batch, receiver *Receiver) bool {
 	failedAt := time.Now()
 	deadline := failedAt.Add(failureHoldTimeout)
-	// If the peers fail too, the records are probably bad, so only the first failures of a streak are held. The
-	// exception is a short streak on a keyed edge, for which the senders' decision may still be in transit.
+	// If the peers fail too, the records are probably bad, so only the first failures of a streak (a run of
+	// consecutive failed calls) are held. The exception is a short streak on a keyed edge, for which the senders'
+	// decision may still be in transit.
 	if stats, streakStartedAt := in.health.snapshot(); in.healthStatus() == health.FailingLikePeers && !(b.hasKeyed && stats.Streak < 2*health.MinFailedKeys) {
 		deadline = streakStartedAt.Add(failureHoldTimeout)
 	}
-	// wasBroken is set if the node was suspect for failing several keys. Such a node may recover before it is ejected,
-	// and must still refund the last attempts that failed in the meantime.
+	// wasBroken is set if the node was suspect, and had failed enough keys to be ejected (FailsKeys). Such a node
+	// may recover before it is ejected, and must still refund the last attempts that failed in the meantime.
 	wasBroken := false
 	for {
 		status := in.healthStatus()

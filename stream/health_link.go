@@ -18,9 +18,9 @@ const probeBackoffFactor = 10
 //
 // linkHealth reads the Sender's window, but never adds or removes a record. Protected by Outlet.mu.
 type linkHealth struct {
-	*nodeHealth
-	sender *Sender // immutable, so applyStats may read it before it has the lock
-	edge   *edgeHealth
+	*nodeHealth         // embeds the node's stats, and its health status in the field Standing
+	sender      *Sender // immutable, so applyStats may read it before it has the lock
+	edge        *edgeHealth
 
 	sentStatus   health.Standing // the status that the receiver was last sent
 	handledBelow uint64          // no record below this link sequence number awaits a handler
@@ -39,22 +39,22 @@ type probeState struct {
 	probeSentAt time.Time // zero unless a probe is in flight
 
 	failuresWhenIdle uint64    // on a keyed edge: the node's failure count when it last had no records
-	lastBase         uint64    // the base of the send window when closeLink last checked
-	lastBaseAt       time.Time // when closeLink first saw that base
+	lastWindowBase   uint64    // the base of the send window when closeLink last checked
+	lastWindowBaseAt time.Time // when closeLink first saw that base
 }
 
 // isUnhealthy reports whether the node is suspect or ejected, and therefore receives only probes.
 func (h *linkHealth) isUnhealthy() bool { return h.Standing >= health.Suspect }
 
-// reportSlowness records a finding that the node is much slower than its peers. Empty evidence means that it no longer
-// is.
+// reportSlowness records a finding, which is a health problem as shown to the user, that the node is much slower
+// than its peers. Empty evidence means that it no longer is.
 func (h *linkHealth) reportSlowness(evidence string) {
 	n := h.nodeHealth
 	switch {
-	case n.finding.Out:
+	case n.finding.Out: // the node is ejected, which takes precedence
 	case evidence == "":
 		h.edge.markRecovered(n, time.Now())
-	case n.finding.Cause == health.CauseSlow && !n.finding.Over:
+	case n.finding.Cause == health.CauseSlow && !n.finding.Over: // already reported, and not yet resolved
 		n.finding.Evidence = evidence
 	default:
 		n.finding = health.Finding{Node: n.Name, Cause: health.CauseSlow, Evidence: evidence, Since: time.Now(), Times: n.finding.Times}
@@ -68,22 +68,24 @@ func (h *linkHealth) applyStats(stats health.Vitals) {
 	defer h.sender.outlet.mu.Unlock()
 	n := h.nodeHealth
 	now := time.Now()
+	// Passed counts successful calls, and Stored the completed writes of a sink.
 	progressed := stats.Passed > n.Passed
 	if n.finding.Cause == health.CauseHung {
 		progressed = stats.Stored > n.Stored && !n.writeHung
 	}
+	// Hung is the age of the sink's current write. If it has dropped, that write has ended.
 	n.writeHung = n.writeHung && stats.Hung >= n.Hung && stats.Hung > 0
 	n.Update(stats, now)
 	h.gotStats = true
-	if n.Standing == health.Ejected && progressed && !stats.Troubled() {
+	if n.Standing == health.Ejected && progressed && !stats.Troubled() { // Troubled: a failure streak or a hung write
 		h.edge.markRecovered(n, now)
 	}
 	h.edge.evaluateNodes(now)
 	h.sender.edge.resume()
 }
 
-// updateOldestUnhandled sets h.Through to the time at which the oldest record that no handler has finished was sent, or
-// to now if there is none.
+// updateOldestUnhandled sets h.Through, the time before which the node has handled everything that it was sent.
+// That is when the oldest unfinished record was sent, or now if there is none.
 func (h *linkHealth) updateOldestUnhandled(now time.Time) {
 	h.Through = now
 	for h.handledBelow = max(h.handledBelow, h.sender.window.base); h.handledBelow < h.sender.sentBelow(); h.handledBelow++ {
@@ -151,22 +153,22 @@ func (h *linkHealth) startProbe() {
 	h.edge.scheduleEvaluation(now.Add(healthCheckInterval), now)
 }
 
-// closeLink closes the link in order to take back its records. If records get only one attempt, they must not run
-// twice, so closeLink waits as long as the node keeps returning them by itself.
+// closeLink closes the link in order to take back its records. If records get only one attempt (Once), they must
+// not run twice, so closeLink waits as long as the node keeps nacking them by itself.
 func (h *linkHealth) closeLink(now time.Time) {
 	if h.sender.window.records == 0 {
 		return
 	}
-	if h.lastBase != h.sender.window.base || h.lastBaseAt.IsZero() {
-		h.lastBase = h.sender.window.base
-		h.lastBaseAt = now
+	if h.lastWindowBase != h.sender.window.base || h.lastWindowBaseAt.IsZero() {
+		h.lastWindowBase = h.sender.window.base
+		h.lastWindowBaseAt = now
 	}
-	stillReturning := h.edge.edgeTraits().Once && h.Hung == 0 && h.sender.window.entryAt(h.sender.window.base).failure == nil
-	if stuckAt := h.lastBaseAt.Add(health.HungWriteTimeout); stillReturning && now.Before(stuckAt) {
+	stillNacking := h.edge.edgeTraits().Once && h.Hung == 0 && h.sender.window.entryAt(h.sender.window.base).failure == nil
+	if stuckAt := h.lastWindowBaseAt.Add(health.HungWriteTimeout); stillNacking && now.Before(stuckAt) {
 		h.edge.scheduleEvaluation(stuckAt, now)
 		return
 	}
-	wait.Notify(h.sender.ejected)
+	wait.Notify(h.sender.ejected) // wakes the goroutine that closes the link
 }
 
 // applyKeyedStatus is the part of applyStatus for keyed edges, on which only the cluster can move work. It requests
@@ -176,21 +178,25 @@ func (h *linkHealth) applyKeyedStatus(now time.Time) {
 	if h.Standing == health.Suspect && h.sender.window.records > 0 {
 		h.edge.scheduleEvaluation(now.Add(healthCheckInterval), now)
 	}
-	if !ejected && !h.FailsKeys() && h.Hung < health.HungWriteTimeout {
+	if !ejected && !h.FailsKeys() && h.Hung < health.HungWriteTimeout { // FailsKeys: enough keys failed to eject the node
 		return
 	}
 	owns := h.edge.ownsSlots(h.sender.peer)
-	if !owns && h.Standing != health.Unrated { // otherwise the new owners would wait for this node's acks
+	// Close the link of a node that has lost its slots, or the new owners would wait for its acks. Unrated means
+	// that the work cannot move.
+	if !owns && h.Standing != health.Unrated {
 		h.closeLink(now)
 	}
 	if h.sender.window.records == 0 {
 		h.failuresWhenIdle = h.Failed
 	}
+	// finding.Move asks the cluster to reassign the node's slots. Ask again if the node has failed since it got them
+	// back.
 	move := ejected && owns && (h.finding.Move || h.writeHung && h.gotStats || h.Failed > h.failuresWhenIdle)
 	newMove := move && !h.finding.Move
 	h.finding.Move = move
 	if newMove {
-		h.finding.Times++
+		h.finding.Times++ // counts as a further ejection
 		h.edge.reportFinding(h.nodeHealth)
 	}
 }

@@ -32,8 +32,8 @@ const (
 type deliveryFailure struct {
 	prev          *deliveryFailure
 	node          *nodeHealth
-	nodeSuccesses uint64 // the node's number of successful calls at the time of the failure
-	attributable  bool   // no other record can have caused the failure
+	nodeSuccesses uint64 // the node's count of successful calls (Passed) at the time of the failure
+	attributable  bool   // the record was a probe, or the node has never succeeded, so the failure is evidence against the node
 	usedAttempt   bool   // the failure counted as one of the record's attempts
 	stopRequests  int    // how often this node has asked to stop the run because of the record
 	nextIsLast    bool   // the next attempt is the record's last
@@ -41,12 +41,14 @@ type deliveryFailure struct {
 	deferredBackoff time.Duration // backoff that the record has skipped so far, and must still wait
 }
 
-// isLocalStop reports whether a nack is for a local error, which stops the run only if no other node can do the work.
+// isLocalStop reports whether a nack is for a local error, which stops the run only if no other node can do the
+// work. Such a nack has the code for stopping, together with a retry delay (After).
 func isLocalStop(n wire.Nack) bool { return n.Code == wire.CodeStop && n.After > 0 }
 
 // recordFailure prepends a nack to the record's failure list prev, and returns the new list. It removes an earlier
 // failure on the same node that used no attempt, so that the list stays short.
 func (h *linkHealth) recordFailure(n wire.Nack, prev *deliveryFailure) *deliveryFailure {
+	// A probe is a single record that tests an unhealthy node.
 	isProbe := !h.probeSentAt.IsZero() && n.Seq == h.probeSeq
 	f := &deliveryFailure{prev: prev, node: h.nodeHealth, nodeSuccesses: h.Passed, attributable: isProbe || h.Passed == 0}
 	if prev != nil {
@@ -79,13 +81,13 @@ func (f *deliveryFailure) historyOn(s *Sender) (failed, stopped bool) {
 // recordSuccessElsewhere is called when this link's node has handled a record that failed before. It counts that as
 // evidence against each other node that failed the record and has had no success since.
 func (h *linkHealth) recordSuccessElsewhere(f *deliveryFailure, now time.Time) {
-	if f.nextIsLast && (h.Rate > 0 || h.Passed == 0) {
+	if f.nextIsLast && (h.Rate > 0 || h.Passed == 0) { // Rate is the node's recent failure rate
 		return // the ack may be for a dead letter; an older node sends no stats that would tell
 	}
 	for ; f != nil; f = f.prev {
 		if f.attributable && f.node != h.nodeHealth && f.node.Passed == f.nodeSuccesses {
 			f.attributable = false
-			f.node.Rescued++
+			f.node.Rescued++ // counts the records that failed there and succeeded elsewhere
 			h.edge.scheduleEvaluation(now, now)
 		}
 	}
@@ -97,6 +99,7 @@ func (h *linkHealth) recordSuccessElsewhere(f *deliveryFailure, now time.Time) {
 func (h *edgeHealth) applyBackoff(u *unassignedRecord, delay time.Duration) {
 	f := u.failure
 	f.deferredBackoff = min(f.deferredBackoff+delay, maxRetryAfter)
+	// Streak counts the node's consecutive failed calls.
 	broken := f.node.Streak >= health.MinFailureStreak || f.node.Streak > 0 && f.node.Passed == 0
 	isBetter := func(s *Sender) bool { return f.rankNode(s) <= rankUnused }
 	if f.deferredBackoff == 0 || broken && u.rec.Attempt < h.edge.quarantine.maxAttempts && slices.ContainsFunc(h.edge.senders, isBetter) {
@@ -117,7 +120,7 @@ func (h *edgeHealth) handleEjectedFailure(u *unassignedRecord) {
 // retryOnOtherNode handles a record that has hit a local error. It reports true if the record will be retried, and
 // false if the run must stop.
 func (h *edgeHealth) retryOnOtherNode(u *unassignedRecord, delay time.Duration) bool {
-	if u.failure.node.Standing == health.Ejected {
+	if u.failure.node.Standing == health.Ejected { // Standing is the node's health status
 		h.handleEjectedFailure(u)
 		return true
 	}
@@ -138,9 +141,9 @@ func (h *linkHealth) awaitOwnerChange(seq uint64) bool {
 		return false
 	}
 	entry := h.sender.window.entryAt(seq)
-	entry.failure = h.recordFailure(wire.Nack{Code: wire.CodeStop, After: 1}, entry.failure)
+	entry.failure = h.recordFailure(wire.Nack{Code: wire.CodeStop, After: 1}, entry.failure) // a nonzero After marks a local error
 	switch h.Standing {
-	case health.Unrated:
+	case health.Unrated: // there is no peer that could take the slot
 		return false
 	case health.FailingLikePeers:
 		return h.edge.hasPendingLinks() && entry.failure.stopRequests < maxLocalErrorTries
@@ -201,7 +204,7 @@ func (r rankFilter) excludes(s *Sender) bool {
 func (h *edgeHealth) prepareRetry(u *unassignedRecord) rankFilter {
 	attempts := h.edge.quarantine.maxAttempts
 	if u.rec.Attempt > attempts {
-		return rankFilter{} // a poison record, which no handler will get
+		return rankFilter{} // it used up its attempts by crashing nodes, so no handler will get it
 	}
 	tries := uint64(0)
 	neverSucceeded := true
@@ -221,6 +224,8 @@ func (h *edgeHealth) prepareRetry(u *unassignedRecord) rankFilter {
 			unusedNodes++
 		}
 	}
+	// Grant a bonus attempt if only nodes that never succeeded have tried the record, and several others are
+	// untested.
 	if u.rec.Attempt == attempts && neverSucceeded && r.best == rankUnused && unusedNodes > 1 && tries < attempts+maxBonusAttempts {
 		u.refundAttempt(u.failure)
 	}

@@ -37,7 +37,9 @@ const (
 // healthTracker maintains the health stats of an inlet's handler. A streak is a run of consecutive failed calls.
 // healthTracker is safe for concurrent use.
 type healthTracker struct {
-	mu                   sync.Mutex
+	mu sync.Mutex
+	// stats has the counters. Passed and Failed count calls, Streak is the length of the current streak, and Later
+	// is set if the last failure asked for a retry, which uses up no attempt.
 	stats                health.Vitals
 	streakStartedAt      time.Time
 	lastSuccessStartedAt time.Time // start of the most recently started call that succeeded
@@ -45,7 +47,7 @@ type healthTracker struct {
 	// On a keyed edge, each slot counts toward the streak only once, and only if one of its records had its first
 	// attempt during the streak. The retries of a few bad records therefore do not look like a broken node. Once the
 	// streak reaches health.MinFailureStreak, a slot can count again after a last attempt.
-	sawFirstAttempt, counted [topology.Slots]bool
+	sawFirstAttempt, slotCounted [topology.Slots]bool
 	// The node is considered to own many keys if records of health.MinFailedKeys different slots have succeeded recently.
 	// succeededSlots collects such slots, and the condition holds until stats.Passed reaches manyKeysUntil.
 	succeededSlots []int
@@ -71,6 +73,7 @@ func (h *healthTracker) recordCall(b *Batch) {
 	if failure != nil {
 		_, h.stats.Later = RetryAfter(failure)
 	}
+	// Rate is the recent fraction of failed calls, and BlameRate that of calls which used up an attempt.
 	h.stats.Rate = updateMovingRate(h.stats.Rate, weight, failure != nil)
 	h.stats.BlameRate = updateMovingRate(h.stats.BlameRate, weight, failure != nil && !h.stats.Later)
 	if b.inlet.healthStatus() == health.Ejected { // an ejected node's failures say nothing about the records, so must not excuse a peer
@@ -92,7 +95,7 @@ func (h *healthTracker) recordCall(b *Batch) {
 	if h.stats.Streak == 0 {
 		h.streakStartedAt = time.Now()
 		clear(h.sawFirstAttempt[:])
-		clear(h.counted[:])
+		clear(h.slotCounted[:])
 	}
 	h.stats.Failed++
 	h.stats.Reason = shortErrorText(failure)
@@ -100,7 +103,7 @@ func (h *healthTracker) recordCall(b *Batch) {
 		h.stats.Streak++
 	}
 	for _, t := range b.trackers {
-		r, _ := t.origin()
+		r, _ := t.inboundLink()
 		wait.Notify(r.wakeWriter)
 	}
 }
@@ -136,7 +139,9 @@ func (e *recordEmitter) handlerFailure() error {
 	if e.nackErr != nil && !IsPoison(e.nackErr) {
 		return e.nackErr
 	}
-	if len(e.unrouted) == 0 || e.hasLast || e.unrouted[0].Header[HeaderAttempts] != strconv.Itoa(e.batch.inlet.cfg.Attempts) {
+	// Unrouted outputs, whose port has no edge, become dead letters. Their header gives the attempt that produced
+	// them.
+	if len(e.unrouted) == 0 || e.hasPendingOutput || e.unrouted[0].Header[HeaderAttempts] != strconv.Itoa(e.batch.inlet.cfg.Attempts) {
 		return nil
 	}
 	return errors.New(e.unrouted[0].Header[HeaderReason])
@@ -147,20 +152,21 @@ func (e *recordEmitter) handlerFailure() error {
 func (h *healthTracker) countNewSlot(b *Batch) (found bool) {
 	// An ordered role has a single slot, and another node may own too few slots for a decision. In those cases each
 	// record counts, the first time that it fails in a batch of its own.
-	gather := b.inlet.cfg.Gather
+	gather := b.inlet.cfg.Gather // the configuration of a merge or an ordered role, or nil
 	ordered := gather != nil && gather.Order
 	if ordered || h.stats.Passed >= h.manyKeysUntil && !h.stats.Later {
 		return h.stats.Later || b.Records[0].Attempt == min(2, b.inlet.cfg.Attempts)
 	}
 	for i, e := range b.emitters[:len(b.Records)] {
 		h.sawFirstAttempt[e.slot] = h.sawFirstAttempt[e.slot] || b.Records[i].Attempt == 1
-		if !found && h.sawFirstAttempt[e.slot] && !h.counted[e.slot] {
-			h.counted[e.slot] = true
+		if !found && h.sawFirstAttempt[e.slot] && !h.slotCounted[e.slot] {
+			h.slotCounted[e.slot] = true
 			found = true
 		}
-		if h.stats.Streak >= health.MinFailureStreak && b.Records[i].Attempt == b.inlet.cfg.Attempts && !h.stats.Later { // the slot's next record is new evidence
+		// After a last attempt, the slot's next record is new evidence, so the slot may count again.
+		if h.stats.Streak >= health.MinFailureStreak && b.Records[i].Attempt == b.inlet.cfg.Attempts && !h.stats.Later {
 			h.sawFirstAttempt[e.slot] = false
-			h.counted[e.slot] = false
+			h.slotCounted[e.slot] = false
 		}
 	}
 	return found
@@ -208,8 +214,8 @@ func (in *Inlet) healthStats() (stats health.Vitals, writing bool) {
 // healthStatus returns the worst health status that any sender has assigned to this node.
 func (in *Inlet) healthStatus() health.Standing { return health.Standing(in.worstStatus.Load()) }
 
-// Probe reports whether the senders consider this node unhealthy, so that the batch is a probe. The senders space
-// probes out, so the handler does not need to back off.
+// Probe reports whether the batch is a probe: a test of a node that the senders consider unhealthy. The senders
+// space probes out, so the handler does not need to back off.
 func (b *Batch) Probe() bool { return b.inlet != nil && b.inlet.healthStatus() >= health.Suspect }
 
 // applyHealthStatus applies the status from a STANDING frame.
@@ -250,8 +256,11 @@ func (in *Inlet) shouldDelayLastAttempt() bool {
 	age := time.Since(streakStartedAt)
 	switch in.healthStatus() {
 	case health.Healthy, health.Suspect:
+		// FailsKeys means that enough keys have failed for the node to be ejected.
 		return stats.Streak > 0 && age < minLastAttemptGrace || stats.FailsKeys() && age < maxLastAttemptGrace
-	case health.FailingLikePeers: // two failures do not make a new node suspect, and a decision on later ones may be in transit
+	// A new node needs more than two failures to become suspect, and the senders' decision on later ones may be in
+	// transit.
+	case health.FailingLikePeers:
 		return stats.Passed == 0 && age < failureHoldTimeout
 	}
 	return false
@@ -279,8 +288,9 @@ func (r *Receiver) appendHealthStats(frames []byte) []byte {
 	return wire.AppendVitals(frames, stats)
 }
 
-// hasStatsUpdate reports whether stats differ from the last report, and are worth sending. A node without peers reports
-// only failures. It reports those in case a STANDING frame that announces peers is stuck after unread records.
+// hasStatsUpdate reports whether stats differ from the last report, and are worth sending. A node without peers
+// (Unrated) reports only a failure streak or a hung write (Troubled). It reports those because it may have peers
+// by now: the STANDING frame that says so can be stuck behind unread records.
 func (r *Receiver) hasStatsUpdate(stats health.Vitals) bool {
 	return (r.healthStatus.Load() != uint32(health.Unrated) || stats.Troubled() || r.sentStats.Troubled()) && stats != r.sentStats.Vitals
 }

@@ -56,10 +56,11 @@ type InletConfig struct {
 	// BatchRecords and BatchBytes lower the limits on the size of a batch. 0 means the default. No record is acked
 	// before the outputs of its entire batch have been sent.
 	BatchRecords, BatchBytes int
-	// Gather makes the role a merge or an ordered role, which waits for records that belong together. It is nil for
-	// other roles.
+	// Gather configures an assembling role: a merge or an ordered role, which waits for records that belong
+	// together. It is nil for other roles.
 	Gather *Gather
-	// Sharing configures work stealing. It applies while Inlet.Share is on, and only if there is no Deadline.
+	// Sharing configures work stealing. It applies while Inlet.Share has enabled work stealing, and only if there is
+	// no Deadline.
 	Sharing Sharing
 	// OnLowWater is called with each new low-water mark. It must not block.
 	OnLowWater func(wire.LowWater)
@@ -104,44 +105,46 @@ func (c *InletConfig) singleAttempt() bool { return c.Attempts == 1 && !c.Serial
 type Inlet struct {
 	cfg              InletConfig
 	deadLetters      deadLetterWriter
-	held             heldBuffers // batches that wait in an assembling role, and deferred outputs
+	heldBuffers      heldBuffers // memory of the batches that wait in an assembling role, and of deferred outputs
 	outletOverBudget atomic.Bool // the outlet was over budget when the last ACK was sent
 	health           healthTracker
 	worstStatus      atomic.Uint32 // a health.Standing; see healthStatus
 	// incarnation is a random ID that distinguishes this inlet from every other, on any node.
 	incarnation uint64
 
-	mu                sync.Mutex
-	workCond          sync.Cond        // wakes handler loops: the queue grew, capacity was freed, or closed
-	dispatchCond      sync.Cond        // wakes Run: another handler loop may be needed, or closed
-	suspectsCond      sync.Cond        // wakes waitForTakenAck: a TAKEN-ACK arrived, a link closed, or closed
+	mu           sync.Mutex
+	workCond     sync.Cond // wakes handler loops: the queue grew, capacity was freed, or closed
+	dispatchCond sync.Cond // wakes Run: another handler loop may be needed, or closed
+	// suspectsCond wakes handler loops that hold records suspected of crashing nodes until the sender confirms that
+	// it knows they were taken. Signaled when that confirmation arrives, a link closes, or closed is set.
+	suspectsCond      sync.Cond
 	queue             []*receivedBatch // received batches; normally at most one for each link
 	links             map[linkKey]*Receiver
-	fences            linkFences
-	claims            claimFence
+	linkGenerations   linkFences // the newest generation of each link, to reject older ones
+	claimFence        claimFence // rejects records from a tap whose claim was taken over
 	failures          failureCounts
 	deadHistory       deadLetterHistory
 	credit            creditPool
-	intake            intake // plainIntake, &keyed or assembly
+	intake            intake // the strategy that moves records from queue into batches: plainIntake, &keyed or assembly
 	keyed             keyedIntake
 	assembly          *assemblyIntake // nil unless the role is a merge or is ordered
 	pool              handlerPool
 	rate              rateLimiter
 	stealer           workStealer
-	cost              callCost
+	callCost          callCost // measures the calls, to detect a slow role
 	halt              haltState
-	linger            lingerState
-	dispatcherPolling bool // Run is polling the queue, so it needs no signal
-	paused            bool // handler loops take no records
+	linger            lingerState // delays a sink's next batch so that it can grow
+	dispatcherPolling bool        // Run is polling the queue, so it needs no signal
+	paused            bool        // handler loops take no records
 	closed            bool
 	retryStatus       retryStatus
 	marks             lowWaterMarks
 	wg                sync.WaitGroup // handler loops and other goroutines that Run waits for
 
-	flushPending bool // a FLUSH is postponed until the handlers are idle
+	flushPending bool // a request to flush a buffered sink is postponed until the handlers are idle
 
 	repeats        responsecache.Repeats // counts repeated calls; needs no lock
-	sinkHighWaters highWaters            // high-water marks, if the role has no outlet; has its own lock
+	sinkHighWaters highWaters            // for each source, the first sequence number not sent yet; used if the role has no outlet; has its own lock
 }
 
 // linkKey identifies a link across all its generations, that is, across reconnects.
@@ -161,23 +164,23 @@ func NewInlet(cfg InletConfig) *Inlet {
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	in := &Inlet{
-		cfg:         cfg,
-		links:       make(map[linkKey]*Receiver),
-		fences:      make(linkFences),
-		marks:       make(lowWaterMarks),
-		credit:      newCreditPool(cfg.Capacity),
-		intake:      plainIntake{},
-		incarnation: rand.Uint64()>>2 | 1<<62, // fixed top bits give every incarnation the same encoded length
+		cfg:             cfg,
+		links:           make(map[linkKey]*Receiver),
+		linkGenerations: make(linkFences),
+		marks:           make(lowWaterMarks),
+		credit:          newCreditPool(cfg.Capacity),
+		intake:          plainIntake{},
+		incarnation:     rand.Uint64()>>2 | 1<<62, // fixed top bits give every incarnation the same encoded length
 	}
 	in.deadLetters = deadLetterWriter{cfg: &in.cfg, wg: &in.wg, sem: make(chan struct{}, maxPendingDeadLetters)}
-	in.held.budget, in.held.hooks = cfg.Budget, cfg.Hooks
-	in.claims = claimFence{cfg: &in.cfg, newest: make(map[uint64]uint64)}
+	in.heldBuffers.budget, in.heldBuffers.hooks = cfg.Budget, cfg.Hooks
+	in.claimFence = claimFence{cfg: &in.cfg, newest: make(map[uint64]uint64)}
 	in.keyed = keyedIntake{cfg: &in.cfg, links: in.links, afterFunc: in.afterFuncLocked, wake: func() { in.workCond.Signal(); in.dispatchCond.Signal() }}
 	in.stealer.inlet = in
 	in.rate = rateLimiter{afterFunc: in.afterFuncLocked, wake: in.dispatchCond.Signal}
 	in.pool = handlerPool{cfg: &in.cfg, meter: &utilizationMeter{updatedAt: time.Now()}}
 	if h, ok := cfg.Handler.(bulkHandler); ok {
-		in.pool.bulk = h.TakesGroups()
+		in.pool.bulk = h.TakesGroups() // the handler works on all records of a batch concurrently
 	}
 	if cfg.Serial {
 		in.credit = newCreditPool(maxSinkWriteRecords)
@@ -231,8 +234,8 @@ func (in *Inlet) releaseHeldBuffers() {
 	if in.assembly != nil {
 		in.assembly.dropAll() // links may still close or bring marks, and must find no record without its buffer
 	}
-	if in.held.close(); in.pool.stuck == 0 { // a stuck handler may still read its records
-		in.held.freeDisk()
+	if in.heldBuffers.close(); in.pool.stuck == 0 { // a stuck handler may still read its spilled records
+		in.heldBuffers.freeDisk()
 	}
 }
 
@@ -261,9 +264,10 @@ func (in *Inlet) addLink(r *Receiver) (older *Receiver, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	gen := linkGeneration{r.hello.Boot, r.hello.Generation}
-	newest, ok := in.fences.tryAdvance(r.key, gen, func(k linkKey) bool { return in.links[k] != nil })
+	newest, ok := in.linkGenerations.tryAdvance(r.key, gen, func(k linkKey) bool { return in.links[k] != nil })
 	unfenced := in.cfg.Hooks.Has(BugUnfenced)
 	if !ok && !unfenced {
+		// Sometimes reports to the simulator that a rare branch was reached.
 		in.cfg.Hooks.Sometimes("an older generation of a link is refused")
 		return nil, fmt.Errorf("generation %d.%d of the link is not above %d.%d", gen.boot, gen.count, newest.boot, newest.count)
 	}
@@ -275,7 +279,7 @@ func (in *Inlet) addLink(r *Receiver) (older *Receiver, err error) {
 		in.removeLinkLocked(older)
 	}
 	in.links[r.key] = r
-	r.limit = in.credit.addLink()
+	r.creditLimit = in.credit.addLink()
 	r.traceEvent(EventAccept)
 	return older, nil
 }
@@ -289,9 +293,9 @@ func (in *Inlet) removeLinkLocked(r *Receiver) {
 	r.closed = true
 	in.suspectsCond.Broadcast()
 	r.traceEvent(EventEnd)
-	in.credit.removeLink(r.taken, r.limit)
+	in.credit.removeLink(r.takenBelow, r.creditLimit)
 	in.keyed.dropLink(r)
-	r.setCancelled(rangeSet{{Hi: r.nextSeq}})
+	r.setCancelled(rangeSet{{Hi: r.nextSeq}}) // all records received so far are orphans now
 	in.dropQueued(r)
 	in.stealer.cancelLinkTasks(r)
 	if in.links[r.key] == r {
@@ -344,8 +348,9 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 	return true
 }
 
-// Fed reports whether a node other than self has a link to the role. The links of a paused role stop counting once its
-// handlers are idle, because their records will go to other nodes.
+// Fed reports whether the role receives input from another node, that is, whether a node other than self has a
+// link to it. The links of a paused role stop counting once its handlers are idle, because their records will go
+// to other nodes.
 func (in *Inlet) Fed(self topology.NodeID) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -394,7 +399,7 @@ func (in *Inlet) handleLowWater(m wire.LowWater) {
 // Times returns how long the role's handlers have been busy, blocked and idle.
 func (in *Inlet) Times() Times {
 	t := in.pool.meter.snapshot()
-	t.Paced = in.throttledTime() * time.Duration(t.Handlers)
+	t.Paced = in.throttledTime() * time.Duration(t.Handlers) // time spent waiting for the rate limit
 	return t
 }
 
@@ -405,9 +410,9 @@ type InletStats struct {
 	Dead        uint64 // dead letters written
 	DeadWaiting int    // dead letters that are still being written
 	Stuck       int    // handlers that missed their deadline and have not returned
-	Hangs       bool   // Stuck has reached the limit on handlers, so few or no records are taken
-	Waits       string // why records are waiting for a retry; "" if none is
-	Rests       bool   // records are waiting for the rate limit
+	Hangs       bool   // so many handlers are stuck that few or no records are taken
+	Waits       string // the reason why records are waiting for a retry; "" if none is
+	Rests       bool   // the role is throttled: records are waiting for the rate limit
 
 	Hung time.Duration // duration of the sink's current write; 0 during its first second
 }
@@ -418,7 +423,7 @@ func (in *Inlet) Stats() InletStats {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return InletStats{
-		Handled: in.pool.handled + in.cost.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
+		Handled: in.pool.handled + in.callCost.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
 		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.maxLoops(), Bytes: in.pool.bytes, Hung: stats.Hung,
 		Waits: cmp.Or(in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
 	}

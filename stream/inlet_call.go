@@ -21,7 +21,7 @@ func (in *Inlet) runCall(ctx context.Context, b *Batch) (err error, ok bool) {
 	if in.replayFromJournal(ctx, b) {
 		return nil, true
 	}
-	if in.cfg.Deadline <= 0 && b.receiver != nil {
+	if in.cfg.Deadline <= 0 && b.receiver != nil { // the work stealer sets this link if it handles the batch
 		return in.stealer.runStealable(ctx, b), true
 	}
 	if in.cfg.Deadline <= 0 {
@@ -29,7 +29,8 @@ func (in *Inlet) runCall(ctx context.Context, b *Batch) (err error, ok bool) {
 	}
 	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w := &watchdog{inlet: in, batch: b, cancel: cancel, interval: min(in.cfg.Deadline/8+1, maxDeadlineCheckInterval), settled: make(chan struct{})}
+	// Check the progress eight times per deadline. The added nanosecond keeps the interval above 0.
+	w := &watchdog{inlet: in, batch: b, cancel: cancel, interval: min(in.cfg.Deadline/8+1, maxDeadlineCheckInterval), recordsFailed: make(chan struct{})}
 	w.lastProgress, _ = b.snapshotProgress()
 	w.mu.Lock()
 	w.timer = time.AfterFunc(w.interval, func() { w.checkProgress(ctx) }) // stopped when the handler returns
@@ -41,7 +42,7 @@ func (in *Inlet) runCall(ctx context.Context, b *Batch) (err error, ok bool) {
 	expired := w.expired
 	w.mu.Unlock()
 	if expired {
-		<-w.settled
+		<-w.recordsFailed // wait until the watchdog has failed the records
 	}
 	return err, !expired
 }
@@ -65,12 +66,13 @@ func (b *Batch) callHandler(ctx context.Context) (err error) {
 // role has halted, and whether it uses the output journal. The caller must hold in.mu.
 func (in *Inlet) beginCall(b *Batch) {
 	b.call = callState{halted: in.halt.isActive()}
-	in.trackCalls(b)
-	if in.cfg.Serial {
+	in.trackCalls(b)   // prepare the counting of repeated calls
+	if in.cfg.Serial { // the role is a sink
 		in.trackHighestSeqs(b)
 	}
-	// A tap without claims never rereads a record, and has no checkpoint that would expire the journal entries.
-	if in.cost.journal != nil && !b.call.halted && in.isSlow() && !slices.Contains(b.claims, 0) {
-		b.call.journal = in.cost.journal
+	// A claim of 0 comes from a tap that never rereads a record, and has no checkpoint that would expire the journal
+	// entries.
+	if in.callCost.journal != nil && !b.call.halted && in.isSlow() && !slices.Contains(b.claims, 0) {
+		b.call.journal = in.callCost.journal
 	}
 }

@@ -16,8 +16,8 @@ const (
 	maxCreditDuration = time.Second
 	// minHalvingInterval prevents one slow batch from halving the credit twice.
 	minHalvingInterval = 100 * time.Millisecond
-	// guaranteedLinkCredit is how much of its equal part a link gets regardless of what other links hold. Those links
-	// may take minutes to use up a large grant.
+	// guaranteedLinkCredit is how much of its equal share of the total a link gets, regardless of what other links
+	// hold. Those links may take minutes to use up a large grant.
 	guaranteedLinkCredit = 64
 )
 
@@ -106,16 +106,19 @@ func (in *Inlet) growCreditIfIdle() {
 			continue
 		}
 		r.creditSpent = false
+		// Grant no more than the handlers can process in maxCreditDuration, or than the link needs: distanceFactor
+		// scales the LAN limit by its round-trip time.
 		if !in.credit.grow(min(in.pool.usefulCredit(), uint64(maxLANCredit*distanceFactor(roundTripOf(r.conn))))) {
 			return
 		}
+		// Sometimes reports to the simulator that a rare branch was reached.
 		in.cfg.Hooks.Sometimes("credit doubles")
 		for _, r := range in.links {
-			if r.taken == 0 {
+			if r.takenBelow == 0 {
 				continue // an unused link keeps its initial credit of one record
 			}
-			r.limit = in.credit.raiseLimit(r.taken, r.limit)
-			r.traceEvent(EventTaken)
+			r.creditLimit = in.credit.raiseLimit(r.takenBelow, r.creditLimit)
+			r.traceEvent(EventTaken) // shows the new limit to the simulator
 			r.sendCredit()
 		}
 		return

@@ -29,7 +29,7 @@ func (b *Batch) snapshotProgress() (p progressSnapshot, blocked bool) {
 	defer b.mu.Unlock()
 	p.progressCalls = b.progressCalls.Load()
 	for i, e := range b.emitters[:len(b.Records)] {
-		p.outputs += e.ordinal + e.stderrCount + len(e.unrouted)
+		p.outputs += e.ordinal + e.stderrCount + len(e.unrouted) // regular outputs, stderr lines, and outputs for ports without an edge
 		if e.nackErr != nil {
 			p.nacks++
 		}
@@ -54,7 +54,7 @@ type watchdog struct {
 	returned bool // the handler has returned
 	expired  bool // the handler has missed its deadline
 
-	settled chan struct{} // closed after the records of an expired call have been failed
+	recordsFailed chan struct{} // closed after the records of an expired call have been failed
 }
 
 // checkProgress compares the call's progress with the last snapshot. It either schedules the next check, or abandons
@@ -77,17 +77,18 @@ func (w *watchdog) checkProgress(ctx context.Context) {
 	if expired {
 		w.cancel(fmt.Errorf("no progress for %v", w.inlet.cfg.Deadline))
 		w.inlet.abandonCall(ctx, w.batch)
-		close(w.settled)
+		close(w.recordsFailed)
 	}
 }
 
 // abandonCall fails the batch of a handler that missed its deadline. The stuck goroutine stops counting as a handler
 // loop, so that the inlet can start another.
 func (in *Inlet) abandonCall(ctx context.Context, b *Batch) {
-	defer in.wg.Done()
+	defer in.wg.Done() // on behalf of the stuck goroutine, so that Run does not wait for it
+	// Sometimes reports to the simulator that a rare branch was reached.
 	in.cfg.Hooks.Sometimes("a handler misses its deadline")
 	b.closeEmitters(fmt.Errorf("no progress for %v", in.cfg.Deadline))
-	in.settleBatch(ctx, b)
+	in.settleBatch(ctx, b) // nacks the records, or makes them dead letters
 	in.mu.Lock()
 	in.pool.loops--
 	in.pool.stuck++
@@ -107,7 +108,7 @@ func (in *Inlet) finishAbandonedCall(b *Batch) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.pool.stuck--; in.pool.stuck == 0 {
-		in.held.freeDisk()
+		in.heldBuffers.freeDisk() // after a close, the spill files were kept only for stuck handlers
 	}
 	in.dispatchCond.Signal()
 }

@@ -26,12 +26,12 @@ func (f *failureCounts) record(id ID, attempt int) {
 			break
 		}
 	}
-	id.Sum = 0 // the body hash is not known yet when a record arrives
+	id.Sum = 0 // Sum, the hash of the body, is not known yet when a record arrives
 	(*f)[id] = attempt
 }
 
-// correctAttempt raises the attempt number of a redelivered record if its sender has missed a failure.
-func (f failureCounts) correctAttempt(r *wire.Record) {
+// raiseAttempt raises the attempt number of a redelivered record if its sender has missed a failure.
+func (f failureCounts) raiseAttempt(r *wire.Record) {
 	if len(f) == 0 {
 		return
 	}
@@ -73,23 +73,23 @@ func (h *deadLetterHistory) record(id ID, attempt int, reason error) {
 	h.order = append(h.order, id)
 }
 
-// correctAttempt raises the attempt number of a keyed record that is a known dead letter. The record then gets a batch
-// of its own, in which Batch.rejectionReason recognizes it.
-func (h *deadLetterHistory) correctAttempt(r *wire.Record) {
+// raiseAttempt raises the attempt number of a keyed record that is a known dead letter. A record on a later
+// attempt gets a batch of its own, in which Batch.rejectionReason recognizes it.
+func (h *deadLetterHistory) raiseAttempt(r *wire.Record) {
 	if r.Keyed {
-		h.attempts.correctAttempt(r)
+		h.attempts.raiseAttempt(r)
 	}
 }
 
-// Remember informs the inlet of a dead letter that its role produced earlier. Only the record's ID, its attempt number
-// and the reason are used. If the record arrives again on a keyed edge, it remains a dead letter and no handler
-// receives it. Call Remember with the oldest dead letter first.
+// Remember adds to the history a dead letter that its role produced earlier. Only the record's ID, its attempt
+// number and the reason are used. If the record arrives again on a keyed edge, it remains a dead letter and no
+// handler receives it. Call Remember with the oldest dead letter first.
 func (in *Inlet) Remember(l Letter) {
-	in.recordDeadLetter(&l.Record, errors.New(l.Reason))
+	in.addToDeadLetterHistory(&l.Record, errors.New(l.Reason))
 }
 
-// recordDeadLetter adds a record to the inlet's dead letter history. It acquires in.mu.
-func (in *Inlet) recordDeadLetter(rec *Record, reason error) {
+// addToDeadLetterHistory adds a record to the inlet's dead letter history. It acquires in.mu.
+func (in *Inlet) addToDeadLetterHistory(rec *Record, reason error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.deadHistory.record(rec.ID, rec.Attempt, reason)

@@ -15,8 +15,8 @@ const maxFencedLinks = 4096
 // link.
 type linkFences map[linkKey]linkGeneration
 
-// linkGeneration orders the successive links that one sender opens: first by the boot of its node, and then by a
-// counter.
+// linkGeneration orders the successive links that one sender opens: first by the boot number of its node, and
+// then by a counter.
 type linkGeneration struct{ boot, count uint64 }
 
 func (g linkGeneration) isAfter(other linkGeneration) bool {
@@ -53,7 +53,10 @@ type claimFence struct {
 // directly from a tap are checked.
 func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 	rec := &rb.rec
-	if rec.Path != rb.receiver.rootPath && !(rec.Keyed && rec.Path|1 == partIDPath(rb.receiver.rootPath, rec.Slot, true)) {
+	// Path is a hash of how the record derives from its source record. A record directly from the tap has the root
+	// path of its link, or, if a keyed edge has split it, the path of its slot's part. The lowest bit only marks the
+	// last part, and is ignored.
+	if rec.Path != rb.receiver.tapIDPath && !(rec.Keyed && rec.Path|1 == partIDPath(rb.receiver.tapIDPath, rec.Slot, true)) {
 		return true // an upstream role has already accepted it
 	}
 	cached := &rb.receiver.claimCache[rec.Source%uint64(len(rb.receiver.claimCache))]
@@ -62,7 +65,7 @@ func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 	}
 	seen, known := c.newest[rec.Source]
 	newest := seen
-	if c.cfg.Claim != nil {
+	if c.cfg.Claim != nil { // asks the cluster's state for the newest claim
 		newest = max(newest, c.cfg.Claim(rec.Source))
 	}
 	if rec.Claim < newest {
@@ -72,7 +75,7 @@ func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 		c.newest[rec.Source] = rec.Claim
 	}
 	cached.source, cached.claim = rec.Source, rec.Claim
-	if h := c.cfg.Hooks; h != nil {
+	if h := c.cfg.Hooks; h != nil { // only in the simulator
 		h.Watch(Event{Kind: EventClaimed, Hello: rb.receiver.linkInfo(), Lo: rec.Source, Hi: rec.Claim})
 	}
 	return true
@@ -80,9 +83,10 @@ func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 
 // rejectRecord nacks the next record of rb, because its source has a newer claim.
 func (c *claimFence) rejectRecord(rb *receivedBatch) {
+	// Sometimes reports to the simulator that a rare branch was reached.
 	c.cfg.Hooks.Sometimes("a record of an older claim is refused")
 	t := rb.take()
 	rb.receiver.nack(wire.Nack{Seq: t.seq, Code: wire.CodeFenced, Reason: ErrFenced.Error()})
-	t.nacked = true
+	t.nacked = true // release the record's ack tracker without acking
 	c.cfg.Budget.slabs.releaseOne(t)
 }

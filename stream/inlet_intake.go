@@ -20,8 +20,8 @@ import (
 type intake interface {
 	// fillBatch fills an empty batch from the inlet's queue, and from the records that wait in the intake.
 	fillBatch(b *Batch, now time.Time)
-	// admitRecord consumes the peeked record of rb, and either adds it to b or queues it. It reports false if it leaves
-	// the record for another batch.
+	// admitRecord consumes the next record of rb, which is already decoded in rb.rec, and either adds it to b or
+	// queues it. It reports false if it leaves the record for another batch.
 	admitRecord(rb *receivedBatch, b *Batch) bool
 	// retryRecord arranges another attempt for record i of b, which the handler has rejected.
 	retryRecord(b *Batch, i int, n wire.Nack)
@@ -41,7 +41,7 @@ func (plainIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 }
 
 func (plainIntake) retryRecord(b *Batch, i int, n wire.Nack) {
-	r, _ := b.trackers[i].origin()
+	r, _ := b.trackers[i].inboundLink()
 	r.nack(n)
 }
 
@@ -50,23 +50,23 @@ func (b *Batch) hasCapacity() bool { return len(b.Records) < b.maxRecords && b.b
 
 // isFromOtherSource reports whether r must stay out of a sink's batch, which has records of only one source.
 func (b *Batch) isFromOtherSource(r *wire.Record) bool {
-	return b.inlet.cfg.Serial && len(b.Records) > 0 && r.Source != b.Records[0].ID.Source
+	return b.inlet.cfg.Serial && len(b.Records) > 0 && r.Source != b.Records[0].ID.Source // Serial is set for a sink
 }
 
-// tryAddNext moves the peeked record of rb into the batch, and reports false if the record may not share it. A record
-// that has failed before runs alone. Records that are suspected of crashing nodes share a batch only with other
-// suspects from the same received batch.
+// tryAddNext moves the next record of rb into the batch, and reports false if the record may not share it. A
+// record that has failed before runs alone. Records that are suspected of crashing nodes share a batch only with
+// other suspects from the same received batch.
 func (b *Batch) tryAddNext(rb *receivedBatch) bool {
 	r := &rb.rec
-	if sequencePath(r.Trail).tombstoneKind() != 0 {
+	if sequencePath(r.Trail).tombstoneKind() != 0 { // the sequence path (Trail) marks the record as a tombstone
 		b.tombstones = append(b.tombstones, tombstoneRecord{*r, rb.take()})
 		return true
 	}
 	singleOnly := r.Attempt > 1 || b.inlet.cfg.singleAttempt()
-	if len(b.Records) > 0 && (singleOnly || b.singleOnly || r.Suspect != b.hasSuspects || b.hasSuspects && len(b.received) > 0 || b.isFromOtherSource(r)) {
+	if len(b.Records) > 0 && (singleOnly || b.runsAlone || r.Suspect != b.hasSuspects || b.hasSuspects && len(b.received) > 0 || b.isFromOtherSource(r)) {
 		return false
 	}
-	b.singleOnly, b.hasSuspects = singleOnly, r.Suspect
+	b.runsAlone, b.hasSuspects = singleOnly, r.Suspect
 	b.add(r, rb.take())
 	return true
 }

@@ -36,8 +36,8 @@ type keyedIntake struct {
 	ready          []uint8         // slots that have a runnable record, in FIFO order and without duplicates
 	readySince     time.Time       // when ready was last empty
 	backoff        sharedBackoff   // for records that were rejected with Retry
-	assembledBytes int             // size of the queued records that belong to no link
-	isolation      isolationRunner // used only by a merge or an ordered role
+	assembledBytes int             // size of the queued records from a merge or an ordered role, which belong to no link
+	isolation      isolationRunner // runs a record that may crash nodes alone; used only by a merge or an ordered role
 }
 
 // queuedRecord is a record that waits in the queue of its slot.
@@ -72,7 +72,7 @@ func (k *keyedIntake) fillBatch(b *Batch, now time.Time) {
 func (k *keyedIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 	r := &rb.rec
 	switch queue := &k.slots[r.Slot]; {
-	case !r.Keyed || sequencePath(r.Trail).tombstoneKind() != 0:
+	case !r.Keyed || sequencePath(r.Trail).tombstoneKind() != 0: // the sequence path (Trail) marks tombstones
 		return b.tryAddNext(rb)
 	case k.mustDelayLastAttempt(r, b.inlet): // it failed on this node before, on another link
 		k.enqueue(newQueuedRecord(rb.receiver, *r, rb.take()))
@@ -81,9 +81,12 @@ func (k *keyedIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 			return false
 		}
 		k.markBusy(r, b)
+	// The lane is busy with the batch that is being filled. Leave the record for the next one, which comes soon:
+	// without a fixed number of handler loops, batches are short.
 	case queue.lastBatch == b && k.cfg.HandlerLoops == 0:
 		return false // free again soon, because such handlers get short batches
 	default:
+		// Sometimes reports to the simulator that a rare branch was reached.
 		k.cfg.Hooks.Sometimes("a record waits for another one of its slot")
 		k.enqueue(newQueuedRecord(rb.receiver, *r, rb.take()))
 	}
@@ -112,19 +115,19 @@ func (k *keyedIntake) enqueue(qr queuedRecord) {
 	k.scheduleSlot(qr.rec.Slot) // the record's lane may be free already
 }
 
-// isFull reports whether so many assembled records are waiting for a handler that links must not be read.
-func (k *keyedIntake) isFull() bool { return k.assembledBytes >= maxSinkWriteBytes }
+// isAssembledQueueFull reports whether so many assembled records are waiting for a handler that links must not be read.
+func (k *keyedIntake) isAssembledQueueFull() bool { return k.assembledBytes >= maxSinkWriteBytes }
 
 // canReadLink reports whether the slot queues allow reading more from a link. If the memory budget is exceeded, they do
 // so only if none of the link's records is queued.
 func (k *keyedIntake) canReadLink(r *Receiver) bool {
-	return !k.isFull() && (r.slotQueueBytes == 0 || r.slotQueueBytes < maxSlotQueueBytesPerLink && !k.cfg.Budget.exceededOrNotify(r.capacityFreed))
+	return !k.isAssembledQueueFull() && (r.slotQueueBytes == 0 || r.slotQueueBytes < maxSlotQueueBytesPerLink && !k.cfg.Budget.exceededOrNotify(r.capacityFreed))
 }
 
 // markBusy records that b has taken r, and occupies the record's lanes. A sink occupies none, because it writes the
 // records of a batch in order and may therefore have many of one lane.
 func (k *keyedIntake) markBusy(r *wire.Record, b *Batch) {
-	if !k.cfg.Serial {
+	if !k.cfg.Serial { // Serial is set for a sink
 		queue := &k.slots[r.Slot]
 		queue.lastBatch, queue.busyLanes = b, queue.busyLanes|laneMask(r.Lane)
 	}
@@ -139,9 +142,9 @@ func (k *keyedIntake) accountQueued(qr *queuedRecord, sign int) {
 		wait.Notify(qr.receiver.capacityFreed)
 		return
 	}
-	wasFull := k.isFull()
+	wasFull := k.isAssembledQueueFull()
 	k.assembledBytes += sign * qr.size()
-	if wasFull && !k.isFull() {
+	if wasFull && !k.isAssembledQueueFull() {
 		for _, r := range k.links {
 			wait.Notify(r.capacityFreed)
 		}
@@ -150,7 +153,7 @@ func (k *keyedIntake) accountQueued(qr *queuedRecord, sign int) {
 
 // fillFromReady moves runnable records from the ready slots into b.
 func (k *keyedIntake) fillFromReady(b *Batch) {
-	for len(k.ready) > 0 && b.hasCapacity() && !b.singleOnly {
+	for len(k.ready) > 0 && b.hasCapacity() && !b.runsAlone {
 		slot := k.ready[0]
 		queue := &k.slots[slot]
 		i, _ := queue.nextRunnable()
@@ -161,13 +164,15 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 			k.scheduleSlot(slot)
 			continue
 		}
-		b.inlet.deadHistory.correctAttempt(&qr.rec) // it may have been queued after its own earlier delivery
+		// The record may have become a dead letter, in an earlier delivery, since this copy was queued.
+		b.inlet.deadHistory.raiseAttempt(&qr.rec)
+		// A record that is suspected of crashing nodes runs alone, until such runs have taken maxIsolationTime in total.
 		suspect := qr.rec.Suspect && k.isolation.totalTime < maxIsolationTime
 		singleOnly := qr.rec.Attempt > 1 || suspect || k.cfg.singleAttempt() || qr.group != nil && qr.group.rejectErr != nil
 		if len(b.Records) > 0 && (singleOnly || b.isFromOtherSource(&qr.rec)) {
 			return
 		}
-		b.singleOnly, b.hasSuspects = singleOnly, suspect
+		b.runsAlone, b.hasSuspects = singleOnly, suspect
 		if b.addQueued(&qr); sequencePath(qr.rec.Trail).tombstoneKind() == 0 {
 			k.markBusy(&qr.rec, b)
 		}
@@ -176,7 +181,7 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 		if k.cfg.Serial && len(queue.records) > 0 && queue.records[0].notBefore.IsZero() {
 			continue
 		}
-		k.ready, queue.ready = slices.Delete(k.ready, 0, 1), false
+		k.ready, queue.isReady = slices.Delete(k.ready, 0, 1), false
 		k.scheduleSlot(slot)
 	}
 }
@@ -185,7 +190,7 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 // record that is in backoff.
 func (k *keyedIntake) scheduleSlot(slot uint8) {
 	queue := &k.slots[slot]
-	if queue.ready {
+	if queue.isReady {
 		return
 	}
 	i, due := queue.nextRunnable()
@@ -199,20 +204,20 @@ func (k *keyedIntake) scheduleSlot(slot uint8) {
 	if len(k.ready) == 0 {
 		k.readySince = time.Now()
 	}
-	k.ready, queue.ready = append(k.ready, slot), true
+	k.ready, queue.isReady = append(k.ready, slot), true
 	k.wake()
 }
 
 // unscheduleSlot removes a slot from the ready list, because its queue has changed.
 func (k *keyedIntake) unscheduleSlot(slot uint8) {
-	if queue := &k.slots[slot]; queue.ready {
-		queue.ready = false
+	if queue := &k.slots[slot]; queue.isReady {
+		queue.isReady = false
 		k.ready = slices.DeleteFunc(k.ready, func(other uint8) bool { return other == slot })
 	}
 }
 
-// releaseLanes frees the lanes of a settled batch. Records that must be retried go to the front of their queues, unless
-// their link has closed, in which case the sender resends them.
+// releaseLanes frees the lanes of a finished batch. Records that must be retried go to the front of their
+// queues, unless their link has closed, in which case the sender resends them.
 func (k *keyedIntake) releaseLanes(b *Batch) {
 	if !b.hasKeyed {
 		return
@@ -241,26 +246,27 @@ func (k *keyedIntake) prepareRetry(b *Batch, i int, n wire.Nack) queuedRecord {
 	e, rec := b.emitters[i], &b.Records[i]
 	k.cfg.Hooks.Sometimes("a record of a keyed edge is tried again here")
 	t := b.trackers[i]
-	r, _ := t.origin()
+	r, _ := t.inboundLink()
 	qr := newQueuedRecord(r, wire.Record{
 		Source: rec.ID.Source, Gen: rec.ID.Gen, Claim: b.claims[i], Seq: rec.ID.Seq, Path: rec.ID.Path,
 		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, Trail: e.seqPath, Key: rec.Key, Body: rec.Body, Header: rec.Header,
 		Lineage: b.lineage(i),
 	}, t)
+	// If the failed attempt has sent outputs, those of the retry count as repeats downstream.
 	qr.rec.Lineage.OutputsRedelivered = qr.rec.Lineage.OutputsRedelivered || n.OutputsSent
 	now := time.Now()
 	switch {
-	case n.Code == wire.CodeStop:
+	case n.Code == wire.CodeStop: // an error local to this node; the sender decides whether the run stops
 		qr.notBefore = now.Add(nackDelay(n))
-	case n.Code == wire.CodeRetry && b.inlet.healthStatus() == health.Ejected:
+	case n.Code == wire.CodeRetry && b.inlet.healthStatus() == health.Ejected: // a retry that uses no attempt, on a node that is known to be unhealthy
 		qr.notBefore = now.Add(ejectedRetryDelay)
 	case n.Code == wire.CodeRetry:
 		b.inlet.mu.Lock()
 		qr.notBefore = now.Add(max(nackDelay(n), k.backoff.nextDelay(now)))
 		b.inlet.mu.Unlock()
-	default:
+	default: // a failed attempt
 		qr.rec.Attempt++
-		if n.After > 0 {
+		if n.After > 0 { // the nack asks for a delay
 			qr.notBefore = now.Add(nackDelay(n))
 		}
 	}

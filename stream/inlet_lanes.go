@@ -28,7 +28,7 @@ type slotQueue struct {
 	queuedLanes laneSet   // lanes of the queued records; may have stale bits, which nextRunnable clears
 	busyLanes   laneSet   // lanes of the records that are in handlers; always empty in a sink
 	lastBatch   *Batch    // the batch that last took a record; nil if a handler has returned since
-	ready       bool      // the slot is in keyedIntake.ready, so nextRunnable will find a record
+	isReady     bool      // the slot is in keyedIntake.ready, so nextRunnable will find a record
 	timerAt     time.Time // when the most recently started timer will check the slot
 }
 

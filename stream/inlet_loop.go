@@ -42,10 +42,12 @@ func (in *Inlet) dispatchOnce(ctx context.Context) {
 	timer.Stop()
 }
 
-// isIntakeBlocked reports whether anything currently keeps the inlet from taking records, such as a pause, a halt or
-// the rate limit.
+// isIntakeBlocked reports whether anything keeps the inlet from taking records. In order, the causes are: a
+// limit on calls, a pause, a halt, the rate limit, too little memory for large outputs, a record that is being
+// tested alone for crashing nodes, a handler that has enough records, and a sink that waits for a larger batch.
 func (in *Inlet) isIntakeBlocked() bool {
-	return in.callAllowance() <= 0 || in.paused || in.haltHoldsQueue() || in.rate.throttled || in.mustLimitExpansion() || in.keyed.isolation.batch != nil || in.stealer.isSaturated() ||
+	return in.remainingCallQuota() <= 0 || in.paused || in.haltHoldsQueue() || in.rate.throttled || in.mustPauseForLargeOutputs() ||
+		in.keyed.isolation.batch != nil || in.stealer.isSaturated() ||
 		in.linger.active
 }
 
@@ -69,7 +71,7 @@ func (in *Inlet) needsAnotherLoop() bool {
 	return in.pool.justifiesLoop(queued)
 }
 
-// handlerLoop repeatedly takes a batch, passes it to the handler, and settles it.
+// handlerLoop repeatedly takes a batch, passes it to the handler, and acks or retries its records.
 func (in *Inlet) handlerLoop(ctx context.Context) {
 	stuck := false
 	defer func() {
@@ -82,20 +84,22 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 		in.forwardTombstones(ctx, b)
 		if b.Len() == 0 {
 			b.releaseBuffers()
-			continue // only tombstones, corrupt records or fenced records arrived
+			continue // only tombstones, corrupt records or records with an outdated claim arrived
 		}
 		for i := range b.Records {
 			r := &b.Records[i]
 			r.ID.Sum = xxh3.Hash(r.Body)
 		}
 		if err := b.rejectionReason(); err != nil { // such a batch has exactly one record
-			in.finishBatch(ctx, b, Poison(err), 0)
+			in.finishBatch(ctx, b, Poison(err), 0) // Poison makes it a dead letter; the call took no time
 			continue
 		}
 		if b.call.halted {
 			in.finishBatch(ctx, b, errHalted, 0)
 			continue
 		}
+		// Records that may crash this node wait until their sender knows that they were taken, so that it can attribute
+		// a crash.
 		if b.hasSuspects && !in.waitForTakenAck(b) {
 			continue
 		}
@@ -105,23 +109,25 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			in.finishAbandonedCall(b)
 			return
 		}
-		if err == errHelperFinishedFirst {
+		if err == errHelperFinishedFirst { // work stealing: another node has delivered the result
 			in.finishSuperseded(b)
 			continue
 		}
 		took := time.Since(b.startedAt)
-		b.failureHeld = in.holdLastFailure(ctx, b, err)
+		// A failed last attempt waits here for evidence that this node is at fault. Another loop replaces this one
+		// meanwhile.
+		b.heldFinalFailure = in.holdFinalFailure(ctx, b, err)
 		switch {
 		case err == nil:
 			err = b.flushOutputs(ctx) // not part of took, because it may wait for credit
-		case b.Len() == 1 && isPartialFailure(err):
+		case b.Len() == 1 && isPartialFailure(err): // only some lines failed, so the others' outputs are sent
 			b.mu.Lock()
-			b.weights[0].withhold()
+			b.weights[0].preventCompletion() // keep the lineage from showing a complete result
 			b.mu.Unlock()
 			err = cmp.Or(b.flushOutputs(ctx), err)
 		}
 		in.finishBatch(ctx, b, err, took)
-		if b.failureHeld {
+		if b.heldFinalFailure {
 			in.removeIdleLoop()
 			return
 		}
@@ -135,7 +141,7 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 	defer in.mu.Unlock()
 	for !in.closed {
 		_, hasQueued := in.queuedSince()
-		if !in.isIntakeBlocked() && hasQueued && (in.pool.busyRecords < in.cfg.Capacity || in.cfg.Serial) {
+		if !in.isIntakeBlocked() && hasQueued && (in.pool.busyRecords < in.cfg.Capacity || in.cfg.Serial) { // Serial is set for a sink
 			break
 		}
 		if !in.isIntakeBlocked() && !hasQueued && in.pool.busyRecords == 0 {
@@ -151,7 +157,7 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 	}
 	b.reset()
 	now := time.Now()
-	b.maxRecords, b.maxBytes = in.pool.batchLimits(min(in.rate.maxBatch(), in.stealer.maxBatch(), max(in.callAllowance(), 1)))
+	b.maxRecords, b.maxBytes = in.pool.batchLimits(min(in.rate.maxBatch(), in.stealer.maxBatchSize(), max(in.remainingCallQuota(), 1)))
 	in.intake.fillBatch(b, now)
 	b.intake = in.intake
 	if len(b.Records) > 0 {
@@ -164,7 +170,7 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 			in.rate.consume(b, now)
 		}
 		in.stealer.onBatchTaken(b, now)
-		in.startLinger(b, now)
+		in.startLinger(b, now) // a busy sink delays its next batch, so that it can grow
 	}
 	switch {
 	case !in.needsAnotherLoop():
@@ -196,10 +202,10 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 			rb.remaining = 0
 			break
 		}
-		in.failures.correctAttempt(&rb.rec)
-		in.deadHistory.correctAttempt(&rb.rec)
-		if rb.rec.Claim != 0 && !in.claims.isCurrent(rb) {
-			in.claims.rejectRecord(rb)
+		in.failures.raiseAttempt(&rb.rec)
+		in.deadHistory.raiseAttempt(&rb.rec)
+		if rb.rec.Claim != 0 && !in.claimFence.isCurrent(rb) {
+			in.claimFence.rejectRecord(rb)
 		} else if more = in.intake.admitRecord(rb, b); !more {
 			break
 		}
@@ -211,10 +217,10 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 			in.credit.total = max(in.credit.total, 1) - 1
 		}
 		if in.assembly != nil {
-			r.reportHandled(r.taken, r.taken+taken) // frees the sender's window for the records that these are waiting for
+			r.reportHandled(r.takenBelow, r.takenBelow+taken) // frees the sender's window for the records that these are waiting for
 		}
-		r.limit = in.credit.consume(r.taken, r.limit, taken)
-		r.taken += taken
+		r.creditLimit = in.credit.consume(r.takenBelow, r.creditLimit, taken)
+		r.takenBelow += taken
 		r.traceEvent(EventTaken)
 		r.sendCredit()
 		b.received = append(b.received, rb)
@@ -222,11 +228,11 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 		in.credit.shrinkIfQueued(now.Sub(rb.receivedAt), in.pool.lastBatchTime, now)
 	}
 	if rb.remaining == 0 {
-		r.creditSpent = r.creditSpent || taken > 0 && rb.decoder.Spent
+		r.creditSpent = r.creditSpent || taken > 0 && rb.decoder.Spent // Spent: the batch used up the sender's credit
 		in.queue = append(in.queue[:0], in.queue[1:]...)
 		r.bufferedBytes -= cap(rb.buffer.data)
-		rb.buffer.held.dropPages()
-		rb.release(in.cfg.Budget) // the buffer may be reused from here on
+		rb.buffer.held.dropPages() // if the buffer is spilled to disk, free its resident pages
+		rb.release(in.cfg.Budget)  // the buffer may be reused from here on
 		wait.Notify(r.capacityFreed)
 	}
 	return more
@@ -245,8 +251,10 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 	if handled == b.Len() {
 		in.recordCallCost(b, lines, callTime)
 	}
-	called := max(handled-b.call.replayed, 0)   // counting journal hits would make later batches too large
-	in.pool.recordServiceTime(called, callTime) // without lookups, which would keep batches too small for a cheap role to look cheap
+	// Count only the records that reached the handler, and only the time without journal lookups. Journal hits would
+	// make later batches too large, and lookups would keep them too small for a cheap role to be measured as cheap.
+	called := max(handled-b.call.replayed, 0)
+	in.pool.recordServiceTime(called, callTime)
 	in.pool.recordOutputSize(handled, deferredBytes)
 	in.stealer.onBatchFinished(b, called, took)
 	if handled > 0 {
@@ -272,7 +280,7 @@ func (in *Inlet) releaseBatch(b *Batch) {
 		in.dispatchCond.Signal()
 	}
 	in.pool.updateMeter(time.Now())
-	in.stealer.reportIdle(true)
+	in.stealer.reportIdle(true) // true: a handler has returned
 	in.workCond.Signal()
 }
 
@@ -290,14 +298,15 @@ func (in *Inlet) forwardTombstones(ctx context.Context, b *Batch) {
 		tomb := &b.tombstones[i]
 		if o := b.outlet; o.feedsAssembler() {
 			item := outputItem{rec: tomb.rec, ackParent: ackParent{tracker: tomb.tracker}}
-			item.rec.Path = childIDPath(tomb.rec.Path, o.roleHash, 0, true)
+			item.rec.Path = childIDPath(tomb.rec.Path, o.roleHash, 0, true) // derive the ID, as the input's only output
 			item.rec.Keyed, item.rec.Slot, item.rec.Lane, item.rec.Attempt = false, 0, 0, 1
+			// The tombstone keeps its kind and its sequence path (Trail).
 			item.pos = outputPosition{parentPath: tomb.rec.Trail, noOutput: true, tombstoneKind: sequencePath(tomb.rec.Trail).tombstoneKind(), last: true}
 			if err := o.emit(ctx, []outputItem{item}); err != nil {
 				return // the role is stopping, and the senders still have the tombstones
 			}
 		}
-		r, seq := tomb.tracker.origin()
+		r, seq := tomb.tracker.inboundLink()
 		if !acks.release(tomb.tracker) {
 			r.reportHandled(seq, seq+1)
 		}

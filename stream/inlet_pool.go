@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// bulkHandler is implemented by a Handler that can work on all records of a batch concurrently, so that a large batch
-// takes no longer than a single record. TakesGroups reports whether it does. Such a handler gets bulk batches once its
-// records have proved to be fast.
+// bulkHandler is implemented by a Handler that can work on all records of a batch concurrently, so that a large
+// batch takes no longer than a single record. Such a handler gets large ("bulk") batches once its records have
+// proved to be fast. Its method TakesGroups reports whether the handler accepts bulk batches.
 type bulkHandler interface{ TakesGroups() bool }
 
 const (
@@ -30,10 +30,12 @@ type handlerPool struct {
 	cfg   *InletConfig
 	meter *utilizationMeter
 
-	loops                int           // excluding stuck and holding loops
-	idle                 int           // loops that have no records
-	stuck                int           // loops whose handler has missed its deadline
-	holding              int           // loops in Inlet.holdLastFailure; their records are not in busyRecords
+	loops int // excluding those counted in stuck and heldFailures
+	idle  int // loops that have no records
+	stuck int // loops whose handler has missed its deadline
+	// heldFailures counts the loops that wait to learn whether this node is at fault for a record's failed last
+	// attempt. Their records are not in busyRecords.
+	heldFailures         int
 	busyRecords          int           // records that are in handlers
 	handled              uint64        // total records handled
 	bytes                uint64        // total bytes passed to handlers
@@ -42,13 +44,13 @@ type handlerPool struct {
 	outputBytesPerRecord int64 // smoothed; measured only upstream of a merge or an ordered role
 
 	bulk               bool          // the handler is a bulkHandler
-	fastStreak         int           // consecutive records that took less than maxBulkLatency
+	consecutiveFast    int           // consecutive records that took less than maxBulkLatency
 	completionInterval time.Duration // smoothed time between the completion of two records
 }
 
 // maxLoops returns the maximum number of handler loops. As many stuck loops may exist in addition.
 func (p *handlerPool) maxLoops() int {
-	if p.cfg.Serial {
+	if p.cfg.Serial { // a sink gets one batch at a time
 		return 1
 	}
 	return cmp.Or(p.cfg.HandlerLoops, p.cfg.Capacity)
@@ -83,7 +85,7 @@ func (p *handlerPool) batchLimits(maxRecords int) (records, bytes int) {
 		return records, bytes
 	}
 	n, target := maxBatchRecords, targetBatchTime
-	if p.cfg.HandlerLoops > 0 {
+	if p.cfg.HandlerLoops > 0 { // a fixed number of loops gets longer batches
 		target = targetFixedLoopBatchTime
 	}
 	if p.serviceTime > 0 {
@@ -91,7 +93,7 @@ func (p *handlerPool) batchLimits(maxRecords int) (records, bytes int) {
 	} else if p.lastBatchTime == 0 {
 		n = 1 // no measurement yet
 	}
-	if p.bulk && p.fastStreak >= minFastRecordsForBulk {
+	if p.bulk && p.consecutiveFast >= minFastRecordsForBulk {
 		n = max(n, min(int(bulkBatchTarget/max(p.completionInterval, 1)), p.cfg.Capacity/4)) // the other three quarters keep the handler busy
 	}
 	return min(max(n, 1), records, maxBatchRecords, p.cfg.Capacity-p.busyRecords, maxRecords), bytes
@@ -107,8 +109,8 @@ func (p *handlerPool) recordServiceTime(handled int, took time.Duration) {
 	p.lastBatchTime = took
 	if p.bulk {
 		p.completionInterval += (took/time.Duration(max(p.busyRecords, handled)) - p.completionInterval) / 16
-		if p.fastStreak = min(p.fastStreak+handled, minFastRecordsForBulk); took >= maxBulkLatency {
-			p.fastStreak = 0
+		if p.consecutiveFast = min(p.consecutiveFast+handled, minFastRecordsForBulk); took >= maxBulkLatency {
+			p.consecutiveFast = 0
 		}
 	}
 	perRecord := took / time.Duration(handled)
@@ -118,7 +120,8 @@ func (p *handlerPool) recordServiceTime(handled int, took time.Duration) {
 	}
 }
 
-// recordOutputSize updates the estimate of the memory that the deferred outputs of one record need.
+// recordOutputSize updates the estimate of the memory that the outputs of one record need. Upstream of a merge
+// or an ordered role, they are all held until the handler returns.
 func (p *handlerPool) recordOutputSize(handled int, bytes int64) {
 	if handled > 0 {
 		perRecord := bytes / int64(handled)

@@ -9,15 +9,15 @@ import (
 // A role can have a rate limit, in records or lines per second. Its inlet takes no records while the tokens are used
 // up. Records that wait for the limit stay with their sender, just as if the handlers were busy.
 
-// maxTokenSavings limits the tokens that an idle role accumulates, expressed as the time in which they are earned. It
+// maxBurstDuration limits the tokens that an idle role accumulates, expressed as the time in which they are earned. It
 // is enough to make up for a late timer, and too little for a burst.
-const maxTokenSavings = 10 * time.Millisecond
+const maxBurstDuration = 10 * time.Millisecond
 
 // Rate limits how fast an inlet takes records. The zero value means no limit.
 type Rate struct {
 	PerSecond float64
 	Lines     bool // count lines instead of records
-	Paced     bool // taking a record is free, because the handler calls Pace for all its work
+	Paced     bool // the handler throttles itself by calling Pace for all its work, so taking a record costs no token
 }
 
 // rateLimiter is a token bucket. Its balance can become negative, because a block of lines is taken as a unit. The
@@ -47,7 +47,7 @@ func (l *rateLimiter) refill(now time.Time) {
 		l.tokens = 1
 	} else {
 		l.throttledTime += min(now.Sub(l.refilledAt), l.timeUntilToken())
-		l.tokens = min(l.tokens+now.Sub(l.refilledAt).Seconds()*l.PerSecond, max(1, maxTokenSavings.Seconds()*l.PerSecond))
+		l.tokens = min(l.tokens+now.Sub(l.refilledAt).Seconds()*l.PerSecond, max(1, maxBurstDuration.Seconds()*l.PerSecond))
 	}
 	l.refilledAt = now
 }
@@ -77,6 +77,7 @@ func (in *Inlet) SetRate(r Rate) {
 	in.rate.refill(time.Now())
 	in.rate.Rate = r
 	if r.PerSecond > 0 { // lower the credit, so that few records queue here
+		// Base the minimum credit on the records of one second, if those are fewer than the capacity.
 		in.credit.minTotal = newCreditPool(min(in.cfg.Capacity, int(math.Ceil(min(r.PerSecond, maxLANCredit))))).minTotal
 		in.credit.total = in.credit.minTotal
 	}
@@ -102,9 +103,10 @@ func (l *rateLimiter) consume(b *Batch, now time.Time) {
 // inletContextKey is the context key under which a handler's context carries its Inlet.
 type inletContextKey struct{}
 
-// Pace blocks until the role's rate limit allows extra work that a handler does beyond its records as they arrived,
-// such as a repeated request, or a request for a section of a block with the given number of lines. ctx must be the
-// handler's context. Without a rate limit, Pace does not block. Like Sleep, it returns an error if the role has halted.
+// Pace waits for rate limit tokens. A handler calls it before extra work beyond its records as they arrived,
+// such as a repeated request, or a request for a section of a block with the given number of lines. ctx must be
+// the handler's context. Without a rate limit, Pace does not block. Like Sleep, it returns an error if the role
+// has halted.
 func Pace(ctx context.Context, lines int) error {
 	in, ok := ctx.Value(inletContextKey{}).(*Inlet)
 	if !ok {

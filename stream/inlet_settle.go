@@ -21,16 +21,16 @@ const maxExcerptBytes = 60
 // repeatedLogInterval is the minimum time between two log messages about the same ongoing problem.
 const repeatedLogInterval = time.Minute
 
-// errPoisonRecord is the dead letter reason for a record that the quarantine has found to crash nodes (quarantine.go).
+// errPoisonRecord is the dead letter reason for a record that crashes each node that handles it (quarantine.go).
 var errPoisonRecord = errors.New("every node that worked on it alone died")
 
 // rejectionReason returns an error if the batch's only record must become a dead letter without going to the handler.
 // Otherwise it returns nil.
 func (b *Batch) rejectionReason() error {
 	switch {
-	case b.Records[0].Attempt > b.inlet.cfg.Attempts:
+	case b.Records[0].Attempt > b.inlet.cfg.Attempts: // a known dead letter, or a record that crashes nodes
 		return cmp.Or(b.inlet.priorDeadLetterReason(b.Records[0].ID), errPoisonRecord)
-	case b.emitters[0].group != nil:
+	case b.emitters[0].group != nil: // a merged record, which the merge may have rejected
 		return b.emitters[0].group.rejectErr
 	case b.Records[0].Attempt > 1:
 		return b.inlet.priorDeadLetterReason(b.Records[0].ID)
@@ -41,17 +41,17 @@ func (b *Batch) rejectionReason() error {
 // settleBatch releases the records that were handled, each of which is acked once its outputs are. It passes the others
 // to handleFailedRecord. It returns the number of handled records, and the last Retry error, if any.
 func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryErr error) {
-	if ctx.Err() == nil && !b.failureHeld {
+	if ctx.Err() == nil && !b.heldFinalFailure { // a delayed last failure has already been counted
 		in.health.recordCall(b)
 	}
 	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
 	for i, t := range b.trackers {
 		reason := b.emitters[i].nackErr
-		r, seq := t.origin()
+		r, seq := t.inboundLink()
 		if reason == nil {
 			handled++
 		}
-		if reason == nil && b.emitters[i].unrouted != nil {
+		if reason == nil && b.emitters[i].unrouted != nil { // outputs for ports without an edge become dead letters
 			in.deadLetters.writeUnrouted(ctx, b, i)
 		}
 		nacked := reason != nil && !in.handleFailedRecord(ctx, b, i, reason)
@@ -60,7 +60,7 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 				retryErr = reason
 			}
 		}
-		if n := len(b.retries); n > 0 && b.retries[n-1].tracker == t {
+		if n := len(b.retries); n > 0 && b.retries[n-1].tracker == t { // the record is retried on this node, and keeps its tracker
 			continue
 		}
 		t.nacked = nacked
@@ -109,33 +109,36 @@ func (s *retryStatus) currentReason() string {
 // its outputs are acked.
 func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err error) (deadLettered bool) {
 	rec, t := &b.Records[i], b.trackers[i]
-	_, seq := t.origin()
+	_, seq := t.inboundLink()
+	// By default, the nack counts as a failed attempt (CodeAttempt). CodeRetry uses no attempt, and CodeStop stops
+	// the run. After is the retry delay in milliseconds.
 	n := wire.Nack{Seq: seq, Code: wire.CodeAttempt, Exit: uint64(ExitCode(err)), Reason: err.Error()}
-	var config *ConfigError
+	var configErr *ConfigError
 	var retry *retryError
-	var poison *poisonError
+	var poison *poisonError // the data is bad, so a retry cannot help
 	switch {
 	case ctx.Err() != nil: // the record is redelivered when its link closes
 		return false
-	case errors.As(err, &config) && health.IsLocal(err) && !health.IsWorkStarted(err):
+	// The configuration error may affect only this node, and the record has not run yet, so another node can try.
+	case errors.As(err, &configErr) && health.IsLocal(err) && !health.IsWorkStarted(err):
 		in.reportLocalError(b, i, n)
 		return false
-	case config != nil && !(health.IsWorkStarted(err) && in.peersMayWork()):
+	case configErr != nil && !(health.IsWorkStarted(err) && in.hasPossiblyHealthyPeer()):
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s: %v", in.cfg.Role, err)
-	case in.healthStatus() == health.Ejected && in.cfg.Attempts > 1 && !IsPoison(err):
+	case in.healthStatus() == health.Ejected && in.cfg.Attempts > 1 && !IsPoison(err): // the node is known to be unhealthy, so do not blame the record
 		n.Code = wire.CodeRetry
 	case errors.As(err, &retry) && !(retry.usesAttempt && rec.Attempt < in.cfg.Attempts):
 		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
 	case (retry != nil || !errors.As(err, &poison)) && rec.Attempt < in.cfg.Attempts:
 		n.After = uint64(in.cfg.Backoff.Pause(rec.Attempt) / time.Millisecond)
 	case in.deadLetters.hasDestination():
-		dead := rec.joinParts()
-		if poison != nil && poison.lines != nil {
-			dead = poison.lines.extractFrom(dead)
+		deadRecord := rec.joinParts()
+		if poison != nil && poison.lines != nil { // only some lines of the block are bad
+			deadRecord = poison.lines.extractFrom(deadRecord)
 		} else if e := b.emitters[i]; e.keyed && e.group == nil {
-			in.recordDeadLetter(rec, err)
+			in.addToDeadLetterHistory(rec, err)
 		}
-		in.deadLetters.writeAsync(ctx, b, i, dead, err)
+		in.deadLetters.writeAsync(ctx, b, i, deadRecord, err)
 		return true
 	case poison != nil:
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s cannot handle %s: %v", in.cfg.Role, describeRecord(rec), err)
@@ -152,15 +155,16 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 	if n.Code == wire.CodeStop {
 		t.stopRun(n)
 	} else {
-		rec.Calls.Discard()
+		rec.Calls.Discard() // the attempt's calls are wasted, and count as repeated
 		n.OutputsSent = b.hasSentOutputs(i)
 		b.intake.retryRecord(b, i, n)
 	}
 	return false
 }
 
-// peersMayWork reports whether the role has other nodes that are not known to fail in the same way.
-func (in *Inlet) peersMayWork() bool {
+// hasPossiblyHealthyPeer reports whether the role has other nodes that are not known to fail in the same way.
+// The status Unrated means that there is none to move the work to.
+func (in *Inlet) hasPossiblyHealthyPeer() bool {
 	s := in.healthStatus()
 	return s != health.Unrated && s != health.FailingLikePeers
 }
@@ -170,8 +174,8 @@ func (in *Inlet) peersMayWork() bool {
 func (in *Inlet) reportLocalError(b *Batch, i int, n wire.Nack) {
 	n.Reason = fmt.Sprintf("role %s: %s", in.cfg.Role, n.Reason)
 	n.After = uint64(localErrorRetryDelay.Milliseconds())
-	b.Records[i].Calls.Discard()
-	b.trackers[i].stopRun(n)
+	b.Records[i].Calls.Discard() // the attempt's calls are wasted, and count as repeated
+	b.trackers[i].stopRun(n)     // with After set, the sender tries other nodes first
 	if b.emitters[i].keyed || in.assembly != nil {
 		n.Code = wire.CodeStop
 		b.intake.retryRecord(b, i, n)

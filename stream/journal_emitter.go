@@ -34,7 +34,7 @@ type journalingEmitter struct {
 // outputs to it.
 func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 	in, c := b.inlet, &b.call
-	view := &Batch{inlet: in, outlet: b.outlet, viewOf: b}
+	view := &Batch{inlet: in, outlet: b.outlet, fullBatch: b}
 	for i, e := range b.emitters[:b.Len()] {
 		if !c.entries[i].replayed {
 			view.Records = append(view.Records, b.Records[i])
@@ -53,8 +53,9 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 	for _, j := range view.journaling {
 		j.mu.Lock()
 		if !j.discarded {
-			c.journal.Add(c.entries[j.index].key, responsecache.Piece{Outputs: encodeOutputs(j.outputs)})
-			j.calls.Take(responsecache.AllCalls) // no longer pending: a retry replays the journal
+			c.journal.Add(c.entries[j.index].key, responsecache.Piece{Outputs: encodeOutputs(j.outputs)}) // a Piece without a line range covers the entire record
+			// The results are stored, so a retry will not repeat these calls. Remove them from the count of calls at risk.
+			j.calls.Take(responsecache.AllCalls)
 		}
 		j.mu.Unlock()
 	}
@@ -65,11 +66,11 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 func (in *Inlet) addJournaledBatches(n int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.cost.journaledBatches += n
+	in.callCost.journaledBatches += n
 }
 
-// discard keeps the record's outputs out of the journal. It returns the record's index in the underlying batch.
-func (j *journalingEmitter) discard() int {
+// discardOutputs keeps the record's outputs out of the journal. It returns the record's index in the underlying batch.
+func (j *journalingEmitter) discardOutputs() int {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.discarded = true
@@ -77,9 +78,9 @@ func (j *journalingEmitter) discard() int {
 	return j.index
 }
 
-// emitAndRecord calls emit to send outs, and retains a copy of them. If a halt interrupts emit, it nacks the record but
+// emitAndRetain calls emit to send outs, and retains a copy of them. If a halt interrupts emit, it nacks the record but
 // returns nil, so that the handler finishes its call and the outputs still reach the journal.
-func (j *journalingEmitter) emitAndRecord(ctx context.Context, annotation sequencePath, outs []Out, emit func(context.Context) error) error {
+func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation sequencePath, outs []Out, emit func(context.Context) error) error {
 	j.mu.Lock()
 	halted := j.halted
 	j.mu.Unlock()
@@ -87,6 +88,7 @@ func (j *journalingEmitter) emitAndRecord(ctx context.Context, annotation sequen
 	if !halted {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
+		// If the role halts, give emit haltedEmitTimeout more before cancelling it.
 		defer context.AfterFunc(j.batch.inlet.haltContext(), func() { time.AfterFunc(haltedEmitTimeout, func() { cancel(errHalted) }) })()
 		err = emit(ctx)
 		halted = err != nil && errors.Is(context.Cause(ctx), errHalted)
@@ -112,21 +114,24 @@ func (j *journalingEmitter) emitAndRecord(ctx context.Context, annotation sequen
 }
 
 func (j *journalingEmitter) Emit(ctx context.Context, o Out) error {
-	return j.emitAndRecord(ctx, nil, []Out{o}, func(ctx context.Context) error { return j.recordEmitter.Emit(ctx, o) })
+	return j.emitAndRetain(ctx, nil, []Out{o}, func(ctx context.Context) error { return j.recordEmitter.Emit(ctx, o) })
 }
 
 func (j *journalingEmitter) EmitBatch(ctx context.Context, outs []Out) error {
-	return j.emitAndRecord(ctx, nil, outs, func(ctx context.Context) error { return j.recordEmitter.EmitBatch(ctx, outs) })
+	return j.emitAndRetain(ctx, nil, outs, func(ctx context.Context) error { return j.recordEmitter.EmitBatch(ctx, outs) })
 }
 
 func (j *journalingEmitter) Offer(o Out) error {
-	return j.emitAndRecord(j.batch.inlet.stealer.ctx, nil, []Out{o}, func(context.Context) error { return j.recordEmitter.Offer(o) })
+	// Offer never blocks and has no context, so use that of Inlet.Run.
+	return j.emitAndRetain(j.batch.inlet.stealer.ctx, nil, []Out{o}, func(context.Context) error { return j.recordEmitter.Offer(o) })
 }
 
+// EmitNoted emits o with an annotation (note) for a downstream merge. The journal keeps the annotation only if
+// it is sent: if a merge waits, and it fits the space that NoteRoom reports.
 func (j *journalingEmitter) EmitNoted(ctx context.Context, o Out, note []byte) error {
 	var annotation sequencePath
 	if capacity, awaited := j.NoteRoom(); awaited && len(note) <= capacity {
 		annotation = annotation.appendAnnotation(note)
 	}
-	return j.emitAndRecord(ctx, annotation, []Out{o}, func(ctx context.Context) error { return j.recordEmitter.EmitNoted(ctx, o, note) })
+	return j.emitAndRetain(ctx, annotation, []Out{o}, func(ctx context.Context) error { return j.recordEmitter.EmitNoted(ctx, o, note) })
 }

@@ -38,8 +38,8 @@ type callState struct {
 
 // journalEntry is the result of looking up one record in the journal.
 type journalEntry struct {
-	key      responsecache.Record
-	chunks   []responsecache.Piece // a chunk with Lines == 0 covers the entire record
+	key      responsecache.Record  // the record's ID and a hash of its content
+	chunks   []responsecache.Piece // outputs for line ranges; one with Lines == 0 covers the entire record
 	replayed bool
 }
 
@@ -69,7 +69,9 @@ func (in *Inlet) replayFromJournal(ctx context.Context, b *Batch) bool {
 	c.entries = make([]journalEntry, b.Len())
 	for i, e := range b.emitters[:b.Len()] {
 		entry := &c.entries[i]
-		annotationBytes, _ := e.NoteRoom() // after an edit downstream, a merge may need annotations that the entry lacks
+		// The key includes the space for annotations, which are bytes that a handler attaches to outputs for a
+		// downstream merge. After an edit of the graph, a new merge may need annotations that an older entry lacks.
+		annotationBytes, _ := e.NoteRoom()
 		entry.key = journalKey(&b.Records[i], uint64(annotationBytes))
 		entry.chunks = c.journal.Find(ctx, entry.key)
 		complete := slices.IndexFunc(entry.chunks, func(p responsecache.Piece) bool { return p.Lines == 0 })
@@ -92,7 +94,7 @@ func (in *Inlet) replayFromJournal(ctx context.Context, b *Batch) bool {
 		c.replayedLines += lines
 		in.mu.Lock()
 		in.recordJournalHit(lines)
-		in.cost.replayedRecords++
+		in.callCost.replayedRecords++
 		in.refundTokens(lines)
 		in.mu.Unlock()
 	}
@@ -123,9 +125,10 @@ func (b *Batch) journaledChunks() (chunks []journalChunk) {
 	return chunks
 }
 
-// journalChunkOutputs stores the outputs for a range of lines of the batch's only record, and reports whether it did.
+// addChunkToJournal stores the outputs for a range of lines of the batch's only record, and reports whether it did.
 // It stores nothing if the call has no journal, or if the outputs include a dead letter. It does not block.
-func (b *Batch) journalChunkOutputs(first, lines int, outputs []wire.Record) (added bool) {
+func (b *Batch) addChunkToJournal(first, lines int, outputs []wire.Record) (added bool) {
+	// A stored output has its port name at the start of Body, and the length of that name in Path.
 	isDeadLetter := func(o wire.Record) bool { return string(o.Body[:o.Path]) == PortDead }
 	if c := &b.call; c.journal != nil && !slices.ContainsFunc(outputs, isDeadLetter) {
 		c.journal.Add(c.entries[0].key, responsecache.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})

@@ -22,16 +22,16 @@ type partCodec struct {
 
 // codecPool pools the codecs of a node. The large zstd encoders and decoders are taken from their pools for only one
 // part at a time, so that a blocked link holds none.
-type codecPool struct{ pool, encoders, decoders sync.Pool }
+type codecPool struct{ partCodecs, encoders, decoders sync.Pool }
 
 func (p *codecPool) get() *partCodec {
-	if c, _ := p.pool.Get().(*partCodec); c != nil {
+	if c, _ := p.partCodecs.Get().(*partCodec); c != nil {
 		return c
 	}
 	return &partCodec{buf: make([]byte, wire.PartFrameMax), pool: p}
 }
 
-func (p *codecPool) put(c *partCodec) { p.pool.Put(c) }
+func (p *codecPool) put(c *partCodec) { p.partCodecs.Put(c) }
 
 // compress returns the PART frame for src, which is a section of a batch body of batchBytes bytes. The frame is valid
 // until the next call.
@@ -86,7 +86,7 @@ func readCompressedBatch(r *bufio.Reader, budget *Budget, maxRecordBytes int) (*
 	defer budget.codecs.put(codec)
 	var buf *batchBuffer
 	for offset := wire.HeaderBytes; buf == nil || offset < len(buf.data); offset += wire.PartBytes {
-		t, body, err := readFrame(r, codec.buf, 0)
+		t, body, err := readFrame(r, codec.buf, 0) // 0: no record size limit is needed, as PART frames have a fixed maximum
 		if err != nil {
 			return nil, err
 		}

@@ -12,7 +12,8 @@ const (
 	minCompressBytes     = 256
 	minAutoCompressBytes = 32 << 10
 	// zstdThresholdNanosPerByte is the link speed at or below which automatic mode uses zstd instead of s2. It equals
-	// 25 MB/s. At that speed, sending the additional tenth of a batch that zstd saves takes as long as running zstd.
+	// 25 MB/s. zstd makes a batch smaller than s2 does by about a tenth of its original size, and at that speed,
+	// sending that tenth takes as long as running zstd.
 	zstdThresholdNanosPerByte = 40
 	// maxSkippedBatches limits how many batches are sent uncompressed before compression is tried again.
 	maxSkippedBatches = 64
@@ -26,7 +27,7 @@ var codecNanosPerByte = [...]float64{wire.CodecS2: 1, wire.CodecZstd: 4}
 // backs off exponentially while compression costs more time than it saves on the wire. It performs no I/O and reads no
 // clock.
 type compressionPolicy struct {
-	skipsLeft, nextSkips int // batches left to send uncompressed, and the length of the next such run
+	batchesToSkip, nextSkipCount int // batches left to send uncompressed, and the length of the next such run
 }
 
 // chooseCodec returns the codec for a batch of the given size, or 0 for no compression. nanosPerByte is the measured
@@ -41,8 +42,8 @@ func (c *compressionPolicy) chooseCodec(mode topology.Compression, bytes int, na
 		return wire.CodecZstd
 	case bytes < minAutoCompressBytes:
 		return 0
-	case c.skipsLeft > 0:
-		c.skipsLeft--
+	case c.batchesToSkip > 0:
+		c.batchesToSkip--
 		return 0
 	case nanosPerByte >= zstdThresholdNanosPerByte:
 		return wire.CodecZstd
@@ -54,10 +55,10 @@ func (c *compressionPolicy) chooseCodec(mode topology.Compression, bytes int, na
 // cost, the number of batches to skip before the next try doubles.
 func (c *compressionPolicy) recordResult(codec wire.Codec, bytes, written int, nanosPerByte float64) {
 	if float64(bytes-written)*nanosPerByte > float64(bytes)*codecNanosPerByte[codec] {
-		c.nextSkips = 0
+		c.nextSkipCount = 0
 		return
 	}
-	c.skipsLeft, c.nextSkips = c.nextSkips, min(2*c.nextSkips+1, maxSkippedBatches)
+	c.batchesToSkip, c.nextSkipCount = c.nextSkipCount, min(2*c.nextSkipCount+1, maxSkippedBatches)
 }
 
 // isWorthCompressing reports whether compression saved enough bytes to justify the receiver's work.

@@ -20,11 +20,11 @@ const (
 	// maxDistanceFactor caps the distance factor. It is reached at an RTT of 62 ms, and allows 131,072 records in
 	// flight.
 	maxDistanceFactor = 32
-	// inflightRecordOverhead is about twice the memory, in bytes, that a record in flight needs apart from its
-	// encoding: a windowEntry, an ackTracker and a sourceRecord.
+	// inflightRecordOverhead is about twice the memory, in bytes, that the bookkeeping for a record in flight needs:
+	// its windowEntry, ackTracker and sourceRecord.
 	inflightRecordOverhead = 256
-	// memoryLimitedReportTime is how long Outlet.Stats keeps reporting that a distant link was limited by memory.
-	memoryLimitedReportTime = 2 * time.Second
+	// memoryLimitedReportDuration is how long Outlet.Stats keeps reporting that a distant link was limited by memory.
+	memoryLimitedReportDuration = 2 * time.Second
 )
 
 // networkConn is implemented by connections that cross a network, as opposed to links within one node.
@@ -55,7 +55,7 @@ type linkDistance struct {
 }
 
 // recordMemoryShortage records that the link could not get more memory. The shortage counts only if the oldest unacked
-// record is recent. Otherwise a slow downstream role is the real limit.
+// record is recent. Otherwise a slow downstream role is the real limit, or a BufferedSink, which delays acks on purpose.
 func (s *Sender) recordMemoryShortage() {
 	d := &s.distance
 	if d.rtt > 0 && !s.feedsBufferedSink() && s.window.records > 0 && time.Since(s.window.entryAt(s.window.base).buffer.sentAt) < 2*(d.rtt+lanRoundTrip) {
@@ -63,31 +63,35 @@ func (s *Sender) recordMemoryShortage() {
 	}
 }
 
-// updateDistance applies the distance in a WINDOW frame, and resizes the send window. A record is acked only after it
-// has reached the sinks, so the window must cover the RTT of the entire downstream route.
+// updateDistance applies a WINDOW frame, in which the receiver reports its own RTT to the sinks (Ahead) and whether it
+// is low on memory (Short), and resizes the send window. A record is acked only after it has reached the sinks, so the
+// window must cover the RTT of the entire downstream route.
 func (s *Sender) updateDistance(w wire.Window) {
 	rtt := (roundTripOf(s.conn) + w.Ahead).Truncate(lanRoundTrip)
 	if rtt == s.distance.rtt && w.Short == s.distance.peerLowOnMemory { // no lock needed: only this goroutine writes them
 		return
 	}
 	o := s.outlet
+	// A BufferedSink advertises the artificial RTT bufferedSinkRTT, by which upstream links recognize that they must
+	// ask it to flush. Pass that on to this role's own senders without delay.
 	if in := o.inlet.Load(); in != nil && rtt >= bufferedSinkRTT {
 		defer in.announceDownstreamRTT() // runs after o.mu is released
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.distance.rtt, s.distance.peerLowOnMemory = rtt, w.Short
+	// The extra records must fit into the outlet's part of the memory budget (Share).
 	s.window.extraRecords = max(0, min(maxWindowRecords*distanceFactor(rtt), int(o.cfg.Share/inflightRecordOverhead))-maxWindowRecords)
 	o.updateDownstreamRTT()
-	s.edge.resume()
+	s.edge.resume() // a larger window may let queued records go out
 	if s.feedsBufferedSink() {
 		wait.Notify(s.wakeWriter)
 		wait.Notify(s.wakeMonitor)
 	}
 }
 
-// updateDownstreamRTT recomputes the longest RTT from this outlet to a sink. It ignores lossy edges, because nothing
-// waits for their acks. The caller must hold o.mu.
+// updateDownstreamRTT recomputes the longest RTT from this outlet to a sink. It ignores lossy edges, which may drop
+// records, because nothing waits for their acks. The caller must hold o.mu.
 func (o *Outlet) updateDownstreamRTT() {
 	var longest time.Duration
 	for _, e := range o.edges {
@@ -118,8 +122,8 @@ type Cramped struct {
 
 // memoryLimitReport describes the link if memory limits it, and returns nil otherwise. The caller must hold Outlet.mu.
 func (s *Sender) memoryLimitReport() *Cramped {
-	if d := s.distance; d.peerLowOnMemory || time.Since(d.memoryLimitedAt) < memoryLimitedReportTime {
-		return &Cramped{s.peer, d.rtt % bufferedSinkRTT, d.peerLowOnMemory}
+	if d := s.distance; d.peerLowOnMemory || time.Since(d.memoryLimitedAt) < memoryLimitedReportDuration {
+		return &Cramped{s.peer, d.rtt % bufferedSinkRTT, d.peerLowOnMemory} // % removes a BufferedSink's artificial RTT
 	}
 	return nil
 }

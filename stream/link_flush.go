@@ -24,14 +24,16 @@ import (
 // upstream links can recognize it. It also gives them the largest send window.
 const bufferedSinkRTT = time.Minute
 
-// flushState tracks whether a sender needs to send FLUSH. All fields are link sequence numbers. Protected by Outlet.mu.
+// flushState tracks whether a sender needs to send FLUSH. All fields are link sequence numbers. A record is handled
+// once the receiver's handler has returned for it, which may be long before its ack. Protected by Outlet.mu.
 type flushState struct {
 	blockedAtSeq   uint64 // the next sequence number when an emitter blocked; a later record means the wait is over
 	requestedBelow uint64 // something is waiting for the acks of the records below this
 	handledBelow   uint64 // all records below this have been handled
 }
 
-// sourceCounts counts the sources that emit into an outlet, by state. Protected by Outlet.mu.
+// sourceCounts counts the sources that emit into an outlet, by state. A source reads one partition of a tap. Protected
+// by Outlet.mu.
 type sourceCounts struct {
 	running int // sources whose Run has not returned
 	ended   int // running sources that have stopped reading
@@ -72,15 +74,16 @@ func (s *Sender) requestFlush() {
 }
 
 // hasAckWaiter reports whether something other than a blocked emitter is waiting for the link's acks: a drain, a
-// removed edge, a client, a source, or a slot that is moving to another node.
+// removed edge, a client of the tap (OutletConfig.Awaited), a source, or a key slot that is moving to another node.
 func (s *Sender) hasAckWaiter() bool {
 	sources, k := s.outlet.sources, s.edge.keyed
 	if s.draining || s.edge.closed || s.outlet.cfg.Awaited || sources.blocked > 0 || sources.ended > 0 && sources.ended == sources.running {
 		return true
 	}
 	if l := s.edge.lossy; l != nil { // a lossy edge drops records where other edges would block
-		return s.window.isFull() || !l.canPin(2*newBufferBytes(0))
+		return s.window.isFull() || !l.hasMemoryFor(2*newBufferBytes(0)) // no memory for two more of the smallest batches
 	}
+	// A slot that has a new owner stays queued until this link's records of that slot are acked.
 	return k != nil && slices.ContainsFunc(k.queuedSlots, func(slot uint8) bool { return k.slots[slot].inflightOn == s && k.slots[slot].owner != s })
 }
 
@@ -92,11 +95,12 @@ func (s *Sender) shouldSendFlush() bool {
 		f.requestedBelow = s.window.next
 	}
 	for f.handledBelow = max(f.handledBelow, s.window.base); f.handledBelow < s.window.next; f.handledBelow++ {
-		if entry := s.window.entryAt(f.handledBelow); entry.tracker != nil && !entry.handled {
+		if entry := s.window.entryAt(f.handledBelow); entry.tracker != nil && !entry.handled { // an acked record has no tracker
 			break
 		}
 	}
-	due := f.requestedBelow > s.window.base && f.handledBelow >= f.requestedBelow || f.blockedAtSeq == s.window.next && f.handledBelow == s.window.next && s.window.records > 0
+	due := f.requestedBelow > s.window.base && f.handledBelow >= f.requestedBelow ||
+		f.blockedAtSeq == s.window.next && f.handledBelow == s.window.next && s.window.records > 0
 	if due {
 		f.requestedBelow, f.blockedAtSeq = 0, 0
 	}
@@ -115,7 +119,8 @@ func (o *Outlet) forEachBufferedLink(fn func(*Sender)) {
 }
 
 // flushIfBlocked is called when an emitter blocks with a record of size bytes. It requests a FLUSH on the links that
-// are short of window or memory. A mere lack of credit is no reason to flush. The caller must hold o.mu.
+// are short of window or memory, which only acks can free. A mere lack of credit is no reason to flush, because credit
+// returns when a handler takes a record. The caller must hold o.mu.
 func (o *Outlet) flushIfBlocked(size int) {
 	o.forEachBufferedLink(func(s *Sender) {
 		if s.window.isFull() || s.peerOverBudget || !s.canPin(newBufferBytes(size)) {

@@ -11,7 +11,7 @@ import (
 )
 
 // readFrame reads one frame of the link protocol, and returns its type and body. It uses buf for the body if buf is
-// large enough.
+// large enough. maxRecordBytes is the record size limit, from which the limit for a BATCH frame is derived.
 func readFrame(r *bufio.Reader, buf []byte, maxRecordBytes int) (wire.Type, []byte, error) {
 	t, n, err := peekHeader(r, maxRecordBytes)
 	if err != nil {

@@ -34,28 +34,29 @@ const (
 type frameWriter struct {
 	conn         net.Conn
 	codecs       *codecPool
-	firstRelease bool // the receiver runs release 0.1.0
-	omitLineage  bool // the receiver does not support wire.VersionLineage
-	// flowControlled is set if the link crosses a network and the receiver supports wire.VersionFar. Otherwise frames
-	// are written directly, without a window or compression.
+	firstRelease bool // the receiver runs weir 0.1.0, which needs an older batch format
+	omitLineage  bool // the receiver's protocol version lacks the records' lineage (provenance) fields
+	// flowControlled is set if the link crosses a network and the receiver supports WINDOW and PART frames, which
+	// wire.VersionFar added. Otherwise frames are written directly, without a window or compression.
 	flowControlled bool
 
-	limit        atomic.Uint64 // the total number of bytes that may be written
+	writeLimit   atomic.Uint64 // the total number of bytes that may be written
 	limitChanged chan struct{} // signaled by updateWindow
 
-	compression compressionPolicy
-	parts       chan queuedPart // has capacity for maxQueuedParts, plus the one compressed meanwhile
-	queued      atomic.Int32    // parts that run has not finished writing
-	partWritten chan struct{}   // signaled when queued decreases
-	speedBits   atomic.Uint64   // math.Float64bits of nanosPerByte
+	compression    compressionPolicy
+	parts          chan queuedPart // has capacity for maxQueuedParts, plus the one compressed meanwhile
+	unwrittenParts atomic.Int32    // parts that run has not finished writing
+	partWritten    chan struct{}   // signaled when unwrittenParts decreases
+	speedBits      atomic.Uint64   // math.Float64bits of nanosPerByte
 
-	// The following fields belong to run while queued is positive, and to the link's writer otherwise.
-	written       uint64
-	timedBytes    float64
-	timedDuration time.Duration
+	// The following fields belong to run while unwrittenParts is positive, and to the link's writer otherwise.
+	written       uint64        // total bytes, for comparison with writeLimit
+	timedBytes    float64       // bytes of the recent writes that the speed estimate covers
+	timedDuration time.Duration // time that those writes took
 }
 
-// queuedPart is a compressed PART frame that waits to be written. The frame is in the buffer of codec.
+// queuedPart is a PART frame, which holds one compressed section of a batch, that waits to be written. The frame is in
+// the buffer of codec.
 type queuedPart struct {
 	frame []byte
 	codec *partCodec
@@ -64,17 +65,18 @@ type queuedPart struct {
 func newFrameWriter(conn net.Conn, version uint64, firstRelease bool, codecs *codecPool) *frameWriter {
 	_, remote := conn.(networkConn)
 	fw := &frameWriter{
-		conn: conn, codecs: codecs, firstRelease: firstRelease, omitLineage: version < wire.VersionLineage, flowControlled: remote && version >= wire.VersionFar,
+		conn: conn, codecs: codecs, firstRelease: firstRelease,
+		omitLineage: version < wire.VersionLineage, flowControlled: remote && version >= wire.VersionFar,
 		limitChanged: make(chan struct{}, 1), parts: make(chan queuedPart, maxQueuedParts+1), partWritten: make(chan struct{}, 1),
 	}
-	fw.limit.Store(wire.WindowBytes)
+	fw.writeLimit.Store(wire.WindowBytes)           // the initial window
 	fw.recordWriteTime(1<<15, 100*time.Microsecond) // assume a LAN until the first writes are measured
 	return fw
 }
 
 // updateWindow applies the receiver's latest WINDOW frame.
 func (fw *frameWriter) updateWindow(window wire.Window) {
-	fw.limit.Store(window.Read + window.Size)
+	fw.writeLimit.Store(window.Read + window.Size) // the bytes that the receiver has read, plus its window
 	wait.Notify(fw.limitChanged)
 }
 
@@ -94,7 +96,7 @@ func (fw *frameWriter) write(ctx context.Context, p []byte) error {
 // estimate, so that a slow role does not look like a slow network.
 func (fw *frameWriter) writeWithinWindow(ctx context.Context, p []byte) error {
 	for len(p) > 0 {
-		limit := fw.limit.Load()
+		limit := fw.writeLimit.Load()
 		if limit <= fw.written {
 			select {
 			case <-fw.limitChanged:
@@ -162,7 +164,7 @@ func (fw *frameWriter) writeCompressed(ctx context.Context, frame []byte, codec 
 			fw.codecs.put(c)
 			return len(frame), fw.write(ctx, frame)
 		}
-		fw.queued.Add(1)
+		fw.unwrittenParts.Add(1)
 		fw.parts <- queuedPart{part, c} // cannot block after waitForQueuedParts
 		written += len(part)
 	}
@@ -171,7 +173,7 @@ func (fw *frameWriter) writeCompressed(ctx context.Context, frame []byte, codec 
 
 // waitForQueuedParts blocks until at most limit parts are unwritten.
 func (fw *frameWriter) waitForQueuedParts(ctx context.Context, limit int) error {
-	for int(fw.queued.Load()) > limit {
+	for int(fw.unwrittenParts.Load()) > limit {
 		if err := wait.For(ctx, fw.partWritten); err != nil {
 			return err
 		}
@@ -189,7 +191,7 @@ func (fw *frameWriter) run(ctx context.Context) error {
 				return fmt.Errorf("write batch: %w", err)
 			}
 			fw.codecs.put(p.codec)
-			fw.queued.Add(-1)
+			fw.unwrittenParts.Add(-1)
 			wait.Notify(fw.partWritten)
 		case <-ctx.Done():
 			return context.Cause(ctx)

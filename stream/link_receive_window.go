@@ -29,7 +29,7 @@ type receiveWindow struct {
 	lowOnMemory bool        // the budget keeps the window smaller than the link needs
 
 	rttStart, shrinkStart readSample // start of the current round trip, and of the current windowShrinkInterval
-	peak                  int64      // the largest size that was needed since shrinkStart
+	peakWantedSize        int64      // the largest size that was needed since shrinkStart
 }
 
 // readSample is the total number of bytes that had been read from a link at some time.
@@ -39,45 +39,49 @@ type readSample struct {
 }
 
 func newReceiveWindow(b *Budget, now time.Time) *receiveWindow {
-	return &receiveWindow{budget: b, advertised: wire.Window{Size: wire.WindowBytes}, size: wire.WindowBytes, rttStart: readSample{takenAt: now}, shrinkStart: readSample{takenAt: now}}
+	return &receiveWindow{budget: b, advertised: wire.Window{Size: wire.WindowBytes}, size: wire.WindowBytes,
+		rttStart: readSample{takenAt: now}, shrinkStart: readSample{takenAt: now}}
 }
 
 // resize adjusts the window to three times the bytes read per round trip, because QUIC may double its rate in each
-// round trip. stalled reports whether the role is leaving bytes unread. The memory for those bytes stays reserved until
-// they are read.
-func (rw *receiveWindow) resize(now readSample, rtt time.Duration, stalled func() bool) {
-	elapsed := now.takenAt.Sub(rw.rttStart.takenAt)
+// round trip. isStalled reports whether the role is leaving bytes unread. The memory for those bytes stays reserved
+// until they are read.
+func (rw *receiveWindow) resize(sample readSample, rtt time.Duration, isStalled func() bool) {
+	elapsed := sample.takenAt.Sub(rw.rttStart.takenAt)
+	// Measure over one round trip, and at least 10 ms. A link on a LAN keeps the default window, wire.WindowBytes.
 	if elapsed < max(rtt, 5*lanRoundTrip) || rtt < lanRoundTrip && !rw.isEnlarged() {
 		return
 	}
-	bytesPerRTT := int64(float64(now.read-rw.rttStart.read) * float64(rtt) / float64(elapsed))
+	bytesPerRTT := int64(float64(sample.read-rw.rttStart.read) * float64(rtt) / float64(elapsed))
 	want := min(max(3*bytesPerRTT, wire.WindowBytes), maxReceiveWindow)
 	if want > rw.size {
 		rw.size += rw.budget.reserveWindow(want - rw.size)
 	}
 	rw.lowOnMemory = rw.lowOnMemory || rw.size < want && 2*bytesPerRTT > rw.size
-	rw.rttStart, rw.peak = now, max(rw.peak, want)
-	if now.takenAt.Sub(rw.shrinkStart.takenAt) < windowShrinkInterval {
+	rw.rttStart, rw.peakWantedSize = sample, max(rw.peakWantedSize, want)
+	if sample.takenAt.Sub(rw.shrinkStart.takenAt) < windowShrinkInterval {
 		return
 	}
-	rw.lowOnMemory = rw.lowOnMemory && rw.size < rw.peak
-	if excess := rw.size - rw.peak; excess > 0 {
-		if stalled() {
-			excess = min(excess, int64(now.read-rw.shrinkStart.read))
+	rw.lowOnMemory = rw.lowOnMemory && rw.size < rw.peakWantedSize
+	if excess := rw.size - rw.peakWantedSize; excess > 0 {
+		if isStalled() {
+			excess = min(excess, int64(sample.read-rw.shrinkStart.read))
 		}
 		rw.size += rw.budget.reserveWindow(-excess)
 	}
-	rw.shrinkStart, rw.peak = now, 0
+	rw.shrinkStart, rw.peakWantedSize = sample, 0
 }
 
-// isEnlarged reports whether resize still has something to undo when the link goes idle.
+// isEnlarged reports whether the window is above its default size, or is flagged as low on memory. In both cases
+// resize must still be called while the link is idle, so that it returns to the default.
 func (rw *receiveWindow) isEnlarged() bool { return rw.size > wire.WindowBytes || rw.lowOnMemory }
 
 // updateThreshold returns the byte count at which a WINDOW frame must be sent immediately, and not just with the next
 // ACK.
 func (rw *receiveWindow) updateThreshold() uint64 { return rw.advertised.Read + rw.advertised.Size/4 }
 
-// appendUpdate appends a WINDOW frame, unless it would equal the last one.
+// appendUpdate appends a WINDOW frame, unless it would equal the last one. Besides the window, the frame tells the
+// sender the round-trip time from this node to the sinks (Ahead), and whether this node is low on memory (Short).
 func (rw *receiveWindow) appendUpdate(b []byte, read uint64, downstreamRTT time.Duration) []byte {
 	w := wire.Window{Read: read, Size: uint64(rw.size), Ahead: downstreamRTT, Short: rw.lowOnMemory}
 	if w == rw.advertised {

@@ -63,6 +63,7 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	}
 	counter.n.Store(uint64(r.Buffered())) // the receive window counts from the end of the HELLO frame
 	l := &Incoming{Hello: h, conn: conn, counter: counter, reader: r}
+	// Reject a sender without a common protocol version. wire.VersionRepeats is the newest version.
 	if h.Min > wire.VersionRepeats || h.Max < wire.Version {
 		text := fmt.Sprintf("this node speaks versions %d to %d of the link protocol, not %d to %d", wire.Version, wire.VersionRepeats, h.Min, h.Max)
 		return nil, errors.Join(&Refused{wire.CodeVersion, text}, l.Refuse(wire.CodeVersion, text))
@@ -82,8 +83,8 @@ func (l *Incoming) Edge() topology.Edge {
 }
 
 // Receiver is the receiving end of a link. It runs two goroutines. readLoop reads frames, and puts batches into the
-// inlet's queue. It normally reads the next batch only when handlers have taken all records of the previous one.
-// writeAckLoop sends credit, acks, nacks and other reports back to the sender.
+// queue of the inlet, the receiving side of the role. It normally reads the next batch only when handlers have taken
+// all records of the previous one. writeAckLoop sends credit, acks, nacks and other reports back to the sender.
 //
 // The records of a link are numbered consecutively, and frames refer to them by these link sequence numbers.
 type Receiver struct {
@@ -93,7 +94,7 @@ type Receiver struct {
 	reader        *bufio.Reader // reads from counter
 	hello         wire.Hello
 	key           linkKey
-	rootPath      uint64        // ID path of the records that come directly from a tap
+	tapIDPath     uint64        // ID.Path of the records that come directly from a tap
 	capacityFreed chan struct{} // signaled when readLoop may be able to read another batch
 	wakeWriter    chan struct{} // signaled when writeAckLoop has something to send
 	stop          context.CancelCauseFunc
@@ -102,19 +103,19 @@ type Receiver struct {
 	version uint64 // negotiated protocol version
 
 	sentStats    sentHealthStats
-	healthStatus atomic.Uint32            // a health.Standing: the sender's assessment of this node
+	healthStatus atomic.Uint32            // the sender's assessment of this node, such as healthy or ejected; a health.Standing
 	cancelled    atomic.Pointer[rangeSet] // records whose acks the sender no longer awaits; may be nil
 
 	// The following fields are protected by inlet.mu.
 	nextSeq        uint64 // link sequence number of the next record to read
-	taken          uint64 // handlers have taken the records below this
-	limit          uint64 // the sender has credit for the records below this
+	takenBelow     uint64 // handlers have taken the records below this
+	creditLimit    uint64 // the sender has credit for the records below this
 	bufferedBytes  int    // capacity of the buffers that are read but not fully taken
-	slotQueueBytes int    // size of the taken records that wait in slot queues
+	slotQueueBytes int    // size of the taken records of a keyed edge that still wait in per-slot queues
 	confirmedBelow uint64 // the sender knows that the records below this are taken
 	creditSpent    bool   // the sender reported that it has used up its credit
 	closed         bool
-	claimCache     claimCache
+	claimCache     claimCache // tap partitions whose fencing token was found current since the last batch
 	steal          linkStealState
 
 	mu            sync.Mutex // protects the fields below, which the ack writer sends next
@@ -122,13 +123,13 @@ type Receiver struct {
 	handledSeqs   rangeSet
 	ackedSeqs     rangeSet
 	nacks         []wire.Nack
-	pendingFrames []byte // encoded TRIAL and SHARE frames
+	pendingFrames []byte // encoded frames for crash isolation (TRIAL) and work stealing (SHARE)
 }
 
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
 	return &Receiver{
 		inlet: in, conn: l.conn, counter: l.counter, reader: l.reader, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
-		rootPath: rootIDPath(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: min(l.Max, wire.VersionRepeats),
+		tapIDPath: rootIDPath(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: min(l.Max, wire.VersionRepeats),
 		capacityFreed: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1),
 	}
 }
@@ -136,9 +137,10 @@ func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.Canc
 // run completes the handshake, and serves the link until it closes or ctx is done.
 func (r *Receiver) run(ctx context.Context) error {
 	r.inlet.mu.Lock()
-	ok := wire.HelloOK{Version: r.version, Limit: r.limit, Capacity: uint64(r.inlet.cfg.Capacity),
+	ok := wire.HelloOK{Version: r.version, Limit: r.creditLimit, Capacity: uint64(r.inlet.cfg.Capacity),
 		Attempts: uint64(r.inlet.cfg.Attempts), Incarnation: r.inlet.incarnation, LowWater: r.inlet.marks.latest()}
 	r.inlet.mu.Unlock()
+	// Also send the known high-water marks, which say how far each tap has read. A restarted sender has lost them.
 	if _, err := r.conn.Write(r.inlet.highWaters().appendAll(ok.Append(nil))); err != nil {
 		return fmt.Errorf("answer hello: %w", err)
 	}
@@ -212,19 +214,19 @@ func (r *Receiver) handleControlFrame(t wire.Type, body []byte) error {
 		r.inlet.handleLowWater(m)
 	case t == wire.TypeHighWater:
 		return r.inlet.receiveHighWater(body)
-	case t == wire.TypeTakenAck:
+	case t == wire.TypeTakenAck: // the sender confirms that it knows which records were taken
 		c, err := wire.ParseTakenAck(body)
 		if err != nil {
 			return fmt.Errorf("taken-ack: %w", err)
 		}
 		return r.handleTakenAck(c.Below)
-	case t == wire.TypeStanding:
+	case t == wire.TypeStanding: // the sender's assessment of this node's health
 		s, err := wire.ParseStanding(body)
 		if err != nil {
 			return fmt.Errorf("standing: %w", err)
 		}
 		r.applyHealthStatus(s)
-	case t == wire.TypeShare:
+	case t == wire.TypeShare: // work stealing
 		return r.handleShareFrame(body)
 	case t == wire.TypeFlush:
 		r.inlet.handleFlush()
@@ -262,7 +264,9 @@ func (r *Receiver) canReadBatch() bool {
 	in := r.inlet
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.active || needsMoreLargeRecords(in.queue)) || in.stealer.shouldReadAhead() || r.shouldFillBatch()
+	// A role with Serial set is a sink. While it lingers, it delays its next Write to collect a larger batch.
+	hasCapacity := r.bufferedBytes == 0 || in.cfg.Serial && (r.bufferedBytes < sinkReadAheadBytes || in.linger.active || needsMoreLargeRecords(in.queue)) ||
+		in.stealer.shouldReadAhead() || r.shouldFillBatch()
 	return hasCapacity && in.keyed.canReadLink(r)
 }
 
@@ -272,7 +276,8 @@ func (r *Receiver) canReadBatch() bool {
 func (r *Receiver) shouldFillBatch() bool {
 	in := r.inlet
 	isFast := in.pool.serviceTime > 0 && in.pool.serviceTime < responsecache.SlowLineThreshold
-	return isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.nextSeq-r.taken < maxBatchRecords && r.bufferedBytes < sinkReadAheadBytes
+	// A role with fixed numbers of handler loops and processes passes records to its programs in batches.
+	return isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.nextSeq-r.takenBelow < maxBatchRecords && r.bufferedBytes < sinkReadAheadBytes
 }
 
 // needsMoreLargeRecords reports whether the queue has only large records, and less than one full Write of them.
@@ -297,7 +302,7 @@ func (r *Receiver) handleBatch(buf *batchBuffer) error {
 	}
 	in := r.inlet
 	in.mu.Lock()
-	next, limit := r.nextSeq, r.limit
+	next, limit := r.nextSeq, r.creditLimit
 	in.mu.Unlock()
 	if batch.First != next || batch.First+uint64(batch.Count) > limit {
 		return fmt.Errorf("batch of link seqs %d to %d where %d to %d may come: %w",
@@ -313,10 +318,10 @@ func (r *Receiver) handleBatch(buf *batchBuffer) error {
 	return nil
 }
 
-// sendCredit makes the ack writer send the link's current taken and limit. The caller must hold inlet.mu.
+// sendCredit makes the ack writer send the link's current takenBelow and creditLimit. The caller must hold inlet.mu.
 func (r *Receiver) sendCredit() {
 	r.mu.Lock()
-	r.creditUpdate.Taken, r.creditUpdate.Limit = r.taken, r.limit
+	r.creditUpdate.Taken, r.creditUpdate.Limit = r.takenBelow, r.creditLimit
 	r.mu.Unlock()
 	wait.Notify(r.wakeWriter)
 }
@@ -330,7 +335,7 @@ func (r *Receiver) ack(lo, hi uint64) {
 	wait.Notify(r.wakeWriter)
 }
 
-// fence implements ackOwner. It does nothing, because only sources can be fenced.
+// fence implements ackOwner. It does nothing, because only a tap's reader can lose its partition to another node.
 func (r *Receiver) fence() {}
 
 // reportHandled makes the ack writer report the records [lo, hi) as handled but not yet acked. Either their handler has
@@ -344,7 +349,7 @@ func (r *Receiver) reportHandled(lo, hi uint64) {
 
 // nack makes the ack writer return a record to the sender.
 func (r *Receiver) nack(n wire.Nack) {
-	n.OutputsSent = n.OutputsSent && r.version >= wire.VersionRepeats
+	n.OutputsSent = n.OutputsSent && r.version >= wire.VersionRepeats // older versions lack this field
 	r.mu.Lock()
 	r.nacks = append(r.nacks, n)
 	r.mu.Unlock()
@@ -360,7 +365,7 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 	window := newReceiveWindow(r.inlet.cfg.Budget, time.Now())
 	defer window.close()
 	_, remote := r.conn.(networkConn)
-	sendsWindows := r.version >= wire.VersionFar
+	sendsWindows := r.version >= wire.VersionFar // the version that added WINDOW frames
 	for readAtLastTick, idle, overBudget := uint64(0), false, false; ; {
 		if idle {
 			r.counter.setThreshold(readAtLastTick + 1)
@@ -423,6 +428,7 @@ func (r *Receiver) appendPendingFrames(b []byte, overBudget bool) []byte {
 	for first := true; first || len(handled)+len(acked) > 0; first = false {
 		a := r.creditUpdate
 		n, m := min(len(handled), wire.RangesMax/2), min(len(acked), wire.RangesMax/2)
+		// Overdrawn tells the sender that this node, or one downstream, is over its memory budget.
 		a.Handled, a.Acked, a.Overdrawn = handled[:n], acked[:m], overBudget && !r.firstRelease
 		b = a.Append(b)
 		handled, acked = handled[n:], acked[m:]
@@ -440,10 +446,11 @@ func (r *Receiver) isActive(lastRead uint64) bool {
 func (r *Receiver) hasBacklog() bool {
 	r.inlet.mu.Lock()
 	defer r.inlet.mu.Unlock()
-	return r.taken < r.nextSeq || r.slotQueueBytes > 0 || r.inlet.keyed.isFull()
+	return r.takenBelow < r.nextSeq || r.slotQueueBytes > 0 || r.inlet.keyed.isAssembledQueueFull()
 }
 
-func (r *Receiver) isOrphanSeq(seq uint64) bool {
+// isCancelled reports whether the sender no longer awaits the ack of the record seq.
+func (r *Receiver) isCancelled(seq uint64) bool {
 	cancelled := r.cancelled.Load()
 	return cancelled != nil && cancelled.contains(seq)
 }
@@ -452,7 +459,7 @@ func (r *Receiver) isOrphanSeq(seq uint64) bool {
 func (r *Receiver) setCancelled(seqs rangeSet) {
 	r.cancelled.Store(&seqs)
 	if g := r.inlet.assembly; g != nil {
-		g.dropOrphans()
+		g.dropOrphans() // discard the cancelled records that wait at this merge or ordered role
 	}
 }
 

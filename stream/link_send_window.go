@@ -11,8 +11,9 @@ const (
 	maxWindowSpan = 16 * maxWindowRecords
 )
 
-// windowEntry is one unacked record in a sendWindow. The entry is in use exactly while tracker is not nil. It then
-// counts once in tracker.refs, and once in buffer.unacked.
+// windowEntry is one unacked record in a sendWindow. The embedded ackParent has the tracker that counts the unacked
+// outputs of the record's input. The entry is in use exactly while tracker is not nil. It then counts once in
+// tracker.refs, and once in buffer.unacked.
 //
 // An entry that is both sequenced and handled is parked, which means that the record may be waiting for other records
 // at a merge or an ordered role. A parked entry counts in sendWindow.parked, but neither against maxWindowRecords nor
@@ -21,14 +22,16 @@ type windowEntry struct {
 	ackParent
 	buffer      *batchBuffer // holds the encoded record
 	bytes       uint32
-	handled     bool   // the receiver's handler has returned, and the latency has been recorded
-	redelivered bool   // the record was sent before, and was nacked or lost with its link
-	sequenced   bool   // the record has a sequence path
-	doneScans   uint16 // scans by Sender.scanParked that found its group acked
-	keyed       bool   // the edge has a key; only then are slot and lane set
-	slot        uint8
-	lane        uint8
-	crashes     *crashHistory // nil unless a node died while it had the record
+	handled     bool // the receiver's handler has returned, and the latency has been recorded
+	redelivered bool // the record was sent before, and was nacked or lost with its link
+	sequenced   bool // the record carries its position for a downstream merge or ordered role
+	// scansSinceGroupAcked counts the periodic scans (Sender.scanParked) that found this record still unacked, although
+	// the group of records with which it is merged has been acked.
+	scansSinceGroupAcked uint16
+	keyed                bool          // the edge has a key; only then are slot and lane set
+	slot                 uint8         // hash bucket of the record's key
+	lane                 uint8         // finer hash bucket within the slot
+	crashes              *crashHistory // nil unless a node died while it had the record
 }
 
 // sendWindow holds the unacked records of a link, indexed by link sequence number. A sender retains them so that it can

@@ -45,9 +45,10 @@ func (r *Refused) Error() string { return "link refused: " + r.Text }
 // ErrDrained means that a link has closed after a drain, with all its records acked.
 var ErrDrained = errors.New("link drained")
 
-// Sender is the sending end of a link. It writes the records that the outlet assigns to it, and retains each in its
-// send window until the receiver acks it. The records of a link are numbered consecutively, and frames refer to them by
-// these link sequence numbers.
+// Sender is the sending end of a link. It writes the records that the outlet, the sending side of a role, assigns to
+// it, and retains each in its send window until the receiver acks it. The records of a link are numbered consecutively,
+// and frames refer to them by these link sequence numbers. A record is parked while it is handled but unacked, and may
+// be waiting for other records at a merge or an ordered role.
 //
 // Outlet.Serve runs its goroutines: writeLoop writes batches, readAckLoop applies the receiver's frames, and
 // monitorLink closes a link that has gone silent. In addition, balancer does work stealing for the link, and health
@@ -68,26 +69,26 @@ type Sender struct {
 	wakeMonitor chan struct{} // signaled when monitorLink must restart its ticker
 	ejected     chan struct{} // signaled when monitorLink must close the link to an unhealthy peer
 
-	openedAt             time.Time
-	window               sendWindow
-	pending              *batchBuffer   // the batch that is being filled, or nil
-	lowWaterDue          []generationID // generations whose low-water mark must be sent
-	cancelDue            bool           // a CANCEL frame must be sent
-	cancelTruncated      bool           // the last CANCEL frame could not hold all ranges
-	taken, limit         uint64         // the receiver took the records below taken, and gave credit up to limit
-	pinned, unackedBytes int64          // capacity of the link's buffers, and size of the unacked records in them
-	pinnedAtCompaction   int64          // the value of pinned after the last compactBuffers
-	suspects             linkSuspects
-	distance             linkDistance
-	flush                flushState
-	balancer             linkBalancer
-	health               linkHealth
-	scansSinceAck        int            // scans of parked records since the last ack or the start of the drain
-	pendingHighWaters    []generationID // generations whose high-water mark has yet to be sent
-	draining             bool
-	monitorIdle          bool // monitorLink has stopped its ticker until wakeMonitor is signaled
-	gotAck               bool // an ACK frame has arrived
-	peerOverBudget       bool // from the last ACK frame
+	openedAt                time.Time
+	window                  sendWindow
+	pending                 *batchBuffer   // the batch that is being filled, or nil
+	pendingLowWaters        []generationID // tap partitions whose low-water mark (acked so far) must be sent
+	cancelDue               bool           // a CANCEL frame must be sent
+	cancelTruncated         bool           // the last CANCEL frame could not hold all ranges
+	takenBelow, creditLimit uint64         // handlers took the records below the first; there is credit below the second
+	pinned, unackedBytes    int64          // capacity of the link's buffers, and size of the unacked records in them
+	pinnedAtCompaction      int64          // the value of pinned after the last compactBuffers
+	suspects                linkSuspects   // records on the link that may have crashed a node
+	distance                linkDistance
+	flush                   flushState
+	balancer                linkBalancer
+	health                  linkHealth
+	scansSinceAck           int            // scans of parked records since the last ack or the start of the drain
+	pendingHighWaters       []generationID // tap partitions whose high-water mark (read so far) must be sent
+	draining                bool
+	monitorIdle             bool // monitorLink has stopped its ticker until wakeMonitor is signaled
+	gotAck                  bool // an ACK frame has arrived
+	peerOverBudget          bool // from the last ACK frame
 
 	gotFrame atomic.Bool // a frame has arrived since monitorLink last checked
 
@@ -99,9 +100,9 @@ type Sender struct {
 // receiver can reject a stale one.
 type Hello struct {
 	Link       topology.Link
-	Boot       uint64
-	Generation uint64
-	Epoch      uint64
+	Boot       uint64 // the incarnation number of the sender's node
+	Generation uint64 // orders the links within one Boot
+	Epoch      uint64 // version of the cluster state from which the sender computed the link
 
 	FirstRelease bool // the receiver runs release 0.1.0
 }
@@ -124,9 +125,10 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	s := &Sender{outlet: o, edge: e, peer: h.Link.To, conn: conn, hello: h, wakeWriter: make(chan struct{}, 1), wakeMonitor: make(chan struct{}, 1),
 		writer:      newFrameWriter(conn, helloOK.Version, h.FirstRelease, &o.cfg.Budget.codecs),
 		ejected:     make(chan struct{}, 1),
-		incarnation: helloOK.Incarnation, capacity: helloOK.Capacity, limit: helloOK.Limit, version: helloOK.Version}
+		incarnation: helloOK.Incarnation, capacity: helloOK.Capacity, creditLimit: helloOK.Limit, version: helloOK.Version}
 	o.addSender(s, max(helloOK.Attempts, 1))
 	parentCtx := ctx
+	// The peer may have died, unless it closed the link itself or this node did.
 	defer func() { o.removeSender(s, !s.closedByPeer && !s.closedByMonitor && parentCtx.Err() == nil) }()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { // exits on interruptIO
@@ -173,7 +175,7 @@ func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.Hel
 		return ok, err
 	}
 	hello := wire.Hello{
-		Min: wire.Version, Max: wire.VersionRepeats,
+		Min: wire.Version, Max: wire.VersionRepeats, // the oldest and the newest protocol version
 		Pipeline: h.Link.Pipeline, From: h.Link.Edge.From, Port: h.Link.Edge.Port, To: h.Link.Edge.To,
 		Boot: h.Boot, Generation: h.Generation, Epoch: h.Epoch, RecordMax: uint64(o.cfg.RecordMax),
 	}
@@ -206,13 +208,13 @@ func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.Hel
 func (o *Outlet) addSender(s *Sender, attempts uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s.traceEvent(EventOpen, 0, s.limit)
+	s.traceEvent(EventOpen, 0, s.creditLimit)
 	s.openedAt = time.Now()
 	s.edge.senders = append(s.edge.senders, s)
 	s.edge.quarantine.linksChangedAt, s.edge.quarantine.maxAttempts = s.openedAt, attempts
 	s.balancer = linkBalancer{sender: s, shared: &s.edge.balancer}
 	s.edge.health.addLink(s)
-	for m := range s.edge.marks.all {
+	for m := range s.edge.lowWater.all {
 		s.queueLowWater(m)
 	}
 	for _, id := range o.highWaters.generations() {
@@ -221,7 +223,7 @@ func (o *Outlet) addSender(s *Sender, attempts uint64) {
 	if s.edge.keyed != nil {
 		s.edge.keyed.reroute()
 	}
-	s.edge.resume()
+	s.edge.resume() // send the records that were waiting for a link
 }
 
 // removeSender removes a closed link from its edge, which takes over the link's unacked records.
@@ -243,14 +245,14 @@ func (o *Outlet) removeSender(s *Sender, peerMayBeDead bool) {
 
 // queueLowWater makes the writer send the low-water mark m, or a later mark of the same generation.
 func (s *Sender) queueLowWater(m wire.LowWater) {
-	if id := (generationID{m.Source, m.Gen}); !slices.Contains(s.lowWaterDue, id) {
-		s.lowWaterDue = append(s.lowWaterDue, id)
+	if id := (generationID{m.Source, m.Gen}); !slices.Contains(s.pendingLowWaters, id) {
+		s.pendingLowWaters = append(s.pendingLowWaters, id)
 	}
 	wait.Notify(s.wakeWriter)
 }
 
 // untakenCount returns the number of the link's records that no handler has taken yet.
-func (s *Sender) untakenCount() uint64 { return s.window.next - s.taken }
+func (s *Sender) untakenCount() uint64 { return s.window.next - s.takenBelow }
 
 // writeLoop writes batches and control frames until the link fails or is drained. It writes whatever is pending, and
 // never waits for a batch to fill.
@@ -263,7 +265,7 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 		if len(frames) > 0 {
 			if err := s.writer.write(ctx, frames); err != nil {
 				if buf != nil {
-					s.finishWrite(buf, 0) // free the buffer if all its records were cancelled
+					s.finishWrite(buf, 0) // 0 bytes written; frees the buffer if all its records were cancelled
 				}
 				return fmt.Errorf("write control frames: %w", err)
 			}
@@ -275,6 +277,7 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("write batch: %w", err)
 			}
+			// For tests and an injected simulator bug only: treat the records as acked as soon as they are written.
 			if s.outlet.cfg.dropAcks || s.outlet.cfg.Hooks.Has(BugFreedEarly) {
 				_, _ = s.handleAck(&wire.Ack{Acked: []wire.Range{{Lo: first, Hi: first + n}}}, nil)
 			}
@@ -289,26 +292,28 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 	}
 }
 
-// takePending takes the pending batch, if any, for the writer. It also appends the control frames that are due to
-// frames.
+// takePending takes the pending batch, if any, for the writer, and returns it with the edge's compression mode. The
+// third result is frames with the control frames that are due appended.
 func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression, []byte) {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
 	frames = s.health.appendStatusFrame(frames)
-	for _, id := range s.lowWaterDue {
-		if m := s.edge.marks.find(id); m != nil {
+	for _, id := range s.pendingLowWaters {
+		if m := s.edge.lowWater.find(id); m != nil {
 			frames = m.Append(frames)
 		}
 	}
-	s.lowWaterDue = s.lowWaterDue[:0]
+	s.pendingLowWaters = s.pendingLowWaters[:0]
 	frames = s.appendHighWaters(frames)
 	frames = s.balancer.appendPendingFrames(frames)
 	if s.cancelDue {
 		frames = s.appendCancelFrame(frames)
 	}
-	if s.suspects.needsTakenAck(s.taken) {
-		s.suspects.confirmedBelow = s.taken
-		frames = wire.TakenAck{Below: s.taken}.Append(frames)
+	// A receiver handles a record that may have crashed a node only after a TAKEN-ACK frame confirms that this sender
+	// knows it was taken. The next batch is held back until then, so that it cannot block that frame.
+	if s.suspects.needsTakenAck(s.takenBelow) {
+		s.suspects.confirmedBelow = s.takenBelow
+		frames = wire.TakenAck{Below: s.takenBelow}.Append(frames)
 	}
 	if s.feedsBufferedSink() && s.shouldSendFlush() {
 		frames = wire.AppendFlush(frames)
@@ -321,7 +326,7 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 		s.pending = nil
 		s.suspects.writtenBelow = s.suspects.appendedBelow
 		buf.writing, buf.sentAt = true, time.Now()
-		buf.finishFrame(s.window.next >= s.limit)
+		buf.finishFrame(s.window.next >= s.creditLimit) // tell the receiver whether this batch uses up the credit
 		s.traceSent(buf)
 		if s.monitorIdle {
 			s.monitorIdle = false
@@ -338,12 +343,13 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 func (s *Sender) isDrained() bool {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
-	return s.draining && s.balancer.helpingCount == 0 && (s.window.records == 0 || s.window.records == s.window.parked && s.blocksSuccessor())
+	return s.draining && s.balancer.helpingCount == 0 && (s.window.records == 0 || s.window.records == s.window.parked && s.blocksReplacementLink())
 }
 
-// blocksSuccessor reports whether records may be waiting for the link that will replace this one. If the last node of a
-// role is leaving, that is assumed once the node has stopped acking. The caller must hold Outlet.mu.
-func (s *Sender) blocksSuccessor() bool {
+// blocksReplacementLink reports whether records may be waiting for the link that will replace this one. If the last
+// node of a role is leaving, its key slots have no owner, and that is assumed once the node has acked nothing for two
+// periodic scans. The caller must hold Outlet.mu.
+func (s *Sender) blocksReplacementLink() bool {
 	if k := s.edge.keyed; k != nil {
 		return slices.ContainsFunc(k.slots[:], func(slot outboundSlot) bool { return slot.owner == s || slot.owner == nil && s.scansSinceAck > 1 })
 	}

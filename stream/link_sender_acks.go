@@ -38,23 +38,23 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 			}
 			s.writer.updateWindow(w)
 			s.updateDistance(w)
-		case wire.TypeHighWater:
+		case wire.TypeHighWater: // how far a tap has read; the body has the format of a low-water frame
 			m, err := wire.ParseLowWater(body)
 			if err != nil {
 				return fmt.Errorf("high-water: %w", err)
 			}
-			s.outlet.highWaters.raise(m)
-		case wire.TypeTrial:
+			s.outlet.highWaters.advance(m)
+		case wire.TypeTrial: // start or end of a solo run of a record that may have crashed a node
 			if err := s.handleTrialFrame(body); err != nil {
 				return err
 			}
-		case wire.TypeVitals:
+		case wire.TypeVitals: // the receiver's health stats
 			stats, err := wire.ParseVitals(body)
 			if err != nil {
 				return fmt.Errorf("vitals: %w", err)
 			}
 			s.health.applyStats(stats)
-		case wire.TypeShare:
+		case wire.TypeShare: // work stealing
 			if err := s.balancer.handleShareFrame(body); err != nil {
 				return err
 			}
@@ -87,10 +87,10 @@ func (s *Sender) handleAck(a *wire.Ack, trackers []*ackTracker) ([]*ackTracker, 
 		o.mu.Unlock()
 		return nil, fmt.Errorf("ack of records that were never sent: %w", wire.ErrBad)
 	}
-	s.gotAck, s.peerOverBudget = true, a.Overdrawn
-	if a.Taken > s.taken || a.Limit > s.limit { // otherwise the frame is a keepalive, or only has acks
-		s.taken, s.limit = max(s.taken, a.Taken), max(s.limit, a.Limit)
-		s.traceEvent(EventGrant, s.taken, s.limit)
+	s.gotAck, s.peerOverBudget = true, a.Overdrawn         // Overdrawn: the peer or a node downstream is over its memory budget
+	if a.Taken > s.takenBelow || a.Limit > s.creditLimit { // otherwise the frame is a keepalive, or only has acks
+		s.takenBelow, s.creditLimit = max(s.takenBelow, a.Taken), max(s.creditLimit, a.Limit)
+		s.traceEvent(EventGrant, s.takenBelow, s.creditLimit)
 	}
 	now := time.Now()
 	for _, r := range a.Handled {
@@ -103,8 +103,10 @@ func (s *Sender) handleAck(a *wire.Ack, trackers []*ackTracker) ([]*ackTracker, 
 		s.scansSinceAck = 0
 		s.edge.acks += uint64(len(trackers) - before)
 	}
-	s.edge.resume()
-	if s.suspects.needsTakenAck(s.taken) || s.draining && s.window.records == s.window.parked || s.feedsBufferedSink() {
+	s.edge.resume() // send queued records, and wake blocked emitters
+	// Wake the writer if it must confirm that records suspected of crashing a node were taken, if its drain may be
+	// complete, or if it may have to ask a buffering sink to flush.
+	if s.suspects.needsTakenAck(s.takenBelow) || s.draining && s.window.records == s.window.parked || s.feedsBufferedSink() {
 		wait.Notify(s.wakeWriter)
 	}
 	o.mu.Unlock()
@@ -126,7 +128,8 @@ func (s *Sender) sentBelow() uint64 {
 }
 
 // markHandled marks the records in r as handled, and records their latency from the write to the handler's return. A
-// handled record with a sequence path counts as parked, because it may be waiting at a merge or an ordered role.
+// handled record that is bound for a merge or an ordered role (sequenced) counts as parked, because it may be waiting
+// there for other records.
 func (s *Sender) markHandled(r wire.Range, now time.Time) {
 	for seq := max(r.Lo, s.window.base); seq < min(r.Hi, s.window.next); seq++ {
 		if entry := s.window.entryAt(seq); entry.tracker != nil && !entry.handled {
@@ -139,9 +142,9 @@ func (s *Sender) markHandled(r wire.Range, now time.Time) {
 					s.edge.keyed.slots[entry.slot].inflight--
 				}
 			}
-			s.edge.quarantine.recordHandled(s, entry.crashes)
+			s.edge.quarantine.recordHandled(s, entry.crashes) // the record has not crashed this node
 			if entry.failure != nil {
-				s.health.recordSuccessElsewhere(entry.failure, now)
+				s.health.recordSuccessElsewhere(entry.failure, now) // an earlier failure may thus be the other node's fault
 			}
 			s.edge.backoff.reset()
 			s.edge.latency.observe(now.Sub(entry.buffer.sentAt))
@@ -178,6 +181,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 		if entry.redelivered && s.edge.firstRedeliveryAckedAt.IsZero() {
 			s.edge.firstRedeliveryAckedAt = now
 		}
+		// A bug that the simulator can inject: the ack of a redelivered record counts twice.
 		if entry.redelivered && s.outlet.cfg.Hooks.Has(BugCounter) {
 			trackers = append(trackers, entry.tracker)
 		}

@@ -13,18 +13,19 @@ import (
 
 // canSend reports whether the link has the credit, window space and memory for a record of size bytes.
 func (s *Sender) canSend(size int) bool {
-	if s.draining || s.window.next >= s.limit || s.window.isFull() || s.health.blocked {
-		s.outlet.cfg.Hooks.Sometimes("a link has no credit")
+	if s.draining || s.window.next >= s.creditLimit || s.window.isFull() || s.health.blocked {
+		s.outlet.cfg.Hooks.Sometimes("a link has no credit") // reports branch coverage to the simulator
 		return false
 	}
 	if buf := s.pending; buf != nil {
 		return len(buf.data)+size <= cap(buf.data)
 	}
+	// Parked records, which wait for other records at a merge or an ordered role, do not count as in flight here.
 	if s.edge.inflight == s.edge.parked {
 		return true // an edge may always have one record in flight, which prevents deadlock
 	}
 	bufSize := newBufferBytes(size)
-	if s.edge.lossy != nil && !s.edge.lossy.canPin(bufSize) {
+	if s.edge.lossy != nil && !s.edge.lossy.hasMemoryFor(bufSize) {
 		return false
 	}
 	if s.canPin(bufSize) {
@@ -49,6 +50,8 @@ func (s *Sender) canPin(size int64) bool {
 		s.recordMemoryShortage()
 		return false
 	}
+	// The window's byte limit grows with the round-trip time. It does not apply to an empty window, or to a tap with
+	// oversized blocks (BlockMax), because every worker needs a block.
 	return s.pinned+size <= maxWindowBytes*int64(distanceFactor(s.distance.rtt)) || s.window.records == 0 || s.outlet.cfg.BlockMax > 0
 }
 
@@ -65,19 +68,22 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 		s.charge(int64(cap(s.pending.data)))
 		wait.Notify(s.wakeWriter)
 	}
+	// An unhealthy peer gets single records as probes, and this record is the next one.
 	if s.health.probeDue {
 		s.health.startProbe()
 	}
+	// Older protocol versions lack the redelivery flags.
 	if s.version < wire.VersionRepeats {
 		r.Lineage.Redelivered, r.Lineage.OutputsRedelivered = false, false
 	}
 	bytes := s.pending.appendRecord(s.window.next, r)
 	entry := s.window.entryAt(s.window.add(parent))
+	// A record is sequenced if it has a Trail, which is its position for a downstream merge or ordered role.
 	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
 	s.pending.hasSequenced = s.pending.hasSequenced || entry.sequenced
 	if r.Keyed {
-		entry.lane = r.Lane
-		s.edge.keyed.slots[r.Slot].recordSent(s)
+		entry.lane = r.Lane // a finer hash bucket within the key's slot
+		s.edge.keyed.slots[r.Slot].countSent(s)
 	}
 	s.unackedBytes += int64(bytes)
 	s.edge.inflight++
@@ -179,8 +185,8 @@ func (s *Sender) releaseCopied(entry windowEntry) {
 	}
 }
 
-// maxReencodeGrowth is roughly how many bytes a record can grow by when it is delta-encoded against a different
-// predecessor.
+// maxReencodeGrowth is roughly how many bytes a record can grow by when it moves to another buffer. Each record is
+// delta-encoded against the one before it in its buffer.
 const maxReencodeGrowth = 32
 
 // canRelocate reports whether the records of buf may be moved to another buffer.

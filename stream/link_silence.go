@@ -31,7 +31,8 @@ type silenceDetector struct {
 }
 
 // check performs one check, and reports whether the link is silent. A check that runs late resets the count, because
-// this process was suspended and so has learned nothing about the peer. slack extends the time that the peer is given.
+// this process was suspended and so has learned nothing about the peer. slack is extra time for the peer, which is
+// granted while this process is being scheduled late.
 func (d *silenceDetector) check(now time.Time, frameExpected, gotFrame bool, slack time.Duration) bool {
 	late := now.Sub(d.lastCheckAt) >= 2*keepaliveInterval
 	d.lastCheckAt = now
@@ -43,7 +44,7 @@ func (d *silenceDetector) check(now time.Time, frameExpected, gotFrame bool, sla
 }
 
 // monitorLink watches a link until ctx is done. It returns an error, which closes the link, if the link is silent or
-// its peer has been ejected. It also starts the drain when the drain channel is closed.
+// its peer has been ejected as unhealthy. It also starts the drain when the drain channel is closed.
 func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
 	tick := time.NewTicker(keepaliveInterval)
 	defer tick.Stop()
@@ -76,13 +77,13 @@ func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
 // pollActivity reports whether a frame is expected, which is the case if records have been written that no handler has
 // taken.
 //
-// The link is busy if a frame is expected, or if a BufferedSink holds its records. In the latter case, pollActivity
-// wakes the goroutines that wait for acks, so that they repeat their FLUSH. If the link is not busy, monitorLink sleeps
-// until the next batch is written.
+// The link is busy if a frame is expected, or if a BufferedSink withholds the acks of its records until it has stored
+// them. In the latter case, pollActivity wakes the goroutines that wait for acks, so that they ask the sink again to
+// flush. If the link is not busy, monitorLink sleeps until the next batch is written.
 func (s *Sender) pollActivity() (frameExpected, busy bool) {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
-	frameExpected, buffered := s.sentBelow() > s.taken, s.feedsBufferedSink() && s.window.records > 0
+	frameExpected, buffered := s.sentBelow() > s.takenBelow, s.feedsBufferedSink() && s.window.records > 0
 	if buffered {
 		s.outlet.wakeEmitters()
 		wait.Notify(s.wakeWriter)

@@ -5,19 +5,19 @@ import (
 	"slices"
 )
 
-// waitUntilWithinBudget blocks a tap until its outlet is within its part of the memory budget, and no downstream node
-// is over budget.
+// waitUntilWithinBudget blocks a tap until its outlet is within its part of the memory budget (OutletConfig.Share), and
+// no downstream node is over budget.
 //
 // A tap needs this extra backpressure if a merge or an ordered role is downstream. Edges that lead to such a role
 // accept records even beyond the budget, because those may be the records that others are waiting for. Only the tap can
 // stop without risking a deadlock, so nodes report in their ACK frames when they are over budget, and the report
-// propagates upstream to the tap.
+// propagates upstream to the tap. Lossy edges drop records instead of blocking, and are ignored.
 func (o *Outlet) waitUntilWithinBudget(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	hasInflight := func(e *outboundEdge) bool { return e.inflight > 0 && e.lossy == nil }
 	for o.pinned > o.cfg.Share && slices.ContainsFunc(o.edges, hasInflight) || o.downstreamOverBudgetLocked() {
-		if err := o.waitForCapacity(ctx, 0, o.cfg.Budget.releaseCount()); err != nil {
+		if err := o.waitForCapacity(ctx, 0, o.cfg.Budget.releaseCount()); err != nil { // 0: no record is waiting to be sent
 			return err
 		}
 	}
@@ -27,7 +27,7 @@ func (o *Outlet) waitUntilWithinBudget(ctx context.Context) error {
 // isOverBudget reports whether this node or a downstream one exceeds its budget with parked records, which wait for
 // other records at a merge or an ordered role. o may be nil.
 func (o *Outlet) isOverBudget() bool {
-	if !o.feedsAssembler() {
+	if !o.feedsAssembler() { // no merge or ordered role is downstream
 		return false
 	}
 	o.mu.Lock()
@@ -59,14 +59,14 @@ func (in *Inlet) isOverBudget() bool {
 	if in.outletOverBudget.Swap(downstream) && !downstream {
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		in.dispatchCond.Signal() // Run wakes the handler loops
+		in.dispatchCond.Signal() // the outlet is within budget again, so let Inlet.Run restart the handlers
 	}
-	return downstream || in.held.receivedBytes.Load() > max(in.cfg.Budget.limit, 2*maxSinkWriteBytes)
+	return downstream || in.heldBuffers.receivedBytes.Load() > max(in.cfg.Budget.limit, 2*maxSinkWriteBytes)
 }
 
-// mustLimitExpansion reports whether a role whose outputs are much larger than its inputs must stop taking records,
-// because the outputs would only add to an exceeded budget. This cannot deadlock, because the role takes the next batch
-// once all its handlers are idle. The caller must hold in.mu.
-func (in *Inlet) mustLimitExpansion() bool {
+// mustPauseForLargeOutputs reports whether a role whose outputs are much larger than its inputs must stop taking
+// records, because the outputs would only add to an exceeded budget. This cannot deadlock, because the role takes the
+// next batch once all its handlers are idle. The caller must hold in.mu.
+func (in *Inlet) mustPauseForLargeOutputs() bool {
 	return in.pool.busyRecords > 0 && in.pool.outputBytesPerRecord > in.cfg.Budget.limit/int64(2*in.cfg.Capacity) && in.outletOverBudget.Load()
 }

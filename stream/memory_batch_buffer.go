@@ -19,10 +19,10 @@ type batchBuffer struct {
 
 	unacked      int // number of records not acked yet
 	unackedBytes int
-	hasSequenced bool // some record has a sequence path, so it may wait at a merge or an ordered role
+	hasSequenced bool // some record is bound for a merge or an ordered role, and may wait there
 	writing      bool // in use by the writer, so it must not be freed or compacted
 
-	held *heldBuffer // nil unless the buffer is spilled to disk or charged by an inlet
+	held *heldBuffer // separate memory accounting; nil unless spilled to disk or charged by a receiver
 
 	decodedCount int // records that decoder has read; 0 makes it start over
 	decoder      wire.Batch
@@ -116,7 +116,7 @@ func (buf *batchBuffer) decodeRecord(seq uint64, r *wire.Record) {
 		}
 		buf.decodedCount++
 	}
-	buf.held.dropPages()
+	buf.held.dropPages() // keep a spilled buffer out of resident memory
 }
 
 // forEachRecord calls f for each record in order, until f returns false. The record's slices point into the buffer.

@@ -23,10 +23,10 @@ type Budget struct {
 	used  atomic.Int64 // bytes, including those spilled to disk
 
 	windowBytes atomic.Int64 // the part of used that is reserved for the receive windows of distant links
-	stolenBytes atomic.Int64 // bytes of stolen tasks that this node relays or runs; not part of used
+	stolenBytes atomic.Int64 // work that this node relays or runs for other nodes; not part of used
 
 	buffers bufferPool
-	slabs   slabPool
+	slabs   slabPool // arrays of ack trackers
 	codecs  codecPool
 	spill   spillStore
 
@@ -67,10 +67,11 @@ func (b *Budget) charge(bytes int64) {
 	b.waiters = b.waiters[:0]
 }
 
-// reserveStolen reserves memory for the input of a stolen task, which is work that one node does for another. It
+// reserveForStolenTask reserves memory for the input of a stolen task, which is work that one node does for another. It
 // reports false if all stolen tasks together would exceed their part of the budget. These bytes do not count as used,
-// because a stolen task may be queued inside a program after a record that is waiting for memory.
-func (b *Budget) reserveStolen(bytes int64) bool {
+// to avoid a deadlock: a stolen task may be queued inside a program after a record that is waiting for memory, and
+// would then never free its own.
+func (b *Budget) reserveForStolenTask(bytes int64) bool {
 	if b.stolenBytes.Add(bytes) > b.limit/stealMemoryDivisor {
 		b.stolenBytes.Add(-bytes)
 		return false
@@ -117,9 +118,9 @@ func (b *Budget) cancelNotify(ready chan struct{}) {
 	b.waiters = slices.DeleteFunc(b.waiters, func(c chan struct{}) bool { return c == ready })
 }
 
-// reserveWindow reserves up to the given number of bytes for the receive window of a distant link, or releases them if
-// the number is negative. It returns the actual change. All such windows together get at most half of the budget, so
-// that records can still leave the node.
+// reserveWindow reserves up to the given number of bytes for the receive window of a link with a long round-trip time,
+// or releases them if the number is negative. It returns the actual change. All such windows together get at most half
+// of the budget, so that records can still leave the node.
 func (b *Budget) reserveWindow(bytes int64) int64 {
 	if bytes > 0 {
 		b.mu.Lock()

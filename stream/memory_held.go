@@ -9,15 +9,15 @@ import (
 
 // Backpressure cannot limit the records that wait at a merge or an ordered role, because the records that they are
 // waiting for may be queued after them. Instead, a buffer that would take a node over its memory budget is spilled to
-// disk. A sender spills it after writing it, the assembling role spills it when reading it, and a handler's output is
-// spilled when it is emitted. Spilled bytes still count when a node decides whether to accept more input, so they
-// eventually stop the tap.
+// disk. A sender spills it after writing it, the merge or ordered role spills it when reading it, and a handler's
+// output is spilled when it is emitted. Spilled bytes still count when a node decides whether to accept more input, so
+// they eventually stop the tap.
 
 // BugNoSpill is a bug that the simulator can inject: records that wait for other records are never spilled to disk.
 const BugNoSpill Bug = "nothing spills"
 
-// minHeldOutputBytes is the size from which a deferred output is charged to the budget, and may be spilled. Smaller
-// ones are not worth a write.
+// minHeldOutputBytes is the size from which an output that waits for its handler to return is charged to the budget,
+// and may be spilled. Smaller ones are not worth a write.
 const minHeldOutputBytes = 1 << 10
 
 // heldBuffers tracks those buffers of an inlet or an outlet that are charged to the budget individually, or are
@@ -29,10 +29,10 @@ type heldBuffers struct {
 	// queuedRecordOverhead for each record.
 	receivedBytes atomic.Int64
 
-	mu      sync.Mutex
-	buffers map[*heldBuffer]struct{}
-	closed  bool
-	unfreed []*spillSegment // one for each buffer that was still spilled at close, until freeDisk
+	mu             sync.Mutex
+	buffers        map[*heldBuffer]struct{}
+	closed         bool
+	segmentsToFree []*spillSegment // one for each buffer that was still spilled at close, until freeDisk
 }
 
 // heldBuffer is the accounting for one buffer in a heldBuffers. A nil *heldBuffer stands for an untracked buffer.
@@ -46,11 +46,11 @@ type heldBuffer struct {
 
 // withinBudget reports whether the node would stay within its memory budget with extra more bytes.
 func (s *heldBuffers) withinBudget(extra int64) bool {
-	return s.budget.Held()+extra <= s.budget.limit || s.hooks.Has(BugNoSpill)
+	return s.budget.Held()+extra <= s.budget.limit || s.hooks.Has(BugNoSpill) // Held excludes spilled bytes
 }
 
-// spillIfOverBudget copies buf, which is already charged, to disk if the node is over its budget. Otherwise both
-// results are nil.
+// spillIfOverBudget copies buf, which is already charged, to disk if the node is over its budget. It returns the mapped
+// copy and its accounting. Otherwise both results are nil.
 func (s *heldBuffers) spillIfOverBudget(buf []byte) ([]byte, *heldBuffer) {
 	if s.withinBudget(0) {
 		return nil, nil
@@ -64,7 +64,7 @@ func (s *heldBuffers) writeToDisk(buf []byte) ([]byte, *heldBuffer) {
 	if seg == nil {
 		return nil, nil
 	}
-	s.hooks.Sometimes("records spill to disk")
+	s.hooks.Sometimes("records spill to disk") // reports branch coverage to the simulator
 	return mapped, &heldBuffer{set: s, spilled: int64(len(buf)), segment: seg}
 }
 
@@ -125,7 +125,7 @@ func (s *heldBuffers) close() {
 	defer s.mu.Unlock()
 	for held := range s.buffers {
 		if held.uncharge(); held.onDisk() {
-			s.unfreed = append(s.unfreed, held.segment)
+			s.segmentsToFree = append(s.segmentsToFree, held.segment)
 		}
 	}
 	s.buffers, s.closed = nil, true
@@ -135,10 +135,10 @@ func (s *heldBuffers) close() {
 func (s *heldBuffers) freeDisk() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, seg := range s.unfreed {
+	for _, seg := range s.segmentsToFree {
 		s.budget.spill.free(seg)
 	}
-	s.unfreed = nil
+	s.segmentsToFree = nil
 }
 
 // release uncharges and frees the buffer, unless heldBuffers.close has already done so.
@@ -176,19 +176,19 @@ func (held *heldBuffer) dropPages() {
 // it may have been decoded yet. The caller must not hold in.mu.
 func (in *Inlet) holdReceived(rb *receivedBatch) {
 	var batch wire.Batch
-	mapped, held := in.held.holdOrSpill(rb.buffer.data, func(mapped []byte) {
+	mapped, held := in.heldBuffers.holdOrSpill(rb.buffer.data, func(mapped []byte) {
 		batch, _ = wire.ParseBatch(mapped[wire.HeaderBytes:]) // cannot fail: the receiver has parsed the same bytes
 	})
 	if mapped != nil {
 		in.cfg.Budget.buffers.put(rb.buffer)
 		rb.buffer, rb.decoder = &batchBuffer{data: mapped}, batch
 		if rb.receiver.firstRelease {
-			rb.decoder.FromFirstRelease()
+			rb.decoder.FromFirstRelease() // the sender runs weir 0.1.0, whose batch format differs
 		}
 	}
 	if rb.buffer.held = held; held != nil {
 		held.receivedCost = held.charged + int64(rb.remaining)*queuedRecordOverhead
-		in.held.receivedBytes.Add(held.receivedCost)
+		in.heldBuffers.receivedBytes.Add(held.receivedCost)
 	}
 }
 
@@ -216,17 +216,18 @@ func (o *Outlet) closeHeldBuffers() {
 	o.held.freeDisk()
 }
 
-// chargeLastOutput charges the emitter's held-back output, which is about to be deferred until the handler returns, and
-// spills it if necessary. The caller must hold Batch.mu.
+// chargeLastOutput charges the emitter's newest output to the budget, and spills it if necessary. Upstream of a merge
+// or an ordered role, outputs stay in memory until the handler returns. e.buf holds the output's body, followed by its
+// key. The caller must hold Batch.mu.
 func (e *recordEmitter) chargeLastOutput() {
 	if len(e.buf) < minHeldOutputBytes {
 		return
 	}
-	mapped, held := e.batch.inlet.held.holdOrSpill(e.buf, nil)
+	mapped, held := e.batch.inlet.heldBuffers.holdOrSpill(e.buf, nil)
 	e.batch.heldOutputs = append(e.batch.heldOutputs, held)
-	if n := len(e.last.Body); mapped != nil {
-		if e.last.Body = mapped[:n:n]; e.last.Key != nil {
-			e.last.Key = mapped[n:]
+	if n := len(e.pendingOutput.Body); mapped != nil {
+		if e.pendingOutput.Body = mapped[:n:n]; e.pendingOutput.Key != nil {
+			e.pendingOutput.Key = mapped[n:]
 		}
 	}
 }

@@ -18,9 +18,9 @@ import (
 // buffers are.
 const segmentBytes = 16 << 20
 
-// evictIntervalBytes is how many bytes are written before the pages of all segments are dropped from memory. That
-// releases pages which were read only to be spilled again elsewhere.
-const evictIntervalBytes = 4 << 20
+// dropPagesIntervalBytes is how many bytes are written before the pages of all segments are dropped from memory.
+// Copying a spilled buffer into another spill file pages the original in, and this releases such pages.
+const dropPagesIntervalBytes = 4 << 20
 
 // spillStore holds buffers on disk, for records that wait at a merge or an ordered role when the node is over its
 // memory budget. It uses unlinked temporary files, which are memory-mapped, so a spilled buffer is read like any other
@@ -43,8 +43,8 @@ type spillStore struct {
 type spillSegment struct {
 	file    *os.File
 	mapped  []byte
-	used    int
-	buffers int
+	used    int // bytes allocated so far
+	buffers int // buffers that have not been freed
 }
 
 // SpillTo sets the directory for records that wait at a merge or an ordered role and do not fit into the budget. ""
@@ -88,7 +88,7 @@ func (s *spillStore) dropAllPages() {
 // write copies buf to disk. It returns the mapped copy, and the segment to pass to free. Both are nil if the write
 // fails.
 func (s *spillStore) write(buf []byte) ([]byte, *spillSegment) {
-	if n := int64(len(buf)); s.totalWritten.Add(n)%evictIntervalBytes < n {
+	if n := int64(len(buf)); s.totalWritten.Add(n)%dropPagesIntervalBytes < n {
 		s.dropAllPages()
 	}
 	seg, offset, err := s.reserve(len(buf))

@@ -20,10 +20,10 @@ type OutletConfig struct {
 	Pipeline string
 	Role     string
 	Edges    []topology.Edge // the edges that start at Role
-	Send     topology.Send
+	Send     topology.Send   // whether an output goes to all edges of its port, or to only one
 	Budget   *Budget
-	// Twin is the role name that goes into the IDs of outputs. "" means Role. Equivalent branches of a split use the
-	// same name, so that their outputs have the same IDs.
+	// Twin is an alias for Role in the IDs of outputs. "" means Role. If a role splits its output among equivalent
+	// branches, those use the same alias, so that an output has the same ID whichever branch produced it.
 	Twin string
 	// Share is the maximum number of bytes of the budget that this outlet may use. 0 means all of it. A tap gets only a
 	// fraction, so that downstream roles on the same node always have memory.
@@ -48,11 +48,12 @@ type OutletConfig struct {
 
 	dropAcks bool // test hook: release records once written, without waiting for acks
 
-	// NoLowWater keeps low-water marks from being sent downstream. It is meant for a source that skips records which a
-	// later source will send.
+	// NoLowWater keeps low-water marks, which declare all earlier records of a tap acked, from being sent downstream.
+	// It is meant for a source that skips records which a later source will send.
 	NoLowWater bool
-	// Pieces is set for a source that replays failed forks. It returns the dead letters and stored parts to send in
-	// place of the record that was read last. It must not block.
+	// Pieces returns the records to send in place of the one that was read last, if the source replays the dead letters
+	// of a fork: the branches' dead letters, and the other branches' parts that the merge has stored. It is nil for
+	// other sources, and must not block.
 	Pieces func() []Letter
 
 	// OnHealth is called whenever a health finding about a downstream node changes. It runs with a lock held, and must
@@ -68,26 +69,26 @@ type OutletConfig struct {
 type Outlet struct {
 	cfg      OutletConfig
 	roleHash uint64            // goes into the ID paths of the role's outputs
-	meter    *utilizationMeter // shared with the role's inlet
+	meter    *utilizationMeter // measures busy, blocked and idle time; shared with the role's inlet
 	held     heldBuffers       // the outlet's buffers that are spilled to disk
 
-	ports      atomic.Pointer[[]string] // ports of the open edges, for checkOutput
-	edgeGroups atomic.Pointer[edgeGroupSummary]
-	maxRTT     atomic.Int64          // longest round-trip time to a sink; see updateDownstreamRTT
-	inlet      atomic.Pointer[Inlet] // inlet of the same role; nil for a tap
+	ports      atomic.Pointer[[]string]         // ports of the open edges, for checkOutput
+	edgeGroups atomic.Pointer[edgeGroupSummary] // summary of the edges that lead to a merge or an ordered role
+	maxRTT     atomic.Int64                     // longest round-trip time to a sink; see updateDownstreamRTT
+	inlet      atomic.Pointer[Inlet]            // inlet of the same role; nil for a tap
 
 	mu         sync.Mutex
 	sendMode   topology.Send
 	edges      []*outboundEdge // including closed edges
 	openEdges  []*outboundEdge // in the order of the graph
-	lossy      lossyEdges      // the open edges that are lossy
+	lossy      lossyEdges      // the open edges that drop records instead of blocking
 	sequenced  sequencedEdges  // sends outputs if a merge or an ordered role is downstream
 	waiters    []chan struct{} // signal channels of blocked emitters
 	pinned     int64           // bytes used by all senders and unassigned records
 	timer      outletTimer     // calls onTimer
-	knownMarks lowWaterMarks   // low-water marks that receivers reported in their handshakes
+	knownMarks lowWaterMarks   // how far each tap partition is acked, as receivers reported in their handshakes
 
-	highWaters  highWaters // high-water marks of the sources, shared with the inlet; has its own lock
+	highWaters  highWaters // how far each tap partition was read; shared with the inlet, with its own lock
 	routes      map[topology.Edge]topology.Route
 	wantedLinks map[topology.Edge]int // number of links that are open or being opened
 	sources     sourceCounts
@@ -104,11 +105,12 @@ func NewOutlet(cfg OutletConfig) *Outlet {
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
-	o := &Outlet{cfg: cfg, knownMarks: make(lowWaterMarks), roleHash: roleHash(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)), meter: &utilizationMeter{updatedAt: time.Now()}}
+	o := &Outlet{cfg: cfg, knownMarks: make(lowWaterMarks), roleHash: roleHash(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)),
+		meter: &utilizationMeter{updatedAt: time.Now()}}
 	o.held.budget, o.held.hooks = cfg.Budget, cfg.Hooks
 	o.sequenced.outlet, o.timer.onFire = o, o.onTimer
 	o.wantedLinks = make(map[topology.Edge]int)
-	o.Revise(cfg.Edges, cfg.Send)
+	o.Revise(cfg.Edges, cfg.Send) // opens the initial edges
 	return o
 }
 
@@ -161,6 +163,8 @@ func (o *Outlet) emit(ctx context.Context, items []outputItem) error {
 	}
 	for i := range items {
 		item := &items[i]
+		// Without a downstream merge or ordered role, the item needs no position, and a placeholder for "no output" is
+		// not sent at all.
 		if !o.feedsAssembler() && !item.pos.noOutput {
 			if err := o.emitDirect(ctx, item); err != nil {
 				return err
@@ -175,14 +179,16 @@ func (o *Outlet) emit(ctx context.Context, items []outputItem) error {
 	return nil
 }
 
-// emitDirect sends an item on the edges that need no sequence paths, one edge after another.
+// emitDirect sends an item, one edge after another, on the direct edges: those that are not lossy and lead to no merge
+// or ordered role. It then offers the item to the lossy edges.
 func (o *Outlet) emitDirect(ctx context.Context, item *outputItem) error {
 	sent := false
 	for k := 0; k < len(o.edges) && !(sent && o.isSplit()); k++ { // o.edges may grow while emitRecord blocks
 		e := o.edges[k]
-		if !e.isDirect || e.spec.Port != item.port || e.isSkippedBySplit(&item.rec) {
+		if !e.usesFastPath || e.spec.Port != item.port || e.isSkippedBySplit(&item.rec) {
 			continue
 		}
+		// The copy is tagged with its edge (the fork path), so that a sink can tell the copies of a record apart.
 		done, err := e.kind.emitRecord(ctx, e.withForkPath(item.rec), item.ackParent)
 		if err != nil {
 			return err
@@ -204,7 +210,7 @@ func (o *Outlet) tryEmit(item *outputItem) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.feedsAssembler() { // the edges have changed since the handler was called
-		if busy, err := o.sequenced.trySend(item); busy == nil {
+		if busy, err := o.sequenced.trySend(item); busy == nil { // busy is the edge that lacks capacity
 			return err
 		}
 		return ErrBusy
@@ -212,7 +218,7 @@ func (o *Outlet) tryEmit(item *outputItem) error {
 	size := wire.RecordBytes(&item.rec)
 	targets := make([]*outboundEdge, 0, 8) // stays on the stack
 	for _, e := range o.edges {
-		if !e.isDirect || e.spec.Port != item.port || e.isSkippedBySplit(&item.rec) {
+		if !e.usesFastPath || e.spec.Port != item.port || e.isSkippedBySplit(&item.rec) {
 			continue
 		}
 		if !e.kind.reserveCapacity(size, false) {

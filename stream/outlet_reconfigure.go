@@ -10,9 +10,9 @@ import (
 // This file has the operations that reconfigure or shut down an outlet while its role is running, for example when the
 // user edits the pipeline's graph or the cluster moves keys to other nodes.
 
-// Revise replaces the outlet's edges, all of which must start at the outlet's role. Records in flight on a removed edge
-// are still delivered, to another node of that edge if necessary. A removed lossy edge drops its remaining records
-// after at most one second.
+// Revise reconfigures the outlet with new edges, all of which must start at the outlet's role. Records in flight on a
+// removed edge are still delivered, to another node of that edge if necessary. A removed lossy edge, which is one that
+// may drop records, drops its remaining ones after at most one second.
 //
 // Revise changes nothing and reports false if an edge that is in use would get a different key, or would change between
 // lossy and lossless.
@@ -24,15 +24,17 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 			return false
 		}
 	}
+	// Close all edges, and reopen those that remain below.
 	for _, e := range o.edges {
-		e.closed, e.isDirect = true, false
+		e.closed, e.usesFastPath = true, false
 	}
 	if len(o.lossy) > 0 {
-		o.timer.scheduleScan(time.Now())
+		o.timer.scheduleScan(time.Now()) // the scan drops the records of the lossy edges that stay closed
 	}
+	// A new edge must learn how far each tap partition is acked (its low-water mark).
 	var marks lowWaterMarks
 	if len(o.edges) > 0 {
-		marks = o.edges[0].marks // all edges have the same low-water marks
+		marks = o.edges[0].lowWater // all edges have the same low-water marks
 	}
 	var ports []string
 	o.openEdges, o.lossy = nil, nil
@@ -41,12 +43,12 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 		if e == nil {
 			e = newOutboundEdge(o, edge)
 			for m := range marks.all {
-				e.marks.record(m)
+				e.lowWater.record(m)
 			}
 			o.edges = append(o.edges, e)
 		}
 		e.open(o.routes[edge])
-		e.forkPathHash = forkPathHashOf(edge, edges, send)
+		e.forkPathHash = forkPathHashOf(edge, edges, send) // distinguishes this edge's copy of a record from the others
 		o.openEdges = append(o.openEdges, e)
 		if e.lossy != nil {
 			o.lossy = append(o.lossy, e.lossy)
@@ -74,8 +76,8 @@ func (o *Outlet) Closing() (edges []topology.Edge) {
 	return edges
 }
 
-// Route updates the routes of the outlet's edges: the nodes that own the slots of keyed edges, and the sequence path
-// settings of edges that lead to a merge or an ordered role. Route must be given an edge before Revise opens it. The
+// Route updates the routes of the outlet's edges: the nodes that own the slots of keyed edges, and how records are
+// numbered on edges that lead to a merge or an ordered role. Route must be given an edge before Revise opens it. The
 // key of an open edge does not change.
 func (o *Outlet) Route(routes map[topology.Edge]topology.Route) {
 	o.mu.Lock()
@@ -87,7 +89,7 @@ func (o *Outlet) Route(routes map[topology.Edge]topology.Route) {
 			e.keyed.owners = route.Owners
 			e.keyed.reroute()
 			e.health.evaluateNodes(time.Now())
-			e.resume()
+			e.resume() // send the records that were waiting for an owner
 		}
 	}
 	o.wakeEmitters()
@@ -103,11 +105,11 @@ func (o *Outlet) Close() {
 	pinnedByLinks := int64(0)
 	for _, e := range o.edges {
 		if queued := len(e.plain.unassigned) + e.requeuedCount(); e.lossy != nil {
-			e.lossy.dropTracked(queued)
+			e.lossy.untrackAndCountDropped(queued) // count them as dropped
 		} else {
 			e.inflight += queued // so that Stats still reports the final count
 		}
-		e.plain.unassigned, e.plain.nacked, e.plain.retries, e.quarantine.waiting, e.quarantine.pending = nil, nil, nil, nil, nil
+		e.plain.unassigned, e.plain.nacked, e.plain.retries, e.quarantine.readyToSend, e.quarantine.pendingSuspects = nil, nil, nil, nil, nil
 		if e.keyed != nil {
 			e.keyed.dropQueued()
 		}

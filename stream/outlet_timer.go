@@ -6,9 +6,9 @@ import "time"
 // downstream merge or ordered role.
 const scanInterval = time.Second
 
-// outletTimer is the single timer that an outlet uses for all delayed work: retries, health probes, quarantine and
-// periodic scans. It fires at the earliest time that was scheduled since it last fired. Later times are discarded, so
-// the onFire callback must schedule them again. Protected by Outlet.mu.
+// outletTimer is the single timer that an outlet uses for all delayed work: retries, health probes, resending records
+// that may have crashed a node, and periodic scans. It fires at the earliest time that was scheduled since it last
+// fired. Later times are discarded, so the onFire callback must schedule them again. Protected by Outlet.mu.
 type outletTimer struct {
 	onFire func()
 	timer  *time.Timer // nil until first use
@@ -60,7 +60,9 @@ func (o *Outlet) onTimer() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	if o.timer.markFired(now) && !o.closed { // after Close, nothing would free a tombstone sent by the scan
+	// A scan may send tombstones, which are placeholder records for a merge or an ordered role. After Close, nothing
+	// would free their memory.
+	if o.timer.markFired(now) && !o.closed {
 		for _, e := range o.edges {
 			e.scanEdge(now)
 		}
@@ -68,12 +70,12 @@ func (o *Outlet) onTimer() {
 	for _, e := range o.edges {
 		e.health.evaluateNodes(now)
 		e.plain.releaseDueRetries(now)
-		e.resume()
+		e.resume() // assign queued records to links
 	}
 }
 
-// scanEdge drops the remaining records of a closed lossy edge, and scans each link that has parked records or an
-// incomplete CANCEL frame to follow up.
+// scanEdge drops the remaining records of a closed lossy edge. It also scans each link that has parked records, or
+// whose last CANCEL frame could not list all the records whose acks are no longer awaited.
 func (e *outboundEdge) scanEdge(now time.Time) {
 	if e.closed && e.lossy != nil && e.unackedCount() > 0 {
 		e.lossy.dropAll()

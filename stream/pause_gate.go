@@ -32,21 +32,21 @@ func (g *pauseGate) setClosed(closed bool) {
 	}
 }
 
-// waitOpen blocks until the gate is open or the reading context is done. In both cases it returns nil, and the record
-// that was just read may proceed. It returns an error if ctx is done.
-func (g *pauseGate) waitOpen(ctx, reading context.Context) error {
+// waitOpen blocks until the gate is open or readCtx, which ends when the source stops reading, is done. In both cases it
+// returns nil, and the record that was just read may proceed. It returns an error if ctx is done.
+func (g *pauseGate) waitOpen(ctx, readCtx context.Context) error {
 	if g.passCount.Add(1); !g.closed.Load() {
 		return nil
 	}
-	defer Starved(reading)()
-	for ; g.closed.Load() && reading.Err() == nil; g.passCount.Add(1) {
-		g.passCount.Add(-1)
+	defer Starved(readCtx)() // count the wait as idle time
+	for ; g.closed.Load() && readCtx.Err() == nil; g.passCount.Add(1) {
+		g.passCount.Add(-1) // the record has not passed while it waits
 		g.mu.Lock()
 		opened := g.opened
 		g.mu.Unlock()
 		select {
 		case <-opened:
-		case <-reading.Done():
+		case <-readCtx.Done():
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -4,8 +4,8 @@ package stream
 // Outlet.Quiesce, Inlet.Quiesce, SinkHandler.RecordsUnstored and Source.InFlight until they return 0.
 
 // Quiesce returns the number of the outlet's unacked records, and asks any downstream [BufferedSink] to store them.
-// That request starts only at sources and at lossy edges, and travels after the last record, so that the sink does not
-// store many small objects.
+// Only a tap makes that request, or a lossy edge, for whose acks no tap waits. Other roles just forward it after their
+// last record, so that the sink does not store many small objects.
 func (o *Outlet) Quiesce() (records int) {
 	for _, e := range o.Stats() {
 		if !e.Lossy || e.Links > 0 {
@@ -53,5 +53,7 @@ func (s *Source) InFlight() (records int) {
 	passed := uint64(s.gate.passCount.Load())
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// cfg.Next is the source's first sequence number, and window.low that of its oldest unacked record. A record may
+	// have passed the pause gate without being in the window yet.
 	return records + int(max(s.cfg.Next+passed, s.window.next)-s.window.low)
 }

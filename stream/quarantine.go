@@ -16,8 +16,8 @@ import (
 //  2. Suspects are resent a few at a time, alongside ordinary records. A suspect whose handler returns, with any
 //     result, is an ordinary record again.
 //  3. A suspect whose node dies again is isolated, which means that it is sent only to a node without other suspects.
-//  4. A record that was the only suspect on as many dead nodes as its role has attempts is poison. The next receiver
-//     turns it into a dead letter without calling the handler.
+//  4. A record that was the only suspect on as many dead nodes as its role has attempts is poison. It is pending until
+//     those deaths are certain. The next receiver then turns it into a dead letter without calling the handler.
 //
 // A receiver handles a suspect only after its sender has confirmed, in a TAKEN-ACK frame, that it knows the record was
 // taken. A suspect that was merely queued is therefore never held responsible. DESIGN.md has the state diagram.
@@ -100,13 +100,13 @@ func (h *crashHistory) recountDeaths(links []*Sender) (confirmed, unconfirmed ui
 
 // quarantine holds the suspects of one edge. Protected by Outlet.mu.
 type quarantine struct {
-	waiting        []unassignedRecord // suspects that are ready to be sent
-	pending        []unassignedRecord // suspects that may have crashed enough nodes, until that is confirmed
-	inflight       int                // suspects that are on a link and not yet handled
-	lastSentAt     time.Time          // when a suspect was last sent
-	linksChangedAt time.Time          // when a link of the edge last opened or closed
-	maxAttempts    uint64             // attempts per record, from the most recent handshake
-	hooks          *Hooks
+	readyToSend     []unassignedRecord // suspects that are ready to be sent
+	pendingSuspects []unassignedRecord // pending suspects: they may have crashed enough nodes, but that is not certain yet
+	inflight        int                // suspects that are on a link and not yet handled
+	lastSentAt      time.Time          // when a suspect was last sent
+	linksChangedAt  time.Time          // when a link of the edge last opened or closed
+	maxAttempts     uint64             // attempts per record, from the most recent handshake
+	hooks           *Hooks
 }
 
 // linkSuspects tracks the suspects on one link. Protected by Outlet.mu.
@@ -119,12 +119,13 @@ type linkSuspects struct {
 }
 
 // queuedCount returns the number of suspects that are on no link.
-func (q *quarantine) queuedCount() int { return len(q.waiting) + len(q.pending) }
+func (q *quarantine) queuedCount() int { return len(q.readyToSend) + len(q.pendingSuspects) }
 
 // blocksOrderedRole reports whether a downstream ordered role is waiting for the next suspect. It ignores isolated
 // suspects, which may wait a long time for a free node.
 func (q *quarantine) blocksOrderedRole() bool {
-	return len(q.waiting) > 0 && q.waiting[0].crashes.state == stateSuspect && sequencePath(q.waiting[0].rec.Trail).isOrdered()
+	// Trail encodes the record's position for downstream merges and ordered roles.
+	return len(q.readyToSend) > 0 && q.readyToSend[0].crashes.state == stateSuspect && sequencePath(q.readyToSend[0].rec.Trail).isOrdered()
 }
 
 // recordSent updates the counts after a record has been appended to the link s. It does nothing unless the record is a
@@ -152,25 +153,28 @@ func (q *quarantine) recordHandled(s *Sender, crashes *crashHistory) {
 
 // closedLinkClassifier determines the quarantine state of each unacked record of a link that has closed.
 type closedLinkClassifier struct {
-	sender        *Sender
-	peerMayBeDead bool
-	sentBelow     uint64 // records below this link sequence number were written
-	singleSuspect bool   // the link had exactly one suspect
-	maybeTaken    uint64 // how many more records may have been taken, with the ACK for that lost
+	sender             *Sender
+	peerMayBeDead      bool
+	sentBelow          uint64 // records below this link sequence number were written
+	singleSuspect      bool   // the link had exactly one suspect
+	maxUnreportedTaken uint64 // how many more records a handler may have taken without the sender learning of it
 
-	startedLanes [topology.Slots]laneSet // on a keyed edge: lanes in which an unhandled record was found
+	// startedLanes has, for each slot of a keyed edge, the lanes in which an unhandled record was found. A lane is a
+	// finer hash bucket of keys, whose records are handled one at a time.
+	startedLanes [topology.Slots]laneSet
 }
 
 // newClassifier returns a classifier for the records of the closed link s.
 func (q *quarantine) newClassifier(s *Sender, peerMayBeDead bool) closedLinkClassifier {
-	return closedLinkClassifier{sender: s, peerMayBeDead: peerMayBeDead, sentBelow: s.sentBelow(), singleSuspect: s.suspects.count == 1, maybeTaken: s.capacity}
+	return closedLinkClassifier{sender: s, peerMayBeDead: peerMayBeDead, sentBelow: s.sentBelow(),
+		singleSuspect: s.suspects.count == 1, maxUnreportedTaken: s.capacity}
 }
 
 // classify returns the new crash history of a record of the link. It must be called in the order of the link sequence
 // numbers.
 func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHistory {
 	crashes := entry.crashes
-	if k := c.sender.edge.keyed; k != nil && k.key.Gathers() {
+	if k := c.sender.edge.keyed; k != nil && k.key.Gathers() { // the edge leads to a merge or an ordered role
 		return c.classifyAssembled(crashes, seq)
 	}
 	if entry.handled {
@@ -184,7 +188,9 @@ func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHi
 		}
 	}
 	switch {
-	case !c.peerMayBeDead || seq >= c.sentBelow || crashes.isQuarantined() && seq >= c.sender.suspects.confirmedBelow: // no node died, or no handler had the record
+	// No node died, or no handler had the record.
+	case !c.peerMayBeDead || seq >= c.sentBelow ||
+		crashes.isQuarantined() && seq >= c.sender.suspects.confirmedBelow:
 		return crashes
 	case crashes.isQuarantined():
 		crashes.state = stateIsolated
@@ -197,8 +203,8 @@ func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHi
 		return crashes
 	case entry.keyed:
 		return &crashHistory{state: stateExposed}
-	case seq < c.sender.taken || crashes != nil || c.maybeTaken > 0:
-		c.maybeTaken -= min(c.maybeTaken, 1)
+	case seq < c.sender.takenBelow || crashes != nil || c.maxUnreportedTaken > 0:
+		c.maxUnreportedTaken -= min(c.maxUnreportedTaken, 1)
 		return &crashHistory{state: stateSuspect}
 	}
 	return &crashHistory{state: stateExposed}
@@ -211,25 +217,25 @@ func (q *quarantine) admitIfSuspect(u *unassignedRecord, links []*Sender) bool {
 	}
 	if confirmed, unconfirmed := u.crashes.recountDeaths(links); confirmed+unconfirmed >= q.maxAttempts {
 		u.crashes.stabilityDeadline = time.Now().Add(maxStabilityWait)
-		q.pending = append(q.pending, *u)
+		q.pendingSuspects = append(q.pendingSuspects, *u)
 	} else {
-		q.waiting = append(q.waiting, *u)
+		q.readyToSend = append(q.readyToSend, *u)
 	}
 	return true
 }
 
-// resolvePending moves each pending suspect on which evaluateSuspect reaches a decision to the waiting list. It returns
-// when to check the others again.
+// resolvePending moves each pending suspect on which evaluateSuspect reaches a decision to readyToSend. It returns when
+// to check the others again.
 func (q *quarantine) resolvePending(now time.Time, links []*Sender) (nextCheck time.Time) {
 	if len(links) == 0 {
 		return nextCheck
 	}
-	q.pending = slices.DeleteFunc(q.pending, func(u unassignedRecord) bool {
+	q.pendingSuspects = slices.DeleteFunc(q.pendingSuspects, func(u unassignedRecord) bool {
 		if recheckAt := q.evaluateSuspect(&u, now, links); !recheckAt.IsZero() {
 			nextCheck = recheckAt
 			return false
 		}
-		q.waiting = append(q.waiting, u)
+		q.readyToSend = append(q.readyToSend, u)
 		return true
 	})
 	return nextCheck
@@ -248,7 +254,7 @@ func (q *quarantine) evaluateSuspect(u *unassignedRecord, now time.Time, links [
 		slices.ContainsFunc(links, func(s *Sender) bool { return now.Sub(s.openedAt) >= maxStabilityWait })
 	switch {
 	case confirmed >= q.maxAttempts || confirmed+unconfirmed >= q.maxAttempts && deathsKnown:
-		q.hooks.Sometimes("a record is condemned")
+		q.hooks.Sometimes("a record is condemned") // reports branch coverage to the simulator
 		u.rec.Attempt = q.maxAttempts + 1
 	case confirmed+unconfirmed >= q.maxAttempts:
 		return stableAt
@@ -259,29 +265,29 @@ func (q *quarantine) evaluateSuspect(u *unassignedRecord, now time.Time, links [
 // sendDueSuspects passes the suspects that are due to send, until send reports false. It returns when the next ones
 // will be due.
 func (q *quarantine) sendDueSuspects(now time.Time, links []*Sender, send func(*unassignedRecord) bool) (nextCheck time.Time) {
-	if len(q.waiting) == 0 {
+	if len(q.readyToSend) == 0 {
 		return nextCheck
 	}
-	state, n, sent := q.waiting[0].crashes.state, 1, 0
+	state, n, sent := q.readyToSend[0].crashes.state, 1, 0
 	dueAt := q.lastSentAt.Add(suspectIntervalFor(links))
 	switch {
 	case state == stateIsolated:
-		n = len(q.waiting) // as many as there are free nodes
+		n = len(q.readyToSend) // as many as there are free nodes
 	case q.inflight > 0 && now.Before(dueAt):
 		return dueAt
-	case len(q.waiting) > maxSerialSuspects:
-		n = len(q.waiting) / 8
+	case len(q.readyToSend) > maxSerialSuspects:
+		n = len(q.readyToSend) / 8
 	}
-	for sent < n && q.waiting[sent].crashes.state == state && send(&q.waiting[sent]) {
+	for sent < n && q.readyToSend[sent].crashes.state == state && send(&q.readyToSend[sent]) {
 		sent++
 	}
 	if sent == 0 {
 		return nextCheck
 	}
 	q.hooks.Sometimes("a suspect goes through quarantine")
-	q.waiting = slices.Delete(q.waiting, 0, sent)
+	q.readyToSend = slices.Delete(q.readyToSend, 0, sent)
 	q.lastSentAt = now
-	if len(q.waiting) > 0 {
+	if len(q.readyToSend) > 0 {
 		nextCheck = now.Add(suspectIntervalFor(links))
 	}
 	return nextCheck
@@ -305,20 +311,22 @@ func (l *linkSuspects) needsTakenAck(taken uint64) bool {
 	return l.confirmedBelow < min(taken, l.writtenBelow)
 }
 
-// blocksNextBatch reports whether the next batch must wait for a TAKEN-ACK to be sent first. The peer reads no batch
-// before its suspects are taken, so the TAKEN-ACK could get stuck after one.
+// blocksNextBatch reports whether the next batch must wait for a TAKEN-ACK to be sent first. The peer reads no further
+// batch until its suspects are taken, so a TAKEN-ACK that followed a batch on the stream could get stuck.
 func (l *linkSuspects) blocksNextBatch() bool { return l.confirmedBelow < l.writtenBelow }
 
 // waitForTakenAck blocks a batch of suspects until their sender has confirmed that it knows they were taken. If this
 // node dies afterward, the sender can be sure that a handler had them. waitForTakenAck reports false, and releases the
 // batch, if the link closes first. The records then belong to another node.
 func (in *Inlet) waitForTakenAck(b *Batch) bool {
+	// A merge or an ordered role does not wait for a TAKEN-ACK. It has announced the suspect to the sender, and only
+	// gives that frame time to leave the node.
 	if in.assembly != nil {
 		time.Sleep(isolationNoticeDelay)
 		return true
 	}
 	last := b.trackers[len(b.trackers)-1]
-	r := last.slab.owner.(*Receiver)
+	r := last.slab.owner.(*Receiver) // the link on which the batch arrived
 	timeout := time.AfterFunc(takenAckTimeout, func() { r.fail(fmt.Errorf("suspects were not cleared for %v", takenAckTimeout)) })
 	defer timeout.Stop()
 	in.mu.Lock()
@@ -341,8 +349,8 @@ func (in *Inlet) waitForTakenAck(b *Batch) bool {
 func (r *Receiver) handleTakenAck(below uint64) error {
 	r.inlet.mu.Lock()
 	defer r.inlet.mu.Unlock()
-	if below > r.taken {
-		return fmt.Errorf("taken-ack of records below %d where %d were taken: %w", below, r.taken, wire.ErrBad)
+	if below > r.takenBelow {
+		return fmt.Errorf("taken-ack of records below %d where %d were taken: %w", below, r.takenBelow, wire.ErrBad)
 	}
 	r.confirmedBelow = max(r.confirmedBelow, below)
 	r.inlet.suspectsCond.Broadcast()

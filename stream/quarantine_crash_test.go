@@ -305,7 +305,7 @@ func TestManySuspectsAreBatched(t *testing.T) {
 			inHand = 0
 			for _, s := range tap.edges[0].senders {
 				if s.peer == "n0" {
-					inHand = s.taken - s.window.base
+					inHand = s.takenBelow - s.window.base
 				}
 			}
 			tap.mu.Unlock()
@@ -362,7 +362,7 @@ func TestIsolatedSuspectIsAloneOnItsNode(t *testing.T) {
 		for tap.Stats()[0].Suspects > 0 {
 			tap.mu.Lock()
 			waiting := 0
-			for _, u := range tap.edges[0].quarantine.waiting {
+			for _, u := range tap.edges[0].quarantine.readyToSend {
 				if u.crashes.state == stateIsolated {
 					waiting++
 				}

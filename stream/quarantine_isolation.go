@@ -44,7 +44,8 @@ func (h *crashHistory) needsIsolationRun() bool {
 	return h != nil && h.isolation.crashCount >= minCrashesForIsolation && !h.isolation.survived
 }
 
-// recordResend records which incarnation of the role gets the record next. A different one than before means a crash.
+// recordResend records which incarnation of the role, that is, which start of it on some node, gets the record next. A
+// different one than before means a crash.
 func (s *isolationState) recordResend(incarnation uint64) {
 	if s.lostIncarnation != 0 && s.lostIncarnation != incarnation {
 		s.crashCount++
@@ -53,7 +54,8 @@ func (s *isolationState) recordResend(incarnation uint64) {
 	s.running = false
 }
 
-// classifyAssembled is the variant of classify for a link to a merge or an ordered role.
+// classifyAssembled returns the new crash history of an unacked record whose link to a merge or an ordered role has
+// closed.
 func (c *closedLinkClassifier) classifyAssembled(crashes *crashHistory, seq uint64) *crashHistory {
 	if !c.peerMayBeDead || seq >= c.sentBelow {
 		return crashes
@@ -81,7 +83,7 @@ func (s *Sender) handleTrialFrame(body []byte) error {
 	}
 	if crashes := s.window.entryAt(t.Seq).crashes; crashes != nil {
 		crashes.isolation.running = !t.Over
-		crashes.isolation.survived = t.Over
+		crashes.isolation.survived = t.Over // Over marks the end of the run
 	}
 	return nil
 }
@@ -105,6 +107,7 @@ func (ir *isolationRunner) start(b *Batch, now time.Time) {
 	ir.batch = b
 	ir.startedAt = now
 	tracker := b.trackers[0]
+	// Find the received records from which the suspect was built: all parts of a fork in a merge, or else one record.
 	parts := []groupPart{{tracker: tracker}}
 	if fork := b.emitters[0].group; fork != nil {
 		parts = fork.parts
@@ -112,7 +115,7 @@ func (ir *isolationRunner) start(b *Batch, now time.Time) {
 		parts = group.parts[tracker.seq : tracker.seq+1]
 	}
 	for i := range parts {
-		r, seq := parts[i].tracker.origin()
+		r, seq := parts[i].tracker.inboundLink() // the link on which the part arrived, and its number there
 		ir.parts = append(ir.parts, linkRecordRef{r, seq})
 		r.sendTrialFrame(wire.Trial{Seq: seq})
 	}

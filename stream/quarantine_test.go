@@ -48,7 +48,7 @@ func TestClassifyRecordsOfClosedLink(t *testing.T) {
 		if c.before != nil {
 			c.before.deaths = slices.Clone(c.before.deaths)
 		}
-		s := &Sender{edge: &outboundEdge{quarantine: quarantine{maxAttempts: 3, inflight: c.suspects}}, taken: c.taken, peer: "c", incarnation: 9}
+		s := &Sender{edge: &outboundEdge{quarantine: quarantine{maxAttempts: 3, inflight: c.suspects}}, takenBelow: c.taken, peer: "c", incarnation: 9}
 		s.suspects.count, s.suspects.confirmedBelow = c.suspects, c.cleared
 		s.window.next = c.sent
 		q := &s.edge.quarantine
@@ -59,8 +59,8 @@ func TestClassifyRecordsOfClosedLink(t *testing.T) {
 			got != nil && (got.state != c.want.state || !slices.Equal(got.deaths, c.want.deaths)) {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
-		if kept != c.want.isQuarantined() || (len(q.pending) == 1) != c.pending || len(q.waiting) == 1 != (kept && !c.pending) {
-			t.Errorf("%s: %d wait, %d are pending, want pending: %v", c.name, len(q.waiting), len(q.pending), c.pending)
+		if kept != c.want.isQuarantined() || (len(q.pendingSuspects) == 1) != c.pending || len(q.readyToSend) == 1 != (kept && !c.pending) {
+			t.Errorf("%s: %d wait, %d are pending, want pending: %v", c.name, len(q.readyToSend), len(q.pendingSuspects), c.pending)
 		}
 	}
 	s := &Sender{edge: &outboundEdge{quarantine: quarantine{maxAttempts: 3}}, capacity: 2}
@@ -108,11 +108,11 @@ func TestResolvePendingSuspects(t *testing.T) {
 		deaths := []nodeDeath{{"a", 7}, {"b", 8}, {"c", 9}}
 		u := unassignedRecord{crashes: &crashHistory{state: stateIsolated, stabilityDeadline: now.Add(maxStabilityWait - c.waited), deaths: deaths}}
 		u.rec.Attempt = 1
-		q := &quarantine{maxAttempts: 3, linksChangedAt: now.Add(-c.steady), pending: []unassignedRecord{u}}
+		q := &quarantine{maxAttempts: 3, linksChangedAt: now.Add(-c.steady), pendingSuspects: []unassignedRecord{u}}
 		again := q.resolvePending(now, c.links)
 		got := waits
-		if len(q.waiting) == 1 {
-			got = map[uint64]string{1: goesOn, 4: condemned}[q.waiting[0].rec.Attempt]
+		if len(q.readyToSend) == 1 {
+			got = map[uint64]string{1: goesOn, 4: condemned}[q.readyToSend[0].rec.Attempt]
 		}
 		if got != c.want || again.IsZero() == (got == waits && len(c.links) > 0) {
 			t.Errorf("%s: it %s and looks again at %v, want: it %s", c.name, got, again, c.want)
@@ -124,16 +124,16 @@ func TestResolvePendingSuspects(t *testing.T) {
 func TestNodeThatCameBackIsNotDead(t *testing.T) {
 	e := &outboundEdge{quarantine: quarantine{maxAttempts: 3}}
 	q := &e.quarantine
-	q.pending = []unassignedRecord{{crashes: &crashHistory{state: stateIsolated, deaths: []nodeDeath{{"a", 7}, {"b", 8}, {"c", 9}}}}}
+	q.pendingSuspects = []unassignedRecord{{crashes: &crashHistory{state: stateIsolated, deaths: []nodeDeath{{"a", 7}, {"b", 8}, {"c", 9}}}}}
 	q.resolvePending(time.Now(), []*Sender{{peer: "c", incarnation: 9}})
-	if len(q.waiting) != 1 {
+	if len(q.readyToSend) != 1 {
 		t.Fatal("the record does not go on")
 	}
-	next := &Sender{edge: e, taken: 1, peer: "d", incarnation: 10, suspects: linkSuspects{count: 1, confirmedBelow: 1}}
+	next := &Sender{edge: e, takenBelow: 1, peer: "d", incarnation: 10, suspects: linkSuspects{count: 1, confirmedBelow: 1}}
 	next.window.next = 1
 	ended := q.newClassifier(next, false)
-	q.admitIfSuspect(&unassignedRecord{crashes: ended.classify(&windowEntry{crashes: q.waiting[0].crashes}, 0)}, nil)
-	if len(q.pending) > 0 {
+	q.admitIfSuspect(&unassignedRecord{crashes: ended.classify(&windowEntry{crashes: q.readyToSend[0].crashes}, 0)}, nil)
+	if len(q.pendingSuspects) > 0 {
 		t.Error("a node that came back, and left, counts as dead")
 	}
 }

@@ -11,7 +11,7 @@ import (
 // body from the same input yields the same ID. Sinks rely on this to drop duplicates.
 type ID struct {
 	Source uint64 // hash of the tap's pipeline, role and partition
-	Gen    uint64 // generation of the source's numbering; random, chosen when its state is created
+	Gen    uint64 // generation: a random number that changes whenever Seq starts over
 	Seq    uint64 // sequence number, from 0, of the source record that this record descends from
 	Path   uint64 // hash of the parent's Path, the role and the output's ordinal; bit 0 marks the last output
 	Sum    uint64 // xxh3 hash of the body; a different body makes a different record
@@ -49,8 +49,8 @@ type Record struct {
 	From    string // the upstream role
 	Attempt int    // from 1; counts only handler failures, and not lost nodes or links
 	Out
-	// Parts is set in a merge. It holds the parts of a fork, in the order of the fork's edges. Out is empty in that
-	// case.
+	// Parts is set in a merge. It holds the results of the fork's branches for one record, in the order of the fork's
+	// edges. Out is empty in that case.
 	Parts []Record
 	// KeySlot is a number from 1 to 256 that is the same for all records with the same key. It is 1 in an ordered role,
 	// and 0 in a merge or if the edge has no key.
@@ -71,11 +71,11 @@ type Letter struct {
 	Stderr         string // the end of the program's stderr
 
 	// Fork names the fork that the record belongs to, if it failed between a fork and its merge. Trail is the record's
-	// sequence path, which gives its position within that fork. A dead letter of the merge itself has no Trail.
+	// encoded position within that fork. A dead letter of the merge itself has no Trail.
 	Fork  string
 	Trail []byte
-	// Part means that the record has not failed. It is a part of a failed fork, which the merge named by Role has
-	// stored for a replay (see Inlet.KeepParts).
+	// Part marks a record that has not failed itself. It is the result of one branch of a fork whose other branch has
+	// failed, and the merge named by Role has stored it for a replay (see Inlet.KeepParts).
 	Part bool
 }
 
@@ -89,10 +89,10 @@ const (
 	// targetBatchTime is how long a handler should take for one batch. It is long enough to amortize the call, and
 	// short enough that no record waits long for the rest of its batch.
 	targetBatchTime = 50 * time.Microsecond
-	// targetFixedLoopBatchTime replaces targetBatchTime for a role with a fixed number of handler loops, in which
-	// nothing runs while a loop is between two batches. That gap takes 0.1 ms, and up to 10 ms on a busy machine. On
-	// such a machine, two roles with "mode: line" handled 1,700 records per second with a target of 20 ms, and 4,000
-	// with this one.
+	// targetFixedLoopBatchTime replaces targetBatchTime for a role that calls its handler from a fixed number of
+	// goroutines (loops), in which nothing runs while a loop is between two batches. That gap takes 0.1 ms, and up to
+	// 10 ms on a busy machine. On such a machine, two roles with "mode: line" handled 1,700 records per second with a
+	// target of 20 ms, and 4,000 with this one.
 	targetFixedLoopBatchTime = 200 * time.Millisecond
 )
 

@@ -22,13 +22,14 @@ func ExitCode(err error) int {
 // class counts as a failed attempt.
 func Retry(after time.Duration, err error) error { return &retryError{error: err, after: after} }
 
-// Defer is like Retry, but concerns only one record. If a sink returns it, that record waits while the others proceed.
+// Defer wraps a transient error like Retry, but for only one record. If a sink returns it, that record waits while the
+// others proceed.
 func Defer(after time.Duration, err error) error {
 	return &retryError{error: err, after: after, singleRecord: true}
 }
 
-// Doubt wraps an error that may or may not be the record's fault. It counts as a failed attempt, but never creates a
-// dead letter: on the last attempt it acts like Defer.
+// Doubt wraps an error of uncertain cause, which may or may not be the record's fault. It counts as a failed attempt,
+// but never creates a dead letter: on the last attempt it acts like Defer.
 func Doubt(after time.Duration, err error) error {
 	return &retryError{error: err, after: after, singleRecord: true, usesAttempt: true}
 }
@@ -41,7 +42,7 @@ func IsDeferred(err error) bool {
 
 // Poison wraps a permanent error, for which retrying cannot help (exit code 65). The record becomes a dead letter
 // immediately.
-func Poison(err error) error { return &poisonError{err, nil} }
+func Poison(err error) error { return &poisonError{err, nil} } // nil: the entire record is bad
 
 // HeaderLine is the header of a dead letter that consists of some lines of its record. It gives their numbers, such as
 // 7 or 7-9, or several such items.
@@ -86,8 +87,8 @@ type poisonError struct {
 }
 
 type poisonedLines struct {
-	body    []byte
-	numbers string
+	body        []byte
+	lineNumbers string
 }
 
 // isPartialFailure reports whether err concerns only some lines of a record. The outputs for the other lines are still
@@ -99,7 +100,7 @@ func isPartialFailure(err error) bool {
 
 // extractFrom returns r reduced to the bad lines, for use as a dead letter.
 func (l *poisonedLines) extractFrom(r Record) Record {
-	header := map[string]string{HeaderLine: l.numbers}
+	header := map[string]string{HeaderLine: l.lineNumbers}
 	for k, v := range r.Header {
 		if k != HeaderLine {
 			header[k] = v

@@ -10,7 +10,8 @@ import (
 
 func hashString(s string) uint64 { return xxh3.HashString(s) }
 
-// SourceID returns the ID of the source that reads the given partition of a tap.
+// SourceID returns the ID of the source that reads the given partition of a tap. A pipeline that runs in several passes
+// has a name for each. IDs use that of the first pass, so that they are the same in all.
 func SourceID(pipeline, role, partition string) uint64 {
 	return hashString(topology.FirstPass(pipeline) + "\x00" + role + "\x00" + partition)
 }
@@ -39,8 +40,8 @@ func childIDPath(parent, role uint64, ordinal int, last bool) uint64 {
 	return h
 }
 
-// partIDPath returns the ID path of the part of a block that has the lines of one slot. Only the last part of a last
-// output is marked as last.
+// partIDPath returns the ID path of one part of a block that a keyed edge has split by key slot. Only the last part of
+// a last output is marked as last.
 func partIDPath(path uint64, slot uint8, last bool) uint64 {
-	return childIDPath(path, 0, int(slot), last && path&1 == 1)
+	return childIDPath(path, 0, int(slot), last && path&1 == 1) // 0: no role is involved
 }

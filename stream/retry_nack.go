@@ -26,7 +26,7 @@ const (
 
 // nackDelay returns the delay that a nack requests before its record is retried.
 func nackDelay(n wire.Nack) time.Duration {
-	return time.Duration(min(n.After, uint64(maxRetryAfter/time.Millisecond))) * time.Millisecond
+	return time.Duration(min(n.After, uint64(maxRetryAfter/time.Millisecond))) * time.Millisecond // After is in milliseconds
 }
 
 // sharedBackoff is the exponential backoff that all records of an edge share after Retry errors. It doubles once per
@@ -75,6 +75,7 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	if n.Seq >= s.sentBelow() || o.closed { // the record is freed when its link closes
 		return false
 	}
+	// An error that is local to the peer need not stop the run while the record's key may still move to another node.
 	if s.edge.keyed != nil && isLocalStop(n) && s.health.awaitOwnerChange(n.Seq) {
 		return false
 	}
@@ -83,19 +84,20 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 		return false
 	}
 	s.traceEvent(EventWithdrawn, n.Seq, n.Seq+1)
-	o.cfg.Hooks.Sometimes("a record is nacked")
+	o.cfg.Hooks.Sometimes("a record is nacked") // reports branch coverage to the simulator
 	s.edge.nacks++
 	if !entry.handled {
-		s.edge.quarantine.recordHandled(s, entry.crashes)
+		s.edge.quarantine.recordHandled(s, entry.crashes) // the record has not crashed this node
 	}
+	// Discard the record if its tap partition now belongs to another node (CodeFenced), or if a lossy edge drops it.
 	if n.Code == wire.CodeFenced || s.edge.lossy != nil && s.edge.lossy.shouldDropNacked(n.Code) {
 		s.releaseRecords(entry.buffer, 1, int(entry.bytes))
 		if s.edge.lossy != nil {
-			s.edge.lossy.dropTracked(1)
+			s.edge.lossy.untrackAndCountDropped(1)
 		} else {
-			entry.tracker.slab.owner.fence()
+			entry.tracker.slab.owner.fence() // make the partition's reader stop, if it is on this node
 		}
-		s.edge.resume()
+		s.edge.resume() // send queued records, and wake blocked emitters
 		return false
 	}
 	u := o.copyFromWindow(entry, n.Seq)
@@ -108,7 +110,7 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	case n.Code == wire.CodeStop:
 		stop = !o.failed
 		o.failed = true
-	case s.health.Standing == health.Ejected:
+	case s.health.Standing == health.Ejected: // the peer is unhealthy, so the failure uses no attempt
 		s.edge.health.handleEjectedFailure(&u)
 	case n.Code == wire.CodeRetry:
 		o.cfg.Hooks.Sometimes("a record is to be tried later")

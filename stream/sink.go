@@ -40,9 +40,9 @@ type FileSink interface {
 	Begin(ctx context.Context, fresh bool) error
 }
 
-// Seen is an update to a sink's dedup set, which holds the IDs of the records that the sink has written for one source.
-// The sink stores it, so that it can still drop duplicates after a restart. Only this package interprets the bytes. A
-// store that rejects duplicate IDs by itself, for example with a unique key, need not store it.
+// Seen is an update to a sink's dedup set, which holds the IDs of the records that the sink has written for one source
+// (one partition of a tap). The sink stores it, so that it can still drop duplicates after a restart. Only this package
+// interprets the bytes. A store that rejects duplicate IDs by itself, for example with a unique key, need not store it.
 type Seen struct {
 	Source uint64
 	Bytes  []byte // valid only until Write returns
@@ -55,7 +55,7 @@ const (
 	minSinkRetryDelay = 100 * time.Millisecond
 	maxSinkRetryDelay = time.Second
 	// maxLossyDedupPages is how many pages of IDs (1 MiB) a sink downstream of a lossy edge allocates before it evicts
-	// those below the low-water marks.
+	// those below the low-water marks. See TakeLate.
 	maxLossyDedupPages = 4096
 )
 
@@ -76,24 +76,24 @@ type SinkHandler struct {
 	cfg        SinkHandlerConfig
 	writeTimer writeTimer
 	buffer     *sinkBuffer // nil unless the sink is a BufferedSink
-	step       stepSink    // nil unless the sink is a stepSink
+	step       stepSink    // nil unless the sink is the input of a built-in step with state
 
 	// The following fields are used only by Handle.
-	indices   []int    // indices into the current batch
-	recordBuf []Record // the new records of a batch, if they are not contiguous
-	encodeBuf []byte   // the encoded update of the dedup set
-	conflicts uint64   // pending records that may repeat lines of another result
-	orderErr  error    // set after a failed keyed Write, which the rest of the batch must not overtake
+	indices     []int    // indices into the current batch
+	recordBuf   []Record // the new records of a batch, if they are not contiguous
+	encodeBuf   []byte   // the encoded update of the dedup set
+	conflicts   uint64   // records being written whose input has already produced a different result
+	keyOrderErr error    // set after a failed keyed Write, which the rest of the batch must not overtake
 
-	mu           sync.Mutex
-	sources      map[uint64]*dedupSet // at most maxTrackedSources
-	batchCount   uint64               // batches received
-	pages        pagePool             // shared by all sources
-	acceptsLate  bool                 // see TakeLate
-	stats        SinkStats
-	bytesWritten uint64
-	stored       sinkTotals // for a BufferedSink: how much of the written data is durable
-	flushingAll  bool       // a BufferedSink is storing its entire buffer
+	mu             sync.Mutex
+	sources        map[uint64]*dedupSet // at most maxTrackedSources
+	batchCount     uint64               // batches received
+	pages          pagePool             // shared by all sources
+	afterLossyEdge bool                 // records may arrive after the tap has counted them as acked; see TakeLate
+	stats          SinkStats
+	bytesWritten   uint64
+	stored         sinkTotals // for a BufferedSink: how much of the written data is durable
+	flushingAll    bool       // a BufferedSink is storing its entire buffer
 }
 
 // NewSinkHandler returns a handler that writes to cfg.Sink.
@@ -124,7 +124,7 @@ func (h *SinkHandler) writeBatch(ctx context.Context, b *Batch) error {
 	if err := h.loadDedupSet(ctx, source); err != nil {
 		return err
 	}
-	h.indices, h.orderErr = h.indices[:0], nil
+	h.indices, h.keyOrderErr = h.indices[:0], nil
 	for i := range b.Records {
 		h.indices = append(h.indices, i)
 	}
@@ -147,6 +147,7 @@ func (h *SinkHandler) loadDedupSet(ctx context.Context, source uint64) error {
 		return nil
 	}
 	var stored []byte
+	// Retry for as long as the store is unavailable.
 	err := h.Insist(ctx, func() (err error) {
 		stored, err = h.cfg.Sink.Load(ctx, source)
 		return err
@@ -178,13 +179,13 @@ func (h *SinkHandler) dedupSetFor(source uint64) *dedupSet {
 		return s
 	}
 	if len(h.sources) == maxTrackedSources {
-		oldest, oldestUse := uint64(0), ^uint64(0)
+		oldestSource, oldestUse := uint64(0), ^uint64(0)
 		for id, other := range h.sources {
 			if other.lastUsed < oldestUse {
-				oldest, oldestUse = id, other.lastUsed
+				oldestSource, oldestUse = id, other.lastUsed
 			}
 		}
-		delete(h.sources, oldest)
+		delete(h.sources, oldestSource)
 	}
 	s = &dedupSet{pool: &h.pages}
 	h.sources[source] = s
@@ -196,11 +197,11 @@ func (h *SinkHandler) dedupSetFor(source uint64) *dedupSet {
 // the first is written, because acking it earlier could lose the record.
 func (h *SinkHandler) writeRecords(ctx context.Context, b *Batch, indices []int) {
 	for len(indices) > 0 {
-		fresh, pending, seen := h.deduplicate(b, indices)
+		fresh, repeated, seen := h.deduplicate(b, indices)
 		if h.step != nil {
 			h.prepareStep(b, fresh)
 		}
-		err := h.orderErr
+		err := h.keyOrderErr
 		if err == nil {
 			err = h.writeWithRetry(ctx, h.selectRecords(b, fresh), seen)
 		}
@@ -208,7 +209,7 @@ func (h *SinkHandler) writeRecords(ctx context.Context, b *Batch, indices []int)
 		case err == nil:
 			h.commitWritten(b, fresh)
 		case len(fresh) > 1 && (IsPoison(err) || IsDeferred(err)):
-			h.cfg.Hooks.Sometimes("a sink looks for the record that it refuses")
+			h.cfg.Hooks.Sometimes("a sink looks for the record that it refuses") // reports branch coverage to the simulator
 			h.rollback(seen.Source)
 			h.writeRecords(ctx, b, fresh[:len(fresh)/2])
 			h.writeRecords(ctx, b, fresh[len(fresh)/2:])
@@ -221,21 +222,21 @@ func (h *SinkHandler) writeRecords(ctx context.Context, b *Batch, indices []int)
 			if poison, ok := errors.AsType[*poisonError](err); ok && poison.lines != nil {
 				h.countPartialWrite(&b.Records[fresh[0]], Lines(poison.lines.body), len(poison.lines.body)+1)
 			}
-			if b.hasKeyed && h.orderErr == nil && !IsPoison(err) {
-				h.orderErr = Retry(0, err) // the later records have not been tried, so they use no attempt
+			if b.hasKeyed && h.keyOrderErr == nil && !IsPoison(err) {
+				h.keyOrderErr = Retry(0, err) // the later records have not been tried, so they use no attempt
 			}
 			for _, i := range fresh {
 				b.Nack(i, err)
 			}
 		}
-		indices = pending
+		indices = repeated
 	}
 }
 
 // deduplicate partitions the given records. fresh has the new ones, which it marks as pending in the dedup set, and
-// pending has the duplicates of those. Duplicates of records that are already written are only counted. seen is the
+// repeated has further copies of those. Duplicates of records that are already written are only counted. seen is the
 // update for the sink to store. fresh reuses the array of indices.
-func (h *SinkHandler) deduplicate(b *Batch, indices []int) (fresh, pending []int, seen Seen) {
+func (h *SinkHandler) deduplicate(b *Batch, indices []int) (fresh, repeated []int, seen Seen) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	seen.Source = b.Records[indices[0]].ID.Source
@@ -245,13 +246,14 @@ func (h *SinkHandler) deduplicate(b *Batch, indices []int) (fresh, pending []int
 	for _, i := range indices {
 		id := &b.Records[i].ID
 		switch result := s.checkAndMark(id, b.lineage(i)); {
-		case result == resultDuplicate && h.acceptsLate && id.Seq < s.lastGen.lowWater:
+		// After a lossy edge, an ID below the low-water mark has been evicted, and may or may not have been written.
+		case result == resultDuplicate && h.afterLossyEdge && id.Seq < s.lastGen.lowWater:
 			fresh = append(fresh, i)
 		case result == resultDuplicate:
 			h.stats.Duplicates++
 			h.cfg.Hooks.Sometimes("a sink drops what it had")
 		case result == resultPending:
-			pending = append(pending, i)
+			repeated = append(repeated, i)
 		case result == resultConflict:
 			h.conflicts++
 			fallthrough
@@ -263,7 +265,7 @@ func (h *SinkHandler) deduplicate(b *Batch, indices []int) (fresh, pending []int
 		h.encodeBuf, seen.Whole = s.encode(h.encodeBuf[:0])
 		seen.Bytes = h.encodeBuf
 	}
-	return fresh, pending, seen
+	return fresh, repeated, seen
 }
 
 // selectRecords returns the records of b with the given indices, which must be ascending.
@@ -335,13 +337,13 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 	if h.buffer != nil {
 		err := h.Insist(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
 		if err == nil {
-			h.buffer.writes++
+			h.buffer.writeCount++
 		}
 		return err
 	}
 	ctx = h.writeTimer.ctx
 	err := context.Cause(ctx)
-	if !errors.Is(err, health.ErrAbandoned) {
+	if !errors.Is(err, health.ErrAbandoned) { // abandoned: the write hung, and its records went to another node
 		err = h.retryStore(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
 		h.writeTimer.finish(err == nil)
 	}
@@ -351,10 +353,10 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 	return err
 }
 
-// Insist calls do, with backoff, until it returns something other than a Retry error about the store, or ctx is done.
+// Insist retries do, with backoff, until it returns something other than a Retry error about the store, or ctx is done.
 // In the meantime, Stats reports why the sink is waiting.
 func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
-	defer h.writeTimer.finish(false)
+	defer h.writeTimer.finish(false) // false: the call has stored no records
 	return h.retryStore(ctx, do)
 }
 
@@ -390,8 +392,8 @@ func (h *SinkHandler) setWaitReason(reason string) {
 	h.stats.Waits = reason
 }
 
-// ForgetBelow evicts the IDs below a low-water mark from the dedup set. All those records are acked, so any that arrive
-// later are known to be duplicates.
+// ForgetBelow evicts the IDs below a low-water mark from the dedup set. The mark says that all records of the source
+// below m.Next are acked, so any that arrive later are known to be duplicates.
 func (h *SinkHandler) ForgetBelow(m wire.LowWater) {
 	if h.cfg.Hooks.Has(BugNoMarks) {
 		return
@@ -401,7 +403,7 @@ func (h *SinkHandler) ForgetBelow(m wire.LowWater) {
 	if h.sources[m.Source] == nil && len(h.sources) == maxTrackedSources {
 		return
 	}
-	if !h.acceptsLate {
+	if !h.afterLossyEdge {
 		h.dedupSetFor(m.Source).forgetBelow(m.Gen, m.Next)
 		return
 	}
@@ -417,21 +419,21 @@ func (h *SinkHandler) ForgetBelow(m wire.LowWater) {
 	}
 }
 
-// TakeLate declares whether records may arrive after their source records were acked, which is the case downstream of a
-// lossy edge. A low-water mark then does not show which records the sink has written. It only shows which IDs may be
-// evicted, and the sink does so when its dedup set has grown large. A record that is redelivered after that is written
-// again.
+// TakeLate declares that the sink is downstream of a lossy edge, for whose records the tap does not wait. Records may
+// then arrive after the tap has counted them as acked. A low-water mark then does not show which records the sink has
+// written. It only shows which IDs may be evicted, and the sink does so when its dedup set has grown large. A record
+// that is redelivered after that is written again.
 func (h *SinkHandler) TakeLate(on bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.acceptsLate = on
+	h.afterLossyEdge = on
 }
 
 // SinkStats holds the counters and the current state of a sink.
 type SinkStats struct {
 	Records, Lines   uint64 // written
 	Duplicates       uint64 // records that were dropped because they were already written
-	Nondeterministic uint64 // records written although the sink had another result of their source record, or part of one
+	Nondeterministic uint64 // records written although the sink had a different result, or part of one, for their input
 	Held             int    // IDs in the dedup sets, above the low-water marks
 	Waits            string // why a Write is being retried; "" if none is
 }

@@ -44,21 +44,21 @@ type sinkBuffer struct {
 	batchCount   atomic.Uint64 // batches received
 	flushThrough atomic.Uint64 // something is waiting for the acks of the batches up to this number
 
-	mu       sync.Mutex // held during all calls of the sink, so a Write waits for a Flush
-	budget   *Budget
-	pinned   int // bytes charged to budget
-	writes   int // successful Writes
-	unstored []bufferedBatch
-	err      error // the permanent error with which the sink has stopped
+	mu           sync.Mutex // held during all calls of the sink, so a Write waits for a Flush
+	budget       *Budget
+	chargedBytes int // bytes charged to budget
+	writeCount   int // successful Writes
+	unstored     []bufferedBatch
+	err          error // the permanent error with which the sink has stopped
 }
 
 // bufferedBatch is a batch whose acks are withheld. That includes the acks of its duplicates, because their originals
 // may still be in the buffer.
 type bufferedBatch struct {
-	number   uint64
-	writes   int        // the batch is stored once this many Writes are
-	totals   sinkTotals // the sink's counters after this batch
-	trackers []*ackTracker
+	number         uint64
+	requiredWrites int        // the batch is stored once this many Writes are
+	totals         sinkTotals // the sink's counters after this batch
+	trackers       []*ackTracker
 }
 
 // sinkTotals counts what a sink has written.
@@ -66,6 +66,7 @@ type sinkTotals struct{ records, lines, bytes uint64 }
 
 // OnFlush returns the callback to use as [InletConfig.OnFlush]. It returns nil if the sink does not withhold acks.
 func (h *SinkHandler) OnFlush() func() {
+	// A built-in step with state may withhold acks too, until its own output is acked.
 	if h.step != nil && h.step.HoldsAcks() {
 		return h.step.AskFlush
 	}
@@ -86,7 +87,8 @@ func (h *SinkHandler) handleBuffered(ctx context.Context, b *Batch) error {
 	defer buf.mu.Unlock()
 	defer wait.Notify(buf.changed)
 	buf.budget = b.inlet.cfg.Budget
-	if err := h.flushIfDue(ctx); err != nil { // flush first, because this batch belongs to the next period
+	// Flush first, so that this batch does not join a buffer that is already due.
+	if err := h.flushIfDue(ctx); err != nil {
 		return err
 	}
 	if err := h.writeBatch(ctx, b); err != nil {
@@ -95,15 +97,16 @@ func (h *SinkHandler) handleBuffered(ctx context.Context, b *Batch) error {
 	if err := h.deadLetterRejected(ctx, b); err != nil {
 		return err
 	}
+	// Take a reference on each record, which withholds its ack until flushBuffer releases it.
 	for _, t := range b.trackers {
 		atomic.AddInt32(&t.refs, 1)
 	}
 	h.mu.Lock()
 	totals := sinkTotals{h.stats.Records, h.stats.Lines, h.bytesWritten}
 	h.mu.Unlock()
-	buf.unstored = append(buf.unstored, bufferedBatch{buf.batchCount.Add(1), buf.writes, totals, slices.Clone(b.trackers)})
+	buf.unstored = append(buf.unstored, bufferedBatch{buf.batchCount.Add(1), buf.writeCount, totals, slices.Clone(b.trackers)})
 	bytes, _ := buf.sink.Buffered()
-	return h.flushBuffer(ctx, int64(bytes) >= buf.budget.limit/sinkBufferDivisor)
+	return h.flushBuffer(ctx, int64(bytes) >= buf.budget.limit/sinkBufferDivisor) // store everything if the buffer is full
 }
 
 // rejectedLines returns the lines of a record that the sink leaves out, if the sink has a Refused method. buf may be
@@ -134,7 +137,7 @@ func (h *SinkHandler) deadLetterRejected(ctx context.Context, b *Batch) error {
 	// body, and be dropped.
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.bundle) == 0 {
+	if len(b.bundle) == 0 { // the batch's dead letters that are not stored yet
 		return nil
 	}
 	return b.writeBundleSync(ctx)
@@ -194,14 +197,15 @@ func (h *SinkHandler) flushBuffer(ctx context.Context, all bool) error {
 		unstoredWrites, err = buf.sink.Flush(ctx, all)
 		return err
 	})
-	h.writeTimer.finish(buf.err == nil && len(buf.unstored) > 0 && buf.unstored[0].writes <= buf.writes-unstoredWrites)
+	// The call counts as a successful write if it has stored at least the oldest batch.
+	h.writeTimer.finish(buf.err == nil && len(buf.unstored) > 0 && buf.unstored[0].requiredWrites <= buf.writeCount-unstoredWrites)
 	if buf.updateCharge(); buf.err != nil {
 		return buf.err
 	}
 	acks := ackBatch{slabs: &buf.budget.slabs}
 	defer acks.flush()
 	n := 0
-	for ; n < len(buf.unstored) && buf.unstored[n].writes <= buf.writes-unstoredWrites; n++ {
+	for ; n < len(buf.unstored) && buf.unstored[n].requiredWrites <= buf.writeCount-unstoredWrites; n++ {
 		h.mu.Lock()
 		h.stored = buf.unstored[n].totals
 		h.mu.Unlock()
@@ -224,7 +228,7 @@ func (h *SinkHandler) setFlushingAll(flushing bool) {
 func (h *SinkHandler) RecordsBuffered() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.buffer == nil || h.flushingAll || h.stats.Waits != "" {
+	if h.buffer == nil || h.flushingAll || h.stats.Waits != "" { // Waits is the reason for a retry in progress
 		return 0
 	}
 	return h.stats.Records - h.stored.records
@@ -233,22 +237,22 @@ func (h *SinkHandler) RecordsBuffered() uint64 {
 // updateCharge charges the current size of the sink's buffer to the node's memory budget.
 func (buf *sinkBuffer) updateCharge() {
 	bytes, _ := buf.sink.Buffered()
-	if bytes != buf.pinned {
-		buf.budget.charge(int64(bytes - buf.pinned))
-		buf.pinned = bytes
+	if bytes != buf.chargedBytes {
+		buf.budget.charge(int64(bytes - buf.chargedBytes))
+		buf.chargedBytes = bytes
 	}
 }
 
 // discardBuffer drops the unstored batches when the sink stops, because their senders still have them. Downstream of a
-// lossy edge they do not, so the sink first gets one last Flush.
+// lossy edge, which may drop records, nobody would resend them, so the sink first gets one last Flush.
 func (h *SinkHandler) discardBuffer(ctx context.Context) {
 	h.mu.Lock()
-	acceptsLate := h.acceptsLate
+	afterLossyEdge := h.afterLossyEdge
 	h.mu.Unlock()
 	buf := h.buffer
 	buf.mu.Lock()
 	defer buf.mu.Unlock()
-	if acceptsLate && len(buf.unstored) > 0 {
+	if afterLossyEdge && len(buf.unstored) > 0 {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalFlushTimeout)
 		defer cancel()
 		if _, err := buf.sink.Flush(ctx, true); err != nil {
@@ -258,8 +262,8 @@ func (h *SinkHandler) discardBuffer(ctx context.Context) {
 	if buf.err == nil {
 		buf.err = context.Cause(ctx)
 	}
-	if buf.pinned > 0 {
-		buf.budget.charge(-int64(buf.pinned))
+	if buf.chargedBytes > 0 {
+		buf.budget.charge(-int64(buf.chargedBytes))
 	}
-	buf.unstored, buf.pinned = nil, 0
+	buf.unstored, buf.chargedBytes = nil, 0
 }

@@ -6,8 +6,8 @@ import (
 )
 
 // KeyFinder returns a function that extracts the key k from one line of a record, and appends it to dst. It is meant
-// for sinks whose store has keys of its own. Unlike on a keyed edge, a JSON number is not normalized. If the line lacks
-// the key, nothing is appended.
+// for sinks whose store has keys of its own. A JSON number keeps its spelling, whereas routing by key would normalize
+// it. If the line lacks the key, nothing is appended.
 func KeyFinder(k topology.Key) func(dst []byte, r *Record, line []byte) []byte {
 	path := fieldpath.Parse(k.Name)
 	return func(dst []byte, r *Record, line []byte) []byte {

@@ -35,6 +35,7 @@ func (in *Inlet) startLinger(b *Batch, now time.Time) {
 	}
 	l := &in.linger
 	isFast := b.Len() >= minLingerRecords && now.Sub(l.lastWriteAt) <= time.Duration(b.Len())*maxLingerRecordGap
+	// Do not delay while records of a keyed edge are already waiting for the sink.
 	*l = lingerState{active: isFast && len(in.keyed.ready) == 0, lastWriteAt: now, timer: l.timer}
 	for _, rb := range in.queue {
 		l.addQueued(rb)
@@ -46,7 +47,7 @@ func (in *Inlet) startLinger(b *Batch, now time.Time) {
 	default:
 		l.timer = in.afterFuncLocked(in.cfg.Linger, func() {
 			l.active = false
-			in.workCond.Signal()
+			in.workCond.Signal() // wake an idle handler loop, or else Inlet.Run, which starts one
 			in.dispatchCond.Signal()
 		})
 	}

@@ -10,7 +10,7 @@ func (h *SinkHandler) HandlePart(ctx context.Context, b *Batch, indices []int) e
 	if err := h.loadDedupSet(ctx, b.Records[0].ID.Source); err != nil {
 		return err
 	}
-	h.orderErr = nil
+	h.keyOrderErr = nil
 	h.writeRecords(ctx, b, indices)
 	return nil
 }

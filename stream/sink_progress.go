@@ -1,10 +1,10 @@
 package stream
 
-// trackHighestSeqs records, for each generation of a source, the highest sequence number in a batch that is about to go
-// to a sink. Inlet.Ahead compares these numbers with the low-water marks, from which a tap resumes after a restart. The
-// caller must hold in.mu.
+// trackHighestSeqs records the highest sequence number in a batch that is about to go to a sink, for each generation of
+// a source, which is one numbering of a tap partition's records. Inlet.Ahead compares these numbers with the low-water
+// marks, below which all records are acked, and from which a tap resumes after a restart. The caller must hold in.mu.
 func (in *Inlet) trackHighestSeqs(b *Batch) {
-	h := &in.halt
+	h := &in.halt // the numbers matter when a run is halted, and are stored with that state
 	if h.highestSeqs == nil || len(h.highestSeqs) >= maxTrackedSources {
 		h.highestSeqs = make(map[generationID]uint64)
 	}
@@ -19,14 +19,14 @@ func (in *Inlet) trackHighestSeqs(b *Batch) {
 	}
 }
 
-// Ahead reports whether the role's sink may have stored a result for a record that its tap would read again after a
-// restart.
+// Ahead reports whether the role's sink is ahead of its tap's checkpoint: it may have stored a result for a record that
+// the tap would read again after a restart.
 func (in *Inlet) Ahead() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	marks := in.marks
-	if in.assembly != nil {
-		marks = in.assembly.marks
+	if in.assembly != nil { // a merge or an ordered role tracks its own marks
+		marks = in.assembly.lowWater
 	}
 	for gen, seq := range in.halt.highestSeqs {
 		if seq >= marks.firstUnacked(gen) {

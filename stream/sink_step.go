@@ -11,12 +11,12 @@ import (
 // (internal/state/operator). Unlike other sinks, it cannot reject lines through the error of Write, because the other
 // lines of the record have already changed its state and must not be written again.
 type stepSink interface {
-	// Prepare is called before each Write. It gives the HeaderAt of each record, and reports whether dead letters have
-	// a destination.
+	// Prepare is called before each Write. It gives the location of each record in the tap's input (its HeaderAt
+	// header), and reports whether dead letters have a destination.
 	Prepare(locations []string, hasDeadLetterStore bool)
 	// Failed returns the lines of a written record that must become dead letters.
 	Failed(ID) (FailedLines, error)
-	// HoldsAcks reports whether records are acked only after the step's resulting output is.
+	// HoldsAcks reports whether the step withholds the acks of records until its resulting output is acked.
 	HoldsAcks() bool
 	// AfterOutput calls ack once all output so far is acked.
 	AfterOutput(ack func())
@@ -25,10 +25,12 @@ type stepSink interface {
 }
 
 // prepareStep calls stepSink.Prepare for the records with the given indices, which are written next.
-func (h *SinkHandler) prepareStep(b *Batch, fresh []int) {
-	locations := make([]string, len(fresh))
-	for k, i := range fresh {
-		locations[k] = b.emitters[i].inputLocation // not Batch.At: an ordered role's edge is keyed, but splits no blocks
+func (h *SinkHandler) prepareStep(b *Batch, indices []int) {
+	locations := make([]string, len(indices))
+	for k, i := range indices {
+		// Batch.At would return "" on any keyed edge, since those split blocks. An ordered role's edge is keyed too, but
+		// splits none, so the location is still valid.
+		locations[k] = b.emitters[i].inputLocation
 	}
 	h.step.Prepare(locations, b.inlet.deadLetters.hasDestination())
 }
@@ -42,6 +44,7 @@ func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 			return err
 		}
 		for _, l := range lines {
+			// Turn the line into a dead letter.
 			if b.PoisonLine(ctx, i, l) != nil {
 				break // the record has been nacked
 			}
@@ -50,6 +53,7 @@ func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 	if !h.step.HoldsAcks() {
 		return nil
 	}
+	// Take a reference on each record, which withholds its ack until the step's output is acked.
 	trackers := slices.Clone(b.trackers)
 	for _, t := range trackers {
 		atomic.AddInt32(&t.refs, 1)

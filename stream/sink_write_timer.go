@@ -22,12 +22,12 @@ type writeTimer struct {
 	mu          sync.Mutex
 	startedAt   time.Time // zero while no call is running
 	retryErr    error     // why the current call is being retried, or nil
-	storedCount uint64
+	storedCount uint64    // calls that have made records durable
 	slowest     time.Duration
 	slowestAt   time.Time
 
-	// ctx is the context for the Writes of a sink that does not buffer. Only Handle sets it, and may therefore read it
-	// without mu.
+	// ctx is the context for the Writes of a sink that does not buffer, and is derived from parent. Only
+	// SinkHandler.Handle sets it, and may therefore read it without mu.
 	parent, ctx context.Context
 	cancel      context.CancelCauseFunc
 }
@@ -60,7 +60,7 @@ func (w *writeTimer) finish(stored bool) {
 	w.retryErr = nil
 }
 
-// fillStats adds the write statistics to stats, and reports whether a call is running.
+// fillStats adds the write statistics to the node's health stats, and reports whether a call is running.
 func (w *writeTimer) fillStats(stats *health.Vitals) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -74,7 +74,7 @@ func (w *writeTimer) fillStats(stats *health.Vitals) bool {
 	}
 	if stats.Hung > 0 && w.retryErr != nil {
 		stats.Reason = shortErrorText(w.retryErr)
-		stats.Refused = !health.IsLocal(w.retryErr)
+		stats.Refused = !health.IsLocal(w.retryErr) // the fault may lie with the store, and not with this node
 	}
 	return true
 }

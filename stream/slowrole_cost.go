@@ -7,14 +7,15 @@ import (
 	"weir/internal/responsecache"
 )
 
-// An inlet measures its handler's calls to distinguish slow roles, such as one that calls a remote model, from cheap
-// ones. Only a slow role stores its outputs in the output journal, so that a redelivered record needs no second call
-// (journal_replay.go). Likewise, only a slow role obeys Inlet.Halt (slowrole_halt.go).
+// An inlet, the receiving side of a role, measures its handler's calls to distinguish slow roles, such as one that
+// calls a remote model, from cheap ones. Only a slow role stores its outputs in the output journal, so that a
+// redelivered record needs no second call (journal_replay.go). Likewise, only a slow role obeys Inlet.Halt, which stops
+// new calls and finishes those in flight (slowrole_halt.go).
 
 const (
-	// maxSlowThresholdFactor caps the threshold above which a role is slow, as a multiple of responsecache.SlowLineThreshold. The
-	// threshold rises with the duration of a journal lookup, which can be long on a busy cluster, because the journal
-	// must not cost more than the calls that it saves.
+	// maxSlowThresholdFactor caps the time per line above which a role is slow, as a multiple of the base threshold,
+	// responsecache.SlowLineThreshold. The threshold rises with the duration of a journal lookup, which can be long on
+	// a busy cluster, because the journal must not cost more than the calls that it saves.
 	maxSlowThresholdFactor = 10
 	// maxMeasuredConcurrency is the maximum number of calls that are assumed to run concurrently. Any further calls are
 	// assumed to spend their time in a queue.
@@ -40,8 +41,8 @@ type callCost struct {
 	savedCalls       uint64 // journal hits, in records, or in lines if the rate limit counts lines
 	replayedRecords  uint64 // records that were replayed entirely from the journal
 
-	lastBlockedTime time.Duration // Times.Blocked at the last check
-	blockedAt       time.Time     // time of the last check that saw Times.Blocked grow
+	lastBlockedTime time.Duration // the role's total time blocked on credit or memory, at the last check
+	blockedAt       time.Time     // time of the last check that saw that total grow
 }
 
 // WatchCalls declares that the handler's calls may be expensive. While they are slow, the inlet obeys Halt, and stores
@@ -50,11 +51,11 @@ type callCost struct {
 func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if !in.cost.enabled {
-		in.cost.enabled = true
+	if !in.callCost.enabled {
+		in.callCost.enabled = true
 	}
-	in.cost.journal = j
-	in.cost.alwaysSlow = always
+	in.callCost.journal = j
+	in.callCost.alwaysSlow = always
 }
 
 // LimitCalls limits the number of records that handlers have at a time to the result of remaining. That function is
@@ -62,37 +63,37 @@ func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
 func (in *Inlet) LimitCalls(remaining func() int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.cost.remainingCalls = remaining
+	in.callCost.remainingCalls = remaining
 }
 
-// callAllowance returns how many more records the inlet may take under LimitCalls. Records that are already in a
+// remainingCallQuota returns how many more records the inlet may take under LimitCalls. Records that are already in a
 // handler count against the limit, because each may still need a call. The caller must hold in.mu.
-func (in *Inlet) callAllowance() int {
-	if in.cost.remainingCalls == nil || in.halt.isActive() {
+func (in *Inlet) remainingCallQuota() int {
+	if in.callCost.remainingCalls == nil || in.halt.isActive() {
 		return maxBatchRecords
 	}
-	return int(min(in.cost.remainingCalls()-int64(in.pool.busyRecords), maxBatchRecords))
+	return int(min(in.callCost.remainingCalls()-int64(in.pool.busyRecords), maxBatchRecords))
 }
 
-// Recalled returns how many calls the output journal has saved. It counts lines if the role's rate limit does, and
-// records otherwise.
+// Recalled returns the number of journal hits, which are calls that the output journal has saved. It counts lines if
+// the role's rate limit does, and records otherwise.
 func (in *Inlet) Recalled() uint64 {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.cost.savedCalls
+	return in.callCost.savedCalls
 }
 
 // LongestCall returns the longest time that the handler has taken for a batch, and whether the role counts as slow.
 func (in *Inlet) LongestCall() (took time.Duration, slow bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.cost.longestCall, in.isSlow()
+	return in.callCost.longestCall, in.isSlow()
 }
 
 // isSlow reports whether the role counts as slow. A watched role that has a rate limit, or that has not been measured
 // yet, always does. The caller must hold in.mu.
 func (in *Inlet) isSlow() bool {
-	c := &in.cost
+	c := &in.callCost
 	return c.enabled && (c.alwaysSlow || in.rate.PerSecond > 0 || c.totalTime >= time.Duration(c.totalLines)*c.slowThreshold())
 }
 
@@ -114,7 +115,7 @@ func (c *callCost) addSample(lines int, took time.Duration) {
 // linesSentToHandler returns how many lines of the batch went to the handler and not to the journal. If the call was
 // fast, it saves the effort of counting lines, and counts records instead.
 func (b *Batch) linesSentToHandler(took time.Duration) (lines int) {
-	if !b.inlet.cost.enabled || took < responsecache.SlowLineThreshold {
+	if !b.inlet.callCost.enabled || took < responsecache.SlowLineThreshold {
 		return b.Len() - b.call.replayed
 	}
 	for i := range b.Records {
@@ -126,7 +127,7 @@ func (b *Batch) linesSentToHandler(took time.Duration) (lines int) {
 // recordCallCost records that the handler processed the given number of lines of b in the given time. The caller must
 // hold in.mu.
 func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
-	c := &in.cost
+	c := &in.callCost
 	if !c.enabled || lines == 0 || took >= responsecache.SlowLineThreshold && in.mayHaveBlockedOnCredit(b) {
 		return
 	}
@@ -134,6 +135,7 @@ func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
 	if b.call.journal != nil { // adapt slowly, because a few lookups stall whenever a node dies
 		c.lookupTime += (min(b.call.lookupTime/time.Duration(lines), maxSlowThresholdFactor*responsecache.SlowLineThreshold) - c.lookupTime) / 256
 	}
+	// If more records are in the handler than can run concurrently, exclude the time that they spend queued.
 	if maxConcurrent := min(in.stealer.concurrency(), maxMeasuredConcurrency) * b.Len(); in.pool.busyRecords > maxConcurrent {
 		took = took * time.Duration(maxConcurrent) / time.Duration(in.pool.busyRecords)
 	}
@@ -143,12 +145,12 @@ func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
 
 // mayHaveBlockedOnCredit reports whether the duration of a call may include a wait for downstream credit. That is
 // possible only if a record had several outputs or wrote to stderr, because the last output of a record is sent after
-// the handler returns.
+// the handler returns. Upstream of a merge or an ordered role (b.defersOutputs), all outputs are.
 func (in *Inlet) mayHaveBlockedOnCredit(b *Batch) bool {
-	if b.sequenced || !slices.ContainsFunc(b.emitters[:b.Len()], func(e *recordEmitter) bool { return e.ordinal+e.stderrCount > 0 }) {
+	if b.defersOutputs || !slices.ContainsFunc(b.emitters[:b.Len()], func(e *recordEmitter) bool { return e.ordinal+e.stderrCount > 0 }) {
 		return false
 	}
-	c := &in.cost
+	c := &in.callCost
 	if blocked := in.pool.meter.snapshot().Blocked; blocked != c.lastBlockedTime {
 		c.lastBlockedTime = blocked
 		c.blockedAt = time.Now()
@@ -160,9 +162,9 @@ func (in *Inlet) mayHaveBlockedOnCredit(b *Batch) bool {
 // count as a slow call. Otherwise the role would look cheap and stop consulting the journal. The caller must hold
 // in.mu.
 func (in *Inlet) recordJournalHit(lines int) {
-	in.cost.addSample(lines, 4*in.cost.slowThreshold()*time.Duration(lines))
+	in.callCost.addSample(lines, 4*in.callCost.slowThreshold()*time.Duration(lines))
 	if !in.rate.Lines {
 		lines = 1
 	}
-	in.cost.savedCalls += uint64(lines)
+	in.callCost.savedCalls += uint64(lines)
 }

@@ -79,13 +79,14 @@ func (in *Inlet) updateHaltContext() {
 	if shouldHalt && h.ctx.Err() == nil {
 		h.cancel()
 		for _, cb := range in.stealer.batches {
-			wait.Notify(cb.chunkReturned)
+			wait.Notify(cb.chunkReturned) // a handler that waits for the chunks of a split block must notice the halt
 		}
 	}
 }
 
 // haltHoldsQueue reports whether a halt is leaving records in the queue. The caller must hold in.mu.
 func (in *Inlet) haltHoldsQueue() bool {
+	// Only a role with plain input (not keyed, merged or ordered) can return records.
 	return in.halt.isActive() && (in.halt.requested == HaltHolding || in.intake != plainIntake{})
 }
 
@@ -98,8 +99,8 @@ func (in *Inlet) haltContext() context.Context {
 }
 
 // Sleep waits for d on behalf of a handler that is about to make another call. ctx must be the handler's context. Sleep
-// returns an error if ctx is done or the role has halted. As with Pace, the handler must then start no further call,
-// and must return that error.
+// returns an error if ctx is done or the role has halted. The handler must then start no further call, and must return
+// that error.
 func Sleep(ctx context.Context, d time.Duration) error {
 	in, ok := ctx.Value(inletContextKey{}).(*Inlet)
 	if !ok {
@@ -137,8 +138,8 @@ type HaltStatus struct {
 	// Halt is the mode in which the role has halted. It is HaltNone if the role is cheap, or has never received a
 	// record.
 	Halt Halt
-	// Works reports that the role is still busy: a handler has records and is not merely waiting for credit, or outputs
-	// are still being written to the output journal.
+	// Works is true while the role is still busy: a handler has records and is not merely waiting for credit, or
+	// outputs are still being written to the output journal, which stores the results of slow calls for reuse.
 	Works bool
 }
 
@@ -148,15 +149,17 @@ func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 	in.mu.Lock()
 	m := in.pool.meter
 	m.mu.Lock()
-	st := HaltStatus{Works: in.cost.journaledBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > m.blocked}
+	// The role is busy with journaled batches, with work for other nodes, or in more handlers than are blocked.
+	st := HaltStatus{Works: in.callCost.journaledBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > m.blocked}
 	m.mu.Unlock()
+	// Report a halt only if the role has received records: some are queued, or a handler has had some.
 	if _, hasQueued := in.queuedSince(); in.halt.isActive() && (hasQueued || in.pool.bytes > 0) {
 		st.Halt = HaltReturning
 		if in.haltHoldsQueue() {
 			st.Halt = HaltHolding
 		}
 	}
-	journal := in.cost.journal
+	journal := in.callCost.journal
 	in.mu.Unlock()
 	if journal != nil && st.Halt != HaltNone && !st.Works {
 		st.Works = journal.Flush(ctx) != nil

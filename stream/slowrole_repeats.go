@@ -10,11 +10,12 @@ import "weir/internal/responsecache"
 //
 //  1. The link that carried the record closed before the ack arrived (Sender.reclaimWindow).
 //  2. The record is an output of a retry, and the failed attempt had already sent outputs (Batch.hasSentOutputs).
-//  3. A tap reads its source record again after a crash. High-water marks reveal this (source_high_water.go).
+//  3. A tap reads the record again after a crash. Each tap publishes how far it has read, its high-water mark, which
+//     reveals this (source_high_water.go).
 
-// stealPeerLost is the Count of a wire.ShareOver message that ends a stolen task because the link to the other node,
-// its owner or its helper, has closed.
-const stealPeerLost = 1
+// taskEndPeerLost is a reason code for the end of a stolen task, which is work that a helper node does for the record's
+// owner: the link to the other node has closed. It travels in the Count field of a wire.ShareOver message.
+const taskEndPeerLost = 1
 
 // Repeats returns the counter of the role's repeated calls on this node. Its methods take no lock.
 func (in *Inlet) Repeats() *responsecache.Repeats { return &in.repeats }
@@ -22,19 +23,22 @@ func (in *Inlet) Repeats() *responsecache.Repeats { return &in.repeats }
 // trackCalls sets Record.Calls for each record of a batch, and decides whether the record counts as redelivered. It
 // does nothing unless the inlet measures the role's calls (see Inlet.WatchCalls).
 func (in *Inlet) trackCalls(b *Batch) {
-	if !in.cost.enabled {
+	if !in.callCost.enabled {
 		return
 	}
 	var gen generationID
-	var claim, sentBefore uint64
+	var claim, sentBelow uint64
 	for i := range b.Records {
 		r, e := &b.Records[i], b.emitters[i]
+		// A claim is the fencing token of one reader of a tap partition. Earlier readers may have sent the records
+		// below sentBelow.
 		if id := (generationID{r.ID.Source, r.ID.Gen}); id != gen || b.claims[i] != claim {
 			gen, claim = id, b.claims[i]
-			sentBefore = in.highWaters().sentBeforeClaim(gen, claim)
+			sentBelow = in.highWaters().sentBeforeClaim(gen, claim)
 		}
-		lineage := &b.weights[i].parent
-		lineage.Redelivered = lineage.Redelivered || b.hasSuspects || r.ID.Seq < sentBefore
+		lineage := &b.weights[i].parent // the input's provenance, which its outputs inherit
+		// hasSuspects means that the records were on a node that died, and may have crashed it.
+		lineage.Redelivered = lineage.Redelivered || b.hasSuspects || r.ID.Seq < sentBelow
 		e.calls.Reset(&in.repeats, lineage.Redelivered)
 		r.Calls = &e.calls
 	}
@@ -59,10 +63,11 @@ func (b *Batch) discardSupersededCalls() {
 }
 
 // hasSentOutputs reports whether outputs of record i were sent downstream before its handler failed. An emitter holds
-// back only the newest output, unless the batch is sequenced.
-func (b *Batch) hasSentOutputs(i int) bool { return !b.sequenced && b.emitters[i].ordinal > 0 }
+// back only the newest output, except upstream of a merge or an ordered role (b.defersOutputs), where it holds back all.
+func (b *Batch) hasSentOutputs(i int) bool { return !b.defersOutputs && b.emitters[i].ordinal > 0 }
 
-// maxCalls returns the most calls that the chunk can take, which is its number of lines.
+// maxCalls returns the most calls that the chunk, a section of a block or an entire batch, can take. That is its number
+// of lines.
 func (chunk *workChunk) maxCalls() (lines uint64) {
 	if chunk.parent.isSplit {
 		return uint64(chunk.units)

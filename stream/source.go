@@ -31,9 +31,10 @@ const (
 	sourceRecordsPerSlab = 256
 )
 
-// SourceConfig configures a Source. The fields above Claim are required.
+// SourceConfig configures a Source. The fields above Claim are required. Only one generation of a source may read at a
+// time, because ordered roles evict old ones.
 type SourceConfig struct {
-	ID, Gen   uint64 // only one generation of a source reads at a time, because ordered roles evict old ones
+	ID, Gen   uint64 // the partition's hash, and the generation (epoch) of its record numbering
 	Partition string
 	Reader    Reader
 	Outlet    *Outlet
@@ -48,8 +49,8 @@ type SourceConfig struct {
 	// OnFirst is called with the position after the first record, which is valid only during the call. If it returns an
 	// error, the source stops before that record is sent.
 	OnFirst func(context.Context, Position) error
-	// ReceiptsDir is a directory in which the source records which records are acked, so that it does not resend them
-	// after a crash. If it is "", the source keeps no ack receipts.
+	// ReceiptsDir is a directory in which the source stores a receipt for each acked record, so that it does not resend
+	// the record after a crash. If it is "", the source keeps no ack receipts.
 	ReceiptsDir string
 	// Quota limits the lines that the tap may read in this run. nil means no limit. The caller must end the reading
 	// when the quota is used up.
@@ -151,23 +152,23 @@ func NewSource(cfg SourceConfig) *Source {
 	return s
 }
 
-// Run reads records until the reader ends, or until reading, which must be a child of ctx, is done. It then waits until
+// Run reads records until the reader ends, or until readCtx, which must be a child of ctx, is done. It then waits until
 // all records are acked, and returns nil. It returns an error if the reader fails or ctx is done, and ErrFenced if
 // there is a newer claim on the partition.
-func (s *Source) Run(ctx, reading context.Context) error {
+func (s *Source) Run(ctx, readCtx context.Context) error {
 	defer s.returned.Store(true)
 	s.traceEvent(EventSource, s.cfg.Next)
 	s.cfg.Outlet.addSourceCounts(sourceCounts{running: 1})
 	defer s.cfg.Outlet.addSourceCounts(sourceCounts{running: -1})
 	g, ctx := errgroup.WithContext(ctx)
-	reading = context.WithValue(reading, flushContextKey{}, s.cfg.Outlet.requestFlush)
-	reading, stop := context.WithCancel(context.WithValue(reading, meterContextKey{}, s.cfg.Outlet.meter))
+	readCtx = context.WithValue(readCtx, flushContextKey{}, s.cfg.Outlet.requestFlush)
+	readCtx, stop := context.WithCancel(context.WithValue(readCtx, meterContextKey{}, s.cfg.Outlet.meter))
 	defer stop()
 	defer context.AfterFunc(ctx, stop)() // a fenced source stops reading
 	finished := make(chan struct{})
 	g.Go(func() error {
 		defer close(finished)
-		if err := s.readLoop(ctx, reading); err != nil {
+		if err := s.readLoop(ctx, readCtx); err != nil {
 			return err
 		}
 		if err := s.waitForAcks(ctx, 0, sourceCounts{ended: 1}); err != nil {
@@ -179,15 +180,15 @@ func (s *Source) Run(ctx, reading context.Context) error {
 		return nil
 	})
 	g.Go(func() error { return s.lowWaterLoop(ctx, finished) }) // exits on finished or ctx
-	var writing sync.WaitGroup
+	var background sync.WaitGroup
 	if s.receipts != nil {
-		writing.Go(func() { s.receipts.run(ctx) }) // exits on ctx, which g.Wait cancels at the latest
+		background.Go(func() { s.receipts.run(ctx) }) // exits on ctx, which g.Wait cancels at the latest
 	}
 	if s.cfg.OnHighWater != nil {
-		writing.Go(func() { s.highWaterLoop(ctx) }) // also exits on ctx
+		background.Go(func() { s.highWaterLoop(ctx) }) // also exits on ctx
 	}
 	err := g.Wait()
-	if writing.Wait(); err == nil && s.receipts != nil {
+	if background.Wait(); err == nil && s.receipts != nil {
 		s.receipts.remove()
 	}
 	// A failure may have preempted the last low-water mark. Report it, or the next generation would reread acked
@@ -213,7 +214,7 @@ var ErrFenced = errors.New("the partition is another's now")
 func (s *Source) fence() { wait.Notify(s.fenced) }
 
 // readLoop numbers and emits the records that the reader returns, until the input ends or the reading is stopped.
-func (s *Source) readLoop(ctx, reading context.Context) (err error) {
+func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 	if s.cfg.Quota != nil {
 		s.quota, err = s.cfg.Quota.Source(s.cfg.ID, s.cfg.Gen, s.cfg.Next)
 		if err != nil {
@@ -221,7 +222,7 @@ func (s *Source) readLoop(ctx, reading context.Context) (err error) {
 		}
 		defer s.quota.Close()
 	}
-	s.cfg.Outlet.meter.addSources(1, 1)
+	s.cfg.Outlet.meter.addSources(1, 1) // one more source, which is busy reading
 	defer s.cfg.Outlet.meter.addSources(-1, -1)
 	path := rootIDPath(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role)
 	items := []outputItem{{rec: wire.Record{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Path: path, Attempt: 1}}}
@@ -230,7 +231,7 @@ func (s *Source) readLoop(ctx, reading context.Context) (err error) {
 	var positions []byte // backing array for the copies of many positions
 	for used := sourceRecordsPerSlab; ; used++ {
 		var out Out
-		position, err := s.readNext(ctx, reading, &out)
+		position, err := s.readNext(ctx, readCtx, &out)
 		if errors.Is(err, io.EOF) || errors.Is(err, errStopped) {
 			s.releaseUnusedTrackers(slab, used)
 			s.mu.Lock()
@@ -238,6 +239,8 @@ func (s *Source) readLoop(ctx, reading context.Context) (err error) {
 			s.reachedEOF = !errors.Is(err, errStopped)
 			return nil
 		}
+		// ErrGone skips a record, which still uses up its sequence number. ErrGap, a kind of ErrGone, says that no
+		// record has that number, so it does not count as read.
 		skip := errors.Is(err, ErrGone)
 		if err != nil && !skip {
 			if s.mustDrainBefore(err) {
@@ -263,13 +266,14 @@ func (s *Source) readLoop(ctx, reading context.Context) (err error) {
 		}
 		seq, span := s.assignSeq(positions[len(positions)-len(position):], receipt, &out, gap)
 		if s.quota != nil {
-			s.quota.Sent()
+			s.quota.Sent() // commit the lines that were reserved for this record
 		}
 		if span >= maxSourceSpan {
 			if err := s.waitForAcks(ctx, maxSourceSpan-1, sourceCounts{blocked: 1}); err != nil {
 				return err
 			}
 		}
+		// A downstream merge or ordered role needs each record's position, and a placeholder for each skipped record.
 		sequenced := s.cfg.Outlet.feedsAssembler()
 		if sequenced {
 			if err := s.cfg.Outlet.waitUntilWithinBudget(ctx); err != nil {
@@ -280,6 +284,7 @@ func (s *Source) readLoop(ctx, reading context.Context) (err error) {
 			slab, used = s.cfg.Budget.slabs.get(sourceRecordsPerSlab, s, seq), 0
 		}
 		item.rec.Seq, item.rec.Key, item.rec.Body, item.rec.Header = seq, out.Key, out.Body, out.Header
+		// The lineage identifies the record's content to sinks, and says whether it may have been sent before a crash.
 		item.rec.Lineage = wire.Lineage{Origin: originHash(sum), Redelivered: seq < s.cfg.HighWater}
 		item.port, item.tracker, item.pos = out.Port, &slab.trackers[used], outputPosition{}
 		if sequenced {
@@ -304,26 +309,26 @@ func (s *Source) mustDrainBefore(err error) bool {
 // errStopped means that the reading was stopped from outside, and not by the end of the input.
 var errStopped = errors.New("the source was stopped")
 
-// readNext reads one record into out. When reading is done, it stops waiting for a record and returns errStopped, but
+// readNext reads one record into out. When readCtx is done, it stops waiting for a record and returns errStopped, but
 // it still returns a record that was already read.
-func (s *Source) readNext(ctx, reading context.Context, out *Out) (position Position, err error) {
-	if reading.Err() != nil && ctx.Err() == nil {
+func (s *Source) readNext(ctx, readCtx context.Context, out *Out) (position Position, err error) {
+	if readCtx.Err() != nil && ctx.Err() == nil {
 		return nil, errStopped
 	}
-	*out, position, err = s.nextWithinQuota(reading)
+	*out, position, err = s.nextWithinQuota(readCtx)
 	var skipErr error
 	if errors.Is(err, ErrGone) {
 		skipErr, err = err, nil
 	}
 	if err == nil && !s.firstReported && s.cfg.OnFirst != nil && len(position) <= maxPositionBytes {
 		s.firstReported = true
-		err = s.cfg.OnFirst(reading, position)
+		err = s.cfg.OnFirst(readCtx, position)
 	}
-	if err != nil && reading.Err() != nil && ctx.Err() == nil {
+	if err != nil && readCtx.Err() != nil && ctx.Err() == nil {
 		err = errStopped
 	}
 	if err == nil {
-		err = s.gate.waitOpen(ctx, reading)
+		err = s.gate.waitOpen(ctx, readCtx)
 	}
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx) // the record gets no sequence number, and will be read again
@@ -355,9 +360,10 @@ func (s *Source) assignSeq(position Position, receipt uint64, out *Out, gap bool
 	return seq, s.window.next - s.window.low
 }
 
-// waitForAcks blocks until the source's window has at most n records. In the meantime, it adds reason to the outlet's
-// source counts, which can make a BufferedSink flush.
-func (s *Source) waitForAcks(ctx context.Context, n uint64, reason sourceCounts) error {
+// waitForAcks blocks until the source's window has at most maxSpan records. In the meantime, it adds reason, which says
+// whether the source has ended or is blocked, to the outlet's source counts. That can make a BufferedSink, which
+// withholds acks, store its records early.
+func (s *Source) waitForAcks(ctx context.Context, maxSpan uint64, reason sourceCounts) error {
 	s.cfg.Outlet.addSourceCounts(reason)
 	defer s.cfg.Outlet.addSourceCounts(sourceCounts{ended: -reason.ended, blocked: -reason.blocked})
 	s.cfg.Outlet.meter.addBlocked(1)
@@ -366,7 +372,7 @@ func (s *Source) waitForAcks(ctx context.Context, n uint64, reason sourceCounts)
 		s.mu.Lock()
 		span := s.window.next - s.window.low
 		s.mu.Unlock()
-		if span <= n {
+		if span <= maxSpan {
 			return nil
 		}
 		if err := wait.For(ctx, s.windowAdvanced); err != nil {

@@ -11,8 +11,9 @@ import (
 	"weir/stream/wire"
 )
 
-// highWaters holds the high-water marks that a role knows. The high-water mark of a source is the first sequence number
-// that it has not sent. The marks serve only to count repeated calls (slowrole_repeats.go).
+// highWaters holds the high-water marks that a role knows. The high-water mark of a source, which reads one partition of
+// a tap, is the first sequence number that it has not sent. The marks serve only to count repeated calls
+// (slowrole_repeats.go).
 //
 // When a link closes, its sender knows which records may have been processed already. When a tap's node is lost, no
 // sender survives to know that, so each source publishes in advance how far it has read:
@@ -23,8 +24,8 @@ import (
 //  3. A record counts as redelivered if its source record is below the mark of an earlier claim (an earlier reader of
 //     the partition), or below SourceConfig.HighWater.
 //
-// A highWaters tracks at most maxTrackedSources generations, and evicts an arbitrary one when it is full. The zero
-// value is empty. No other lock is acquired while mu is held.
+// A generation is one numbering of a source's records. A highWaters tracks at most maxTrackedSources generations, and
+// evicts an arbitrary one when it is full. The zero value is empty. No other lock is acquired while mu is held.
 type highWaters struct {
 	mu    sync.Mutex
 	marks map[generationID]highWaterMark
@@ -32,13 +33,13 @@ type highWaters struct {
 
 // highWaterMark records how far one generation of a source has been sent.
 type highWaterMark struct {
-	claim, next uint64 // the newest claim, and the first sequence number that it has not sent
-	earlierNext uint64 // the first sequence number that no earlier claim has sent
+	claim, next       uint64 // the newest claim, and the first sequence number that it has not sent
+	earlierClaimsNext uint64 // the first sequence number that no earlier claim has sent
 }
 
-// raise merges m into the mark of its generation, and reports whether the mark changed. High-water frames have the same
-// body as low-water frames, hence the type of m.
-func (h *highWaters) raise(m wire.LowWater) bool {
+// advance merges m into the mark of its generation, and reports whether the mark changed. High-water frames have the
+// same body as low-water frames, hence the type of m.
+func (h *highWaters) advance(m wire.LowWater) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	id := generationID{m.Source, m.Gen}
@@ -46,11 +47,11 @@ func (h *highWaters) raise(m wire.LowWater) bool {
 	mark := old
 	switch {
 	case m.Claim > old.claim:
-		mark = highWaterMark{claim: m.Claim, next: m.Next, earlierNext: max(old.earlierNext, old.next)}
+		mark = highWaterMark{claim: m.Claim, next: m.Next, earlierClaimsNext: max(old.earlierClaimsNext, old.next)}
 	case m.Claim == old.claim:
 		mark.next = max(old.next, m.Next)
 	default:
-		mark.earlierNext = max(old.earlierNext, m.Next)
+		mark.earlierClaimsNext = max(old.earlierClaimsNext, m.Next)
 	}
 	if h.marks == nil {
 		h.marks = make(map[generationID]highWaterMark)
@@ -72,9 +73,9 @@ func (h *highWaters) sentBeforeClaim(id generationID, claim uint64) uint64 {
 	defer h.mu.Unlock()
 	mark := h.marks[id]
 	if claim > mark.claim {
-		return max(mark.earlierNext, mark.next)
+		return max(mark.earlierClaimsNext, mark.next)
 	}
-	return mark.earlierNext
+	return mark.earlierClaimsNext
 }
 
 func (h *highWaters) generations() []generationID {
@@ -83,15 +84,15 @@ func (h *highWaters) generations() []generationID {
 	return slices.Collect(maps.Keys(h.marks))
 }
 
-// appendFrames appends the HIGH-WATER frames for the given generations. The mark of all earlier claims is sent as that
-// of the claim before the newest.
+// appendFrames appends the HIGH-WATER frames for the given generations. A frame names only one claim, so the combined
+// mark of all earlier claims goes into a second frame, under the newest claim minus one.
 func (h *highWaters) appendFrames(frames []byte, ids []generationID) []byte {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, id := range ids {
 		mark := h.marks[id]
-		if mark.earlierNext > 0 {
-			frames = wire.LowWater{Source: id.source, Gen: id.gen, Claim: mark.claim - 1, Next: mark.earlierNext}.AppendHighWater(frames)
+		if mark.earlierClaimsNext > 0 {
+			frames = wire.LowWater{Source: id.source, Gen: id.gen, Claim: mark.claim - 1, Next: mark.earlierClaimsNext}.AppendHighWater(frames)
 		}
 		frames = wire.LowWater{Source: id.source, Gen: id.gen, Claim: mark.claim, Next: mark.next}.AppendHighWater(frames)
 	}
@@ -117,14 +118,14 @@ func (in *Inlet) receiveHighWater(body []byte) error {
 	case in.cfg.Outlet != nil:
 		in.cfg.Outlet.sendHighWater(m)
 	default:
-		in.sinkHighWaters.raise(m)
+		in.sinkHighWaters.advance(m)
 	}
 	return nil
 }
 
 // sendHighWater stores a mark and, if it is new, sends it on all links.
 func (o *Outlet) sendHighWater(m wire.LowWater) {
-	if !o.highWaters.raise(m) {
+	if !o.highWaters.advance(m) {
 		return
 	}
 	o.mu.Lock()
@@ -139,7 +140,7 @@ func (o *Outlet) sendHighWater(m wire.LowWater) {
 // queueHighWater schedules the marks of a generation for the link's writer, unless the peer's protocol version is too
 // old. The caller must hold Outlet.mu.
 func (s *Sender) queueHighWater(id generationID) {
-	if s.version >= wire.VersionRepeats && !slices.Contains(s.pendingHighWaters, id) {
+	if s.version >= wire.VersionRepeats && !slices.Contains(s.pendingHighWaters, id) { // the version that added HIGH-WATER frames
 		s.pendingHighWaters = append(s.pendingHighWaters, id)
 		wait.Notify(s.wakeWriter)
 	}

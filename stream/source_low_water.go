@@ -14,13 +14,13 @@ const (
 	maxMarksPerSource = maxGenerations / 2
 )
 
-// generationID identifies a generation of a source, which is one numbering of its records. Generations are random
-// numbers, so of two with the same claim, it is unknown which is newer.
+// generationID identifies a generation of a source, which is one numbering of a tap partition's records. Generations
+// are random numbers, so only the claim, the fencing token of the partition's reader, can show which of two is newer.
 type generationID struct{ source, gen uint64 }
 
 // lowWaterMarks holds the highest known low-water mark of each generation, by source ID. A low-water mark is the
-// sequence number below which all records of a source are acked end to end. Marks flow downstream from the tap, and let
-// sinks and assembling roles discard old state.
+// sequence number (Next) below which all records of a source are acked end to end. Marks flow downstream from the tap,
+// and let sinks, merges and ordered roles discard old state.
 //
 // For each source, the most recently raised mark comes last. The caller provides locking.
 type lowWaterMarks map[uint64][]wire.LowWater
@@ -98,7 +98,7 @@ func (o *Outlet) SendLowWater(m wire.LowWater) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, e := range o.edges {
-		if e.marks.record(m) {
+		if e.lowWater.record(m) {
 			for _, s := range e.senders {
 				s.queueLowWater(m)
 			}

@@ -2,9 +2,9 @@ package stream
 
 import "weir/stream/wire"
 
-// Head reports the source's progress. next is the ID that its next record will have, and acked is the low-water mark,
-// the Seq below which all records are acked. blocked reports that the source has unacked records while its outlet is
-// waiting for credit or memory.
+// Head returns the source's read position and ack position. next is the ID that its next record will have, and acked is
+// the low-water mark, the Seq below which all records are acked. blocked reports that the source has unacked records
+// while its outlet is waiting for credit or memory.
 func (s *Source) Head() (next ID, acked uint64, blocked bool) {
 	outletBlocked := s.cfg.Outlet.meter.hasBlocked()
 	s.mu.Lock()
@@ -18,6 +18,7 @@ func (s *Source) Head() (next ID, acked uint64, blocked bool) {
 func (s *Source) Progress() wire.LowWater {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// cfg.Next is the sequence number at which the source started.
 	m := wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.cfg.Next + s.acked, Position: s.window.position}
 	if m.Next > s.window.low {
 		m.Position = s.window.entryAt(m.Next - 1).position

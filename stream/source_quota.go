@@ -8,23 +8,25 @@ import (
 
 // nextWithinQuota reads the next record, and charges its lines to the tap's quota, which limits how many lines a run
 // reads. If the quota is exhausted, it returns errStopped, and the record gets no sequence number.
-func (s *Source) nextWithinQuota(reading context.Context) (Out, Position, error) {
+func (s *Source) nextWithinQuota(readCtx context.Context) (Out, Position, error) {
 	if s.quota == nil {
-		return s.cfg.Reader.Next(reading)
+		return s.cfg.Reader.Next(readCtx)
 	}
 	seq := s.window.next // no lock needed: only this goroutine changes it
-	out, position, err := s.cfg.Reader.Next(s.quota.Reading(reading, seq))
+	// The context tells the reader how many lines the record may have at most.
+	out, position, err := s.cfg.Reader.Next(s.quota.Reading(readCtx, seq))
 	switch {
 	case ExitCode(err) == 65 && s.quota.Full(): // bad input (exit code 65) beyond the limit is left to the next run
-	case err != nil, s.hasReceipt(seq, out.Body):
+	case err != nil, s.hasReceipt(seq, out.Body): // a record that an earlier run has acked is not sent, and uses no quota
 		return out, position, err
 	}
-	decision, err := s.quota.Take(int64(out.lineCount()))
+	decision, err := s.quota.Take(int64(out.lineCount())) // reserve the record's lines
 	switch decision {
 	case linelimit.Send:
 		return out, position, err
-	case linelimit.Stop:
-		<-reading.Done()
+	case linelimit.Stop: // the limit is reached, and the caller will end the reading
+		<-readCtx.Done()
 	}
+	// Otherwise another partition has used part of the quota. A new source will read a shorter block.
 	return Out{}, nil, errStopped
 }

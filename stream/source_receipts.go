@@ -21,14 +21,14 @@ const (
 	receiptWriteInterval = time.Millisecond
 )
 
-// receiptFile records on disk which records of a source are acked. One slow record holds back the checkpoint, so after
-// a crash the tap rereads all later records. Those that have an ack receipt are not sent again, and so no role produces
-// a second result for them.
+// receiptFile records on disk which records of a source, the reader of one tap partition, are acked. One slow record
+// holds back the checkpoint, so after a crash the tap rereads all later records. Those that have an ack receipt are not
+// sent again, and so no role produces a second result for them.
 //
-// The file is a ring of maxSourceSpan slots, indexed by sequence number. A receipt is a hash of the generation, the
-// sequence number and the body. A stale or corrupt receipt therefore never matches, and neither does one for input that
-// has changed. A missing receipt only causes the record to be sent again, as it would be on another node. For that
-// reason the file is never synced, and errors are ignored.
+// The file is a ring of maxSourceSpan entries, indexed by sequence number. A receipt is a hash of the generation (the
+// epoch of the numbering), the sequence number and the body. A stale or corrupt receipt therefore never matches, and
+// neither does one for input that has changed. A missing receipt only causes the record to be sent again, as it would
+// be on another node. For that reason the file is never synced, and errors are ignored.
 type receiptFile struct {
 	path               string
 	gen                uint64
@@ -37,16 +37,16 @@ type receiptFile struct {
 	hasUnwritten       chan struct{} // signaled when unwritten gets receipts
 
 	mu        sync.Mutex
-	unwritten receiptRuns
+	unwritten receiptRanges
 }
 
-// receiptRuns holds encoded receipts, grouped into runs of adjacent slots so that each run needs one write.
-type receiptRuns struct {
-	runs  []receiptRun
-	bytes []byte
+// receiptRanges holds encoded receipts, grouped into ranges of adjacent entries so that each range needs one write.
+type receiptRanges struct {
+	ranges []receiptRange
+	bytes  []byte
 }
 
-type receiptRun struct{ slot, count int }
+type receiptRange struct{ index, count int }
 
 // openReceipts reads the receipts that a previous run left for a source. It returns nil if the source does not use
 // receipts.
@@ -85,11 +85,11 @@ func (r *receiptFile) add(lo uint64, receipts []uint64) {
 		return
 	}
 	for i, receipt := range receipts {
-		slot, last := int((lo+uint64(i))%maxSourceSpan), len(u.runs)-1
-		if last >= 0 && u.runs[last].slot+u.runs[last].count == slot {
-			u.runs[last].count++
+		index, last := int((lo+uint64(i))%maxSourceSpan), len(u.ranges)-1
+		if last >= 0 && u.ranges[last].index+u.ranges[last].count == index {
+			u.ranges[last].count++
 		} else {
-			u.runs = append(u.runs, receiptRun{slot, 1})
+			u.ranges = append(u.ranges, receiptRange{index, 1})
 		}
 		u.bytes = binary.LittleEndian.AppendUint64(u.bytes, receipt)
 	}
@@ -107,7 +107,7 @@ func (r *receiptFile) run(ctx context.Context) {
 		return
 	}
 	defer f.Close()
-	var spare receiptRuns
+	var spare receiptRanges
 	for r.writePending(f, &spare); ctx.Err() == nil; r.writePending(f, &spare) {
 		if wait.Sleep(ctx, receiptWriteInterval) == nil {
 			_ = wait.For(ctx, r.hasUnwritten)
@@ -117,14 +117,14 @@ func (r *receiptFile) run(ctx context.Context) {
 
 // writePending writes the queued receipts. It swaps the buffers of r.unwritten with those of spare, so that it does not
 // hold the lock during the write.
-func (r *receiptFile) writePending(f *os.File, spare *receiptRuns) {
+func (r *receiptFile) writePending(f *os.File, spare *receiptRanges) {
 	r.mu.Lock()
-	*spare, r.unwritten = r.unwritten, receiptRuns{spare.runs[:0], spare.bytes[:0]}
+	*spare, r.unwritten = r.unwritten, receiptRanges{spare.ranges[:0], spare.bytes[:0]}
 	r.mu.Unlock()
 	rest := spare.bytes
-	for _, run := range spare.runs {
-		size := run.count * receiptBytes
-		_, _ = f.WriteAt(rest[:size], int64(run.slot)*receiptBytes)
+	for _, rng := range spare.ranges {
+		size := rng.count * receiptBytes
+		_, _ = f.WriteAt(rest[:size], int64(rng.index)*receiptBytes)
 		rest = rest[size:]
 	}
 }

@@ -20,25 +20,25 @@ type EdgeStats struct {
 	Deliveries       uint64
 	Redelivered      uint64
 	Acked, Nacked    uint64
-	Lossy            bool
-	Dropped          uint64            // records that a lossy edge has dropped
-	FirstRedelivered time.Time         // when a redelivered record was first acked; zero if none was
-	Retries          int               // records that are waiting for a retry
-	Suspects         int               // records in quarantine, each of which may have crashed a node
-	Pinned           int64             // bytes that the links retain
-	Carrying         []topology.NodeID // peers that have responded on their link, or have nothing to respond to
-	Latency          [LatencyBuckets]uint64
-	NoKey            uint64   // on a keyed edge: lines without a key
-	KeyLines         uint64   // on a keyed edge: all lines
-	NearKey          string   // a similar key that was found in a line without the key
-	WaitingSlots     int      // slots whose records are waiting for their owner
-	BatchBytes       uint64   // uncompressed size of the batches written to other nodes
-	WireBytes        uint64   // their size after compression
-	Cramped          *Cramped // a long-distance link that memory limits; nil if there is none
+	Lossy            bool                   // the edge drops records instead of blocking
+	Dropped          uint64                 // records that a lossy edge has dropped
+	FirstRedelivered time.Time              // when a redelivered record was first acked; zero if none was
+	Retries          int                    // records that are waiting for a retry
+	Suspects         int                    // records that are suspected of having crashed a node
+	Pinned           int64                  // bytes that the links retain
+	Carrying         []topology.NodeID      // peers with a working link: they have responded, or have nothing to respond to
+	Latency          [LatencyBuckets]uint64 // histogram of the time from sending a record to its handler's return
+	NoKey            uint64                 // on a keyed edge: lines without a key
+	KeyLines         uint64                 // on a keyed edge: all lines
+	NearKey          string                 // spelling suggestion: a similar field name in a line that lacked the key
+	WaitingSlots     int                    // slots whose records are waiting for their owner
+	BatchBytes       uint64                 // uncompressed size of the batches written to other nodes
+	WireBytes        uint64                 // their size after compression
+	Cramped          *Cramped               // a memory-limited link with a long round-trip time; nil if there is none
 
 	Blocked time.Duration // total time during which at least one emitter waited for the edge
 
-	Sick []health.Finding // health findings about the downstream nodes, sorted by node
+	Sick []health.Finding // health findings about unhealthy downstream nodes, sorted by node
 }
 
 // Stats returns the statistics of each edge.
@@ -63,10 +63,10 @@ func (o *Outlet) Stats() []EdgeStats {
 		}
 		for _, s := range e.senders {
 			st.CreditUsed += s.untakenCount()
-			st.CreditLimit += s.untakenCount() + max(s.limit, s.window.next) - s.window.next
+			st.CreditLimit += s.untakenCount() + max(s.creditLimit, s.window.next) - s.window.next
 			st.Pinned += s.pinned
 			st.Cramped = cmp.Or(st.Cramped, s.memoryLimitReport())
-			if s.gotAck || s.sentBelow() == s.taken {
+			if s.gotAck || s.sentBelow() == s.takenBelow {
 				st.Carrying = append(st.Carrying, s.peer)
 			}
 		}

@@ -11,8 +11,8 @@ const rateLookahead = 50 * time.Millisecond
 // Occupancy describes the current load of an inlet, and how many more records it could start.
 type Occupancy struct {
 	Busy    int           // records that are in handlers
-	Free    int           // records that could start immediately; if negative, records of Busy queued inside a program
-	Lined   int           // records that are taken, but queued after others of their key or order
+	Free    int           // records that could start now; if negative, how many of Busy wait inside a program
+	Lined   int           // queued records: taken from their link, but waiting for earlier ones of their key or order
 	Handled uint64        // records handled so far
 	Service time.Duration // recent handler time per record
 	Rate    float64       // rate limit in records per second; 0 if there is none
@@ -35,13 +35,13 @@ func (in *Inlet) Occupancy(wantsInput bool) Occupancy {
 	return o
 }
 
-// estimateFreeCapacity estimates how many more records could start, if procs processes have busy records and may have
-// up to limit. A process reveals that it works on several records concurrently only by reading more input.
-func estimateFreeCapacity(busy, procs, limit int, wantsInput bool) int {
-	if wantsInput && busy >= procs && procs < limit {
-		return min(max(busy-2*procs, 1), limit-busy)
+// estimateFreeCapacity estimates how many more records could start, if procs processes have busyRecords records and may
+// have up to maxRecords. A process reveals that it works on several records concurrently only by reading more input.
+func estimateFreeCapacity(busyRecords, procs, maxRecords int, wantsInput bool) int {
+	if wantsInput && busyRecords >= procs && procs < maxRecords {
+		return min(max(busyRecords-2*procs, 1), maxRecords-busyRecords)
 	}
-	return max(procs-busy, -max(procs, busy/4)) // the number of unread records is a guess
+	return max(procs-busyRecords, -max(procs, busyRecords/4)) // the number of unread records is a guess
 }
 
 // Queued returns, for each downstream role, the number of records that are waiting for a handler. Records that wait for

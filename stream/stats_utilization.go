@@ -14,7 +14,7 @@ type Times struct {
 	Blocked  time.Duration `json:"blocked"`  // waiting for credit or memory
 	Idle     time.Duration `json:"idle"`     // waiting for input
 
-	// Paced is the portion of the above times during which the role's rate limit allowed no further record.
+	// Paced is the throttled time: the portion of the above during which the role's rate limit allowed no further record.
 	Paced time.Duration `json:"paced,omitempty"`
 }
 
@@ -73,7 +73,8 @@ func (m *utilizationMeter) addBlocked(n int) {
 	m.blocked += n
 }
 
-// addSources adjusts the number of a tap's sources, and the number of those that have input to read.
+// addSources adjusts the number of a tap's sources, each of which reads one partition, and the number of those that
+// have input to read.
 func (m *utilizationMeter) addSources(sources, reading int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -98,8 +99,8 @@ func (o *Outlet) Times() Times { return o.meter.snapshot() }
 // meterContextKey is the context key under which a source passes its meter to Reader.Next.
 type meterContextKey struct{}
 
-// Starved reports that a Reader is waiting for input, until the returned function is called. That time counts as idle.
-// Without Starved, all time in Reader.Next counts as busy. ctx must be the context passed to Reader.Next.
+// Starved marks a Reader as idle, waiting for input, until the returned function is called. Without Starved, all time
+// in Reader.Next counts as busy. ctx must be the context passed to Reader.Next.
 func Starved(ctx context.Context) (done func()) {
 	m, ok := ctx.Value(meterContextKey{}).(*utilizationMeter)
 	if !ok {

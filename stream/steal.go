@@ -11,14 +11,14 @@ import (
 )
 
 // Work stealing evens out the load among the nodes of a role, so that a slow node does not delay the end of a run. This
-// file is the inlet's side of it. The inlet:
+// file is the side of the inlet, which receives a role's records on one node. The inlet:
 //
 //   - grants little credit, so that few records are committed to it in advance;
-//   - reports to its senders, in SHARE frames, when it is backlogged or idle, and how fast it is;
+//   - reports to its senders, in SHARE frames (wire.Share), when it is backlogged or idle, and how fast it is;
 //   - returns queued records when a sender recalls them.
 //
 // The senders make all decisions (steal_balancer.go). A record that a handler has already taken cannot be returned, but
-// other processes (steal_chunk.go) and other nodes (steal_owner.go) can help with it.
+// other processes (steal_chunk.go) and other nodes (steal_owner.go) can help with chunks of its lines.
 
 const (
 	// backlogCheckInterval is how often a busy inlet checks whether it is backlogged.
@@ -57,7 +57,7 @@ type Sharing struct {
 }
 
 // pipelinedHandler is implemented by a Handler whose processes may be given more records than they are working on, so
-// that records queue up inside it. Hungry reports whether some process has read all its input.
+// that records queue up inside it. Hungry reports whether some process wants input, because it has read all it has.
 type pipelinedHandler interface{ Hungry() bool }
 
 // workStealer is the work stealing state of an inlet. Protected by Inlet.mu.
@@ -81,9 +81,9 @@ type workStealer struct {
 	splitDisabled bool            // a block's outputs were too large to buffer, so blocks are no longer split
 
 	handledHistory [2]uint64 // handlerPool.handled at the last two checks, older first
-	wantsInput     bool      // the result of pipelined.Hungry at the last check
-	feedIncrement  int       // doubles at each check at which the handler wants input
-	feedLimit      int       // records that a handler which wants input may have
+	wantsInput     bool      // some process had read all its input at the last check
+	inputLimitStep int       // how much inputLimit grows; doubles at each check at which the handler wants input
+	inputLimit     int       // records that a handler which wants input may have
 }
 
 // linkStealState is the work stealing state of one inbound link. Inlet.mu protects all fields except reader.
@@ -110,7 +110,7 @@ func (in *Inlet) Share(on bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	ws := &in.stealer
-	if on == ws.enabled || in.cfg.Serial || in.assembly != nil {
+	if on == ws.enabled || in.cfg.Serial || in.assembly != nil { // a sink, or a merge or an ordered role
 		return
 	}
 	ws.enabled = on
@@ -126,8 +126,9 @@ func (in *Inlet) Share(on bool) {
 // concurrency returns the number of batches that the role can work on at a time.
 func (ws *workStealer) concurrency() int { return ws.inlet.pool.meter.handlers }
 
-// adjustMinCredit lowers the minimum credit to a quarter of maxCreditDuration's worth of work, but not below two
-// records per handler. It leaves a role with a rate limit alone, because Inlet.SetRate sets that role's minimum.
+// adjustMinCredit lowers the minimum credit to a quarter of handlerPool.usefulCredit, which is about what the handlers
+// can finish in maxCreditDuration, but not below two records per handler. It leaves a role with a rate limit alone,
+// because Inlet.SetRate sets that role's minimum.
 //
 // If the role has a single node, the minimum is lowered only for processes that take batches. Their capacity is sized
 // for fast records, and as many slow ones would queue for minutes.
@@ -145,9 +146,9 @@ func (ws *workStealer) adjustMinCredit() {
 	in.credit.total = max(in.credit.total, in.credit.minTotal)
 }
 
-// maxBatch returns how many records the next batch may have. Batches are kept short, because no other node can take
+// maxBatchSize returns how many records the next batch may have. Batches are kept short, because no other node can take
 // over some of a batch's records.
-func (ws *workStealer) maxBatch() int {
+func (ws *workStealer) maxBatchSize() int {
 	if service := ws.inlet.pool.serviceTime; ws.enabled && service > 0 {
 		return max(int(backlogThreshold/service), 1)
 	}
@@ -158,7 +159,7 @@ func (ws *workStealer) maxBatch() int {
 // completed. With only two, a program that responds to everything it has read in one go would never get to read more.
 func (ws *workStealer) isSaturated() bool {
 	p := &ws.inlet.pool
-	return ws.enabled && ws.pipelined != nil && p.busyRecords >= max(ws.concurrency(), ws.feedLimit, 3*int(p.handled-ws.handledHistory[0]))
+	return ws.enabled && ws.pipelined != nil && p.busyRecords >= max(ws.concurrency(), ws.inputLimit, 3*int(p.handled-ws.handledHistory[0]))
 }
 
 // onBatchTaken is called when a handler loop has taken a batch. It sets b.receiver if the batch takes part in work
@@ -168,8 +169,8 @@ func (ws *workStealer) onBatchTaken(b *Batch, now time.Time) {
 	if !ws.enabled && !ws.canSplitBlocks() || b.hasKeyed {
 		return
 	}
-	b.receiver, _ = b.trackers[0].origin()
-	b.timedUnits = b.Len()
+	b.receiver, _ = b.trackers[0].inboundLink() // the link on which the batch arrived
+	b.timedUnits = b.Len()                      // the records over which the call's duration is averaged
 	if !ws.enabled {
 		return
 	}
@@ -204,7 +205,7 @@ func (ws *workStealer) checkBacklog() {
 	ws.checkScheduled = false
 	now := time.Now()
 	if pipelined != nil {
-		ws.adjustFeedLimit(wantsInput && (in.pool.handled > 0 || now.Sub(ws.firstBatchAt) >= warmupPeriod))
+		ws.adjustInputLimit(wantsInput && (in.pool.handled > 0 || now.Sub(ws.firstBatchAt) >= warmupPeriod))
 	}
 	if in.closed || in.pool.busyRecords == 0 || !ws.enabled && ws.stolenChunks == 0 {
 		return
@@ -219,19 +220,19 @@ func (ws *workStealer) checkBacklog() {
 	}
 }
 
-// adjustFeedLimit lets a pipelinedHandler that wants input have more records.
-func (ws *workStealer) adjustFeedLimit(wantsInput bool) {
+// adjustInputLimit lets a pipelinedHandler that wants input have more records.
+func (ws *workStealer) adjustInputLimit(wantsInput bool) {
 	in := ws.inlet
 	ws.handledHistory = [2]uint64{ws.handledHistory[1], in.pool.handled}
 	if wantsInput && len(in.queue) > 0 {
-		ws.feedIncrement = min(max(2*ws.feedIncrement, 1), in.cfg.Capacity)
-		ws.feedLimit = in.pool.busyRecords + ws.feedIncrement
+		ws.inputLimitStep = min(max(2*ws.inputLimitStep, 1), in.cfg.Capacity)
+		ws.inputLimit = in.pool.busyRecords + ws.inputLimitStep
 	} else {
-		ws.feedIncrement = 0
-		ws.feedLimit = 0
+		ws.inputLimitStep = 0
+		ws.inputLimit = 0
 	}
 	ws.wantsInput = wantsInput
-	ws.reportIdle(false)
+	ws.reportIdle(false) // false: no handler has just returned
 	in.dispatchCond.Signal()
 }
 
@@ -245,7 +246,7 @@ func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 	r.steal.offeredAt = now
 	wait.Notify(r.capacityFreed) // the link may read ahead now
 	var kinds uint64
-	if r.taken < r.nextSeq {
+	if r.takenBelow < r.nextSeq {
 		kinds = offerQueued
 	}
 	for _, cb := range ws.batches {
@@ -254,6 +255,7 @@ func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 		}
 	}
 	if kinds != 0 && !ws.inlet.paused {
+		// Report the backlog: Count carries the kinds of work, and Width the number of handlers.
 		r.sendShare(wire.Share{Kind: wire.ShareBehind, Count: kinds, Width: uint64(ws.concurrency())})
 	}
 }
@@ -305,6 +307,7 @@ func (ws *workStealer) recordSpeed(r *Receiver, records, bytes int, startedAt ti
 	sample.bytes += bytes
 	sample.total += took
 	if now := startedAt.Add(took); r.steal.recalled || now.Sub(sample.since) >= speedReportInterval {
+		// Width is the number of handlers, Count the mean record size, and Mean and Least the time per record.
 		r.sendShare(wire.Share{
 			Kind: wire.ShareSpeed, Width: uint64(ws.concurrency()), Count: uint64(sample.bytes / sample.records),
 			Mean: sample.total / time.Duration(sample.records), Least: sample.fastest,
@@ -332,7 +335,7 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 	for _, r := range in.links {
 		if r.steal.recalled && handlerReturned {
 			r.steal.recalled = false
-			r.sendShare(wire.Share{Kind: wire.ShareSpeed})
+			r.sendShare(wire.Share{Kind: wire.ShareSpeed}) // without a sample, this only says that a handler has returned
 		}
 		if r.steal.idleRequested && idle {
 			r.steal.idleRequested = false
@@ -360,17 +363,17 @@ func (r *Receiver) handleShareFrame(body []byte) error {
 		return nil
 	}
 	switch ws := &r.inlet.stealer; m.Kind {
-	case wire.ShareAsk:
+	case wire.ShareAsk: // the sender wants to know when this node is idle
 		r.steal.idleRequested = true
 		ws.responsePending = true
 		ws.reportIdle(false)
 	case wire.ShareRecall:
 		ws.returnQueued(r)
-	case wire.ShareBorrow:
+	case wire.ShareBorrow: // a helper wants some of this node's work
 		ws.handleStealRequest(r, m)
-	case wire.ShareLoan:
+	case wire.ShareLoan: // the input of a task that this node runs as a helper
 		return ws.startRemoteExecution(r, m)
-	case wire.ShareResult, wire.ShareOver:
+	case wire.ShareResult, wire.ShareOver: // a task has finished, or is cancelled
 		return ws.handleTaskEnd(r, m)
 	}
 	return nil
@@ -380,17 +383,17 @@ func (r *Receiver) handleShareFrame(body []byte) error {
 // the handlers are free to take them now.
 func (ws *workStealer) returnQueued(r *Receiver) {
 	in := ws.inlet
-	count := r.nextSeq - r.taken
+	count := r.nextSeq - r.takenBelow
 	if count == 0 || in.paused || in.pool.busyRecords == 0 || ws.hasPipelineCapacity() && !in.isIntakeBlocked() {
 		return
 	}
 	in.dropQueued(r)
-	r.sendShare(wire.Share{Kind: wire.ShareReturned, ID: r.taken, Count: count})
+	r.sendShare(wire.Share{Kind: wire.ShareReturned, ID: r.takenBelow, Count: count}) // ID is the first returned record
 	r.steal.recalled = true
 	ws.responsePending = true
 	r.bufferedBytes = 0
-	r.limit = in.credit.consume(r.taken, r.limit, count)
-	r.taken = r.nextSeq
+	r.creditLimit = in.credit.consume(r.takenBelow, r.creditLimit, count)
+	r.takenBelow = r.nextSeq
 	r.traceEvent(EventTaken)
 	r.sendCredit()
 }

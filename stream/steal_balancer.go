@@ -11,7 +11,8 @@ import (
 )
 
 // This file is the sender's side of work stealing, which moves work from backlogged nodes of a role to idle ones.
-// Receivers report their state in SHARE frames (steal.go), and the sender on a plain edge reacts in one of three ways:
+// Receivers report their state in SHARE frames (steal.go). On an edge that is neither keyed nor lossy, the sender reacts
+// in one of three ways:
 //
 //  1. It recalls records that no handler has taken yet, and sends them to other links.
 //  2. It creates a stolen task for work that a handler has already taken. The node that has the record remains its
@@ -53,7 +54,7 @@ type edgeBalancer struct {
 type stolenTask struct {
 	owner, helper *linkBalancer
 	startedAt     time.Time
-	reservedBytes int64 // bytes reserved with Budget.reserveStolen
+	reservedBytes int64 // bytes reserved with Budget.reserveForStolenTask
 }
 
 // linkBalancer is the work stealing state of one link. It finds work for the link's node, and offloads that node's work
@@ -66,11 +67,11 @@ type linkBalancer struct {
 	reader          wire.ShareReader // used only by the link's ack reader, without the lock
 	pendingFrames   []byte           // encoded SHARE frames that the writer has yet to send
 	speed           health.SpeedTracker
-	idleRequestedAt time.Time // zero unless a wire.ShareAsk awaits its response
+	idleRequestedAt time.Time // zero unless the node was asked to report when it is idle, and has not yet
 	offerKinds      uint64    // work on offer: offerQueued, offerLines, offerSpeculative
 	offeredAt       time.Time // when the node last offered work
 	helpingCount    int       // stolen tasks that the node is working on
-	penaltyFrom     time.Time // helperFailurePenalty counts from this time
+	penaltyStartsAt time.Time // helperFailurePenalty counts from this time
 
 	// takenAtOffer and handledAtOffer are snapshots from the node's first offer since it last took a record: the number
 	// of records that it had taken, and the number that all nodes had handled.
@@ -114,12 +115,12 @@ func (b *linkBalancer) handleShareFrame(body []byte) error {
 		b.handleBacklogged(m, now)
 	case wire.ShareIdle:
 		b.idleRequestedAt = time.Time{}
-		b.findWork(m.Count, now)
+		b.findWork(m.Count, now) // Count is the number of idle handlers
 	case wire.ShareSpeed:
 		b.handleSpeedReport(m, now)
 	case wire.ShareReturned:
 		return b.handleReturned(m, now)
-	case wire.ShareLoan, wire.ShareResult, wire.ShareOver:
+	case wire.ShareLoan, wire.ShareResult, wire.ShareOver: // a stolen task's input, result or cancellation
 		b.relayTaskMessage(m, now)
 	}
 	return nil
@@ -142,34 +143,37 @@ func (b *linkBalancer) hasAvailablePeer(now time.Time) bool {
 }
 
 // shouldSkip reports whether a record should wait for another node instead of going to this one. That is the case if
-// this node is throttled and an available node passes the filter.
+// this node is throttled and another is available, which the filter does not exclude as the record's previous node, as
+// less likely to succeed, or for having a record that is suspected of crashing nodes.
 func (b *linkBalancer) shouldSkip(exclude linkFilter) bool {
 	now := time.Now()
 	if now.Before(b.coolDownUntil) {
 		b.sender.outlet.timer.schedule(b.coolDownUntil, now)
 	}
 	return b.isThrottled(now) && slices.ContainsFunc(b.sender.edge.senders, func(other *Sender) bool {
-		return other.balancer.canHelp(now) && other.peer != exclude.node && !exclude.lowerRanked.excludes(other) && !(exclude.withIsolated && other.suspects.count > 0)
+		return other.balancer.canHelp(now) && other.peer != exclude.avoidNode &&
+			!exclude.lowerRanked.excludes(other) && !(exclude.withIsolated && other.suspects.count > 0)
 	})
 }
 
 // handleBacklogged records the work that a backlogged node offers, and asks the nodes to report when they are idle. If
-// the node has fallen far behind, its queue is recalled even though its peers are busy.
+// the node has fallen far behind, its queue is recalled even though its peers are busy. m.Count has the kinds of work
+// on offer, and m.Width is the number of the node's handlers.
 func (b *linkBalancer) handleBacklogged(m wire.Share, now time.Time) {
 	e := b.sender.edge
 	var handled uint64
 	for _, n := range e.latency.counts {
 		handled += n
 	}
-	if b.takenAtOffer != b.sender.taken || b.offerKinds&offerQueued == 0 {
-		b.takenAtOffer = b.sender.taken
+	if b.takenAtOffer != b.sender.takenBelow || b.offerKinds&offerQueued == 0 {
+		b.takenAtOffer = b.sender.takenBelow
 		b.handledAtOffer = handled
 	}
 	b.offerKinds = m.Count
 	b.offeredAt = now
 	farBehind := handled-b.handledAtOffer >= recallAfterRounds*m.Width*uint64(len(e.senders))
 	if b.offerKinds&offerQueued != 0 && (farBehind || b.isThrottled(now)) && b.hasAvailablePeer(now) {
-		b.recallQueued(nil, 0)
+		b.recallQueued(nil, 0) // no preferred target
 	}
 	for _, other := range e.senders {
 		other.balancer.requestIdleReport(now)
@@ -200,23 +204,23 @@ func (b *linkBalancer) findWork(freeHandlers uint64, now time.Time) {
 	if !b.canHelp(now) || b.speed.IsLagging() {
 		return
 	}
-	var longest *linkBalancer
+	var mostBacklogged *linkBalancer
 	for _, link := range b.sender.edge.senders {
 		other := &link.balancer
 		if now.Sub(other.offeredAt) > 2*keepaliveInterval {
 			other.offerKinds = 0
 		}
 		queued := other != b && other.offerKinds&offerQueued != 0 && link.untakenCount() > 0
-		if queued && (longest == nil || link.untakenCount() > longest.sender.untakenCount()) {
-			longest = other
+		if queued && (mostBacklogged == nil || link.untakenCount() > mostBacklogged.sender.untakenCount()) {
+			mostBacklogged = other
 		}
 	}
 	s := b.sender
 	if s.untakenCount() > 0 { // work is already on its way to this node
 		return
 	}
-	if longest != nil && s.window.next < s.limit && !s.window.isFull() {
-		longest.recallQueued(b, freeHandlers)
+	if mostBacklogged != nil && s.window.next < s.creditLimit && !s.window.isFull() {
+		mostBacklogged.recallQueued(b, freeHandlers)
 		return
 	}
 	freeHandlers -= min(freeHandlers, uint64(b.helpingCount))
@@ -242,6 +246,7 @@ func (b *linkBalancer) recallQueued(target *linkBalancer, limit uint64) {
 // handleReturned sends the records that the node has returned after a recall to other nodes.
 func (b *linkBalancer) handleReturned(m wire.Share, now time.Time) error {
 	s := b.sender
+	// The node has returned m.Count records, starting at the link sequence number m.ID.
 	if m.ID > s.sentBelow() || m.Count > s.sentBelow()-m.ID {
 		return fmt.Errorf("return of records that were never sent: %w", wire.ErrBad)
 	}
@@ -257,7 +262,8 @@ func (b *linkBalancer) handleReturned(m wire.Share, now time.Time) error {
 }
 
 // handleSpeedReport records that a handler on the node has returned. If the message has a speed sample, it also
-// compares the node with its peers, and updates the node's cool-down.
+// compares the node with its peers, and updates the node's cool-down. In a sample, m.Width handlers took m.Mean on
+// average, and m.Least at best, for a record of m.Count bytes. Without one, m.Width is 0.
 func (b *linkBalancer) handleSpeedReport(m wire.Share, now time.Time) {
 	b.stalledUntil = time.Time{}
 	if m.Width > 0 {
@@ -271,7 +277,7 @@ func (b *linkBalancer) handleSpeedReport(m wire.Share, now time.Time) {
 				peers = append(peers, &other.balancer.speed)
 			}
 		}
-		oldEvidence := b.speed.Evidence()
+		oldEvidence := b.speed.Evidence() // why the node counts as slow; "" if it does not
 		b.speed.AddSample(health.SpeedSample{Mean: m.Mean, Least: m.Least, Bytes: m.Count, Width: m.Width}, peers)
 		if evidence := b.speed.Evidence(); evidence != oldEvidence {
 			b.sender.health.reportSlowness(evidence)
@@ -286,7 +292,7 @@ func (b *linkBalancer) handleSpeedReport(m wire.Share, now time.Time) {
 // stealFrom asks owner for work of the given kind on behalf of this node. It reports whether it sent the request.
 func (b *linkBalancer) stealFrom(owner *linkBalancer, kind uint64, now time.Time) bool {
 	shared := b.shared
-	if owner.offerKinds&kind == 0 || len(shared.tasks) == maxStolenTasks || b.speed.IsLagging() || now.Sub(b.penaltyFrom) < helperFailurePenalty {
+	if owner.offerKinds&kind == 0 || len(shared.tasks) == maxStolenTasks || b.speed.IsLagging() || now.Sub(b.penaltyStartsAt) < helperFailurePenalty {
 		return false
 	}
 	if shared.tasks == nil {
@@ -295,22 +301,25 @@ func (b *linkBalancer) stealFrom(owner *linkBalancer, kind uint64, now time.Time
 	shared.lastTaskID++
 	shared.tasks[shared.lastTaskID] = stolenTask{owner: owner, helper: b, startedAt: now}
 	b.helpingCount++
+	// Ask the owner for a task, and tell it the helper's time per record.
 	owner.queueMessage(wire.Share{Kind: wire.ShareBorrow, ID: shared.lastTaskID, Count: kind, Mean: b.speed.LatestMean()})
 	return true
 }
 
-// relayTaskMessage forwards a message about a stolen task from the owner to the helper, or the reverse. Unless the
-// message has delivered the task's input, the task ends.
+// relayTaskMessage forwards a message about a stolen task from the owner to the helper, or the reverse. The message has
+// the task's input (wire.ShareLoan) or its result (wire.ShareResult), or cancels it (wire.ShareOver). Unless the message
+// has delivered the input, the task ends. m.Width is the number of calls that the result took, and is passed on if the
+// result is dropped, so that those calls are counted as repeated.
 func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
-	task, open := b.shared.tasks[m.ID]
+	task, known := b.shared.tasks[m.ID]
 	budget, size := b.sender.outlet.cfg.Budget, int64(len(m.Data))
 	switch {
-	case !open:
+	case !known:
 		if m.Kind == wire.ShareResult && m.Width > 0 {
 			b.queueMessage(wire.Share{Kind: wire.ShareOver, ID: m.ID, Width: m.Width})
 		}
 		return
-	case m.Kind == wire.ShareLoan && budget.reserveStolen(size):
+	case m.Kind == wire.ShareLoan && budget.reserveForStolenTask(size):
 		task.reservedBytes += size
 		b.shared.tasks[m.ID] = task
 		task.helper.queueMessage(m)
@@ -319,13 +328,13 @@ func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
 		task.owner.queueMessage(m)
 	case m.Kind != wire.ShareOver: // no memory to relay it, so the owner does the work itself
 		task.owner.queueMessage(wire.Share{Kind: wire.ShareOver, ID: m.ID, Width: m.Width})
-		task.helper.penaltyFrom = now
+		task.helper.penaltyStartsAt = now
 	case b == task.owner: // the owner has no work to offload, or no longer needs the result
 		task.helper.queueMessage(m)
 		b.offerKinds &= offerQueued
-	default:
+	default: // the helper has rejected or failed the task
 		task.owner.queueMessage(m)
-		b.penaltyFrom = now.Add(probeBackoffFactor * now.Sub(task.startedAt))
+		b.penaltyStartsAt = now.Add(probeBackoffFactor * now.Sub(task.startedAt))
 	}
 	budget.stolenBytes.Add(-task.reservedBytes)
 	delete(b.shared.tasks, m.ID)
@@ -340,7 +349,7 @@ func (b *linkBalancer) cancelTasks() {
 	b.offerKinds = 0
 	for id, task := range b.shared.tasks {
 		if b == task.owner || b == task.helper {
-			b.relayTaskMessage(wire.Share{Kind: wire.ShareOver, ID: id, Count: stealPeerLost}, time.Now())
+			b.relayTaskMessage(wire.Share{Kind: wire.ShareOver, ID: id, Count: taskEndPeerLost}, time.Now())
 		}
 	}
 }

@@ -39,11 +39,13 @@ func FirstLine(ctx context.Context) int {
 }
 
 // canSplitBlocks reports whether the role's blocks may be split, and whether that has any benefit: other nodes, other
-// processes, or finer entries in the output journal.
+// processes, or finer entries in the output journal, which stores a slow role's results for reuse after a crash.
 func (ws *workStealer) canSplitBlocks() bool {
 	cfg := &ws.inlet.cfg
+	// Splitting needs one output line for each input line (Sharing.Lines), or a program that is started for each block
+	// and treats its lines independently (Sharing.Blocks). A sink (Serial), a merge or an ordered role never splits.
 	splittable := cfg.Sharing.Lines && !cfg.singleAttempt() || cfg.Sharing.Blocks && !ws.splitDisabled
-	return splittable && !cfg.Serial && ws.inlet.assembly == nil && (ws.enabled || ws.concurrency() > 1 || ws.inlet.cost.journal != nil && ws.inlet.isSlow())
+	return splittable && !cfg.Serial && ws.inlet.assembly == nil && (ws.enabled || ws.concurrency() > 1 || ws.inlet.callCost.journal != nil && ws.inlet.isSlow())
 }
 
 // shouldSplit reports whether a batch that consists of one block with the given number of lines is processed in chunks.
@@ -84,7 +86,7 @@ func (ws *workStealer) freeWorkers() int {
 // startLocalChunks starts chunks on this node while processes are free, beginning with the oldest block. The caller
 // must hold Inlet.mu.
 func (ws *workStealer) startLocalChunks() {
-	if ws.inlet.halt.isActive() {
+	if ws.inlet.halt.isActive() { // the role is stopping, and starts no new calls
 		return
 	}
 	free := ws.freeWorkers()
@@ -93,7 +95,7 @@ func (ws *workStealer) startLocalChunks() {
 	}
 	for _, cb := range ws.batches {
 		for ; free > 0 && cb.isSplit && (cb.localChunks == 0 || cb.runsInParallel) && cb.ctx.Err() == nil; free-- {
-			i := cb.firstUnclaimed(math.MaxInt)
+			i := cb.firstUnclaimed(math.MaxInt) // regardless of how many helper nodes have tried the chunk
 			if i < 0 {
 				break
 			}
@@ -107,16 +109,17 @@ func (ws *workStealer) startLocalChunks() {
 // applyJournaled completes the chunks whose outputs are in the output journal. No node may have started the block yet.
 func (cb *chunkedBatch) applyJournaled(journaled []journalChunk) {
 	in := cb.stealer.inlet
-	for _, f := range journaled {
-		if rest := cb.chunks[len(cb.chunks)-1]; f.first > rest.firstLine {
-			cb.claimChunk(len(cb.chunks)-1, f.first-rest.firstLine).workers--
+	for _, stored := range journaled {
+		if rest := cb.chunks[len(cb.chunks)-1]; stored.first > rest.firstLine {
+			// Split off the lines before the stored chunk, and undo the claim, because they still have to be run.
+			cb.claimChunk(len(cb.chunks)-1, stored.first-rest.firstLine).runningNodes--
 		}
-		chunk := cb.claimChunk(len(cb.chunks)-1, f.lines)
-		chunk.workers--
+		chunk := cb.claimChunk(len(cb.chunks)-1, stored.lines)
+		chunk.runningNodes--
 		chunk.fromJournal = true
-		chunk.setResult(f.outputs, 0)
-		in.recordJournalHit(f.lines)
-		in.refundTokens(f.lines)
+		chunk.setResult(stored.outputs, 0) // 0: it took no calls
+		in.recordJournalHit(stored.lines)
+		in.refundTokens(stored.lines) // these lines do not count against the rate limit
 	}
 }
 
@@ -135,7 +138,8 @@ func (cb *chunkedBatch) waitForChunks(ctx context.Context) error {
 		if ctx.Err() != nil {
 			cb.fail(context.Cause(ctx))
 		}
-		if ws.inlet.halt.isActive() && !cb.isComplete() && !slices.ContainsFunc(cb.chunks, func(chunk *workChunk) bool { return !chunk.done && chunk.workers > 0 }) {
+		if ws.inlet.halt.isActive() && !cb.isComplete() &&
+			!slices.ContainsFunc(cb.chunks, func(chunk *workChunk) bool { return !chunk.done && chunk.runningNodes > 0 }) {
 			cb.fail(errHalted)
 		}
 		ws.startLocalChunks()
@@ -178,12 +182,12 @@ func (cb *chunkedBatch) runChunk(chunk *workChunk) {
 	if err == nil {
 		chunk.setResult(outputs, calls)
 	} else {
-		cb.batch.Records[0].Calls.Add(calls)
+		cb.batch.Records[0].Calls.Add(calls) // a retry of the block will repeat these calls
 		cb.failChunk(chunk, err)
 	}
 	cb.localChunks--
 	ws.localChunks--
-	ws.reportIdle(true)
+	ws.reportIdle(true) // true: a process has just become free
 	wait.Notify(cb.chunkReturned)
 }
 
@@ -216,7 +220,7 @@ func (chunk *workChunk) classifyFailure(err error) ([]wire.Record, error) {
 	header[HeaderReason] = reason[:min(len(reason), maxReasonBytes)]
 	header[HeaderRole] = in.cfg.Role
 	header[HeaderAttempts] = strconv.Itoa(block.Attempt)
-	outputs := []wire.Record{packOutput(0, Out{Port: PortDead, Body: chunk.body, Key: block.Key, Header: header}, nil)}
+	outputs := []wire.Record{packOutput(0, Out{Port: PortDead, Body: chunk.body, Key: block.Key, Header: header}, nil)} // 0: an output of the first input
 	if withStderr, ok := errors.AsType[stderrError](err); ok && in.cfg.Outlet.checkOutput(&Out{Port: PortErr}) == nil {
 		for line := range bytes.Lines(withStderr.StderrLines()) {
 			outputs = append(outputs, packOutput(0, Out{Port: PortErr, Body: bytes.TrimSuffix(line, newline), Key: block.Key, Header: block.Header}, nil))

@@ -29,8 +29,8 @@ const maxCapturedRecords = 1 << 17
 // of a record may decide that it is a dead letter.
 var errCapturedFailure = errors.New("a part of the work has failed")
 
-// encodeTaskMessage returns a SHARE message of the given kind that contains records. If they do not fit, it returns a
-// wire.ShareOver, which cancels the task.
+// encodeTaskMessage returns a work stealing message (wire.Share) of the given kind that contains records, and has their
+// number as its Count. If they do not fit, it returns a wire.ShareOver, which cancels the task.
 func encodeTaskMessage(kind wire.ShareKind, id uint64, records []wire.Record) wire.Share {
 	m := wire.Share{Kind: kind, ID: id, Count: uint64(len(records))}
 	var coder wire.Coder
@@ -66,9 +66,10 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 		return err
 	}
 	in, response := ws.inlet, wire.Share{Kind: wire.ShareOver, ID: m.ID}
+	// The role must be running, and its configuration must allow some form of help (Sharing).
 	canHelp := ws.ctx != nil && !in.paused && !in.halt.isActive() && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
 	atCapacity := ws.remoteExecutions >= ws.concurrency() || in.pool.busyRecords+len(records) > in.cfg.Capacity
-	if !canHelp || len(records) == 0 || atCapacity || !in.cfg.Budget.reserveStolen(int64(len(m.Data))) {
+	if !canHelp || len(records) == 0 || atCapacity || !in.cfg.Budget.reserveForStolenTask(int64(len(m.Data))) {
 		r.sendShare(response)
 		return nil
 	}
@@ -85,10 +86,11 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 		defer in.wg.Done()
 		defer cancel()
 		defer in.cfg.Budget.stolenBytes.Add(-int64(len(m.Data)))
-		if w, ok := in.cfg.Handler.(HandlerWaiter); !ok || w.Waits() == "" { // do not make the owner wait for a restart
+		// Waits gives the reason why the handler cannot work at the moment. Do not make the owner wait for a restart.
+		if w, ok := in.cfg.Handler.(HandlerWaiter); !ok || w.Waits() == "" {
 			if outputs, calls, err := ws.runCaptured(ctx, r, records); err == nil {
 				response = encodeTaskMessage(wire.ShareResult, m.ID, outputs)
-				response.Width = calls
+				response.Width = calls // in a result, Width carries the number of calls
 			} else {
 				in.repeats.AddDiscarded(calls)
 			}
@@ -99,7 +101,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 		delete(r.steal.executions, m.ID)
 		ws.remoteExecutions--
 		in.pool.busyRecords -= len(records)
-		ws.reportIdle(true)
+		ws.reportIdle(true) // true: a process has just become free
 		in.workCond.Signal()
 		in.dispatchCond.Signal()
 	}()
@@ -113,8 +115,9 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 // calls is the number of calls to a program or an endpoint whose results are stored nowhere else. The caller must count
 // them as repeated if it drops the outputs.
 func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []wire.Record) (outputs []wire.Record, calls uint64, err error) {
-	unacked := []*ackTracker{{slab: &trackerSlab{owner: r}}}
-	b := ws.inlet.newStandaloneBatch(records, slices.Repeat(unacked, len(records)), true) // a sequenced batch defers all outputs
+	unacked := []*ackTracker{{slab: &trackerSlab{owner: r}}} // a dummy tracker, because only the owner acks
+	// The batch is sequenced (true), which makes it hold back all outputs until the handler has returned.
+	b := ws.inlet.newStandaloneBatch(records, slices.Repeat(unacked, len(records)), true)
 	b.captureOnly = true
 	defer b.closeEmitters(nil)
 	ws.inlet.trackCalls(b)
@@ -141,13 +144,14 @@ func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []w
 	return outputs, calls, nil
 }
 
-// newStandaloneBatch builds a batch outside of any handler loop.
+// newStandaloneBatch builds a batch outside of the goroutines that normally take records from the queue. If sequenced
+// is set, the batch holds back all outputs until the handler has returned.
 func (in *Inlet) newStandaloneBatch(records []wire.Record, trackers []*ackTracker, sequenced bool) *Batch {
-	b := &Batch{inlet: in, outlet: in.cfg.Outlet, intake: plainIntake{}, sequenced: sequenced, startedAt: time.Now()}
+	b := &Batch{inlet: in, outlet: in.cfg.Outlet, intake: plainIntake{}, defersOutputs: sequenced, startedAt: time.Now()}
 	for i := range records {
 		b.add(&records[i], trackers[i])
 		b.Records[i].ID.Sum = xxh3.Hash(records[i].Body)
-		b.weights[i].parent.Redelivered = records[i].Suspect
+		b.weights[i].parent.Redelivered = records[i].Suspect // in a stolen task, Suspect stands for this flag; see inputRecords
 	}
 	return b
 }
@@ -160,8 +164,10 @@ func (b *Batch) inputRecords() []wire.Record {
 	for i, r := range b.Records {
 		records[i] = wire.Record{
 			Source: r.ID.Source, Gen: r.ID.Gen, Claim: b.claims[i], Seq: r.ID.Seq, Path: r.ID.Path, Attempt: uint64(r.Attempt),
+			// Trail is the record's position for a merge or an ordered role, and At its location in the tap's input.
 			Trail: b.emitters[i].seqPath, At: b.emitters[i].inputLocation, Key: r.Key, Body: r.Body, Header: r.Header,
-			// A stolen task carries no lineage, because older nodes could not decode it. Suspect carries the flag instead.
+			// The redelivery flag normally travels in Lineage, which older nodes could not decode in a stolen task. It
+			// therefore uses the Suspect field.
 			Suspect: r.Calls.Redelivered(),
 		}
 	}

@@ -57,7 +57,7 @@ func TestHelperOutputsEqualLocalOutputs(t *testing.T) {
 	}
 	for i, want := range alone.emitters {
 		got := owner.emitters[i]
-		if !reflect.DeepEqual(got.appendPositioned(nil)[1].pos.annotation, want.appendPositioned(nil)[1].pos.annotation) || !reflect.DeepEqual(got.deferred, want.deferred) || len(got.annotations) != 1 {
+		if !reflect.DeepEqual(got.appendDeferredItems(nil)[1].pos.annotation, want.appendDeferredItems(nil)[1].pos.annotation) || !reflect.DeepEqual(got.deferred, want.deferred) || len(got.annotations) != 1 {
 			t.Errorf("record %d: %v with notes %v, want %v with %v", i, got.deferred, got.annotations, want.deferred, want.annotations)
 		}
 	}

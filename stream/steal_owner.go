@@ -42,7 +42,8 @@ const (
 	maxBlockOutputBytes = 64 << 20
 )
 
-// errHelperFinishedFirst means that a batch has already been settled with the result of another node.
+// errHelperFinishedFirst means that a batch has already been settled with the result of another node: its outputs are
+// emitted, and its records are on their way to being acked or nacked.
 var errHelperFinishedFirst = errors.New("another node has finished the work first")
 
 // chunkedBatch tracks the work on one batch as a list of chunks, which local processes and helper nodes can run. If
@@ -75,9 +76,9 @@ type workChunk struct {
 	units          int           // size: in lines for a split block or with Sharing.Lines, else in records
 	startedAt      time.Time     // when a node last started the chunk
 	helperDeadline time.Time     // when the owner stops waiting for the helper
-	workers        int           // nodes that are currently running the chunk
+	runningNodes   int           // nodes that are currently running the chunk
 	helperCount    int           // helpers that have been given the chunk so far
-	fromJournal    bool          // the outputs came from the output journal
+	fromJournal    bool          // the outputs were stored by an earlier attempt, in the output journal
 	done           bool          // some node has finished the chunk
 	outputs        []wire.Record // from the first node that finished
 }
@@ -89,9 +90,9 @@ func (ws *workStealer) runStealable(ctx context.Context, b *Batch) error {
 	if b.hasSuspects || b.outlet == nil {
 		return b.callHandler(ctx)
 	}
-	b.timedUnits = b.workUnits()
+	b.timedUnits = b.workUnits() // the records or lines over which the call's duration is averaged
 	lines := b.timedUnits
-	if in.cfg.Sharing.Blocks {
+	if in.cfg.Sharing.Blocks { // the role starts a program for each block
 		lines = int(first.lineCount())
 	} else if (b.Len() > 1 || lines == 1) && !in.cfg.Sharing.Speculate {
 		return b.callHandler(ctx)
@@ -110,7 +111,7 @@ func (ws *workStealer) runStealable(ctx context.Context, b *Batch) error {
 		initial.units = lines
 		cb.applyJournaled(journaled)
 	} else {
-		initial.workers = 1
+		initial.runningNodes = 1
 	}
 	ws.batches = append(ws.batches, cb)
 	in.mu.Unlock()
@@ -164,7 +165,7 @@ func (cb *chunkedBatch) firstUnclaimed(maxHelpers int) int {
 		return -1
 	}
 	return slices.IndexFunc(cb.chunks, func(chunk *workChunk) bool {
-		return !chunk.done && chunk.workers == 0 && chunk.helperCount < maxHelpers
+		return !chunk.done && chunk.runningNodes == 0 && chunk.helperCount < maxHelpers
 	})
 }
 
@@ -187,7 +188,7 @@ func (cb *chunkedBatch) claimChunk(i, lines int) *workChunk {
 		cb.chunks = slices.Insert(cb.chunks, i+1, &rest)
 	}
 	chunk.startedAt = time.Now()
-	chunk.workers++
+	chunk.runningNodes++
 	return chunk
 }
 
@@ -201,7 +202,8 @@ func (cb *chunkedBatch) findStraggler(perUnit time.Duration, now time.Time) *wor
 	}
 	for _, chunk := range cb.chunks {
 		late := now.Sub(chunk.startedAt) >= max(minSpeculationDelay, 2*perUnit*time.Duration(chunk.units))
-		if late && !chunk.done && chunk.workers == 1 && chunk.helperCount < maxHelpersPerChunk && cb.batch.canReplaceResult(false) {
+		// false: only check, and leave the emitters open.
+		if late && !chunk.done && chunk.runningNodes == 1 && chunk.helperCount < maxHelpersPerChunk && cb.batch.canReplaceResult(false) {
 			return chunk
 		}
 	}
@@ -239,7 +241,7 @@ func (chunk *workChunk) setResult(outputs []wire.Record, calls uint64) {
 	chunk.done = true
 	chunk.outputs = outputs
 	chunk.parent.completedChunks++
-	if chunk.parent.isSplit && !chunk.fromJournal && !chunk.parent.batch.journalChunkOutputs(chunk.firstLine, chunk.units, outputs) {
+	if chunk.parent.isSplit && !chunk.fromJournal && !chunk.parent.batch.addChunkToJournal(chunk.firstLine, chunk.units, outputs) {
 		chunk.parent.batch.Records[0].Calls.Add(calls)
 	}
 	for i := range outputs {
@@ -261,7 +263,8 @@ func (ws *workStealer) outputTooLarge() error {
 	return Retry(0, err)
 }
 
-// handleStealRequest responds to a wire.ShareBorrow with the input of a chunk, or declines it.
+// handleStealRequest responds to a helper's request for work with the input of a chunk (wire.ShareLoan), or declines it
+// (wire.ShareOver).
 func (ws *workStealer) handleStealRequest(r *Receiver, m wire.Share) {
 	chunk := ws.claimForHelper(r, m)
 	if chunk == nil {
@@ -282,7 +285,8 @@ func (ws *workStealer) handleStealRequest(r *Receiver, m wire.Share) {
 	}
 }
 
-// claimForHelper selects and claims a chunk for the helper that m describes, or returns nil. With Sharing.Lines, a
+// claimForHelper selects and claims a chunk for the helper that m describes, or returns nil. m.Mean is the helper's time
+// per line or record, or 0 if that is unknown, and m.Count is the kind of work that it asks for. With Sharing.Lines, a
 // helper gets at most a quarter of the remaining lines, because other helpers may follow.
 func (ws *workStealer) claimForHelper(r *Receiver, m wire.Share) *workChunk {
 	for _, cb := range ws.batches {
@@ -297,7 +301,7 @@ func (ws *workStealer) claimForHelper(r *Receiver, m wire.Share) *workChunk {
 			return cb.claimChunk(i, min(int(targetChunkTime/m.Mean), cb.chunks[i].units/4))
 		case m.Count == offerSpeculative:
 			if chunk := cb.findStraggler(m.Mean, time.Now()); chunk != nil {
-				chunk.workers++
+				chunk.runningNodes++
 				return chunk
 			}
 		}
@@ -305,8 +309,9 @@ func (ws *workStealer) claimForHelper(r *Receiver, m wire.Share) *workChunk {
 	return nil
 }
 
-// handleTaskEnd processes the message that ends a stolen task. On the helper, it cancels the execution. On the owner,
-// it stores the result, if the message has one.
+// handleTaskEnd processes the message that ends a stolen task: its result, or a cancellation (wire.ShareOver). On the
+// helper, it cancels the execution. On the owner, it stores the result, if the message has one. m.Width is the number of
+// calls that the helper has made, which count as repeated if their result is dropped.
 func (ws *workStealer) handleTaskEnd(r *Receiver, m wire.Share) error {
 	if cancel := r.steal.executions[m.ID]; cancel != nil {
 		cancel()
@@ -320,7 +325,7 @@ func (ws *workStealer) handleTaskEnd(r *Receiver, m wire.Share) error {
 	}
 	ws.removeStolenTask(r, m.ID)
 	if m.Kind == wire.ShareOver {
-		if m.Count == stealPeerLost {
+		if m.Count == taskEndPeerLost {
 			ws.inlet.repeats.AddRedelivered(chunk.maxCalls())
 		}
 		return nil
@@ -330,12 +335,13 @@ func (ws *workStealer) handleTaskEnd(r *Receiver, m wire.Share) error {
 		return err
 	}
 	cb := chunk.parent
+	// In a captured output, Seq is the index of its input, and Path the length of the port name that precedes its body.
 	if slices.ContainsFunc(outputs, func(o wire.Record) bool { return o.Seq >= uint64(cb.batch.Len()) || o.Path > uint64(len(o.Body)) }) {
 		return fmt.Errorf("a result that does not fit its loan: %w", wire.ErrBad)
 	}
 	isFirstResult := !chunk.done
 	chunk.setResult(outputs, m.Width)
-	if cb.isComplete() && cb.batch.canReplaceResult(true) {
+	if cb.isComplete() && cb.batch.canReplaceResult(true) { // true: also close the local emitters
 		cb.unregister()
 		cb.settled = make(chan struct{})
 		cb.cancel(errHelperFinishedFirst)
@@ -352,7 +358,7 @@ func (ws *workStealer) removeStolenTask(r *Receiver, id uint64) {
 	chunk := r.steal.stolen[id]
 	delete(r.steal.stolen, id)
 	ws.stolenChunks--
-	chunk.workers--
+	chunk.runningNodes--
 	wait.Notify(chunk.parent.chunkReturned)
 }
 
@@ -390,13 +396,14 @@ func (cb *chunkedBatch) unregister() {
 }
 
 // canReplaceResult reports whether a helper's result can still replace the local one, which requires that no output or
-// dead letter of the batch can have been sent. If so, and closeEmitters is set, it ensures that none will be.
+// dead letter of the batch can have been sent. If so, and closeEmitters is set, it ensures that none will be. A
+// sequenced batch, which is upstream of a merge or an ordered role, sends no output before its handler returns.
 func (b *Batch) canReplaceResult(closeEmitters bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	emitters := b.emitters[:b.Len()]
 	if slices.ContainsFunc(emitters, func(e *recordEmitter) bool {
-		return e.failedLines > 0 || !b.sequenced && (e.ordinal > 0 || e.stderrCount > 0)
+		return e.failedLines > 0 || !b.defersOutputs && (e.ordinal > 0 || e.stderrCount > 0)
 	}) {
 		return false
 	}
@@ -412,10 +419,10 @@ func (cb *chunkedBatch) settleWithHelperResult(ctx context.Context) {
 	defer close(cb.settled)
 	in := cb.stealer.inlet
 	cb.batch.discardSupersededCalls() // count them now, because the run may end before the handler returns
-	b := in.newStandaloneBatch(cb.batch.inputRecords(), cb.batch.trackers, cb.batch.sequenced)
+	b := in.newStandaloneBatch(cb.batch.inputRecords(), cb.batch.trackers, cb.batch.defersOutputs)
 	b.startedAt = cb.batch.startedAt
 	for i := range b.weights {
-		b.weights[i].parent = cb.batch.lineage(i)
+		b.weights[i].parent = cb.batch.lineage(i) // restore the provenance that inputRecords leaves out
 	}
 	err := cb.emitOutputs(ctx, b)
 	if err == nil {
@@ -446,7 +453,7 @@ func (cb *chunkedBatch) emitOutputs(ctx context.Context, b *Batch) error {
 	var outputs []wire.Record
 	for _, chunk := range cb.chunks {
 		for _, o := range chunk.outputs {
-			if cb.isSplit && o.Path == 0 {
+			if cb.isSplit && o.Path == 0 { // the port name is empty, so this is the default port
 				joined = append(append(joined, o.Body...), '\n')
 			} else {
 				outputs = append(outputs, o)
@@ -455,7 +462,7 @@ func (cb *chunkedBatch) emitOutputs(ctx context.Context, b *Batch) error {
 	}
 	split := outputsplit.Records
 	if b.inlet.cfg.Sharing.Blocks {
-		split = outputsplit.FullRecords
+		split = outputsplit.RecordsInclusive
 	}
 	for body := range split(joined, b.outlet.cfg.RecordMax) {
 		if err := b.To(0).Emit(ctx, Out{Body: body, Key: b.Records[0].Key, Header: b.Records[0].Header}); err != nil {

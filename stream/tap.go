@@ -10,7 +10,7 @@ type Position []byte
 
 // Tap is the origin of records, such as a set of files or a Kafka topic. It may also implement [SharedTap],
 // [ReplayableTap], [PartitionKeeper], [Comparer], [GrowingTap], [RereadTap], [LagTap], [WholeTap] and [SpoolTap]. The
-// type Abilities in internal/connector lists all optional methods that a node checks for.
+// type TapCapabilities in internal/connector lists all optional methods that a node checks for.
 type Tap interface {
 	// Partitions returns the names of the parts of the input that are read independently. Names must be stable.
 	Partitions(context.Context) ([]string, error)
@@ -18,7 +18,7 @@ type Tap interface {
 	// special:
 	//
 	//   - ErrReset means that the input up to the position no longer exists. The caller then opens the partition from
-	//     the start, as a new generation.
+	//     the start, as a new generation, whose records are numbered anew.
 	//   - A Retry error means that the tap has been read beyond the position, and that the records up to there are
 	//     acked. The caller opens it again when it has a newer position.
 	Open(ctx context.Context, partition string, after Position) (Reader, error)
@@ -68,10 +68,11 @@ type PartitionKeeper interface {
 	Keep(known []string) []string
 }
 
-// Comparer may be implemented by a Tap, to check cheaply whether its input has been replaced. Again opens a partition
-// from the start, like Open, but returns ErrReset if the first record is not the one that ended at the position first.
-// For other taps, the caller opens the partition twice to compare.
+// Comparer may be implemented by a Tap, to check cheaply whether its input has been replaced. For other taps, the
+// caller opens the partition twice to compare.
 type Comparer interface {
+	// Again reopens a partition from the start, like Open, but returns ErrReset if the first record is not the one that
+	// ended at the position first.
 	Again(ctx context.Context, partition string, first Position) (Reader, error)
 }
 
@@ -79,14 +80,14 @@ type Comparer interface {
 // a tap that reads what a program makes of that input.
 type WholeTap interface {
 	Tap
-	// End reports that the sink has received all input.
+	// End signals the end of input: the sink has received all of it.
 	End()
-	// Forget reports that no position before the given one will be opened again.
+	// Forget releases the data before the given position, which will not be opened again.
 	Forget(Position)
-	// Kept reports whether the collected input survives a restart of the node.
+	// Kept reports whether the collected input is durable, that is, survives a restart of the node.
 	Kept() bool
-	// Waits returns how much input is waiting for the program, a description of when the program will run, and the
-	// reason for a pending retry, if any.
+	// Waits returns the backlog: how much input is waiting for the program, a description of when the program will run,
+	// and the reason for a pending retry, if any.
 	Waits() (bytes int64, when, retryReason string)
 }
 
@@ -127,21 +128,23 @@ type Input struct {
 	Replaced int // files that were read from the start again, because their content had changed
 }
 
-// SpoolTap is a WholeTap that accepts input after End, can end a period early, and stores a small piece of metadata
-// next to its files. Its methods may be called from any goroutine.
+// SpoolTap is a WholeTap that accepts input after End, can run its program early, and stores a small piece of metadata
+// next to its files. It may divide its input into periods of time, and run the program once for each. Its methods may
+// be called from any goroutine.
 type SpoolTap interface {
 	WholeTap
-	// Ending returns a function that has the effect of End, unless the sink has received records between the two calls.
+	// Ending prepares a conditional End. It returns a function that has the effect of End, unless the sink has received
+	// records between the two calls.
 	Ending() func()
 	// Late is signaled when the sink receives records after End. The tap then has more to read, and End must be called
 	// again.
 	Late() <-chan struct{}
-	// Holds reports whether the input that is currently being collected has any records (open), and whether an earlier
-	// input or its result has yet to be read (cut).
-	Holds() (open, cut bool)
+	// Holds reports what the tap still has: whether the input that is currently being collected has any records, and
+	// whether an earlier input or its result has yet to be read.
+	Holds() (hasOpenInput, hasUnreadResults bool)
 	// Periodic reports whether the program runs once for the records of each period.
 	Periodic() bool
-	// Cut ends the current period immediately.
+	// Cut closes the current period immediately.
 	Cut()
 	// Note stores a few hundred bytes of metadata for as long as the input is retained. Noted returns the most recently
 	// stored bytes, or nil if there are none.

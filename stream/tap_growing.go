@@ -2,13 +2,14 @@ package stream
 
 import "fmt"
 
-// GrowingTap may be implemented by a shared Tap that can gain partitions while it is being read. Its Partitions method
-// is then called again every few seconds, and may return up to [GrowingPartitionsMax] names.
+// GrowingTap may be implemented by a [SharedTap], whose partitions all nodes see, if it can gain partitions while it is
+// being read. Its Partitions method is then called again every few seconds, and may return up to [GrowingPartitionsMax]
+// names.
 type GrowingTap interface {
 	// Grows reports whether partitions that appear later should be read.
 	Grows() bool
-	// Beside is called with the position of each other partition before a partition without a position is opened. From
-	// these positions, the tap can tell whether that partition appeared later.
+	// Beside tells the tap the stored position of a sibling partition. It is called for each other partition before a
+	// partition without a position is opened. From these positions, the tap can tell whether that one appeared later.
 	Beside(Position)
 }
 
@@ -22,6 +23,6 @@ type AckedReader interface {
 	Acked(Position)
 }
 
-// ErrGap is an [ErrGone] for a sequence number that never had a record, or no longer has one. A gap does not count as a
-// record read.
+// ErrGap is an [ErrGone], with which a Reader skips a sequence number, for a number that never had a record or no longer
+// has one. A gap does not count as a record read.
 var ErrGap = fmt.Errorf("the input has a gap: %w", ErrGone)

@@ -7,7 +7,8 @@ import "context"
 // Lag may be called from any goroutine, with a deadline, and for several partitions concurrently. While a user is
 // watching, it is called about once a second for each partition that the node reads or that waits for a node, and five
 // times a second if it returns quickly. It is also called occasionally with a position that was acked a few seconds
-// ago, to estimate the rate of progress. For a [RereadTap], Lag is called on the tap that Beyond returns.
+// ago, to estimate the rate of progress. For a [RereadTap], Lag is called on the tap that skips what earlier runs have
+// read, which RereadTap.Beyond returns.
 type LagTap interface {
 	// Lag measures the input of a partition that follows the position acked, which is nil if nothing has been acked. An
 	// error means that the lag is unknown at the moment, and the zero Lag means that this input has none. If acks

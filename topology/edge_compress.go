@@ -20,7 +20,7 @@ const (
 // EdgeCompress sets the compression of one edge. Only edges with a mode other than CompressAuto have an entry.
 type EdgeCompress struct {
 	Edge
-	With Compression `json:"with"`
+	With Compression `json:"with"` // the compression mode
 }
 
 // CompressOf returns the compression mode of an edge, or "" for CompressAuto.
@@ -32,9 +32,9 @@ func (p Pipeline) CompressOf(e Edge) Compression {
 	return p.Compress[i].With
 }
 
-// CompressInto returns the compression mode for records that are sent to a role outside the graph's edges, such as
-// replayed dead letters. Such a record may originally have arrived over any inbound edge, so CompressOff on one of
-// them takes precedence. Otherwise the first configured mode applies.
+// CompressInto returns the compression mode for records that are sent to a role directly, and not over an edge, such
+// as replayed dead letters. Such a record may originally have arrived over any inbound edge, so CompressOff on one of
+// them takes precedence. Otherwise the first configured mode applies. A result of "" means CompressAuto.
 func (p Pipeline) CompressInto(role string) (mode Compression) {
 	for _, c := range p.Compress {
 		if c.To == role && c.With == CompressOff {

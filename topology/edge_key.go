@@ -13,8 +13,8 @@ import (
 // partitioner. The hash of a record's key selects one of 256 slots (hash buckets), and each slot is owned by one of
 // the role's nodes.
 
-// Slots is the number of hash buckets for keys. With more slots, a block of lines would be split into too many
-// small parts. With fewer, some nodes of a large role would own twice as many slots as others.
+// Slots is the number of hash buckets for keys. A block of lines is split by slot, so more slots would make the
+// resulting blocks too small. With fewer, some nodes of a large role would own twice as many slots as others.
 const Slots = 256
 
 // FieldMax is the highest field number that can be used as a key.
@@ -30,8 +30,8 @@ const (
 	KeyHeader KeyKind = "header" // a header of the record
 	KeyLine   KeyKind = "line"   // the entire line
 	KeyRecord KeyKind = "record" // the record's ID
-	KeyFork   KeyKind = "fork"   // the fork that the record is a part of; implied by a target with GatherParts (a merge)
-	KeyAll    KeyKind = "order"  // one key for all records; implied by a target with GatherOrder (an ordered role)
+	KeyFork   KeyKind = "fork"   // the ID of the forked record, so that its parts meet; implicit on edges into a merge
+	KeyAll    KeyKind = "order"  // one key for all records, so that they reach one node; implicit on edges into an ordered role
 )
 
 // Key describes how to extract the routing key from a record.
@@ -40,7 +40,7 @@ type Key struct {
 	Name  string  `json:"name,omitempty"`  // a header name, or the path of a JSON member such as user.id
 	Field int     `json:"field,omitempty"` // field number, starting at 1
 	Sep   string  `json:"sep,omitempty"`   // field separator; "" splits at whitespace, like awk
-	Whole bool    `json:"whole,omitempty"` // each record is an entire file and has one key, not one per line
+	Whole bool    `json:"whole,omitempty"` // one key per record and not per line, because each record is a file
 }
 
 // OfLines reports whether the key is per line, so that each line of a record is routed separately.
@@ -80,8 +80,8 @@ func ParseKey(text string) (Key, error) {
 	return Key{}, fmt.Errorf("%q is no key: write field:2, json:user.id, header:NAME or line", text)
 }
 
-// Gathers reports whether the key is the implicit key of an edge into an assembling role, which is a merge or an
-// ordered role.
+// Gathers reports whether the key is the implicit key of an edge into an assembling role. Such a role, a merge or an
+// ordered role, must receive all records that belong together on one node.
 func (k Key) Gathers() bool { return k.Kind == KeyFork || k.Kind == KeyAll }
 
 func (k Key) String() string {
@@ -106,6 +106,7 @@ type EdgeKey struct {
 // role has an implicit key, which brings the records that belong together to one node.
 func (p Pipeline) Key(e Edge) (Key, bool) {
 	to, _ := p.Role(e.To)
+	// The target's assembly mode (Gather) says whether it is a merge or an ordered role.
 	if key, ok := to.Gather.implicitKey(); ok {
 		return key, true
 	}
@@ -120,9 +121,9 @@ func (p Pipeline) Key(e Edge) (Key, bool) {
 // role.
 func (g Gather) implicitKey() (Key, bool) {
 	switch g {
-	case GatherParts:
+	case GatherParts: // a merge
 		return Key{Kind: KeyFork}, true
-	case GatherOrder:
+	case GatherOrder: // an ordered role
 		return Key{Kind: KeyAll}, true
 	}
 	return Key{}, false
@@ -157,21 +158,21 @@ func (p Pipeline) OwnersOf(role string, roster []Node) *Owners {
 type Route struct {
 	Key    Key
 	Owners *Owners // nil if the edge is not keyed
-	Trail  Trail   // how records track their position for downstream merges and ordered roles
-	Lossy  Lossy
+	Trail  Trail   // the sequence paths that downstream merges and ordered roles need
+	Lossy  Lossy   // the drop policy; "" if the edge is not lossy
 
 	Compress Compression
 
-	// Pinned is set if slots cannot be reassigned from an unhealthy node.
+	// Pinned is set if slots must stay with their owner, even if that node is unhealthy.
 	Pinned bool
 
-	// ByID is set if the edge is one of several alternatives of a role with "send: split", and the record's ID selects
-	// among them.
+	// ByID is set if the upstream role has "send: split", so that each record takes only one of its edges, and the
+	// record's ID must select that edge. A redelivered record then takes the same edge again.
 	ByID bool
 }
 
-// validateKeys checks that each key belongs to an edge of the graph, and that the edge's source does not use
-// "send: split".
+// validateKeys checks that each key belongs to an edge of the graph. The edge's upstream role must not have
+// "send: split", which sends each record over just one of its edges.
 func (p Pipeline) validateKeys(problems *Problems, index *Index) {
 	for _, k := range p.Keys {
 		from, _ := p.Role(k.From)

@@ -21,7 +21,7 @@ const (
 // EdgeLossy marks an edge as lossy and gives its drop policy.
 type EdgeLossy struct {
 	Edge
-	Drops Lossy `json:"drops"`
+	Drops Lossy `json:"drops"` // the drop policy
 }
 
 // LossyOf returns the drop policy of an edge, or "" if the edge is not lossy.
@@ -52,8 +52,9 @@ func (p Pipeline) LossyRoles() map[string]bool {
 	return roles
 }
 
-// validateLossy checks that no role downstream of a lossy edge requires complete input, and that the records of a
-// lossy edge also travel over a lossless one. The stderr port is exempt from the second rule.
+// validateLossy checks that no role downstream of a lossy edge requires complete input. It also checks that each port
+// with a lossy edge has a lossless edge too, so that its records cannot all be lost. The port for a program's stderr
+// (PortErr) is exempt from the second rule.
 func (p Pipeline) validateLossy(problems *Problems, index *Index) {
 	if len(p.Lossy) == 0 {
 		return
@@ -64,14 +65,15 @@ func (p Pipeline) validateLossy(problems *Problems, index *Index) {
 			hasLosslessEdge[outputPort{e.From, e.Port}] = true
 		}
 	}
-	// requiredBy maps a role to a role that requires complete input, and is either the same role or downstream of it.
-	// Merges, ordered roles and roles with "mode: whole" require complete input.
-	requiredBy := make(map[string]string)
+	// needsAllRecords maps a role to a role that requires complete input, and is either the same role or downstream of it.
+	// Assembling roles (those with Gather set) and whole-input roles require complete input.
+	needsAllRecords := make(map[string]string)
 	for _, r := range p.Roles {
 		if r.Gather != "" || r.Kind == KindWhole || r.Kind == KindMerge {
-			requiredBy[r.Name] = r.Name
-			for role := range index.Upstream(func(role string) bool { return requiredBy[role] != "" }, r.Name) {
-				requiredBy[role] = cmp.Or(requiredBy[role], r.Name)
+			needsAllRecords[r.Name] = r.Name
+			// Mark the upstream roles too. The search stops at roles that are already marked.
+			for role := range index.Upstream(func(role string) bool { return needsAllRecords[role] != "" }, r.Name) {
+				needsAllRecords[role] = cmp.Or(needsAllRecords[role], r.Name)
 			}
 		}
 	}
@@ -85,12 +87,12 @@ func (p Pipeline) validateLossy(problems *Problems, index *Index) {
 			problems.add(l.From, "the edge %s drops %q: it can be newest or oldest", l.Edge, l.Drops)
 		case keyed:
 			problems.add(l.From, "the edge %s is lossy and has a key: it can have one of both", l.Edge)
-		case from.Send == SendSplit:
+		case from.Send == SendSplit: // each record takes only one of the role's edges
 			problems.add(l.From, "role %s has send: split, and the edge %s is lossy: it would get records that then go nowhere", l.From, l.Edge)
 		case l.Port != PortErr && !hasLosslessEdge[outputPort{l.From, l.Port}]:
 			problems.add(l.From, "the edge %s is lossy, and its records go nowhere else: all of them could be lost: take lossy away", l.Edge)
 		}
-		if name := requiredBy[l.To]; name != "" {
+		if name := needsAllRecords[l.To]; name != "" {
 			problems.add(name, "the edge %s is lossy and leads to role %s, which needs all records: take lossy away", l.Edge, name)
 		}
 	}

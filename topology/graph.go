@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Limits of a graph. They keep it small enough to fit into one Raft log entry and to be cheap for ComputeFor.
+// Limits of a graph. They keep it small enough to fit into one Raft log entry, and keep computing its links cheap.
 const (
 	maxRoles     = 1000
 	maxEdges     = 10_000
@@ -30,22 +30,22 @@ func (g Graph) Roles() []string {
 	return roles
 }
 
-// Starters returns the graph's source vertices, the roles without inbound edges, in the order of Roles.
+// Starters returns the graph's roots, the roles without inbound edges, in the order of Roles.
 func (g Graph) Starters() []string {
-	targets := make(map[string]bool)
+	hasInput := make(map[string]bool)
 	for _, e := range g.Edges {
-		targets[e.To] = true
+		hasInput[e.To] = true
 	}
-	return slices.DeleteFunc(g.Roles(), func(r string) bool { return targets[r] })
+	return slices.DeleteFunc(g.Roles(), func(r string) bool { return hasInput[r] })
 }
 
-// Ends returns the graph's terminal vertices, the roles without outbound edges, in the order of Roles.
+// Ends returns the graph's leaves, the roles without outbound edges, in the order of Roles.
 func (g Graph) Ends() []string {
-	sources := make(map[string]bool)
+	hasOutput := make(map[string]bool)
 	for _, e := range g.Edges {
-		sources[e.From] = true
+		hasOutput[e.From] = true
 	}
-	return slices.DeleteFunc(g.Roles(), func(r string) bool { return sources[r] })
+	return slices.DeleteFunc(g.Roles(), func(r string) bool { return hasOutput[r] })
 }
 
 // In returns the inbound edges of a role.
@@ -107,9 +107,9 @@ func leadingFanOut(edges []Edge) (targets []string, n int) {
 	return targets, n
 }
 
-// continueChain finds the next element of a chain whose last element is sources. It returns targets such that edges
-// begins with an edge from each source to each target, and the number of those edges. It returns nil if the chain
-// cannot continue.
+// continueChain finds the next element of a chain such as "a -> b, c -> d", whose last element so far is the list
+// sources. It returns targets such that edges begins with an edge from each source to each target, and the number n of
+// those edges. It returns nil if the chain cannot continue.
 func continueChain(edges []Edge, sources []string) (targets []string, n int) {
 	if len(edges) == 0 || edges[0].Source() != sources[0] {
 		return nil, 0
@@ -191,7 +191,7 @@ func (g Graph) Check() error {
 	if n := len(g.Roles()); n > maxRoles {
 		return fmt.Errorf("the graph has %d roles, at most %d are allowed", n, maxRoles)
 	}
-	index := Pipeline{Graph: g}.Index()
+	index := Pipeline{Graph: g}.Index() // for fast lookups of a role's edges
 	if c := g.findCycle(index); c != nil {
 		return &cycleError{c}
 	}

@@ -9,10 +9,10 @@ type Index struct {
 	in, out       map[string][]Edge // inbound and outbound edges, by role name
 	edges         map[Edge]bool
 	keys          map[Edge]Key
-	lossy         map[Edge]Lossy
+	lossy         map[Edge]Lossy // the drop policy of each lossy edge
 	compress      map[Edge]Compression
 	assemblyModes map[string]Gather // by role name: whether the role merges or orders its input
-	kinds         map[string]Kind   // by role name
+	kinds         map[string]Kind   // by role name: tap, sink, or a type of handler
 }
 
 // Index builds an Index of the pipeline, which need not be valid.
@@ -49,10 +49,10 @@ func (x *Index) Out(role string) []Edge { return x.out[role] }
 // Has reports whether the graph contains the edge.
 func (x *Index) Has(e Edge) bool { return x.edges[e] }
 
-// LossyOf returns the drop policy of an edge, like Pipeline.LossyOf.
+// LossyOf returns the drop policy of an edge, or "" if the edge is not lossy.
 func (x *Index) LossyOf(e Edge) Lossy { return x.lossy[e] }
 
-// CompressOf returns the compression mode of an edge, like Pipeline.CompressOf.
+// CompressOf returns the compression mode of an edge, or "" for CompressAuto.
 func (x *Index) CompressOf(e Edge) Compression { return x.compress[e] }
 
 // Key returns the routing key of an edge, like Pipeline.Key. A role that merges or orders its input implies a key

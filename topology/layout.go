@@ -128,12 +128,12 @@ func (b linkBuilder) appendLinks(links []Link, e Edge, self hashedNode) []Link {
 	return links
 }
 
-// linkedPeers returns the nodes of otherRole that have a link with self, which in a full mesh is all of them.
-// sameRole lists the nodes at self's end of the edge.
-func linkedPeers(edgeHash uint64, fullMesh bool, self hashedNode, sameRole, otherRole []hashedNode) []NodeID {
+// linkedPeers returns the nodes at the other end of an edge that have a link with self, which in a full mesh is all of
+// them. ownRoleNodes lists the nodes at self's end of the edge, and otherRoleNodes those at the other end.
+func linkedPeers(edgeHash uint64, fullMesh bool, self hashedNode, ownRoleNodes, otherRoleNodes []hashedNode) []NodeID {
 	var ids []NodeID
-	for _, o := range otherRole {
-		if fullMesh || selectsPeer(edgeHash, self, o, otherRole) || selectsPeer(edgeHash, o, self, sameRole) {
+	for _, o := range otherRoleNodes {
+		if fullMesh || selectsPeer(edgeHash, self, o, otherRoleNodes) || selectsPeer(edgeHash, o, self, ownRoleNodes) {
 			ids = append(ids, o.ID)
 		}
 	}

@@ -15,16 +15,16 @@ const RecordBytesCeiling = 64 << 20
 // must fit into 512 bytes of gossip metadata.
 const TagsMax = 16
 
-// TagExec marks nodes that agree to run commands sent by the cluster, which are those of roles with Role.Sh or
-// Role.Spec. No other node may have this tag.
+// TagExec marks nodes that agree to run what the cluster ships to them: a role's shell command (Role.Sh) or its
+// definition (Role.Spec). No other node may have this tag.
 const TagExec = "allow-exec"
 
 // TagCaller marks a caller: the node embedded in a CLI command that runs a pipeline on a cluster. A caller never
 // becomes a voter, because it is short-lived.
 const TagCaller = "weir-caller"
 
-// TagKeeps additionally marks a caller that has a data directory. All nodes send it the dead letters of its
-// pipeline.
+// TagKeeps marks a caller that stores dead letters, because it has a data directory. All nodes send it the dead letters
+// of its pipeline. Such a node has TagCaller too.
 const TagKeeps = "weir-keeps"
 
 // TagEphemeral marks a node that may disappear permanently.
@@ -66,24 +66,26 @@ func (p Pipeline) Role(name string) (Role, bool) {
 	return p.Roles[i], true
 }
 
-// HasProcessors reports whether any role is executed by registered processors instead of by nodes (see
-// Role.Processor).
+// HasProcessors reports whether any role is executed by processors instead of by nodes. A processor is an external HTTP
+// worker that registers itself with the cluster.
 func (p Pipeline) HasProcessors() bool {
 	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Processor != "" })
 }
 
 // ServedBy reports whether node n runs a role of the pipeline. The node must either list the role in Node.Roles, or
-// accept the role's shipped command through TagExec. It must also have the tags that the role requires, and not be
-// listed in Pipeline.Unfit. If the pipeline has a Home node, that node alone runs all roles.
+// accept the role's shipped command through TagExec. It must also have the tags that the role requires, and must not
+// have failed to start the role (Pipeline.Unfit). If the pipeline is confined to one node (Pipeline.Home), that node
+// alone runs all roles.
 func (p Pipeline) ServedBy(n Node, role string) bool {
 	if p.Home != "" {
 		return n.ID == p.Home
 	}
 	r, _ := p.Role(role)
-	// In a pipeline that a CLI command owns, a node that merely lists a role of the same name does not take part. The
-	// exception is a role with "mode: whole", whose nodes are those that have claimed it.
+	// If a CLI command runs the pipeline, Owner is that command's node, and other nodes that merely list a role of the same
+	// name do not take part. The exception is a whole-input role, whose nodes are those that have claimed it.
 	servesByName := n.Serves(p.Name, role) && (p.Owner == "" || n.ID == p.Owner || r.Kind == KindWhole)
 	acceptsShipped := (r.Sh != "" || r.Spec != "") && slices.Contains(n.Tags, TagExec)
+	// Lacks returns "" if the node has all the tags that the role requires.
 	return (servesByName || acceptsShipped) && r.Lacks(n) == "" && !slices.Contains(p.Unfit, Unfit{role, n.ID})
 }
 
@@ -92,7 +94,8 @@ func (p Pipeline) Ships() bool {
 	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Spec != "" })
 }
 
-// BundleOf returns the hash of the bundle of shipped files that a role with a Spec runs in, or "" if it has none.
+// BundleOf returns the hash of the bundle in which a shipped role runs, or "" if it has none. A role that a newer
+// version of the pipeline has dropped keeps its own, earlier bundle.
 func (p Pipeline) BundleOf(r Role) string { return cmp.Or(r.Bundle, p.Bundle) }
 
 // Validate checks the pipeline's name, limits, graph and roles. It returns nil, or a Problems error that lists
@@ -148,6 +151,7 @@ func (p Pipeline) validateRoles(problems *Problems) {
 			}
 		}
 		switch r.Kind {
+		// All other kinds than tap and sink are types of handler. KindEach, KindLine and KindFrame run a program.
 		case KindTap, KindSink, KindEach, KindLine, KindFrame, KindHTTP, KindGo, KindMerge, KindWhole:
 		default:
 			problems.add(r.Name, "role %s has the unknown kind %q", r.Name, r.Kind)
@@ -157,7 +161,7 @@ func (p Pipeline) validateRoles(problems *Problems) {
 		default:
 			problems.add(r.Name, "role %s sends by %q: it can be copy or split", r.Name, r.Send)
 		}
-		switch r.Records {
+		switch r.Records { // the role's framing
 		case "", "line", "block", "file":
 		default:
 			problems.add(r.Name, "role %s cuts records by %q: it can be line, block or file", r.Name, r.Records)
@@ -170,13 +174,14 @@ func (p Pipeline) validateRoles(problems *Problems) {
 		case r.Sh != "" && r.Kind != KindEach && r.Kind != KindWhole:
 			problems.add(r.Name, "role %s is a %s and has a command", r.Name, r.Kind)
 		}
+		// Shared partitions, their takeover timeout, and input from `weir put` are settings that only taps have.
 		if r.Kind != KindTap && (r.Shared || r.Takeover != 0 || r.Put) {
 			problems.add(r.Name, "role %s is no tap: it cannot be shared, taken over or put to", r.Name)
 		}
 		if j := r.Jobs; j != nil && (r.Kind != KindTap || j.Max < 0 || j.History < 0 || j.Timeout < 0) {
 			problems.add(r.Name, "role %s takes jobs: it must be a tap, and no limit may be negative", r.Name)
 		}
-		if len(r.Needs) > TagsMax {
+		if len(r.Needs) > TagsMax { // the tags that a node must have to serve the role
 			problems.add(r.Name, "role %s needs %d tags, at most %d are allowed", r.Name, len(r.Needs), TagsMax)
 		}
 		for _, tag := range r.Needs {
@@ -228,7 +233,8 @@ const (
 func (p Pipeline) allowedPorts(role string, index *Index) []string {
 	switch index.kinds[role] {
 	case KindWhole:
-		if r, _ := p.Role(role); r.Gather == GatherOrder { // possibly a stateful step, whose ports only the pipeline file defines
+		// An ordered whole-input role may be a stateful step, whose ports only the pipeline file defines.
+		if r, _ := p.Role(role); r.Gather == GatherOrder {
 			return nil
 		}
 		return []string{}

@@ -20,11 +20,12 @@ func (g Graph) ASCII() string {
 	if len(g.Edges) == 0 {
 		return ""
 	}
-	d := newLayeredGraph(g)
-	a := &asciiCanvas{lines: make([][]byte, d.numRows)}
-	for i, column := range d.columns {
+	// Assign each role to a column and a row, so that all edges point to the right.
+	grid := newLayeredGraph(g)
+	a := &asciiCanvas{lines: make([][]byte, grid.numRows)}
+	for i, column := range grid.columns {
 		a.drawNames(column)
-		if i < len(d.columns)-1 && !a.drawConnectors(column) || a.width > maxASCIIWidth {
+		if i < len(grid.columns)-1 && !a.drawConnectors(column) || a.width > maxASCIIWidth {
 			return g.String() + "\n"
 		}
 	}
@@ -62,7 +63,7 @@ func (a *asciiCanvas) hasHorizontalLine(x, row int) bool {
 }
 
 // drawNames writes the names of a column, and extends each cell that has outgoing edges with a line to the column's
-// right edge.
+// right edge. A cell without a name is a placeholder, which carries a longer edge through the column.
 func (a *asciiCanvas) drawNames(column []*gridCell) {
 	from, width := a.width, 0
 	for _, c := range column {
@@ -84,34 +85,34 @@ func (a *asciiCanvas) drawNames(column []*gridCell) {
 	a.width = end
 }
 
-// edgeBundle is one connector between two adjacent columns. It represents an edge from each of its source rows to
-// each of its target rows.
-type edgeBundle struct {
+// connector is a set of joined lines between two adjacent columns. It represents an edge from each of its source rows
+// to each of its target rows.
+type connector struct {
 	sourceRows, targetRows []int
-	verticalX              int // x position of the vertical segment, or -1 if the bundle has none
+	verticalX              int // x position of the vertical segment, or -1 if the connector has none
 }
 
-// isStraight reports whether the bundle is a single horizontal line, which needs no vertical segment.
-func (b *edgeBundle) isStraight() bool {
+// isStraight reports whether the connector is a single horizontal line, which needs no vertical segment.
+func (b *connector) isStraight() bool {
 	return len(b.sourceRows) == 1 && slices.Equal(b.sourceRows, b.targetRows)
 }
 
 // drawConnectors draws the lines and arrowheads from a column to the next one. It returns false if lines would
 // overlap.
 func (a *asciiCanvas) drawConnectors(column []*gridCell) bool {
-	bundles, ok := sortBundles(bundleEdges(column))
+	connectors, ok := sortConnectors(groupConnectors(column))
 	if !ok {
 		return false
 	}
 	left, x := a.width, a.width+1
-	for _, b := range bundles {
+	for _, b := range connectors {
 		if b.verticalX = -1; !b.isStraight() {
 			b.verticalX = x
 			x += 2
 		}
 	}
 	arrowX := x
-	for _, b := range bundles {
+	for _, b := range connectors {
 		from, to := b.verticalX, b.verticalX+1
 		if b.isStraight() {
 			from, to = arrowX, arrowX
@@ -123,14 +124,14 @@ func (a *asciiCanvas) drawConnectors(column []*gridCell) bool {
 			a.drawHorizontal(to, arrowX, row)
 		}
 	}
-	for _, b := range bundles {
+	for _, b := range connectors {
 		if b.verticalX >= 0 && !a.drawVertical(b) {
 			return false
 		}
 	}
 	for _, c := range column {
 		for _, to := range c.next {
-			if to.name == "" {
+			if to.name == "" { // a placeholder cell gets no arrowhead, because the edge continues
 				a.drawHorizontal(arrowX, arrowX+2, to.row)
 				continue
 			}
@@ -142,9 +143,9 @@ func (a *asciiCanvas) drawConnectors(column []*gridCell) bool {
 	return true
 }
 
-// drawVertical draws the vertical segment of a bundle, with its corners and junctions. It returns false if the
+// drawVertical draws the vertical segment of a connector, with its corners and junctions. It returns false if the
 // segment would appear to be connected to an unrelated line.
-func (a *asciiCanvas) drawVertical(b *edgeBundle) bool {
+func (a *asciiCanvas) drawVertical(b *connector) bool {
 	rows := slices.Concat(b.sourceRows, b.targetRows)
 	top, bottom := slices.Min(rows), slices.Max(rows)
 	for row := top; row <= bottom; row++ {
@@ -159,7 +160,7 @@ func (a *asciiCanvas) drawVertical(b *edgeBundle) bool {
 			char = '^'
 		case meetsOtherLine:
 			char = 'v'
-		case isSource && isTarget || row != top && row != bottom:
+		case isSource && isTarget || row != top && row != bottom: // a junction, which keeps the '+'
 		case row == top:
 			char = '.'
 		default:
@@ -170,48 +171,48 @@ func (a *asciiCanvas) drawVertical(b *edgeBundle) bool {
 	return true
 }
 
-// bundleEdges groups the edges from a column to the next one into bundles. Sources with identical targets share a
-// bundle.
-func bundleEdges(column []*gridCell) (bundles []*edgeBundle) {
+// groupConnectors groups the edges from a column to the next one into connectors. Sources with identical targets share
+// a connector.
+func groupConnectors(column []*gridCell) (connectors []*connector) {
 	for _, c := range column {
 		var targetRows []int
 		for _, next := range c.next {
 			targetRows = append(targetRows, next.row)
 		}
 		slices.Sort(targetRows)
-		i := slices.IndexFunc(bundles, func(b *edgeBundle) bool { return slices.Equal(b.targetRows, targetRows) })
+		i := slices.IndexFunc(connectors, func(b *connector) bool { return slices.Equal(b.targetRows, targetRows) })
 		switch {
 		case len(targetRows) == 0:
 		case i >= 0:
-			bundles[i].sourceRows = append(bundles[i].sourceRows, c.row)
+			connectors[i].sourceRows = append(connectors[i].sourceRows, c.row)
 		default:
-			bundles = append(bundles, &edgeBundle{sourceRows: []int{c.row}, targetRows: targetRows})
+			connectors = append(connectors, &connector{sourceRows: []int{c.row}, targetRows: targetRows})
 		}
 	}
-	return bundles
+	return connectors
 }
 
 // mustPrecede reports whether b must be drawn to the left of other, because b starts in a row in which other ends.
-func (b *edgeBundle) mustPrecede(other *edgeBundle) bool {
+func (b *connector) mustPrecede(other *connector) bool {
 	return b != other && !b.isStraight() &&
 		slices.ContainsFunc(b.sourceRows, func(row int) bool { return slices.Contains(other.targetRows, row) })
 }
 
-// sortBundles orders bundles from left to right so that their horizontal lines do not overlap. ok is false if there
-// is no such order, or if there are more bundles than could fit into a diagram.
-func sortBundles(bundles []*edgeBundle) (sorted []*edgeBundle, ok bool) {
-	if len(bundles) > maxASCIIWidth {
+// sortConnectors orders connectors from left to right so that their horizontal lines do not overlap. ok is false if
+// there is no such order, or if there are more connectors than could fit into a diagram.
+func sortConnectors(connectors []*connector) (sorted []*connector, ok bool) {
+	if len(connectors) > maxASCIIWidth {
 		return nil, false
 	}
-	for len(bundles) > 0 {
-		i := slices.IndexFunc(bundles, func(b *edgeBundle) bool {
-			return b.isStraight() || !slices.ContainsFunc(bundles, func(other *edgeBundle) bool { return other.mustPrecede(b) })
+	for len(connectors) > 0 {
+		i := slices.IndexFunc(connectors, func(b *connector) bool {
+			return b.isStraight() || !slices.ContainsFunc(connectors, func(other *connector) bool { return other.mustPrecede(b) })
 		})
 		if i < 0 {
 			return nil, false
 		}
-		sorted = append(sorted, bundles[i])
-		bundles = slices.Delete(bundles, i, i+1)
+		sorted = append(sorted, connectors[i])
+		connectors = slices.Delete(connectors, i, i+1)
 	}
 	return sorted, true
 }

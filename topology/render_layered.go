@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// layoutPasses is how many times the columns are traversed, alternately from left to right and back. More passes
-	// change little (Sugiyama, Tagawa, Toda: Methods for visual understanding of hierarchical system structures, 1981).
-	layoutPasses = 4
+	// layoutIterations is how many times the columns are traversed, alternately from left to right and back. More change
+	// little (Sugiyama, Tagawa, Toda: Methods for visual understanding of hierarchical system structures, 1981).
+	layoutIterations = 4
 	// rowSpacing is the distance in rows between consecutive cells of a column. It leaves space for a line between
 	// them.
 	rowSpacing = 2
@@ -50,7 +50,7 @@ func newLayeredGraph(g Graph) *layeredGraph {
 		c := lg.addCell(role, columnOf[role])
 		cellsByName[role] = c
 		for _, e := range index.Out(role) {
-			if cellsByName[e.Source()] == nil {
+			if cellsByName[e.Source()] == nil { // Source is "role" or "role.port", so this is a port without a cell yet
 				port := lg.addCell(e.Source(), columnOf[role])
 				port.parentRole, c.hasPorts = c, true
 				cellsByName[e.Source()] = port
@@ -99,7 +99,7 @@ func assignColumns(g Graph, index *Index) map[string]int {
 	for _, role := range g.Roles() {
 		assign(role)
 	}
-	for _, role := range g.Starters() {
+	for _, role := range g.Starters() { // the roles without inputs
 		first := math.MaxInt
 		for _, e := range index.Out(role) {
 			first = min(first, column[e.To])
@@ -128,7 +128,7 @@ func connectCells(a, b *gridCell) {
 
 // reduceCrossings sorts each column by the mean row of each cell's neighbors (the barycenter heuristic).
 func (lg *layeredGraph) reduceCrossings() {
-	for pass := range layoutPasses {
+	for pass := range layoutIterations {
 		lg.visitColumns(pass%2 == 0, func(column []*gridCell, neighbors func(*gridCell) []*gridCell) {
 			idealRow := make(map[*gridCell]float64, len(column))
 			for _, c := range column {
@@ -145,7 +145,7 @@ func (lg *layeredGraph) reduceCrossings() {
 // alignRows moves cells toward the rows of their neighbors, as far as the order and spacing within a column allow.
 // It then shifts all cells so that the top row is 0.
 func (lg *layeredGraph) alignRows() {
-	for pass := range layoutPasses {
+	for pass := range layoutIterations {
 		lg.visitColumns(pass%2 == 0, func(column []*gridCell, neighbors func(*gridCell) []*gridCell) {
 			idealRow := make([]float64, len(column))
 			for i, c := range column {

@@ -35,15 +35,15 @@ type Line struct {
 
 // Measures holds the dimensions with which a Picture is laid out, in pixels.
 type Measures struct {
-	Down    bool    // edges run top to bottom, for narrow screens, instead of left to right
-	Row     int     // distance from a role to its port, half that to the next role; 0 if Down is set
+	Down    bool    // vertical orientation: edges run top to bottom, for narrow screens
+	Row     int     // row pitch: a port is one row below its role, and the next role two; 0 if Down is set
 	Box     int     // height of a role's box
 	Port    int     // height of a port's box
 	Char    float64 // width of a character
 	Padding int     // on each side of a name
 	Least   int     // minimum width of a role's box
 	Gutter  int     // gap between two columns, or between two levels if Down is set
-	Margin  int
+	Margin  int     // blank space around the diagram
 }
 
 // Picture lays out the graph with the given dimensions. The graph must be acyclic.
@@ -51,6 +51,7 @@ func (g Graph) Picture(m Measures) Picture {
 	if len(g.Edges) == 0 {
 		return Picture{}
 	}
+	// Assign each role and port to a cell of a grid, so that all edges point to a later column.
 	grid := newLayeredGraph(g)
 	l := m.newPixelLayout(grid)
 	size := (grid.numRows-1)*l.rowPitch + l.maxCrossSize + 2*m.Margin
@@ -60,7 +61,7 @@ func (g Graph) Picture(m Measures) Picture {
 	}
 	for _, column := range grid.columns {
 		for _, c := range column {
-			if c.name != "" {
+			if c.name != "" { // a cell without a name only carries a longer edge through its column
 				p.Boxes = append(p.Boxes, l.cellBox(c))
 			}
 		}
@@ -125,7 +126,7 @@ func (l pixelLayout) edgeLine(e Edge, cur, to *gridCell) Line {
 		}
 		return fmt.Sprintf("%d %d", main, cross)
 	}
-	lineCommand := map[bool]string{false: "H", true: "V"}[l.Down]
+	lineCommand := map[bool]string{false: "H", true: "V"}[l.Down] // SVG path commands for a horizontal and a vertical line
 	line := Line{From: e.Source(), To: e.To, Path: "M" + point(l.columnStart[cur.column]+l.mainSize(cur), l.crossCenter(cur))}
 	for cur != to {
 		next := cur.nextToward(to)

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// svgMeasures holds dimensions that suit a 14-pixel monospace font.
+// svgMeasures holds dimensions in pixels that suit a 14-pixel monospace font: the distance between rows, the heights of
+// a role's and a port's box, the width of a character, and the spacing.
 var svgMeasures = Measures{Row: 26, Box: 30, Port: 20, Char: 8.4, Padding: 12, Gutter: 56, Margin: 12}
 
 // svgHeader is the format string for the start of the document. It defines colors for both light and dark pages,
@@ -40,7 +41,7 @@ func (g Graph) SVG(title string) string {
 	if len(g.Edges) == 0 {
 		return ""
 	}
-	p := g.Picture(svgMeasures)
+	p := g.Picture(svgMeasures) // computes the positions of all boxes and lines
 	var b strings.Builder
 	fmt.Fprintf(&b, svgHeader, p.Width, p.Height, p.Width, p.Height, escapeXML(title))
 	for _, line := range p.Lines {
@@ -51,6 +52,7 @@ func (g Graph) SVG(title string) string {
 		if box.Kind != "" {
 			class = fmt.Sprintf(" class=%q", box.Kind)
 		}
+		// The text's baseline is 5 pixels below the middle of the box, which centers it vertically.
 		fmt.Fprintf(&b, "<rect%s x=\"%d\" y=\"%d\" width=\"%d\" height=\"%d\" rx=\"6\"/><text x=\"%d\" y=\"%d\">%s</text>\n",
 			class, box.X, box.Y, box.Width, box.Height, box.X+svgMeasures.Padding, box.Y+box.Height/2+5, escapeXML(box.Name))
 	}

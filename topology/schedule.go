@@ -16,8 +16,8 @@ type Schedule struct {
 	Document string `json:"document,omitempty"`
 }
 
-// Reads reports whether the schedule triggers reading instead of submitting jobs. The taps then read only during
-// scheduled runs.
+// Reads reports whether this is a schedule that starts runs, as opposed to one that submits jobs. The pipeline's taps
+// then read only during the scheduled runs.
 func (s Schedule) Reads() bool { return s.Cron != "" && s.Document == "" }
 
 // validateSchedule checks that the schedule is complete and suits the pipeline's taps.
@@ -30,6 +30,7 @@ func (p Pipeline) validateSchedule(problems *Problems) {
 	switch {
 	case s.Cron == "":
 		problems.add("", "the schedule has no cron line")
+	// A scheduled run must end, but a tap of jobs or of `weir put` (Role.Put) waits for input forever.
 	case s.Reads() && (hasJobTap || slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Put })):
 		problems.add("", "a schedule needs a pipeline that ends, and this one waits for jobs or for weir put")
 	case !s.Reads() && (!hasJobTap || !json.Valid([]byte(s.Document))):

@@ -31,11 +31,10 @@ const (
 // merges whose fork is also still downstream.
 type Trail struct {
 	// Way is the number of the edge's group, starting at 1. The outbound edges of a role that lead to a common
-	// assembling role form one group.
+	// assembling role form one group, and the records that leave through a group are numbered together.
 	Way int `json:"way"`
-	// For is a space-separated list of the downstream assembling roles that wait for the outputs of the edge's source
-	// role. The source role lies between each of them and its fork or tap. Unlike Way, For does not depend on the order
-	// of the edges.
+	// For lists the assembling roles that wait for this edge's records, separated by spaces. The edge starts between each
+	// of them and its fork or taps. Unlike Way, For does not depend on the order of the edges.
 	For string `json:"for,omitempty"`
 	// Fork is set if each record that leaves through this edge group starts a fork, so that its copies are merged
 	// downstream.
@@ -98,18 +97,19 @@ type assembler struct {
 	// forkRole is, for a merge, the last role through which all of its records pass (its immediate dominator). It is
 	// empty if there is no such role, and for an ordered role.
 	forkRole string
-	// upstream holds the roles on the paths from the fork to a merge, or from the taps to an ordered role. It includes
-	// the fork or the taps.
-	upstream map[string]Kind
+	// upstreamKinds holds the name and kind of each role on the paths from the fork to a merge, or from the taps to an
+	// ordered role. It includes the fork or the taps.
+	upstreamKinds map[string]Kind
 }
 
 // isFedBy reports whether the records of an edge, or their descendants, reach the assembling role. They do not if
 // they first terminate at a sink or at a role with "mode: whole".
 func (a assembler) isFedBy(e Edge) bool {
-	if _, fromUpstream := a.upstream[e.From]; !fromUpstream {
+	if _, fromUpstream := a.upstreamKinds[e.From]; !fromUpstream {
 		return false
 	}
-	toKind, toUpstream := a.upstream[e.To]
+	toKind, toUpstream := a.upstreamKinds[e.To]
+	// Kind.Ends is true of the roles at which records terminate.
 	return e.To == a.Name || toUpstream && !toKind.Ends()
 }
 
@@ -126,35 +126,35 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 	if !p.hasAssemblers() {
 		return nil
 	}
-	column := assignColumns(p.Graph, index)
-	reverseOrder := p.Graph.Roles() // sorted so that each role follows all roles downstream of it
+	column := assignColumns(p.Graph, index) // a role's column in a diagram is a topological rank
+	reverseOrder := p.Graph.Roles()         // sorted so that each role follows all roles downstream of it
 	slices.SortStableFunc(reverseOrder, func(a, b string) int { return cmp.Compare(column[b], column[a]) })
 	for _, r := range p.Roles {
 		if r.Gather == "" {
 			continue
 		}
-		a := assembler{Role: r, upstream: make(map[string]Kind)}
+		a := assembler{Role: r, upstreamKinds: make(map[string]Kind)}
 		// frontier counts the roles that have been found, but whose inputs have not been followed. A tap never leaves the
 		// frontier, so all taps that feed a merge must pass through its fork.
 		frontier := 0
 		addInputs := func(role string) {
 			for _, e := range index.In(role) {
-				if _, seen := a.upstream[e.From]; !seen {
-					a.upstream[e.From] = index.kinds[e.From]
+				if _, seen := a.upstreamKinds[e.From]; !seen {
+					a.upstreamKinds[e.From] = index.kinds[e.From]
 					frontier++
 				}
 			}
 		}
 		addInputs(r.Name)
 		for _, role := range reverseOrder {
-			if _, found := a.upstream[role]; !found {
+			if _, found := a.upstreamKinds[role]; !found {
 				continue
 			}
 			if frontier == 1 && r.Gather == GatherParts {
 				a.forkRole = role
 				break
 			}
-			if !index.kinds[role].Reads() {
+			if !index.kinds[role].Reads() { // records originate at a tap or a whole-input role, so the search ends there
 				frontier--
 				addInputs(role)
 			}
@@ -167,7 +167,7 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 // Limits on assembling roles.
 const (
 	maxAssemblers = 31 // per pipeline, because a sequence path has five bits for the nesting depth of forks
-	maxBranches   = 64 // per fork, because the copy for each branch may pin a batch of 128 KiB
+	maxBranches   = 64 // per fork, because the copy for each branch may keep a batch of 128 KiB in memory
 )
 
 // validateAssemblers checks that each assembling role will receive all the records that it waits for. The rest of
@@ -182,7 +182,7 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 		switch {
 		case a.Gather != GatherParts && a.Gather != GatherOrder:
 			problems.add(a.Name, "role %s gathers %q: it can be parts or order", a.Name, a.Gather)
-		case a.Kind == KindTap || a.Kind.Ends() && a.Gather == GatherParts:
+		case a.Kind == KindTap || a.Kind.Ends() && a.Gather == GatherParts: // a sink or whole-input role cannot merge
 			problems.add(a.Name, "role %s is a %s and gathers %s: it cannot", a.Name, a.Kind, a.Gather)
 		case a.Gather == GatherParts:
 			p.validateFork(problems, a)
@@ -193,7 +193,7 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 			}
 		}
 		for _, inner := range assemblers {
-			if _, found := a.upstream[inner.Name]; found && a.Gather == GatherParts && inner.Gather == GatherOrder && inner.Name != a.forkRole {
+			if _, found := a.upstreamKinds[inner.Name]; found && a.Gather == GatherParts && inner.Gather == GatherOrder && inner.Name != a.forkRole {
 				problems.add(inner.Name, "role %s keeps an order between %s and %s, where records split up and are merged: "+
 					"let a role behind %s keep the order", inner.Name, a.forkRole, a.Name, a.Name)
 			}
@@ -215,7 +215,7 @@ func (p Pipeline) validateFork(problems *Problems, merge assembler) {
 		}
 	}
 	fork, _ := p.Role(merge.forkRole)
-	wholeInputIdx := slices.IndexFunc(p.Roles, func(r Role) bool { return merge.upstream[r.Name] == KindWhole })
+	wholeInputIdx := slices.IndexFunc(p.Roles, func(r Role) bool { return merge.upstreamKinds[r.Name] == KindWhole })
 	switch {
 	case merge.forkRole == "" && wholeInputIdx >= 0:
 		problems.add(merge.Name, "merge %s has no fork: role %s has mode: whole, so its lines belong to no record before it; put it before the fork",
@@ -268,7 +268,8 @@ func validateEdgeGroup(problems *Problems, role string, edges []Edge, a, other a
 		problems.add(role, "%s leads to %s, but %s leads past it to %s: put one role between %s and the branches of %s",
 			edges[feeding], other.Name, edges[bypassing], a.Name, role, other.Name)
 	default:
-		problems.add(role, "%s leads to %s, but %s leads past it to %s: let both edges lead to %s", edges[feeding], other.Name, edges[bypassing], a.Name, other.Name)
+		problems.add(role, "%s leads to %s, but %s leads past it to %s: let both edges lead to %s",
+			edges[feeding], other.Name, edges[bypassing], a.Name, other.Name)
 	}
 }
 
@@ -281,13 +282,14 @@ func (p Pipeline) validateForkNesting(problems *Problems, index *Index, assemble
 	}
 	for _, outer := range assemblers {
 		for _, inner := range assemblers {
-			if inner.forkRole == "" || !outer.encloses(inner.forkRole) {
+			if inner.forkRole == "" || !outer.collectsFrom(inner.forkRole) {
 				continue
 			}
 			// Search downstream from the inner fork, without passing through any of its merges.
 			roles, found := []string{inner.forkRole}, make(map[string]bool)
 			for i := 0; i < len(roles) && !found[outer.Name]; i++ {
 				for _, e := range index.Out(roles[i]) {
+					// Leave the inner fork (i == 0) only by the branches of the inner merge.
 					if !found[e.To] && outer.isFedBy(e) && (i > 0 || inner.isFedBy(e)) && forks[e.To] != inner.forkRole {
 						roles, found[e.To] = append(roles, e.To), true
 					}
@@ -306,9 +308,9 @@ func (p Pipeline) validateForkNesting(problems *Problems, index *Index, assemble
 	}
 }
 
-// validateSplits checks that an assembling role receives either all or none of the records of a role with "send:
-// split", whichever edge they take. An edge directly into the assembling role is keyed, so it cannot be one of the
-// alternatives of a split.
+// validateSplits checks the roles with "send: split", which send each record over just one of their edges. An
+// assembling role must receive either all or none of such a role's records, whichever edge they take. An edge directly
+// into the assembling role is keyed, so it cannot be one of the alternatives of a split.
 func (p Pipeline) validateSplits(problems *Problems, index *Index, assemblers []assembler) {
 	for _, a := range assemblers {
 		for _, r := range p.Roles {
@@ -352,16 +354,16 @@ func (p Pipeline) MergeOf(role string) string { return append(p.MergesOf(role), 
 // whose branches it lies.
 func (p Pipeline) MergesOf(role string) (merges []string) {
 	for _, a := range p.findAssemblers(p.Index()) {
-		if a.Gather == GatherParts && (a.Name == role || a.encloses(role)) {
+		if a.Gather == GatherParts && (a.Name == role || a.collectsFrom(role)) {
 			merges = append(merges, a.Name)
 		}
 	}
 	return merges
 }
 
-// encloses reports whether a role lies between the assembling role and its fork or taps. The fork itself is
+// collectsFrom reports whether a role lies between the assembling role and its fork or taps. The fork itself is
 // excluded, and the taps are included.
-func (a assembler) encloses(role string) bool {
-	_, isUpstream := a.upstream[role]
+func (a assembler) collectsFrom(role string) bool {
+	_, isUpstream := a.upstreamKinds[role]
 	return isUpstream && role != a.forkRole
 }

@@ -43,6 +43,7 @@ func (n Node) Ephemeral() bool { return slices.Contains(n.Tags, TagEphemeral) }
 
 // Serves reports whether n.Roles lists the given role of a pipeline. Pipeline.ServedBy also checks the node's tags.
 func (n Node) Serves(pipeline, role string) bool {
+	// FirstPass strips the suffix that distinguishes the runs of a pipeline, such as "~2".
 	return slices.Contains(n.Roles, role) || slices.Contains(n.Roles, FirstPass(pipeline)+"/"+role)
 }
 
@@ -62,10 +63,10 @@ const (
 	KindSink  Kind = "sink"  // a destination, which writes records out
 	KindEach  Kind = "each"  // a program that runs once per record
 	KindLine  Kind = "line"  // a long-running program that reads a line and writes a line
-	KindFrame Kind = "frame" // a long-running program that reads and writes envelopes
-	KindHTTP  Kind = "http"
-	KindGo    Kind = "go"
-	KindMerge Kind = "merge"
+	KindFrame Kind = "frame" // a long-running program that exchanges records with their metadata
+	KindHTTP  Kind = "http"  // a call to an HTTP endpoint
+	KindGo    Kind = "go"    // a handler written in Go
+	KindMerge Kind = "merge" // joins the parts of a fork
 	KindWhole Kind = "whole" // a program that runs once, after its entire input has arrived
 )
 
@@ -95,8 +96,8 @@ type Role struct {
 	Send    Send     `json:"send,omitempty"`
 	Needs   []string `json:"needs,omitempty"` // tags that a node must have to serve the role
 
-	// AnyRecords is set if either line or block framing is acceptable. A role that has already started with the other
-	// of the two keeps that framing.
+	// AnyRecords is set if the framing is flexible: either lines or blocks are acceptable. A role that has already started
+	// with the other of the two keeps that framing.
 	AnyRecords bool `json:"any_records,omitempty"`
 
 	// Sh is a command for sh -c, which every node with TagExec runs to serve the role. If it is empty, only nodes that
@@ -108,11 +109,12 @@ type Role struct {
 	// displayed.
 	Spec string `json:"spec,omitempty"`
 
-	// Bundle preserves the Pipeline.Bundle that a role with a Spec was using when a new pipeline version omitted the
-	// role. If it is empty, the role uses the pipeline's current bundle.
+	// Bundle is the hash of the shipped files of a role that a newer pipeline version has dropped. It preserves the
+	// Pipeline.Bundle that the role, which has a Spec, was using then. If it is empty, the role uses the current bundle.
 	Bundle string `json:"bundle,omitempty"`
 
-	// Processor names the registered processors that execute the role. If it is empty, nodes execute the role.
+	// Processor names the processors that execute the role: external HTTP workers that register themselves with the
+	// cluster. If it is empty, nodes execute the role.
 	Processor string `json:"processor,omitempty"`
 
 	// Nodes is the number of nodes of a whole-input role. The first nodes to claim the role get it, and each handles a
@@ -133,17 +135,17 @@ type Role struct {
 	// Shared is set if all nodes of the role see the same partitions. Otherwise each node has its own partitions.
 	Shared bool `json:"shared,omitempty"`
 
-	// Takeover is how long a shared partition waits for its unresponsive reader before another node resumes it. Zero
-	// means 10 s.
+	// Takeover is the failover timeout: how long a shared partition waits for its unresponsive reader before another node
+	// resumes it. Zero means 10 s.
 	Takeover time.Duration `json:"takeover,omitempty"`
 
-	// Put is set if the records come from `weir put`. No node serves such a role.
+	// Put is set if clients push the records with the command `weir put`. No node serves such a role.
 	Put bool `json:"put,omitempty"`
 
 	// Jobs is set if the tap's records are jobs, which are stored in the Raft log.
 	Jobs *Jobs `json:"jobs,omitempty"`
 
-	// Origin is set if the records of a Put tap carry headers that identify where they came from.
+	// Origin is set if the records of a Put tap carry provenance headers, which say where in the input they came from.
 	Origin bool `json:"origin,omitempty"`
 
 	// CSV is set if the lines of a Put tap are CSV rows.
@@ -157,7 +159,7 @@ type Jobs struct {
 
 	Bytes   int           `json:"bytes,omitempty"`   // total size of unfinished jobs; 0 leaves only the cluster's limit
 	Timeout time.Duration `json:"timeout,omitempty"` // per job, unless its submitter sets one; 0 means no timeout
-	Partial bool          `json:"partial,omitempty"` // a job that has a result succeeds even if a part of it failed
+	Partial bool          `json:"partial,omitempty"` // a job that has a result succeeds even if some of its records failed
 }
 
 // TakeoverNever is a value for Role.Takeover that makes a partition wait for its reader indefinitely.
@@ -205,8 +207,8 @@ type Pipeline struct {
 
 	Schedule Schedule `json:"schedule,omitzero"`
 
-	// Home is the node that serves all roles of a pipeline that uses registered processors. If it is empty, each node
-	// serves the roles that it lists.
+	// Home is the only node that serves the pipeline's roles. It is set if the pipeline uses processors (Role.Processor).
+	// If it is empty, each node serves the roles that it lists.
 	Home NodeID `json:"home,omitempty"`
 
 	// Bundle is the hash of the shipped files that roles with a Spec run in. It is empty if they need no files.
@@ -216,9 +218,9 @@ type Pipeline struct {
 	// departs. Owner is empty for a long-running pipeline.
 	Owner NodeID `json:"owner,omitempty"`
 
-	// Basis is the stored plan of a long-running pipeline: an opaque description of what its positions, state and
-	// output depend on. It is empty if unknown. Releases before 0.5.0 discard this field. It is therefore not part of a
-	// pipeline version, and the effect of a log entry must never depend on it.
+	// Basis is the stored plan of a long-running pipeline: an opaque description of the settings that its positions, state
+	// and output depend on. It is empty if unknown. Nodes of releases before 0.5.0 discard this field, so replicas may
+	// disagree on it. It is therefore not part of a pipeline version, and a log entry's effect must never depend on it.
 	Basis string `json:"basis,omitempty"`
 
 	// Unfit lists the nodes that failed to start a role with a Spec, and that therefore do not serve that role. Only
@@ -227,7 +229,7 @@ type Pipeline struct {
 }
 
 // BasisBytesMax is the maximum size of Pipeline.Basis, which is enough for about 130 roles. The limit exists
-// because the cluster state, with all pipelines, must fit into one frame.
+// because the cluster state, with all pipelines, must fit into one network frame.
 const BasisBytesMax = 32 << 10
 
 // Unfit records that a node is unable to start a role.

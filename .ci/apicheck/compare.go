@@ -11,7 +11,7 @@ import (
 
 // breakingChange is a difference from a released API that can break a program written against that release.
 type breakingChange struct {
-	summary string // in the form that the exceptions file uses
+	summary string // "name: problem", as in the file that lists the accepted changes
 	detail  string // the old and the current declaration, if they help
 }
 
@@ -23,7 +23,7 @@ type breakingChange struct {
 // public name, it is the first type found in the same position, for example as the type of the same field.
 type apiComparer struct {
 	counterparts map[*types.Named]*types.Named // from the released type to the current one
-	paired       []*types.Named                // the keys of counterparts, in order of discovery
+	pairedTypes  []*types.Named                // the keys of counterparts, in order of discovery
 	changes      []breakingChange
 }
 
@@ -41,8 +41,8 @@ func findBreakingChanges(old, cur exportedAPI) []breakingChange {
 	for _, name := range names {
 		c.compareObject(name, old[name], cur[name])
 	}
-	for i := 0; i < len(c.paired); i++ { // Comparing members may append further types.
-		c.compareMembers(c.paired[i], c.counterparts[c.paired[i]])
+	for i := 0; i < len(c.pairedTypes); i++ { // Comparing members may append further types.
+		c.compareMembers(c.pairedTypes[i], c.counterparts[c.pairedTypes[i]])
 	}
 	slices.SortStableFunc(c.changes, func(a, b breakingChange) int { return strings.Compare(a.summary, b.summary) })
 	return slices.CompactFunc(c.changes, func(a, b breakingChange) bool { return a.summary == b.summary })
@@ -119,6 +119,7 @@ func (c *apiComparer) compareMembers(old, cur *types.Named) {
 func (c *apiComparer) compareMethods(name string, old, cur types.Type) {
 	for m := range types.NewMethodSet(old).Methods() {
 		if oldMethod := m.Obj(); oldMethod.Exported() {
+			// Look only in the method set of cur itself (addressable is false). The caller checks the pointer type separately.
 			curMethod, _, _ := types.LookupFieldOrMethod(cur, false, nil, oldMethod.Name())
 			c.compareObject(name+"."+oldMethod.Name(), oldMethod, curMethod)
 		}
@@ -133,6 +134,7 @@ func (c *apiComparer) compareFields(name string, old, cur types.Type) {
 		}
 		curField, curIndex, _ := types.LookupFieldOrMethod(cur, true, nil, field)
 		c.compareObject(name+"."+field, oldField, curField)
+		// An index path longer than 1 means that the field is reached through an embedded struct.
 		if len(oldIndex) == 1 && len(curIndex) > 1 {
 			c.report(name+"."+field, "promoted, so no literal can set it")
 		}
@@ -220,7 +222,7 @@ func (c *apiComparer) counterpartOf(old, candidate *types.Named) *types.Named {
 	}
 	if c.counterparts[old] == nil {
 		c.counterparts[old] = candidate
-		c.paired = append(c.paired, old)
+		c.pairedTypes = append(c.pairedTypes, old)
 	}
 	return c.counterparts[old]
 }

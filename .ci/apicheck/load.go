@@ -34,7 +34,8 @@ type sourceTree struct {
 	errs             []error                   // type errors
 }
 
-// loadAPIs type-checks the current sources and those of the releases, and returns their APIs for comparison.
+// loadAPIs type-checks the current sources and those of the releases. It returns the current API, and that of each
+// release.
 //
 // All versions are checked against today's dependencies, so types from outside the module are identical in all of them.
 // A release may import a dependency that has since been removed, so type errors in releases are ignored. A type that

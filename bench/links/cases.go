@@ -40,7 +40,7 @@ type benchCase struct {
 	network         networkProfile
 	dataKind        string // dataText or dataRandom
 	recordBytes     int    // bytes of a record
-	isLightLoad     bool   // send one record per lightLoadInterval, and report latency instead of throughput
+	isLightLoad     bool   // send records at a low, fixed rate, and report latency instead of throughput
 	bulkRecordBytes int    // record size of a second edge that runs at full load as background traffic; 0 for none
 	tools           []tool
 
@@ -63,12 +63,15 @@ func allCases() []benchCase {
 		{name: "1KiB-text", dataKind: dataText, recordBytes: KiB, tools: allTools, minRatios: textTargets},
 		{name: "1KiB-random", dataKind: dataRandom, recordBytes: KiB, tools: allTools},
 		{name: "16KiB-text", dataKind: dataText, recordBytes: 16 * KiB, tools: allTools, minRatios: textTargets},
-		{name: "16KiB-random", dataKind: dataRandom, recordBytes: 16 * KiB, tools: allTools, minRatios: map[tool]float64{grpcTLS: 0.9, weirOff: 0.97, rawQUIC: 0.9}},
+		{name: "16KiB-random", dataKind: dataRandom, recordBytes: 16 * KiB, tools: allTools,
+			minRatios: map[tool]float64{grpcTLS: 0.9, weirOff: 0.97, rawQUIC: 0.9}},
 		{name: "1MiB-text", dataKind: dataText, recordBytes: MiB, tools: largeRecordTools},
 		{name: "1MiB-random", dataKind: dataRandom, recordBytes: MiB, tools: largeRecordTools},
 		{name: "16MiB-text", dataKind: dataText, recordBytes: 16 * MiB, tools: largeRecordTools},
 		{name: "16MiB-random", dataKind: dataRandom, recordBytes: 16 * MiB, tools: largeRecordTools},
+		// Raw QUIC, the last of allTools, has no records whose latency could be measured.
 		{name: "light", dataKind: dataText, recordBytes: 128, isLightLoad: true, tools: allTools[:len(allTools)-1]},
+		// The "beside" cases measure the latency of small records while large ones saturate a second edge. They run only weir.
 		{name: "beside-16MiB-text", dataKind: dataText, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
 		{name: "beside-16MiB-random", dataKind: dataRandom, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
 		{name: "far-text", network: distantNetwork, dataKind: dataText, recordBytes: KiB, tools: wanTools, minBytesPerSecond: 40e6},
@@ -76,7 +79,8 @@ func allCases() []benchCase {
 		{name: "far-light", network: distantNetwork, dataKind: dataText, recordBytes: 128, isLightLoad: true, tools: []tool{weirAuto, grpcTLS}},
 		{name: "lossy-text", network: lossyNetwork, dataKind: dataText, recordBytes: KiB, tools: wanTools},
 		{name: "lossy-random", network: lossyNetwork, dataKind: dataRandom, recordBytes: KiB, tools: wanTools},
-		{name: "slow-text", network: slowNetwork, dataKind: dataText, recordBytes: KiB, tools: slices.Insert(slices.Clone(wanTools), 2, weirS2, weirZstd), minBytesPerSecond: 2.5 * slowNetwork.bitsPerSecond / 8},
+		{name: "slow-text", network: slowNetwork, dataKind: dataText, recordBytes: KiB,
+			tools: slices.Insert(slices.Clone(wanTools), 2, weirS2, weirZstd), minBytesPerSecond: 2.5 * slowNetwork.bitsPerSecond / 8},
 		{name: "slow-random", network: slowNetwork, dataKind: dataRandom, recordBytes: KiB, tools: wanTools},
 	}
 }

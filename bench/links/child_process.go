@@ -42,6 +42,7 @@ func startProcess(ctx context.Context, namespace string, args ...string) (*child
 	}
 	p := &childProcess{cmd: exec.CommandContext(ctx, args[0], args[1:]...)}
 	p.cmd.Stderr, p.cmd.SysProcAttr = &p.stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	// Connect to the child's stdin and stdout, which carry the requests and responses.
 	if err := p.Attach(p.cmd); err != nil {
 		return nil, err
 	}

@@ -28,12 +28,12 @@ func TestPeersCountAndTimeEachRecord(t *testing.T) {
 	}
 	for _, tool := range []tool{grpcTLS, rawQUIC} {
 		receiver := &peer{childConfig: childConfig{ChildConfig: benchharness.ChildConfig{Index: 1, Size: 100, Host: "127.0.0.1"}, Tool: tool, Dir: dir, Light: true}}
-		addr, err := receiver.open()
+		addr, err := receiver.start()
 		if err != nil {
 			t.Fatal(err)
 		}
 		sender := &peer{childConfig: childConfig{ChildConfig: benchharness.ChildConfig{Size: 100, Join: addr}, Tool: tool, Dir: dir, Light: true}}
-		if _, err := sender.open(); err != nil {
+		if _, err := sender.start(); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {

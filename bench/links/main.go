@@ -61,13 +61,13 @@ func main() {
 	})
 }
 
-// run runs the selected cases, or only prints them if list is set.
-func (b benchRunner) run(ctx context.Context, list bool) error {
+// run runs the selected cases, or only prints them if listOnly is set.
+func (b benchRunner) run(ctx context.Context, listOnly bool) error {
 	selected := b.selectCases()
 	if len(selected) == 0 {
 		return errors.New("-cases and -tools select nothing; -list prints their names")
 	}
-	if list {
+	if listOnly {
 		for _, c := range selected {
 			fmt.Printf("%-24s %v\n", c.name, c.tools)
 		}
@@ -130,6 +130,7 @@ func (b benchRunner) runCases(ctx context.Context, cases []benchCase) error {
 
 // runCase sets up the network of a case, measures each of its tools, and prints their table rows.
 func (b benchRunner) runCase(ctx context.Context, c benchCase, table driver.Table) (err error) {
+	// Write the sample data that the senders slice their records from into the scratch directory.
 	if _, err := b.fetchCorpus(ctx, c.dataKind, c.recordBytes); err != nil {
 		return err
 	}
@@ -153,5 +154,6 @@ func (b benchRunner) runCase(ctx context.Context, c benchCase, table driver.Tabl
 		byTool[t] = results[i]
 	}
 	c.printRows(table, byTool)
+	// Where a user-space packet relay emulates the network, any packet that it missed invalidates the results.
 	return errors.Join(err, endpoints.checkRelayDrops(ctx))
 }

@@ -18,8 +18,8 @@ import (
 const (
 	// lightLoadInterval is the time between two records in a light-load case.
 	lightLoadInterval = time.Millisecond
-	// wanDurationFactor is how many times longer a run lasts on an emulated network than on loopback. Windows need many
-	// round trips to grow there.
+	// wanDurationFactor is how many times longer a run lasts on an emulated network than on loopback. Congestion and
+	// flow-control windows need many round trips to grow there.
 	wanDurationFactor = 4
 	// drainTimeout bounds the wait for records in flight. On a lossy network, a full window takes tens of seconds to drain.
 	drainTimeout = 2 * time.Minute
@@ -35,22 +35,27 @@ type toolProcesses struct {
 // measureRun starts the processes of a tool, warms them up, measures one run, and stops them again. No process of
 // another tool is alive meanwhile.
 func (b benchRunner) measureRun(ctx context.Context, c benchCase, t tool, endpoints networkEndpoints, run int) (r runResult, err error) {
+	// Ask the sender to send records for the duration For, and allow it the additional time Wait for their acks.
 	req := benchharness.Request{Do: benchharness.OpRecords, For: b.runDuration, Wait: drainTimeout}
 	if c.network != loopback {
 		req.For *= wanDurationFactor
 	}
 	if c.isLightLoad {
+		// Send one record per interval, instead of as many as possible.
 		req.Every = lightLoadInterval
 	}
 	size := c.recordBytes
 	if t == rawQUIC {
-		size = chunkBytes // A raw stream has no records.
+		size = chunkBytes // A raw stream has no records, so each write of this size counts as one.
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*(req.For+drainTimeout))
 	defer cancel()
 	procs := &toolProcesses{tool: t}
 	defer procs.stop()
-	cfg := childConfig{ChildConfig: benchharness.ChildConfig{Hops: 1, Size: size, Bulk: c.bulkRecordBytes, Data: c.dataKind}, Tool: t, Dir: b.scratchDir, Light: c.isLightLoad}
+	// The pipeline has one edge (hop), from the sender to the receiver. Bulk is the record size on an optional second
+	// edge, which carries background traffic.
+	cfg := childConfig{ChildConfig: benchharness.ChildConfig{Hops: 1, Size: size, Bulk: c.bulkRecordBytes, Data: c.dataKind},
+		Tool: t, Dir: b.scratchDir, Light: c.isLightLoad}
 	if err := procs.start(ctx, b, cfg, endpoints); err != nil {
 		return r, err
 	}
@@ -65,22 +70,23 @@ func (b benchRunner) measureRun(ctx context.Context, c benchCase, t tool, endpoi
 		defer func() { err = errors.Join(err, procs.setProfileFiles("", "")) }()
 	}
 	cpuBefore, beforeErr := procs.totalCPUTime()
-	sent, got, err := procs.sendRecords(req)
+	sent, arrived, err := procs.sendRecords(req)
 	cpuAfter, afterErr := procs.totalCPUTime()
 	latencies, latenciesErr := procs.receiver.roundTrip(benchharness.Request{Do: benchharness.OpLatencies})
 	if err := errors.Join(beforeErr, err, afterErr, latenciesErr); err != nil {
 		return r, err
 	}
-	if got.Records == 0 {
+	if arrived.Records == 0 {
 		return r, errors.New("no record arrived")
 	}
-	bytes := float64(got.Records) * float64(size)
+	bytes := float64(arrived.Records) * float64(size)
 	r = runResult{
-		bytesPerSecond: bytes / got.Took.Seconds(), cpuMicrosPerRecord: benchharness.Micros(cpuAfter-cpuBefore) / bytes * float64(c.recordBytes),
-		lostPercent: 100 * (1 - float64(got.Records)/float64(sent)), p50: benchharness.Micros(latencies.P50), p99: benchharness.Micros(latencies.P99),
+		bytesPerSecond: bytes / arrived.Took.Seconds(), cpuMicrosPerRecord: benchharness.Micros(cpuAfter-cpuBefore) / bytes * float64(c.recordBytes),
+		lostPercent: 100 * (1 - float64(arrived.Records)/float64(sent)), p50: benchharness.Micros(latencies.P50), p99: benchharness.Micros(latencies.P99),
 	}
+	// With background traffic, report the throughput of that second edge: its record count over its elapsed time.
 	if c.bulkRecordBytes > 0 {
-		r.bytesPerSecond = float64(got.Bulk) * float64(c.bulkRecordBytes) / got.BulkTook.Seconds()
+		r.bytesPerSecond = float64(arrived.Bulk) * float64(c.bulkRecordBytes) / arrived.BulkTook.Seconds()
 	}
 	return r, nil
 }
@@ -97,6 +103,7 @@ func (tp *toolProcesses) start(ctx context.Context, b benchRunner, cfg childConf
 	switch {
 	case tp.tool.isWeir():
 		program, startOrder = b.weirPath, []int{0, 1}
+		// The cluster secret is random. The tool's name, such as "weir zstd", ends with its compression setting.
 		cfg.Secret, cfg.Compress = []byte(rand.Text() + rand.Text())[:32], strings.TrimPrefix(string(tp.tool), "weir ")
 		if tp.tool == weirPrevious {
 			program, cfg.Compress = b.previousWeirPath, ""
@@ -117,6 +124,7 @@ func (tp *toolProcesses) start(ctx context.Context, b benchRunner, cfg childConf
 		if err != nil {
 			return err
 		}
+		// Join is the address that the next process connects to.
 		if cfg.Join == "" {
 			cfg.Join = resp.Addr
 		}
@@ -140,13 +148,14 @@ func (tp *toolProcesses) warmUp(req benchharness.Request) error {
 
 // sendRecords has the sender execute req. It returns the number of records sent, and a response with the number that
 // arrived and the time until the last one did.
-func (tp *toolProcesses) sendRecords(req benchharness.Request) (sent uint64, got benchharness.Response, err error) {
-	got, err = tp.sender.roundTrip(req)
+func (tp *toolProcesses) sendRecords(req benchharness.Request) (sent uint64, resp benchharness.Response, err error) {
+	resp, err = tp.sender.roundTrip(req)
 	if err != nil || tp.tool.isWeir() { // weir's tap counts only what the sink has acked.
-		return got.Records, got, err
+		return resp.Records, resp, err
 	}
-	arrived, err := tp.receiver.roundTrip(benchharness.Request{Do: benchharness.OpArrived, Records: got.Records})
-	return got.Records, benchharness.Response{Records: arrived.Records, Took: got.Took + arrived.Took}, err
+	// Ask the receiver to wait for the records that were sent, and to count those that arrive.
+	arrived, err := tp.receiver.roundTrip(benchharness.Request{Do: benchharness.OpArrived, Records: resp.Records})
+	return resp.Records, benchharness.Response{Records: arrived.Records, Took: resp.Took + arrived.Took}, err
 }
 
 // setProfileFiles starts CPU profiles of the sender and the receiver in the named files. Empty names stop the profiles.

@@ -34,7 +34,7 @@ var (
 // loss. Linux allows at most 32,767 for a device.
 const maxQueuedPackets = 32_000
 
-// deviceNames are the network devices of the sender and of the receiver.
+// deviceNames are the network devices of the sender ("near") and of the receiver ("far").
 var deviceNames = [2]string{"near", "far"}
 
 // networkEndpoints describes the two ends of a network that has been set up. Index 0 is the sender's end, and index 1
@@ -62,8 +62,8 @@ func (p networkProfile) setUp(ctx context.Context) (e networkEndpoints, err erro
 	if p.delay > 0 {
 		qdisc = fmt.Sprintf("netem delay %dus loss %g%% limit %d", p.delay.Microseconds(), 100*p.lossRate, maxQueuedPackets)
 	}
-	near, far := e.namespaces[0], e.namespaces[1]
-	if err := runCommands(fmt.Sprintf("ip -n %s link add near type veth peer name far netns %s", near, far)); err != nil {
+	senderNS, receiverNS := e.namespaces[0], e.namespaces[1]
+	if err := runCommands(fmt.Sprintf("ip -n %s link add near type veth peer name far netns %s", senderNS, receiverNS)); err != nil {
 		return e, err
 	}
 	err = e.runOnBothEnds("tc -n NAMESPACE qdisc add dev DEVICE root " + qdisc)
@@ -82,9 +82,9 @@ func (p networkProfile) setUp(ctx context.Context) (e networkEndpoints, err erro
 // startRelay replaces the veth pair with two TUN devices, between which a child process forwards packets with the
 // profile's delay and loss.
 func (e *networkEndpoints) startRelay(ctx context.Context, p networkProfile) error {
-	near := "ip -n " + e.namespaces[0]
+	ipInSenderNS := "ip -n " + e.namespaces[0]
 	self, err := os.Executable()
-	if err := errors.Join(err, runCommands(near+" link delete near")); err != nil {
+	if err := errors.Join(err, runCommands(ipInSenderNS+" link delete near")); err != nil {
 		return err
 	}
 	r, err := startProcess(ctx, e.namespaces[0], self, benchharness.ChildSubcommand)
@@ -95,7 +95,7 @@ func (e *networkEndpoints) startRelay(ctx context.Context, p networkProfile) err
 	if _, err := r.roundTrip(childConfig{Relay: &packetRelay{Delay: p.delay, Loss: p.lossRate}}); err != nil {
 		return err
 	}
-	if err := runCommands(near + " link set far netns " + e.namespaces[1]); err != nil {
+	if err := runCommands(ipInSenderNS + " link set far netns " + e.namespaces[1]); err != nil {
 		return err
 	}
 	return e.runOnBothEnds(fmt.Sprintf("ip -n NAMESPACE link set DEVICE txqueuelen %d", maxQueuedPackets))

@@ -14,7 +14,8 @@ import (
 const (
 	// ringBytes is the relay's buffer size for each direction. It allows 2.6 GB/s at a delay of 25 ms.
 	ringBytes = 64 << 20
-	// maxPacketBytes exceeds the size of an offloaded batch of packets, including its virtio header.
+	// maxPacketBytes exceeds the largest read from a TUN device: a batch of packets that segmentation offload has left
+	// unsplit, including its virtio header.
 	maxPacketBytes = 65 << 10
 	// relayPollInterval is how long the relay sleeps while it has packets queued. It adds up to twice this time to the
 	// delay.
@@ -30,13 +31,13 @@ type packetRelay struct {
 
 // start creates the devices, and forwards packets between them in the background until the process exits.
 func (r packetRelay) start() error {
-	near, nearErr := r.openTUN(deviceNames[0])
-	far, farErr := r.openTUN(deviceNames[1])
-	if err := errors.Join(nearErr, farErr); err != nil {
+	senderFD, senderErr := r.openTUN(deviceNames[0])
+	receiverFD, receiverErr := r.openTUN(deviceNames[1])
+	if err := errors.Join(senderErr, receiverErr); err != nil {
 		return fmt.Errorf("make a TUN device: %w", err)
 	}
-	go func() { exitOnError(r.forward(near, far)) }()
-	go func() { exitOnError(r.forward(far, near)) }()
+	go func() { exitOnError(r.forward(senderFD, receiverFD)) }()
+	go func() { exitOnError(r.forward(receiverFD, senderFD)) }()
 	return nil
 }
 

@@ -34,14 +34,15 @@ type peer struct {
 	childConfig
 	tls *tls.Config
 
-	// These fields are used by a sending peer. Record bodies are consecutive slices of corpus, wrapping around at its end.
+	// These fields are used by a sending peer. Record bodies are consecutive slices of corpus, the sample data, wrapping
+	// around at its end.
 	recordSender
 	corpus, unsentCorpus []byte
-	sent                 uint64
+	sentRecords          uint64
 
-	// These fields are used by a receiving peer, and count records.
-	arrived  atomic.Uint64
-	reported uint64 // the part of arrived that awaitArrivals has already returned
+	// These fields are used by a receiving peer.
+	arrivedRecords  atomic.Uint64
+	reportedRecords uint64 // the part of arrivedRecords that awaitArrivals has already returned
 
 	mu        sync.Mutex
 	latencies []time.Duration // since the parent last fetched them; protected by mu
@@ -55,7 +56,7 @@ func servePeer(stdin io.Reader, stdout io.Writer) error {
 	if err := in.Decode(&p.childConfig); err != nil {
 		return err
 	}
-	addr, err := p.open()
+	addr, err := p.start()
 	for resp := (benchharness.Response{Addr: addr}); err == nil; {
 		var req benchharness.Request
 		if out.Encode(resp) != nil || in.Decode(&req) != nil {
@@ -66,8 +67,9 @@ func servePeer(stdin io.Reader, stdout io.Writer) error {
 	return err
 }
 
-// open starts the sender, receiver or relay that the configuration describes. It returns the address if it listens.
-func (p *peer) open() (addr string, err error) {
+// start starts the sender, the receiver, or the packet relay that emulates a slow network, as the configuration
+// demands. It returns the address if it listens.
+func (p *peer) start() (addr string, err error) {
 	if p.Relay != nil {
 		return "", p.Relay.start()
 	}
@@ -83,6 +85,7 @@ func (p *peer) open() (addr string, err error) {
 	case rawQUIC:
 		dial, listen = p.dialQUIC, p.listenQUIC
 	}
+	// Index 0 is the sender, and index 1 the receiver.
 	if p.Index > 0 {
 		return listen()
 	}
@@ -93,6 +96,7 @@ func (p *peer) open() (addr string, err error) {
 	return "", err
 }
 
+// handleRequest executes the operation that req.Do names.
 func (p *peer) handleRequest(req benchharness.Request) (resp benchharness.Response, err error) {
 	switch req.Do {
 	case benchharness.OpRecords:
@@ -109,8 +113,8 @@ func (p *peer) handleRequest(req benchharness.Request) (resp benchharness.Respon
 	return resp, fmt.Errorf("unknown order %q", req.Do)
 }
 
-// sendRecords sends records for the requested time, and always at least one. It slices them from the corpus in the
-// same way as weir's benchmark tap.
+// sendRecords sends records for the duration req.For, and always at least one. If req.Every is set, it sends one per
+// such interval. It slices them from the corpus in the same way as weir's benchmark tap.
 func (p *peer) sendRecords(req benchharness.Request) (resp benchharness.Response, err error) {
 	var timeUp atomic.Bool
 	startedAt := time.Now()
@@ -124,6 +128,7 @@ func (p *peer) sendRecords(req benchharness.Request) (resp benchharness.Response
 		if req.Every > 0 {
 			time.Sleep(time.Until(startedAt.Add(time.Duration(resp.Records) * req.Every)))
 		}
+		// At light load, each record starts with its send time, so that the receiver can measure its latency.
 		if p.Light {
 			body = slices.Clone(body)
 			binary.BigEndian.PutUint64(body, uint64(time.Now().UnixNano()))
@@ -132,8 +137,8 @@ func (p *peer) sendRecords(req benchharness.Request) (resp benchharness.Response
 			return resp, err
 		}
 	}
-	p.sent += resp.Records
-	err = p.flush(p.sent)
+	p.sentRecords += resp.Records
+	err = p.flush(p.sentRecords)
 	resp.Took = time.Since(startedAt)
 	return resp, err
 }
@@ -141,7 +146,7 @@ func (p *peer) sendRecords(req benchharness.Request) (resp benchharness.Response
 // countRecord counts a received record, and returns the total so far. A body of the wrong size is not counted.
 func (p *peer) countRecord(body []byte) uint64 {
 	if len(body) != p.Size {
-		return p.arrived.Load()
+		return p.arrivedRecords.Load()
 	}
 	if p.Light {
 		latency := time.Duration(time.Now().UnixNano() - int64(binary.BigEndian.Uint64(body)))
@@ -149,22 +154,22 @@ func (p *peer) countRecord(body []byte) uint64 {
 		p.latencies = append(p.latencies, latency)
 		p.mu.Unlock()
 	}
-	return p.arrived.Add(1)
+	return p.arrivedRecords.Add(1)
 }
 
 // awaitArrivals waits until want records have arrived since the previous call, or until none has arrived for
 // idleTimeout. The reported duration ends at the last arrival.
 func (p *peer) awaitArrivals(want uint64, idleTimeout time.Duration) benchharness.Response {
 	startedAt := time.Now()
-	lastArrivalAt, seen := startedAt, p.arrived.Load()
-	for seen-p.reported < want && time.Since(lastArrivalAt) < idleTimeout {
+	lastArrivalAt, seen := startedAt, p.arrivedRecords.Load()
+	for seen-p.reportedRecords < want && time.Since(lastArrivalAt) < idleTimeout {
 		time.Sleep(time.Millisecond)
-		if n := p.arrived.Load(); n > seen {
+		if n := p.arrivedRecords.Load(); n > seen {
 			lastArrivalAt, seen = time.Now(), n
 		}
 	}
-	resp := benchharness.Response{Records: seen - p.reported, Took: lastArrivalAt.Sub(startedAt)}
-	p.reported = seen
+	resp := benchharness.Response{Records: seen - p.reportedRecords, Took: lastArrivalAt.Sub(startedAt)}
+	p.reportedRecords = seen
 	return resp
 }
 

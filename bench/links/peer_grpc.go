@@ -41,8 +41,9 @@ func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// dialGRPC opens the sending end of the gRPC benchmark, a single bidirectional stream. Each record is one message. Each
-// message from the receiver is a cumulative ack: the number of records that have arrived.
+// dialGRPC opens the sending end of the gRPC benchmark, a single bidirectional stream to the receiver's address, p.Join.
+// Each record is one message. Each message from the receiver is a cumulative ack: the number of records that have
+// arrived.
 func (p *peer) dialGRPC() (recordSender, error) {
 	c, err := grpc.NewClient("passthrough:///"+p.Join, grpc.WithTransportCredentials(credentials.NewTLS(p.tls)), grpc.WithNoProxy(),
 		grpc.WithWriteBufferSize(grpcBufferBytes), grpc.WithReadBufferSize(grpcBufferBytes), grpc.WithDisableRetry())
@@ -89,7 +90,7 @@ func (p *peer) receiveGRPC(_ any, s grpc.ServerStream) error {
 	defer close(recordArrived)
 	go func() {
 		for range recordArrived {
-			ack := binary.BigEndian.AppendUint64(nil, p.arrived.Load())
+			ack := binary.BigEndian.AppendUint64(nil, p.arrivedRecords.Load())
 			_ = s.SendMsg(&ack) // If the stream is broken, RecvMsg fails too.
 			time.Sleep(time.Millisecond)
 		}

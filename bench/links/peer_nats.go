@@ -63,6 +63,7 @@ func (tp *toolProcesses) startNATS(ctx context.Context, dir string) (addr string
 	return "", fmt.Errorf("%s does not listen: %s", natsServerProgram, &server.stderr)
 }
 
+// connectNATS connects to the broker, whose address is p.Join.
 func (p *peer) connectNATS() (*nats.Conn, error) {
 	if p.Tool == natsPlain {
 		return nats.Connect(p.Join)
@@ -80,7 +81,7 @@ func (p *peer) dialNATS() (recordSender, error) {
 }
 
 // subscribeNATS opens the receiving end for core NATS. The subscription has no pending limits, so that the client drops
-// nothing.
+// nothing. The returned address is empty, because senders connect to the broker.
 func (p *peer) subscribeNATS() (string, error) {
 	c, err := p.connectNATS()
 	if err != nil {
@@ -125,7 +126,7 @@ func (p *peer) dialJetStream() (recordSender, error) {
 }
 
 // consumeJetStream opens the receiving end for JetStream. It creates a stream, and pulls from it with cumulative acks.
-// The stream is in memory, because weir's links do not write to disk either.
+// The stream is in memory, because weir's links do not write to disk either. The returned address is empty.
 func (p *peer) consumeJetStream() (string, error) {
 	js, maxInflight, err := p.connectJetStream()
 	if err != nil {

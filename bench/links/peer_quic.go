@@ -23,7 +23,7 @@ func (p *peer) quicConfig() *quic.Config {
 }
 
 // dialQUIC opens the sending end of the raw QUIC benchmark, which shows the throughput of the transport below weir's
-// links. It writes to a single stream, and adds no framing or acks.
+// links. It writes to a single stream to the receiver's address, p.Join, and adds no framing or acks.
 func (p *peer) dialQUIC() (recordSender, error) {
 	c, err := quic.DialAddr(context.Background(), p.Join, p.tls, p.quicConfig())
 	if err != nil {

@@ -41,7 +41,8 @@ const chunkBytes = 128 << 10
 // fetchCorpus obtains from the weir binary the corpus that it uses for records of the given size. It also writes the
 // corpus to corpusFile, so that the other tools send exactly the same data.
 func (b benchRunner) fetchCorpus(ctx context.Context, dataKind string, recordBytes int) ([]byte, error) {
-	request, _ := json.Marshal(benchharness.ChildConfig{Corpus: true, Data: dataKind, Size: recordBytes}) // This struct always encodes.
+	// With Corpus set, the child only prints its sample data and exits. This struct always encodes.
+	request, _ := json.Marshal(benchharness.ChildConfig{Corpus: true, Data: dataKind, Size: recordBytes})
 	cmd := exec.CommandContext(ctx, b.weirPath, benchharness.ChildSubcommand)
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(request), os.Stderr
 	corpus, err := cmd.Output()
@@ -56,7 +57,7 @@ func (b benchRunner) fetchCorpus(ctx context.Context, dataKind string, recordByt
 
 // printCompressibility prints how well one kind of data compresses with s2 and with zstd.
 func (b benchRunner) printCompressibility(ctx context.Context, dataKind string) error {
-	corpus, err := b.fetchCorpus(ctx, dataKind, 1)
+	corpus, err := b.fetchCorpus(ctx, dataKind, 1) // The smallest record size gives the smallest corpus.
 	if err != nil {
 		return err
 	}
@@ -70,7 +71,8 @@ func (b benchRunner) printCompressibility(ctx context.Context, dataKind string) 
 		zstdBytes += float64(len(encoder.EncodeAll(chunk, nil)))
 	}
 	n := float64(len(corpus))
-	fmt.Printf("The %s data has %.1f MB. In pieces of %d KiB, its ratio is %.2f with s2 and %.2f with zstd.\n", dataKind, n/1e6, chunkBytes>>10, n/s2Bytes, n/zstdBytes)
+	fmt.Printf("The %s data has %.1f MB. In pieces of %d KiB, its ratio is %.2f with s2 and %.2f with zstd.\n",
+		dataKind, n/1e6, chunkBytes>>10, n/s2Bytes, n/zstdBytes)
 	return encoder.Close()
 }
 
@@ -86,7 +88,8 @@ func writeCertificate(dir string) error {
 	if err := errors.Join(certErr, keyErr); err != nil {
 		return err
 	}
-	certAndKey := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...)
+	certAndKey := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...)
 	return os.WriteFile(filepath.Join(dir, certificateFile), certAndKey, 0o600)
 }
 

@@ -13,7 +13,7 @@ var tableColumns = []string{"case", "tool", "records/s", "MB/s (least to most)",
 
 // runResult is what one run of one tool measured.
 type runResult struct {
-	bytesPerSecond     float64 // of the records that arrived; of the background edge if the case has one
+	bytesPerSecond     float64 // of the records that arrived; of the background traffic, if the case has any
 	cpuMicrosPerRecord float64 // summed over all processes
 	lostPercent        float64 // percentage of the sent records that did not arrive
 	p50, p99           float64 // latency percentiles, in µs
@@ -23,9 +23,10 @@ type runResult struct {
 func medianResult(results []runResult) runResult {
 	medianOf := func(metric func(runResult) float64) float64 { return benchharness.Median(results, metric) }
 	return runResult{
-		bytesPerSecond: medianOf(func(r runResult) float64 { return r.bytesPerSecond }), cpuMicrosPerRecord: medianOf(func(r runResult) float64 { return r.cpuMicrosPerRecord }),
-		lostPercent: medianOf(func(r runResult) float64 { return r.lostPercent }),
-		p50:         medianOf(func(r runResult) float64 { return r.p50 }), p99: medianOf(func(r runResult) float64 { return r.p99 }),
+		bytesPerSecond:     medianOf(func(r runResult) float64 { return r.bytesPerSecond }),
+		cpuMicrosPerRecord: medianOf(func(r runResult) float64 { return r.cpuMicrosPerRecord }),
+		lostPercent:        medianOf(func(r runResult) float64 { return r.lostPercent }),
+		p50:                medianOf(func(r runResult) float64 { return r.p50 }), p99: medianOf(func(r runResult) float64 { return r.p99 }),
 	}
 }
 
@@ -47,6 +48,7 @@ func (c benchCase) printRows(table driver.Table, results map[tool][]runResult) {
 		if median.lostPercent > 0 {
 			records += fmt.Sprintf(" (%.2g %% lost)", median.lostPercent)
 		}
+		// At light load the rate is fixed, so show a throughput only if there is background (bulk) traffic.
 		if rates := benchharness.Sorted(results[t], func(r runResult) float64 { return r.bytesPerSecond / 1e6 }); !c.isLightLoad || c.bulkRecordBytes > 0 {
 			rate = fmt.Sprintf("%.1f (%.1f to %.1f)", median.bytesPerSecond/1e6, rates[0], rates[len(rates)-1])
 		}

@@ -21,7 +21,7 @@ const (
 	hotIDStride      = 100  // distance between the IDs of successive hot (very popular) auctions, sellers or bidders
 	idLookahead      = 10   // events may refer to this many IDs that do not exist yet
 	firstID          = 1000
-	channelCount     = 10_000
+	channelCount     = 10_000          // distinct sites or apps through which bids arrive
 	sideInputRows    = 10_000          // rows of the lookup table in side.csv
 	maxEventDelay    = 3 * time.Second // every tenth event is late by up to this much; the pipelines allow 4 s
 )
@@ -40,13 +40,13 @@ var firstEventAt = time.Date(2026, 3, 1, 23, 59, 15, 0, time.UTC)
 // lines. Its seed is fixed, so the events are the same in every run.
 type eventGenerator struct {
 	random                    *rand.Rand
-	interval                  time.Duration // event time between two events
+	eventInterval             time.Duration // event time between two events
 	urls                      []string      // indexed by channel
 	peopleCount, auctionCount int           // generated so far
 }
 
 func newEventGenerator(events int) *eventGenerator {
-	g := &eventGenerator{random: rand.New(rand.NewPCG(1, 2)), interval: eventTimeSpan / time.Duration(events)}
+	g := &eventGenerator{random: rand.New(rand.NewPCG(1, 2)), eventInterval: eventTimeSpan / time.Duration(events)}
 	for i := range channelCount {
 		url := fmt.Sprintf("https://shop.example.com/%s/%s/%s/item.htm?query=1", g.randomWord(3, 5), g.randomWord(3, 5), g.randomWord(3, 5))
 		if i%10 != 0 {
@@ -70,7 +70,7 @@ func generateInputs(dir string, events int) error {
 	w := bufio.NewWriter(f)
 	g := newEventGenerator(events)
 	for i := range events {
-		eventTime := firstEventAt.Add(time.Duration(i) * g.interval)
+		eventTime := firstEventAt.Add(time.Duration(i) * g.eventInterval)
 		if g.random.IntN(10) == 0 {
 			eventTime = eventTime.Add(-time.Duration(g.random.Int64N(int64(maxEventDelay))))
 		}
@@ -108,7 +108,7 @@ func (g *eventGenerator) writePerson(w io.Writer, eventTime time.Time) {
 
 func (g *eventGenerator) writeAuction(w io.Writer, eventTime time.Time) {
 	// On average, an auction stays open until it is no longer among the newest ones.
-	duration := time.Duration(g.random.Int64N(int64(2 * g.interval * openAuctions * eventsPerRound / auctionsPerRound)))
+	duration := time.Duration(g.random.Int64N(int64(2 * g.eventInterval * openAuctions * eventsPerRound / auctionsPerRound)))
 	initial := g.randomPrice()
 	fmt.Fprintf(w, `{"type":"auction","id":%d,"item":"%s","description":"%s","initial":%d,"reserve":%d,"expires":"%s","seller":%d,"category":%d`,
 		firstID+g.auctionCount, g.randomWord(3, 20), g.randomWord(3, 100), initial, initial+g.randomPrice(), eventTime.Add(duration).Format(timeLayout),
@@ -129,19 +129,19 @@ func (g *eventGenerator) writeBid(w io.Writer, eventTime time.Time) {
 	g.finishEvent(w, eventTime, 68)
 }
 
-// finishEvent ends an event's JSON object with its timestamp and roughly padding bytes of filler.
-func (g *eventGenerator) finishEvent(w io.Writer, eventTime time.Time, padding int) {
-	fmt.Fprintf(w, `,"time":"%s","extra":"%s"}`+"\n", eventTime.Format(timeLayout), g.randomWord(padding*4/5, padding*6/5))
+// finishEvent ends an event's JSON object with its timestamp and roughly paddingBytes of filler.
+func (g *eventGenerator) finishEvent(w io.Writer, eventTime time.Time, paddingBytes int) {
+	fmt.Fprintf(w, `,"time":"%s","extra":"%s"}`+"\n", eventTime.Format(timeLayout), g.randomWord(paddingBytes*4/5, paddingBytes*6/5))
 }
 
 // pickID chooses one of the count IDs generated so far. With probability hotProbability it returns the current hot ID,
-// and otherwise a random one of the newest.
-func (g *eventGenerator) pickID(count, newest int, hotProbability float64) int {
+// and otherwise a random one of the latest recentCount.
+func (g *eventGenerator) pickID(count, recentCount int, hotProbability float64) int {
 	if g.random.Float64() < hotProbability {
 		return firstID + (count-1)/hotIDStride*hotIDStride
 	}
-	newest = min(newest, count)
-	return firstID + count - newest + g.random.IntN(newest+idLookahead)
+	recentCount = min(recentCount, count)
+	return firstID + count - recentCount + g.random.IntN(recentCount+idLookahead)
 }
 
 // randomPrice returns a price in cents, log-uniformly distributed between one dollar and a million dollars.

@@ -79,11 +79,12 @@ func (b benchRunner) benchBounded(ctx context.Context, w io.Writer, selected []q
 			continue
 		}
 		wantRows[q.name] = duckdb.rows
-		wall := weir.wall.Seconds() / duckdb.wall.Seconds()
-		cpu := weir.cpu.Seconds() / duckdb.cpu.Seconds()
-		wallLogSum += math.Log(wall)
-		cpuLogSum += math.Log(cpu)
-		table.PrintRow(q.name+" "+q.title, fmt.Sprint(weir.rows.count), formatCell(weir.wall.Seconds()), formatCell(duckdb.wall.Seconds()), formatCell(wall), formatCell(cpu))
+		wallRatio := weir.wall.Seconds() / duckdb.wall.Seconds()
+		cpuRatio := weir.cpu.Seconds() / duckdb.cpu.Seconds()
+		wallLogSum += math.Log(wallRatio)
+		cpuLogSum += math.Log(cpuRatio)
+		table.PrintRow(q.name+" "+q.title, fmt.Sprint(weir.rows.count),
+			formatCell(weir.wall.Seconds()), formatCell(duckdb.wall.Seconds()), formatCell(wallRatio), formatCell(cpuRatio))
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
@@ -123,7 +124,7 @@ func medianResult(runs [][2]runResult, tool int) runResult {
 
 // benchUnbounded runs each query once over each unbounded input, and prints their table.
 func (b benchRunner) benchUnbounded(ctx context.Context, w io.Writer, selected []query, wantRows map[string]rowDigest) error {
-	sources, stop, err := b.openUnboundedSources(ctx)
+	sources, stop, err := b.openUnboundedInputs(ctx)
 	if err != nil {
 		return err
 	}

@@ -35,11 +35,12 @@ func loadQueries() (all []query) {
 		q := query{name: fmt.Sprint("q", i)}
 		q.pipeline = read(q.name + ".yaml")
 		q.title, _, _ = strings.Cut(strings.TrimPrefix(q.pipeline, "# "), "\n")
-		target := "'out/rows.jsonl' (format json)"
+		destination := "'out/rows.jsonl' (format json)"
+		// Query 10 writes CSV files that are partitioned by time. All others write one file of JSON lines.
 		if q.name == "q10" {
-			target = "'out' (format csv, partition_by (day, minute), write_partition_columns, overwrite_or_ignore)"
+			destination = "'out' (format csv, partition_by (day, minute), write_partition_columns, overwrite_or_ignore)"
 		}
-		q.sql = fmt.Sprintf("%scopy (%s) to %s;", read("views.sql"), read(q.name+".sql"), target)
+		q.sql = fmt.Sprintf("%scopy (%s) to %s;", read("views.sql"), read(q.name+".sql"), destination)
 		all = append(all, q)
 	}
 	return all

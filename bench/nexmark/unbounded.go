@@ -27,13 +27,13 @@ const (
 	fileTap = "{file: events.jsonl}"
 )
 
-// unboundedSource is a streaming input for the windowed Nexmark queries. It holds the generated events, followed by
+// unboundedInput is a streaming input for the windowed Nexmark queries. It holds the generated events, followed by
 // events that close all their windows. The field tap is the YAML of the tap that reads it.
-type unboundedSource struct{ name, tap string }
+type unboundedInput struct{ name, tap string }
 
-// openUnboundedSources prepares two sources: a file to follow, and a topic on a fake Kafka broker on loopback. The
-// broker runs until stop is called.
-func (w workspace) openUnboundedSources(ctx context.Context) (sources []unboundedSource, stop func(), err error) {
+// openUnboundedInputs prepares two inputs: a file to follow, and a topic on a fake Kafka broker on loopback. The broker
+// runs until stop is called.
+func (w workspace) openUnboundedInputs(ctx context.Context) (inputs []unboundedInput, stop func(), err error) {
 	generated, err := os.ReadFile(filepath.Join(w.dir, "events.jsonl"))
 	if err != nil {
 		return nil, nil, err
@@ -52,7 +52,7 @@ func (w workspace) openUnboundedSources(ctx context.Context) (sources []unbounde
 		broker.Close()
 		return nil, nil, err
 	}
-	return []unboundedSource{
+	return []unboundedInput{
 		{"followed file", "{file: followed.jsonl, follow: true}"},
 		{"Kafka", fmt.Sprintf("{kafka: {brokers: ['%s'], topic: events}}", address)},
 	}, broker.Close, nil
@@ -77,12 +77,12 @@ func produceRoundRobin(ctx context.Context, address string, lines []byte) error 
 
 // runUnbounded runs a query over an unbounded input until it has printed the expected number of rows. It then stops
 // weir, and compares the entire output with want. It returns the time until the last expected row.
-func (w workspace) runUnbounded(ctx context.Context, q query, source unboundedSource, want rowDigest) (elapsed time.Duration, err error) {
+func (w workspace) runUnbounded(ctx context.Context, q query, input unboundedInput, want rowDigest) (elapsed time.Duration, err error) {
 	before, after, found := strings.Cut(q.pipeline, fileTap)
 	if !found {
 		return 0, fmt.Errorf("the pipeline lacks the tap %s", fileTap)
 	}
-	if err := os.WriteFile(filepath.Join(w.dir, "weir.yaml"), []byte(before+source.tap+after), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(w.dir, "weir.yaml"), []byte(before+input.tap+after), 0o644); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, unboundedRunTimeout)
@@ -102,7 +102,7 @@ func (w workspace) runUnbounded(ctx context.Context, q query, source unboundedSo
 	var got rowDigest
 	lines := bufio.NewScanner(stdout)
 	for lines.Scan() {
-		got.add(".", lines.Bytes())
+		got.add(".", lines.Bytes()) // The rows are not partitioned into subdirectories.
 		if got.count == want.count {
 			elapsed = time.Since(startedAt)
 			err = cmd.Process.Signal(syscall.SIGTERM)

@@ -16,7 +16,7 @@ import (
 // worker servers. Each server fetches one job at a time, so fetches can share an fsync only if there are several
 // servers.
 type asynqQueue struct {
-	options
+	options     // the benchmark's flags
 	serverCount int
 
 	client      *asynq.Client

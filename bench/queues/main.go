@@ -16,7 +16,7 @@ import (
 	"weir/internal/benchharness"
 )
 
-// options holds the command-line flags, which main describes.
+// options holds the command-line flags. Their help texts in main explain each field.
 type options struct {
 	jobs, batchSize, clients, runs, poolSize int
 	weirPath, workerRole, profileDir         string
@@ -90,18 +90,18 @@ func (o options) compareTools(ctx context.Context, tools []tool) error {
 	if err != nil {
 		return err
 	}
-	best := 0.0
+	bestCompetitorRate := 0.0
 	for i, t := range tools {
 		if t.minRatio == 0 {
-			best = max(best, median(rates[i]))
+			bestCompetitorRate = max(bestCompetitorRate, median(rates[i]))
 		}
 	}
 	table := driver.NewTable(os.Stdout, "queue", "jobs/s", "range", "to the best rival", "target")
 	for i, t := range tools {
 		rate := median(rates[i])
 		row := []string{t.name, fmt.Sprintf("%.0f", rate), fmt.Sprintf("%.0f to %.0f", slices.Min(rates[i]), slices.Max(rates[i]))}
-		if best > 0 {
-			row = append(row, fmt.Sprintf("%.2f", rate/best), driver.FormatMinTarget(rate/best, t.minRatio, ""))
+		if bestCompetitorRate > 0 {
+			row = append(row, fmt.Sprintf("%.2f", rate/bestCompetitorRate), driver.FormatMinTarget(rate/bestCompetitorRate, t.minRatio, ""))
 		}
 		table.PrintRow(row...)
 	}

@@ -52,10 +52,10 @@ func (o options) measureRun(ctx context.Context, q jobQueue) (times runTimes, er
 	}
 	startedAt := time.Now()
 	clients, submitCtx := errgroup.WithContext(ctx)
-	var claimedBatches atomic.Int64
+	var startedBatches atomic.Int64
 	for range o.clients {
 		clients.Go(func() error {
-			for n := int(claimedBatches.Add(1)); n <= o.jobs/o.batchSize; n = int(claimedBatches.Add(1)) {
+			for n := int(startedBatches.Add(1)); n <= o.jobs/o.batchSize; n = int(startedBatches.Add(1)) {
 				if err := q.submit(submitCtx, n-1); err != nil {
 					return err
 				}
@@ -125,10 +125,11 @@ func pollUntil(ctx context.Context, condition func() (bool, error)) error {
 	}
 }
 
-// checkJobCount returns an error unless count equals the number of submitted jobs. what completes the error's sentence.
-func (o options) checkJobCount(count int, what string) error {
+// checkJobCount returns an error unless count equals the number of submitted jobs. outcome says what the counted jobs
+// did, such as "succeeded".
+func (o options) checkJobCount(count int, outcome string) error {
 	if count != o.jobs {
-		return fmt.Errorf("%d of %d jobs %s", count, o.jobs, what)
+		return fmt.Errorf("%d of %d jobs %s", count, o.jobs, outcome)
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ const spareConns = 8
 // riverQueue is the jobQueue for River, one of the queues that weir is compared with. It runs a Postgres and one River
 // client.
 type riverQueue struct {
-	options
+	options // the benchmark's flags
 
 	pool        *pgxpool.Pool
 	client      *river.Client[pgx.Tx]

@@ -26,15 +26,15 @@ roles:
   answer: {sink: result}
 `
 
-// settleDelay gives the last node time to open its links before the measurement starts.
-const settleDelay = time.Second
+// linkSetupDelay gives the last node time to open its links before the measurement starts.
+const linkSetupDelay = time.Second
 
 var errQueueFull = errors.New("the queue is full")
 
 // weirQueue is the jobQueue for weir: a cluster in which every node is a Raft voter with a data directory. Each node
 // runs all roles of the pipeline, and accepts an equal share of the jobs.
 type weirQueue struct {
-	options
+	options   // the benchmark's flags
 	nodeCount int
 
 	nodes         []*http.Client         // one client per node, connected to the node's Unix socket
@@ -45,7 +45,7 @@ type weirQueue struct {
 
 // clusterStatus is the part of the response to GET /v1/status that the benchmark needs.
 type clusterStatus struct {
-	Voters    []string `json:"voters_there"`
+	Voters    []string `json:"voters_there"` // the voters that respond and can vote
 	Pipelines []struct {
 		State    string
 		LinesOut int `json:"lines_out"`
@@ -81,7 +81,7 @@ func (q *weirQueue) start(ctx context.Context, env *runEnv) error {
 	if err != nil {
 		return err
 	}
-	time.Sleep(settleDelay)
+	time.Sleep(linkSetupDelay)
 	if q.profileDir != "" {
 		for i := range q.nodes {
 			q.profiling.Go(func() error { return q.saveProfiles(ctx, i) })
@@ -177,6 +177,7 @@ func (q *weirQueue) wait(ctx context.Context) error {
 		return err
 	}
 	return pollUntil(ctx, func() (bool, error) {
+		// Only the counts by job state are needed, so the query keeps the list of jobs itself short.
 		list, err := getJSON[struct{ Counts map[string]int }](ctx, q.nodes[0], "/v1/jobs?limit=1&state=failed")
 		for state, count := range list.Counts {
 			if state != "done" && count > 0 {

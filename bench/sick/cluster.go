@@ -26,8 +26,8 @@ roles:
 const (
 	// bootstrapTimeout is a generous limit on the time until all nodes have joined.
 	bootstrapTimeout = 30 * time.Second
-	// settleDelay gives the last node time to open its links before the measurement starts.
-	settleDelay = 2 * time.Second
+	// linkSetupDelay gives the last node time to open its links before the measurement starts.
+	linkSetupDelay = 2 * time.Second
 )
 
 // localCluster is the set of weir processes, on loopback, that one scenario of the benchmark runs on. The first node
@@ -55,7 +55,7 @@ func measureBatch(ctx context.Context, weirPath string, workers []workerBehavior
 	for i := range want {
 		want[i] = fmt.Sprintf("%07d\n", i)
 	}
-	putCtx, cancel := context.WithTimeout(ctx, settleDelay+time.Duration(lines)*healthyLineTime)
+	putCtx, cancel := context.WithTimeout(ctx, linkSetupDelay+time.Duration(lines)*healthyLineTime)
 	defer cancel()
 	put := c.weirCommand(putCtx, "put", "bench")
 	put.Stdin = strings.NewReader(strings.Join(want, ""))
@@ -96,6 +96,7 @@ func (c *localCluster) bootstrap(ctx context.Context, workers []workerBehavior) 
 		return err
 	}
 	seed := portProbe.LocalAddr().String()
+	// The first node runs no worker, so the behavior passed for it has no effect.
 	errs := []error{portProbe.Close(), c.startNode(ctx, healthyWorker, "--role", "out", "--listen", seed)}
 	for _, w := range workers {
 		errs = append(errs, c.startNode(ctx, w, "--role", "work", "--listen", "127.0.0.1:0", "--join", seed))
@@ -107,7 +108,7 @@ func (c *localCluster) bootstrap(ctx context.Context, workers []workerBehavior) 
 		var status struct{ Nodes []struct{} }
 		output, _ := c.weirCommand(ctx, "status", "--json").Output() // This fails until the first node is up.
 		if json.Unmarshal(output, &status) == nil && len(status.Nodes) == len(c.nodes) {
-			time.Sleep(settleDelay)
+			time.Sleep(linkSetupDelay)
 			return nil
 		}
 	}

@@ -20,6 +20,7 @@ import (
 // healthyLineTime is how long a healthy worker takes per line.
 const healthyLineTime = 10 * time.Millisecond
 
+// healthyWorker never fails. Takes is a worker's processing time per line.
 var healthyWorker = workerBehavior{Takes: healthyLineTime}
 
 // scenario is a set of workers that processes one batch on a new cluster.
@@ -42,9 +43,11 @@ var scenarios = []scenario{
 	withFourthWorker("a fourth is 3 times slower", workerBehavior{Takes: 3 * healthyLineTime}),
 	withFourthWorker("a fourth is 30 times slower", workerBehavior{Takes: 30 * healthyLineTime}),
 	withFourthWorker("a fourth is 300 times slower", workerBehavior{Takes: 300 * healthyLineTime}),
+	// Broken is how long a worker fails in each cycle of length flapPeriod: always here, and half of the time below.
 	withFourthWorker("a fourth is broken", workerBehavior{Broken: flapPeriod}),
 	withFourthWorker("a fourth is flapping", workerBehavior{Takes: healthyLineTime, Broken: flapPeriod / 2}),
-	{name: "speeds 1, 2 and 4", workers: []workerBehavior{{Takes: 2 * healthyLineTime}, healthyWorker, {Takes: healthyLineTime / 2}}, compareWithIdeal: true, maxRatio: 1.15},
+	{name: "speeds 1, 2 and 4", workers: []workerBehavior{{Takes: 2 * healthyLineTime}, healthyWorker, {Takes: healthyLineTime / 2}},
+		compareWithIdeal: true, maxRatio: 1.15},
 }
 
 func main() {

@@ -13,7 +13,8 @@ const (
 	// workerEnvVar, if set, makes this executable act as a worker program. It holds a workerBehavior as JSON. Each node has
 	// its own value, which its worker inherits.
 	workerEnvVar = "SICK_WORKER"
-	// flapPeriod is short enough for a flapping worker to break and recover five times during a batch.
+	// flapPeriod is the cycle in which a flapping worker alternates between failing and working. It is short enough for
+	// five cycles during a batch.
 	flapPeriod = 4 * time.Second
 )
 

@@ -16,17 +16,19 @@ const maxTokens = 256
 type Token struct {
 	Name      string `json:"name"`
 	Hash      []byte `json:"hash"`                 // SHA-256 of the secret
-	Can       string `json:"can"`                  // name of the API permission that it grants
+	Can       string `json:"can"`                  // permission that the token grants, such as "read"
 	Pipeline  string `json:"pipeline,omitempty"`   // restricts it to one pipeline; "" means all
 	CreatedMS int64  `json:"created_ms"`           // Unix milliseconds
 	ExpiresMS int64  `json:"expires_ms,omitempty"` // 0 means that it never expires
 }
 
 // Grant returns a command that adds a token. It is rejected if a different token has the same name.
-func Grant(t Token) Command { return Command{Version: commandVersion, Kind: kindGrant, Token: &t} }
+func Grant(t Token) Command { return Command{Version: commandVersion, Kind: kindGrantToken, Token: &t} }
 
 // Revoke returns a command that removes a token. It matches by hash, so a newer token of the same name is unaffected.
-func Revoke(t Token) Command { return Command{Version: commandVersion, Kind: kindRevoke, Token: &t} }
+func Revoke(t Token) Command {
+	return Command{Version: commandVersion, Kind: kindRevokeToken, Token: &t}
+}
 
 // Token looks up a token by name.
 func (s *State) Token(name string) (Token, bool) {

@@ -41,7 +41,7 @@ type Claim struct {
 	Shared    bool   `json:"shared,omitempty"` // visible to all nodes of the role, and assigned by the leader
 
 	Number uint64          `json:"number"`           // fencing token: the index of the assigning entry
-	Before uint64          `json:"before,omitempty"` // Number of the previous claim; 0 if there was none
+	Before uint64          `json:"before,omitempty"` // previous claim's Number; 0 if there was none
 	Holder topology.NodeID `json:"holder,omitempty"` // the reader; "" if unassigned
 	Boot   uint64          `json:"boot,omitempty"`   // incarnation of Holder
 
@@ -58,8 +58,8 @@ type Claim struct {
 	// current generation, and covers all of it if Done is set. Only the tap interprets it.
 	Ledger []byte `json:"ledger,omitempty"`
 
-	// Heir names the successor that continues a node-local partition after a restore from backup. The restore sets it to
-	// Vacant, and the node that takes over replaces that with its own owner name.
+	// Heir is the name of the node that took over this node-local partition after a restore from backup, spelled as in
+	// the names of that node's own partitions. It is the placeholder Vacant until a node takes over.
 	Heir string `json:"heir,omitempty"`
 
 	// All is used only in a Claims command, and means that the command lists all partitions of the role. The claim is
@@ -119,7 +119,7 @@ func Claims(pipeline string, claims ...Claim) Command {
 // Begin returns a command that stores the Position after the first record of a generation. That position identifies
 // the input, and must be committed before any record of the generation is sent.
 func Begin(pipeline string, c Claim) Command {
-	return Command{Version: commandVersion, Kind: kindBegin, Name: pipeline, Claims: withoutReadHistory(c)}
+	return Command{Version: commandVersion, Kind: kindBeginGeneration, Name: pipeline, Claims: withoutReadHistory(c)}
 }
 
 // Checkpoints returns a command that advances the checkpoints of partitions. A checkpoint is ignored unless its claim
@@ -132,40 +132,43 @@ func Checkpoints(checkpoints ...Checkpoint) Command {
 // Reset returns a command that restarts a partition from its first record. The claim is kept, and the generation
 // becomes gen.
 func Reset(pipeline string, c Claim, gen uint64) Command {
-	return Command{Version: commandVersion, Kind: kindReset, Name: pipeline, Claims: withoutReadHistory(c), Gen: gen}
+	return Command{Version: commandVersion, Kind: kindResetPartition, Name: pipeline, Claims: withoutReadHistory(c), Gen: gen}
 }
 
 // applyClaims applies a Claims command to the named pipeline.
 func (s *State) applyClaims(name string, claims []Claim) error {
 	target := s.mutablePipeline(name)
-	if target == nil || target.Failed != nil {
+	if target == nil || target.Failed != nil { // Failed is the pipeline's fatal error
 		return fmt.Errorf("claim partitions of pipeline %s: the cluster runs none of that name", name)
 	}
 	p := *target
 	p.Claims = slices.Clone(p.Claims)
 	for _, c := range claims {
+		// Only a role that emits source records has partitions. Whole includes the roles that are still draining.
 		if r, ok := p.Whole().Role(c.Role); !ok || !r.Kind.Reads() {
 			return fmt.Errorf("claim %s: pipeline %s has no tap %s", c.Partition, name, c.Role)
 		}
-		if !p.allowsClaim(c) {
+		if !p.allowsClaim(c) { // c names a shard's output, and its holder does not own that shard
 			continue
 		}
-		proceed, err := s.reviveForClaim(&p, c)
+		// If the partition was retired because its input had disappeared, bring its old claim back.
+		mayClaim, err := s.reviveForClaim(&p, c)
 		if err != nil {
 			return err
 		}
-		if !proceed {
+		if !mayClaim {
 			continue
 		}
 		i, exists := p.findClaim(c.Role, c.Partition)
 		if role, _ := p.Role(c.Role); !exists {
+			// A role that is pinned to a fixed number of nodes accepts no claim from a further node.
 			if err := p.MayServe(role, c.Holder); err != nil {
 				return err
 			}
 		}
 		switch {
 		case exists && (p.Claims[i].Number != c.Number || c.Holder == ""):
-			continue
+			continue // stale claim number, or only a report of a partition that is already known
 		case exists:
 			current := &p.Claims[i]
 			if current.Holder != "" {
@@ -260,6 +263,7 @@ func (s *State) applyCheckpoints(checkpoints []Checkpoint) (notify bool) {
 			c.Next, c.Position = cp.Next, cp.Position
 			freeBytes -= growth
 		}
+		// Store the read history. Done always notifies, even if the partition was done before.
 		notify = s.setReadHistory(c, cp.Ledger) || notify || cp.Done
 		c.Done = c.Done || cp.Done
 	}
@@ -304,8 +308,8 @@ func (s *State) currentCheckpoints(name string, claims []Claim) (cps []Checkpoin
 	return cps
 }
 
-// filterClaims returns a copy of claims without those whose role is missing from p or is not a source of records.
-func filterClaims(p topology.Pipeline, claims []Claim) []Claim {
+// pruneClaims returns a copy of claims without those whose role is missing from p or emits no source records.
+func pruneClaims(p topology.Pipeline, claims []Claim) []Claim {
 	return slices.DeleteFunc(slices.Clone(claims), func(c Claim) bool {
 		r, exists := p.Role(c.Role)
 		return !exists || !r.Kind.Reads()

@@ -13,7 +13,7 @@ import (
 // after all, the claim is revived, and reading resumes where it stopped.
 
 const (
-	kindRetire Kind = "retire"
+	kindRetirePartitions Kind = "retire"
 
 	// featureRetirement is the feature version (State.Rules) that introduced Pipeline.Retired.
 	featureRetirement = 5
@@ -36,9 +36,9 @@ func (r Retired) IsZero() bool { return len(r.Claims) == 0 && r.Forgotten == 0 }
 
 // Retire returns a command that retires up to CheckpointsMax partitions. It skips a partition whose claim has changed,
 // and a node-local partition whose holder has not been declared lost. The command raises the feature version, so all
-// nodes must support NewestRules.
+// nodes must support the newest one (NewestRules).
 func Retire(pipeline string, claims ...Claim) Command {
-	c := Command{Version: commandVersion, Kind: kindRetire, Name: pipeline}
+	c := Command{Version: commandVersion, Kind: kindRetirePartitions, Name: pipeline}
 	for _, claim := range claims {
 		c.Claims = append(c.Claims, Claim{Role: claim.Role, Partition: claim.Partition, Number: claim.Number})
 	}
@@ -54,6 +54,7 @@ func (s *State) applyRetire(e *Entry, cmd Command) error {
 		p.Claims = slices.Clone(p.Claims)
 		for _, ref := range cmd.Claims {
 			i, exists := p.findClaim(ref.Role, ref.Partition)
+			// A shared partition is visible to all nodes. Any other is retired only if its holder was declared lost.
 			if exists && p.Claims[i].Number == ref.Number && (p.Claims[i].Shared || s.Orphaned(p.Claims[i])) {
 				p.retireClaim(i)
 				s.Epoch++
@@ -72,7 +73,7 @@ func (s *State) Orphaned(c Claim) bool { return s.GaveUp(c.Holder) && s.HasLeft(
 func (p *Pipeline) retireClaim(i int) {
 	c := p.Claims[i]
 	if c.Shared && c.Holder != "" { // the leader reassigns a shared partition if it comes back
-		c.Before = c.Number
+		c.Before = c.Number // Before is the number of the previous claim
 		c.Holder = ""
 		c.Boot = 0
 	}
@@ -91,9 +92,9 @@ func (s *State) trimRetired() {
 	for total > maxRetiredBytes {
 		largest := slices.Index(bytes, slices.Max(bytes))
 		r := &s.Pipelines[largest].Retired
-		oldest := claimsSize(r.Claims[:1])
-		bytes[largest] -= oldest
-		total -= oldest
+		oldestBytes := claimsSize(r.Claims[:1])
+		bytes[largest] -= oldestBytes
+		total -= oldestBytes
 		r.Claims = r.Claims[1:]
 		r.Forgotten++
 	}
@@ -113,16 +114,16 @@ func (s *State) reviveForClaim(p *Pipeline, c Claim) (bool, error) {
 	if _, exists := p.findClaim(c.Role, c.Partition); exists {
 		return true, nil
 	}
-	wanted := func(old Claim) bool {
+	shouldRevive := func(old Claim) bool {
 		return old.Role == c.Role && (old.Partition == c.Partition || c.Holder != "" && old.Holder == c.Holder)
 	}
-	if !slices.ContainsFunc(p.Retired.Claims, wanted) {
+	if !slices.ContainsFunc(p.Retired.Claims, shouldRevive) {
 		return true, nil
 	}
-	if s.HasLeft(c.Holder, c.Boot) {
+	if s.HasLeft(c.Holder, c.Boot) { // this incarnation has left the cluster or was declared lost
 		return false, nil
 	}
-	return true, s.reviveClaims(p, wanted)
+	return true, s.reviveClaims(p, shouldRevive)
 }
 
 // reviveClaims moves the wanted claims from p.Retired back to p.Claims, as far as the limits on claims allow. The error
@@ -153,7 +154,7 @@ func (s *State) reconcileRetired() {
 			continue
 		}
 		p := s.mutablePipeline(before.Name)
-		p.Retired.Claims = filterClaims(p.Whole(), p.Retired.Claims)
+		p.Retired.Claims = pruneClaims(p.Whole(), p.Retired.Claims) // Whole includes the taps that are still draining
 		// The error can be ignored: if there is no capacity, the holder's own claim is rejected with the reason.
 		_ = s.reviveClaims(p, func(c Claim) bool {
 			holder, admitted := s.Node(c.Holder)
@@ -163,11 +164,11 @@ func (s *State) reconcileRetired() {
 }
 
 // forRestore returns the retired claims for a cluster that is restored from a backup. Each moves to a new generation,
-// for the reason that Restored gives.
-func (r Retired) forRestore(random uint64) Retired {
+// or a sink could mistake new records for duplicates of those that it wrote after the backup was taken.
+func (r Retired) forRestore(randomGenOffset uint64) Retired {
 	r.Claims = slices.Clone(r.Claims)
 	for i := range r.Claims {
-		r.Claims[i].Gen += random
+		r.Claims[i].Gen += randomGenOffset
 	}
 	return r
 }

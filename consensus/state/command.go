@@ -11,35 +11,39 @@ import (
 //
 // All kinds share this struct. The comment on a field lists the kinds that use it, by the names of their constructors.
 type Command struct {
-	Version     int                `json:"version"`
-	Kind        Kind               `json:"kind"`
-	Nodes       []topology.Node    `json:"nodes,omitempty"`    // Admit, GiveUp
-	IDs         []topology.NodeID  `json:"ids,omitempty"`      // Evict; Lead (one ID)
-	Left        bool               `json:"left,omitempty"`     // Evict: the nodes asked to leave
-	Pipeline    *topology.Pipeline `json:"pipeline,omitempty"` // Create, Apply
-	At          uint64             `json:"at,omitempty"`       // Apply, Remove, Settle: pipeline version; Pause, Submit: State.Index
-	Name        string             `json:"name,omitempty"`     // pipeline name, for all commands on an existing pipeline
-	Role        string             `json:"role,omitempty"`     // Pause; "" means all taps of the pipeline
-	Paused      bool               `json:"paused,omitempty"`   // Pause; false means resume
-	Failure     *Failure           `json:"failure,omitempty"`  // Fail
-	Opening     *Opening           `json:"opening,omitempty"`  // Open
-	Claims      []Claim            `json:"claims,omitempty"`   // Claims; Begin, Reset (one claim)
-	Checkpoints []Checkpoint       `json:"marks,omitempty"`
-	Gen         uint64             `json:"gen,omitempty"`  // Reset: the new generation
-	Jobs        []Job              `json:"jobs,omitempty"` // Submit; Retry (one job)
-	News        []News             `json:"news,omitempty"` // Tell: the job updates
-	Processor   *Processor         `json:"processor,omitempty"`
-	Token       *Token             `json:"token,omitempty"` // Grant, Revoke
-	Rotation    *Rotation          `json:"rotation,omitempty"`
-	LogID       uint64             `json:"log_id,omitempty"` // Lead: the LogID of a new log
-	Rules       int                `json:"rules,omitempty"`  // Raise: feature version; Lead: that of a new log
+	Version  int                `json:"version"`
+	Kind     Kind               `json:"kind"`
+	Nodes    []topology.Node    `json:"nodes,omitempty"`    // Admit, GiveUp (declare a node lost)
+	IDs      []topology.NodeID  `json:"ids,omitempty"`      // Evict; Lead (one ID)
+	Left     bool               `json:"left,omitempty"`     // Evict: graceful, the nodes asked to leave
+	Pipeline *topology.Pipeline `json:"pipeline,omitempty"` // Create, Apply
+	// At is what the proposer had seen, so that a stale command can be detected: the pipeline's version for Apply, Remove
+	// and Settle, and State.Index for Pause and Submit.
+	At          uint64       `json:"at,omitempty"`
+	Name        string       `json:"name,omitempty"`    // pipeline name, for all commands on an existing pipeline
+	Role        string       `json:"role,omitempty"`    // Pause; "" means all taps of the pipeline
+	Paused      bool         `json:"paused,omitempty"`  // Pause; false means resume
+	Failure     *Failure     `json:"failure,omitempty"` // Fail
+	Opening     *Opening     `json:"opening,omitempty"` // Open: the output file that a sink has truncated
+	Claims      []Claim      `json:"claims,omitempty"`  // Claims; Begin, Reset (one claim)
+	Checkpoints []Checkpoint `json:"marks,omitempty"`
+	Gen         uint64       `json:"gen,omitempty"`  // Reset: the new generation
+	Jobs        []Job        `json:"jobs,omitempty"` // Submit; Retry (one job)
+	News        []News       `json:"news,omitempty"` // Tell: job updates, such as results and failures
+	Processor   *Processor   `json:"processor,omitempty"`
+	Token       *Token       `json:"token,omitempty"` // Grant, Revoke
+	Rotation    *Rotation    `json:"rotation,omitempty"`
+	LogID       uint64       `json:"log_id,omitempty"` // Lead: the LogID of a new log
+	Rules       int          `json:"rules,omitempty"`  // feature version: the one to Raise to, or that of a new log in Lead
 
-	Changes []ShardChange `json:"changes,omitempty"` // Regroup
+	Changes []ShardChange `json:"changes,omitempty"` // Regroup: changes to the replica sets of shards
 
-	Run *RunChange `json:"run,omitempty"` // Arm, StartDue, StartNow, FlawRun, EndRun
+	// Run holds the arguments of the commands for cron schedules: Arm (set the first due time), StartDue, StartNow,
+	// FlawRun (record a deferred failure) and EndRun.
+	Run *RunChange `json:"run,omitempty"`
 
 	NowMS  int64 `json:"now_ms,omitempty"` // Requeue, Cancel, Release: the proposer's clock, in Unix ms
-	Window int   `json:"window,omitempty"` // Release: the limit on open jobs
+	Window int   `json:"window,omitempty"` // Release: how many jobs may be out of the backlog at a time
 
 	Seen JobVersion `json:"seen,omitzero"` // Replace: the job version to replace
 }
@@ -48,29 +52,29 @@ type Command struct {
 type Kind string
 
 const (
-	kindLeader      Kind = "leader"
-	kindAdmit       Kind = "admit"
-	kindEvict       Kind = "evict"
-	kindCreate      Kind = "create"
-	kindApply       Kind = "apply"
-	kindRemove      Kind = "remove"
-	kindSettle      Kind = "settle"
-	kindPause       Kind = "pause"
-	kindFail        Kind = "fail"
-	kindOpen        Kind = "open"
-	kindClaim       Kind = "claim"
-	kindBegin       Kind = "begin"
-	kindCheckpoints Kind = "marks"
-	kindReset       Kind = "reset"
-	kindGiveUp      Kind = "give_up"
-	kindSubmit      Kind = "submit"
-	kindRetry       Kind = "retry"
-	kindJobUpdates  Kind = "tell"
-	kindRegister    Kind = "register"
-	kindGrant       Kind = "grant"
-	kindRevoke      Kind = "revoke"
-	kindRotate      Kind = "rotate"
-	kindRules       Kind = "rules"
+	kindNewLeader           Kind = "leader"
+	kindAdmit               Kind = "admit"
+	kindEvict               Kind = "evict"
+	kindCreate              Kind = "create"
+	kindApply               Kind = "apply"
+	kindRemove              Kind = "remove"
+	kindFinishDrain         Kind = "settle"
+	kindPause               Kind = "pause"
+	kindFailPipeline        Kind = "fail"
+	kindOpenSinkFile        Kind = "open"
+	kindClaim               Kind = "claim"
+	kindBeginGeneration     Kind = "begin"
+	kindCheckpoints         Kind = "marks"
+	kindResetPartition      Kind = "reset"
+	kindDeclareLost         Kind = "give_up"
+	kindSubmitJobs          Kind = "submit"
+	kindRetryJob            Kind = "retry"
+	kindJobUpdates          Kind = "tell"
+	kindRegisterProcessor   Kind = "register"
+	kindGrantToken          Kind = "grant"
+	kindRevokeToken         Kind = "revoke"
+	kindRotateSecret        Kind = "rotate"
+	kindRaiseFeatureVersion Kind = "rules"
 )
 
 // Admit returns a command that adds nodes to the roster or updates them. It ignores an incarnation (Node.Boot) that is
@@ -104,7 +108,7 @@ func Remove(name string, version uint64) Command {
 // Settle returns a command that reports that a pipeline has finished draining: no record is in flight in the roles and
 // edges that are being removed. Those are then deleted from the State.
 func Settle(name string, version uint64) Command {
-	return Command{Version: commandVersion, Kind: kindSettle, Name: name, At: version}
+	return Command{Version: commandVersion, Kind: kindFinishDrain, Name: name, At: version}
 }
 
 // Pause returns a command that pauses or resumes a role, or all taps of the pipeline if role is "". seenIndex is the
@@ -116,13 +120,14 @@ func Pause(name, role string, paused bool, seenIndex uint64) Command {
 // Fail returns a command that marks a pipeline as failed, which stops it. If it has already failed, the first reason
 // is kept.
 func Fail(name, reason string, exitCode int) Command {
-	return Command{Version: commandVersion, Kind: kindFail, Name: name, Failure: &Failure{reason, exitCode}}
+	return Command{Version: commandVersion, Kind: kindFailPipeline, Name: name, Failure: &Failure{reason, exitCode}}
 }
 
-// IsFrequent reports whether c is a job command. These can arrive many times a second, each with a waiting caller.
+// IsFrequent reports whether c is a job command. These can arrive many times a second, each with a waiting caller, so
+// only the subscribers to every change are notified of them.
 func IsFrequent(c Command) bool {
 	switch c.Kind {
-	case kindSubmit, kindRetry, kindJobUpdates, kindEnqueue, kindRequeue, kindCancel, kindRelease, kindReplace:
+	case kindSubmitJobs, kindRetryJob, kindJobUpdates, kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs, kindReplaceJob:
 		return true
 	}
 	return false
@@ -134,10 +139,14 @@ func CheckProposal(c Command) error {
 		return fmt.Errorf("the leader knows commands of version %d, not %d: run a newer program there", commandVersion, c.Version)
 	}
 	switch c.Kind {
-	case kindAdmit, kindEvict, kindGiveUp, kindUnfit, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
-		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindJobUpdates, kindRegister, kindGrant, kindRevoke, kindRotate,
-		kindEject, kindReinstate, kindOffer, kindRegroup, kindEnqueue, kindRequeue, kindCancel, kindRelease,
-		kindArm, kindStartDue, kindStartNow, kindDeferFailure, kindEndRun, kindCreateResponseCache, kindRetire, kindRememberIDs, kindReplace:
+	case kindAdmit, kindEvict, kindDeclareLost, kindSetNodeUnfit, kindCreate,
+		kindApply, kindRemove, kindFinishDrain, kindPause, kindFailPipeline, kindOpenSinkFile,
+		kindClaim, kindBeginGeneration, kindCheckpoints, kindResetPartition,
+		kindSubmitJobs, kindRetryJob, kindJobUpdates, kindRegisterProcessor, kindGrantToken, kindRevokeToken, kindRotateSecret,
+		kindEjectNode, kindReinstateNode, kindOfferShardHost, kindChangeReplicas,
+		kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs,
+		kindSetFirstDueTime, kindStartDueRun, kindStartRunNow, kindDeferRunFailure, kindEndRun,
+		kindCreateResponseCache, kindRetirePartitions, kindRememberIDs, kindReplaceJob:
 		return nil
 	}
 	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)
@@ -145,7 +154,7 @@ func CheckProposal(c Command) error {
 
 // Lead returns the command that every new leader appends as its first entry.
 func Lead(id topology.NodeID, logID uint64) Command {
-	return Command{Version: commandVersion, Kind: kindLeader, IDs: []topology.NodeID{id}, LogID: logID}
+	return Command{Version: commandVersion, Kind: kindNewLeader, IDs: []topology.NodeID{id}, LogID: logID}
 }
 
 // Refusal is the error for a command that the leader's State rejects. Its text gives the reason.

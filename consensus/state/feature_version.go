@@ -16,7 +16,7 @@ import (
 // each version.
 
 const (
-	// RulesNow is the feature version that a cluster adopts as soon as all its nodes support it.
+	// RulesNow is the baseline feature version, which a cluster adopts as soon as all its nodes support it.
 	RulesNow = 1
 	// RulesKnown is the newest feature version that release 0.4.0 supports.
 	//
@@ -30,13 +30,13 @@ const (
 // needs one of its features, so that nodes of older releases can join until then.
 func NewestRules() int { return featureResponseCache }
 
-// NewestVersion returns the highest State.Version that this release can read.
+// NewestVersion returns the highest storage format version (State.Version) that this release can read.
 func NewestVersion() int { return VersionFirst + NewestRules() }
 
 // Raise returns a command that raises the cluster's feature version. All nodes must support the new version, because an
 // older release stops at this entry.
 func Raise(version int) Command {
-	return Command{Version: commandVersion, Kind: kindRules, Rules: version}
+	return Command{Version: commandVersion, Kind: kindRaiseFeatureVersion, Rules: version}
 }
 
 // raiseFeatureVersion applies Raise, and never lowers the version. State.Version increases with it, so that an older
@@ -52,7 +52,7 @@ func (s *State) raiseFeatureVersion(version int) error {
 
 // stripUnsupported returns p without the fields that the current feature version does not include.
 func (s *State) stripUnsupported(p topology.Pipeline) topology.Pipeline {
-	if s.Rules < 1 {
+	if s.Rules < 1 { // feature version 1 introduced edge compression and role settings
 		p.Compress, p.Roles = nil, slices.Clone(p.Roles)
 		for i := range p.Roles {
 			p.Roles[i].Settings = nil
@@ -71,11 +71,12 @@ func (s *State) CheckRules(p topology.Pipeline) error {
 	return nil
 }
 
-// NeedsBacklog reports whether job limits exceed what releases before 0.4.0 allow. A pipeline file that sets only
-// `max: 10000` has the default in Bytes, which does not count as exceeding them.
+// NeedsBacklog reports whether job limits exceed what releases before 0.4.0, which have no backlog, allow. Those stored
+// JobsMaxUnset (10,000) as their default number of jobs, and held at most maxAcceptBytes of them. A pipeline file that
+// sets only `max: 10000` has the default in Bytes, which does not count as exceeding them.
 func NeedsBacklog(limits topology.Jobs) bool {
-	onlyMax := limits.Max == JobsMaxUnset && limits.Bytes == BacklogBytesDefault
-	return limits.Max > JobsMaxUnset || limits.Bytes > maxAcceptBytes && !onlyMax
+	hasDefaultLimits := limits.Max == JobsMaxUnset && limits.Bytes == BacklogBytesDefault
+	return limits.Max > JobsMaxUnset || limits.Bytes > maxAcceptBytes && !hasDefaultLimits
 }
 
 // StopEntry returns the entry to send to an observer (a non-voting node that follows the log) whose release does not

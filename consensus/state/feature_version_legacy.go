@@ -13,14 +13,16 @@ import (
 // fewer pipeline changes. While one of its nodes is in the cluster, a command may be proposed only if both releases
 // derive the same State.Epoch and pipeline versions from it.
 
-// Screen checks a command before it is proposed. It returns the command to propose instead of cmd, or a Refusal if
-// some node could not apply it. legacyNodes lists the nodes that run release 0.1.0.
+// Screen validates a command for compatibility before it is proposed. It returns the command to propose instead of
+// cmd, or a Refusal error if some node could not apply it. legacyNodes lists the nodes that run release 0.1.0.
 func Screen(s *State, cmd Command, legacyNodes func() []topology.NodeID) (Command, error) {
 	switch cmd.Kind {
-	case kindAdmit, kindEvict, kindSettle, kindPause, kindFail, kindOpen, kindClaim, kindBegin, kindCheckpoints, kindReset:
-		return cmd, nil
+	case kindAdmit, kindEvict, kindFinishDrain, kindPause, kindFailPipeline,
+		kindOpenSinkFile, kindClaim, kindBeginGeneration, kindCheckpoints, kindResetPartition:
+		return cmd, nil // all releases apply these kinds in the same way
 	}
 	if cmd.Pipeline != nil {
+		// Reject a pipeline whose settings the current feature version would silently drop.
 		if err := s.CheckRules(*cmd.Pipeline); err != nil {
 			return cmd, err
 		}
@@ -34,6 +36,7 @@ func Screen(s *State, cmd Command, legacyNodes func() []topology.NodeID) (Comman
 	case cmd.Kind == kindCreate:
 		return cmd, nil
 	}
+	// Dry-run the update, because release 0.1.0 would accept changes that this release rejects or adjusts.
 	next, err := s.Revise(*cmd.Pipeline)
 	if err != nil {
 		return cmd, Refusal(err.Error())
@@ -44,6 +47,8 @@ func Screen(s *State, cmd Command, legacyNodes func() []topology.NodeID) (Comman
 
 // supportedByFirstRelease reports whether release 0.1.0 supports all features that p uses.
 func supportedByFirstRelease(p topology.Pipeline) bool {
+	// Release 0.1.0 lacks keyed and lossy edges, whole-input roles, merges and ordered roles (Gather), shell commands (Sh),
+	// registered HTTP processors, jobs, headers that name a record's origin, and CSV.
 	return len(p.Keys) == 0 && len(p.Lossy) == 0 && !slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
 		return r.Kind == topology.KindWhole || r.Gather != "" || r.Sh != "" || r.Processor != "" || r.Jobs != nil || r.Origin || r.CSV
 	})

@@ -21,7 +21,7 @@ type Backlog struct {
 
 	totalBytes   int64  // size counted against the byte limits; see Job.accountedBytes
 	encodedBytes int64  // size of the jobs as WriteTo writes them
-	checksumSum  uint64 // sum of the jobs' checksums
+	checksumSum  uint64 // order-independent checksum: the sum of the jobs' checksums
 }
 
 // jobIndex is one ordering of the jobs in a Backlog.
@@ -38,8 +38,8 @@ type waitingJob struct {
 	acceptedMS, notBeforeMS, timeoutMS int64
 	priority, attempt                  int32
 	idEnd, callbackEnd                 uint32 // offsets into data
-	nonce                              uint32
-	allowPartial                       bool
+	nonce                              uint32 // random ID of the submission; 0 unless the client chose the job's ID
+	allowPartial                       bool   // the job counts as done if it has a result, even if a part failed
 }
 
 func newWaitingJob(j *Job) *waitingJob {
@@ -55,6 +55,9 @@ func (w *waitingJob) callback() string  { return w.data[w.idEnd:w.callbackEnd] }
 func (w *waitingJob) doc() string       { return w.data[w.callbackEnd:] }
 func (w *waitingJob) isScheduled() bool { return w.readySeq == 0 }
 func (w *waitingJob) hasTimer() bool    { return w.isScheduled() || w.timeoutMS > 0 }
+
+// accountedBytes returns the size at which the job counts against the byte limits. It equals Job.accountedBytes, which
+// includes an empty string for the outcome of the callback.
 func (w *waitingJob) accountedBytes() int {
 	return submissionBytes(w.id(), w.callback(), len(w.doc())) + jsonStringBytes("")
 }
@@ -183,7 +186,7 @@ func (b *Backlog) accountedBytes() int64 {
 	return b.totalBytes
 }
 
-// WakeMS returns the earliest time, in Unix milliseconds, at which a Release command would find a job due or timed
+// WakeMS returns the next timer deadline: the earliest time, in Unix milliseconds, at which a job becomes due or times
 // out. It returns math.MaxInt64 if there is no such time.
 func (b *Backlog) WakeMS() int64 {
 	if b == nil || b.timers.Len() == 0 {
@@ -193,12 +196,12 @@ func (b *Backlog) WakeMS() int64 {
 	return first.deadlineMS()
 }
 
-// NewestIn yields the jobs in the given state, without their documents, in descending order of (AcceptedMS, Ticket).
-// It starts at the given pair, and skips all newer jobs.
-func (b *Backlog) NewestIn(state JobState, acceptedMS int64, ticket uint64) iter.Seq[Job] {
-	pivot := &waitingJob{acceptedMS: acceptedMS, enqueueSeq: ticket}
+// NewestIn yields the jobs in the given state, without their documents, newest first: in descending order of acceptance
+// time and then of arrival order (Job.Ticket). It starts at the given pair, and skips all newer jobs.
+func (b *Backlog) NewestIn(state JobState, acceptedMS int64, enqueueSeq uint64) iter.Seq[Job] {
+	pivot := &waitingJob{acceptedMS: acceptedMS, enqueueSeq: enqueueSeq}
 	if state != JobScheduled {
-		pivot.readySeq = 1
+		pivot.readySeq = 1 // any non-zero value places the pivot among the ready jobs
 	}
 	return func(yield func(Job) bool) {
 		if b == nil {
@@ -211,8 +214,7 @@ func (b *Backlog) NewestIn(state JobState, acceptedMS int64, ticket uint64) iter
 	}
 }
 
-// InTurn yields the ready jobs, without their documents, in the order in which they will start. It skips jobs whose
-// priority exceeds maxPriority.
+// InTurn yields the ready jobs in start order, without their documents. It skips jobs whose priority exceeds maxPriority.
 func (b *Backlog) InTurn(maxPriority int32) iter.Seq[Job] {
 	return func(yield func(Job) bool) {
 		if b != nil {

@@ -27,8 +27,8 @@ const (
 	jobHeaderBytes     = 5*8 + 5*4 + 1
 	nonceBytes         = 4
 
-	flagPartial = 1 // Job.AllowPartial is set
-	flagNonce   = 2 // a nonce follows the flags
+	flagAllowPartial = 1 // Job.AllowPartial is set
+	flagNonce        = 2 // a nonce, the random ID of the submission, follows the flags
 )
 
 var (
@@ -47,7 +47,7 @@ func (w *waitingJob) appendHeader(b []byte) []byte {
 	}
 	var flags byte
 	if w.allowPartial {
-		flags = flagPartial
+		flags = flagAllowPartial
 	}
 	if w.nonce == 0 {
 		return append(b, flags)
@@ -67,7 +67,7 @@ func parseJobHeader(b []byte) (w *waitingJob, dataLen uint32, hasNonce bool) {
 		attempt:      int32(littleEndian.Uint32(b[44:])),
 		idEnd:        littleEndian.Uint32(b[48:]),
 		callbackEnd:  littleEndian.Uint32(b[52:]),
-		allowPartial: b[60]&flagPartial != 0,
+		allowPartial: b[60]&flagAllowPartial != 0,
 	}, littleEndian.Uint32(b[56:]), b[60]&flagNonce != 0
 }
 
@@ -130,6 +130,7 @@ func readBacklog(r io.Reader, previous *Backlog) (*Backlog, error) {
 			return nil, err
 		}
 		w, dataLen, hasNonce := parseJobHeader(buf)
+		// Check the lengths before allocating. No job is larger than the log entry that submitted it.
 		if w.idEnd > w.callbackEnd || w.callbackEnd > dataLen || dataLen > EntryBytesMax || b.totalBytes > maxTotalBacklogBytes {
 			return nil, errBacklogCorrupt
 		}

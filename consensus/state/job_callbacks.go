@@ -8,14 +8,15 @@ import (
 // A job can have a callback: a URL to which the leader posts the job after it has ended. The State must keep the job
 // until that delivery succeeds or is abandoned.
 //
-// If the job is evicted from the history (Jobs.Ended) before then, or is replaced by a retry, it moves to
-// Jobs.Calling. There it counts against the byte limit for open jobs. Slow callbacks thus apply backpressure to new
-// jobs and results, and the State stays within its limits.
+// If the job is evicted from the history (Jobs.Ended) before then, or is replaced by a retry, it moves to Jobs.Calling,
+// the list of jobs that are retained only for their callbacks. There it counts against the byte limit for open jobs,
+// those that the pipeline is processing. Slow callbacks thus apply backpressure to new jobs and results, and the State
+// stays within its limits.
 
-// retainsForCallbacks reports whether the cluster's feature version supports Jobs.Calling.
+// retainsForCallbacks reports whether the cluster's feature version (State.Rules) supports Jobs.Calling.
 func (s *State) retainsForCallbacks() bool { return s.Rules >= 1 }
 
-// callbackPending reports whether the job has a callback whose outcome is not recorded yet.
+// callbackPending reports whether the job has a callback whose outcome (Job.Called) is not recorded yet.
 func (j *Job) callbackPending() bool { return j.Callback != "" && j.Called == "" }
 
 // Uncalled yields the ended jobs whose callbacks are pending, oldest first.
@@ -56,12 +57,12 @@ func (j *Jobs) retainForCallback(job *Job) {
 	}
 }
 
-// recordCallback stores the outcome of an ended job's callback. A job that was retained only for its callback is
-// removed.
-func (j *Jobs) recordCallback(update News) {
+// recordCallbackOutcome stores the outcome that a job update reports for an ended job's callback. A job that was
+// retained only for its callback is removed.
+func (j *Jobs) recordCallbackOutcome(update News) {
 	matches := func(job *Job) bool { return job.Number == update.Number }
 	if i := slices.IndexFunc(j.Calling, matches); i >= 0 {
-		j.removeCalling(i)
+		j.removeRetained(i)
 	} else if i := slices.IndexFunc(j.Ended, matches); i >= 0 {
 		job := *j.Ended[i]
 		job.Called = update.Called
@@ -70,8 +71,8 @@ func (j *Jobs) recordCallback(update News) {
 	}
 }
 
-// removeCalling removes the job at index i of j.Calling. The caller must have cloned the slice.
-func (j *Jobs) removeCalling(i int) {
+// removeRetained removes the job at index i of j.Calling. The caller must have cloned the slice.
+func (j *Jobs) removeRetained(i int) {
 	j.openBytes -= j.Calling[i].accountedBytes()
 	if j.Calling = slices.Delete(j.Calling, i, i+1); len(j.Calling) == 0 {
 		j.Calling = nil // nil, as in a State that was decoded from JSON

@@ -24,9 +24,9 @@ type JobFence struct {
 	Index uint64 `json:"index"` // index of the rejected log entry
 }
 
-// Fenced returns c, a Submit, Enqueue, Replace or Probe command, stamped with the index of the proposer's State s. If
-// the command is rejected with ErrBusy, all fenced submissions of the same jobs that were created earlier are rejected
-// too.
+// Fenced returns the job submission c with a fencing token in c.At: the index of the proposer's State s. c is a Submit,
+// Enqueue, Replace or Probe command. If it is rejected with ErrBusy, all fenced submissions of the same jobs that were
+// created earlier are rejected too.
 func (c Command) Fenced(s *State) Command {
 	c.At = s.Index
 	return c
@@ -40,7 +40,8 @@ func fenceKey(pipeline, id string) uint64 {
 
 // recordFences adds a fence for each job of c, if c is a fenced submission that was rejected with ErrBusy.
 func (s *State) recordFences(c Command, rejection error) {
-	if c.Kind != kindSubmit && c.Kind != kindEnqueue && c.Kind != kindReplace || c.At == 0 || rejection != ErrBusy {
+	if c.Kind != kindSubmitJobs && c.Kind != kindEnqueueJobs && c.Kind != kindReplaceJob ||
+		c.At == 0 || rejection != ErrBusy {
 		return
 	}
 	keys := make(map[uint64]bool)
@@ -54,7 +55,8 @@ func (s *State) recordFences(c Command, rejection error) {
 	s.Fences = all[max(0, len(all)-maxJobFences):]
 }
 
-// applyFencedSubmit applies Submit or Probe, and rejects the command if a fence covers it.
+// applyFencedSubmit applies Submit, or Probe, which only tests whether jobs exist. It rejects the command if a fence
+// covers it.
 func (s *State) applyFencedSubmit(c Command) error {
 	before, _ := s.Pipeline(c.Name)
 	err := s.applySubmit(c.Name, c.Jobs)
@@ -69,12 +71,13 @@ func (s *State) applyFencedSubmit(c Command) error {
 // evicted, so every new job counts as rejected.
 func (s *State) isFencedOff(c Command, before *Jobs) bool {
 	if c.At == 0 {
-		return false
+		return false // the command has no fencing token
 	}
 	rejected := make(map[uint64]bool)
 	for i := len(s.Fences) - 1; i >= 0 && s.Fences[i].Index > c.At; i-- {
 		rejected[s.Fences[i].Job] = true
 	}
+	// Only a new job counts: one that has a document, unlike those of a Probe, and whose ID no existing job holds.
 	return len(rejected) > 0 && slices.ContainsFunc(c.Jobs, func(job Job) bool {
 		return job.Doc != nil && (rejected[fenceKey(c.Name, job.ID)] || len(rejected) == maxJobFences) && before.Holder(&job) == nil
 	})

@@ -16,13 +16,13 @@ type idHash uint16
 
 func hashID(id string) idHash { return idHash(xxh3.HashString(id)) }
 
-// cloneHistory makes the history and j.Calling writable by cloning them, because the previous State shares them. It
-// reserves capacity for extra more ended jobs.
+// cloneHistory clones the history and the jobs that are retained for their callbacks (j.Calling). That makes them
+// writable, because the previous State shares the originals. It reserves capacity for extra more ended jobs.
 func (j *Jobs) cloneHistory(extra int) {
 	j.Ended = cloneWithCapacity(j.Ended, extra)
 	j.endedHashes = cloneWithCapacity(j.endedHashes, extra)
 	j.Calling = slices.Clone(j.Calling)
-	j.evictedBytes = 0
+	j.evictedBytes = 0 // the new backing array keeps no evicted job alive
 }
 
 // cloneWithCapacity clones list, with capacity for extra more elements. It preserves nil, because JSON, and therefore
@@ -57,7 +57,7 @@ func (j *Jobs) historyCandidates(wanted []Job) iter.Seq[*Job] {
 		return slices.Values(j.Ended)
 	}
 	return func(yield func(*Job) bool) {
-		var bitmap [1 << 16 / 8]byte
+		var bitmap [1 << 16 / 8]byte // one bit for each possible idHash
 		for i := range wanted {
 			h := hashID(wanted[i].ID)
 			bitmap[h/8] |= 1 << (h % 8)

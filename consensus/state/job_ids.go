@@ -28,7 +28,7 @@ const (
 )
 
 // RememberIDs returns a command that raises the feature version to enable remembered IDs and Replace. All nodes must
-// support NewestRules.
+// support the newest feature version (NewestRules).
 func RememberIDs() Command { return Command{Version: commandVersion, Kind: kindRememberIDs} }
 
 // RemembersIDs reports whether the cluster has the feature version that RememberIDs enables.
@@ -42,7 +42,7 @@ type pastJob struct {
 	idHash              uint64
 	acceptedMS, endedMS int64
 	docHash             uint32
-	nonce               uint32
+	nonce               uint32 // random ID of the submission (Job.Nonce)
 	attempt             int32
 	state               uint8 // index into finalStates
 }
@@ -132,7 +132,7 @@ func (ids *JobIDs) withoutOldest(count int) *JobIDs {
 }
 
 // Holder returns the existing job that has the same ID as a submitted one, or nil. If that job has been evicted from
-// the history, the result has neither Doc nor Results.
+// the history, the result is a stub built from its pastJob, with neither Doc nor Results.
 func (j *Jobs) Holder(submitted *Job) *Job {
 	job := j.Find(submitted.ID)
 	if job != nil || j == nil {

@@ -83,7 +83,7 @@ func readJobIDs(r io.Reader) (*JobIDs, error) {
 	if count > maxPastJobs {
 		return nil, errIDsCorrupt
 	}
-	ids := (*JobIDs)(nil).mutableCopy()
+	ids := (*JobIDs)(nil).mutableCopy() // a copy of the nil set is a new, empty one
 	for range count {
 		_, err := io.ReadFull(r, buf)
 		if err != nil {

@@ -9,24 +9,24 @@ import (
 )
 
 // This file applies the commands of the job queue. From feature version 4 (State.Rules) on, a submitted job waits in
-// its pipeline's Backlog, and is opened only when the tap can take it:
+// its pipeline's Backlog. It is opened, that is, handed to the tap, only when the pipeline can take it:
 //
 //	Enqueue ──> scheduled ──(1)──> ready ──(2)──> Jobs.Open ──(3)──> Jobs.Ended
 //
-//  1. A Release command finds the job due. A job without a delay starts out ready.
-//  2. Fewer than Jobs.Window jobs are open. The job gets its Number, and the tap reads it.
-//  3. A Tell command reports that the job has ended. It moves to the history.
+//  1. A Release command, which brings the current time, finds the job due. A job without a delay starts out ready.
+//  2. Fewer jobs are open than the limit Jobs.Window allows. The job gets its Number, and the tap reads it.
+//  3. A job update (the type News, in a Tell command) reports that the job has ended. It moves to the history.
 //
-// Each command in this file raises the feature version, so all nodes must support RulesQueue.
+// Each command in this file raises the feature version, so all nodes must support version 4 (RulesQueue).
 
 const (
 	// featureBacklog is the feature version that introduced backlogs and schedules.
 	featureBacklog = 4
 
-	kindEnqueue Kind = "enqueue"
-	kindRequeue Kind = "requeue"
-	kindCancel  Kind = "cancel"
-	kindRelease Kind = "release"
+	kindEnqueueJobs Kind = "enqueue"
+	kindRequeueJobs Kind = "requeue"
+	kindCancelJobs  Kind = "cancel"
+	kindReleaseJobs Kind = "release"
 
 	// JobsMaxUnset is the job limit (topology.Jobs.Max) of a tap whose pipeline file sets no limits. It is the default
 	// that releases before 0.4.0 stored, and is interpreted as JobsMaxDefault.
@@ -38,22 +38,22 @@ const (
 	maxTotalBacklogBytes = 4 << 30
 )
 
-// Enqueue returns a command that adds jobs to the backlog. In other respects it is like Submit. A job whose AtMS is
-// later than its AcceptedMS is scheduled for that time.
+// Enqueue returns a command that adds jobs to the backlog. A job whose ID exists is not added again. A job whose
+// earliest start (AtMS) is later than its AcceptedMS is scheduled for that time.
 func Enqueue(pipeline string, jobs ...Job) Command {
-	return Command{Version: commandVersion, Kind: kindEnqueue, Name: pipeline, Jobs: jobs}
+	return Command{Version: commandVersion, Kind: kindEnqueueJobs, Name: pipeline, Jobs: jobs}
 }
 
 // Requeue returns a command that makes scheduled jobs ready immediately, and enqueues ended jobs as new attempts. It
 // skips a job whose Attempt or State has changed. If any job does not fit, the command changes nothing.
 func Requeue(pipeline string, nowMS int64, jobs ...Job) Command {
-	return Command{Version: commandVersion, Kind: kindRequeue, Name: pipeline, Jobs: jobRefs(jobs), NowMS: nowMS}
+	return Command{Version: commandVersion, Kind: kindRequeueJobs, Name: pipeline, Jobs: jobRefs(jobs), NowMS: nowMS}
 }
 
 // Cancel returns a command that cancels waiting or open jobs. It skips a job whose given Attempt has already ended. It
 // is rejected with ErrBusy while there is no space to retain the jobs for their callbacks.
 func Cancel(pipeline string, nowMS int64, jobs ...Job) Command {
-	return Command{Version: commandVersion, Kind: kindCancel, Name: pipeline, Jobs: jobRefs(jobs), NowMS: nowMS}
+	return Command{Version: commandVersion, Kind: kindCancelJobs, Name: pipeline, Jobs: jobRefs(jobs), NowMS: nowMS}
 }
 
 // jobRefs returns copies of jobs with only the fields that identify an attempt and its state.
@@ -92,15 +92,15 @@ func (s *State) applyQueueCommand(c Command) (endedJobBatch, error) {
 		return endedJobBatch{}, err
 	}
 	switch c.Kind {
-	case kindEnqueue:
+	case kindEnqueueJobs:
 		err = q.applyEnqueue(c)
-	case kindReplace:
+	case kindReplaceJob:
 		err = q.applyReplace(c)
-	case kindRequeue:
+	case kindRequeueJobs:
 		err = q.applyRequeue(c.Jobs, c.NowMS)
-	case kindCancel:
+	case kindCancelJobs:
 		err = q.applyCancel(c.Jobs, c.NowMS)
-	case kindRelease:
+	case kindReleaseJobs:
 		q.applyRelease(c.Window, c.NowMS)
 	}
 	q.dropEmptyBacklog()
@@ -121,7 +121,7 @@ func (q *queueEditor) dropEmptyBacklog() {
 	}
 }
 
-// Enqueues is a dry run of Enqueue. Like Accepts, it returns for each job why it would be rejected, or nil.
+// Enqueues is a dry run of Enqueue. It returns for each job why it would be rejected, or nil.
 func (s *State) Enqueues(pipeline string, submitted []Job) ([]error, error) {
 	next := *s
 	q, err := next.editQueue(pipeline)
@@ -152,6 +152,7 @@ func (q *queueEditor) enqueue(submitted []Job) ([]error, error) {
 	rejections := make([]error, len(submitted))
 	for i := range submitted {
 		job := &submitted[i]
+		// old is a job with this ID that the State still holds. past is the summary of one that has left the history.
 		old, past := existing[job.ID], q.IDs.find(job)
 		switch {
 		case old != nil:
@@ -196,11 +197,11 @@ func (q *queueEditor) effectiveLimits() (topology.Jobs, error) {
 // addAttempt adds the next attempt of a job to the backlog, or returns ErrBusy if that would exceed the limits.
 func (q *queueEditor) addAttempt(job Job, limits topology.Jobs) error {
 	job.Attempt++
-	job.Ticket = q.Tickets + 1
+	job.Ticket = q.Tickets + 1 // the job's sequence number in the order of arrival
 	job.TimeoutMS = cmp.Or(job.TimeoutMS, limits.Timeout.Milliseconds())
 	job.AllowPartial = job.AllowPartial || limits.Partial
 	if !q.state.RemembersIDs() {
-		job.Nonce = 0
+		job.Nonce = 0 // older feature versions do not store the random ID of a submission
 	}
 	w := newWaitingJob(&job)
 	if q.Backlog.Len()+len(q.Open) >= limits.Max || q.Backlog.totalBytes+int64(q.openBytes+w.accountedBytes()) > int64(limits.Bytes) {
@@ -208,7 +209,7 @@ func (q *queueEditor) addAttempt(job Job, limits topology.Jobs) error {
 	}
 	q.Tickets++
 	if job.AtMS <= job.AcceptedMS {
-		q.Turns++
+		q.Turns++ // counts the jobs that have become ready
 		w.readySeq = q.Turns
 	}
 	q.Backlog.add(w)
@@ -247,20 +248,20 @@ func (q *queueEditor) applyRequeue(refs []Job, nowMS int64) error {
 	return nil
 }
 
-// addRetry adds next as the attempt that follows the ended attempt old, which is retained if its callback is pending.
-// The caller must have removed old with removeEnded.
-func (q *queueEditor) addRetry(old, next Job, limits topology.Jobs) error {
-	old.Retried = true
-	q.retainForCallback(&old)
-	next.Attempt = old.Attempt
+// addRetry adds next as the attempt that follows the ended attempt prev, which is retained if its callback is pending.
+// The caller must have removed prev with removeEnded.
+func (q *queueEditor) addRetry(prev, next Job, limits topology.Jobs) error {
+	prev.Retried = true
+	q.retainForCallback(&prev)
+	next.Attempt = prev.Attempt
 	err := q.addAttempt(next, limits)
-	if err == nil && old.callbackPending() && q.openBytes > q.state.openCapacity(q.Jobs, maxOpenBytes) {
+	if err == nil && prev.callbackPending() && q.openBytes > q.state.openCapacity(q.Jobs, maxOpenBytes) {
 		return ErrBusy
 	}
 	return err
 }
 
-// removeEnded removes jobs from the history, and from the jobs that are retained for their callbacks.
+// removeEnded removes jobs from the history, and from the jobs that are retained for their callbacks (Jobs.Calling).
 func (q *queueEditor) removeEnded(remove map[*Job]bool) {
 	q.cloneHistory(0)
 	q.Ended = slices.DeleteFunc(q.Ended, func(job *Job) bool {
@@ -272,7 +273,7 @@ func (q *queueEditor) removeEnded(remove map[*Job]bool) {
 	q.rehashHistory()
 	for i := len(q.Calling) - 1; i >= 0; i-- {
 		if remove[q.Calling[i]] {
-			q.removeCalling(i)
+			q.removeRetained(i)
 		}
 	}
 }
@@ -312,6 +313,6 @@ func (q *queueEditor) endWaitingJob(w *waitingJob, state JobState, nowMS int64) 
 		return false
 	}
 	q.openJob(w)
-	q.endUpdates = append(q.endUpdates, News{Number: q.Last, Ended: state, AtMS: nowMS})
+	q.endUpdates = append(q.endUpdates, News{Number: q.Last, Ended: state, AtMS: nowMS}) // Last is the number that openJob has just assigned
 	return true
 }

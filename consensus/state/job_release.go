@@ -2,8 +2,8 @@ package state
 
 // This file moves jobs out of the backlog. A job is open from the time when the tap may read it until it ends.
 //
-// The tap uses Release commands to set a window: the number of jobs that may be open. Every log entry that frees a
-// slot in the window also fills it with the next ready job, so starting a job takes no entry of its own.
+// The tap uses Release commands to set the limit on open jobs, Jobs.Window. Every log entry that ends an open job also
+// opens the next ready one, so starting a job takes no entry of its own.
 
 const (
 	// WindowMax is the maximum number of open jobs in a pipeline.
@@ -13,15 +13,15 @@ const (
 	maxBytesPerRelease  = 16 << 20
 )
 
-// Release returns a command that sets Jobs.Window and advances the backlog's clock to nowMS. Scheduled jobs that are
-// due become ready, and jobs that have waited too long time out. One command may not handle all of them, in which case
-// Backlog.WakeMS stays in the past.
-func Release(pipeline string, window int, nowMS int64) Command {
-	return Command{Version: commandVersion, Kind: kindRelease, Name: pipeline, Window: window, NowMS: nowMS}
+// Release returns a command that sets the limit on open jobs, and advances the backlog's clock to nowMS. Scheduled jobs
+// that are due become ready, and jobs that have waited too long time out. One command may not handle all of them, in
+// which case the next timer deadline (Backlog.WakeMS) stays in the past.
+func Release(pipeline string, maxOpen int, nowMS int64) Command {
+	return Command{Version: commandVersion, Kind: kindReleaseJobs, Name: pipeline, Window: maxOpen, NowMS: nowMS}
 }
 
-func (q *queueEditor) applyRelease(window int, nowMS int64) {
-	q.Window = min(max(window, 0), WindowMax)
+func (q *queueEditor) applyRelease(maxOpen int, nowMS int64) {
+	q.Window = min(max(maxOpen, 0), WindowMax)
 	for fired, bytes := 0, 0; fired < maxTimersPerRelease && bytes < maxBytesPerRelease; fired++ {
 		w, found := q.Backlog.timers.Min()
 		if !found || w.deadlineMS() > nowMS {
@@ -31,7 +31,7 @@ func (q *queueEditor) applyRelease(window int, nowMS int64) {
 		if w.isScheduled() {
 			q.makeReady(w, nowMS)
 		} else if !q.endWaitingJob(w, JobTimedOut, nowMS) {
-			return
+			return // there is no space yet to retain the job for its callback
 		}
 	}
 }
@@ -39,7 +39,7 @@ func (q *queueEditor) applyRelease(window int, nowMS int64) {
 // makeReady queues a scheduled job after the ready jobs of the same priority.
 func (q *queueEditor) makeReady(w *waitingJob, nowMS int64) {
 	q.Backlog.remove(w)
-	q.Turns++
+	q.Turns++ // counts the jobs that have become ready
 	ready := *w
 	ready.readySeq = q.Turns
 	ready.notBeforeMS = min(w.notBeforeMS, nowMS)
@@ -49,15 +49,15 @@ func (q *queueEditor) makeReady(w *waitingJob, nowMS int64) {
 // openJob assigns a Number to a job, and moves it from the backlog to Jobs.Open, where the tap reads it.
 func (q *queueEditor) openJob(w *waitingJob) {
 	q.Backlog.remove(w)
-	q.Last++
+	q.Last++ // the most recently assigned job number
 	job := w.toJob()
 	job.Number, job.State = q.Last, JobAccepted
 	q.Open = append(q.Open, job)
 	q.openBytes += job.accountedBytes()
 }
 
-// fillWindows opens ready jobs in every pipeline, as far as its window and the byte limits allow.
-func (s *State) fillWindows() {
+// openReadyJobs opens ready jobs in every pipeline, as far as its limits on their number and size allow.
+func (s *State) openReadyJobs() {
 	for i := range s.Pipelines {
 		if s.nextToOpen(&s.Pipelines[i]) == nil {
 			continue
@@ -73,14 +73,14 @@ func (s *State) fillWindows() {
 // nextToOpen returns the result of p.nextReady if that job fits into the space for open jobs, and nil otherwise.
 func (s *State) nextToOpen(p *Pipeline) *waitingJob {
 	w := p.nextReady()
-	if w == nil || p.Jobs.openBytes+w.accountedBytes() > s.startCapacity(p.Jobs) {
+	if w == nil || p.Jobs.openBytes+w.accountedBytes() > s.admissionCapacity(p.Jobs) {
 		return nil
 	}
 	return w
 }
 
-// nextReady returns the pipeline's first ready job. It returns nil if there is none, if the window is full, or if the
-// tap is not reading.
+// nextReady returns the pipeline's first ready job. It returns nil if there is none, if the limit on open jobs is
+// reached, or if the tap is not reading.
 func (p *Pipeline) nextReady() *waitingJob {
 	j := p.Jobs
 	if j == nil || j.Backlog.Ready() == 0 || len(j.Open) >= j.Window || !p.hasActiveJobTap() {

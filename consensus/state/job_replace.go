@@ -5,12 +5,12 @@ import (
 	"fmt"
 )
 
-const kindReplace Kind = "replace"
+const kindReplaceJob Kind = "replace"
 
 // JobVersion identifies a state of a job for the compare-and-swap in Replace. It changes whenever the job is replaced,
 // is retried, becomes due, is opened or ends. The zero value stands for a job that does not exist.
 type JobVersion struct {
-	Nonce   uint32   `json:"nonce,omitempty"`
+	Nonce   uint32   `json:"nonce,omitempty"` // random ID of the submission that created the job
 	Attempt int      `json:"attempt,omitempty"`
 	State   JobState `json:"state,omitempty"`
 	Open    bool     `json:"open,omitempty"` // the job has left the backlog for the tap, and has not ended
@@ -31,7 +31,7 @@ func (j *Job) Version() JobVersion {
 // The proposer therefore knows what it has replaced, and a delayed duplicate of the command has no effect. The command
 // raises the feature version, so all nodes must support NewestRules.
 func Replace(pipeline string, job Job, expected JobVersion) Command {
-	return Command{Version: commandVersion, Kind: kindReplace, Name: pipeline, Jobs: []Job{job}, Seen: expected}
+	return Command{Version: commandVersion, Kind: kindReplaceJob, Name: pipeline, Jobs: []Job{job}, Seen: expected}
 }
 
 func (q *queueEditor) applyReplace(c Command) error {
@@ -43,14 +43,14 @@ func (q *queueEditor) applyReplace(c Command) error {
 		return err
 	}
 	job := c.Jobs[0]
-	old := q.Holder(&job)
+	old := q.Holder(&job) // the existing job with this ID, or nil
 	version := old.Version()
 	switch {
 	case version.Nonce == job.Nonce:
 		return nil // duplicate of a command that was already applied
-	case version != c.Seen || version.Open:
+	case version != c.Seen || version.Open: // Seen is the version that the proposer expects
 		return fmt.Errorf("job %s has changed meanwhile: try again", job.ID)
-	case q.state.isFencedOff(c, q.Jobs):
+	case q.state.isFencedOff(c, q.Jobs): // a delayed submission, whose client may already have been told that the queue is busy
 		return ErrBusy
 	case old == nil:
 		return q.addAttempt(job, limits)

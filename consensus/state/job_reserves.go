@@ -39,9 +39,9 @@ func (s *State) openCapacity(j *Jobs, limit int) int {
 	return s.openReserve() + s.sharedBytesAvailable(j, limit)
 }
 
-// startCapacity returns the size of open jobs up to which a pipeline may open more. It includes only three quarters of
-// the shared space that the other pipelines leave.
-func (s *State) startCapacity(j *Jobs) int {
+// admissionCapacity returns the total size of open jobs, in bytes, up to which a pipeline may open more. It is half of
+// the reserve, plus three quarters of the shared space that the other pipelines leave.
+func (s *State) admissionCapacity(j *Jobs) int {
 	return s.openReserve()/2 + s.sharedBytesAvailable(j, maxAcceptBytes)/4*3
 }
 
@@ -56,18 +56,19 @@ func (s *State) backlogCapacity(j *Jobs) int64 {
 	if s.Rules < featureReserves {
 		return free
 	}
+	// Set aside a reserve for every pipeline that may exist, but leave this one its own reserve if that much is free.
 	return max(free-(maxPipelines+maxProcessorPipelines)*backlogReserveBytes, min(free, backlogReserveBytes))
 }
 
 // NeedsReserves reports whether pipelines are crowding each other out at the current feature version, and would not
-// at NewestRules. The leader then raises the version.
+// with reserves. The leader then raises the version.
 func (s *State) NeedsReserves() bool {
 	if s.Rules >= featureReserves {
 		return false
 	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
-		// The window has a free slot for this ready job, so only a lack of space keeps it from being open.
+		// The limit on the number of open jobs allows this ready job, so only a lack of space keeps it from being open.
 		if w := p.nextReady(); w != nil && p.Jobs.openBytes+w.accountedBytes() <= openReserveBytes/2 {
 			return true
 		}

@@ -33,6 +33,7 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, (*plain)(j)); err != nil {
 		return err
 	}
+	// Jobs that are retained only for a pending callback (Calling) count as open.
 	for _, job := range slices.Concat(j.Open, j.Calling) {
 		j.openBytes += job.accountedBytes()
 	}
@@ -50,7 +51,7 @@ func (s *State) HasRoomForResults() bool {
 }
 
 // totalJobBytes returns the sizes of the open and the ended jobs of all pipelines. Open jobs count only as far as they
-// exceed their pipeline's reserve.
+// exceed their pipeline's private reserve.
 func (s *State) totalJobBytes() (open, ended int) {
 	for i := range s.Pipelines {
 		if j := s.Pipelines[i].Jobs; j != nil {
@@ -87,7 +88,7 @@ func (j *Jobs) evictOldest(keepForCallback bool) {
 	if keepForCallback {
 		j.retainForCallback(j.Ended[0])
 	}
-	j.rememberID(j.Ended[0])
+	j.rememberID(j.Ended[0]) // so that a late repeat of the submission is still deduplicated
 	n := j.Ended[0].accountedBytes()
 	j.Ended, j.endedBytes, j.evictedBytes = j.Ended[1:], j.endedBytes-n, j.evictedBytes+n
 	if len(j.endedHashes) > 1 {
@@ -102,6 +103,7 @@ func (j *Jobs) evictOldest(keepForCallback bool) {
 
 // accountedBytes returns the size at which the job counts against the limits. It estimates the job's JSON encoding.
 func (j *Job) accountedBytes() int {
+	// Called is the outcome of the callback.
 	n := submissionBytes(j.ID, j.Callback, len(j.Doc)) + jsonStringBytes(j.Called) + j.Failure.accountedBytes()
 	for i := range j.Results {
 		n += j.Results[i].accountedBytes()
@@ -117,7 +119,7 @@ func submissionBytes(id, callback string, docBytes int) int {
 	return jobOverhead + len(id) + base64.StdEncoding.EncodedLen(docBytes) + jsonStringBytes(callback)
 }
 
-// Bytes returns an upper bound on the size that this update adds to its job.
+// Bytes returns an upper bound on the size that a job update (News) adds to its job.
 func (n News) Bytes() int {
 	return n.Result.accountedBytes() + n.Failure.accountedBytes() + stepsBytes(n.Steps)
 }

@@ -25,14 +25,15 @@ func (s *State) applyJobUpdates(name string, updates []News) (ended endedJobBatc
 	if err != nil {
 		return ended, err
 	}
-	jobs, topo := p.Jobs, p.Whole()
+	jobs, topo := p.Jobs, p.Whole() // the pipeline's definition, including draining roles
+	// Only the end of a job and the outcome of a callback (Called) modify the history.
 	if slices.ContainsFunc(updates, func(u News) bool { return u.Ended != "" || u.Called != "" }) {
 		jobs.cloneHistory(len(updates))
 	}
 	capacity := s.openCapacity(jobs, maxOpenBytes)
 	for _, u := range updates {
 		if u.Called != "" {
-			jobs.recordCallback(u)
+			jobs.recordCallbackOutcome(u)
 		}
 		i, isOpen := jobs.openIndex(u.Number)
 		if !isOpen {
@@ -46,7 +47,7 @@ func (s *State) applyJobUpdates(name string, updates []News) (ended endedJobBatc
 		job := *jobs.Open[i] // copy, so that the previous State is not modified
 		jobs.openBytes -= job.accountedBytes()
 		job.applyUpdate(u)
-		if job.State == JobAccepted {
+		if job.State == JobAccepted { // the job has not ended
 			jobs.Open[i], jobs.openBytes = &job, jobs.openBytes+job.accountedBytes()
 			continue
 		}
@@ -87,7 +88,7 @@ func (j *Job) applyUpdate(update News) {
 		j.Failure = update.Failure
 	}
 	for _, step := range update.Steps {
-		if !j.hasPassed(step.Role) {
+		if !j.wasForwardedBy(step.Role) {
 			j.Steps = append(slices.Clip(j.Steps), step)
 		}
 	}
@@ -99,8 +100,8 @@ func (j *Job) applyUpdate(update News) {
 	}
 }
 
-// hasPassed reports whether a role is known to have forwarded a record of the job.
-func (j *Job) hasPassed(role string) bool {
+// wasForwardedBy reports whether a role is known to have forwarded a record of the job.
+func (j *Job) wasForwardedBy(role string) bool {
 	return slices.ContainsFunc(j.Steps, func(s JobStep) bool { return s.Role == role })
 }
 
@@ -108,7 +109,7 @@ func (j *Job) hasPassed(role string) bool {
 // first. A role is skipped if all its inputs come from failed or skipped roles. A merge is skipped if any input does,
 // unless the merge continued without that input.
 func (j *Job) skippedRoles(p topology.Pipeline) []string {
-	if j.Failure == nil || j.hasPassed(j.Failure.Role) {
+	if j.Failure == nil || j.wasForwardedBy(j.Failure.Role) {
 		return nil
 	}
 	unreached := []string{j.Failure.Role}
@@ -116,7 +117,9 @@ func (j *Job) skippedRoles(p topology.Pipeline) []string {
 	for i := 0; i < len(unreached); i++ {
 		for _, e := range p.Graph.Out(unreached[i]) {
 			switch r, _ := p.Role(e.To); {
-			case i == 0 && e.Port == "err", slices.Contains(unreached, e.To), j.hasPassed(e.To):
+			// Not skipped: the target of the failed role's error port, a role already listed, and one that forwarded a record.
+			case i == 0 && e.Port == "err", slices.Contains(unreached, e.To), j.wasForwardedBy(e.To):
+			// Skipped: a merge (GatherParts), and a role that has no reachable input left.
 			case r.Gather == topology.GatherParts, !slices.ContainsFunc(p.Graph.In(e.To), isReachable):
 				unreached = append(unreached, e.To)
 			}

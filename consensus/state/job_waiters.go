@@ -12,11 +12,11 @@ type jobKey struct{ pipeline, id string }
 
 // awaitedJob is the registration of one job in Awaited.
 type awaitedJob struct {
-	waiters int  // calls of Await that have not been released
+	waiters int  // calls of Await that are still registered
 	ended   *Job // nil until the job ends
 }
 
-// Awaited captures the outcomes of the jobs that a node's callers are waiting for.
+// Awaited is a registry of waiters. It captures the outcomes of the jobs that a node's callers are waiting for.
 //
 // Polling the State is not enough. It keeps a bounded history of ended jobs, and a single log entry can both end a job
 // and push it out of that history. A caller therefore registers with Await, the node passes each applied entry to
@@ -29,8 +29,8 @@ type Awaited struct {
 }
 
 // Await registers interest in a job, so that Ended can return it after it next ends. The job need not exist yet. The
-// caller must call release exactly once.
-func (aw *Awaited) Await(pipeline, id string) (release func()) {
+// caller must call unregister exactly once.
+func (aw *Awaited) Await(pipeline, id string) (unregister func()) {
 	key := jobKey{pipeline, id}
 	aw.mu.Lock()
 	defer aw.mu.Unlock()

@@ -52,8 +52,8 @@ type Job struct {
 	EndedMS    int64       `json:"ended_ms,omitempty"`
 	State      JobState    `json:"state"`
 	Results    []JobResult `json:"results,omitempty"`
-	Failure    *JobFailure `json:"failure,omitempty"` // only the first failure is kept
-	Steps      []JobStep   `json:"steps,omitempty"`
+	Failure    *JobFailure `json:"failure,omitempty"`  // only the first failure is kept
+	Steps      []JobStep   `json:"steps,omitempty"`    // timings of the roles that have processed the job
 	Callback   string      `json:"callback,omitempty"` // URL that the job is posted to when it ends; optional
 	Called     string      `json:"called,omitempty"`   // outcome of the callback; "" while it is pending
 
@@ -63,7 +63,7 @@ type Job struct {
 
 	AtMS     int64  `json:"at_ms,omitempty"`    // earliest start, from which the timeout counts; 0 means immediately
 	Priority int32  `json:"priority,omitempty"` // higher priorities start first
-	Ticket   uint64 `json:"ticket,omitempty"`   // sequence number of the attempt in the Backlog; 0 if it bypassed that
+	Ticket   uint64 `json:"ticket,omitempty"`   // arrival order of the attempt in the Backlog; 0 if it bypassed that
 
 	// Nonce is a random number that identifies the submission, if the submitter chose the ID. If it is 0, the ID is not
 	// remembered after the job leaves the history.
@@ -115,14 +115,14 @@ type Jobs struct {
 	Open  []*Job `json:"open"`  // sorted by Number
 	Ended []*Job `json:"ended"` // the history, oldest first
 
-	Calling []*Job `json:"calling,omitempty"` // no longer in Ended, but retained for pending callbacks
+	Calling []*Job `json:"calling,omitempty"` // jobs that have left Ended, but are retained for their pending callbacks
 
 	EndedMS int64 `json:"ended_ms,omitempty"` // when the most recent job ended
 
 	Backlog *Backlog `json:"backlog,omitempty"` // nil if no job is waiting
 	Window  int      `json:"window,omitempty"`  // limit on the length of Open, set by the tap
 	Tickets uint64   `json:"tickets,omitempty"` // most recently assigned Job.Ticket
-	Turns   uint64   `json:"turns,omitempty"`   // number of jobs that have become ready so far
+	Turns   uint64   `json:"turns,omitempty"`   // counter of the jobs that have become ready; orders those of one priority
 
 	IDs *JobIDs `json:"ids,omitempty"` // IDs of jobs evicted from Ended; nil if none
 
@@ -137,7 +137,7 @@ const ErrBusy = Refusal("the pipeline's buffer is busy, try again later")
 // Submit returns a command that accepts jobs and opens them immediately. A job whose ID exists is not accepted again,
 // and the command is rejected if that job's document differs.
 func Submit(pipeline string, jobs ...Job) Command {
-	return Command{Version: commandVersion, Kind: kindSubmit, Name: pipeline, Jobs: jobs}
+	return Command{Version: commandVersion, Kind: kindSubmitJobs, Name: pipeline, Jobs: jobs}
 }
 
 // Probe returns a command that tests whether jobs exist, for a node whose own State may be stale. It is a Submit
@@ -151,7 +151,7 @@ func Probe(pipeline string, ids ...string) Command {
 	return c
 }
 
-// Tell returns a command that applies updates to jobs.
+// Tell returns a command that applies job updates.
 func Tell(pipeline string, updates ...News) Command {
 	return Command{Version: commandVersion, Kind: kindJobUpdates, Name: pipeline, News: updates}
 }
@@ -159,7 +159,7 @@ func Tell(pipeline string, updates ...News) Command {
 // Retry returns a command that opens a new attempt of an ended job. number is the Number of the ended attempt. Each
 // attempt is retried at most once, so the command is idempotent.
 func Retry(pipeline, id string, number uint64, atMS int64) Command {
-	return Command{Version: commandVersion, Kind: kindRetry, Name: pipeline, Jobs: []Job{{ID: id, Number: number, AcceptedMS: atMS}}}
+	return Command{Version: commandVersion, Kind: kindRetryJob, Name: pipeline, Jobs: []Job{{ID: id, Number: number, AcceptedMS: atMS}}}
 }
 
 // Find returns the current attempt of the job with this ID, or nil if the job is unknown or has left the history.
@@ -359,6 +359,7 @@ func (s *State) applyRetry(name string, refs []Job) error {
 		return err
 	}
 	current := jobs.Find(refs[0].ID)
+	// Number 0 is an attempt that has not been opened, which can only be a later one.
 	if current != nil && (current.Number > refs[0].Number || current.Number == 0) {
 		return nil // duplicate command: a later attempt exists
 	}
@@ -366,7 +367,7 @@ func (s *State) applyRetry(name string, refs []Job) error {
 		jobs.Ended, jobs.endedBytes = slices.Delete(jobs.Ended, i, i+1), jobs.endedBytes-current.accountedBytes()
 		jobs.rehashHistory()
 	} else if i := slices.Index(jobs.Calling, current); i >= 0 {
-		jobs.removeCalling(i)
+		jobs.removeRetained(i)
 	} else {
 		return fmt.Errorf("job %s has not ended, or is not known any more", refs[0].ID)
 	}

@@ -20,8 +20,8 @@ import (
 type Pipeline struct {
 	topology.Pipeline
 
-	// Created is the index of the log entry that created the pipeline. It distinguishes a recreated pipeline from its
-	// predecessor, which had the same name and version numbers.
+	// Created is the index of the log entry that created the pipeline. It distinguishes a recreated pipeline from the
+	// deleted one, which had the same name and version numbers.
 	Created uint64 `json:"created,omitempty"`
 
 	Failed *Failure `json:"failed,omitempty"` // nil unless the pipeline has failed
@@ -42,21 +42,21 @@ type Pipeline struct {
 	// Ejected lists the unhealthy nodes that temporarily get no keyed records of a role, oldest first.
 	Ejected []Ejection `json:"ejected,omitempty"`
 
-	// Opened and Claims are cleared when a failed pipeline is applied again, unless it resumes (see State.GoesOn).
+	// Opened and Claims are cleared when a failed pipeline is applied again, unless it can resume (State.GoesOn).
 	Opened []Opening `json:"opened,omitempty"` // files that the sinks have truncated
 	Claims []Claim   `json:"claims,omitempty"` // partitions of the taps, sorted by role and partition
 
 	// Retired holds the partitions whose input no longer exists. It is cleared together with Claims.
 	Retired Retired `json:"retired,omitzero"`
 
-	// Shards and Hosts place the state of roles with `mode: whole` on nodes. They are cleared together with Claims. The
-	// shards of a role are adjacent, and sorted by number.
+	// Shards are the parts of the state of roles with `mode: whole`, and Hosts are the nodes that can hold them. Both are
+	// cleared together with Claims. The shards of a role are adjacent, and sorted by number.
 	Shards []Shard `json:"shards,omitempty"`
 	Hosts  []Host  `json:"hosts,omitempty"`
 
 	Jobs *Jobs `json:"jobs,omitempty"` // nil until the first job
 
-	Runs Runs `json:"runs,omitzero"` // runs of the Schedule
+	Runs Runs `json:"runs,omitzero"` // state and history of the cron schedule
 }
 
 // Failure describes why a pipeline has failed.
@@ -148,8 +148,8 @@ func (p Pipeline) Unfinished() (roles []string) {
 	return roles
 }
 
-// isServed reports whether any node serves a role of p, in which case records may be in flight. A pipeline that has an
-// Owner is served exactly as long as that node is in the roster.
+// isServed reports whether any node serves a role of p, in which case records may be in flight. A one-off run is served
+// exactly as long as the node that started it, p.Owner, is in the roster.
 func (s *State) isServed(p topology.Pipeline) bool {
 	if p.Owner != "" {
 		_, inRoster := s.Node(p.Owner)
@@ -169,14 +169,15 @@ func (s *State) applyCreate(p *topology.Pipeline) error {
 	if !exists {
 		return s.applyRevision(p, 0)
 	}
-	// An existing pipeline without a stored plan (Basis) adopts that of an equivalent definition.
+	// An existing pipeline without a stored plan (Basis) adopts that of an equivalent definition. Revise is a dry run of
+	// the update, and keeps the version if nothing would change.
 	if next, err := s.Revise(*p); old.Basis == "" && err == nil && next.Version == old.Version {
 		s.mutablePipeline(p.Name).Basis = p.Basis
 	}
 	return nil
 }
 
-// applyRevision applies Apply.
+// applyRevision applies the Apply command, which creates or updates a pipeline if its version is still baseVersion.
 func (s *State) applyRevision(p *topology.Pipeline, baseVersion uint64) error {
 	if p == nil || p.Name == "" {
 		return errors.New("apply pipeline: it has no name")
@@ -233,8 +234,8 @@ func (s *State) applyRemove(name string, version uint64) error {
 	return nil
 }
 
-// applySettle applies Settle: it deletes the draining part of a pipeline, or all of a removed pipeline.
-func (s *State) applySettle(name string, version uint64) {
+// applyFinishDrain applies Settle: it deletes the draining part of a pipeline, or all of a removed pipeline.
+func (s *State) applyFinishDrain(name string, version uint64) {
 	p := s.mutablePipeline(name)
 	if p == nil || p.Version != version || !p.Ends() {
 		return
@@ -243,7 +244,7 @@ func (s *State) applySettle(name string, version uint64) {
 		s.deletePipeline(name)
 	} else {
 		p.Leaving = Leaving{}
-		p.Claims = filterClaims(p.Pipeline, p.Claims)
+		p.Claims = pruneClaims(p.Pipeline, p.Claims)
 	}
 	s.Epoch++
 }
@@ -275,6 +276,8 @@ func (s *State) GoesOn(p Pipeline) bool {
 	if slices.ContainsFunc(p.Shards, func(sh Shard) bool { return sh.Lost }) {
 		return false
 	}
+	// Without shards, a role's input survives only if its node has a data directory. Unfinished is called on a copy
+	// without Failed, because it lists nothing for a failed pipeline. At feature version 0, no failed pipeline resumes.
 	unfinished := Pipeline{Pipeline: p.Pipeline, Claims: p.Claims}.Unfinished()
 	return s.Rules >= 1 && !slices.ContainsFunc(p.Claims, func(c Claim) bool {
 		holder, _ := s.Node(c.Holder)

@@ -8,11 +8,11 @@ import "weir/topology"
 // A draining tap stops reading, and a draining edge gets no new records from a role that remains in the pipeline.
 type Leaving struct {
 	Edges []topology.Edge      `json:"edges,omitempty"`
-	Keys  []topology.EdgeKey   `json:"keys,omitempty"`  // settings of the draining edges
-	Lossy []topology.EdgeLossy `json:"lossy,omitempty"` // settings of the draining edges
+	Keys  []topology.EdgeKey   `json:"keys,omitempty"`  // routing keys of the draining edges
+	Lossy []topology.EdgeLossy `json:"lossy,omitempty"` // drop policies of the draining edges
 	Roles []topology.Role      `json:"roles,omitempty"` // sorted by name
 
-	Compress []topology.EdgeCompress `json:"compress,omitempty"` // settings of the draining edges
+	Compress []topology.EdgeCompress `json:"compress,omitempty"` // compression codecs of the draining edges
 
 	// Closed lists the draining edges that had stopped accepting records before the latest update. They remain closed even
 	// if their source role has since started to drain too.
@@ -33,7 +33,7 @@ func (l Leaving) IsZero() bool { return len(l.Edges) == 0 && len(l.Roles) == 0 }
 
 // removedParts returns the roles and edges that are in old but not in next.
 func removedParts(old, next topology.Pipeline) (l Leaving) {
-	before, after := old.Index(), next.Index()
+	before, after := old.Index(), next.Index() // lookup tables for the edges and their settings
 	for _, e := range old.Graph.Edges {
 		if after.Has(e) {
 			continue
@@ -42,7 +42,7 @@ func removedParts(old, next topology.Pipeline) (l Leaving) {
 		if key, ok := before.Key(e); ok {
 			l.Keys = append(l.Keys, topology.EdgeKey{Edge: e, Key: key})
 		}
-		if policy := before.LossyOf(e); policy != "" {
+		if policy := before.LossyOf(e); policy != "" { // the drop policy is "" unless the edge is lossy
 			l.Lossy = append(l.Lossy, topology.EdgeLossy{Edge: e, Drops: policy})
 		}
 		if codec := before.CompressOf(e); codec != "" {
@@ -59,6 +59,7 @@ func removedParts(old, next topology.Pipeline) (l Leaving) {
 
 // removedSequencePaths returns the sequence path settings of the edges that are in old but not in next.
 func removedSequencePaths(old Pipeline, next topology.Pipeline) (paths []edgeSequencePath) {
+	// Whole includes the edges that were already draining.
 	oldPaths, before, after := old.allSequencePaths(), old.Whole().Index(), next.Index()
 	for _, role := range old.Whole().Graph.Roles() {
 		for _, e := range before.Out(role) {

@@ -12,17 +12,19 @@ import (
 // position is valid for only one framing.
 
 // preserveFraming returns the roles of p, the new version of the pipeline old. Where a role's framing cannot change
-// now, the role keeps its old framing if either would do (Role.AnyRecords), and otherwise preserveFraming returns an
-// error. live means that nodes serve the pipeline. keepsClaims means that the new version resumes from the stored
-// positions.
-func preserveFraming(old Pipeline, p topology.Pipeline, live, keepsClaims bool) ([]topology.Role, error) {
+// now, the role keeps its old framing if it accepts both lines and blocks (Role.AnyRecords), and otherwise
+// preserveFraming returns an error. isServed means that nodes serve the pipeline. resumes means that the new version
+// continues from the stored positions.
+func preserveFraming(old Pipeline, p topology.Pipeline, isServed, resumes bool) ([]topology.Role, error) {
 	roles := slices.Clone(p.Roles)
 	for i := range roles {
 		r := &roles[i]
 		prev, _ := old.Role(r.Name)
+		// Retired claims, whose input has disappeared, count too, because that input may come back.
 		partlyRead := slices.ContainsFunc(slices.Concat(old.Claims, old.Retired.Claims), func(c Claim) bool { return c.Role == r.Name && !c.Done })
 		switch {
-		case prev.Records == r.Records || prev.Records == "" || r.Records == "" || !keepsClaims || (!live || old.Failed != nil) && !partlyRead: // the framing is unchanged, or safe to change
+		// The framing is unchanged, or safe to change: the pipeline starts over, or is neither running nor partly read.
+		case prev.Records == r.Records || prev.Records == "" || r.Records == "" || !resumes || (!isServed || old.Failed != nil) && !partlyRead:
 		case r.AnyRecords && prev.Records != "file":
 			r.Records = prev.Records
 		case partlyRead:

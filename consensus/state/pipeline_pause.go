@@ -30,7 +30,7 @@ func (s *State) applyPause(name, role string, paused bool, seenIndex uint64) err
 	case !slices.Contains(p.PausedRoles, role):
 		p.PausedRoles = slices.Sorted(slices.Values(append(slices.Clone(p.PausedRoles), role)))
 	}
-	if seenIndex > 0 && seenIndex < current.PausedAt {
+	if seenIndex > 0 && seenIndex < current.PausedAt { // PausedAt is the log index of the last pause or resume
 		if p.Paused == current.Paused && slices.Equal(p.PausedRoles, current.PausedRoles) {
 			return nil // probably a duplicate proposal
 		}

@@ -26,29 +26,31 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	if old.Removed {
 		return Pipeline{}, fmt.Errorf("pipeline %s is being removed: apply again when weir status no longer shows it", p.Name)
 	}
-	before := old.Whole()
+	before := old.Whole() // the old definition, including its draining roles and edges
 	live := s.isServed(before)
-	roles, err := preserveFraming(old, p, live, s.GoesOn(old))
+	roles, err := preserveFraming(old, p, live, s.GoesOn(old)) // GoesOn: the new version resumes from the stored positions
 	if err != nil {
 		return Pipeline{}, err
 	}
+	// Unfit lists the nodes that cannot start a shipped role.
 	p.Version, p.Roles, p.Unfit = 1, roles, filterUnfit(old.Unfit, p)
 	if p = s.stripUnsupported(p); !exists {
 		return Pipeline{Pipeline: p, Created: s.Index}, nil
 	}
 	if old.Failed == nil && samePipeline(old.Pipeline, p) {
-		old.Basis = cmp.Or(p.Basis, old.Basis)
+		old.Basis = cmp.Or(p.Basis, old.Basis) // Basis is the stored plan, which can change without a new version
 		return old, nil
 	}
 	p.Version = old.Version + 1
+	// Keepers are the nodes that own the ordered roles.
 	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, Keepers: old.Keepers, Jobs: old.Jobs}
 	next.Runs = old.runsForSchedule(p.Schedule)
 	if old.Failed == nil {
 		next.Ejected = old.Ejected
 	}
 	if s.GoesOn(old) {
-		next.Opened, next.Claims = old.Opened, old.Claims
-		next.Retired = old.Retired
+		next.Opened, next.Claims = old.Opened, old.Claims // the sinks' output files, and the taps' positions
+		next.Retired = old.Retired                        // the claims on partitions whose input has disappeared
 		next.Shards, next.Hosts = old.Shards, old.Hosts
 	}
 	if err := next.checkShardCounts(); err != nil {
@@ -59,16 +61,17 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 			next.PausedRoles = append(next.PausedRoles, role)
 		}
 	}
-	for _, role := range old.Unfinished() {
+	for _, role := range old.Unfinished() { // whole-input roles that have not emitted all their results
 		if r, _ := p.Role(role); r.Kind != topology.KindWhole {
 			return Pipeline{}, unsafeErrorf("pipeline %s: role %s cannot go before its program has run over all lines, or these would be lost: "+
 				"wait until the role is done, or start over with --from-start", p.Name, role)
 		}
 	}
 	if !live {
-		next.Claims = filterClaims(p, next.Claims)
+		next.Claims = pruneClaims(p, next.Claims)
 		return next, nil // no record is in flight, so nothing has to drain
 	}
+	// From feature version 1 on, a failed pipeline may change its maximum record size.
 	if old.Failed != nil && s.Rules >= 1 {
 		before.RecordMax = p.RecordMax // no record is in flight, and the old limit may have caused the failure
 	}
@@ -79,6 +82,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		return Pipeline{}, unsafeErrorf("pipeline %s: %v, or %s", p.Name, err, restartHint)
 	}
 	for _, r := range p.Roles {
+		// A role that emits source records cannot be added again while it is still draining.
 		if r.Kind.Reads() && old.Leaves(r.Name) {
 			return Pipeline{}, fmt.Errorf("pipeline %s: role %s is still ending: apply again when weir status no longer shows it",
 				p.Name, r.Name)
@@ -88,7 +92,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	pinOldBundles(next.Leaving.Roles, before)
 	next.Leaving.Trails = removedSequencePaths(old, p)
 	for _, e := range next.Leaving.Edges {
-		if old.Closed(e) {
+		if old.Closed(e) { // the edge had already stopped accepting records
 			next.Leaving.Closed = append(next.Leaving.Closed, e)
 		}
 	}
@@ -103,7 +107,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 // bundle may lack their programs.
 func pinOldBundles(draining []topology.Role, before topology.Pipeline) {
 	for i, r := range draining {
-		if r.Spec != "" {
+		if r.Spec != "" { // the role is shipped: its definition is in the log
 			draining[i].Bundle = before.BundleOf(r)
 		}
 	}
@@ -135,7 +139,7 @@ func checkAssemblers(old Pipeline, p topology.Pipeline) error {
 func assemblersByRole(paths map[topology.Edge]topology.Trail) map[string][]string {
 	roles := make(map[string][]string)
 	for e, path := range paths {
-		roles[e.From] = append(roles[e.From], strings.Fields(path.For)...)
+		roles[e.From] = append(roles[e.From], strings.Fields(path.For)...) // For lists the assembling roles that the edge leads to
 	}
 	for role, list := range roles {
 		slices.Sort(list)
@@ -181,7 +185,7 @@ func checkLiveUpdate(old, p topology.Pipeline) error {
 			return unsafeErrorf("pipeline %s: role %s cannot have %d instead of %d nodes while it runs, since keys would move without their earlier lines: %s",
 				p.Name, r.Name, r.Nodes, prev.Nodes, restartHint)
 		}
-		if existed && prev.Gather != r.Gather {
+		if existed && prev.Gather != r.Gather { // Gather is the assembly mode: merge, order or none
 			return unsafeErrorf("pipeline %s: role %s cannot begin or cease to merge, or to keep an order, while it runs, "+
 				"since records in flight would miss their places: give it another name, or %s", p.Name, r.Name, restartHint)
 		}
@@ -193,9 +197,10 @@ func checkLiveUpdate(old, p topology.Pipeline) error {
 		}
 		oldKey, _ := before.Key(e)
 		if key, _ := after.Key(e); key != oldKey {
-			return unsafeErrorf("pipeline %s: the key of %s cannot change while it runs, since the lines of one key could go to two nodes: %s", p.Name, e, restartHint)
+			return unsafeErrorf("pipeline %s: the key of %s cannot change while it runs, since the lines of one key could go to two nodes: %s",
+				p.Name, e, restartHint)
 		}
-		if after.LossyOf(e) != before.LossyOf(e) {
+		if after.LossyOf(e) != before.LossyOf(e) { // compares the drop policies
 			return unsafeErrorf("pipeline %s: whether %s is lossy cannot change while it runs, since its records in flight could be lost: %s",
 				p.Name, e, restartHint)
 		}
@@ -229,6 +234,7 @@ func samePipeline(a, b topology.Pipeline) bool {
 // sortedEdges returns p's edges in a canonical order. Branches to a merge or an ordered role keep their relative order.
 func sortedEdges(p topology.Pipeline) []topology.Edge {
 	paths := p.AllTrails()
+	// Way is positive for an edge that leads to an assembling role. Such edges compare as equal, so they keep their order.
 	targetKey := func(e topology.Edge) string {
 		if paths[e].Way > 0 {
 			return ""

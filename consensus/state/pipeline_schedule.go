@@ -17,11 +17,11 @@ import (
 // command can therefore safely be proposed twice, or by two leaders.
 
 const (
-	kindArm          Kind = "arm"
-	kindStartDue     Kind = "start_due"
-	kindStartNow     Kind = "start_now"
-	kindDeferFailure Kind = "flaw_run"
-	kindEndRun       Kind = "end_run"
+	kindSetFirstDueTime Kind = "arm"
+	kindStartDueRun     Kind = "start_due"
+	kindStartRunNow     Kind = "start_now"
+	kindDeferRunFailure Kind = "flaw_run"
+	kindEndRun          Kind = "end_run"
 
 	// maxRunHistory is the number of runs that a pipeline remembers, and maxRunReasonChars is the length at which their
 	// failure reasons are truncated.
@@ -53,7 +53,7 @@ type Run struct {
 
 // Runs is the state and the recent history of a pipeline's schedule.
 type Runs struct {
-	NextMS      int64 `json:"next_ms,omitempty"`      // next due time; 0 until the leader proposes Arm
+	NextMS      int64 `json:"next_ms,omitempty"`      // next due time; 0 until the leader sets the first one
 	SucceededMS int64 `json:"succeeded_ms,omitempty"` // when the last successful run ended
 	Last        []Run `json:"last,omitempty"`         // the most recent runs, oldest first
 
@@ -71,11 +71,12 @@ func (r Runs) Newest() Run {
 // Running reports whether a run has started and not ended.
 func (r Runs) Running() bool { return r.Newest().State == RunRunning }
 
-// BetweenRuns reports whether the taps are idle until the next scheduled run.
+// BetweenRuns reports whether the taps are idle until the next scheduled run. That applies only to a schedule that
+// lets the taps read (Schedule.Reads), as opposed to one that submits jobs.
 func (p Pipeline) BetweenRuns() bool { return p.Schedule.Reads() && !p.Runs.Running() }
 
-// Round returns a number that changes whenever all roles must restart: with each run, and when a schedule is added or
-// removed. It is 0 unless the taps read on a schedule.
+// Round returns a restart counter, which changes whenever all roles must restart: with each run, and when a schedule is
+// added or removed. It is 0 unless the taps read on a schedule.
 func (p Pipeline) Round() uint64 {
 	if !p.Schedule.Reads() {
 		return 0
@@ -85,7 +86,7 @@ func (p Pipeline) Round() uint64 {
 
 // RunChange holds the arguments of the commands that concern runs.
 type RunChange struct {
-	Created  uint64 `json:"created"`           // the Pipeline.Created that the proposer has seen
+	Created  uint64 `json:"created"`           // log index at which the proposer's pipeline was created
 	Number   uint64 `json:"number,omitempty"`  // the newest run that the proposer has seen
 	SeenMS   int64  `json:"seen_ms,omitempty"` // the Runs.NextMS that the proposer has seen
 	DueMS    int64  `json:"due_ms,omitempty"`
@@ -104,23 +105,23 @@ func runCommand(kind Kind, p Pipeline, nowMS int64, c RunChange) Command {
 
 // Arm returns a command that sets the first due time of a new or changed schedule.
 func Arm(p Pipeline, nextMS int64) Command {
-	return runCommand(kindArm, p, 0, RunChange{NextMS: nextMS})
+	return runCommand(kindSetFirstDueTime, p, 0, RunChange{NextMS: nextMS})
 }
 
 // StartDue returns a command that starts the run due at dueMS. Due times between p's Runs.NextMS and dueMS are skipped.
 func StartDue(p Pipeline, dueMS, nextMS, nowMS int64) Command {
-	return runCommand(kindStartDue, p, nowMS, RunChange{DueMS: dueMS, NextMS: nextMS})
+	return runCommand(kindStartDueRun, p, nowMS, RunChange{DueMS: dueMS, NextMS: nextMS})
 }
 
 // StartNow returns a command that starts a run immediately, unless another has started since p was read. The due times
 // are unaffected. The command is rejected if MayStart returns an error.
 func StartNow(p Pipeline, nowMS int64) Command {
-	return runCommand(kindStartNow, p, nowMS, RunChange{})
+	return runCommand(kindStartRunNow, p, nowMS, RunChange{})
 }
 
 // FlawRun returns a command that records a deferred failure: p's newest run continues, but counts as failed when it ends.
 func FlawRun(p Pipeline, f Failure) Command {
-	return runCommand(kindDeferFailure, p, 0, RunChange{Reason: f.Reason, ExitCode: f.ExitCode})
+	return runCommand(kindDeferRunFailure, p, 0, RunChange{Reason: f.Reason, ExitCode: f.ExitCode})
 }
 
 // EndRun returns a command that ends p's newest run. The run counts as failed if reason is not empty, if it has a
@@ -152,25 +153,26 @@ func (s *State) applyRunCommand(c Command) error {
 	}
 	switch {
 	case p.Runs.Newest().Number != c.Run.Number: // stale: another run has started
-	case c.Kind == kindStartNow:
+	case c.Kind == kindStartRunNow:
 		return s.startRun(p, Run{StartedMS: c.NowMS})
-	case c.Kind == kindDeferFailure:
+	case c.Kind == kindDeferRunFailure:
 		if p.Runs.Running() {
 			p.Runs.Flaw = Failure{c.Run.Reason, c.Run.ExitCode}
 		}
-	case p.Version != c.At || p.Runs.NextMS != c.Run.SeenMS: // stale: the pipeline or its due time has changed
-	case c.Kind == kindArm:
+	case p.Version != c.At || p.Runs.NextMS != c.Run.SeenMS: // stale: the pipeline's version or its due time has changed
+	case c.Kind == kindSetFirstDueTime:
 		p.Runs.NextMS = c.Run.NextMS
-	case c.Kind == kindStartDue:
+	case c.Kind == kindStartDueRun:
 		p.Runs.NextMS = c.Run.NextMS
 		return s.startRun(p, Run{DueMS: c.Run.DueMS, StartedMS: c.NowMS})
-	case p.Runs.Running():
+	case p.Runs.Running(): // the only kind left is kindEndRun
 		p.applyEndRun(c.NowMS, Failure{c.Run.Reason, c.Run.ExitCode})
 	}
 	return nil
 }
 
-// applyEndRun applies EndRun. Unless the pipeline has failed, it marks the fully read partitions as delivered.
+// applyEndRun applies EndRun. Unless the pipeline has failed, it marks the fully read partitions as Delivered, which
+// means that all whole-input roles have emitted their results for that input.
 func (p *Pipeline) applyEndRun(nowMS int64, failure Failure) {
 	if p.Failed != nil {
 		p.Runs.finishNewest(nowMS, Failure{cmp.Or(p.Failed.Reason, "the pipeline has failed"), p.Failed.ExitCode})
@@ -219,6 +221,8 @@ func (s *State) prepareRun(p *Pipeline) error {
 // hasLostInput reports whether input that a role with `mode: whole` had stored is permanently lost. A node that is
 // merely unreachable does not count, because the run can wait for it.
 func (s *State) hasLostInput(p Pipeline) bool {
+	// Either a shard has lost its last replica, or the pipeline cannot resume (GoesOn) and an unfinished node-local
+	// partition belongs to a node that was declared lost (GaveUp).
 	return slices.ContainsFunc(p.Shards, func(sh Shard) bool { return sh.Lost }) ||
 		!s.GoesOn(p) && slices.ContainsFunc(p.Claims, func(c Claim) bool { return !c.Done && !c.Shared && s.GaveUp(c.Holder) })
 }
@@ -288,7 +292,7 @@ func (p Pipeline) runsForSchedule(next topology.Schedule) Runs {
 }
 
 // Schedules reports whether a command involves a schedule. Such a command raises the feature version, so all nodes must
-// support RulesQueue.
+// support version 4 (RulesQueue).
 func (c Command) Schedules() bool {
 	return c.Run != nil || c.Pipeline != nil && c.Pipeline.Schedule.Cron != ""
 }

@@ -11,13 +11,14 @@ import (
 // run it without a pipeline file. This file tracks the nodes that are unfit for such a role, which means that they
 // cannot start it, and validates updates of pipelines that ship roles.
 
-// kindUnfit uses Command.Name (the pipeline), Role and IDs (the node). Paused means that the node cannot start the role.
-const kindUnfit Kind = "unfit"
+// kindSetNodeUnfit uses Command.Name (the pipeline), Role and IDs (the node). It reuses the field Paused as its flag:
+// true means that the node cannot start the role.
+const kindSetNodeUnfit Kind = "unfit"
 
 // Unfit returns a command that reports that a node cannot start a shipped role or, if unfit is false, that it can
 // again. In the meantime, other nodes take over its keys, or the entire role if that is ordered.
 func Unfit(pipeline, role string, id topology.NodeID, unfit bool) Command {
-	return Command{Version: commandVersion, Kind: kindUnfit, Name: pipeline, Role: role, IDs: []topology.NodeID{id}, Paused: unfit}
+	return Command{Version: commandVersion, Kind: kindSetNodeUnfit, Name: pipeline, Role: role, IDs: []topology.NodeID{id}, Paused: unfit}
 }
 
 // applyUnfit applies Unfit. It also drops the entries of nodes that have left the roster.
@@ -27,7 +28,7 @@ func (s *State) applyUnfit(c Command) {
 		return
 	}
 	entry := topology.Unfit{Role: c.Role, Node: c.IDs[0]}
-	if slices.Contains(p.Unfit, entry) == c.Paused {
+	if slices.Contains(p.Unfit, entry) == c.Paused { // already in the requested state
 		return
 	}
 	others := slices.DeleteFunc(slices.Clone(p.Unfit), func(u topology.Unfit) bool {
@@ -37,12 +38,12 @@ func (s *State) applyUnfit(c Command) {
 	if c.Paused {
 		others = append(others, entry)
 	}
-	p.Unfit = filterUnfit(others, p.Whole())
+	p.Unfit = filterUnfit(others, p.Whole()) // Whole includes the draining roles
 	s.Epoch++
 }
 
-// filterUnfit returns the entries that concern shipped roles of p. It drops those for roles with `mode: whole`, whose
-// nodes are determined by claims.
+// filterUnfit returns the entries that concern shipped roles of p. It drops those for roles with `mode: whole`, which
+// stay on the nodes that first claimed them.
 func filterUnfit(all []topology.Unfit, p topology.Pipeline) (kept []topology.Unfit) {
 	for _, u := range all {
 		if r, _ := p.Role(u.Role); r.Spec != "" && r.Kind != topology.KindWhole {
@@ -56,7 +57,7 @@ func filterUnfit(all []topology.Unfit, p topology.Pipeline) (kept []topology.Unf
 // shipping, or because their owners differ. A pipeline has an owner node if it is a one-off run.
 func (s *State) checkShipping(old Pipeline, p topology.Pipeline) error {
 	switch {
-	case s.Rules < 1 && (p.Ships() || p.Bundle != "" || p.Owner != ""):
+	case s.Rules < 1 && (p.Ships() || p.Bundle != "" || p.Owner != ""): // feature version 1 introduced shipping and one-off runs
 		return fmt.Errorf("pipeline %s: older releases cannot run programs that are shipped: upgrade all nodes first", p.Name)
 	case old.Owner != "" && old.Owner != p.Owner:
 		return fmt.Errorf("pipeline %s is a run of node %s: choose another name, or wait for its end", p.Name, old.Owner)

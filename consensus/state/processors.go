@@ -40,10 +40,10 @@ type Processor struct {
 // Register returns a command that adds or updates a processor. An update, which has a non-zero p.Index, is skipped if
 // the processor has changed since that index.
 func Register(p Processor) Command {
-	return Command{Version: commandVersion, Kind: kindRegister, Processor: &p}
+	return Command{Version: commandVersion, Kind: kindRegisterProcessor, Processor: &p}
 }
 
-// Unregister returns a command that removes a processor.
+// Unregister returns a command that removes a processor. It is encoded as a registration without a URL.
 func Unregister(name, id string) Command { return Register(Processor{Name: name, ID: id}) }
 
 // Compare orders processors by name, then by ID.
@@ -62,10 +62,11 @@ func (s *State) applyRegister(p *Processor) error {
 		return nil
 	}
 	full := !exists && len(s.Processors) >= maxProcessors
+	// Drop the processor's old entry. A new registration also drops unreachable processors; its SinceMS is the current time.
 	next := slices.DeleteFunc(slices.Clone(s.Processors), func(old Processor) bool {
 		return old.Compare(*p) == 0 || p.Index == 0 && old.AwayMS > 0 && (full || old.AwayMS < p.SinceMS-processorRetention.Milliseconds())
 	})
-	if p.URL == "" {
+	if p.URL == "" { // Unregister
 		s.Processors = next
 		return nil
 	}
@@ -79,9 +80,10 @@ func (s *State) applyRegister(p *Processor) error {
 	return nil
 }
 
-// assignHomeNodes gives each processor pipeline a home node that runs it, and each processor a node that checks its
-// health. An assignment lasts as long as its node is in the roster. New ones go to the node that has the fewest.
-func (s *State) assignHomeNodes() {
+// assignProcessorNodes gives each processor pipeline the one node that runs all its roles (Pipeline.Home), and each
+// processor a node that checks its health. An assignment lasts as long as its node is in the roster. New ones go to the
+// node that has the fewest.
+func (s *State) assignProcessorNodes() {
 	if len(s.Roster) == 0 {
 		return
 	}
@@ -116,14 +118,14 @@ func (s *State) assignHomeNodes() {
 // ensurePipelineCapacity returns an error if the cluster cannot hold the new pipeline p. If p calls processors and
 // their limit is reached, it evicts the least recently used processor pipeline without unfinished jobs or callbacks.
 func (s *State) ensurePipelineCapacity(p *topology.Pipeline) error {
-	n, oldest, victim := 0, int64(math.MaxInt64), ""
+	n, victimLastUsed, victim := 0, int64(math.MaxInt64), ""
 	for _, other := range s.Pipelines {
 		if other.HasProcessors() != p.HasProcessors() {
 			continue
 		}
 		n++
-		if lastUsed := other.Jobs.lastUsedMS(); lastUsed < oldest && !(s.retainsForCallbacks() && other.Jobs.AwaitsCallbacks()) {
-			oldest, victim = lastUsed, other.Name
+		if lastUsed := other.Jobs.lastUsedMS(); lastUsed < victimLastUsed && !(s.retainsForCallbacks() && other.Jobs.AwaitsCallbacks()) {
+			victimLastUsed, victim = lastUsed, other.Name
 		}
 	}
 	switch {

@@ -38,21 +38,23 @@ func Recovered(states []*State, server Server, random uint32) *State {
 	for _, s := range states {
 		next = *WithCheckpointsOf(&next, s)
 	}
+	// Began is the first index of the new log.
 	next.Began = next.Index + minIndexGap + uint64(random)
 	next.applyVoters(&Entry{Index: next.Began, Servers: []Server{server}})
 	next.Gaps = append(slices.Clone(next.Gaps[max(0, len(next.Gaps)+1-maxGaps):]), Gap{After: next.Index, Before: next.Began})
 	next.Index = next.Began
 	next.advanceShardEpochs()
-	if next.Rules >= 1 { // older releases derive a job's number from its record's sequence number alone
+	// Releases at feature version 0 derive a job's number from its record's sequence number alone, and know no series.
+	if next.Rules >= 1 {
 		next.restartJobs()
 	}
 	return &next
 }
 
 // advanceShardEpochs gives each shard an epoch above those of the lost entries, which its replicas may have stored. It
-// also starts a new term, which restarts the shard's role.
+// also raises the shard's Term, which counts changes of owner, so that the shard's role restarts.
 func (s *State) advanceShardEpochs() {
-	for _, old := range s.Sharded() {
+	for _, old := range s.Sharded() { // all pipelines, and the response cache
 		p := s.mutableSharded(old.Name)
 		p.Shards = slices.Clone(p.Shards)
 		for i := range p.Shards {
@@ -98,7 +100,7 @@ func (j *Jobs) Base() uint64 {
 // restartJobs starts a new series of job numbers in each pipeline that has a job tap.
 func (s *State) restartJobs() {
 	for _, p := range s.Pipelines {
-		for _, r := range p.Whole().Roles {
+		for _, r := range p.Whole().Roles { // including draining roles
 			if r.Jobs != nil {
 				s.restartPipelineJobs(p.Name, r.Name)
 			}
@@ -120,8 +122,9 @@ func (s *State) restartPipelineJobs(pipeline, tap string) {
 			continue
 		}
 		if c.Holder != "" {
-			c.Before = c.Number
+			c.Before = c.Number // Before is the number of the previous claim
 		}
+		// Begin a new claim and a new generation, with a checkpoint just after the unused number.
 		c.Number, c.Gen, c.Next, c.Position = s.Began, c.Gen+s.Began, 1, binary.BigEndian.AppendUint64(nil, jobs.Last)
 		p.Claims[i] = c
 	}

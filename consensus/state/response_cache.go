@@ -24,7 +24,7 @@ const (
 )
 
 // KeepAnswers returns a command that creates the response cache, State.Answers, if it does not exist. The command
-// raises the feature version, so all nodes must support NewestRules.
+// raises the feature version, so all nodes must support the newest one (NewestRules).
 func KeepAnswers() Command { return Command{Version: commandVersion, Kind: kindCreateResponseCache} }
 
 // Sharded returns all pipelines that can have shards: the regular ones, and the response cache if it exists.
@@ -47,7 +47,7 @@ func (s *State) mutableSharded(name string) *Pipeline {
 
 func (s *State) createResponseCache() error {
 	if s.Answers == nil {
-		role := topology.Role{Name: AnswersName, Kind: topology.KindWhole}
+		role := topology.Role{Name: AnswersName, Kind: topology.KindWhole} // only whole-input roles can have shards
 		s.Answers = &Pipeline{Pipeline: topology.Pipeline{Name: AnswersName, Roles: []topology.Role{role}}}
 		s.syncCacheHosts()
 	}
@@ -62,7 +62,7 @@ func (s *State) syncCacheHosts() {
 	p := s.mutableSharded(AnswersName)
 	p.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts), func(h Host) bool {
 		n, _ := s.Node(h.Node)
-		return n.Boot != h.Boot || !n.Disk
+		return n.Boot != h.Boot || !n.Disk // the node has restarted or left, or has no data directory
 	})
 	for _, n := range s.Roster {
 		_, isHost := p.Host(AnswersName, n.ID)

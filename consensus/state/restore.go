@@ -20,8 +20,8 @@ import (
 // Vacant is the Claim.Heir (successor) of a restored claim that no node has taken over yet. It is not a valid node name.
 const Vacant = "*"
 
-// Lasting returns the part of the State that is independent of its nodes, which is the content of a backup. It excludes
-// pipelines that are being removed, and one-off runs that end with their owner node.
+// Lasting returns the content of a backup: the part of the State that is independent of its nodes. It excludes
+// pipelines that are being removed, and one-off runs, which end with the node that started them (Pipeline.Owner).
 func (s *State) Lasting() *State {
 	durable := &State{Version: s.Version, Rules: s.Rules, Index: s.Index, Epoch: s.Epoch, Term: s.Term, Processors: s.Processors, Tokens: s.Tokens}
 	durable.Pipelines = slices.DeleteFunc(slices.Clone(s.Pipelines), func(p Pipeline) bool { return p.Removed || p.Owner != "" })
@@ -33,11 +33,14 @@ func (s *State) Empty() bool { return len(s.Pipelines)+len(s.Tokens)+len(s.Proce
 
 // Restored converts a backup into the State from which Recovered starts a new log, and returns warnings for the user.
 //
-// Each partition keeps its position, but moves to a new generation. A sink may have written records of the old
-// generation after the backup was taken, and would drop new records with the same sequence numbers as duplicates.
+// Each partition keeps its position, but moves to a new generation, by adding random. A sink may have written records
+// of the old generation after the backup was taken, and would drop new records with the same sequence numbers as
+// duplicates.
 func Restored(backup *State, random uint64) (s *State, warnings []string) {
 	s = backup.Lasting()
-	if s.Rules < featureBacklog { // a backup has no ejections, and may have no shards
+	// Go back to the baseline feature version (RulesNow) if the backup needs no more. Below featureBacklog, the only later
+	// features are ejections, which a backup lacks, and shards, for which the loop raises the version again.
+	if s.Rules < featureBacklog {
 		s.Rules = RulesNow
 	}
 	for i := range s.Pipelines {
@@ -45,9 +48,11 @@ func Restored(backup *State, random uint64) (s *State, warnings []string) {
 		warn := func(format string, args ...any) {
 			warnings = append(warnings, "pipeline "+p.Name+": "+fmt.Sprintf(format, args...))
 		}
-		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, filterClaims(p.Pipeline, p.Claims)
+		// Forget what refers to the old nodes: draining roles (Leaving), owners of ordered roles (Keepers), ejections and
+		// shard hosts.
+		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, pruneClaims(p.Pipeline, p.Claims)
 		p.Ejected, p.Hosts = nil, nil
-		p.Retired = p.Retired.forRestore(random)
+		p.Retired = p.Retired.forRestore(random) // the claims on partitions whose input has disappeared
 		if p.Bundle != "" {
 			warn("its shipped files are not in the backup: run weir apply --ship again")
 		}
@@ -58,7 +63,7 @@ func Restored(backup *State, random uint64) (s *State, warnings []string) {
 			s.Rules = max(s.Rules, featureShards)
 		}
 		for _, r := range p.Roles {
-			if owners := p.releaseClaims(r, random); len(owners) > 1 {
+			if owners := p.unassignClaims(r, random); len(owners) > 1 {
 				warn("nodes %s each read their own input of role %s: a node of another name reads it from the start",
 					strings.Join(owners, ", "), r.Name)
 			}
@@ -77,17 +82,18 @@ const invalidStoreID = 2
 func (p *Pipeline) dropRoleState() (warning string) {
 	pendingRole, statefulRole := p.roleWithPendingInput(), p.roleWithRetainedState()
 	switch {
-	// Later runs need the lost state, and the input of earlier runs may no longer exist.
+	// The taps read on a schedule. Later runs need the lost state, and the input of earlier runs may no longer exist.
 	case p.Schedule.Reads() && statefulRole != "" && (pendingRole == "" || p.Runs.SucceededMS > 0):
-		warning = fmt.Sprintf("the next run needs the state of role %s, which is not in the backup: read all input again with weir apply --from-start", statefulRole)
+		warning = fmt.Sprintf("the next run needs the state of role %s, which is not in the backup: read all input again with weir apply --from-start",
+			statefulRole)
 		p.Failed = &Failure{Reason: warning, ExitCode: 1}
 		p.Shards = []Shard{{Role: statefulRole, Lost: true}} // keeps any run from continuing without the state
 		return warning
 	case pendingRole != "":
 		warning = fmt.Sprintf("the lines that role %s held are not in the backup, so the pipeline starts over", pendingRole)
-		p.Opened, p.Retired = nil, Retired{}
+		p.Opened, p.Retired = nil, Retired{} // sinks truncate their files again, and old positions are dropped
 		p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
-	case p.Schedule.Reads():
+	case p.Schedule.Reads(): // between scheduled runs: forget the spool files and the output of the whole-input roles
 		for _, c := range p.Claims {
 			p.Opened = slices.DeleteFunc(slices.Clone(p.Opened), func(o Opening) bool { return o.File == spoolFileHash(c) })
 		}
@@ -105,7 +111,8 @@ func (p *Pipeline) dropRoleState() (warning string) {
 	return warning
 }
 
-// spoolFileHash returns the Opening.File under which the holder of a claim would have recorded its spool files.
+// spoolFileHash returns the ID under which the holder of a claim would have recorded its spool files in Pipeline.Opened,
+// the list of files that sinks append to instead of truncating them.
 func spoolFileHash(c Claim) uint64 { return xxh3.HashString(c.Role + " /input of/" + string(c.Holder)) }
 
 // isWholeRoleOutput reports whether a claim is on the output of a whole-input role, as opposed to a tap's partition.
@@ -117,6 +124,7 @@ func (p Pipeline) isWholeRoleOutput(c Claim) bool {
 // roleWithPendingInput returns a whole-input role that may hold input whose results it has not emitted, or "".
 func (p Pipeline) roleWithPendingInput() string {
 	i := slices.IndexFunc(p.Claims, p.isWholeRoleOutput)
+	// On a schedule, a fully read partition stays unfinished until the run has ended, which sets Delivered.
 	unfinished := func(c Claim) bool { return !c.Done || p.Schedule.Reads() && !c.Delivered && !p.isWholeRoleOutput(c) }
 	if i < 0 || !slices.ContainsFunc(p.Claims, unfinished) {
 		return ""
@@ -135,6 +143,7 @@ func (p Pipeline) roleWithRetainedState() string {
 		if !p.isWholeRoleOutput(c) {
 			continue
 		}
+		// Keeps is the role's retention mode. The modes "pending" and "period" hold input only until its result is emitted.
 		retained := storedPlan.Roles[c.Role].Keeps
 		if retained == "" && p.feedsOrderedRole(c.Role) || retained != "" && retained != "pending" && retained != "period" {
 			return c.Role
@@ -151,10 +160,10 @@ func (p Pipeline) feedsOrderedRole(role string) bool {
 	})
 }
 
-// releaseClaims unassigns the partitions of a tap, and moves them to a new generation. It returns the owners of the
-// node-local partitions. If there is just one owner, any node may take these over. With several owners, there is no way
-// to know which new node has whose input.
-func (p *Pipeline) releaseClaims(r topology.Role, random uint64) (owners []string) {
+// unassignClaims unassigns the partitions of a tap, and moves them to a new generation. It returns the owners of the
+// node-local partitions, whose names begin with "OWNER:". If there is just one owner, any node may take these over.
+// With several owners, there is no way to know which new node has whose input.
+func (p *Pipeline) unassignClaims(r topology.Role, random uint64) (owners []string) {
 	if r.Kind == topology.KindWhole {
 		return nil
 	}

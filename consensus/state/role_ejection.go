@@ -13,10 +13,10 @@ import (
 // chosen to run an ordered role. The last eligible node of a role is never ejected.
 
 const (
-	// kindEject uses Command.Name (the pipeline), Role and Nodes. Left means that the node withdraws.
-	kindEject Kind = "eject"
-	// kindReinstate uses Command.Name (the pipeline) and At (the Index of the ejection).
-	kindReinstate Kind = "reinstate"
+	// kindEjectNode uses Command.Name (the pipeline), Role and Nodes. Command.Left becomes Ejection.Withdrawn.
+	kindEjectNode Kind = "eject"
+	// kindReinstateNode uses Command.Name (the pipeline) and At (the Index of the ejection).
+	kindReinstateNode Kind = "reinstate"
 
 	// featureEjections is the feature version (State.Rules) that introduced ejections.
 	featureEjections = 2
@@ -35,9 +35,9 @@ type Ejection struct {
 }
 
 // Eject returns a command that ejects a node from a role, if State.MayEject allows it. The command raises the feature
-// version, so all nodes must support RulesQueue.
+// version, so all nodes must support the version RulesQueue.
 func Eject(pipeline, role string, n topology.Node) Command {
-	return Command{Version: commandVersion, Kind: kindEject, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}}
+	return Command{Version: commandVersion, Kind: kindEjectNode, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}}
 }
 
 // Withdraw is like Eject, for a node that cannot run the role at all.
@@ -49,7 +49,7 @@ func Withdraw(pipeline, role string, n topology.Node) Command {
 
 // Reinstate returns a command that ends the ejection e. It has no effect on a later ejection of the same node.
 func Reinstate(pipeline string, e Ejection) Command {
-	return Command{Version: commandVersion, Kind: kindReinstate, Name: pipeline, At: e.Index}
+	return Command{Version: commandVersion, Kind: kindReinstateNode, Name: pipeline, At: e.Index}
 }
 
 // Ejection returns the ejection of a node from a role, if there is one.
@@ -65,10 +65,12 @@ func (p Pipeline) Ejection(role string, id topology.NodeID) (Ejection, bool) {
 // MayEject reports whether a node is currently eligible to own slots of a role, and another node could take them over.
 func (s *State) MayEject(pipeline, role string, id topology.NodeID) bool {
 	p, _ := s.Pipeline(pipeline)
-	r, exists := p.Whole().Role(role)
+	r, exists := p.Whole().Role(role) // Whole includes the draining roles
+	// A role with shards is served by its hosts. Takers lists those that can accept a replica.
 	if hosts := p.Takers(role); len(hosts) > 1 {
 		return slices.Contains(hosts, id)
 	}
+	// A role that emits source records (Reads) is assigned by claims, not by slots.
 	if _, ejected := p.Ejection(role, id); ejected || !exists || r.Kind.Reads() {
 		return false
 	}

@@ -22,8 +22,9 @@ import (
 // assignOrderedRoles chooses an owner for each ordered role. The current owner keeps the role while it is eligible.
 func (s *State) assignOrderedRoles() {
 	for i, p := range s.Pipelines {
-		full, owners := p.Whole(), make(map[string]topology.NodeID)
+		full, owners := p.Whole(), make(map[string]topology.NodeID) // full includes the draining roles
 		for _, r := range full.Roles {
+			// Skip roles that are not ordered, and whole-input roles, which are placed by their claims or shards.
 			if r.Gather != topology.GatherOrder || r.Kind == topology.KindWhole {
 				continue
 			}
@@ -51,6 +52,7 @@ func (p Pipeline) chooseOwner(role string, nodes []topology.Node) topology.NodeI
 // pinnedNodes returns the nodes that a role is pinned to, and the maximum number of them. The limit is 0 if the role is
 // not pinned.
 func (p Pipeline) pinnedNodes(role topology.Role) (nodes []topology.Node, limit int) {
+	// add appends a stand-in for the node, which lists the role and has the tags that the role needs.
 	add := func(id topology.NodeID) {
 		nodes = append(nodes, topology.Node{ID: id, Roles: []string{role.Name}, Tags: role.Needs})
 	}
@@ -118,12 +120,13 @@ func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners
 // Routes returns the routing settings of a role's outbound edges, including draining ones. It omits edges that have
 // only default settings.
 func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]topology.Route {
-	full, paths := p.Whole(), p.Trails(role)
-	for _, t := range p.Leaving.Trails { // a draining edge keeps its sequence path settings
+	full, paths := p.Whole(), p.Trails(role) // paths holds the sequence path settings of each edge
+	for _, t := range p.Leaving.Trails {     // a draining edge keeps its sequence path settings
 		paths[t.Edge] = t.Trail
 	}
 	routes := make(map[topology.Edge]topology.Route)
 	for _, e := range full.Graph.Out(role) {
+		// Lossy is the edge's drop policy. ByID means that a record's ID selects among the edges of the port.
 		route := topology.Route{Trail: paths[e], Lossy: full.LossyOf(e), Compress: full.CompressOf(e), ByID: sendsplit.MustRouteByID(p.Pipeline, e)}
 		if key, keyed := full.Key(e); keyed {
 			route.Key, route.Owners = key, p.OwnersOf(e.To, roster)
@@ -135,9 +138,9 @@ func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]
 	return routes
 }
 
-// Spare reports whether a link must stay unused, because one of its ends is a standby node that does not run its role,
-// or because the receiver has withdrawn from the role. For a whole-input role this matters even before any claim:
-// another node may claim the role first, and the records sent to this one would be lost.
+// Spare reports whether a link is a standby link, which must stay unused: one of its ends is a node that the role is not
+// pinned to, or the receiver has reported that it cannot run the role (Ejection.Withdrawn). For a whole-input role this
+// matters even before any claim: another node may claim the role first, and the records sent to this one would be lost.
 func (s *State) Spare(l topology.Link) bool {
 	p, _ := s.Pipeline(l.Pipeline)
 	full := p.Whole()

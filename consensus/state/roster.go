@@ -56,6 +56,7 @@ func (s *State) applyAdmit(nodes []topology.Node) error {
 	}
 	if changed {
 		s.Roster = roster
+		// Vanished lists the ephemeral nodes that were evicted but not declared lost. Remove those that are back.
 		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool {
 			_, rejoined := s.Node(d.ID)
 			return rejoined
@@ -98,7 +99,7 @@ func compareNode(n topology.Node, id topology.NodeID) int {
 // GiveUp returns a command that declares a dead node lost. The cluster stops waiting for its vote and for the
 // partitions that it was reading, and does not admit that incarnation again.
 func GiveUp(id topology.NodeID, boot uint64) Command {
-	return Command{Version: commandVersion, Kind: kindGiveUp, Nodes: []topology.Node{{ID: id, Boot: boot}}}
+	return Command{Version: commandVersion, Kind: kindDeclareLost, Nodes: []topology.Node{{ID: id, Boot: boot}}}
 }
 
 // GaveUp reports whether a node was declared lost by GiveUp and has not joined again.
@@ -107,9 +108,9 @@ func (s *State) GaveUp(id topology.NodeID) bool {
 	return !rejoined && slices.ContainsFunc(s.Departed, func(d Departure) bool { return d.ID == id && d.GaveUp })
 }
 
-// applyGiveUp applies GiveUp. It bans the highest incarnation of the node that appears in the command, the roster or
-// any claim.
-func (s *State) applyGiveUp(nodes []topology.Node) {
+// applyDeclareLost applies GiveUp. It bans the highest incarnation of the node that appears in the command, the roster
+// or any claim.
+func (s *State) applyDeclareLost(nodes []topology.Node) {
 	for _, n := range nodes {
 		current, _ := s.Node(n.ID)
 		boot := max(n.Boot, current.Boot)
@@ -120,7 +121,7 @@ func (s *State) applyGiveUp(nodes []topology.Node) {
 				}
 			}
 		}
-		s.applyEvict([]topology.NodeID{n.ID}, false)
+		s.applyEvict([]topology.NodeID{n.ID}, false) // not graceful
 		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool { return d.ID == n.ID })
 		departed := append(slices.Clone(s.Departed), Departure{ID: n.ID, Boot: boot, GaveUp: true})
 		s.Departed = departed[max(0, len(departed)-maxDepartures):]

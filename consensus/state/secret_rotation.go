@@ -28,7 +28,7 @@ type Rotation struct {
 	Phase   Phase    `json:"phase"`
 	From    string   `json:"from"`              // name of the old secret
 	To      string   `json:"to"`                // name of the new secret
-	Mark    string   `json:"mark"`              // fingerprint of the old secret; see mux.RetiredMark
+	Mark    string   `json:"mark"`              // fingerprint of the old secret, which identifies it in a handshake
 	Retired []string `json:"retired,omitempty"` // fingerprints of the dropped secrets, oldest first
 }
 
@@ -63,12 +63,12 @@ func (r Rotation) Advance() Rotation {
 // Rotate returns a command that enters a phase returned by Begin or Advance. It is rejected if the rotation has changed
 // in the meantime.
 func Rotate(r Rotation) Command {
-	return Command{Version: commandVersion, Kind: kindRotate, Rotation: &r}
+	return Command{Version: commandVersion, Kind: kindRotateSecret, Rotation: &r}
 }
 
 func (s *State) applyRotate(r *Rotation) error {
 	switch current := s.Rotation; {
-	case s.Rules < 1:
+	case s.Rules < 1: // feature version 1 introduced rotation
 		return errors.New("older releases cannot change the secret: upgrade all nodes first")
 	case r == nil:
 		return errors.New("change the secret: no phase is named")

@@ -20,8 +20,8 @@ import (
 //   - Only the owner holds the claim on the shard's output. The claim is the fencing token for emitting results.
 
 const (
-	// kindRegroup uses Command.Name (the pipeline), Role and Changes.
-	kindRegroup Kind = "regroup"
+	// kindChangeReplicas uses Command.Name (the pipeline), Role and Changes.
+	kindChangeReplicas Kind = "regroup"
 
 	// featureShards is the feature version (State.Rules) that introduced shards.
 	featureShards = 3
@@ -38,7 +38,7 @@ type Replica struct {
 type Shard struct {
 	Role   string `json:"role"`
 	Number int    `json:"number"`         // counts from 0
-	Born   uint64 `json:"born"`           // creation; differs after the pipeline starts over
+	Born   uint64 `json:"born"`           // index at creation; differs after the pipeline starts over
 	Epoch  uint64 `json:"epoch"`          // increases with each change
 	Term   uint64 `json:"term,omitempty"` // increases with each new owner
 
@@ -60,7 +60,7 @@ func ShardOf(slot, shards int) int { return slot % shards }
 
 // shardCount returns the number of shards to create for a role. An ordered role has only one.
 func shardCount(r topology.Role) int {
-	if r.Gather == topology.GatherOrder {
+	if r.Gather == topology.GatherOrder { // an ordered role
 		return 1
 	}
 	return min(max(r.Nodes, 1), topology.Slots)
@@ -85,7 +85,7 @@ func (p Pipeline) Spooled(role string) bool {
 }
 
 // Copies returns the desired number of replicas of each shard of a role. It applies if the role has enough nodes.
-func (p Pipeline) Copies(role string) int {
+func (p Pipeline) Copies(role string) int { // Whole includes the draining roles
 	r, _ := p.Whole().Role(role)
 	if n, _ := strconv.Atoi(r.Settings["copies"]); n == 1 {
 		return 1
@@ -135,7 +135,7 @@ type ShardChange struct {
 // Regroup returns a command that changes the replica sets of a role's shards. A change has no effect if its epoch is
 // outdated, or if its replica does not have the part (owner, backup or candidate) that the change requires.
 func Regroup(pipeline, role string, changes ...ShardChange) Command {
-	return Command{Version: commandVersion, Kind: kindRegroup, Name: pipeline, Role: role, Changes: changes}
+	return Command{Version: commandVersion, Kind: kindChangeReplicas, Name: pipeline, Role: role, Changes: changes}
 }
 
 // withChange returns the shard with c applied to its replica set. If c is stale or invalid, the shard is unchanged.
@@ -180,8 +180,9 @@ func (sh Shard) withChange(c ShardChange) Shard {
 	return sh
 }
 
-// applyRegroup applies Regroup. Each effective change starts a new epoch, and a change of owner also starts a new term.
-func (s *State) applyRegroup(cmd Command) {
+// applyReplicaChanges applies Regroup. Each effective change starts a new epoch, and a change of owner also starts a new
+// term.
+func (s *State) applyReplicaChanges(cmd Command) {
 	p := s.mutableSharded(cmd.Name)
 	if p == nil {
 		return
@@ -197,7 +198,7 @@ func (s *State) applyRegroup(cmd Command) {
 		if sh == old {
 			continue
 		}
-		// The response cache is replaced by an empty shard when it is lost, since roles can repeat their requests.
+		// The response cache (State.Answers) is replaced by an empty shard when it is lost, since roles can repeat their requests.
 		if sh.Lost && p == s.Answers {
 			sh = Shard{Role: sh.Role, Born: s.Index}
 		}
@@ -217,7 +218,7 @@ func (s *State) applyRegroup(cmd Command) {
 // shardLossFailure returns the Failure of a pipeline that has lost the last replica of sh.
 func (p Pipeline) shardLossFailure(sh Shard) *Failure {
 	hint := "weir apply starts the run again"
-	if p.Owner != "" {
+	if p.Owner != "" { // a one-off run
 		hint = "run this again"
 	}
 	return &Failure{fmt.Sprintf("role %s: the last copy of its state is lost with the disk of node %s: %s", sh.Role, sh.Owner.Node, hint), 1}
@@ -233,7 +234,7 @@ func (s *State) transferClaim(p *Pipeline, sh Shard) {
 	p.Claims = slices.Clone(p.Claims)
 	c := &p.Claims[i]
 	owner, _ := s.Node(sh.Owner.Node)
-	c.Before = c.Number
+	c.Before = c.Number // Before is the number of the previous claim
 	c.Number = s.Index
 	c.Holder = sh.Owner.Node
 	c.Boot = owner.Boot

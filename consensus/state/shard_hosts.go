@@ -10,8 +10,8 @@ import (
 // of such a role: the nodes that can be given a shard replica. The roster alone cannot show this, because a node may
 // lack the role's program or may be draining. Each node therefore announces itself with an Offer command.
 
-// kindOffer uses Command.Name (the pipeline), Role and Nodes. Left means that the node is draining.
-const kindOffer Kind = "offer"
+// kindOfferShardHost uses Command.Name (the pipeline), Role and Nodes. Command.Left means that the node is draining.
+const kindOfferShardHost Kind = "offer"
 
 // Host is a node that can run a role on top of a shard store. It is removed when the node restarts or leaves the roster.
 type Host struct {
@@ -23,10 +23,10 @@ type Host struct {
 
 // Offer returns a command that makes a node a Host of a role. It has no effect if the role already uses spool files
 // (see Pipeline.Spooled), or if this incarnation of the node is not in the roster. The first offer creates the role's
-// shards. The command raises the feature version, so all nodes must support RulesQueue.
+// shards. The command raises the feature version, so all nodes must support the version RulesQueue.
 func Offer(pipeline, role string, n topology.Node, leaving bool) Command {
 	return Command{
-		Version: commandVersion, Kind: kindOffer, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}, Left: leaving,
+		Version: commandVersion, Kind: kindOfferShardHost, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}, Left: leaving,
 	}
 }
 
@@ -40,8 +40,8 @@ func (p Pipeline) Host(role string, id topology.NodeID) (Host, bool) {
 	return Host{}, false
 }
 
-// Takers returns the sorted IDs of the hosts that can accept a replica: those that are neither draining nor ejected as
-// unhealthy.
+// Takers returns the eligible hosts of a role, sorted by ID: those that can accept a replica, because they are neither
+// draining nor ejected as unhealthy.
 func (p Pipeline) Takers(role string) (ids []topology.NodeID) {
 	for _, h := range p.Hosts {
 		if _, ejected := p.Ejection(role, h.Node); h.Role == role && !h.Leaving && !ejected {
@@ -53,7 +53,8 @@ func (p Pipeline) Takers(role string) (ids []topology.NodeID) {
 }
 
 // Obsolete reports whether a shard's state will never be needed again. That is the case when all its output is acked
-// and the role will not run again, because it is being removed or its pipeline is a one-off run.
+// (Emitted) and the role will not run again, because it is being removed (Leaves) or its pipeline is a one-off run,
+// which has an Owner node.
 func (p Pipeline) Obsolete(sh Shard) bool {
 	return (p.Owner != "" || p.Leaves(sh.Role)) && p.Emitted(sh)
 }
@@ -74,7 +75,7 @@ func (s *State) HandsOver(id topology.NodeID) bool {
 	return false
 }
 
-func (s *State) applyOffer(c Command) error {
+func (s *State) applyHostOffer(c Command) error {
 	p := s.mutableSharded(c.Name)
 	for _, n := range c.Nodes {
 		if current, inRoster := s.Node(n.ID); p != nil && inRoster && current.Boot == n.Boot {
@@ -88,7 +89,7 @@ func (s *State) applyOffer(c Command) error {
 // addHost adds or replaces a host, and creates the shards of its role if there are none yet. index is that of the
 // current log entry.
 func (p *Pipeline) addHost(h Host, index uint64) {
-	role, _ := p.Whole().Role(h.Role)
+	role, _ := p.Whole().Role(h.Role) // Whole includes the draining roles
 	if role.Kind != topology.KindWhole || p.Spooled(h.Role) {
 		return
 	}
@@ -97,13 +98,14 @@ func (p *Pipeline) addHost(h Host, index uint64) {
 	p.Shards = slices.Clone(p.Shards)
 	shards := p.ShardsOf(h.Role)
 	for i := range shards {
+		// A new offer lifts the mark that makes placement avoid a node whose replica has failed.
 		if shards[i].Dropped == h.Node {
 			shards[i].Dropped = ""
 		}
 	}
 	if len(shards) == 0 {
 		for i := range shardCount(role) {
-			p.Shards = append(p.Shards, Shard{Role: h.Role, Number: i, Born: index, Epoch: index})
+			p.Shards = append(p.Shards, Shard{Role: h.Role, Number: i, Born: index, Epoch: index}) // Born is the log index of the shard's creation
 		}
 	}
 }

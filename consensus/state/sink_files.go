@@ -14,11 +14,13 @@ const maxOpenedFiles = maxRosterSize
 
 // Opening records that a sink has opened and truncated a file.
 type Opening struct {
-	File uint64 `json:"file"` // hash of the role and the path
-	By   uint64 `json:"by"`   // hash of the role and the relative path; random up to release 0.4.0
+	File uint64 `json:"file"` // hash of the role and the absolute path
+	// By is a second ID of the file, which stays the same if its directory is moved: the hash of the role and the relative
+	// path. Releases up to 0.4.0 stored a random number.
+	By uint64 `json:"by"`
 }
 
-// OpenedBy looks up the Opening of a file, and returns its By field.
+// OpenedBy reports whether the file with this hash was opened, and returns the hash of its relative path (Opening.By).
 func (p Pipeline) OpenedBy(file uint64) (by uint64, ok bool) {
 	i := slices.IndexFunc(p.Opened, func(o Opening) bool { return o.File == file })
 	if i < 0 {
@@ -39,10 +41,10 @@ func (p Pipeline) MayOpen() error {
 // Open returns a command that records that a sink has opened a file and is about to write records to it. If the file
 // is already recorded, the first Opening is kept.
 func Open(pipeline string, o Opening) Command {
-	return Command{Version: commandVersion, Kind: kindOpen, Name: pipeline, Opening: &o}
+	return Command{Version: commandVersion, Kind: kindOpenSinkFile, Name: pipeline, Opening: &o}
 }
 
-func (s *State) applyOpen(name string, o *Opening) error {
+func (s *State) applyOpenSinkFile(name string, o *Opening) error {
 	p := s.mutablePipeline(name)
 	if p == nil || o == nil {
 		return fmt.Errorf("open a file of pipeline %s: the cluster has none of that name", name)

@@ -60,14 +60,14 @@ type State struct {
 	Index   uint64 `json:"index"`           // index of the last applied entry
 	Epoch   uint64 `json:"epoch"`           // increases when the roster or a graph changes
 	LogID   uint64 `json:"log_id"`          // identifies the log; 0 if there is none yet
-	Began   uint64 `json:"began,omitempty"` // first index after the last recovery; 0 if none
+	Began   uint64 `json:"began,omitempty"` // first log index after the last recovery; 0 if none
 
 	// Gaps are the ranges of entries that recoveries may have lost, oldest first. No command depends on them, so older
 	// releases may drop the field.
 	Gaps []Gap `json:"gaps,omitempty"`
 
-	// Rules is the cluster's feature version, which determines how entries are applied. It is raised to RulesNow once all
-	// nodes support that version.
+	// Rules is the cluster's feature version, which determines how entries are applied. It is raised to the baseline,
+	// RulesNow, once all nodes support that version, and further when a newer feature is needed.
 	Rules int `json:"rules,omitempty"`
 
 	Leader    topology.NodeID `json:"leader"` // the leader of Term, which may have died since
@@ -90,7 +90,7 @@ type State struct {
 	// Rotation is the most recent rotation of the cluster secret.
 	Rotation Rotation `json:"rotation,omitzero"`
 
-	// Fences record the most recently rejected job submissions, oldest first.
+	// Fences record the most recently rejected job submissions, oldest first, so that delayed copies are rejected too.
 	Fences []JobFence `json:"fences,omitempty"`
 
 	// Departed lists the nodes that left most recently, oldest first. Gossip may still report them, but they are not
@@ -154,9 +154,9 @@ type Entry struct {
 	//
 	// CheckpointsOnly means that the entry triggers no notification and is not sent to observers.
 	CheckpointsOnly bool `json:"-"`
-	// Frequent means that only the subscribers to every change are notified. See IsFrequent.
+	// Frequent marks a job command. These are so common that only the subscribers to every change are notified.
 	Frequent bool `json:"-"`
-	// endedJobs holds the jobs that the entry ended, until Awaited.Take removes them.
+	// endedJobs holds the jobs that the entry ended, until Awaited.Take hands them to the callers that wait for them.
 	endedJobs endedJobBatch
 }
 
@@ -187,23 +187,23 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 		return nil, nil, err
 	}
 	e.Frequent = IsFrequent(c) && updated.Rules == s.Rules
-	if updated.finishRunIfJobEnded(e.endedJobs) {
+	if updated.finishRunIfJobEnded(e.endedJobs) { // a scheduled run has ended, which concerns all subscribers
 		e.Frequent = false
 	}
 	if rejection != nil {
 		// Roll back the command, but keep a raised feature version: an older release could not apply this entry, even
 		// though it has no effect.
-		features := updated.Rules
+		featureVersion := updated.Rules
 		updated = *s
-		updated.Index, updated.Rules = e.Index, features
-		updated.Version = VersionFirst + features
+		updated.Index, updated.Rules = e.Index, featureVersion
+		updated.Version = VersionFirst + featureVersion
 		updated.recordFences(c, rejection)
 	} else if !e.CheckpointsOnly {
-		updated.fillWindows()
+		updated.openReadyJobs()
 	}
 	// If the roster or a graph has changed, update the assignments that are derived from them.
 	if updated.Epoch != s.Epoch {
-		updated.assignHomeNodes()
+		updated.assignProcessorNodes()
 		updated.pruneEjections()
 		updated.pruneShards()
 		updated.syncCacheHosts()
@@ -216,87 +216,89 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 // applyCommand applies c, the decoded command of e. The receiver must be an unpublished copy. The caller discards the
 // changes if the command is rejected.
 func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
-	if c.Schedules() {
+	if c.Schedules() { // the command involves a cron schedule
 		err = s.raiseFeatureVersion(featureBacklog)
 	}
 	switch c.Kind {
-	case kindLeader:
+	case kindNewLeader:
 		if s.LogID == 0 {
 			err = s.raiseFeatureVersion(c.Rules)
 		}
 		s.applyLead(e.Term, c)
-	case kindRules:
+	case kindRaiseFeatureVersion:
 		err = s.raiseFeatureVersion(c.Rules)
 	case kindAdmit:
 		rejection = s.applyAdmit(c.Nodes)
 	case kindEvict:
-		s.applyEvict(c.IDs, c.Left)
-	case kindGiveUp:
-		s.applyGiveUp(c.Nodes)
+		s.applyEvict(c.IDs, c.Left) // Left: the nodes asked to leave
+	case kindDeclareLost:
+		s.applyDeclareLost(c.Nodes)
 	case kindCreate:
 		rejection = s.applyCreate(c.Pipeline)
 	case kindApply:
-		rejection = s.applyRevision(c.Pipeline, c.At)
+		rejection = s.applyRevision(c.Pipeline, c.At) // At: the pipeline version that the proposer has seen
 	case kindRemove:
 		rejection = s.applyRemove(c.Name, c.At)
-	case kindSettle:
-		s.applySettle(c.Name, c.At)
+	case kindFinishDrain:
+		s.applyFinishDrain(c.Name, c.At)
 	case kindPause:
-		rejection = s.applyPause(c.Name, c.Role, c.Paused, c.At)
-	case kindUnfit:
+		rejection = s.applyPause(c.Name, c.Role, c.Paused, c.At) // At: the log index that the proposer has seen
+	case kindSetNodeUnfit:
 		s.applyUnfit(c)
-	case kindEject:
+	case kindEjectNode:
 		err = s.applyEject(c)
-	case kindReinstate:
+	case kindReinstateNode:
 		s.applyReinstate(c)
-	case kindOffer:
-		err = s.applyOffer(c)
+	case kindOfferShardHost:
+		err = s.applyHostOffer(c)
 	case kindCreateResponseCache:
 		err = s.createResponseCache()
-	case kindRegroup:
-		s.applyRegroup(c)
+	case kindChangeReplicas:
+		s.applyReplicaChanges(c)
+		// An observer applies the checkpoints that its voter has attached. A voter attaches the current ones.
 		s.applyCheckpoints(e.Checkpoints)
 		e.Checkpoints = s.currentCheckpoints(c.Name, shardClaims(c))
-	case kindFail:
+	case kindFailPipeline:
 		rejection = s.applyFail(c.Name, c.Failure)
-	case kindOpen:
-		rejection = s.applyOpen(c.Name, c.Opening)
+	case kindOpenSinkFile:
+		rejection = s.applyOpenSinkFile(c.Name, c.Opening)
 	case kindClaim:
 		if rejection = s.applyClaims(c.Name, c.Claims); rejection == nil {
 			s.applyCheckpoints(e.Checkpoints)
 			e.Checkpoints = s.currentCheckpoints(c.Name, c.Claims)
 		}
-	case kindBegin:
+	case kindBeginGeneration:
 		rejection = s.applyBegin(c.Name, c.Claims)
 	case kindCheckpoints:
 		e.CheckpointsOnly = !s.applyCheckpoints(c.Checkpoints)
-	case kindReset:
+	case kindResetPartition:
 		rejection = s.applyReset(c.Name, c.Claims, c.Gen)
-	case kindRetire:
+	case kindRetirePartitions:
 		err = s.applyRetire(e, c)
-	case kindSubmit:
+	case kindSubmitJobs:
 		rejection = s.applyFencedSubmit(c)
-	case kindRetry:
+	case kindRetryJob:
 		rejection = s.applyRetry(c.Name, c.Jobs)
 	case kindJobUpdates:
 		e.endedJobs, rejection = s.applyJobUpdates(c.Name, c.News)
-	case kindEnqueue, kindRequeue, kindCancel, kindRelease:
+	case kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs:
 		e.endedJobs, rejection = s.applyQueueCommand(c)
 		err = s.raiseFeatureVersion(featureBacklog)
 	case kindRememberIDs:
 		err = s.raiseFeatureVersion(featureJobIDs)
-	case kindReplace:
+	case kindReplaceJob:
 		err = s.raiseFeatureVersion(featureJobIDs)
 		e.endedJobs, rejection = s.applyQueueCommand(c)
-	case kindArm, kindStartDue, kindStartNow, kindDeferFailure, kindEndRun:
+	case kindSetFirstDueTime, kindStartDueRun, kindStartRunNow,
+		kindDeferRunFailure, kindEndRun:
 		rejection = s.applyRunCommand(c)
-	case kindRegister:
+	case kindRegisterProcessor:
 		rejection = s.applyRegister(c.Processor)
-	case kindGrant:
+	case kindGrantToken:
 		rejection = s.applyGrant(c.Token)
-	case kindRotate:
+	case kindRotateSecret:
 		rejection = s.applyRotate(c.Rotation)
-	case kindRevoke:
+	case kindRevokeToken:
 		s.applyRevoke(c.Token)
 	default:
 		return nil, fmt.Errorf("entry %d: %w: its kind is %q", e.Index, ErrCannotApply, c.Kind)

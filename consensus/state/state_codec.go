@@ -21,8 +21,8 @@ import (
 // both kinds of section.
 
 const (
-	// maxHeaderBytes is the maximum size of the JSON header. Before featureReserves, the header fits into one consensus
-	// message. The per-pipeline reserves for jobs add up to 80 MiB.
+	// maxHeaderBytes is the maximum size of the JSON header. Below feature version 5, the header fits into one consensus
+	// message. From then on, each pipeline also has a private reserve of space for jobs, and these add up to 80 MiB.
 	maxHeaderBytes = 128 << 20
 	// EncodedBytesMax is the maximum size of a State encoded by release 0.4.0.
 	//
@@ -155,7 +155,7 @@ func Decode(r io.Reader, previous *State) (*State, error) {
 		return nil, errors.New("decode state: it has no version")
 	}
 	rest := bufio.NewReaderSize(io.MultiReader(dec.Buffered(), r), ioChunkBytes)
-	if next, _ := rest.Peek(1); bytes.Equal(next, []byte("\n")) { // a read error recurs on the next read
+	if next, _ := rest.Peek(1); bytes.Equal(next, []byte("\n")) { // skip the header's newline; a read error recurs on the next read
 		_, _ = rest.Discard(1)
 	}
 	for _, ref := range h.Backlogs {

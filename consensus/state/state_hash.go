@@ -9,12 +9,13 @@ import (
 // Hash returns a digest that is the same on all nodes that have applied the same log entries. Nodes compare it with the
 // leader's to detect a diverged State. It excludes the parts that change constantly: the index, checkpoints and jobs.
 func (s *State) Hash() string {
-	agreed := s.Agreed()
-	agreed.Index, agreed.Fences = 0, nil
-	agreed.Gaps, agreed.Vanished = nil, nil // older releases do not store these fields
+	agreed := s.Agreed()                 // a copy without the checkpoints, which observers do not receive
+	agreed.Index, agreed.Fences = 0, nil // Fences are rejected job submissions, which JobsHash covers
+	// Older releases do not store the index ranges lost in recoveries (Gaps), or the evicted ephemeral nodes (Vanished).
+	agreed.Gaps, agreed.Vanished = nil, nil
 	for i := range agreed.Pipelines {
 		agreed.Pipelines[i].Jobs = nil
-		agreed.Pipelines[i].Basis = "" // older releases do not store this field
+		agreed.Pipelines[i].Basis = "" // the stored plan, which older releases do not store either
 	}
 	return hashJSON(agreed)
 }

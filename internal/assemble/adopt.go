@@ -27,11 +27,11 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 		return runner.Role{}, err
 	}
 	local.Digests = fileDigestsFunc(p.File(), name)
-	local.Premises = StartupDependencies(p, name)
+	local.Premises = StartupDependencies(p, name) // The node restarts the role when the result of this hook changes.
 	log := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
 	_, inFile := p.File().Pipeline.Role(name)
 	result := local
-	result.With = nil
+	result.With = nil // With lists the roles that the node serves together with this one. They must adopt settings too.
 	for _, companion := range local.With {
 		if companion, err = BuildAdoptingRole(p, companion.Name, env); err != nil {
 			return runner.Role{}, err
@@ -45,11 +45,12 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 		adopted, err := p.Adopt(logged, r.Name)
 		settingsChanged := adopted != p
 		if err == nil {
-			adopted = adopted.WithLoggedOperators(logged, r.Name)
+			adopted = adopted.WithLoggedStatefulSteps(logged, r.Name)
 			err = adopted.CheckResponseCache(r.Name)
 		}
 		switch {
-		case adopted == p && logged.Schedule.Reads(): // Rebuild, so that each scheduled run lists its files and loads its tables again.
+		// A schedule starts the pipeline's runs. Rebuild, so that each run lists its files and loads its tables again.
+		case adopted == p && logged.Schedule.Reads():
 		case err != nil || adopted == p:
 			return local, err
 		case !settingsChanged:
@@ -63,7 +64,7 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 		rebuilt, err := rebuildRole(adopted, r.Name, local, env)
 		rebuilt.Premises = local.Premises
 		if !settingsChanged {
-			rebuilt.Program = local.Program
+			rebuilt.Program = local.Program // the hash of what the role runs
 		}
 		return rebuilt, err
 	}

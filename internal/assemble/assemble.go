@@ -81,6 +81,8 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	b := &roleBuilder{Env: env, plan: p, name: name, result: runner.Role{
 		Name: role, Dir: f.Dir, Program: f.ProgramHash(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: limits.Capacity, HandlerLoops: limits.HandlerLoops, Procs: limits.Procs,
+		// Patience is the drain timeout, Pauses the total retry delay of a record, Gather the setup of a merge or an
+		// order, and Sharing that of work stealing.
 		Patience: limits.Patience, Pauses: limits.Pauses, Rate: limits.Rate, Gather: limits.Gather, Sharing: limits.Sharing,
 		Linger: limits.Linger, Remembers: p.CachesResponses(name),
 	}}
@@ -111,9 +113,9 @@ func (b *roleBuilder) build() (err error) {
 		b.result.Handler, err = worker.New(b.programConfig())
 	case plan.KindStep:
 		return b.buildStep()
-	case plan.KindOperator:
+	case plan.KindOperator: // a stateful step, which is opened later, on the state store of its shard
 		b.result.Shard = b.openOperator
-	case plan.KindTotal, plan.KindWhole:
+	case plan.KindTotal, plan.KindWhole: // the second role of an aggregate, or a program in mode: whole
 		return b.buildWholeInputRole()
 	}
 	return err
@@ -128,8 +130,9 @@ func (b *roleBuilder) programConfig() worker.Config {
 }
 
 // openWithFraming opens a tap or a role in mode: whole with the plan's framing (lines, blocks or files). The cluster's
-// Raft log may later require the other one of lines and blocks, so it also installs the role's Cut hook, which reopens
-// the role. That hook caches its last result, because a tap tracks whether it was opened before.
+// Raft log may later require blocks instead of lines or vice versa, so it also installs the role's Cut hook, which
+// reopens the role with a given framing. That hook caches its last result, because a tap tracks whether it was opened
+// before.
 func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, stream.Sink, error)) error {
 	r := b.plan.File().Roles[b.name]
 	current := r.Records
@@ -139,8 +142,9 @@ func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, str
 		return err
 	}
 	b.result.Cut = func(framing string) (stream.Tap, stream.Sink, error) {
-		if r.Records == plan.Lines && !r.AnyRecords && framing == plan.Blocks {
-			return nil, nil, errors.New("it has begun with records: block, and this file needs lines: write records: block there, or start over with --from-start")
+		if r.Records == plan.Lines && !r.AnyRecords && framing == plan.Blocks { // AnyRecords would mean that blocks work too.
+			return nil, nil, errors.New(
+				"it has begun with records: block, and this file needs lines: write records: block there, or start over with --from-start")
 		}
 		if framing != current {
 			current = framing

@@ -38,7 +38,9 @@ func (b *roleBuilder) buildTap() error {
 		return usageError("no node serves it: weir put brings its records")
 	}
 	planned := b.plan.TapConfig(b.name, r.Records)
-	b.result.Counted = planned.Env.Counted
+	b.result.Counted = planned.Env.Counted // the roles downstream that would count a reread line twice
+	// If a chain of steps reads only some fields of the tap's text (Pruned) or Parquet files (Columns), the tap may omit
+	// the others. Last is the step that ends that chain. The gate stops the pruning once something needs complete lines.
 	if planned.Pruned.Last != "" || planned.Columns.Last != "" {
 		b.result.Pruning = fieldprune.NewGate()
 	}
@@ -71,12 +73,12 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 		cfg = text.WithReadColumns(cfg, fieldprune.Columns{Gate: b.result.Pruning, Fields: tapConfig.Columns.Fields, Merges: tapConfig.Columns.Merges})
 	}
 	if b.DataDir != "" {
-		cfg.LedgerDir = filepath.Join(b.DataDir, "ledgers", f.Pipeline.Name, b.name)
+		cfg.LedgerDir = filepath.Join(b.DataDir, "ledgers", f.Pipeline.Name, b.name) // the directory of the read history
 	}
 	if cfg.Block {
-		cfg.Spread = b.Spread
+		cfg.Spread = b.Spread // sizes blocks for the workers of a cluster
 	}
-	if f.Roles[b.name].Origin {
+	if f.Roles[b.name].Origin { // Each record gets headers that say where it came from.
 		host, _ := os.Hostname() // cannot fail on Linux
 		cfg.Origin = &text.Origin{Host: host}
 	}

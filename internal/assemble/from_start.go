@@ -21,11 +21,11 @@ import (
 // output files. The flag --from-start discards it, in two phases. OpenExternalState first verifies that a new run could
 // start, and only then do the Reset methods delete anything.
 type ExternalState struct {
-	taps, sinks []resettable
+	taps, sinks []resettableConnector
 }
 
-// A resettable is an open tap or sink that can delete what it has stored.
-type resettable struct {
+// A resettableConnector is an open tap or sink that can delete what it has stored.
+type resettableConnector struct {
 	connector.StateClearer
 	role string
 	sink stream.Sink // nil for a tap
@@ -86,10 +86,10 @@ func checkInputExists(tap connector.TapTraits) error {
 // add registers the tap or sink of a role, if it can be reset.
 func (e *ExternalState) add(name string, built runner.Role) {
 	if tap, ok := built.Tap.(connector.StateClearer); ok {
-		e.taps = append(e.taps, resettable{tap, name, nil})
+		e.taps = append(e.taps, resettableConnector{tap, name, nil})
 	}
 	if sink, ok := built.Sink.(connector.StateClearer); ok {
-		e.sinks = append(e.sinks, resettable{sink, name, built.Sink})
+		e.sinks = append(e.sinks, resettableConnector{sink, name, built.Sink})
 	}
 }
 
@@ -112,7 +112,7 @@ func (e *ExternalState) ResetFiles(ctx context.Context, report func(string)) err
 	return resetAll(ctx, e.sinks, report)
 }
 
-func resetAll(ctx context.Context, connectors []resettable, report func(string)) error {
+func resetAll(ctx context.Context, connectors []resettableConnector, report func(string)) error {
 	for _, c := range connectors {
 		if err := c.ClearState(ctx, func(message string) { report("role " + c.role + " " + message) }); err != nil {
 			return fmt.Errorf("role %s: %w", c.role, err)

@@ -28,10 +28,11 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	logged, _ := shard.State().Pipeline(shard.Pipeline)
 	cfg := b.plan.StepConfig(b.name)
 	cfg.Log = b.Log
-	cfg.OneToOne = shard.Records == plan.Lines
+	cfg.OneToOne = shard.Records == plan.Lines // one record for each output line
+	// logged.Whole() is the pipeline including the roles and edges that are still draining after an edit.
 	cfg.Endless = b.plan.LoggedKeysExpire(logged.Whole(), b.name) && !tracker.stdinIsFile
 	cfg.Inputs = tracker.currentInputs
-	cfg.Flow = shard.Flow
+	cfg.Flow = shard.Flow // reports which records are in flight to the step
 	cfg.DeadRow = deadRowHandler(shard)
 	cfg.Hooks = shard.Hooks
 	cfg.SpillDir = b.DataDir
@@ -40,14 +41,16 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 		return nil, nil, &stream.ConfigError{Err: err}
 	}
 	opConfig := operator.Config{
-		Role: b.name, Format: step.StateFormat(r.Step), Kept: shard.Kept,
+		Role: b.name, Format: step.StateFormat(r.Step), Kept: shard.Kept, // Kept reports whether the state is durable.
 		HoldAcks: b.plan.LoggedHoldsAcks(logged.Whole(), b.name),
 		HasEdge: func(port string) bool {
 			p, known := shard.State().Pipeline(shard.Pipeline)
 			return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == b.name && e.Port == port })
 		},
 	}
-	if plan.ReceivesJobsIn(logged.Whole(), b.name) { // An ack may finish the job, and downstream roles drop the records of a finished job.
+	// An ack may finish the job, and downstream roles drop the records of a finished job. The job's headers are therefore
+	// valid only until their record is acked.
+	if plan.ReceivesJobsIn(logged.Whole(), b.name) {
 		opConfig.UntilAck = jobs.HeaderJob
 	}
 	return operator.New(stateStore, op, opConfig)
@@ -66,8 +69,8 @@ func isRegularFile(r io.Reader) bool {
 // deadRowHandler returns the hook step.Config.DeadRow, which stores a failed result row as a dead letter. The ID is
 // derived from the row's content, so a retry produces the same dead letter.
 func deadRowHandler(shard shardhost.Shard) func(context.Context, []byte, error) error {
-	if shard.Dead == nil {
-		return nil
+	if shard.Dead == nil { // There is nowhere to store dead letters.
+		return nil // There is nowhere to store dead letters.
 	}
 	return func(ctx context.Context, row []byte, cause error) error {
 		sum := xxh3.Hash(row)

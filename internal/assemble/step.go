@@ -43,6 +43,7 @@ func (b *roleBuilder) buildStep() (err error) {
 		cfg.Func = lines
 	}
 	result.Handler, err = step.New(cfg)
+	// Under weir up, a step that may emit either lines or blocks (AnyRecords) follows the Raft log's choice.
 	if r := b.plan.File().Roles[b.name]; b.plan.RunMode().Place == plan.LocalProcesses && r.Records == plan.Lines && r.AnyRecords {
 		result.Adopt = b.adoptFraming
 	}
@@ -51,7 +52,7 @@ func (b *roleBuilder) buildStep() (err error) {
 		return err
 	}
 	totalRole, err := BuildRole(b.plan, strings.TrimSuffix(result.Name, b.name)+total, b.Env)
-	result.With = []runner.Role{totalRole}
+	result.With = []runner.Role{totalRole} // Every node of this role also serves the second one.
 	return err
 }
 
@@ -61,6 +62,7 @@ func (b *roleBuilder) adoptFraming(_ topology.Pipeline, logged topology.Role) (r
 	if logged.Records != plan.Blocks {
 		return b.result, nil
 	}
+	// Pass true, because records of the unfinished run may be in flight.
 	return BuildRole(b.plan.WithOriginalFraming(map[string]string{b.name: logged.Records}, true), b.result.Name, b.Env)
 }
 

@@ -30,6 +30,7 @@ func (b *roleBuilder) withInputSampling(tap stream.Tap) stream.Tap {
 // row, and only at the end of a run can weir check for rows that the new result no longer contains.
 func (b *roleBuilder) withRowTracking(sink stream.Sink) stream.Sink {
 	inputs := b.plan.UpsertInputs(b.name)
+	// Under a schedule, no such check runs. Warn instead if a later result may lack a row of an earlier one.
 	if inputs.MayLose && b.plan.File().Pipeline.Schedule.Reads() {
 		b.connectorEnv().Log.Warn("upsert deletes no row: if the totals of a later run lack one, as when a filter drops it, the old row stays",
 			"role", b.name, "remedy", "let all rows through, and filter in the query")
@@ -38,7 +39,7 @@ func (b *roleBuilder) withRowTracking(sink stream.Sink) stream.Sink {
 		return sink
 	}
 	rows, keyOf := UpsertedRows(b.plan, b.name, b.runDir())
-	return rows.WrapSink(sink, keyOf, inputs.Repeaters)
+	return rows.WrapSink(sink, keyOf, inputs.Repeaters) // Repeaters are the taps that must deliver their entire input in each run.
 }
 
 // UpsertedRows returns the location in the run's data directory where an upsert sink records its rows, and the function

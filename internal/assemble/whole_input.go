@@ -45,7 +45,7 @@ func (b *roleBuilder) openWholeShard(stateStore store.Store, shard shardhost.Sha
 	if err != nil {
 		return nil, nil, err
 	}
-	return whole.Over(cfg, stateStore, shard.Kept)
+	return whole.Over(cfg, stateStore, shard.Kept) // Kept reports whether the store is durable.
 }
 
 // wholeConfig returns the configuration of a whole-input role. Its files are in dir, which is relative to the
@@ -60,9 +60,11 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 	latePolicy := b.plan.LateInputPolicy(b.name)
 	cfg := whole.Config{
 		Node: string(b.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: b.Log,
-		Tap:      tap.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
+		Tap: tap.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
+		// A result may replace the previous one in an upsert table, and the role may retain all earlier input for it.
 		Replaces: latePolicy != plan.RerunSeparateResult, Accumulates: latePolicy == plan.RerunCumulativeResult,
 	}
+	// Exact: sinks write the results byte for byte. Beside: those sinks also receive other results.
 	cfg.Exact, cfg.Beside = b.plan.ByteExactOutput(b.name)
 	if b.DataDir != "" {
 		cfg.Dir = filepath.Join(b.DataDir, "whole", f.Pipeline.Name, dir)
@@ -73,7 +75,7 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 	case b.WholeRun != nil:
 		cfg.Run = b.WholeRun
 	default:
-		cfg.Run, err = worker.Reads(b.programConfig())
+		cfg.Run, err = worker.Reads(b.programConfig()) // returns a function that runs the program once, with the entire input on stdin
 	}
 	if err != nil {
 		return whole.Config{}, err
@@ -100,6 +102,8 @@ func (b *roleBuilder) configureTotal(cfg *whole.Config, settings *step.Settings)
 		total.AddUp = b.warnOnSplitWindows(total)
 	}
 	dir := cfg.Dir
+	// Format identifies the encoding of the partial sums, and Reads reports which other formats are compatible. Pure
+	// means that adding them up has no side effects. Print takes the place of a program.
 	cfg.Format, cfg.Pure = total.Format, true
 	cfg.Reads = total.Reads
 	cfg.Print = func(ctx context.Context, partials io.Reader, rows io.Writer) error {

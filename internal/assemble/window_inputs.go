@@ -61,22 +61,23 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 		return w.inputs
 	}
 	p, _ := s.Pipeline(w.shard.Pipeline)
-	pipeline := p.Whole()
+	pipeline := p.Whole() // includes the roles and edges that are still draining
 	index := pipeline.Index()
 	upstream := index.Upstream(nil, w.shard.Role)
-	if graph := (graphVersion{p.Version, p.Basis, len(pipeline.Graph.Edges)}); graph != w.cachedGraph {
+	if graph := (graphVersion{p.Version, p.Basis, len(pipeline.Graph.Edges)}); graph != w.cachedGraph { // Basis is the plan's fingerprint.
 		w.cachedGraph = graph
 		w.feeds = w.plan.LoggedFeeds(pipeline, w.shard.Role)
 	}
 	w.cachedState = s
 	w.inputs = &window.Inputs{
-		Ends:        w.stdinIsFile,
+		Ends:        w.stdinIsFile, // All input is bounded.
 		Paused:      p.Paused || slices.ContainsFunc(p.PausedRoles, func(role string) bool { return upstream[role] || role == w.shard.Role }),
 		FeedsWindow: shardhost.HasStatefulStepDownstream(pipeline, w.shard.Role),
 	}
 	w.inputs.Partitions = w.upstreamPartitions(p, index, w.shard.Role)
 	isActive := func(part window.Partition) bool { return !part.Done && !part.Retired }
-	// Drop the retired partitions only while another input is active. Otherwise all windows would close permanently.
+	// A partition is retired if its input no longer exists. Drop the retired partitions only while another input is
+	// active. Otherwise all windows would close permanently.
 	if len(w.inputs.Unclaimed) > 0 || slices.ContainsFunc(w.inputs.Partitions, isActive) {
 		w.inputs.Partitions = slices.DeleteFunc(w.inputs.Partitions, func(part window.Partition) bool { return part.Retired })
 	}
@@ -89,7 +90,7 @@ func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *top
 	pipeline := p.Whole()
 	isRecordSource := func(name string) bool {
 		r, _ := pipeline.Role(name)
-		return r.Kind.Reads()
+		return r.Kind.Reads() // true for a tap, and for a role in mode: whole
 	}
 	for _, name := range slices.Sorted(maps.Keys(index.Upstream(isRecordSource, to))) {
 		role, _ := pipeline.Role(name)
@@ -97,16 +98,16 @@ func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *top
 		case !role.Kind.Reads():
 		case feed.Dedupes:
 			dedupe := w.claimedPartitions(p, role)[0]
-			leg := window.Leg{From: name, To: to}
+			leg := window.Leg{From: name, To: to} // one hop of the lines' path, from a record source to the next stateful role
 			unclaimedBefore := len(w.inputs.Unclaimed)
 			for _, part := range w.upstreamPartitions(p, index, name) {
 				part.Legs = append(part.Legs, leg)
 				part.Source = window.SourceViaDedupe(dedupe.Source, part.Source)
-				for i, previous := range part.Formers {
+				for i, previous := range part.Formers { // the sources that read the same files before the tap was moved or edited
 					part.Formers[i] = window.SourceViaDedupe(dedupe.Source, previous)
 				}
-				part.Awaited = part.Awaited || dedupe.Awaited
-				if part.Kind == window.KindStream { // The dedupe acks a stream early, so it may still hold the stream's last lines.
+				part.Awaited = part.Awaited || dedupe.Awaited // Awaited marks a placeholder for partitions that have no claim yet.
+				if part.Kind == window.KindStream {           // The dedupe acks a stream early, so it may still hold the stream's last lines.
 					part.Done = part.Done && dedupe.Done
 				}
 				if part.Kind == window.KindWindowRows { // The watermark of an upstream window does not pass through a dedupe.
@@ -117,14 +118,14 @@ func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *top
 			if len(w.inputs.Unclaimed) > unclaimedBefore {
 				w.inputs.UnclaimedLegs = append(w.inputs.UnclaimedLegs, leg)
 			}
-		case feed.Unclaimed || role.Put:
+		case feed.Unclaimed || role.Put: // Put: the tap's records come from weir put.
 			w.inputs.Unclaimed = append(w.inputs.Unclaimed, "role "+name)
 			w.inputs.UnclaimedLegs = append(w.inputs.UnclaimedLegs, window.Leg{From: name, To: to})
 		default:
 			for _, part := range w.claimedPartitions(p, role) {
 				part.Legs = []window.Leg{{From: name, To: to, Source: part.Source}}
 				if part.Awaited {
-					part.Legs[0].Source = 0
+					part.Legs[0].Source = 0 // 0 means all sources of the role.
 				}
 				partitions = append(partitions, part)
 			}
@@ -137,6 +138,8 @@ func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *top
 // it adds a placeholder for those that are still awaited, so the result is never empty.
 func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topology.Role) (partitions []window.Partition) {
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
+	// With until: end, the end of the input is only a pause until the next run (Suspends). If this node's file and the
+	// Raft log disagree about that, the pause may never come (MayRunOn).
 	suspends := w.plan.PersistsOpenWindows() && w.feeds[role.Name].Suspends
 	w.inputs.Suspends = w.inputs.Suspends || suspends
 	w.inputs.MayRunOn = w.inputs.MayRunOn || w.feeds[role.Name].MayRunOn
@@ -149,7 +152,7 @@ func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topolo
 		}
 		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done && !suspends}
 		if kind == window.KindWindowRows && suspends {
-			part.Stamp = operator.StampOf(c.Position)
+			part.Stamp = operator.AnnotationOf(c.Position) // the upstream window's watermark at its stored position
 		}
 		if role.Kind == topology.KindTap {
 			part.Name = "partition " + c.Partition + " of " + name
@@ -160,7 +163,7 @@ func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topolo
 			}
 		}
 		if kind == window.KindFollowed {
-			list := w.fileListOf(part.Source, c.Ledger)
+			list := w.fileListOf(part.Source, c.Ledger) // Ledger is the partition's read history.
 			part.FileVersion = list.version
 			part.Files = list.files
 		}
@@ -186,6 +189,8 @@ func isAbandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bo
 	if c.Shared {
 		return false
 	}
+	// Holder is the claim's node, and Boot its incarnation. Heir is set if another node is to continue the partition
+	// after a restore. Number is the index of the log entry that made the claim.
 	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other consensus.Claim) bool {
 		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
 	})
@@ -195,6 +200,7 @@ func isAbandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bo
 // single partition is moved or edited, because the partition is named after the path.
 func supersedes(kind window.Kind, c, previous consensus.Claim) bool {
 	hasSinglePartition := kind == window.KindStream || kind == window.KindFollowed || kind == window.KindWatched && !c.Shared
+	// The name of a partition that only one node can see starts with that node's name and a colon.
 	owner, _, _ := strings.Cut(c.Partition, "/")
 	isPath := strings.Contains(c.Partition, "/") && (c.Shared && owner == "" || !c.Shared && strings.HasSuffix(owner, ":") && strings.Count(owner, ":") == 1)
 	return hasSinglePartition && isPath && c.Role == previous.Role && c.Number > previous.Number && strings.HasPrefix(previous.Partition, owner+"/")

@@ -22,11 +22,11 @@ const (
 // Counter counts the items that were skipped in one partition. The zero value is ready to use. It is safe for
 // concurrent use.
 type Counter struct {
-	mu              sync.Mutex
-	total           uint64
-	lastReason      string
-	windowStartedAt time.Time // start of the current one-minute window for rate-limiting the log
-	windowCount     int       // items skipped in that window
+	mu                sync.Mutex
+	total             uint64
+	lastReason        string
+	minuteStartedAt   time.Time // start of the current minute, for rate-limiting the log
+	skippedThisMinute int
 }
 
 type contextKey struct{}
@@ -46,8 +46,8 @@ func (c *Counter) NewContext(ctx context.Context, log *slog.Logger) context.Cont
 // Report counts and logs an item that a reader skips. ctx is the context passed to the reader's Next method. reason
 // should state where the item is, what is wrong with it, and how to fix it.
 //
-// Next should then return stream.ErrGap with the position after the item. That way later records keep their IDs, and a
-// restart does not encounter the item again.
+// Next should then return the position after the item with stream.ErrGap, which uses up a sequence number without
+// producing a record. That way later records keep their IDs, and a restart does not encounter the item again.
 func Report(ctx context.Context, reason error) {
 	if report, ok := ctx.Value(contextKey{}).(func(error)); ok {
 		report(reason)
@@ -61,16 +61,16 @@ func (c *Counter) Stats() (n uint64, lastReason string) {
 	return c.total, c.lastReason
 }
 
-// add counts an item, and returns the number of items in the current one-minute window.
+// add counts an item, and returns the number of items in the current minute.
 func (c *Counter) add(reason string, now time.Time) (recent int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now.Sub(c.windowStartedAt) >= time.Minute {
-		c.windowStartedAt = now
-		c.windowCount = 0
+	if now.Sub(c.minuteStartedAt) >= time.Minute {
+		c.minuteStartedAt = now
+		c.skippedThisMinute = 0
 	}
 	c.total++
-	c.windowCount++
+	c.skippedThisMinute++
 	c.lastReason = strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], "?")
-	return c.windowCount
+	return c.skippedThisMinute
 }

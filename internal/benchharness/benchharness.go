@@ -20,18 +20,21 @@ const ChildSubcommand = "bench-node"
 
 // ChildConfig assigns a child its part in the benchmark pipeline, which is a chain from a tap to a sink.
 type ChildConfig struct {
-	Index  int // position in the chain: 0 is the tap, Hops is the sink, and the others copy records
-	Hops   int // number of edges in the chain
-	Size   int // record size in bytes
-	Secret []byte
+	Index  int    // index in the chain: 0 is the tap, Hops is the sink, and the others copy records
+	Hops   int    // number of edges in the chain
+	Size   int    // record size in bytes
+	Secret []byte // the cluster's secret
 	Join   string // address of the first child; empty for the first child itself
 	HTTP   string // HTTP address of the first child; empty for none
 
 	Data     string // the kind of sample data that records are taken from
-	Compress string
+	Compress string // the compression of all edges; empty for automatic
 	Host     string // host to listen on; empty for loopback
-	Bulk     int    // record size in bytes on a second edge, from the first node to the last; 0 for no such edge
-	Corpus   bool   // The child only writes the sample data to stdout.
+	// Bulk is the record size in bytes on an optional second edge, from the first node to the last, which carries bulk
+	// traffic at full speed during the measurement. 0 means no such edge.
+	Bulk int
+	// Corpus makes the child write the sample data to stdout, instead of running a node.
+	Corpus bool
 }
 
 // Operations, the values of Request.Do.
@@ -50,21 +53,21 @@ type Request struct {
 	Do      string        // the operation
 	For     time.Duration // how long to send
 	Every   time.Duration // interval between records; 0 for no pause
-	Wait    time.Duration // time allowed beyond For; 0 for the child's default
-	Addr    string
-	File    string
-	Records uint64
+	Wait    time.Duration // how much longer than For the request may take before it times out; 0 for the child's default
+	Addr    string        // the destination of OpQUIC and OpTLS
+	File    string        // the output path of OpProfile
+	Records uint64        // how many records OpArrived waits for
 }
 
 // Response is the result of a Request. The response to a ChildConfig has the addresses on which the child listens.
 type Response struct {
 	Error           string        `json:",omitempty"`
-	Addr, QUIC, TLS string        `json:",omitempty"`
+	Addr, QUIC, TLS string        `json:",omitempty"` // listen addresses: of the node, and for OpQUIC and OpTLS
 	CPU             time.Duration `json:",omitempty"`
-	Records, Bulk   uint64        `json:",omitempty"` // record counts on the first and the second edge
-	Took, BulkTook  time.Duration `json:",omitempty"`
+	Records, Bulk   uint64        `json:",omitempty"` // records sent along the chain, and on the bulk edge (see ChildConfig.Bulk)
+	Took, BulkTook  time.Duration `json:",omitempty"` // how long each of those transfers took
 	BytesPerSecond  float64       `json:",omitempty"`
-	P50, P99        time.Duration `json:",omitempty"`
+	P50, P99        time.Duration `json:",omitempty"` // latency percentiles
 }
 
 // ErrChildExited is returned when a child exits without responding.

@@ -9,23 +9,26 @@ import (
 )
 
 const (
-	// HeaderValue is set if the message's value was not a plain line. It lets a sink reconstruct the original value.
+	// HeaderValue gives the form of a message's value that was not a plain line: ValueNull, ValueMultiline or
+	// ValueFinalNewline. It lets a sink reconstruct the original value.
 	HeaderValue = "weir-value"
-	// HeaderSingle marks a value that contains newlines but was a single line or a single JSON document. If a program
-	// turns it into several, each of them becomes a message.
+	// HeaderSingle marks a value that is logically one item although it contains newlines: a line with its final newline,
+	// or one multi-line JSON document. If a program turns it into several items, a sink writes each as its own message.
 	HeaderSingle = "weir-single"
 	// HeaderFile holds the name of the file that a record came from. Taps set it only if a downstream filter uses it.
 	HeaderFile = "weir-file"
-	// HeaderMessages describes the messages that the lines of a record came from. Taps set it only if a downstream
-	// filter uses it.
+	// HeaderMessages holds the offset, time, key and headers of the message behind each line of a record. Taps set it only
+	// if a downstream filter uses it.
 	HeaderMessages = "weir-messages"
 )
 
 // Records carry these headers only on their way to a window step over unbounded input.
 const (
-	// HeaderFiles holds the version that the file list of a followed glob had when the record was read.
+	// HeaderFiles holds the version of the tap's list of followed files when the record was read. The window step waits for
+	// every file on that list, and can tell from the version that its copy of the list is out of date.
 	HeaderFiles = "weir-files"
-	// HeaderSource holds the source and the generation that a record had upstream of a dedupe step.
+	// HeaderSource holds the source ID and generation of the record from which a dedupe step made this one. The step's
+	// outputs have new IDs, but the window step still has to know which partition they came from.
 	HeaderSource = "weir-source"
 	// HeaderWindow holds the start and the end of the window whose result rows are in the record.
 	HeaderWindow = "weir-window"
@@ -64,6 +67,7 @@ func FlattenDocuments(value []byte) []byte {
 		return value
 	}
 	docs, ok := jsonl.Values(value)
+	// Invalid JSON counts as a malformed document if its first line leaves an object open, or is a lone [.
 	if first, _, _ := bytes.Cut(jsonl.Trim(value), newline); !ok && jsonl.IsDocumentStart(first) && (first[0] == '{' || jsonl.IsBlank(first[1:])) {
 		return bytes.ReplaceAll(value, newline, []byte{'\t'}) // Use tabs: spaces would make a string with a raw newline valid.
 	} else if !ok {

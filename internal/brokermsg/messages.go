@@ -28,7 +28,7 @@ const MaxMessagesHeaderBytes = 3 << 10
 
 // Metadata is what a filter can see of a broker message besides its value.
 type Metadata struct {
-	Lines  int
+	Lines  int // how many lines of the record come from the message; 0 means all
 	Offset int64
 	Time   time.Time
 	Key    []byte
@@ -159,7 +159,7 @@ func (m *LineIndex) AppendMeta(dst []byte, index int, key []byte, header map[str
 	dst = append(dst, `,"headers":`...)
 	start := len(dst)
 	dst = append(dst, entryHeaders...)
-	if len(header) > 1 || !hasEntry {
+	if len(header) > 1 || !hasEntry { // One header is HeaderMessages itself.
 		dst = appendHeaders(dst, header)
 	}
 	if len(dst) == start {

@@ -6,8 +6,8 @@ package callerdir
 import "path/filepath"
 
 const (
-	// NodeName is the name of the caller's subdirectory. It also replaces the caller's node ID in partition names, and
-	// is the value of {node} in file names.
+	// NodeName stands in for the caller's node ID wherever a name must be the same in every run: it names the caller's
+	// subdirectory, appears in partition names, and is the value of {node} in file names.
 	NodeName = "caller"
 	// PositionsDirName names the directory, within the caller's own, that has one file of tap positions per pipeline.
 	PositionsDirName = "positions"
@@ -18,8 +18,8 @@ type Dir struct {
 	Path string
 	// Pipeline is the pipeline's name in the pipeline file.
 	Pipeline string
-	// Pass is the name under which the cluster runs the pipeline this time. topology.FirstPass maps it to the same
-	// name in every run, so record IDs are the same in every run too.
+	// Pass is the name under which the cluster runs the pipeline this time. A rerun gets a suffix, as in "etl~2". Record
+	// IDs derive from the name without the suffix (topology.FirstPass), so they are the same in every run.
 	Pass string
 }
 

@@ -79,17 +79,18 @@ func (s *Sizer) NextSize(remaining, procs int) int {
 		return remaining
 	}
 	startup, perLine := s.fit()
-	lines := workToStartupRatio * startup / perLine
+	// Aim for enough lines to amortize the startup. Take at least TargetDuration's worth, within the growth limit.
+	chunkLines := workToStartupRatio * startup / perLine
 	minLines := max(min(TargetDuration.Seconds()/perLine, maxGrowthFactor*s.sumX), 1)
 	meanLines := s.sumX / s.weight
 	// The fit can only separate the startup cost from the cost per line if the runs differ in size, so vary the size.
 	if s.sizeVariation() < 1 && minLines > meanLines/2 {
-		lines = max(lines, math.Ceil(1.5*meanLines))
+		chunkLines = max(chunkLines, math.Ceil(1.5*meanLines))
 	}
 	// Shrink the last chunks, so that all processes finish at about the same time.
 	fairShare := float64(remaining) / float64(2*procs)
-	lines = min(lines, max(fairShare, startup/perLine))
-	return int(min(max(lines, minLines), float64(remaining)))
+	chunkLines = min(chunkLines, max(fairShare, startup/perLine))
+	return int(min(max(chunkLines, minLines), float64(remaining)))
 }
 
 // IsCheap reports whether lines are known to be so quick that blocks should not be split.
@@ -108,7 +109,7 @@ func (s *Sizer) sizeVariation() float64 { return s.sumXX - s.sumX*s.sumX/s.weigh
 // standard errors to the slope. If all runs had the same size, it attributes all the time to the lines.
 func (s *Sizer) fit() (startup, perLine float64) {
 	perLine = s.sumY / s.sumX
-	if variation := s.sizeVariation(); variation > 0.1 {
+	if variation := s.sizeVariation(); variation > 0.1 { // Below 0.1, the runs count as having the same size.
 		slope := (s.sumXY - s.sumX*s.sumY/s.weight) / variation
 		residual := max(s.sumYY-s.sumY*s.sumY/s.weight-slope*slope*variation, 0)
 		noise := max(math.Sqrt(residual/max(s.weight-2, 1)), minRelativeNoise*s.sumY/s.weight)

@@ -42,6 +42,8 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 	addFromStartFlag(cmd.Flags(), new(bool))
 	var forget []string
 	addForgetFlag(cmd.Flags(), &forget)
+	// The cluster's plan has the pipeline's current version (Version), its version after the apply (Next), the reason
+	// for a rejection (Refused), and messages about what the nodes are missing (Lacks).
 	return setUpRevisionCommand(cmd, func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
 		if err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan); err != nil || plan.Refused != "" {
 			return plan, err
@@ -55,7 +57,8 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 		if err := clearResponseCaches(cmd, addr, f, forget); err != nil {
 			return api.Plan{}, err
 		}
-		// An unchanged pipeline is still submitted if it has a plan fingerprint (Basis), since that may be new.
+		// Basis is a fingerprint of the file's settings, with which later edits are compared. Changing it creates no new
+		// version, so a pipeline that has one is submitted even if its version stays the same.
 		if plan.Version == plan.Next && rev.Pipeline.Basis == "" {
 			return plan, nil
 		}
@@ -131,7 +134,7 @@ func setUpRevisionCommand(cmd *cobra.Command, send func(*cobra.Command, string, 
 		switch err := client.printResponse(plan, formatPlan(plan)); {
 		case err != nil:
 			return err
-		case plan.Unsafe:
+		case plan.Unsafe: // Records or state would not survive the edit.
 			return exitcode.Errorf(exitcode.Config, "%s", plan.Refused)
 		case plan.Refused != "":
 			return exitcode.Errorf(exitcode.Failed, "%s", plan.Refused)

@@ -28,33 +28,36 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	if err != nil {
 		return err
 	}
-	var resp struct{ Said []string }
-	forget := func(checkOnly bool) error {
-		connectors := slices.DeleteFunc(p.Roles(), func(role string) bool { return p.Kind(role) != plan.KindTap && p.Kind(role) != plan.KindSink })
+	var resp struct{ Said []string } // the nodes' messages for the user
+	resetConnectors := func(checkOnly bool) error {
+		connectorRoles := slices.DeleteFunc(p.Roles(), func(role string) bool { return p.Kind(role) != plan.KindTap && p.Kind(role) != plan.KindSink })
 		body := struct {
 			Roles    []string          `json:"roles"`
 			Check    bool              `json:"check"`
 			Programs map[string]string `json:"programs"`
-		}{connectors, checkOnly, session.NewRevision(f).Programs}
+		}{connectorRoles, checkOnly, session.NewRevision(f).Programs}
 		return api.Do(ctx, nodeAddr, api.Path("POST /v1/pipelines/%s/forget", name), body, &resp)
 	}
-	if err := forget(true); err != nil {
+	// Step 1: only check.
+	if err := resetConnectors(true); err != nil {
 		return explainUnknownRoute(err, "start over")
 	}
 	st, err := api.Get(ctx, nodeAddr)
-	if err == nil && findPipeline(st, name).State != "" {
+	if err == nil && findPipeline(st, name).State != "" { // An empty state means that the pipeline does not exist.
 		_, err = removePipeline(cmd, nodeAddr, api.Remove{Name: name, Abandon: true})
 	}
 	if err != nil {
 		return err
 	}
 	var dropped api.Dropped
-	if err = forget(false); err == nil && !p.RetainsDeadLetters() {
+	// Steps 3 and 4. Dead letters are retained if some input cannot be read again, since they may be its only copy.
+	if err = resetConnectors(false); err == nil && !p.RetainsDeadLetters() {
 		err = api.Do(ctx, nodeAddr, "DELETE /v1/dead"+encodeFilterQuery(api.Pick{Name: name}), nil, &dropped)
 		if httpStatusOf(err) == http.StatusNotFound { // The pipeline is removed, so its name is unknown if it has no dead letters.
 			err = nil
 		}
 	}
+	// Also name the output that a reset cannot undo, such as rows in a table.
 	for _, msg := range slices.Concat(resp.Said, p.IrreversibleOutputs()) {
 		report(msg)
 	}
@@ -64,6 +67,7 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	if dropped.Letters > 0 || p.RetainsDeadLetters() {
 		report(p.DeadLetterNotice(dropped.Letters))
 	}
+	// Silent lists the nodes that did not respond.
 	warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped, and must not be replayed")
 	return nil
 }

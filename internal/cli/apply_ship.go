@@ -23,6 +23,7 @@ const maxHashesPerRequest = 4096
 // the pipeline file. It collects the programs and files that the roles need in a content-addressed bundle, and stores
 // the bundle's hash in f. The bundle is nil if the roles need no files.
 func packBundle(f *pipefile.File) (*ship.Bundle, error) {
+	// Embed the role definitions in f.Pipeline, and get the glob patterns of the files that they need.
 	patterns, err := (*spec.File)(f).Ship()
 	if err != nil || len(patterns) == 0 {
 		return nil, err
@@ -38,15 +39,15 @@ func packBundle(f *pipefile.File) (*ship.Bundle, error) {
 // uploadBundle sends the node at addr those files of b that it does not have yet. It returns once the node has passed
 // them on to other nodes, and prints any problems with that to stderr.
 func uploadBundle(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) error {
-	var known []string
+	var storedHashes []string
 	for hashes := range slices.Chunk(b.FileHashes(), maxHashesPerRequest) {
 		var resp api.FileHashes
 		if err := callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/files/known", pipeline), api.FileHashes{Hashes: hashes}, &resp); err != nil {
 			return err
 		}
-		known = append(known, resp.Hashes...)
+		storedHashes = append(storedHashes, resp.Hashes...)
 	}
-	uploaded, err := streamBundle(cmd.Context(), addr, pipeline, b, known)
+	uploaded, err := streamBundle(cmd.Context(), addr, pipeline, b, storedHashes)
 	switch {
 	case b.Err() != nil:
 		return exitcode.Wrap(exitcode.Config, b.Err())
@@ -55,19 +56,19 @@ func uploadBundle(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) err
 	case uploaded.Bundle != b.Hash:
 		return exitcode.Errorf(exitcode.Unreachable, "the node has not confirmed the files: apply again")
 	}
-	for _, problem := range uploaded.Faults {
+	for _, problem := range uploaded.Faults { // one message for each node that should store the bundle but does not
 		fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s\n", problem)
 	}
 	return nil
 }
 
-// streamBundle streams b to the node at addr, leaving out the files whose hashes are in known.
-func streamBundle(ctx context.Context, addr, pipeline string, b *ship.Bundle, known []string) (uploaded api.Uploaded, err error) {
+// streamBundle streams b to the node at addr, leaving out the files whose hashes are in storedHashes.
+func streamBundle(ctx context.Context, addr, pipeline string, b *ship.Bundle, storedHashes []string) (uploaded api.Uploaded, err error) {
 	body, w := io.Pipe()
 	written := make(chan struct{})
 	go func() { // exits when body is closed
 		defer close(written)
-		_, err := b.WriteWithout(w, known)
+		_, err := b.WriteUpload(w, storedHashes)
 		w.CloseWithError(err)
 	}()
 	uploaded, err = lastStreamedValue[api.Uploaded](ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), body)

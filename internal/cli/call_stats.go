@@ -21,7 +21,7 @@ func formatCallStats(roles []api.RoleCalls) string {
 
 // writeWhatIfCallStats writes a table of the call counts under each failure that "weir sim --what-if" has simulated.
 func writeWhatIfCallStats(b *strings.Builder, rows []whatIfRow) {
-	t := terminal.NewTable("WHAT IF", "ROLE", ">CALLS", ">REPEATED", ">REMEMBERED")
+	t := terminal.NewTable("WHAT IF", "ROLE", ">CALLS", ">REPEATED", ">REMEMBERED") // ">" right-aligns a column.
 	for _, row := range rows {
 		label := row.label()
 		for _, c := range row.Calls {

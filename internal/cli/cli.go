@@ -46,7 +46,8 @@ func MainWith(funcs node.Funcs) {
 	// Linux sends a child its Pdeathsig when the thread that started it exits, not the process (see prctl(2)). The main
 	// goroutine starts all children, so it is pinned to the main thread, which lives as long as the process.
 	runtime.LockOSThread()
-	gctune.DelayFirstCycle()
+	gctune.DelayFirstCycle() // Postpone the first garbage collection.
+	// Remove the cluster's secret from the environment, where child programs could read it.
 	if err := reexecWithoutSecret(); err != nil {
 		fmt.Fprintf(os.Stderr, "weir: %v\n", err)
 		os.Exit(exitcode.Failed)
@@ -58,7 +59,7 @@ func MainWith(funcs node.Funcs) {
 	// process (see os/signal).
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	code := execute(funcs, os.Args[1:], os.Stdout, os.Stderr)
-	platform.KillAllTrees()
+	platform.KillAllTrees() // Kill the process trees of any programs that are still running.
 	os.Exit(code)
 }
 
@@ -67,7 +68,8 @@ func MainWith(funcs node.Funcs) {
 func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code int) {
 	root := newRootCommand(funcs)
 	stdout, stderr = terminal.WrapIfTerminal(stdout), wrapStderr(root, args, terminal.WrapIfTerminal(stderr))
-	if logsJSON(stderr) || terminal.Unwrap(stderr) == stderrQueue { // Libraries write to the standard logger.
+	// Libraries write to the standard logger, which must also use JSON or the non-blocking queue if stderr does.
+	if logsJSON(stderr) || terminal.Unwrap(stderr) == stderrQueue {
 		defer log.SetOutput(log.Writer())
 		log.SetOutput(stderr)
 	}
@@ -87,8 +89,10 @@ func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code in
 		for _, err := range splitJoinedError(failure.Err) {
 			printFailure(stderr, failure.Code, terminal.Sanitize(err.Error()))
 		}
-	default: // The subcommand has printed the reason, but a log collector still needs an entry with the exit code.
-		if j, ok := stderr.(*jsonLogWriter); ok && !j.parentIsUp {
+	// The subcommand has printed the reason, but a log collector still needs an entry with the exit code. A child
+	// process of "weir up" leaves that to its parent.
+	default:
+		if j, ok := stderr.(*jsonLogWriter); ok && !j.startedByUp {
 			printFailure(j, failure.Code, cmd.CommandPath()+" has failed")
 		}
 	}
@@ -145,14 +149,17 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 		title    string
 		commands []*cobra.Command
 	}{
-		{"First steps:", []*cobra.Command{newRunCommand(funcs), newUpCommand(funcs), newPipeCommand(), newMapReduceCommand(), newStartCommand(funcs), newStatusCommand(), newApplyCommand(), newSimCommand(funcs)}},
+		{"First steps:", []*cobra.Command{newRunCommand(funcs), newUpCommand(funcs), newPipeCommand(), newMapReduceCommand(),
+			newStartCommand(funcs), newStatusCommand(), newApplyCommand(), newSimCommand(funcs)}},
 		{"Pipelines:", []*cobra.Command{
-			newLintCommand(), newTestCommand(funcs), newSchemaCommand(), newPlanCommand(), newGraphCommand(), newPauseCommand(), newResumeCommand(), newTriggerCommand(), newRemoveCommand(),
+			newLintCommand(), newTestCommand(funcs), newSchemaCommand(), newPlanCommand(), newGraphCommand(),
+			newPauseCommand(), newResumeCommand(), newTriggerCommand(), newRemoveCommand(),
 			newPutCommand(), newSubmitCommand(), newJobsCommand(), newDeadCommand(),
 		}},
 		{"Monitoring:", []*cobra.Command{newWhyCommand(), newTopCommand(), newPeekCommand(), newLogsCommand(), newEventsCommand()}},
 		{"Nodes:", []*cobra.Command{newClusterCommand(), newDrainCommand(), newTokenCommand()}},
-		{"Other:", []*cobra.Command{newBenchCommand(), newBenchNodeCommand(), newSSHNodeCommand(), newCompletionCommand(), newManualCommand(), newVersionCommand()}},
+		{"Other:", []*cobra.Command{newBenchCommand(), newBenchNodeCommand(), newSSHNodeCommand(),
+			newCompletionCommand(), newManualCommand(), newVersionCommand()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.title, Title: group.title})
 		for _, sub := range group.commands {

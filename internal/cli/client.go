@@ -33,7 +33,7 @@ func resolveNodeAddr(ctx context.Context, addr string) (string, error) {
 	if addr != "" {
 		return addr, nil
 	}
-	paths, err := api.Sockets()
+	paths, err := api.Sockets() // the Unix sockets of the user's running nodes
 	if len(paths) < 2 || err != nil {
 		return soleNodeAddr(paths, err)
 	}
@@ -52,7 +52,7 @@ func resolveNodeAddr(ctx context.Context, addr string) (string, error) {
 }
 
 // soleNodeAddr takes the results of api.Sockets and returns the address of the user's only node on this machine. If
-// there is none, it falls back to the node of the system service. If there are several, the error lists them.
+// there is none, it falls back to the node that systemd runs as a service. If there are several, the error lists them.
 func soleNodeAddr(paths []string, err error) (addr string, _ error) {
 	switch {
 	case err != nil:

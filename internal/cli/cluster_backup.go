@@ -83,15 +83,16 @@ func saveBackup(cmd *cobra.Command, addr, path string) (b api.Backup, err error)
 	return b, err
 }
 
-// sendBackup streams b to the node at addr, which restores it.
-func sendBackup(ctx context.Context, addr string, b api.Backup) (api.Restored, error) {
+// sendBackup streams backup to the node at addr, which restores it.
+func sendBackup(ctx context.Context, addr string, backup api.Backup) (api.Restored, error) {
 	body, w := io.Pipe()
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	defer body.Close()
 	writer.Go(func() { // exits when body is closed
-		w.CloseWithError(b.Stream(w, func(state io.Writer) error {
-			_, err := state.Write(b.State)
+		// Stream encodes the backup, and calls the function to write the Raft state within it.
+		w.CloseWithError(backup.Stream(w, func(state io.Writer) error {
+			_, err := state.Write(backup.State)
 			return err
 		}))
 	})

@@ -73,15 +73,17 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 
 // writeRecoveryTable lists the cluster's nodes, whether each one responds, and how old its copy of the state is.
 func writeRecoveryTable(b *strings.Builder, r api.Recovery) {
-	t := terminal.NewTable("NODE", "VOTE", "ANSWERS", ">STATE")
+	t := terminal.NewTable("NODE", "VOTE", "ANSWERS", ">STATE") // ">" right-aligns a column.
 	for _, n := range r.Nodes {
 		vote, reachable, age := "-", "no", "-"
 		switch {
-		case n.VoteLost:
+		case n.VoteLost: // The node has restarted without its Raft state.
 			vote = "lost"
 		case n.Voter:
 			vote = "votes"
 		}
+		// Answers means that the node has responded. AgeMS is the time since its last contact with a leader, and is
+		// negative if it has had none since it started.
 		switch {
 		case n.Answers && n.AgeMS < 0:
 			reachable, age = "yes", "from before its start"

@@ -109,7 +109,7 @@ func isRemotePlainHTTP(addr string) bool {
 
 // rotate performs the rotation and prints the result. before is the state of the cluster's previous rotation.
 func (r *secretRotator) rotate(ctx context.Context, before api.Rotation) error {
-	if before.Obstacle != "" {
+	if before.Obstacle != "" { // the reason why this cluster cannot change its secret
 		return exitcode.Errorf(exitcode.Failed, "%s", before.Obstacle)
 	}
 	secret, err := r.obtainSecret()
@@ -160,7 +160,7 @@ func (r *secretRotator) obtainSecret() ([]byte, error) {
 			return nil, exitcode.Errorf(exitcode.Disk, "--new-secret-file: %w", err)
 		}
 	}
-	// A node uses this file too, and has stored the old and the new secret in it.
+	// If a node uses this file as its --secret-file, it has stored the old and then the new secret in it.
 	if secrets := secretfile.TryLoad(r.secretFile); len(secrets) == 2 {
 		return secrets[1], nil
 	}
@@ -170,7 +170,8 @@ func (r *secretRotator) obtainSecret() ([]byte, error) {
 // driveRotation submits secret until the cluster accepts it, and then polls until the rotation is done. If the node
 // becomes unreachable it submits again, to another node unless --addr names one.
 func (r *secretRotator) driveRotation(ctx context.Context, secret []byte) (state api.Rotation, _ error) {
-	newName, accepted, blocker := node.ClusterOf(secret), false, "no node has answered"
+	// newCluster is the name that the cluster will have under the new secret. waitReason goes into the timeout error.
+	newCluster, accepted, waitReason := node.ClusterOf(secret), false, "no node has answered"
 	waitCtx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	for ; waitCtx.Err() == nil; _ = wait.Sleep(waitCtx, rotationPollInterval) {
@@ -187,23 +188,23 @@ func (r *secretRotator) driveRotation(ctx context.Context, secret []byte) (state
 			if other, err := resolveNodeAddr(waitCtx, r.addr); err == nil {
 				r.nodeAddr = other
 			}
-			accepted, blocker = false, err.Error()
+			accepted, waitReason = false, err.Error()
 		case httpStatusOf(err) == http.StatusServiceUnavailable:
-			blocker = err.Error()
+			waitReason = err.Error()
 		case err != nil:
 			return state, err
-		case state.Cluster == newName && (state.Phase == "done" || state.Phase == "none"):
+		case state.Cluster == newCluster && (state.Phase == "done" || state.Phase == "none"):
 			return state, nil
-		case accepted && state.To != newName:
+		case accepted && state.To != newCluster: // To is the cluster name that the rotation in progress leads to.
 			return state, exitcode.Errorf(exitcode.Failed, "somebody else changes the secret now: this one is not the cluster's")
-		default:
-			accepted, blocker = state.To == newName && len(state.Nodes) > 0, strings.Join(append(state.Waiting, "the phase is "+state.Phase), "; ")
+		default: // Nodes lists the nodes that have the new secret. If there are none, submit it again.
+			accepted, waitReason = state.To == newCluster && len(state.Nodes) > 0, strings.Join(append(state.Waiting, "the phase is "+state.Phase), "; ")
 		}
 	}
 	if ctx.Err() != nil {
 		return state, context.Cause(ctx)
 	}
-	return state, exitcode.Errorf(exitcode.Failed, "the rotation is not done after %v (%s): keep both secrets, and run this again", r.timeout, blocker)
+	return state, exitcode.Errorf(exitcode.Failed, "the rotation is not done after %v (%s): keep both secrets, and run this again", r.timeout, waitReason)
 }
 
 // printProgress prints how far the most recent rotation has got.
@@ -217,6 +218,7 @@ func (r *secretRotator) printProgress(state api.Rotation) error {
 		"drop":   "is locking the old secret out",
 		"done":   "has changed its secret, and the old one is locked out",
 	}[state.Phase]
+	// If all nodes that had the new secret have died, the rotation cannot proceed.
 	if state.Phase == "spread" && len(state.Nodes) == 0 {
 		state.Waiting = []string{"no living node has the new secret: run weir cluster rotate again"}
 	}

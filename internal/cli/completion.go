@@ -33,7 +33,7 @@ and nodes of the running cluster.`,
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		switch root, w := cmd.Root(), cmd.OutOrStdout(); args[0] {
 		case "bash":
-			return root.GenBashCompletionV2(w, true)
+			return root.GenBashCompletionV2(w, true) // with descriptions of the candidates
 		case "zsh":
 			return root.GenZshCompletion(w)
 		case "fish":
@@ -44,9 +44,9 @@ and nodes of the running cluster.`,
 	return cmd
 }
 
-// completeNames returns a function that completes a subcommand's only argument. The candidates are what names extracts
-// from the cluster's status.
-func completeNames(names func(api.Status) []string) cobra.CompletionFunc {
+// completeNames returns a function that completes a subcommand's only argument. The candidates are what listNames
+// extracts from the cluster's status.
+func completeNames(listNames func(api.Status) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -57,7 +57,7 @@ func completeNames(names func(api.Status) []string) cobra.CompletionFunc {
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return names(st), cobra.ShellCompDirectiveNoFileComp
+		return listNames(st), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 

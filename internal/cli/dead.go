@@ -68,6 +68,7 @@ func newDeadListCommand() *cobra.Command {
 		if limit < 1 || limit > maxListLimit {
 			return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 to %d", limit, maxListLimit)
 		}
+		// An api.Pick selects dead letters, by ID or by the name of a pipeline or role.
 		filter := api.Pick{Name: strings.Join(args, ""), Limit: limit}
 		list, err := queryDeadLetters(client, *dir, "GET /v1/dead"+encodeFilterQuery(filter), filter, (*datadir.DeadLetters).List)
 		if err != nil {
@@ -130,6 +131,7 @@ If no node is running, add --replay-dead to the weir run or weir up that left th
 		defer stop()
 		err := streamFromNode(ctx, client.addr, "POST /v1/dead/replay"+encodeFilterQuery(deadLetterFilter(*all, args)), nil, func(update api.Replayed) error {
 			progress = update
+			// Letters counts the dead letters replayed so far, and Of is the total to replay.
 			con.SetProgress(fmt.Sprintf("%d of %d replayed", progress.Letters, progress.Of))
 			return nil
 		})
@@ -165,9 +167,9 @@ func reportReplayResult(w io.Writer, con *terminal.Console, progress api.Replaye
 	switch {
 	case err != nil:
 		return err
-	case progress.Again > 0:
+	case progress.Again > 0: // Some failed again, and became new dead letters.
 		return exitcode.Errorf(exitcode.Data, "%s came of that: weir dead list", formatDeadLetterCount(progress.Again))
-	case progress.Partial || len(progress.Silent) > 0:
+	case progress.Partial || len(progress.Silent) > 0: // A node stopped during the replay, or never responded.
 		return exitcode.Wrap(exitcode.Unreachable, nil)
 	case progress.Letters < progress.Of:
 		return exitcode.Wrap(exitcode.Failed, nil)
@@ -259,8 +261,9 @@ func formatDeadLetterCount(n int) string { return formatPlural(uint64(n), "dead 
 
 // formatDeadLetterList formats list as a table.
 func formatDeadLetterList(list api.Letters) string {
-	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "KEPT BY", "REASON")
+	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "KEPT BY", "REASON") // ">" right-aligns a column.
 	for _, l := range list.Letters {
+		// l.Of() is the failed role, as PIPELINE/ROLE. Keeper is the node that stores the dead letter.
 		t.AddRow(uniqueIDPrefix(l.ID, list.Letters), formatUnixMilli(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), formatCount(uint64(l.Bytes)), l.Keeper,
 			truncateToLine(l.Reason, maxReasonWidth))
 	}
@@ -324,8 +327,9 @@ func encodeFilterQuery(filter api.Pick) string {
 }
 
 // queryDeadLetters performs an operation on dead letters. If dir is empty, it sends route to a node. Otherwise it opens
-// the dead letter stores in the data directory dir, and applies offline to them.
-func queryDeadLetters[Out any](c *nodeClient, dir, route string, filter api.Pick, offline func(*datadir.DeadLetters, api.Pick) (Out, error)) (out Out, err error) {
+// the dead letter stores in the data directory dir, and applies queryOffline to them.
+func queryDeadLetters[Out any](c *nodeClient, dir, route string, filter api.Pick,
+	queryOffline func(*datadir.DeadLetters, api.Pick) (Out, error)) (out Out, err error) {
 	if dir == "" {
 		return out, c.call(route, nil, &out)
 	}
@@ -334,5 +338,5 @@ func queryDeadLetters[Out any](c *nodeClient, dir, route string, filter api.Pick
 		return out, err
 	}
 	defer store.Close()
-	return offline(store, filter)
+	return queryOffline(store, filter)
 }

@@ -66,14 +66,16 @@ Without a quorum, drain refuses a voter and the last node of a role, unless you 
 				exited = hasExited
 			}
 		}
+		// In a route, the name "-" stands for the node that receives the request.
 		watchCtx, stop := watchNodeExit(cmd.Context(), addr, cmp.Or(node, "-"))
 		defer stop()
-		var drained api.Drained
-		if err := callNode(cmd.Context(), addr, api.Path("POST /v1/nodes/%s/drain?force=%s", cmp.Or(node, "-"), strconv.FormatBool(force)), nil, &drained); err != nil {
+		var drainResp api.Drained
+		if err := callNode(cmd.Context(), addr, api.Path("POST /v1/nodes/%s/drain?force=%s", cmp.Or(node, "-"),
+			strconv.FormatBool(force)), nil, &drainResp); err != nil {
 			return err
 		}
-		printWarnings(cmd, drained.Notes...)
-		if err := waitForDrain(cmd.Context(), watchCtx, terminal.NewConsole(cmd.ErrOrStderr()), addr, drained, exited); err != nil {
+		printWarnings(cmd, drainResp.Notes...)
+		if err := waitForDrain(cmd.Context(), watchCtx, terminal.NewConsole(cmd.ErrOrStderr()), addr, drainResp, exited); err != nil {
 			return err
 		}
 		return stop()
@@ -112,7 +114,7 @@ func watchNodeExit(ctx context.Context, addr, name string) (watchCtx context.Con
 // waitForDrain polls the node at addr until the draining node has left the cluster and its process has exited. watchCtx
 // comes from watchNodeExit. exited reports whether the process of the node at addr has exited. It is nil if that
 // process cannot be watched, as in another container; the node then counts as exited once it is unreachable.
-func waitForDrain(ctx, watchCtx context.Context, con *terminal.Console, addr string, drained api.Drained, exited func() bool) error {
+func waitForDrain(ctx, watchCtx context.Context, con *terminal.Console, addr string, drainResp api.Drained, exited func() bool) error {
 	start := time.Now()
 	for {
 		st, err := api.Get(ctx, addr)
@@ -120,22 +122,25 @@ func waitForDrain(ctx, watchCtx context.Context, con *terminal.Console, addr str
 		if exited != nil {
 			terminated = exited()
 		}
-		i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == drained.Node })
+		i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == drainResp.Node })
 		hasLeft := err == nil && (i < 0 || st.Nodes[i].State == "left")
+		// Self means that the draining node is the one at addr, whose process is watched directly. For any other node, the
+		// end of watchCtx signals the exit.
 		switch {
-		case drained.Self && terminated, hasLeft && !drained.Self && watchCtx.Err() != nil:
+		case drainResp.Self && terminated, hasLeft && !drainResp.Self && watchCtx.Err() != nil:
 			con.SetProgress("")
-			con.PrintLine(drained.Node + " has left")
+			con.PrintLine(drainResp.Node + " has left")
 			return nil
-		case err != nil && !drained.Self:
-			return fmt.Errorf("%w; %s was told to drain, and may have left by now", err, drained.Node)
+		case err != nil && !drainResp.Self:
+			return fmt.Errorf("%w; %s was told to drain, and may have left by now", err, drainResp.Node)
 		case err != nil, hasLeft:
-			con.SetProgress(drained.Node + " has left, and its process is about to end")
+			con.SetProgress(drainResp.Node + " has left, and its process is about to end")
 		case st.Nodes[i].State == "dead":
 			con.SetProgress("")
-			return fmt.Errorf("node %s died while it drained: what it had in flight is sent again", drained.Node)
+			return fmt.Errorf("node %s died while it drained: what it had in flight is sent again", drainResp.Node)
 		default:
-			con.SetProgress(fmt.Sprintf("%s drains, %s held, %.0fs", drained.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
+			// HeldBytes is the memory of the records that the node has sent and that are not yet acked.
+			con.SetProgress(fmt.Sprintf("%s drains, %s held, %.0fs", drainResp.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
 		}
 		if wait.Sleep(ctx, drainPollInterval) != nil {
 			return context.Cause(ctx)

@@ -38,6 +38,7 @@ instead of a time.`,
 			if !e.Time.IsZero() {
 				timestamp = formatTimeOfDay(e.Time)
 			}
+			// Index is the index of the event's entry in the Raft log.
 			return printf(cmd, "%-12s %6d  %s %s\n", timestamp, e.Index, name, e.Text)
 		})
 	})

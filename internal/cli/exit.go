@@ -26,10 +26,10 @@ func wrapRunE(f func(cmd *cobra.Command, args []string) error) func(*cobra.Comma
 func attachExitCode(err error) error {
 	var (
 		exitErr     *exitcode.Error
-		coded       interface{ ExitCode() int } // from a tap, a sink or a program
+		withCode    interface{ ExitCode() int } // from a tap, a sink or a program
 		unreachable *api.UnreachableError
 		configErr   *configkey.Error
-		unsupported *configkey.NotYetError
+		unsupported *configkey.NotYetError // the pipeline file uses a feature that is not implemented
 		pathErr     *fs.PathError
 	)
 	switch {
@@ -37,13 +37,13 @@ func attachExitCode(err error) error {
 		return nil
 	case errors.As(err, &exitErr):
 		return exitErr
-	case errors.As(err, &coded) && coded.ExitCode() == exitcode.BrokenPipe:
+	case errors.As(err, &withCode) && withCode.ExitCode() == exitcode.BrokenPipe:
 		return exitcode.Wrap(exitcode.BrokenPipe, nil)
-	case errors.As(err, &coded) && coded.ExitCode() > 0:
-		return exitcode.Wrap(coded.ExitCode(), err)
+	case errors.As(err, &withCode) && withCode.ExitCode() > 0:
+		return exitcode.Wrap(withCode.ExitCode(), err)
 	case errors.Is(err, syscall.EPIPE) && !errors.As(err, &unreachable): // The reader of stdout has exited, as in `| head`.
 		return exitcode.Wrap(exitcode.BrokenPipe, nil)
-	case errors.As(err, &pathErr) && pathErr.Op == "write": // The disk behind stdout is full.
+	case errors.As(err, &pathErr) && pathErr.Op == "write": // Typically, stdout is redirected to a full disk.
 		return exitcode.Wrap(exitcode.Disk, err)
 	case errors.Is(err, syscall.EADDRINUSE):
 		return exitcode.Wrap(exitcode.Busy, err)

@@ -41,6 +41,8 @@ func checkForgetFlag(f *pipefile.File, roles []string) error {
 // pipeline.
 func clearResponseCaches(cmd *cobra.Command, addr string, f *pipefile.File, roles []string) error {
 	for _, role := range roles {
+		// The parameter "decider" is a hash of what determines the role's responses, such as its program. It lets the nodes
+		// also delete responses that were cached under an earlier name of the role.
 		fingerprint := f.RoleFingerprint(role).Digest
 		query := url.Values{"role": {role}, "decider": {hex.EncodeToString(fingerprint[:])}}
 		route := api.Path("DELETE /v1/pipelines/%s/answers", f.Pipeline.Name) + "?" + query.Encode()

@@ -15,7 +15,7 @@ func formatTable(t *terminal.Table, noun string) string {
 	if t.IsEmpty() {
 		fmt.Fprintf(b, "no %s\n", noun)
 	} else {
-		t.Render(b, "")
+		t.Render(b, "") // without indentation
 	}
 	return b.String()
 }

@@ -44,9 +44,9 @@ func newGraphCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			graph, keyed := plan.New(f, plan.RunMode{}).DeclaredGraph()
+			graph, keyedEdges := plan.New(f, plan.RunMode{}).DeclaredGraph()
 			keys := make(topology.Keys)
-			for _, k := range keyed {
+			for _, k := range keyedEdges {
 				keys[k.Edge.String()] = k.Key.String()
 			}
 			return renderGraph(cmd.OutOrStdout(), *format, f.Pipeline.Name, graph, keys)
@@ -62,16 +62,16 @@ func newGraphCommand() *cobra.Command {
 
 var graphFormats = []string{"ascii", "dot", "mermaid", "svg", "json"}
 
-// renderClusterGraphs renders the graphs of a cluster's pipelines, or just the one that only names if that is not
-// empty. The ascii format can show several graphs, and the other formats exactly one.
-func renderClusterGraphs(w io.Writer, format, only string, st api.Status) error {
+// renderClusterGraphs renders the graph of the selected pipeline, or those of all pipelines if selected is empty. The
+// ascii format can show several graphs, and the other formats exactly one.
+func renderClusterGraphs(w io.Writer, format, selected string, st api.Status) error {
 	names := pipelineNames(st)
-	st.Pipelines = slices.DeleteFunc(st.Pipelines, func(p api.Pipeline) bool { return p.Name != cmp.Or(only, p.Name) })
+	st.Pipelines = slices.DeleteFunc(st.Pipelines, func(p api.Pipeline) bool { return p.Name != cmp.Or(selected, p.Name) })
 	switch {
 	case len(names) == 0:
 		return errors.New("the cluster has no pipeline yet: weir apply FILE makes one")
 	case len(st.Pipelines) == 0:
-		return exitcode.Errorf(exitcode.Usage, "the cluster has no pipeline %s: it has %s", only, strings.Join(names, ", "))
+		return exitcode.Errorf(exitcode.Usage, "the cluster has no pipeline %s: it has %s", selected, strings.Join(names, ", "))
 	case len(st.Pipelines) > 1 && format != "ascii":
 		return exitcode.Errorf(exitcode.Usage, "the cluster has several pipelines: choose one with --pipeline: %s", strings.Join(names, ", "))
 	}

@@ -98,7 +98,7 @@ internal/simmodel                  <- topology, stream, node, node/api, node/spe
 sim                                <- internal/simmodel, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
 internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
 internal/cli/benchmark             <- topology, node, node/api, node/bench
-internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/runmonitor, internal/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
+internal/cli                       <- topology, internal/simmodel, internal/cli/*, internal/run, internal/run/*, internal/runmonitor, internal/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
 cmd/weir, cmd/node                 <- internal/cli
 internal/compat                    <-
 .                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/assemble

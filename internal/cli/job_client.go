@@ -82,7 +82,8 @@ func (c *jobClient) callWithRetry(ctx context.Context, route string, body, out a
 func (c *jobClient) waitForJob(ctx context.Context, job api.Job) (api.Job, error) {
 	for !job.Ended() {
 		var latest api.Job
-		if err := c.callWithRetry(ctx, api.Path("GET /v1/jobs/%s?pipeline=%s&wait=%s", job.ID, job.Pipeline, jobPollTimeout.String()), nil, &latest); err != nil {
+		if err := c.callWithRetry(ctx, api.Path("GET /v1/jobs/%s?pipeline=%s&wait=%s", job.ID, job.Pipeline,
+			jobPollTimeout.String()), nil, &latest); err != nil {
 			return job, err
 		}
 		job = latest
@@ -103,6 +104,7 @@ func isOlderReleaseError(err error) bool {
 // tells the user to upgrade. Other errors are returned unchanged.
 func explainOlderRelease(err error, features string) error {
 	if isOlderReleaseError(err) {
+		// NotYet is the kind of API error for a request that may succeed later.
 		return api.NotYet.Errorf("%s need release 0.4.0 on all nodes: upgrade them first", features)
 	}
 	return err

@@ -36,7 +36,7 @@ func newJobsCommand() *cobra.Command {
 
 // newJobsListCommand returns a command that lists jobs. It serves as both "weir jobs" and "weir jobs list".
 func newJobsListCommand(name, short string) *cobra.Command {
-	var filter api.PickJobs
+	var filter api.PickJobs // the query parameters of the list
 	cmd := &cobra.Command{
 		Use:   name + " [PIPELINE]",
 		Short: short,
@@ -60,6 +60,7 @@ Name a job by its id, or as PIPELINE/ID.`,
 		if err := client.call(jobListRoute(filter), nil, &list); err != nil {
 			return explainOlderRelease(err, "pages and scheduled jobs")
 		}
+		// Silent lists the nodes that did not respond.
 		warnUnresponsiveNodes(cmd.ErrOrStderr(), list.Silent, "a job that runs there is listed as accepted")
 		fetchFailureReasons(cmd.Context(), client.addr, list.Jobs)
 		return client.printResponse(list, formatJobList(list))
@@ -136,7 +137,8 @@ func (a jobAction) newCommand() *cobra.Command {
 
 // jobListRoute returns the API route that lists the jobs that match filter.
 func jobListRoute(filter api.PickJobs) string {
-	return "GET /v1/jobs" + encodeQuery(map[string]string{"pipeline": filter.Pipeline, "state": filter.State, "limit": strconv.Itoa(filter.Limit), "after": filter.After})
+	return "GET /v1/jobs" + encodeQuery(map[string]string{"pipeline": filter.Pipeline, "state": filter.State,
+		"limit": strconv.Itoa(filter.Limit), "after": filter.After})
 }
 
 // fetchFailureReasons fills in the failure reasons of jobs. Lists omit them because anyone may list jobs, so a caller
@@ -175,13 +177,15 @@ func callJobRoute(ctx context.Context, addr, route, name string) (job api.Job, e
 
 // formatJobList formats list as a table, followed by a hint about the next page if there is one.
 func formatJobList(list api.Jobs) string {
-	t := terminal.NewTable("ID", "PIPELINE", "STATE", ">ATTEMPT", "SUBMITTED", ">TOOK", "REASON")
+	t := terminal.NewTable("ID", "PIPELINE", "STATE", ">ATTEMPT", "SUBMITTED", ">TOOK", "REASON") // ">" right-aligns a column.
 	for _, j := range list.Jobs {
 		took := ""
 		if j.Ended() {
+			// AtMS is the time for which a delayed job was scheduled. The wait until then does not count.
 			took = formatMicros(max(0, j.EndedMS-max(j.AcceptedMS, j.AtMS)) * 1000)
 		}
-		t.AddRow(j.ID, j.Pipeline, formatJobState(j), strconv.Itoa(j.Attempt), formatUnixMilli(j.AcceptedMS), took, truncateToLine(cmp.Or(jobFailureReason(j), formatWaitingJob(j)), maxReasonWidth))
+		t.AddRow(j.ID, j.Pipeline, formatJobState(j), strconv.Itoa(j.Attempt), formatUnixMilli(j.AcceptedMS), took,
+			truncateToLine(cmp.Or(jobFailureReason(j), formatWaitingJob(j)), maxReasonWidth))
 	}
 	if list.Next != "" {
 		return formatTable(t, "jobs") + fmt.Sprintf("and %s more: --after %s shows the next page\n", formatCount(uint64(list.More)), list.Next)
@@ -222,13 +226,13 @@ func formatJob(j api.Job) string {
 		row("now in", fmt.Sprintf("%s on %s, for %s", s.Role, s.Node, formatMicros(s.TookMS*1000)))
 	}
 	if j.Callback != "" {
-		row("callback", j.Callback+": "+cmp.Or(j.Called, "not called yet"))
+		row("callback", j.Callback+": "+cmp.Or(j.Called, "not called yet")) // Called is the callback's outcome.
 	}
 	row("document", string(j.Doc))
 	if j.Result != nil {
 		row("result", string(j.Result))
 	}
-	if len(j.Steps) > 0 {
+	if len(j.Steps) > 0 { // the roles that the job's records have passed through
 		b.WriteString("steps\n")
 		t := terminal.NewTable("ROLE", "NODE", "STARTED", ">TOOK")
 		for _, s := range j.Steps {

@@ -34,22 +34,22 @@ func (a bulkJobAction) addStateFlag(cmd *cobra.Command, client *nodeClient) {
 	completeFlag(cmd, "state", a.states...)
 	cmd.Use += " | " + name + " PIPELINE --state STATE"
 	cmd.Example += fmt.Sprintf("\n  weir jobs %s pages --state %s", name, a.states[0])
-	checkIDs, runIDs := cmd.Args, cmd.RunE
+	validateIDArgs, runForIDs := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case !cmd.Flags().Changed("state"):
-			return checkIDs(cmd, args)
+			return validateIDArgs(cmd, args)
 		case !slices.Contains(a.states, *state):
 			return fmt.Errorf("--state %s: choose %s", *state, choices)
 		}
 		return argsBetween(1, 1, "one pipeline with --state, not %d")(cmd, args)
 	}
-	runAll := wrapRunE(func(cmd *cobra.Command, args []string) error { return a.run(cmd, client, args[0], *state) })
+	runForState := wrapRunE(func(cmd *cobra.Command, args []string) error { return a.run(cmd, client, args[0], *state) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *state == "" {
-			return runIDs(cmd, args)
+			return runForIDs(cmd, args)
 		}
-		return runAll(cmd, args)
+		return runForState(cmd, args)
 	}
 }
 
@@ -60,23 +60,23 @@ func (a bulkJobAction) run(cmd *cobra.Command, client *nodeClient, pipeline, sta
 	if err != nil {
 		return err
 	}
-	var last api.JobsChanged
+	var progress api.JobsChanged // the node's latest update: it has changed Changed jobs out of a total of Of
 	summary := func() string {
-		return fmt.Sprintf("%s %s of %s", a.pastTense, formatCount(uint64(last.Changed)), formatPlural(uint64(last.Of), state+" job"))
+		return fmt.Sprintf("%s %s of %s", a.pastTense, formatCount(uint64(progress.Changed)), formatPlural(uint64(progress.Of), state+" job"))
 	}
 	con := terminal.NewConsole(cmd.ErrOrStderr())
 	route := api.Path("POST /v1/pipelines/%s/jobs/%s?state=%s", pipeline, cmd.Name(), state)
 	err = api.Stream(cmd.Context(), addr, route, nil, func(line json.RawMessage) error {
-		err := json.Unmarshal(line, &last)
+		err := json.Unmarshal(line, &progress)
 		con.SetProgress(summary())
 		return err
 	})
 	con.SetProgress("")
-	if err == nil && !last.Done {
+	if err == nil && !progress.Done {
 		err = exitcode.Errorf(exitcode.Unreachable, "the node has left before the end: run the command again")
 	}
-	if err != nil && last.Changed == 0 {
+	if err != nil && progress.Changed == 0 {
 		return explainOlderRelease(err, "retry and cancel by state")
 	}
-	return cmp.Or(err, client.printResponse(last, summary()+"\n"))
+	return cmp.Or(err, client.printResponse(progress, summary()+"\n"))
 }

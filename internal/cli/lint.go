@@ -19,7 +19,8 @@ import (
 	"weir/internal/plan"
 )
 
-// explainModes maps each value of "weir lint --as" to a run mode, and to the command line that uses that mode.
+// explainModes maps each value of "weir lint --as" to a run mode, and to the command line that uses that mode. In a
+// run mode, Place says where the roles run, and Keep makes sinks rename an earlier run's file instead of replacing it.
 var explainModes = map[string]struct {
 	command string
 	mode    plan.RunMode
@@ -50,7 +51,7 @@ With --as join, lint also warns of each role whose state --data-dir cannot resum
 		Args:              oneFileArg,
 		ValidArgsFunction: completeFile,
 	}
-	set := addSetFlag(cmd.Flags())
+	variables := addSetFlag(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the problems on stdout instead, as a JSON array")
 	cmd.Flags().BoolVar(&explain, "explain", false, "print the plan, with a row for each role")
 	cmd.Flags().StringVar(&modeName, "as", "run", "with --explain, the `WAY` to run: run, up, start or join")
@@ -64,7 +65,7 @@ With --as join, lint also warns of each role whose state --data-dir cannot resum
 		case explain && asJSON:
 			return exitcode.Errorf(exitcode.Usage, "--explain does not go with --json: leave one out")
 		}
-		f, problems := lintFile(args[0], set)
+		f, problems := lintFile(args[0], variables)
 		if f != nil {
 			problems = slices.Concat(problems, missingFileWarnings(f), lintTests(args[0], f), resumeWarnings(f, chosen.mode))
 		}
@@ -102,10 +103,10 @@ it next to the pipeline file, and begin that file with this line:
 	}
 }
 
-// lintFile loads the pipeline file at path with the variables in set, and returns it together with its problems. The
+// lintFile loads the pipeline file at path with the variables of --set, and returns it together with its problems. The
 // file is nil if it cannot be loaded or uses a variable that has no value.
-func lintFile(path string, set map[string]string) (*pipefile.File, []plan.Problem) {
-	f, err := pipefile.Load(path, set, plan.Resolve)
+func lintFile(path string, variables map[string]string) (*pipefile.File, []plan.Problem) {
+	f, err := pipefile.Load(path, variables, plan.Resolve)
 	if err == nil {
 		err = f.CheckVariables()
 	}
@@ -124,7 +125,7 @@ func missingFileWarnings(f *pipefile.File) (problems []plan.Problem) {
 		switch {
 		case len(r.Exec) > 0 && strings.Contains(r.Exec[0], "/"):
 			path = r.Exec[0]
-		case !kinds.TapTraits(r.Tap).Follows:
+		case !kinds.TapTraits(r.Tap).Follows: // A followed log file may be created later.
 			path = kinds.TapTraits(r.Tap).File
 		}
 		if _, err := os.Stat(path); path != "" && errors.Is(err, fs.ErrNotExist) {
@@ -152,7 +153,7 @@ func problemsFromError(path string, err error) (problems []plan.Problem) {
 		p := plan.Problem{Pos: configkey.Pos{File: path}, Severity: plan.SeverityError, Text: err.Error()}
 		if configErr, ok := errors.AsType[*configkey.Error](err); ok {
 			p.Pos, p.Text = configErr.Pos, configErr.Text
-		} else if unsupported, ok := errors.AsType[*configkey.NotYetError](err); ok {
+		} else if unsupported, ok := errors.AsType[*configkey.NotYetError](err); ok { // an unimplemented feature
 			p.Pos, p.Text = unsupported.Pos, fmt.Sprintf("%q is not there yet", unsupported.What)
 		}
 		problems = append(problems, p)
@@ -200,12 +201,12 @@ func writeProblemsJSON(w io.Writer, problems []plan.Problem) error {
 
 // loadForRun loads and lints a pipeline file that is about to run once. It prints all problems to w, and fails if any
 // of them is an error.
-func loadForRun(path string, set map[string]string, w io.Writer) (*pipefile.File, error) {
-	f, problems := lintFile(path, set)
+func loadForRun(path string, variables map[string]string, w io.Writer) (*pipefile.File, error) {
+	f, problems := lintFile(path, variables)
 	if err := reportProblems(w, problems); err != nil {
 		return nil, err
 	}
-	dropSchedule(f, w)
+	dropSchedule(f, w) // A single run ignores the cron schedule.
 	return f, nil
 }
 

@@ -30,16 +30,18 @@ func wrapStderr(root *cobra.Command, args []string, stderr io.Writer) io.Writer 
 	flags.ParseErrorsAllowlist.UnknownFlags = true
 	flags.SetOutput(io.Discard)
 	format := flags.String("log-format", os.Getenv("WEIR_LOG_FORMAT"), "")
-	helloFD := flags.String("hello-fd", "", "")
-	_ = flags.Parse(args)                                                  // Cobra reports any error later.
-	if terminal.Unwrap(stderr) == stderrQueue.Out && cmd.Name() != "sim" { // The queue's timers would disturb a simulation.
+	helloFD := flags.String("hello-fd", "", "") // Only "weir up" passes this flag, to the nodes that it starts.
+	_ = flags.Parse(args)                       // Cobra reports any error later.
+	// stderrQueue keeps a slow reader of the process's real stderr from blocking the nodes. "weir sim" does without it,
+	// because the queue's timers would disturb a simulation.
+	if terminal.Unwrap(stderr) == stderrQueue.Out && cmd.Name() != "sim" {
 		stderrQueue.JSON = *format == "json"
 		stderr = terminal.WrapIfTerminal(stderrQueue)
 	}
 	if *format != "json" {
 		return stderr
 	}
-	return &jsonLogWriter{out: terminal.Unwrap(stderr), parentIsUp: *helloFD != ""}
+	return &jsonLogWriter{out: terminal.Unwrap(stderr), startedByUp: *helloFD != ""}
 }
 
 // A jsonLogWriter is stderr under --log-format json, and ensures that every line of output is a JSON object. It passes
@@ -47,9 +49,9 @@ func wrapStderr(root *cobra.Command, args []string, stderr io.Writer) io.Writer 
 // several lines. It is safe for concurrent use.
 type jsonLogWriter struct {
 	out io.Writer
-	// parentIsUp is true in a node that "weir up" has started. Messages are then passed through as text, because the parent
-	// needs a node's final error in that form and does the wrapping itself.
-	parentIsUp bool
+	// startedByUp is true in a node that "weir up" has started. Messages are then passed through as text, because the
+	// parent needs a node's final error in that form and does the wrapping itself.
+	startedByUp bool
 
 	mu      sync.Mutex
 	pending []byte // a message that still lacks its newline; protected by mu
@@ -65,10 +67,11 @@ func (w *jsonLogWriter) Write(p []byte) (int, error) {
 	text := strings.TrimRight(string(message), "\n")
 	switch {
 	case text == "":
-	case w.parentIsUp, strings.HasPrefix(text, supervisor.JSONLogPrefix) && !strings.Contains(text, "\n") && json.Valid(message):
+	case w.startedByUp, strings.HasPrefix(text, supervisor.JSONLogPrefix) && !strings.Contains(text, "\n") && json.Valid(message):
 		if _, err := io.WriteString(w.out, text+"\n"); err != nil {
 			return 0, err
 		}
+	// Warnings have the same prefix as fatal errors. The latter do not get here: printFailure logs them directly.
 	case strings.HasPrefix(text, supervisor.FatalErrorPrefix):
 		w.writeEntry(slog.LevelWarn, strings.TrimPrefix(text[len(supervisor.FatalErrorPrefix):], "warning: "))
 	default:
@@ -117,7 +120,7 @@ func formatAttrAsText(_ []string, a slog.Attr) slog.Attr {
 
 // printFailure prints the reason why the process is about to exit with code.
 func printFailure(stderr io.Writer, code int, reason string) {
-	if w, ok := stderr.(*jsonLogWriter); ok && !w.parentIsUp {
+	if w, ok := stderr.(*jsonLogWriter); ok && !w.startedByUp {
 		w.writeEntry(slog.LevelError, reason, "exit", code)
 		return
 	}

@@ -146,18 +146,22 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 	con, startedAt := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failureList
 	output := pipe.NewConcatSink()
-	// A partial result is useless, so Ctrl-C does not wait for the records in flight (Hasty).
+	// A partial result is useless, so Hasty makes Ctrl-C abort without waiting for the records in flight.
 	runCfg := run.Config{Hasty: true}
 	runCfg.Node = node.Config{Memory: int64(cfg.Memory), Log: slog.New(newLogHandler(con, cfg.LogLevel))}
+	// Place says where the roles run. Together declares that the sink keeps each reducer's output contiguous. Spread
+	// sizes the input blocks for the cluster's workers, and Prune lets roles omit fields that no later step reads.
 	mode := plan.RunMode{Place: plan.RemoteCluster, Machine: assemble.ThisMachine(), Together: true, Spread: true}
 	if cfg.remoteFlagName() == "" { // Each reducer is a node in this process.
 		runCfg.Node.Secret, runCfg.Node.Memory = newSecret(), max(runCfg.Node.Memory/int64(f.Roles["reduce"].Nodes), minNodeMemory)
 		mode = plan.RunMode{Place: plan.LongRunning, Machine: mode.Machine, Together: true, Memory: runCfg.Node.Memory, Prune: true}
 	}
 	runCfg.Plan = plan.New(f, mode)
+	// Replace the placeholder tap and sinks of the generated pipeline before their roles start.
 	runCfg.Adapt = func(name string, role *node.Role) {
 		switch {
 		case name == "input" && cfg.isPassThrough():
+			// Forward raw chunks of stdin, and turn off the framing (Cut).
 			role.Tap, role.Cut = pipe.NewChunkTap(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(defaultMaxRecordBytes))), nil
 		case name == "output":
 			role.Sink = output
@@ -166,11 +170,12 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 		}
 	}
 	var total int64
-	if con.Live {
+	if con.Live { // Progress is shown, and needs the size of the input.
 		total = tap.Size(f.Roles["input"].Tap)
 	}
 	var shownAt time.Time
-	var missing []api.Missing
+	var missing []api.Missing // key fields that most lines lacked
+	// Look is called with each polled status.
 	runCfg.Look = func(st api.Status) error {
 		p := runProgress{Pipeline: findPipeline(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(startedAt), Total: total}
 		if p.State != "" { // A cluster deletes the pipeline when it ends.
@@ -184,12 +189,13 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 		return nil
 	}
 	warnUnsuitableMaps(cmd.ErrOrStderr(), cfg.Maps)
-	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
+	ctx, stop := drainOnSignal(cmd.Context(), false, func() {}) // false: this process is not a child of "weir up"
 	defer stop()
 	err := cfg.withCluster(ctx, con, func(cluster *run.Cluster) error {
 		if cluster == nil {
 			return run.Run(ctx, runCfg, run.InProcess{})
 		}
+		// Fit is called before the pipeline is submitted to the cluster.
 		cluster.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.adaptToCluster(f, p, st) }
 		return run.Run(ctx, runCfg, *cluster)
 	})
@@ -211,7 +217,7 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 // has nodes. Without -j, the run uses as many as there are.
 func (cfg mapReduceConfig) adaptToCluster(f *pipefile.File, p *topology.Pipeline, st api.Status) error {
 	for i, r := range p.Roles {
-		if st.Rules == 0 && p.Bundle == "" {
+		if st.Rules == 0 && p.Bundle == "" { // The feature version (Rules) is 0 while older releases may take part.
 			p.Roles[i].Spec, p.Roles[i].Sh = "", f.Roles[r.Name].Sh
 		}
 	}
@@ -228,7 +234,7 @@ func (cfg mapReduceConfig) adaptToCluster(f *pipefile.File, p *topology.Pipeline
 func warnUnsuitableMaps(w io.Writer, maps []string) {
 	for i, command := range maps {
 		for _, c := range shellcmd.Commands(nil, command) {
-			if c.Across || c.Concat {
+			if c.Across || c.Concat { // The program's result depends on several lines, or its output is not lines.
 				fmt.Fprintf(w, "weir: warning: --map %d runs %s on one block of lines at a time, but %s: move it to --reduce\n",
 					i+1, terminal.Sanitize(c.Name), terminal.Sanitize(unsuitableMapReason(c)))
 			}
@@ -236,11 +242,12 @@ func warnUnsuitableMaps(w io.Writer, maps []string) {
 	}
 }
 
+// unsuitableMapReason explains why c cannot run on separate blocks.
 func unsuitableMapReason(c shellcmd.Command) string {
 	switch {
 	case c.Concat:
 		return "it does not print lines"
-	case c.Doubt:
+	case c.Doubt: // weir cannot prove that the program treats lines independently.
 		return "it may need all lines (" + c.Why + ")"
 	}
 	return c.Why
@@ -285,6 +292,7 @@ func buildMapReducePipeline(cfg mapReduceConfig) (*pipefile.File, error) {
 			key.Sep = "\t"
 		}
 		f.Pipeline.Keys = []topology.EdgeKey{{Edge: toReduce, Key: key}}
+		// Local says that all reducers are in this process, so that replicating their state would protect nothing.
 		f.Roles["reduce"] = pipefile.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, maxReducers), Local: cfg.remoteFlagName() == ""}
 	}
 	if cfg.remoteFlagName() != "" {

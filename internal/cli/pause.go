@@ -19,7 +19,7 @@ const idlePollTimeout = 5 * time.Second
 
 // newPauseCommand returns "weir pause", which stops a pipeline's taps, or a single role, until "weir resume".
 func newPauseCommand() *cobra.Command {
-	var idle idleWaitFlags
+	var waitFlags idleWaitFlags
 	cmd := setUpPauseCommand(&cobra.Command{
 		Use:   "pause PIPELINE[/ROLE]",
 		Short: "Pause a pipeline, or one of its roles",
@@ -28,9 +28,9 @@ role: it finishes its current records and takes no more, and backpressure then s
 The pause lasts until weir resume, even if nodes restart.`,
 		Example:           "  weir pause enrich\n  weir pause enrich/database",
 		ValidArgsFunction: completeNames(pipelineAndRoleNames),
-	}, "paused", &idle)
-	cmd.Flags().BoolVar(&idle.enabled, "wait", false, "return when nothing is in flight")
-	cmd.Flags().DurationVar(&idle.timeout, "timeout", 0, "with --wait, exit 124 after this `TIME`; the pause stays")
+	}, "paused", &waitFlags)
+	cmd.Flags().BoolVar(&waitFlags.enabled, "wait", false, "return when nothing is in flight")
+	cmd.Flags().DurationVar(&waitFlags.timeout, "timeout", 0, "with --wait, exit 124 after this `TIME`; the pause stays")
 	return cmd
 }
 
@@ -45,19 +45,19 @@ func newResumeCommand() *cobra.Command {
 }
 
 // setUpPauseCommand adds the arguments and RunE that pause and resume share. RunE posts to the API route that has the
-// subcommand's name, waits as idle specifies, and prints the target followed by doneText.
-func setUpPauseCommand(cmd *cobra.Command, doneText string, idle *idleWaitFlags) *cobra.Command {
+// subcommand's name, waits as waitFlags specifies, and prints the target followed by doneText.
+func setUpPauseCommand(cmd *cobra.Command, doneText string, waitFlags *idleWaitFlags) *cobra.Command {
 	cmd.Args = argsBetween(1, 1, "a pipeline, or a role of one as PIPELINE/ROLE, not %d arguments")
 	client := newNodeClient(cmd, "")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
-		if err := idle.validate(); err != nil {
+		if err := waitFlags.validate(); err != nil {
 			return err
 		}
 		pipeline, role, _ := strings.Cut(args[0], "/")
 		if err := client.call(api.Path("POST /v1/pipelines/%s/%s?role=%s", pipeline, cmd.Name(), role), nil, nil); err != nil {
 			return err
 		}
-		if err := idle.waitUntilIdle(client, args[0]); err != nil {
+		if err := waitFlags.waitUntilIdle(client, args[0]); err != nil {
 			return err
 		}
 		return printf(cmd, "%s %s\n", args[0], doneText)

@@ -36,20 +36,21 @@ redelivered record is shown only once.`,
 		var shown, missed, truncated uint64
 		lines := 0
 		out := cmd.OutOrStdout()
-		err := followStream(cmd.Context(), client.addr, "GET /v1/peek"+encodeQuery(map[string]string{"pipeline": pipeline, "from": from, "to": to}), func(r api.Peeked) error {
-			missed += r.Missed
-			if r.ID == "" {
-				return nil
-			}
-			if shown++; r.Bytes > len(r.Body) {
-				truncated++
-			}
-			n, err := printSampledRecord(out, r, client.asJSON, limit-lines)
-			if lines += n; err == nil && lines == limit {
-				return errLimitReached
-			}
-			return err
-		})
+		err := followStream(cmd.Context(), client.addr, "GET /v1/peek"+encodeQuery(map[string]string{"pipeline": pipeline, "from": from, "to": to}),
+			func(r api.Peeked) error {
+				missed += r.Missed
+				if r.ID == "" { // The update has no record, only the count of skipped ones.
+					return nil
+				}
+				if shown++; r.Bytes > len(r.Body) { // Bytes is the size before truncation.
+					truncated++
+				}
+				n, err := printSampledRecord(out, r, client.asJSON, limit-lines)
+				if lines += n; err == nil && lines == limit {
+					return errLimitReached
+				}
+				return err
+			})
 		if missed+truncated > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s shown, %s of them cut; %s more went by unseen\n", formatPlural(shown, "record"),
 				formatCount(truncated), formatCount(missed))

@@ -49,9 +49,9 @@ const defaultMaxRecordBytes bytesize.Bytes = 1 << 20
 // maxProcs limits the concurrent processes of a command. It equals the limit in pipeline files.
 const maxProcs = 4096
 
-// newPipeCommand returns "weir pipe", a parallel replacement for a shell pipeline. pipe.SplitIntoParts divides the commands into
-// parts: those that treat each line independently run in parallel on blocks of lines, and the others run once over the
-// entire stream.
+// newPipeCommand returns "weir pipe", a parallel replacement for a shell pipeline. pipe.SplitIntoParts groups adjacent
+// commands, called stages, into parts. A part whose commands treat each line independently runs in parallel on blocks
+// of lines. Any other part runs once over the entire stream.
 func newPipeCommand() *cobra.Command {
 	cfg := pipeConfig{
 		Procs: platform.AvailableCPUs(), RecordMax: defaultMaxRecordBytes, Memory: defaultNodeMemory, LogLevel: slog.LevelWarn,
@@ -115,7 +115,7 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		if flags.Changed("procs") {
 			cfg.nodeProcs = cfg.Procs
 		}
-		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
+		ctx, stop := drainOnSignal(cmd.Context(), false, func() {}) // false: this process is not a child of "weir up"
 		defer stop()
 		return cfg.withCluster(ctx, cmd.ErrOrStderr(), func(c *run.Cluster) error { return runPipe(ctx, cmd.ErrOrStderr(), cfg, c, parts) })
 	})
@@ -126,7 +126,9 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, cluster *run.Cluster, parts []pipe.Part) error {
 	stepCfg := pipe.Config{Procs: cfg.Procs, RecordMax: int(cfg.RecordMax), Memory: max(int64(cfg.Memory), minNodeMemory)}
 	stepCfg.Log = slog.New(newLogHandler(stderr, cfg.LogLevel))
-	var steps []cmdchain.Step
+	var steps []cmdchain.Step // the elements of the chain from stdin to stdout, one for each part
+	// Commands run in their own process groups, where they cannot read from a terminal. If stdin is one, this process
+	// reads it and copies the data to the first command.
 	if _, isTerminal := terminal.WrapIfTerminal(os.Stdin).(terminal.SafeWriter); isTerminal && parts[0].RunsOnce() {
 		steps = append(steps, cmdchain.CopyStep())
 	}
@@ -163,10 +165,12 @@ func explainPipe(w io.Writer, cfg pipeConfig, parts []pipe.Part) error {
 		}
 		for _, stage := range part.Stages {
 			reason := cmp.Or(stage.Why, "it treats each line alone")
+			// weir does not know whether the command needs all lines, and --each does not say.
 			if stage.Scope == shellcmd.Unknown && !slices.Contains(cfg.Each, stage.Number) {
 				reason = fmt.Sprintf("%s; give --whole %d if it needs all lines", cmp.Or(stage.Why, "weir does not know it"), stage.Number)
 			}
-			fmt.Fprintf(table, "%d\t%s\t%s\t# %s\n", stage.Number, mode, terminal.Sanitize(strings.Join(strings.Fields(stage.Text), " ")), terminal.Sanitize(reason))
+			fmt.Fprintf(table, "%d\t%s\t%s\t# %s\n", stage.Number, mode,
+				terminal.Sanitize(strings.Join(strings.Fields(stage.Text), " ")), terminal.Sanitize(reason))
 		}
 	}
 	return table.Flush()

@@ -32,18 +32,22 @@ file, and exits 0 or 78.`,
 	}
 	dataDir := cmd.Flags().String("data-dir", "", "compare with the earlier runs in `DIR`; no environment variable sets this flag")
 	cmd.Flags().Lookup("data-dir").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_DATA_DIR is that of a node, whose cluster plan asks"}}
-	set := addSetFlag(cmd.Flags())
+	variables := addSetFlag(cmd.Flags())
 	setUpRevisionCommand(cmd, func(cmd *cobra.Command, addr string, _ *pipefile.File, rev api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
 		err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan)
+		// Refused is the reason for a rejection. Version and Next are the pipeline's versions before and after an apply, and
+		// Lacks lists what the nodes are missing.
 		if err == nil && plan.Refused == "" && (plan.Version != plan.Next || len(plan.Changes)+len(plan.Lacks) > 0) {
 			err = exitcode.Wrap(exitcode.WouldChange, nil)
 		}
 		return plan, err
 	})
 	runOnCluster := cmd.RunE
-	runOnDataDir := wrapRunE(func(cmd *cobra.Command, args []string) error { return planAgainstDataDir(cmd, args[0], *dataDir, set) })
+	runOnDataDir := wrapRunE(func(cmd *cobra.Command, args []string) error {
+		return planAgainstDataDir(cmd, args[0], *dataDir, variables)
+	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if *dataDir == "" && len(set) == 0 {
+		if *dataDir == "" && len(variables) == 0 {
 			return runOnCluster(cmd, args)
 		}
 		return runOnDataDir(cmd, args)
@@ -53,11 +57,11 @@ file, and exits 0 or 78.`,
 
 // planAgainstDataDir reports whether "weir run" or "weir up" could resume from dataDir with the pipeline file at path.
 // It prints the result in the same form as a cluster's plan.
-func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, set map[string]string) error {
+func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string) error {
 	if dataDir == "" {
 		return exitcode.Errorf(exitcode.Usage, "--set goes with --data-dir: in a cluster, each node has its own variables")
 	}
-	f, err := loadFileOrPipe(path, set, cmd.ErrOrStderr())
+	f, err := loadFileOrPipe(path, variables, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
@@ -75,7 +79,7 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, set map[string
 	}
 	result := api.Plan{Pipeline: f.Pipeline.Name, Changes: []string{}, Lacks: []string{}, Notes: preview.Notes}
 	result.Refused = preview.Refusal
-	result.Unsafe = preview.Refusal != ""
+	result.Unsafe = preview.Refusal != "" // Records or state would not survive the edit.
 	result.NeedsFromStart = result.Unsafe
 	asJSON, _ := cmd.Flags().GetBool("json") // setUpRevisionCommand has added the flag.
 	return cmp.Or((&nodeClient{cmd: cmd, asJSON: asJSON}).printResponse(result, text), err)

@@ -52,6 +52,7 @@ func (p runProgress) formatLine(width int) string {
 // formatRemaining returns the percentage that is done or read and an estimate of the remaining time, or "" if these are
 // unknown. For unbounded input it returns the lag, but only if that is large.
 func (p runProgress) formatRemaining() string {
+	// Behind is the input that is not yet acked. Total is the size of the entire input, or 0 if that is unbounded.
 	switch lag := p.Input; {
 	case lag.Total > 0 && lag.Behind > 0:
 		done := fmt.Sprintf("  %d %% done", lag.Percent())
@@ -61,7 +62,7 @@ func (p runProgress) formatRemaining() string {
 		return done
 	case lag.Total > 0:
 		return "  all read"
-	case lag.Far:
+	case lag.Far: // The lag amounts to more than 10 seconds of work.
 		return "  " + lag.Amount() + " behind"
 	case p.Total == 0 || p.BytesIn == 0:
 		return ""
@@ -140,7 +141,7 @@ func (m *progressMeter) update(st api.Status, p api.Pipeline, elapsed time.Durat
 // render shows the current progress on con.
 func (m *progressMeter) render(con *terminal.Console) {
 	text := m.formatLine(con.Columns() - 1)
-	if con.Live && m.showBars && m.RecordsIn > 0 {
+	if con.Live && m.showBars && m.RecordsIn > 0 { // Live means that the console displays progress.
 		text += formatRoleBars(m.recent[0], m.Status, m.Pipeline)
 	}
 	con.SetProgress(text)

@@ -82,15 +82,16 @@ func openInputFiles(paths []string) (files []*os.File, err error) {
 // pipeline's backpressure reaches the input. The response is a stream of progress updates, which count the lines that
 // the node has read and those that have been acked by the sinks.
 type putSession struct {
-	con         *terminal.Console
-	progress    api.Put     // the node's latest update
+	con *terminal.Console
+	// progress is the node's latest update. ReadL counts the lines read, Lines those acked, and Letters the dead letters.
+	progress    api.Put
 	interrupted atomic.Bool // set by the first Ctrl-C
 	readErr     error       // why the input could not be read completely
 }
 
-// run sends the lines of files to name, which is PIPELINE or PIPELINE/ROLE, and waits until they are acked. The first
+// run sends the lines of files to target, which is PIPELINE or PIPELINE/ROLE, and waits until they are acked. The first
 // signal ends the input but keeps waiting. The second one cancels the request.
-func (p *putSession) run(ctx context.Context, addr, name string, files []*os.File) error {
+func (p *putSession) run(ctx context.Context, addr, target string, files []*os.File) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	body, bodyWriter := io.Pipe()
@@ -121,7 +122,7 @@ func (p *putSession) run(ctx context.Context, addr, name string, files []*os.Fil
 		}
 	})
 	notified := false
-	err := streamFromNode(ctx, addr, putRoute(name, files), body, func(update api.Put) error {
+	err := streamFromNode(ctx, addr, putRoute(target, files), body, func(update api.Put) error {
 		if p.interrupted.Load() && !notified {
 			notified = true
 			p.con.PrintLine("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
@@ -141,10 +142,10 @@ func (p *putSession) run(ctx context.Context, addr, name string, files []*os.Fil
 	return err
 }
 
-// putRoute returns the API route that sends lines to name. Its query also describes their origin: the host, the number
-// of files and, if there is just one, its path.
-func putRoute(name string, files []*os.File) string {
-	pipeline, role, _ := strings.Cut(name, "/")
+// putRoute returns the API route that sends lines to target. Its query also describes their origin: the host, the
+// number of files and, if there is just one, its path.
+func putRoute(target string, files []*os.File) string {
+	pipeline, role, _ := strings.Cut(target, "/")
 	host, _ := os.Hostname() // never fails on Linux
 	q := map[string]string{"role": role, "host": host, "files": strconv.Itoa(len(files))}
 	if len(files) == 1 && files[0] != os.Stdin {
@@ -164,19 +165,19 @@ func (p *putSession) reportResult(w io.Writer, asJSON bool, err error) error {
 			return err
 		}
 	}
-	arrived := fmt.Sprintf("%s of %s that were read had arrived", formatCount(progress.Lines), formatPlural(progress.ReadL, "line"))
+	ackedSummary := fmt.Sprintf("%s of %s that were read had arrived", formatCount(progress.Lines), formatPlural(progress.ReadL, "line"))
 	_, unreachable := errors.AsType[*api.UnreachableError](err)
 	switch {
 	case p.readErr != nil:
-		return fmt.Errorf("%w: %s", p.readErr, arrived)
+		return fmt.Errorf("%w: %s", p.readErr, ackedSummary)
 	case progress.Name == "": // The node has sent no update, so nothing was read.
 		return err
 	case errors.Is(err, exitcode.ErrInterrupted), err == nil && p.interrupted.Load():
-		return exitcode.Errorf(exitcode.Interrupted, "interrupted: %s", arrived)
+		return exitcode.Errorf(exitcode.Interrupted, "interrupted: %s", ackedSummary)
 	case unreachable:
-		return exitcode.Errorf(exitcode.Unreachable, "%w: %s", err, arrived)
+		return exitcode.Errorf(exitcode.Unreachable, "%w: %s", err, ackedSummary)
 	case err != nil:
-		return fmt.Errorf("%w: %s", err, arrived)
+		return fmt.Errorf("%w: %s", err, ackedSummary)
 	case progress.Letters > 0:
 		return exitcode.Errorf(exitcode.Data, "%s put, of which came %s: weir dead list %s",
 			formatPlural(progress.Lines, "line"), formatPlural(uint64(progress.Letters), "dead letter"), strings.Split(progress.Name, "/")[0])
@@ -192,7 +193,7 @@ func (p *putSession) reportResult(w io.Writer, asJSON bool, err error) error {
 func concatFiles(dst io.Writer, files []*os.File) error {
 	for i, f := range files {
 		tracker := &lastByteWriter{Writer: dst, last: '\n'}
-		_, err := io.Copy(tracker, tap.Text(f))
+		_, err := io.Copy(tracker, tap.Text(f)) // tap.Text decompresses .gz and .zst files.
 		f.Close()
 		if err == nil && tracker.last != '\n' && i < len(files)-1 {
 			_, err = dst.Write([]byte{'\n'})

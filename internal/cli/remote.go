@@ -62,13 +62,16 @@ func (cfg remoteFlags) remoteFlagName() string {
 
 // withCluster calls fn with the cluster that the flags select, or with nil if the work runs in this process.
 func (cfg remoteFlags) withCluster(ctx context.Context, stderr io.Writer, fn func(*run.Cluster) error) error {
-	inherited, err := takeInheritedSecret(cfg.SecretFD) // even without a cluster, so that no program inherits it
+	// Consume the secret that was passed in the environment or on a descriptor. Do so even without a cluster, so that no
+	// program inherits it.
+	inherited, err := takeInheritedSecret(cfg.SecretFD)
 	if err != nil {
 		return err
 	}
 	if cfg.remoteFlagName() == "" {
 		return fn(nil)
 	}
+	// Say prints messages for the user. Sick is called at the end for each node that was unhealthy.
 	c := &run.Cluster{Say: func(msg string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Sanitize(msg)) }}
 	c.Sick = func(n api.SickNode) { c.Say(formatUnhealthyNode(n, "")) }
 	if len(cfg.On) > 0 {

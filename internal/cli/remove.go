@@ -54,7 +54,7 @@ func removePipeline(cmd *cobra.Command, addr string, req api.Remove) (api.Remove
 	getStatus := newStatusFetcher(ctx, addr)
 	var removed api.Removed
 	route := api.Path("DELETE /v1/pipelines/%s", req.Name)
-	if req.Abandon {
+	if req.Abandon { // Discard the records in flight instead of waiting for them.
 		route += "?abandon=true"
 	}
 	if err := callNode(cmd.Context(), addr, route, nil, &removed); err != nil {
@@ -67,7 +67,7 @@ func removePipeline(cmd *cobra.Command, addr string, req api.Remove) (api.Remove
 	if removed.Jobs > 0 {
 		con.PrintLine(fmt.Sprintf("weir: %s will be dropped", formatPlural(uint64(removed.Jobs), "waiting job")))
 	}
-	for _, role := range removed.Lose {
+	for _, role := range removed.Lose { // the whole-input roles that have not processed all their input
 		con.PrintLine(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
 	}
 	return removed, waitForRemoval(cmd.Context(), con, getStatus, removed.Name)
@@ -79,7 +79,8 @@ func removePipeline(cmd *cobra.Command, addr string, req api.Remove) (api.Remove
 func newStatusFetcher(ctx context.Context, addr string) func() (api.Status, error) {
 	finalCtx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(finalStatusTimeout, cancel)
-	awaitFinal, _ := api.AtEnd(finalCtx, addr) // If this fails, the node's exit is reported as an error.
+	// Subscribe to the status that the node sends just before it exits. If this fails, the exit is reported as an error.
+	awaitFinal, _ := api.AtEnd(finalCtx, addr)
 	timer.Stop()
 	return func() (api.Status, error) {
 		st, err := api.Get(ctx, addr)
@@ -109,7 +110,7 @@ func waitForRemoval(ctx context.Context, con *terminal.Console, getStatus func()
 			return fmt.Errorf("%w; %s ends all the same", err, name)
 		}
 		p := findPipeline(st, name)
-		if p.State == "" {
+		if p.State == "" { // The pipeline no longer exists.
 			return nil
 		}
 		con.SetProgress(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))

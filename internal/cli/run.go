@@ -103,6 +103,7 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 	if err != nil {
 		return err
 	}
+	// Place says where the roles run. Prune lets roles omit fields that no later step reads, which needs a single node.
 	mode := plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: r.DataDir != "", Memory: int64(r.Memory), Prune: true}
 	local := plan.LocalNode{ID: datadir.RunNodeID}
 	if flag := remote.remoteFlagName(); flag != "" {
@@ -110,7 +111,8 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 			return err
 		}
 		mode = plan.RunMode{Place: plan.RemoteCluster, Machine: mode.Machine, DataDir: mode.DataDir}
-		local.ID = callerdir.NodeName
+		local.ID = callerdir.NodeName // the temporary node with which this process joins the cluster
+		// A run that cannot be resumed gets a unique name, and sizes its input blocks for the cluster's workers (Spread).
 		if !mode.DataDir {
 			mode.RunName, mode.Spread = run.UniquePipelineName(f.Pipeline.Name), true
 			local.ID = mode.RunName
@@ -124,8 +126,9 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 		// Progress and summary must not get mixed up with records on the terminal.
 		usesStdout, readsTerminal := stdioUsage(s.Plan.File())
 		r.quiet, r.meter.showBars = usesStdout, true
+		// Live turns the progress display on.
 		r.con.Live = r.con.Live && !readsTerminal && (!usesStdout || isRegularFile(r.stdout))
-		ctx, stop := drainOnSignal(ctx, false, r.cleanUpForExit)
+		ctx, stop := drainOnSignal(ctx, false, r.cleanUpForExit) // false: this process is not a child of "weir up"
 		defer stop()
 		if mode.Place == plan.SingleNode {
 			return s.RunInProcess(ctx, r.localNodeConfig())
@@ -137,9 +140,10 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 
 // localNodeConfig returns the configuration of the node in this process, as the flags specify it.
 func (r *pipelineRunner) localNodeConfig() run.Config {
-	logBuffer := admin.NewLogbook(newLogHandler(r.con, r.LogLevel))
+	logBuffer := admin.NewLogbook(newLogHandler(r.con, r.LogLevel)) // retains recent log lines for "weir logs"
 	cfg := node.Config{Memory: int64(r.Memory), HTTP: r.HTTP, Log: slog.New(logBuffer), Logbook: logBuffer}
 	if r.DataDir != "" {
+		// Broken is called when the data directory can no longer be written.
 		cfg.Broken = func(err error) {
 			r.cleanUpForExit()
 			exitOnDiskFailure(r.con, err)
@@ -155,7 +159,7 @@ func (r *pipelineRunner) checkRemoteRun(f *pipefile.File, flag string) error {
 		return exitcode.Errorf(exitcode.Usage, "--submit does not go with %s: use weir apply --ship, and then weir submit", flag)
 	}
 	for _, role := range f.Pipeline.Roles {
-		if role.Jobs != nil || role.Put {
+		if role.Jobs != nil || role.Put { // The role is fed by "weir submit" or "weir put".
 			return exitcode.Errorf(exitcode.Usage, "role %s takes what others send to the pipeline, which has no lasting name with %s: use weir apply --ship",
 				role.Name, flag)
 		}

@@ -47,21 +47,21 @@ func (d *dryRunFlags) validate(cmd *cobra.Command) error {
 }
 
 // run performs the dry run and prints its report.
-func (d *dryRunFlags) run(ctx context.Context, cfg *pipelineRunner) error {
-	f, err := loadFileOrPipe(cfg.File, cfg.Set, cfg.con.Out)
+func (d *dryRunFlags) run(ctx context.Context, runner *pipelineRunner) error {
+	f, err := loadFileOrPipe(runner.File, runner.Set, runner.con.Out)
 	if err != nil {
 		return err
 	}
-	ctx, stop := drainOnSignal(ctx, false, func() {})
+	ctx, stop := drainOnSignal(ctx, false, func() {}) // false: this process is not a child of "weir up"
 	defer stop()
-	log := slog.New(newLogHandler(cfg.con, cfg.LogLevel))
-	report, err := dryrun.Run(ctx, f, dryrun.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
+	log := slog.New(newLogHandler(runner.con, runner.LogLevel))
+	report, err := dryrun.Run(ctx, f, dryrun.Config{Limit: d.limit, Memory: int64(runner.Memory), Funcs: runner.Funcs, Log: log})
 	if report == nil {
 		return err
 	}
-	_, writeErr := io.WriteString(cfg.stdout, report.String())
-	if cfg.DataDir != "" {
-		fmt.Fprintf(cfg.con.Out, "weir: a dry run does not open --data-dir %s, so it may show records that earlier runs have read\n", cfg.DataDir)
+	_, writeErr := io.WriteString(runner.stdout, report.String())
+	if runner.DataDir != "" {
+		fmt.Fprintf(runner.con.Out, "weir: a dry run does not open --data-dir %s, so it may show records that earlier runs have read\n", runner.DataDir)
 	} else if failed := report.FailedRoles(); err == nil && len(failed) > 0 {
 		err = exitcode.Errorf(exitcode.Data, "role %s cannot process some records, which would stop a run without --data-dir", failed[0])
 	}

@@ -19,12 +19,12 @@ const maxPipedFileBytes = 1 << 20
 
 // loadFileOrPipe is like loadForRun, but also accepts a pipe, as in "weir run <(COMMAND)". A pipe has no directory, so
 // the paths in it are relative to the working directory.
-func loadFileOrPipe(path string, set map[string]string, w io.Writer) (*pipefile.File, error) {
+func loadFileOrPipe(path string, variables map[string]string, w io.Writer) (*pipefile.File, error) {
 	if !isReadOnce(path) {
-		return loadForRun(path, set, w)
+		return loadForRun(path, variables, w)
 	}
 	const name = "(pipe)"
-	f, err := parseFromPipe(path, name, set)
+	f, err := parseFromPipe(path, name, variables)
 	if err != nil {
 		return nil, reportProblems(w, problemsFromError(name, err))
 	}
@@ -35,7 +35,7 @@ func loadFileOrPipe(path string, set map[string]string, w io.Writer) (*pipefile.
 // dropSchedule removes the schedule from a pipeline that is about to run just once, and prints a notice to w. A
 // schedule that submits jobs is kept.
 func dropSchedule(f *pipefile.File, w io.Writer) {
-	if f.Pipeline.Schedule.Reads() {
+	if f.Pipeline.Schedule.Reads() { // The schedule triggers the taps, rather than submitting jobs.
 		f.Pipeline.Schedule = topology.Schedule{}
 		fmt.Fprintln(w, "weir: this runs once, now; weir start and weir apply keep the schedule")
 	}
@@ -43,7 +43,7 @@ func dropSchedule(f *pipefile.File, w io.Writer) {
 
 // parseFromPipe parses the pipeline file that it reads from the pipe at path. name is the file's name in messages. It
 // rejects a variable without a value, and a stdin tap if the file itself came from stdin.
-func parseFromPipe(path, name string, set map[string]string) (*pipefile.File, error) {
+func parseFromPipe(path, name string, variables map[string]string) (*pipefile.File, error) {
 	pipe, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func parseFromPipe(path, name string, set map[string]string) (*pipefile.File, er
 	if err != nil {
 		return nil, err
 	}
-	f, err := pipefile.Parse(name, text, set, plan.Resolve)
+	f, err := pipefile.Parse(name, text, variables, plan.Resolve)
 	if err != nil {
 		return nil, err
 	}
@@ -70,5 +70,6 @@ func parseFromPipe(path, name string, set map[string]string) (*pipefile.File, er
 // isReadOnce reports whether path is something that can be read only once, such as a pipe.
 func isReadOnce(path string) bool {
 	fi, err := os.Stat(path)
+	// OwnStream matches paths such as /dev/stdin, which mean a different stream in each process.
 	return err == nil && (spec.OwnStream(path) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0)
 }

@@ -14,17 +14,19 @@ import (
 func writePendingWork(w io.Writer, p *plan.Plan, status api.Pipeline) {
 	writeLine := func(format string, args ...any) { fmt.Fprintf(w, "  waits  %s\n", fmt.Sprintf(format, args...)) }
 	for _, t := range status.Taps {
-		if t.OpenBytes > 0 {
+		if t.OpenBytes > 0 { // the size of the unfinished line or event
 			writeLine("%s of role %s, for the end of a line or an event", api.Size(t.OpenBytes), t.Role)
 		}
 	}
-	for _, mark := range status.Watermarks {
+	for _, watermark := range status.Watermarks {
+		// Only roles downstream of an `until: end` tap leave windows open. HeldBy names the partition or file that holds the
+		// watermark back, and is empty if none does. Time is empty if no window has closed yet.
 		switch {
-		case !p.SuspendsAtEnd(mark.Role), mark.HeldBy == "":
-		case mark.Time == "":
-			writeLine("all windows of role %s, for later lines of %s", mark.Role, mark.HeldBy)
+		case !p.SuspendsAtEnd(watermark.Role), watermark.HeldBy == "":
+		case watermark.Time == "":
+			writeLine("all windows of role %s, for later lines of %s", watermark.Role, watermark.HeldBy)
 		default:
-			writeLine("the windows of role %s that end after %s, for later lines of %s", mark.Role, mark.Time, mark.HeldBy)
+			writeLine("the windows of role %s that end after %s, for later lines of %s", watermark.Role, watermark.Time, watermark.HeldBy)
 		}
 	}
 }

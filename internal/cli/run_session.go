@@ -39,11 +39,11 @@ const timeoutReportGrace = time.Second
 // session.Session, which manages the data directory and monitors the run. The pipelineRunner holds the flags, opens the
 // session, and displays what the session reports: its messages, its progress and its summary.
 type pipelineRunner struct {
-	File      string
-	Set       map[string]string
-	HTTP      api.TCP       // the listener of the first node
-	DataDir   string        // empty means that nothing is persisted
-	KillAfter time.Duration // --kill-orchestrator; 0 means never
+	File      string            // the path of the pipeline file
+	Set       map[string]string // the variables of --set
+	HTTP      api.TCP           // the listener of the first node
+	DataDir   string            // empty means that nothing is persisted
+	KillAfter time.Duration     // --kill-orchestrator; 0 means never
 	Voters    int
 	Memory    bytesize.Bytes // per node
 	LogLevel  slog.Level
@@ -52,9 +52,9 @@ type pipelineRunner struct {
 
 	ReplayDead bool
 	FromStart  bool
-	Limit      int64 // lines to read from each tap; 0 means all
-	Forget     []string
-	Funcs      node.Funcs
+	Limit      int64      // lines to read from each tap; 0 means all
+	Forget     []string   // the roles whose cached responses are deleted first
+	Funcs      node.Funcs // the roles that are implemented as Go functions
 
 	resumed         bool // DataDir contains an earlier run
 	recordsAreFiles bool // each record is an entire file, so there are no lines to count
@@ -62,7 +62,7 @@ type pipelineRunner struct {
 
 	stdout   io.Writer
 	con      *terminal.Console
-	watchdog session.Watchdog
+	watchdog session.Watchdog // enforces --timeout, and holds the open session
 	meter    progressMeter
 }
 
@@ -89,7 +89,8 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 
 // addFromStartFlag adds --from-start to run, up or apply.
 func addFromStartFlag(flags *pflag.FlagSet, fromStart *bool) {
-	flags.BoolVar(fromStart, "from-start", false, "forget positions, state and dead letters, and replace the files that the pipeline has written; no environment variable sets this flag")
+	flags.BoolVar(fromStart, "from-start", false,
+		"forget positions, state and dead letters, and replace the files that the pipeline has written; no environment variable sets this flag")
 	flags.Lookup("from-start").Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run destroy the last one"}}
 }
 
@@ -112,9 +113,9 @@ func checkTimeout(timeout time.Duration) error {
 // exitOnTimeout reports that the run has timed out, and terminates the process and its programs. It prints from another
 // goroutine, since stdout or stderr may be the very thing that hangs.
 func (r *pipelineRunner) exitOnTimeout(ctx context.Context, err error, elapsed time.Duration) {
-	ctx, reported := context.WithTimeout(ctx, timeoutReportGrace)
+	ctx, reportDone := context.WithTimeout(ctx, timeoutReportGrace)
 	go func() { // may be cut short by the exit
-		defer reported()
+		defer reportDone()
 		s := r.watchdog.Session()
 		if s != nil {
 			r.con.SetProgress("")
@@ -153,6 +154,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	if err := cmp.Or(assemble.CheckFuncs(cfg.Plan, r.Funcs), checkForgetFlag(cfg.Plan.File(), r.Forget)); err != nil {
 		return err
 	}
+	// Verb is the reporter: the session calls r's Notify, Progress and Summary methods.
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
 	cfg.FromStart, cfg.Forget = r.FromStart, r.Forget
 	cfg.Limit = r.Limit
@@ -160,9 +162,10 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	if err != nil {
 		return err
 	}
+	// Again reports that an earlier run has used the data directory.
 	r.resumed, r.recordsAreFiles = s.Dir.Again, allTapsEmitFiles(cfg.Plan.File())
 	r.meter.Name, r.meter.Nodes = cfg.Name, len(cfg.Nodes)
-	if r.con.Live && !r.resumed {
+	if r.con.Live && !r.resumed { // Live means that the console displays progress.
 		r.meter.Total = totalInputBytes(cfg.Plan.File())
 	}
 	return s.Close(fn(s))
@@ -174,7 +177,8 @@ func (r *pipelineRunner) clusterSecret(dir *datadir.Dir) ([]byte, error) {
 	if dir.Path == "" {
 		return newSecret(), nil
 	}
-	if !dir.Again { // A new directory, or --from-start. In that case the old secret is not replaced.
+	// The directory is new, or --from-start has reset it. In the latter case, createSecretFile keeps the existing secret.
+	if !dir.Again {
 		if err := createSecretFile(dir.SecretFile()); err != nil {
 			return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 		}
@@ -241,7 +245,8 @@ func (r *pipelineRunner) Progress(st api.Status, p api.Pipeline, nodes int, elap
 	r.meter.render(r.con)
 }
 
-// Summary prints the statistics of a run that has ended, followed by any warnings.
+// Summary prints the statistics of a run that has ended, followed by any warnings. kill describes the effect of
+// --kill-orchestrator, if any.
 func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill supervisor.LeaderKill) error {
 	r.con.SetProgress("")
 	switch s := r.watchdog.Session(); {

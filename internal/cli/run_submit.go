@@ -14,15 +14,15 @@ import (
 // maxListedJobs is the most job IDs that the error of awaitOtherJobs lists for each state.
 const maxListedJobs = 20
 
-// awaitOtherJobs keeps "weir run --submit" alive after its own job, first, has finished. That job may have submitted
-// further jobs, which would be abandoned if the run exited.
+// awaitOtherJobs keeps "weir run --submit" alive after ownJob, the job of --submit, has finished. That job may have
+// submitted further jobs, which would be abandoned if the run exited.
 //
 // awaitOtherJobs polls until no job of the pipeline is running or ready to run. It returns an error that lists the
 // other jobs that failed or timed out, and those that are scheduled for later.
-func awaitOtherJobs(ctx context.Context, client *jobClient, first api.Job) error {
+func awaitOtherJobs(ctx context.Context, client *jobClient, ownJob api.Job) error {
 	for {
 		var list api.Jobs
-		if err := client.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", first.Pipeline), nil, &list); err != nil {
+		if err := client.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", ownJob.Pipeline), nil, &list); err != nil {
 			return err
 		}
 		if list.Counts["accepted"]+list.Counts[api.JobRunning] > 0 {
@@ -36,12 +36,12 @@ func awaitOtherJobs(ctx context.Context, client *jobClient, first api.Job) error
 			if list.Counts[state] == 0 {
 				continue
 			}
-			ids, err := otherJobIDs(ctx, client, first, state)
+			ids, err := otherJobIDs(ctx, client, ownJob, state)
 			if err != nil {
 				return err
 			}
 			if state == "scheduled" && len(ids) == 0 { // the scheduled jobs have just become due
-				return awaitOtherJobs(ctx, client, first)
+				return awaitOtherJobs(ctx, client, ownJob)
 			}
 			lines = appendJobIDs(lines, state, ids)
 		}
@@ -53,17 +53,17 @@ func awaitOtherJobs(ctx context.Context, client *jobClient, first api.Job) error
 	}
 }
 
-// otherJobIDs returns the IDs of the jobs in the given state, except for first and for jobs that ended in an earlier
+// otherJobIDs returns the IDs of the jobs in the given state, except for ownJob and for jobs that ended in an earlier
 // run.
-func otherJobIDs(ctx context.Context, client *jobClient, first api.Job, state string) (ids []string, err error) {
+func otherJobIDs(ctx context.Context, client *jobClient, ownJob api.Job, state string) (ids []string, err error) {
 	for after := ""; ; {
 		var list api.Jobs
-		params := encodeQuery(map[string]string{"pipeline": first.Pipeline, "state": state, "limit": "1000", "after": after})
+		params := encodeQuery(map[string]string{"pipeline": ownJob.Pipeline, "state": state, "limit": "1000", "after": after})
 		if err := client.callWithRetry(ctx, "GET /v1/jobs"+params, nil, &list); err != nil {
 			return nil, err
 		}
 		for _, job := range list.Jobs {
-			if job.ID != first.ID && (!job.Ended() || job.EndedMS >= first.AcceptedMS) {
+			if job.ID != ownJob.ID && (!job.Ended() || job.EndedMS >= ownJob.AcceptedMS) {
 				ids = append(ids, job.ID)
 			}
 		}

@@ -28,33 +28,35 @@ func allTapsEmitFiles(f *pipefile.File) bool {
 
 // writeRunSummary writes the summary that "weir run" and "weir up" print at the end: how much was read and written,
 // dead letters, peak memory, and a table of the edges. kill describes the effect of --kill-orchestrator, if any.
-func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill supervisor.LeaderKill, cfg *pipelineRunner) {
+func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill supervisor.LeaderKill, runner *pipelineRunner) {
 	b := new(strings.Builder)
 	atLeast := ""
-	if stats.AtLeast {
+	if stats.AtLeast { // The final poll failed, so the counts are lower bounds.
 		atLeast = "at least "
 	}
 	amount := func(lines, records uint64) string {
-		if cfg.recordsAreFiles {
+		if runner.recordsAreFiles {
 			return formatPlural(records, "record")
 		}
 		return formatPlural(lines, "line") + " in " + formatPlural(records, "record")
 	}
 	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", stats.Pipeline, stats.State, stats.Seconds, formatPlural(uint64(stats.Nodes), "node"))
-	if stats.RecordsIn == 0 && stats.State == "finished" && cfg.resumed {
+	if stats.RecordsIn == 0 && stats.State == "finished" && runner.resumed {
 		b.WriteString("  read   0 lines: all of it was read by an earlier run")
-		if !cfg.ReplayDead && stats.DeadLetters == 0 { // --from-start would also delete the dead letters.
+		if !runner.ReplayDead && stats.DeadLetters == 0 { // --from-start would also delete the dead letters.
 			b.WriteString("; --from-start reads it again")
 		}
 		b.WriteByte('\n')
 	} else {
 		fmt.Fprintf(b, "  read   %s%s\n", atLeast, amount(stats.LinesIn, stats.RecordsIn))
 	}
-	if cfg.resumed && stats.Files != (api.Files{}) {
+	if runner.resumed && stats.Files != (api.Files{}) {
 		fmt.Fprintf(b, "  files  %s\n", formatFileCounts(stats))
 	}
 	fmt.Fprintf(b, "  wrote  %s%s", atLeast, amount(stats.LinesOut, stats.RecordsOut))
-	if stats.Duplicates > 0 || stats.Deduped == 0 { // Duplicates are redeliveries. Printing 0 would seem to contradict the dedupe line.
+	// Duplicates counts the redelivered records that sinks dropped, and Deduped the lines that dedupe steps dropped.
+	// "0 duplicates" is omitted next to the latter, which it would seem to contradict.
+	if stats.Duplicates > 0 || stats.Deduped == 0 {
 		fmt.Fprintf(b, ", %s dropped", formatPlural(stats.Duplicates, "duplicate"))
 	}
 	b.WriteByte('\n')
@@ -62,8 +64,8 @@ func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill su
 		fmt.Fprintf(b, "  dedupe %s%s dropped\n", atLeast, formatPlural(stats.Deduped, "repeated line"))
 	}
 	b.WriteString(formatCallStats(stats.Calls))
-	b.WriteString(formatDeadLetterSummary(stats, cfg))
-	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(stats.HeldBytesMax))
+	b.WriteString(formatDeadLetterSummary(stats, runner))
+	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(stats.HeldBytesMax)) // the peak memory for records
 	if kill.Node != "" {
 		fmt.Fprintf(b, "  killed %s, which led\n", kill.Node)
 	}
@@ -73,7 +75,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill su
 	if stats.FirstRedeliveryMS != nil {
 		fmt.Fprintf(b, "         the first record sent again was done after %s ms\n", formatCount(uint64(*stats.FirstRedeliveryMS)))
 	}
-	t := terminal.NewTable("edge", ">records", ">redelivered", ">p99")
+	t := terminal.NewTable("edge", ">records", ">redelivered", ">p99") // ">" right-aligns a column.
 	for _, e := range st.Edges {
 		if e.Pipeline == stats.Pipeline {
 			t.AddRow(e.From+" -> "+e.To, formatCount(e.RecordsTotal), formatCount(e.RedeliveredTotal), formatMicros(e.P99US))
@@ -110,7 +112,7 @@ func formatFileCounts(stats session.RunStats) string {
 // writeOutputPaths prints the output path of each sink that writes files.
 func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 	for _, name := range f.Pipeline.Graph.Roles() {
-		path := kinds.SinkTraits(f.Roles[name].Sink).Shown
+		path := kinds.SinkTraits(f.Roles[name].Sink).Shown // the destination in display form; empty if there is none
 		if path == "" {
 			continue
 		}
@@ -127,7 +129,8 @@ func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 }
 
 // formatDeadLetterSummary returns the lines of the summary about dead letters.
-func formatDeadLetterSummary(stats session.RunStats, cfg *pipelineRunner) (text string) {
+func formatDeadLetterSummary(stats session.RunStats, runner *pipelineRunner) (text string) {
+	// Of is the total to replay, Letters how many of those were replayed, and Again how many failed again.
 	switch r := stats.Replayed; {
 	case r == nil:
 	case r.Of == 0:
@@ -139,8 +142,8 @@ func formatDeadLetterSummary(stats session.RunStats, cfg *pipelineRunner) (text 
 		text += fmt.Sprintf("  failed %s\n", formatPlural(stats.FailedLines, "line"))
 	}
 	if stats.DeadLetters > 0 {
-		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", formatDeadLetterCount(stats.DeadLetters), cfg.DataDir)
-		text += formatReplayAdvice(stats.DeadLetters, cfg.unreplayableCount(stats))
+		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", formatDeadLetterCount(stats.DeadLetters), runner.DataDir)
+		text += formatReplayAdvice(stats.DeadLetters, runner.unreplayableCount(stats))
 	}
 	return text
 }

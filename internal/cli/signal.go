@@ -21,9 +21,9 @@ import (
 //   - SIGHUP and SIGQUIT terminate in the same way, unless they were ignored at startup, as under nohup. SIGQUIT first
 //     prints all goroutines.
 //
-// parentIsUp is true in a node that "weir up" has started. Such a node ignores SIGINT, because its parent sends SIGTERM
+// startedByUp is true in a node that "weir up" has started. Such a node ignores SIGINT, because its parent sends SIGTERM
 // at the right time, and it terminates immediately on supervisor.ParentDeathSignal.
-func drainOnSignal(ctx context.Context, parentIsUp bool, cleanUp func()) (context.Context, func()) {
+func drainOnSignal(ctx context.Context, startedByUp bool, cleanUp func()) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	signals := make(chan os.Signal, 2) // signal.Notify does not block, and the second signal must not be lost.
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
@@ -32,7 +32,7 @@ func drainOnSignal(ctx context.Context, parentIsUp bool, cleanUp func()) (contex
 			signal.Notify(signals, s)
 		}
 	}
-	if parentIsUp {
+	if startedByUp {
 		signal.Notify(signals, supervisor.ParentDeathSignal)
 	}
 	quit, done := make(chan struct{}), make(chan struct{})
@@ -43,7 +43,7 @@ func drainOnSignal(ctx context.Context, parentIsUp bool, cleanUp func()) (contex
 			case s := <-signals:
 				switch s {
 				case syscall.SIGINT:
-					if parentIsUp {
+					if startedByUp {
 						continue
 					}
 				case syscall.SIGQUIT:

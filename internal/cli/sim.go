@@ -29,7 +29,7 @@ const (
 	failedSeedReruns = 4
 	// maxRerunSeeds is how many of the failed seeds are rerun.
 	maxRerunSeeds = 3
-	// maxSimSeeds bounds the range of --seeds. For comparison, a night is enough for about ten thousand.
+	// maxSimSeeds bounds the range of --seeds. For comparison, about ten thousand seeds can run overnight.
 	maxSimSeeds = 1_000_000
 	// simGCPercent is GOGC during a simulation. Runs are short and produce little garbage, and this value was measured to
 	// take 20% less time than 100.
@@ -44,21 +44,21 @@ const (
 type simConfig struct {
 	File     string // the pipeline file; empty means the scenario's own pipeline
 	Scenario string
-	Chaos    string
+	Chaos    string // the level of random faults: low, medium or high
 	Seeds    seedRange
 	Nodes    int
 	Stateful bool // generate a random stateful pipeline from each seed
-	WhatIf   bool
-	Check    bool
+	WhatIf   bool // simulate each single failure, and print its cost
+	Check    bool // run the seed twice, and compare the runs
 	Realtime bool
-	Print    bool
+	Print    bool // print the scenario instead of running it
 	JSON     bool
 	LogLevel slog.Level
 
 	HTML, History string   // files to write; empty means none
 	Inputs        []string // each has the form [TAP=]FILE
 	AnyInput      bool     // model the traits of the real taps and sinks, even without sample input
-	Programs      bool
+	Programs      bool     // also run the pipeline's real programs
 	Set           variablesFlag
 	Funcs         node.Funcs
 	Problems      io.Writer // receives the pipeline file's lint problems; nil discards them
@@ -154,6 +154,7 @@ func runSimulation(cfg simConfig, stdout, stderr io.Writer) error {
 		// second one (measured: 2.0 s, against 3.1 s with two).
 		runtime.GOMAXPROCS(1)
 	}
+	// shape.Real is set if the pipeline file's real steps run. shape.About describes which roles are real or modeled.
 	report := &simReporter{cfg: cfg, w: stdout, con: terminal.NewConsole(stderr), realRoles: shape.Real != nil}
 	report.summary.Model = shape.About
 	for seed := cfg.Seeds.first; ; seed++ {
@@ -165,7 +166,7 @@ func runSimulation(cfg simConfig, stdout, stderr io.Writer) error {
 		if cfg.Check {
 			first, second := run(), run()
 			report.saveRun(s, first)
-			if first.Held() {
+			if first.Held() { // All guarantees held, so the second run may still supply a violation to save.
 				report.saveRun(s, second)
 			}
 			return report.files.combineError(report.compareRuns(first, second))
@@ -216,9 +217,9 @@ func clusterShape(cfg simConfig) (sim.Shape, error) {
 // which case all roles do synthetic work.
 func shapeForScenario(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	_, text, _ := loadScenarioText(cfg, cfg.Seeds.first, sim.Shape{}) // loadScenario reports any error later.
-	if !sim.Schedules(text) {
+	if !sim.Schedules(text) {                                         // The scenario has no cron schedule.
 		shape, err := shapeFromFile(cfg, f)
-		if f.Pipeline.Schedule.Reads() {
+		if f.Pipeline.Schedule.Reads() { // The file's schedule triggers its taps.
 			shape.About = append(shape.About, "not modelled: the schedule, since this is one run; --scenario schedule makes many")
 		}
 		return shape, err
@@ -261,7 +262,7 @@ func loadScenarioText(cfg simConfig, seed uint64, shape sim.Shape) (name, text s
 	name = cmp.Or(cfg.Scenario, sim.DefaultScenario)
 	text, err = sim.FindBuiltin(name)
 	if err == nil {
-		return name, sim.Fit(text, shape), nil
+		return name, sim.Fit(text, shape), nil // Fit rewrites the scenario's roles to those of shape.
 	}
 	f, openErr := os.Open(name)
 	switch {
@@ -307,7 +308,7 @@ func (r *seedRange) Set(text string) error {
 // scenarioNames lists the built-in scenarios that the simulator supports.
 func scenarioNames() (names []string) {
 	for _, s := range sim.Builtins() {
-		if s.Lacks == "" {
+		if s.Lacks == "" { // Lacks is the reason why a scenario cannot be simulated.
 			names = append(names, s.Name)
 		}
 	}
@@ -319,7 +320,7 @@ func isBuiltinScenario(name string) bool {
 	return err == nil
 }
 
-// listScenarios prints a table of all built-in scenarios, including the unsupported ones.
+// listScenarios prints a table of the built-in scenarios that the simulator supports.
 func listScenarios(w io.Writer) error {
 	t := terminal.NewTable("SCENARIO", "WHAT HAPPENS")
 	for _, s := range sim.Builtins() {

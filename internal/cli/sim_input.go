@@ -29,14 +29,14 @@ func addSimInputFlags(cmd *cobra.Command, cfg *simConfig) {
 
 // shapeFromFile returns the shape, that is, the simulated cluster, for a pipeline file. If there is sample input, from
 // --input or from the file's tests, the real steps run on it, and their output is compared with that of a run without
-// faults. Otherwise the roles do synthetic work, unless cfg.AnyInput is set.
+// faults. Otherwise the roles do synthetic work, unless cfg.AnyInput requests a model of the real taps and sinks.
 func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	opt := simmodel.Options{Programs: cfg.Programs, Funcs: cfg.Funcs}
 	tests, err := testcases.Load(cfg.File, (*pipefile.File)(f))
 	if err != nil {
 		return sim.Shape{}, exitcode.Wrap(exitcode.Config, err)
 	}
-	opt.Samples, opt.Replies = simmodel.SamplesFromTests(f, tests)
+	opt.Samples, opt.Replies = simmodel.SamplesFromTests(f, tests) // the tests' input lines and canned endpoint responses
 	if len(cfg.Inputs) > 0 {
 		if opt.Samples, err = parseInputFlags(f, cfg.Inputs); err != nil {
 			return sim.Shape{}, err
@@ -50,7 +50,7 @@ func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
 		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--programs needs lines for them: add --input FILE, or a test with input for a tap")
 	case !cfg.AnyInput:
 		shape := sim.ShapeOf(f)
-		shape.About = append(shape.About, opt.Notes...)
+		shape.About = append(shape.About, opt.Notes...) // About holds descriptive lines for the report.
 		return shape, nil
 	}
 	p, err := simmodel.New(context.Background(), f, opt) // reads only regular files, so it cannot block
@@ -82,7 +82,8 @@ func parseInputFlags(f *spec.File, inputs []string) (map[string][]simmodel.Sampl
 		}
 		switch info, err := os.Stat(path); {
 		case err != nil && hasTap && path == input:
-			return nil, exitcode.Errorf(exitcode.Usage, "--input %s: there is no such file, and no tap %s: the taps are %s", input, tap, strings.Join(allTaps, ", "))
+			return nil, exitcode.Errorf(exitcode.Usage, "--input %s: there is no such file, and no tap %s: the taps are %s",
+				input, tap, strings.Join(allTaps, ", "))
 		case err != nil:
 			return nil, exitcode.Errorf(exitcode.Usage, "--input %s: there is no such file", input)
 		case !info.Mode().IsRegular():
@@ -95,13 +96,14 @@ func parseInputFlags(f *spec.File, inputs []string) (map[string][]simmodel.Sampl
 	return samples, nil
 }
 
-// addOutcome adds the outcome of a run with real roles to the summary. Findings with the same cause are merged.
+// addOutcome adds the outcome of a run with real roles, which is its comparison with the reference run, to the summary.
+// All counts are in lines. A finding explains a difference, and findings with the same cause are merged.
 func (s *simSummary) addOutcome(res *sim.Result) {
-	s.Compared += res.Outcome.Compared
-	s.Unused = max(s.Unused, res.Outcome.Unused)
+	s.Compared += res.Outcome.Compared           // output of the reference run
+	s.Unused = max(s.Unused, res.Outcome.Unused) // sample input that the run did not reach
 	s.Changed += res.Outcome.Changed
-	s.Waiting += res.Outcome.Waiting
-	if res.Verdict() == sim.VerdictAllowed {
+	s.Waiting += res.Outcome.Waiting         // missing, but would arrive after a node's return or a replay
+	if res.Verdict() == sim.VerdictAllowed { // The output differs, but only as the pipeline's settings allow.
 		s.AllowedSeeds = append(s.AllowedSeeds, res.Seed)
 	}
 	for _, f := range res.Outcome.Findings {

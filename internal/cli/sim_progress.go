@@ -12,13 +12,14 @@ import (
 // there shows the progress until the run ends.
 func (r *simReporter) runSeed(s sim.Scenario, seed uint64) *sim.Result {
 	cfg := sim.Config{Scenario: s, Seed: seed, Realtime: r.cfg.Realtime, Log: slog.New(newLogHandler(r.con.Out, r.cfg.LogLevel))}
-	if !r.con.Live {
+	if !r.con.Live { // The console displays no progress.
 		return sim.Run(cfg)
 	}
 	start := time.Now()
 	cfg.Log = slog.New(newLogHandler(r.con, r.cfg.LogLevel)) // the console prints log lines above the status line
-	cfg.Progress = func(simulated time.Duration, undisturbed bool) {
-		r.con.SetProgress(fmt.Sprintf("%s: %s, %.0f s elapsed", r.seedLabel(seed), formatSimPhase(simulated, s.Length, undisturbed), time.Since(start).Seconds()))
+	cfg.Progress = func(simulated time.Duration, isReference bool) {
+		r.con.SetProgress(fmt.Sprintf("%s: %s, %.0f s elapsed", r.seedLabel(seed),
+			formatSimPhase(simulated, s.Length, isReference), time.Since(start).Seconds()))
 	}
 	defer r.con.SetProgress("")
 	return sim.Run(cfg)
@@ -34,13 +35,13 @@ func (r *simReporter) seedLabel(seed uint64) string {
 }
 
 // formatSimPhase describes how far a run has progressed. It shows hundredths of a second, because one simulated second
-// can take minutes while hundreds of nodes join. undisturbed is true during the reference run, which has no faults.
-func formatSimPhase(simulated, length time.Duration, undisturbed bool) string {
+// can take minutes while hundreds of nodes join. isReference is true during the reference run, which has no faults.
+func formatSimPhase(simulated, length time.Duration, isReference bool) string {
 	phase := fmt.Sprintf("simulated %.2f of %.0f s", simulated.Seconds(), length.Seconds())
 	if simulated >= length {
 		phase = "draining and checking"
 	}
-	if undisturbed {
+	if isReference {
 		phase += " without faults"
 	}
 	return phase

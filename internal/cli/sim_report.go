@@ -54,20 +54,20 @@ type simSummary struct {
 	Model []string `json:"model,omitempty"` // which roles of the file were real and which were modeled
 
 	// The remaining fields are set only if the roles were real. All counts are then in lines.
-	Outcome      string             `json:"outcome,omitempty"` // "exact", "allowed" or "violated"
-	AllowedSeeds []uint64           `json:"allowed_seeds,omitempty"`
-	Compared     uint64             `json:"compared,omitempty"`
-	Unused       uint64             `json:"unused,omitempty"` // lines of sample input that were never read
-	Changed      uint64             `json:"changed,omitempty"`
-	Waiting      uint64             `json:"waiting,omitempty"`
-	Findings     []simmodel.Finding `json:"findings,omitempty"`
+	Outcome      string             `json:"outcome,omitempty"`       // "exact", "allowed" or "violated"
+	AllowedSeeds []uint64           `json:"allowed_seeds,omitempty"` // seeds whose output differed, but only as the settings allow
+	Compared     uint64             `json:"compared,omitempty"`      // output lines of the reference run
+	Unused       uint64             `json:"unused,omitempty"`        // lines of sample input that were never read
+	Changed      uint64             `json:"changed,omitempty"`       // lines that differ from the reference run
+	Waiting      uint64             `json:"waiting,omitempty"`       // missing until a node returns or dead letters are replayed
+	Findings     []simmodel.Finding `json:"findings,omitempty"`      // the causes of the differences, with remedies
 }
 
-// addSeed calls run for one seed, and records and reports the result. If the seed fails, runSeed reruns it to find out
+// addSeed calls run for one seed, and records and reports the result. If the seed fails, addSeed reruns it to find out
 // how reliably it does.
 func (r *simReporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 	res := run()
-	if errors.Is(res.Err, sim.ErrUndisturbed) {
+	if errors.Is(res.Err, sim.ErrUndisturbed) { // The reference run has failed, without any faults.
 		return res.Err
 	}
 	r.recordResult(s, res)
@@ -77,7 +77,7 @@ func (r *simReporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 		}
 	}
 	r.saveRun(s, res)
-	if res.Held() {
+	if res.Held() { // All guarantees held.
 		return nil
 	}
 	failRate := ""
@@ -169,6 +169,7 @@ func (r *simReporter) reportViolation(res *sim.Result, failRate string) error {
 			continue // The first violation of each rule is the most informative.
 		}
 		reported[v.Rule] = true
+		// Story formats the violation followed by the events that led to it. Keep only the events.
 		events := strings.TrimPrefix(res.History.Story(v), v.String())
 		fmt.Fprintf(b, "  at %.1f s: %s\n  the guarantee: %s%s", v.At.Seconds(), v.Text, simpage.Guarantee(res, v), events)
 	}
@@ -258,12 +259,13 @@ func (s *simSummary) headline() string {
 
 // writeRecordCounts writes what became of the records in a simulation with synthetic work.
 func (s *simSummary) writeRecordCounts(b *strings.Builder) {
-	twice := formatCount(s.Duplicates) + " written twice"
+	duplicates := formatCount(s.Duplicates) + " written twice"
 	if s.Duplicates > 0 {
-		twice += " (by two sinks, or after a tap read them again: both are allowed)"
+		duplicates += " (by two sinks, or after a tap read them again: both are allowed)"
 	}
 	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s, %s dead letters; %s of leader\n",
-		formatCount(s.RecordsRead), formatCount(s.RecordsAcked), formatCount(s.Lost), twice, formatCount(s.DeadLetters), formatPlural(uint64(s.LeaderChanges), "change"))
+		formatCount(s.RecordsRead), formatCount(s.RecordsAcked), formatCount(s.Lost), duplicates,
+		formatCount(s.DeadLetters), formatPlural(uint64(s.LeaderChanges), "change"))
 	if s.Runs > 0 {
 		fmt.Fprintf(b, "the schedule started %s\n", formatPlural(uint64(s.Runs), "run"))
 	}

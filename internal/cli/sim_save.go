@@ -76,7 +76,7 @@ func isSameFileAsAny(path string, others []string) bool {
 
 // savedRunFiles tracks what a simReporter has saved so far.
 type savedRunFiles struct {
-	hasRun, hasViolation bool   // whether any run, and any violating run, has been seen
+	sawRun, sawViolation bool   // whether any run, and any violating run, has been seen
 	tempDir              string // holds violations that have no requested path; empty until needed
 	err                  error  // the first failure to save; it does not suppress the report
 }
@@ -88,13 +88,14 @@ func (r *simReporter) saveRun(s sim.Scenario, res *sim.Result) {
 	if errors.Is(res.Err, sim.ErrUndisturbed) { // The pipeline fails even without faults.
 		return
 	}
-	useFlagPaths := !r.files.hasRun || !res.Held() && !r.files.hasViolation
+	// Held reports that the run violated no guarantee.
+	useFlagPaths := !r.files.sawRun || !res.Held() && !r.files.sawViolation
 	ext := ".jsonl"
-	if r.files.hasViolation {
+	if r.files.sawViolation {
 		ext += ".gz" // A range of seeds may produce thousands of violations.
 	}
-	r.files.hasRun = true
-	r.files.hasViolation = r.files.hasViolation || !res.Held()
+	r.files.sawRun = true
+	r.files.sawViolation = r.files.sawViolation || !res.Held()
 	page := simpage.Run{Scenario: s.Name, About: s.About, Command: r.reproCommand(res.Seed), Notes: r.summary.Model, Placement: s.Placement(), Result: res}
 	for _, file := range []struct {
 		what, path, ext string
@@ -104,10 +105,10 @@ func (r *simReporter) saveRun(s sim.Scenario, res *sim.Result) {
 		{"page", r.cfg.HTML, ".html", func(w io.Writer) error { return simpage.Write(w, page) }},
 	} {
 		path := file.path
-		saved := useFlagPaths && path != "" && r.files.recordError(saveFile(path, file.write))
+		saved := useFlagPaths && path != "" && r.files.succeeded(saveFile(path, file.write))
 		if !saved && !res.Held() && r.files.ensureTempDir() {
 			path = filepath.Join(r.files.tempDir, fmt.Sprintf("seed-%d%s", res.Seed, file.ext))
-			saved = r.files.recordError(saveFile(path, file.write))
+			saved = r.files.succeeded(saveFile(path, file.write))
 		}
 		if saved {
 			r.con.SetProgress("")
@@ -116,8 +117,8 @@ func (r *simReporter) saveRun(s sim.Scenario, res *sim.Result) {
 	}
 }
 
-// recordError stores err if it is the first error, and reports whether err is nil.
-func (s *savedRunFiles) recordError(err error) bool {
+// succeeded reports whether err is nil. Otherwise it stores err in s.err, unless that already holds an error.
+func (s *savedRunFiles) succeeded(err error) bool {
 	if err != nil && s.err == nil {
 		s.err = exitcode.Errorf(exitcode.Disk, "save the run: %w", err)
 	}
@@ -130,13 +131,13 @@ func (s *savedRunFiles) ensureTempDir() bool {
 	if s.tempDir == "" {
 		s.tempDir, err = os.MkdirTemp("", "weir-violation-")
 	}
-	return s.recordError(err)
+	return s.succeeded(err)
 }
 
 // combineError returns the command's final error, given the error of the report. A failure to save takes precedence,
 // but a violation keeps its exit code.
 func (s *savedRunFiles) combineError(reportErr error) error {
-	if s.err != nil && s.hasViolation {
+	if s.err != nil && s.sawViolation {
 		return exitcode.Errorf(exitcode.Failed, "%v", s.err)
 	}
 	return cmp.Or(s.err, reportErr)

@@ -36,15 +36,15 @@ type whatIfSummary struct {
 type whatIfRow struct {
 	Failure      string   `json:"failure"`
 	Killed       []string `json:"killed"`
-	Outcome      string   `json:"outcome"`       // "exact", "allowed" or "violated"
+	Outcome      string   `json:"outcome"`       // compared with the reference run: "exact", "allowed" (by the settings) or "violated"
 	PauseSeconds *float64 `json:"pause_seconds"` // how long the taps stalled; null if the pipeline did not finish
 	simmodel.Counts
-	MayRepeat bool               `json:"may_repeat"`
-	Findings  []simmodel.Finding `json:"findings"`
+	MayRepeat bool               `json:"may_repeat"` // duplicates are possible, even if this run had none
+	Findings  []simmodel.Finding `json:"findings"`   // the settings that cause repeats or loss, with remedies
 	Calls     []api.RoleCalls    `json:"calls,omitempty"`
 
-	baselineLines uint64      // output lines of the run without faults
-	violation     *sim.Result // the run, if it violated a guarantee
+	referenceLines uint64      // output lines of the reference run, which has no faults
+	violation      *sim.Result // the run, if it violated a guarantee
 }
 
 // addWhatIfFlag adds --what-if. It must be called after the flags that conflict with it have been added.
@@ -77,7 +77,7 @@ func runWhatIf(cfg simConfig, stdout, stderr io.Writer) error {
 // reportWhatIf prints the table of costs, and then explains and saves each run that violated a guarantee.
 func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdout, stderr io.Writer) error {
 	for _, row := range rows {
-		if res := row.violation; res != nil && errors.Is(res.Err, sim.ErrUndisturbed) {
+		if res := row.violation; res != nil && errors.Is(res.Err, sim.ErrUndisturbed) { // The reference run has failed.
 			return res.Err
 		}
 	}
@@ -90,6 +90,7 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 			continue
 		}
 		r := &simReporter{cfg: cfg, w: b, con: terminal.NewConsole(stderr)}
+		// Real is the model of the user's pipeline. Its description says which roles run for real.
 		r.summary.Model = failures[i].Real.Describe()
 		fmt.Fprintf(b, "\nWhat if %s:\n", row.label())
 		if failures[i].Real.HasInput() { // Without input, a standalone scenario would run synthetic roles instead.
@@ -166,22 +167,22 @@ func simulateFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) [
 	defer con.SetProgress("")
 	log := slog.New(newLogHandler(stderr, cfg.LogLevel))
 	rows := make([]whatIfRow, len(failures))
-	slots := make(chan struct{}, min(runtime.GOMAXPROCS(0), maxConcurrentWhatIfs))
+	semaphore := make(chan struct{}, min(runtime.GOMAXPROCS(0), maxConcurrentWhatIfs))
 	var runs sync.WaitGroup
-	var baselineFailed atomic.Bool // The pipeline fails even without faults.
+	var referenceFailed atomic.Bool // The pipeline fails even without faults.
 	for i, f := range failures {
-		slots <- struct{}{}
-		if baselineFailed.Load() {
+		semaphore <- struct{}{}
+		if referenceFailed.Load() {
 			break
 		}
-		con.SetProgress(fmt.Sprintf("failure %d of %d: %s", i+1, len(failures), f.About))
+		con.SetProgress(fmt.Sprintf("failure %d of %d: %s", i+1, len(failures), f.About)) // About is the failure's description.
 		runs.Go(func() {
 			res := sim.Run(sim.Config{Scenario: f.Scenario, Seed: cfg.Seeds.first, Realtime: cfg.Realtime, Log: log})
 			rows[i] = newWhatIfRow(&f, res)
 			if errors.Is(res.Err, sim.ErrUndisturbed) {
-				baselineFailed.Store(true)
+				referenceFailed.Store(true)
 			}
-			<-slots
+			<-semaphore
 		})
 	}
 	runs.Wait()
@@ -191,19 +192,19 @@ func simulateFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) [
 func newWhatIfRow(f *sim.Failure, res *sim.Result) whatIfRow {
 	cost := f.Cost(res)
 	row := whatIfRow{
-		baselineLines: cost.Compared,
-		Failure:       f.About,
-		Killed:        append([]string{}, cost.Killed...),
-		Outcome:       res.Verdict(),
-		Counts:        cost.Counts,
-		MayRepeat:     cost.MayRepeat || cost.Repeated > 0,
-		Findings:      append([]simmodel.Finding{}, cost.Findings...),
-		Calls:         cost.Calls,
+		referenceLines: cost.Compared,
+		Failure:        f.About,
+		Killed:         append([]string{}, cost.Killed...),
+		Outcome:        res.Verdict(),
+		Counts:         cost.Counts,
+		MayRepeat:      cost.MayRepeat || cost.Repeated > 0,
+		Findings:       append([]simmodel.Finding{}, cost.Findings...),
+		Calls:          cost.Calls,
 	}
-	if res.Err == nil && cost.Stuck == "" {
+	if res.Err == nil && cost.Stuck == "" { // Stuck is the reason why the pipeline has not finished.
 		row.PauseSeconds = new(cost.Pause.Round(100 * time.Millisecond).Seconds())
 	}
-	if !res.Held() {
+	if !res.Held() { // A guarantee was violated, or the run was aborted.
 		row.violation = res
 	}
 	return row
@@ -217,7 +218,7 @@ func writeWhatIfTable(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 		disks = "Each node has a data directory"
 	}
 	fmt.Fprintf(b, "%s\n\n%s%s, and the taps read %d lines a second.\n\n", strings.Join(s.Real.Describe(), "\n"), s.Placement(), disks, s.Rate)
-	t := terminal.NewTable("WHAT IF", ">PAUSE", ">REPEATED", "CAN BE LOST", "REMEDY")
+	t := terminal.NewTable("WHAT IF", ">PAUSE", ">REPEATED", "CAN BE LOST", "REMEDY") // ">" right-aligns a column.
 	var causes []string
 	for _, row := range rows {
 		cells := []string{row.label(), "stops", row.formatRepeated(), "nothing", "-"}
@@ -249,7 +250,7 @@ func writeWhatIfTable(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 				"results that are due then wait for as long as the failure lasts.\n", role.Name)
 		}
 	}
-	if rows[0].baselineLines == 0 && rows[0].violation == nil {
+	if rows[0].referenceLines == 0 && rows[0].violation == nil {
 		b.WriteString("\nwarning: no line of this input reaches a sink, so the table shows little: try --input or --programs\n")
 	}
 	if len(causes) > 0 {
@@ -274,6 +275,7 @@ func (r *whatIfRow) formatRepeated() string {
 	return formatCount(r.Repeated)
 }
 
+// causesLoss reports whether the setting that f describes can lose data, or has lost lines in this run.
 func causesLoss(f simmodel.Finding) bool { return f.Loses || f.Lost > 0 }
 
 func sortLossesFirst(all []simmodel.Finding) []simmodel.Finding {

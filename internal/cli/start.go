@@ -44,7 +44,7 @@ const (
 type startConfig struct {
 	ID         string
 	File       string
-	Set        map[string]string
+	Set        map[string]string // the variables of --set
 	Roles      []string
 	Program    []string // the command line after --, which implements the only role
 	Capacity   int
@@ -54,7 +54,7 @@ type startConfig struct {
 	AllowExec  bool
 	AwaitApply bool // keep running if the file is incompatible with the cluster's pipeline
 	Join       []string
-	Expect     int
+	Expect     int // form a cluster once this many nodes have found each other
 	Listen     string
 	Advertise  string
 	HTTP       api.TCP
@@ -64,7 +64,7 @@ type startConfig struct {
 	Letters    bool   // records that cannot be processed become dead letters
 	SecretFile string
 	Memory     bytesize.Bytes
-	ShipCache  bytesize.Bytes
+	ShipCache  bytesize.Bytes // the disk space for cached shipped files
 	Voters     int
 	Funcs      node.Funcs
 	LogLevel   slog.Level
@@ -72,11 +72,11 @@ type startConfig struct {
 	SecretFD   int // 0 means that the secret comes from the environment or from SecretFile
 	Together   int // how many nodes "weir up" starts; 0 in a standalone node
 
-	// manager is the notification socket of the service manager, such as systemd. It is empty if there is none.
-	manager platform.ServiceManager
-	// rejectFile stops the node because its file is incompatible with the cluster's pipeline. If it is nil, the node keeps
-	// running.
-	rejectFile func(reason error)
+	// serviceManager is the notification socket of the service manager, such as systemd. It is empty if there is none.
+	serviceManager platform.ServiceManager
+	// stopForIncompatibleFile stops the node because its file is incompatible with the cluster's pipeline. If it is nil,
+	// the node keeps running.
+	stopForIncompatibleFile func(reason error)
 }
 
 // newStartCommand returns "weir start", which runs one node until it is stopped.
@@ -119,7 +119,7 @@ systemd with Type=notify, the node reports that it is ready as soon as its API a
 	}
 	cfg.addFlags(cmd)
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
-		cfg.Program, cfg.manager = args, platform.TakeServiceManager()
+		cfg.Program, cfg.serviceManager = args, platform.TakeServiceManager()
 		if cmd.Flags().Changed("expect") && cfg.Expect == 0 {
 			return exitcode.Errorf(exitcode.Usage, "--expect 0: give the number of nodes that form the cluster, or leave it out")
 		}
@@ -127,6 +127,7 @@ systemd with Type=notify, the node reports that it is ready as soon as its API a
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
 		var running atomic.Pointer[node.Node]
+		// If the process must exit without draining, Abandon removes the node's Unix socket.
 		ctx, stop := drainOnSignal(cmd.Context(), cfg.HelloFD != 0, func() { running.Load().Abandon() })
 		defer stop()
 		return runNode(ctx, cfg, cmd.ErrOrStderr(), &running)
@@ -231,17 +232,18 @@ func (cfg *startConfig) rejectOrchestratorRole(defined map[string]pipefile.Role)
 // A standalone node prints its address to stderr. A child of "weir up" instead writes one "hello" line to HelloFD, with
 // its address or the reason why it could not start.
 func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *atomic.Pointer[node.Node]) error {
-	logBuffer := admin.NewLogbook(newLogHandler(stderr, cfg.LogLevel))
+	logBuffer := admin.NewLogbook(newLogHandler(stderr, cfg.LogLevel)) // retains recent log lines for "weir logs"
 	log := slog.New(logBuffer)
 	if cfg.HelloFD == 0 {
 		serveCtx, stopServing := context.WithCancelCause(ctx)
 		defer stopServing(nil)
 		if !cfg.AwaitApply {
-			cfg.rejectFile = func(reason error) {
+			cfg.stopForIncompatibleFile = func(reason error) {
 				stopServing(exitcode.Errorf(exitcode.Config, "%w; for weir apply, start this node with --await-apply", reason))
 			}
 		}
-		storedID, _ := node.KeptID(cfg.DataDir) // buildNode reports the error.
+		// Read the node ID that an earlier start stored in the data directory. buildNode reports any error.
+		storedID, _ := node.KeptID(cfg.DataDir)
 		n, secret, err := buildNode(cfg, stderr, logBuffer, running)
 		if err != nil {
 			return err
@@ -250,7 +252,7 @@ func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *at
 			defer cfg.resumeFailedPipeline(ctx, n, log)()
 		}
 		if cfg.DataDir != "" {
-			platform.AddSpareProcs()
+			platform.AddSpareProcs() // Raise GOMAXPROCS, since threads will block on the disk.
 		}
 		printStartupBanner(stderr, n, cfg, secret)
 		defer cfg.notifyServiceManager(ctx, n, log)()
@@ -325,10 +327,11 @@ func buildNode(
 
 		AnswersDir:  cfg.AnswersDir,
 		SecretFile:  cfg.SecretFile,
-		FixedSecret: cfg.HelloFD != 0,
+		FixedSecret: cfg.HelloFD != 0, // "weir up" manages the secret, so it cannot be rotated
 		DeadLetters: cfg.Letters,
 		Log:         log,
 		Logbook:     logBuffer,
+		// Broken is called when the data directory can no longer be written.
 		Broken: func(err error) {
 			running.Load().Abandon()
 			exitOnDiskFailure(stderr, err)
@@ -336,6 +339,7 @@ func buildNode(
 	}
 	if cfg.Together > 0 {
 		nc.Together = cfg.Together
+		// At shutdown, wait at a barrier until all nodes of "weir up" have drained.
 		nc.Drained = supervisor.InheritBarrier().Arrive
 	}
 	storedID, err := node.KeptID(cfg.DataDir)
@@ -359,17 +363,20 @@ func buildNode(
 	if cfg.HelloFD != 0 {
 		dropSchedule(f, io.Discard) // The parent has printed the notice.
 	}
-	if cfg.File != "" && cfg.HelloFD == 0 { // Under "weir up", the data directory stores the plan fingerprint.
+	// Basis is a fingerprint of the file's settings, with which the cluster compares later edits. Under "weir up", the
+	// data directory stores it instead.
+	if cfg.File != "" && cfg.HelloFD == 0 {
 		f.Pipeline.Basis = plan.EncodedFingerprint(f)
 	}
 	if cfg.File != "" {
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}
 	}
-	if cfg.File != "" && cfg.rejectFile != nil {
+	if cfg.File != "" && cfg.stopForIncompatibleFile != nil {
+		// Admitted is called with the cluster's pipelines once the Raft log lists this node.
 		nc.Admitted = func(logged []topology.Pipeline) { cfg.checkFileCompatible(f, logged) }
 	}
 	if cfg.File != "" && cfg.HelloFD != 0 {
-		nc.Expected = make(map[string]int)
+		nc.Expected = make(map[string]int) // how many nodes of each role the taps wait for
 		for name, role := range f.Roles {
 			nc.Expected[name] = role.Nodes
 		}
@@ -403,7 +410,8 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 	return assemble.BuildAdoptingRole(plan.New(f, cfg.longRunningMode()), name, env)
 }
 
-// longRunningMode returns the run mode of a standalone node.
+// longRunningMode returns the run mode of a standalone node. With Keep, its sinks rename the file of an earlier run
+// instead of replacing it.
 func (cfg *startConfig) longRunningMode() plan.RunMode {
 	return plan.RunMode{Place: plan.LongRunning, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true}
 }

@@ -20,8 +20,8 @@ import (
 	"weir/topology"
 )
 
-// checkFileCompatible compares the node's pipeline file with the pipelines in the cluster's Raft log. It calls
-// cfg.rejectFile if the file changes a tap or sink of this node in such a way that the pipeline could not continue.
+// checkFileCompatible compares the node's pipeline file with the pipelines in the cluster's Raft log. It stops the node
+// if the file changes a tap or sink of this node in such a way that the pipeline could not continue.
 func (cfg *startConfig) checkFileCompatible(f *pipefile.File, pipelines []topology.Pipeline) {
 	p := plan.New(f, cfg.longRunningMode())
 	for _, current := range pipelines {
@@ -31,7 +31,7 @@ func (cfg *startConfig) checkFileCompatible(f *pipefile.File, pipelines []topolo
 				continue
 			}
 			if err := p.CheckLocalFileAtStart(current, name); err != nil {
-				cfg.rejectFile(fmt.Errorf("pipeline %s cannot go on: %w", current.Name, err))
+				cfg.stopForIncompatibleFile(fmt.Errorf("pipeline %s cannot go on: %w", current.Name, err))
 				return
 			}
 		}
@@ -60,14 +60,17 @@ func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, 
 			st, err := n.Status(ctx)
 			p := findPipeline(st, f.Pipeline.Name)
 			switch {
+			// Poll again. A data directory from an older release needs a moment to reach the feature version that f's edges need.
 			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.CanStoreEdges(st, f):
+			// No record has been read, so the failure predates the restart. GoesOn means that an apply resumes the pipeline
+			// instead of starting it over.
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
 				rev := session.NewRevision(f)
 				rev.Version = p.Version
-				rev.Pipeline.Basis = plan.EncodedFingerprint(f)
+				rev.Pipeline.Basis = plan.EncodedFingerprint(f) // the settings with which later edits are compared
 				switch change, err := n.Apply(ctx, rev); {
-				case change.NeedsFromStart && cfg.rejectFile != nil:
-					cfg.rejectFile(errors.New(change.Refused))
+				case change.NeedsFromStart && cfg.stopForIncompatibleFile != nil:
+					cfg.stopForIncompatibleFile(errors.New(change.Refused)) // Refused is the reason for the rejection.
 				case err != nil:
 					cfg.logResumeCommand(log, p, err)
 				default:

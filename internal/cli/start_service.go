@@ -48,11 +48,11 @@ func serviceNodeAddr() (addr string, _ error) {
 // A node is ready as soon as its API responds. It does not wait for a quorum: the first machine to boot has none, and
 // "weir cluster init" and "weir cluster recover" need a running node.
 func (cfg *startConfig) notifyServiceManager(ctx context.Context, n *node.Node, log *slog.Logger) (stop func()) {
-	if cfg.manager == "" {
+	if cfg.serviceManager == "" {
 		return func() {}
 	}
 	notify := func(state string) {
-		if err := cfg.manager.Notify(state); err != nil {
+		if err := cfg.serviceManager.Notify(state); err != nil {
 			log.Warn("the service manager is not told of this node", "state", state, "err", err)
 		}
 	}

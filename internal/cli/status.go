@@ -141,16 +141,16 @@ func writeStatus(w io.Writer, st api.Status) error {
 // formatLeadership names the leader or explains why there is none. Without a quorum, it also says which pipelines keep
 // running.
 func formatLeadership(st api.Status) string {
-	alive := len(st.VotersThere)
+	liveVoters := len(st.VotersThere) // the voters that responded and can still vote
 	switch {
 	case len(st.Voters) == 0:
 		return "no cluster yet: it waits for one of its seeds, for all nodes of --expect, or else for weir cluster init"
 	case !st.Quorum:
-		return fmt.Sprintf("NO QUORUM (%d/%d voters): %sgraph frozen", alive, len(st.Voters), formatDataFlow(st))
+		return fmt.Sprintf("NO QUORUM (%d/%d voters): %sgraph frozen", liveVoters, len(st.Voters), formatDataFlow(st))
 	case st.Leader == "":
 		return "no leader yet"
 	}
-	return fmt.Sprintf("%s leads, %d of %d voters alive", st.Leader, alive, len(st.Voters))
+	return fmt.Sprintf("%s leads, %d of %d voters alive", st.Leader, liveVoters, len(st.Voters))
 }
 
 // formatDataFlow says in which pipelines records still flow while there is no quorum.
@@ -181,17 +181,19 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		b.WriteString("\nno pipeline yet\n")
 		return
 	}
+	// A leading ">" right-aligns a column.
 	columns := withLagColumn(pipelines, "PIPELINE", "STATE", ">LINES IN", ">LINES OUT", ">RECORDS IN", ">RECORDS OUT", ">DUPLICATES")
 	t := terminal.NewTable(columns...)
 	for _, p := range pipelines {
 		state := p.State
-		// A lag without a total belongs to unbounded input.
+		// Far means more than 10 seconds of work. A lag without a total belongs to unbounded input.
 		isLagging := func(r api.RoleLag) bool { return r.Lag.Far && r.Lag.Total == 0 }
 		if state == "running" && slices.ContainsFunc(p.RoleLags, isLagging) {
 			state += " (behind)"
 		}
 		row := []string{
-			p.Name, state, formatCount(p.LinesIn), formatCount(p.LinesOut), formatCount(p.RecordsIn), formatCount(p.RecordsOut), formatCount(p.Duplicates), formatLags(p.Lag),
+			p.Name, state, formatCount(p.LinesIn), formatCount(p.LinesOut), formatCount(p.RecordsIn), formatCount(p.RecordsOut),
+			formatCount(p.Duplicates), formatLags(p.Lag),
 		}
 		t.AddRow(row[:len(columns)]...)
 	}
@@ -200,6 +202,8 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		if p.Reason != "" {
 			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Sanitize(p.Reason))
 		}
+		// GoesOn means that a failed pipeline resumes from its checkpoints instead of starting over. A scheduled run without
+		// a Job is one that reads the taps.
 		if p.State == "failed" && p.GoesOn && p.Schedule != nil && len(p.Schedule.Runs) > 0 && p.Schedule.Runs[0].Job == "" {
 			fmt.Fprintf(b, "%s: its next run tries again, and weir trigger %[1]s starts one now\n", p.Name)
 		} else if p.State == "failed" && p.GoesOn {
@@ -211,7 +215,7 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(w.Text))
 		}
 		for _, r := range p.RoleLags {
-			unfinished := r.Lag.Total > 0 && r.Lag.Behind > 0
+			unfinished := r.Lag.Total > 0 && r.Lag.Behind > 0 // bounded input, of which some is not yet acked
 			if r.Lag.Far || unfinished || r.Error != "" {
 				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(r.Text))
 			}
@@ -225,10 +229,10 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		writeUnhealthyNodes(b, p.Name, p.Sick)
 		writeSkippedInput(b, "", p)
 		writeNondeterminismWarning(b, p.Name+": ", p.Nondeterministic)
-		for _, m := range p.Missing {
+		for _, m := range p.Missing { // fields that most lines lacked
 			fmt.Fprintf(b, "%s: %s\n", p.Name, formatMissingField(m))
 		}
-		if len(p.Ending) > 0 {
+		if len(p.Ending) > 0 { // edges and roles of earlier versions that are still draining
 			fmt.Fprintf(b, "%s: ending, with what is in flight there: %s\n", p.Name, strings.Join(p.Ending, ", "))
 		}
 	}
@@ -272,7 +276,7 @@ func writePartitions(b *strings.Builder, pipelines []api.Pipeline) {
 	t := terminal.NewTable(columns...)
 	for _, p := range pipelines {
 		for _, tap := range p.Taps {
-			if tap.Claim == 0 {
+			if tap.Claim == 0 { // The Raft log has no claim for this partition.
 				continue
 			}
 			state := "reads"
@@ -362,7 +366,7 @@ func writeNodes(b *strings.Builder, st api.Status, withHashes bool) {
 	for _, n := range nodes {
 		vote := "-"
 		switch {
-		case n.VoteLost:
+		case n.VoteLost: // The node has restarted without its Raft state.
 			vote = "lost"
 		case n.Leader && st.Quorum: // Without a quorum, Leader only marks the last known leader.
 			vote = "leads"

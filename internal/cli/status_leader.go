@@ -39,7 +39,7 @@ func newStatusLeaderCommand() *cobra.Command {
 // means the script's own process group.
 func writeLeader(w io.Writer, st api.Status, printPID bool) error {
 	i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == st.Leader })
-	if i < 0 || !st.Quorum || !slices.Contains(st.VotersThere, st.Leader) {
+	if i < 0 || !st.Quorum || !slices.Contains(st.VotersThere, st.Leader) { // VotersThere lists the voters that responded.
 		return exitcode.Errorf(exitcode.Busy, "no node leads at the moment: try again, or see weir status")
 	}
 	if printPID {

@@ -31,8 +31,9 @@ func writeSchedule(b *strings.Builder, p api.Pipeline) {
 		}
 		return time.UnixMilli(ms).In(zone).Format(time.DateTime + " MST")
 	}
-	fmt.Fprintf(b, "\n%s: schedule %q, next run %s, last success %s\n", p.Name, s.Cron, formatTime(s.NextMS, "not set yet"), formatTime(s.LastSuccessMS, "never"))
-	t := terminal.NewTable("RUN", "STATE", "DUE", "STARTED", ">TOOK", "NOTE")
+	fmt.Fprintf(b, "\n%s: schedule %q, next run %s, last success %s\n", p.Name, s.Cron,
+		formatTime(s.NextMS, "not set yet"), formatTime(s.LastSuccessMS, "never"))
+	t := terminal.NewTable("RUN", "STATE", "DUE", "STARTED", ">TOOK", "NOTE") // ">" right-aligns a column.
 	for _, run := range s.Runs[:min(len(s.Runs), maxRunsShown)] {
 		took := "-"
 		if run.Ended() {
@@ -42,7 +43,8 @@ func writeSchedule(b *strings.Builder, p api.Pipeline) {
 		if run.Job != "" {
 			remark = "weir jobs show " + run.Job
 		}
-		t.AddRow(strconv.FormatUint(run.Number, 10), string(run.State), formatTime(run.DueMS, "triggered"), formatTime(run.StartedMS, "-"), took, truncateToLine(remark, 2*maxReasonWidth))
+		t.AddRow(strconv.FormatUint(run.Number, 10), string(run.State), formatTime(run.DueMS, "triggered"), formatTime(run.StartedMS, "-"),
+			took, truncateToLine(remark, 2*maxReasonWidth))
 	}
 	if !t.IsEmpty() {
 		t.Render(b, "")

@@ -73,7 +73,7 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 	flags.BoolVar(&cfg.Replace, "replace", false, "replace the job with that --id if it waits, or run it again if it has ended")
 	flags.DurationVar(&cfg.Timeout, "timeout", 0, "end the job after this `TIME` (default that of the pipeline)")
 	flags.DurationVar(&cfg.Delay, "delay", 0, "do not start the job before this `TIME` has passed")
-	flags.Func("at", "do not start the job before this `DATE`: 2030-01-31T03:00:00Z, or '2030-01-31 03:00' in local time", cfg.setAt)
+	flags.Func("at", "do not start the job before this `DATE`: 2030-01-31T03:00:00Z, or '2030-01-31 03:00' in local time", cfg.setStartTime)
 	flags.Func("priority", "start before jobs with a lower `NUMBER`, from -1000 to 1000", cfg.setPriority)
 	flags.StringVar(&cfg.Callback, "callback", "", "post the job to this `URL` when it has ended")
 	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges continue without a failed branch, for a partial result")
@@ -102,7 +102,7 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 		if err != nil {
 			return err
 		}
-		if job.Existed != nil {
+		if job.Existed != nil { // A job with this ID already existed.
 			fmt.Fprintln(cmd.ErrOrStderr(), "weir:", describeExistingJob(job))
 		}
 		if !cfg.wait {
@@ -121,8 +121,8 @@ func (cfg *submitConfig) setPriority(text string) (err error) {
 	return nil
 }
 
-// setAt parses the value of --at. A time without a zone is local time.
-func (cfg *submitConfig) setAt(text string) (err error) {
+// setStartTime parses the value of --at. A time without a zone is local time.
+func (cfg *submitConfig) setStartTime(text string) (err error) {
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
 		if cfg.At, err = time.ParseInLocation(layout, strings.Replace(text, " ", "T", 1), time.Local); err == nil {
 			return nil
@@ -173,7 +173,8 @@ func (cfg submitConfig) submitJob(ctx context.Context, send jobRequestFunc) (job
 	}
 	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // A fixed ID makes retries idempotent.
 	route := api.Path("POST /v1/pipelines/%s/jobs", cfg.Pipeline) + cfg.encodeOptions()
-	// After a request with any wait, the node retains the result for the next request, even if the job history drops it.
+	// A busy pipeline may drop a finished job from its history before the client polls for it. A request with a wait
+	// parameter, however short, makes the node retain the result for the next request.
 	switch {
 	case cfg.wait && cfg.file != "":
 		route += "&wait=1s" // Most jobs then need no second request.
@@ -182,6 +183,7 @@ func (cfg submitConfig) submitJob(ctx context.Context, send jobRequestFunc) (job
 	}
 	err = send(ctx, route, cfg.Doc, &job)
 	if cfg.Replace && isOlderReleaseError(err) {
+		// NotYet is the kind of API error for a request that may succeed later.
 		return job, api.NotYet.Errorf("replacing a job needs release 0.5.0 on all nodes: upgrade them first")
 	}
 	return job, explainOlderRelease(err, "delays and priorities")
@@ -260,7 +262,7 @@ func (l *lineJob) finish(job api.Job, err error) {
 // submitFile submits each line of cfg.file as a job. One goroutine reads the lines and a jobBatcher submits them, while
 // submitFile prints the IDs or results in the order of the input.
 func (cfg submitConfig) submitFile(cmd *cobra.Command) error {
-	cfg.Doc = json.RawMessage("null")
+	cfg.Doc = json.RawMessage("null")   // a valid placeholder, so that only the flags are checked
 	if err := cfg.Check(); err != nil { // Do not blame a line for an invalid flag.
 		return err
 	}
@@ -275,19 +277,20 @@ func (cfg submitConfig) submitFile(cmd *cobra.Command) error {
 	if cfg.wait {
 		readAhead = maxConcurrentJobCalls
 	}
-	ordered := make(chan *lineJob, readAhead)
-	readErr := make(chan error, 1) // buffered, since it is read only after ordered is drained
+	printQueue := make(chan *lineJob, readAhead)
+	readErr := make(chan error, 1) // buffered, since it is read only after printQueue is drained
 	var warning string             // set before the send on readErr
 	go func() {                    // exits at EOF, or at the first line after ctx is canceled
-		readErr <- cfg.readAndSubmit(ctx, files[0], ordered, func(text string) { warning = text })
-		close(ordered)
+		readErr <- cfg.readAndSubmit(ctx, files[0], printQueue, func(text string) { warning = text })
+		close(printQueue)
 	}()
 	out := cmd.OutOrStdout()
 	con := terminal.NewConsole(cmd.ErrOrStderr())
-	con.Live = con.Live && !terminal.IsInteractive(out) // On a terminal, the output itself shows the progress.
+	// Live turns the progress line on. If stdout is a terminal, the output itself shows the progress.
+	con.Live = con.Live && !terminal.IsInteractive(out)
 	defer con.SetProgress("")
 	lines, failed, shownAt := 0, 0, time.Time{}
-	for line := range ordered {
+	for line := range printQueue {
 		if now := time.Now(); now.Sub(shownAt) > jobRetryDelay {
 			con.SetProgress(fmt.Sprintf("%s: %s so far", cfg.Pipeline, formatPlural(uint64(lines), "job")))
 			shownAt = now
@@ -334,38 +337,40 @@ func (cfg submitConfig) printLineResult(out io.Writer, con *terminal.Console, li
 	return line.job.Err() == nil, printJob(out, line.job, string(line.job.Result), cfg.asJSON)
 }
 
-// readAndSubmit reads lines from r and sends a lineJob for each to ordered, whose capacity bounds the read-ahead. It
+// readAndSubmit reads lines from r and sends a lineJob for each to printQueue, whose capacity bounds the read-ahead. It
 // passes the valid ones to a jobBatcher, and fails the others immediately.
-func (cfg submitConfig) readAndSubmit(ctx context.Context, r *os.File, ordered chan<- *lineJob, warn func(string)) error {
-	// A send on valid never blocks: each line in it is also in ordered, or is the next one to be printed.
-	valid := make(chan *lineJob, cap(ordered)+1)
-	defer close(valid)
-	batches := &jobBatcher{cfg: cfg, client: &jobClient{addr: cfg.addr}, lines: valid}
-	batches.onStall = sync.OnceFunc(func() {
+func (cfg submitConfig) readAndSubmit(ctx context.Context, r *os.File, printQueue chan<- *lineJob, warn func(string)) error {
+	// A send on submitQueue never blocks: each line in it is also in printQueue, or is the next one to be printed.
+	submitQueue := make(chan *lineJob, cap(printQueue)+1)
+	defer close(submitQueue)
+	batcher := &jobBatcher{cfg: cfg, client: &jobClient{addr: cfg.addr}, lines: submitQueue}
+	batcher.onStall = sync.OnceFunc(func() {
 		warn("the pipeline takes no more jobs for now, as when jobs.max or jobs.bytes is reached: waiting")
 	})
-	go batches.run(ctx) // exits when valid is closed
+	go batcher.run(ctx) // exits when submitQueue is closed
 	in := bufio.NewReaderSize(r, jsonl.HeadBytes)
 	name := strings.Replace(r.Name(), os.Stdin.Name(), "stdin", 1)
-	_, _ = in.Peek(1) // Read only once: the writer of a pipe may await the first result. Any error recurs below.
+	// Inspect the start of the input for a wrong format. Read only once, because the writer of a pipe may await the first
+	// result before it sends more. Any error recurs below.
+	_, _ = in.Peek(1)
 	head, _ := in.Peek(in.Buffered())
 	if problem := jsonl.DiagnoseInput(head); problem != "" {
 		return exitcode.Errorf(exitcode.Data, "%s %s", name, problem)
 	}
-	isArray, jobs := jsonl.IsArrayOfObjects(head), 0
+	isArray, numJobs := jsonl.IsArrayOfObjects(head), 0
 	scanner := bufio.NewScanner(in)
 	scanner.Buffer(nil, maxJobLineBytes)
 	var ids jobIDGenerator
-	number := 0
+	lineNumber := 0
 	for scanner.Scan() {
-		number++
+		lineNumber++
 		if jsonl.IsBlank(scanner.Bytes()) {
 			continue
 		}
-		jobs++
-		line := &lineJob{number: number, done: make(chan struct{})}
+		numJobs++
+		line := &lineJob{number: lineNumber, done: make(chan struct{})}
 		select {
-		case ordered <- line:
+		case printQueue <- line:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -375,15 +380,15 @@ func (cfg submitConfig) readAndSubmit(ctx context.Context, r *os.File, ordered c
 			continue
 		}
 		line.id, line.doc = ids.next(), bytes.Clone(cfg.Doc)
-		valid <- line
+		submitQueue <- line
 	}
 	const splitHint = "jq -c '.[]' makes a line, and so a job, of each element"
 	switch tooLong := errors.Is(scanner.Err(), bufio.ErrTooLong); {
-	case tooLong && isArray && jobs == 0:
+	case tooLong && isArray && numJobs == 0:
 		return exitcode.Errorf(exitcode.Data, "%s is a JSON array of more than %d bytes: %s", name, maxJobLineBytes, splitHint)
 	case tooLong:
-		return exitcode.Errorf(exitcode.Data, "line %d has more than %d bytes", number+1, maxJobLineBytes)
-	case isArray && jobs == 1:
+		return exitcode.Errorf(exitcode.Data, "line %d has more than %d bytes", lineNumber+1, maxJobLineBytes)
+	case isArray && numJobs == 1:
 		warn(fmt.Sprintf("weir: warning: %s is one JSON array, and so one job: %s", name, splitHint))
 	}
 	return scanner.Err()

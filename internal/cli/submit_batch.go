@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// maxBatchBytes is the size limit of a request body, minus some space for the enclosing JSON.
+	// maxBatchBytes is the size limit of a request body, which is twice that of a document, minus some space for the
+	// enclosing JSON.
 	maxBatchBytes = 2*api.DocBytesMax - 64
 	// minBatchBackoff is the first delay when the pipeline is full. The delay doubles up to jobRetryDelay.
 	minBatchBackoff = 5 * time.Millisecond
@@ -56,8 +57,8 @@ func (b *jobBatcher) run(ctx context.Context) {
 	batchSize, backoff := api.BatchJobsMax, minBatchBackoff
 	var stalledFor time.Duration // total backoff since a line was last accepted or rejected
 	for b.fillPending(batchSize) {
-		tried, settled, err := b.sendBatch(ctx, batchSize)
-		if settled > 0 {
+		tried, resolved, err := b.sendBatch(ctx, batchSize)
+		if resolved > 0 {
 			stalledFor = 0
 		}
 		switch {
@@ -67,17 +68,17 @@ func (b *jobBatcher) run(ctx context.Context) {
 		case err != nil:
 			b.pending[0].finish(api.Job{}, err)
 			return
-		case settled == tried:
+		case resolved == tried:
 			batchSize, backoff = min(2*batchSize, api.BatchJobsMax), minBatchBackoff
 			continue
-		case settled == 0:
+		case resolved == 0:
 			backoff = min(2*backoff, jobRetryDelay)
 			stalledFor += backoff
 		}
 		if stalledFor > stallWarningDelay {
 			b.onStall()
 		}
-		batchSize = 2*settled + 1    // Do not keep sending a thousand documents to a full pipeline.
+		batchSize = 2*resolved + 1   // Do not keep sending a thousand documents to a full pipeline.
 		_ = wait.Sleep(ctx, backoff) // If ctx is done, the next request fails.
 	}
 }
@@ -113,14 +114,15 @@ func (b *jobBatcher) nextBatch(batchSize int) (batch api.JobBatch, err error) {
 	return batch, err
 }
 
-// sendBatch submits one batch. It returns how many lines it tried, and how many of them are settled, that is, accepted
+// sendBatch submits one batch. It returns how many lines it tried, and how many of them are resolved, that is, accepted
 // or rejected as invalid. The others stay in b.pending, and a returned error applies to the first of those.
-func (b *jobBatcher) sendBatch(ctx context.Context, batchSize int) (tried, settled int, err error) {
+func (b *jobBatcher) sendBatch(ctx context.Context, batchSize int) (tried, resolved int, err error) {
 	batch, err := b.nextBatch(batchSize)
 	if err != nil {
 		return 0, 0, err
 	}
 	var resp api.JobOutcomes
+	// With keep, the node retains the results for 5 s even if the job history drops them, so that --wait can poll.
 	route := api.Path("POST /v1/pipelines/%s/jobs/batch?keep=%s", b.cfg.Pipeline, fmt.Sprint(b.cfg.wait))
 	err = jobRequestFunc(b.client.callWithRetry).withRandomIDs(ctx, route, batch, &resp)
 	if err != nil {
@@ -138,7 +140,7 @@ func (b *jobBatcher) sendBatch(ctx context.Context, batchSize int) (tried, settl
 			continue
 		}
 		apiErr := &api.Error{Status: outcome.Error.Status, Exit: outcome.Error.Exit, Text: outcome.Error.Detail}
-		if apiErr.Exit == exitcode.Data {
+		if apiErr.Exit == exitcode.Data { // The document is invalid, so a retry cannot help.
 			line.finish(api.Job{}, apiErr)
 			continue
 		}
@@ -154,14 +156,14 @@ func (b *jobBatcher) sendBatch(ctx context.Context, batchSize int) (tried, settl
 // handleAccepted completes a line whose job the cluster has accepted: immediately or, with --wait, when the job ends.
 func (b *jobBatcher) handleAccepted(ctx context.Context, line *lineJob, job api.Job) {
 	if b.cfg.asJSON {
-		job.Doc = jsonl.FixUnicode(line.doc)
+		job.Doc = jsonl.FixUnicode(line.doc) // The response omits the document, which --json prints.
 	}
 	if !b.cfg.wait {
 		line.finish(job, nil)
 		return
 	}
-	// Later lines are submitted only as earlier ones finish. Fix the start time, so that they do not wait out the delay
-	// again.
+	// With --wait, later lines are submitted only as earlier jobs finish. Replace --delay with the first job's start time
+	// (AtMS), so that those lines do not wait out the delay again.
 	if b.cfg.Delay > 0 {
 		b.cfg.Delay, b.cfg.At = 0, time.UnixMilli(job.AtMS)
 	}
@@ -175,7 +177,7 @@ func (b *jobBatcher) runUnbatched(ctx context.Context) {
 	for ; b.fillPending(1); b.pending = b.pending[1:] {
 		line, cfg := b.pending[0], b.cfg
 		cfg.ID, cfg.Doc = line.id, line.doc
-		cfg.RandomID = true
+		cfg.RandomID = true // The cluster need not retain the ID to detect resubmissions.
 		sem <- struct{}{}
 		go func() { // exits when the job ends or ctx is done
 			job, err := cfg.submitJob(ctx, b.client.callWithRetry)

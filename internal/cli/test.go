@@ -30,8 +30,8 @@ const defaultCaseTimeout = 30 * time.Second
 // testConfig holds the flags of "weir test".
 type testConfig struct {
 	testcases.Runner
-	Set   map[string]string
-	JUnit string
+	Set   map[string]string // the variables of --set
+	JUnit string            // the path of the JUnit XML report; empty means none
 }
 
 // A loadedCase is a test case together with the pipeline file that it tests.
@@ -76,7 +76,7 @@ file. A failure prints a diff and exits 1.`,
 		if err != nil { // Overwrite the report of an earlier run, so that it is not mistaken for this one's.
 			return cmp.Or(err, cfg.writeJUnitReport([]testcases.Result{{File: "weir test", Name: "read the tests", Failures: []string{err.Error()}}}))
 		}
-		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
+		ctx, stop := drainOnSignal(cmd.Context(), false, func() {}) // false: this process is not a child of "weir up"
 		defer stop()
 		results, err := cfg.runCases(ctx, all, cmd.OutOrStdout())
 		return cmp.Or(cfg.writeJUnitReport(results), err)

@@ -54,7 +54,7 @@ func newTokenCreateCommand() *cobra.Command {
 		if flags.Changed("ttl") && ttl < time.Millisecond {
 			return exitcode.Errorf(exitcode.Usage, "--ttl %s: choose a time from 1ms on", ttl)
 		}
-		// Each right includes the lower ones, so the token gets the highest that is listed.
+		// Each right includes the lower ones, so the token's right (Can) is the highest that is listed.
 		for _, name := range rights {
 			switch right := api.Right(name); {
 			case !slices.Contains(api.Rights, right):

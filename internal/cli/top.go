@@ -82,12 +82,12 @@ weir status --help explains the other columns.`,
 // formatLoadTables formats the tables of roles, edges and nodes. If there is only one pipeline, names omit its prefix.
 func formatLoadTables(report api.Why) string {
 	qualify := func(pipeline, part string) string {
-		if len(report.Limits) == 1 {
+		if len(report.Limits) == 1 { // Limits has the bottleneck of each pipeline.
 			return part
 		}
 		return pipeline + "/" + part
 	}
-	columns := []string{"ROLE", ">NODES", ">RECORDS/S", ">BUSY", ">BLOCKED", ">IDLE", ""}
+	columns := []string{"ROLE", ">NODES", ">RECORDS/S", ">BUSY", ">BLOCKED", ">IDLE", ""} // ">" right-aligns a column.
 	if slices.ContainsFunc(report.Roles, func(r api.RoleLoad) bool { return r.Lag.Known() }) {
 		columns = append(columns, ">LAG")
 	}
@@ -111,6 +111,7 @@ func formatLoadTables(report api.Why) string {
 		edges.AddRow(qualify(e.Pipeline, e.From+" -> "+e.To), formatCount(uint64(math.Round(e.PerSecond))), formatCount(uint64(e.InflightRecords)),
 			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), formatCount(e.RedeliveredTotal), formatCount(e.DroppedTotal))
 	}
+	// HELD is the memory of a node's unacked records, and OF is its limit.
 	nodes := terminal.NewTable("NODE", ">CPU", ">RSS", ">HELD", ">OF")
 	for _, n := range report.Nodes {
 		nodes.AddRow(n.ID, api.Percent(n.CPU), api.Size(n.RSSBytes), api.Size(n.HeldBytes), api.Size(n.MemoryBytes))

@@ -50,8 +50,8 @@ every node reads it.`,
 	return cmd
 }
 
-// up runs the pipeline file to completion. It starts child processes, so it must be called from the main goroutine; see
-// MainWith.
+// up runs the pipeline file to completion. It must be called from the main goroutine, which is pinned to the main
+// thread: Linux sends a child process its parent-death signal as soon as the thread that started it exits.
 func (r *pipelineRunner) up(ctx context.Context) error {
 	switch {
 	case r.Voters < 1 || r.Voters > maxVoters:
@@ -89,6 +89,7 @@ func (r *pipelineRunner) runInProcesses(ctx context.Context, f *pipefile.File, p
 
 // supervisorConfig returns the configuration for starting the node processes, all of which run the binary exe.
 func (r *pipelineRunner) supervisorConfig(exe string) supervisor.Config {
+	// Args go to every node, and FirstArgs only to the first. KillAfter is the delay of --kill-orchestrator.
 	c := supervisor.Config{
 		Exe: exe, Env: removeFlagEnvVars(os.Environ(), newStartCommand(nil).Flags()), FirstArgs: httpArgs(r.HTTP),
 		Stdout: r.stdout, Console: r.con, KillAfter: r.KillAfter,

@@ -15,6 +15,7 @@ import (
 // role. The texts need no escaping, since the nodes have already made them printable.
 func writeUnhealthyNodes(w io.Writer, pipeline string, nodes []api.SickNode) {
 	for _, n := range nodes {
+		// Over means that the node has recovered (SickBack) or left. Times counts its ejections.
 		if !n.Over() || n.State == api.SickBack && n.Times > 0 {
 			fmt.Fprintf(w, "%s: %s\n", pipeline, n.Text)
 		}
@@ -53,7 +54,7 @@ func warnUnhealthyNodes(w io.Writer, nodes []api.SickNode) {
 func writeSkippedInput(w io.Writer, prefix string, p api.Pipeline) {
 	var sum api.Tap
 	for i, t := range p.Taps {
-		sum.SetAside += t.SetAside
+		sum.SetAside += t.SetAside // the number of skipped items
 		sum.SetAsideReason = cmp.Or(sum.SetAsideReason, t.SetAsideReason)
 		if i+1 < len(p.Taps) && p.Taps[i+1].Role == t.Role {
 			continue
@@ -70,7 +71,7 @@ func writeSkippedInput(w io.Writer, prefix string, p api.Pipeline) {
 func writeIdleReasons(w io.Writer, p api.Pipeline) {
 	lastRole := ""
 	for _, t := range p.Taps {
-		if t.Idle != "" && t.Role != lastRole {
+		if t.Idle != "" && t.Role != lastRole { // Idle is a sentence that gives the reason.
 			fmt.Fprintf(w, "%s/%s: %s\n", p.Name, t.Role, terminal.Sanitize(t.Idle))
 			lastRole = t.Role
 		}
@@ -94,13 +95,14 @@ func writeNondeterminismWarning(w io.Writer, prefix string, records uint64) {
 	}
 }
 
+// formatMissingField says in what portion of the lines a field had no value.
 func formatMissingField(m api.Missing) string {
 	portion := "all"
 	if m.Missing < m.Lines {
 		portion = fmt.Sprintf("%d%%", m.Missing*100/m.Lines)
 	}
 	text := fmt.Sprintf("%s had no value in %s of %s", m.What, portion, formatPlural(m.Lines, "line"))
-	if m.Near != "" {
+	if m.Near != "" { // a similar name that does occur in the lines
 		text += ": did you mean " + m.Near + "?"
 	}
 	return text

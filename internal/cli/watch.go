@@ -60,6 +60,8 @@ func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
 		case err != nil:
 			text = fmt.Sprintf("%v; asking again\n", err)
 		}
+		// A SafeWriter wraps a terminal and replaces control characters. The write below bypasses it so that clearScreen gets
+		// through, and so the text must be sanitized here.
 		if _, ok := w.(terminal.SafeWriter); ok {
 			text = terminal.Sanitize(text)
 		}

@@ -47,13 +47,13 @@ func formatBottlenecks(report api.Why) string {
 	if len(report.Limits) == 0 {
 		b.WriteString("no pipeline yet\n")
 	}
-	for _, l := range report.Limits {
+	for _, l := range report.Limits { // one bottleneck for each pipeline
 		fmt.Fprintf(b, "%s: %s\n", l.Pipeline, terminal.Sanitize(strings.TrimSpace(l.Text+" "+l.Advice)))
 		writeUnhealthyNodes(b, l.Pipeline, report.Sick[l.Pipeline])
-		writeUnreplicatedWarnings(b, l.Pipeline, report.NoCopy[l.Pipeline])
+		writeUnreplicatedWarnings(b, l.Pipeline, report.NoCopy[l.Pipeline]) // roles whose state has no backup replica
 	}
 	writeUnhealthyDisks(b, report.SickDisks)
-	if len(report.Silent) > 0 {
+	if len(report.Silent) > 0 { // nodes that did not respond
 		fmt.Fprintf(b, "not counted, since no answer came in time: %s\n", strings.Join(report.Silent, ", "))
 	}
 	if len(report.Dead) > 0 {

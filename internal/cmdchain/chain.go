@@ -26,11 +26,11 @@ import (
 type Step struct {
 	// Run reads from in and writes to out. It must close neither.
 	Run func(ctx context.Context, in, out *os.File) error
-	// Pure marks a step whose only effect is its output. Such a step is canceled as soon as the next step has finished. Any
-	// other step finds out when its next write fails, as in a shell.
+	// Pure marks a step without side effects. Such a step is canceled as soon as the next step has finished. Any other
+	// step finds out when its next write fails, as in a shell.
 	Pure bool
 
-	pipeMode     pipeMode      // how the step's ends of its pipes are set up
+	pipeMode     pipeMode      // whether the step's pipe ends are blocking, and whether they use Go's poller
 	upstreamDone chan struct{} // signaled when the previous step has finished and closed its pipe; may be nil
 }
 
@@ -48,7 +48,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 			for _, f := range slices.Concat(ins[1:], outs) {
 				_ = f.Close() // The pipe was never used.
 			}
-			return stream.Retry(0, err)
+			return stream.Retry(0, err) // Being out of descriptors is transient. 0 requests no particular delay.
 		}
 		ins, outs = append(ins, r), append(outs, w)
 	}
@@ -56,21 +56,23 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 
 	var wg sync.WaitGroup
 	errs, finished := make([]error, len(steps)), make([]atomic.Bool, len(steps)+1)
-	stopUpstream := func() {}
+	// cancelLastStep cancels the step that was started most recently, if that step is Pure.
+	cancelLastStep := func() {}
 	for i, step := range steps {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
-		stopPrevious := stopUpstream
-		if stopUpstream = func() {}; step.Pure {
-			stopUpstream = stop
+		cancelPrevious := cancelLastStep
+		if cancelLastStep = func() {}; step.Pure {
+			cancelLastStep = stop
 		}
 		wg.Go(func() {
 			err := step.Run(ctx, ins[i], outs[i])
+			// A ConfigError means that the program could not be run at all.
 			if _, notRunnable := errors.AsType[*stream.ConfigError](err); notRunnable || !finished[i+1].Load() {
 				errs[i] = err
 			}
 			finished[i].Store(true) // Set this before closing the pipes lets the neighboring steps notice.
-			if stopPrevious(); i > 0 {
+			if cancelPrevious(); i > 0 {
 				_ = ins[i].Close() // A read end has nothing to flush.
 			}
 			if i < len(steps)-1 {
@@ -86,9 +88,10 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 // newCommandStep returns a step that runs the command of cfg once. If the command fails, the step returns a
 // *CommandError.
 func newCommandStep(cfg worker.Config) (Step, error) {
+	// run executes the program with a file as its entire input, and waits until it exits.
 	run, err := worker.Reads(cfg)
 	return Step{pipeMode: pipeInherited, Run: func(ctx context.Context, in, out *os.File) error {
-		pipes.Grow(out)
+		pipes.Grow(out) // Enlarge the pipe's kernel buffer, for throughput.
 		err := run(ctx, in, out)
 		exitErr, ok := errors.AsType[*worker.ExitError](err)
 		if !ok {
@@ -98,9 +101,11 @@ func newCommandStep(cfg worker.Config) (Step, error) {
 		if _, notRunnable := errors.AsType[*stream.ConfigError](err); notRunnable {
 			return err
 		}
+		// A negative code means that a signal killed the command.
 		if exitErr.Code < 0 {
 			return &CommandError{Code: exitSignalBase + int(exitErr.Signal), Reason: exitErr.Error()}
 		}
+		// exitErr.Last is the end of the command's stderr.
 		return &CommandError{Code: exitErr.Code, Reason: exitErr.Error(), silent: exitErr.Last == ""}
 	}}, err
 }
@@ -110,7 +115,7 @@ func newCommandStep(cfg worker.Config) (Step, error) {
 func ignoreSilentExit1(step Step) Step {
 	return Step{pipeMode: step.pipeMode, Run: func(ctx context.Context, in, out *os.File) error {
 		err := step.Run(ctx, in, out)
-		if cmdErr, ok := errors.AsType[*CommandError](err); ok && cmdErr.Code == exitFailed && cmdErr.silent {
+		if cmdErr, ok := errors.AsType[*CommandError](err); ok && cmdErr.Code == exitFailure && cmdErr.silent {
 			return nil
 		}
 		return err
@@ -121,13 +126,14 @@ func ignoreSilentExit1(step Step) Step {
 // cannot read from a terminal, so a chain that reads a terminal must start with this step.
 func CopyStep() Step {
 	return Step{Pure: true, Run: func(ctx context.Context, in, out *os.File) error {
+		// Copy all input through a tap.Cutter, the block splitter, whose reads end when ctx is done.
 		return tap.NewCutter(in, tap.Config{}).Rest(ctx, out)
 	}}
 }
 
 // These exit codes have a conventional meaning in shells or in sysexits.h.
 const (
-	exitFailed     = 1
+	exitFailure    = 1
 	exitBadData    = 65
 	exitTempfail   = 75
 	exitSignalBase = 128 // plus the number of the signal that killed the process
@@ -150,7 +156,7 @@ func (e *CommandError) ExitCode() int {
 	if e.Code == exitBadData || e.Code == exitBrokenPipe {
 		return e.Code
 	}
-	return exitFailed
+	return exitFailure
 }
 
 // WithLineRange returns a copy of e whose message names the input lines that the command was given. Users need this,

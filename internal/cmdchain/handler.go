@@ -20,7 +20,7 @@ import (
 // A block's output is emitted as a sequence of chunks, each of which is a record with these headers. Only the last
 // chunk has an exit code and a reason.
 const (
-	headerChunkIndex = "piece"  // position within the block's output, from 0
+	headerChunkIndex = "piece"  // the chunk's index within the block's output, from 0
 	headerExitCode   = "exit"   // exit code of the commands
 	headerReason     = "reason" // the error message, if they failed
 )
@@ -36,7 +36,8 @@ const (
 	// minHoldBackBytes is the minimum amount of output that is held back before any is emitted, so that a failed block can
 	// still be retried. For a large block, twice its size is held back.
 	minHoldBackBytes = 1 << 20
-	// minPacedBlockBytes is the size of the smallest block whose pipes use pipePaced. It is four times the capacity of an
+	// minPacedBlockBytes is the size of the smallest block that gets paced pipes. Those are enlarged, and are read and
+	// written at intervals instead of on every wakeup, which saves CPU time. The size is four times the capacity of an
 	// ordinary pipe.
 	minPacedBlockBytes = 256 << 10
 	// maxReasonBytes limits the value of headerReason, because all headers of a record must fit into 4 KiB.
@@ -49,17 +50,18 @@ const (
 type Handler struct {
 	// Commands is the chain that runs on each block.
 	Commands []Step
-	// Spans indicates that a JSON value may span lines, so a failure may only mean that a block ended within a value. The
+	// Spans means that a JSON value may span lines, so a failure may only mean that a block ended within a value. The
 	// output of a failed block is then dropped, and the caller runs the commands once over all the remaining input.
 	Spans bool
 	// RecordMax is the maximum length of a line, in bytes.
 	RecordMax int
-	// End is called with an error that must stop the run. It is nil on a cluster, where the node classifies each error.
+	// End aborts the entire run with a fatal error. It is nil on a cluster, where the node classifies each error.
 	End func(error)
 
-	// Begin, if not nil, is called before each attempt at a block. The function that it returns is called afterwards.
+	// Begin is an optional hook that is called before each attempt at a block. The function that it returns is called
+	// after the attempt.
 	Begin func(block uint64) (end func())
-	// Pace, if not nil, is called before each chunk is emitted. It may block to apply backpressure.
+	// Pace is an optional backpressure hook. It is called before each chunk is emitted, and may block.
 	Pace func(ctx context.Context, block uint64)
 }
 
@@ -108,24 +110,27 @@ func (h *Handler) HandleBlock(ctx context.Context, r stream.Record, em stream.Em
 	if h.Begin != nil {
 		defer h.Begin(r.ID.Seq)()
 	}
-	output := &blockOutput{emitter: em, throttle: h.Pace, blockSeq: r.ID.Seq, current: make([]byte, 0, initialBufferBytes), holdBackBytes: max(minHoldBackBytes, 2*len(r.Body))}
-	defer func() { FreeChunk(output.current) }()
+	output := &blockOutput{emitter: em, throttle: h.Pace, blockSeq: r.ID.Seq,
+		partialChunk: make([]byte, 0, initialBufferBytes), holdBackBytes: max(minHoldBackBytes, 2*len(r.Body))}
+	defer func() { FreeChunk(output.partialChunk) }()
 	err := h.runCommands(ctx, r.Body, output)
 	header := map[string]string{headerExitCode: "0"}
 	switch cmdErr, commandFailed := errors.AsType[*CommandError](err); {
 	case err == nil:
 	case !commandFailed:
+		// The error is not a command's exit. It is fatal unless it is transient and nothing has been emitted yet.
 		if _, retry := stream.RetryAfter(err); h.End != nil && (!retry || output.emittedChunks > 0) {
 			h.End(err)
 		}
 		return err
 	case h.Spans && h.End == nil && output.emittedChunks == 0 && r.Attempt < stream.AttemptsDefault && isCompleteJSON(r.Body):
-		return errors.New(cmdErr.Reason) // The block was split correctly, so this node may be at fault.
+		// On a cluster (End is nil), retry a block that was split correctly, since this node may be at fault.
+		return errors.New(cmdErr.Reason)
 	case h.Spans:
 		header[headerExitCode] = strconv.Itoa(cmdErr.Code)
-		output.fullChunks, output.current = nil, output.current[:0]
+		output.fullChunks, output.partialChunk = nil, output.partialChunk[:0]
 	case output.emittedChunks == 0 && cmdErr.Code == exitTempfail:
-		return stream.Retry(0, err)
+		return stream.Retry(0, err) // 0 requests no particular delay.
 	case output.emittedChunks == 0 && cmdErr.Code != exitBadData && r.Attempt < stream.AttemptsDefault:
 		return errors.New(cmdErr.Reason) // Hide the exit code, which the node would interpret as its own.
 	default:
@@ -134,7 +139,7 @@ func (h *Handler) HandleBlock(ctx context.Context, r stream.Record, em stream.Em
 	if err := output.emitFullChunks(ctx); err != nil {
 		return err
 	}
-	return output.emitChunk(ctx, output.current, header)
+	return output.emitChunk(ctx, output.partialChunk, header)
 }
 
 // runCommands feeds a block to the commands, and collects their output. It uses paced pipes only for a large block,
@@ -142,6 +147,7 @@ func (h *Handler) HandleBlock(ctx context.Context, r stream.Record, em stream.Em
 func (h *Handler) runCommands(ctx context.Context, block []byte, output *blockOutput) error {
 	mode := pipePolled
 	if len(block) >= minPacedBlockBytes {
+		// Large pipes are rationed for each user. Without a permit, use ordinary ones.
 		if lease := pipes.Take(); lease != nil {
 			defer lease.Release()
 			mode = pipePaced
@@ -149,10 +155,10 @@ func (h *Handler) runCommands(ctx context.Context, block []byte, output *blockOu
 	}
 	feed := Step{Pure: true, pipeMode: mode, Run: func(ctx context.Context, _, out *os.File) error {
 		defer InterruptOnCancel(ctx, out)()
-		var pace pipePacer
+		var pacer pipePacer
 		for len(block) > 0 {
 			n, err := out.Write(block)
-			if err := pace.afterIO(ctx, nil, n, err); err != nil {
+			if err := pacer.afterIO(ctx, nil, n, err); err != nil {
 				return err
 			}
 			block = block[n:]
@@ -187,7 +193,7 @@ type blockOutput struct {
 	throttle      func(context.Context, uint64) // Handler.Pace; may be nil
 	blockSeq      uint64
 	fullChunks    [][]byte // not emitted yet
-	current       []byte   // the chunk being filled, which follows fullChunks
+	partialChunk  []byte   // the chunk being filled, which follows fullChunks
 	holdBackBytes int      // nothing is emitted while less than this is buffered
 	emittedChunks int
 }
@@ -195,19 +201,19 @@ type blockOutput struct {
 // collect reads a pipe until EOF. It emits chunks only when the buffered output reaches holdBackBytes.
 func (o *blockOutput) collect(ctx context.Context, in *os.File, upstreamDone <-chan struct{}) error {
 	defer InterruptOnCancel(ctx, in)()
-	var pace pipePacer
+	var pacer pipePacer
 	for {
-		n, err := in.Read(o.current[len(o.current):cap(o.current)])
-		err = pace.afterIO(ctx, upstreamDone, n, err)
-		o.current = o.current[:len(o.current)+n]
-		switch len(o.current) {
+		n, err := in.Read(o.partialChunk[len(o.partialChunk):cap(o.partialChunk)])
+		err = pacer.afterIO(ctx, upstreamDone, n, err)
+		o.partialChunk = o.partialChunk[:len(o.partialChunk)+n]
+		switch len(o.partialChunk) {
 		case ChunkBytes:
-			o.fullChunks = append(o.fullChunks, o.current)
-			o.current = NewChunk()
-		case cap(o.current):
-			o.current = append(NewChunk(), o.current...)
+			o.fullChunks = append(o.fullChunks, o.partialChunk)
+			o.partialChunk = NewChunk()
+		case cap(o.partialChunk):
+			o.partialChunk = append(NewChunk(), o.partialChunk...)
 		}
-		if err == nil && len(o.fullChunks)*ChunkBytes+len(o.current) >= o.holdBackBytes {
+		if err == nil && len(o.fullChunks)*ChunkBytes+len(o.partialChunk) >= o.holdBackBytes {
 			err = o.emitFullChunks(ctx)
 		}
 		if errors.Is(err, io.EOF) {

@@ -26,9 +26,9 @@ const (
 	pipePolled pipeMode = iota
 	// pipeInherited is an end that is passed to a child process. It stays in blocking mode.
 	pipeInherited
-	// pipePaced is an end that a goroutine services at intervals, without the poller: a call that would block returns
-	// EAGAIN, and a pipePacer sleeps. This needs an enlarged pipe. If the pipe cannot be enlarged, the end behaves like
-	// pipePolled.
+	// pipePaced is an end that a goroutine reads or writes at intervals, without the poller: a call that would block
+	// returns EAGAIN, and a pipePacer sleeps. The pipe's kernel buffer must be enlarged to pipes.Size, so that the other
+	// end can continue meanwhile. If that fails, the end behaves like pipePolled.
 	pipePaced
 )
 
@@ -72,7 +72,8 @@ type pipePacer struct {
 }
 
 // afterIO must be called with the result of each read or write, and returns the error that the caller should act on.
-// For EAGAIN, it sleeps until the pause is over or upstreamDone is signaled, and then returns nil unless ctx is done.
+// For EAGAIN, it sleeps until the pause is over or upstreamDone signals that the writing step has exited, and then
+// returns nil unless ctx is done.
 func (p *pipePacer) afterIO(ctx context.Context, upstreamDone <-chan struct{}, n int, err error) error {
 	p.bytesSincePause += n
 	if !errors.Is(err, syscall.EAGAIN) {

@@ -28,6 +28,7 @@ type Command struct {
 
 // NewStep returns a step that runs the command once. cfg identifies the pipeline and the node, and provides the logger.
 func (c Command) NewStep(cfg worker.Config) (Step, error) {
+	// Run the text with sh -c. Role serves only as the command's name in messages.
 	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
 	step, err := newCommandStep(cfg)
 	if c.Argv != nil {
@@ -47,6 +48,7 @@ func (c Command) NewStep(cfg worker.Config) (Step, error) {
 func withShellFallback(direct, shell Step) Step {
 	return Step{pipeMode: direct.pipeMode, Run: func(ctx context.Context, in, out *os.File) error {
 		err := direct.Run(ctx, in, out)
+		// A ConfigError means that the program is unusable. An ExitError means that it did start.
 		_, notRunnable := errors.AsType[*stream.ConfigError](err)
 		_, started := errors.AsType[*worker.ExitError](err)
 		if notRunnable && !started {
@@ -57,10 +59,10 @@ func withShellFallback(direct, shell Step) Step {
 }
 
 // PipeSpec tells the nodes of a cluster what to do with each block of `weir pipe` input. It reaches them through the
-// cluster's Raft log, as the Spec of a role.
+// cluster's Raft log, as the Spec of a role, which is the text that defines what the role runs.
 type PipeSpec struct {
 	Commands []Command `json:"commands"`
-	Spans    bool      `json:"spans,omitempty"` // see Handler.Spans
+	Spans    bool      `json:"spans,omitempty"` // JSON values may span lines, so a block may end within one; see Handler.Spans
 	Procs    int       `json:"procs,omitempty"` // blocks that each node runs concurrently; 0 means one per CPU
 }
 

@@ -19,7 +19,7 @@ func TestScriptWithoutShebangFallsBackToShell(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := &Handler{Commands: []Step{step}}
-	err = h.runCommands(t.Context(), []byte("7\n"), &blockOutput{current: NewChunk(), holdBackBytes: minHoldBackBytes})
+	err = h.runCommands(t.Context(), []byte("7\n"), &blockOutput{partialChunk: NewChunk(), holdBackBytes: minHoldBackBytes})
 	if f, ok := errors.AsType[*CommandError](err); !ok || f.Code != 7 {
 		t.Errorf("got %v, want exit 7", err)
 	}

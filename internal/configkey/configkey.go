@@ -47,7 +47,7 @@ func (t Type[T]) Bind(dest *T, effect EditEffect, doc string) Key {
 // A Key is the declaration of one key of a YAML mapping.
 type Key struct {
 	Schema Schema
-	Edit   EditEffect
+	Edit   EditEffect // the effect of changing the key between runs
 	Doc    string
 	Read   func(d *Decoder, n Node, key string) error
 }

@@ -22,7 +22,7 @@ type Decoder struct {
 	Used     []string // names of all variables encountered
 	Warnings []Error  // text that YAML interprets differently from how it looks, and similar hazards
 
-	lenientMayDiffer bool // see lenientSourceDiffers and lenientScalarDiffers
+	lenientMayDiffer bool // the lenient parser of release 0.1.0 may read this text differently; see Parse
 }
 
 // Parse parses text as YAML, and returns the result of calling read on its document.
@@ -61,6 +61,7 @@ func Parse[T any](name string, text []byte, read func(*Decoder, Node) (*T, error
 	if _, isSyntaxErr := errors.AsType[syntaxError](err); isSyntaxErr && !errors.Is(lenientErr, errLenientParseFailed) {
 		err = lenientErr // The lenient parser accepts the syntax, so its error is the relevant one.
 	}
+	// A lookalike is a character, such as a typographic quote, that was probably meant to be its ASCII counterpart.
 	return nil, d.addLookalikeHint(err)
 }
 

@@ -38,7 +38,8 @@ func (d *Decoder) decodeText(file []byte) (string, error) {
 	for i, line := range strings.Split(text, "\n") {
 		for offset, r := range line {
 			if _, n := utf8.DecodeRuneInString(line[offset:]); r == utf8.RuneError && n == 1 {
-				return "", d.errorAt(i+1, columnOf(line, offset), "the byte 0x%02x is not UTF-8, but perhaps Windows-1252 (ANSI): save the file as UTF-8", line[offset])
+				return "", d.errorAt(i+1, columnOf(line, offset),
+					"the byte 0x%02x is not UTF-8, but perhaps Windows-1252 (ANSI): save the file as UTF-8", line[offset])
 			} else if r == 0 {
 				return "", d.errorAt(i+1, columnOf(line, offset), "the byte 0x00 is not part of a text: save the file as UTF-8")
 			}

@@ -8,9 +8,9 @@ import (
 // foreignKeyHints helps users who write a key from another tool, such as "replicas" or "image", in a pipeline file. It
 // maps such keys to a hint that names the weir equivalent. The first row that applies is used.
 var foreignKeyHints = []struct {
-	guesses    string // foreign keys, separated by spaces; in lower case, and without "-", "_" and "."
-	siblingKey string // the row applies only to mappings that declare this weir key
-	hint       string
+	foreignKeys string // foreign keys, separated by spaces; in lower case, and without "-", "_" and "."
+	siblingKey  string // the row applies only to mappings that declare this weir key
+	hint        string
 }{
 	{"retries retry maxretries maxattempts", "attempts", "write attempts, which counts the first try too"},
 	{"retries maxretries attempts", "method", "write attempts with the role, as in {http: URL, attempts: 5}"},
@@ -44,9 +44,9 @@ var foreignKeyHints = []struct {
 
 // foreignKeyHint returns the hint for an unknown key in a mapping that declares the keys in known, or "".
 func foreignKeyHint(key string, known Set) string {
-	guess := strings.ToLower(strings.NewReplacer("-", "", "_", "", ".", "").Replace(key))
+	normalized := strings.ToLower(strings.NewReplacer("-", "", "_", "", ".", "").Replace(key))
 	for _, row := range foreignKeyHints {
-		if _, applies := known[row.siblingKey]; applies && slices.Contains(strings.Fields(row.guesses), guess) {
+		if _, applies := known[row.siblingKey]; applies && slices.Contains(strings.Fields(row.foreignKeys), normalized) {
 			return row.hint
 		}
 	}

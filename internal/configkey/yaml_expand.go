@@ -47,8 +47,9 @@ func (e *expander) expand(n Node, depth int) (Node, error) {
 		return nil, err
 	}
 	if e.outerAlias == nil {
-		e.warnAboutLookalike(n)
+		e.warnAboutLookalike(n) // such as a typographic quote in place of an ASCII one
 	}
+	// Record whether the lenient parser of release 0.1.0 may read this scalar differently; see Parse.
 	e.lenientMayDiffer = e.lenientMayDiffer || lenientScalarDiffers(n)
 	expanded := *n
 	expanded.Content = make([]Node, len(n.Content))
@@ -90,13 +91,13 @@ func (e *expander) restoreTrailingColon(item Node) Node {
 // checkNode counts a node against the limits, and rejects any tag other than the core tags.
 func (e *expander) checkNode(n Node, depth int) error {
 	e.valueCount, e.byteCount = e.valueCount+1, e.byteCount+len(n.Value)
-	switch blamed := cmp.Or(e.outerAlias, n); {
+	switch errorNode := cmp.Or(e.outerAlias, n); {
 	case depth > maxNestingDepth && e.outerAlias != nil:
-		return e.Errorf(blamed, "the alias *%s is part of its own anchor, or nests lists and mappings more than %d deep", blamed.Value, maxNestingDepth)
+		return e.Errorf(errorNode, "the alias *%s is part of its own anchor, or nests lists and mappings more than %d deep", errorNode.Value, maxNestingDepth)
 	case depth > maxNestingDepth:
-		return e.Errorf(blamed, "lists and mappings are nested more than %d deep", maxNestingDepth)
+		return e.Errorf(errorNode, "lists and mappings are nested more than %d deep", maxNestingDepth)
 	case e.valueCount > maxExpandedValues || e.byteCount > maxExpandedBytes:
-		return e.Errorf(blamed, "with its aliases written out, the file has more than %d values or %d MiB of text", maxExpandedValues, maxExpandedBytes>>20)
+		return e.Errorf(errorNode, "with its aliases written out, the file has more than %d values or %d MiB of text", maxExpandedValues, maxExpandedBytes>>20)
 	case n.Tag == "!" || n.Style&yaml.TaggedStyle != 0 && !slices.Contains(coreTags, n.Tag):
 		return e.Errorf(n, "YAML reads %s as a tag, which weir does not know: put a text that begins with ! in quotes", n.Tag)
 	}

@@ -28,6 +28,7 @@ func (d *Decoder) ParseDocument() (Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Record whether the lenient parser of release 0.1.0 may read this text differently; see Parse.
 	d.lenientMayDiffer = lenientSourceDiffers(d.Source)
 	var docs []Node
 	for {

@@ -112,6 +112,7 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 		if hint := misplacedKeyHints[key]; hint != "" {
 			return d.Errorf(keyNode, "%s has no key %q: it goes %s", subject, key, hint)
 		}
+		// In a role, a key with these characters is probably part of an unquoted jq filter.
 		if known["jq"].Read != nil && strings.ContainsAny(key, ".()|") {
 			return d.Errorf(keyNode, "%s has no key %q%s", subject, key, QuoteHint)
 		}
@@ -122,6 +123,7 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 		if matches := spellcheck.Corrections(key, names); len(matches) > 0 {
 			return d.Errorf(keyNode, `%s has no key %q: did you mean "%s"?`, subject, key, strings.Join(matches, `" or "`))
 		}
+		// At the top level, a key whose value has an anchor was probably meant to hold shared settings.
 		if known["graph"].Read != nil && value != nil && value.Anchor != "" {
 			return d.Errorf(keyNode, "%s has no key %q: to hold shared settings, call it x-%[2]s", subject, key)
 		}

@@ -25,11 +25,13 @@ type TapCapabilities struct {
 	// BlockMax is the maximum size of the tap's blocks in bytes, if that may exceed record-max.
 	BlockMax int
 
-	// Keeper is set if the tap's partitions may differ at each start, so that it adopts those in the Raft log instead.
+	// Keeper is set if the partitions that the tap lists depend on the state of its input, and so may differ at each start.
+	// Such a tap keeps the partitions that the Raft log already has, as far as they remain valid.
 	Keeper stream.PartitionKeeper
 	// Growing is set if new partitions may appear while the tap is being read.
 	Growing stream.GrowingTap
-	// Comparer is set if the tap can detect that an input was replaced, without being opened twice.
+	// Comparer is set if the tap can check, while it opens a partition, whether the input was replaced since an earlier
+	// read. For other taps, the caller opens the partition twice to compare.
 	Comparer stream.Comparer
 	// Rereads is set if a finished partition may receive more input.
 	Rereads stream.RereadTap
@@ -39,26 +41,27 @@ type TapCapabilities struct {
 	// supplies it through a method named Heir.
 	Heir PositionMigrator
 
-	// Conform is called on a shared tap before it lists its partitions. It receives the partitions that the Raft log
-	// has for the role, and whether a release before 0.4.0 also serves that role.
+	// Conform lets a shared tap choose partitions that are compatible with those of the other nodes. It is called before the
+	// tap lists its partitions. logged are the partitions that the Raft log has for the role, and older says whether a
+	// release before 0.4.0 also serves that role.
 	Conform func(logged []string, older bool)
 	// Deleted returns those partitions of a growing tap whose input was deleted on the server. It returns none if the
 	// server is unreachable.
 	Deleted func(ctx context.Context, partitions []string) []string
-	// Waits returns why the tap is waiting for its server, or "" if it is not.
+	// Waits returns the reason why the tap is blocked waiting for its server, or "" if it is not.
 	Waits func() string
 	// Idle returns why the tap has no input, such as a missing file, or "". Unlike the condition that Waits reports,
 	// this may be normal, so the pipeline still counts as running.
 	Idle func() string
-	// Inherit is called before a generation of a partition starts, with the read histories of all partitions. It
-	// returns that partition's history, extended by what the other partitions have read of its input, or nil if they
-	// add nothing.
-	Inherit func(partition string, ledgers map[string][]byte) []byte
+	// Inherit merges read histories, so that input which has moved between partitions is not read twice. It is called before
+	// a generation of a partition starts, with the histories of all partitions. It returns that partition's history,
+	// extended by what the other partitions have read of its input, or nil if they add nothing.
+	Inherit func(partition string, histories map[string][]byte) []byte
 	// Unreadable returns how many files of a partition the tap has skipped because it cannot open them, and describes
 	// the first.
 	Unreadable func(partition string) (n int, first string)
-	// OpenBytes returns how many bytes the tap has left for the next run, because their line or log event is
-	// incomplete.
+	// OpenBytes returns the size of the incomplete lines or multi-line log events at the end of the input, which the tap has
+	// left for the next run.
 	OpenBytes func() int64
 	// Replaced returns how many files of a partition the tap has read again from the start, because their content
 	// changed.
@@ -128,18 +131,18 @@ type ReaderCapabilities struct {
 	Ledger stream.LedgerReader
 	// Files counts the files that were read, for the pipeline's status.
 	Files FileCounter
-	// Browse is called before the first Next if no record will ever be acked, as in a dry run. The reader must not wait
-	// for acks then.
+	// Browse switches the reader to preview mode, in which it must not wait for acks. It is called before the first Next if
+	// no record will ever be acked, as in a dry run.
 	Browse func()
-	// Interim is called at each checkpoint. It returns nil, or a read history that covers only acked input, which is
-	// then stored in the Raft log.
+	// Interim returns a snapshot of the read history that covers only acked input, or nil. It is called at each checkpoint,
+	// and the snapshot is stored in the Raft log.
 	Interim func() []byte
 }
 
 // FileCounter may be implemented by the reader of a [stream.RereadTap].
 type FileCounter interface {
-	// CountedFiles is called after Close. It returns the files that this reader has counted, and that a reader resuming
-	// at pos would count again.
+	// CountedFiles is called after Close. It returns those of this reader's file counts that a reader resuming at pos would
+	// count again, so that the caller can avoid counting a file twice.
 	CountedFiles(pos stream.Position) stream.Input
 }
 
@@ -158,8 +161,8 @@ func ReaderCapabilitiesOf(r stream.Reader) ReaderCapabilities {
 	return caps
 }
 
-// A RoutineReset is a [stream.ErrReset] with which a tap requests a new generation as part of its normal operation. Its
-// text is the reason.
+// A RoutineReset is an error with which a tap requests a new generation as part of its normal operation. It wraps
+// [stream.ErrReset], which otherwise means that the input has changed. Its text is the reason.
 type RoutineReset string
 
 func (e RoutineReset) Error() string { return string(e) }

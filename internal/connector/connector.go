@@ -25,9 +25,10 @@ type Kind[Settings, Options, Traits, Env, Instance any] struct {
 	Name string
 	// Doc describes that key to users.
 	Doc string
-	// Type parses the value of that key. The JSON encoding of the result is part of the program hash.
+	// Type parses the value of that key. The JSON encoding of the result is part of the program hash, by which nodes check
+	// that they run the same role.
 	Type configkey.Type[Settings]
-	// Bare returns the settings to use if the name appears without a value, as in tap: stdin. It is nil if a value is
+	// Bare returns the default settings, for a name that appears without a value, as in tap: stdin. It is nil if a value is
 	// required.
 	Bare func() Settings
 
@@ -52,7 +53,7 @@ type (
 	Sink[S any] = Kind[S, SinkOptions, SinkTraits, SinkEnv, stream.Sink]
 )
 
-// NoSettings is the Kind.Bare function for kinds whose Type is configkey.Flag.
+// NoSettings is the Kind.Bare function for kinds without settings, whose key can only have the value true.
 func NoSettings() bool { return true }
 
 // Env describes the environment in which a tap or sink runs.
@@ -77,20 +78,21 @@ type TapEnv struct {
 	TapOptions
 	Text    text.Config // how text is split into records
 	Stdin   io.Reader
-	Counted Counted
+	Counted Counted // the downstream roles whose results would be wrong if the tap reread or skipped input
 
 	Alone        bool     // No other node serves the role.
 	Divided      bool     // The user has configured the nodes of the role to divide the input.
-	VolatileAcks bool     // A downstream role acks records that exist only in its temporary files.
-	OwnObjects   []string // addresses at which the pipeline writes numbered objects; the tap must not read them
+	VolatileAcks bool     // Acks are not durable: a downstream role acks records that exist only in its temporary files.
+	OwnObjects   []string // addresses of the rotated objects that the pipeline itself writes; the tap must not read them
 
 	// The remaining fields are for taps that read from a message broker.
 	//
-	// AnyRecords means that the user has not chosen between blocks and lines, and that either will do.
+	// AnyRecords means that the tap may choose the framing: the user has not chosen between blocks and lines, and either
+	// will do.
 	AnyRecords bool
 	Documents  bool // Each JSON document must be converted to one line.
-	Tombstones bool // A downstream sink stores tombstones.
-	Meta       bool // A downstream filter reads $meta.
+	Tombstones bool // A downstream sink stores Kafka tombstones, which are messages without a value.
+	Meta       bool // A downstream jq filter reads the message's metadata through the variable $meta.
 }
 
 // SinkEnv is what Kind.Open receives for a sink, in addition to its settings.
@@ -98,9 +100,9 @@ type SinkEnv struct {
 	Env
 	SinkOptions
 	Stdout io.Writer
-	Feed   UpstreamTaps
+	Feed   UpstreamTaps // the taps upstream of this sink
 
-	Keep     bool          // The file of an earlier run is renamed instead of replaced.
+	Keep     bool          // Keep the output file of an earlier run: rename it instead of replacing it.
 	Endless  bool          // The pipeline has an unbounded tap.
 	Ordered  bool          // The role has the setting "order: source".
 	Attempts int           // the maximum number of attempts per record; at least 1
@@ -111,29 +113,29 @@ type SinkEnv struct {
 type UpstreamTaps struct {
 	Continues bool // Some tap may continue from a position that it committed outside weir.
 	Restarts  bool // Some tap delivers all of its input again.
-	Fleeting  bool // Some tap cannot redeliver what the sink received, so the output may be the only copy.
+	Fleeting  bool // Some tap's input is transient and cannot be read again, so the sink's output may be the only copy.
 }
 
 // Counted describes the roles downstream of a tap that accumulate state from its lines. A tap needs this to know
 // whether rereading or skipping input would corrupt a result.
 type Counted struct {
-	// By names one downstream whole-input role (mode: whole) that would count reread lines twice, or is "" if there is
-	// none. Roles with periods are not considered.
+	// By is the name of the counting role: one downstream whole-input role (mode: whole) that would count reread lines
+	// twice, or "" if there is none. Roles that emit a result for each time period are not considered.
 	By string
-	// ForEver means that this role retains the lines even after it has emitted its result, because the next result
-	// replaces that one.
+	// ForEver means that the counting role is cumulative: it retains the lines even after it has emitted its result, because
+	// the next result replaces that one.
 	ForEver bool
 
-	// The remaining fields describe the effect if the tap starts after lines that no role has received.
+	// The remaining fields describe the effect if the tap skips input, by starting after lines that no role has received.
 	//
-	// Keeper names one role with any kind of state, including a role with periods, whose output would differ.
+	// Keeper is the name of one stateful role, of any kind, whose output would differ.
 	Keeper string
-	// Replaces names one role whose partial result would overwrite a total in a table.
+	// Replaces is the name of one role whose partial result would overwrite a total in a table.
 	Replaces string
 }
 
-// Twice returns the double-counting error for a tap that would have to reread input which the role c.By has already
-// counted.
+// Twice returns the "would count lines twice" error, for a tap that would have to reread input which the role c.By has
+// already counted.
 func (c Counted) Twice(reason string) error {
 	return &stream.ConfigError{Err: fmt.Errorf("%s, and role %s would count lines twice: "+
 		"start over with --from-start", reason, c.By)}

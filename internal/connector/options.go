@@ -14,28 +14,34 @@ import (
 // TapOptions holds the pipeline file keys that several kinds of taps share. They appear next to the key that selects
 // the kind, as in tap: {file: in.csv, csv: true}.
 type TapOptions struct {
-	Follow, Watch, CSV bool
-	FromEnd, UntilEnd  bool
+	Follow, Watch, CSV bool         // Follow reads files as they grow, like tail -F; Watch reads new files as they appear.
+	FromEnd, UntilEnd  bool         // With Follow: start at the current end of the input; stop at its current end.
 	Dialect            *csv.Dialect // nil if csv has no further settings
-	Events             *text.Events // nil if neither format nor multiline is set
+	Events             *text.Events // how log lines are joined into events; nil if neither format nor multiline is set
 	Encoding           string       // "" means that bytes are not converted
 	JSON               string       // the jq path given by the json key
 	Columns            []string     // the Parquet columns to read; nil means all
-	Hive               bool
+	Hive               bool         // Add the key=value directories of a file's path to its rows, as columns.
 }
 
-// Keys declares the options, and binds them to the fields of o.
+// Keys declares the options, and binds them to the fields of o. The second argument of Bind says what editing the option
+// means for a pipeline that has already run. EnumBool takes the word that means true, followed by all valid words.
 func (o *TapOptions) Keys() configkey.Set {
 	return configkey.Set{
-		"follow":   configkey.Flag.Bind(&o.Follow, configkey.ChangesRecordIDs, "Keeps reading lines as they are appended, also across log rotation, like tail -F."),
-		"from":     configkey.EnumBool("end", "start", "end").Bind(&o.FromEnd, configkey.ChangesStartPosition, "Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
-		"until":    configkey.EnumBool("end", "end").Bind(&o.UntilEnd, configkey.TuningOnly, "With follow, stops at the current end of the input. What is open waits in the data directory for the next run."),
-		"watch":    configkey.Flag.Bind(&o.Watch, configkey.TuningOnly, "Keeps the tap running, and reads each new file or object that appears."),
-		"csv":      csv.DialectType.Bind(&o.Dialect, configkey.ChangesRecordIDs, "Reads each row of CSV as a JSON object.").OnPresent(func() { o.CSV = true }),
-		"encoding": csv.EncodingType.Bind(&o.Encoding, configkey.ChangesRecordIDs, "The encoding of text without a byte order mark, as in gbk or utf-16le. The tap converts it to UTF-8."),
-		"json":     text.JSONPathType.Bind(&o.JSON, configkey.ChangesRecordIDs, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
-		"columns":  configkey.FieldNames.Bind(&o.Columns, configkey.ChangesRecordIDs, "The columns to read from a Parquet file, in this order (default: all)."),
-		"hive":     configkey.Bool.Bind(&o.Hive, configkey.ResetsPosition, "Adds a field to each row for each key=value directory in the path of its file."),
+		"follow": configkey.Flag.Bind(&o.Follow, configkey.ChangesRecordIDs,
+			"Keeps reading lines as they are appended, also across log rotation, like tail -F."),
+		"from": configkey.EnumBool("end", "start", "end").Bind(&o.FromEnd, configkey.ChangesStartPosition,
+			"Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
+		"until": configkey.EnumBool("end", "end").Bind(&o.UntilEnd, configkey.TuningOnly,
+			"With follow, stops at the current end of the input. What is open waits in the data directory for the next run."),
+		"watch": configkey.Flag.Bind(&o.Watch, configkey.TuningOnly, "Keeps the tap running, and reads each new file or object that appears."),
+		"csv":   csv.DialectType.Bind(&o.Dialect, configkey.ChangesRecordIDs, "Reads each row of CSV as a JSON object.").OnPresent(func() { o.CSV = true }),
+		"encoding": csv.EncodingType.Bind(&o.Encoding, configkey.ChangesRecordIDs,
+			"The encoding of text without a byte order mark, as in gbk or utf-16le. The tap converts it to UTF-8."),
+		"json": text.JSONPathType.Bind(&o.JSON, configkey.ChangesRecordIDs,
+			"A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
+		"columns": configkey.FieldNames.Bind(&o.Columns, configkey.ChangesRecordIDs, "The columns to read from a Parquet file, in this order (default: all)."),
+		"hive":    configkey.Bool.Bind(&o.Hive, configkey.ResetsPosition, "Adds a field to each row for each key=value directory in the path of its file."),
 	}.With(text.EventKeys(&o.Events))
 }
 
@@ -95,29 +101,35 @@ func (o *TapOptions) checkEncoding(d *configkey.Decoder, n configkey.Node) error
 // the kind.
 type SinkOptions struct {
 	Append       bool
-	Header, Name string
+	Header, Name string // the first line of each file; the file name template of a directory sink
 	Rotate       Rotate
 	Time         string // the path of the field that holds the timestamp
 	Zone         string // the time zone for dates in file names; "" means UTC
 	CSV          bool
-	KeepFormulas bool
+	KeepFormulas bool // Do not escape CSV cells that a spreadsheet would treat as formulas.
 	Columns      []Column
-	Hive         bool
+	Hive         bool // Omit the columns that appear as key=value directories in the file's path.
 }
 
 // Keys declares the options, and binds them to the fields of o.
 func (o *SinkOptions) Keys() configkey.Set {
 	return configkey.Set{
-		"append":   configkey.Bool.Bind(&o.Append, configkey.TuningOnly, "Appends to an existing file instead of replacing it."),
-		"header":   configkey.NewType(configkey.TextSchema, readHeader).Bind(&o.Header, configkey.ChangesResults, "The first line of each file, such as the column names of a CSV."),
-		"name":     configkey.ExpandedText.Bind(&o.Name, configkey.ChangesLocation, "The template for the file names of a directory sink, as in '{stem}.jpg'."),
-		"rotate":   rotateType().Bind(&o.Rotate, configkey.TuningOnly, "Starts a new file or object by size or by time. The name needs {n} to tell them apart."),
-		"time":     configkey.NewType(configkey.TextSchema, readTimeField).Bind(&o.Time, configkey.ChangesResults, "The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
-		"zone":     configkey.Zone.Bind(&o.Zone, configkey.ChangesResults, "The time zone of the time placeholders, of timestamps without an offset, and of rotate.every (default: UTC)."),
-		"csv":      configkey.Flag.Bind(&o.CSV, configkey.ChangesFormat, "Writes JSON lines as CSV with a header."),
-		"formulas": configkey.EnumBool("keep", "guard", "keep").Bind(&o.KeepFormulas, configkey.ChangesResults, "With guard, a cell of CSV that a spreadsheet would take for a formula gets a leading apostrophe (default: guard)."),
-		"columns":  columnsType().Bind(&o.Columns, configkey.ChangesFormat, "The columns of a Parquet file and their types (default: inferred from the first rows)."),
-		"hive":     configkey.Bool.Bind(&o.Hive, configkey.ChangesFormat, "Leaves the fields that key=value directories of the name hold out of the files."),
+		"append": configkey.Bool.Bind(&o.Append, configkey.TuningOnly, "Appends to an existing file instead of replacing it."),
+		"header": configkey.NewType(configkey.TextSchema, readHeader).Bind(&o.Header, configkey.ChangesResults,
+			"The first line of each file, such as the column names of a CSV."),
+		"name": configkey.ExpandedText.Bind(&o.Name, configkey.ChangesLocation, "The template for the file names of a directory sink, as in '{stem}.jpg'."),
+		"rotate": rotateType().Bind(&o.Rotate, configkey.TuningOnly,
+			"Starts a new file or object by size or by time. The name needs {n} to tell them apart."),
+		"time": configkey.NewType(configkey.TextSchema, readTimeField).Bind(&o.Time, configkey.ChangesResults,
+			"The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
+		"zone": configkey.Zone.Bind(&o.Zone, configkey.ChangesResults,
+			"The time zone of the time placeholders, of timestamps without an offset, and of rotate.every (default: UTC)."),
+		"csv": configkey.Flag.Bind(&o.CSV, configkey.ChangesFormat, "Writes JSON lines as CSV with a header."),
+		"formulas": configkey.EnumBool("keep", "guard", "keep").Bind(&o.KeepFormulas, configkey.ChangesResults,
+			"With guard, a cell of CSV that a spreadsheet would take for a formula gets a leading apostrophe (default: guard)."),
+		"columns": columnsType().Bind(&o.Columns, configkey.ChangesFormat,
+			"The columns of a Parquet file and their types (default: inferred from the first rows)."),
+		"hive": configkey.Bool.Bind(&o.Hive, configkey.ChangesFormat, "Leaves the fields that key=value directories of the name hold out of the files."),
 	}
 }
 
@@ -152,8 +164,10 @@ type Rotate struct {
 
 func (r *Rotate) keys() configkey.Set {
 	return configkey.Set{
-		"size":  configkey.Size(maxRotateBytes).Bind(&r.Size, configkey.TuningOnly, "The maximum size of a file or an object, after compression, as in 100MiB."),
-		"every": configkey.Duration(maxRotateInterval).Bind(&r.Every, configkey.TuningOnly, "How often to start a new file or object, as in 1h. Periods are aligned to the sink's zone."),
+		"size": configkey.Size(maxRotateBytes).Bind(&r.Size, configkey.TuningOnly,
+			"The maximum size of a file or an object, after compression, as in 100MiB."),
+		"every": configkey.Duration(maxRotateInterval).Bind(&r.Every, configkey.TuningOnly,
+			"How often to start a new file or object, as in 1h. Periods are aligned to the sink's zone."),
 	}
 }
 

@@ -14,7 +14,8 @@ type PartitionProgress struct {
 	Ledger []byte
 	// Position is the progress of the current generation. It is empty if Ledger covers everything that was read.
 	Position stream.Position
-	// Acked means that the records before Position are acked. Otherwise Position is the end of the first record.
+	// Acked means that the records before Position are acked. Otherwise no record is acked yet, and Position is only the
+	// end of the generation's first record.
 	Acked bool
 }
 
@@ -49,7 +50,7 @@ type PositionMigrator interface {
 	ResumePrevious(ctx context.Context, dir string, r PartitionProgress) stream.Tap
 	// AckedHistory returns the read history of a previous partition, extended by everything that is acked.
 	AckedHistory(ctx context.Context, r PartitionProgress) ([]byte, error)
-	// MergeHistories returns the read history of own, extended by what the later partitions have read of its input, in
-	// the form that the tap uses. later is ordered from oldest to newest.
-	MergeHistories(ctx context.Context, dir string, own PartitionProgress, later []PartitionProgress) ([]byte, error)
+	// MergeHistories returns the read history of target, in the form that the tap uses. The history is extended by whatever
+	// the partitions in later have read of the same input. later is ordered from oldest to newest.
+	MergeHistories(ctx context.Context, dir string, target PartitionProgress, later []PartitionProgress) ([]byte, error)
 }

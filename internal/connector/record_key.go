@@ -23,9 +23,9 @@ func fieldKeys(key *topology.Key, edit configkey.EditEffect) configkey.Set {
 	}
 }
 
-func readRecordKey(d *configkey.Decoder, n configkey.Node, what string) (key topology.Key, err error) {
+func readRecordKey(d *configkey.Decoder, n configkey.Node, keyName string) (key topology.Key, err error) {
 	if !configkey.IsMapping(n) {
-		text, err := d.Text(n, what)
+		text, err := d.Text(n, keyName)
 		if err != nil {
 			return key, err
 		}
@@ -35,7 +35,7 @@ func readRecordKey(d *configkey.Decoder, n configkey.Node, what string) (key top
 		return key, nil
 	}
 	key.Kind = topology.KeyField
-	switch err = d.DecodeMapping(n, what, fieldKeys(&key, configkey.ChangesRecordIDs)); {
+	switch err = d.DecodeMapping(n, keyName, fieldKeys(&key, configkey.ChangesRecordIDs)); {
 	case err != nil:
 	case strings.Contains(key.Sep, "\n"):
 		err = d.Errorf(configkey.ValueOf(n, "sep"), "sep must be the text between two fields, as in ','")

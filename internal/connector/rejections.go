@@ -61,7 +61,9 @@ func (s rejectingSink) Write(ctx context.Context, records []stream.Record, seen 
 	switch {
 	case failed == nil:
 		return s.Sink.Write(ctx, records, seen)
-	case len(records) > 1, len(failed[0].Body) == len(records[0].Body): // The caller bisects a failed batch to find the record.
+	// The caller bisects a failed batch until it finds the bad record. If the only record was rejected as a whole, it has no
+	// other lines to write.
+	case len(records) > 1, len(failed[0].Body) == len(records[0].Body):
 		return stream.Poison(failed[0].Err)
 	}
 	accepted, lines := records[0], bytes.Split(records[0].Body, newline)
@@ -78,7 +80,7 @@ func (s rejectingSink) Write(ctx context.Context, records []stream.Record, seen 
 }
 
 // A LineRejecter is a stream.BufferedSink whose Write succeeds even if it cannot store some lines of a record. The
-// record then counts as seen for deduplication, so its other lines are stored exactly once.
+// record then enters the dedup set, so its other lines are stored exactly once.
 type LineRejecter interface {
 	// Refused returns the rejected lines of r, which must become dead letters. It is called for each record of a batch,
 	// between Write and Flush. That includes duplicate records, because their dead letters may not have been stored the

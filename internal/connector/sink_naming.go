@@ -20,7 +20,8 @@ const MaxColumns = 16384
 // IsParquet reports whether a file or object with this name is written as Parquet.
 func IsParquet(name string) bool { return strings.HasSuffix(strings.ToLower(name), ".parquet") }
 
-// ReadsJSON reports whether a file or object sink with this name template must parse its lines as JSON.
+// ReadsJSON reports whether a file or object sink with this name template must parse its lines as JSON. That is needed
+// to encode them, to omit the columns held by key=value directories (Hive), or to fill the template from their fields.
 func (o SinkOptions) ReadsJSON(name string) bool {
 	return o.CSV || o.Hive || o.Time != "" || IsParquet(name) || fileseries.HasField(name)
 }
@@ -28,6 +29,8 @@ func (o SinkOptions) ReadsJSON(name string) bool {
 // ProcessesEachLine reports whether a file or object sink with this name template chooses a file for each line or
 // encodes each line, instead of copying blocks unchanged.
 func (o SinkOptions) ProcessesEachLine(name string) bool {
+	// NeedsNamer holds if the template has a placeholder that is filled in for each line: a field, or a time other than
+	// {date}.
 	return o.ReadsJSON(name) || fileseries.NeedsNamer(name)
 }
 
@@ -63,6 +66,7 @@ func (o *SinkOptions) RemoveColumns(columns []string) {
 // CheckTime rejects a time or zone option that has no effect because the name template has no time placeholder. n is
 // the mapping of the sink.
 func (o SinkOptions) CheckTime(d *configkey.Decoder, n configkey.Node, name string) error {
+	// A name with a variable whose value is not known yet may turn out to have a time placeholder.
 	if o.Time != "" && !fileseries.HasTime(name) && !d.IsUnresolved(name) {
 		return d.Errorf(configkey.KeyNodes(n)["time"], "sink has time, which needs {date}, {year}, {month}, {day} or {hour} in the name")
 	}
@@ -112,6 +116,6 @@ func columnsType() configkey.Type[[]Column] {
 	})
 }
 
-// NameZone returns the time zone for the dates in the sink's file names. Each returned Zone logs its warning at most
-// once, so a sink should call NameZone only once.
+// NameZone returns the time zone for the dates in the sink's file names. The Zone may log a warning, which each Zone
+// value does at most once, so a sink should call NameZone only once.
 func (e SinkEnv) NameZone() fileseries.Zone { return fileseries.NewZone(e.Zone, e.Role, e.Log) }

@@ -13,7 +13,7 @@ import (
 // open.
 type TapTraits struct {
 	Endless    bool // The tap is unbounded: it never ends by itself.
-	Suspends   bool // The tap ends although its input does not. Unfinished work waits for the next run.
+	Suspends   bool // The tap stops although its input has not ended. Unfinished work waits for the next run.
 	Resumes    bool // The tap can continue from a stored position, so a crash loses nothing.
 	Rereadable bool // A run can read the input again from its start, and can tell whether it changed.
 	StableIDs  bool // A reread record has the same ID, so sinks can drop the duplicate.
@@ -21,8 +21,8 @@ type TapTraits struct {
 	SkipsOld   bool // Without a stored position, the tap starts at the current end of its input.
 	Commits    bool // The tap also stores its position outside weir, and may continue from there.
 
-	// Spent explains why a second run would read nothing, and gives the remedy. It is "" if a second run may find more
-	// input.
+	// Spent is set for input that can be consumed only once. It is a message that explains why a second run would read
+	// nothing, and gives the remedy. It is "" if a second run may find more input.
 	Spent string
 
 	Sharable bool // The role's nodes can divide the input, if the role declares that they all see it.
@@ -31,13 +31,13 @@ type TapTraits struct {
 	Stdin    bool // The tap reads the command's standard input.
 	Unserved bool // No node serves the tap, because "weir put" supplies its records.
 
-	Messages   bool // Each request or entry is one record, and the role cannot choose another framing.
+	Messages   bool // The input consists of messages: each is one record, and the role cannot choose another framing.
 	Headers    bool // Records have keys or headers, which would be lost in a block.
-	Origin     bool // The tap knows where each line came from.
+	Origin     bool // The tap can add headers that tell where each line came from.
 	WholeFiles bool // The tap can make one record of each file.
 	Follows    bool // The tap reads growing files, so a reread would end its blocks at other offsets.
-	Journals   bool // Even single lines have stable IDs only thanks to a journal in the data directory.
-	Trickles   bool // Lines arrive more or less one at a time, and should reach a sink that way.
+	Journals   bool // Record IDs are stable only thanks to a journal in the data directory, even for single lines.
+	Trickles   bool // The input is slow: lines arrive more or less one at a time, and should reach a sink that way.
 
 	Program Program        // the program whose output the tap reads
 	Jobs    *topology.Jobs // the limits on jobs, if the tap reads the jobs in the Raft log
@@ -70,14 +70,14 @@ type SinkTraits struct {
 	Locks   bool    // The sink holds a lock while it is open, so a node cannot open it twice.
 	Program Program // the program to which the sink writes
 
-	// Clash describes the resource on which several nodes of the role would conflict, and gives the remedy, as in "one
-	// stream: name it a-{node}". It is "" if there is no conflict.
+	// Clash is a conflict message. It describes the resource on which several nodes of the role would conflict, and gives
+	// the remedy, as in "one stream: name it a-{node}". It is "" if there is no conflict.
 	Clash string
 	// Warning is a lint warning that completes the sentence "role NAME ...", or "".
 	Warning string
 
-	// Delivered returns an error if the sink on a node was closed with acked records in a location where no user would
-	// find them. Delivered may be nil.
+	// Delivered checks that the output was delivered. It returns an error if the sink on a node was closed with acked
+	// records in a location where no user would find them. Delivered may be nil.
 	Delivered func(node string) error
 	// Stored lists the existing objects that match Objects. It maps each address to a version string that changes
 	// whenever the object is written. Stored is nil if Objects is empty.
@@ -104,6 +104,7 @@ type SinkTraits struct {
 // in-1.jsonl, so it counts only if the pattern would match the file for an arbitrary value.
 func (t SinkTraits) IsHiddenFromGlob(pattern string) bool {
 	if fileseries.HasField(t.File) && !t.Rotates {
+		// Fill the placeholders with a fixed sample value (Typical), and test whether the glob can match the result (Meets).
 		return fileseries.Series{Name: t.File}.Typical().Meets(glob.Regexp(pattern))
 	}
 	return t.File != "" && (t.Rotates || t.ByLine)

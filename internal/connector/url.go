@@ -61,6 +61,7 @@ func readURL(d *configkey.Decoder, n configkey.Node, schemes ...string) (URL, er
 	default:
 		s, err = d.ExpandFunc(n, raw, new(urlEscaper).escape)
 	}
+	// configkey.Placeholder stands in for a value that differs between machines, and is not known here.
 	if err != nil || strings.Contains(s, "${") || strings.Contains(s, configkey.Placeholder) || postgres && isKeywordValueForm(s) {
 		return URL(s), err // An unresolved variable, or the keyword/value form, which the sink validates.
 	}
@@ -135,8 +136,8 @@ func authorityLen(rest string) int {
 // A urlEscaper escapes the variables of one URL from left to right, and tracks which part of the URL the expansion has
 // reached.
 type urlEscaper struct {
-	scannedBytes    int // how much of the URL was already examined; set once the path has started
-	inPath, inQuery bool
+	scannedBytes    int  // how much of the URL was already examined; set once the path has started
+	inPath, inQuery bool // The expansion has passed the host; it has passed a "?" or "#".
 }
 
 // escape escapes the value of a variable as its location in the URL requires. before and after are the text around it.

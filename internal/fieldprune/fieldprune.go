@@ -24,12 +24,12 @@ import (
 // Header is the record header that marks a block whose lines may lack fields.
 const Header = "weir-pruned"
 
-// ExcerptBytes is how much of a line an error message quotes if the line number is unknown. A pruned line retains
-// either that excerpt or its line number.
+// ExcerptBytes is how much of a line an error message quotes if the line number is unknown. To keep such messages the
+// same, a line is pruned only in a way that preserves either that excerpt or its line number.
 const ExcerptBytes = 40
 
-// HasAllFields reports whether a JSON line has all the named members. Pruning of a block starts only after such a line,
-// because the warning about a misspelled field searches the other fields for a similar name.
+// HasAllFields reports whether a JSON line has all the named members. A block's lines are left complete until one has
+// them all. A missing member may be a typo, and the warning about it needs the other fields to suggest a similar name.
 func HasAllFields(line []byte, names []string) bool {
 	missing := slices.Clone(names)
 	for member := range fieldpath.Members(line) {
@@ -41,18 +41,23 @@ func HasAllFields(line []byte, names []string) bool {
 // A Gate controls whether a tap may mark blocks for pruning, and counts the marked blocks that are not yet acked. It is
 // closed permanently when something needs complete lines, such as a new edge. It is safe for concurrent use.
 type Gate struct {
-	drained chan struct{} // closed once the gate is closed and inFlight is 0
+	quiesced chan struct{} // closed once the gate is closed and inFlight is 0
 
-	mu          sync.Mutex // protects the fields below
-	inFlight    int        // marked blocks that are not yet acked or abandoned
-	closed      bool
-	prunedUntil map[string]int64 // the end of the pruned range of each Parquet file; see Extend
+	mu       sync.Mutex // protects the fields below
+	inFlight int        // marked blocks that are not yet acked or abandoned
+	closed   bool
+	// prunedUntil maps each Parquet file to the offset in its JSON text up to which the tap omits columns. A file that is
+	// read again must be pruned identically, or its offsets would change.
+	prunedUntil map[string]int64
 }
 
 // NewGate returns an open Gate.
-func NewGate() *Gate { return &Gate{drained: make(chan struct{}), prunedUntil: make(map[string]int64)} }
+func NewGate() *Gate {
+	return &Gate{quiesced: make(chan struct{}), prunedUntil: make(map[string]int64)}
+}
 
-// Enter reports whether another block may be marked. If it returns true, the caller must call Leave later.
+// Enter reports whether another block may be marked for pruning, and if so counts it as in flight. The caller must then
+// call Leave later.
 func (g *Gate) Enter() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -68,7 +73,7 @@ func (g *Gate) Leave() {
 	defer g.mu.Unlock()
 	g.inFlight--
 	if g.closed && g.inFlight == 0 {
-		close(g.drained)
+		close(g.quiesced)
 	}
 }
 
@@ -77,10 +82,10 @@ func (g *Gate) Close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.closed && g.inFlight == 0 {
-		close(g.drained)
+		close(g.quiesced)
 	}
 	g.closed = true
 }
 
 // Wait blocks until the gate is closed and no marked block is in flight, or until ctx is done.
-func (g *Gate) Wait(ctx context.Context) error { return wait.For(ctx, g.drained) }
+func (g *Gate) Wait(ctx context.Context) error { return wait.For(ctx, g.quiesced) }

@@ -25,10 +25,10 @@ type Finding struct {
 	Cause    Cause     `json:"cause"`
 	Evidence string    `json:"evidence"`
 	Since    time.Time `json:"since"`
-	Out      bool      `json:"out,omitempty"`   // the node is ejected, and receives only probes
-	Over     bool      `json:"over,omitempty"`  // the node has recovered
-	Times    int       `json:"times,omitempty"` // how many times the node was ejected
-	Move     bool      `json:"move,omitempty"`  // the node owns slots of a keyed edge, which should be reassigned
+	Out      bool      `json:"out,omitempty"`   // ejected: the node receives only probes
+	Over     bool      `json:"over,omitempty"`  // resolved: the node has recovered
+	Times    int       `json:"times,omitempty"` // ejection count
+	Move     bool      `json:"move,omitempty"`  // reassignment needed: the node owns slots of a keyed edge
 }
 
 // MarkLocal marks an error whose cause may be specific to this machine, such as a missing program or a broken disk. The

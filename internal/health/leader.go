@@ -19,10 +19,10 @@ const (
 	HungWriteThreshold = 2 * time.Second
 	// slowVoterFactor is how many times longer than the other voters a slow voter takes.
 	slowVoterFactor = 5
-	// orchestratorStallTimeout is how long one step of the orchestrator may take. Its own timeouts for other nodes are
-	// shorter.
+	// orchestratorStallTimeout is how long one step, an iteration of the orchestrator's loop, may take. The timeouts with
+	// which a step waits for other nodes are shorter.
 	orchestratorStallTimeout = 10 * time.Second
-	// maxCommitsPerStep is the most commits that one step waits for: three for each of five new voters.
+	// maxCommitsPerStep is the most Raft commits that one step waits for: three for each of five new voters.
 	maxCommitsPerStep = 15
 )
 
@@ -55,25 +55,26 @@ func (l LeaderStats) ChooseSuccessor() (node, evidence string) {
 	if i < 0 {
 		return "", ""
 	}
-	next := fastest[i]
-	own := max(l.Write, l.Pending)
+	successor := fastest[i]
+	ownLatency := max(l.Write, l.Pending)
 
 	// Commits only get faster if the followers form a fast majority without this node.
 	if majority := l.Voters/2 + 1; len(fastest) >= majority {
-		others := fastest[majority-1].Write
-		rounded := max(others.Round(time.Millisecond), time.Millisecond)
-		allowance := l.Slack / 4 // Slack allows for four scheduling delays, and a write incurs one
+		majorityLatency := fastest[majority-1].Write
+		rounded := max(majorityLatency.Round(time.Millisecond), time.Millisecond)
+		// Slack is four times the scheduling delay of the overloaded CPU, and a write incurs that delay once.
+		allowance := l.Slack / 4
 		switch {
-		case l.Pending >= max(HungWriteThreshold+allowance, slowVoterFactor*others):
-			return next.Node, fmt.Sprintf("its disk hung for %v, while the other voters wrote in %v", l.Pending.Round(SlowWriteThreshold), rounded)
-		case l.Write >= max(SlowWriteThreshold+allowance, slowVoterFactor*others):
-			return next.Node, fmt.Sprintf("its disk took %v for a write, and the other voters %v", l.Write.Round(time.Millisecond), rounded)
+		case l.Pending >= max(HungWriteThreshold+allowance, slowVoterFactor*majorityLatency):
+			return successor.Node, fmt.Sprintf("its disk hung for %v, while the other voters wrote in %v", l.Pending.Round(SlowWriteThreshold), rounded)
+		case l.Write >= max(SlowWriteThreshold+allowance, slowVoterFactor*majorityLatency):
+			return successor.Node, fmt.Sprintf("its disk took %v for a write, and the other voters %v", l.Write.Round(time.Millisecond), rounded)
 		}
 	}
 
-	timeout := orchestratorStallTimeout + 2*l.Slack + maxCommitsPerStep*(own+next.Write)
-	if l.Stalled >= timeout && next.Write < max(SlowWriteThreshold, slowVoterFactor*own) {
-		return next.Node, fmt.Sprintf("its orchestrator made no progress for %v", l.Stalled.Round(time.Second))
+	timeout := orchestratorStallTimeout + 2*l.Slack + maxCommitsPerStep*(ownLatency+successor.Write)
+	if l.Stalled >= timeout && successor.Write < max(SlowWriteThreshold, slowVoterFactor*ownLatency) {
+		return successor.Node, fmt.Sprintf("its orchestrator made no progress for %v", l.Stalled.Round(time.Second))
 	}
 	return "", ""
 }

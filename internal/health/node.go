@@ -30,9 +30,9 @@ const (
 	// keyedSuspectProbability replaces suspectProbability for a node that fails MinFailedKeys of its keys. It may own
 	// no further keys, in which case its streak cannot grow.
 	keyedSuspectProbability = 1e-2
-	// minRescuedRecords is how many of a node's failed records must succeed elsewhere to prove that the node is at
+	// minSucceededElsewhere is how many of a node's failed records must succeed elsewhere to prove that the node is at
 	// fault.
-	minRescuedRecords = 2
+	minSucceededElsewhere = 2
 	// minFailedProbes is how many probes must fail instead if records have only one attempt, and so cannot be tried
 	// elsewhere.
 	minFailedProbes = 4
@@ -41,10 +41,10 @@ const (
 	MinFailedKeys     = 3
 	manyFailedKeys    = 8
 	keyedStallTimeout = 5 * time.Second
-	// peerLagAllowance is the time that peers get to run into the same failures. similarStreakWindow is how much
+	// peerLagAllowance is the time that peers get to run into the same failures. similarStreakPeriod is how much
 	// earlier a peer's streak may have ended and still count as the same.
 	peerLagAllowance    = time.Second
-	similarStreakWindow = 5 * time.Second
+	similarStreakPeriod = 5 * time.Second
 	// A peer's streak explains a node's streak only if the latter is less than similarStreakFactor times as long. Short
 	// streaks are common when some records are bad.
 	similarStreakFactor = 4
@@ -67,17 +67,17 @@ const (
 // Vitals are the health stats that a node reports about its work in a role. They count handler calls instead of
 // records, because one bad record can fail its entire batch.
 type Vitals struct {
-	Passed, Failed uint64
+	Passed, Failed uint64  // successful and failed handler calls
 	Streak         uint64  // failed calls since the last success; on a keyed edge, each key counts once
 	Rate           float64 // fraction of recent calls that failed
-	BlameRate      float64 // fraction of recent calls that used up an attempt
-	Later          bool    // the last failure requested a retry, which uses no attempt
+	BlameRate      float64 // fraction of recent calls that failed and used up one of a record's attempts
+	Later          bool    // retry requested: the last failure asked for a later retry, which uses no attempt
 	Reason         string  // why the last call failed, or why a write is being retried
 
 	Stored  uint64        // number of writes that a sink has completed
 	Slowest time.Duration // duration of the slowest recent write
 	Hung    time.Duration // duration of the current write so far; 0 during its first second
-	Refused bool          // that write is being retried, for a reason that may lie with the store
+	Refused bool          // rejected: that write is being retried, for a reason that may lie with the store
 }
 
 // Troubled reports whether the stats show a failure streak or a hung write, which calls for a comparison with the
@@ -99,15 +99,15 @@ type NodeState struct {
 	Standing Standing
 	Probes   int    // probes sent to it during its current streak
 	Rescued  int    // records that failed individually on it during this streak, and then succeeded elsewhere
-	Longest  uint64 // its longest recent streak; a shorter one replaces it after similarStreakWindow
+	Longest  uint64 // its longest recent streak; a shorter one replaces it after similarStreakPeriod
 
 	FailingSince time.Time // start of the current streak
 	StreakAt     time.Time // when it last had a streak of at least MinFailureStreak
 	BlamedAt     time.Time // when it last had such a streak that used up attempts
 	longestAt    time.Time // when it last had a streak of Longest
-	PassedAt     time.Time
-	StoredAt     time.Time
-	Through      time.Time // it has handled all records that were sent before this time
+	PassedAt     time.Time // time of its last successful call
+	StoredAt     time.Time // time of its last completed write
+	Through      time.Time // progress mark: it has handled all records that were sent before this time
 }
 
 // Update records a node's latest health stats.
@@ -122,7 +122,7 @@ func (n *NodeState) Update(v Vitals, now time.Time) {
 	}
 	if streak := max(v.Streak, n.Streak); streak >= MinFailureStreak {
 		n.StreakAt = now
-		if streak >= n.Longest || now.Sub(n.longestAt) > similarStreakWindow {
+		if streak >= n.Longest || now.Sub(n.longestAt) > similarStreakPeriod {
 			n.Longest = streak
 			n.longestAt = now
 		}
@@ -139,7 +139,7 @@ func (n *NodeState) Update(v Vitals, now time.Time) {
 // EdgeTraits describes the properties of an edge that limit the available evidence.
 type EdgeTraits struct {
 	Keyed bool // a record goes only to the owner of its key
-	Once  bool // a record has only one attempt
+	Once  bool // single attempt: a record that fails is not retried
 }
 
 // Evaluation is the result of Evaluate. Cause and Evidence are set only for Ejected.
@@ -167,7 +167,7 @@ func Evaluate(n *NodeState, peers []*NodeState, edge EdgeTraits, now time.Time) 
 		if peer == n || peer.Standing == Ejected {
 			continue
 		}
-		if aloneConsumesAttempts(n, peer, edge) {
+		if consumesAttemptsUnlikePeer(n, peer, edge) {
 			result.Standing = Suspect
 		}
 		if peer.Streak >= MinFailureStreak {
@@ -176,8 +176,9 @@ func Evaluate(n *NodeState, peers []*NodeState, edge EdgeTraits, now time.Time) 
 		if evidence := hangEvidence(n, peer, otherEjected, now); evidence != "" {
 			return Evaluation{Ejected, CauseHung, evidence + n.reasonSuffix()}
 		}
-		probability := math.Pow(peer.Rate, float64(n.Streak))
-		if n.Streak < MinFailureStreak || peer.Hung > 0 || probability >= n.suspectThreshold(edge) || edge.Keyed && peerFailedSimilarly(n, peer, peer.StreakAt) {
+		probability := math.Pow(peer.Rate, float64(n.Streak)) // the chance of this streak at the peer's failure rate
+		if n.Streak < MinFailureStreak || peer.Hung > 0 || probability >= n.suspectThreshold(edge) ||
+			edge.Keyed && peerFailedSimilarly(n, peer, peer.StreakAt) {
 			continue
 		}
 		result.Standing = Suspect
@@ -226,13 +227,14 @@ func hangEvidence(n, peer *NodeState, otherEjected bool, now time.Time) string {
 	return ""
 }
 
-// aloneConsumesAttempts reports whether a node uses up attempts while the peer does not. A peer that is waiting for a
+// consumesAttemptsUnlikePeer reports whether a node uses up attempts while the peer does not. A peer that is waiting for a
 // service proves nothing against the node, but it does not show that the records are bad either.
-func aloneConsumesAttempts(n, peer *NodeState, edge EdgeTraits) bool {
-	// On a keyed edge, records on their last attempt wait for the decision, and even a brief lapse of the suspicion
-	// would release them all.
-	excused := peer.consumesAttempts() && (!edge.Keyed || n.Streak < similarStreakFactor*peer.Streak)
-	if !n.consumesAttempts() || excused || edge.Keyed && peerFailedSimilarly(n, peer, peer.BlamedAt) {
+func consumesAttemptsUnlikePeer(n, peer *NodeState, edge EdgeTraits) bool {
+	// On a keyed edge, the sender holds back a suspect node's records that are on their last attempt. If the suspicion
+	// lapsed even briefly, they would all be sent and might become dead letters. A much shorter streak of the peer
+	// therefore does not clear the node.
+	peerFailsToo := peer.consumesAttempts() && (!edge.Keyed || n.Streak < similarStreakFactor*peer.Streak)
+	if !n.consumesAttempts() || peerFailsToo || edge.Keyed && peerFailedSimilarly(n, peer, peer.BlamedAt) {
 		return false
 	}
 	return math.Pow(peer.BlameRate, float64(n.Streak)) < n.suspectThreshold(edge)
@@ -241,21 +243,21 @@ func aloneConsumesAttempts(n, peer *NodeState, edge EdgeTraits) bool {
 // peerFailedSimilarly reports whether the peer had a comparable streak at about the same time, as happens in a run of
 // bad records, and has not been succeeding for long since. until is when the peer's streak was last seen.
 func peerFailedSimilarly(n, peer *NodeState, until time.Time) bool {
-	recent := until.After(n.FailingSince.Add(-similarStreakWindow)) && !peer.PassedAt.After(until.Add(similarStreakWindow))
+	recent := until.After(n.FailingSince.Add(-similarStreakPeriod)) && !peer.PassedAt.After(until.Add(similarStreakPeriod))
 	return recent && n.Streak < similarStreakFactor*peer.Longest
 }
 
 // failureEvidence describes the evidence that the node itself is the cause of its streak, or returns "".
 func failureEvidence(n, peer *NodeState, edge EdgeTraits, now time.Time) string {
-	if n.Rescued >= minRescuedRecords {
+	if n.Rescued >= minSucceededElsewhere {
 		return fmt.Sprintf("it failed %d times in a row, on records that then succeeded on other nodes", n.Streak)
 	}
 	// Since no record was tried on both nodes, the peer must at least have processed the same part of the input.
-	cutoff := n.FailingSince.Add(peerLagAllowance)
-	if now.Before(cutoff) || peer.Through.Before(cutoff) || peer.Streak > 0 || peerFailedSimilarly(n, peer, peer.StreakAt) {
+	comparableAt := n.FailingSince.Add(peerLagAllowance)
+	if now.Before(comparableAt) || peer.Through.Before(comparableAt) || peer.Streak > 0 || peerFailedSimilarly(n, peer, peer.StreakAt) {
 		return ""
 	}
-	peerWorks := peer.PassedAt.After(cutoff)
+	peerWorks := peer.PassedAt.After(comparableAt)
 	persistent := n.Passed == 0 || n.Streak >= manyFailedKeys || n.isStuck(edge, now)
 	if edge.Keyed && n.FailsKeys() && (peerWorks || persistent) || edge.Once && peerWorks && n.Probes >= minFailedProbes {
 		return fmt.Sprintf("it failed %d times in a row, while %s did not", n.Streak, peer.Name)

@@ -19,8 +19,8 @@ const (
 	minSlowRecordTime = 5 * time.Millisecond
 	// maxRecentSamples is how many samples go into a peer's average.
 	maxRecentSamples = 16
-	// laggingSamples is how many consecutive slow samples mark a node as lagging, and how many normal ones clear a
-	// report.
+	// laggingSamples is how many consecutive slow samples mark a node as lagging: slow enough to get less work, but not yet
+	// reported to the user. As many normal samples clear a report.
 	laggingSamples = 3
 	// slowSamplesToReport is how many consecutive slow samples cause a node to be reported. Two suffice from
 	// extremeSlowFactor on, which even records whose costs vary a hundredfold cannot explain.
@@ -30,10 +30,10 @@ const (
 	// have had minSteadySamples, all of about the same duration.
 	rareSampleTime   = 100 * time.Millisecond
 	minSteadySamples = 32
-	// A lagging node may delay the end of a batch by 1/tailDelayDivisor of the batch's duration.
-	tailDelayDivisor = 10
-	// coolDownFactor limits the cool-down of a lagging node to this multiple of its time per record, for each slow
-	// sample up to laggingSamples.
+	// A lagging node may delay the end of a burst of work by 1/maxTailDelayDivisor of the burst's duration.
+	maxTailDelayDivisor = 10
+	// coolDownFactor limits the cool-down, the time in which a lagging node gets no records, to this multiple of its time
+	// per record, for each slow sample up to laggingSamples.
 	coolDownFactor = 4
 )
 
@@ -63,7 +63,7 @@ func (s *SpeedTracker) AddSample(sample SpeedSample, peers []*SpeedTracker) {
 		s.first = sample
 	}
 	s.count++
-	if s.count > sample.Width {
+	if s.count > sample.Width { // each handler's first sample may include the start of its program
 		s.maxMean = max(s.maxMean, sample.Mean)
 		s.minMean = min(cmp.Or(s.minMean, sample.Mean), sample.Mean)
 	}
@@ -83,7 +83,9 @@ func (s *SpeedTracker) AddSample(sample SpeedSample, peers []*SpeedTracker) {
 	}
 	s.normalStreak = 0
 	s.slowStreak++
-	sustained := uint64(s.slowStreak) == s.count || s.slowStreak >= slowSamplesToReport/2 // by then, the peers would have had their part of a run of expensive lines
+	// The slowness is sustained if it covers all samples, or lasts so long that the peers would have received some of the
+	// same run of expensive lines.
+	sustained := uint64(s.slowStreak) == s.count || s.slowStreak >= slowSamplesToReport/2
 	conclusive := sample.Least/peerTime >= extremeSlowFactor || sustained && peersAreSteady(sample, peers)
 	if s.evidence == "" && (s.slowStreak >= slowSamplesToReport || s.slowStreak > 1 && conclusive) {
 		s.evidence = fmt.Sprintf("it takes %v for a record, %d times as long as its peers", sample.Least.Round(time.Millisecond), sample.Least/peerTime)
@@ -104,16 +106,16 @@ func peersAreSteady(sample SpeedSample, peers []*SpeedTracker) bool {
 }
 
 // medianPeerTime returns how long the median peer would take for a record like those of the sample, or 0 if unknown.
-// cold indicates that the sample may include the start of a program. A node with more handlers than a peer is allowed
-// proportionally more time.
-func medianPeerTime(sample SpeedSample, cold bool, peers []*SpeedTracker) time.Duration {
+// mayIncludeStartup indicates that the sample may include the start of a program. A node with more handlers than a peer
+// is allowed proportionally more time.
+func medianPeerTime(sample SpeedSample, mayIncludeStartup bool, peers []*SpeedTracker) time.Duration {
 	var times []time.Duration
 	for _, p := range peers {
 		if p.count == 0 {
 			continue
 		}
 		took := p.meanTimeForSize(sample.Bytes)
-		if cold {
+		if mayIncludeStartup {
 			took = max(took, p.first.Mean)
 		}
 		times = append(times, scaleUp(took, sample.Width, p.first.Width))
@@ -162,14 +164,14 @@ func (s *SpeedTracker) IsLagging() bool {
 	return s.slowStreak >= laggingSamples || s.slowStreak > 0 && uint64(s.slowStreak) == s.count
 }
 
-// CoolDown returns how long the node should receive no records, in a batch that has been running for elapsed. Any
-// record may be the batch's last, and would then delay its end.
+// CoolDown returns how long the node should receive no records, in a burst of work that has been running for elapsed.
+// Any record may be the burst's last, and on this node it would then delay the end.
 func (s *SpeedTracker) CoolDown(elapsed time.Duration) time.Duration {
 	if !s.IsLagging() {
 		return 0
 	}
 	limit := s.LatestMean() * coolDownFactor * time.Duration(min(s.slowStreak, laggingSamples))
-	return max(0, min(tailDelayDivisor*s.LatestMean()-elapsed, limit))
+	return max(0, min(maxTailDelayDivisor*s.LatestMean()-elapsed, limit))
 }
 
 // Evidence describes why the node is considered slow. It is empty if the node is not.

@@ -9,14 +9,16 @@ import "strings"
 
 // These reasons do not indicate a problem with the reporting node.
 const (
-	// AwaitingFiles and AwaitingPlacement are transient, and resolve without intervention.
+	// AwaitingFiles means that the pipeline's bundle has not reached the node yet. AwaitingPlacement means that the leader
+	// has not yet chosen the nodes that hold the role's state. Both resolve without intervention.
 	AwaitingFiles     = "its files are on their way"
 	AwaitingPlacement = "it waits for the leader to place its state"
 	// NeedsUpgrade resolves when the other nodes have been upgraded.
 	NeedsUpgrade = "it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others"
 
-	// These are the endings of the errors from state.Pipeline.MayServe. The first two mean that the node is a standby
-	// for the role. Only the last is permanent: the role keeps the set of nodes that it started with.
+	// Some roles run on a limited number of nodes. Any further node reports a reason with one of these endings, from
+	// state.Pipeline.MayServe. The first two mean that the node is a standby, which may take the role over later. The last
+	// is permanent: the role keeps the set of nodes that it started with.
 	standbySuffix      = ", and stands by"
 	takeoverSuffix     = ": this node takes over when that one is gone"
 	fixedNodeSetSuffix = " nodes that it began with"

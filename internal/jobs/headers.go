@@ -13,15 +13,15 @@ import (
 	"weir/stream"
 )
 
-// Stamp returns a hook that keeps a role's outputs tied to their job, whatever headers the role's program sets. The
-// hook receives the input record, the headers of an output, and the time at which processing started. It returns those
-// headers with two additions:
+// JobHeaderHook returns a hook that keeps a role's outputs tied to their job, whatever headers the role's program sets.
+// The hook receives the input record, the headers of an output, and the time at which processing started. It returns
+// those headers with two additions:
 //
 //   - the job headers of the input, and of its parts if it is a merged record;
-//   - a step header for this role, with the value "NODE START_MS DURATION_MS".
+//   - a timing header for this role, with the value "NODE START_MS DURATION_MS".
 //
-// The sink later reports the step headers as the job's timings. Records that belong to no job are left unchanged.
-func Stamp(role, node string) func(*stream.Record, map[string]string, time.Time) map[string]string {
+// The sink later reports the timing headers with the job. Records that belong to no job are left unchanged.
+func JobHeaderHook(role, node string) func(*stream.Record, map[string]string, time.Time) map[string]string {
 	return func(input *stream.Record, header map[string]string, start time.Time) map[string]string {
 		result := make(map[string]string, len(header)+1)
 		maps.Copy(result, header)
@@ -35,18 +35,18 @@ func Stamp(role, node string) func(*stream.Record, map[string]string, time.Time)
 		if result[HeaderJob] == "" {
 			return header
 		}
-		result[headerStep+role] = fmt.Sprint(node, " ", start.UnixMilli(), " ", time.Since(start).Milliseconds())
-		trimStepHeaders(result)
+		result[headerTimingPrefix+role] = fmt.Sprint(node, " ", start.UnixMilli(), " ", time.Since(start).Milliseconds())
+		trimTimingHeaders(result)
 		return result
 	}
 }
 
-// maxHeaders and maxHeaderBytes mirror the limits on the headers of a stream.Out.
+// maxHeaders and maxHeaderBytes mirror the limits on the headers of an output record (stream.Out).
 const maxHeaders, maxHeaderBytes = 32, 4 << 10
 
-// trimStepHeaders drops the oldest step headers until the headers are within the limits. Otherwise the record would lose
-// all its headers, including those that identify its job.
-func trimStepHeaders(header map[string]string) {
+// trimTimingHeaders drops the oldest timing headers until the headers are within the limits. Otherwise the record would
+// lose all its headers, including those that identify its job.
+func trimTimingHeaders(header map[string]string) {
 	fits := func() bool {
 		bytes := 0
 		for name, value := range header {
@@ -57,15 +57,15 @@ func trimStepHeaders(header map[string]string) {
 	if fits() {
 		return
 	}
-	for steps := parseSteps(&stream.Record{Out: stream.Out{Header: header}}); len(steps) > 0 && !fits(); steps = steps[1:] {
-		delete(header, headerStep+steps[0].Role)
+	for steps := parseTimings(&stream.Record{Out: stream.Out{Header: header}}); len(steps) > 0 && !fits(); steps = steps[1:] {
+		delete(header, headerTimingPrefix+steps[0].Role)
 	}
 }
 
-// parseSteps returns the steps that a record's headers describe, ordered by their start times.
-func parseSteps(r *stream.Record) (steps []consensus.JobStep) {
+// parseTimings returns a JobStep for each timing header of a record, ordered by their start times.
+func parseTimings(r *stream.Record) (steps []consensus.JobStep) {
 	for name, value := range r.Header {
-		role, ok := strings.CutPrefix(name, headerStep)
+		role, ok := strings.CutPrefix(name, headerTimingPrefix)
 		if !ok {
 			continue
 		}

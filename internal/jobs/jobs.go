@@ -8,7 +8,7 @@
 // register themselves. The state machine is in consensus/state.
 //
 // Each reader of a Tap has three goroutines, which its Close stops. They report ended jobs (reportEndsLoop), release
-// jobs that are due (releaseDueJobs), and adjust the limit on open jobs (adjustWindow).
+// jobs that are due (releaseDueJobs), and adjust the limit on open jobs (adjustOpenLimit).
 package jobs
 
 import (
@@ -28,9 +28,9 @@ import (
 
 // Headers that tie a record to its job.
 const (
-	HeaderJob    = "weir-job"                    // the job's ID
-	headerNumber = HeaderJob + "-number"         // the number of the job's attempt
-	headerStep   = brokermsg.HeaderJobStepPrefix // prefix of the headers that record per-role timings
+	HeaderJob          = "weir-job"                    // the job's ID
+	headerNumber       = HeaderJob + "-number"         // the job number, which is new for each attempt
+	headerTimingPrefix = brokermsg.HeaderJobStepPrefix // prefix of the headers that record per-role timings
 )
 
 // jobsPartition is the name of the tap's only partition. More would split the batched commits, because a sink writes
@@ -68,6 +68,7 @@ func NumberOf(r *stream.Record) uint64 {
 // hasEnded reports whether the job with this number has ended. It returns false for a number that this node has not
 // seen yet, because the node's State may lag.
 func hasEnded(jobs *consensus.Jobs, number uint64) bool {
+	// The number has been assigned, since Last is the highest so far, and no open job has it.
 	return number > 0 && jobs != nil && number <= jobs.Last && jobs.OpenAt(number) == nil
 }
 
@@ -81,10 +82,10 @@ func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []con
 	var fullSince time.Time // when the log first had no space for the current batch
 	for len(updates) > 0 {
 		batch := updates[:updateBatchLen(updates)]
-		err := log.Propose(ctx, consensus.Tell(pipeline, batch...))
+		err := log.Propose(ctx, consensus.Tell(pipeline, batch...)) // Tell is the command that carries job updates (News)
 		if errors.Is(err, consensus.ErrBusy) {
 			if fullSince = cmp.Or(fullSince, time.Now()); !awaitResultSpace(ctx, log, &fullSince) && ctx.Err() == nil {
-				for i, n := range batch { // the log always accepts failures
+				for i, n := range batch { // replace each update with a failure, which the log always accepts
 					batch[i] = consensus.News{Number: n.Number, Failure: &consensus.JobFailure{Reason: consensus.NoRoom}}
 				}
 			}
@@ -118,7 +119,7 @@ func awaitResultSpace(ctx context.Context, log Log, fullSince *time.Time) bool {
 		case <-time.After(spaceTimeout - time.Since(*fullSince)):
 		case <-ctx.Done():
 		}
-		if s.CallbacksTakeRoom() {
+		if s.CallbacksTakeRoom() { // jobs that await their callbacks occupy some of the space
 			*fullSince = time.Now()
 		}
 	}

@@ -21,24 +21,24 @@ func TestStampPropagatesJobHeaders(t *testing.T) {
 	first := record(map[string]string{HeaderJob: "a", headerNumber: "7", "mine": "1"})
 	var merged stream.Record
 	for i, role := range []string{"right", "left"} {
-		output := record(Stamp(role, "node-1")(first, map[string]string{"mine": "2"}, start.Add(time.Duration(i)*time.Second)))
+		output := record(JobHeaderHook(role, "node-1")(first, map[string]string{"mine": "2"}, start.Add(time.Duration(i)*time.Second)))
 		merged.Parts = append(merged.Parts, *output)
 	}
-	last := record(Stamp("both", "node-2")(&merged, nil, start.Add(time.Hour)))
+	last := record(JobHeaderHook("both", "node-2")(&merged, nil, start.Add(time.Hour)))
 	if last.Header[HeaderJob] != "a" || NumberOf(last) != 7 || last.Header["mine"] != "" {
 		t.Errorf("the merged record has the headers %v", last.Header)
 	}
 	got := ""
-	for _, s := range parseSteps(last) {
+	for _, s := range parseTimings(last) {
 		got += fmt.Sprintf("%s %s %d ", s.Role, s.Node, (s.StartMS-start.UnixMilli())/1000)
 	}
 	if want := "right node-1 0 left node-1 1 both node-2 3600 "; got != want {
 		t.Errorf("its steps are %s; want %s", got, want)
 	}
-	if took := parseSteps(&merged.Parts[0])[0].TookMS; took < 60_000 || took > 90_000 {
+	if took := parseTimings(&merged.Parts[0])[0].TookMS; took < 60_000 || took > 90_000 {
 		t.Errorf("a step of a minute took %d ms", took)
 	}
-	if header := Stamp("x", "node-1")(record(nil), map[string]string{"mine": "3"}, start); len(header) != 1 {
+	if header := JobHeaderHook("x", "node-1")(record(nil), map[string]string{"mine": "3"}, start); len(header) != 1 {
 		t.Errorf("a record of no job has the headers %v", header)
 	}
 }
@@ -61,9 +61,9 @@ func TestUpdateBatchLen(t *testing.T) {
 func TestStampDropsOldestSteps(t *testing.T) {
 	r := &stream.Record{Out: stream.Out{Header: map[string]string{HeaderJob: "a", headerNumber: "7"}}}
 	for i := range 40 {
-		r.Header = Stamp(fmt.Sprint("role-", i), "node")(r, nil, time.UnixMilli(int64(i)))
+		r.Header = JobHeaderHook(fmt.Sprint("role-", i), "node")(r, nil, time.UnixMilli(int64(i)))
 	}
-	if err := (&wire.Record{Header: r.Header}).Check(); err != nil || NumberOf(r) != 7 || parseSteps(r)[0].Role != "role-10" {
+	if err := (&wire.Record{Header: r.Header}).Check(); err != nil || NumberOf(r) != 7 || parseTimings(r)[0].Role != "role-10" {
 		t.Errorf("%v: the record has the headers %v", err, r.Header)
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 const (
 	// minPollInterval and maxPollInterval bound the time between two polls of the workers' load. The interval grows while
-	// the window stays the same.
+	// the limit on open jobs stays the same.
 	minPollInterval, maxPollInterval = 25 * time.Millisecond, 200 * time.Millisecond
 	// minLookahead and maxLookahead bound how much work is opened in addition to what the workers are processing.
 	minLookahead, maxLookahead = 50 * time.Millisecond, 500 * time.Millisecond
@@ -37,16 +37,16 @@ type loadReporter interface {
 // nothing about workers, so the node that runs the tap supplies both by proposing Release commands:
 //
 //   - releaseDueJobs sends the current time when a scheduled job is due or a waiting job has timed out.
-//   - adjustWindow sends the window, the number of jobs that may be open (handed to the tap and not yet ended).
+//   - adjustOpenLimit sends the number of jobs that may be open (handed to the tap and not yet ended).
 //
 // Each runs in its own goroutine, so that polling an unresponsive node does not delay a job that is due.
 type releaser struct {
 	*jobReader
-	window atomic.Int64 // the desired window, which Release stores as Jobs.Window
+	openLimit atomic.Int64 // the desired limit on open jobs, which Release stores as Jobs.Window
 
-	// The remaining fields belong to the adjustWindow goroutine.
-	sizer         admit.Sizer
-	steady        bool          // the sizer reported that the window has converged
+	// The remaining fields belong to the adjustOpenLimit goroutine.
+	sizer         admit.Sizer   // computes the limit from samples of the load
+	converged     bool          // the sizer reported that the same loads would give the same limit
 	lastProgress  queueProgress // progress at the last poll
 	polledAt      time.Time
 	pollInterval  time.Duration // time from polledAt to the next poll
@@ -62,17 +62,18 @@ type queueProgress struct {
 // runReleaser runs both loops of a releaser until ctx is done.
 func (r *jobReader) runReleaser(ctx context.Context) {
 	rel := &releaser{jobReader: r}
-	rel.window.Store(int64(r.tap.currentJobs().Window))
+	rel.openLimit.Store(int64(r.tap.currentJobs().Window))
 	r.group.Go(func() { rel.runLoop(ctx, rel.releaseDueJobs) }) // stops with ctx
-	rel.runLoop(ctx, rel.adjustWindow)
+	rel.runLoop(ctx, rel.adjustOpenLimit)
 }
 
 // runLoop calls step whenever the State changes, or when the delay that step returned has passed. It stays idle until
 // the first job has entered the backlog, because before that the cluster may have older nodes that lack Release.
 func (r *releaser) runLoop(ctx context.Context, step func(context.Context, consensus.Pipeline) time.Duration) {
 	for ctx.Err() == nil {
-		changed := r.tap.log.Moved()
+		changed := r.tap.log.Moved() // closed on the next change of the State
 		var timer <-chan time.Time
+		// Tickets counts the jobs that have ever entered the backlog.
 		if p, _ := r.tap.log.State().Pipeline(r.tap.pipeline); p.Jobs != nil && p.Jobs.Tickets > 0 {
 			timer = time.After(step(ctx, p))
 		}
@@ -87,6 +88,7 @@ func (r *releaser) runLoop(ctx context.Context, step func(context.Context, conse
 
 // releaseDueJobs proposes a Release if a timer in the backlog has expired. It returns the delay until its next call.
 func (r *releaser) releaseDueJobs(ctx context.Context, p consensus.Pipeline) time.Duration {
+	// WakeMS is the backlog's earliest timer deadline.
 	if waitMS := p.Jobs.Backlog.WakeMS() - time.Now().UnixMilli(); waitMS > 0 {
 		return time.Duration(min(waitMS, maxLoopInterval.Milliseconds())) * time.Millisecond
 	}
@@ -94,19 +96,19 @@ func (r *releaser) releaseDueJobs(ctx context.Context, p consensus.Pipeline) tim
 	return 0
 }
 
-// adjustWindow recomputes the window, and proposes it if it has changed enough. It polls no node while the queue is
-// idle. It returns the delay until its next call.
-func (r *releaser) adjustWindow(ctx context.Context, p consensus.Pipeline) time.Duration {
+// adjustOpenLimit recomputes the limit on open jobs, and proposes it if it has changed enough. It polls no node while
+// the queue is idle. It returns the delay until its next call.
+func (r *releaser) adjustOpenLimit(ctx context.Context, p consensus.Pipeline) time.Duration {
 	delay := maxLoopInterval
 	progress := queueProgress{r.tap.log.State().Epoch, p.Jobs.Last, len(p.Jobs.Open)}
-	if p.Jobs.Backlog.Ready() > 0 || progress != r.lastProgress || !r.steady {
+	if p.Jobs.Backlog.Ready() > 0 || progress != r.lastProgress || !r.converged {
 		if time.Since(r.polledAt) >= r.pollInterval {
-			r.computeWindow(ctx, p)
+			r.computeOpenLimit(ctx, p)
 			r.lastProgress, r.polledAt = progress, time.Now()
 		}
 		delay = r.pollInterval - time.Since(r.polledAt)
 	}
-	if jobs := r.tap.currentJobs(); shouldProposeWindow(jobs.Window, int(r.window.Load()), jobs.Backlog.Ready() > 0) {
+	if jobs := r.tap.currentJobs(); shouldProposeLimit(jobs.Window, int(r.openLimit.Load()), jobs.Backlog.Ready() > 0) {
 		start := time.Now()
 		r.proposeRelease(ctx, jobs)
 		// Cap the growth, so that one leader election is not mistaken for a slow log.
@@ -116,47 +118,49 @@ func (r *releaser) adjustWindow(ctx context.Context, p consensus.Pipeline) time.
 	return delay
 }
 
-// computeWindow polls the workers, and updates r.window and the poll interval.
-func (r *releaser) computeWindow(ctx context.Context, p consensus.Pipeline) {
-	commitGap := min(commitsPerJob*r.commitLatency, maxLookahead)
-	sample := admit.Sample{At: time.Now(), Pipeline: p.Whole(), Ended: r.ackedCount.Load(), Ahead: max(commitGap, minLookahead)}
+// computeOpenLimit polls the workers, and updates r.openLimit and the poll interval.
+func (r *releaser) computeOpenLimit(ctx context.Context, p consensus.Pipeline) {
+	commitWait := min(commitsPerJob*r.commitLatency, maxLookahead)
+	// The sample covers draining roles too (Whole). Ahead is the lookahead: how much work may queue up for the workers.
+	sample := admit.Sample{At: time.Now(), Pipeline: p.Whole(), Ended: r.ackedCount.Load(), Ahead: max(commitWait, minLookahead)}
 	sample.Waiting = p.Jobs.Backlog.Ready() > 0
 	sent := r.lastSent.Load()
 	for _, job := range p.Jobs.Open {
 		if job.Number <= sent {
-			sample.Flying++
+			sample.Flying++ // jobs in flight: emitted, and not yet acked
 		}
 	}
-	sample.Flying = max(sample.Flying-int(r.unreported.Load()), 0)
+	sample.Flying = max(sample.Flying-int(r.unreportedAcks.Load()), 0)
 	if log, ok := r.tap.log.(loadReporter); ok {
 		sample.Loads = log.Loads(ctx, sample.Pipeline)
 	}
-	window, steady := r.sizer.Next(sample)
-	window = min(window, state.WindowMax)
-	if old := r.window.Swap(int64(window)); steady && int64(window) == old {
+	limit, converged := r.sizer.Next(sample)
+	limit = min(limit, state.WindowMax)
+	if old := r.openLimit.Swap(int64(limit)); converged && int64(limit) == old {
 		r.pollInterval = min(2*r.pollInterval, maxPollInterval)
 	} else {
-		r.pollInterval = max(commitGap, minPollInterval)
+		r.pollInterval = max(commitWait, minPollInterval)
 	}
-	r.steady = steady
+	r.converged = converged
 }
 
-// shouldProposeWindow reports whether a new window is worth a log entry. A larger one is useful only if jobs are
-// waiting, and a smaller one only if it shrinks by more than an eighth.
-func shouldProposeWindow(old, wanted int, jobsWait bool) bool {
-	return wanted > old && jobsWait || wanted < old-old/8
+// shouldProposeLimit reports whether a new limit is worth a log entry. A larger one is useful only if jobs are waiting,
+// and a smaller one only if it shrinks by more than an eighth.
+func shouldProposeLimit(old, wanted int, hasReadyJobs bool) bool {
+	return wanted > old && hasReadyJobs || wanted < old-old/8
 }
 
-// proposeRelease proposes the current window and time. It then waits briefly for the effect to appear in the local
+// proposeRelease proposes the current limit and time. It then waits briefly for the effect to appear in the local
 // State, which may lag behind the leader's. There is no effect if the cluster has no leader, or if there is no space to
 // end a job that has timed out.
 func (r *releaser) proposeRelease(ctx context.Context, before *consensus.Jobs) {
 	// The next iteration retries after an error.
-	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.window.Load()), time.Now().UnixMilli()))
+	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.openLimit.Load()), time.Now().UnixMilli()))
 	ctx, cancel := context.WithTimeout(ctx, proposeRetryDelay)
 	defer cancel()
 	_ = wait.Until(ctx, r.tap.log.Moved, func() bool {
 		after := r.tap.currentJobs()
+		// The limit has changed, or a job has become ready (Turns), been opened (Last), or left the backlog.
 		return after.Window != before.Window || after.Turns != before.Turns || after.Last != before.Last || after.Backlog.Len() < before.Backlog.Len()
 	})
 }

@@ -35,7 +35,7 @@ func (s *Sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 // Write commits the records as results, and returns once the log has them. Each JSON value in a record is one result. A
 // record that is not JSON, or is too large, causes a stream.Poison error.
 func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
-	var updates []consensus.News
+	var updates []consensus.News // job updates; here, the results
 	for _, r := range records {
 		number := NumberOf(&r)
 		switch {
@@ -51,16 +51,18 @@ func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 		if !ok {
 			return stream.Poison(fmt.Errorf("the result is no JSON: %.80q%s", r.Body, jsonl.ErrorHint(r.Body)))
 		}
-		steps, role := parseSteps(&r), ""
+		steps, role := parseTimings(&r), ""
 		if len(steps) > 0 {
 			role = steps[len(steps)-1].Role
 		}
 		first := len(updates)
 		for i, value := range values {
-			updates = append(updates, consensus.News{Number: number, Result: &consensus.JobResult{ID: r.ID.Path + uint64(i)*resultIDStride, Body: value, Role: role}})
+			// ID.Path distinguishes the records that descend from one job, and is the same after a redelivery.
+			updates = append(updates, consensus.News{Number: number,
+				Result: &consensus.JobResult{ID: r.ID.Path + uint64(i)*resultIDStride, Body: value, Role: role}})
 		}
 		if len(values) == 0 {
-			updates = append(updates, consensus.News{Number: number})
+			updates = append(updates, consensus.News{Number: number}) // an empty update, to carry the timings
 		}
 		updates[first].Steps = steps
 	}
@@ -74,10 +76,11 @@ func (s *Sink) Close() error { return nil }
 // because the tap emits one source record for each job number. It is needed for a merge that received nothing from any
 // branch, whose output has the ID but no headers.
 func numberFromRecordID(p consensus.Pipeline, id stream.ID) uint64 {
-	for _, r := range p.Whole().Roles {
+	for _, r := range p.Whole().Roles { // including draining roles
 		if r.Jobs == nil || id.Source != stream.SourceID(p.Name, r.Name, jobsPartition) {
 			continue
 		}
+		// Each recovery of the log starts a new series of job numbers just above Base, and a new generation of the claim.
 		if c, ok := p.Claim(r.Name, jobsPartition); ok && c.Gen != id.Gen && p.Jobs.Base() > 0 {
 			return p.Jobs.Base() // the record predates a recovery, so return a number that no job has
 		}
@@ -86,10 +89,10 @@ func numberFromRecordID(p consensus.Pipeline, id stream.ID) uint64 {
 	return 0
 }
 
-// Failed wraps next, a function that stores dead letters, so that a dead letter is also committed as the failure of its
-// job. If next is nil, or no node has a data directory, only the failure is stored. A dead letter of a job that has
-// already ended is discarded.
-func Failed(log Log, node string, next func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
+// WithJobFailures wraps next, a function that stores dead letters, so that a dead letter is also committed as the
+// failure of its job. If next is nil, or no node has a data directory, only the failure is stored. A dead letter of a job
+// that has already ended is discarded.
+func WithJobFailures(log Log, node string, next func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
 	return func(ctx context.Context, letter stream.Letter) error {
 		p, _ := log.State().Pipeline(letter.Pipeline)
 		number := cmp.Or(NumberOf(&letter.Record), numberFromRecordID(p, letter.Record.ID))
@@ -100,8 +103,10 @@ func Failed(log Log, node string, next func(context.Context, stream.Letter) erro
 			return nil
 		}
 		if number > 0 {
-			f := consensus.JobFailure{Role: letter.Role, Node: node, Attempts: letter.Record.Attempt, Reason: truncateToTail(letter.Reason), Stderr: truncateToTail(letter.Stderr)}
-			if err := proposeUpdates(ctx, log, letter.Pipeline, []consensus.News{{Number: number, Failure: &f, Steps: parseSteps(&letter.Record)}}); err != nil {
+			f := consensus.JobFailure{Role: letter.Role, Node: node, Attempts: letter.Record.Attempt,
+				Reason: truncateToTail(letter.Reason), Stderr: truncateToTail(letter.Stderr)}
+			if err := proposeUpdates(ctx, log, letter.Pipeline,
+				[]consensus.News{{Number: number, Failure: &f, Steps: parseTimings(&letter.Record)}}); err != nil {
 				return err
 			}
 		}

@@ -42,6 +42,7 @@ func (t *Tap) Open(_ context.Context, _ string, after stream.Position) (stream.R
 		return nil, stream.ErrReset
 	}
 	ctx, cancel := context.WithCancel(context.Background())
+	// Job numbers start just above Base, which is 0 until the log has gone through a recovery.
 	r := &jobReader{tap: t, lastRead: t.currentJobs().Base(), cancel: cancel, ackSignal: make(chan struct{}, 1)}
 	if len(after) > 0 {
 		r.lastRead = binary.BigEndian.Uint64(after)
@@ -52,7 +53,7 @@ func (t *Tap) Open(_ context.Context, _ string, after stream.Position) (stream.R
 	return r, nil
 }
 
-// Again rereads the jobs from the first one, since the log is always the same input. Without this method, the runner
+// Again reopens the partition from its first job, since the log is always the same input. Without this method, the runner
 // would verify the input by opening it after the first job, which would imply that this job has ended.
 func (t *Tap) Again(ctx context.Context, partition string, _ stream.Position) (stream.Reader, error) {
 	return t.Open(ctx, partition, nil)
@@ -75,9 +76,9 @@ type jobReader struct {
 	group     sync.WaitGroup
 	ackSignal chan struct{} // wakes reportEndsLoop
 
-	lastSent   atomic.Uint64 // number of the last job that the outlet has accepted from Next
-	ackedCount atomic.Uint64 // total number of acked jobs
-	unreported atomic.Int64  // acked jobs whose ends are not in the log yet
+	lastSent       atomic.Uint64 // number of the last job that the outlet has accepted from Next
+	ackedCount     atomic.Uint64 // total number of acked jobs
+	unreportedAcks atomic.Int64  // acked jobs whose ends are not in the log yet
 
 	mu        sync.Mutex
 	ackedJobs []uint64 // numbers of fully acked jobs that await reporting; guarded by mu
@@ -88,13 +89,13 @@ type jobReader struct {
 func (r *jobReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	r.lastSent.Store(r.lastRead)
 	for {
-		changed := r.tap.log.Moved()
+		changed := r.tap.log.Moved() // closed on the next change of the State
 		jobs := r.tap.currentJobs()
 		switch job := jobs.OpenAt(r.lastRead + 1); {
 		case job != nil && isOverdue(job, time.Now()):
 			// Have the timeout committed before skipping the job, because a skipped job would be reported as done.
 			wait.Notify(r.ackSignal)
-		case r.lastRead < jobs.Last:
+		case r.lastRead < jobs.Last: // Last is the highest job number assigned so far
 			r.lastRead++
 			binary.BigEndian.PutUint64(r.position[:], r.lastRead)
 			if job == nil { // the job has already ended
@@ -102,7 +103,7 @@ func (r *jobReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 			}
 			header := map[string]string{HeaderJob: job.ID, headerNumber: strconv.FormatUint(job.Number, 10)}
 			if job.AllowPartial {
-				header[stream.HeaderPartial] = "true"
+				header[stream.HeaderPartial] = "true" // merges may continue without a failed branch
 			}
 			return stream.Out{Body: job.Doc, Header: header}, r.position[:], nil
 		}
@@ -117,7 +118,7 @@ func (r *jobReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 
 // Done is called once all records that derive from a job are acked. It queues the job's end for reportEndsLoop.
 func (r *jobReader) Done(p stream.Position, _ error) {
-	r.unreported.Add(1)
+	r.unreportedAcks.Add(1)
 	r.ackedCount.Add(1)
 	r.mu.Lock()
 	r.ackedJobs = append(r.ackedJobs, binary.BigEndian.Uint64(p))
@@ -142,17 +143,18 @@ func (r *jobReader) reportEndsLoop(ctx context.Context) {
 		if err := proposeUpdates(ctx, r.tap.log, r.tap.pipeline, r.endUpdates(acked, time.Now())); err != nil {
 			return
 		}
-		r.unreported.Add(-int64(len(acked)))
+		r.unreportedAcks.Add(-int64(len(acked)))
 	}
 }
 
-// endUpdates returns an update for each open job that should end now. A job is done if its number is in the sorted
-// slice done. It is also done if the partition's checkpoint covers it, which means that the previous reader died
+// endUpdates returns a job update (News) for each open job that should end now. A job is done if its number is in the
+// sorted slice done. It is also done if the partition's checkpoint covers it, which means that the previous reader died
 // between the ack and the report. Any other job ends if its timeout has passed.
 func (r *jobReader) endUpdates(done []uint64, now time.Time) (updates []consensus.News) {
 	p, _ := r.tap.log.State().Pipeline(r.tap.pipeline)
 	checkpoint := uint64(0)
 	for _, c := range p.Claims {
+		// Next is the number of acked records. While it is 0, Position only identifies the input and is not a checkpoint.
 		if c.Partition == jobsPartition && c.Next > 0 && len(c.Position) == 8 {
 			checkpoint = binary.BigEndian.Uint64(c.Position)
 		}
@@ -169,7 +171,7 @@ func (r *jobReader) endUpdates(done []uint64, now time.Time) (updates []consensu
 	return updates
 }
 
-// isOverdue reports whether a job's timeout has passed.
+// isOverdue reports whether a job's timeout has passed. It counts from the acceptance, or from the scheduled start (AtMS).
 func isOverdue(job *consensus.Job, now time.Time) bool {
 	return job.TimeoutMS > 0 && max(job.AcceptedMS, job.AtMS)+job.TimeoutMS <= now.UnixMilli()
 }

@@ -20,7 +20,7 @@ type Work struct {
 }
 
 // Hands is a node's work tracker: it records which jobs the node's roles are processing. The Raft log does not record
-// that a job is running, because that would cost a commit for each step. Job listings query each node's tracker instead.
+// that a job is running, because that would cost a commit for each role. Job listings query each node's tracker instead.
 //
 // The zero value is ready to use, and safe for concurrent use.
 type Hands struct {
@@ -79,26 +79,27 @@ var errJobEnded = errors.New("the job has ended")
 
 func (h *trackedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	var work []Work
-	numbers := make([]uint64, len(b.Records))
+	jobNumbers := make([]uint64, len(b.Records))
 	for i := range b.Records {
 		r := &b.Records[i]
 		if len(r.Parts) > 0 { // a merged record belongs to the job of its parts
 			r = &r.Parts[0]
 		}
-		numbers[i] = NumberOf(r)
-		if numbers[i] > 0 {
+		jobNumbers[i] = NumberOf(r)
+		if jobNumbers[i] > 0 {
 			work = append(work, Work{Pipeline: h.pipeline, Job: r.Header[HeaderJob], Role: h.role, Since: time.Now()})
 		}
 	}
-	if h.allEnded(numbers) {
+	if h.allEnded(jobNumbers) {
 		return nil
 	}
 	h.tracker.setWork(b, work)
 	defer h.tracker.setWork(b, nil)
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	watch := time.AfterFunc(jobCheckInterval, func() { h.cancelWhenEnded(ctx, numbers, stop) }) // exits when stop is called
-	defer watch.Stop()
+	// Start polling only if the handler is slow. The polling goroutine exits when stop is called.
+	watchTimer := time.AfterFunc(jobCheckInterval, func() { h.cancelWhenEnded(ctx, jobNumbers, stop) })
+	defer watchTimer.Stop()
 	return h.next.Handle(ctx, b)
 }
 

@@ -2,11 +2,13 @@ package linelimit
 
 import "sync/atomic"
 
-// Calls is a call quota. It enforces --limit at the role that calls a program or an endpoint, by counting the lines
-// that the role starts to process. It replaces the taps' quotas when an earlier run has left blocks in flight, which
-// must not be shortened. Its methods may be called concurrently.
+// Calls is a quota of lines for a role that calls a program or an endpoint. It enforces --limit by counting the lines
+// that the role starts to process. Its methods may be called concurrently.
+//
+// Normally the taps enforce --limit, by shortening their last block. They cannot if an earlier run has left blocks in
+// flight: a block that is read again has the same ID, and so must have the same lines. Calls is used in that case.
 type Calls struct {
-	Limit int64
+	Limit int64 // in lines
 
 	exhausted atomic.Bool
 }

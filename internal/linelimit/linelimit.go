@@ -19,7 +19,7 @@ import (
 // Tap is the line quota that all partitions of one tap share. Each partition reserves lines with Source.Take before it
 // sends a record, and commits the reservation with Source.Sent. The methods of Tap may be called concurrently.
 type Tap struct {
-	run         *Run
+	run         *Run // holds the limit and the log of line caps
 	countsLines bool // Records are blocks, and each of their lines counts. Otherwise each record counts as one.
 	unbounded   bool // The input never ends, so the tap stops as soon as it reaches the limit.
 
@@ -29,8 +29,8 @@ type Tap struct {
 	mu             sync.Mutex // protects the fields below
 	reservedLines  int64      // lines that have been sent, or are about to be
 	sendingSources int        // sources that are between Take and Sent
-	overflowed     bool       // A source has read a record that does not fit in the quota.
-	oversizeLines  int64      // lines of that record if it could not be shortened; 0 if the quota was simply used up
+	recordRejected bool       // A source has read a record that does not fit in the quota.
+	rejectedLines  int64      // lines of that record if it could not be shortened; 0 if the quota was simply used up
 }
 
 // AfterSpent calls f in its own goroutine when the quota is exhausted and the tap must stop, like context.AfterFunc.
@@ -41,12 +41,12 @@ func (t *Tap) AfterSpent(f func()) (stop func() bool) { return context.AfterFunc
 // committed all reserved lines.
 func (t *Tap) Spent() bool { return t.exhaustedCtx.Err() != nil }
 
-// Short reports the usage of the quota. It returns how many lines the tap has reserved. If the tap stopped short of its
-// limit because a record was too large, oversizeLines is the number of lines in that record, and otherwise 0.
+// Short reports the quota's usage and any shortfall. It returns how many lines the tap has reserved. If the tap stopped
+// below its limit because a record was too large, oversizeLines is the number of lines in that record, and otherwise 0.
 func (t *Tap) Short() (reservedLines, oversizeLines int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.reservedLines, t.oversizeLines
+	return t.reservedLines, t.rejectedLines
 }
 
 // remaining returns how many more lines the tap may reserve.
@@ -57,7 +57,7 @@ func (t *Tap) remaining() int64 {
 }
 
 func (t *Tap) remainingLocked() int64 {
-	if t.overflowed {
+	if t.recordRejected {
 		return 0
 	}
 	return t.run.limit - t.reservedLines
@@ -66,7 +66,7 @@ func (t *Tap) remainingLocked() int64 {
 // maybeExhaustLocked stops the tap if it has reached its limit and no source is still sending. A bounded tap is stopped
 // only once it has read a record beyond the limit. If its input ends exactly at the limit, the run finishes normally.
 func (t *Tap) maybeExhaustLocked() {
-	if t.sendingSources == 0 && (t.overflowed || t.unbounded && t.reservedLines == t.run.limit) {
+	if t.sendingSources == 0 && (t.recordRejected || t.unbounded && t.reservedLines == t.run.limit) {
 		t.markExhausted()
 	}
 }
@@ -79,8 +79,8 @@ const (
 	Send Verdict = iota
 	// Stop means that the tap has reached its limit. The source waits until its reading is canceled.
 	Stop
-	// Reread means that another partition has used part of the quota in the meantime. The source ends, so that its
-	// replacement reads a shorter block.
+	// Reread means that another partition has used part of the quota in the meantime. The source exits. The partition is
+	// then opened again, and the new source reads a shorter block.
 	Reread
 )
 
@@ -95,14 +95,15 @@ type Source struct {
 	unsentLines int64  // lines that are reserved but not yet committed
 }
 
-// Source returns the quota for a source whose first record has the sequence number nextSeq.
+// Source returns the quota for the source with the given ID and generation, whose first record has the sequence number
+// nextSeq.
 func (t *Tap) Source(id, gen, nextSeq uint64) (*Source, error) {
 	s := &Source{tap: t, id: sourceID{id, gen}}
 	return s, t.run.caps.openSource(s.id, nextSeq)
 }
 
-// Reading returns the context for reading the record with sequence number seq. The context carries the record's line
-// cap, which the reader gets from LineCap.
+// Reading prepares to read the record with sequence number seq, and returns the context to pass to the reader. The
+// context carries the record's line cap, which the reader gets from LineCap.
 func (s *Source) Reading(ctx context.Context, seq uint64) context.Context {
 	run := s.tap.run
 	if !s.tap.countsLines {
@@ -110,15 +111,16 @@ func (s *Source) Reading(ctx context.Context, seq uint64) context.Context {
 	}
 	s.seq = seq
 	s.lineCap = run.caps.lookup(s.id, seq)
-	s.isNewBlock = s.lineCap == 0 && run.limit > 0 && !run.boundariesPinned
+	// If an earlier run left blocks in flight without logging their caps, no block may be shortened.
+	s.isNewBlock = s.lineCap == 0 && run.limit > 0 && !run.unloggedBlocksInFlight
 	if s.isNewBlock {
 		s.lineCap = max(s.tap.remaining(), 1)
 	}
 	return context.WithValue(ctx, sourceKey{}, s)
 }
 
-// Full reports whether the tap has reserved all its lines. Any further record is read only to find out whether the
-// input has ended.
+// Full reports whether no quota is left, because the tap has reserved all its lines. Any further record is read only to
+// find out whether the input has ended.
 func (s *Source) Full() bool { return s.tap.run.limit > 0 && s.tap.remaining() == 0 }
 
 // Take reserves quota for a record with the given number of lines, and logs the line cap of a new block. If it
@@ -151,9 +153,9 @@ func (s *Source) reserve(lines int64) Verdict {
 	case remaining > 0 && s.isNewBlock && s.lineCap > remaining:
 		return Reread
 	case remaining > 0:
-		t.oversizeLines = lines
+		t.rejectedLines = lines
 	}
-	t.overflowed = true
+	t.recordRejected = true
 	t.maybeExhaustLocked()
 	return Stop
 }
@@ -164,6 +166,7 @@ func (s *Source) Sent() { s.finishReservation(0) }
 // Close releases any lines that were reserved but not committed.
 func (s *Source) Close() { s.finishReservation(s.unsentLines) }
 
+// finishReservation ends the current reservation, if any, and returns unsent lines to the quota.
 func (s *Source) finishReservation(unsent int64) {
 	if s.unsentLines == 0 {
 		return
@@ -185,7 +188,7 @@ type (
 	mayBeShortenedKey struct{}
 )
 
-// Opening returns the context for reopening a partition at its start. t may be nil.
+// Opening returns the context for reopening a partition at its start, which makes MayBeShortened true. t may be nil.
 func (t *Tap) Opening(ctx context.Context) context.Context {
 	if t == nil {
 		return ctx
@@ -193,8 +196,9 @@ func (t *Tap) Opening(ctx context.Context) context.Context {
 	return context.WithValue(ctx, mayBeShortenedKey{}, true)
 }
 
-// MayBeShortened reports whether a limit may have shortened the first block of a partition. ctx is the context in which
-// the partition is being opened.
+// MayBeShortened reports whether a limit may have shortened the first block of a partition. A tap needs to know that
+// when it reads the block again to verify that its input is unchanged. ctx is the context in which the partition is
+// being opened.
 func MayBeShortened(ctx context.Context) bool { return ctx.Value(mayBeShortenedKey{}) != nil }
 
 // WithSingleLineBlocks returns a context in which every block is capped at one line.
@@ -215,8 +219,8 @@ func LineCap(ctx context.Context) int {
 	return int(s.lineCap)
 }
 
-// LineCapAt is like LineCap, but for the record with sequence number seq. It serves readers that find their position by
-// splitting earlier records again.
+// LineCapAt is like LineCap, but for the record with sequence number seq. It serves readers that cannot seek, and reach
+// their position by splitting the input into the earlier blocks again.
 func LineCapAt(ctx context.Context, seq uint64) int {
 	s, ok := ctx.Value(sourceKey{}).(*Source)
 	switch {

@@ -17,9 +17,11 @@ import (
 // directory. A line cap is the most lines that a block was allowed to have. It is logged so that a later run, which may
 // read the block again, ends the block at the same line.
 type Run struct {
-	limit            int64 // lines per tap; 0 in a run that only applies the caps of earlier runs
-	boundariesPinned bool  // Blocks without a logged cap may be in flight, so no new block may be shortened.
-	caps             capLog
+	limit int64 // lines per tap; 0 in a run that only applies the caps of earlier runs
+	// unloggedBlocksInFlight means that an earlier run may have left blocks in flight without logging their caps. They must
+	// be read again with the same boundaries, so this run may not shorten any new block.
+	unloggedBlocksInFlight bool
+	caps                   capLog
 }
 
 // Open loads the cap log at path, rewrites it in compact form, and returns the Run. It returns nil if there is neither
@@ -36,11 +38,13 @@ func Open(path string, limit int64, inFlight bool) (*Run, error) {
 	}
 	r := &Run{limit: limit, caps: capLog{bySource: make(map[sourceID]map[uint64]int64), inFlight: inFlight, openedSources: make(map[sourceID]bool)}}
 	hasUnlogged := r.caps.load(data)
-	r.boundariesPinned = inFlight && (missing || hasUnlogged)
+	r.unloggedBlocksInFlight = inFlight && (missing || hasUnlogged)
 	if path == "" {
 		return r, nil
 	}
-	if err := atomicfile.Replace(path, r.caps.encode(r.boundariesPinned || limit == 0), true); err != nil {
+	// The log gets the all-zero entry (see capEntry) if blocks without logged caps are in flight, or if this run has no
+	// limit and so will send some. The final true syncs the file.
+	if err := atomicfile.Replace(path, r.caps.encode(r.unloggedBlocksInFlight || limit == 0), true); err != nil {
 		return nil, diskError(err)
 	}
 	r.caps.file, err = os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
@@ -48,13 +52,13 @@ func Open(path string, limit int64, inFlight bool) (*Run, error) {
 }
 
 // HasUnloggedBlocksInFlight reports whether an earlier run without a limit has left records in flight.
-func (r *Run) HasUnloggedBlocksInFlight() bool { return r.boundariesPinned }
+func (r *Run) HasUnloggedBlocksInFlight() bool { return r.unloggedBlocksInFlight }
 
 // NewTap returns the quota for one tap. countsLines means that the tap's records are blocks of lines, and unbounded
 // that its input never ends.
 func (r *Run) NewTap(countsLines, unbounded bool) *Tap {
 	t := &Tap{run: r, countsLines: countsLines, unbounded: unbounded && r.limit > 0}
-	t.exhaustedCtx, t.markExhausted = context.WithCancel(context.Background())
+	t.exhaustedCtx, t.markExhausted = context.WithCancel(context.Background()) // canceled when the tap has used up its quota
 	return t
 }
 
@@ -72,6 +76,7 @@ func diskError(err error) error {
 	return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 }
 
+// sourceID identifies a source by its ID and its generation.
 type sourceID struct{ source, gen uint64 }
 
 // capEntry is an entry of the cap log. It sets the line cap of the block with sequence number seq. Two forms are
@@ -157,8 +162,8 @@ func (l *capLog) add(e capEntry) error {
 	return diskError(errors.Join(err, l.file.Sync()))
 }
 
-// openSource deletes the caps of the blocks that a source has yet to read, unless a sink may already have those blocks.
-// It does so only the first time that this run opens the source.
+// openSource deletes the caps of the blocks that a source has yet to read, since they may be split afresh. It keeps the
+// caps if a sink may already have those blocks. It acts only the first time that this run opens the source.
 func (l *capLog) openSource(id sourceID, nextSeq uint64) error {
 	l.mu.Lock()
 	first := !l.openedSources[id]

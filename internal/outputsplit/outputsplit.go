@@ -13,15 +13,15 @@ import (
 // text fits in maxRecordBytes, it becomes one body. Otherwise each body has as many lines as keep it strictly below
 // that size, and at least one line.
 func Records(text []byte, maxRecordBytes int) iter.Seq[[]byte] {
-	if len(text) == maxRecordBytes+1 {
+	if len(text) == maxRecordBytes+1 { // The text fits exactly, not counting its final newline.
 		return splitAtNewlines(text, maxRecordBytes+1)
 	}
 	return splitAtNewlines(text, maxRecordBytes)
 }
 
-// FullRecords is like Records, but a body may reach exactly maxRecordBytes. It is used for the output of a program that
-// is started once per block.
-func FullRecords(text []byte, maxRecordBytes int) iter.Seq[[]byte] {
+// RecordsInclusive is like Records, but the limit is inclusive: a body may have exactly maxRecordBytes. It is used for
+// the output of a program that is started once per block.
+func RecordsInclusive(text []byte, maxRecordBytes int) iter.Seq[[]byte] {
 	return splitAtNewlines(text, maxRecordBytes+1)
 }
 

@@ -28,9 +28,10 @@ var compressionType = configkey.OneOf(topology.CompressAuto, topology.CompressOf
 func (s *edgeSettings) keySet() configkey.Set {
 	compression := configkey.NewType(configkey.AnyOf(compressionType.Schema, configkey.Schema{"const": false}), readCompression)
 	return configkey.Set{
-		"by":       configkey.OneOf("any", "record", "key").Bind(&s.by, configkey.ChangesRecordIDs, "Which node downstream gets a record (default: any)."),
-		"key":      connector.RecordKey(&s.key, configkey.ChangesRecordIDs),
-		"lossy":    configkey.OneOf(topology.LossyNewest, topology.LossyOldest).Bind(&s.lossy, configkey.ChangesRecordIDs, "Which record the edge drops instead of applying backpressure."),
+		"by":  configkey.OneOf("any", "record", "key").Bind(&s.by, configkey.ChangesRecordIDs, "Which node downstream gets a record (default: any)."),
+		"key": connector.RecordKey(&s.key, configkey.ChangesRecordIDs),
+		"lossy": configkey.OneOf(topology.LossyNewest, topology.LossyOldest).Bind(&s.lossy, configkey.ChangesRecordIDs,
+			"Which record the edge drops instead of applying backpressure."),
 		"compress": compression.Bind(&s.compress, configkey.TuningOnly, "How records are compressed between nodes (default: auto)."),
 	}
 }
@@ -60,7 +61,8 @@ func readEdges(d *configkey.Decoder, n configkey.Node, p *topology.Pipeline) err
 			case s.compress != "" && existing.compress != "":
 				return d.Errorf(nameNode, "the edge %s has compress already", e)
 			}
-			previous[e] = edgeSettings{key: cmp.Or(existing.key, s.key), lossy: cmp.Or(existing.lossy, s.lossy), compress: cmp.Or(existing.compress, s.compress)}
+			previous[e] = edgeSettings{key: cmp.Or(existing.key, s.key), lossy: cmp.Or(existing.lossy, s.lossy),
+				compress: cmp.Or(existing.compress, s.compress)}
 			s.addTo(p, e)
 		}
 		return nil

@@ -40,13 +40,13 @@ func (f *File) KeyValues(role string) (result []KeyValue) {
 		return nil
 	}
 	values := f.Variables(role)
-	for _, u := range roleSchema().PresentKeys(source.node) {
-		kv := KeyValue{Path: u.Path, Edit: u.Edit}
-		if u.Value != nil {
-			kv.Written = formatValue(u)
+	for _, key := range roleSchema().PresentKeys(source.node) {
+		kv := KeyValue{Path: key.Path, Edit: key.Edit}
+		if key.Value != nil {
+			kv.Written = formatValue(key)
 		}
 		kv.Value = variablePattern.ReplaceAllStringFunc(kv.Written, func(v string) string { return values[strings.Trim(v, "${}")] })
-		if strings.HasSuffix(u.Path, ".url") {
+		if strings.HasSuffix(key.Path, ".url") {
 			kv.Written = urlAccessPattern.ReplaceAllString(kv.Written, "")
 			kv.Value = urlAccessPattern.ReplaceAllString(kv.Value, "")
 		}
@@ -56,9 +56,9 @@ func (f *File) KeyValues(role string) (result []KeyValue) {
 }
 
 // formatValue returns the value of a key as a single line.
-func formatValue(u configkey.PresentKey) string {
-	if text, ok := configkey.Scalar(u.Value); ok {
+func formatValue(key configkey.PresentKey) string {
+	if text, ok := configkey.Scalar(key.Value); ok {
 		return text
 	}
-	return toFlowYAML(u.Path[strings.LastIndex(u.Path, ".")+1:], u.Value)
+	return toFlowYAML(key.Path[strings.LastIndex(key.Path, ".")+1:], key.Value)
 }

@@ -113,23 +113,29 @@ func (d *fileDecoder) topLevelKeys() configkey.Set {
 		return readName(d, n, key, "")
 	})
 	return configkey.Set{
-		"pipeline":   name.Bind(&p.Name, configkey.ResetsPosition, "The name of the pipeline: letters, digits, - and _."),
-		"graph":      configkey.NewType(configkey.TextSchema, readGraph).Bind(&p.Graph, configkey.ChangesRecordIDs, "Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
-		"record-max": configkey.Size(topology.RecordBytesCeiling).Bind(&p.RecordMax, configkey.TuningOnly, "The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
-		"schedule":   configkey.Cron.Bind(&p.Schedule.Cron, configkey.TuningOnly, "When a cluster runs the pipeline, as a cron line such as '0 3 * * *'."),
-		"zone":       configkey.Zone.Bind(&p.Schedule.Zone, configkey.TuningOnly, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
-		"files":      configkey.NewType(configkey.TextOrListSchema, readFilePatterns).Bind(&d.file.Files, configkey.TuningOnly, "Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
-		"roles":      {Schema: configkey.MapOf(new(Role).keySet().Schema()), Read: d.readRoles, Edit: configkey.GroupsKeys, Doc: "What each role of the graph does."},
-		"tests":      casefile.TestsKey(new([]casefile.Case)), // Test cases are only checked for their form here. A File does not retain them.
-		"edges":      configkey.Deferred(configkey.MapOf(new(edgeSettings).keySet().Schema())).Bind(&d.edgesNode, configkey.GroupsKeys, "How records pass an edge, which is named as in a -> b."),
+		"pipeline": name.Bind(&p.Name, configkey.ResetsPosition, "The name of the pipeline: letters, digits, - and _."),
+		"graph": configkey.NewType(configkey.TextSchema, readGraph).Bind(&p.Graph, configkey.ChangesRecordIDs,
+			"Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
+		"record-max": configkey.Size(topology.RecordBytesCeiling).Bind(&p.RecordMax, configkey.TuningOnly,
+			"The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
+		"schedule": configkey.Cron.Bind(&p.Schedule.Cron, configkey.TuningOnly, "When a cluster runs the pipeline, as a cron line such as '0 3 * * *'."),
+		"zone":     configkey.Zone.Bind(&p.Schedule.Zone, configkey.TuningOnly, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
+		"files": configkey.NewType(configkey.TextOrListSchema, readFilePatterns).Bind(&d.file.Files, configkey.TuningOnly,
+			"Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
+		"roles": {Schema: configkey.MapOf(new(Role).keySet().Schema()), Read: d.readRoles, Edit: configkey.GroupsKeys,
+			Doc: "What each role of the graph does."},
+		"tests": casefile.TestsKey(new([]casefile.Case)), // Test cases are only checked for their form here. A File does not retain them.
+		"edges": configkey.Deferred(configkey.MapOf(new(edgeSettings).keySet().Schema())).Bind(&d.edgesNode, configkey.GroupsKeys,
+			"How records pass an edge, which is named as in a -> b."),
 	}
 }
 
 // readRoles parses the section roles. It parses each role twice: once with the values of its variables, and once as
-// written, with placeholders, for its program hash.
+// written, with placeholders. File.ProgramHash hashes the second form, which is the same on every machine.
 func (d *fileDecoder) readRoles(_ *configkey.Decoder, n configkey.Node, key string) error {
 	asWritten := d.WithPlaceholders()
 	return d.ForEachPair(n, key, func(name string, nameNode, value configkey.Node) error {
+		// Collect the variables that are unset, and all that are used, for each role separately.
 		d.Unset = nil
 		d.Used = nil
 		r, err := readRole(d.Decoder, name, nameNode, value)
@@ -176,6 +182,7 @@ func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, e
 		return nil, d.addPositions(doc, err)
 	}
 	for name := range f.Roles {
+		// An aggregate runs as two roles. The second, its total, gets the settings that concern the result rows.
 		if total := f.TotalOf(name); total != "" {
 			d.settingsByRole[name], d.settingsByRole[total] = splitSettings(f.Roles[name].stepTraits().Name, d.settingsByRole[name])
 		}

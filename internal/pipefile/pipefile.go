@@ -101,11 +101,12 @@ type Role struct {
 
 	Copies  int  `json:",omitempty"` // number of nodes that hold the role's state; 0 means two if several nodes serve it
 	Local   bool `json:"-"`          // all nodes are in one process, so a replica would protect nothing; not settable in YAML
-	Expires bool `json:",omitempty"` // set by plan.Resolve for a dedupe with unbounded input, whose keys expire while lines arrive
+	Expires bool `json:",omitempty"` // the input is unbounded, so a dedupe's keys may expire while lines arrive; set by plan.Resolve
 
-	Feeds map[string]window.Feed `json:",omitempty"` // set by plan.Resolve for a stateful step: how event time advances in each upstream role
+	// Feeds describes, for a stateful step, how event time advances in each upstream role. plan.Resolve sets it.
+	Feeds map[string]window.Feed `json:",omitempty"`
 
-	AnyRecords bool // plan.Resolve chose Records, and the other one of line and block would work too
+	AnyRecords bool // the framing is flexible: plan.Resolve chose Records, and both line and block would work
 }
 
 // Load reads the file at path and parses it like Parse.
@@ -155,7 +156,7 @@ func (f *File) FillDefaults() {
 		r.Nodes = max(r.Nodes, 1)
 		r.fillModeDefaults()
 		r.Order = r.Order || r.sinkTraits().Upserts
-		if r.tapTraits().Remote && !r.Shared {
+		if r.tapTraits().Remote && !r.Shared { // All nodes see the same input, such as a topic or a bucket.
 			r.Shared = true
 			f.implicitlyShared = append(f.implicitlyShared, name)
 		}
@@ -251,7 +252,7 @@ func (r Role) Kind() topology.Kind {
 	case r.HTTP != nil:
 		return topology.KindHTTP
 	case r.Step != nil && r.Mode != topology.KindWhole:
-		return topology.KindGo // Every release knows this kind.
+		return topology.KindGo // A stateless step is logged as a Go handler, because every release knows that kind.
 	case r.Merge != nil && !r.runsProgram():
 		return topology.KindMerge
 	}

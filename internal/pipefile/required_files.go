@@ -26,7 +26,8 @@ func readFilePatterns(d *configkey.Decoder, n configkey.Node, _ string) ([]strin
 		case strings.Contains(pattern, "${"):
 			return "", d.Errorf(v, "files takes no variable: write the name as it is in the directory of the pipeline file")
 		case !filepath.IsLocal(pattern) || slices.Contains(strings.Split(pattern, "/"), ".."):
-			return "", d.Errorf(v, "files has %s, which is not within the directory of the pipeline file: write a relative name without ..", configkey.Truncate(pattern))
+			return "", d.Errorf(v, "files has %s, which is not within the directory of the pipeline file: write a relative name without ..",
+				configkey.Truncate(pattern))
 		}
 		if err := glob.Validate(pattern); err != nil {
 			return "", d.Errorf(v, "files: %v", err)

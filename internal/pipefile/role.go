@@ -40,44 +40,59 @@ var unimplementedRoleKeys = []string{
 	"key", "sink-grace", "append", "header",
 }
 
-// keySet declares all keys of a role, and binds them to the fields of r.
+// keySet declares all keys of a role, and binds them to the fields of r. The second argument of Bind is the effect of
+// editing the key after the pipeline has run.
 func (r *Role) keySet() configkey.Set {
 	text := configkey.TextSchema
 	modes := configkey.OneOf(topology.KindEach, topology.KindLine, topology.KindFrame, topology.KindWhole)
 	return configkey.Set{
-		"tap":   kinds.TapType().Bind(&r.Tap, configkey.GroupsKeys, "Where records come from."),
-		"sink":  kinds.SinkType().Bind(&r.Sink, configkey.GroupsKeys, "Where records end."),
-		"exec":  program.ArgvType.Bind(&r.Exec, configkey.ChangesResults, "A program and its arguments, run without a shell."),
-		"sh":    configkey.Text.Bind(&r.Sh, configkey.ChangesResults, "A command for sh -c."),
-		"env":   configkey.NewType(configkey.MapOf(text), readEnv).Bind(&r.Env, configkey.ChangesResults, "Environment variables for the role's program. A value may use ${NAME}."),
-		"files": configkey.NewType(configkey.TextOrListSchema, readFilePatterns).Bind(&r.Files, configkey.TuningOnly, "Files that travel to other nodes with the role's program."),
-		"http":  http.EndpointType.Bind(&r.HTTP, configkey.ChangesResults, "Sends each record to an HTTP endpoint, and its response downstream."),
+		"tap":  kinds.TapType().Bind(&r.Tap, configkey.GroupsKeys, "Where records come from."),
+		"sink": kinds.SinkType().Bind(&r.Sink, configkey.GroupsKeys, "Where records end."),
+		"exec": program.ArgvType.Bind(&r.Exec, configkey.ChangesResults, "A program and its arguments, run without a shell."),
+		"sh":   configkey.Text.Bind(&r.Sh, configkey.ChangesResults, "A command for sh -c."),
+		"env": configkey.NewType(configkey.MapOf(text), readEnv).Bind(&r.Env, configkey.ChangesResults,
+			"Environment variables for the role's program. A value may use ${NAME}."),
+		"files": configkey.NewType(configkey.TextOrListSchema, readFilePatterns).Bind(&r.Files, configkey.TuningOnly,
+			"Files that travel to other nodes with the role's program."),
+		"http": http.EndpointType.Bind(&r.HTTP, configkey.ChangesResults, "Sends each record to an HTTP endpoint, and its response downstream."),
 
-		"mode":     modes.Bind(&r.Mode, configkey.ChangesResults, "How the program runs: for each record, staying for lines or frames, or once over all."),
-		"every":    configkey.Duration(maxPeriod).Bind(&r.Every, configkey.ChangesResults, "The period of mode: whole or of an aggregate, as in 1m."),
-		"zone":     configkey.NewType(text, readZone).Bind(&r.Zone, configkey.ChangesResults, "The time zone by whose clock the periods of every begin (default: UTC)."),
-		"procs":    configkey.Count(MaxProcs).Bind(&r.Procs, configkey.TuningOnly, "How many processes a node runs at once (default: one for each CPU)."),
-		"ok":       configkey.NewType(configkey.ListOf(configkey.IntegerSchema(0)), readExitCodes).Bind(&r.OK, configkey.ChangesResults, "The exit codes that ack a record. 0 always does."),
+		"mode":  modes.Bind(&r.Mode, configkey.ChangesResults, "How the program runs: for each record, staying for lines or frames, or once over all."),
+		"every": configkey.Duration(maxPeriod).Bind(&r.Every, configkey.ChangesResults, "The period of mode: whole or of an aggregate, as in 1m."),
+		"zone": configkey.NewType(text, readZone).Bind(&r.Zone, configkey.ChangesResults,
+			"The time zone by whose clock the periods of every begin (default: UTC)."),
+		"procs": configkey.Count(MaxProcs).Bind(&r.Procs, configkey.TuningOnly, "How many processes a node runs at once (default: one for each CPU)."),
+		"ok": configkey.NewType(configkey.ListOf(configkey.IntegerSchema(0)), readExitCodes).Bind(&r.OK, configkey.ChangesResults,
+			"The exit codes that ack a record. 0 always does."),
 		"deadline": configkey.Duration(maxDeadline).Bind(&r.Deadline, configkey.TuningOnly, "How long a program may show no sign of progress, as in 1m."),
-		"rate":     configkey.NewType(text, readRate).Bind(&r.Rate, configkey.TuningOnly, "The most that all nodes of the role take together, as in 200/s, 10/m or 1000/h."),
-		"batch":    batchType.Bind(&r.Batch, configkey.TuningOnly, "How many lines a program that stays, or an endpoint, gets at once."),
+		"rate": configkey.NewType(text, readRate).Bind(&r.Rate, configkey.TuningOnly,
+			"The most that all nodes of the role take together, as in 200/s, 10/m or 1000/h."),
+		"batch": batchType.Bind(&r.Batch, configkey.TuningOnly, "How many lines a program that stays, or an endpoint, gets at once."),
 
-		"remember":  configkey.NewType(text, readRemember).Bind(&r.Remember, configkey.TuningOnly, "Stores each answer, and asks once for each line: true, or when answers expire, as in 24h."),
-		"speculate": configkey.Flag.Bind(&r.Speculate, configkey.TuningOnly, "An idle node may repeat work that a slow one has begun. The first result counts."),
+		"remember": configkey.NewType(text, readRemember).Bind(&r.Remember, configkey.TuningOnly,
+			"Stores each answer, and asks once for each line: true, or when answers expire, as in 24h."),
+		"speculate": configkey.Flag.Bind(&r.Speculate, configkey.TuningOnly,
+			"An idle node may repeat work that a slow one has begun. The first result counts."),
 
-		"nodes":    configkey.Count(maxNodes).Bind(&r.Nodes, configkey.TuningOnly, "How many nodes weir up starts for the role (default: 1)."),
-		"copies":   configkey.Count(MaxCopies).Bind(&r.Copies, configkey.TuningOnly, "How many nodes have the role's state: 1 or 2 (default: 2 with several nodes)."),
-		"needs":    configkey.NewType(configkey.TextOrListSchema, readTags).Bind(&r.Needs, configkey.TuningOnly, "The tags that a node must have to serve the role."),
+		"nodes": configkey.Count(maxNodes).Bind(&r.Nodes, configkey.TuningOnly, "How many nodes weir up starts for the role (default: 1)."),
+		"copies": configkey.Count(MaxCopies).Bind(&r.Copies, configkey.TuningOnly,
+			"How many nodes have the role's state: 1 or 2 (default: 2 with several nodes)."),
+		"needs": configkey.NewType(configkey.TextOrListSchema, readTags).Bind(&r.Needs, configkey.TuningOnly,
+			"The tags that a node must have to serve the role."),
 		"capacity": configkey.Count(MaxCapacity).Bind(&r.Capacity, configkey.TuningOnly, "How many records a node works on at once."),
-		"attempts": configkey.Count(maxAttempts).Bind(&r.Attempts, configkey.TuningOnly, "How often a record may fail before it is a dead letter (default: 3)."),
-		"backoff":  configkey.NewType(text, readBackoff).Bind(&r.Backoff, configkey.TuningOnly, "The first pause between two attempts and the longest, as in 1s..10m."),
-		"send":     configkey.OneOf(topology.SendCopy, topology.SendSplit).Bind(&r.Send, configkey.ChangesRecordIDs, "Whether a record goes to all roles downstream or to one of them (default: copy)."),
+		"attempts": configkey.Count(maxAttempts).Bind(&r.Attempts, configkey.TuningOnly,
+			"How often a record may fail before it is a dead letter (default: 3)."),
+		"backoff": configkey.NewType(text, readBackoff).Bind(&r.Backoff, configkey.TuningOnly,
+			"The first pause between two attempts and the longest, as in 1s..10m."),
+		"send": configkey.OneOf(topology.SendCopy, topology.SendSplit).Bind(&r.Send, configkey.ChangesRecordIDs,
+			"Whether a record goes to all roles downstream or to one of them (default: copy)."),
 
-		"records":  configkey.OneOf("line", "block", "file").Bind(&r.Records, configkey.ChangesRecordIDs, "What one record is: a line, many lines or a whole file."),
-		"origin":   configkey.Flag.Bind(&r.Origin, configkey.ChangesResults, "Each record of the tap has headers that say where it comes from."),
-		"shared":   configkey.Flag.Bind(&r.Shared, configkey.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them."),
-		"takeover": configkey.NewType(text, readTakeover).Bind(&r.Takeover, configkey.TuningOnly, "How long the nodes of a shared tap wait for one that does not answer (default: 10s), or never."),
-	}.With(r.stepKeys()).With(r.assemblyKeys()).With(r.documentKeys())
+		"records": configkey.OneOf("line", "block", "file").Bind(&r.Records, configkey.ChangesRecordIDs,
+			"What one record is: a line, many lines or a whole file."),
+		"origin": configkey.Flag.Bind(&r.Origin, configkey.ChangesResults, "Each record of the tap has headers that say where it comes from."),
+		"shared": configkey.Flag.Bind(&r.Shared, configkey.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them."),
+		"takeover": configkey.NewType(text, readTakeover).Bind(&r.Takeover, configkey.TuningOnly,
+			"How long the nodes of a shared tap wait for one that does not answer (default: 10s), or never."),
+	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys())
 }
 
 // readRole parses and validates the role called name from the mapping n. Errors about the entire role point at
@@ -92,13 +107,14 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 		return r, err
 	}
 	keyNodes := configkey.KeyNodes(n)
-	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkAssemblyKeys(d, subject, r, keyNodes), checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes),
+	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkMergeAndOrderKeys(d, subject, r, keyNodes),
+		checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes),
 		checkKindSpecificKeys(d, subject, r, keyNodes), checkRememberKey(d, subject, r, keyNodes))
 }
 
 // checkKindSpecificKeys validates the keys that are allowed only with certain taps, sinks, steps or modes.
 func checkKindSpecificKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
-	if n := keyNodes["copies"]; n != nil && r.Mode != topology.KindWhole && !r.stepTraits().Sums && !r.stepTraits().Stateful {
+	if n := keyNodes["copies"]; n != nil && r.Mode != topology.KindWhole && !r.stepTraits().Sums && !r.stepTraits().Stateful { // Sums marks an aggregate.
 		return d.Errorf(n, "%s has copies, which goes with aggregate, dedupe or mode: whole: other roles keep no state", subject)
 	}
 	if r.Tap != nil {

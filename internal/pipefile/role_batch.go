@@ -33,7 +33,7 @@ var batchType = configkey.Object[worker.Batch]{
 		}
 	},
 	Default: worker.Batch{Wait: defaultBatchWait},
-	Needs:   []string{"lines"},
+	Needs:   []string{"lines"}, // the required keys
 	Example: "{lines: 256, wait: 50ms}",
 }.Type()
 

@@ -36,13 +36,15 @@ func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.WholeFiles }))
 	case r.Records == "file" && r.Tap.CSV:
 		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap has csv: true, which makes a record of each row: leave one out", subject)
+	// Events is set by the keys format and multiline.
 	case r.Records == "file" && (r.Tap.Events != nil || r.Tap.JSON != "" || r.Tap.Columns != nil || r.Tap.Hive):
-		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap takes files apart by columns, hive, json, format or multiline: leave one out", subject)
+		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap takes files apart by columns, hive, json, format or multiline: leave one out",
+			subject)
 	case r.Records == "file" && r.Tap.Encoding != "":
 		return d.Errorf(keyNodes["records"], "%s has records: file, which passes on the exact bytes, and its tap has encoding: leave one out", subject)
 	case keyNodes["records"] != nil && t.Messages:
 		return d.Errorf(keyNodes["records"], "%s has records, which goes with taps of text: each request or entry is a record", subject)
-	case keyNodes["takeover"] != nil && !r.Shared && !t.Remote:
+	case keyNodes["takeover"] != nil && !r.Shared && !t.Remote: // Remote: all nodes see the same input anyway.
 		return d.Errorf(keyNodes["takeover"], "%s has takeover, which goes with shared: true: what only one node can read waits for that node", subject)
 	}
 	return nil

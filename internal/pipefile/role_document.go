@@ -16,9 +16,11 @@ func (r *Role) documentKeys() configkey.Set {
 		}
 	}
 	return configkey.Set{
-		"output":   configkey.EnumBool("merge", "replace", "merge").Bind(&doc.Merge, configkey.ChangesResults, "Whether an answer replaces the document or goes into it (default: replace).").OnPresent(enable),
-		"under":    configkey.Text.Bind(&doc.Under, configkey.ChangesResults, "The field that an answer becomes, with output: merge."),
-		"requires": configkey.FieldNames.Bind(&doc.Requires, configkey.ChangesResults, "The fields without which a document is a dead letter.").OnPresent(enable),
+		"output": configkey.EnumBool("merge", "replace", "merge").Bind(&doc.Merge, configkey.ChangesResults,
+			"Whether an answer replaces the document or goes into it (default: replace).").OnPresent(enable),
+		"under": configkey.Text.Bind(&doc.Under, configkey.ChangesResults, "The field that an answer becomes, with output: merge."),
+		"requires": configkey.FieldNames.Bind(&doc.Requires, configkey.ChangesResults,
+			"The fields without which a document is a dead letter.").OnPresent(enable),
 	}
 }
 

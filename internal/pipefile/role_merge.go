@@ -1,7 +1,7 @@
 package pipefile
 
-// This file parses the keys of assembling roles, which wait for related records before they process one. A merge waits
-// for the results of a record on several branches, and an ordered role waits for a record's predecessors.
+// This file parses the keys of the roles that wait for related records before they process one. A merge waits for the
+// results of a record on several branches, and an ordered role waits for the records that the tap read earlier.
 
 import (
 	"time"
@@ -25,8 +25,9 @@ type Merge struct {
 // mergeAsParts is the value of Merge.As for a role whose program combines the parts.
 const mergeAsParts = "parts"
 
-// assemblyKeys declares the keys of a merge and of an ordered role.
-func (r *Role) assemblyKeys() configkey.Set {
+// mergeAndOrderKeys declares the keys of a merge and of an ordered role. The first argument of EnumBool is the word that
+// means true, and the others are all allowed words.
+func (r *Role) mergeAndOrderKeys() configkey.Set {
 	m := &Merge{Sep: "\n"}
 	forms := configkey.OneOf("object", "array", "text", mergeAsParts)
 	textOrEmpty := configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
@@ -36,18 +37,23 @@ func (r *Role) assemblyKeys() configkey.Set {
 		return d.Text(n, key) // only to produce the error
 	})
 	return configkey.Set{
-		"order":    configkey.EnumBool("source", "source").Bind(&r.Order, configkey.ChangesResults, "The role gets records in the order in which the tap read them."),
-		"merge":    forms.Bind(&m.As, configkey.ChangesResults, "How the parts of a record from several branches become one.").OnPresent(func() { r.Merge = m }),
-		"conflict": configkey.EnumBool("fail", "last", "fail").Bind(&m.Conflict, configkey.ChangesResults, "What a merge does where two branches change one field (default: last)."),
-		"wait":     configkey.EnumBool("any", "all", "any").Bind(&m.Any, configkey.ChangesResults, "Whether a merge needs a part from every branch (default: all)."),
-		"sep":      textOrEmpty.Bind(&m.Sep, configkey.ChangesResults, "The text between the parts of merge: text (default: a newline)."),
-		"timeout":  configkey.Duration(maxMergeTimeout).Bind(&m.Timeout, configkey.TuningOnly, "How long a merge waits for a branch after the first one, as in 30s."),
+		"order": configkey.EnumBool("source", "source").Bind(&r.Order, configkey.ChangesResults,
+			"The role gets records in the order in which the tap read them."),
+		"merge": forms.Bind(&m.As, configkey.ChangesResults,
+			"How the parts of a record from several branches become one.").OnPresent(func() { r.Merge = m }),
+		"conflict": configkey.EnumBool("fail", "last", "fail").Bind(&m.Conflict, configkey.ChangesResults,
+			"What a merge does where two branches change one field (default: last)."),
+		"wait": configkey.EnumBool("any", "all", "any").Bind(&m.Any, configkey.ChangesResults,
+			"Whether a merge needs a part from every branch (default: all)."),
+		"sep": textOrEmpty.Bind(&m.Sep, configkey.ChangesResults, "The text between the parts of merge: text (default: a newline)."),
+		"timeout": configkey.Duration(maxMergeTimeout).Bind(&m.Timeout, configkey.TuningOnly,
+			"How long a merge waits for a branch after the first one, as in 30s."),
 	}
 }
 
-// checkAssemblyKeys verifies that the merge and order keys of a role are consistent with its other keys. subject names
-// the role in errors, and keyNodes has the YAML node of each key that is present.
-func checkAssemblyKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
+// checkMergeAndOrderKeys verifies that the merge and order keys of a role are consistent with its other keys. subject
+// names the role in errors, and keyNodes has the YAML node of each key that is present.
+func checkMergeAndOrderKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
 	switch n := keyNodes["timeout"]; {
 	case n == nil || r.Merge != nil:
 	case r.HTTP != nil:

@@ -104,13 +104,14 @@ func (f *File) RoleFingerprint(role string) responsecache.Decider {
 // withoutCredentials returns a role in a form that is independent of the file's directory, with a placeholder for each
 // variable that is a credential.
 func (f *File) withoutCredentials(role string) Role {
+	// Serialize the role as if for another node, and rebuild it below with the directory "/".
 	spec, values := f.shippedFrom, maps.Clone(f.overrides)
 	if spec == nil {
 		spec, values = new(f.toShippedSpec(role)), f.Variables(role)
 	}
 	for name := range values {
 		if credentialNamePattern.MatchString(name) {
-			values[name] = "0"
+			values[name] = "0" // the placeholder
 		}
 	}
 	r, err := spec.toRole(role, "/", values)

@@ -31,7 +31,7 @@ func (r Role) Dedupes() bool { return r.stepTraits().DropsRepeats }
 // IsTotal reports whether plan.Resolve generated the role to add up the partial sums of an aggregate. Such a role needs
 // no nodes of its own.
 func (r Role) IsTotal() bool {
-	return r.Mode == topology.KindWhole && !r.Stateful() && r.stepTraits().Sums
+	return r.Mode == topology.KindWhole && !r.Stateful() && r.stepTraits().Sums // Sums marks the step aggregate.
 }
 
 // Sharded reports whether a total or a program in mode: whole stores its input in shards, which other nodes can take

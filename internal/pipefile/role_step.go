@@ -50,7 +50,7 @@ func checkStepKeys(d *configkey.Decoder, subject, primary string, keyNodes map[s
 	var forbidden []step.RejectedKeys
 	for _, k := range step.Kinds {
 		if k.Name == primary && !k.UserCode {
-			forbidden = slices.Concat(keysForbiddenOnBuiltIns, k.Refuses)
+			forbidden = slices.Concat(keysForbiddenOnBuiltIns, k.Refuses) // Refuses lists the keys that this particular step rejects.
 		}
 		for _, key := range slices.Sorted(maps.Keys(k.Keys(new(step.Settings)))) {
 			if keyNodes[key] != nil && k.Name != primary {

@@ -24,9 +24,9 @@ func (d *fileDecoder) checkSchedule(doc configkey.Node) error {
 			return d.Errorf(scheduleNode, "a schedule needs a pipeline that ends, and role %s waits for jobs: move schedule below its key jobs", name)
 		case t.Stdin:
 			return d.Errorf(scheduleNode, "a schedule needs input for each run, and role %s reads stdin, which ends only once", name)
-		case t.Endless, t.Unserved:
+		case t.Endless, t.Unserved: // The tap is unbounded, or weir put feeds it.
 			return d.Errorf(scheduleNode, "a schedule needs a pipeline that ends, and the tap of role %s never does", name)
-		case t.Spent != "":
+		case t.Spent != "": // Spent explains why a second run would read nothing.
 			return d.Errorf(scheduleNode, "a schedule needs input for each run, and role %s %s", name, t.Spent)
 		}
 	}

@@ -103,6 +103,7 @@ func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 	local := f.Roles[name]
 	clusterRole, _ := logged.Role(name)
 	localRole, inFile := f.Pipeline.Role(name)
+	// A framing step can emit either single lines or blocks of lines, so its choice (Records) must match too.
 	if inFile && (clusterRole.Settings == nil || localRole.SameSettings(clusterRole) && (!IsFramingStep(local) || localRole.Records == clusterRole.Records)) {
 		return f, nil
 	}
@@ -116,7 +117,8 @@ func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 	if clusterRole.Settings == nil && clusterRole.Kind == topology.KindWhole {
 		return nil, errors.New("the cluster does not know when its program is to run: start this node with --file, or weir apply that file")
 	}
-	settings, err := parseClusterSettings(&configkey.Decoder{Lookup: func(name string) (string, bool) { return lookupVariable(f.overrides, name) }}, local, clusterRole)
+	settings, err := parseClusterSettings(&configkey.Decoder{Lookup: func(name string) (string, bool) { return lookupVariable(f.overrides, name) }},
+		local, clusterRole)
 	if err != nil {
 		return nil, fmt.Errorf("this node cannot do what the pipeline says (%w): start it with the pipeline's file and the cluster's weir", err)
 	}
@@ -129,7 +131,8 @@ func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 	next := *f
 	next.Roles, next.asWritten = maps.Clone(f.Roles), maps.Clone(f.asWritten)
 	if original, ok := f.asWritten[name]; ok {
-		asWritten, _ := parseClusterSettings(new(configkey.Decoder).WithPlaceholders(), local, clusterRole) // cannot fail, because the same settings were parsed above
+		// This cannot fail, because the same settings were parsed above.
+		asWritten, _ := parseClusterSettings(new(configkey.Decoder).WithPlaceholders(), local, clusterRole)
 		next.asWritten[name] = original.withSettingsOf(asWritten)
 	}
 	if !inFile {
@@ -155,6 +158,7 @@ func checkStepsCompatible(localRole, clusterRole topology.Role) error {
 			"or weir apply this one", localStep)
 	}
 	for _, k := range slices.Backward(step.Kinds) {
+		// Keeps is "" for a stateless step, whose settings may differ.
 		if k.Keeps != "" && localRole.Settings[k.Name] != clusterRole.Settings[k.Name] && !HaveCompatibleState(localRole, clusterRole) {
 			return fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file", k.Name)
 		}
@@ -162,8 +166,8 @@ func checkStepsCompatible(localRole, clusterRole topology.Role) error {
 	return nil
 }
 
-// OperatorFromLog reconstructs a stateful step from a role in the Raft log. Its variables are not expanded.
-func OperatorFromLog(logged topology.Role) (Role, error) {
+// StatefulStepFromLog reconstructs a stateful step from a role in the Raft log. Its variables are not expanded.
+func StatefulStepFromLog(logged topology.Role) (Role, error) {
 	r, err := parseClusterSettings(new(configkey.Decoder).WithPlaceholders(), Role{}, logged)
 	r.makeStateful()
 	return r, err
@@ -174,7 +178,7 @@ func OperatorFromLog(logged topology.Role) (Role, error) {
 func HaveCompatibleState(a, b topology.Role) bool {
 	var formats []string
 	for _, logged := range []topology.Role{a, b} {
-		r, err := OperatorFromLog(logged)
+		r, err := StatefulStepFromLog(logged)
 		if t := r.stepTraits(); err != nil || t.Window == nil && !t.Stateful {
 			return false
 		}
@@ -212,7 +216,7 @@ func parseClusterSettings(d *configkey.Decoder, local Role, clusterRole topology
 	if fileErr, ok := errors.AsType[*configkey.Error](cmp.Or(err, errors.Join(d.Unset...))); ok {
 		err = errors.New(fileErr.Text) // The position refers to no real file.
 	}
-	if local.IsTotal() && r.stepTraits().Sums {
+	if local.IsTotal() && r.stepTraits().Sums { // The role is the generated second role of an aggregate, so take that half of the settings.
 		_, r = r.splitAggregate()
 	}
 	r.Order = clusterRole.Gather == topology.GatherOrder
@@ -230,7 +234,8 @@ func (r Role) withSettingsOf(settings Role) Role {
 	settings.Expires = r.Expires
 	settings.Feeds = r.Feeds
 	settings.Nodes, settings.Capacity, settings.Procs, settings.Needs, settings.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
-	settings.Records, settings.AnyRecords, settings.Block, settings.Origin, settings.Shared, settings.Takeover = r.Records, r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
+	settings.Records, settings.AnyRecords, settings.Block, settings.Origin, settings.Shared, settings.Takeover = r.Records,
+		r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
 	return settings
 }
 

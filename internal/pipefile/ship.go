@@ -16,8 +16,9 @@ import (
 	"weir/topology"
 )
 
-// A shippedSpec is the decoded form of topology.Role.Spec. It contains the names of variables but never their values,
-// because the Raft log is stored on disk.
+// A shippedSpec is the decoded form of topology.Role.Spec. To ship a role is to send its definition through the Raft
+// log to nodes that lack the pipeline file. The spec contains the names of variables but never their values, because
+// the log is stored on disk.
 type shippedSpec struct {
 	Role Role   // without the fields that Text, Exec, Sh or Env carry
 	Text string `json:",omitempty"` // YAML of the keys in keysShippedAsText, as the file has them
@@ -137,8 +138,11 @@ func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues fun
 	for _, other := range logged.Roles {
 		f.Roles[other.Name] = stubRole(other, slices.Contains(s.Writers, other.Name))
 	}
-	shippedRole.Records, shippedRole.AnyRecords = role.Records, role.AnyRecords // The log may retain the framing that the pipeline started with.
-	if logged.Owner != "" {                                                     // A run on a cluster must survive the loss of a node, even if the role has only one.
+	// The log may retain the framing (lines or blocks) that the pipeline started with.
+	shippedRole.Records, shippedRole.AnyRecords = role.Records, role.AnyRecords
+	// A pipeline has an Owner if a command such as weir run started it. That run must survive the loss of a node, even
+	// if the role has only one.
+	if logged.Owner != "" {
 		shippedRole.Copies = cmp.Or(shippedRole.Copies, MaxCopies)
 	}
 	f.Roles[name] = shippedRole

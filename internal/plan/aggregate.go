@@ -22,13 +22,15 @@ import (
 func splitAggregates(f *pipefile.File) (problems topology.Problems) {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r, total := f.Roles[name], name+pipefile.TotalSuffix
+		// Skip the roles that are not aggregates (Sums), that run as a single role with state, or that are already split.
 		if !step.TraitsOf(r.Step).Sums || r.Mode == topology.KindWhole || f.TotalOf(name) != "" {
 			continue
 		}
 		if _, taken := f.Roles[total]; taken || slices.Contains(f.Pipeline.Graph.Roles(), total) {
 			problems = append(problems, topology.Problem{Role: total, Text: "the aggregate " + name + " needs the name " + total + ": rename that role"})
 		} else if topology.CheckName(total) != nil {
-			problems = append(problems, topology.Problem{Role: name, Text: "the name of the aggregate " + name + " has no room for " + pipefile.TotalSuffix + ": shorten it"})
+			problems = append(problems, topology.Problem{Role: name,
+				Text: "the name of the aggregate " + name + " has no room for " + pipefile.TotalSuffix + ": shorten it"})
 		} else {
 			splitAggregate(f, name, total)
 		}
@@ -65,7 +67,8 @@ func splitAggregate(f *pipefile.File, name, total string) {
 	for i := range p.Compress {
 		moveToTotal(&p.Compress[i].Edge)
 	}
-	if compression := p.CompressInto(name); compression != "" && compression != topology.CompressAuto { // Partial sums contain input values, so they get the same compression.
+	// Partial sums contain input values, so they get the same compression as the edges into the aggregate.
+	if compression := p.CompressInto(name); compression != "" && compression != topology.CompressAuto {
 		p.Compress = append(p.Compress, topology.EdgeCompress{Edge: innerEdge, With: compression})
 	}
 	// With several nodes, route by the first field of a partial sum, so that each group is added up on one node.

@@ -14,8 +14,8 @@ import (
 	"weir/topology"
 )
 
-// tombstonePorts returns the ports of a role that lead to a sink of messages, sorted. Only such a sink can store a
-// tombstone, and no tombstone passes through an aggregate or a program in mode: whole.
+// tombstonePorts returns the ports of a role that lead to a sink of messages, sorted; "" is the default port. Only such
+// a sink can store a tombstone, and no tombstone passes through an aggregate or a program in mode: whole.
 func (p *Plan) tombstonePorts(name string) (ports []string) {
 	var sinks []string
 	for sink, r := range p.roles {
@@ -50,14 +50,14 @@ func (p *Plan) PassesTombstones(name string) bool {
 	return slices.Contains(p.tombstonePorts(name), "")
 }
 
-// roleLosingMeta returns a role at which the lines of a tap's blocks would lose their association with their messages
-// before a filter reads $meta, or "" if there is none. Only built-in steps preserve that association, and an edge with
-// a routing key breaks it by splitting blocks.
+// roleLosingMeta returns a role at which $meta would be lost before a filter reads it, or "" if there is none. It
+// assumes that the tap emits blocks, in which each line comes from a different message. Only built-in steps keep track
+// of which line belongs to which message, and an edge with a per-line routing key loses that by splitting blocks.
 func (p *Plan) roleLosingMeta(tap string) string {
 	if !p.role(tap).tapTraits.Headers {
 		return ""
 	}
-	// Taps and whole-input roles run no filter on the tap's lines.
+	// Taps and roles in mode: whole run no filter on the tap's lines, except for stateful steps (KindOperator).
 	ignoresMeta := func(name string) bool { return p.isRecordSource(name) && p.role(name).kind != KindOperator }
 	downstream := p.index.Downstream(p.createsNewLines, tap)
 	names := slices.Sorted(maps.Keys(downstream))
@@ -68,7 +68,7 @@ func (p *Plan) roleLosingMeta(tap string) string {
 			continue
 		}
 		for _, e := range p.index.In(name) {
-			if key, _ := p.index.Key(e); key.OfLines() || p.role(name).Step == nil {
+			if key, _ := p.index.Key(e); key.OfLines() || p.role(name).Step == nil { // OfLines: each line is routed separately.
 				return name
 			}
 		}
@@ -84,15 +84,16 @@ func (p *Plan) lintMeta(tap string) []string {
 	return nil
 }
 
-// checkMetaAvailable returns an error if the cluster's version of a step (adopted) reads $meta, and the local one does
-// not. The taps that are already running would not send the metadata.
-func (p *Plan) checkMetaAvailable(name string, adopted pipefile.Role) error {
-	if !step.SourceUsage(adopted.Step).Meta || step.SourceUsage(p.role(name).Step).Meta {
+// checkMetaAvailable returns an error if the cluster's version of a step reads $meta, and the version in this node's
+// file does not. The taps that are already running would not send the metadata.
+func (p *Plan) checkMetaAvailable(name string, clusterRole pipefile.Role) error {
+	if !step.SourceUsage(clusterRole.Step).Meta || step.SourceUsage(p.role(name).Step).Meta {
 		return nil
 	}
 	for tap := range p.index.Upstream(p.createsNewLines, name) {
 		if p.role(tap).tapTraits.Headers {
-			return fmt.Errorf("the cluster's filter reads $meta, and that of its file does not: start it and the nodes of role %s with the pipeline's file", tap)
+			return fmt.Errorf("the cluster's filter reads $meta, and that of its file does not: start it and the nodes of role %s with the pipeline's file",
+				tap)
 		}
 	}
 	return nil

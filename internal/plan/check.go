@@ -11,7 +11,7 @@ import (
 // one of them is an error. To give the same result for all run modes, it always checks the plan for long-running nodes,
 // which use the file unmodified.
 func CheckFile(f *pipefile.File) []Problem {
-	p := New(f, RunMode{})
+	p := New(f, RunMode{}) // The zero RunMode means long-running nodes.
 	problems := p.Lint()
 	if err := p.CheckSchedule(); err != nil {
 		problems = append(problems, Problem{Pos: configkey.Pos{File: f.Position(p.DeclaredRoles()[0]).File}, Severity: SeverityError, Text: err.Error()})

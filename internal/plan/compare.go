@@ -16,7 +16,7 @@ import (
 
 // Progress describes how far the roles of the stored plan got. Each field lists role names.
 type Progress struct {
-	Used     []string // roles that may have read, stored or written a line
+	Used     []string // roles that have made progress: they may have read, stored or written a line
 	Pending  []string // roles that may hold input whose result they have not emitted
 	Emitted  []string // roles that have emitted a result for their entire input
 	InFlight []string // roles that may have stored unacked records, which will be redelivered
@@ -29,9 +29,10 @@ type CompareResult struct {
 	Refusal string
 	// Notes has a message for each edit that applies only to new input. Surprising ones start with "warning: ".
 	Notes []string
-	// BeginFiles lists the sinks that would replace an existing file with the results of only the new input.
+	// BeginFiles lists the sinks that would start their file afresh, and so replace an existing file with the results
+	// of only the new input.
 	BeginFiles []string
-	// Basis is the fingerprint to store if the pipeline continues.
+	// Basis is the fingerprint to store if the pipeline continues. The next edit is compared against it.
 	Basis Fingerprint
 }
 
@@ -44,7 +45,8 @@ func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) Compar
 		result.Refusal = cmp.Or(result.Refusal, d.checkStateLoss(name))
 	}
 	for _, name := range d.names {
-		result.Refusal = cmp.Or(result.Refusal, d.checkStateLocation(name), d.checkPartialUpsert(name), d.checkRereads(name), d.checkFramingChange(name), d.checkOutputDamage(name), d.checkRecordIDs(name))
+		result.Refusal = cmp.Or(result.Refusal, d.checkStateLocation(name), d.checkPartialUpsert(name), d.checkRereads(name),
+			d.checkFramingChange(name), d.checkOutputDamage(name), d.checkRecordIDs(name))
 		if notice := d.editNotice(name); notice != "" {
 			result.Notes = append(result.Notes, notice)
 		}
@@ -56,7 +58,8 @@ func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) Compar
 		return CompareResult{Refusal: result.Refusal + ", or start over with --from-start"}
 	}
 	result.Basis.Roles = d.rolesToStore()
-	result.Basis.Retired = d.retiredTaps()
+	// Record the removed taps, and the files that sinks no longer write, because a later edit may return to them.
+	result.Basis.Retired = d.removedTaps()
 	result.Basis.LeftFiles = d.abandonedFiles()
 	return result
 }
@@ -71,7 +74,8 @@ type planDiff struct {
 }
 
 func newPlanDiff(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) *planDiff {
-	d := &planDiff{oldPlan: oldPlan, newPlan: newPlan, progress: progress, names: slices.Sorted(maps.Keys(newPlan.Roles)), successorsOf: make(map[string][]string)}
+	d := &planDiff{oldPlan: oldPlan, newPlan: newPlan, progress: progress, names: slices.Sorted(maps.Keys(newPlan.Roles)),
+		successorsOf: make(map[string][]string)}
 	for _, name := range d.names {
 		for _, from := range newPlan.Roles[name].From {
 			d.successorsOf[from] = append(d.successorsOf[from], name)
@@ -131,7 +135,7 @@ func (d *planDiff) upstream(name string, stop func(string) bool) []string {
 // resumingTap returns a tap upstream of a role that will not reread its earlier input, or "" if there is none.
 func (d *planDiff) resumingTap(name string) string {
 	for _, tap := range d.upstream(name, neverStop) {
-		if d.resumes(tap) && len(d.newPlan.Roles[tap].Inputs) > 0 {
+		if d.resumes(tap) && len(d.newPlan.Roles[tap].Inputs) > 0 { // Only a tap that stores a position has Inputs.
 			return tap
 		}
 	}
@@ -172,10 +176,12 @@ func (f Fingerprint) declaredName(name string) string {
 func (d *planDiff) editNotice(name string) string {
 	const reprocessHint = "--from-start processes all input again"
 	newRole, declared, tap := d.newPlan.Roles[name], d.newPlan.declaredName(name), d.resumingTap(name)
+	// Keeps is the kind of state that a role retains between runs. A role that was stateless ("") counts as new.
 	isNew := !d.inBothPlans(name) || d.oldPlan.Roles[name].Keeps == "" && newRole.Keeps != ""
 	switch {
 	case d.resumes(name) && d.changedKey(name, configkey.ChangesStartPosition) != "":
-		return fmt.Sprintf("warning: role %s has a position, so its new %s has no effect; %s", name, d.changedKey(name, configkey.ChangesStartPosition), reprocessHint)
+		return fmt.Sprintf("warning: role %s has a position, so its new %s has no effect; %s",
+			name, d.changedKey(name, configkey.ChangesStartPosition), reprocessHint)
 	case tap == "":
 		return ""
 	case d.mayDuplicateLines(name):
@@ -189,7 +195,8 @@ func (d *planDiff) editNotice(name string) string {
 	case newRole.Kind == KindSink && (isNew || newRole.Output != d.oldPlan.Roles[name].Output):
 		return fmt.Sprintf("role %s gets only the results of new input; %s", name, reprocessHint)
 	case !isNew && d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState) != "":
-		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState), name, reprocessHint)
+		return fmt.Sprintf("the new %s of role %s applies only to new input; %s",
+			d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState), name, reprocessHint)
 	}
 	return ""
 }

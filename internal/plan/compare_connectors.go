@@ -15,9 +15,9 @@ import (
 	"weir/topology"
 )
 
-// maxRetiredEntries limits both the removed taps and the abandoned files that a Fingerprint records. The oldest entries
+// maxHistoryEntries limits both the removed taps and the abandoned files that a Fingerprint records. The oldest entries
 // are dropped first.
-const maxRetiredEntries = 32
+const maxHistoryEntries = 32
 
 // applyRemedy ends the errors about a node whose file differs from the cluster's pipeline.
 const applyRemedy = "or weir apply that file, which may need --from-start"
@@ -26,7 +26,7 @@ const applyRemedy = "or weir apply that file, which may need --from-start"
 // pipeline in the Raft log (logged) has only a fingerprint of those settings, so a node may be started with an edit
 // that nobody has applied to the cluster.
 func (p *Plan) CheckLocalFile(logged topology.Pipeline, name string) error {
-	oldPlan, hasFingerprint := ParseFingerprint(logged.Basis)
+	oldPlan, hasFingerprint := ParseFingerprint(logged.Basis) // Basis is the encoded fingerprint.
 	if kind := p.Kind(name); !hasFingerprint || kind != oldPlan.Roles[name].Kind || kind != KindTap && kind != KindSink || p.file.KeyValues(name) == nil {
 		return nil
 	}
@@ -34,6 +34,7 @@ func (p *Plan) CheckLocalFile(logged topology.Pipeline, name string) error {
 	localRole.From = oldPlan.Roles[name].From
 	newPlan.Roles = maps.Clone(oldPlan.Roles)
 	newPlan.Roles[name] = localRole
+	// Treat this node's settings as an edit of that one role, and assume that every role has made progress (Used).
 	d := newPlanDiff(oldPlan, Progress{Used: slices.Collect(maps.Keys(oldPlan.Roles))}, newPlan)
 	if rejection := cmp.Or(d.checkRereads(name), d.checkOutputDamage(name)); rejection != "" {
 		return fmt.Errorf("in this node's file, %s, %s", rejection, applyRemedy)
@@ -45,6 +46,7 @@ func (p *Plan) CheckLocalFile(logged topology.Pipeline, name string) error {
 // made with blocks of lines, if this node's file needs one record per line.
 func (p *Plan) CheckLocalFileAtStart(logged topology.Pipeline, name string) error {
 	r := p.role(name)
+	// AnyRecords would mean that the tap may use either lines or blocks.
 	if r.kind == KindTap && r.tapTraits.Resumes && r.Records == Lines && !r.AnyRecords && loggedRole(logged, name).Records == Blocks {
 		return fmt.Errorf("in this node's file, role %s has begun with records: block, and would now need lines: write records: block there, %s",
 			name, applyRemedy)
@@ -60,6 +62,7 @@ func (d *planDiff) checkRereads(tap string) string {
 	}
 	for _, name := range reachable(tap, d.successors, d.isCompleteDedupe) {
 		r := d.newPlan.Roles[name]
+		// Keeps is the kind of state that the role retains. The keys of a dedupe are not harmed by a repeated line.
 		hasCounted := d.inBothPlans(name) && d.holdsState(name) && r.Keeps != RetainDedupeKeys
 		previousSink := d.previousWriter(name)
 		hasStored := previousSink != "" && (r.Writes == WriteAppend || r.Writes == WriteOwnedFile && d.inBothPlans(previousSink) && previousSink == name)
@@ -74,12 +77,15 @@ func (d *planDiff) checkRereads(tap string) string {
 // one framing. For other taps, only the Raft log records whether they stopped in the middle of their input.
 func (d *planDiff) checkFramingChange(tap string) string {
 	oldRole, newRole := d.oldPlan.Roles[tap], d.newPlan.Roles[tap]
+	// Feed describes the tap's input. Streams and followed files never end, unless until: end makes the tap stop at
+	// their current end (Suspends).
 	unbounded := oldRole.Feed != nil && !oldRole.Feed.Suspends && (oldRole.Feed.Kind == window.KindStream || oldRole.Feed.Kind == window.KindFollowed)
 	stoppedMidInput := unbounded && len(oldRole.Inputs) > 0 && d.resumes(tap) && slices.Contains(d.progress.Pending, tap)
 	if !stoppedMidInput || newRole.Kind != KindTap || oldRole.Records == newRole.Records || newRole.AnyRecords {
 		return ""
 	}
-	return fmt.Sprintf("role %s would have records: %s instead of %s, and begin its input again: write records: %[3]s there", tap, newRole.Records, oldRole.Records)
+	return fmt.Sprintf("role %s would have records: %s instead of %s, and begin its input again: write records: %[3]s there",
+		tap, newRole.Records, oldRole.Records)
 }
 
 // positionLosingEdit describes the edit that would make a tap read input that was read before, and the remedy. edit is
@@ -93,21 +99,23 @@ func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
 	if d.inBothPlans(tap) {
 		ownOldInputs = d.oldPlan.Roles[tap].Inputs
 	}
-	takesOver := func(alreadyRead []string) bool {
+	// newlyReads reports whether the tap would read some of these inputs, although it read none of them before.
+	newlyReads := func(alreadyRead []string) bool {
 		return inputsMayOverlap(alreadyRead, newRole.Inputs) && !inputsMayOverlap(alreadyRead, ownOldInputs)
 	}
 	for _, other := range slices.Sorted(maps.Keys(d.oldPlan.Roles)) {
 		alreadyRead := d.oldPlan.Roles[other].Inputs
 		switch {
-		case !d.hasProgress(other) || !takesOver(alreadyRead) || d.inBothPlans(other) && inputsMayOverlap(newRole.Inputs, d.newPlan.Roles[other].Inputs):
+		case !d.hasProgress(other) || !newlyReads(alreadyRead) || d.inBothPlans(other) && inputsMayOverlap(newRole.Inputs, d.newPlan.Roles[other].Inputs):
 		case d.oldPlan.Pipeline != d.newPlan.Pipeline:
 			return fmt.Sprintf("pipeline %s is now named %s", d.oldPlan.Pipeline, d.newPlan.Pipeline), "give it its old name"
 		default:
 			return fmt.Sprintf("role %s has taken the place of role %s", tap, other), "leave that input to a role named " + other
 		}
 	}
+	// Check the taps that earlier edits removed, too.
 	for _, retired := range d.oldPlan.Retired {
-		if takesOver(retired.Inputs) {
+		if newlyReads(retired.Inputs) {
 			return fmt.Sprintf("role %s lost its position when it was removed", retired.Role), "keep role " + tap + " from that input"
 		}
 	}
@@ -115,6 +123,7 @@ func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
 }
 
 // isCompleteDedupe reports whether a role is a dedupe that resumes with the keys of all lines that its taps have read.
+// A dedupe is marked with Forgets if its keys expire, or if it has missed earlier lines.
 func (d *planDiff) isCompleteDedupe(name string) bool {
 	return d.resumes(name) && d.newPlan.Roles[name].Keeps == RetainDedupeKeys && !d.newPlan.Roles[name].Forgets && !d.oldPlan.Roles[name].Forgets
 }
@@ -143,8 +152,9 @@ func inputsMayOverlap(a, b []string) bool {
 	return false
 }
 
-// retiredTaps returns the taps whose positions are lost after the edit, oldest first.
-func (d *planDiff) retiredTaps() []RetiredTap {
+// removedTaps returns the taps that this edit or an earlier one has removed, and whose positions are therefore lost,
+// oldest first.
+func (d *planDiff) removedTaps() []RetiredTap {
 	if d.oldPlan.Pipeline != d.newPlan.Pipeline {
 		return nil
 	}
@@ -154,12 +164,12 @@ func (d *planDiff) retiredTaps() []RetiredTap {
 			taps = append(taps, RetiredTap{name, inputs})
 		}
 	}
-	return taps[max(len(taps)-maxRetiredEntries, 0):]
+	return taps[max(len(taps)-maxHistoryEntries, 0):]
 }
 
 // abandonedFiles returns the files that the sink role which created them no longer writes, oldest first.
 func (d *planDiff) abandonedFiles() []AbandonedFile {
-	files := slices.Clone(d.oldPlan.LeftFiles)
+	files := slices.Clone(d.oldPlan.LeftFiles) // the files that earlier edits abandoned
 	for _, name := range slices.Sorted(maps.Keys(d.oldPlan.Roles)) {
 		oldRole := d.oldPlan.Roles[name]
 		if abandoned := (AbandonedFile{name, oldRole.Output}); oldRole.Writes == WriteOwnedFile && d.hasProgress(name) && !slices.Contains(files, abandoned) {
@@ -169,13 +179,14 @@ func (d *planDiff) abandonedFiles() []AbandonedFile {
 	files = slices.DeleteFunc(files, func(f AbandonedFile) bool {
 		return d.oldPlan.Pipeline != d.newPlan.Pipeline || d.newPlan.Roles[f.Role].Output == f.Output
 	})
-	return files[max(len(files)-maxRetiredEntries, 0):]
+	return files[max(len(files)-maxHistoryEntries, 0):]
 }
 
 // replacesFile reports whether a sink would replace its file, if that exists, with the results of only the new input.
 func (d *planDiff) replacesFile(name string) bool {
 	newRole := d.newPlan.Roles[name]
-	ownsFile := d.inBothPlans(name) && d.oldPlan.Roles[name].Output == newRole.Output || slices.Contains(d.oldPlan.LeftFiles, AbandonedFile{name, newRole.Output})
+	ownsFile := d.inBothPlans(name) && d.oldPlan.Roles[name].Output == newRole.Output ||
+		slices.Contains(d.oldPlan.LeftFiles, AbandonedFile{name, newRole.Output})
 	return newRole.Writes == WriteOwnedFile && !ownsFile && d.resumingTap(name) != ""
 }
 

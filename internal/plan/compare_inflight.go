@@ -21,6 +21,7 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 		newRole.Kind == KindSink && (newRole.Writes == WriteIdempotent || newRole.Output != d.oldPlan.Roles[previousDest].Output) {
 		return ""
 	}
+	// Keeps is the kind of state that a role retains. A role with state emits new records, so the search ends there.
 	hasState := func(name string) bool { return d.newPlan.Roles[name].Keeps != "" }
 	rolesOnPath := append(d.upstream(dest, hasState), dest)
 	changedUpstream := make(map[string]string) // for each role, an upstream role whose output may have changed
@@ -33,6 +34,7 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	}
 	for _, name := range rolesOnPath {
 		edit := d.idChangingEdit(name, dest)
+		// If a line's content decides which path it takes to this role (Splits), changed content changes its ID.
 		if edit == "" && changedUpstream[name] != "" && d.newPlan.Roles[name].Splits && (name == dest || !hasState(name)) {
 			edit = "role " + changedUpstream[name] + " may now send a line another way"
 		}
@@ -48,6 +50,7 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 // order downstream. framingOf returns the framing that a role will use. The finding is a rejection if the edit caused
 // the problem, and a warning if the pipeline already ran that way. oldPlan is zero if no fingerprint was stored.
 func (r CompareResult) CheckFraming(oldPlan Fingerprint, framingOf func(role string) string) CompareResult {
+	// Basis is the fingerprint of the new plan. LinesFor is the reason why a role should emit single lines, if any.
 	for _, name := range slices.Sorted(maps.Keys(r.Basis.Roles)) {
 		reason := r.Basis.Roles[name].LinesFor
 		if reason == "" || framingOf(name) != Blocks {
@@ -70,6 +73,7 @@ func (d *planDiff) mayDuplicateLines(name string) bool {
 	}
 	hasState := func(role string) bool { return d.newPlan.Roles[role].Keeps != "" }
 	affected := append(reachable(name, d.successors, hasState), name)
+	// Results may be partly stored only if some role emits a separate record for each line of a block (Divides).
 	return slices.ContainsFunc(affected, func(role string) bool { return d.newPlan.Roles[role].Divides }) &&
 		slices.ContainsFunc(affected, func(role string) bool { return slices.Contains(d.progress.InFlight, role) })
 }
@@ -100,6 +104,7 @@ func (d *planDiff) idChangingEdit(name, dest string) string {
 		return "role " + declared + " has another " + key
 	case oldRole.Edges != newRole.Edges && (name == dest || newRole.Keeps == ""):
 		return "role " + declared + " has other edges"
+	// Records is the framing, and AnyRecords means that the old one still works.
 	case oldRole.Records != newRole.Records && !newRole.AnyRecords && name != dest:
 		return "role " + declared + " has records: " + newRole.Records
 	}

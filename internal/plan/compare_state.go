@@ -16,7 +16,7 @@ import (
 
 // holdsState reports whether a role of the old plan has state on which later results depend.
 func (d *planDiff) holdsState(name string) bool {
-	switch d.oldPlan.Roles[name].Keeps {
+	switch d.oldPlan.Roles[name].Keeps { // what the role retains between runs
 	case "":
 		return false
 	case RetainPeriod:
@@ -35,6 +35,7 @@ func (d *planDiff) checkStateLoss(name string) string {
 	}
 	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.oldPlan.declaredName(name)
 	if d.inBothPlans(name) && newRole.Kind == oldRole.Kind {
+		// State is a digest of the settings that define the state. It stays the same if a value is only spelled differently.
 		if key := d.changedKey(name, configkey.InvalidatesState); key != "" && newRole.State != oldRole.State {
 			return fmt.Sprintf("role %s has another %s, and its state was made with the old one: undo that edit", declared, key)
 		}
@@ -43,7 +44,8 @@ func (d *planDiff) checkStateLoss(name string) string {
 	// The role was removed or changed its kind. A new role with the same state settings suggests that it was renamed.
 	for _, other := range d.names {
 		r := d.newPlan.Roles[other]
-		if d.oldPlan.Pipeline == d.newPlan.Pipeline && !d.inBothPlans(other) && r.Kind == oldRole.Kind && r.State == oldRole.State && !d.getsEntireInput(other) {
+		if d.oldPlan.Pipeline == d.newPlan.Pipeline && !d.inBothPlans(other) && r.Kind == oldRole.Kind && r.State == oldRole.State &&
+			!d.getsEntireInput(other) {
 			return fmt.Sprintf("role %s is now named %s, and would begin without the state that the earlier input has made: give it its old name",
 				declared, d.newPlan.declaredName(other))
 		}
@@ -55,7 +57,7 @@ func (d *planDiff) checkStateLoss(name string) string {
 		return fmt.Sprintf("role %s has gone before the end of its input, and may have lines that it has not passed on yet: put it back", declared)
 	case !d.inBothPlans(declared):
 		return fmt.Sprintf("role %s has gone, and the lines that it has not emitted yet would be lost: put it back", declared)
-	case oldRole.Kind == KindOperator:
+	case oldRole.Kind == KindOperator: // a stateful step; here, a window over unbounded input
 		return fmt.Sprintf("role %s no longer counts an endless input, and its open windows would be lost: undo that edit", declared)
 	case d.checkPartialUpsert(declared) != "": // Running the earlier file to its end would not help.
 		return d.checkPartialUpsert(declared)
@@ -71,7 +73,8 @@ func (d *planDiff) checkStateLocation(name string) string {
 	switch {
 	case !d.resumes(name) || oldRole.Kind != newRole.Kind:
 	case oldRole.Sharded && !newRole.Sharded:
-		return fmt.Sprintf("role %s has its state in shards, and would now look for it in spool files: give it its old nodes and copies", d.newPlan.declaredName(name))
+		return fmt.Sprintf("role %s has its state in shards, and would now look for it in spool files: give it its old nodes and copies",
+			d.newPlan.declaredName(name))
 	case !oldRole.Sharded && oldRole.Nodes != newRole.Nodes && d.holdsState(name):
 		return fmt.Sprintf("role %s has its state on one node, and some keys would go to another: set nodes: %d", d.newPlan.declaredName(name), oldRole.Nodes)
 	}
@@ -82,9 +85,12 @@ func (d *planDiff) checkStateLocation(name string) string {
 // result of only a part of it.
 func (d *planDiff) checkPartialUpsert(name string) string {
 	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
+	// These two retention modes are used only by roles whose results go to an upsert table.
 	upserts := newRole.Keeps == RetainAllInput || newRole.Keeps == RetainUntilFinal || newRole.Upserts
 	total := name + pipefile.TotalSuffix
-	becameLiveWindow := newRole.Keeps == RetainRunningState && d.hasProgress(total) && slices.Contains([]Retention{RetainAllInput, RetainUntilFinal}, d.oldPlan.Roles[total].Keeps)
+	// A live window is an aggregate over unbounded input. It runs as one role, so it lacks the sums of the former total.
+	becameLiveWindow := newRole.Keeps == RetainRunningState && d.hasProgress(total) &&
+		slices.Contains([]Retention{RetainAllInput, RetainUntilFinal}, d.oldPlan.Roles[total].Keeps)
 	tap := d.resumingTap(name)
 	var edit string
 	switch {
@@ -124,8 +130,8 @@ func (d *planDiff) windowsChanged(name string) bool {
 	return false
 }
 
-// rolesToStore returns the roles of the fingerprint that is stored after the edit. It marks each dedupe that has missed
-// earlier lines, because that dedupe lacks their keys permanently.
+// rolesToStore returns the roles of the fingerprint that is stored after the edit. It sets Forgets on each dedupe that
+// has missed earlier lines, because that dedupe lacks their keys permanently.
 func (d *planDiff) rolesToStore() map[string]StoredRole {
 	roles := maps.Clone(d.newPlan.Roles)
 	for name, r := range roles {

@@ -23,8 +23,8 @@ type TapConfig struct {
 	// NamesFiles is true if each record must carry the name of its file. ListsFiles is true if a window downstream also
 	// needs the list of all files.
 	NamesFiles, ListsFiles bool
-	// Pruned and Columns are the chains of steps that allow the tap to omit unread fields. Pruned applies to text
-	// input, and Columns to Parquet files.
+	// Pruned and Columns allow the tap to omit the fields that no later step reads. Each describes the chain of steps
+	// after the tap, and the fields that they read. Pruned applies to text input, and Columns to Parquet files.
 	Pruned, Columns PruningChain
 }
 
@@ -41,18 +41,20 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 	cfg.Workers, cfg.BlockMax = p.blockSizing(name)
 	for _, other := range p.names {
 		if s := p.role(other).sinkTraits; ignoresSinkFiles(r.tapTraits, s) {
-			cfg.Series = append(cfg.Series, s.File)
+			cfg.Series = append(cfg.Series, s.File) // file name templates that the tap's globs must skip
 		}
 	}
 	result := TapConfig{Pruned: p.textPruningChain(name), Columns: p.parquetPruningChain(name), Env: connector.TapEnv{
-		Text:         cfg,
+		Text: cfg,
+		// No other node serves the tap. That is known only if all nodes are in this process (Memory is set), or if this
+		// process feeds a cluster.
 		Alone:        r.Nodes < 2 && (p.runMode.Memory != 0 || p.runMode.Spread || p.runMode.Place == RemoteCluster),
-		Divided:      p.file.PartitionsInput(name),
-		Counted:      p.downstreamTotals(name),
+		Divided:      p.file.PartitionsInput(name), // The tap's nodes partition its input.
+		Counted:      p.downstreamTotals(name),     // the roles that would count a reread line twice
 		VolatileAcks: p.hasVolatileAcks(name),
-		OwnObjects:   p.NumberedObjectOutputs(),
-		AnyRecords:   r.AnyRecords,
-		Documents:    cfg.Block && cfg.JSON || p.needsOneLineJSON(name),
+		OwnObjects:   p.NumberedObjectOutputs(),                         // the pipeline's own output, which the tap must not read
+		AnyRecords:   r.AnyRecords,                                      // Either lines or blocks will do.
+		Documents:    cfg.Block && cfg.JSON || p.needsOneLineJSON(name), // Put each JSON document on a single line.
 		Tombstones:   p.PassesTombstones(name),
 	}}
 	for downstream := range p.Downstream(name) {
@@ -61,9 +63,11 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 		result.Env.Meta = result.Env.Meta || uses.Meta
 	}
 	for _, other := range p.roles {
-		if kind := other.Feeds[name].Kind; kind == window.KindFollowed || kind == window.KindWatched { // The files may overlap in event time,
-			result.NamesFiles = result.NamesFiles || other.stepTraits.Forgets // so a dedupe needs a clock for each file,
-			result.ListsFiles = result.ListsFiles || other.isLiveWindow()     // and a window needs a watermark for each.
+		// Growing (followed) files and newly arriving (watched) files may overlap in event time. A dedupe whose keys
+		// expire (Forgets) therefore tracks the time of each file, and a window needs a watermark for each.
+		if kind := other.Feeds[name].Kind; kind == window.KindFollowed || kind == window.KindWatched {
+			result.NamesFiles = result.NamesFiles || other.stepTraits.Forgets
+			result.ListsFiles = result.ListsFiles || other.isLiveWindow()
 		}
 	}
 	result.NamesFiles = result.NamesFiles && r.readsFiles()
@@ -102,8 +106,8 @@ func (p *Plan) NumberedObjectOutputs() (addresses []string) {
 func (p *Plan) SinkConfig(name string) connector.SinkEnv {
 	r := p.role(name)
 	return connector.SinkEnv{
-		Feed:     p.sinkFeed(name),
-		Keep:     p.runMode.Keep,
+		Feed:     p.upstreamTaps(name), // where the upstream taps start in a second run
+		Keep:     p.runMode.Keep,       // Rename the file of an earlier run instead of replacing it.
 		Endless:  p.Endless(),
 		Ordered:  r.Order,
 		Attempts: cmp.Or(r.Attempts, stream.AttemptsDefault),

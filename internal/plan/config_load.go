@@ -25,7 +25,7 @@ type LoadLimits struct {
 	HandlerLoops int            // concurrent calls of the handler; 0 means up to Capacity
 	Procs        int            // concurrent processes
 	Patience     time.Duration  // drain timeout: how long a departing node waits without progress
-	Pauses       time.Duration  // longest total backoff of one record, summed over all roles
+	Pauses       time.Duration  // total retry delay: the longest that one record may back off, summed over all roles
 	Linger       time.Duration  // how long a sink may accumulate records before it writes
 	Rate         stream.Rate    // rate limit across all nodes of the role
 	Gather       *stream.Gather // how a merge or an ordered role assembles its input; nil for other roles
@@ -35,6 +35,7 @@ type LoadLimits struct {
 // baseLoadLimits returns the limits of a role, ignoring its response cache (the key remember).
 func (p *Plan) baseLoadLimits(name string) LoadLimits {
 	r := p.role(name)
+	// The rate limit counts lines, except for an endpoint, where it counts requests.
 	l := LoadLimits{Capacity: r.Capacity, Rate: stream.Rate{PerSecond: r.Rate, Lines: r.kind != KindEndpoint}}
 	for _, other := range p.roles { // A record may be in any of the roles.
 		l.Patience = max(l.Patience, other.Deadline)
@@ -42,13 +43,14 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 	}
 	switch r.assemblyMode() {
 	case topology.GatherParts:
-		l.Gather = &stream.Gather{Any: r.Merge.Any, Timeout: r.Merge.Timeout}
+		l.Gather = &stream.Gather{Any: r.Merge.Any, Timeout: r.Merge.Timeout} // Any: a merge need not have a part from every branch.
 	case topology.GatherOrder:
 		l.Gather = &stream.Gather{Order: true}
 	}
-	// A built-in step has no side effects, so another node may repeat its work. A lookup is the exception, because each
-	// node has its own version of the table.
+	// A built-in step has no side effects, so another node may repeat its work. That excludes stateful steps
+	// (KindOperator), the user's Go functions, and lookups, because each node has its own version of the table.
 	repeatable := r.Step != nil && r.kind != KindOperator && r.stepTraits.Func == "" && r.stepTraits.Table == nil
+	// With work stealing (Sharing), idle nodes may process some lines of a block, or repeat work that is taking long.
 	l.Sharing = stream.Sharing{Lines: r.Mode == topology.KindLine && r.Document == nil, Speculate: r.Speculate || repeatable}
 	switch r.kind {
 	case KindSink:
@@ -64,7 +66,7 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 			defaultCapacity = min(l.Procs*lineRecordsPerProcess, pipefile.MaxCapacity)
 			l.HandlerLoops = l.Procs // A process handles one batch at a time.
 		case topology.KindFrame:
-			defaultCapacity *= worker.WindowRecords
+			defaultCapacity *= worker.WindowRecords // how many records a process may read ahead of its responses
 		}
 		l.Capacity = cmp.Or(r.Capacity, defaultCapacity)
 		l.Sharing.Blocks = p.canSplitBlocks(name)
@@ -85,7 +87,7 @@ func (p *Plan) lingerOf(name string) time.Duration {
 		return 0
 	}
 	for upstream := range p.Upstream(name) {
-		if tap := p.role(upstream).tapTraits; tap.Messages || tap.Unserved {
+		if tap := p.role(upstream).tapTraits; tap.Messages || tap.Unserved { // A client waits for each request or entry, and so does weir put (Unserved).
 			return 0
 		}
 	}

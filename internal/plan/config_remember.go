@@ -16,8 +16,8 @@ import (
 const minCacheWaiters = 64
 
 // CachesResponses reports whether a role caches the responses of its program or endpoint in this run mode. The key
-// remember requests the cache, but dry runs, tests and simulations never use it. The node of a shipped role needs no
-// data directory, because the cache is stored elsewhere.
+// remember requests the cache, but dry runs, tests and simulations (RunMode.Trial) never use it. A node that got the
+// role from the cluster (a shipped role) needs no data directory, because the cache is stored elsewhere.
 func (p *Plan) CachesResponses(name string) bool {
 	return p.role(name).wantsResponseCache() && !p.runMode.Trial && (p.runMode.DataDir || p.file.IsShipped())
 }
@@ -46,6 +46,7 @@ func (p *Plan) responseCacheConfig(name string) *worker.Remember {
 	}
 	cfg := &worker.Remember{Calls: r.maxConcurrentCalls(p.baseLoadLimits(name)), MaxAge: r.Remember.MaxAge, Rated: r.Rate > 0}
 	if p.CachesResponses(name) {
+		// Responses are cached under a hash of the role's command and files, so that an edit invalidates them.
 		cfg.Decide = func() responsecache.Decider { return p.file.RoleFingerprint(name) }
 	}
 	return cfg
@@ -71,14 +72,14 @@ func (p *Plan) LoadLimits(name string) LoadLimits {
 		return l
 	}
 	l.Rate.Lines = true
-	l.Sharing = stream.Sharing{} // The role itself requests the lines of a block concurrently.
+	l.Sharing = stream.Sharing{} // Disable work stealing, because the role itself requests the lines of a block concurrently.
 	if !p.CachesResponses(name) {
 		return l
 	}
 	calls := r.maxConcurrentCalls(l)
 	l.Capacity = min(calls+max(calls, minCacheWaiters), pipefile.MaxCapacity)
-	l.HandlerLoops = 0
-	l.Rate.Paced = true
+	l.HandlerLoops = 0  // no limit other than Capacity
+	l.Rate.Paced = true // The handler takes the rate limit's tokens itself, so that cache hits are free.
 	if r.Batch == nil {
 		l.Procs = min(cmp.Or(l.Procs, calls), calls)
 	}

@@ -21,7 +21,9 @@ func (p *Plan) StepConfig(name string) step.Config {
 	return step.Config{
 		Role: name, Dir: p.file.Dir, Settings: *r.Step,
 		Deadline: r.Deadline, RecordMax: p.file.Pipeline.RecordMax, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
+		// OneToOne makes each output line a separate record. Unnumbered omits the header with the input line numbers.
 		OneToOne: r.Records == Lines, Unnumbered: !p.EmitsLineNumbers(name), Tombstones: p.tombstonePorts(name),
+		// Interleaves emits outputs in line order, not port by port. Endless tells a dedupe that its input is unbounded.
 		Interleaves: p.interleavesPorts(name), Endless: r.Expires, Pruning: p.stepPruning(name),
 	}
 }
@@ -66,17 +68,18 @@ func (p *Plan) MergeConfig(name string) worker.MergeConfig {
 	}
 }
 
-// ByteExactOutput returns the fields Exact and Beside of whole.Config for a role in mode: whole. exact is true if only
-// files and stdout receive the role's results, each one unsplit, so that they can be written byte for byte. sharesSink
-// is true if those sinks receive several results.
+// ByteExactOutput decides how the results of a role in mode: whole are written. exact is true if only files and stdout
+// receive them, each one unsplit, so that they can be written byte for byte. sharesSink is true if those sinks receive
+// several results. The two values become the fields Exact and Beside of whole.Config.
 func (p *Plan) ByteExactOutput(name string) (exact, sharesSink bool) {
 	r := p.role(name)
 	splitsByKey := func(e topology.Edge) bool {
 		key, keyed := p.index.Key(e)
-		return keyed && !key.Gathers()
+		return keyed && !key.Gathers() // The implicit key of a merge or an ordered role splits nothing.
 	}
 	for _, e := range p.index.Out(name) {
 		to := p.role(e.To)
+		// A sink that the file lacks is supplied by the caller. Together means that it stores each result contiguously.
 		writesStream := to.writesVerbatim() || to == missingRole && p.runMode.Together
 		if e.Port == "" && (!writesStream || splitsByKey(e) || p.index.LossyOf(e) != "" || len(p.index.In(e.To)) > 1) {
 			return false, false
@@ -112,8 +115,10 @@ func Ship(f *pipefile.File) error {
 		}
 		f.Pipeline.Roles[i].Spec = spec
 	}
+	// Each rerun of a pipeline (a pass) has a numbered name, which is valid only if the pipeline has an owning node. That
+	// is not set yet, so validate the pipeline under its name without the number.
 	firstPass := f.Pipeline
-	firstPass.Name = topology.FirstPass(firstPass.Name) // The name of a later pass is valid only with an owner, which is not set yet.
+	firstPass.Name = topology.FirstPass(firstPass.Name)
 	return firstPass.Validate()
 }
 

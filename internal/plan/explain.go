@@ -21,14 +21,16 @@ func (p *Plan) Explain() string {
 	for _, name := range p.Roles() {
 		r := p.Summary(name)
 		var inputLabels []string
-		for _, recordKind := range r.Gets {
+		for _, recordKind := range r.Gets { // the kinds of records that the role receives
 			inputLabels = append(inputLabels, recordKindLabels[recordKind])
 		}
 		order := r.Order
 		if r.Kind == KindTap {
 			order = ""
 		}
-		cells := []string{name, p.describeKind(name), strings.Join(inputLabels, ", "), string(r.State), strings.Join(r.AcksEnd, ", "), string(order), string(r.Again)}
+		// AcksEnd lists the roles whose acks this role waits for, and Again is what it does in a second run.
+		cells := []string{name, p.describeKind(name), strings.Join(inputLabels, ", "), string(r.State), strings.Join(r.AcksEnd, ", "),
+			string(order), string(r.Again)}
 		for i := range cells {
 			cells[i] = cmp.Or(cells[i], "-")
 		}
@@ -44,7 +46,7 @@ func (p *Plan) Explain() string {
 			fmt.Fprintf(&reasons, "Role %s needs the order %s, since %s.\n", name, r.Order, r.OrderWhy)
 		}
 		for _, e := range p.index.Out(name) {
-			if p.index.LossyOf(e) != "" {
+			if p.index.LossyOf(e) != "" { // The edge drops records instead of applying backpressure.
 				fmt.Fprintf(&reasons, "The edge %s is lossy, so no ack waits for it.\n", e)
 			}
 		}
@@ -56,11 +58,11 @@ func (p *Plan) Explain() string {
 // describeKind returns the entry of a role in the KIND column.
 func (p *Plan) describeKind(name string) string {
 	switch r := p.role(name); {
-	case r.kind == KindTotal:
+	case r.kind == KindTotal: // the generated second role of an aggregate
 		return "total of " + p.file.DeclaredName(name)
-	case r.kind == KindOperator && r.stepTraits.Window != nil:
+	case r.kind == KindOperator && r.stepTraits.Window != nil: // a windowed aggregate over unbounded input
 		return "live window"
-	case r.kind == KindStep && r.stepTraits.Sums:
+	case r.kind == KindStep && r.stepTraits.Sums: // the first role of an aggregate
 		return "partial sums"
 	case r.Step != nil:
 		return r.stepTraits.Name + " step"

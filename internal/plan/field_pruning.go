@@ -16,7 +16,7 @@ type PruningChain struct {
 	pruner string   // the first role that produces JSON, which omits the fields
 	Fields []string // the fields that the later roles read
 	Last   string   // the step that ends the chain
-	Merges bool     // see fieldprune.Columns
+	Merges bool     // a step may merge objects among Fields, so the order of members in its result depends on the entire line
 }
 
 // mayPrune reports whether r is a bounded tap of files, in a run that stores neither positions nor dead letters. Dead
@@ -35,11 +35,13 @@ func (p *Plan) textPruningChain(name string) (c PruningChain) {
 		c.pruner = name
 	}
 	mayBeNested := false // The values of the fields may be objects.
-	for name = p.soleStepAfter(name); name != ""; name = p.soleStepAfter(name) {
+	for name = p.nextChainStep(name); name != ""; name = p.nextChainStep(name) {
 		if p.role(name).stepTraits.MakesJSON && c.pruner == "" {
 			c.pruner = name
 			continue
 		}
+		// Known means that the step depends only on the listed fields. Passes means that it outputs its input line
+		// unchanged or not at all, as a filter with select does.
 		reads := step.FieldsRead(p.role(name).Step)
 		if c.pruner == "" && reads.Known && reads.Passes {
 			c.pruner, mayBeNested = name, true
@@ -66,7 +68,7 @@ func (p *Plan) parquetPruningChain(name string) PruningChain {
 		return PruningChain{}
 	}
 	c := PruningChain{pruner: name}
-	for name = p.soleStepAfter(name); name != ""; name = p.soleStepAfter(name) {
+	for name = p.nextChainStep(name); name != ""; name = p.nextChainStep(name) {
 		reads := step.FieldsRead(p.role(name).Step)
 		if !reads.Known {
 			break
@@ -81,9 +83,9 @@ func (p *Plan) parquetPruningChain(name string) PruningChain {
 	return PruningChain{}
 }
 
-// soleStepAfter returns the step that continues a chain after a role, or "" if there is none. That step must receive
+// nextChainStep returns the step that continues a chain after a role, or "" if there is none. That step must receive
 // all blocks (records of many lines) of the role unchanged, have no other input, and have no edge for failed lines.
-func (p *Plan) soleStepAfter(name string) string {
+func (p *Plan) nextChainStep(name string) string {
 	out := p.index.Out(name)
 	if len(out) != 1 || p.role(name).Records == Lines || p.role(name).Records == Files {
 		return ""
@@ -91,15 +93,16 @@ func (p *Plan) soleStepAfter(name string) string {
 	e := out[0]
 	to := p.role(e.To)
 	_, keyed := p.index.Key(e)
-	plainEdge := !keyed && p.index.LossyOf(e) == "" && len(p.index.In(e.To)) == 1
-	plainStep := to.Step != nil && to.kind != KindOperator && !to.Order && to.Rate == 0
+	plainEdge := !keyed && p.index.LossyOf(e) == "" && len(p.index.In(e.To)) == 1       // neither routes by key nor drops records
+	plainStep := to.Step != nil && to.kind != KindOperator && !to.Order && to.Rate == 0 // stateless, unordered and without a rate limit
 	if !plainEdge || !plainStep || slices.ContainsFunc(p.index.Out(e.To), func(e topology.Edge) bool { return e.Port != "" }) {
 		return ""
 	}
 	return e.To
 }
 
-// stepPruning returns the function that a step has in its chain, if it is in one.
+// stepPruning returns what a step does for the chain that contains it: whether it omits the fields (Prunes), and
+// whether it is the last step (Ends).
 func (p *Plan) stepPruning(name string) step.Pruning {
 	if !p.runMode.Prune {
 		return step.Pruning{}

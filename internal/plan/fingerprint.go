@@ -26,7 +26,8 @@ import (
 type Fingerprint struct {
 	Pipeline string                `json:"pipeline"`
 	Roles    map[string]StoredRole `json:"roles"`
-	// Retired lists the taps that an edit removed. Their positions are lost, but their lines are still in the output.
+	// Retired lists the removed taps: those that an edit took out of the file. Their positions are lost, but their
+	// lines are still in the output.
 	Retired []RetiredTap `json:"retired,omitempty"`
 	// LeftFiles lists the abandoned files: those that a sink wrote before an edit pointed it at another file.
 	LeftFiles []AbandonedFile `json:"left_files,omitempty"`
@@ -42,23 +43,24 @@ type StoredRole struct {
 	// Edges is a digest of the edges on which the IDs of the role's records depend.
 	Edges string `json:"edges,omitempty"`
 	// Records is the framing of the role's output: single lines, blocks of lines, or files. AnyRecords is true if the
-	// other one of lines and blocks would work too.
+	// role could use either lines or blocks.
 	Records    string `json:"records,omitempty"`
 	AnyRecords bool   `json:"any_records,omitempty"`
-	// LinesFor explains why blocks from this role would break an order downstream. It is "" if they would not.
+	// LinesFor is the reason why the role should emit single lines: it explains which order downstream blocks would
+	// break. It is "" if they would break none.
 	LinesFor string `json:"lines_for,omitempty"`
 	// Divides is true if the role emits one record for each line of a block, so that a crash may leave the results for
 	// a block partly stored.
 	Divides bool `json:"divides,omitempty"`
-	// Splits is true if the content of a line decides whether it reaches this role, which node gets it, or which file
-	// it is written to.
+	// Splits marks content-based routing: the content of a line decides whether it reaches this role, which node gets
+	// it, or which file it is written to.
 	Splits bool `json:"splits,omitempty"`
 
 	// Keeps is the state that the role retains between runs. It is "" for a stateless role.
 	Keeps Retention `json:"keeps,omitempty"`
 	// Upserts is true for a live window (an aggregate over unbounded input) whose rows go to an upsert table.
 	Upserts bool `json:"upserts,omitempty"`
-	// Forgets is true for a dedupe that lacks the keys of some earlier lines, because keys expire or because those
+	// Forgets marks an incomplete dedupe. It lacks the keys of some earlier lines, because keys expire or because those
 	// lines were read before the dedupe was added.
 	Forgets bool `json:"forgets,omitempty"`
 	// State is a digest of the settings that define the role's state. Unlike Keys, it ignores how values are spelled.
@@ -71,8 +73,8 @@ type StoredRole struct {
 	// Inputs lists the paths, patterns or topics of a tap that stores a position. Any other input appears as a digest.
 	Inputs []string `json:"inputs,omitempty"`
 
-	// Feed describes how event time advances in a tap. A live window reads it from here, because the pipeline file on
-	// the window's node may not contain that tap.
+	// Feed describes how event time advances in a tap. An aggregate over unbounded input reads it from here, because
+	// the pipeline file on the aggregate's node may not contain that tap.
 	Feed *window.Feed `json:"feed,omitempty"`
 
 	// Output is a digest of a sink's destination, and Writes is how the sink treats existing output there.
@@ -140,14 +142,14 @@ func (p *Plan) storedRole(name string) StoredRole {
 	stored.LinesFor = p.orderLossReason(name)
 	stored.Divides = r.kind == KindStep && r.Records == Lines && slices.Contains(p.inputFramings(name), Blocks)
 	var location []string // paths and values of the keys that identify the role's input or output
-	for _, use := range p.file.KeyValues(name) {
-		value := use.Value
-		// A key that resets the position is also taken as written: a different value of a variable in it names
-		// different input, and does not cause the same input to be read again.
-		if p.runMode.Place == LongRunning || use.Edit == configkey.ResetsPosition {
-			value = use.Written
+	for _, kv := range p.file.KeyValues(name) {
+		value := kv.Value
+		// Written is the value before variables are expanded. A key that resets the position is also taken as written: a
+		// different value of a variable in it names different input, and does not cause the same input to be read again.
+		if p.runMode.Place == LongRunning || kv.Edit == configkey.ResetsPosition {
+			value = kv.Written
 		}
-		switch use.Edit {
+		switch kv.Edit {
 		case configkey.TuningOnly, configkey.GroupsKeys:
 			continue
 		case configkey.ChangesFormat:
@@ -156,11 +158,11 @@ func (p *Plan) storedRole(name string) StoredRole {
 			}
 		case configkey.ChangesLocation:
 			value = p.relativePath(value)
-			location = append(location, use.Path, value)
+			location = append(location, kv.Path, value)
 		case configkey.ResetsPosition:
-			location = append(location, use.Path, value)
+			location = append(location, kv.Path, value)
 		}
-		stored.Keys[use.Path] = shortDigest(value)
+		stored.Keys[kv.Path] = shortDigest(value)
 	}
 	delete(stored.Keys, "records") // Records has the effective framing, whether or not the file specifies it.
 	p.addEdgeInfo(name, &stored)
@@ -193,6 +195,8 @@ func (p *Plan) addEdgeInfo(name string, stored *StoredRole) {
 	for _, e := range p.index.In(name) {
 		key, _ := p.index.Key(e)
 		stored.From = append(stored.From, e.From)
+		// A line's content picks the node if the edge routes each line by its key (OfLines), and the role if the edge
+		// starts at a named port.
 		stored.Splits = stored.Splits || key.OfLines() && p.role(name).Nodes > 1 || e.Port != "" && isResultEdge(e)
 		edges = append(edges, fmt.Sprint(e, key, p.index.LossyOf(e)))
 	}
@@ -213,7 +217,7 @@ func (p *Plan) retention(name string) Retention {
 		return ""
 	case r.stepTraits.DropsRepeats:
 		return RetainDedupeKeys
-	case r.kind == KindOperator:
+	case r.kind == KindOperator: // a stateful step
 		return RetainRunningState
 	case !p.IsTotaling(name):
 		return RetainPeriod

@@ -25,13 +25,14 @@ const (
 // A framing is the decision how one role divides its output into records.
 type framing struct {
 	records    string // Lines or Blocks
-	isFlexible bool   // The other one of Lines and Blocks would work too.
+	isFlexible bool   // Both Lines and Blocks would work, and records is only the preferred one.
 	reason     string
 }
 
 // setDefaultFramings fills in the framing of each role for which the file sets none. It handles the roles where records
 // originate first and the steps second, because the framing of a step depends on that of its taps.
 func (p *Plan) setDefaultFramings() {
+	// Kind().Reads() is true where records originate: at taps, and at roles in mode: whole.
 	for _, isInPass := range []func(*roleInfo) bool{func(r *roleInfo) bool { return r.Kind().Reads() }, (*roleInfo).isFramingStep} {
 		for name, r := range p.roles {
 			if isInPass(r) && r.Records == "" {
@@ -80,16 +81,16 @@ func (p *Plan) inputFramings(name string) (framings []string) {
 // before an ordered role, it picks lines but leaves the choice flexible: releases up to 0.4.0 used blocks there, and a
 // pipeline that started with blocks must be able to continue.
 func (p *Plan) defaultFraming(name string) framing {
-	accepted := p.acceptedFraming(name)
+	accepted := p.preferredFraming(name)
 	if cause, needed := p.linesNeededFor[name]; needed && accepted.isFlexible {
-		return framing{Lines, true, cause.String()}
+		return framing{Lines, true, cause.String()} // true: the choice is flexible
 	}
 	return accepted
 }
 
-// acceptedFraming picks blocks if every role directly downstream accepts them, and lines otherwise. A whole-input role
-// that runs a program emits blocks regardless of what those roles prefer.
-func (p *Plan) acceptedFraming(name string) framing {
+// preferredFraming picks blocks if every role directly downstream accepts them, and lines otherwise. A whole-input role
+// that runs a program emits blocks regardless of what those roles prefer. The boolean in each result is isFlexible.
+func (p *Plan) preferredFraming(name string) framing {
 	r := p.role(name)
 	if r.isFramingStep() && p.feedsMerge[name] && p.blockSourceOf(name) != "" {
 		return framing{Blocks, false, "a merge downstream goes by the numbers of the lines in a block"}
@@ -121,7 +122,8 @@ func (p *Plan) downstreamLinesReason(name string) string {
 	if p.feedsMerge[name] {
 		return "a merge downstream, or a role with a document, needs a record for each line"
 	}
-	if e := p.keyedEdgeBeforeAssembly[name]; e != nil {
+	// An assembly is a merge or an ordered role. An edge that routes each line by its key splits blocks before it.
+	if e := p.blockSplittingEdge[name]; e != nil {
 		return fmt.Sprintf("the key of %s would take a block apart before a merge or an order", e)
 	}
 	if to := p.windowAfterFork(name); to != "" {
@@ -133,13 +135,14 @@ func (p *Plan) downstreamLinesReason(name string) string {
 // tapLinesReason explains why the kind of a role's tap forces one record per line. It returns "" if it does not.
 func (p *Plan) tapLinesReason(name string) string {
 	r := p.role(name)
-	keyed := func(tap string) bool { return p.keyedEdgeBeforeAssembly[tap] != nil }
+	isSplitByKey := func(tap string) bool { return p.blockSplittingEdge[tap] != nil }
 	switch t := r.tapTraits; {
-	case r.isFramingStep() && p.findUpstreamSource(name, "keyed", keyed) != "":
+	case r.isFramingStep() && p.findUpstreamSource(name, "keyed", isSplitByKey) != "":
 		return "a key divides the lines of its tap before a merge or an order"
+	// A tap that follows growing files needs a journal to reproduce its blocks. Journals means that it has one anyway.
 	case t.Follows && !t.Journals && (r.Shared || !p.feedsOnlySteps(name)):
 		return "the blocks of a growing file would end elsewhere when it is read again"
-	case t.Messages:
+	case t.Messages: // The tap receives separate requests or entries.
 		return "each request or entry is a record"
 	case t.Headers && p.mayUseHeaders(name), p.roleLosingMeta(name) != "":
 		return "a role downstream may use the key or the headers of each message"
@@ -178,13 +181,13 @@ func (p *Plan) edgeLinesReason(e topology.Edge) string {
 		return ""
 	case to.runsProgram():
 		return fmt.Sprintf("role %s has mode: %s", e.To, to.Mode)
-	case p.index.LossyOf(e) != "":
+	case p.index.LossyOf(e) != "": // The edge drops records instead of applying backpressure.
 		return fmt.Sprintf("the lossy edge %s would drop whole blocks", e)
 	case to.Step != nil:
 		return ""
 	case to.sinkTraits.Stores == connector.StoresRecords:
 		return "role " + e.To + " would take a whole block for one item"
-	case p.role(e.From).tapTraits.Trickles:
+	case p.role(e.From).tapTraits.Trickles: // The tap's lines arrive one at a time.
 		return "its lines come one by one, and role " + e.To + " should not wait for a block to fill"
 	}
 	return ""
@@ -201,11 +204,11 @@ func (p *Plan) EmitsLineNumbers(role string) (needed bool) {
 	for _, e := range p.index.Out(role) {
 		key, _ := p.index.Key(e)
 		switch to := p.role(e.To); {
-		case to.Kind().Ends() && to.kind != KindOperator:
+		case to.Kind().Ends() && to.kind != KindOperator: // a role that stores its input: a sink, or a role in mode: whole that is no stateful step
 			from := p.role(role)
 			parsesRows := to.sinkTraits.Stores == connector.StoresRows || to.sinkTraits.ReadsJSON
 			needed = needed || parsesRows && !to.Order && from.Tap != nil && from.Records == Blocks
-		case to.Step != nil && key.OfLines() && p.role(role).Records == Blocks:
+		case to.Step != nil && key.OfLines() && p.role(role).Records == Blocks: // The edge routes each line by its key.
 			return false
 		case to.Step != nil:
 			needed = true

@@ -20,13 +20,14 @@ import (
 // Otherwise only the graph decides whether maxBlockBytes is zero. A resumed run can therefore continue with the large
 // blocks that it started with, even with less memory or more cores.
 func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
-	if p.runMode.Memory == 0 || p.role(name).Tap == nil || p.role(name).Records != Blocks {
+	if p.runMode.Memory == 0 || p.role(name).Tap == nil || p.role(name).Records != Blocks { // Memory is set only if all nodes are in this process.
 		return 0, 0
 	}
 	index, allowLarge := p.index, true
 	for _, e := range index.Out(name) {
 		_, keyed := index.Key(e)
 		to := p.role(e.To)
+		// Large blocks must go unsplit, over an edge that drops nothing, to a program that starts once for each record.
 		allowLarge = allowLarge && !keyed && index.LossyOf(e) == "" && to.Kind() == topology.KindEach && to.runsProgram() && to.Document == nil
 	}
 	workers = 1
@@ -62,6 +63,7 @@ func (p *Plan) canSplitBlocks(name string) bool {
 		return false
 	}
 	commands := shellcmd.Commands(r.Exec, r.Sh)
+	// A command such as sort combines several lines (Across). Doubt marks a command of which that is only suspected.
 	needsAllLines := slices.ContainsFunc(commands, func(c shellcmd.Command) bool { return c.Across && !c.Doubt })
 	return !needsAllLines && slices.ContainsFunc(commands, func(c shellcmd.Command) bool { return c.Scope != shellcmd.PerLine })
 }
@@ -77,10 +79,10 @@ func (p *Plan) largeBlockLimit(name string) int {
 	return 0
 }
 
-// SoleCaller returns the pipeline's only program or endpoint, provided that it receives single lines and that every
-// path from a tap to a sink passes through it. A limit on the calls of that role then bounds everything that a run
-// spends and stores. It returns "" if there is no such role, or if any role has state or runs Go code.
-func (p *Plan) SoleCaller() string {
+// SoleCallingRole returns the pipeline's only program or endpoint, provided that it receives single lines and that
+// every path from a tap to a sink passes through it. A limit on the calls of that role then bounds everything that a
+// run spends and stores. It returns "" if there is no such role, or if any role has state or runs Go code.
+func (p *Plan) SoleCallingRole() string {
 	var callers, taps []string
 	for _, name := range p.Roles() {
 		switch kind := p.Kind(name); {

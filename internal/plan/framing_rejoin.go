@@ -33,13 +33,14 @@ func (j rejoin) String() string {
 	return fmt.Sprintf("the branches of role %s meet again before role %s, which needs an order", j.forkRole, j.orderedRole)
 }
 
-// findRejoins fills in p.rejoins and p.linesNeededFor. It skips windows over unbounded input, because only some of
-// their inputs need an order; windowAfterFork handles those.
+// findRejoins fills in p.rejoins and p.linesNeededFor. It skips live windows (windowed aggregates over unbounded
+// input), because only some of their inputs need an order; windowAfterFork handles those.
 func (p *Plan) findRejoins() {
 	for _, name := range p.names {
 		if !p.needsOrder(name) || p.role(name).isLiveWindow() {
 			continue
 		}
+		// Search upstream as far as the record sources: the taps and the roles in mode: whole, where records originate.
 		upstream := p.index.Upstream(p.isRecordSource, name)
 		leadsToOrdered := func(e topology.Edge) bool { return e.To == name || upstream[e.To] && !p.isRecordSource(e.To) }
 		possibleForks := p.index.Upstream(func(role string) bool { return p.isRecordSource(role) || p.role(role).Merge != nil }, name)
@@ -59,8 +60,8 @@ func (p *Plan) findRejoins() {
 	}
 }
 
-// needsOrder reports whether a role needs its input in source order. A node that runs a shipped role lacks the settings
-// of the other roles, so the pipeline from the Raft log is consulted too.
+// needsOrder reports whether a role needs its input in the order in which the tap read it. A node that got its role from
+// the cluster, and not from a file, lacks the settings of the other roles, so the Raft log's pipeline is consulted too.
 func (p *Plan) needsOrder(name string) bool {
 	logged, _ := p.file.Pipeline.Role(name)
 	return p.role(name).Order || logged.Gather == topology.GatherOrder
@@ -116,9 +117,10 @@ func (p *Plan) rolesForcedToLines(j rejoin) []string {
 func (p *Plan) upstreamForcedToLines(name string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// The search is cached under the name "rejoined", and stops at record sources.
 	return p.firstUpstreamLocked(name, searchKey{"rejoined", true}, func(from string) bool {
 		_, needed := p.linesNeededFor[from]
-		return needed && p.role(from).Records == Lines && p.role(from).AnyRecords
+		return needed && p.role(from).Records == Lines && p.role(from).AnyRecords // AnyRecords: blocks would otherwise work too.
 	})
 }
 

@@ -25,9 +25,9 @@ type graphFacts struct {
 	downstreamOfMode map[topology.Kind]map[string]bool
 	// feedsMerge is the set of roles whose records reach a merge, or a role that processes JSON documents.
 	feedsMerge map[string]bool
-	// keyedEdgeBeforeAssembly maps a record source to an edge that routes its lines by key on their path to a merge or
-	// an ordered role. Such an edge splits blocks of lines.
-	keyedEdgeBeforeAssembly map[string]*topology.Edge
+	// blockSplittingEdge maps a record source to an edge that routes each of its lines by key, and so splits its blocks
+	// of lines, on their path to a merge or an ordered role.
+	blockSplittingEdge map[string]*topology.Edge
 
 	// rejoins lists the forks whose branches meet again before an ordered role.
 	rejoins []rejoin
@@ -42,8 +42,8 @@ type sinkFile struct{ path, role string }
 func (p *Plan) computeGraphFacts() {
 	index, facts := p.index, &p.graphFacts
 	facts.downstreamOfMode = make(map[topology.Kind]map[string]bool)
-	facts.keyedEdgeBeforeAssembly = make(map[string]*topology.Edge)
-	var mergingRoles, assemblingRoles []string
+	facts.blockSplittingEdge = make(map[string]*topology.Edge)
+	var mergingRoles, mergeOrOrderRoles []string
 	rolesByMode := make(map[topology.Kind][]string)
 	for _, name := range p.names {
 		r := p.role(name)
@@ -59,7 +59,7 @@ func (p *Plan) computeGraphFacts() {
 		if len(r.tapTraits.Brokers) > 0 {
 			facts.topicTaps = append(facts.topicTaps, name)
 		}
-		if r.sinkTraits.ByLine {
+		if r.sinkTraits.ByLine { // The sink routes or encodes each line.
 			facts.perLineSinks = append(facts.perLineSinks, name)
 		}
 		if r.Merge != nil || r.Document != nil {
@@ -69,26 +69,26 @@ func (p *Plan) computeGraphFacts() {
 			facts.liveWindows = append(facts.liveWindows, name)
 		}
 		if r.assemblyMode() != "" {
-			assemblingRoles = append(assemblingRoles, name)
+			mergeOrOrderRoles = append(mergeOrOrderRoles, name)
 		}
 	}
 	slices.SortStableFunc(facts.sinkFiles, func(a, b sinkFile) int { return strings.Compare(a.path, b.path) })
 	for mode, roles := range rolesByMode {
-		facts.downstreamOfMode[mode] = index.Downstream(nil, roles...)
+		facts.downstreamOfMode[mode] = index.Downstream(nil, roles...) // nil: no role stops the search
 	}
 	p.findRejoins()
 	facts.feedsMerge = index.Upstream(p.isRecordSource, mergingRoles...)
-	feedsAssembler := index.Upstream(p.isRecordSource, assemblingRoles...)
+	feedsMergeOrOrder := index.Upstream(p.isRecordSource, mergeOrOrderRoles...)
 	visited := make(map[string]bool) // All record sources upstream of these roles already have their edge.
 	for _, k := range p.file.Pipeline.Keys {
-		if !k.Key.OfLines() || !feedsAssembler[k.To] || p.isRecordSource(k.To) || visited[k.To] {
+		if !k.Key.OfLines() || !feedsMergeOrOrder[k.To] || p.isRecordSource(k.To) || visited[k.To] { // OfLines: each line is routed separately.
 			continue
 		}
 		visited[k.To] = true
 		for role := range index.Upstream(func(role string) bool { return p.isRecordSource(role) || visited[role] }, k.To) {
 			visited[role] = true
-			if p.isRecordSource(role) && facts.keyedEdgeBeforeAssembly[role] == nil {
-				facts.keyedEdgeBeforeAssembly[role] = &k.Edge
+			if p.isRecordSource(role) && facts.blockSplittingEdge[role] == nil {
+				facts.blockSplittingEdge[role] = &k.Edge
 			}
 		}
 	}
@@ -149,7 +149,8 @@ func (p *Plan) blockSourceOf(role string) string {
 	return p.findUpstreamSource(role, "blocks", func(from string) bool { return p.role(from).Records == Blocks })
 }
 
-// isRecordSource reports whether records originate at a role: it is a tap, or it runs in mode: whole.
+// isRecordSource reports whether records originate at a role: it is a tap, or it runs in mode: whole. Kind.Reads tests
+// for exactly these two kinds.
 func (p *Plan) isRecordSource(role string) bool { return p.role(role).Kind().Reads() }
 
 // MergeReceivesBlocks reports whether blocks of lines reach a merge.

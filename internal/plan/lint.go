@@ -51,12 +51,13 @@ func (p *Plan) Lint() (problems []Problem) {
 	for _, name := range p.names {
 		r := p.role(name)
 		add := func(severity Severity, format string, args ...any) {
-			problems = append(problems, Problem{p.file.Position(name), severity, p.file.DeclaredName(name), p.withDeclaredNames("role " + name + " " + fmt.Sprintf(format, args...))})
+			problems = append(problems, Problem{p.file.Position(name), severity, p.file.DeclaredName(name),
+				p.withDeclaredNames("role " + name + " " + fmt.Sprintf(format, args...))})
 		}
 		tap, sink := r.tapTraits, r.sinkTraits
 		switch {
 		case r.Nodes < 2:
-		case tap.Unserved:
+		case tap.Unserved: // The tap's records come from weir put, and not from a node.
 			add(SeverityError, "is a tap that weir put feeds: no node serves it, so leave nodes out")
 		case tap.Sharable && !r.Shared:
 			add(SeverityError, "is a tap with %d nodes, and each would read everything: set nodes: 1, or shared: true", r.Nodes)
@@ -64,7 +65,9 @@ func (p *Plan) Lint() (problems []Problem) {
 			add(SeverityError, "is a tap with %d nodes that would listen on one port: set nodes: 1", r.Nodes)
 		case r.Tap != nil && !r.Shared:
 			add(SeverityError, "is a tap with %d nodes, and each would read everything: set nodes: 1", r.Nodes)
-		case sink.Clash != "" && !r.Order: // lintAssembly reports an ordered role with several nodes.
+		// Clash names what several nodes of the sink would conflict on. lintMergeAndOrder reports an ordered role with several
+		// nodes.
+		case sink.Clash != "" && !r.Order:
 			add(SeverityError, "has %d nodes that would write %s, or set nodes: 1", r.Nodes, sink.Clash)
 		}
 		if tap.Stdin {
@@ -79,11 +82,12 @@ func (p *Plan) Lint() (problems []Problem) {
 			}
 			writers[sink.File] = name
 		}
-		for _, text := range slices.Concat(p.lintWholeInput(name), p.lintFiles(name), p.lintAssembly(name), p.lintDocuments(name), p.lintSpeculate(name),
+		for _, text := range slices.Concat(p.lintWholeInput(name), p.lintFiles(name), p.lintMergeAndOrder(name), p.lintDocuments(name), p.lintSpeculate(name),
 			p.lintMeta(name), p.lintWindow(name), p.lintBatch(name), p.lintRejoin(name)) {
 			add(SeverityError, "%s", text)
 		}
-		for _, text := range slices.Concat(p.lintCrossLineCommands(name), r.lintProgram(), p.lintInput(name), p.lintDedupe(name), r.lintIdleTimeout(), p.lintStateBypass(name),
+		for _, text := range slices.Concat(p.lintCrossLineCommands(name), r.lintProgram(), p.lintInput(name),
+			p.lintDedupe(name), r.lintIdleTimeout(), p.lintStateBypass(name),
 			r.lintURL(), p.lintWildcardInPath(name), p.lintInferredColumns(name)) {
 			add(SeverityWarning, "%s", text)
 		}
@@ -101,7 +105,7 @@ func (p *Plan) Lint() (problems []Problem) {
 // lintWholeInput returns the errors of a role that needs its entire input before it can emit a result.
 func (p *Plan) lintWholeInput(name string) (messages []string) {
 	r, action := p.role(name), "runs its program"
-	if r.kind != KindWhole && r.kind != KindTotal {
+	if r.kind != KindWhole && r.kind != KindTotal { // neither a program in mode: whole nor the second role of an aggregate
 		return nil
 	}
 	if r.kind == KindTotal {
@@ -129,7 +133,9 @@ func (p *Plan) lintCrossLineCommands(name string) (messages []string) {
 				"tee -a do, or write sink: {file: %s}", file, file)}
 		}
 		for _, c := range shellcmd.Commands(program.Exec, program.Sh) {
-			if c.Across && !c.Doubt && c.Name != "dd" { // A dd that gets here appends; otherwise it was reported above.
+			// Across marks a command that combines several lines, and Doubt one of which that is only suspected. A dd
+			// that gets here appends; otherwise it was reported above.
+			if c.Across && !c.Doubt && c.Name != "dd" {
 				return []string{fmt.Sprintf("runs %s for each batch of lines, not for all of them (%s): move it to a role of "+
 					"mode: whole upstream", c.Name, c.Why)}
 			}
@@ -141,7 +147,7 @@ func (p *Plan) lintCrossLineCommands(name string) (messages []string) {
 	}
 	for _, c := range shellcmd.Commands(r.Exec, r.Sh) {
 		text, reason := "", " ("+c.Why+")"
-		if c.Always {
+		if c.Always { // The tool needs all lines whatever its flags are, so no reason is necessary.
 			reason = ""
 		}
 		switch {
@@ -177,7 +183,7 @@ func (r *roleInfo) lintProgram() []string {
 	commands := shellcmd.Commands(r.Exec, r.Sh)
 	var filterCommands []string
 	for _, c := range commands {
-		if len(c.OK) > 0 && !slices.Contains(filterCommands, c.Name) {
+		if len(c.OK) > 0 && !slices.Contains(filterCommands, c.Name) { // A command such as grep has extra success exit codes, because it may drop all lines.
 			filterCommands = append(filterCommands, c.Name)
 		}
 	}
@@ -215,6 +221,7 @@ func (p *Plan) lintInput(name string) (messages []string) {
 			warn(format, tap)
 		}
 	}
+	// A rejoin is a fork whose branches meet again before an ordered role. It needs single lines to preserve the order.
 	emitsLinesForRejoin := func(from string) bool { return p.linesNeededFor[from] != rejoin{} }
 	alwaysGetsLines := r.Rate > 0 || r.Remember != nil
 	if from := p.upstreamForcedToLines(name); from != "" && r.Mode == topology.KindEach && !alwaysGetsLines {
@@ -227,7 +234,9 @@ func (p *Plan) lintInput(name string) (messages []string) {
 		"repeat lines after a fault, or use mode: line with a program that prints one line for each input line")
 	for _, e := range p.index.In(name) {
 		source := p.role(e.From)
-		if (source.tapTraits.Stdin || source.tapTraits.Program.IsSet()) && source.Records == Lines && source.AnyRecords && r.Mode == topology.KindEach && !alwaysGetsLines && !emitsLinesForRejoin(e.From) {
+		// AnyRecords means that weir chose single lines, although blocks would work too.
+		if (source.tapTraits.Stdin || source.tapTraits.Program.IsSet()) && source.Records == Lines && source.AnyRecords &&
+			r.Mode == topology.KindEach && !alwaysGetsLines && !emitsLinesForRejoin(e.From) {
 			warn("starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, if all "+
 				"roles that it feeds accept many lines at once", e.From)
 		}
@@ -243,7 +252,7 @@ func (p *Plan) lintInput(name string) (messages []string) {
 	if warning := r.sinkTraits.Warning; warning != "" {
 		messages = append(messages, warning)
 	}
-	for _, tap := range p.tapsReadingSinkTopic(name, false) {
+	for _, tap := range p.tapsReadingSinkTopic(name, false) { // false: include the taps that only may read it
 		warn("may write a topic that role %s reads, so that its output comes back as input: write another topic, unless that is meant", tap)
 	}
 	if r.sinkTraits.RecordName != "" {

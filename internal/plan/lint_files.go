@@ -30,10 +30,10 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 	for _, sink := range p.objectSinksMatching(r.tapTraits.Objects) {
 		report("would read the objects that role %s writes: write them below another prefix, or narrow the pattern", sink)
 	}
-	for _, sink := range p.sinksShadowingInput(r) {
+	for _, sink := range p.sinksHidingInput(r) {
 		report("cannot tell its input from the output of role %s, which may get the same names: write that to another directory", sink)
 	}
-	for _, tap := range p.tapsReadingSinkTopic(role, true) {
+	for _, tap := range p.tapsReadingSinkTopic(role, true) { // true: only the taps that are certain to read it
 		report("writes a topic that a pattern of role %s matches, so its output would come back as input: narrow the pattern", tap)
 	}
 	if writer := p.lookupTableWriter(r); writer != "" {
@@ -77,8 +77,8 @@ func (p *Plan) getsOnlyWholeFiles(role string) bool {
 	return p.wholeFileTapOf(role) != "" && p.findUpstreamTap(role, "text", func(tap string) bool { return p.role(tap).Records != Files }) == ""
 }
 
-// matchOneDirectory reports whether all files that the patterns can match are in the same directory.
-func matchOneDirectory(patterns []string) bool {
+// areInOneDirectory reports whether all files that the patterns can match are in the same directory.
+func areInOneDirectory(patterns []string) bool {
 	dirs := make(map[string]bool)
 	for _, pattern := range pipefile.ExpandBraces(patterns) {
 		dir, isLiteral := glob.LiteralPrefix(filepath.Dir(pattern))
@@ -100,7 +100,7 @@ func (p *Plan) tapWithNameCollisions(role string) string {
 	}
 	return p.findUpstreamTap(role, "directories", func(tap string) bool {
 		globs := p.role(tap).inputPatterns()
-		return len(globs) > 1 || !matchOneDirectory(globs)
+		return len(globs) > 1 || !areInOneDirectory(globs)
 	})
 }
 
@@ -109,17 +109,19 @@ func (p *Plan) fileSinksMatching(globs []string) (sinks []string) {
 	for _, pattern := range pipefile.ExpandBraces(globs) {
 		literal, _ := glob.LiteralPrefix(pattern)
 		literal = strings.TrimSuffix(literal, "/") // a/** matches a
-		i, _ := slices.BinarySearchFunc(p.sinkFiles, literal, func(w sinkFile, path string) int { return strings.Compare(w.path, path) })
+		i, _ := slices.BinarySearchFunc(p.sinkFiles, literal, func(file sinkFile, path string) int { return strings.Compare(file.path, path) })
 		for ; i < len(p.sinkFiles) && strings.HasPrefix(p.sinkFiles[i].path, literal); i++ {
 			if glob.Match(pattern, p.sinkFiles[i].path) {
 				sinks = append(sinks, p.sinkFiles[i].role)
 			}
 		}
-		for _, w := range p.datedSinkFiles {
-			names := fileseries.Series{Name: w.path}.Typical()
-			near := strings.HasPrefix(literal, names.Prefix()) || strings.HasPrefix(names.Prefix(), literal)
-			if near && names.Meets(glob.Regexp(pattern)) {
-				sinks = append(sinks, w.role)
+		// For a name that contains a time, fill the other placeholders with sample values (Typical), and test whether
+		// any name that the template can then produce matches the glob (Meets).
+		for _, sink := range p.datedSinkFiles {
+			names := fileseries.Series{Name: sink.path}.Typical()
+			prefixesOverlap := strings.HasPrefix(literal, names.Prefix()) || strings.HasPrefix(names.Prefix(), literal)
+			if prefixesOverlap && names.Meets(glob.Regexp(pattern)) {
+				sinks = append(sinks, sink.role)
 			}
 		}
 	}
@@ -127,15 +129,15 @@ func (p *Plan) fileSinksMatching(globs []string) (sinks []string) {
 	return slices.Compact(sinks)
 }
 
-// sinksShadowingInput returns the sinks that derive file or object names from their lines, and could thereby produce
-// the name of an input of r, sorted. A tap skips everything that is named like an output, so it would miss that input.
-func (p *Plan) sinksShadowingInput(r *roleInfo) (sinks []string) {
+// sinksHidingInput returns the sinks that derive file or object names from their lines, and could thereby produce the
+// name of an input of r, sorted. A tap skips everything that is named like an output, so it would miss that input.
+func (p *Plan) sinksHidingInput(r *roleInfo) (sinks []string) {
 	for _, pattern := range pipefile.ExpandBraces(slices.Concat(r.tapTraits.Globs, r.tapTraits.Objects)) {
 		for _, role := range p.perLineSinks {
 			s := p.role(role).sinkTraits
-			shadowsFiles := s.File != "" && templateOverlapsPattern(pattern, s.File) && s.IsHiddenFromGlob(pattern)
+			hidesFiles := s.File != "" && templateOverlapsPattern(pattern, s.File) && s.IsHiddenFromGlob(pattern)
 			checkObjects := strings.Contains(s.Objects, "{n}") && !matchesSinkObjects(pattern, s.Objects) // A direct match has its own message.
-			if shadowsFiles || checkObjects && templateOverlapsPattern(pattern, s.Objects) {
+			if hidesFiles || checkObjects && templateOverlapsPattern(pattern, s.Objects) {
 				sinks = append(sinks, role)
 			}
 		}
@@ -187,7 +189,8 @@ func (p *Plan) tapsReadingSinkTopic(sink string, certainOnly bool) (taps []strin
 		return nil
 	}
 	topics := fileseries.Series{Name: s.Topic}
-	if certainOnly || topics.Prefix() == "" { // A name that starts with a field could be almost anything.
+	// A name that starts with a field could be almost anything, so replace the fields with sample values there too.
+	if certainOnly || topics.Prefix() == "" {
 		topics = topics.Typical()
 	}
 	for _, tap := range p.topicTaps {

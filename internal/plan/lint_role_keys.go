@@ -27,7 +27,7 @@ func (p *Plan) lintSpeculate(name string) []string {
 		return nil
 	case r.Mode == topology.KindWhole:
 		return reject("with mode: whole only one node has its input")
-	case r.assemblyMode() != "":
+	case r.assemblyMode() != "": // a merge or an ordered role
 		return reject("a merge or an order binds each record to one node")
 	case r.Rate > 0:
 		return reject("repeated work would exceed its rate")
@@ -36,7 +36,7 @@ func (p *Plan) lintSpeculate(name string) []string {
 		if _, keyed := p.index.Key(e); keyed {
 			return reject(fmt.Sprintf("the key of %s binds each record to one node", e))
 		}
-		if p.index.LossyOf(e) != "" {
+		if p.index.LossyOf(e) != "" { // The edge drops records instead of applying backpressure.
 			return reject(fmt.Sprintf("nothing waits for the records of the lossy edge %s", e))
 		}
 	}
@@ -72,15 +72,16 @@ func (p *Plan) lintBatch(name string) []string {
 	return nil
 }
 
-// lintAssembly returns the errors that would keep a merge or an ordered role from assembling its input.
-func (p *Plan) lintAssembly(name string) (messages []string) {
+// lintMergeAndOrder returns the errors that would keep a merge or an ordered role from collecting its input.
+func (p *Plan) lintMergeAndOrder(name string) (messages []string) {
 	r := p.role(name)
-	if e := p.keyedEdgeBeforeAssembly[name]; e != nil && r.Records == Blocks {
+	if e := p.blockSplittingEdge[name]; e != nil && r.Records == Blocks {
 		messages = append(messages, fmt.Sprintf("cuts blocks, which the key of %s takes apart before a merge or an order: set records: line", e))
 	}
 	if r.sinkTraits.Upserts && r.Nodes > 1 {
-		messages = append(messages, fmt.Sprintf("has upsert and %d nodes, but the later line can win only where one node writes in order: set nodes: 1", r.Nodes))
-	} else if r.Order && r.Nodes > 1 && r.kind != KindOperator {
+		messages = append(messages, fmt.Sprintf("has upsert and %d nodes, but the later line can win only where one node writes in order: set nodes: 1",
+			r.Nodes))
+	} else if r.Order && r.Nodes > 1 && r.kind != KindOperator { // The further nodes of a stateful step only hold its replica, or stand by.
 		messages = append(messages, fmt.Sprintf("has order: source and %d nodes, and each would have a part of the order: set nodes: 1", r.Nodes))
 	}
 	return messages
@@ -102,7 +103,7 @@ func (p *Plan) lintDedupe(name string) (messages []string) {
 	if !r.stepTraits.DropsRepeats {
 		return nil
 	}
-	if r.Expires && !r.stepTraits.Forgets {
+	if r.Expires && !r.stepTraits.Forgets { // The input is unbounded (Expires), but the dedupe has no time span after which it drops keys (Forgets).
 		messages = append(messages, "keeps each key on disk for ever, and its input never ends: set within and time")
 	}
 	const timingWarning = "so timing decides which of their lines with one key is the first"

@@ -86,7 +86,8 @@ func buildPlan(f *pipefile.File, runMode RunMode) *Plan {
 		roles: make(map[string]*roleInfo, len(f.Roles)), searchCache: make(map[searchKey]map[string]string),
 	}
 	for name, r := range f.Roles {
-		p.roles[name] = &roleInfo{Role: r, kind: kindOf(r), tapTraits: kinds.TapTraits(r.Tap), sinkTraits: kinds.SinkTraits(r.Sink), stepTraits: step.TraitsOf(r.Step)}
+		p.roles[name] = &roleInfo{Role: r, kind: kindOf(r), tapTraits: kinds.TapTraits(r.Tap), sinkTraits: kinds.SinkTraits(r.Sink),
+			stepTraits: step.TraitsOf(r.Step)}
 	}
 	p.computeGraphFacts()
 	return p
@@ -162,7 +163,7 @@ func (r *roleInfo) inputPatterns() []string {
 func (r *roleInfo) readsFiles() bool { return r.tapTraits.File != "" || len(r.inputPatterns()) > 0 }
 
 // assemblyMode returns which records the role waits for before it processes one: the other parts of a merge, or the
-// predecessors in source order. It returns "" for a role that waits for neither.
+// records that the tap read earlier. It returns "" for a role that waits for neither.
 func (r *roleInfo) assemblyMode() topology.Gather {
 	switch {
 	case r.Merge != nil:

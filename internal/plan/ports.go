@@ -19,10 +19,11 @@ import (
 func (p *Plan) checkPorts() (problems topology.Problems) {
 	for _, name := range p.names {
 		r, edges := p.role(name), p.index.Out(name)
-		if i := slices.IndexFunc(edges, func(e topology.Edge) bool { return e.Port != "" }); i >= 0 && r.runsProgram() && r.Mode == topology.KindWhole && r.Order {
+		if i := slices.IndexFunc(edges, func(e topology.Edge) bool { return e.Port != "" }); i >= 0 &&
+			r.runsProgram() && r.Mode == topology.KindWhole && r.Order {
 			problems = append(problems, topology.Problem{Role: name, Text: "role " + name + " has no port " + edges[i].Port + ": it has none"})
 		}
-		if r.Step == nil || r.kind == KindTotal || len(edges)+len(p.index.In(name)) == 0 {
+		if r.Step == nil || r.kind == KindTotal || len(edges)+len(p.index.In(name)) == 0 { // KindTotal is the generated second role of an aggregate.
 			continue
 		}
 		if text := cmp.Or(stepEdgeProblem(r.stepTraits, name, edges), p.jobResultProblem(name)); text != "" {
@@ -38,7 +39,7 @@ func (p *Plan) jobResultProblem(name string) string {
 	s := p.role(name).stepTraits
 	isResultSink := func(role string) bool { return p.role(role).sinkTraits.Results }
 	switch {
-	case !s.Sums && !s.Stateful, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), isResultSink):
+	case !s.Sums && !s.Stateful, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), isResultSink): // Sums marks an aggregate.
 		return ""
 	case s.Sums:
 		return "is an aggregate, whose rows belong to no job, and leads to sink: result: use a jq filter within the job's document"
@@ -66,7 +67,7 @@ func (p *Plan) GoRoles() []string {
 
 // stepEdgeProblem describes the first problem with the outgoing edges of a step, or returns "" if there is none.
 func stepEdgeProblem(s step.Traits, role string, edges []topology.Edge) string {
-	ports := s.Routes
+	ports := s.Routes // the ports that the step's routes define; each needs an edge, unlike those in s.Ports
 	used := make(map[string]bool)
 	for _, e := range edges {
 		used[e.Port] = true
@@ -87,7 +88,7 @@ func stepEdgeProblem(s step.Traits, role string, edges []topology.Edge) string {
 		}
 	}
 	switch {
-	case used[""] || s.RoutesAll:
+	case used[""] || s.RoutesAll: // RoutesAll: every line matches a route, so the default port needs no edge.
 		return ""
 	case len(ports) == 0:
 		return "has no output and is no sink"

@@ -22,7 +22,8 @@ import (
 // whole-input role (mode: whole) whose lines reach the step, directly or through a dedupe.
 func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]window.Feed {
 	index := logged.Index()
-	fingerprint, _ := ParseFingerprint(logged.Basis) // Without a fingerprint, only the node's file describes the taps.
+	fingerprint, _ := ParseFingerprint(logged.Basis) // Basis is the encoded fingerprint. Without one, only the node's file describes the taps.
+	// Records originate at taps and at roles in mode: whole, for which Kind.Reads is true.
 	isRecordSource := func(role string) bool { return loggedRole(logged, role).Kind.Reads() }
 	createsNewLines := func(role string) bool {
 		return isRecordSource(role) && !step.KindOfRole(loggedRole(logged, role)).Stateful
@@ -32,19 +33,22 @@ func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]win
 	for from := range index.Upstream(createsNewLines, name) {
 		var feed window.Feed
 		switch r := loggedRole(logged, from); {
-		case !isRecordSource(from), r.Settings == nil && !r.Put: // If the log has no settings, each node's file decides.
+		// If the log has no settings, each node's file decides, except for a tap that weir put feeds.
+		case !isRecordSource(from), r.Settings == nil && !r.Put:
 			continue
 		case r.Kind == topology.KindTap:
 			feed = p.loggedTapFeed(fingerprint, r, name)
 		case !createsNewLines(from):
 			feed.Dedupes = true
-		case isLoggedOperator(r) && sendsOnlyRows(index, isRecordSource, from, name):
+		case isLoggedStatefulStep(r) && sendsOnlyRows(index, isRecordSource, from, name):
 			feed.Kind = window.KindWindowRows
-		case !isLoggedOperator(r) && r.Settings["every"] == "":
+		case !isLoggedStatefulStep(r) && r.Settings["every"] == "":
 			feed.Kind = window.KindBounded
 		}
 		localFeed, inLocalFile := p.role(name).Feeds[from]
 		loggedSuspends, inFingerprint := fingerprint.suspendsAtEnd(index, from)
+		// Suspends means that the input's end is only a pause until the next run. If the file and the log disagree about
+		// that, the pause may never come (MayRunOn).
 		feed.Suspends = localFeed.Suspends || loggedSuspends || feed.Suspends
 		feed.MayRunOn = inLocalFile && inFingerprint && localFeed.Suspends != loggedSuspends
 		feeds[from] = feed
@@ -58,9 +62,9 @@ func loggedRole(logged topology.Pipeline, name string) topology.Role {
 	return r
 }
 
-// isLoggedOperator reports whether a logged role is a stateful step. The log represents that as an ordered role in
+// isLoggedStatefulStep reports whether a logged role is a stateful step. The log represents that as an ordered role in
 // mode: whole that has step settings.
-func isLoggedOperator(r topology.Role) bool {
+func isLoggedStatefulStep(r topology.Role) bool {
 	return r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder && step.KindOfRole(r).Name != ""
 }
 
@@ -92,6 +96,7 @@ func (p *Plan) loggedTapFeed(fingerprint Fingerprint, tap topology.Role, to stri
 	case storedFeed != nil:
 		return *storedFeed
 	}
+	// The partitions of a tap that weir put feeds never appear in the Raft log (Unclaimed).
 	return window.Feed{Kind: window.KindStream, Unclaimed: tap.Put}
 }
 
@@ -109,8 +114,9 @@ func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
 	return p.role(name).Expires
 }
 
-// LoggedHoldsAcks is HoldsAcks for the logged pipeline. A window infers from a tap's acks that it has received a
-// complete file, so a dedupe between the two must not ack before the window does.
+// LoggedHoldsAcks reports whether a stateful step of the logged pipeline must delay each ack until the roles downstream
+// have acked; see HoldsAcks. A window infers from a tap's acks that it has received a complete file, so a dedupe between
+// the two must not ack before the window does.
 func (p *Plan) LoggedHoldsAcks(logged topology.Pipeline, name string) bool {
 	downstream := logged.Index().Downstream(nil, name)
 	feedsWindow := slices.ContainsFunc(logged.Roles, func(r topology.Role) bool {
@@ -119,18 +125,18 @@ func (p *Plan) LoggedHoldsAcks(logged topology.Pipeline, name string) bool {
 	return p.HoldsAcks(name, ReceivesJobsIn(logged, name) || feedsWindow && hasAckTerminatedFeed(p.LoggedFeeds(logged, name)))
 }
 
-// WithLoggedOperators returns a plan in which a tap of several files provides the file headers that the stateful steps
-// of the logged pipeline need. It returns p itself if the tap already provides them.
-func (p *Plan) WithLoggedOperators(logged topology.Pipeline, tap string) *Plan {
+// WithLoggedStatefulSteps returns a plan in which a tap of several files provides the file headers that the stateful
+// steps of the logged pipeline need. It returns p itself if the tap already provides them.
+func (p *Plan) WithLoggedStatefulSteps(logged topology.Pipeline, tap string) *Plan {
 	if kind := p.TapFeed(tap).Kind; p.Kind(tap) != KindTap || kind != window.KindFollowed && kind != window.KindWatched {
 		return p
 	}
 	extended := p
 	for _, operator := range logged.Roles {
-		if !isLoggedOperator(operator) {
+		if !isLoggedStatefulStep(operator) {
 			continue
 		}
-		r, err := pipefile.OperatorFromLog(operator)
+		r, err := pipefile.StatefulStepFromLog(operator)
 		r.Feeds = p.LoggedFeeds(logged, operator.Name)
 		if err == nil && r.Feeds[tap] != (window.Feed{}) {
 			extended = extended.WithRole(operator.Name, r)
@@ -142,7 +148,8 @@ func (p *Plan) WithLoggedOperators(logged topology.Pipeline, tap string) *Plan {
 	return extended
 }
 
-// fileHeaderFlags returns the NamesFiles and ListsFiles of a tap in a comparable form.
+// fileHeaderFlags returns, in a comparable form, whether the records of a tap carry the name of their file, and whether
+// the tap also lists all its files.
 func (p *Plan) fileHeaderFlags(tap string) [2]bool {
 	t := p.TapConfig(tap, p.role(tap).Records)
 	return [2]bool{t.NamesFiles, t.ListsFiles}
@@ -155,7 +162,7 @@ func (p *Plan) StartupDependencies(logged topology.Pipeline, name string) string
 	case KindOperator:
 		return fmt.Sprint(loggedRole(logged, name).Settings, p.LoggedKeysExpire(logged, name), p.LoggedHoldsAcks(logged, name), ReceivesJobsIn(logged, name))
 	case KindTap:
-		return fmt.Sprint(p.WithLoggedOperators(logged, name).fileHeaderFlags(name))
+		return fmt.Sprint(p.WithLoggedStatefulSteps(logged, name).fileHeaderFlags(name))
 	}
 	return ""
 }

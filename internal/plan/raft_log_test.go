@@ -44,7 +44,7 @@ roles:
 	if old.LoggedHoldsAcks(before, "once") || !old.LoggedHoldsAcks(after, "once") {
 		t.Error("the dedupe must hold acks only before the window")
 	}
-	if !old.WithLoggedOperators(after, "logs").TapConfig("logs", Lines).ListsFiles {
+	if !old.WithLoggedStatefulSteps(after, "logs").TapConfig("logs", Lines).ListsFiles {
 		t.Error("the glob does not list its files for the new window")
 	}
 	for role, changes := range map[string]bool{"batch": false, "logs": true, "once": true} {

@@ -47,7 +47,7 @@ const (
 func (p *Plan) rerunBehavior(name string) RerunBehavior {
 	r := p.role(name)
 	switch {
-	case r.tapTraits.Listens, r.tapTraits.Unserved, r.tapTraits.Jobs != nil:
+	case r.tapTraits.Listens, r.tapTraits.Unserved, r.tapTraits.Jobs != nil: // The input is pushed to the tap: over a port, by weir put, or as jobs.
 		return RerunReadsOnlyNew
 	case r.kind == KindTap && (r.tapTraits.Resumes && p.runMode.DataDir || p.commitsExternally(name)):
 		return RerunResumes
@@ -57,7 +57,7 @@ func (p *Plan) rerunBehavior(name string) RerunBehavior {
 		return RerunStartsOver
 	case r.kind.HasState() && !p.runMode.DataDir:
 		return RerunStartsEmpty
-	case r.kind == KindOperator && r.stepTraits.Window != nil:
+	case r.kind == KindOperator && r.stepTraits.Window != nil: // KindOperator is a stateful step.
 		return RerunKeepsWindows
 	case r.kind == KindOperator:
 		return RerunKeepsState
@@ -71,9 +71,9 @@ func (p *Plan) rerunBehavior(name string) RerunBehavior {
 		return RerunAddsFiles
 	case r.sinkTraits.File == "", r.sinkTraits.Rotates, r.Sink.Append, p.runMode.DataDir:
 		return RerunAppends
-	case p.runMode.Keep:
+	case p.runMode.Keep: // The user asked to keep the file of the earlier run.
 		return RerunRenamesFile
-	case p.sinkFeed(name).Continues:
+	case p.upstreamTaps(name).Continues:
 		return RerunAppends
 	case fileseries.HasField(r.sinkTraits.File):
 		return RerunReplacesSomeFiles
@@ -117,18 +117,19 @@ func (p *Plan) commitsExternally(tap string) bool {
 	return p.role(tap).tapTraits.Commits && !p.hasVolatileAcks(tap)
 }
 
-// sinkFeed summarizes how the taps upstream of a sink behave in a second run.
-func (p *Plan) sinkFeed(sink string) (feed connector.UpstreamTaps) {
-	feed.Fleeting = p.hasUnrepeatableInput(sink)
+// upstreamTaps summarizes how the taps upstream of a sink behave in a second run without stored positions: whether some
+// cannot deliver their lines again (Fleeting), continue from an offset outside weir, or restart from the beginning.
+func (p *Plan) upstreamTaps(sink string) (taps connector.UpstreamTaps) {
+	taps.Fleeting = p.hasUnrepeatableInput(sink)
 	for name := range p.Upstream(sink) {
 		switch t := p.role(name).tapTraits; {
 		case p.commitsExternally(name):
-			feed.Continues = true
+			taps.Continues = true
 		case t.Resumes && t.Jobs == nil:
-			feed.Restarts = true
+			taps.Restarts = true
 		}
 	}
-	return feed
+	return taps
 }
 
 // LateInputPolicy decides what a role with state does with lines that arrive after it has emitted its first result:
@@ -192,14 +193,14 @@ func isResultEdge(e topology.Edge) bool {
 func (p *Plan) downstreamTotals(tap string) (c connector.Counted) {
 	for _, name := range slices.Sorted(maps.Keys(p.Downstream(tap))) {
 		if p.IsTotaling(name) && !c.ForEver {
-			c.By = name
-			c.ForEver = p.LateInputPolicy(name) == RerunCumulativeResult
+			c.By = name                                                  // a role that would count reread lines twice
+			c.ForEver = p.LateInputPolicy(name) == RerunCumulativeResult // It retains them even after it has emitted its result.
 		}
 		if p.role(tap).tapTraits.Commits && p.Kind(name).HasState() {
-			c.Keeper = p.declaredRoleOf(name)
+			c.Keeper = p.declaredRoleOf(name) // a role whose output would differ if the tap skipped lines
 		}
 		if p.role(tap).tapTraits.Commits && p.LateInputPolicy(name) != RerunSeparateResult {
-			c.Replaces = p.declaredRoleOf(name)
+			c.Replaces = p.declaredRoleOf(name) // a role whose partial result would then overwrite a total in a table
 		}
 	}
 	return c
@@ -223,7 +224,7 @@ func (p *Plan) WouldCountTwice(tap, name string) bool {
 // CheckSchedule returns an error if the pipeline has a schedule under which a later run could not produce correct
 // totals.
 func (p *Plan) CheckSchedule() error {
-	if !p.file.Pipeline.Schedule.Reads() {
+	if !p.file.Pipeline.Schedule.Reads() { // No schedule starts runs of this pipeline.
 		return nil
 	}
 	for _, name := range p.file.DeclaredRoles() {

@@ -29,6 +29,7 @@ func (p *Plan) IrreversibleOutputs() (messages []string) {
 		case r.sinkTraits.RecordName != "" && r.sinkTraits.Objects != "":
 			output = fmt.Sprintf("the objects at %s: this run replaces those with the same key, and no others", r.sinkTraits.Objects)
 		case r.sinkTraits.RecordName != "":
+			// Shown is the destination as displayed to users.
 			output = fmt.Sprintf("the files in %s: this run replaces those with the same name, and no others", r.sinkTraits.Shown)
 		case r.sinkTraits.Objects != "":
 			output = fmt.Sprintf("the objects at %s, %s", r.sinkTraits.Objects, twice)
@@ -46,7 +47,9 @@ func (p *Plan) hasUnrepeatableInput(sink string) bool {
 	s := p.role(sink)
 	accumulatesRuns := s.kind == KindSink && (s.Sink.Append || s.sinkTraits.Rotates)
 	for name := range p.Upstream(sink) {
-		if r := p.role(name); r.kind == KindTap && (r.tapTraits.Jobs != nil || r.tapTraits.SkipsOld || !r.tapTraits.Resumes && (r.tapTraits.Endless || accumulatesRuns)) {
+		// Jobs are not repeated, nor is the input of a tap that starts at its current end (SkipsOld).
+		if r := p.role(name); r.kind == KindTap && (r.tapTraits.Jobs != nil || r.tapTraits.SkipsOld ||
+			!r.tapTraits.Resumes && (r.tapTraits.Endless || accumulatesRuns)) {
 			return true
 		}
 	}
@@ -72,10 +75,13 @@ func (p *Plan) MultiFileSnapshotSinks() []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool {
 		r := p.role(name)
 		filePerRecord := r.sinkTraits.Directory != "" || r.sinkTraits.Objects != "" && !r.sinkTraits.Rotates
-		writesSeveralFiles := filePerRecord || r.sinkTraits.Objects != "" || r.sinkTraits.File != "" && (r.sinkTraits.Shown != r.sinkTraits.File || strings.Contains(r.sinkTraits.File, "{node}"))
-		feed := p.sinkFeed(name)
-		accumulatesRuns := (r.sinkTraits.Rotates || filePerRecord) && !feed.Restarts // Each run may deliver different lines, as with stdin.
-		return !writesSeveralFiles || r.Sink.Append || feed.Continues || accumulatesRuns
+		// The displayed destination (Shown) differs from File if that is a template for several file names.
+		writesSeveralFiles := filePerRecord || r.sinkTraits.Objects != "" ||
+			r.sinkTraits.File != "" && (r.sinkTraits.Shown != r.sinkTraits.File || strings.Contains(r.sinkTraits.File, "{node}"))
+		taps := p.upstreamTaps(name)
+		// No tap rereads its input, so each run may deliver different lines, as with stdin.
+		accumulatesRuns := (r.sinkTraits.Rotates || filePerRecord) && !taps.Restarts
+		return !writesSeveralFiles || r.Sink.Append || taps.Continues || accumulatesRuns
 	})
 }
 

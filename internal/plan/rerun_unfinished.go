@@ -26,7 +26,7 @@ func (p *Plan) ResumeHashes() (idHash, totalsHash string, upstreamHashes map[str
 		if r.Step != nil {
 			idInputs = append(idInputs, r.Step, r.Records)
 		}
-		if r.kind == KindTotal && r.Every == 0 {
+		if r.kind == KindTotal && r.Every == 0 { // the second role of an aggregate, without a period
 			totals = append(totals, name, r.Step)
 		}
 		if r.kind == KindSink || r.kind.HasState() {
@@ -74,7 +74,7 @@ func (p *Plan) DownstreamUntilTotals(tap string) []string {
 // CountsIncrementally reports whether a role adds each line to its state on arrival, as a window over unbounded input
 // does.
 func (p *Plan) CountsIncrementally(name string) bool {
-	return p.Kind(name) == KindOperator && !p.role(name).stepTraits.DropsRepeats
+	return p.Kind(name) == KindOperator && !p.role(name).stepTraits.DropsRepeats // any stateful step but a dedupe
 }
 
 // AllPathsPassThrough reports whether every path from a tap to a sink contains one of the roles. It is false for no

@@ -16,8 +16,8 @@ type UpsertInputs struct {
 	// Totals lists the roles that reduce their entire input to one result, and whose results reach the sink. Each
 	// result is meant to cover all input so far.
 	Totals []string
-	// Repeaters lists the taps that must deliver their entire input again for that to hold. It is empty unless all taps
-	// of the sink start over in each run.
+	// Repeaters lists the taps that must deliver their entire input again in each run, so that the results do cover all
+	// input. It is empty unless all taps of the sink start over in each run.
 	Repeaters []string
 	// MayLose is true if a later result may lack a row that an earlier result had.
 	MayLose bool
@@ -33,8 +33,9 @@ func (p *Plan) UpsertInputs(sink string) (u UpsertInputs) {
 		switch {
 		case p.IsTotaling(name) && p.reachableVia(name, isResultEdge)[sink]:
 			u.Totals = append(u.Totals, name)
+			// A program may omit a row, and so may any role between a total and the sink.
 			u.MayLose = u.MayLose || p.Kind(name) == KindWhole || slices.ContainsFunc(p.index.Out(name), func(e topology.Edge) bool { return e.To != sink })
-			rereadsAll = rereadsAll && p.LateInputPolicy(name) == RerunSeparateResult
+			rereadsAll = rereadsAll && p.LateInputPolicy(name) == RerunSeparateResult // The role keeps no lines of earlier runs.
 		case p.Kind(name) == KindTap: // The lines of this tap bypass the roles in Totals.
 			rereadsAll = false
 		}

@@ -30,13 +30,14 @@ func Resolve(f *pipefile.File) error {
 	p := buildPlan(f, RunMode{})
 	p.setDefaultFramings()
 	for i, k := range f.Pipeline.Keys {
+		// If each record is an entire file, the routing key applies to the whole record and not to each line.
 		f.Pipeline.Keys[i].Key.Whole = p.role(k.From).Records == Files || p.getsOnlyWholeFiles(k.From)
 	}
 	for _, name := range p.names {
 		r := p.role(name)
 		r.Expires = p.keysExpire(name)
-		if r.kind == KindOperator {
-			r.Feeds = p.upstreamFeeds(name)
+		if r.kind == KindOperator { // a stateful step
+			r.Feeds = p.upstreamFeeds(name) // how event time advances in each upstream role
 		}
 		if r.tapTraits.Schedule.Cron != "" {
 			f.Pipeline.Schedule = r.tapTraits.Schedule
@@ -52,7 +53,7 @@ func (r *roleInfo) toTopologyRole(name string) topology.Role {
 	logged := topology.Role{
 		Name: name, Kind: r.Kind(), Records: r.Records, AnyRecords: r.AnyRecords,
 		Send: r.Send, Needs: r.Needs, Gather: r.assemblyMode(),
-		Shared: r.Shared, Takeover: r.Takeover, Put: r.tapTraits.Unserved,
+		Shared: r.Shared, Takeover: r.Takeover, Put: r.tapTraits.Unserved, // Put: the tap's records come from weir put.
 		Jobs: r.tapTraits.Jobs, Origin: r.Origin && r.tapTraits.Unserved, CSV: r.tapTraits.Unserved && r.Tap.CSV,
 	}
 	switch r.kind { // Nodes is the number of nodes over which the role's keys are partitioned.

@@ -25,14 +25,14 @@ type RoleSummary struct {
 	State    Storage
 	StateWhy string
 
-	// AcksEnd lists the roles whose acks this role waits for before it acks, sorted. It contains only the role itself
-	// if acks originate there.
+	// AcksEnd lists the origins of the role's acks: the roles whose acks it waits for before it acks, sorted. It
+	// contains only the role itself if acks originate there.
 	AcksEnd []string
 
 	Order    Order
 	OrderWhy string
 
-	// Again is what the role does in a second run.
+	// Again is the rerun behavior: what the role does in a second run.
 	Again RerunBehavior
 }
 
@@ -97,7 +97,8 @@ const (
 // Summary returns the summary of a role.
 func (p *Plan) Summary(name string) RoleSummary {
 	r := p.role(name)
-	summary := RoleSummary{Kind: r.kind, Gets: p.inputFramings(name), Emits: r.Records, EmitsWhy: p.framingReason(name), AcksEnd: p.ackOrigins(name), Again: p.rerunBehavior(name)}
+	summary := RoleSummary{Kind: r.kind, Gets: p.inputFramings(name), Emits: r.Records, EmitsWhy: p.framingReason(name),
+		AcksEnd: p.ackOrigins(name), Again: p.rerunBehavior(name)}
 	summary.State, summary.StateWhy = p.chooseStorage(name)
 	summary.Order, summary.OrderWhy = p.requiredOrder(name)
 	return summary
@@ -121,7 +122,8 @@ func (p *Plan) chooseStorage(name string) (_ Storage, reason string) {
 		return StorageNone, ""
 	case r.kind == KindOperator:
 		return StorageShards, "it stores its state and its output in one commit"
-	case p.runMode.Place == RemoteCluster && r.Copies == 0 && !r.Local: // pipefile.FromShippedRole gives such a role two copies.
+	// The role does not set copies, so the cluster's nodes give it two; see pipefile.FromShippedRole.
+	case p.runMode.Place == RemoteCluster && r.Copies == 0 && !r.Local:
 		return StorageShards, "a run on a cluster outlives the loss of a node"
 	}
 	sharded, reason := pipefile.WantsShards(r.Role)
@@ -140,7 +142,7 @@ func (p *Plan) HoldsAcks(name string, acksSignalCompletion bool) bool {
 
 // acksSignalCompletion computes the argument of HoldsAcks from the graph of the file.
 func (p *Plan) acksSignalCompletion(name string) bool {
-	feedsWindow := p.index.Upstream(nil, p.liveWindows...)[name]
+	feedsWindow := p.index.Upstream(nil, p.liveWindows...)[name] // A live window is a windowed aggregate over unbounded input.
 	return p.ReceivesJobs(name) || feedsWindow && hasAckTerminatedFeed(p.role(name).Feeds)
 }
 

@@ -42,13 +42,13 @@ type RunMode struct {
 	// Memory is the memory of each node in bytes if all nodes are in this process, and 0 otherwise. If it is set, taps
 	// size their blocks (records of many lines) for this machine.
 	Memory int64
-	// Spread is true if taps size their blocks for the workers of a cluster. Such a run is never resumed.
+	// Spread is true if the taps feed a cluster, and size their blocks for its workers. Such a run is never resumed.
 	Spread bool
 	// Prune allows roles to omit the fields that no later step reads. It requires a single node that runs all roles
 	// exactly as they were assembled.
 	Prune bool
-	// Together is true if the caller's sinks store the records of each source contiguously, as that of weir mapreduce
-	// does.
+	// Together is true if output is contiguous: the caller supplies sinks that store the records of each source one
+	// after another, without interleaving, as the sink of weir mapreduce does.
 	Together bool
 }
 
@@ -63,7 +63,8 @@ type Machine struct {
 // adaptFile modifies f so that it can run in this mode.
 func (m RunMode) adaptFile(f *pipefile.File) {
 	f.Pipeline.Name = cmp.Or(m.RunName, f.Pipeline.Name)
-	if m.Place != LongRunning && f.Pipeline.Schedule.Reads() { // Other targets run the pipeline once, immediately.
+	// The other targets run the pipeline once, immediately, so remove a schedule that would start runs.
+	if m.Place != LongRunning && f.Pipeline.Schedule.Reads() {
 		f.Pipeline.Schedule = topology.Schedule{}
 	}
 	switch m.Place {
@@ -91,10 +92,11 @@ func AdaptToSingleNode(f *pipefile.File, cpus int) {
 			r.Capacity = min(r.Nodes*r.Capacity, pipefile.MaxCapacity)
 		}
 		r.Nodes, r.Needs = 1, nil
-		r.Local = true
+		r.Local = true // All nodes are in one process, so the role needs no replica.
 		f.Roles[name] = r
 	}
-	// A single node has all groups of an aggregate, so partial sums need not be routed by key.
+	// A single node has all groups of an aggregate, so partial sums need not be routed by key to its second role, the
+	// total.
 	f.Pipeline.Keys = slices.DeleteFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return kindOf(f.Roles[k.To]) == KindTotal })
 	for i := range f.Pipeline.Roles {
 		r := &f.Pipeline.Roles[i]

@@ -16,7 +16,8 @@ type Subgraph struct {
 	Pipeline topology.Pipeline
 	// Reached is the set of roles that receive records.
 	Reached map[string]bool
-	// Starved is the set of merges that miss a branch, because input is injected after their fork. They become sinks.
+	// Starved is the set of merges that get no input on some branch, because input is injected after their fork. They
+	// become sinks.
 	Starved map[string]bool
 }
 
@@ -68,7 +69,7 @@ func (p *Plan) InjectedInput(name string) (framing string, key topology.Key, key
 		return p.role(name).Records, key, false
 	}
 	key, keyed = p.index.Key(in[0])
-	keyed = keyed && !key.Gathers()
+	keyed = keyed && !key.Gathers() // Ignore the implicit key of a merge or an ordered role.
 	framing = p.role(in[0].From).Records
 	if !p.isRecordSource(in[0].From) && framing != Lines {
 		framing, _, _ = p.InjectedInput(in[0].From)

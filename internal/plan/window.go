@@ -15,7 +15,8 @@ import (
 
 func (r *roleInfo) isLiveWindow() bool { return r.kind == KindOperator && r.stepTraits.Window != nil }
 
-// hasUnboundedInput reports whether the role is a tap whose input has no end, even if a run may stop reading it.
+// hasUnboundedInput reports whether the role is a tap whose input has no end. Such a tap either runs forever (Endless),
+// or has until: end and stops until the next run (Suspends).
 func (r *roleInfo) hasUnboundedInput() bool { return r.tapTraits.Endless || r.tapTraits.Suspends }
 
 // SuspendsAtEnd reports whether a role is a tap with until: end, or downstream of one. Such a tap stops at the current
@@ -45,6 +46,7 @@ func (p *Plan) findLiveWindows() []string {
 		}
 	}
 	return slices.DeleteFunc(slices.AppendSeq(unbounded, maps.Keys(p.Downstream(unbounded...))), func(name string) bool {
+		// Keep only the windowed aggregates that have not been split into partial sums and a total.
 		return p.role(name).stepTraits.Window == nil || p.Kind(name) == KindTotal || p.file.TotalOf(name) != ""
 	})
 }
@@ -56,7 +58,8 @@ func (p *Plan) keysExpire(name string) bool {
 		return false
 	}
 	mayBeUnbounded := func(tap string) bool { return p.role(tap).mayBeUnbounded() }
-	return p.unboundedTapOf(name) != "" || p.SuspendsAtEnd(name) || p.index.Upstream(nil, p.liveWindows...)[name] && p.findUpstreamTap(name, "streams", mayBeUnbounded) != ""
+	return p.unboundedTapOf(name) != "" || p.SuspendsAtEnd(name) ||
+		p.index.Upstream(nil, p.liveWindows...)[name] && p.findUpstreamTap(name, "streams", mayBeUnbounded) != ""
 }
 
 // PersistsOpenWindows reports whether open windows are left for the next run when a tap with until: end stops. It is
@@ -67,7 +70,8 @@ func (p *Plan) PersistsOpenWindows() bool { return p.runMode.DataDir && !p.runMo
 // row for a window to which a later run adds lines.
 func (p *Plan) MaySplitWindows(name string) bool {
 	readsLocalFiles := func(tap string) bool { return p.role(tap).tapTraits.File != "" || len(p.role(tap).tapTraits.Globs) > 0 }
-	return p.role(name).stepTraits.Window != nil && p.IsTotaling(name) && p.LateInputPolicy(name) == RerunSeparateResult && p.findUpstreamTap(name, "local", readsLocalFiles) != ""
+	return p.role(name).stepTraits.Window != nil && p.IsTotaling(name) && p.LateInputPolicy(name) == RerunSeparateResult &&
+		p.findUpstreamTap(name, "local", readsLocalFiles) != ""
 }
 
 // CheckStatePersists returns an error if a role must retain its state for the next run of a tap with until: end, but
@@ -83,7 +87,7 @@ func (p *Plan) CheckStatePersists(name string) error {
 // to be in this process, so that they share that stdin.
 func (p *Plan) EndsWithStdin() bool {
 	runsProgram := func(name string) bool { return p.role(name).tapTraits.Program.IsSet() }
-	return p.runMode.Memory != 0 && !p.Endless() && !slices.ContainsFunc(p.names, runsProgram)
+	return p.runMode.Memory != 0 && !p.Endless() && !slices.ContainsFunc(p.names, runsProgram) // Memory is set only if all nodes are in this process.
 }
 
 // upstreamFeeds returns the feeds of a stateful step, keyed by upstream role. Resolve stores them in the file, because
@@ -123,13 +127,13 @@ func (p *Plan) TapFeed(name string) window.Feed {
 	feed := window.Feed{Kind: window.KindStream, Suspends: r.tapTraits.Suspends}
 	switch {
 	case !r.tapTraits.Resumes:
-		feed.Unclaimed = true
+		feed.Unclaimed = true // The tap stores no position, so its partitions never appear in the Raft log.
 	case !r.hasUnboundedInput():
 		feed.Kind = window.KindBounded
 	case r.Tap.Watch:
-		feed.Kind = window.KindWatched
+		feed.Kind = window.KindWatched // files that arrive complete
 	case len(r.tapTraits.Globs) > 0:
-		feed.Kind = window.KindFollowed
+		feed.Kind = window.KindFollowed // several files that grow concurrently
 	}
 	return feed
 }
@@ -187,7 +191,8 @@ func (p *Plan) lintWindow(name string) (messages []string) {
 			"set records: line", r.Records, to))
 	}
 	if r.tapTraits.Suspends && p.Endless() {
-		messages = append(messages, fmt.Sprintf("has until: end, but role %s never ends, so there would be no next run: leave until out", p.firstUnboundedTap()))
+		messages = append(messages, fmt.Sprintf("has until: end, but role %s never ends, so there would be no next run: leave until out",
+			p.firstUnboundedTap()))
 	}
 	if !r.isLiveWindow() {
 		return messages

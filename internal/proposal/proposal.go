@@ -29,13 +29,15 @@ type Proposer struct {
 	Log     Log
 	Changed func() <-chan struct{} // returns a channel that is closed when the State changes
 	Wait    time.Duration          // how long to wait for a committed change to reach this node
-	Explain func(error) error      // converts an error of the log, other than a rejected command, for the client
+	Explain func(error) error      // converts an error of the log, other than a rejected command, to an API error
 }
 
 // Propose appends a command to the log, and waits until isVisible reports that the local State reflects it. If Wait
 // elapses or ctx is done before that, Propose still returns nil, because the command is committed.
 func (p Proposer) Propose(ctx context.Context, cmd consensus.Command, isVisible func(*consensus.State) bool) error {
 	err := p.Log.Propose(ctx, cmd)
+	// The state machine rejected the command. NotYet is HTTP 409: the current state does not allow it, but a later one may.
+	// ErrBusy, which means that a job does not fit into the State, is left to Explain.
 	if rejection, ok := errors.AsType[consensus.Refusal](err); ok && !errors.Is(err, consensus.ErrBusy) {
 		return api.NotYet.Errorf("%s", string(rejection))
 	}
@@ -48,9 +50,10 @@ func (p Proposer) Propose(ctx context.Context, cmd consensus.Command, isVisible 
 	return nil
 }
 
-// New returns the Proposer for requests that change jobs, pipelines, nodes or tokens. It waits for up to a second,
-// which is many round trips.
+// New returns the Proposer for requests that change jobs, pipelines, nodes or access tokens. It waits for up to a
+// second, which is many round trips.
 func New(log *consensus.Consensus, members *gossip.Gossip) Proposer {
+	// log.Moved signals every change to the State except checkpoints.
 	return Proposer{Log: log, Changed: log.Moved, Wait: time.Second, Explain: func(err error) error {
 		switch {
 		case errors.Is(err, consensus.ErrBusy):
@@ -75,7 +78,7 @@ func NoLeaderError(log *consensus.Consensus, members *gossip.Gossip) error {
 	switch {
 	case s.LogID == 0:
 		return api.Unavailable.Errorf(NoClusterMessage)
-	case log.Quorum() || liveVoters > len(s.Voters)/2:
+	case log.Quorum() || liveVoters > len(s.Voters)/2: // Quorum: there was a leader within the last few seconds.
 		return api.Unavailable.Errorf("there is no leader at this moment: try again")
 	}
 	return api.Unavailable.Errorf("there is no leader: NO QUORUM (%d/%d voters): the graph is frozen; "+

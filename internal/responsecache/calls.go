@@ -9,9 +9,9 @@ import (
 // without batch, and lines otherwise.
 type Calls struct {
 	Made       uint64 `json:"made,omitempty"`
-	Repeated   uint64 `json:"repeated,omitempty"`   // repeated calls, as counted by Repeats; includes Reused
+	Repeated   uint64 `json:"repeated,omitempty"`   // discarded plus redelivered calls (see Repeats); includes Reused
 	Reused     uint64 `json:"reused,omitempty"`     // calls that were counted as discarded, but whose result a retry used
-	Remembered uint64 `json:"remembered,omitempty"` // calls that were saved by the response cache or the output journal
+	Remembered uint64 `json:"remembered,omitempty"` // cache hits: calls saved by the response cache or the output journal
 }
 
 // Plus returns the sum of c and o.

@@ -25,8 +25,8 @@ import (
 // interrupt, so a target waits only briefly for the records in flight.
 var ErrTimedOut = fmt.Errorf("%w", exitcode.ErrInterrupted)
 
-// TimeoutError is an ErrTimedOut that allows an additional CallWait for the calls to programs and endpoints that are
-// in progress.
+// TimeoutError is an ErrTimedOut with a longer drain. CallWait is the extra time that the target allows for the calls
+// to programs and endpoints that are in progress.
 type TimeoutError struct{ CallWait time.Duration }
 
 func (TimeoutError) Error() string { return ErrTimedOut.Error() }
@@ -46,8 +46,8 @@ type Config struct {
 	// Adapt may modify each role of Plan that this process serves, before the role starts. It may be nil.
 	Adapt func(name string, role *node.Role)
 
-	// Hasty makes an interrupt abort the run without draining the records in flight. Set it if a partial result is
-	// useless.
+	// Hasty means "abort on interrupt": an interrupt ends the run without draining the records in flight. Set it if a
+	// partial result is useless.
 	Hasty bool
 	// Look is the status handler, which is called with each polled status. It may be nil.
 	Look runmonitor.StatusHandler
@@ -97,33 +97,38 @@ func watchPipeline(ctx context.Context, src runmonitor.StatusSource, pipeline st
 // newNode creates the node with the given number in this process, counting from 1. The node serves each role that is
 // configured with at least that many nodes, except for roles that are shipped to the machines of a cluster.
 //
-// On a cluster, each tap may also get a tap.Spread, which adapts the tap's block size to the number of workers. The
-// caller must keep that number up to date in the returned spreads.
-func (cfg Config) newNode(number int) (n *node.Node, spreads []*tap.Spread, err error) {
+// On a cluster, each tap may also get a block sizer (tap.Spread), which adapts the tap's block size to the number of
+// workers. The caller must keep that number up to date in the returned blockSizers.
+func (cfg Config) newNode(number int) (n *node.Node, blockSizers []*tap.Spread, err error) {
 	nodeCfg, env := cfg.Node, cfg.Env
 	env.Node, env.DataDir, env.Log = nodeCfg.ID, nodeCfg.DataDir, nodeCfg.Log
+	// Caller is the data directory of a run on a cluster. The node has a new ID in each such run, so its roles store
+	// their files under a fixed name.
 	if nodeCfg.Caller.Path != "" {
 		env.Node, env.DataDir = callerdir.NodeName, nodeCfg.Caller.Path
 	}
 	for _, name := range cfg.roleNames() {
-		f, onCluster := cfg.Plan.File(), cfg.Plan.RunMode().Place == plan.RemoteCluster
+		f, onCluster := cfg.Plan.File(), cfg.Plan.RunMode().Place == plan.RemoteCluster // Place is the execution target.
 		r := f.Roles[name]
+		// No node serves an Unserved tap, because `weir put` supplies its records.
 		if r.Nodes < number || onCluster && f.IsShippable(name) || kinds.TapTraits(r.Tap).Unserved {
 			continue
 		}
+		// The block sizer starts from the number of bytes that the tap has left to read, or 0 if that is unknown.
 		if onCluster && r.Tap != nil && cfg.Plan.RunMode().Spread {
 			size := tap.Size(r.Tap)
 			if kinds.TapTraits(r.Tap).Stdin {
 				size = tap.Unread(os.Stdin)
 			}
 			env.Spread = tap.NewSpread(size)
-			spreads = append(spreads, env.Spread)
+			blockSizers = append(blockSizers, env.Spread)
 		}
 		role, err := assemble.BuildRole(cfg.Plan, f.Pipeline.Name+"/"+name, env)
 		if err != nil {
 			return nil, nil, err
 		}
 		if nodeCfg.Caller.Path != "" {
+			// Pass is the pipeline's name on the cluster, with a suffix for this run. FirstPass strips that suffix.
 			role.Name = topology.FirstPass(nodeCfg.Caller.Pass) + "/" + name
 		}
 		if cfg.Adapt != nil {
@@ -132,5 +137,5 @@ func (cfg Config) newNode(number int) (n *node.Node, spreads []*tap.Spread, err 
 		nodeCfg.Roles = append(nodeCfg.Roles, role)
 	}
 	n, err = node.New(nodeCfg)
-	return n, spreads, err
+	return n, blockSizers, err
 }

@@ -21,7 +21,7 @@ import (
 const stallGracePeriod = 3 * time.Second
 
 // isRemoteRole reports whether a role is shipped to the nodes with --allow-exec, instead of running in the process
-// that started the run.
+// that started the run. Such a role carries its definition (Spec) or its shell command (Sh).
 func isRemoteRole(r topology.Role) bool { return r.Spec != "" || r.Sh != "" }
 
 // EligibleNodes returns the live nodes that can serve the remote role r: those with --allow-exec and all the tags that
@@ -30,7 +30,7 @@ func isRemoteRole(r topology.Role) bool { return r.Spec != "" || r.Sh != "" }
 func EligibleNodes(r topology.Role, st api.Status) []api.Node {
 	return slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
 		isLive := n.State == "alive" || n.State == "suspect" && st.Quorum
-		return !isLive || !slices.Contains(n.Tags, topology.TagExec) || r.Lacks(topology.Node{Tags: n.Tags}) != ""
+		return !isLive || !slices.Contains(n.Tags, topology.TagExec) || r.Lacks(topology.Node{Tags: n.Tags}) != "" // Lacks returns a missing tag.
 	})
 }
 
@@ -39,7 +39,7 @@ func checkRolesHaveNodes(p topology.Pipeline, st api.Status) error {
 	for _, r := range p.Roles {
 		switch {
 		case !isRemoteRole(r) || len(EligibleNodes(r, st)) > 0:
-		case len(EligibleNodes(topology.Role{}, st)) == 0:
+		case len(EligibleNodes(topology.Role{}, st)) == 0: // The zero Role needs no tags, so it matches every node with --allow-exec.
 			return exitcode.Errorf(exitcode.Failed, "no node of the cluster runs commands of others: start some with weir start --allow-exec")
 		default:
 			return exitcode.Errorf(exitcode.Failed, "role %s needs %s, and no node with --allow-exec has that: start one with --allow-exec --tag %s",
@@ -66,8 +66,8 @@ type stallDetector struct {
 // check evaluates one status. It notifies the user when a stall starts or ends, and returns an error if waiting cannot
 // resolve the stall.
 func (d *stallDetector) check(p topology.Pipeline, st api.Status, now time.Time) error {
-	rejected, lost := unstartableRoleReason(p, st), lostInputReason(p, st)
-	reason := cmp.Or(lost, rejected, waitReason(p, st))
+	unstartable, lost := unstartableRoleReason(p, st), lostInputReason(p, st)
+	reason := cmp.Or(lost, unstartable, waitReason(p, st))
 	if d.usesSSHHosts && checkRolesHaveNodes(p, st) != nil {
 		return nil
 	}
@@ -81,8 +81,8 @@ func (d *stallDetector) check(p topology.Pipeline, st api.Status, now time.Time)
 	case reason == "" || now.Sub(d.stalledAt) < stallGracePeriod:
 	case lost != "":
 		return exitcode.Errorf(exitcode.Failed, "%s: run this again", lost)
-	case rejected != "":
-		return exitcode.Errorf(exitcode.Config, "%s", rejected)
+	case unstartable != "":
+		return exitcode.Errorf(exitcode.Config, "%s", unstartable)
 	case reason != d.reportedReason:
 		d.reported, d.reportedReason = true, reason
 		d.notify("waiting: " + reason)
@@ -100,8 +100,10 @@ func unstartableRoleReason(p topology.Pipeline, st api.Status) string {
 		}
 		nodes, key := EligibleNodes(r, st), p.Name+"/"+r.Name
 		if !isRemoteRole(r) {
+			// Only the node that started the run serves this role. That node is the pipeline's Owner, or else has its name.
 			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != cmp.Or(string(p.Owner), p.Name) })
 		}
+		// NotRunning gives, for each role, the reason why the node does not run it.
 		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return !idlereason.IsPermanent(n.NotRunning[key]) }) {
 			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")
 		}
@@ -122,6 +124,7 @@ func lostInputReason(p topology.Pipeline, st api.Status) string {
 	}
 	for _, r := range p.Roles {
 		shards, claims := shardsOf(current, r.Name), 0
+		// A whole-input role reads its collected input as partitions, so the status lists its claims among the taps.
 		for _, t := range current.Taps {
 			if r.Kind != topology.KindWhole || t.Role != r.Name || t.Node == "" {
 				continue
@@ -135,6 +138,7 @@ func lostInputReason(p topology.Pipeline, st api.Status) string {
 				return "node " + t.Node + " is gone, and no other node has a copy of its input of role " + r.Name
 			}
 		}
+		// Without shards, input has no backup. It is lost if the role has started and no longer has all its nodes.
 		if remaining := len(EligibleNodes(r, st)); len(shards) == 0 && claims > 0 && max(claims, remaining) < r.Nodes {
 			return fmt.Sprintf("role %s has %d of its %d nodes", r.Name, remaining, r.Nodes)
 		}

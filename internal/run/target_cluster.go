@@ -58,30 +58,32 @@ func UniquePipelineName(pipeline string) string {
 // Cluster is the Target that runs a pipeline on other machines, for --join and --on. A run has these steps:
 //
 //  1. A node in this process, called the caller, joins the cluster.
-//  2. The caller applies the pipeline and becomes its owner. Remote roles, which have a Spec or a command, run on the
-//     cluster's nodes with --allow-exec. The caller serves all other roles.
+//  2. The caller applies the pipeline and becomes its owner. Remote roles, which carry their definition or a command,
+//     run on the cluster's nodes with --allow-exec. The caller serves all other roles.
 //  3. The run polls the status until the pipeline ends, and then removes the pipeline.
 //
 // The pipeline's name must come from UniquePipelineName. If the run has a data directory (node.Config.Caller), the
-// pipeline is named Caller.Pass instead: a name that is fixed for the directory, plus a number for this run.
+// pipeline is named Caller.Pass instead: a name that is fixed for the directory, plus a suffix that numbers this run.
+// topology.FirstPass strips that suffix.
 //
 // An interrupt with the cause io.EOF means that all results have arrived.
 type Cluster struct {
 	Seeds  []string
 	Secret []byte
-	Hosts  *ssh.Fleet       // the hosts started for --on; nil when joining an existing cluster
-	Say    func(msg string) // prints a message that does not end the run
+	Hosts  *ssh.Fleet // the hosts started for --on; nil when joining an existing cluster
+	// Say prints a message that does not end the run.
+	Say func(msg string)
 
 	// Sick is called at the end of the run for each node that was unhealthy. It may be nil.
 	Sick func(api.SickNode)
-	// Applying is called before any role can start. Drained is called if the run has drained, or halted its slow roles,
-	// after an interrupt. Both may be nil.
+	// Applying and Drained are callbacks, and may be nil. Applying is called just before the pipeline is applied, when no
+	// role can have started. Drained is called if the run has drained, or halted its slow roles, after an interrupt.
 	Applying, Drained func()
-	// Fit may adapt the pipeline to the cluster, or reject it, before it is applied. It may be nil.
+	// Fit is a callback that may adapt the pipeline to the cluster, or reject it, before it is applied. It may be nil.
 	Fit func(*topology.Pipeline, api.Status) error
 
-	// Shipment and Spreads are set by callers that run without a plan. Shipment holds the files that the roles need on the
-	// other nodes. Spreads adapt the block size of the taps to the number of workers.
+	// Shipment is the bundle of files that the roles need on the other nodes. Spreads are the block sizers, which adapt
+	// the block size of the taps to the number of workers. Only code that runs without a plan sets these two fields.
 	Shipment *node.Shipment
 	Spreads  []*tap.Spread
 }
@@ -95,8 +97,9 @@ type clusterRun struct {
 	applied    bool       // the pipeline may be in the replicated log
 	lastStatus api.Status // zero until the first poll
 	stopCause  error      // why the taps were stopped; nil until an interrupt
-	halted     bool       // before lastStatus was polled, only records that slow roles had not started were left
-	stalls     stallDetector
+	// halted is set if, before lastStatus was polled, the only records left were those that slow roles had not started.
+	halted bool
+	stalls stallDetector
 
 	warningCounts    map[topology.NodeID]int // number of warnings fetched so far from each node
 	warningsPolledAt time.Time
@@ -105,6 +108,7 @@ type clusterRun struct {
 func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 	r := &clusterRun{Cluster: c, cfg: cfg, pipeline: cfg.Pipeline, warningCounts: make(map[topology.NodeID]int)}
 	if cfg.Plan != nil {
+		// Bundle the files that the remote roles need. Pack modifies the pipeline file, so it gets a copy.
 		packed := cfg.Plan.File().Clone()
 		packed.Pipeline.Name = cmp.Or(cfg.Node.Caller.Pass, packed.Pipeline.Name)
 		if r.Shipment, err = node.Pack((*spec.File)(packed)); err != nil {
@@ -116,6 +120,7 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 	nodeCfg := &cfg.Node
 	nodeCfg.ID, nodeCfg.Tags = topology.NodeID(r.pipeline.Name), []string{topology.TagCaller}
 	if nodeCfg.Caller.Path != "" {
+		// The ID differs in each run. The fixed machine name lets the taps resume from the positions of earlier runs.
 		nodeCfg.ID, nodeCfg.Machine = node.NewID(topology.FirstPass(nodeCfg.Caller.Pass)), callerdir.NodeName
 		nodeCfg.Tags = append(nodeCfg.Tags, topology.TagKeeps) // makes all nodes send their dead letters to this one
 	}
@@ -125,13 +130,13 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	r.node, r.Spreads = n, append(spreads, c.Spreads...)
-	defer r.node.Offer(r.Shipment)()
+	defer r.node.Offer(r.Shipment)() // serves the bundle to the other nodes until the run ends
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
-	nodeCtx, nodeExited := context.WithCancel(context.WithoutCancel(ctx))
-	defer nodeExited()
-	runErr := make(chan error, 1)                              // buffered, because Run may return before anyone receives
-	go func() { runErr <- r.node.Run(runCtx); nodeExited() }() // stopped by stop
+	nodeCtx, markNodeExited := context.WithCancel(context.WithoutCancel(ctx))
+	defer markNodeExited()
+	runErr := make(chan error, 1)                                  // buffered, because Run may return before anyone receives
+	go func() { runErr <- r.node.Run(runCtx); markNodeExited() }() // stopped by stop
 	if err = r.joinAndApply(ctx, nodeCtx); err == nil {
 		err = r.monitor(ctx, nodeCtx)
 	}
@@ -166,7 +171,7 @@ func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
 	}
 	st, err := r.node.Status(nodeCtx)
 	if err == nil {
-		err = r.removeEarlierPasses(nodeCtx, st)
+		err = r.removeLeftoverPipelines(nodeCtx, st)
 	}
 	if err == nil {
 		err = checkRolesHaveNodes(r.pipeline, st)
@@ -181,7 +186,7 @@ func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
 	// Rules is the cluster's feature version. Version 0 supports neither pipeline owners nor shipped roles.
 	if st.Rules > 0 {
 		r.pipeline.Owner = self
-	} else if r.pipeline.Ships() {
+	} else if r.pipeline.Ships() { // Some role would have to be shipped.
 		return errClusterTooOld
 	}
 	r.updateWorkerCount(st)
@@ -199,15 +204,16 @@ func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
 	}
 }
 
-// removeEarlierPasses removes the pipelines that earlier runs from the same data directory have left in the cluster.
+// removeLeftoverPipelines removes the pipelines that earlier runs from the same data directory have left in the cluster.
 // The cluster would remove them too, but only after waiting a while for their owners.
-func (r *clusterRun) removeEarlierPasses(ctx context.Context, st api.Status) error {
+func (r *clusterRun) removeLeftoverPipelines(ctx context.Context, st api.Status) error {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	for _, p := range st.Pipelines {
 		if r.cfg.Node.Caller.Path == "" || topology.FirstPass(p.Name) != topology.FirstPass(r.pipeline.Name) {
 			continue
 		}
+		// Dismiss removes the pipeline, and true makes it abort the pipeline's programs first.
 		if r.node.Dismiss(ctx, p.Name, true) != nil {
 			return exitcode.Errorf(exitcode.Busy, "the cluster has not removed pipeline %s of an earlier run: weir status there says why", p.Name)
 		}
@@ -259,7 +265,7 @@ func (r *clusterRun) hostsErr() error {
 // is noticed after a small fraction of the run's duration.
 func (r *clusterRun) monitor(ctx, nodeCtx context.Context) error {
 	defer r.reportUnhealthyNodes(nodeCtx)
-	defer r.logWarnings(nodeCtx, true)
+	defer r.logWarnings(nodeCtx, true) // true marks the final call
 	var haltWG sync.WaitGroup
 	defer haltWG.Wait()
 	haltCtx, stop := context.WithCancel(nodeCtx)
@@ -270,16 +276,18 @@ func (r *clusterRun) monitor(ctx, nodeCtx context.Context) error {
 			r.halted = halted.Load()
 			return r.node.Status(nodeCtx)
 		},
+		// The delay between two polls grows with the age of the run and with the size of the cluster.
 		Pause: func(elapsed time.Duration) time.Duration {
 			nodes := time.Duration(max(len(r.lastStatus.Nodes), 1))
 			return min(elapsed/8+nodes*minPollDelayPerNode, nodes*maxPollDelayPerNode)
 		},
-		Ready: true,
+		Ready: true, // The first poll needs no delay.
 		Ended: nodeCtx.Done(),
 		Drain: func() bool {
 			r.stopCause = context.Cause(ctx)
 			// Without a data directory, no later run can use the work that a drain would finish.
 			abandoned := errors.Is(r.stopCause, ErrTimedOut) && r.cfg.Node.Caller.Path == ""
+			// Abort instead of draining if the configuration requests that (Hasty), or if there is no leader.
 			if r.cfg.Hasty || abandoned || !r.lastStatus.Quorum {
 				return false
 			}
@@ -308,6 +316,7 @@ func (r *clusterRun) checkStatus(ctx, nodeCtx context.Context, st api.Status) er
 		return cmp.Or(r.stopCause, fmt.Errorf("pipeline %s was removed, by hand or since this command was suspended or cut off: run this again", p.Name))
 	}
 	r.updateWorkerCount(st)
+	// Look is the status handler of the run.
 	switch err := r.cfg.Look(st); {
 	case r.Shipment.Err() != nil:
 		return exitcode.Wrap(exitcode.Config, r.Shipment.Err())

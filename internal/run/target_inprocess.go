@@ -25,7 +25,7 @@ const inProcessPollInterval = 20 * time.Millisecond
 type InProcess struct {
 	// Node is the first node. A caller that needs access to it creates it with NewNode. If it is nil, Run creates it.
 	Node *node.Node
-	// Every is the longest interval between two status polls. Zero means inProcessPollInterval.
+	// Every is the poll interval: the longest time between two status polls. Zero means inProcessPollInterval.
 	Every time.Duration
 }
 
@@ -42,7 +42,7 @@ func StandaloneConfig(p topology.Pipeline, cfg node.Config) node.Config {
 // NewNode creates the first node of an InProcess run.
 func NewNode(cfg Config) (*node.Node, error) {
 	cfg.Node = StandaloneConfig(cfg.pipeline(), cfg.Node)
-	n, _, err := cfg.newNode(1)
+	n, _, err := cfg.newNode(1) // Nodes are numbered from 1.
 	return n, err
 }
 
@@ -53,7 +53,7 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 		}
 	}
 	runCtx := ctx
-	if cfg.Hasty {
+	if cfg.Hasty { // An interrupt must kill the node instead of draining it.
 		killCtx, kill := context.WithCancelCause(context.WithoutCancel(ctx))
 		defer kill(nil)
 		defer context.AfterFunc(ctx, func() { kill(errors.Join(context.Cause(ctx), node.ErrKilled)) })()
@@ -78,7 +78,7 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 			}
 			g.Go(func() error { return n.Run(extraCtx) }) // stopped by stopExtra
 		}
-		return cfg.Look(st)
+		return cfg.Look(st) // Pass the status on to the caller's handler.
 	})
 	stopExtra(node.ErrKilled) // The first node has stopped, so the others cannot leave gracefully.
 	if nodeErr := g.Wait(); nodeErr != nil {

@@ -34,17 +34,22 @@ const (
 // LocalProcesses is the Target that runs each node in a child process on this machine, as `weir up` does. With this
 // target, Run must be called on the main thread: see supervisor.Run.
 type LocalProcesses struct {
-	supervisor.Config                // Run fills in Plan and Watch.
-	Signals           chan os.Signal // The first signal drains the nodes, and the second one kills them.
+	// Config configures the supervisor, which starts and stops the processes. Run fills in its Plan and Watch.
+	supervisor.Config
+	Signals chan os.Signal // The first signal drains the nodes, and the second one kills them.
 
-	Seen    supervisor.ProcessInfo // what the supervisor knows about the processes; set before each call of Config.Look
-	Outcome supervisor.Outcome     // Run sets it before it returns.
+	// Seen is the supervisor's latest information about the processes. It is updated before each call of the status
+	// handler, Config.Look.
+	Seen    supervisor.ProcessInfo
+	Outcome supervisor.Outcome // Run sets it before it returns.
 }
 
 func (t *LocalProcesses) run(ctx context.Context, cfg Config) error {
 	defer context.AfterFunc(ctx, func() {
 		t.sendInterrupt()
 		timedOut, _ := errors.AsType[TimeoutError](context.Cause(ctx))
+		// If the drain takes too long, kill the nodes with a second interrupt. A timeout may allow extra time (CallWait)
+		// for the calls to programs and endpoints that are in progress.
 		time.AfterFunc(drainTimeout+timedOut.CallWait, t.sendInterrupt)
 	})()
 	t.Plan = cfg.Plan
@@ -67,10 +72,10 @@ func (t *LocalProcesses) sendInterrupt() {
 // The supervisor handles signals itself, because the first node may be unresponsive.
 func (t *LocalProcesses) statusSource(sup *supervisor.Supervisor) runmonitor.StatusSource {
 	start, finished := time.Now(), false
-	var pause time.Duration
+	var pollDelay time.Duration
 	status := func(ctx context.Context) (api.Status, error) {
 		age := time.Since(start)
-		pause = min(max(age/pollAgeDivisor, time.Duration(len(t.Nodes))*minPollPerNode), MaxPollInterval)
+		pollDelay = min(max(age/pollAgeDivisor, time.Duration(len(t.Nodes))*minPollPerNode), MaxPollInterval)
 		pollCtx, cancel := ctx, func() {}
 		if age < startupPeriod {
 			pollCtx, cancel = context.WithTimeout(ctx, startupPollTimeout)
@@ -83,12 +88,14 @@ func (t *LocalProcesses) statusSource(sup *supervisor.Supervisor) runmonitor.Sta
 		t.Seen, err = sup.Observe(ctx, st)
 		wasFinished := finished
 		finished = runmonitor.PipelineOf(st, t.Plan.File().Pipeline.Name).State == "finished"
-		if finished && t.Seen.Missing { // A node that has not joined yet may have more input to read.
-			pause = MaxPollInterval
+		// Missing means that a running node has not joined yet. That node may have more input to read.
+		if finished && t.Seen.Missing {
+			pollDelay = MaxPollInterval
 		} else if finished && !wasFinished { // The next status will have the final counts.
-			pause = 0
+			pollDelay = 0
 		}
 		return st, err
 	}
-	return runmonitor.StatusSource{Status: status, Ready: true, Pause: func(time.Duration) time.Duration { return pause }}
+	// The first poll needs no delay (Ready), and each poll chooses the delay before the next (Pause).
+	return runmonitor.StatusSource{Status: status, Ready: true, Pause: func(time.Duration) time.Duration { return pollDelay }}
 }

@@ -35,10 +35,10 @@ type StatusSource struct {
 	// Status fetches the current status. An error means that the nodes are not up yet or are shutting down, and Watch
 	// tries again.
 	Status func(context.Context) (api.Status, error)
-	// Pause returns the delay before the next poll. elapsed is the time since the watch started, or since the replicated
-	// log last changed.
+	// Pause returns the poll interval, which is the delay before the next poll. elapsed is the time since the watch
+	// started, or since the replicated log last changed.
 	Pause func(elapsed time.Duration) time.Duration
-	// Ready makes Watch poll for the first status without a delay.
+	// Ready means that the nodes are already up, so Watch polls for the first status without a delay.
 	Ready bool
 	// Changed returns a channel that is closed at the next change in the replicated log. Such a change ends the current
 	// delay early.

@@ -31,9 +31,10 @@ func MustRouteByID(p topology.Pipeline, e topology.Edge) bool {
 	}
 	reached := make(map[string]bool)
 	for _, branch := range branchRoles {
-		roles := index.Downstream(nil, branch)
+		roles := index.Downstream(nil, branch) // nil: search the entire downstream graph
 		roles[branch] = true
 		for name := range roles {
+			// IDs must be stable if two branches converge, or if one reaches a whole-input role, which stores its input.
 			if r, _ := p.Role(name); reached[name] || r.Kind == topology.KindWhole {
 				return true
 			}
@@ -76,6 +77,7 @@ func portTargets(index *topology.Index, e topology.Edge) (targets []string) {
 // their outputs can share IDs.
 func areInterchangeable(p topology.Pipeline, index *topology.Index, roles []string) bool {
 	for _, name := range roles {
+		// Kind.Ends is true of sinks and whole-input roles, at which records terminate.
 		if r, _ := p.Role(name); r.Kind.Ends() || len(index.In(name)) != 1 || len(index.Out(name)) != len(index.Out(roles[0])) {
 			return false
 		}

@@ -24,13 +24,13 @@ type Bundle struct {
 	manifest *manifest
 	rehashMu sync.Mutex // serializes rehash calls
 
-	mu      sync.Mutex
-	sources map[string]sourceFile // by content hash
-	err     error                 // see Err
+	mu         sync.Mutex
+	localFiles map[string]localFile // by content hash
+	err        error                // see Err
 }
 
-// sourceFile is a local file that provides some content, with its metadata at the time it was hashed.
-type sourceFile struct {
+// localFile is a local file that provides some content, with its metadata at the time it was hashed.
+type localFile struct {
 	name string
 	info fs.FileInfo
 }
@@ -43,7 +43,8 @@ func (b *Bundle) Err() error {
 	return b.err
 }
 
-// FileHashes returns the content hashes of the files, to be passed to Store.CachedHashes.
+// FileHashes returns the content hashes of the files. An uploader passes them to Store.CachedHashes, to find out which
+// files the node already has.
 func (b *Bundle) FileHashes() (hashes []string) {
 	for _, e := range b.manifest.uniqueFiles {
 		hashes = append(hashes, e.hash)
@@ -51,12 +52,12 @@ func (b *Bundle) FileHashes() (hashes []string) {
 	return hashes
 }
 
-// WriteWithout writes the bundle in the format that Store.Import reads, and returns the number of bytes written. It
-// omits the files with the given hashes, which are those that Store.CachedHashes has reported. If a file has
-// changed, it returns the same error as Err.
-func (b *Bundle) WriteWithout(w io.Writer, hashes []string) (int64, error) {
+// WriteUpload writes the bundle in the format that Store.Import reads, and returns the number of bytes written. It
+// omits the files in cachedHashes, which the receiving node already has. If a file has changed, it returns the same
+// error as Err.
+func (b *Bundle) WriteUpload(w io.Writer, cachedHashes []string) (int64, error) {
 	omitted := make(map[string]bool)
-	for _, hash := range hashes {
+	for _, hash := range cachedHashes {
 		omitted[hash] = true
 	}
 	counter := &countingWriter{w: w}
@@ -66,7 +67,8 @@ func (b *Bundle) WriteWithout(w io.Writer, hashes []string) (int64, error) {
 	}
 	for _, e := range b.manifest.uniqueFiles {
 		if omitted[e.hash] {
-			_ = out.WriteByte(statusMissing) // Flush returns the error
+			// Each file starts with a status byte, and statusMissing means that no content follows. Flush returns any write error.
+			_ = out.WriteByte(statusMissing)
 			continue
 		}
 		isIntact := func() bool { return b.isUnchanged(e.hash) || b.rehash(e.hash) == nil }
@@ -100,7 +102,7 @@ func (c *countingWriter) Write(p []byte) (n int, err error) {
 // sendFile writes the response for one requested file. It calls isIntact before and after the content, and reports
 // statusChanged if that returns false.
 func (b *Bundle) sendFile(out *bufio.Writer, req fileRequest, isIntact func() bool) error {
-	src, ok := b.lookupSource(req.Hash)
+	src, ok := b.lookupFile(req.Hash)
 	if !ok {
 		return out.WriteByte(statusMissing)
 	}
@@ -115,21 +117,21 @@ func (b *Bundle) sendFile(out *bufio.Writer, req fileRequest, isIntact func() bo
 	return writeFileContent(out, f, req, isIntact)
 }
 
-func (b *Bundle) lookupSource(hash string) (sourceFile, bool) {
+func (b *Bundle) lookupFile(hash string) (localFile, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	src, ok := b.sources[hash]
+	src, ok := b.localFiles[hash]
 	return src, ok
 }
 
 // isUnchanged reports whether the file with the given hash still has the metadata that it had when it was hashed.
 func (b *Bundle) isUnchanged(hash string) bool {
-	src, ok := b.lookupSource(hash)
+	src, ok := b.lookupFile(hash)
 	return ok && b.statMatches(src)
 }
 
 // statMatches reports whether a file's inode, size, mtime and ctime are still those recorded in src.
-func (b *Bundle) statMatches(src sourceFile) bool {
+func (b *Bundle) statMatches(src localFile) bool {
 	info, err := os.Lstat(filepath.Join(b.dir, src.name))
 	return err == nil && os.SameFile(info, src.info) && info.Size() == src.info.Size() && info.ModTime().Equal(src.info.ModTime()) &&
 		platform.ChangeTime(info) == platform.ChangeTime(src.info)
@@ -140,7 +142,7 @@ func (b *Bundle) statMatches(src sourceFile) bool {
 func (b *Bundle) rehash(hash string) error {
 	b.rehashMu.Lock()
 	defer b.rehashMu.Unlock()
-	src, ok := b.lookupSource(hash)
+	src, ok := b.lookupFile(hash)
 	if err := b.Err(); err != nil || !ok {
 		return err
 	}
@@ -151,31 +153,31 @@ func (b *Bundle) rehash(hash string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.err = err; err == nil {
-		b.sources[hash] = current
+		b.localFiles[hash] = current
 	}
 	return err
 }
 
 // hashFile returns the metadata and the hash of a file. It fails if the file changes while it is being read.
-func (b *Bundle) hashFile(name string) (sourceFile, string, error) {
+func (b *Bundle) hashFile(name string) (localFile, string, error) {
 	f, err := b.openFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return sourceFile{}, "", fileChangedError(name)
+		return localFile{}, "", fileChangedError(name)
 	} else if err != nil {
-		return sourceFile{}, "", unreadableError(name, err)
+		return localFile{}, "", unreadableError(name, err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() {
-		return sourceFile{}, "", fileChangedError(name)
+		return localFile{}, "", fileChangedError(name)
 	}
 	hash, size, err := hashReader(io.LimitReader(f, info.Size()+1))
 	if err != nil {
-		return sourceFile{}, "", unreadableError(name, err)
+		return localFile{}, "", unreadableError(name, err)
 	}
-	src := sourceFile{name, info}
+	src := localFile{name, info}
 	if size != info.Size() || !b.statMatches(src) {
-		return sourceFile{}, "", fileChangedError(name)
+		return localFile{}, "", fileChangedError(name)
 	}
 	return src, hash, nil
 }
@@ -192,5 +194,6 @@ func (b *Bundle) openFile(name string) (*os.File, error) {
 }
 
 func fileChangedError(name string) error {
+	// A rejection is a permanent error, which matches ErrRejected.
 	return rejectf("cannot ship %q: it changed while it was being sent, so try again when nothing writes to it", name)
 }

@@ -18,9 +18,9 @@ import (
 )
 
 // cacheDir is the absolute path of a content-addressed cache of shipped files. Verified files and manifests are
-// stored in files/, named by their hash. work/ holds the working copies, and the lease files that protect bundles
-// from eviction. Several processes may share a cache, so all of its state is in file names and flock(2) locks.
-// DESIGN.md has the details.
+// stored in files/, named by their hash. work/ holds the working copies in which roles run, and the lease files that
+// protect bundles from eviction. Several processes may share a cache, so all of its state is in file names and flock(2)
+// locks. DESIGN.md has the details.
 type cacheDir string
 
 // partialSuffix is appended to the name of a file whose download is incomplete.
@@ -64,7 +64,7 @@ func openCache(dir string, create bool) (cacheDir, error) {
 		}
 	}
 	c := cacheDir(dir)
-	if !create { // if it is not writable, downloads go to the fallback directory
+	if !create { // an unwritable directory is an error, since downloads would use the fallback directory instead
 		return c, unix.Access(dir, unix.W_OK)
 	}
 	return c, cmp.Or(os.Chmod(dir, 0o700), os.MkdirAll(c.filePath(""), 0o700), os.MkdirAll(c.workPath(""), 0o700))
@@ -96,8 +96,8 @@ func (c cacheDir) verifyOrRemove(hash string) bool {
 	return true
 }
 
-// syncFile makes a cached file durable. An empty hash syncs the directory of the files. Only Store.Import needs
-// this, because every other cached file has a copy on another node.
+// syncFile makes a cached file durable. An empty hash syncs the directory of the files. Only files that a client has
+// uploaded (Store.Import) need this, because every other cached file has a copy on another node.
 func (c cacheDir) syncFile(hash string) error {
 	f, err := os.Open(c.filePath(hash))
 	if err != nil {
@@ -120,11 +120,12 @@ func (c cacheDir) loadManifest(hash string) *manifest {
 // storeManifest writes a manifest to the cache. It must be called after the files have been stored, because peers
 // take the presence of a manifest to mean that the cache has the bundle.
 func (c cacheDir) storeManifest(ctx context.Context, m *manifest, durable bool) error {
-	c.verifyOrRemove(m.hash)
+	c.verifyOrRemove(m.hash) // a corrupt copy would otherwise count as complete
 	p, err := c.lockPartial(ctx, manifestEntry{hash: m.hash, size: int64(len(m.encoded))})
 	if p != nil {
 		defer p.close()
 		if err = p.reset(); err == nil {
+			// Store the manifest as if it were a download, which ends with a status byte.
 			err = p.receive(io.MultiReader(bytes.NewReader(m.encoded), bytes.NewReader([]byte{statusOK})))
 		}
 	}

@@ -2,24 +2,24 @@
 // are transferred outside the Raft log. A Bundle is a manifest together with the files that it lists, and a Store
 // is a node's cache of bundles. No byte is used before its hash has been verified, and no file is held in memory.
 //
-// Every node creates one Store, which does no I/O until it is used, and registers it with the node's mux before the
-// mux runs:
+// Every node creates one Store, which does no I/O until it is used, and registers it with the node's QUIC transport
+// (mux.Mux) before that runs:
 //
 //	store := ship.New(ship.Config{
 //		Dir:   dir, // "" selects the user's cache directory
 //		Peers: ids, // the live nodes, including this one
 //		Open: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
-//			return m.Open(ctx, id, addrOf(id), mux.KindShip)
+//			return m.Open(ctx, id, peerAddr(id), mux.KindShip)
 //		},
 //	})
 //	m.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { store.Handle(ctx, c) })
 //
 // A client builds a Bundle with Pack, and then has two options:
 //
-//   - If it stays connected while the pipeline runs, it serves the files itself with Store.Offer, and watches
-//     Bundle.Err.
-//   - If it exits, it first uploads the output of Bundle.WriteWithout to a node's Store.Import. Nodes then call
-//     Store.Pin for as long as the pipeline exists.
+//   - If it stays connected while the pipeline runs, it serves the files itself with Store.Offer. Bundle.Err then
+//     reports if a file was edited before a node could get it.
+//   - If it exits, it first uploads the output of Bundle.WriteUpload to a node's Store.Import. Nodes then call
+//     Store.Pin, which keeps the files in their caches, for as long as the pipeline exists.
 //
 // A node that runs a role calls Store.Fetch to get a working copy of the files.
 //

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// maxConcurrentProbes is how many peers are queried for a bundle concurrently, so that a few dead peers cause no
+	// maxConcurrentQueries is how many peers are queried for a bundle concurrently, so that a few dead peers cause no
 	// delay.
-	maxConcurrentProbes = 16
+	maxConcurrentQueries = 16
 	// maxRepairAttempts is how many times one call downloads files again after finding them corrupt in the cache.
 	maxRepairAttempts = 2
 	// maxErrorTextBytes bounds the error message from a peer. It is enough for a sentence with a quoted file name.
@@ -32,17 +32,18 @@ const (
 // bundleDownload is the state of one Store.Fetch or Store.Pin call, which copies a bundle (a manifest and its
 // files) from peers into the local cache. The download proceeds in rounds:
 //
-//  1. Query all peers for the bundle (findSources).
+//  1. Query all peers for the bundle (peersWithBundle).
 //  2. Get the manifest from a peer that has it, and reserve space in the cache (fetchManifest).
 //  3. Download the missing files from one peer after another, resuming any partial files (downloadFrom).
 //  4. If files are still missing, have each peer that sent a bad file verify its copy.
 //
-// Rounds repeat with backoff until the bundle is complete, or until there has been no progress for Config.Patience.
+// Rounds repeat with backoff until the bundle is complete, or until the timeout Config.Patience passes without
+// progress.
 type bundleDownload struct {
 	*Store
 	cache            cacheDir
 	hash             string
-	needsWorkingCopy bool
+	needsWorkingCopy bool // also copy the files into a private directory, in which a role can run
 
 	lease       *bundleLease                      // protects the files from eviction; nil until the manifest is known
 	badFiles    map[topology.NodeID][]fileRequest // by peer, the files that were corrupt or changed in this round
@@ -56,7 +57,7 @@ func (s *Store) acquireBundle(ctx context.Context, hash string, needsWorkingCopy
 	if !isHash(hash) {
 		return nil, rejectf("%.80q is not the hash of shipped files", hash)
 	}
-	c, err := s.locateCache(true)
+	c, err := s.locateCache(true) // creates the directory if necessary
 	if err != nil {
 		return nil, err
 	}
@@ -83,17 +84,17 @@ func (s *Store) acquireBundle(ctx context.Context, hash string, needsWorkingCopy
 // downloadMissing runs rounds until the cache has all files of the bundle, and then stores the manifest.
 func (d *bundleDownload) downloadMissing(ctx context.Context) error {
 	backoff := wait.Backoff{Min: 20 * time.Millisecond, Max: time.Second}
-	minMissing, progressAt := int64(math.MaxInt64), time.Now()
+	fewestMissingBytes, progressAt := int64(math.MaxInt64), time.Now()
 	for d.missingBytes() > 0 {
-		if err := d.tryAllSources(ctx); err != nil {
+		if err := d.runRound(ctx); err != nil {
 			return err
 		}
 		missing := d.missingBytes()
 		switch {
 		case missing == 0:
 			continue
-		case missing < minMissing:
-			minMissing, progressAt = missing, time.Now()
+		case missing < fewestMissingBytes:
+			fewestMissingBytes, progressAt = missing, time.Now()
 			backoff.Reset()
 		case time.Since(progressAt) >= d.cfg.Patience && d.lastPeerErr != nil:
 			return fmt.Errorf("no node sends the shipped files %.12s: %v", d.hash, d.lastPeerErr)
@@ -104,7 +105,7 @@ func (d *bundleDownload) downloadMissing(ctx context.Context) error {
 			return err
 		}
 	}
-	return d.cache.storeManifest(ctx, d.lease.manifest, false)
+	return d.cache.storeManifest(ctx, d.lease.manifest, false) // without fsync, since a peer has a copy
 }
 
 // IsUnavailableMessage reports whether text contains the error message of a node that could not get this bundle
@@ -122,13 +123,16 @@ func (d *bundleDownload) missingBytes() int64 {
 	return d.cache.missingBytes(d.lease.manifest.uniqueFiles)
 }
 
-// tryAllSources runs one round, and returns only errors that must end the download. Peers that sent a bad file are
-// told to rehash it only if the bundle is still incomplete after all peers were tried. Editing an offered file
-// therefore fails its bundle only when no other node can supply that file.
-func (d *bundleDownload) tryAllSources(ctx context.Context) error {
+// runRound tries each peer that has the bundle, and returns only errors that must end the download.
+//
+// A client may serve a bundle directly from the user's original files. If it hashes one again and finds it edited, the
+// bundle fails permanently. Peers that sent a bad file are therefore told to rehash it (opRehashFiles) only if no other peer
+// could supply it.
+func (d *bundleDownload) runRound(ctx context.Context) error {
 	d.badFiles = make(map[topology.NodeID][]fileRequest)
-	for id := range d.findSources(ctx) {
+	for id := range d.peersWithBundle(ctx) {
 		err := d.downloadFrom(ctx, id)
+		// Another peer cannot help after a local disk error or a permanent error (ErrRejected).
 		if _, isLocal := errors.AsType[diskError](err); isLocal || errors.Is(err, ErrRejected) {
 			return err
 		}
@@ -142,7 +146,7 @@ func (d *bundleDownload) tryAllSources(ctx context.Context) error {
 	}
 	for id, files := range d.badFiles {
 		for batch := range slices.Chunk(files, maxFilesPerRequest) {
-			if err := d.roundTrip(ctx, id, opCheck, batch, readCheckResponse); errors.Is(err, ErrRejected) {
+			if err := d.roundTrip(ctx, id, opRehashFiles, batch, readCheckResponse); errors.Is(err, ErrRejected) {
 				return err
 			}
 		}
@@ -150,7 +154,7 @@ func (d *bundleDownload) tryAllSources(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// readCheckResponse reads the response to opCheck. It returns a permanent error if the peer reports that a file has
+// readCheckResponse reads the response to opRehashFiles. It returns a permanent error if the peer reports that a file has
 // changed.
 func readCheckResponse(in *bufio.Reader) error {
 	text, err := io.ReadAll(io.LimitReader(in, maxErrorTextBytes))
@@ -160,22 +164,22 @@ func readCheckResponse(in *bufio.Reader) error {
 	return err
 }
 
-// findSources yields the peers that have the bundle, in the order in which they respond. Peers are queried in
+// peersWithBundle yields the peers that have the bundle, in the order in which they respond. Peers are queried in
 // random order, which spreads the load.
-func (d *bundleDownload) findSources(ctx context.Context) iter.Seq[topology.NodeID] {
+func (d *bundleDownload) peersWithBundle(ctx context.Context) iter.Seq[topology.NodeID] {
 	return func(yield func(topology.NodeID) bool) {
 		peers := d.cfg.Peers()
-		toProbe, found := make(chan topology.NodeID, len(peers)), make(chan topology.NodeID) // toProbe can buffer all peers
+		toQuery, found := make(chan topology.NodeID, len(peers)), make(chan topology.NodeID) // toQuery can buffer all peers
 		for _, i := range rand.Perm(len(peers)) {
-			toProbe <- peers[i]
+			toQuery <- peers[i]
 		}
-		close(toProbe)
+		close(toQuery)
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		var group sync.WaitGroup
-		for range min(maxConcurrentProbes, len(peers)) {
-			group.Go(func() { // exits when toProbe is empty; after cancel it skips the rest
-				for id := range toProbe {
+		for range min(maxConcurrentQueries, len(peers)) {
+			group.Go(func() { // exits when toQuery is empty; after cancel it skips the rest
+				for id := range toQuery {
 					if ctx.Err() == nil && d.peerHasBundle(ctx, id) {
 						found <- id // cannot block forever: the loop below drains found
 					}
@@ -193,7 +197,7 @@ func (d *bundleDownload) findSources(ctx context.Context) iter.Seq[topology.Node
 
 func (d *bundleDownload) peerHasBundle(ctx context.Context, id topology.NodeID) bool {
 	var status byte
-	err := d.roundTrip(ctx, id, opHas, nil, func(in *bufio.Reader) (err error) {
+	err := d.roundTrip(ctx, id, opHasBundle, nil, func(in *bufio.Reader) (err error) {
 		status, err = in.ReadByte()
 		return err
 	})
@@ -241,7 +245,7 @@ func (d *bundleDownload) downloadFrom(ctx context.Context, id topology.NodeID) e
 // fetchManifest downloads and verifies the manifest, and acquires a lease that reserves space for its files.
 func (d *bundleDownload) fetchManifest(ctx context.Context, id topology.NodeID) error {
 	var text []byte
-	err := d.roundTrip(ctx, id, opManifest, nil, func(in *bufio.Reader) (err error) {
+	err := d.roundTrip(ctx, id, opGetManifest, nil, func(in *bufio.Reader) (err error) {
 		if text, err = readManifestBytes(in); errors.Is(err, ErrRejected) || err == nil && hashBytes(text) != d.hash {
 			return errHashMismatch
 		}
@@ -267,7 +271,7 @@ func (d *bundleDownload) fetchFiles(ctx context.Context, id topology.NodeID, par
 	for _, p := range partials {
 		files = append(files, fileRequest{p.hash, p.size, p.received})
 	}
-	return d.roundTrip(ctx, id, opFiles, files, func(in *bufio.Reader) error {
+	return d.roundTrip(ctx, id, opGetFiles, files, func(in *bufio.Reader) error {
 		var bytes int64
 		for i, p := range partials {
 			status, err := in.ReadByte()
@@ -295,7 +299,7 @@ func (d *bundleDownload) roundTrip(ctx context.Context, id topology.NodeID, op s
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	c := timeoutConn{conn, ctx.Err}
+	c := timeoutConn{conn, ctx.Err}                         // fails I/O that stalls, or that follows cancellation
 	text, _ := json.Marshal(shipRequest{op, d.hash, files}) // encoding strings and numbers cannot fail
 	if _, err := c.Write(text); err != nil {
 		return err

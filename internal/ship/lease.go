@@ -40,7 +40,7 @@ type bundleLease struct {
 	cache    cacheDir
 	manifest *manifest
 	lockFile *os.File
-	workDir  string // path of the working copy, if one is created
+	workDir  string // path of the working copy: a private copy of the files, in which a role runs
 }
 
 // acquireLease evicts files until a bundle fits into the cache, and returns a lease for it. If needsWorkingCopy is
@@ -48,7 +48,7 @@ type bundleLease struct {
 // concurrent downloads together respect the size limit.
 func (s *Store) acquireLease(ctx context.Context, c cacheDir, m *manifest, needsWorkingCopy bool) (*bundleLease, error) {
 	bundleSizes := m.sizesByHash()
-	if need := diskUsage(bundleSizes); need > s.cfg.BytesMax {
+	if need := diskUsage(bundleSizes); need > s.cfg.BytesMax { // BytesMax is the size limit of the cache
 		return nil, rejectf("the shipped files take %s, but the node caches at most %s: raise --ship-cache", roundUpToMiB(need), bytesize.Bytes(s.cfg.BytesMax))
 	}
 	cacheLock, err := tryLockFile(filepath.Join(string(c), "lock"), os.O_CREATE)
@@ -100,7 +100,7 @@ func (c cacheDir) scanLeases() (map[string]int64, error) {
 	pinned := make(map[string]int64)
 	for _, e := range list {
 		name, isLease := strings.CutSuffix(e.Name(), leaseSuffix)
-		switch f, err := tryLockFile(c.workPath(name+leaseSuffix), 0); {
+		switch f, err := tryLockFile(c.workPath(name+leaseSuffix), 0); { // no extra open flags, so a missing lease file is not created
 		case err == nil: // nobody holds the lease
 			unlockFile(f)
 			forceRemoveAll(c.workPath(e.Name()))
@@ -152,6 +152,7 @@ func (c cacheDir) evict(pinned map[string]int64, capacityLeft, diskShortfall int
 func (c cacheDir) missingBytes(files []manifestEntry) (bytes int64) {
 	for _, e := range files {
 		if c.fileSize(e.hash) != e.size {
+			// Subtract what a partial download has received. fileSize returns -1 for a missing file.
 			bytes += max(e.size-max(c.fileSize(e.hash+partialSuffix), 0), 1)
 		}
 	}

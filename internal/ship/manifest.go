@@ -75,6 +75,7 @@ func parseManifest(text []byte) (*manifest, error) {
 		return nil, errTooManyEntries
 	}
 	if !ok || len(fields)%4 != 1 || fields[len(fields)-1] != "" {
+		// rejectf returns a permanent error, which a retry cannot fix.
 		return nil, rejectf("the list of shipped files has a format that this release does not know")
 	}
 	m := &manifest{encoded: text, hash: hashBytes(text)}

@@ -15,7 +15,7 @@ import (
 
 // Pack builds a Bundle, the set of files to ship with a pipeline, by reading and hashing everything under dir that
 // the patterns match. A pattern is a relative path or a glob. A directory includes all of its contents, and a
-// symlink includes its target. Every error is one sentence for the user, and matches ErrRejected.
+// symlink includes its target. Every error is one sentence for the user, and is permanent (it matches ErrRejected).
 func Pack(dir string, patterns []string) (*Bundle, error) {
 	abs, err := filepath.Abs(dir)
 	if err == nil {
@@ -30,7 +30,7 @@ func Pack(dir string, patterns []string) (*Bundle, error) {
 			return nil, err
 		}
 	}
-	b := &Bundle{dir: abs, sources: make(map[string]sourceFile)}
+	b := &Bundle{dir: abs, localFiles: make(map[string]localFile)}
 	var entries []manifestEntry
 	for _, name := range slices.Sorted(maps.Keys(collector.entries)) {
 		e := collector.entries[name]
@@ -40,12 +40,13 @@ func Pack(dir string, patterns []string) (*Bundle, error) {
 				return nil, err
 			}
 			e.hash, e.size = hash, src.info.Size()
-			if _, known := b.sources[hash]; !known {
-				b.sources[hash], b.Bytes = src, b.Bytes+e.size
+			if _, known := b.localFiles[hash]; !known {
+				b.localFiles[hash], b.Bytes = src, b.Bytes+e.size
 			}
 		}
 		entries = append(entries, e)
 	}
+	// Parsing the encoded manifest applies the same validation as a receiving node.
 	if b.manifest, err = parseManifest(encodeManifest(entries)); err != nil {
 		return nil, err
 	}
@@ -61,7 +62,8 @@ type entryCollector struct {
 	walkedDirs map[string]bool          // directories whose entire contents are included
 }
 
-// addPattern adds everything that a pattern matches. Each alternative of the pattern must match at least one file.
+// addPattern adds everything that a pattern matches. Each alternative in braces, as in "{a,b}.py", must match at least
+// one file.
 func (c entryCollector) addPattern(pattern string) error {
 	if err := validatePath(pattern); err != nil {
 		return err
@@ -81,7 +83,7 @@ func (c entryCollector) addPattern(pattern string) error {
 		return rejectf("cannot ship %q: %v", pattern, err)
 	}
 	for _, match := range matches {
-		if len(match.Unlisted) > 0 {
+		if len(match.Unlisted) > 0 { // a directory could not be read, and may hold further matches
 			return unreadableError(strings.TrimPrefix(match.Unlisted[0].Path, prefix), match.Unlisted[0])
 		}
 		if len(match.Paths) == 0 {

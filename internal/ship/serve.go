@@ -26,18 +26,19 @@ const (
 // The operations of the protocol with which nodes download bundles (a manifest and its files) from each other. Each
 // stream carries one JSON request and its binary response.
 const (
-	// opHas queries whether the peer has the bundle. The response is statusOK or statusMissing.
-	opHas = "has"
-	// opManifest requests the manifest, which is returned with a length prefix.
-	opManifest = "manifest"
-	// opFiles requests file contents. For each file, the response is statusMissing, statusChanged, or statusOK followed
+	// opHasBundle queries whether the peer has the bundle. The response is statusOK or statusMissing.
+	opHasBundle = "has"
+	// opGetManifest requests the manifest, which is returned with a length prefix.
+	opGetManifest = "manifest"
+	// opGetFiles requests file contents. For each file, the response is statusMissing, statusChanged, or statusOK followed
 	// by the content and a final statusOK or statusChanged.
-	opFiles = "files"
-	// opCheck has the peer hash files again. The response is statusOK, or statusChanged followed by an error message.
-	opCheck = "check"
+	opGetFiles = "files"
+	// opRehashFiles has the peer hash files again. The response is statusOK, or statusChanged followed by an error message.
+	opRehashFiles = "check"
 )
 
-// The status bytes of a response. statusChanged means that an offered file has been modified since it was packed.
+// The status bytes of a response. statusChanged means that the user has modified an original file since the bundle was
+// built.
 const statusOK, statusMissing, statusChanged byte = 'y', 'n', 'c'
 
 // shipRequest is the only message that the downloading side writes to a stream.
@@ -63,8 +64,8 @@ func (r shipRequest) isValid() bool {
 	return isHash(r.Bundle) && len(r.Files) <= maxFilesPerRequest
 }
 
-// Handle serves one request from a peer, from an offered bundle if there is one, and otherwise from the cache. The
-// caller must close conn.
+// Handle serves one request from a peer. If this node has built the bundle and published it with Store.Offer, the data
+// comes from the user's original files, and otherwise from the cache. The caller must close conn.
 func (s *Store) Handle(ctx context.Context, conn net.Conn) {
 	c := timeoutConn{conn, ctx.Err}
 	var req shipRequest
@@ -76,7 +77,7 @@ func (s *Store) Handle(ctx context.Context, conn net.Conn) {
 	var err error
 	if b := s.findOffer(req.Bundle); b != nil {
 		err = b.serveRequest(out, req)
-	} else if cache, cacheErr := s.locateCache(false); cacheErr == nil {
+	} else if cache, cacheErr := s.locateCache(false); cacheErr == nil { // does not create the directory
 		err = cache.serveRequest(out, req)
 	} else {
 		err = out.WriteByte(statusMissing)
@@ -89,17 +90,17 @@ func (s *Store) Handle(ctx context.Context, conn net.Conn) {
 // serveRequest responds from the bundle's original files.
 func (b *Bundle) serveRequest(out *bufio.Writer, req shipRequest) error {
 	switch req.Op {
-	case opHas:
+	case opHasBundle:
 		return out.WriteByte(statusOK)
-	case opManifest:
+	case opGetManifest:
 		return b.manifest.writeTo(out)
-	case opFiles:
+	case opGetFiles:
 		for _, file := range req.Files {
 			if err := b.sendFile(out, file, func() bool { return b.isUnchanged(file.Hash) }); err != nil {
 				return err
 			}
 		}
-	case opCheck:
+	case opRehashFiles:
 		for _, file := range req.Files {
 			if checkErr := b.rehash(file.Hash); checkErr != nil {
 				_, err := out.WriteString(string(statusChanged) + checkErr.Error())
@@ -111,25 +112,25 @@ func (b *Bundle) serveRequest(out *bufio.Writer, req shipRequest) error {
 	return nil
 }
 
-// serveRequest responds from the cache. For opCheck, it removes corrupt files and always reports statusOK.
+// serveRequest responds from the cache. For opRehashFiles, it removes corrupt files and always reports statusOK.
 func (c cacheDir) serveRequest(out *bufio.Writer, req shipRequest) error {
 	switch req.Op {
-	case opHas:
-		if c.fileSize(req.Bundle) < 0 {
+	case opHasBundle:
+		if c.fileSize(req.Bundle) < 0 { // the manifest is not cached; it is stored last, after all files
 			return out.WriteByte(statusMissing)
 		}
 		return out.WriteByte(statusOK)
-	case opManifest:
+	case opGetManifest:
 		if m := c.loadManifest(req.Bundle); m != nil {
 			return m.writeTo(out)
 		}
-	case opFiles:
+	case opGetFiles:
 		for _, file := range req.Files {
 			if err := c.sendFile(out, file); err != nil {
 				return err
 			}
 		}
-	case opCheck:
+	case opRehashFiles:
 		for _, file := range req.Files {
 			c.verifyOrRemove(file.Hash)
 		}

@@ -17,7 +17,8 @@ import (
 	"weir/topology"
 )
 
-// DefaultCacheBytes is the default size limit of a cache. It is enough for two versions of a 4 GB model.
+// DefaultCacheBytes is the default size limit of a cache. It is enough for two versions of a 4 GB machine learning
+// model.
 const DefaultCacheBytes = 10 << 30
 
 // Config specifies where a Store caches files, and how it reaches other nodes.
@@ -29,8 +30,9 @@ type Config struct {
 	BytesMax int64                                                    // size limit of the cache; 0 means DefaultCacheBytes
 	Peers    func() []topology.NodeID                                 // the nodes to download from, including this one; may be nil
 	Open     func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to a node's Store.Handle
-	Patience time.Duration                                            // timeout for Fetch and Pin without progress; 0 means 15 s
-	Log      *slog.Logger                                             // nil discards the log
+	// Patience is the stall timeout: how long Fetch and Pin continue without progress. Zero means 15 s.
+	Patience time.Duration
+	Log      *slog.Logger // nil discards the log
 }
 
 // Store gives a node access to bundles, the sets of files that are shipped with pipelines. It downloads bundles
@@ -41,7 +43,7 @@ type Store struct {
 	diskFreeBytes func(dir string) int64 // replaced in tests
 
 	mu     sync.Mutex
-	offers []*Bundle
+	offers []*Bundle // the bundles that Offer is serving
 }
 
 // New creates a Store. It does not access the file system.
@@ -85,7 +87,7 @@ func (s *Store) findOffer(hash string) *Bundle {
 // Fetch is like Pin, but also creates a directory with a verified working copy of the bundle. The copy is private
 // to the caller, and programs may write to it. release removes it.
 func (s *Store) Fetch(ctx context.Context, hash string) (dir string, release func(), err error) {
-	l, err := s.acquireBundle(ctx, hash, true)
+	l, err := s.acquireBundle(ctx, hash, true) // with a working copy
 	if err != nil {
 		return "", nil, err
 	}
@@ -96,14 +98,14 @@ func (s *Store) Fetch(ctx context.Context, hash string) (dir string, release fun
 // protected from eviction until release is called or the process exits. ErrRejected describes which errors are
 // permanent.
 func (s *Store) Pin(ctx context.Context, hash string) (release func(), err error) {
-	l, err := s.acquireBundle(ctx, hash, false)
+	l, err := s.acquireBundle(ctx, hash, false) // without a working copy
 	if err != nil {
 		return nil, err
 	}
 	return sync.OnceFunc(l.release), nil
 }
 
-// Import is like Pin, but reads the bundle from r, in the format of Bundle.WriteWithout. It returns the bundle's
+// Import is like Pin, but reads the bundle from r, in the format of Bundle.WriteUpload. It returns the bundle's
 // hash once the files are durable. ctx does not interrupt a blocked read from r, so the caller must do that.
 func (s *Store) Import(ctx context.Context, r io.Reader) (hash string, release func(), err error) {
 	defer func() {
@@ -120,10 +122,11 @@ func (s *Store) Import(ctx context.Context, r io.Reader) (hash string, release f
 	if err != nil {
 		return "", nil, err
 	}
-	c, err := s.locateCache(true)
+	c, err := s.locateCache(true) // creates the directory if necessary
 	if err != nil {
 		return "", nil, err
 	}
+	// The lease reserves space in the cache and prevents eviction. No working copy is needed.
 	l, err := s.acquireLease(ctx, c, m, false)
 	if err != nil {
 		return "", nil, err
@@ -134,7 +137,7 @@ func (s *Store) Import(ctx context.Context, r io.Reader) (hash string, release f
 		}
 	}
 	if err == nil {
-		err = c.storeManifest(ctx, m, true)
+		err = c.storeManifest(ctx, m, true) // durably, with fsync
 	}
 	if err != nil {
 		l.release()
@@ -150,7 +153,7 @@ func (c cacheDir) importFile(ctx context.Context, in *bufio.Reader, e manifestEn
 	switch {
 	case err != nil:
 		return err
-	case status == statusMissing && c.verifyOrRemove(e.hash):
+	case status == statusMissing && c.verifyOrRemove(e.hash): // the uploader has omitted the file
 		return c.syncFile(e.hash)
 	case status == statusMissing:
 		return fmt.Errorf("%q is no longer in the cache of shipped files: send it again", e.name)
@@ -158,6 +161,7 @@ func (c cacheDir) importFile(ctx context.Context, in *bufio.Reader, e manifestEn
 		return fileChangedError(e.name)
 	}
 	c.verifyOrRemove(e.hash)
+	// Lock the temporary file that receives the content. p is nil if the file is already cached.
 	p, err := c.lockPartial(ctx, e)
 	if err != nil {
 		return err
@@ -178,7 +182,7 @@ func (c cacheDir) importFile(ctx context.Context, in *bufio.Reader, e manifestEn
 	return c.syncFile(e.hash)
 }
 
-// CachedHashes returns the subset of hashes whose files are in the cache, to be passed to Bundle.WriteWithout.
+// CachedHashes returns the subset of hashes whose files are in the cache, to be passed to Bundle.WriteUpload.
 func (s *Store) CachedHashes(hashes []string) (cached []string) {
 	c, err := s.locateCache(false)
 	for _, hash := range hashes {

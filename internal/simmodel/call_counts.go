@@ -11,7 +11,7 @@ import (
 // cached if the node has a data directory.
 
 // isCostly reports whether the calls of the handler's role are counted. That is the case for endpoints, and for
-// programs that cache their responses, are rate-limited, or take longer than the default time.
+// programs that cache their responses (the key "remember"), are rate-limited, or take longer than the default time.
 func (h *observedHandler) isCostly() bool {
 	r := h.run.pipeline.File.Roles[h.role]
 	kind := h.run.pipeline.plan.Kind(h.role)
@@ -30,12 +30,13 @@ func (h *observedHandler) countCalls(records []stream.Record) {
 	calls.Role = h.role
 	for i := range records {
 		record := &records[i]
+		// Identify the record by its origin and content, so that a redelivery has the same key.
 		key := deliveryKey{h.role, r.sourceRecordLocked(record.ID), record.ID.Path, hashRecord(record)}
 		lines := max(stream.Lines(record.Body), 1)
 		cached, started := r.responseCached[key]
 		switch {
 		case cached:
-			calls.Remembered += lines
+			calls.Remembered += lines // cache hits
 		case started:
 			calls.Made += lines
 			calls.Repeated += lines
@@ -47,7 +48,8 @@ func (h *observedHandler) countCalls(records []stream.Record) {
 	r.calls[h.role] = calls
 }
 
-// cacheResponseLocked records that the response for a record is cached. The caller must hold Run.mu.
+// cacheResponseLocked records that the response for a record is cached, if the node is running and has a data directory.
+// The caller must hold Run.mu.
 func (h *observedHandler) cacheResponseLocked(key deliveryKey) {
 	if h.isCostly() && h.node.durable && !h.node.stopped {
 		h.run.responseCached[key] = true

@@ -21,13 +21,17 @@ const dataDirRemedy = "start the nodes with --data-dir (in a scenario: disks)"
 
 // A differenceCause is a setting of the pipeline that, together with the faults of a run, allows certain differences
 // from the reference run. Its Finding explains that to the user.
+//
+// A difference concerns the lines that one source record has produced at one role, or in that role's dead letters (if
+// dead is set). Its field input numbers the record's partition from 1. The output of a whole-input role derives from no
+// single record, and has input 0.
 type differenceCause struct {
 	Finding
-	allows       func(*difference) bool // reports whether the cause allows a difference; nil allows none
-	reported     bool                   // the finding appears in the outcome
-	mayBlock     bool                   // the cause may keep the pipeline from finishing
-	onlyDelays   bool                   // missing lines count as waiting instead of lost
-	adjustCounts func(*difference)      // corrects the counts of an allowed difference; may be nil
+	allows              func(*difference) bool // reports whether the cause allows a difference; nil allows none
+	reported            bool                   // the finding appears in the outcome
+	mayBlock            bool                   // the cause may keep the pipeline from finishing
+	countsLossAsWaiting bool                   // missing lines count as waiting instead of lost
+	adjustCounts        func(*difference)      // corrects the counts of an allowed difference; may be nil
 
 	plan         *plan.Plan
 	taintedRoles map[string]bool // roles downstream of a whole-input role whose input the cause has changed
@@ -38,10 +42,11 @@ func (c *differenceCause) explains(d *difference) bool {
 	return d.input == 0 && c.taintedRoles[d.role] || c.allows != nil && c.allows(d)
 }
 
-// attribute records that c is the cause of d, and adjusts the counts of d accordingly.
-func (c *differenceCause) attribute(d *difference) {
+// attributeDifference records that c is the cause of d, and adjusts the counts of d accordingly.
+func (c *differenceCause) attributeDifference(d *difference) {
 	c.reported = true
-	if c.onlyDelays && d.Changed == 0 && (d.Lost > 0 || d.unexpected) { // An extra line that left through a "dead" port is no duplicate.
+	// Missing lines are only delayed. An unexpected line has left through a "dead" port, and is no duplicate.
+	if c.countsLossAsWaiting && d.Changed == 0 && (d.Lost > 0 || d.unexpected) {
 		d.Counts = Counts{Waiting: d.Lost}
 	}
 	if c.adjustCounts != nil {
@@ -61,7 +66,7 @@ func (r *Run) possibleCauses(differences []difference) []*differenceCause {
 			all = append(all, find(role))
 		}
 	}
-	if r.endState.Stuck != "" {
+	if r.endState.Stuck != "" { // the pipeline has not finished
 		all = append(all, r.stallCauses(r.endState)...)
 		all = append(all, r.outdatedStateCause())
 	}
@@ -71,6 +76,7 @@ func (r *Run) possibleCauses(differences []difference) []*differenceCause {
 		all = append(all, r.stateTimingCause(role))
 	}
 	all = append(all, r.deadLetterCause(differences))
+	// With Options.Exact, only the causes that lose data are accepted.
 	all = slices.DeleteFunc(all, func(c *differenceCause) bool { return c == nil || r.pipeline.opt.Exact && !c.Loses })
 	for _, c := range all {
 		c.plan = r.pipeline.plan
@@ -100,6 +106,7 @@ func (r *Run) downstreamOfEdge(e plan.OutEdge) func(*difference) bool {
 // sinkDuplicatesCause allows duplicates in a sink that cannot drop all redelivered records.
 func (r *Run) sinkDuplicatesCause(role string) *differenceCause {
 	sink := r.pipeline.File.Roles[role].Sink
+	// Repeats says after which failures the real sink may store a record twice.
 	switch repeats := kinds.SinkTraits(sink).Repeats; {
 	case sink == nil, repeats == connector.DuplicatesNever:
 		return nil
@@ -133,18 +140,20 @@ func (r *Run) tapLossCause(role string) *differenceCause {
 	if !ok {
 		return nil
 	}
-	lost := make(map[sourceRecord]bool)
+	lostRecords := make(map[sourceRecord]bool)
 	for _, in := range r.inputs {
+		// Skip a partition whose reader has never died: it was not reopened, and its node is up.
 		if in.role != role || in.openCount < 2 && r.isNodeUp(in.node) {
 			continue
 		}
 		for n, acked := range in.acked[:in.next] {
 			if !acked {
-				lost[sourceRecord{in.number, n}] = true
+				lostRecords[sourceRecord{in.number, n}] = true
 			}
 		}
 	}
-	return &differenceCause{Finding: finding, reported: len(lost) > 0, allows: func(d *difference) bool { return lost[d.sourceRecord] && (d.Lost > 0 || d.dead) }}
+	return &differenceCause{Finding: finding, reported: len(lostRecords) > 0,
+		allows: func(d *difference) bool { return lostRecords[d.sourceRecord] && (d.Lost > 0 || d.dead) }}
 }
 
 // tapDuplicatesCause allows duplicates that sinks cannot recognize, because a tap has emitted a record again under a
@@ -168,22 +177,23 @@ func (r *Run) isNodeUp(name string) bool {
 	return slices.ContainsFunc(r.incarnations, func(inc *incarnation) bool { return inc.name == name && !inc.stopped })
 }
 
-// stallCauses returns the legitimate reasons for which the pipeline has not finished, such as a role without a node.
+// stallCauses returns the legitimate reasons for which the pipeline has not finished, such as a role without a node. end
+// is the cluster's final state.
 func (r *Run) stallCauses(end Ending) (all []*differenceCause) {
 	for _, name := range r.pipeline.declaredRoles() {
 		role := r.pipeline.File.Roles[name]
 		served := slices.ContainsFunc(r.incarnations, func(inc *incarnation) bool { return !inc.stopped && slices.Contains(inc.roles, name) })
-		stranded := slices.ContainsFunc(r.inputs, func(in *inputPartition) bool { return in.role == name && in.node != "" && !r.isNodeUp(in.node) })
-		ownerDown := slices.ContainsFunc(r.cfg.Nodes[name], func(node string) bool { return !r.isNodeUp(node) })
+		inputUnreachable := slices.ContainsFunc(r.inputs, func(in *inputPartition) bool { return in.role == name && in.node != "" && !r.isNodeUp(in.node) })
+		hasNodeDown := slices.ContainsFunc(r.cfg.Nodes[name], func(node string) bool { return !r.isNodeUp(node) })
 		switch {
-		case stranded && kinds.TapTraits(role.Tap).Sharable:
+		case inputUnreachable && kinds.TapTraits(role.Tap).Sharable: // the tap could read its input from several nodes
 			all = append(all, r.newRoleCause(name, "has input that only its lost node sees", r.pipeline.sharedInputRemedy(name), nil))
-		case stranded:
+		case inputUnreachable:
 			all = append(all, r.newRoleCause(name, "has input that only its lost node sees", "use a tap that two nodes share, such as kafka", nil))
 		case !served && r.stateLossCause(r.pipeline.plan.StateOwner(name)) != nil: // stateLossCause reports this case.
 		case !served:
 			all = append(all, r.newRoleCause(name, "has no node left", r.pipeline.redundancyRemedy(name), nil))
-		case ownerDown && role.Takeover == topology.TakeoverNever:
+		case hasNodeDown && role.Takeover == topology.TakeoverNever:
 			all = append(all, r.newRoleCause(name, "waits for its lost node", "give takeover a time", nil))
 		}
 	}
@@ -198,7 +208,7 @@ func (r *Run) stallCauses(end Ending) (all []*differenceCause) {
 	}
 	for _, c := range all {
 		c.mayBlock = true
-		c.onlyDelays = true
+		c.countsLossAsWaiting = true
 		c.allows = func(d *difference) bool { return d.Lost > 0 && !r.isAcked(d.sourceRecord) }
 	}
 	return all
@@ -242,7 +252,7 @@ func (r *Run) timingCauses(name string) (all []*differenceCause) {
 	role := r.pipeline.File.Roles[name]
 	for _, e := range r.pipeline.plan.OutEdges(name) {
 		switch {
-		case e.Drops != "":
+		case e.Drops != "": // the edge drops records instead of applying backpressure
 			c := r.newRoleCause(name, "has a lossy edge to "+e.To, "remove lossy from that edge", r.downstreamOfEdge(e))
 			c.Loses = true
 			all = append(all, c)
@@ -260,7 +270,7 @@ func (r *Run) timingCauses(name string) (all []*differenceCause) {
 }
 
 // sendSplitCause allows differences for the records that a role with "send: split" has sent to a different branch than
-// in the reference run.
+// in the reference run. Such a role sends each record to just one of its branches, whichever has capacity.
 func (r *Run) sendSplitCause(role string) *differenceCause {
 	moved := make(map[sourceRecord]bool)
 	surplus := make(map[sourceRecord]int) // number of deliveries minus that of the reference run
@@ -302,5 +312,5 @@ func (r *Run) deadLetterCause(differences []difference) *differenceCause {
 		}
 	}
 	finding := Finding{Text: "faults have used up the attempts of records, which are dead letters", Remedy: "run weir dead replay, or raise attempts"}
-	return &differenceCause{Finding: finding, onlyDelays: true, allows: func(d *difference) bool { return deadLettered[d.sourceRecord] }}
+	return &differenceCause{Finding: finding, countsLossAsWaiting: true, allows: func(d *difference) bool { return deadLettered[d.sourceRecord] }}
 }

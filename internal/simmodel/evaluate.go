@@ -57,7 +57,7 @@ type Finding struct {
 	Text    string `json:"cause"`
 	Example string `json:"example,omitempty"`
 	Remedy  string `json:"remedy"`
-	Loses   bool   `json:"loses"` // the setting can lose data, even if this run has lost none
+	Loses   bool   `json:"loses"` // whether the setting can lose data, even if this run has lost none
 }
 
 func (f Finding) String() string {
@@ -78,29 +78,32 @@ type Outcome struct {
 	Unused   uint64 // lines of the longest sample that the run was too short to read
 	Stuck    string // why the pipeline has not finished; empty if it has
 	Findings []Finding
-	Calls    []api.RoleCalls
+	Calls    []api.RoleCalls // by expensive role: the calls that it has made and repeated
 }
 
 // An Ending describes the state of the cluster at the end of a run.
 type Ending struct {
 	Stuck      string // see Outcome.Stuck
 	Leaderless bool
-	Anew       bool // the only node has restarted without a data directory, and thus created a new cluster
+	Anew       bool // a new cluster has replaced the old one, because the only node restarted without a data directory
 	Shards     []consensus.Shard
-	Rewound    bool // a recovery has rolled the Raft log back to before a change of a shard
+	Rewound    bool // "weir cluster recover" has rolled the Raft log back to before a change of a shard
 	Split      bool // split brain: voters have returned after a recovery, and extended their old log
 }
 
 // A Judgment is the complete result of the evaluation by Run.Judge.
 type Judgment struct {
 	Outcome
-	Tally      check.Tally
+	Tally      check.Tally // the numbers of lines that were read, acked, lost, duplicated and dead-lettered
 	Violations []check.Violation
 	Properties []check.Property
 }
 
 // A difference is one way in which the lines at a destination differ from those in the reference run. Exactly one of
 // its counts is set.
+//
+// A destination is a role, or its dead letters if dead is set, together with the source record from which the lines
+// derive. Its field input numbers that record's partition from 1, and is 0 for the output of a whole-input role.
 type difference struct {
 	destination
 	Counts
@@ -129,7 +132,7 @@ func (r *Run) Judge(end Ending) Judgment {
 		i := slices.IndexFunc(causes, func(c *differenceCause) bool { return c.explains(&d) })
 		switch {
 		case i >= 0:
-			causes[i].attribute(&d)
+			causes[i].attributeDifference(&d)
 		case end.Stuck != "" && d.Lost > 0 && !r.isAcked(d.sourceRecord):
 			d.Counts = Counts{Waiting: d.Lost}
 		case len(j.Violations) < maxViolations:
@@ -143,14 +146,14 @@ func (r *Run) Judge(end Ending) Judgment {
 			causes[i].Add(d.Counts)
 		}
 	}
-	same := check.Property{Rule: ruleSameOutput, Checks: j.Compared, Unit: "line", Violations: len(j.Violations)}
-	same.Promise = "the sinks hold what an undisturbed run gives, as far as the taps and sinks allow"
+	sameOutput := check.Property{Rule: ruleSameOutput, Checks: j.Compared, Unit: "line", Violations: len(j.Violations)}
+	sameOutput.Promise = "the sinks hold what an undisturbed run gives, as far as the taps and sinks allow"
 	finishes := check.Property{Rule: ruleFinishes, Promise: "the pipeline finishes, unless it has lost a node that it needs", Checks: 1, Unit: "run"}
 	if end.Stuck != "" && !slices.ContainsFunc(causes, func(c *differenceCause) bool { return c.mayBlock }) {
 		finishes.Violations++
 		j.Violations = append(j.Violations, check.Violation{Rule: ruleFinishes, At: now, Text: "the pipeline has not finished: " + end.Stuck})
 	}
-	j.Properties = []check.Property{same, finishes}
+	j.Properties = []check.Property{sameOutput, finishes}
 	for _, c := range causes {
 		if c.reported || c.mayBlock && end.Stuck != "" {
 			j.Findings = append(j.Findings, c.Finding)
@@ -160,8 +163,8 @@ func (r *Run) Judge(end Ending) Judgment {
 	j.Tally.Lost = j.Lost
 	j.Tally.Duplicates = j.Repeated
 	for _, in := range r.inputs {
-		j.Tally.Read += uint64(in.next * in.blockLines)
-		if !r.pipeline.opt.Exact { // With Exact, the samples are generated, so unused lines do not matter.
+		j.Tally.Read += uint64(in.next * in.blockLines) // records read, times lines per record
+		if !r.pipeline.opt.Exact {                      // With Exact, the samples are generated, so unused lines do not matter.
 			j.Unused = max(j.Unused, uint64(max(len(in.sample)-len(in.acked)*in.blockLines, 0)))
 		}
 	}
@@ -169,7 +172,7 @@ func (r *Run) Judge(end Ending) Judgment {
 }
 
 // isResult reports whether the lines at dest count as the pipeline's result. That is true for sinks. It is true for the
-// input of a whole-input role only if the role is periodic, because its output cannot be compared then.
+// input of a whole-input role only if the role emits periodically (Every), because its output cannot be compared then.
 func (r *Run) isResult(dest destination) bool {
 	role := r.pipeline.File.Roles[dest.role]
 	return !dest.dead && (role.Sink != nil || role.Every > 0)
@@ -188,22 +191,23 @@ func (r *Run) findDifferences(j *Judgment) (all []difference) {
 	for _, name := range p.Roles() {
 		depth[name] = len(p.Upstream(name))
 	}
-	clocked := p.ClockDependentRoles()
+	clockDependent := p.ClockDependentRoles()
 	dests := maps.Clone(r.stored)
 	maps.Copy(dests, r.cfg.Reference.stored)
 	empty := new(storedLines)
 	for dest := range dests {
 		want, got := cmp.Or(r.cfg.Reference.stored[dest], empty), cmp.Or(r.stored[dest], empty)
 		if dest.dead {
-			j.Tally.Letters += uint64(len(got.ids))
+			j.Tally.Letters += uint64(len(got.ids)) // dead letters
 		}
 		// Output downstream of a periodic role depends on the clock, so it cannot be compared with the reference run.
 		// It still must not contain duplicates.
-		if dest.input == 0 && clocked[dest.role] {
+		if dest.input == 0 && clockDependent[dest.role] {
 			all = append(all, difference{destination: dest, Counts: Counts{Repeated: uint64(got.redelivered)}, got: got})
 			continue
 		}
-		if dest.input == 0 && !dest.dead && p.HasTimingDependentInput(dest.role) { // Timing decides how rows are grouped into these partial sums.
+		// Skip the partial sums of an aggregate if timing decides how rows are grouped into them.
+		if dest.input == 0 && !dest.dead && p.HasTimingDependentInput(dest.role) {
 			continue
 		}
 		if r.isResult(dest) {
@@ -284,5 +288,6 @@ func (r *Run) newViolation(d *difference, now time.Duration) check.Violation {
 	if d.input == 0 {
 		return v
 	}
+	// Attach the history's events for the record, which it identifies by the number of its first line.
 	return r.cfg.History.WithPath(v, r.inputs[d.input-1].firstLine(d.record))
 }

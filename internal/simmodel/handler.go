@@ -29,10 +29,10 @@ var errBroken = errors.New("the scenario has broken this node")
 type deliveryKey struct {
 	role string
 	sourceRecord
-	path, sum uint64 // the path from the record's ID, and hashRecord of the record
+	lineageHash, contentHash uint64 // stream.ID.Path, which hashes the record's descent, and hashRecord of the record
 }
 
-// hashRecord returns a hash of the bodies of a record and of its parts.
+// hashRecord returns a hash of the body of a record and, for the input of a merge, of the part from each branch.
 func hashRecord(r *stream.Record) uint64 {
 	table := crc64.MakeTable(crc64.ECMA)
 	sum := crc64.Checksum(r.Body, table)
@@ -65,12 +65,13 @@ func (h *observedHandler) Run(ctx context.Context) error {
 }
 
 func (h *observedHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	return h.pace.Work(ctx, func() error {
+	// Run the batch under the faults that the scenario currently injects into this role.
+	return h.faults.Work(ctx, func() error {
 		h.countCalls(b.Records)
 		if err := wait.Sleep(ctx, h.serviceTime); err != nil {
 			return err
 		}
-		if h.pace.Broken() {
+		if h.faults.Broken() {
 			return errBroken
 		}
 		return h.handleAndRecord(ctx, b)
@@ -83,9 +84,10 @@ func (h *observedHandler) handleAndRecord(ctx context.Context, b *stream.Batch) 
 	recorders := make([]recordingEmitter, b.Len())
 	emitters := make([]stream.Emitter, b.Len())
 	for i := range recorders {
-		recorders[i] = recordingEmitter{fullEmitter: b.To(i).(fullEmitter), buffered: h.isProgram}
+		recorders[i] = recordingEmitter{fullEmitter: b.To(i).(fullEmitter), buffered: h.isProgram} // b.To(i) is the real emitter of record i
 		emitters[i] = &recorders[i]
 	}
+	// Divert makes the handler's outputs go to the recorders during the call, and reports which records it has nacked.
 	nacked := b.Divert(emitters, func() {
 		if h.isProgram {
 			err = h.run.cfg.RealTime.callWithContext(ctx, func(ctx context.Context) error { return h.inner.Handle(ctx, b) })
@@ -94,8 +96,8 @@ func (h *observedHandler) handleAndRecord(ctx context.Context, b *stream.Batch) 
 		}
 	})
 	for i := range recorders {
-		if failed := recorders[i].flush(ctx); failed != nil {
-			b.Nack(i, failed)
+		if flushErr := recorders[i].flush(ctx); flushErr != nil {
+			b.Nack(i, flushErr)
 		} else if err == nil && ctx.Err() == nil && !nacked[i] {
 			h.checkDeterminism(&b.Records[i], recorders[i].text)
 		}
@@ -150,15 +152,17 @@ func quoteExcerpt(text string) string {
 // fullEmitter has all the optional methods that handlers look for on their stream.Emitter.
 type fullEmitter interface {
 	stream.Emitter
-	stream.Noter
-	ForkLines() (lines, filled int)
-	Branch(part int) int
+	stream.Noter                      // EmitNoted: emits an output with an annotation for the merge downstream
+	ForkLines() (lines, nonBlank int) // how many lines the fork upstream of a merge has sent, and how many were not blank
+	Branch(part int) int              // the index of the branch through which a part has reached the merge
 }
 
 // A recordingEmitter forwards the outputs of one record, and keeps their text for comparison.
 type recordingEmitter struct {
 	fullEmitter
-	buffered bool // outputs are held until flush, because a goroutine in real time must not touch a link
+	// buffered holds the outputs until flush. A program's handler runs outside the simulation's virtual time, and such a
+	// goroutine must not touch a link.
+	buffered bool
 
 	// mu protects the fields below.
 	mu       sync.Mutex

@@ -59,7 +59,7 @@ type Options struct {
 	Programs bool                // run the real programs and Go functions, even those that have a mock
 	Funcs    node.Funcs
 	Notes    []string // lines that Describe appends to its result
-	Exact    bool     // allow only differences that are due to data loss, such as the loss of all replicas of some state
+	Exact    bool     // excuse no difference from the reference run, except by data loss, such as of all replicas of some state
 }
 
 // SamplesFromTests extracts simulation input from a pipeline's test cases: the input for each tap, and the reply of the
@@ -155,7 +155,8 @@ func (p *Pipeline) declaredRoles() []string {
 	return g.Roles()
 }
 
-// PlanOf returns the plan of a pipeline file for simulated nodes with data directories.
+// PlanOf returns the plan of a pipeline file for simulated nodes with data directories. Trial tells the planner that the
+// taps deliver only samples, which no later run continues.
 func PlanOf(f *spec.File) *plan.Plan {
 	return plan.New((*pipefile.File)(f), plan.RunMode{Machine: assemble.ThisMachine(), DataDir: true, Trial: true})
 }
@@ -183,8 +184,11 @@ func withTap(p *plan.Plan, name string, tap spec.Role) *plan.Plan {
 // which decompresses the input and converts CSV.
 func (p *Pipeline) loadSample(ctx context.Context, name string, s Sample) error {
 	declared := p.File.Roles[name]
+	// Origin adds headers that say where each record came from.
 	r := spec.Role{Records: "line", Origin: declared.Origin && s.File != ""}
-	r.Tap = &spec.Tap{File: s.File, Stdin: s.File == "", CSV: declared.Tap.CSV, Dialect: declared.Tap.Dialect, Events: declared.Tap.Events, JSON: declared.Tap.JSON}
+	// Copy the settings that decide how the declared tap parses its input.
+	r.Tap = &spec.Tap{File: s.File, Stdin: s.File == "", CSV: declared.Tap.CSV,
+		Dialect: declared.Tap.Dialect, Events: declared.Tap.Events, JSON: declared.Tap.JSON}
 	r.Tap.Columns = testcases.ColumnsFor(declared.Tap, s.File)
 	r.Tap.Hive = declared.Tap.Hive
 	if s.File != "" { // Samples that are given as text are always UTF-8.
@@ -216,7 +220,7 @@ func (p *Pipeline) loadSample(ctx context.Context, name string, s Sample) error 
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
-		case errors.Is(err, stream.ErrGone):
+		case errors.Is(err, stream.ErrGone): // the reader has skipped a record
 			continue
 		case err != nil:
 			return err
@@ -248,7 +252,7 @@ func (p *Pipeline) Rate() int {
 		}
 		switch {
 		case p.implOf(name) != implRealProgram:
-		case r.Mode == topology.KindEach && hasSingleRecords:
+		case r.Mode == topology.KindEach && hasSingleRecords: // the program is started once for each record
 			rate = min(rate, maxProcessRate)
 		default:
 			rate = min(rate, maxProgramRate)
@@ -298,10 +302,11 @@ func (p *Pipeline) Describe() []string {
 	}
 	text := append([]string{"real: " + cmp.Or(strings.Join(real, ", "), "only the nodes and the graph")}, modelled...)
 	for _, name := range p.File.Pipeline.Graph.Roles() {
+		// The model cannot show that a tap which follows a file splits it into different blocks after a restart.
 		if mayReframeBlocks(p.File.Roles[name]) {
 			text = append(text, "not modelled: "+reframingFinding(name).String())
 		}
-		if p.File.Roles[name].Every > 0 {
+		if p.File.Roles[name].Every > 0 { // a whole-input role that emits periodically
 			text = append(text, fmt.Sprintf("not compared: the rows of %s, whose periods follow the clock; its input is compared", p.declaredName(name)))
 		}
 	}

@@ -25,11 +25,11 @@ func (p *Pipeline) redundancyRemedy(name string) string {
 	switch sink := kinds.SinkTraits(r.Sink); {
 	case p.acceptsTwoNodes(name, false):
 		return "serve it on two nodes (nodes: 2)"
-	case kinds.TapTraits(r.Tap).Sharable:
+	case kinds.TapTraits(r.Tap).Sharable: // several nodes could divide the tap's input
 		return p.sharedInputRemedy(name)
-	case r.Order && !p.WritesLocally(name):
+	case r.Order && !p.WritesLocally(name): // an ordered role is active on one node at a time
 		return "start a second node with this role, which stands by"
-	case sink.Clash != "" && !r.Order:
+	case sink.Clash != "" && !r.Order: // several nodes would write to the same file or stream
 		return "serve it on two nodes (nodes: 2), with {node} in its name"
 	}
 	return restartRemedy

@@ -15,10 +15,11 @@ import (
 // If the finding has Loses set, the risk is data loss, and otherwise it is duplicates. Risk returns false if neither
 // can happen.
 func (p *Pipeline) Risk(name string, nodes int, durable bool) (Finding, bool) {
+	// The run is empty, because it serves only to produce the texts of the findings.
 	role, emptyRun := p.File.Roles[name], &Run{pipeline: p}
 	sink := kinds.SinkTraits(role.Sink)
 	switch {
-	case role.Tap != nil && recoveryModeOf(role.Tap) == recoverByRetry:
+	case role.Tap != nil && recoveryModeOf(role.Tap) == recoverByRetry: // the tap's clients resend unacked records, under new IDs
 		if p.plan.ReachesAppendingSink(name) {
 			return emptyRun.tapDuplicatesCause(name).Finding, true
 		}
@@ -28,6 +29,7 @@ func (p *Pipeline) Risk(name string, nodes int, durable bool) (Finding, bool) {
 		if c := emptyRun.tapLossCause(name); c != nil {
 			return c.Finding, true
 		}
+	// Repeats says after which failures a sink may store a record twice.
 	case role.Sink == nil, sink.Upserts, sink.Repeats == connector.DuplicatesNever:
 	case sink.Repeats != connector.DuplicatesOnOtherNode || nodes > 1:
 		return emptyRun.sinkDuplicatesCause(name).Finding, true
@@ -35,8 +37,9 @@ func (p *Pipeline) Risk(name string, nodes int, durable bool) (Finding, bool) {
 	return Finding{}, false
 }
 
-// mayReframeBlocks reports whether a tap needs its data directory to split its input into the same blocks after a
-// restart. The simulation cannot show this, because the modelled tap always produces the same blocks.
+// mayReframeBlocks reports whether a tap may split its input into different blocks if it restarts without its data
+// directory, which is the case if it follows growing files. Sinks could then not recognize the repeated lines. The
+// simulation cannot show this, because the modelled tap always produces the same blocks.
 func mayReframeBlocks(r spec.Role) bool {
 	return kinds.TapTraits(r.Tap).Follows && r.Records == "block"
 }

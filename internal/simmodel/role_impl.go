@@ -21,12 +21,12 @@ import (
 type roleImpl int
 
 const (
-	implRealStep    roleImpl = iota // the real step, merge or Go function, in virtual time
-	implRealProgram                 // the real program, in real time
+	implRealStep    roleImpl = iota // the real step, merge or Go function, on the simulation's virtual clock
+	implRealProgram                 // the real program, on the real clock; virtual time stands still meanwhile
 	implMock                        // the fixed reply from one of the pipeline's tests
 	implPassThrough                 // a stub that emits its input unchanged
-	implModelTap                    // a modelTap
-	implModelSink                   // a modelSink
+	implModelTap                    // a modelTap, which emits the sample input
+	implModelSink                   // a modelSink, which keeps the lines in memory for comparison
 )
 
 // implOf chooses the implementation of the named role.
@@ -82,6 +82,8 @@ func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 	}
 	var built node.Role
 	var err error
+	// A merge, or a step that needs neither a Go function nor a lookup table, can be built for real. Either way, a stub
+	// then replaces the role's logic.
 	if s := nodePlan.StepTraits(name); nodePlan.Kind(name) == plan.KindMerge || r.Step != nil && s.Func == "" && s.Table == nil {
 		built, err = assemble.BuildRole(nodePlan, name, env)
 	} else {
@@ -90,7 +92,7 @@ func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 	if built.Handler != nil {
 		built.Handler = p.passThroughHandler(name)
 	}
-	if nodePlan.Kind(name) == plan.KindOperator {
+	if nodePlan.Kind(name) == plan.KindOperator { // a stateful step, which runs over a shard instead of as a handler
 		built.Shard = openPassThroughShard
 	}
 	return built, err
@@ -118,11 +120,12 @@ func (p *Pipeline) passThroughHandler(name string) stream.Handler {
 	})
 }
 
-// Miscast checks that the stubs leave something to test. It returns an error if the entire sample has become dead
-// letters downstream of a stub, because faults would then have no output to affect.
+// Miscast checks that the pass-through stubs leave something to test. It returns an error if the entire sample has
+// become dead letters downstream of a stub, because faults would then have no output to affect.
 func (r *Run) Miscast() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// Decide nothing until one full pass over each partition's sample has been acked.
 	for _, in := range r.inputs {
 		if slices.Contains(in.acked[:min(len(in.sample)/in.blockLines+1, len(in.acked))], false) {
 			return nil
@@ -130,7 +133,7 @@ func (r *Run) Miscast() error {
 	}
 	failing := make(map[string]bool)
 	for dest := range r.stored {
-		if !dest.dead {
+		if !dest.dead { // a line has reached a role, rather than its dead letters
 			return nil
 		}
 		failing[dest.role] = true

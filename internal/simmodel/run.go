@@ -61,9 +61,9 @@ type Run struct {
 	wholeResults       map[string]map[string]string    // by whole-input role, then node or shard: the last result
 	nondeterministic   map[string]string               // by role: an example of two outputs for the same input
 	highestSeq         map[orderedSource]uint64        // the highest sequence number that has arrived
-	splitDeliveries    map[string]map[deliveryKey]bool // by role directly after "send: split": the records received
+	splitDeliveries    map[string]map[deliveryKey]bool // by role after a "send: split", which picks one branch per record: those received
 	responseCached     map[deliveryKey]bool            // for costly roles: false once the call has started, true once cached
-	calls              map[string]api.RoleCalls        // by costly role (see isCostly)
+	calls              map[string]api.RoleCalls        // by role with expensive calls, such as an endpoint (see isCostly)
 	sawMultipleOutputs bool                            // some role has emitted several outputs for one record
 	ackedLines         uint64
 	lastProgressAt     time.Time
@@ -71,7 +71,8 @@ type Run struct {
 	endState           Ending
 }
 
-// A sourceGen is a source and one of its generations, within which records have consecutive sequence numbers.
+// A sourceGen is a source, which is one partition of a tap, and one of its generations. A new generation begins when the
+// source's state is created, and numbers its records from 0.
 type sourceGen struct{ id, gen uint64 }
 
 // An orderedSource identifies the records of one source at one ordered role.
@@ -95,7 +96,7 @@ type incarnation struct {
 
 	stopped    bool
 	readers    map[string]*partitionReader // by partition: the newest reader
-	spools     map[string]stream.SpoolTap  // by whole-input role
+	spools     map[string]stream.SpoolTap  // by whole-input role: the tap that reads its buffered input's result
 	heldInput  map[string]bool             // by whole-input role: it still held input when the node stopped
 	ownedShard map[string]bool             // by role: the node has run one of its shards
 }
@@ -134,6 +135,7 @@ func (r *Run) Pipeline() topology.Pipeline {
 	p.Roles = slices.Clone(p.Roles)
 	for i := range p.Roles {
 		role := &p.Roles[i]
+		// These are the settings of taps that "weir put" or the job queue feeds.
 		role.Put = false
 		role.Origin = false
 		role.CSV = false
@@ -143,7 +145,7 @@ func (r *Run) Pipeline() topology.Pipeline {
 	if len(r.pipeline.opt.Samples) == 0 { // Generated numbers do not have the fields that the user's keys refer to.
 		p.Keys = slices.Clone(p.Keys)
 		for i, k := range p.Keys {
-			if !k.Key.Gathers() {
+			if !k.Key.Gathers() { // leave the implicit keys of merges and ordered roles alone
 				p.Keys[i].Key = topology.Key{Kind: topology.KeyField, Field: 1, Sep: "\t", Whole: k.Key.Whole}
 			}
 		}
@@ -151,23 +153,25 @@ func (r *Run) Pipeline() topology.Pipeline {
 	return p
 }
 
-// Equip configures a node that is about to start. It adds to cfg each role that has an entry in paces, through which
-// the scenario injects faults into the role's work, and installs the hooks by which the Run observes the node.
-func (r *Run) Equip(cfg *node.Config, paces map[string]*load.Pace, disk *fault.Mount) error {
+// Equip configures a node that is about to start. It adds to cfg each role that has an entry in faults, through which the
+// scenario stalls, slows or breaks the role's work, and installs the hooks by which the Run observes the node.
+func (r *Run) Equip(cfg *node.Config, faults map[string]*load.Pace, disk *fault.Mount) error {
 	inc := &incarnation{
 		id: cfg.ID, name: check.NameOf(cfg.ID), disk: disk, durable: cfg.DataDir != "",
-		readers: make(map[string]*partitionReader), spools: make(map[string]stream.SpoolTap), heldInput: make(map[string]bool), ownedShard: make(map[string]bool),
+		readers: make(map[string]*partitionReader), spools: make(map[string]stream.SpoolTap),
+		heldInput: make(map[string]bool), ownedShard: make(map[string]bool),
 	}
 	cfg.Machine = inc.name
 	for _, role := range r.cfg.Roles {
-		pace := paces[role.Name]
-		if pace == nil && kinds.TapTraits(r.pipeline.File.Roles[role.Name].Tap).Unserved { // Every node accepts records from "weir put".
-			pace = load.NewPace()
+		roleFaults := faults[role.Name]
+		// No node is assigned to a tap that "weir put" feeds (Unserved), because every node accepts its records.
+		if roleFaults == nil && kinds.TapTraits(r.pipeline.File.Roles[role.Name].Tap).Unserved {
+			roleFaults = load.NewPace()
 		}
-		if pace == nil {
+		if roleFaults == nil {
 			continue
 		}
-		built, err := (&roleInstance{run: r, node: inc, role: role.Name, pace: pace, serviceTime: role.Takes}).build(cfg)
+		built, err := (&roleInstance{run: r, node: inc, role: role.Name, faults: roleFaults, serviceTime: role.Takes}).build(cfg)
 		if err != nil {
 			return err
 		}
@@ -194,7 +198,7 @@ type roleInstance struct {
 	run         *Run
 	node        *incarnation
 	role        string
-	pace        *load.Pace
+	faults      *load.Pace    // the faults that the scenario injects into the role's work
 	serviceTime time.Duration // per batch
 }
 
@@ -215,14 +219,15 @@ func (ri *roleInstance) build(cfg *node.Config) (built node.Role, err error) {
 }
 
 // wrap replaces the tap or sink of a built role with its model, and wraps any other role so that the Run observes it.
-// It does the same for the roles in built.With.
+// It does the same for the companion roles in built.With, which run on the same node.
 func (ri roleInstance) wrap(built *node.Role) {
 	ri.role = built.Name
-	built.Cut = nil
+	built.Cut = nil // no re-framing: a modelled tap always emits the same records
 	switch impl := ri.run.pipeline.implOf(ri.role); {
 	case impl == implModelTap:
 		built.Tap = &modelTap{ri}
 	case impl == implModelSink:
+		// The model rejects the same lines as the real sink.
 		built.Sink = ri.run.pipeline.rejectFunc(ri.role).WrapStub(&modelSink{ri})
 	case built.Handler != nil:
 		built.Handler = &observedHandler{roleInstance: ri, inner: built.Handler, isProgram: impl == implRealProgram}
@@ -238,8 +243,8 @@ func (ri roleInstance) wrap(built *node.Role) {
 func (r *Run) registerSource(inc *incarnation, e stream.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	partition := e.Text[strings.LastIndexByte(e.Text, ':')+1:] // The node may have prefixed its own name.
-	r.readers[sourceGen{e.Lo, e.Generation}] = inc.readers[partition]
+	partition := e.Text[strings.LastIndexByte(e.Text, ':')+1:]        // The node may have prefixed its own name.
+	r.readers[sourceGen{e.Lo, e.Generation}] = inc.readers[partition] // Lo holds the source's ID
 }
 
 // sourceRecordLocked returns the source record from which the record with this ID derives. The caller must hold r.mu.
@@ -266,8 +271,8 @@ func (r *Run) addEventLocked(kind check.EventKind, inc *incarnation, role string
 	}
 }
 
-// End reports that the node with this disk was killed or has shut down. From now on, the node reads and stores nothing.
-// r may be nil.
+// End tells the Run that the node with this disk was killed or has shut down. From now on, the node reads and stores
+// nothing. r may be nil.
 func (r *Run) End(disk *fault.Mount, killed bool) {
 	if r == nil {
 		return
@@ -280,8 +285,8 @@ func (r *Run) End(disk *fault.Mount, killed bool) {
 		}
 		inc.stopped = true
 		for role, spool := range inc.spools {
-			open, closed := spool.Holds()
-			inc.heldInput[role] = open || closed
+			hasOpenInput, hasUnreadOutput := spool.Holds()
+			inc.heldInput[role] = hasOpenInput || hasUnreadOutput
 		}
 		for _, reader := range inc.readers {
 			if in := reader.in; killed && in.recovery == noRecovery { // The input that the node has read ahead is lost too.

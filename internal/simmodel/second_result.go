@@ -6,7 +6,8 @@ import (
 	"weir/stream"
 )
 
-// isUndroppedDuplicate reports whether d is a second result for one record that the sink was required to drop.
+// isUndroppedDuplicate reports whether d, a difference from the run without faults, is a second result for one record
+// that the sink was required to drop.
 //
 // A nondeterministic role generally excuses duplicates downstream, because its output may differ on redelivery. But a
 // sink that deduplicates by record ID must still drop a second result if it has stored all of the first. That is
@@ -14,9 +15,12 @@ import (
 // r.mu.
 func (r *Run) isUndroppedDuplicate(d *difference) bool {
 	sink := r.pipeline.File.Roles[d.role].Sink
+	// Consider only repeated lines that derive from one source record (input > 0), are no dead letters, and are in a sink
+	// that deduplicates at least on each node.
 	if d.Repeated == 0 || d.dead || d.input == 0 || sink == nil || kinds.SinkTraits(sink).Repeats < connector.DuplicatesOnOtherNode {
 		return false
 	}
+	// Keyed edges, lossy edges, multiple outputs and dead letters can all split a result.
 	if p := r.pipeline.plan.Pipeline(); len(p.Keys) > 0 || len(p.Lossy) > 0 || r.sawMultipleOutputs || r.hasDeadLetters() || r.cfg.Reference.hasDeadLetters() {
 		return false
 	}
@@ -29,6 +33,7 @@ func (r *Run) isUndroppedDuplicate(d *difference) bool {
 		id.Sum = 0 // ignore the hash of the body
 		copies[storedCopy{id, store}] = true
 	}
+	// The records differ only in their bodies, and have all reached the same store.
 	return len(copies) == 1 && len(d.got.ids) > 1
 }
 

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// DefaultSinkTime is the default time from a sink's write to its ack. It is long enough that most faults hit
-	// records which are stored but not yet acked, as they would under full load.
+	// DefaultSinkTime is the default time from a sink's write to its ack. Taps emit a burst every burstInterval, so most
+	// faults hit records which are stored but not yet acked, as they would under full load.
 	DefaultSinkTime = burstInterval * 3 / 4
 	// catchUpPeriod is how long after such a slow write further writes take no time, so that the sink keeps up with any
 	// rate.
@@ -34,7 +34,7 @@ func describeSink(r spec.Role) string {
 	switch t := kinds.SinkTraits(r.Sink); {
 	case t.Upserts:
 		return "a sink that upserts"
-	case t.Repeats == connector.DuplicatesNever:
+	case t.Repeats == connector.DuplicatesNever: // Repeats says after which failures a sink may store a record twice
 		return "a sink that drops duplicates"
 	case t.Repeats == connector.DuplicatesOnOtherNode:
 		return "a sink that drops duplicates on each node"
@@ -59,15 +59,16 @@ func (p *Pipeline) rejectFunc(name string) connector.RejectFunc {
 
 // A sinkStore is the state of a sink that survives a restart of its node.
 type sinkStore struct {
-	seen           map[uint64][]byte // by source: the encoded dedup set
+	seen           map[uint64][]byte // by source partition: the encoded set of stored record IDs, which weir uses to drop duplicates
 	slowWriteEndAt time.Time         // when the last write with a delay ended
 }
 
 // A destination identifies where lines that derive from one source record end up: in a role (a sink, or the input of a
-// stateful role), or among the role's dead letters. Runs are compared destination by destination.
+// stateful role), or among the role's dead letters. Runs are compared destination by destination. The source record's
+// field input is 0 for the output of a whole-input role, which derives from no single record.
 type destination struct {
 	role string
-	dead bool
+	dead bool // the lines are dead letters of the role
 	sourceRecord
 }
 
@@ -143,6 +144,7 @@ func (r *Run) recordDeadLetter(inc *incarnation, deadLetter *stream.Letter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	src := r.sourceRecordLocked(deadLetter.Record.ID)
+	// Dead letters belong to no sink's store, and are deduplicated.
 	r.storeRecordLocked(destination{deadLetter.Role, true, src}, &deadLetter.Record, "", true)
 	r.addEventLocked(check.EventLetter, inc, deadLetter.Role, src, &deadLetter.Record)
 }
@@ -180,10 +182,11 @@ func (s *modelSink) Load(_ context.Context, source uint64) ([]byte, error) {
 // succeeds, because the sink cannot take them back.
 func (s *modelSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	stored := false
-	err := s.pace.Work(ctx, func() error {
+	// Write under the faults that the scenario currently injects into this role.
+	err := s.faults.Work(ctx, func() error {
 		if t := s.traits(); cmp.Or(t.File, t.Directory, t.Database) != "" {
 			if err := s.touchDisk(); err != nil {
-				return stream.Retry(0, err)
+				return stream.Retry(0, err) // 0 lets the sender choose the delay
 			}
 		}
 		ackDelay, err := s.storeBatch(records, seen)
@@ -231,8 +234,9 @@ func (s *modelSink) storeBatch(records []stream.Record, seen stream.Seen) (time.
 	for i := range records {
 		src := r.sourceRecordLocked(records[i].ID)
 		r.storeRecordLocked(destination{s.role, false, src}, &records[i], name, repeats == connector.DuplicatesNever)
-		r.addEventLocked(check.EventSunk, s.node, s.role, src, &records[i])
+		r.addEventLocked(check.EventSunk, s.node, s.role, src, &records[i]) // a sink has written the record
 	}
+	// A sink that deduplicates stores weir's set of record IDs. An update is either a snapshot (Whole) or a delta.
 	if repeats >= connector.DuplicatesOnOtherNode {
 		if seen.Whole {
 			st.seen[seen.Source] = nil

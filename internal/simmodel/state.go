@@ -16,18 +16,19 @@ import (
 )
 
 // This file covers stateful roles. It observes their input, and lists the causes that allow their output to differ from
-// that of the reference run, which has no faults. The methods of Run in this file require Run.mu to be held.
+// that of the reference run, which has no faults. An operator is a stateful step, such as dedupe, that emits while input
+// still arrives. An incarnation is one run of a node's process. The methods of Run in this file require Run.mu to be held.
 
 // HasState reports whether a role is a whole-input role, an aggregate, or another stateful step.
 func (p *Pipeline) HasState(role string) bool { return p.plan.Kind(p.plan.StateOwner(role)).HasState() }
 
-// IsReplicated reports whether the state of a role is replicated when a second node serves the role.
+// Copied reports whether the state of a role is replicated when a second node serves the role.
 func (p *Pipeline) Copied(role string) bool { return p.plan.IsReplicated(role) }
 
 // Portable reports whether a node on another machine can take over the work of a role.
 func (p *Pipeline) Portable(role string) bool {
 	if r := p.File.Roles[role]; r.Tap != nil {
-		return r.Shared || recoveryModeOf(r.Tap) == recoverByRetry
+		return r.Shared || recoveryModeOf(r.Tap) == recoverByRetry // all nodes see the input, or clients resend to any node
 	}
 	return !p.HasState(role) || p.Copied(role)
 }
@@ -83,23 +84,27 @@ func (r *Run) stateLossCause(role string) (c *differenceCause) {
 		if r.isRunning(inc.id) || c != nil && c.Loses {
 			continue
 		}
+		// The shard's owner had a store for it, and no backup is running.
 		orphaned := slices.ContainsFunc(r.endState.Shards, func(sh consensus.Shard) bool {
 			return sh.Role == role && sh.Owner.Node == inc.id && sh.Owner.Store != 0 && !r.isRunning(sh.Backup.Node)
 		})
+		// Anew means that the only node has restarted without a data directory, and has thus created a new cluster.
 		clusterReset := inc.ownedShard[role] && r.endState.Anew
-		held, spooled := inc.heldInput[role]
-		if !orphaned && !clusterReset && !spooled {
+		// hadSpool means that the node buffered the input of a whole-input role, and heldInput that the buffer was not empty.
+		heldInput, hadSpool := inc.heldInput[role]
+		if !orphaned && !clusterReset && !hadSpool {
 			continue
 		}
 		isDownstream := r.downstreamOfRole(role)
 		c = r.describeStateLoss(inc, role)
+		// Only output that derives from state, and so from no single source record (input 0), may differ.
 		c.allows = func(d *difference) bool {
 			// A shard that the Raft log knows is never restarted empty. The pipeline stops instead, so rows may be
 			// missing, but none may be wrong.
-			return d.input == 0 && isDownstream(d) && (spooled || clusterReset || d.Lost > 0 && r.endState.Stuck != "")
+			return d.input == 0 && isDownstream(d) && (hadSpool || clusterReset || d.Lost > 0 && r.endState.Stuck != "")
 		}
 		c.mayBlock = true
-		c.Loses = held || !spooled
+		c.Loses = heldInput || !hadSpool
 		c.reported = c.Loses
 	}
 	return c
@@ -112,8 +117,8 @@ func (r *Run) outdatedStateCause() *differenceCause {
 	// If the shard move that the log has lost was complete, the previous owner has deleted its replica.
 	outdated := strings.Contains(r.endState.Stuck, "outdated copy of its state") || strings.Contains(r.endState.Stuck, "the last copy of its state is lost")
 	switch {
-	case r.endState.Rewound && outdated:
-	case r.endState.Split && outdated:
+	case r.endState.Rewound && outdated: // the recovery has rolled the log back to before a change of a shard
+	case r.endState.Split && outdated: // split brain
 		finding.Text = "after a recovery, the old log and the new one have both moved a role's state"
 		finding.Remedy = "start the lost voters only where they reach the recovered node"
 	default:
@@ -157,21 +162,22 @@ func (r *Run) stateTimingCause(name string) *differenceCause {
 	partitions := len(inputs) + p.ExtraPartitions(name)
 	isDownstream := r.downstreamOfRole(name)
 	switch traits := p.StepTraits(name); {
-	case traits.DropsRepeats && partitions > 1:
+	case traits.DropsRepeats && partitions > 1: // a dedupe step
 		const remedy = "give lines with one key to one partition, or choose one with min_by in an aggregate"
 		return r.newRoleCause(name, "passes whichever line of a key comes first from its partitions", remedy, func(d *difference) bool {
 			// Unless keys expire, each key passes exactly once, so the number of lines directly downstream must not
 			// change.
-			counted := !traits.Forgets && slices.ContainsFunc(p.OutEdges(name), func(e plan.OutEdge) bool { return e.To == d.role })
-			return isDownstream(d) && (!counted || d.dead || len(d.got.lines) == d.wantLines)
+			countIsFixed := !traits.Forgets && slices.ContainsFunc(p.OutEdges(name), func(e plan.OutEdge) bool { return e.To == d.role })
+			return isDownstream(d) && (!countIsFixed || d.dead || len(d.got.lines) == d.wantLines)
 		})
 	case traits.Window == nil && partitions > 1:
 		return r.newRoleCause(name, "takes the lines of its partitions as they come", "give lines with one key to one partition", isDownstream)
 	case traits.Window == nil:
-	case traits.Window.Idle > 0:
+	case traits.Window.Idle > 0: // the watermark ignores a partition that has been silent for this long
 		return r.newRoleCause(name, "takes a partition that a fault delays for idle", "raise idle", isDownstream)
 	case slices.ContainsFunc(inputs, func(in *inputPartition) bool { return in.recovery != recoverByResume && in.openCount > 1 }):
-		return r.newRoleCause(name, "begins a new watermark when a tap that cannot resume starts again", "use a tap that resumes, such as file or kafka", isDownstream)
+		return r.newRoleCause(name, "begins a new watermark when a tap that cannot resume starts again",
+			"use a tap that resumes, such as file or kafka", isDownstream)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func recoveryModeOf(tap *kinds.Tap) recoveryMode {
 	switch t := kinds.TapTraits(tap); {
 	case t.Resumes:
 		return recoverByResume
-	case t.Listens, t.Unserved:
+	case t.Listens, t.Unserved: // a server, or a tap that "weir put" feeds
 		return recoverByRetry
 	}
 	return noRecovery
@@ -54,7 +54,7 @@ type inputPartition struct {
 	node         string // the only node that sees the partition; empty if all nodes of the role do
 	recovery     recoveryMode
 	sample       []stream.Out
-	numbered     bool // blocks have a header with the number of their first line
+	numbered     bool // each block (a record of several lines) has a header with the number of its first line
 	lineInterval time.Duration
 	burstLines   int // lines per burst
 	blockLines   int // lines per record
@@ -102,7 +102,8 @@ func (p *Pipeline) createInputs(l Load) (all []*inputPartition) {
 	return all
 }
 
-// firstLine returns the number by which the history identifies the first line of a record.
+// firstLine returns the number by which the run's history identifies the first line of a record. The high bits hold the
+// partition, and the low bits the line's index.
 func (in *inputPartition) firstLine(record int) uint64 {
 	return uint64(in.number-1)<<check.RecordBits | uint64(record*in.blockLines)
 }
@@ -166,7 +167,8 @@ func (t *modelTap) Open(_ context.Context, partition string, at stream.Position)
 	return r, nil
 }
 
-// Again opens a partition at its start. The input of a modelled tap is never replaced, so the position is not checked.
+// Again reopens a partition at its start. A real tap would check, by the given position of its first record, that the
+// input has not been replaced. That never happens to a modelled tap.
 func (t *modelTap) Again(ctx context.Context, partition string, _ stream.Position) (stream.Reader, error) {
 	return t.Open(ctx, partition, nil)
 }
@@ -184,7 +186,8 @@ type partitionReader struct {
 
 func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	for {
-		if err := r.pace.Wait(ctx); err != nil {
+		// Block while the scenario stalls this role.
+		if err := r.faults.Wait(ctx); err != nil {
 			return stream.Out{}, nil, err
 		}
 		n, delay, err := r.nextRecord()
@@ -219,6 +222,7 @@ func (r *partitionReader) nextRecord() (record int, delay time.Duration, err err
 	case in.recovery == recoverByRetry && !r.isClientTargetLocked():
 		return 0, burstInterval, nil
 	}
+	// A record becomes available at the burst in whose interval its first line falls.
 	due := (time.Duration(r.next*in.blockLines) * in.lineInterval).Round(time.Millisecond).Truncate(burstInterval) + burstInterval/2
 	if delay = due - time.Since(r.run.startedAt); delay > 0 {
 		return 0, delay, nil
@@ -243,6 +247,7 @@ func (r *partitionReader) isClientTargetLocked() bool {
 	return r.in.clientTarget == r
 }
 
+// Done receives the ack of the record that ends at the given position.
 func (r *partitionReader) Done(at stream.Position, _ error) {
 	n := int(binary.BigEndian.Uint64(at)) - 1
 	r.run.mu.Lock()

@@ -15,12 +15,13 @@ import (
 )
 
 // Adapt prepares a whole-input role (mode: whole), which spools all its input and then runs a program over it, for the
-// simulation. It moves the spool to the node's simulated disk, and has the role's implementation (see roleImpl) produce
-// the result.
+// simulation. It makes the spool's real files subject to the faults of the node's simulated disk. It also replaces the
+// program by a function that produces the result: from the real step or program, from a mock, or from the input itself.
 func (ri *roleInstance) Adapt(cfg *whole.Config) {
 	cfg.Disk = ri.node.disk.System()
-	step, program := cfg.Print, cfg.Run
-	part := check.NameOf(topology.NodeID(cfg.Node)) // the name of the node or of the shard
+	// Print is a program that is a function in this process, and takes precedence over Run, an external one.
+	builtinStep, program := cfg.Print, cfg.Run
+	nodeOrShard := check.NameOf(topology.NodeID(cfg.Node))
 	cfg.Print = func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		text, err := io.ReadAll(stdin) // Virtual time stands still until this pipe has been drained.
 		if err != nil {
@@ -28,11 +29,11 @@ func (ri *roleInstance) Adapt(cfg *whole.Config) {
 		}
 		switch ri.run.pipeline.implOf(ri.role) {
 		case implRealStep:
-			return step(ctx, bytes.NewReader(text), stdout)
+			return builtinStep(ctx, bytes.NewReader(text), stdout)
 		case implMock:
 			text = []byte(ri.run.pipeline.opt.Replies[ri.role])
 		case implRealProgram:
-			if text, err = ri.runWholeProgram(ctx, part, program, text); err != nil {
+			if text, err = ri.runWholeProgram(ctx, nodeOrShard, program, text); err != nil {
 				return err
 			}
 		}
@@ -41,9 +42,9 @@ func (ri *roleInstance) Adapt(cfg *whole.Config) {
 	}
 }
 
-// runWholeProgram runs the real program of a whole-input role over input, in real time. It returns the output, and also
-// stores it for comparison with other runs.
-func (ri *roleInstance) runWholeProgram(ctx context.Context, part string, program whole.Run, input []byte) ([]byte, error) {
+// runWholeProgram runs the real program of a whole-input role over input, outside the simulation's virtual time. It
+// returns the output, and also stores it for comparison with other runs.
+func (ri *roleInstance) runWholeProgram(ctx context.Context, nodeOrShard string, program whole.Run, input []byte) ([]byte, error) {
 	var files [2]*os.File
 	for i := range files {
 		f, err := os.CreateTemp("", "weir-sim-")
@@ -68,7 +69,7 @@ func (ri *roleInstance) runWholeProgram(ctx context.Context, part string, progra
 	if ri.run.wholeResults[ri.role] == nil {
 		ri.run.wholeResults[ri.role] = make(map[string]string)
 	}
-	ri.run.wholeResults[ri.role][part] = string(text)
+	ri.run.wholeResults[ri.role][nodeOrShard] = string(text)
 	return text, nil
 }
 
@@ -100,14 +101,16 @@ type observedInput struct {
 
 // Write records the input before passing it on, because the role may keep part of a write that fails.
 func (in *observedInput) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
-	return in.pace.Work(ctx, func() error {
-		if in.sharded && in.node.disk.StateDisk() == nil { // The store itself detects a full or hung disk.
+	return in.faults.Work(ctx, func() error {
+		// Wait as long as a sync takes, unless the disk is full or hung (StateDisk fails), which the store detects itself.
+		if in.sharded && in.node.disk.StateDisk() == nil {
 			in.node.disk.AwaitSync()
 		}
 		r := in.run
 		r.mu.Lock()
 		for i := range records {
 			src := r.sourceRecordLocked(records[i].ID)
+			// Record the lines as input of the role, not as dead letters. They belong to no sink's store, and are deduplicated.
 			r.storeRecordLocked(destination{in.role, false, src}, &records[i], "", true)
 			r.addEventLocked(check.EventSunk, in.node, in.role, src, &records[i])
 		}

@@ -2,21 +2,22 @@ package state
 
 import "time"
 
-// Flow is a snapshot of how far the records of a pipeline have traveled. A window uses it to distinguish an idle
-// partition from one whose records are delayed on their way. The snapshot has no data from nodes that did not respond
-// or that run release 0.4.0.
+// Flow is a snapshot of a pipeline's progress: how far its records have traveled. A windowing step uses it to
+// distinguish an idle partition from one whose records are delayed on their way. The snapshot has no data from nodes
+// that did not respond, or that run release 0.4.0, which does not report progress.
 type Flow struct {
-	// Asked is when the nodes were queried. The data is at least that recent. It is zero before the first response.
+	// Asked is the time of the poll that produced the snapshot. The data is at least that recent. It is zero before the
+	// first response.
 	Asked   time.Time `json:"-"`
-	Heads   []Head    // one for each source that has unacked records
-	Cursors []Cursor
+	Heads   []Head    // the read and ack progress of each source that has unacked records
+	Cursors []Cursor  // the receive progress of stateful roles, for each source
 }
 
 // Head is the progress of a source (one partition of a tap): how far it has been read and acked.
 type Head struct {
 	Role        string
 	Source, Gen uint64 // the source's ID, and the generation within which its records are numbered
-	Acked       uint64 // all records with a lower sequence number are acked
+	Acked       uint64 // the low-water mark: all records with a lower sequence number are acked
 	Next        uint64 // all records with a lower sequence number have been read
 	Blocked     bool   // the source is under backpressure, so it may have more to read
 }
@@ -25,5 +26,5 @@ type Head struct {
 // Next, except those that were dropped on the way.
 type Cursor struct {
 	Role              string
-	Source, Gen, Next uint64
+	Source, Gen, Next uint64 // the source's ID, its generation, and the first sequence number that may still be missing
 }

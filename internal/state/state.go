@@ -30,8 +30,8 @@ type Input interface {
 	Begin(ctx context.Context) error
 	// Run does the input's background work until ctx is done or that work fails. It must be called after Begin.
 	Run(ctx context.Context) error
-	// TakeLate sets whether records may arrive after their source records were acked, as they can over a lossy edge.
-	// See [stream.SinkHandler].
+	// TakeLate makes the input accept late records, or stop doing so. A record is late if it arrives after its source
+	// record was acked, as it can over a lossy edge. See [stream.SinkHandler].
 	TakeLate(on bool)
 	// Handlers returns the handler of each partition, for its statistics. It may return none until Begin has returned.
 	Handlers() []*stream.SinkHandler
@@ -49,18 +49,26 @@ type Role interface {
 	// Tap returns the tap that reads the output of a partition. It may return nil until Begin has returned.
 	Tap(partition string) stream.SpoolTap
 
-	// The methods in this group are those of [stream.SpoolTap], combined over all partitions.
-	Kept() bool                                     // the state survives a restart of the node
-	Waits() (bytes int64, schedule, failure string) // the queued input, when it is processed, and any error being retried
-	Late() <-chan struct{}                          // signaled when records arrive after the end of the input
-	Holds() (openInput, unreadOutput bool)          // input is still being collected; output is yet to be read
-	Periodic() bool                                 // the role produces output before its input ends
-	Cut()                                           // ends the current period, so that its result is produced
+	// The methods from Kept to Cut are those of [stream.SpoolTap], combined over all partitions.
+	//
+	// Kept reports whether the state is durable, so that it survives a restart of the node.
+	Kept() bool
+	// Waits returns the pending work for status output: the size of the queued input, a description of when it will be
+	// processed, and any error that is being retried.
+	Waits() (bytes int64, schedule, failure string)
+	// Late returns a channel that is signaled when records arrive after the end of the input.
+	Late() <-chan struct{}
+	// Holds reports the unfinished work: whether input is still being collected, and whether output is yet to be read.
+	Holds() (openInput, unreadOutput bool)
+	// Periodic reports whether the role produces output before its input ends.
+	Periodic() bool
+	// Cut ends the current period of a periodic role, so that the result for the input so far is produced.
+	Cut()
 
 	// Movable reports whether the orchestrator may assign the state to another node. If so, the partitions have the
 	// names that the Raft log gives them.
 	Movable() bool
-	// Stalled describes what the state has been waiting for unusually long, or returns "".
+	// Stalled describes what the state has been waiting for unusually long, such as a full disk, or returns "".
 	Stalled() string
 	// Watermark returns the role's event-time watermark, or nil if the role does not close windows by event time.
 	Watermark() *Watermark
@@ -72,7 +80,7 @@ type Role interface {
 type Watermark struct {
 	Time   time.Time // zero if there is no watermark yet
 	HeldBy string    // the input that holds the watermark back; "" if all input has ended or is idle
-	Silent bool      // no line has arrived from HeldBy
+	Silent bool      // the input named by HeldBy has delivered no line
 	Late   uint64    // how many lines have arrived too late for their window
 }
 
@@ -89,10 +97,16 @@ type StepSink interface {
 	Dropped() uint64
 
 	// A [stream.SinkHandler] calls the remaining methods to collect the step's dead letters, and to delay the acks of
-	// its input until the output is acked. Package stream documents them.
+	// its input until the output is acked.
+	//
+	// Prepare precedes each Write. It gives each record's location in the input, and whether dead letters can be stored.
 	Prepare(origins []string, canDeadLetter bool)
+	// Failed returns the lines of a written record that must become dead letters.
 	Failed(stream.ID) (stream.FailedLines, error)
+	// HoldsAcks reports whether a record may be acked only when its output is.
 	HoldsAcks() bool
+	// AfterOutput calls ack once all output committed so far is acked.
 	AfterOutput(ack func())
+	// AskFlush asks downstream sinks to flush their buffers, because an upstream role is waiting for acks.
 	AskFlush()
 }

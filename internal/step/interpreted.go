@@ -1,16 +1,17 @@
 package step
 
-// maxInterpretedParts limits the result of Interpreted. The parts are included in every status report of the node,
-// and are printed in a single sentence.
-const maxInterpretedParts = 3
+// maxInterpretedExprs limits the result of Interpreted. The subexpressions are included in every status report of the
+// node, and are printed in a single sentence.
+const maxInterpretedExprs = 3
 
-// Interpreted returns the first few parts of the step's jq filters that run in the interpreter because they could not
-// be compiled. It is safe for concurrent use.
+// Interpreted returns the first few subexpressions of the step's jq filters that could not be compiled, and so run in
+// the slower jq interpreter. It is safe for concurrent use.
 func (s *stepHandler) Interpreted() []string {
+	// fieldCounter, the counter of missing fields, is implemented by the step's compiled filters.
 	filters, ok := s.cfg.fieldCounter.(interface{ Interpreted() []string })
 	if !ok {
 		return nil
 	}
-	parts := filters.Interpreted()
-	return parts[:min(len(parts), maxInterpretedParts)]
+	exprs := filters.Interpreted()
+	return exprs[:min(len(exprs), maxInterpretedExprs)]
 }

@@ -23,17 +23,19 @@ var aggregateKind = Kind{
 	Keys: func(s *Settings) configkey.Set {
 		return configkey.Set{"aggregate": aggregateType.Bind(&s.Aggregate, configkey.InvalidatesState, "Groups lines and gives a row for each group.")}
 	},
+	// Refuses lists the role keys that this step rejects, and Keeps is what messages call its state.
 	Refuses: []RejectedKeys{{Keys: []string{"order"}, Why: "the result of an aggregate does not depend on the order of its lines"}},
 	Keeps:   "windows",
 	isSet:   func(s *Settings) bool { return s.Aggregate != nil },
 	traits:  aggregateTraits,
-	sourceUsage: func(s *Settings) jq.Uses {
+	// The next two functions report whether the filters use $meta or input_filename, and which fields they read.
+	sourceUsage: func(s *Settings) jq.SourceUsage {
 		if mayUseSource(fmt.Sprint(s.Aggregate, s.Aggregate.Window)) {
 			if a, err := aggregate.Compile(*s.Aggregate); err == nil {
 				return a.Uses()
 			}
 		}
-		return jq.Uses{}
+		return jq.SourceUsage{}
 	},
 	fieldsRead: func(s *Settings) jq.Reads {
 		if a, err := aggregate.Compile(*s.Aggregate); err == nil {
@@ -55,9 +57,9 @@ var aggregateKind = Kind{
 		if err != nil {
 			return nil, err
 		}
-		a.WarnTo(cfg.Log.With("role", cfg.Role))
-		cfg.fieldCounter = a
-		gctune.LimitHeapGrowth() // This node also reduces the partial results, whose hash table may be most of the heap.
+		a.WarnTo(cfg.Log.With("role", cfg.Role)) // for warnings about strings that look like numbers
+		cfg.fieldCounter = a                     // a counts the lines in which each field is null or missing
+		gctune.LimitHeapGrowth()                 // This node also reduces the partial results, whose hash table may be most of the heap.
 		return func() lineProcessor { return &combineProcessor{Combiner: a.NewCombiner()} }, nil
 	},
 }
@@ -66,9 +68,11 @@ var aggregateKind = Kind{
 const portLate = "late"
 
 func aggregateTraits(s *Settings) Traits {
+	// Sums marks the step as two-phase. Without grouping keys, all lines form one group.
 	t := Traits{ReadsJSON: true, Sums: true, OneGroup: len(s.Aggregate.By) == 0}
 	if w := s.Aggregate.Window; w != nil {
 		t.Ports = []string{portLate}
+		// Live means that the window is meant for unbounded input, the only kind to which late and idle apply.
 		t.Window = &Window{Live: w.HasLate || w.Late+w.Idle > 0, Idle: w.Idle, Sessions: w.Gap > 0}
 	}
 	return t
@@ -80,7 +84,8 @@ var aggregateType = configkey.NewType(aggregateKeys(new(aggregate.Spec), nil).Sc
 // records each field's expression in expressions, by field name, so that a compile error can point to its position.
 func aggregateKeys(a *aggregate.Spec, expressions map[string]kind.Expression) configkey.Set {
 	fields := func(example string) configkey.Type[[]aggregate.Field] {
-		return configkey.NewType(configkey.MapOf(configkey.TextSchema), func(d *configkey.Decoder, n configkey.Node, key string) (all []aggregate.Field, err error) {
+		return configkey.NewType(configkey.MapOf(configkey.TextSchema), func(d *configkey.Decoder, n configkey.Node,
+			key string) (all []aggregate.Field, err error) {
 			if !configkey.IsMapping(n) {
 				return nil, d.Errorf(n, "%s must give each field a name, as in %s, not %s", key, example, configkey.DescribeNode(n))
 			}
@@ -90,6 +95,7 @@ func aggregateKeys(a *aggregate.Spec, expressions map[string]kind.Expression) co
 				}
 				e, err := kind.ReadExpression(d, v, key+" "+name)
 				expressions[name] = e
+				// Warn about = in place of == in a nested condition. false: the expression as a whole is not a condition.
 				e.WarnOfAssignment(d, false)
 				all = append(all, aggregate.Field{Name: name, Expr: e.Text})
 				return err
@@ -98,9 +104,10 @@ func aggregateKeys(a *aggregate.Spec, expressions map[string]kind.Expression) co
 		})
 	}
 	return configkey.Set{
-		"by":     fields("{url: .url}").Bind(&a.By, configkey.InvalidatesState, "The fields of a group and their jq filters, as in {url: .url}."),
-		"into":   fields("{hits: count}").Bind(&a.Into, configkey.InvalidatesState, "The fields that are computed for each group, as in {hits: count}."),
-		"window": windowType(expressions).Bind(&a.Window, configkey.InvalidatesState, "Divides the groups by the time of their lines, as in {size: 1m, time: .time}."),
+		"by":   fields("{url: .url}").Bind(&a.By, configkey.InvalidatesState, "The fields of a group and their jq filters, as in {url: .url}."),
+		"into": fields("{hits: count}").Bind(&a.Into, configkey.InvalidatesState, "The fields that are computed for each group, as in {hits: count}."),
+		"window": windowType(expressions).Bind(&a.Window, configkey.InvalidatesState,
+			"Divides the groups by the time of their lines, as in {size: 1m, time: .time}."),
 	}
 }
 
@@ -115,11 +122,14 @@ func windowType(expressions map[string]kind.Expression) configkey.Type[*aggregat
 		length := kind.SpanType(time.Millisecond)
 		return configkey.Set{
 			"time": filter.Bind(&w.Time, configkey.InvalidatesState, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
-			"size": calendarSpanType(w, &w.Months).Bind(&w.Size, configkey.InvalidatesState, "The length of a window, as in 1m, 1d, 1w (from Monday) or 1mo (a calendar month)."),
-			"step": calendarSpanType(w, &w.StepMonths).Bind(&w.Step, configkey.InvalidatesState, "The time between the starts of overlapping windows. It must divide size (default: size)."),
+			"size": calendarSpanType(w, &w.Months).Bind(&w.Size, configkey.InvalidatesState,
+				"The length of a window, as in 1m, 1d, 1w (from Monday) or 1mo (a calendar month)."),
+			"step": calendarSpanType(w, &w.StepMonths).Bind(&w.Step, configkey.InvalidatesState,
+				"The time between the starts of overlapping windows. It must divide size (default: size)."),
 			"gap":  length.Bind(&w.Gap, configkey.InvalidatesState, "In place of size: a session ends when its group has had no line for so long."),
 			"zone": configkey.Text.Bind(&w.Zone, configkey.InvalidatesState, "The time zone by whose clock windows begin (default: UTC)."),
-			"late": kind.SpanType(0).Bind(&w.Late, configkey.ChangesResults, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
+			"late": kind.SpanType(0).Bind(&w.Late, configkey.ChangesResults,
+				"How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
 			"idle": length.Bind(&w.Idle, configkey.ChangesResults, "A partition that is silent for so long holds no window open (default: it does)."),
 		}
 	}
@@ -159,19 +169,20 @@ func readAggregate(d *configkey.Decoder, n configkey.Node, key string) (*aggrega
 // a record.
 type combineProcessor struct {
 	*aggregate.Combiner
-	flushEachLine bool // every line gets partial results of its own; see combineRecord
+	flushesEachLine bool // every line gets partial results of its own; see combineRecord
 }
 
+// processLine adds a line to its groups. The partial results normally stay in the Combiner until the record ends.
 func (c *combineProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
 	err := c.Add(ctx, line)
-	if err != nil || !c.flushEachLine {
+	if err != nil || !c.flushesEachLine {
 		return err
 	}
 	text := c.Flush(w.defaultOutput.text)
 	if size := longestLineLen(text[len(w.defaultOutput.text):]); size > w.cfg.RecordMax {
 		return outputTooLongError(size, w.cfg.RecordMax)
 	}
-	w.commitOutput(w.defaultOutput, text, 0) // partial results have no line numbers
+	w.extendOutput(w.defaultOutput, text, 0) // partial results have no line numbers
 	return nil
 }
 
@@ -186,9 +197,9 @@ func (c *combineProcessor) combineRecord(ctx context.Context, w *worker) error {
 		w.defaultOutput.text = text
 		return err
 	}
-	c.flushEachLine, w.linesToSkip = true, w.failedLines
+	c.flushesEachLine, w.linesToSkip = true, w.failedLines
 	err = w.processLines(ctx)
-	c.flushEachLine, w.linesToSkip = false, nil
+	c.flushesEachLine, w.linesToSkip = false, nil
 	return err
 }
 

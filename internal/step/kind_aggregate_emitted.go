@@ -10,11 +10,11 @@ import (
 	"sort"
 )
 
-// maxSpans is the number of windows that are stored. Those that end last are kept. Each takes 24 bytes.
-const maxSpans = 1 << 16
+// maxStoredWindows is the number of windows that are stored. Those that end last are kept. Each takes 24 bytes.
+const maxStoredWindows = 1 << 16
 
 // windowSpan identifies a window as the interval [Start, End). For a session, that is its time range within one group.
-// For a fixed window, it is the window's number as an interval of length 1, and is the same for all groups.
+// Fixed windows are numbered consecutively, and window n is [n, n+1) for all groups.
 type windowSpan struct {
 	Group      uint64 // hash of the group key
 	Start, End int64
@@ -38,7 +38,7 @@ type EmittedWindows struct {
 // ParseEmittedWindows decodes the result of Bytes. Corrupt data yields fewer windows and no error, since the worst
 // outcome is a missed warning.
 func ParseEmittedWindows(stored []byte) *EmittedWindows {
-	e := &EmittedWindows{previous: make([]windowSpan, min(len(stored)/spanBytes, maxSpans))}
+	e := &EmittedWindows{previous: make([]windowSpan, min(len(stored)/spanBytes, maxStoredWindows))}
 	_, _ = binary.Decode(stored, binary.BigEndian, e.previous) // cannot fail: the slice was sized to fit
 	slices.SortFunc(e.previous, windowSpan.compare)
 	return e
@@ -53,17 +53,17 @@ func (e *EmittedWindows) add(s windowSpan) {
 	if next > 0 && e.previous[next-1].Group == s.Group && e.previous[next-1].End > s.Start {
 		e.repeated++
 	}
-	if len(e.current) == 2*maxSpans {
+	if len(e.current) == 2*maxStoredWindows {
 		e.current = latestSpans(e.current)
 	}
 	e.current = append(e.current, s)
 }
 
-// latestSpans returns the maxSpans distinct spans that end last. It reorders its argument.
+// latestSpans returns the maxStoredWindows distinct spans that end last. It reorders its argument.
 func latestSpans(spans []windowSpan) []windowSpan {
 	slices.SortFunc(spans, func(a, b windowSpan) int { return cmp.Or(cmp.Compare(b.End, a.End), a.compare(b)) })
 	spans = slices.Compact(spans)
-	return spans[:min(len(spans), maxSpans)]
+	return spans[:min(len(spans), maxStoredWindows)]
 }
 
 // NumRepeated returns the number of windows of this run that an earlier run also emitted.

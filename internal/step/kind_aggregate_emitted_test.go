@@ -27,7 +27,7 @@ func FuzzParseEmitted(f *testing.F) {
 	f.Fuzz(func(t *testing.T, stored []byte) {
 		e := ParseEmittedWindows(stored)
 		e.add(windowSpan{1, 2, 3})
-		if got := len(e.Bytes()); got > maxSpans*spanBytes {
+		if got := len(e.Bytes()); got > maxStoredWindows*spanBytes {
 			t.Errorf("it stores %d bytes", got)
 		}
 	})

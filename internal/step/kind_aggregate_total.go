@@ -11,15 +11,16 @@ import (
 	"weir/stream"
 )
 
-// A Total is the reduce phase of an aggregate step (see Traits.Sums). The first phase turns each record into partial
+// A Total is the reducer of an aggregate step, which runs in two phases. The first phase turns each record into partial
 // results, and the Total merges those into the final rows once the input has ended.
 type Total struct {
-	// Format identifies the settings on which the partial results depend.
+	// Format is a fingerprint of the settings on which the partial results depend: their JSON encoding.
 	Format string
-	// Reads reports whether partial results stored under another Format are compatible. They are if only the window's
-	// late or idle setting differs.
+	// Reads is the compatibility check: it reports whether partial results stored under another Format can be reduced. They
+	// can if only the window's allowed lateness or idle timeout differs.
 	Reads func(format string) bool
-	// AddUp reduces partial results to rows. Groups that do not fit in memory are spilled to files in dir.
+	// AddUp is the reduce function. It merges partial results into rows, and spills the groups that do not fit in memory to
+	// files in dir.
 	AddUp func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error
 	// AddUpWindows is AddUp for a windowed aggregate. It also records the window of each row in emitted, which holds
 	// the windows of earlier runs.

@@ -37,7 +37,7 @@ func newWindowOperator(cfg *Config) (operator.Operator, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.WarnTo(cfg.Log.With("role", cfg.Role))
+	a.WarnTo(cfg.Log.With("role", cfg.Role)) // for warnings about strings that look like numbers
 	windows := window.New(window.Config{Aggregate: a, Window: *cfg.Aggregate.Window, Inputs: cfg.Inputs, Hooks: cfg.Hooks})
 	op := &windowOperator{Windows: windows, MissingCounter: a, cfg: cfg}
 	op.worker = newWorker(cfg, op)
@@ -62,7 +62,7 @@ func (op *windowOperator) Apply(ctx context.Context, tx *operator.Tx, rs []strea
 func (op *windowOperator) processLine(ctx context.Context, w *worker, line []byte) error {
 	err := op.Add(ctx, line)
 	if _, late := errors.AsType[*window.LateError](err); late && op.lateHasEdge {
-		w.passThrough(&w.outputs[0], line)
+		w.passThrough(&w.outputs[0], line) // outputs[0] is the buffer of portLate
 		return nil
 	}
 	return err
@@ -70,26 +70,31 @@ func (op *windowOperator) processLine(ctx context.Context, w *worker, line []byt
 
 // Advance implements operator.Operator. It moves the watermark, and emits some of the rows of closed windows.
 func (op *windowOperator) Advance(ctx context.Context, tx *operator.Tx) (more bool, err error) {
-	e := window.AdvanceInput{Now: time.Now(), Ended: tx.InputEnded(), Stamps: make(map[uint64][]byte)}
+	// An upstream window sends its watermark as an annotation ("stamp") in the positions of its output. Collect the newest
+	// annotation of each source.
+	input := window.AdvanceInput{Now: time.Now(), Ended: tx.InputEnded(), Stamps: make(map[uint64][]byte)}
 	for _, m := range tx.LowWaterMarks() {
-		e.Stamps[m.Source] = operator.StampOf(m.Position)
+		input.Stamps[m.Source] = operator.AnnotationOf(m.Position)
 	}
+	// Flow reports the records in flight, so that a partition whose lines are only delayed is not taken for idle.
 	if op.cfg.Flow != nil && op.cfg.Aggregate.Window.Idle > 0 {
-		e.Flow = op.cfg.Flow()
+		input.Flow = op.cfg.Flow()
 	}
 	rows := rowBatcher{cfg: op.cfg, tx: tx}
 	rows.onTooLarge = func(row []byte, reason error) error { return op.deadLetterRow(ctx, tx, row, reason) }
-	more, err = op.Windows.Advance(tx, e, &rows)
+	more, err = op.Windows.Advance(tx, input, &rows)
 	rows.flush()
 	return more, err
 }
 
-// Watermark implements operator.Windowed, together with the method below.
+// Watermark implements operator.Windowed. It reports the watermark, the input that holds it back, whether that input has
+// sent nothing yet, and the number of late lines.
 func (op *windowOperator) Watermark() *state.Watermark {
 	st := op.Status()
 	return &state.Watermark{Time: st.Watermark, HeldBy: st.HeldBy, Silent: st.Silent, Late: st.Late}
 }
 
+// WarnOfLoss warns if any window is still open. It is called when the role stops and its store is not durable.
 func (op *windowOperator) WarnOfLoss() {
 	if op.Status().Open {
 		op.cfg.Log.Warn("open windows have no rows yet, and end with this process: --data-dir keeps them", "role", op.cfg.Role)
@@ -103,7 +108,7 @@ func (op *windowOperator) deadLetterRow(ctx context.Context, tx *operator.Tx, ro
 		header := map[string]string{stream.HeaderRole: op.cfg.Role, stream.HeaderAttempts: "1", stream.HeaderReason: fmt.Sprintf("%.500v", reason)}
 		tx.Emit(stream.Out{Body: row[:min(len(row), op.cfg.RecordMax)], Header: header, Port: stream.PortDead})
 		return nil
-	case op.cfg.DeadRow == nil:
+	case op.cfg.DeadRow == nil: // this node has no dead letter store in which to put the row
 		return stream.Poison(reason)
 	}
 	return op.cfg.DeadRow(ctx, row, reason)
@@ -134,9 +139,10 @@ func (b *rowBatcher) EmitRow(line []byte, header string, tooLarge error) error {
 	return nil
 }
 
+// Annotate attaches this role's encoded watermark to its output, after the rows so far, for downstream windows.
 func (b *rowBatcher) Annotate(annotation []byte) {
 	b.flush()
-	b.tx.Stamp(annotation)
+	b.tx.Annotate(annotation)
 }
 
 func (b *rowBatcher) flush() {
@@ -174,6 +180,7 @@ func (d *windowFeedDestination) emit(ctx context.Context, i int, out stream.Out)
 	clear(d.header)
 	maps.Copy(d.header, out.Header)
 	d.header[brokermsg.HeaderSource] = window.SourceHeader(&d.records[i])
+	// The zeros ask whether the headers fit as they are, with none added. HeaderAt holds the line numbers.
 	if !headersFit(d.header, 0, 0) {
 		delete(d.header, stream.HeaderAt)
 	}

@@ -19,9 +19,10 @@ type Func = func(ctx context.Context, line []byte, emit func(out []byte)) error
 var goKind = Kind{
 	Name: "go",
 	Keys: func(s *Settings) configkey.Set {
-		return configkey.Set{"go": configkey.Text.Bind(&s.Go, configkey.ChangesResults, "The name of a Go function. Only a program that has it can serve the role.")}
+		return configkey.Set{"go": configkey.Text.Bind(&s.Go, configkey.ChangesResults,
+			"The name of a Go function. Only a program that has it can serve the role.")}
 	},
-	UserCode: true,
+	UserCode: true, // the function is compiled into the user's program, so it cannot be shipped to other nodes
 	isSet:    func(s *Settings) bool { return s.Go != "" },
 	traits:   func(s *Settings) Traits { return Traits{Func: s.Go} },
 	compile: func(cfg *Config) (func() lineProcessor, error) {
@@ -52,19 +53,21 @@ func newFuncProcessor(cfg *Config) lineProcessor {
 func (f *funcProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		err := cmp.Or(f.callOnce(ctx, line), f.outputErr)
+		// isWholeFile marks a record that is one entire file. With OneToOne, each output line is its own record anyway.
 		if size := len(w.defaultOutput.text) + len(f.outputs) - 1; err == nil && w.isWholeFile && !f.cfg.OneToOne && size > f.cfg.RecordMax {
 			// The output for a whole-file record cannot be split: records with the same file name would overwrite each other.
 			return outputTooLongError(size, f.cfg.RecordMax)
 		}
 		if err == nil {
-			w.commitOutput(w.defaultOutput, append(w.defaultOutput.text, f.outputs...), bytes.Count(f.outputs, newline))
+			w.extendOutput(w.defaultOutput, append(w.defaultOutput.text, f.outputs...), bytes.Count(f.outputs, newline))
 			return nil
 		}
 		retryDelay, retryable := stream.RetryAfter(err)
 		if !retryable || attempt >= cmp.Or(f.cfg.Attempts, stream.AttemptsDefault) {
 			return fmt.Errorf("%v", err) // not wrapped: a Retry in the chain would redeliver the entire record
 		}
-		_ = wait.Sleep(ctx, max(retryDelay, f.cfg.Backoff.OrDefault().Pause(attempt))) // the loop condition checks ctx
+		// Wait for the requested delay or the backoff, whichever is longer. The loop condition checks ctx.
+		_ = wait.Sleep(ctx, max(retryDelay, f.cfg.Backoff.OrDefault().Pause(attempt)))
 	}
 	return context.Cause(ctx)
 }

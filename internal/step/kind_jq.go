@@ -18,10 +18,12 @@ var jqKind = Kind{
 			"raw": configkey.Bool.Bind(&s.Raw, configkey.ChangesResults, "Whether jq writes strings without quotes, as jq -r does."),
 		}
 	},
-	Refuses:     []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
-	isSet:       func(s *Settings) bool { return s.JQ != "" },
-	traits:      func(s *Settings) Traits { return Traits{ReadsJSON: true, Filters: s.JQ} },
-	sourceUsage: func(s *Settings) jq.Uses { return sourceUsageOf(s.JQ) },
+	// Refuses lists the role keys that this step rejects.
+	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
+	isSet:   func(s *Settings) bool { return s.JQ != "" },
+	traits:  func(s *Settings) Traits { return Traits{ReadsJSON: true, Filters: s.JQ} },
+	// The next two functions report whether the filter uses $meta or input_filename, and which fields it reads.
+	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(s.JQ) },
 	fieldsRead: func(s *Settings) jq.Reads {
 		if p, err := jq.Compile(s.JQ); err == nil {
 			return p.Reads()
@@ -41,7 +43,7 @@ func (c *Config) compileFilters(filters ...string) (*jq.Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.WarnTo(c.Log.With("role", c.Role))
+	p.SetWarningLogger(c.Log.With("role", c.Role))
 	p.WatchFields()
 	c.fieldCounter = p
 	return p, nil
@@ -53,13 +55,14 @@ type jqProcessor struct {
 	raw     bool // emit strings without quotes, like jq -r
 }
 
-func (p jqProcessor) SetSource(s jq.Source) { p.machine.SetSource(s) }
+// SetSource sets the provider of $meta and input_filename for the filter.
+func (p jqProcessor) SetSource(s jq.LineSource) { p.machine.SetSource(s) }
 
 func (p jqProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
 	if err := p.machine.Load(line); err != nil {
 		return err
 	}
-	values, err := p.machine.Run(ctx, 0)
+	values, err := p.machine.Run(ctx, 0) // 0 is the index of the only filter
 	if err != nil || len(values) == 0 {
 		return err
 	}
@@ -78,10 +81,11 @@ func (p jqProcessor) processLine(ctx context.Context, w *worker, line []byte) er
 		}
 		text = append(text, '\n')
 	}
-	// The output for a whole-file record cannot be split: records with the same file name would overwrite each other.
+	// The output for a record that is an entire file cannot be split: records with the same file name would overwrite each
+	// other. With OneToOne, each output line is its own record anyway.
 	if w.isWholeFile && !w.cfg.OneToOne && len(text)-1 > w.cfg.RecordMax {
 		return outputTooLongError(len(text)-1, w.cfg.RecordMax)
 	}
-	w.commitOutput(out, text, lines)
+	w.extendOutput(out, text, lines)
 	return nil
 }

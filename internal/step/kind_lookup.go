@@ -33,19 +33,20 @@ var lookupKind = Kind{
 	Keys: func(s *Settings) configkey.Set {
 		return configkey.Set{"lookup": lookupType.Bind(&s.Lookup, configkey.ChangesResults, "Adds the matching row of a file or a table to each line.")}
 	},
-	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}},
+	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}}, // role keys that this step rejects
 	isSet:   func(s *Settings) bool { return s.Lookup != nil },
 	traits: func(s *Settings) Traits {
+		// Path("") is the table's file as written in the pipeline file, not resolved against a directory.
 		return Traits{ReadsJSON: true, Ports: []string{portMissing}, Table: &Table{Path: s.Lookup.Path(""), Database: s.Lookup.SQLite != nil}}
 	},
-	sourceUsage: func(s *Settings) jq.Uses { return sourceUsageOf(s.Lookup.Match) },
+	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(s.Lookup.Match) }, // whether the filter uses $meta or input_filename
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		match, err := cfg.compileFilters(cfg.Lookup.Match)
 		if err != nil {
 			return nil, err
 		}
 		table, err := lookup.Open(cfg.Lookup, cfg.Dir, cfg.RecordMax, cfg.Log.With("role", cfg.Role))
-		cfg.backgroundRunner = table
+		cfg.backgroundRunner = table             // the table refreshes itself in the background
 		name, _ := json.Marshal(cfg.Lookup.Into) // A string always encodes successfully.
 		return func() lineProcessor {
 			return &lookupProcessor{table: table, machine: match.NewMachine(cfg.maxLineOutputBytes()), objectPrefix: "{" + string(name) + ":"}
@@ -63,10 +64,11 @@ var lookupType = configkey.Object[lookup.Spec]{
 			"key":      kind.Filter.Bind(&s.Key, configkey.ChangesResults, "A jq filter that gives the key of a row, as in .id."),
 			"match":    kind.Filter.Bind(&s.Match, configkey.ChangesResults, "A jq filter that gives the key that a line asks for (default: the same as key)."),
 			"into":     configkey.Text.Bind(&s.Into, configkey.ChangesResults, "The field of the line that gets the row."),
-			"refresh":  configkey.Duration(maxRefreshInterval).Bind(&s.Refresh, configkey.TuningOnly, "How often a changed file is read again, or cached rows are dropped (default: never)."),
+			"refresh": configkey.Duration(maxRefreshInterval).Bind(&s.Refresh, configkey.TuningOnly,
+				"How often a changed file is read again, or cached rows are dropped (default: never)."),
 		}
 	},
-	Needs:   []string{"key", "into"},
+	Needs:   []string{"key", "into"}, // the required keys
 	Example: "{file: users.csv, csv: true, key: .id, match: .user, into: account}",
 	Check:   checkLookup,
 }.Type()
@@ -90,22 +92,23 @@ func checkLookup(d *configkey.Decoder, n configkey.Node, s *lookup.Spec) error {
 	return nil
 }
 
-// lookupProcessor is the lineProcessor of the lookup step. For a database it makes two passes over a batch: a preview
-// pass collects the keys of all lines for a single query, and the second pass adds the rows to the lines.
+// lookupProcessor is the lineProcessor of the lookup step. For a database it makes two passes over a batch: the first
+// collects the keys of all lines for a single query, and the second adds the rows to the lines.
 type lookupProcessor struct {
 	table        lookup.Table
 	machine      *jq.Machine
 	objectPrefix string // `{"name":`, where name is the field that receives the row
 
 	// State of the current batch.
-	batchKeys      map[string]bool // the keys found by the preview pass; nil if the table is a file
+	batchKeys      map[string]bool // the keys found by the first pass; nil if the table is a file
 	rows           lookup.Rows
 	missingHasEdge bool // lines without a row go to portMissing
 
 	keyBuf, objectBuf []byte // reused across lines
 }
 
-func (p *lookupProcessor) SetSource(s jq.Source) { p.machine.SetSource(s) }
+// SetSource sets the provider of $meta and input_filename for the filter.
+func (p *lookupProcessor) SetSource(s jq.LineSource) { p.machine.SetSource(s) }
 
 // prefetchRows fetches the rows for the worker's entire batch. A database is therefore queried only once, and all
 // lines of a block see the same version of a file.
@@ -113,7 +116,7 @@ func (p *lookupProcessor) prefetchRows(ctx context.Context, w *worker) (err erro
 	p.missingHasEdge = w.batch.HasEdge(portMissing)
 	if w.cfg.Lookup.File == "" {
 		p.batchKeys = make(map[string]bool)
-		if err := w.previewBatch(ctx); err != nil {
+		if err := w.collectBatchKeys(ctx); err != nil {
 			return err
 		}
 	}
@@ -125,14 +128,15 @@ func (p *lookupProcessor) processLine(ctx context.Context, w *worker, line []byt
 	if err := p.machine.Load(line); err != nil {
 		return err
 	}
-	row, err := p.findRow(ctx, w.previewing)
+	row, err := p.findRow(ctx, w.collectingKeys)
 	switch {
 	case err != nil:
 		return fmt.Errorf("match %s: %w", w.cfg.Lookup.Match, err)
-	case w.previewing:
+	case w.collectingKeys:
 		return nil
 	case row == "" && p.missingHasEdge && w.isWholeFile:
-		w.commitOutput(&w.outputs[0], append(append(w.outputs[0].text, jsonl.ToSingleLine(line)...), '\n'), 1)
+		// outputs[0] is the buffer of portMissing. A record that is an entire file goes there as one line.
+		w.extendOutput(&w.outputs[0], append(append(w.outputs[0].text, jsonl.ToSingleLine(line)...), '\n'), 1)
 		return nil
 	case row == "" && p.missingHasEdge:
 		w.passThrough(&w.outputs[0], line)
@@ -144,13 +148,13 @@ func (p *lookupProcessor) processLine(ctx context.Context, w *worker, line []byt
 	if err != nil {
 		return err
 	}
-	return w.commitLine(text)
+	return w.extendDefaultOutput(text)
 }
 
-// findRow returns the row that matches the loaded line, or "" if there is none. In the preview pass it only records
-// the line's key.
-func (p *lookupProcessor) findRow(ctx context.Context, previewing bool) (string, error) {
-	values, err := p.machine.Run(ctx, 0)
+// findRow returns the row that matches the loaded line, or "" if there is none. While collectingKeys is set, it only
+// records the line's key.
+func (p *lookupProcessor) findRow(ctx context.Context, collectingKeys bool) (string, error) {
+	values, err := p.machine.Run(ctx, 0) // 0 is the index of the only filter, match
 	if err != nil || len(values) == 0 {
 		return "", err
 	}
@@ -164,9 +168,10 @@ func (p *lookupProcessor) findRow(ctx context.Context, previewing bool) (string,
 		return "", nil
 	case p.batchKeys == nil || p.batchKeys[string(key)]:
 		return p.rows.Match(values[0], key), nil
-	case previewing:
+	case collectingKeys:
 		p.batchKeys[string(key)] = true
 		return "", nil
 	}
+	// The second pass computed a key that the first did not, so the filter is not deterministic.
 	return "", errors.New("it gives another value each time")
 }

@@ -22,10 +22,11 @@ import (
 var parseKind = Kind{
 	Name: "parse",
 	Keys: func(s *Settings) configkey.Set {
-		return configkey.Set{"parse": formatType.Bind(&s.Parse, configkey.ChangesResults, "How a line of text becomes a JSON object.")}
+		return configkey.Set{"parse": parseSpecType.Bind(&s.Parse, configkey.ChangesResults, "How a line of text becomes a JSON object.")}
 	},
 	isSet: func(s *Settings) bool { return s.Parse != nil },
 	traits: func(s *Settings) Traits {
+		// From, if set, selects the field of a JSON line that is parsed. Otherwise the entire line is converted to JSON.
 		return Traits{ReadsJSON: s.Parse.From != "" || s.Parse.Format == "json", MakesJSON: s.Parse.From == ""}
 	},
 	compile: func(cfg *Config) (func() lineProcessor, error) {
@@ -41,23 +42,26 @@ var parseKind = Kind{
 	},
 }
 
-var formatType = configkey.Object[parse.Spec]{
+var parseSpecType = configkey.Object[parse.Spec]{
 	Keys: func(f *parse.Spec) configkey.Set {
 		return configkey.Set{
-			"format":  configkey.Text.Bind(&f.Format, configkey.ChangesResults, "combined, logfmt, syslog or json."),
-			"from":    configkey.NewType(configkey.TextSchema, readFrom).Bind(&f.From, configkey.ChangesResults, "The field of a JSON line that has the text, as in .message. What is found is added to the line."),
-			"zone":    configkey.ExpandedText.Bind(&f.Zone, configkey.ChangesResults, "The time zone of syslog's times that have none, as in Europe/Berlin (default: UTC)."),
-			"regex":   configkey.NewType(configkey.TextSchema, readRegex).Bind(&f.Regex, configkey.ChangesResults, "A regular expression whose named groups become fields."),
+			"format": configkey.Text.Bind(&f.Format, configkey.ChangesResults, "combined, logfmt, syslog or json."),
+			"from": configkey.NewType(configkey.TextSchema, readFromKey).Bind(&f.From, configkey.ChangesResults,
+				"The field of a JSON line that has the text, as in .message. What is found is added to the line."),
+			"zone": configkey.ExpandedText.Bind(&f.Zone, configkey.ChangesResults,
+				"The time zone of syslog's times that have none, as in Europe/Berlin (default: UTC)."),
+			"regex": configkey.NewType(configkey.TextSchema, readRegex).Bind(&f.Regex, configkey.ChangesResults,
+				"A regular expression whose named groups become fields."),
 			"fields":  configkey.FieldNames.Bind(&f.Fields, configkey.ChangesResults, "The names of the fields of a line, in order."),
 			"sep":     configkey.Separator.Bind(&f.Sep, configkey.ChangesResults, "The text between two fields."),
 			"numbers": configkey.FieldNames.Bind(&f.Numbers, configkey.ChangesResults, "The fields that become numbers."),
 		}
 	},
-	Short: "format",
-}.Type().WithCheck(checkFormat)
+	Short: "format", // shorthand: "parse: logfmt" means "parse: {format: logfmt}"
+}.Type().WithCheck(checkParseSpec)
 
-// readFrom decodes the from key, which is the jq path of a field.
-func readFrom(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+// readFromKey decodes the from key, which is the jq path of a field.
+func readFromKey(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	if text, _ := configkey.Scalar(n); !strings.HasPrefix(text, ".") {
 		return "", d.Errorf(n, "from must be the path of a field, as in .message")
 	}
@@ -73,7 +77,8 @@ func readRegex(d *configkey.Decoder, n configkey.Node, key string) (string, erro
 	return d.ExpandFunc(n, text, func(_, value, _ string) string { return regexp.QuoteMeta(value) })
 }
 
-func checkFormat(d *configkey.Decoder, n configkey.Node, f *parse.Spec) error {
+// checkParseSpec compiles the settings to check them, unless they refer to a variable whose value is not known here.
+func checkParseSpec(d *configkey.Decoder, n configkey.Node, f *parse.Spec) error {
 	if !d.ShouldValidate() || d.IsUnresolved(f.Regex) || d.IsUnresolved(f.Zone) {
 		return nil
 	}
@@ -98,7 +103,7 @@ func (p parseProcessor) processLine(ctx context.Context, w *worker, line []byte)
 		return err
 	}
 	p.warnOfInvalidUTF8(w, text[len(w.defaultOutput.text):], line)
-	return w.commitLine(text)
+	return w.extendDefaultOutput(text)
 }
 
 // warnOfInvalidUTF8 logs a one-time warning if parsing text into object replaced invalid bytes with U+FFFD.
@@ -139,13 +144,13 @@ func (p *fieldParseProcessor) processLine(ctx context.Context, w *worker, line [
 	if err != nil {
 		return err
 	}
-	return w.commitLine(text)
+	return w.extendDefaultOutput(text)
 }
 
 // parseField parses the selected field of the loaded line into p.parsed. Like a blank line, a blank field is not an
 // error; it yields an empty object.
 func (p *fieldParseProcessor) parseField(ctx context.Context, w *worker) error {
-	values, err := p.machine.Run(ctx, 0)
+	values, err := p.machine.Run(ctx, 0) // 0 is the index of the only filter
 	switch {
 	case err != nil:
 		return err
@@ -161,6 +166,7 @@ func (p *fieldParseProcessor) parseField(ctx context.Context, w *worker) error {
 		p.parsed = append(p.parsed[:0], "{}"...)
 		return nil
 	}
+	// The field is the message of a log event, which may have several lines, such as a stack trace.
 	p.parsed, err = p.lineParser.AppendEvent(ctx, p.parsed[:0], p.text)
 	p.lineParser.warnOfInvalidUTF8(w, p.parsed, p.text)
 	return err

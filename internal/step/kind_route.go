@@ -20,10 +20,12 @@ var routeKind = Kind{
 	Name: "route",
 	Keys: func(s *Settings) configkey.Set {
 		routes := configkey.NewType(configkey.MapOf(configkey.TextSchema), readRoutes)
-		return configkey.Set{"route": routes.Bind(&s.Routes, configkey.ChangesResults, "Ports and their jq filters. A line leaves by the first port whose filter holds.")}
+		return configkey.Set{"route": routes.Bind(&s.Routes, configkey.ChangesResults,
+			"Ports and their jq filters. A line leaves by the first port whose filter holds.")}
 	},
 	isSet: func(s *Settings) bool { return len(s.Routes) > 0 },
 	traits: func(s *Settings) Traits {
+		// Passes means that every output line is an unchanged input line. RoutesAll means that some route is a catch-all.
 		t := Traits{ReadsJSON: true, Passes: true}
 		for _, r := range s.Routes {
 			t.Filters += "," + r.Filter
@@ -32,7 +34,7 @@ var routeKind = Kind{
 		}
 		return t
 	},
-	sourceUsage: func(s *Settings) jq.Uses { return sourceUsageOf(filtersOf(s.Routes)...) },
+	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(filtersOf(s.Routes)...) }, // whether they use $meta or input_filename
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		p, err := cfg.compileFilters(filtersOf(cfg.Routes)...)
 		return func() lineProcessor { return routeProcessor{p.NewMachine(cfg.maxLineOutputBytes()), cfg.Routes} }, err
@@ -56,6 +58,7 @@ func readRoutes(d *configkey.Decoder, n configkey.Node, _ string) (routes []Rout
 			return d.Errorf(portNode, "a route cannot be named %s, since that port has a meaning of its own: choose another name", port)
 		}
 		if err := topology.CheckName(port); err != nil {
+			// A null value suggests an unquoted filter that YAML split at a comma. CommaHint then advises quoting it.
 			return d.Errorf(portNode, "a route: %v%s", err, kind.CommaHint(v))
 		}
 		filter, err := kind.Filter.Read(d, v, "route "+port)
@@ -74,7 +77,8 @@ type routeProcessor struct {
 	routes  []Route
 }
 
-func (r routeProcessor) SetSource(s jq.Source) { r.machine.SetSource(s) }
+// SetSource sets the provider of $meta and input_filename for the filters.
+func (r routeProcessor) SetSource(s jq.LineSource) { r.machine.SetSource(s) }
 
 func (r routeProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
 	if err := r.machine.Load(line); err != nil {

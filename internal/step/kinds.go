@@ -17,8 +17,8 @@ import (
 // Kinds is the registry of built-in steps, in the order in which messages list them. Everything that depends on the
 // kind of a step, from reading its YAML keys to compiling it, goes through this table.
 //
-// The function passed to newStatefulKind locates the field of Settings that an earlier release assigned to the kind.
-// A new kind passes nil and needs no field.
+// dedupe has its own field in Settings for compatibility with an earlier release, and the function passed to
+// newStatefulKind locates that field. A new kind passes nil and needs no field.
 var Kinds = []Kind{
 	parseKind,
 	jqKind,
@@ -30,7 +30,7 @@ var Kinds = []Kind{
 }
 
 // Settings selects the kind of a step and holds its configuration. Exactly one field is set, not counting Raw. The
-// JSON encoding of Settings is part of the program hash.
+// JSON encoding of Settings is part of the program hash, the fingerprint of what a role runs.
 type Settings struct {
 	JQ        string           `json:",omitempty"` // a jq filter whose outputs are emitted
 	Raw       bool             `json:",omitempty"` // with JQ: emit strings without quotes, like jq -r
@@ -60,18 +60,18 @@ type (
 type Kind struct {
 	Name    string                        // the YAML key that selects this kind in a role
 	Keys    func(*Settings) configkey.Set // returns the key Name and the keys that accompany it
-	Refuses []RejectedKeys                // role keys that are rejected for this kind, with the reason
+	Refuses []RejectedKeys                // the rejected keys: role keys that this kind does not allow, with the reason
 
 	UserCode bool // the step is compiled into the user's program, so it cannot be shipped to other nodes
 	Stateful bool // the step always runs as an operator.Operator
-	// Keeps is the plural noun by which messages refer to the step's state, such as "windows". It is empty if the step
-	// has no state, in which case its settings may change while it runs.
+	// Keeps is the name of the step's state in messages, a plural noun such as "windows". It is empty if the step has no
+	// state, in which case its settings may change while it runs.
 	Keeps string
 
 	isSet  func(*Settings) bool
 	traits func(*Settings) Traits
 	// sourceUsage reports whether the filters use $meta or input_filename. It is nil if they cannot.
-	sourceUsage func(*Settings) jq.Uses
+	sourceUsage func(*Settings) jq.SourceUsage
 	// fieldsRead reports which fields of a line the step reads. It is nil if the step needs the entire line.
 	fieldsRead func(*Settings) jq.Reads
 	// stateSettings returns only the settings that stored state depends on; the rest may change without invalidating
@@ -83,8 +83,9 @@ type Kind struct {
 	newOperator func(*Config) (operator.Operator, error)
 }
 
-// newStatefulKind adapts a kind.Kind to an entry of Kinds. field locates the kind's settings within Settings. If field
-// is nil, they are stored in Settings.Other.
+// newStatefulKind adapts a kind.Kind to an entry of Kinds. S is the type of the kind's settings, and Found is the data
+// that it extracts from a line. field locates the kind's settings within Settings. If field is nil, they are stored in
+// Settings.Other.
 func newStatefulKind[S, Found any](k kind.Kind[S, Found], field func(*Settings) **S) Kind {
 	get := func(s *Settings) *S { return *field(s) }
 	set := func(s *Settings, settings *S) { *field(s) = settings }
@@ -112,8 +113,9 @@ func newStatefulKind[S, Found any](k kind.Kind[S, Found], field func(*Settings) 
 			t.ReadsJSON = true
 			return t
 		},
-		sourceUsage: func(s *Settings) jq.Uses { return sourceUsageOf(k.Filters(get(s))...) },
+		sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(k.Filters(get(s))...) },
 		stateSettings: func(s Settings) Settings {
+			// Lasting clears the settings on which the stored state does not depend.
 			if k.Lasting != nil {
 				set(&s, new(k.Lasting(*get(&s))))
 			}
@@ -162,11 +164,11 @@ func TraitsOf(s *Settings) (t Traits) {
 }
 
 // SourceUsage reports whether the filters of a step use $meta or input_filename. s may be nil.
-func SourceUsage(s *Settings) jq.Uses {
+func SourceUsage(s *Settings) jq.SourceUsage {
 	if k := kindOf(s); k.sourceUsage != nil {
 		return k.sourceUsage(s)
 	}
-	return jq.Uses{}
+	return jq.SourceUsage{}
 }
 
 // FieldsRead reports which fields of its input lines a step reads.

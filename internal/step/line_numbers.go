@@ -49,6 +49,7 @@ func (n *lineNumbering) parse(header string) {
 			}
 		}
 	}
+	// A bitmap, if there is one, must number at least one line.
 	if err == nil && hasBitmap == (len(n.numbers) > 0) {
 		n.first = first
 	}

@@ -19,18 +19,20 @@ func mayUseSource(text string) bool {
 }
 
 // sourceUsageOf reports whether the filters use $meta or input_filename.
-func sourceUsageOf(filters ...string) jq.Uses {
+func sourceUsageOf(filters ...string) jq.SourceUsage {
 	if slices.ContainsFunc(filters, mayUseSource) {
 		if p, err := jq.Compile(filters...); err == nil {
-			return p.Uses()
+			return p.SourceUsage()
 		}
 	}
-	return jq.Uses{}
+	return jq.SourceUsage{}
 }
 
 // loadLineSource decodes the line numbers and the broker message metadata of the worker's current record.
 func (w *worker) loadLineSource() {
-	w.numbering.parse(w.dest.At(w.recordIndex))
+	w.numbering.parse(w.dest.At(w.recordIndex)) // At returns the header with the record's line numbers
+	// Outputs carry no line numbers if the record is an entire file, if the config turns them off (Unnumbered), or if they
+	// are the partial results of an aggregate (combiner).
 	w.tracksLineNumbers = w.numbering.first > 0 && !w.isWholeFile && !w.cfg.Unnumbered && w.combiner == nil
 	header := w.record.Header[brokermsg.HeaderMessages]
 	if header == "" {
@@ -41,13 +43,13 @@ func (w *worker) loadLineSource() {
 	// If the metadata is per line, number the lines within the record instead, so that each output line can be mapped
 	// back to its message.
 	if w.messages.IsPerLine() {
-		w.numbering.parse("1")
+		w.numbering.parse("1") // consecutive numbers, starting at 1
 		w.tracksLineNumbers = w.combiner == nil
 	}
 }
 
-// Filename implements jq.Source. A tap sets brokermsg.HeaderFile only if it knew at start-up that a filter needs the name,
-// so other headers serve as a fallback.
+// Filename implements jq.LineSource, and returns the value of input_filename. A tap sets brokermsg.HeaderFile only if it knew
+// at start-up that a filter needs the name, so other headers serve as a fallback.
 func (w *worker) Filename() string {
 	name := w.record.Header[brokermsg.HeaderFile]
 	if name == "" && w.numbering.first > 0 {
@@ -59,7 +61,7 @@ func (w *worker) Filename() string {
 	return name
 }
 
-// AppendMeta implements jq.Source.
+// AppendMeta implements jq.LineSource. It appends the value of $meta: the metadata of the current line's broker message.
 func (w *worker) AppendMeta(dst []byte) []byte {
 	return w.messages.AppendMeta(dst, w.lineIndex, w.record.Key, w.record.Header)
 }

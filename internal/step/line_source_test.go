@@ -34,7 +34,7 @@ func TestFiltersSeeFilenameAndMeta(t *testing.T) {
 }
 
 func TestSourceUsage(t *testing.T) {
-	for want, s := range map[jq.Uses]Settings{
+	for want, s := range map[jq.SourceUsage]Settings{
 		{}:               {JQ: `.input_filename as $meta | $meta`},
 		{Meta: true}:     {Routes: []Route{{"a", "true"}, {"b", `{$meta}`}}},
 		{Filename: true}: {Aggregate: &aggregate.Spec{By: []aggregate.Field{{Name: "f", Expr: "input_filename"}}}},

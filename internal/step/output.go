@@ -39,9 +39,9 @@ func (o *portBuffer) reset(recordMax int) {
 	o.sharedPrefixLen, o.text, o.lineNumbers = 0, o.text[:0], o.lineNumbers[:0]
 }
 
-// commitOutput makes text the new content of o. text must be o.text followed by addedLines more lines, all produced by
+// extendOutput makes text the new content of o. text must be o.text followed by addedLines more lines, all produced by
 // the current input line.
-func (w *worker) commitOutput(o *portBuffer, text []byte, addedLines int) {
+func (w *worker) extendOutput(o *portBuffer, text []byte, addedLines int) {
 	o.text = text
 	w.hasFullRecord = w.hasFullRecord || len(text)-1 > w.cfg.RecordMax
 	if w.tracksLineNumbers {
@@ -56,7 +56,7 @@ func (w *worker) commitOutput(o *portBuffer, text []byte, addedLines int) {
 func (w *worker) passThrough(o *portBuffer, line []byte) {
 	if len(o.text) == 0 && o.sharedPrefixLen == w.lineOffset && w.lineUnmodified {
 		o.sharedPrefixLen += len(line) + 1
-		w.commitOutput(o, o.text, 1)
+		w.extendOutput(o, o.text, 1)
 		return
 	}
 	w.appendOutput(o, line, 1)
@@ -67,11 +67,11 @@ func (w *worker) appendOutput(o *portBuffer, text []byte, lines int) {
 	if o.sharedPrefixLen > 0 {
 		o.text, o.sharedPrefixLen = append(o.text, w.record.Body[:o.sharedPrefixLen]...), 0
 	}
-	w.commitOutput(o, append(append(o.text, text...), '\n'), lines)
+	w.extendOutput(o, append(append(o.text, text...), '\n'), lines)
 }
 
-// flushOnPortChange keeps the outputs in input order for Config.Interleaves. If the current line went to a different
-// port than the lines before it, those lines are emitted first.
+// flushOnPortChange keeps the outputs in input order, if the config asks for that (Config.Interleaves). If the current
+// line went to a different port than the lines before it, those lines are emitted first.
 func (w *worker) flushOnPortChange(ctx context.Context) error {
 	for k := range w.outputs {
 		if o := &w.outputs[k]; o != w.lastOutput && (o.sharedPrefixLen > 0 || len(o.text) > 0) {
@@ -84,14 +84,14 @@ func (w *worker) flushOnPortChange(ctx context.Context) error {
 	return nil
 }
 
-// NumberedPorts returns, for a step that interleaves its ports, the order in which it would otherwise emit them.
-// Package stream numbers the outputs in this order, so that their IDs equal those of releases up to 0.4.0, which a sink
-// may have stored. It returns nil if the step does not interleave.
+// NumberedPorts returns the order of ports in which package stream numbers the outputs of a record. It returns nil
+// unless the step emits in input order, interleaving its ports. Releases up to 0.4.0 emitted port by port, and an
+// output's ID depends on its number, so this order preserves the IDs that a sink may have stored.
 func (s *stepHandler) NumberedPorts() []string {
 	if !s.cfg.Interleaves {
 		return nil
 	}
-	return slices.Concat(s.cfg.traits.Ports, s.cfg.traits.Routes, []string{""})
+	return slices.Concat(s.cfg.traits.Ports, s.cfg.traits.Routes, []string{""}) // "" is the default port
 }
 
 // emitFullRecords emits the records that are already full. This bounds the memory for an input record whose outputs
@@ -131,6 +131,7 @@ func (w *worker) emitBuffer(ctx context.Context, o *portBuffer, flushAll bool) e
 		if w.combiner == nil { // partial results of an aggregate combine many lines, so they inherit no key or headers
 			out.Key, out.Header = w.record.Key, w.outputHeaders(numbers[:lines])
 		}
+		// HeaderValue tells a sink to reassemble the lines into one broker message, which is wrong once they have changed.
 		if out.Header[brokermsg.HeaderValue] != "" && bytes.Contains(out.Body, newline) && !bytes.Equal(out.Body, w.record.Body) {
 			out.Header = maps.Clone(out.Header)
 			delete(out.Header, brokermsg.HeaderValue) // Each output line becomes a broker message of its own.
@@ -142,8 +143,8 @@ func (w *worker) emitBuffer(ctx context.Context, o *portBuffer, flushAll bool) e
 	}
 }
 
-// forwardTombstone forwards the current record on every port that accepts tombstones, because earlier values for its
-// key may have been sent to any of them.
+// forwardTombstone forwards the current record, a broker message without a value, on every port that accepts such
+// tombstones. Earlier values for its key may have been sent to any of them.
 func (w *worker) forwardTombstone(ctx context.Context) error {
 	for _, port := range w.cfg.Tombstones {
 		if err := w.dest.emit(ctx, w.recordIndex, stream.Out{Key: w.record.Key, Header: w.record.Header, Port: port}); err != nil {
@@ -158,8 +159,8 @@ func (w *worker) forwardTombstone(ctx context.Context) error {
 func (w *worker) firstRecordEnd(text []byte) int {
 	end := -1
 	switch {
-	case w.isWholeFile && w.cfg.traits.Passes: // a whole-file record that passes through is never split
-	case w.cfg.OneToOne && w.combiner == nil:
+	case w.isWholeFile && w.cfg.traits.Passes: // an entire file that the step forwards unchanged (Passes) is never split
+	case w.cfg.OneToOne && w.combiner == nil: // each line is its own record, except for an aggregate's partial results
 		end = bytes.IndexByte(text, '\n')
 	case len(text) > w.cfg.RecordMax:
 		end = bytes.LastIndexByte(text[:w.cfg.RecordMax+1], '\n')
@@ -176,7 +177,7 @@ func (w *worker) outputHeaders(numbers []uint64) map[string]string {
 	if w.isWholeFile && !w.cfg.traits.Passes { // the output for a whole-file record is ordinary lines
 		clear(w.headerBuf)
 		maps.Copy(w.headerBuf, w.record.Header)
-		delete(w.headerBuf, stream.HeaderRecord)
+		delete(w.headerBuf, stream.HeaderRecord) // this header marked the record as an entire file
 		return w.headerBuf
 	}
 	if !w.tracksLineNumbers {
@@ -188,36 +189,37 @@ func (w *worker) outputHeaders(numbers []uint64) map[string]string {
 		w.headerBuf[brokermsg.HeaderMessages] = w.messages.HeaderForLines(numbers)
 		return w.headerBuf
 	}
-	position := w.numbering.encodeHeader(numbers)
-	if position == "" || !w.canAddHeaders(1, len(stream.HeaderAt)+len(position)) {
+	lineNumbers := w.numbering.encodeHeader(numbers)
+	// HeaderAt carries the input line numbers. They are omitted if they do not fit.
+	if lineNumbers == "" || !w.canAddHeaders(1, len(stream.HeaderAt)+len(lineNumbers)) {
 		return w.record.Header
 	}
 	clear(w.headerBuf)
 	maps.Copy(w.headerBuf, w.record.Header)
-	w.headerBuf[stream.HeaderAt] = position
+	w.headerBuf[stream.HeaderAt] = lineNumbers
 	return w.headerBuf
 }
 
 // canAddHeaders reports whether the current record stays within the header limits if the given number of headers, with
 // the given total size, is added.
-func (w *worker) canAddHeaders(headers, size int) bool {
-	return headersFit(w.record.Header, headers, size)
+func (w *worker) canAddHeaders(extraHeaders, extraBytes int) bool {
+	return headersFit(w.record.Header, extraHeaders, extraBytes)
 }
 
-// headersFit is canAddHeaders for an arbitrary header map.
-func headersFit(header map[string]string, headers, size int) bool {
+// headersFit is canAddHeaders for an arbitrary header map. The caller passes the size of the extra headers as totalBytes.
+func headersFit(header map[string]string, extraHeaders, totalBytes int) bool {
 	for name, value := range header {
-		size += len(name) + len(value)
+		totalBytes += len(name) + len(value)
 	}
-	return len(header)+headers <= maxHeaders && size <= maxHeaderBytes
+	return len(header)+extraHeaders <= maxHeaders && totalBytes <= maxHeaderBytes
 }
 
-// commitLine adds one line to the default output. text must be that output's buffer with the new line appended, without
+// extendDefaultOutput adds one line to the default output. text must be that output's buffer with the new line appended, without
 // a trailing newline.
-func (w *worker) commitLine(text []byte) error {
+func (w *worker) extendDefaultOutput(text []byte) error {
 	if size := len(text) - len(w.defaultOutput.text); size > w.cfg.RecordMax {
 		return outputTooLongError(size, w.cfg.RecordMax)
 	}
-	w.commitOutput(w.defaultOutput, append(text, '\n'), 1)
+	w.extendOutput(w.defaultOutput, append(text, '\n'), 1)
 	return nil
 }

@@ -18,11 +18,11 @@ import (
 // Pruning configures how a step handles records that are marked for pruning. With the zero value, they are handled
 // like any other record.
 type Pruning struct {
-	// Prunes makes the step write only Fields. The step must be a parse without the from key, or a jq filter that
+	// Prunes enables pruning: the step writes only Fields. The step must be a parse of entire lines, or a jq filter that
 	// outputs its input lines unchanged.
 	Prunes bool
 	Fields []string
-	Ends   bool // the step's outputs are complete, so it removes the mark
+	Ends   bool // pruning ends at this step: its outputs lack no field, so it removes the pruning header
 }
 
 const (
@@ -36,20 +36,22 @@ const (
 // A pruningProcessor chooses, for each line, between the full and the pruning variant of a step's lineProcessor.
 //
 // Lines are processed in full until the record has its first output. The rest are pruned only if that output has all
-// the wanted fields, because the warning about a misspelled field needs the other fields to suggest a similar name.
+// the wanted fields. A missing field may be misspelled, and the warning about it searches the line's other fields for a
+// similar name to suggest.
 type pruningProcessor struct {
 	full, pruned lineProcessor
 	maxLineBytes int // longer lines are not pruned, because they must fail if their full output exceeds record-max
 
 	// State of the current record.
-	probing bool // waiting for the first output, which decides whether to prune
-	pruning bool
+	awaitingFirstOutput bool // the record's first output, which decides whether to prune, is still to come
+	pruning             bool
 }
 
 // withPruning wraps a compiled step's factory so that it creates pruningProcessors.
 func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProcessor {
 	var projection jq.Projection
 	if c.JQ != "" {
+		// In a jq step, fieldCounter is the compiled filter itself.
 		projection = c.fieldCounter.(*jq.Program).Project(c.Pruning.Fields)
 	}
 	maxLineBytes := c.RecordMax / maxJSONExpansion
@@ -61,7 +63,7 @@ func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProce
 		p := &pruningProcessor{full: newProcessor(), maxLineBytes: maxLineBytes}
 		switch full := p.full.(type) {
 		case parseProcessor:
-			p.pruned = parseProcessor{full.Only(c.Pruning.Fields), full.warned}
+			p.pruned = parseProcessor{full.SelectMembers(c.Pruning.Fields), full.warned} // Only returns a parser that omits all other fields
 		case jqProcessor:
 			p.pruned = projectingProcessor{full, projection}
 		}
@@ -74,9 +76,9 @@ func (w *worker) preparePruning() {
 	marked := w.record.Header[fieldprune.Header] != ""
 	if p, ok := w.processor.(*pruningProcessor); ok {
 		p.pruning = false
-		// Pruned lines must keep their line numbers, because an error in the next step quotes a line that has none. The
-		// header can hold the numbers of only a limited number of lines.
-		p.probing = marked && w.tracksLineNumbers && stream.Lines(w.record.Body) <= fieldprune.MaxNumberedLines
+		// An error in the next step identifies a line by its number or, failing that, by quoting it. A pruned line would be
+		// misquoted, so a record is pruned only if a header can hold the numbers of all its lines.
+		p.awaitingFirstOutput = marked && w.tracksLineNumbers && stream.Lines(w.record.Body) <= fieldprune.MaxNumberedLines
 	}
 	if marked && w.cfg.Pruning.Ends {
 		w.record = new(*w.record) // The original record belongs to the caller.
@@ -93,8 +95,8 @@ func (p *pruningProcessor) processLine(ctx context.Context, w *worker, line []by
 		return p.pruned.processLine(ctx, w, line)
 	}
 	err := p.full.processLine(ctx, w, line)
-	if p.probing && len(w.defaultOutput.text) > 0 {
-		p.probing = false
+	if p.awaitingFirstOutput && len(w.defaultOutput.text) > 0 {
+		p.awaitingFirstOutput = false
 		p.pruning = fieldprune.HasAllFields(w.defaultOutput.text, w.cfg.Pruning.Fields)
 	}
 	return err
@@ -115,9 +117,9 @@ func (p projectingProcessor) processLine(ctx context.Context, w *worker, line []
 	if err := m.Load(line); err != nil {
 		return err
 	}
-	values, err := m.Run(ctx, 0)
+	values, err := m.Run(ctx, 0) // 0 is the index of the only filter
 	if err != nil || len(values) == 0 {
 		return err
 	}
-	return w.commitLine(p.projection.Append(w.defaultOutput.text, m))
+	return w.extendDefaultOutput(p.projection.Append(w.defaultOutput.text, m))
 }

@@ -28,9 +28,10 @@ func NewOperator(cfg Config) (operator.Operator, error) {
 // destination receives the outputs and dead letters that a worker produces. i is the index of the input record in its
 // batch.
 type destination interface {
-	// At returns the record's stream.HeaderAt, which gives its line numbers in the input.
+	// At returns the line numbers that the record's lines had in the input, as a stream.HeaderAt.
 	At(i int) string
 	emit(ctx context.Context, i int, out stream.Out) error
+	// PoisonLine makes one line of the record a dead letter.
 	PoisonLine(ctx context.Context, i int, l stream.FailedLine) error
 }
 
@@ -38,7 +39,7 @@ type destination interface {
 type batchDestination struct{ *stream.Batch }
 
 func (b batchDestination) emit(ctx context.Context, i int, out stream.Out) error {
-	return b.To(i).Emit(ctx, out)
+	return b.To(i).Emit(ctx, out) // To returns the emitter for the outputs of record i
 }
 
 // txDestination is the destination of a stateful step. Only one worker may use it at a time.

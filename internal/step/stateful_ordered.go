@@ -21,16 +21,17 @@ import (
 // A stateful step must see its lines in order, but most of its work is parsing JSON and running filters, which can be
 // done in parallel. Each batch is therefore processed in two passes:
 //
-//  1. firstPass calls Step.Read for every line, on all cores.
-//  2. secondPass calls Step.Take for every line that was read successfully, in order, on one goroutine.
+//  1. firstPass calls Step.Read, which extracts data of type Found from a line, for every line and on all cores.
+//  2. secondPass calls Step.Take, which applies a line to the state, for every line that was read successfully. It does
+//     so in order, on one goroutine.
 //
-// Only the second pass changes state or emits output. Found is the result of Step.Read for one line.
+// Only the second pass changes state or emits output.
 type orderedOperator[Found any] struct {
 	kind.Step[Found]
 	fieldpath.MissingCounter
-	readers     workerGroup
+	readWorkers workerGroup
 	readResults []readResult[Found] // indexed like the records of the batch
-	second      *secondPass[Found]
+	applyPass   *secondPass[Found]
 }
 
 // readResult is the outcome of the first pass for one record.
@@ -46,12 +47,12 @@ type parsedLine[Found any] struct {
 }
 
 func newOrderedOperator[Found any](cfg *Config, p *jq.Program, s kind.Step[Found]) *orderedOperator[Found] {
-	o := &orderedOperator[Found]{Step: s, MissingCounter: p, second: &secondPass[Found]{step: s}}
-	o.readers = newWorkerGroup(cfg, func() lineProcessor {
+	o := &orderedOperator[Found]{Step: s, MissingCounter: p, applyPass: &secondPass[Found]{step: s}}
+	o.readWorkers = newWorkerGroup(cfg, func() lineProcessor {
 		return &firstPass[Found]{step: s, doc: kind.Document{Machine: p.NewMachine(cfg.maxLineOutputBytes())}}
 	})
-	o.second.worker = newWorker(cfg, o.second)
-	o.second.line.Output = &o.second.lineOutput
+	o.applyPass.worker = newWorker(cfg, o.applyPass)
+	o.applyPass.line.Output = &o.applyPass.lineOutput
 	return o
 }
 
@@ -64,7 +65,7 @@ func (o *orderedOperator[Found]) Apply(ctx context.Context, tx *operator.Tx, rs 
 			tx.FailLine(i, l)
 		}
 	}
-	p, cfg := o.second, o.second.worker.cfg
+	p, cfg := o.applyPass, o.applyPass.worker.cfg
 	p.tx = tx
 	p.dropped = 0
 	p.portHasEdge = p.portHasEdge[:0]
@@ -72,11 +73,13 @@ func (o *orderedOperator[Found]) Apply(ctx context.Context, tx *operator.Tx, rs 
 		p.portHasEdge = append(p.portHasEdge, tx.HasEdge(port))
 	}
 	var dest destination = txDestination{tx}
+	// If a window is downstream, tag each output with the partition that its line came from.
 	if cfg.Inputs != nil && cfg.Inputs().FeedsWindow {
 		dest = &windowFeedDestination{txDestination{tx}, rs, make(map[string]string)}
 	}
 	err := workerGroup{p.worker}.forEach(ctx, len(rs), func(w *worker, i int) error {
 		p.pending = o.readResults[i].lines
+		// Origin identifies the line's partition and, with unbounded (Endless) input, also its file.
 		p.line.Origin = rs[i].ID.Source
 		if cfg.Endless {
 			p.line.Origin = window.OriginID(&rs[i])
@@ -94,13 +97,13 @@ func (o *orderedOperator[Found]) Apply(ctx context.Context, tx *operator.Tx, rs 
 // runFirstPass reads the lines of all records in parallel, and fills o.readResults.
 func (o *orderedOperator[Found]) runFirstPass(ctx context.Context, tx *operator.Tx, rs []stream.Record) error {
 	o.readResults = append(o.readResults[:0], make([]readResult[Found], len(rs))...)
-	for _, w := range o.readers {
+	for _, w := range o.readWorkers {
 		p := w.processor.(*firstPass[Found])
 		p.tx = tx
 		p.lines = p.lines[:0]
 		p.failed = nil
 	}
-	return o.readers.forEach(ctx, len(rs), func(w *worker, i int) error {
+	return o.readWorkers.forEach(ctx, len(rs), func(w *worker, i int) error {
 		p := w.processor.(*firstPass[Found])
 		lines, failed := len(p.lines), len(p.failed)
 		err := w.processRecord(ctx, p, rs, i)
@@ -118,7 +121,8 @@ type firstPass[Found any] struct {
 	tx                *operator.Tx
 }
 
-func (p *firstPass[Found]) SetSource(s jq.Source) { p.doc.Machine.SetSource(s) }
+// SetSource sets the provider of $meta and input_filename for the filters.
+func (p *firstPass[Found]) SetSource(s jq.LineSource) { p.doc.Machine.SetSource(s) }
 
 func (p *firstPass[Found]) processLine(ctx context.Context, w *worker, line []byte) error {
 	if err := p.doc.Machine.Load(line); err != nil {
@@ -131,11 +135,13 @@ func (p *firstPass[Found]) processLine(ctx context.Context, w *worker, line []by
 	return err
 }
 
+// At returns the header with the input line numbers of record i.
 func (p *firstPass[Found]) At(i int) string { return p.tx.At(i) }
 
 // emit discards its output. The first pass emits only tombstones, and the second pass forwards those.
 func (p *firstPass[Found]) emit(context.Context, int, stream.Out) error { return nil }
 
+// PoisonLine buffers a failed line, which Apply later makes a dead letter.
 func (p *firstPass[Found]) PoisonLine(_ context.Context, _ int, l stream.FailedLine) error {
 	l.Body = bytes.Clone(l.Body)
 	p.failed = append(p.failed, l)
@@ -185,6 +191,7 @@ func (l *lineOutput) outputFor(port string) *portBuffer {
 	return nil
 }
 
+// Pass forwards the current line, unchanged, to a port.
 func (l *lineOutput) Pass(port string) {
 	o := l.outputFor(port)
 	if o == nil {

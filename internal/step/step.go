@@ -54,18 +54,18 @@ type Config struct {
 	// RecordMax is the maximum size of an output record, in bytes. Zero means stream.RecordBytesMax.
 	RecordMax int
 
-	// OneToOne emits each output line as a record of its own. Set it when a downstream role treats a record as one
-	// document: HTTP roles and sinks, roles with "output: merge" or "requires", and merges of single lines. Otherwise
-	// the output lines of a record stay together.
+	// OneToOne selects one line per record: each output line is emitted as a record of its own. Set it when a downstream
+	// role treats a record as one document: HTTP roles and sinks, roles with "output: merge" or "requires", and merges of
+	// single lines. Otherwise the output lines of a record stay together.
 	OneToOne bool
-	// Interleaves emits outputs in the order of their input lines instead of port by port. An output record then ends
-	// wherever the port changes.
+	// Interleaves preserves input order across ports: outputs are emitted in the order of their input lines instead of port
+	// by port. An output record then ends wherever the port changes.
 	Interleaves bool
-	// Unnumbered omits stream.HeaderAt, the header with the input line numbers, from the outputs. Set it when no
-	// built-in step comes next, to save one header per record.
+	// Unnumbered turns off line numbers: the outputs lack stream.HeaderAt, the header with the input line numbers. Set it
+	// when no built-in step comes next, to save one header per record.
 	Unnumbered bool
-	// Tombstones lists the ports on which a tombstone is forwarded unchanged. If the list is empty, a tombstone is
-	// treated as a blank line.
+	// Tombstones lists the ports on which a tombstone, a broker message without a value, is forwarded unchanged. If the
+	// list is empty, a tombstone is treated as a blank line.
 	Tombstones []string
 	// Endless is set if the input is unbounded, that is, some upstream tap never ends.
 	Endless bool
@@ -78,9 +78,10 @@ type Config struct {
 	Inputs func() *window.Inputs
 	// Flow reports which records are in flight to the role. It may be nil.
 	Flow func() *window.Flow
-	// DeadRow stores an output row as a dead letter. It is nil if there is no dead letter store.
+	// DeadRow dead-letters an output row of an aggregate, such as one that is too large. It is nil if there is no dead
+	// letter store.
 	DeadRow func(ctx context.Context, row []byte, reason error) error
-	Hooks   *stream.Hooks
+	Hooks   *stream.Hooks // enables planted bugs in tests
 	// SpillDir is the directory for temporary files. Empty means os.TempDir.
 	SpillDir string
 
@@ -120,7 +121,7 @@ func New(cfg Config) (stream.Handler, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", selected[0].Name, err)
 	}
-	if cfg.Pruning.Prunes {
+	if cfg.Pruning.Prunes { // the step omits the fields that no later step reads
 		newProcessor = cfg.withPruning(newProcessor)
 	}
 	s := &stepHandler{cfg: cfg}

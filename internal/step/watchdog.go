@@ -22,9 +22,9 @@ const (
 // A valid line must not fail just because the machine was paused. Two rules ensure that:
 //
 //  1. Time is counted in checks, and a check that fires late still counts as one interval.
-//  2. A line gets two attempts. The first has a short timeout and proves nothing, because the context may have been
-//     cancelled for the previous line, or while the worker was waiting for credit. Only the second attempt gets the
-//     full deadline and can fail the line.
+//  2. A line gets two attempts. The first has a short timeout, and its cancellation does not show that the line is slow:
+//     the timer may have fired for the previous line, or while the worker was waiting for credit. Only the second
+//     attempt gets the full deadline and can fail the line.
 type watchdog struct {
 	deadline     time.Duration
 	linesStarted atomic.Uint64
@@ -35,7 +35,7 @@ type watchdog struct {
 	mu               sync.Mutex
 	timer            *time.Timer
 	cancel           context.CancelFunc // cancels ctx
-	handleDone       <-chan struct{}    // closed when the context of Handle is cancelled
+	handleCanceled   <-chan struct{}    // closed when the context of Handle is cancelled
 	running          bool
 	linesAtLastCheck uint64
 	stalledFor       time.Duration // time since linesStarted last changed
@@ -46,11 +46,11 @@ func (d *watchdog) checkInterval() time.Duration {
 	return min(max(d.deadline/checksPerDeadline, time.Millisecond), maxCheckInterval)
 }
 
-// start arms the watchdog for one call of Handle.
+// start starts the timer for one call of the step's Handle method, whose context is ctx.
 func (d *watchdog) start(ctx context.Context) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.handleDone, d.running = ctx.Done(), true
+	d.handleCanceled, d.running = ctx.Done(), true
 	if d.timer == nil {
 		d.parent = context.WithoutCancel(ctx)
 		d.ctx, d.cancel = context.WithCancel(d.parent)
@@ -112,7 +112,7 @@ func (d *watchdog) check() {
 		d.linesAtLastCheck, d.stalledFor = d.linesStarted.Load(), 0
 	}
 	select {
-	case <-d.handleDone:
+	case <-d.handleCanceled:
 		d.cancel()
 	default:
 		if d.stalledFor > 0 && d.stalledFor >= d.attemptTimeout {

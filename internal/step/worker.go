@@ -46,20 +46,20 @@ type worker struct {
 	succeeded bool // at least one line was processed without an error
 
 	// State of the current batch.
-	dest       destination
-	batch      *stream.Batch // nil in a stateful step
-	previewing bool          // the processor only inspects the lines, and will get them again
+	dest           destination
+	batch          *stream.Batch // nil in a stateful step
+	collectingKeys bool          // a lookup's first pass is running, which only collects the keys of the lines
 
 	// State of the current record.
 	recordIndex       int // within the batch
 	record            *stream.Record
-	isWholeFile       bool          // the record is one document, even if it contains newlines
-	numbering         lineNumbering // the input line numbers of the record's lines
-	messages          brokermsg.LineIndex
-	tracksLineNumbers bool        // outputs carry the input line numbers of their lines
-	failedLines       []int       // indexes of the lines that an aggregate has dead-lettered, ascending
-	lastOutput        *portBuffer // the buffer with the most recent lines; used for Config.Interleaves
-	linesToSkip       []int       // the failedLines that an aggregate's second pass has yet to skip
+	isWholeFile       bool                // the record is one document, even if it contains newlines
+	numbering         lineNumbering       // the input line numbers of the record's lines
+	messages          brokermsg.LineIndex // the broker message that each line came from
+	tracksLineNumbers bool                // outputs carry the input line numbers of their lines
+	failedLines       []int               // indexes of the lines that an aggregate has dead-lettered, ascending
+	lastOutput        *portBuffer         // the buffer with the most recent lines; used to emit in input order
+	linesToSkip       []int               // the failedLines yet to be skipped while an aggregate reprocesses the record
 
 	// State of the current line.
 	lineIndex      int  // within the record, from 0
@@ -71,7 +71,7 @@ type worker struct {
 func newWorker(cfg *Config, processor lineProcessor) *worker {
 	w := &worker{cfg: cfg, processor: processor, headerBuf: make(map[string]string)}
 	w.combiner, _ = processor.(*combineProcessor)
-	if filters, ok := processor.(interface{ SetSource(jq.Source) }); ok {
+	if filters, ok := processor.(interface{ SetSource(jq.LineSource) }); ok {
 		filters.SetSource(w)
 	}
 	for _, port := range slices.Concat(cfg.traits.Ports, cfg.traits.Routes) {
@@ -106,10 +106,11 @@ func (w *worker) handleBatch(ctx context.Context, b *stream.Batch) {
 	w.batch, w.record = nil, nil
 }
 
-// previewBatch passes all lines of the batch to the processor in preview mode, in which no line is dead-lettered.
-func (w *worker) previewBatch(ctx context.Context) error {
-	w.previewing = true
-	defer func() { w.previewing = false }()
+// collectBatchKeys passes all lines of the batch to a lookup's processor, so that it can query their keys together. No
+// line is dead-lettered, because all are processed again afterwards.
+func (w *worker) collectBatchKeys(ctx context.Context) error {
+	w.collectingKeys = true
+	defer func() { w.collectingKeys = false }()
 	for w.recordIndex = range w.batch.Records {
 		w.record = &w.batch.Records[w.recordIndex]
 		w.isWholeFile = w.record.IsFile()
@@ -129,6 +130,7 @@ func (w *worker) processRecord(ctx context.Context, dest destination, rs []strea
 	w.record = &rs[i]
 	w.failedLines = w.failedLines[:0]
 	w.lastOutput = w.defaultOutput
+	// Tombstones lists the ports that forward broker messages without a value.
 	if len(w.cfg.Tombstones) > 0 && brokermsg.IsTombstone(w.record.Body, w.record.Header) {
 		w.succeeded = true
 		return w.forwardTombstone(ctx)
@@ -156,6 +158,7 @@ func (w *worker) processLines(ctx context.Context) error {
 	if docs := w.splitDocuments(); docs != nil {
 		return w.processDocuments(ctx, docs)
 	}
+	// HeaderValue marks a broker message that is not a plain line. Put each of its JSON documents on a single line.
 	if w.record.Header[brokermsg.HeaderValue] != "" && w.cfg.traits.ReadsJSON {
 		body = brokermsg.FlattenDocuments(body)
 	}
@@ -177,6 +180,8 @@ func (w *worker) processLines(ctx context.Context) error {
 // splitDocuments returns the JSON documents of a record that starts with a multi-line document, as an HTTP request or
 // the output of a program may. It returns nil if the record should be read line by line.
 func (w *worker) splitDocuments() [][]byte {
+	// Read line by line if the step parses plain text, or if it is a Go function and a tap has numbered the lines. A record
+	// that is an entire file is never split.
 	if w.cfg.traits.MakesJSON && !w.cfg.traits.ReadsJSON || w.isWholeFile || w.cfg.Func != nil && w.numbering.first > 0 {
 		return nil
 	}
@@ -211,7 +216,8 @@ func (w *worker) handleLine(ctx context.Context, line []byte) error {
 		return nil
 	}
 	text := fieldpath.TrimLine(line)
-	// There can be several marks in a row: an empty file leaves its mark in front of that of the next file.
+	// TrimLine removes a trailing CR and one byte order mark. There can be several marks in a row: an empty file leaves its
+	// mark in front of that of the next file.
 	for size := len(line); len(text) < size; {
 		size, text = len(text), fieldpath.TrimLine(text)
 	}
@@ -222,7 +228,7 @@ func (w *worker) handleLine(ctx context.Context, line []byte) error {
 	switch err := w.runProcessor(ctx, text); {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
-	case w.previewing:
+	case w.collectingKeys:
 		return nil
 	case err != nil && w.cfg.traits.ReadsJSON && !w.isWholeFile && !utf8.Valid(text):
 		return w.deadLetterLine(ctx, line, fmt.Errorf("%w%s, or set encoding on the tap and read the input again", err, jsonl.ErrorHint(text)))
@@ -232,7 +238,7 @@ func (w *worker) handleLine(ctx context.Context, line []byte) error {
 		return w.deadLetterLine(ctx, line, err)
 	}
 	w.succeeded = true
-	if w.cfg.Interleaves {
+	if w.cfg.Interleaves { // outputs must be emitted in input order, not port by port
 		if err := w.flushOnPortChange(ctx); err != nil {
 			return err
 		}
@@ -263,13 +269,15 @@ func (w *worker) isBlank(line []byte) bool {
 		return false
 	}
 	p := w.cfg.Parse
+	// The exception is a parse step that splits entire lines at the separator Sep, if the line contains it.
 	return p == nil || p.From != "" || p.Sep == "" || !bytes.Contains(line, []byte(p.Sep))
 }
 
 // deadLetterLine turns the current line into a dead letter. The error identifies the line by its number in the input
 // or, if that is unknown, by an excerpt.
 func (w *worker) deadLetterLine(ctx context.Context, line []byte, reason error) error {
-	if w.combiner != nil && !w.combiner.flushEachLine {
+	// An aggregate may process the record a second time, flushing after each line, and must then skip this line.
+	if w.combiner != nil && !w.combiner.flushesEachLine {
 		w.failedLines = append(w.failedLines, w.lineIndex)
 	}
 	l := stream.FailedLine{Index: w.lineIndex, Body: line}
@@ -283,10 +291,10 @@ func (w *worker) deadLetterLine(ctx context.Context, line []byte, reason error) 
 		l.Err = fmt.Errorf("file %s: %w", path, reason)
 	case !w.isWholeFile && number > 0:
 		l.Err = fmt.Errorf("line %d of %s: %w", number, cmp.Or(w.numbering.file, "the input"), reason)
-		text, position := strconv.FormatUint(number, 10), w.numbering.encodeHeader([]uint64{number})
-		if w.canAddHeaders(2, len(stream.HeaderLine)+len(text)+len(stream.HeaderAt)+len(position)) {
-			// Store the position, so that a replay that fails again reports the same line.
-			l.Header = map[string]string{stream.HeaderLine: text, stream.HeaderAt: position}
+		text, numbering := strconv.FormatUint(number, 10), w.numbering.encodeHeader([]uint64{number})
+		if w.canAddHeaders(2, len(stream.HeaderLine)+len(text)+len(stream.HeaderAt)+len(numbering)) {
+			// Store the line number in headers, so that a replay that fails again reports the same line.
+			l.Header = map[string]string{stream.HeaderLine: text, stream.HeaderAt: numbering}
 		}
 	case len(line) > maxExcerptBytes:
 		l.Err = fmt.Errorf("the line that begins %q: %w", bytes.ToValidUTF8(line[:maxExcerptBytes], nil), reason)

@@ -2,5 +2,6 @@
 
 package tier
 
-// Running is the tier that the build tags select.
+// Running is the test tier that the build tags select: here the benchmarks that measure the documented time and memory
+// figures.
 var Running = Figures

@@ -2,5 +2,6 @@
 
 package tier
 
-// Running is the tier that the build tags select.
+// Running is the test tier that the build tags select: here that of make gate, which extends the default tests with
+// the slow ones, the README's examples and more.
 var Running = Gate

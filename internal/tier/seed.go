@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// FreshSeeds returns n random seeds in the soak tier, and none in other tiers. To reproduce a failure, set
-// WEIR_SEED=N, which makes N the only seed.
+// FreshSeeds returns n random seeds in the soak tier, the long-running set of tests of make soak, and none in other
+// tiers. To reproduce a failure, set WEIR_SEED=N, which makes N the only seed.
 func FreshSeeds(t testing.TB, n int) []uint64 {
 	t.Helper()
 	if Running != Soak {

@@ -22,7 +22,7 @@ func Redact(text string) string {
 	switch {
 	case err != nil:
 		return redactedText
-	case len(t.base.Path) > 1:
+	case len(t.parsedURL.Path) > 1:
 		return t.Origin() + "/" + redactedText
 	}
 	return t.Origin()
@@ -36,12 +36,14 @@ type Secrets []string
 func CollectSecrets(rawURL string, values ...string) Secrets {
 	var all Secrets
 	if t, err := Parse(rawURL); err == nil {
-		password, _ := t.base.User.Password()
-		all = append(all, password, t.base.Path, t.base.EscapedPath(), t.base.RawQuery)
-		values = append(values, t.base.User.Username(), t.base.EscapedPath(), t.base.RawQuery)
+		password, _ := t.parsedURL.User.Password()
+		all = append(all, password, t.parsedURL.Path, t.parsedURL.EscapedPath(), t.parsedURL.RawQuery)
+		values = append(values, t.parsedURL.User.Username(), t.parsedURL.EscapedPath(), t.parsedURL.RawQuery)
 	}
 	for _, value := range values {
-		for word := range strings.FieldsFuncSeq(strings.ReplaceAll(value, fieldSentinel, "/"), func(c rune) bool { return strings.ContainsRune("/&= ", c) }) {
+		// Split at URL separators and spaces, and at fieldSentinel, which stands for a {json:FIELD} placeholder.
+		for word := range strings.FieldsFuncSeq(strings.ReplaceAll(value, fieldSentinel, "/"),
+			func(c rune) bool { return strings.ContainsRune("/&= ", c) }) {
 			if len(word) >= minSecretWordLength || len(word) >= minSecretWordLength/2 && strings.ContainsAny(word, "0123456789") {
 				unescaped, _ := url.PathUnescape(word) // Empty if the escaping is invalid.
 				all = append(all, word, unescaped)

@@ -32,7 +32,8 @@ func ParseS3(text string) (S3Location, error) {
 	case !ok:
 		return S3Location{}, errors.New("write the address as s3://BUCKET/KEY, and name a server other than Amazon's in AWS_ENDPOINT_URL")
 	case strings.ContainsAny(bucket, ":@"):
-		return S3Location{}, errors.New("the address has only a bucket and a key: set AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the rest")
+		return S3Location{}, errors.New(
+			"the address has only a bucket and a key: set AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the rest")
 	case !bucketNameSyntax.MatchString(bucket) || strings.Contains(bucket, ".."):
 		return S3Location{}, fmt.Errorf("%q is no name of a bucket, which has 3 to 63 letters, digits, dots and hyphens", bucket)
 	case !utf8.ValidString(key):

@@ -71,8 +71,8 @@ func splitFieldName(text string) (name, rest string, closed bool) {
 
 // Template is an HTTP URL that may have {json:FIELD} placeholders in its path and its query.
 type Template struct {
-	base   *url.URL // has fieldSentinel in place of each placeholder
-	fields []fieldpath.Path
+	parsedURL *url.URL // has fieldSentinel in place of each placeholder
+	fields    []fieldpath.Path
 }
 
 // Parse parses an http or https URL. Errors never include the URL, which may be secret.
@@ -85,7 +85,7 @@ func Parse(text string) (*Template, error) {
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Contains(text, fieldSentinel) {
 		return nil, errors.New("the URL cannot be read: write it as https://HOST/PATH")
 	}
-	t := &Template{base: u}
+	t := &Template{parsedURL: u}
 	for _, name := range fields {
 		t.fields = append(t.fields, fieldpath.Parse(name))
 	}
@@ -96,12 +96,12 @@ func Parse(text string) (*Template, error) {
 func (t *Template) HasFields() bool { return len(t.fields) > 0 }
 
 // Origin returns the scheme and the host, which are the only parts of the URL that are safe to show.
-func (t *Template) Origin() string { return t.base.Scheme + "://" + t.base.Host }
+func (t *Template) Origin() string { return t.parsedURL.Scheme + "://" + t.parsedURL.Host }
 
 // Expand returns the URL for a record. Values are escaped, so that they cannot reach beyond their own path segment or
 // query value.
 func (t *Template) Expand(record []byte) (*url.URL, error) {
-	u := *t.base
+	u := *t.parsedURL
 	if !t.HasFields() {
 		return &u, nil
 	}

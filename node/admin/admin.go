@@ -34,19 +34,20 @@ type Config struct {
 	Version   string // version of the weir binary
 	DataDir   string // empty if the node has no data directory
 	Simulated bool   // the node runs in a simulation, so the host's CPU stats do not describe it
-	Expects   bool   // the node bootstraps a cluster by itself once the expected peers are up
+	// Expects enables automatic bootstrap: the node creates a cluster once the expected number of peers is up.
+	Expects   bool
 	Consensus *consensus.Consensus
 	Gossip    *gossip.Gossip
 	Peers     *peers.Peers
 	Runner    *runner.Runner
 	Letters   *letters.Letters // the dead letter service
 	Budget    *stream.Budget   // the memory budget for records in flight
-	Logbook   *Logbook         // recent log lines; if nil, `weir logs` shows nothing from this node
+	Logbook   *Logbook         // buffer of recent log lines; if nil, `weir logs` shows nothing from this node
 	// Leave makes the node finish its work and leave the cluster. It returns immediately.
 	Leave func()
-	// Paths returns the network stats for each peer that this node has links to.
+	// Paths returns the network stats, such as round-trip time and loss, for each peer that this node has links to.
 	Paths func() map[topology.NodeID]report.Path
-	// Slack returns the extra time to add to timeouts of requests to peers.
+	// Slack returns the timeout margin: extra time to add to the timeouts of requests to peers.
 	Slack func() time.Duration
 	Log   *slog.Logger
 
@@ -83,9 +84,9 @@ type Admin struct {
 	monitor  *monitor
 	recovery *quorumRecovery
 	events   *eventLog
-	tailer   tailer
+	tailer   tailer // streams records and log lines to clients
 	tokens   tokenStore
-	surveys  surveyBatcher
+	surveys  surveyBatcher // lets callers of InputEnded share one poll of all nodes
 }
 
 // New returns the Admin of a node.
@@ -100,8 +101,9 @@ func New(cfg Config) *Admin {
 	}
 }
 
-// Answers returns the handlers for requests from other nodes, keyed by RPC name.
+// Answers returns the RPC handlers for requests from other nodes, keyed by RPC name.
 func (a *Admin) Answers() map[string]peers.Answer {
+	// peers.Once adapts a function with a single response. The other handlers may stream several.
 	handlers := map[string]peers.Answer{
 		"status": a.monitor.handleStatus, "sample": peers.Once(a.monitor.handleSample), "node": peers.Once(a.monitor.handleNodeDetail),
 		"state": a.recovery.handleState, "drain": a.handleDrain, "end": a.handleAwaitExit, "peek": a.tailer.handlePeek, "logs": a.tailer.handleLogs,
@@ -159,8 +161,9 @@ func (a *Admin) Cancel(ctx context.Context, name string) (api.Job, error) {
 	return a.jobs.Cancel(ctx, name)
 }
 
-// CallBack POSTs each ended job to the callback URL that was submitted with it. CallBack runs until ctx is done, but is
-// only active while this node is the Raft leader. After a change of leader, a job may be posted twice.
+// CallBack runs the delivery of job callbacks: it POSTs each ended job to the URL that was submitted with it. It
+// returns when ctx is done, and is only active while this node is the Raft leader. After a change of leader, a job may
+// be posted twice.
 func (a *Admin) CallBack(ctx context.Context) error {
 	return queue.NewCallbacks(a.cfg.Consensus, a.cfg.Log).Run(ctx)
 }
@@ -187,8 +190,8 @@ func (a *Admin) Recover(ctx context.Context, req api.Recover) (api.Recovery, err
 	return a.recovery.run(ctx, req)
 }
 
-// WatchEvents records events until ctx is done. The events cover all changes of the replicated state after since, and
-// the unhealthy nodes that this node's senders detect.
+// WatchEvents records the events for `weir events` until ctx is done. They cover all changes of the replicated state
+// after the state since, and the unhealthy nodes that this node's senders detect. It also logs failed pipelines.
 func (a *Admin) WatchEvents(ctx context.Context, since *consensus.State) error {
 	var group sync.WaitGroup
 	defer group.Wait()

@@ -24,13 +24,13 @@ import (
 )
 
 // restoreTimeout bounds a restore, which queries the seed nodes, writes up to 16 MiB, and waits for a single-voter
-// election. consensus.StoreTime is added for the job backlogs in the backup.
+// election. The estimated time to write the backup's job backlogs to disk (consensus.StoreTime) is added to it.
 const restoreTimeout = 15 * time.Second
 
 // addBackupRoutes adds the routes that download a backup of the cluster's replicated state and restore a cluster from
 // one.
 func (a *Admin) addBackupRoutes(t *api.Table) {
-	type file struct{ api.Feed }
+	type restoreRequest struct{ api.Feed } // api.Feed is a streamed request body
 	api.AddBackup(t, a.checkBackup, a.writeBackup)
 	api.Add(t, api.RightAdmin, "GET /v1/cluster/backup/omissions", "List the state that a backup does not contain",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[[]string], error) {
@@ -38,8 +38,9 @@ func (a *Admin) addBackupRoutes(t *api.Table) {
 			return api.Reply(backupOmissions(a.cfg.Consensus.State(), st), err)
 		})
 	api.AddStream(t, api.RightAdmin, "POST /v1/cluster/restore", "Make a cluster from a backup",
-		func(ctx context.Context, in *file, send func(...api.Restored) error) error {
-			r, err := a.restoreBackup(ctx, &in.Feed, func() { _ = send() }) // if the client disconnects, ctx is cancelled
+		func(ctx context.Context, in *restoreRequest, send func(...api.Restored) error) error {
+			// Calling send without values writes a keepalive. If that fails, the client has disconnected and ctx is cancelled.
+			r, err := a.restoreBackup(ctx, &in.Feed, func() { _ = send() })
 			if err != nil {
 				return err
 			}
@@ -69,7 +70,7 @@ func backupOmissions(s *consensus.State, st api.Status) []string {
 	for _, p := range s.Pipelines {
 		var missing []string
 		for _, r := range p.Roles {
-			if r.Kind == topology.KindWhole {
+			if r.Kind == topology.KindWhole { // whole-input roles and stateful steps
 				missing = append(missing, fmt.Sprintf("the state of role %s%s", r.Name, statefulStepSuffix(r)))
 			}
 			if remember := r.Settings["remember"]; remember != "" && remember != "false" {
@@ -86,7 +87,7 @@ func backupOmissions(s *consensus.State, st api.Status) []string {
 		}
 		switch {
 		case p.Removed:
-		case p.Owner != "":
+		case p.Owner != "": // a CLI command owns the pipeline, which ends with that command
 			sentences = append(sentences, fmt.Sprintf("pipeline %s: the backup does not contain it, since it belongs to a running command", p.Name))
 		case len(missing) > 0:
 			sentences = append(sentences, fmt.Sprintf("pipeline %s: the backup does not contain %s", p.Name, strings.Join(missing, ", ")))
@@ -107,10 +108,10 @@ func statefulStepSuffix(r topology.Role) string {
 
 // restoreBackup reads a backup from the request body and initializes an empty cluster from it. Before a slow restore it
 // calls keepAlive, so that the client does not time out.
-func (a *Admin) restoreBackup(ctx context.Context, file *api.Feed, keepAlive func()) (r api.Restored, err error) {
-	defer context.AfterFunc(ctx, file.Stop)()
+func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive func()) (r api.Restored, err error) {
+	defer context.AfterFunc(ctx, body.Stop)()
 	var s *consensus.State
-	_, scanErr := api.ScanBackup(file, "the request", func(state io.Reader) { s, r, err = decodeBackup(state) })
+	_, scanErr := api.ScanBackup(body, "the request", func(state io.Reader) { s, r, err = decodeBackup(state) })
 	if err = cmp.Or(scanErr, err); err != nil {
 		return r, err
 	}
@@ -152,7 +153,7 @@ func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
 		err = atomicfile.Write(filepath.Join(dir, staged), b.State)
 	}
 	if err != nil {
-		return r, api.Errorf(http.StatusInternalServerError, 74, "%v", err)
+		return r, api.Errorf(http.StatusInternalServerError, 74, "%v", err) // exit code 74 is EX_IOERR
 	}
 	return r, nil
 }

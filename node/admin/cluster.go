@@ -63,7 +63,8 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 			boot = m.Boot
 		}
 	}
-	if slices.Contains(a.cfg.Letters.Absent(""), id) { // the node may own dead letters, even if gossip has dropped it
+	// The node may also be among those outside the roster that store dead letters, even if gossip has dropped it.
+	if slices.Contains(a.cfg.Letters.Absent(""), id) {
 		knownIDs = append(knownIDs, id)
 	}
 	failures := make(map[string]string) // pipeline name -> reason for its failure
@@ -83,7 +84,7 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 		for _, c := range p.Claims {
 			knownIDs = append(knownIDs, c.Holder)
 			switch r, _ := p.Role(c.Role); {
-			case c.Holder != id || c.Shared || c.Done || p.Failed != nil || len(p.ShardsOf(c.Role)) > 0:
+			case c.Holder != id || c.Shared || c.Done || p.Failed != nil || len(p.ShardsOf(c.Role)) > 0: // unaffected by the eviction, or covered above
 			case r.Kind == topology.KindWhole:
 				failures[p.Name] = orchestrator.LostWith(p, id)
 				out.Notes = append(out.Notes, fmt.Sprintf("pipeline %s fails: %s", p.Name, failures[p.Name]))
@@ -99,15 +100,16 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
 	switch {
-	case s.GaveUp(id) && len(failures) == 0:
+	case s.GaveUp(id) && len(failures) == 0: // already declared lost
 		return out, api.Conflict.Errorf("node %s was evicted before", id)
 	case id == "" || !slices.Contains(knownIDs, id):
-		return out, names.NoNode(s, out.Node, knownIDs...)
+		return out, names.NoNode(s, out.Node, knownIDs...) // "no such node" error
 	case id == a.cfg.Self.ID || a.isAlive(ctx, id):
 		return out, api.Conflict.Errorf("node %s is alive: weir drain %s has it finish what is in flight and leave", id, id)
 	}
 	// Fail the affected pipelines first, and then record the eviction.
 	for name, reason := range failures {
+		// Mark the pipeline as failed with exit code 1, and wait until the local state shows that.
 		err := a.proposer.Propose(ctx, consensus.Fail(name, reason, 1), func(s *consensus.State) bool {
 			p, known := s.Pipeline(name)
 			return !known || p.Failed != nil
@@ -116,12 +118,15 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 			return out, err
 		}
 	}
+	// Declare this incarnation (boot) of the node lost, so that the cluster stops waiting for it.
 	return out, a.proposer.Propose(ctx, consensus.GiveUp(id, boot), func(s *consensus.State) bool { return s.GaveUp(id) })
 }
 
 // rolesLosingState returns the unfinished roles of p for which node id holds the only remaining copy of a state shard.
 func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.NodeID) (roles []string) {
 	for _, sh := range p.Shards {
+		// A shard has no state to lose until its owner has opened a store. Nor is the state needed once all of the shard's
+		// output is emitted and acked.
 		noBackup := sh.Owner.Store != 0 && (sh.Backup.Node == "" || s.GaveUp(sh.Backup.Node))
 		if sh.Owner.Node == id && noBackup && p.Failed == nil && !p.Emitted(sh) {
 			roles = append(roles, sh.Role)
@@ -132,6 +137,7 @@ func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.Node
 
 // allNodesUpgraded reports whether every node supports this binary's newest feature version.
 func (a *Admin) allNodesUpgraded(s *consensus.State) bool {
+	// Rules is the feature version. The false means that a node which gossip has not seen counts as not upgraded.
 	return s.Rules >= consensus.NewestRules() || orchestrator.AllKnow(consensus.NewestRules(), s, a.cfg.Gossip.Members(), false)
 }
 

@@ -17,6 +17,7 @@ import (
 // JSON value per line.
 func (a *Admin) addDeprecatedRoutes(t *api.Table) {
 	t.AddCalls(api.Calls{
+		// api.Typed wraps a function so that it receives the decoded JSON body.
 		"cluster/init": api.Typed(func(ctx context.Context, _ struct{}) (api.Cluster, error) { return a.Init(ctx) }),
 		"plan":         revisionCall(a.Plan),
 		"apply":        revisionCall(a.Apply),
@@ -85,12 +86,13 @@ func (t tailer) logsFlow(ctx context.Context, q url.Values, _ api.Body, send fun
 
 // eventsFlow is the deprecated form of GET /v1/events.
 func (l *eventLog) eventsFlow(ctx context.Context, q url.Values, _ api.Body, send func(any) error) error {
+	// Fetch all retained events. next is the cursor for the following fetch, and added is closed at the next event.
 	events, _, next, added := l.events.After(0)
 	for {
 		if err := sendAsArray[api.Event](send)(events...); err != nil || q.Get("follow") != "true" {
 			return err
 		}
-		if err := peers.Await(ctx, added, send); err != nil {
+		if err := peers.Await(ctx, added, send); err != nil { // sends keepalives while it waits
 			return err
 		}
 		events, _, next, added = l.events.After(next)

@@ -28,14 +28,14 @@ func (a *Admin) Drain(ctx context.Context, req api.Drain) (d api.Drained, _ erro
 	d.Node = string(id)
 	peer, known := s.Node(id)
 	if !known && id != a.cfg.Self.ID {
-		return d, names.NoNode(s, d.Node)
+		return d, names.NoNode(s, d.Node) // "no such node" error
 	}
 	if !req.Force && !a.cfg.Consensus.Quorum() {
 		if err := a.checkSafeToDrain(ctx, s, id); err != nil {
 			return d, err
 		}
 	}
-	d.Notes = append(soleServerWarnings(s, peer), a.deadLetterWarnings(s, peer)...)
+	d.Notes = append(unservedRoleWarnings(s, peer), a.deadLetterWarnings(s, peer)...)
 	if d.Self = id == a.cfg.Self.ID; d.Self {
 		a.startDrain()
 		return d, nil
@@ -46,11 +46,11 @@ func (a *Admin) Drain(ctx context.Context, req api.Drain) (d api.Drained, _ erro
 	return d, nil
 }
 
-// startDrain starts draining this node. If another node can take over the dead letters, the client counts on the
-// handover, and a failed one is reported to it. Otherwise Drain has already warned the client.
+// startDrain starts draining this node. If another node can take over the dead letters, the client counts on that
+// handover, so a failure of it must be reported (see handleAwaitExit). Otherwise Drain has already warned the client.
 func (a *Admin) startDrain() {
 	if a.hasSuccessor(a.cfg.Consensus.State(), a.cfg.Self) {
-		a.cfg.Letters.ExpectHeir()
+		a.cfg.Letters.ExpectHeir() // a successor must accept the dead letters
 	}
 	a.cfg.Leave()
 }
@@ -66,6 +66,8 @@ func (a *Admin) resolveNode(name string) topology.NodeID {
 // checkSafeToDrain returns an error if node id is a responding voter, or the last responding node that serves some
 // role. It is only called while there is no quorum, when neither a vote nor a role can be moved to another node.
 func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id topology.NodeID) error {
+	// Find the roles that have no responding node, first as things are and then without node id. p.Whole includes removed
+	// roles that are still draining.
 	survey := a.monitor.pollNodes(ctx, s)
 	voters, responded := survey.Voters(s), survey.Answered
 	alreadyDown := make(map[string][]string)
@@ -97,6 +99,7 @@ func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id top
 func (a *Admin) hasSuccessor(s *consensus.State, n topology.Node) bool {
 	return slices.ContainsFunc(a.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		peer, inRoster := s.Node(m.ID)
+		// TagCaller marks the node of a CLI command, and Rules is a node's feature version.
 		canStore := inRoster && peer.Disk && !slices.Contains(peer.Tags, topology.TagCaller) && (n.Ephemeral() || !peer.Ephemeral())
 		return canStore && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.NewestRules()
 	})
@@ -110,12 +113,12 @@ func (a *Admin) deadLetterWarnings(s *consensus.State, n topology.Node) []string
 	return []string{fmt.Sprintf("no other lasting node of this release has a data directory: the dead letters of node %s stay in its own", n.ID)}
 }
 
-// soleServerWarnings returns a warning for each role that only n serves.
-func soleServerWarnings(s *consensus.State, n topology.Node) (warnings []string) {
+// unservedRoleWarnings returns a warning for each role that no node will serve once n has left.
+func unservedRoleWarnings(s *consensus.State, n topology.Node) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, r := range p.Roles {
 			switch {
-			case runner.Served(s, p.Whole(), r.Name, n.ID) || !p.ServedBy(n, r.Name):
+			case runner.Served(s, p.Whole(), r.Name, n.ID) || !p.ServedBy(n, r.Name): // another node serves it, or n does not
 			case r.Kind == topology.KindTap:
 				warnings = append(warnings, fmt.Sprintf("no other node serves role %s of pipeline %s: nothing is read until one does", r.Name, p.Name))
 			default:
@@ -149,7 +152,7 @@ func (a *Admin) handleDrain(_ context.Context, _ json.RawMessage, send func(any)
 // which is the last step of its shutdown.
 func (a *Admin) handleAwaitExit(ctx context.Context, _ json.RawMessage, send func(any) error) error {
 	var update api.Ending
-	handoverFailed := a.cfg.Letters.Stranded()
+	handoverFailed := a.cfg.Letters.Stranded() // closed if some dead letters remain here after the handover
 	for {
 		if err := send(update); err != nil {
 			return err
@@ -159,7 +162,7 @@ func (a *Admin) handleAwaitExit(ctx context.Context, _ json.RawMessage, send fun
 			handoverFailed = nil
 			update.Failure = fmt.Sprintf("node %s could not hand over all its dead letters: keep its data directory, start it, and drain it again",
 				a.cfg.Self.ID)
-		case <-time.After(peers.FollowEvery):
+		case <-time.After(peers.FollowEvery): // the heartbeat interval
 		case <-ctx.Done():
 			return nil
 		}

@@ -36,7 +36,7 @@ const jobPollInterval = 100 * time.Millisecond
 type eventLog struct {
 	self      topology.Node
 	raft      *consensus.Consensus
-	events    *peers.Journal[api.Event] // the newest maxEvents events
+	events    *peers.Journal[api.Event] // ring buffer of the newest maxEvents events
 	lastIndex atomic.Uint64             // Raft index up to which events have been recorded
 	health    healthDeduper             // suppresses repeated events about unhealthy nodes
 }
@@ -70,15 +70,15 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 	add := func(kind, name, text string, args ...any) {
 		events = append(events, api.Event{Index: cur.Index, Kind: kind, Name: name, Text: fmt.Sprintf(text, args...)})
 	}
-	if cur.Began != old.Began {
+	if cur.Began != old.Began { // the log's first index changes with each quorum recovery
 		add("log", "", "was recovered with the vote of %s", joinIDs(cur.Voters))
 	}
-	if r := cur.Rotation; r.Step != old.Rotation.Step {
+	if r := cur.Rotation; r.Step != old.Rotation.Step { // a rotation of the cluster's secret has advanced
 		add("secret", "", "changes from that of cluster %s to that of cluster %s: %s", r.From, r.To, r.Phase)
 	}
 	if cur.Term > old.Term {
 		reason := ""
-		if n := len(cur.Recent); n > 0 && cur.Recent[n-1].Reason != "" {
+		if n := len(cur.Recent); n > 0 && cur.Recent[n-1].Reason != "" { // Recent lists the latest elections
 			reason = ": " + cur.Recent[n-1].Reason
 		}
 		add("leader", string(cur.Leader), "leads in term %d%s", cur.Term, reason)
@@ -99,7 +99,7 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 	}
 	for _, prev := range old.Roster {
 		switch _, present := cur.Node(prev.ID); {
-		case present, cur.GaveUp(prev.ID): // evictions are reported below
+		case present, cur.GaveUp(prev.ID): // nodes that were declared lost are reported below
 		case cur.HasLeft(prev.ID, prev.Boot):
 			add("node", string(prev.ID), "left")
 		default:
@@ -143,7 +143,7 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 func processorsOnlyIn(s, other *consensus.State) (names []string) {
 	for _, p := range s.Processors {
 		i, known := slices.BinarySearchFunc(other.Processors, p, consensus.Processor.Compare)
-		if p.AwayMS == 0 && (!known || other.Processors[i].AwayMS != 0) {
+		if p.AwayMS == 0 && (!known || other.Processors[i].AwayMS != 0) { // AwayMS is 0 while a processor is reachable
 			names = append(names, p.Name+"/"+p.ID)
 		}
 	}
@@ -178,6 +178,7 @@ func addPipelineEvents(old, cur consensus.Pipeline, add func(name, text string, 
 	if !old.Removed && cur.Removed {
 		add(cur.Name, "is being removed")
 	}
+	// Leaving holds the roles and edges that an edit has removed, until they have drained.
 	if !old.Leaving.IsZero() && cur.Leaving.IsZero() {
 		add(cur.Name, "all that version %d lacks has ended", cur.Version)
 	}
@@ -189,6 +190,7 @@ var pauseText = map[bool]string{true: "is paused", false: "goes on"}
 // addClaimEvents calls add for each change of a partition's claim, which records the node that reads the partition and
 // whether it has reached the end.
 func addClaimEvents(old, cur consensus.Pipeline, add func(name, text string, args ...any)) {
+	// A partition is retired when its input no longer exists.
 	for _, c := range cur.Retired.Claims {
 		if _, known := old.Claim(c.Role, c.Partition); known {
 			add(cur.Name+"/"+c.Role, "%s is retired, since its input is gone", c.Partition)
@@ -204,8 +206,9 @@ func addClaimEvents(old, cur consensus.Pipeline, add func(name, text string, arg
 			add(name, "nobody reads %s", c.Partition)
 		}
 		role, _ := cur.Role(c.Role)
-		// A new generation usually means that the partition is read from the start. There are two exceptions: the next
-		// run of a schedule reads only new input, and a role with state retains its position.
+		// A new generation usually means that the partition is read from the start. There are two exceptions: after a scheduled
+		// run has finished with the partition (Delivered), the next reads only new input, and a role with state retains its
+		// position.
 		resumes := prev.Delivered || role.Kind == topology.KindWhole
 		if known && prev.Gen != 0 && prev.Gen != c.Gen && !resumes {
 			add(name, "%s is read from its start again", c.Partition)
@@ -262,12 +265,13 @@ func (in *eventsParams) lastSeenIndex(s *consensus.State) uint64 {
 // and with in.Follow it continues with new ones. Job events are not retained; they are computed for each client by
 // polling the state.
 func (l *eventLog) serveEvents(ctx context.Context, in *eventsParams, send api.SendEvent[api.Event]) error {
+	// Fetch all retained events. next is the cursor for the following fetch, and added is closed at the next event.
 	events, _, next, added := l.events.After(0)
 	lastState, keepAlive := l.raft.State(), time.Tick(eventKeepAliveInterval)
 	if !in.Jobs {
 		lastState = nil // do not pin the state's job backlog in memory
 	}
-	// Evaluate this at the first event, when the node is sure to have a log.
+	// Defer this until the first event: a new node may have no Raft log, and so no log ID, before then.
 	lastSeen := sync.OnceValue(func() uint64 { return in.lastSeenIndex(l.raft.State()) })
 	for {
 		for i, e := range events {
@@ -301,7 +305,7 @@ func (l *eventLog) serveEvents(ctx context.Context, in *eventsParams, send api.S
 		case <-added:
 		case <-poll:
 		case <-keepAlive:
-			if err := send("", nil); err != nil {
+			if err := send("", nil); err != nil { // a nil event is a keepalive
 				return err
 			}
 		case <-ctx.Done():

@@ -13,8 +13,8 @@ import (
 )
 
 // This file produces the events about unhealthy ("sick") nodes. Each sender evaluates the health of the nodes that it
-// sends records to, and its findings never enter the Raft log, from which all other events are derived. Instead, the
-// sender's node broadcasts them to all nodes.
+// sends records to. Its findings, such as "node X is ejected from role R", never enter the Raft log, from which all
+// other events are derived. Instead, the sender's node broadcasts them to all nodes.
 
 const (
 	// kindHealth is both the kind of these events and the name of the RPC that broadcasts them.
@@ -32,6 +32,7 @@ func (a *Admin) broadcastHealth(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		// Slack is a margin that is added to the timeouts of requests to peers.
 		peers.AskAll[struct{}](ctx, a.cfg.Peers, a.cfg.Peers.Roster(), kindHealth, findings, reportTimeout+a.cfg.Slack())
 	}
 }
@@ -67,8 +68,8 @@ func (h *healthDeduper) newEvents(pipeline string, findings []api.SickNode, inde
 	}
 	maps.DeleteFunc(h.last, func(_ roleOnNode, n lastFinding) bool { return now.Sub(n.reportedAt) >= healthDedupWindow })
 	for _, n := range findings {
-		// Treat "ejected, but its keys have yet to move" as "ejected". Otherwise each probe of a node that owns keys
-		// would produce two events.
+		// Treat SickMoving (ejected, but its keys have yet to move) as SickOut (ejected). A node that owns keys passes through
+		// both states with each probe, which would otherwise produce two events.
 		if n.State == api.SickMoving {
 			n = healthreport.WithState(api.SickOut, n)
 		}

@@ -42,7 +42,7 @@ func (a *Admin) logFailures(ctx context.Context) {
 // failureLogger compares successive states of the pipelines, so that it logs each failure only once.
 type failureLogger struct {
 	log        *slog.Logger
-	supervised bool // see Config.Supervised
+	supervised bool // "weir run" or "weir up" started the node, and reports failures itself
 	startedAt  time.Time
 
 	previous  map[string]pipelineOutcome // by pipeline, as of the last call of logChanges
@@ -63,15 +63,17 @@ func (l *failureLogger) logChanges(pipelines []consensus.Pipeline) {
 	for _, p := range pipelines {
 		outcomes[p.Name] = pipelineOutcome{p.Failed, p.Runs}
 		prev, known := l.previous[p.Name]
-		hasReporter := l.supervised || p.Owner != "" // a running command reports the pipeline's failure
+		// A pipeline with an Owner belongs to a running CLI command, which reports the pipeline's failure.
+		hasReporter := l.supervised || p.Owner != ""
 		if p.Failed != nil && (prev.failed == nil || *prev.failed != *p.Failed) && !hasReporter {
 			l.log.Error("pipeline failed", "pipeline", p.Name, "reason", p.Failed.Reason)
 		}
-		for _, run := range p.Runs.Last {
+		for _, run := range p.Runs.Last { // the most recent runs
 			isNew := !slices.Contains(prev.runs.Last, run) && (known || run.EndedMS >= l.startedAt.UnixMilli())
 			if isNew && run.State == state.RunFailed {
 				l.log.Error("scheduled run failed", "pipeline", p.Name, "run", run.Number, "reason", run.Reason)
 			}
+			// If the next run was due later than was planned (NextMS), the due times in between were skipped.
 			if run.Number == prev.runs.Newest().Number+1 && prev.runs.NextMS != 0 && run.DueMS > prev.runs.NextMS {
 				l.log.Warn("scheduled runs were skipped", "pipeline", p.Name, "first_due", time.UnixMilli(prev.runs.NextMS), "next_run", run.Number)
 			}
@@ -90,7 +92,7 @@ func (l *failureLogger) logOverdue(pipelines []consensus.Pipeline, now time.Time
 		}
 		overdueMS[p.Name] = p.Runs.NextMS
 		reason := "no leader has started it"
-		if err := p.MayStart(); err != nil {
+		if err := p.MayStart(); err != nil { // the error says why no run can start
 			reason = err.Error()
 		}
 		if l.overdueMS[p.Name] != p.Runs.NextMS {

@@ -43,7 +43,7 @@ type resetRequest struct {
 	Roles    []string
 }
 
-// forgotten is the response to a forgetRequest. Its name appears in the OpenAPI document.
+// forgotten is the response to a forgetRequest: what the reset has deleted. Its name appears in the OpenAPI document.
 type forgotten struct {
 	// Said holds the messages from the roles, without duplicates.
 	Said []string `json:"said" doc:"what the roles have removed, and what they have left"`
@@ -84,8 +84,9 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 func checkSamePrograms(s *consensus.State, in *forgetRequest, survey report.Survey) error {
 	for _, role := range in.Body.Roles {
 		for _, n := range s.Roster {
-			programs := survey.Last[n.ID].Programs
+			programs := survey.Last[n.ID].Programs // program hashes from the node's latest report
 			got, want := cmp.Or(programs[in.Pipeline+"/"+role], programs[role]), in.Body.Programs[role]
+			// ProgramBehind stands in for the hash while a role still runs with the settings of an earlier version.
 			if n.Serves(in.Pipeline, role) && got != "" && got != runner.ProgramBehind && want != "" && got != want {
 				return api.Conflict.Errorf("node %s has another tap or sink for role %s than this file: start that node again with the file first", n.ID, role)
 			}
@@ -100,7 +101,7 @@ func (a *Admin) requestReset(ctx context.Context, id topology.NodeID, req resetR
 	defer cancel()
 	msgs, err := peers.AskOne[[]string](ctx, a.cfg.Peers, id, "forget", req)
 	switch {
-	case peers.Unknown(err):
+	case peers.Unknown(err): // the peer does not support this RPC
 		return nil, api.Conflict.Errorf("node %s runs an older release, which cannot start over: upgrade it first", id)
 	case err != nil && req.Pipeline == "":
 		return nil, api.Conflict.Errorf("node %s has a tap or a sink of the pipeline, and does not answer: start it, or weir cluster evict it", id)

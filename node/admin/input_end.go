@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// surveyDelayPerRole is how long a survey waits for more callers to join it, per role of the pipeline. It is
-	// several times the cost of reporting on one role.
+	// surveyDelayPerRole is how long a survey (a poll of all nodes) waits for more callers to share it, per role of the
+	// pipeline. It is several times the cost of reporting on one role.
 	surveyDelayPerRole = 400 * time.Microsecond
-	// undelayedRoles is the number of roles that add no delay, so that a small pipeline finishes promptly.
-	undelayedRoles = 16
+	// rolesWithoutDelay is the number of roles that add nothing to that wait, so that a small pipeline finishes promptly.
+	rolesWithoutDelay = 16
 )
 
 // InputEnded reports whether a role has received all of its input. Whole-input roles (`mode: whole`) poll it to find
@@ -26,7 +26,7 @@ func (a *Admin) InputEnded(ctx context.Context, pipeline, role string) bool {
 	if !exists {
 		return false
 	}
-	delay := time.Duration(max(len(p.Roles)-undelayedRoles, 0)) * surveyDelayPerRole
+	delay := time.Duration(max(len(p.Roles)-rolesWithoutDelay, 0)) * surveyDelayPerRole
 	survey := a.surveys.nextSurvey(ctx, pipeline, delay, func() report.Survey { return a.monitor.pollNodes(ctx, a.cfg.Consensus.State()) })
 	return survey.InputEnded(s, p, role)
 }

@@ -24,8 +24,8 @@ const (
 // that retains lines of level Info and above, and forwards every line to another handler.
 type Logbook struct {
 	next  slog.Handler
-	lines *peers.Journal[api.LogLine]
-	attrs []slog.Attr // accumulated by WithAttrs
+	lines *peers.Journal[api.LogLine] // ring buffer
+	attrs []slog.Attr                 // accumulated by WithAttrs
 }
 
 // NewLogbook returns a Logbook that forwards all lines to next.
@@ -107,10 +107,12 @@ func (t tailer) handleLogs(ctx context.Context, in json.RawMessage, send func(an
 		}
 		return matches
 	}
+	// Fetch all retained lines. next is the cursor for the following fetch, and added is closed at the next line.
 	lines, _, next, added := t.cfg.Logbook.lines.After(0)
 	pending := filter(lines)
 	pending = pending[max(0, len(pending)-q.Last):]
 	for {
+		// The requesting node buffers at most FollowedMax lines and drops the rest, so send them in smaller batches.
 		for chunk := range slices.Chunk(pending, peers.FollowedMax/4) {
 			if err := send(chunk); err != nil {
 				return err
@@ -119,7 +121,7 @@ func (t tailer) handleLogs(ctx context.Context, in json.RawMessage, send func(an
 		if !q.Follow {
 			return nil
 		}
-		if err := peers.Await(ctx, added, send); err != nil {
+		if err := peers.Await(ctx, added, send); err != nil { // sends keepalives while it waits
 			return err
 		}
 		var missed uint64
@@ -146,6 +148,7 @@ func (t tailer) serveLogs(ctx context.Context, in *logsParams, send func(...api.
 	if q.Role, err = names.Role(t.cfg.Consensus.State(), in.Role); err != nil {
 		return err
 	}
+	// Send the query to every node, and pass on their lines as they arrive.
 	return peers.Follow(ctx, t.cfg.Peers, "logs", q, q.Follow, func(lines []api.LogLine, missed uint64) error {
 		if missed > 0 {
 			lines = append(lines, api.LogLine{Node: string(t.cfg.Self.ID), Missed: int(missed)})

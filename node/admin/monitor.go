@@ -30,11 +30,11 @@ import (
 const (
 	// reportTimeout is how long a node may take to send its report.
 	reportTimeout = time.Second
-	// sampleTimeout is how long a node may take to send its sample. It lets `weir why` finish within a second even if a
-	// node is dead.
+	// sampleTimeout is how long a node may take to send its sample, which is its activity during the sampling period of
+	// `weir why` (why.Window). It lets that command finish within a second even if a node is dead.
 	sampleTimeout = why.Window + 400*time.Millisecond
-	// cpuStatsTimeout is how long a sample waits for CPU stats after its window has ended. Listing many processes is
-	// slow on a busy machine.
+	// cpuStatsTimeout is how long a sample waits for CPU stats after the sampling period has ended. Listing many processes
+	// is slow on a busy machine.
 	cpuStatsTimeout = 150 * time.Millisecond
 	// lagInterval is how often taps measure their lag while a client is watching.
 	lagInterval = time.Second
@@ -92,6 +92,8 @@ func (m *monitor) fetchReports(ctx context.Context, ids []topology.NodeID, req r
 // localReport builds this node's report.
 func (m *monitor) localReport() report.Node {
 	raft := m.cfg.Consensus
+	// Held and Memory are the bytes of the records in flight and their limit. Heard is the time since the last contact with
+	// a leader. Dead counts dead letters, and Paths has the network stats per peer.
 	r := report.Node{
 		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, PID: os.Getpid(), CPU: platform.CPUTime().Seconds(), RSS: platform.ResidentBytes(),
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
@@ -107,8 +109,8 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	s := m.cfg.Consensus.State()
 	survey := m.mergeHistory(s, m.fetchReports(ctx, allNodes(s), reportRequest{Lag: true}))
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
-	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules
-	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated))
+	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules                                  // Rules is the feature version
+	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated)) // Places: each node's machine and zone
 	for i, n := range st.Nodes {
 		if id := topology.NodeID(n.ID); survey.Answered[id] {
 			st.Nodes[i].StateHash = survey.Last[id].Hash
@@ -126,7 +128,7 @@ func (m *monitor) pollNodes(ctx context.Context, s *consensus.State) report.Surv
 // a departed node has handed over its dead letters, they are removed from its report so that they are not counted
 // twice.
 func (m *monitor) mergeHistory(s *consensus.State, fresh map[topology.NodeID]report.Node) report.Survey {
-	survey := m.history.Keep(s, fresh)
+	survey := m.history.Keep(s, fresh) // Last has each node's latest report, and Answered says which are fresh
 	for id, last := range survey.Last {
 		if m.cfg.Letters.HandedOver(id, last.Boot) {
 			last.Dead = nil
@@ -157,7 +159,7 @@ func (m *monitor) findBottlenecks(ctx context.Context, pipeline string) (api.Why
 	}
 	// Concurrent callers share one round of samples, so that many callers cost the other nodes no more than one.
 	samples, _, _ := m.sampling.Do("", func() (any, error) {
-		ids, timeout := m.cfg.Peers.Roster(), sampleTimeout+m.cfg.Slack()
+		ids, timeout := m.cfg.Peers.Roster(), sampleTimeout+m.cfg.Slack() // Slack is a margin for timeouts
 		samples, _ := peers.AskAll[why.Sample](context.WithoutCancel(ctx), m.cfg.Peers, ids, "sample", struct{}{}, timeout)
 		return samples, nil
 	})
@@ -183,7 +185,7 @@ func (m *monitor) handleSample(ctx context.Context, _ struct{}) (s why.Sample, e
 			cpu <- why.Sample{CPU: used, CPUSpent: exhausted}
 		}()
 	}
-	m.cfg.Runner.MeasureLag(lagInterval, 0)
+	m.cfg.Runner.MeasureLag(lagInterval, 0) // 0: start a measurement, but do not wait for it
 	start, before := time.Now(), m.localReport()
 	if err := wait.Sleep(ctx, why.Window); err != nil {
 		return s, err
@@ -220,7 +222,7 @@ func (m *monitor) showNode(ctx context.Context, in *nodeParams) (*api.Answer[api
 // jobs.
 func (m *monitor) handleNodeDetail(context.Context, struct{}) (api.NodeDetail, error) {
 	self := m.cfg.Self
-	own := report.Survey{Last: map[topology.NodeID]report.Node{self.ID: m.localReport()}}
+	own := report.Survey{Last: map[topology.NodeID]report.Node{self.ID: m.localReport()}} // a survey of this node alone
 	detail := api.NodeDetail{
 		ID: string(self.ID), Addr: self.Addr, Host: host.Machine(cmp.Or(m.cfg.DataDir, ".")), Processes: host.Processes(),
 		Roles: own.Roles(m.cfg.Consensus.State()), Jobs: []api.NodeJob{},

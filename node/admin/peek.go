@@ -24,10 +24,11 @@ type tailer struct{ cfg *Config }
 // handlePeek handles a peer's "peek" request. It streams copies of the records that leave this node on an edge, until
 // the caller disconnects or the role stops.
 func (t tailer) handlePeek(ctx context.Context, in json.RawMessage, send func(any) error) error {
-	var target names.At
+	var target names.At // a pipeline and one of its edges
 	if err := json.Unmarshal(in, &target); err != nil {
 		return err
 	}
+	// peek captures the records on the edge, and running is a context that is done when the role stops.
 	peek, running, err := t.cfg.Runner.Peek(target.Pipeline, target.Edge)
 	if peek == nil { // the role does not run here, or not yet; peers.Follow will retry
 		return err
@@ -44,7 +45,7 @@ func (t tailer) handlePeek(ctx context.Context, in json.RawMessage, send func(an
 			return nil
 		}
 		seen, missed := peek.Take()
-		// With nothing to report, send only an occasional empty batch as a keepalive.
+		// With nothing to report, send an empty batch as a keepalive only once per FollowEvery.
 		if len(seen) == 0 && missed == 0 && time.Since(lastSentAt) < peers.FollowEvery {
 			continue
 		}
@@ -83,6 +84,7 @@ func (t tailer) servePeek(ctx context.Context, in *peekParams, send func(...api.
 	if err != nil {
 		return err
 	}
+	// Send the request to every node, and pass on their records as they arrive. With true, it does so until ctx is done.
 	return peers.Follow(ctx, t.cfg.Peers, "peek", target, true, func(batch []api.Peeked, missed uint64) error {
 		if missed > 0 {
 			batch = append(batch, api.Peeked{Node: string(t.cfg.Self.ID), Missed: missed})

@@ -30,9 +30,11 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err := cmp.Or(r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)); err != nil {
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
+	// Basis is the plan fingerprint: a summary of what the pipeline's stored positions and state depend on.
 	if len(r.Pipeline.Basis) > topology.BasisBytesMax {
 		return api.Plan{}, api.BadConfig.Errorf("the basis has %d bytes, it can have %d", len(r.Pipeline.Basis), topology.BasisBytesMax)
 	}
+	// Processors are external HTTP workers, and Home is the one node that runs a pipeline which uses them.
 	if r.Pipeline.Home != "" || r.Pipeline.HasProcessors() {
 		return api.Plan{}, api.BadConfig.Errorf("only POST /action makes pipelines with processors or a home")
 	}
@@ -55,10 +57,12 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 		return plan, nil
 	}
 	plan.Notes = append(result.Notes, shardNotes...)
-	next, err := s.Revise(r.Pipeline)
+	next, err := s.Revise(r.Pipeline) // the pipeline as it would be after the edit
+	// Some features require that all nodes run a release which supports them.
 	if err == nil && orchestrator.NewFeature(r.Pipeline) != "" {
 		err = orchestrator.CheckRelease(r.Pipeline, s, a.cfg.Gossip.Members())
 	}
+	// CheckRules rejects settings that the cluster's feature version would drop.
 	if err = cmp.Or(err, s.CheckRules(r.Pipeline), checkStatefulSteps(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		_, plan.Unsafe = errors.AsType[state.UnsafeError](err)
@@ -76,6 +80,7 @@ func checkStatefulSteps(old consensus.Pipeline, p topology.Pipeline, roster []to
 	for _, r := range p.Roles {
 		prev, _ := old.Role(r.Name)
 		served := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) || isShippedTo(n, prev) })
+		// k describes the role's built-in step. k.Keeps is the noun for its state in messages, or "" if it has no state.
 		k := step.KindOfRole(prev)
 		switch {
 		case k.Keeps == "" || prev.Settings[k.Name] == r.Settings[k.Name] || !served || old.Failed != nil:
@@ -136,6 +141,7 @@ func (a *Admin) problemsAfterApply(ctx context.Context, r api.Revision) []string
 		survey := a.monitor.pollNodes(ctx, s)
 		lagging := slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
 			last := survey.Last[n.ID]
+			// A node lags if it has not adopted the current epoch, or if a role is still waiting for its shipped files.
 			return survey.Answered[n.ID] && (last.Epoch < s.Epoch || slices.Contains(slices.Collect(maps.Values(last.Idle)), report.Arriving))
 		})
 		if !lagging || ctx.Err() != nil || time.Since(start) > convergeTimeout {
@@ -152,12 +158,14 @@ func checkCron(s topology.Schedule) (err error) {
 	return err
 }
 
-// applyChangesProgram reports whether applying the new settings of r will by itself change the program hash that
+// editChangesProgramHash reports whether applying the new settings of r will by itself change the program hash that
 // running nodes report. If so, a mismatch with their current hash does not mean that their files differ. Whole-input
 // roles (`mode: whole`) do not adopt settings while they run, except for live windows and dedupes.
-func applyChangesProgram(prev, r topology.Role) bool {
+func editChangesProgramHash(prev, r topology.Role) bool {
 	k := step.KindOfRole(r)
+	// A built-in step that processes its input in order is live: it emits results while the input arrives.
 	live := r.Gather == topology.GatherOrder && k.Name != ""
+	// Sources and sinks, which both include whole-input roles, keep their program.
 	if prev.Settings == nil || r.Settings == nil || prev.Kind != r.Kind || (r.Kind.Reads() || r.Kind.Ends()) && !live {
 		return false
 	}
@@ -165,7 +173,7 @@ func applyChangesProgram(prev, r topology.Role) bool {
 }
 
 // nodeProblems describes what keeps the nodes from running a revision, such as a missing tag, a different program, or a
-// role that no node serves. It provides api.Plan.Lacks.
+// role that no node serves. The result becomes the Lacks field of the plan.
 func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revision, survey report.Survey) (list []string) {
 	p, reports := r.Pipeline, survey.Last
 	stored, _ := s.Pipeline(p.Name)
@@ -182,18 +190,20 @@ func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revi
 			if !n.Serves(p.Name, role.Name) {
 				continue
 			}
-			if tag := role.Lacks(n); tag != "" {
+			if tag := role.Lacks(n); tag != "" { // a required tag that the node is missing
 				list = append(list, fmt.Sprintf("%s: role %s needs %s, which the node has not: start it with --tag %s", n.ID, role.Name, tag, tag))
 				continue
 			}
+			// The report has the hash of each role's program, and the reason why a role does not run (Idle).
 			programs, idle := reports[n.ID].Programs, reports[n.ID].Idle[p.Name+"/"+role.Name]
 			got := cmp.Or(programs[p.Name+"/"+role.Name], programs[role.Name])
 			switch want := r.Programs[role.Name]; {
-			case got == runner.ProgramBehind:
+			case got == runner.ProgramBehind: // a marker in place of the hash
 				list = append(list, fmt.Sprintf("%s: role %s runs with the settings of an earlier version: start the node again", n.ID, role.Name))
-			case got != "" && want != "" && got != want && !applyChangesProgram(prev, role):
+			case got != "" && want != "" && got != want && !editChangesProgramHash(prev, role):
 				list = append(list, fmt.Sprintf("%s: role %s runs another program than this file: start the node again with it", n.ID, role.Name))
-			case idle != "" && sameSettings && stored.MayServe(role, n.ID) == nil: // an idle standby is not a problem
+			// A role that is limited to some nodes is idle on all others. Those are standbys, and not a problem.
+			case idle != "" && sameSettings && stored.MayServe(role, n.ID) == nil:
 				list = append(list, fmt.Sprintf("%s: role %s does not run: %s", n.ID, role.Name, idle))
 			}
 		}

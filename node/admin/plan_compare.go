@@ -26,7 +26,7 @@ func compareVersions(s *consensus.State, old consensus.Pipeline, p topology.Pipe
 	default:
 		result = plan.Compare(prev, pipelineProgress(old, prev), cur)
 	}
-	next, _ := s.Revise(p) // the caller reports this error
+	next, _ := s.Revise(p) // the pipeline after the edit; the caller reports this error
 	result = result.CheckFraming(prev, func(role string) string {
 		r, _ := next.Role(role)
 		return r.Records
@@ -38,8 +38,10 @@ func compareVersions(s *consensus.State, old consensus.Pipeline, p topology.Pipe
 // their results. No record counts as in flight, because a removed edge stays open until its records are acked.
 func pipelineProgress(p consensus.Pipeline, fingerprint plan.Fingerprint) (progress plan.Progress) {
 	claimed, read := make(map[string]bool), make(map[string]bool)
+	// Retired claims are those of partitions whose input no longer exists.
 	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {
 		claimed[c.Role] = true
+		// A tap has read something if it has an acked sequence number (Next), a position, or a read history (Ledger).
 		read[c.Role] = read[c.Role] || c.Next > 0 || len(c.Position) > 0 || len(c.Ledger) > 0
 	}
 	for _, shard := range p.Shards {
@@ -47,20 +49,22 @@ func pipelineProgress(p consensus.Pipeline, fingerprint plan.Fingerprint) (progr
 	}
 	hadInput := false
 	for name, r := range fingerprint.Roles {
-		// A tap without Inputs stores no position, so the state cannot show whether it has read anything. Assume that
-		// it has.
+		// Inputs lists the inputs for which a tap stores positions. Without any, the state cannot show whether it has read
+		// anything, so assume that it has.
 		hadInput = hadInput || r.Kind == plan.KindTap && (read[name] || len(r.Inputs) == 0)
 	}
+	// Pending lists the whole-input roles that have not emitted their results, regardless of any failure.
 	p.Failed = nil
 	progress.Pending = p.Unfinished()
 	for name, r := range fingerprint.Roles {
 		switch {
+		// Skip a role that has seen no input. That is all of them if no partition was claimed and no sink has opened a file.
 		case !hadInput, len(p.Claims)+len(p.Retired.Claims)+len(p.Opened) == 0, r.Kind == plan.KindTap && !read[name], r.Kind.HasState() && !claimed[name]:
 			continue
 		case !slices.Contains(progress.Pending, name):
 			progress.Emitted = append(progress.Emitted, name)
 		}
-		progress.Used = append(progress.Used, name)
+		progress.Used = append(progress.Used, name) // the role has handled input
 	}
 	return progress
 }

@@ -40,12 +40,12 @@ func diffPipelines(old consensus.Pipeline, p topology.Pipeline) []string {
 			{"kind", kindName(prev), kindName(r)},
 			{"records", cmp.Or(prev.Records, "default"), cmp.Or(r.Records, "default")},
 			{"send", string(cmp.Or(prev.Send, topology.SendCopy)), string(cmp.Or(r.Send, topology.SendCopy))},
-			{"gathers", cmp.Or(string(prev.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")},
+			{"gathers", cmp.Or(string(prev.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")}, // merging or ordering
 			{"needs", cmp.Or(strings.Join(prev.Needs, " "), "nothing"), cmp.Or(strings.Join(r.Needs, " "), "nothing")},
 			{"nodes", strconv.Itoa(prev.Nodes), strconv.Itoa(r.Nodes)},
 			{"command", cmp.Or(prev.Sh, "none"), cmp.Or(r.Sh, "none")},
 			{"shared", strconv.FormatBool(prev.Shared), strconv.FormatBool(r.Shared)},
-			{"origin", strconv.FormatBool(prev.Origin), strconv.FormatBool(r.Origin)},
+			{"origin", strconv.FormatBool(prev.Origin), strconv.FormatBool(r.Origin)}, // records name their source host and path
 			{"csv", strconv.FormatBool(prev.CSV), strconv.FormatBool(r.CSV)},
 			{"takeover", formatTakeover(prev.Takeover), formatTakeover(r.Takeover)},
 		} {
@@ -109,12 +109,12 @@ func diffEdges(old *topology.Index, oldGraph topology.Graph, p topology.Pipeline
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	next := p.Index()
 	for _, e := range p.Graph.Edges {
-		oldKey, _ := old.Key(e)
+		oldKey, _ := old.Key(e) // the edge's routing key
 		key, _ := next.Key(e)
 		switch {
 		case old.Has(e) && key != oldKey:
 			add("~ edge %s: by %s -> %s", e, cmp.Or(oldKey.String(), "any"), cmp.Or(key.String(), "any"))
-		case old.Has(e) && next.LossyOf(e) != old.LossyOf(e):
+		case old.Has(e) && next.LossyOf(e) != old.LossyOf(e): // the drop policy; "" if the edge is not lossy
 			add("~ edge %s: lossy %s -> %s", e, cmp.Or(old.LossyOf(e), "no"), cmp.Or(next.LossyOf(e), "no"))
 		case old.Has(e):
 		case next.LossyOf(e) != "":
@@ -139,6 +139,7 @@ func diffEdges(old *topology.Index, oldGraph topology.Graph, p topology.Pipeline
 // diffBranchOrder describes the roles whose branches are still the same but in a different order. It only considers
 // branches that lead to a merge or an ordered role, because there the order affects the output.
 func diffBranchOrder(old, p topology.Pipeline) (list []string) {
+	// paths has each edge's place in the sequence paths. Way is nonzero for a branch that leads to an assembling role.
 	paths, before, after := p.AllTrails(), old.Index(), p.Index()
 	for _, r := range p.Roles {
 		branches := func(x *topology.Index) (to []string) {
@@ -156,7 +157,8 @@ func diffBranchOrder(old, p topology.Pipeline) (list []string) {
 	return list
 }
 
-// formatTakeover formats a role's takeover delay in the syntax of a pipeline file.
+// formatTakeover formats a role's `takeover` setting, in the syntax of a pipeline file. That is how long a shared
+// partition waits for its unresponsive reader before another node resumes it.
 func formatTakeover(t time.Duration) string {
 	switch t {
 	case 0:

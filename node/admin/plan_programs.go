@@ -17,8 +17,8 @@ import (
 )
 
 // This file has the parts of a plan (the dry run of `weir apply`) that concern the programs that roles run. A program
-// is either installed on each node, and so unknown to the Raft log, or shipped in the role's Spec, which must not be
-// shown.
+// is either installed on each node, and so unknown to the Raft log, or shipped. A shipped role has its definition in
+// the log, in the field Spec, which may contain credentials and must not be shown.
 
 // digestsTimeout is how long a node may take to hash its programs. It is enough for several gigabytes, and shorter than
 // the client's timeout.
@@ -43,7 +43,8 @@ func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, r api.Re
 			ids = append(ids, n.ID)
 		}
 	}
-	byNode, _ := peers.AskAll[map[string]map[string]string](ctx, a.cfg.Peers, ids, "digests", r.Pipeline.Name, digestsTimeout) // older releases do not support this request
+	// Errors are ignored, because older releases do not support this request.
+	byNode, _ := peers.AskAll[map[string]map[string]string](ctx, a.cfg.Peers, ids, "digests", r.Pipeline.Name, digestsTimeout)
 	for _, role := range r.Pipeline.Roles {
 		for _, n := range s.Roster {
 			digests := byNode[n.ID][role.Name]
@@ -60,6 +61,7 @@ func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, r api.Re
 
 // isShippedTo reports whether node n serves role r from its shipped Spec, and not from a local pipeline file.
 func isShippedTo(n topology.Node, r topology.Role) bool {
+	// The node must allow shipped programs (TagExec), and miss none of the tags that the role requires.
 	return r.Spec != "" && slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == ""
 }
 
@@ -67,7 +69,8 @@ func isShippedTo(n topology.Node, r topology.Role) bool {
 // returns "" if the node runs the role or is expected to.
 func startFailure(stored consensus.Pipeline, p topology.Pipeline, r topology.Role, id topology.NodeID, last report.Node) string {
 	prev, _ := stored.Role(r.Name)
-	reason := last.Idle[p.Name+"/"+r.Name]
+	reason := last.Idle[p.Name+"/"+r.Name] // why the role does not run there
+	// Ignore a temporary reason, one that concerns the previous definition or files, and a node that is only a standby.
 	if !idlereason.IsPermanent(reason) || prev.Spec != r.Spec || stored.Bundle != p.Bundle || stored.MayServe(r, id) != nil {
 		return ""
 	}

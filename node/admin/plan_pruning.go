@@ -10,12 +10,12 @@ import (
 	"weir/topology"
 )
 
-// prunedDrainTimeout is how long a change of edges waits for pruned records in flight. It is shorter than the client's
-// timeout.
+// prunedDrainTimeout is how long a change of edges waits for pruned records in flight, from which a tap has removed the
+// fields that no role reads. It is shorter than the client's timeout.
 const prunedDrainTimeout = 5 * time.Second
 
-// stopPruning makes this node's taps emit complete lines from here on. It returns their gates, which track the pruned
-// records that are still in flight.
+// stopPruning makes this node's taps emit complete lines from here on. It returns the gate of each tap that could
+// prune, which is its switch for pruning and tracks the pruned records that are still in flight.
 func stopPruning(cfg *Config) (gates []*fieldprune.Gate) {
 	for _, r := range cfg.Runner.Roles {
 		if r.Pruning != nil {
@@ -37,7 +37,8 @@ func (a *Admin) drainPrunedRecords(ctx context.Context, p topology.Pipeline) err
 	ctx, cancel := context.WithTimeout(ctx, prunedDrainTimeout)
 	defer cancel()
 	for _, gate := range stopPruning(&a.cfg) {
-		if gate.Lasts() { // pruned records could reappear, because a file may be read again
+		// Pruning of Parquet columns outlasts the switch: a pruned range of a file may be read again.
+		if gate.Lasts() {
 			return api.Conflict.Errorf("pipeline %s has skipped unread columns of Parquet, so its edges cannot change: run the new file instead", p.Name)
 		}
 		if gate.Wait(ctx) != nil {

@@ -16,6 +16,7 @@ func capShardCounts(s *consensus.State, p topology.Pipeline) (_ topology.Pipelin
 	old, _ := s.Pipeline(p.Name)
 	p.Roles = slices.Clone(p.Roles)
 	for i, r := range p.Roles {
+		// The state survives the edit unless the pipeline has failed and must start over.
 		if shards := len(old.ShardsOf(r.Name)); shards > 0 && r.Nodes > shards && s.GoesOn(old) {
 			p.Roles[i].Nodes = shards
 			warnings = append(warnings, fmt.Sprintf("the state of role %s stays divided for nodes: %d; --from-start divides it anew", r.Name, shards))

@@ -20,6 +20,7 @@ func checkRememberSupported(p topology.Pipeline, s *consensus.State, members []g
 		return nil
 	}
 	for _, m := range members {
+		// Rules is a node's feature version. The releases before 0.5.0 have RulesQueue at most.
 		if m.State == gossip.StateAlive && m.Rules <= consensus.RulesQueue {
 			return api.BadConfig.Errorf("role %s has remember, which needs release 0.5.0 on all nodes, and node %s has an older one: upgrade it first",
 				p.Roles[i].Name, m.ID)

@@ -29,6 +29,7 @@ func (a *Admin) Put(ctx context.Context, to *api.PutTo, send func(...api.Put) er
 	if cfg.CSV && to.Files > 1 {
 		return api.Misplaced.Errorf("role %s reads CSV, whose first row has the names: put one file at a time", inj.Tap)
 	}
+	// If the tap labels records with their origin, use the client's host and file path.
 	if cfg.Origin != nil {
 		cfg.Origin = &tap.Origin{Host: to.Host, Path: to.Path}
 	}
@@ -63,7 +64,7 @@ func (a *Admin) Put(ctx context.Context, to *api.PutTo, send func(...api.Put) er
 			return errors.Join(err, injectErr)
 		}
 		select {
-		case <-time.After(api.TellEvery):
+		case <-time.After(api.TellEvery): // the interval between progress updates
 		case <-done:
 			running = false
 		}
@@ -72,17 +73,18 @@ func (a *Admin) Put(ctx context.Context, to *api.PutTo, send func(...api.Put) er
 	case err == nil:
 		err = pr.readError()
 	case ctx.Err() != nil: // this node is leaving, or the client has disconnected
-		err = api.ErrLeft
+		err = api.ErrLeft // "the node has left"
 	}
 	last := pr.progress()
+	// Once the records have a generation, count the dead letters that they have produced in the cluster.
 	if inj.ID.Gen != 0 {
 		last.Letters = a.cfg.Letters.Of(context.WithoutCancel(ctx), inj.ID)
 	}
 	return errors.Join(send(last), err)
 }
 
-// findPutTap finds the put tap that "pipeline" or "pipeline/role" refers to. It returns an injection for that tap, and
-// the settings for splitting its input into records.
+// findPutTap finds the put tap that "pipeline" or "pipeline/role" refers to. It returns an injection, a request
+// to this node's runner to emit records on behalf of that tap, and the settings for splitting the input into records.
 func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 	s := a.cfg.Consensus.State()
 	if err := names.Check(s, name); err != nil {
@@ -92,12 +94,13 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 	p, _ := s.Pipeline(pipeline)
 	var taps []string
 	for _, r := range p.Roles {
-		if r.Put && (role == "" || role == r.Name) {
+		if r.Put && (role == "" || role == r.Name) { // r.Put marks a role with `tap: put`
 			taps = append(taps, r.Name)
 		}
 	}
 	switch {
 	case len(taps) == 0 && role != "":
+		// Misplaced is the error class for a request that does not apply to this pipeline.
 		return nil, tap.Config{}, api.Misplaced.Errorf("role %s takes nothing from weir put: only one with tap: put does", name)
 	case len(taps) == 0:
 		return nil, tap.Config{}, api.Misplaced.Errorf("pipeline %s takes nothing from weir put: no role of it has tap: put", name)
@@ -109,6 +112,7 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 	cfg := tap.Config{Block: r.Records == "block", CSV: r.CSV, RecordMax: p.RecordMax, Log: a.cfg.Log}
 	if text := r.Settings["csv"]; text != "" {
 		if err := json.Unmarshal([]byte(text), &cfg.Dialect); err != nil {
+			// Exit code 78 is EX_CONFIG.
 			return nil, cfg, api.Errorf(http.StatusConflict, 78, "role %s has settings of csv that this node cannot read: %v", r.Name, err)
 		}
 	}
@@ -149,8 +153,8 @@ func (pr *putReader) Next(ctx context.Context) (stream.Out, stream.Position, err
 	defer pr.mu.Unlock()
 	if err == nil {
 		lines := stream.Lines(out.Body)
-		pr.counts.Read++
-		pr.counts.ReadL += lines
+		pr.counts.Read++         // records read
+		pr.counts.ReadL += lines // lines read
 		out.Port = pr.injection.Port
 		return out, binary.AppendUvarint(nil, lines), nil
 	}
@@ -172,7 +176,7 @@ func (pr *putReader) Done(pos stream.Position, _ error) {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	pr.counts.Acked++
-	pr.counts.Lines += lines
+	pr.counts.Lines += lines // lines acked
 }
 
 // progress returns a snapshot of the counts.

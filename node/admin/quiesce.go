@@ -59,7 +59,7 @@ func (a *Admin) serveQuiesce(ctx context.Context, in *quiesceParams) (*api.Answe
 // returns a description of what is in flight. It always completes at least two rounds: nodes respond at different
 // moments, so a single round can miss a record that is moving between them.
 func (a *Admin) awaitIdle(ctx context.Context, target string) (inFlight string, err error) {
-	var detector quiesce.Detector
+	var detector quiesce.Detector // decides from successive rounds whether all nodes are idle
 	rpcCtx := context.WithoutCancel(ctx)
 	for first := true; ; first = false {
 		s := a.cfg.Consensus.State()
@@ -71,6 +71,7 @@ func (a *Admin) awaitIdle(ctx context.Context, target string) (inFlight string, 
 		if err != nil {
 			return "", err
 		}
+		// A node that does not respond has no reply, and so does not count as idle. Slack is a margin for timeouts.
 		replies, _ := peers.AskAll[quiesce.Answer](rpcCtx, a.cfg.Peers, others, "quiesce", q, quiesceRPCTimeout+a.cfg.Slack())
 		replies[a.cfg.Self.ID] = a.cfg.Runner.Quiesce(q)
 		if inFlight = detector.Observe(append(others, a.cfg.Self.ID), replies); inFlight == "" {
@@ -91,7 +92,7 @@ func (a *Admin) activePeers() ([]topology.NodeID, error) {
 	for _, m := range a.cfg.Gossip.Members() {
 		switch {
 		case m.State != gossip.StateAlive:
-		case m.Rules < a.cfg.Consensus.State().Rules: // its feature version is too old to join the cluster
+		case m.Rules < a.cfg.Consensus.State().Rules: // its feature version (Rules) is too old to join the cluster
 		case m.Rules < minQuiesceVersion:
 			return nil, api.NotYet.Errorf("the pause holds, but node %s is too old to tell what is in flight: upgrade all nodes first", m.ID)
 		case !slices.Contains(ids, m.ID):
@@ -120,7 +121,7 @@ func newQuiesceQuery(s *consensus.State, target string) (quiesce.Question, error
 	case role == "" && !p.Paused, role != "" && !p.Pauses(r):
 		err = api.Conflict.Errorf("%s is not paused, or was resumed meanwhile: weir pause it", target)
 	}
-	return quiesce.Question{Pipeline: name, Role: role, PausedAt: p.PausedAt}, err
+	return quiesce.Question{Pipeline: name, Role: role, PausedAt: p.PausedAt}, err // PausedAt identifies the pause by its Raft index
 }
 
 // pausedRoleHint returns a suffix for the timeout message that names another paused step or sink, where records could

@@ -20,9 +20,9 @@ import (
 // this one has rejoined the cluster.
 const leaderlessGracePeriod = 3 * time.Second
 
-// vacantVoteTimeout is the longest that a node stays unready because it expects to become a voter, although the leader
-// has not started to add it. The limit matters only if the leader is configured for fewer voters than this node.
-const vacantVoteTimeout = 15 * time.Second
+// promotionTimeout is the longest that a node stays unready because it expects to be promoted to a voter, although the
+// leader has not started to add it. The limit matters only if the leader is configured for fewer voters than this node.
+const promotionTimeout = 15 * time.Second
 
 // readinessProbe serves GET /readyz, which tells Kubernetes and load balancers whether this node is ready. A node is
 // ready once it is in the cluster's roster and runs its roles, and until it drains.
@@ -35,9 +35,9 @@ type readinessProbe struct {
 
 	// admittedAt is when a probe first found this incarnation of the node in the roster.
 	admittedAt atomic.Pointer[time.Time]
-	// voteSettled is set once the node has become a voter, or is not expected to become one. Later changes of the voters
-	// do not make the node unready.
-	voteSettled atomic.Bool
+	// promotionSettled is set once the node has become a voter, or is not expected to become one. Later changes of the
+	// voters do not make the node unready.
+	promotionSettled atomic.Bool
 }
 
 // readyParams holds the parameters of GET /readyz.
@@ -57,7 +57,8 @@ func (p *readinessProbe) serveReady(_ context.Context, in *readyParams) (text []
 	}
 	state := readinessState{
 		inCluster: s.LogID != 0, bootstraps: cfg.Expects, admitted: admitted, started: p.rolesStarted.Load(), draining: own.Draining,
-		leaderless: !own.Quorum && time.Since(p.createdAt) >= leaderlessGracePeriod, rejections: rejectedRoles(s, own), awaitsVote: admitted && p.awaitsVote(s, entry),
+		leaderless: !own.Quorum && time.Since(p.createdAt) >= leaderlessGracePeriod, rejections: rejectedRoles(s, own),
+		awaitsPromotion: admitted && p.awaitsPromotion(s, entry),
 	}
 	if cfg.ClusterReplaced != nil {
 		state.replacedErr = cfg.ClusterReplaced()
@@ -76,34 +77,37 @@ func (p *readinessProbe) serveReady(_ context.Context, in *readyParams) (text []
 	return append(text, "ok\n"...), nil
 }
 
-// awaitsVote reports whether a node that is in the roster has yet to become a working voter. Such a node must not be
-// ready, because a rolling update would then stop the next voter, which could cost the quorum.
-func (p *readinessProbe) awaitsVote(s *consensus.State, self topology.Node) bool {
-	if p.voteSettled.Load() {
+// awaitsPromotion reports whether a node that is in the roster has yet to become a working voter. Such a node must not
+// be ready, because a rolling update would then stop the next voter, which could cost the quorum.
+func (p *readinessProbe) awaitsPromotion(s *consensus.State, self topology.Node) bool {
+	if p.promotionSettled.Load() {
 		return false
 	}
 	cfg := p.monitor.cfg
 	p.admittedAt.CompareAndSwap(nil, new(time.Now()))
-	expectsChange := time.Since(*p.admittedAt.Load()) < vacantVoteTimeout+cfg.Slack()
+	expectsChange := time.Since(*p.admittedAt.Load()) < promotionTimeout+cfg.Slack() // Slack is a margin for timeouts
 	var awaits bool
 	if serverID, isVoter := s.Server(self.ID); isVoter {
-		// With an even number of voters, the leader is in the middle of a change.
+		// A listed voter is not working yet if the state has the Raft server ID of an earlier incarnation, or if Raft is not
+		// running here (HasVote). An even number of voters means that the leader is in the middle of a change.
 		awaits = serverID != cfg.Consensus.Server() || !cfg.Consensus.HasVote() || expectsChange && len(s.Voters)%2 == 0
 	} else if !self.Ephemeral() {
-		awaits = expectsChange && hasVacantVote(s, self, cfg.Voters) || cfg.Consensus.HasVote() && cfg.Consensus.Quorum()
+		// If Raft already runs on a node that is not listed as a voter, the leader has started to add it.
+		awaits = expectsChange && hasVoterVacancy(s, self, cfg.Voters) || cfg.Consensus.HasVote() && cfg.Consensus.Quorum()
 	}
 	if !awaits {
-		p.voteSettled.Store(true)
+		p.promotionSettled.Store(true)
 	}
 	return awaits
 }
 
-// hasVacantVote reports whether the leader is expected to make a node like self a voter. That is the case if there are
-// too few voters, if a voter has left the roster, or if self has a data directory and a voter has none.
-func hasVacantVote(s *consensus.State, self topology.Node, target int) bool {
+// hasVoterVacancy reports whether the leader is expected to make a node like self a voter. That is the case if there
+// are fewer voters than target allows, if a voter has left the roster, or if self has a data directory and a voter has
+// none.
+func hasVoterVacancy(s *consensus.State, self topology.Node, target int) bool {
 	eligible := 0
 	for _, n := range s.Roster {
-		if !n.Ephemeral() && !slices.Contains(n.Tags, topology.TagCaller) {
+		if !n.Ephemeral() && !slices.Contains(n.Tags, topology.TagCaller) { // these, and CLI nodes, never vote
 			eligible++
 		}
 	}
@@ -125,8 +129,8 @@ type readinessState struct {
 	leaderless bool     // the node has no leader, and leaderlessGracePeriod has passed
 	rejections []string // one message per role that the node was assigned but does not run
 
-	awaitsVote  bool  // the node is in the roster, and is expected to become a voter
-	replacedErr error // why the node's cluster no longer exists; nil if it does
+	awaitsPromotion bool  // the node is in the roster, and is expected to become a voter
+	replacedErr     error // why the node's cluster no longer exists; nil if it does
 }
 
 // readinessCheck is the result of one condition that a ready node must meet. failure is the message if it does not.
@@ -153,7 +157,7 @@ func (s readinessState) evaluate() []readinessCheck {
 	return []readinessCheck{
 		cluster,
 		{"admitted", "it is not in the roster", s.admitted || awaitsLeader},
-		{"vote", "it is waiting for its vote", !s.awaitsVote},
+		{"vote", "it is waiting for its vote", !s.awaitsPromotion},
 		roles,
 		{"staying", "it drains", !s.draining},
 	}

@@ -27,7 +27,7 @@ func TestReadiness(t *testing.T) {
 		"it refuses a role":              {readinessState{inCluster: true, admitted: true, started: true, rejections: rejected}, "roles"},
 		"it refuses, and has no leader":  {readinessState{inCluster: true, admitted: true, started: true, leaderless: true, rejections: rejected}, "roles"},
 		"it drains, and has no leader":   {readinessState{inCluster: true, started: true, leaderless: true, draining: true}, "staying"},
-		"its vote is still to come":      {readinessState{inCluster: true, admitted: true, started: true, awaitsVote: true}, "vote"},
+		"its vote is still to come":      {readinessState{inCluster: true, admitted: true, started: true, awaitsPromotion: true}, "vote"},
 		"its cluster was replaced":       {readinessState{inCluster: true, admitted: true, started: true, leaderless: true, replacedErr: errors.New("")}, "cluster"},
 		"the leader has found it absent": {readinessState{inCluster: true, started: true}, "admitted"},
 	} {
@@ -70,7 +70,7 @@ func TestHasVacantVote(t *testing.T) {
 		for _, id := range strings.Fields(tt.voters) {
 			s.Voters = append(s.Voters, topology.NodeID(id))
 		}
-		if got := hasVacantVote(s, s.Roster[0], tt.target); got != tt.want {
+		if got := hasVoterVacancy(s, s.Roster[0], tt.target); got != tt.want {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
 	}

@@ -55,6 +55,7 @@ func (r *quorumRecovery) run(ctx context.Context, req api.Recover) (api.Recovery
 		}
 		defer r.running.Store(false)
 	}
+	// The survey has each node's latest report (Last), and the set of nodes that have just responded (Answered).
 	survey := r.pollNodes(ctx, s)
 	if err := checkQuorumLost(s, survey); err != nil {
 		return out, err
@@ -65,12 +66,13 @@ func (r *quorumRecovery) run(ctx context.Context, req api.Recover) (api.Recovery
 		return out, nil
 	}
 	for id := range survey.Answered {
-		if id != r.cfg.Self.ID && survey.Last[id].Recovers { // if two nodes start concurrently, at least one sees the other
+		// Recovers is the other node's running flag. If two nodes start concurrently, at least one sees the other.
+		if id != r.cfg.Self.ID && survey.Last[id].Recovers {
 			return out, errRecoveryRunning(id)
 		}
 	}
-	// With large job backlogs, recovery may outlast any client's timeout. Continue regardless; each step has its own
-	// limit.
+	// StoreTime estimates how long it takes to write the job backlogs to disk. If there are any, recovery may outlast any
+	// client's timeout. Continue regardless; each step has its own limit.
 	if consensus.StoreTime(s) > 0 {
 		ctx = context.WithoutCancel(ctx)
 	}
@@ -115,9 +117,9 @@ func checkQuorumLost(s *consensus.State, survey report.Survey) error {
 func describeNodes(s *consensus.State, survey report.Survey) (nodes []api.Left) {
 	voters := survey.Voters(s)
 	for _, id := range slices.Sorted(slices.Values(allNodes(s))) {
-		node := api.Left{ID: string(id), Voter: s.Votes(id), Answers: survey.Answered[id], AgeMS: -1}
+		node := api.Left{ID: string(id), Voter: s.Votes(id), Answers: survey.Answered[id], AgeMS: -1} // -1: no known contact
 		if node.Answers {
-			node.VoteLost = node.Voter && !slices.Contains(voters, string(id))
+			node.VoteLost = node.Voter && !slices.Contains(voters, string(id)) // it restarted without its Raft state
 			if age := survey.Last[id].Heard; age >= 0 {
 				node.AgeMS = age.Milliseconds()
 			}
@@ -128,7 +130,7 @@ func describeNodes(s *consensus.State, survey report.Survey) (nodes []api.Left) 
 }
 
 // staleShardWarnings returns a warning for each role that would continue from only one of the two replicas of a state
-// shard. That replica may be outdated, and only the lost voters might know.
+// shard. That replica may be outdated: the other one may have continued alone, which only the lost voters had recorded.
 func staleShardWarnings(s *consensus.State, survey report.Survey) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, sh := range p.Shards {
@@ -149,7 +151,7 @@ func staleShardWarnings(s *consensus.State, survey report.Survey) (warnings []st
 // fetchStates collects the states to recover from: this node's, those of the responding voters, and the newest that any
 // node has.
 func (r *quorumRecovery) fetchStates(ctx context.Context, s *consensus.State, survey report.Survey) ([]*consensus.State, error) {
-	own, err := r.cfg.Consensus.Newest()
+	own, err := r.cfg.Consensus.Newest() // includes log entries that are not known to be committed
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topo
 			machines[loc.Machine] = true
 		}
 	}
-	add := func(risk api.Risk, lost func(topology.NodeID) bool) {
+	addIfRisky := func(risk api.Risk, lost func(topology.NodeID) bool) {
 		risk.Quorum = losesQuorum(st, lost)
 		risk.Roles = lostRoles(s, live, lost)
 		if risk.Quorum || len(risk.Roles) > 0 {
@@ -37,10 +37,10 @@ func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topo
 		}
 	}
 	for _, zone := range failureDomains(zones) {
-		add(api.Risk{Zone: zone}, func(id topology.NodeID) bool { return locations[id].Zone == zone })
+		addIfRisky(api.Risk{Zone: zone}, func(id topology.NodeID) bool { return locations[id].Zone == zone })
 	}
 	for _, machine := range failureDomains(machines) {
-		add(api.Risk{Machine: machine}, func(id topology.NodeID) bool { return locations[id].Machine == machine })
+		addIfRisky(api.Risk{Machine: machine}, func(id topology.NodeID) bool { return locations[id].Machine == machine })
 	}
 }
 
@@ -55,13 +55,14 @@ func failureDomains(set map[string]bool) []string {
 
 // losesQuorum reports whether a majority of the voters responds at present, but would not without the lost nodes.
 func losesQuorum(st *api.Status, lost func(topology.NodeID) bool) bool {
+	// VotersThere lists the voters that responded and can still vote.
 	remaining := slices.DeleteFunc(slices.Clone(st.VotersThere), func(id string) bool { return lost(topology.NodeID(id)) })
 	majority := len(st.Voters)/2 + 1
 	return len(st.VotersThere) >= majority && len(remaining) < majority
 }
 
-// lostRoles returns the roles, as "pipeline/role", that only lost nodes serve. Put taps are excluded, since any node
-// can accept a put.
+// lostRoles returns the roles, as "pipeline/role", that only lost nodes serve. Taps that are fed by `weir put` (r.Put)
+// are excluded, since any node can accept their input.
 func lostRoles(s *consensus.State, nodes []topology.Node, lost func(topology.NodeID) bool) (roles []string) {
 	for _, p := range s.Pipelines {
 		for _, r := range p.Roles {

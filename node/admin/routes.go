@@ -17,7 +17,7 @@ type targetParams struct {
 func (p targetParams) target() string { return api.Place(p).Name() }
 
 // Routes registers the node's administrative HTTP routes in t. Each route declares the right (permission) that a
-// client's token must have.
+// client's token must have. RightLook is the lowest: it shows only names and stats, and needs no token.
 func (a *Admin) Routes(t *api.Table) {
 	a.addMonitoringRoutes(t)
 	a.jobs.Routes(t)
@@ -26,8 +26,8 @@ func (a *Admin) Routes(t *api.Table) {
 	a.addNodeRoutes(t)
 	a.addBackupRoutes(t)
 	a.tokens.addRoutes(t)
-	a.jobs.CarbontubeRoutes(t, a)
-	a.cfg.Letters.Routes(t)
+	a.jobs.CarbontubeRoutes(t, a) // endpoints that are compatible with another system, carbontube
+	a.cfg.Letters.Routes(t)       // dead letters
 	a.addDeprecatedRoutes(t)
 }
 
@@ -70,12 +70,12 @@ func (a *Admin) addPipelineRoutes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}/answers", "Drop the answers that a role has remembered", a.clearResponseCache)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/pause", "Pause a pipeline or a role",
 		func(ctx context.Context, in *targetParams) (*struct{}, error) {
-			return nil, a.Pause(ctx, in.target(), true)
+			return nil, a.Pause(ctx, in.target(), true) // pause
 		})
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/quiesce", "Wait until a paused pipeline or role has nothing in flight", a.serveQuiesce)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/resume", "Resume a pipeline or a role",
 		func(ctx context.Context, in *targetParams) (*struct{}, error) {
-			return nil, a.Pause(ctx, in.target(), false)
+			return nil, a.Pause(ctx, in.target(), false) // resume
 		})
 }
 
@@ -91,7 +91,7 @@ func (a *Admin) addNodeRoutes(t *api.Table) {
 		})
 	api.Add(t, api.RightLook, "GET /v1/cluster/recovery", "Show what is left of a cluster without a quorum",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Recovery], error) {
-			return api.Reply(a.Recover(ctx, api.Recover{}))
+			return api.Reply(a.Recover(ctx, api.Recover{})) // an empty request is a dry run
 		})
 	api.Add(t, api.RightAdmin, "POST /v1/cluster/recovery", "Recover a cluster that has lost its quorum for good", asHandler(a.Recover))
 }

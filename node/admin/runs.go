@@ -27,11 +27,12 @@ func (a *Admin) Trigger(ctx context.Context, pipeline string) (api.Run, error) {
 	if err != nil {
 		return api.Run{}, err
 	}
-	if err := p.MayStart(); err != nil {
-		return api.Run{}, api.NotYet.Errorf("%v", err)
+	if err := p.MayStart(); err != nil { // the error says why no run can start
+		return api.Run{}, api.NotYet.Errorf("%v", err) // 409, worth retrying later
 	}
 	number, nowMS := p.Runs.Newest().Number+1, time.Now().UnixMilli()
 	var run api.Run
+	// Propose the start, and wait until the run appears in the local state.
 	err = a.proposer.Propose(ctx, state.StartNow(p, nowMS), func(s *consensus.State) bool {
 		run, _ = findRun(s, pipeline, number) // zero until this node has applied the entry
 		return run.Number == number
@@ -69,7 +70,7 @@ func scheduledPipeline(s *consensus.State, name string) (consensus.Pipeline, err
 	case !known:
 		return p, api.Invalid.Errorf("%s is a role: only a whole pipeline has runs", name)
 	case p.Schedule.Cron == "":
-		return p, api.Misplaced.Errorf("pipeline %s has no schedule: add the key schedule to its file, and weir apply it", name)
+		return p, api.Misplaced.Errorf("pipeline %s has no schedule: add the key schedule to its file, and weir apply it", name) // 409, does not apply
 	}
 	return p, nil
 }

@@ -49,7 +49,7 @@ func (ts tokenStore) create(ctx context.Context, in *struct{ Body api.NewToken }
 		return nil, api.Invalid.Errorf("the name of the token: %v", err)
 	}
 	if _, exists := ts.proposer.Log.State().Token(req.Name); exists {
-		return nil, api.Misplaced.Errorf("there is a token %s already: choose another name, or revoke that token", req.Name)
+		return nil, api.Misplaced.Errorf("there is a token %s already: choose another name, or revoke that token", req.Name) // 409 Conflict
 	}
 	if req.Pipeline != "" {
 		if err := names.Pipeline(ts.proposer.Log.State(), req.Pipeline); err != nil {
@@ -58,12 +58,14 @@ func (ts tokenStore) create(ctx context.Context, in *struct{ Body api.NewToken }
 	}
 	secret := secretPrefix + strings.ToLower(rand.Text())
 	hash := sha256.Sum256([]byte(secret))
+	// Can is the token's permission level.
 	t := consensus.Token{Name: req.Name, Hash: hash[:], Can: string(req.Can), Pipeline: req.Pipeline, CreatedMS: time.Now().UnixMilli()}
 	if req.TTLMS > 0 {
 		t.ExpiresMS = t.CreatedMS + req.TTLMS
 	}
 	created := toAPIToken(t)
 	created.Secret = secret
+	// Propose the token, and wait until the local state contains it.
 	return api.Reply(created, ts.proposer.Propose(ctx, consensus.Grant(t), func(s *consensus.State) bool { return slices.ContainsFunc(s.Tokens, t.Same) }))
 }
 

@@ -28,9 +28,10 @@ type Backup struct {
 
 // Restored summarizes a cluster that was restored from a Backup.
 type Restored struct {
-	Pipelines int      `json:"pipelines"`
-	Tokens    int      `json:"tokens"`
-	Notes     []string `json:"notes,omitempty" doc:"what does not simply go on, and what to do about it"`
+	Pipelines int `json:"pipelines"`
+	Tokens    int `json:"tokens"`
+	// Notes are warnings about what does not resume by itself after the restore.
+	Notes []string `json:"notes,omitempty" doc:"what does not simply go on, and what to do about it"`
 }
 
 // Sealed returns a copy of b with Format and the SHA256 checksum filled in.
@@ -60,6 +61,7 @@ func readBufferedBackup(r io.Reader, name string) (b Backup, err error) {
 	err = json.Unmarshal(text, &b)
 	switch {
 	case b.Format > backupFormat:
+		// BadData is the error class for invalid input: status 422, and exit code 65.
 		return b, BadData.Errorf("%s is a backup of a newer weir: its format is %d, and this one reads %d", name, b.Format, backupFormat)
 	case b.Format == 0 && !bytes.HasPrefix(text, []byte(`{"weir_backup"`)):
 		return b, BadData.Errorf("%s is not a file of weir cluster backup: nothing is changed", name)

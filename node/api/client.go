@@ -71,8 +71,8 @@ func Get(ctx context.Context, addr string) (st Status, err error) {
 }
 
 // AtEnd requests the final status of the cluster from the node at addr, which the node sends after it has drained, just
-// before it exits. AtEnd returns once the node has accepted the request, and wait blocks until the status arrives. To
-// release the connection, the caller must call wait or cancel ctx.
+// before it exits. AtEnd returns once the node has accepted the request, and the returned function blocks until the
+// status arrives. To release the connection, the caller must call that function or cancel ctx.
 func AtEnd(ctx context.Context, addr string) (wait func() (Status, error), err error) {
 	resp, err := sendRequest(ctx, addr, "GET /v1/status/end", nil)
 	if err != nil {
@@ -98,6 +98,7 @@ func Do(ctx context.Context, addr, route string, body, out any) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	// For compatibility, route may also be the bare name of a deprecated RPC-style call, which callRoute expands.
 	resp, err := sendRequest(ctx, addr, callRoute(route), reqBody)
 	if err != nil {
 		return err
@@ -119,9 +120,9 @@ func Do(ctx context.Context, addr, route string, body, out any) error {
 }
 
 // Stream is the client for routes that were registered with AddStream. It sends body, which may be nil, while it reads
-// the response, and calls each for every value in the response. The error is an *UnreachableError if the node cannot be
-// reached or the connection breaks.
-func Stream(ctx context.Context, addr, route string, body io.Reader, each func(json.RawMessage) error) error {
+// the response, and calls onValue for every value in the response. The error is an *UnreachableError if the node cannot
+// be reached or the connection breaks.
+func Stream(ctx context.Context, addr, route string, body io.Reader, onValue func(json.RawMessage) error) error {
 	if body != nil {
 		body = io.NopCloser(body) // keep the transport from closing the caller's reader
 	}
@@ -129,13 +130,13 @@ func Stream(ctx context.Context, addr, route string, body io.Reader, each func(j
 	if err != nil {
 		return err
 	}
-	return readLines(ctx, addr, resp, each)
+	return readLines(ctx, addr, resp, onValue)
 }
 
-// readLines passes each JSON value of a streamed response to each, which must not retain it. It accepts both
+// readLines passes each JSON value of a streamed response to onValue, which must not retain it. It accepts both
 // newline-delimited JSON and server-sent events, and skips lines that are not JSON, such as keepalives and event IDs. A
-// Problem in the stream is returned as an *Error.
-func readLines(ctx context.Context, addr string, resp *http.Response, each func(json.RawMessage) error) error {
+// Problem (an RFC 9457 error object) in the stream is returned as an *Error.
+func readLines(ctx context.Context, addr string, resp *http.Response, onValue func(json.RawMessage) error) error {
 	defer resp.Body.Close()
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, maxResponseBytes)
@@ -147,7 +148,7 @@ func readLines(ctx context.Context, addr string, resp *http.Response, each func(
 		if failure := decodeProblem(value); failure != nil {
 			return failure
 		}
-		if err := each(value); err != nil {
+		if err := onValue(value); err != nil {
 			return err
 		}
 	}

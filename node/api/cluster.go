@@ -24,7 +24,7 @@ type Recovery struct {
 	Notes []string `json:"notes,omitempty"` // warnings about data that may be missing after the recovery
 }
 
-// Left describes one node in a Recovery.
+// Left is the status of one node in a Recovery: whether it has survived, and how recent its state is.
 type Left struct {
 	ID       string `json:"id"`
 	Answers  bool   `json:"answers"` // the node responded
@@ -57,7 +57,8 @@ type Drained struct {
 	Notes []string `json:"notes,omitempty"`
 }
 
-// Ending is a heartbeat in the response stream of GET /v1/nodes/{node}/end. It means that the node has not exited yet.
+// Ending is a heartbeat in the response stream of GET /v1/nodes/{node}/end, with which a client waits for a draining
+// node to exit. It means that the node is still running.
 type Ending struct {
 	Failure string `json:"failure,omitempty" doc:"what has gone wrong in its drain"`
 }

@@ -45,7 +45,7 @@ type Flow func(ctx context.Context, q url.Values, body Body, send func(any) erro
 // Deprecated: Use a [Table].
 type Flows map[string]Flow
 
-// Body is a request body that is read as it arrives.
+// Body is a request body that is read as it arrives. It is the former name of Feed.
 //
 // Deprecated: Use [Feed].
 type Body = Feed
@@ -129,6 +129,7 @@ func (c Call) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxBodyBytes+1))
 	if len(body) > maxBodyBytes {
+		// Exit code 2 is a usage error.
 		err = Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(maxBodyBytes))
 	}
 	var out any
@@ -160,14 +161,14 @@ type flowEnd struct {
 func (f Flow) serve(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	if err := errors.Join(rc.EnableFullDuplex(), rc.SetReadDeadline(time.Time{})); err != nil {
-		Refuse(w, err)
+		Refuse(w, err) // writes an error response
 		return
 	}
 	w.Header().Set("Connection", "close") // the handler may leave the body unread
 	w.Header().Set("Content-Type", ndjsonContentType)
 	end := flowEnd{End: true}
 	send := func(v any) error {
-		if counts, ok := v.(Replayed); ok {
+		if counts, ok := v.(Replayed); ok { // a progress update of a dead letter replay
 			end.Replayed = &counts
 		}
 		if err := writeJSON(w, v); err != nil {
@@ -182,15 +183,16 @@ func (f Flow) serve(w http.ResponseWriter, r *http.Request) {
 	_ = send(end) // a write error means that the client has disconnected
 }
 
-// addStatusAtEndRoute registers statusAtEndRoute. atEnd is a handler of the route that replaced it. The response
-// headers are flushed immediately, and the body is a single JSON value.
-func (t *Table) addStatusAtEndRoute(right Right, atEnd func(context.Context, *struct{}, func(...Status) error) error) {
+// addStatusAtEndRoute registers statusAtEndRoute, which waits until the node stops and then returns its final status.
+// finalStatus is a handler of the route that replaced it. That handler first calls its send function without a value,
+// which flushes the response headers, and then with the status, which is the entire body.
+func (t *Table) addStatusAtEndRoute(right Right, finalStatus func(context.Context, *struct{}, func(...Status) error) error) {
 	auth := t.auth.forRoute(right)
 	(*t.deprecated)[statusAtEndRoute] = func(w http.ResponseWriter, r *http.Request) {
-		r.Pattern = statusAtEndRoute // rejected requests are logged with this pattern
-		auth.authorize(w, r, "", func(ctx context.Context) {
+		r.Pattern = statusAtEndRoute                         // rejected requests are logged with this pattern
+		auth.authorize(w, r, "", func(ctx context.Context) { // "": the route is not scoped to a pipeline
 			started := false
-			err := atEnd(ctx, nil, func(st ...Status) error {
+			err := finalStatus(ctx, nil, func(st ...Status) error {
 				if started {
 					return writeJSON(w, st[0])
 				}

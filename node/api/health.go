@@ -10,9 +10,10 @@ type SickNode struct {
 	Cause    string    `json:"cause" doc:"failing, hung or slow"`
 	State    SickState `json:"state" doc:"moving: its keys wait for another node; out: it gets only probes; slow; back; gone: it left the cluster"`
 	Evidence string    `json:"evidence" doc:"one line, which may quote a program's stderr"`
-	Since    time.Time `json:"since,omitzero" doc:"when it was last found sick"`
-	Times    int       `json:"times" doc:"how often it was taken out of the role"`
-	Text     string    `json:"text" doc:"the node, what weir did, and the evidence"`
+	// Since is when the node was last classified as unhealthy, and Times counts its ejections from the role.
+	Since time.Time `json:"since,omitzero" doc:"when it was last found sick"`
+	Times int       `json:"times" doc:"how often it was taken out of the role"`
+	Text  string    `json:"text" doc:"the node, what weir did, and the evidence"`
 }
 
 // SickState is how weir currently treats an unhealthy node.

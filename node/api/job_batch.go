@@ -59,6 +59,7 @@ func OutcomeOf(job Job, err error) JobOutcome {
 
 // JobsChanged is a progress update for a request that retries or cancels all jobs in some state.
 type JobsChanged struct {
+	// Of is the total number of jobs to change.
 	Of      int  `json:"of" doc:"how many jobs were in the state at the start"`
 	Changed int  `json:"changed" doc:"how many were retried or cancelled so far; a job that has moved on by itself is skipped"`
 	Done    bool `json:"done" doc:"this is the last line"`

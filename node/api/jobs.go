@@ -107,13 +107,14 @@ type Job struct {
 	Doc        json.RawMessage `json:"doc,omitempty"`
 	Result     json.RawMessage `json:"result,omitempty"` // set once done: an array for several results, null for none
 	Callback   string          `json:"callback,omitempty"`
-	Called     string          `json:"called,omitempty"` // the callback's response, or why the callback was abandoned
+	Called     string          `json:"called,omitempty"` // outcome of the callback: its response, or why it was abandoned
 
 	AtMS     int64 `json:"at_ms,omitempty"` // earliest start time, in Unix milliseconds
 	Priority int   `json:"priority,omitempty"`
 
 	Existed *ExistingJob `json:"existed,omitempty" doc:"only in the answer to a submit: the job that had the id already"`
-	Gone    bool         `json:"gone,omitempty" doc:"only in the answer to a submit: the job has left the history, with its document and result"`
+	// Gone means that the job has ended, and was deleted from the bounded history of ended jobs.
+	Gone bool `json:"gone,omitempty" doc:"only in the answer to a submit: the job has left the history, with its document and result"`
 }
 
 // ExistingJob describes the job that already had the ID of a newly submitted one.
@@ -184,11 +185,12 @@ type PickJobs struct {
 // Jobs is one page of jobs, newest first. A job whose ID matches the search exactly comes before all others.
 type Jobs struct {
 	Jobs []Job `json:"jobs"`
-	More int   `json:"more"` // jobs beyond the limit; after the first page, an estimate if jobs come and go
+	More int   `json:"more"` // number of jobs beyond the limit; after the first page, an estimate if jobs come and go
 
 	Next   string         `json:"next,omitempty" doc:"pass it as after for the next page; the last page has none"`
 	Counts map[string]int `json:"counts,omitempty" doc:"how many jobs are in each state, of all that pipeline and id select; state and limit have no effect"`
-	Silent []string       `json:"silent,omitempty" doc:"nodes that did not answer; a job that runs there is listed as accepted"`
+	// Silent lists the unresponsive nodes.
+	Silent []string `json:"silent,omitempty" doc:"nodes that did not answer; a job that runs there is listed as accepted"`
 }
 
 // Duration is a time.Duration that is encoded as text, such as "90s" or "1h30m".

@@ -55,7 +55,7 @@ type Removed struct {
 	Name       string   `json:"name"`
 	Partitions int      `json:"partitions"`     // tap partitions whose read positions are deleted
 	Files      int      `json:"files"`          // files that the sinks have opened, which are left as they are
-	Letters    int      `json:"letters"`        // dead letters, which are retained
-	Lose       []string `json:"lose,omitempty"` // whole-input roles that have not processed all their input, and never will
+	Letters    int      `json:"letters"`        // number of dead letters, which are retained
+	Lose       []string `json:"lose,omitempty"` // roles whose input is lost: whole-input roles that have not processed all of it
 	Jobs       int      `json:"jobs,omitempty"` // scheduled and queued jobs, which are dropped
 }

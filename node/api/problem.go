@@ -62,7 +62,7 @@ func (r Refusal) Errorf(format string, args ...any) error {
 	return Errorf(r.Status, r.Exit, format, args...)
 }
 
-// ErrLeft is the error for requests that are still in progress when their node stops.
+// ErrLeft is the error for requests that are still in progress when their node stops. Exit code 69 is EX_UNAVAILABLE.
 var ErrLeft = Errorf(http.StatusServiceUnavailable, 69, "the node that was asked has left")
 
 // Errorf returns an *Error with the given HTTP status code and exit code.
@@ -79,6 +79,7 @@ func (e *Error) ExitCode() int { return e.Exit }
 // was no leader. A 429 that stands in for a permission error is not temporary.
 func (e *Error) Temporary() bool {
 	return e.Status == http.StatusServiceUnavailable || e.Status == http.StatusTooManyRequests && e.Exit != exitDenied
+	// When too many requests are rejected, the server hides the reason behind a 429 with the exit code exitDenied.
 }
 
 // GetStatus implements huma.StatusError.
@@ -116,9 +117,9 @@ func errorToProblem(v any) any {
 		for i, detail := range e.Errors {
 			texts[i] = strings.TrimPrefix(detail.Location+": "+detail.Message, ": ")
 		}
-		exit := 2
+		exit := 2 // usage error
 		if e.Status >= http.StatusInternalServerError {
-			exit = 1
+			exit = 1 // general failure
 		}
 		return (&Error{Status: e.Status, Exit: exit, Text: cmp.Or(strings.Join(texts, "; "), e.Detail)}).asProblem()
 	}
@@ -133,7 +134,7 @@ func asError(err error) *Error {
 	return &Error{Status: http.StatusInternalServerError, Exit: 1, Text: err.Error()}
 }
 
-// Refuse writes err as the error response to a request.
+// Refuse rejects a request by writing err as its error response.
 func Refuse(w http.ResponseWriter, err error) {
 	e := asError(err)
 	w.Header().Set("Content-Type", problemContentType)

@@ -21,10 +21,11 @@ const (
 	idleTimeout = time.Minute
 	// maxHeaderBytes limits the size of the request line and headers.
 	maxHeaderBytes = 16 << 10
-	// shutdownTimeout is how long pending responses may take once the server stops: one second to collect the final
-	// status (see Source), and another to write it.
+	// shutdownTimeout is how long pending responses may take once the server stops. Clients can wait for the node's final
+	// status, which takes one second to collect from the other nodes, and another to write.
 	shutdownTimeout = 2 * time.Second
-	// maxExitWaiters limits the clients that may wait for the node's final status concurrently. A run needs only one.
+	// maxExitWaiters limits the clients that may wait for the node's final status concurrently. A CLI command that
+	// supervises the node needs only one.
 	maxExitWaiters = 16
 )
 
@@ -34,7 +35,7 @@ const (
 func Serve(ctx context.Context, l net.Listener, t *Table) error {
 	srv := &http.Server{
 		Handler:                      t.rootHandler(l),
-		ErrorLog:                     log.New(t.auth, "", 0),
+		ErrorLog:                     log.New(t.auth, "", 0), // the authorizer rate-limits the log lines about failed TLS handshakes
 		DisableGeneralOptionsHandler: true,
 		ReadHeaderTimeout:            readTimeout,
 		ReadTimeout:                  readTimeout,
@@ -67,6 +68,7 @@ func Serve(ctx context.Context, l net.Listener, t *Table) error {
 // addStatusRoutes registers the routes for the current and the final status. ctx is done when the node stops, which
 // also cancels the contexts of all requests.
 func (t *Table) addStatusRoutes(ctx context.Context, src Source) {
+	// RightLook is the permission level that needs no token. Reply wraps the result as the response body (Answer).
 	Add(t, RightLook, "GET /v1/status", "Show the cluster", func(ctx context.Context, _ *struct{}) (*Answer[Status], error) {
 		return Reply(src.Status(ctx))
 	})
@@ -109,7 +111,7 @@ func (t *Table) rootHandler(l net.Listener) http.Handler {
 	return http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		w := deadlineWriter{ResponseWriter: out, rc: http.NewResponseController(out)}
 		if isProxied(r) {
-			w.root = relativeRoot(r)
+			w.relativeRoot = relativeRoot(r)
 		}
 		defer w.extendDeadline() // covers the final flush after the handler returns
 		if r.Body == http.NoBody {
@@ -138,8 +140,8 @@ func (t *Table) rootHandler(l net.Listener) http.Handler {
 // response can stream indefinitely. Behind a proxy, it also makes Location headers relative.
 type deadlineWriter struct {
 	http.ResponseWriter
-	rc   *http.ResponseController
-	root string // if not empty, replaces the leading slash of a Location header
+	rc           *http.ResponseController
+	relativeRoot string // if not empty, replaces the leading slash of a Location header
 }
 
 // statusClientClosed is a second status code that the huma framework writes if the client has disconnected in the
@@ -150,8 +152,8 @@ func (w deadlineWriter) WriteHeader(status int) {
 	if status == statusClientClosed {
 		return
 	}
-	if path, ok := strings.CutPrefix(w.Header().Get("Location"), "/"); ok && w.root != "" {
-		w.Header().Set("Location", w.root+path)
+	if path, ok := strings.CutPrefix(w.Header().Get("Location"), "/"); ok && w.relativeRoot != "" {
+		w.Header().Set("Location", w.relativeRoot+path)
 	}
 	w.ResponseWriter.WriteHeader(status)
 }

@@ -122,7 +122,7 @@ func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request,
 	case inFlight > maxAnonymousRequests:
 		a.reject(w, r, Busy.Errorf("%d others ask for this without a token: try again, or send one", maxAnonymousRequests))
 	case a.anonLimit.Wait(r.Context()) != nil:
-		Refuse(w, ErrLeft) // the node is stopping, or the client has disconnected
+		Refuse(w, ErrLeft) // respond with "the node has left": it is stopping, or the client has disconnected
 	default:
 		next(r.Context())
 	}
@@ -136,7 +136,7 @@ func (a *routeAuthorizer) checkToken(secret, pipeline string) error {
 		return Unauthorized.Errorf("the token is wrong, or it was revoked: weir token create makes another")
 	case t.ExpiresMS != 0 && t.ExpiresMS <= time.Now().UnixMilli():
 		return Unauthorized.Errorf("token %s has expired: weir token create makes another", t.Name)
-	case !t.Can.Includes(a.right):
+	case !t.Can.Includes(a.right): // Can is the token's right
 		return Forbidden.Errorf("token %s can %s, and this needs a token with --can %s", t.Name, t.Can, a.right)
 	case t.Pipeline != "" && t.Pipeline != pipeline && a.right != RightLook:
 		return Forbidden.Errorf("token %s is only for requests that name pipeline %s, as in ?pipeline=%[2]s or %[2]s/ID",
@@ -158,12 +158,13 @@ func (a *authorizer) addInFlight(token string, n int) int {
 // reject responds with an error and closes the connection. It logs the route and not the URL, in which a careless
 // client may have put a secret.
 func (a *authorizer) reject(w http.ResponseWriter, r *http.Request, err error) {
+	// Above the rate limit, replace the explanation with a bare 429, unless the error already tells the client to retry.
 	if !a.logRejection(r.RemoteAddr, "route", r.Pattern, "err", err) && !asError(err).Temporary() {
 		err = Errorf(http.StatusTooManyRequests, exitDenied, "this request is refused, as too many others were: ask again later to hear why")
 	}
 	w.Header().Set("Connection", "close")
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(rejectLingerTimeout)) // fails only if the connection is already closed
-	Refuse(w, err)
+	Refuse(w, err)                                                                         // writes the error response
 }
 
 // logRejection logs a rejected request, and reports whether it did. Above the rate limit it only counts the rejection,

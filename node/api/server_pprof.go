@@ -78,7 +78,7 @@ func (in *profileRequest) writeProfile(ctx context.Context, w io.Writer) error {
 		return Invalid.Errorf("a CPU profile cannot be text: leave debug out, and read it with go tool pprof")
 	}
 	if err := pprof.StartCPUProfile(w); err != nil {
-		return NotYet.Errorf("another CPU profile of this process is being taken: try again when it has ended")
+		return NotYet.Errorf("another CPU profile of this process is being taken: try again when it has ended") // 409
 	}
 	defer pprof.StopCPUProfile()
 	_ = wait.Sleep(ctx, time.Duration(in.Seconds)*time.Second)

@@ -31,7 +31,8 @@ func relativeRoot(r *http.Request) string {
 }
 
 // isSameOrigin reports whether the Origin header belongs to the node's own web page, served directly or through a
-// proxy. It only relies on headers that a foreign page cannot set.
+// proxy. l.names are the host names that are configured for the node. The check only relies on headers that a foreign
+// page cannot set.
 func (l namedListener) isSameOrigin(r *http.Request, origin string) bool {
 	u, err := url.Parse(origin)
 	if err != nil || u.Host == "" {

@@ -23,24 +23,24 @@ type TCP struct {
 
 // Check returns an error if the settings cannot work, or would let tokens cross a network unencrypted.
 func (c TCP) Check() error {
-	usage := func(format string, args ...any) error { return BadRequest.Errorf(format, args...) }
+	usageError := func(format string, args ...any) error { return BadRequest.Errorf(format, args...) }
 	if c.Addr == "" {
 		if c.Cert != "" || c.Key != "" || c.Insecure || len(c.Names) > 0 {
-			return usage("--http-cert, --http-key, --http-name and --http-insecure need --http HOST:PORT")
+			return usageError("--http-cert, --http-key, --http-name and --http-insecure need --http HOST:PORT")
 		}
 		return nil
 	}
 	host, port, err := net.SplitHostPort(c.Addr)
 	if err != nil {
-		return usage("--http %s: want HOST:PORT, as 127.0.0.1:8080", c.Addr)
+		return usageError("--http %s: want HOST:PORT, as 127.0.0.1:8080", c.Addr)
 	}
 	switch n, err := strconv.ParseUint(port, 10, 16); {
 	case err != nil || n == 0:
-		return usage("--http %s: a port is a number from 1 to 65535", c.Addr)
+		return usageError("--http %s: a port is a number from 1 to 65535", c.Addr)
 	case (c.Cert == "") != (c.Key == ""):
-		return usage("TLS needs both --http-cert and --http-key")
+		return usageError("TLS needs both --http-cert and --http-key")
 	case c.Cert == "" && !c.Insecure && !serverauth.IsLoopback(host):
-		return usage("--http %s would take tokens over the network unencrypted: write 127.0.0.1:%s, "+
+		return usageError("--http %s would take tokens over the network unencrypted: write 127.0.0.1:%s, "+
 			"or add --http-cert and --http-key, or --http-insecure", c.Addr, port)
 	}
 	return nil
@@ -50,7 +50,7 @@ func (c TCP) Check() error {
 func (c TCP) Listen() (net.Listener, error) {
 	pair, err := serverauth.LoadCertificate(c.Cert, c.Key)
 	if err != nil {
-		return nil, Errorf(http.StatusBadRequest, 78, "--http-cert %s with --http-key %s: %v", c.Cert, c.Key, err)
+		return nil, Errorf(http.StatusBadRequest, 78, "--http-cert %s with --http-key %s: %v", c.Cert, c.Key, err) // exit code 78 is EX_CONFIG
 	}
 	l, err := net.Listen("tcp", c.Addr)
 	if err != nil {

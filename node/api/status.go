@@ -30,8 +30,8 @@ type Status struct {
 	Term    uint64   `json:"term"`
 	Quorum  bool     `json:"quorum"`
 	Voters  []string `json:"voters"`
-	// VotersThere lists the voters that responded and can still vote. It excludes those that are dead or unresponsive,
-	// and those that have restarted without their Raft state.
+	// VotersThere lists the available voters: those that responded and can still vote. It excludes those that are dead or
+	// unresponsive, and those that have restarted without their Raft state.
 	VotersThere []string   `json:"voters_there"`
 	Elections   []Election `json:"elections"`
 	Nodes       []Node     `json:"nodes"`
@@ -95,7 +95,8 @@ type Role struct {
 	// Halted reports that a slow role starts no new calls to its program or endpoint, because its node or its run is
 	// stopping.
 	Halted bool `json:"halted,omitempty"`
-	// Ahead reports that a sink may have stored the results of records that a restart would read again.
+	// Ahead reports that a sink is ahead of the checkpoint: it may have stored the results of records that a restart would
+	// read again.
 	Ahead bool `json:"ahead,omitempty"`
 	// CallWaitMS is how long a leaving node would wait for a slow role's call in progress.
 	CallWaitMS int64 `json:"call_wait_ms,omitempty"`
@@ -161,14 +162,15 @@ type Pipeline struct {
 	// Nondeterministic counts the records whose lines may have been stored twice. A sink or a stateful role accepted
 	// each of them although it already had part of a different result for the same input.
 	Nondeterministic uint64        `json:"nondeterministic,omitempty"`
-	ErrLost          uint64        `json:"err_lost,omitempty"`      // lines of the programs' stderr that did not reach port err
+	ErrLost          uint64        `json:"err_lost,omitempty"`      // number of lines of the programs' stderr that were dropped before reaching port err
 	FailedLines      uint64        `json:"failed_lines,omitempty"`  // lines stored as dead letters since the roles started
 	Deduped          uint64        `json:"deduped,omitempty"`       // lines dropped by dedupe roles since they started
 	FailingRoles     []string      `json:"failing_roles,omitempty"` // steps and sinks in which every line has failed since they started
-	Dead             []DeadLetters `json:"dead,omitempty"`
+	Dead             []DeadLetters `json:"dead,omitempty"`          // dead letter counts by role
 	Taps             []Tap         `json:"taps"`
-	Missing          []Missing     `json:"missing,omitempty"`
+	Missing          []Missing     `json:"missing,omitempty"` // fields that most lines lack
 
+	// InSinceMS and OutSinceMS are the start times of the input and output counters, which a restart resets.
 	InSinceMS  int64 `json:"in_since_ms,omitempty" doc:"after a restart: since when the counts of its taps are complete"`
 	OutSinceMS int64 `json:"out_since_ms,omitempty" doc:"after a restart: since when the counts of its sinks are complete"`
 
@@ -180,9 +182,11 @@ type Pipeline struct {
 
 	Calls []RoleCalls `json:"calls,omitempty" doc:"one for each program or endpoint that has remember or a rate, or is slow"`
 
-	Shards []Shard  `json:"shards,omitempty" doc:"where the state of its roles is"`
+	Shards []Shard `json:"shards,omitempty" doc:"where the state of its roles is"`
+	// NoCopy has the warnings about under-replicated state.
 	NoCopy []string `json:"no_copy,omitempty" doc:"a sentence for each role whose state lacks its second copy"`
 
+	// Sick lists the unhealthy nodes.
 	Sick []SickNode `json:"sick_nodes,omitempty" doc:"one for each role and node, also if it has recovered"`
 
 	Schedule *Schedule `json:"schedule,omitempty" doc:"absent if it has none"`
@@ -194,7 +198,7 @@ type Missing struct {
 	What    string `json:"what"` // such as "the key json:id of a -> b"
 	Lines   uint64 `json:"lines"`
 	Missing uint64 `json:"missing"`        // how many of Lines lacked it; for a column, estimated after the first 1000 lines
-	Near    string `json:"near,omitempty"` // a similar name that occurs in one of those lines
+	Near    string `json:"near,omitempty"` // a likely correction: a similar name that occurs in one of those lines
 }
 
 // DeadLetters is the number of a role's dead letters, according to the nodes' reports. Evicted nodes do not count.
@@ -218,8 +222,10 @@ type Tap struct {
 
 	Idle string `json:"idle,omitempty" doc:"what a tap that follows or watches files waits for, such as the newline of a line"`
 
+	// OpenBytes is the size of an incomplete last line or multi-line event, which is left for the next run.
 	OpenBytes int64 `json:"open_bytes,omitempty" doc:"with until: end, the text that waits for the next run, since its line or event has not ended"`
 
+	// SetAside counts the invalid input items that a tap with unbounded input has skipped.
 	SetAside       uint64 `json:"set_aside,omitempty" doc:"bad items that an endless tap has skipped since the nodes started"`
 	SetAsideReason string `json:"set_aside_reason,omitempty" doc:"one of these items, and what is wrong with it"`
 
@@ -232,7 +238,7 @@ type Files struct {
 	New      int `json:"new"`         // read for the first time
 	Resumed  int `json:"resumed"`     // read from the position where an earlier read had stopped
 	Replaced int `json:"replaced"`    // read from the start again, because their content had been replaced
-	Passed   int `json:"passed_over"` // present, but not read
+	Passed   int `json:"passed_over"` // skipped: present, but not read
 
 	Unreadable int `json:"unreadable,omitempty"` // files and directories that cannot be opened, and are left for a later run
 }

@@ -19,12 +19,13 @@ const (
 	ndjsonContentType = "application/x-ndjson"
 	// sseContentType is the content type of server-sent events.
 	sseContentType = "text/event-stream"
-	// TellEvery is the interval between the progress updates of operations that move records, such as put and replay.
+	// TellEvery is the progress interval: the time between the updates of operations that move records, such as put and
+	// replay.
 	TellEvery = 250 * time.Millisecond
 )
 
-// Feed is a request body that the handler reads as it arrives, possibly while it writes the response. To receive one,
-// embed Feed in the In type of AddStream.
+// Feed is a streamed request body, which the handler reads as it arrives, possibly while it writes the response. To
+// receive one, embed Feed in the In type of AddStream.
 type Feed struct {
 	io.Reader
 	rc *http.ResponseController
@@ -71,7 +72,7 @@ func AddStream[In, Out any](
 	huma.Register(t.api, op, func(_ context.Context, in *In) (*huma.StreamResponse, error) {
 		return &huma.StreamResponse{Body: func(ctx huma.Context) {
 			_, w := humago.Unwrap(ctx)
-			w.Header().Set("Content-Type", ndjsonContentType) // Refuse overrides this
+			w.Header().Set("Content-Type", ndjsonContentType) // an error response (Refuse) overrides this
 			started := false
 			send := func(values ...Out) error {
 				started = true
@@ -93,7 +94,7 @@ func AddStream[In, Out any](
 			}
 			switch {
 			case err != nil && started:
-				_ = writeJSON(w, asError(err).asProblem()) // a write error means that the client has disconnected
+				_ = writeJSON(w, asError(err).asProblem()) // an RFC 9457 error object; a write error means that the client has disconnected
 			case err != nil:
 				Refuse(w, err)
 			}

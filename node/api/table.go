@@ -36,7 +36,7 @@ const maxBodyBytes = 1 << 20
 // Config holds the parts of a node that a Table depends on.
 type Config struct {
 	Version string
-	Source  Source
+	Source  Source                            // provides the cluster's status
 	TokenOf func(secret string) (Token, bool) // looks up a token by its secret; called concurrently
 	Log     *slog.Logger
 }
@@ -58,6 +58,7 @@ func NewTable(ctx context.Context, deps Config) *Table {
 	t := &Table{mux: http.NewServeMux(), auth: newAuthorizer(deps), deprecated: &deprecatedRoutes{}}
 	t.api = humago.New(t.mux, cfg)
 	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// Unknown paths get a 404 error response.
 		Refuse(w, NotFound.Errorf("there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
 	}))
 	document := sync.OnceValues(t.api.OpenAPI().MarshalJSON)
@@ -101,16 +102,16 @@ func schemaName(t reflect.Type, hint string) string {
 	return name
 }
 
-// Plain adds a route that is not part of the OpenAPI document, such as a file of the web page. A GET needs no token.
-// The pattern has the syntax of http.ServeMux.
+// Plain registers a plain http.Handler, for a route that is not part of the OpenAPI document, such as a file of the web
+// page. A GET needs no token. The pattern has the syntax of http.ServeMux.
 func (t *Table) Plain(pattern string, h http.Handler) {
-	auth := t.auth.forRoute(RightLook)
+	auth := t.auth.forRoute(RightLook) // the lowest permission level, which is open to everyone
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		auth.authorize(w, r, "", func(context.Context) { h.ServeHTTP(w, r) })
+		auth.authorize(w, r, "", func(context.Context) { h.ServeHTTP(w, r) }) // "": not scoped to a pipeline
 	})
 }
 
-// Answer is a response that has a body and sets no headers.
+// Answer is a handler's response that has a body and sets no headers.
 type Answer[T any] struct{ Body T }
 
 // Reply wraps the results of a function call as the results of a handler.
@@ -140,7 +141,7 @@ func Add[In, Out any](t *Table, right Right, route, summary string, f func(conte
 	huma.Register(t.api, op, func(ctx context.Context, in *In) (*Out, error) {
 		out, err := f(ctx, in)
 		if _, isAPIErr := errors.AsType[*Error](err); !isAPIErr && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
-			err = ErrLeft // the node is stopping, or the client has disconnected
+			err = ErrLeft // "the node has left": it is stopping, or the client has disconnected
 		}
 		return out, err
 	})
@@ -178,8 +179,8 @@ func (t *Table) newOperation(right Right, route, summary string) huma.Operation 
 		op.Security = []map[string][]string{{"token": {string(right)}}}
 	}
 	if right != RightAdmin {
-		// A body is decoded before it is validated, which can take 50 times its size in memory. So only admins get the
-		// full limit.
+		// A body is decoded before it is validated, which can take 50 times its size in memory. So only admins get the full
+		// limit, and others twice the maximum size of a job's document.
 		op.MaxBodyBytes = 2 * DocBytesMax
 	}
 	auth := t.auth.forRoute(right)
@@ -214,6 +215,6 @@ func pipelineParam(ctx huma.Context) string {
 
 // newResponse returns the OpenAPI description of a response with the given body type.
 func (t *Table) newResponse(description, contentType string, body reflect.Type) *huma.Response {
-	schema := t.api.OpenAPI().Components.Schemas.Schema(body, true, "")
+	schema := t.api.OpenAPI().Components.Schemas.Schema(body, true, "") // true: refer to named schemas with $ref
 	return &huma.Response{Description: description, Content: map[string]*huma.MediaType{contentType: {Schema: schema}}}
 }

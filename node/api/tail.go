@@ -8,7 +8,7 @@ import "time"
 // records passed without being captured.
 type Peeked struct {
 	Node   string            `json:"node"`
-	ID     string            `json:"id,omitempty"` // source, generation, sequence number and path, in hex
+	ID     string            `json:"id,omitempty"` // the record's ID in hex: source, generation, sequence number and sequence path
 	Key    []byte            `json:"key,omitempty"`
 	Header map[string]string `json:"header,omitempty"`
 	Body   []byte            `json:"body,omitempty"`  // truncated to 4 KiB

@@ -27,7 +27,8 @@ const TokenEnv = "WEIR_TOKEN"
 
 // NewToken is the request to create a token.
 type NewToken struct {
-	Name     string `json:"name"`
+	Name string `json:"name"`
+	// Can is the right that the token grants.
 	Can      Right  `json:"can" enum:"read,submit,admin" doc:"each right includes those before it"`
 	Pipeline string `json:"pipeline,omitempty" doc:"only for requests that name this pipeline"`
 	TTLMS    int64  `json:"ttl_ms,omitempty" minimum:"0" maximum:"9223372036854" doc:"how long the token is valid; default: for ever"`
@@ -36,7 +37,7 @@ type NewToken struct {
 // Token is a bearer token. It defines what the holder of its secret may do over TCP.
 type Token struct {
 	Name      string `json:"name"`
-	Can       Right  `json:"can"`
+	Can       Right  `json:"can"` // the right that the token grants
 	Pipeline  string `json:"pipeline,omitempty"`
 	CreatedMS int64  `json:"created_ms"`
 	ExpiresMS int64  `json:"expires_ms,omitempty"`

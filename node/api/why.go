@@ -3,6 +3,7 @@ package api
 // Why is the response of GET /v1/why, which `weir why` displays. It has the load on the cluster during a half-second
 // sample, and the bottleneck of each pipeline.
 type Why struct {
+	// Limits has the bottlenecks.
 	Limits []Limit    `json:"limits" doc:"one for each pipeline"`
 	Roles  []RoleLoad `json:"roles" doc:"the roles that limit first, then the busiest"`
 	Edges  []EdgeLoad `json:"edges" doc:"in the order of the roles that they lead to"`
@@ -10,10 +11,12 @@ type Why struct {
 	Silent []string   `json:"silent,omitempty" doc:"nodes that did not answer in time"`
 	Dead   []string   `json:"dead_nodes,omitempty" doc:"nodes that have died and were not evicted"`
 
+	// Sick and SickDisks list the unhealthy nodes and disks.
 	Sick map[string][]SickNode `json:"sick_nodes,omitempty" doc:"nodes that are sick now, by pipeline"`
 
 	SickDisks []SickDisk `json:"sick_disks,omitempty" doc:"as in the status"`
 
+	// NoCopy has the warnings about under-replicated state.
 	NoCopy map[string][]string `json:"no_copy,omitempty" doc:"as in the status, by pipeline"`
 }
 
@@ -36,25 +39,25 @@ const (
 	CauseUnknown     Cause = "unknown"
 	CauseFailed      Cause = "failed"
 	CausePaused      Cause = "paused"
-	CauseNoNode      Cause = "no-node"
+	CauseNoNode      Cause = "no-node" // a role has no available node
 	CauseSlowProgram Cause = "slow-program"
 	CauseFewHandlers Cause = "few-handlers"
 	CauseSlowSink    Cause = "slow-sink"
-	CauseStoreAway   Cause = "store-away"
+	CauseStoreAway   Cause = "store-away" // a sink's store, or that of the dead letters, is unavailable
 	CauseSlowTap     Cause = "slow-tap"
 	CauseSkewedKey   Cause = "skewed-key"
 	CauseSlowNode    Cause = "slow-node"
-	CauseSickNode    Cause = "sick-node"
+	CauseSickNode    Cause = "sick-node" // a node or its disk is unhealthy
 	CauseSlowVoter   Cause = "slow-voter"
 	CauseMemory      Cause = "memory"
 	CauseRetry       Cause = "retry"
-	CauseRate        Cause = "rate"
+	CauseRate        Cause = "rate" // a role is at its rate limit
 	CauseQuarantine  Cause = "quarantine"
-	CauseBranch      Cause = "branch"
+	CauseBranch      Cause = "branch" // a merge or an ordered role waits for slow records upstream
 	CauseNetworkLoss Cause = "network-loss"
-	CauseLink        Cause = "link"
+	CauseLink        Cause = "link" // records wait for the round trip of a link
 	CauseCPU         Cause = "cpu"
-	CauseBehind      Cause = "behind"
+	CauseBehind      Cause = "behind" // a tap lags or jobs are waiting, although no role is a bottleneck
 )
 
 // RoleLoad is the load of a role, summed over its nodes. Busy, Blocked and Idle are fractions of its handlers' time,

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// maxLatencySamples is how many latencies, of 8 bytes each, a Sink stores between two calls of Lags.
+	// maxLatencySamples is how many latencies, of 8 bytes each, a Sink stores until Lags fetches them.
 	maxLatencySamples = 1 << 20
 	// minRandomDataBytes is the minimum size of the data from which NewTap slices records. It is many times the size of the
 	// largest batch, so that no record repeats within a batch.
@@ -32,7 +32,7 @@ const (
 // Copy returns a handler that emits each record unchanged.
 func Copy() stream.Handler {
 	return stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
-		return e.Emit(ctx, r.Out)
+		return e.Emit(ctx, r.Out) // r.Out is the record's content, without its ID.
 	})
 }
 
@@ -154,7 +154,7 @@ func (r *tapReader) awaitNextRun(ctx context.Context) error {
 	}
 }
 
-// Done implements stream.Reader.
+// Done implements stream.Reader. It counts a record as acked.
 func (r *tapReader) Done(stream.Position, error) { r.acked.Add(1) }
 
 // Close implements stream.Reader.
@@ -167,7 +167,7 @@ type Sink struct {
 	latencies []time.Duration // at most maxLatencySamples; protected by mu
 }
 
-// Load implements stream.Sink.
+// Load implements stream.Sink. The sink stores no dedup set, so there is nothing to load.
 func (s *Sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
 // Write implements stream.Sink.

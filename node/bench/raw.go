@@ -61,10 +61,10 @@ func ListenRaw() (*Raw, error) {
 	return &Raw{udp, q, t}, nil
 }
 
-// QUIC returns the address to pass to PourQUIC.
+// QUIC returns the address of the QUIC listener, for the client function PourQUIC.
 func (r *Raw) QUIC() string { return r.quic.Addr().String() }
 
-// TLS returns the address to pass to PourTLS.
+// TLS returns the address of the TLS listener, for the client function PourTLS.
 func (r *Raw) TLS() string { return r.tls.Addr().String() }
 
 // Run serves streams until ctx is done, one at a time for each protocol. It then closes the ports.
@@ -119,7 +119,7 @@ type rawStream interface {
 
 // discardAndAck reads s to its end, and then writes one byte as an ack. It returns early if ctx is done.
 func discardAndAck(ctx context.Context, s rawStream) {
-	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) })
+	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) }) // A deadline in the past interrupts all I/O.
 	defer stop()
 	buf := make([]byte, rawReadBytes)
 	for {
@@ -153,7 +153,7 @@ func PourQUIC(ctx context.Context, addr string, d time.Duration) (float64, error
 	return measureThroughput(ctx, s, s.Close, d)
 }
 
-// PourTLS is like PourQUIC, but uses TLS over TCP.
+// PourTLS measures the throughput of raw TLS over TCP, in the same way as PourQUIC.
 func PourTLS(ctx context.Context, addr string, d time.Duration) (float64, error) {
 	conf, err := newRawTLSConfig()
 	if err != nil {

@@ -14,9 +14,9 @@ type pipelineAlias struct{ stored, shown string }
 // all other pipelines. It must be called directly after Open.
 func (s *Store) Alias(stored, shown string) { s.alias = pipelineAlias{stored, shown} }
 
-// applyTo replaces the pipeline name of a stored dead letter with the alias. It returns false if the dead letter is
-// hidden.
-func (a pipelineAlias) applyTo(l *Letter) bool {
+// renameIfVisible replaces the pipeline name of a stored dead letter with the alias. It returns false if the dead letter
+// is hidden.
+func (a pipelineAlias) renameIfVisible(l *Letter) bool {
 	if a.shown == "" {
 		return true
 	}

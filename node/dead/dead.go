@@ -36,7 +36,7 @@ type Letter struct {
 	Pipeline string            `json:"pipeline"`
 	Role     string            `json:"role"`             // the role that failed, at which a replay enters
 	Node     string            `json:"node"`             // the node that made the record a dead letter
-	Keeper   string            `json:"keeper,omitempty"` // the node whose disk stores it
+	Keeper   string            `json:"keeper,omitempty"` // owner: the node whose disk stores it
 	From     string            `json:"from,omitempty"`   // the upstream role
 	Port     string            `json:"port,omitempty"`   // set if Role emitted the record on this port, which has no edge
 	Attempts int               `json:"attempts"`
@@ -47,12 +47,13 @@ type Letter struct {
 	Header   map[string]string `json:"header,omitempty"`
 	Bytes    int               `json:"bytes"` // size of the record's body
 
-	// Fork and Trail locate a record that failed between a fork and its merge: the fork's name, and the record's
-	// sequence path. Part marks an entry that is not a dead letter, but another branch's result that the merge stored
-	// for a replay. Parts are neither listed nor counted. See stream.Letter.
-	Fork  string `json:"fork,omitempty"`
+	// Fork is the name of the fork, for a record that failed between a fork and its merge.
+	Fork string `json:"fork,omitempty"`
+	// Trail is the sequence path of such a record.
 	Trail []byte `json:"trail,omitempty"`
-	Part  bool   `json:"part,omitempty"`
+	// Part marks an entry that is not a dead letter, but another branch's result. The merge stores it, so that a replay
+	// of the failed branch can complete the merge. Parts are neither listed nor counted. See stream.Letter.
+	Part bool `json:"part,omitempty"`
 }
 
 // Content is the data of a dead letter's record, byte for byte.
@@ -87,9 +88,9 @@ var ErrNone = errors.New("there is no such dead letter: it was replayed or dropp
 // ErrDamaged is returned when the data on disk is corrupt.
 var ErrDamaged = errors.New("the file is damaged")
 
-// idHash returns the preferred ID of a dead letter. If a different record already has it, the following numbers are
+// preferredID returns the preferred ID of a dead letter. If a different record already has it, the following numbers are
 // tried.
-func (l *Letter) idHash() uint64 {
+func (l *Letter) preferredID() uint64 {
 	h := sha256.Sum256([]byte(l.Pipeline + "\x00" + l.Role + "\x00" + l.Record))
 	return binary.BigEndian.Uint64(h[:])
 }

@@ -9,17 +9,18 @@ import (
 )
 
 // A node can hand its dead letters over to another node's store. The original store then retains the metadata of the
-// newest ones, without their records. After a restart, its node thus still knows which records its roles have already
-// made dead letters.
+// newest ones, without their records. After a restart, the node loads its newest dead letters, so that its roles
+// recognize redelivered records that have already become dead letters.
 
 // maxMovedEntries is how many moved dead letters a store retains, which is as many as the inlet of a role tracks.
 const maxMovedEntries = 4096
 
-// bucketMoved maps the keys of bucketTimes to a Letter as JSON. It is created on first use, and older releases ignore
-// it.
+// bucketMoved maps a dead letter's time and ID (see timeKey) to its metadata as JSON. It is created on first use, and
+// older releases ignore it.
 var bucketMoved = []byte("moved")
 
-// Moved deletes dead letters that another store has taken over. Unlike after Drop, Newest still returns them.
+// Moved deletes dead letters that another store has taken over. Unlike Drop, it keeps their metadata, so that Newest
+// still lists them.
 func (s *Store) Moved(letters []Letter) error {
 	ids := make([]string, len(letters))
 	for i, l := range letters {

@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A dead letter is retired once it has been replayed or dropped. The store keeps its ID as a tombstone, so that it does
-// not reappear: another node may have a copy, and the same record may fail once more.
+// A dead letter is retired once it has been replayed or dropped. The store remembers its ID, so that it does not
+// reappear: another node may have a copy, and the same record may fail once more.
 
 // maxRetiredIDs is how many retired IDs a store keeps. They take about 100 MiB of its file.
 const maxRetiredIDs = 1 << 20
@@ -19,8 +19,8 @@ var (
 	bucketRetiredOrder = []byte("retired-order") // big-endian sequence number -> ID
 )
 
-// Retire is like Drop, but also prevents the dead letters from being stored again. It accepts the IDs of dead letters
-// that only other stores have.
+// Retire deletes dead letters, prevents them from being stored again, and returns how many of them existed. It accepts
+// the IDs of dead letters that only other stores have.
 func (s *Store) Retire(ids ...string) (int, error) {
 	return s.deleteLetters(ids, func(tx *bbolt.Tx) error { return recordRetired(tx, ids, maxRetiredIDs) })
 }
@@ -60,18 +60,18 @@ func isRetired(tx *bbolt.Tx, id string) bool {
 }
 
 // Find returns the ids whose dead letters are in the store, and the ids that are retired. Both keep the order of ids.
-func (s *Store) Find(ids []string) (held, retired []string, err error) {
+func (s *Store) Find(ids []string) (stored, retired []string, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		for _, id := range ids {
 			if isRetired(tx, id) {
 				retired = append(retired, id)
 			} else if tx.Bucket(bucketLetters).Get([]byte(id)) != nil {
-				held = append(held, id)
+				stored = append(stored, id)
 			}
 		}
 		return nil
 	})
-	return held, retired, err
+	return stored, retired, err
 }
 
 // IDs returns the IDs of all stored dead letters, sorted.

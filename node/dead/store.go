@@ -55,8 +55,8 @@ var ErrGone = errors.New("was removed or replaced while its node ran: put it bac
 // concurrent use.
 type Store struct {
 	db       *bbolt.DB
-	fileInfo os.FileInfo // identifies the open file, to detect its removal
-	alias    pipelineAlias
+	fileInfo os.FileInfo   // identifies the open file, to detect its removal
+	alias    pipelineAlias // optionally shows one pipeline's dead letters under another name
 
 	mu     sync.Mutex
 	counts map[string]int // number of dead letters by pipeline/role; protected by mu
@@ -138,8 +138,9 @@ func (s *Store) loadCounts() error {
 		}
 		return tx.Bucket(bucketLetters).ForEach(func(id, _ []byte) error {
 			l, err := readLetter(tx, id)
+			// A Part is not a dead letter, but another branch's result that a merge has stored for a replay.
 			if !l.Part {
-				s.counts[l.Of()]++
+				s.counts[l.Of()]++ // Of returns pipeline/role
 			}
 			return err
 		})
@@ -149,8 +150,9 @@ func (s *Store) loadCounts() error {
 // Close closes the file.
 func (s *Store) Close() error { return s.db.Close() }
 
-// Put stores a dead letter, unless the same record already has one or its ID is retired (see Retire). It returns the ID
-// once the dead letter is durable in the file at the store's path. A failed Put may be retried.
+// Put stores a dead letter, unless the same record already has one or its ID is retired, which means that it was
+// replayed or dropped. It returns the ID once the dead letter is durable in the file at the store's path. A failed Put
+// may be retried.
 func (s *Store) Put(l Letter, c Content) (id string, err error) {
 	ids, err := s.PutAll([]Letter{l}, []Content{c})
 	if err != nil {
@@ -206,7 +208,7 @@ func putLetter(tx *bbolt.Tx, l Letter, c Content) (id string, isNew bool, err er
 // assignID finds the ID for a dead letter by linear probing from its hash. isNew reports that the dead letter is
 // neither stored nor retired.
 func assignID(tx *bbolt.Tx, l *Letter) (id string, isNew bool, err error) {
-	for n := l.idHash(); ; n++ { // ends soon, because hash collisions are rare
+	for n := l.preferredID(); ; n++ { // ends soon, because hash collisions are rare
 		id = formatID(n)
 		switch other, err := readLetter(tx, []byte(id)); {
 		case errors.Is(err, ErrNone):
@@ -235,22 +237,22 @@ func (s *Store) List(f Filter) (letters []Letter, more int, err error) {
 // store.
 func (s *Store) Each(f Filter, visit func(Letter)) error {
 	return s.db.View(func(tx *bbolt.Tx) error {
-		if len(f.Prefix) == idDigits {
+		if len(f.Prefix) == idDigits { // a complete ID needs no scan
 			l, err := readLetter(tx, []byte(f.Prefix))
 			if errors.Is(err, ErrNone) {
 				return nil
-			} else if err == nil && s.alias.applyTo(&l) && f.matches(&l) {
+			} else if err == nil && s.alias.renameIfVisible(&l) && f.matches(&l) {
 				visit(l)
 			}
 			return err
 		}
 		cursor := tx.Bucket(bucketTimes).Cursor()
 		for k, _ := cursor.Last(); k != nil; k, _ = cursor.Prev() {
-			l, err := readLetter(tx, k[8:])
+			l, err := readLetter(tx, k[8:]) // the ID follows 8 bytes of time
 			if err != nil {
 				return err
 			}
-			if s.alias.applyTo(&l) && f.matches(&l) {
+			if s.alias.renameIfVisible(&l) && f.matches(&l) {
 				visit(l)
 			}
 		}
@@ -267,12 +269,12 @@ func (s *Store) Newest(n int) (letters []Letter, err error) {
 			if err != nil {
 				return err
 			}
-			if s.alias.applyTo(&l) {
+			if s.alias.renameIfVisible(&l) {
 				letters = append(letters, l)
 			}
 		}
 		return forEachMoved(tx, func(l Letter) {
-			if s.alias.applyTo(&l) {
+			if s.alias.renameIfVisible(&l) {
 				letters = append(letters, l)
 			}
 		})
@@ -287,7 +289,7 @@ func (s *Store) Get(id string) (l Letter, c Content, err error) {
 		if l, err = readLetter(tx, []byte(id)); err != nil {
 			return err
 		}
-		if !s.alias.applyTo(&l) {
+		if !s.alias.renameIfVisible(&l) {
 			return ErrNone
 		}
 		b, err := verifyChecksum(tx.Bucket(bucketRecords).Get([]byte(id)))

@@ -135,13 +135,13 @@ func TestIDCollision(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "dead.db"))
 	l := makeLetter("work", 1)
 	squatter := makeLetter("work", 2)
-	squatter.ID = formatID(l.idHash())
+	squatter.ID = formatID(l.preferredID())
 	if err := s.db.Update(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketLetters).Put([]byte(squatter.ID), prependChecksum([]byte(`{"pipeline":"p","role":"work","record":"z"}`)))
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if id, err := s.Put(l, Content{}); id != formatID(l.idHash()+1) || err != nil {
+	if id, err := s.Put(l, Content{}); id != formatID(l.preferredID()+1) || err != nil {
 		t.Errorf("put %s, %v; want the id after %s", id, err, squatter.ID)
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Ticket is the record ID that a replay has assigned to a dead letter. If the replay is interrupted, the next one
-// reuses the ID, so that sinks can deduplicate the record. A ticket never leaves its store, and is deleted with its
-// dead letter.
+// Ticket is the record ID that a replay has assigned to a dead letter: a source, its generation, and a sequence number.
+// If the replay is interrupted, the next one reuses the ID, so that sinks can deduplicate the record. A ticket never
+// leaves its store, and is deleted with its dead letter.
 type Ticket struct {
 	Source uint64 `json:"source"`
 	Gen    uint64 `json:"gen"`
@@ -28,7 +28,7 @@ func (s *Store) Issue(first Ticket, ids []string) error {
 	return s.db.Update(func(tx *bbolt.Tx) error {
 		for i, id := range ids {
 			l, err := readLetter(tx, []byte(id))
-			if errors.Is(err, ErrNone) {
+			if errors.Is(err, ErrNone) { // the dead letter no longer exists
 				continue
 			}
 			if err != nil {

@@ -7,21 +7,22 @@ import "weir/internal/jobs"
 const (
 	// HeaderJob is the header that holds the ID of the job to which a record belongs.
 	HeaderJob = jobs.HeaderJob
-	// WriteBytes is the recommended number of bytes of results for one Write to the Sink.
+	// WriteBytes is the recommended batch size for the Sink: the number of bytes of results in one Write.
 	WriteBytes = jobs.WriteBytes
 )
 
 type (
-	// Tap is a shared stream.Tap that reads the jobs submitted to a pipeline. Use the zero value. The node connects it to
-	// the cluster's log by calling its method In.
+	// Tap is a stream.Tap that reads the jobs submitted to a pipeline. All nodes of the role see the same jobs. Use the
+	// zero value, a placeholder: the node calls its method In to get a tap that is bound to the cluster's log.
 	Tap = jobs.Tap
 	// Sink is a stream.Sink that commits each JSON value in a record as a result of the record's job. As with Tap, use the
 	// zero value.
 	Sink = jobs.Sink
-	// Log is the cluster's Raft log. It has the methods State, Moved and Propose of consensus.Consensus.
+	// Log is the cluster's Raft log. It has three methods of consensus.Consensus: State, Propose, and Moved, which signals
+	// the next change of the state.
 	Log = jobs.Log
-	// Hands tracks the jobs that are in progress on a node. Its method Handler wraps a role's handler to track that role's
-	// jobs, and All lists them as Work values.
+	// Hands is a tracker of the jobs that are in progress on a node. Its method Handler wraps a role's handler to track
+	// that role's jobs, and All lists them as Work values.
 	Hands = jobs.Hands
 	// Work describes a job in progress: Role of Pipeline has been working on the job with the ID Job since the time Since,
 	// by the node's clock.
@@ -31,9 +32,9 @@ type (
 var (
 	// NumberOf returns the number of a record's job, or 0 if the record belongs to no job.
 	NumberOf = jobs.NumberOf
-	// Stamp returns a function that copies a job's headers to the outputs of a role, and adds the time at which the role
-	// produced them.
-	Stamp = jobs.Stamp
+	// Stamp returns a function that builds the headers of a role's outputs. It copies the job's headers, and adds the
+	// role's timing.
+	Stamp = jobs.JobHeaderHook
 	// Failed wraps a function that stores dead letters, so that it also records the failure of their jobs.
-	Failed = jobs.Failed
+	Failed = jobs.WithJobFailures
 )

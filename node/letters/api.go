@@ -33,10 +33,11 @@ const (
 
 // selectionParams holds the HTTP parameters that select dead letters.
 type selectionParams struct {
-	api.Place
-	IDs []string `query:"id,explode" doc:"only the letters whose ids begin so; may be repeated"`
+	api.Place          // the pipeline and role
+	IDs       []string `query:"id,explode" doc:"only the letters whose ids begin so; may be repeated"`
 }
 
+// toPick converts the parameters to an api.Pick, which selects dead letters by ID, or by pipeline and role.
 func (s selectionParams) toPick() api.Pick { return api.Pick{IDs: s.IDs, Name: s.Name()} }
 
 // Routes adds the dead-letter endpoints of the HTTP API to t. Any node can serve them: it forwards each request to the
@@ -72,7 +73,7 @@ func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
 	limit := min(cmp.Or(p.Limit, maxListedLetters), maxListedLetters)
 	lists, unreachable := ls.listOnAllNodes(ctx, dead.Filter{Name: p.Name, Limit: limit})
-	out.Silent = nodeNames(unreachable)
+	out.Silent = nodeNames(unreachable) // the nodes that did not respond
 	seen := make(map[string]bool)
 	for _, id := range slices.Sorted(maps.Keys(lists)) {
 		out.More += lists[id].More
@@ -107,9 +108,9 @@ func (ls *Letters) listOnAllNodes(ctx context.Context, f dead.Filter) (lists map
 	unreachable = slices.DeleteFunc(unreachable, func(id topology.NodeID) bool {
 		_, responded := lists[id]
 		node, admitted := s.Node(id)
-		diskless := admitted && !node.Disk && s.Rules > 0 // Release 0.1.0 does not report whether it has a disk.
-		storesNone := node.Ephemeral() && !ls.Keeps(id)
-		return responded || diskless || storesNone || s.GaveUp(id)
+		diskless := admitted && !node.Disk && s.Rules > 0          // Release 0.1.0 does not report whether it has a disk.
+		storesNone := node.Ephemeral() && !ls.Keeps(id)            // Keeps: the node has announced that it stores some
+		return responded || diskless || storesNone || s.GaveUp(id) // GaveUp: the node was declared lost
 	})
 	slices.Sort(unreachable)
 	return lists, slices.Compact(unreachable)
@@ -128,7 +129,7 @@ func (ls *Letters) Show(ctx context.Context, p api.Pick) (api.Letter, error) {
 		if err != nil {
 			return api.Letter{}, err
 		}
-		c, err := dead.Decode(got.Record)
+		c, err := dead.Decode(got.Record) // the key, headers and body
 		return api.Letter{Letter: got.Letter, Body: c.Body}, err
 	}
 	return api.Letter{}, dead.ErrNone // unreachable: resolveIDs returns an error if there is no owner
@@ -150,7 +151,7 @@ func (ls *Letters) Drop(ctx context.Context, p api.Pick) (out api.Dropped, err e
 			out.Silent = append(out.Silent, string(owner))
 		}
 		out.Letters += d.Letters
-		out.Busy += d.Busy
+		out.Busy += d.Busy // not dropped, because a replay or another drop has locked them
 	}
 	return out, ctx.Err()
 }
@@ -158,6 +159,7 @@ func (ls *Letters) Drop(ctx context.Context, p api.Pick) (out api.Dropped, err e
 // findOwners returns the nodes that store the dead letters which p selects, each with the IDs that it stores. If p
 // selects by name instead of by ID, the ID lists are nil.
 func (ls *Letters) findOwners(ctx context.Context, p api.Pick) (owners map[topology.NodeID][]string, unreachable []string, err error) {
+	// The dead letters and stored parts of one forked record must be on one node to be dropped or replayed together.
 	ls.collectForks(ctx, p.Name)
 	if len(p.IDs) > 0 {
 		owners, err = ls.resolveIDs(ctx, p)
@@ -198,6 +200,7 @@ func (ls *Letters) resolveIDs(ctx context.Context, p api.Pick) (map[topology.Nod
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case len(ids) == 0 && len(unreachable) > 0:
+			// 69 is the command's exit code (EX_UNAVAILABLE).
 			return nil, api.Errorf(http.StatusServiceUnavailable, 69,
 				"no node that answers keeps dead letter %s; %s did not answer", prefix, strings.Join(nodeNames(unreachable), ", "))
 		case len(ids) == 0:
@@ -222,7 +225,7 @@ func nodeNames(ids []topology.NodeID) (names []string) {
 	return names
 }
 
-// Of counts the dead letters among the records of one generation of a source, across the cluster.
+// Of returns the number of dead letters, across the cluster, among the records of one generation of a source.
 func (ls *Letters) Of(ctx context.Context, id stream.ID) (count int) {
 	lists, _ := ls.listOnAllNodes(ctx, dead.Filter{Record: sourcePrefix(id.Source, id.Gen), Limit: 1})
 	for _, l := range lists {
@@ -253,6 +256,7 @@ func (ls *Letters) replayBefore(ctx context.Context, p api.Pick, beforeMS int64,
 		out := api.Replayed{Silent: slices.Clone(unreachable)}
 		for _, owner := range slices.Sorted(maps.Keys(progress)) {
 			r := progress[owner]
+			// Letters were replayed, Again failed once more, and Of is the total to replay.
 			out.Letters, out.Again, out.Of = out.Letters+r.Letters, out.Again+r.Again, out.Of+r.Of
 			out.Notes, out.Partial = append(out.Notes, r.Notes...), out.Partial || r.Partial
 		}

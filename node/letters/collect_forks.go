@@ -28,8 +28,8 @@ type collectRequest struct {
 	To       topology.NodeID `json:"to,omitempty"`
 }
 
-// collectForks moves the pieces of a pipeline's forks to one node. name is as in dead.Filter. Errors are ignored,
-// because a replay reports the forks that remain incomplete.
+// collectForks moves the pieces of a pipeline's forks to one node. name is PIPELINE, PIPELINE/ROLE, or "" for all.
+// Errors are ignored, because a replay reports the forks that remain incomplete.
 func (ls *Letters) collectForks(ctx context.Context, name string) {
 	pipeline, _, _ := strings.Cut(name, "/")
 	hasMerge := func(p consensus.Pipeline) bool {
@@ -46,9 +46,11 @@ func (ls *Letters) collectForks(ctx context.Context, name string) {
 	}
 }
 
-// handleCollect reports whether this node has pieces, and moves them if requested. A fork with a replay ticket stays,
-// because it is complete and its replay has already started here.
+// handleCollect reports whether this node has pieces, and moves them if requested. A replay stores a ticket, the record
+// ID that it uses, with what it sends. A fork with a ticket stays, because it is complete and its replay has already
+// started here.
 func (ls *Letters) handleCollect(ctx context.Context, req collectRequest) (has bool, _ error) {
+	// A node with an OwnPipeline belongs to a command, and already has all dead letters of that pipeline.
 	if ls.Store == nil || ls.OwnPipeline != "" {
 		return false, nil
 	}
@@ -102,7 +104,7 @@ func (ls *Letters) readBatch(ctx context.Context, ids []string) (batch []wireLet
 		if err != nil {
 			return nil, 0, err
 		}
-		letter.Letter.Keeper = ""
+		letter.Letter.Keeper = "" // the name of the node that stores it
 		batch = append(batch, letter)
 		bytes += len(letter.Record) + len(letter.Letter.Reason) + len(letter.Letter.Stderr)
 	}

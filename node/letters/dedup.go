@@ -42,22 +42,22 @@ const (
 // of a comparison.
 type inventory struct {
 	Node      topology.NodeID `json:"node"`
-	Held      []string        `json:"held,omitempty"`
+	Held      []string        `json:"held,omitempty"` // the IDs that the node stores
 	Retired   []string        `json:"retired,omitempty"`
 	Replaying []string        `json:"replaying,omitempty"` // only in a response
-	Stamp     handoverSeq     `json:"stamp,omitzero"`
+	Stamp     handoverSeq     `json:"stamp,omitzero"`      // the node's last handover of dead letters, by which an outdated inventory is recognized
 }
 
 // compareBacklog is what this node has yet to compare with other nodes.
 type compareBacklog struct {
-	hasChanges chan struct{} // signals that Letters.changedIDs is not empty
+	idsChanged chan struct{} // signals that Letters.changedIDs is not empty
 	lock       chan struct{} // capacity 1; held during a round, and protects the fields below
 
 	epoch   uint64                       // the roster epoch in which all stored IDs were last added to pending
 	pending map[topology.NodeID][]string // for each node, the IDs for which it has not responded
 
-	announced []string // the roles in the last announcement
-	emptied   bool     // the next announcement says that all dead letters were handed over
+	announcedRoles []string // the roles for which this node last told the others that it has dead letters
+	handedOverAll  bool     // the next such announcement says that all dead letters have moved to another node
 }
 
 // Run removes duplicates between this node and the others until ctx is done. changed returns a channel that signals the
@@ -79,7 +79,7 @@ func (ls *Letters) Run(ctx context.Context, changed func() <-chan struct{}) erro
 		select {
 		case <-stateChanged:
 		case <-retry:
-		case <-ls.backlog.hasChanges:
+		case <-ls.backlog.idsChanged:
 			_ = wait.Sleep(ctx, minCompareInterval) // The loop condition checks ctx.
 		case <-ctx.Done():
 		}
@@ -92,7 +92,7 @@ func (ls *Letters) markChanged(ids ...string) {
 	ls.mu.Lock()
 	ls.changedIDs = append(ls.changedIDs, ids...)
 	ls.mu.Unlock()
-	wait.Notify(ls.backlog.hasChanges)
+	wait.Notify(ls.backlog.idsChanged)
 }
 
 // retire permanently deletes dead letters: on this node immediately, and on other nodes in the next round. It returns
@@ -136,12 +136,12 @@ func (ls *Letters) compareBriefly(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, briefCompareTimeout)
 	defer cancel()
 	if ls.Store != nil && !ls.compareRound(ctx) {
-		ls.markChanged()
+		ls.markChanged() // without IDs: only wakes Run
 	}
 }
 
-// peersWithDisk returns the other nodes that have a disk. It returns none on a node with an OwnPipeline, because no
-// other node has copies of its dead letters.
+// peersWithDisk returns the other nodes that have a disk. It returns none on the node of a command that runs its own
+// pipeline (OwnPipeline), because no other node has copies of its dead letters.
 func (ls *Letters) peersWithDisk() (ids []topology.NodeID) {
 	if ls.OwnPipeline != "" {
 		return nil

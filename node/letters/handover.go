@@ -54,15 +54,17 @@ type handoverRequest struct {
 	Letters []wireLetter    `json:"letters,omitempty"`
 }
 
-// ExpectHeir records that a client relies on Leave to hand all dead letters over to a successor.
+// ExpectHeir requires a successor: it records that a client relies on Leave to hand all dead letters over to one.
 func (ls *Letters) ExpectHeir() { ls.handoverExpected.Store(true) }
 
-// Stranded returns a channel that is closed if ExpectHeir was called and Leave has failed to hand everything over.
+// Stranded signals a failed handover. Its channel is closed if ExpectHeir was called and Leave has left dead letters
+// behind.
 func (ls *Letters) Stranded() <-chan struct{} { return ls.handoverFailed }
 
 // Leave hands all dead letters of this node over to another one, and stops accepting more. If that fails, they remain
 // on disk until the node starts again. Leave must be called only once.
 func (ls *Letters) Leave(ctx context.Context) {
+	// A node with an OwnPipeline belongs to a command. It keeps that pipeline's dead letters, and takes no others.
 	if ls.Store == nil || ls.OwnPipeline != "" {
 		return
 	}
@@ -84,8 +86,8 @@ func (ls *Letters) Leave(ctx context.Context) {
 	}
 	if moved > 0 && wait.Acquire(ctx, ls.backlog.lock) == nil { // The lock ensures that no older announcement is in flight.
 		defer func() { <-ls.backlog.lock }()
-		ls.backlog.emptied = err == nil
-		ls.announce(ctx, true)
+		ls.backlog.handedOverAll = err == nil
+		ls.announce(ctx, true) // true: announce as if the roster had changed
 	}
 }
 
@@ -115,7 +117,7 @@ func (ls *Letters) candidateOwners(matches func(topology.Node) bool) []topology.
 	var voters, others []topology.NodeID
 	for _, n := range s.Roster {
 		switch {
-		case !n.Disk || n.ID == ls.Self || slices.Contains(n.Tags, topology.TagCaller) || !matches(n):
+		case !n.Disk || n.ID == ls.Self || slices.Contains(n.Tags, topology.TagCaller) || !matches(n): // TagCaller marks the node of a command.
 		case s.Votes(n.ID):
 			voters = append(voters, n.ID)
 		default:
@@ -176,7 +178,9 @@ func (ls *Letters) handOver(ctx context.Context, successors []topology.NodeID) (
 
 // transferAll moves dead letters to another node until none is left.
 func (ls *Letters) transferAll(ctx context.Context, to topology.NodeID) (moved int, _ error) {
-	if tickets, _ := ls.Store.Tickets(); len(tickets) > 0 { // If the store is broken, IDs reports that below.
+	// A ticket is the record ID that an interrupted replay has used, and is not handed over. If the store is broken, IDs
+	// reports that below.
+	if tickets, _ := ls.Store.Tickets(); len(tickets) > 0 {
 		ls.Log.Warn("dead letters of an interrupted replay are handed over: the next replay may deliver them twice", "letters", len(tickets))
 	}
 	for progressAt := time.Now(); ; {
@@ -237,7 +241,7 @@ func (ls *Letters) transferBatch(ctx context.Context, to topology.NodeID, ids []
 		return 0, nil, err
 	}
 	defer ls.markChanged(ids[:count]...)
-	return len(letters), ids[count:], ls.Store.Moved(letters)
+	return len(letters), ids[count:], ls.Store.Moved(letters) // Moved deletes the local copies.
 }
 
 // endTransfer unlocks the batch in transfer, and includes it in inventories again.

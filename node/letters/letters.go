@@ -63,7 +63,7 @@ type Config struct {
 // other nodes. Its methods may be called concurrently.
 type Letters struct {
 	Config
-	backlog compareBacklog
+	backlog compareBacklog // what deduplication has yet to compare with other nodes
 	owners  ownerTracker
 	// dedupLock is held while duplicates are dropped, and while a replay claims its dead letters, so that no replay uses
 	// a copy that is being dropped. It is a channel of capacity 1 instead of a mutex, because a drop waits for a timer,
@@ -97,12 +97,12 @@ type Letters struct {
 // New returns the dead-letter service for a node.
 func New(cfg Config) *Letters {
 	return &Letters{
-		Config: cfg, backlog: compareBacklog{hasChanges: make(chan struct{}, 1), lock: make(chan struct{}, 1)}, dedupLock: make(chan struct{}, 1),
+		Config: cfg, backlog: compareBacklog{idsChanged: make(chan struct{}, 1), lock: make(chan struct{}, 1)}, dedupLock: make(chan struct{}, 1),
 		writeQueue: groupcommit.NewQueue(newBatchLimiter), waitReasons: make(map[*stream.Letter]string), locked: make(map[string]bool),
 		replaying: make(map[string]bool), handoverLock: make(chan struct{}, 1), handoverSeq: handoverSeq{Boot: cfg.Boot}, handoverFailed: make(chan struct{}),
 		owners: ownerTracker{
-			boots: make(map[topology.NodeID]uint64), roles: make(map[topology.NodeID][]string),
-			lastHandover: make(map[topology.NodeID]handoverSeq), emptied: make(map[topology.NodeID]uint64),
+			ownerBoots: make(map[topology.NodeID]uint64), announcedRoles: make(map[topology.NodeID][]string),
+			lastHandover: make(map[topology.NodeID]handoverSeq), handedOverInBoot: make(map[topology.NodeID]uint64),
 		},
 	}
 }
@@ -116,6 +116,8 @@ type wireLetter struct {
 // Write stores a dead letter on the disk of this node or of another one. It retries until it succeeds or ctx is done,
 // and status shows why it is waiting. Concurrent calls share their writes.
 func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
+	// Fork, Trail (the sequence path) and Part are set for a record from a branch of a merge. A part is not a failure, but
+	// the output of a successful branch, which is stored so that a replay can complete the merge.
 	w := wireLetter{
 		Letter: dead.Letter{
 			TimeMS: time.Now().UnixMilli(), Pipeline: l.Pipeline, Role: l.Role, Node: string(ls.Self), From: l.Record.From, Port: l.Record.Port,

@@ -31,12 +31,12 @@ type ownerAnnouncement struct {
 
 // ownerTracker is what a node knows about the nodes that have a disk. Its methods may be called concurrently.
 type ownerTracker struct {
-	mu    sync.Mutex                   // protects the fields below
-	boots map[topology.NodeID]uint64   // boot numbers of nodes that were in the roster and did not leave gracefully
-	roles map[topology.NodeID][]string // as announced
+	mu             sync.Mutex                   // protects the fields below
+	ownerBoots     map[topology.NodeID]uint64   // boot numbers of nodes that were in the roster and did not leave gracefully
+	announcedRoles map[topology.NodeID][]string // the roles for which each node has dead letters
 
-	lastHandover map[topology.NodeID]handoverSeq // the last batch that each node handed over to this one
-	emptied      map[topology.NodeID]uint64      // as announced
+	lastHandover     map[topology.NodeID]handoverSeq // the last batch that each node handed over to this one
+	handedOverInBoot map[topology.NodeID]uint64      // each node's announcement of Emptied
 }
 
 // observeRoster adds the possible owners in the roster, and discards what is known about nodes that left or were
@@ -45,14 +45,16 @@ func (t *ownerTracker) observeRoster(s *consensus.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, n := range s.Roster {
-		if n.Disk && isPersistent(n) && !slices.Contains(n.Tags, topology.TagCaller) { // A command's own node is skipped, because its pipeline ends with it.
-			t.boots[n.ID] = n.Boot
+		// Skip the node of a command (TagCaller), because its pipeline ends with it.
+		if n.Disk && isPersistent(n) && !slices.Contains(n.Tags, topology.TagCaller) {
+			t.ownerBoots[n.ID] = n.Boot
 		}
 	}
-	maps.DeleteFunc(t.boots, func(id topology.NodeID, boot uint64) bool { return s.HasLeft(id, boot) || s.GaveUp(id) })
-	maps.DeleteFunc(t.roles, func(id topology.NodeID, roles []string) bool { return len(roles) == 0 || s.GaveUp(id) })
+	// GaveUp means that the node was declared lost.
+	maps.DeleteFunc(t.ownerBoots, func(id topology.NodeID, boot uint64) bool { return s.HasLeft(id, boot) || s.GaveUp(id) })
+	maps.DeleteFunc(t.announcedRoles, func(id topology.NodeID, roles []string) bool { return len(roles) == 0 || s.GaveUp(id) })
 	maps.DeleteFunc(t.lastHandover, func(id topology.NodeID, _ handoverSeq) bool { return s.GaveUp(id) })
-	maps.DeleteFunc(t.emptied, func(id topology.NodeID, _ uint64) bool { return s.GaveUp(id) })
+	maps.DeleteFunc(t.handedOverInBoot, func(id topology.NodeID, _ uint64) bool { return s.GaveUp(id) })
 }
 
 func (t *ownerTracker) recordHandover(id topology.NodeID, seq handoverSeq) {
@@ -74,9 +76,9 @@ func (t *ownerTracker) predatesHandover(theirs inventory) bool {
 func (t *ownerTracker) handleAnnouncement(_ context.Context, a ownerAnnouncement) (struct{}, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.roles[a.Node] = a.Roles
+	t.announcedRoles[a.Node] = a.Roles
 	if a.Emptied != 0 {
-		t.emptied[a.Node] = a.Emptied
+		t.handedOverInBoot[a.Node] = a.Emptied
 	}
 	return struct{}{}, nil
 }
@@ -85,14 +87,14 @@ func (t *ownerTracker) handleAnnouncement(_ context.Context, a ownerAnnouncement
 func (ls *Letters) Keeps(id topology.NodeID) bool {
 	ls.owners.mu.Lock()
 	defer ls.owners.mu.Unlock()
-	return len(ls.owners.roles[id]) > 0
+	return len(ls.owners.announcedRoles[id]) > 0
 }
 
 // HandedOver reports whether a node has left in the given boot, after handing over all its dead letters.
 func (ls *Letters) HandedOver(id topology.NodeID, boot uint64) bool {
 	ls.owners.mu.Lock()
 	defer ls.owners.mu.Unlock()
-	return boot != 0 && ls.owners.emptied[id] >= boot
+	return boot != 0 && ls.owners.handedOverInBoot[id] >= boot
 }
 
 // Absent returns the nodes outside the roster that may store dead letters for name, which is PIPELINE, PIPELINE/ROLE,
@@ -103,8 +105,8 @@ func (ls *Letters) Absent(name string) []topology.NodeID {
 	matches := func(role string) bool { return name == "" || strings.HasPrefix(role+"/", name+"/") }
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	ids := slices.DeleteFunc(slices.Collect(maps.Keys(t.boots)), func(id topology.NodeID) bool { return t.emptied[id] >= max(t.boots[id], 1) })
-	for id, roles := range t.roles {
+	ids := slices.DeleteFunc(slices.Collect(maps.Keys(t.ownerBoots)), func(id topology.NodeID) bool { return t.handedOverInBoot[id] >= max(t.ownerBoots[id], 1) })
+	for id, roles := range t.announcedRoles {
 		if slices.ContainsFunc(roles, matches) && !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
@@ -125,12 +127,12 @@ func (ls *Letters) announce(ctx context.Context, rosterChanged bool) {
 	}
 	roles := slices.Sorted(maps.Keys(ls.Store.Counts()))
 	a := ownerAnnouncement{Node: ls.Self, Roles: roles}
-	if ls.backlog.emptied {
-		ls.backlog.emptied = false
+	if ls.backlog.handedOverAll {
+		ls.backlog.handedOverAll = false
 		a.Emptied = ls.Boot
-	} else if slices.Equal(roles, ls.backlog.announced) && (!rosterChanged || len(roles) == 0) {
+	} else if slices.Equal(roles, ls.backlog.announcedRoles) && (!rosterChanged || len(roles) == 0) {
 		return
 	}
-	ls.backlog.announced = roles
+	ls.backlog.announcedRoles = roles
 	peers.AskAll[struct{}](ctx, ls.Peers, ls.Peers.Roster(), "dead/announce", a, briefCompareTimeout)
 }

@@ -31,6 +31,7 @@ type listResponse struct {
 // Answers returns the handlers for requests from other nodes, by request name. Dead letters are spread over the disks
 // of several nodes, so the node that serves a user's request forwards it to these handlers on each of them.
 func (ls *Letters) Answers() map[string]peers.Answer {
+	// peers.Once adapts a handler that sends a single response. A replay streams several.
 	return map[string]peers.Answer{
 		"dead/keep": peers.Once(ls.handleStore), "dead/list": peers.Once(ls.handleList), "dead/get": peers.Once(ls.handleGet),
 		"dead/drop": peers.Once(ls.handleDrop), "dead/replay": ls.handleReplay, "dead/compare": peers.Once(ls.handleCompare),
@@ -48,7 +49,7 @@ func (ls *Letters) handleList(ctx context.Context, f dead.Filter) (resp listResp
 	f.Limit = min(cmp.Or(f.Limit, maxListedLetters), maxListedLetters)
 	resp.Letters, resp.More, err = ls.Store.List(f)
 	for i := range resp.Letters {
-		resp.Letters[i].Keeper = string(ls.Self)
+		resp.Letters[i].Keeper = string(ls.Self) // the node that stores it
 	}
 	return resp, err
 }
@@ -63,6 +64,7 @@ func (ls *Letters) handleGet(_ context.Context, id string) (wireLetter, error) {
 }
 
 func (ls *Letters) handleDrop(_ context.Context, sel letterSelector) (resp api.Dropped, err error) {
+	// Also drop the parts that a merge has stored for these dead letters.
 	locked, busy, err := ls.lockSelected(sel, func(other dead.Letter) bool { return other.Part })
 	if err != nil {
 		return resp, err

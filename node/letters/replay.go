@@ -37,9 +37,9 @@ const (
 // Before a dead letter is sent, its record ID is stored with it as a dead.Ticket. If the replay is interrupted, the
 // next one reuses that ID, so that sinks can drop the duplicates.
 type localReplay struct {
-	letters *Letters
-	tickets map[string]dead.Ticket // left by interrupted replays, by dead letter ID
-	hasAcks chan struct{}          // signals that acked is not empty
+	letters     *Letters
+	tickets     map[string]dead.Ticket // left by interrupted replays, by dead letter ID
+	ackReceived chan struct{}          // signals that acked is not empty
 
 	mu         sync.Mutex // protects the fields below
 	stats      api.Replayed
@@ -70,9 +70,9 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	if err != nil {
 		return err
 	}
-	r := &localReplay{letters: ls, tickets: tickets, hasAcks: make(chan struct{}, 1)}
+	r := &localReplay{letters: ls, tickets: tickets, ackReceived: make(chan struct{}, 1)}
 	busy += elsewhere
-	r.stats.Of = busy
+	r.stats.Of = busy // Of is the total number of dead letters to replay.
 	for _, l := range claimed {
 		r.stats.Of += l.letterCount()
 	}
@@ -104,10 +104,10 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 		defer close(finished)
 		group.Wait()
 	}()
-	tick := time.Tick(api.TellEvery)
+	tick := time.Tick(api.TellEvery) // the interval between progress updates
 	for {
 		select {
-		case <-r.hasAcks:
+		case <-r.ackReceived:
 			r.deleteAcked()
 		case <-tick:
 			if err := send(r.progress()); err != nil {
@@ -149,7 +149,7 @@ func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, 
 		err := r.letters.Runner.Inject(ctx, in)
 		r.deleteAcked()
 		if err == nil && !g.partial && lr.next == len(g.ids) {
-			r.letters.Runner.Replayed(in)
+			r.letters.Runner.Replayed(in) // deletes the replay's entries from the output journals
 		}
 		if in.Port != "" { // The injection has started.
 			sources = append(sources, in.ID)
@@ -163,6 +163,7 @@ func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, 
 		}
 	}
 	for _, id := range sources {
+		// A record that failed again is now a dead letter with this replay's source and generation.
 		failedAgain := r.letters.Of(context.WithoutCancel(ctx), id)
 		r.mu.Lock()
 		r.stats.Again += failedAgain
@@ -175,8 +176,8 @@ func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, 
 func (r *localReplay) sortByLine(ids []string) {
 	sortKeys := make(map[string]string, len(ids))
 	for _, id := range ids {
-		_, c, _ := r.letters.Store.Get(id) // The reader will report any error later.
-		line, file, _ := strings.Cut(c.Header[stream.HeaderAt], " ")
+		_, c, _ := r.letters.Store.Get(id)                           // The reader will report any error later.
+		line, file, _ := strings.Cut(c.Header[stream.HeaderAt], " ") // "LINE FILE"
 		sortKeys[id] = fmt.Sprintf("%s\x00%20s", file, line)
 	}
 	slices.SortStableFunc(ids, func(a, b string) int { return strings.Compare(sortKeys[a], sortKeys[b]) })
@@ -237,8 +238,8 @@ func (r *localReplay) warnf(format string, args ...any) {
 	}
 }
 
-// letterReader is the stream.Reader for one replayGeneration. A position is an index into ids, and equals the record's
-// sequence number.
+// letterReader is the stream.Reader for one replayGeneration, a sequence of dead letters that are sent under one source
+// ID and generation. A position is an index into ids, and equals the record's sequence number.
 type letterReader struct {
 	*replayGeneration
 	replay    *localReplay
@@ -257,12 +258,13 @@ func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 	}
 	if lr.id == (stream.ID{}) && seq%maxBatchLetters == 0 {
 		first := dead.Ticket{Source: lr.injection.ID.Source, Gen: lr.injection.ID.Gen, Seq: uint64(seq)}
-		if err := store.Issue(first, lr.ids[seq:min(seq+maxBatchLetters, len(lr.ids))]); err != nil {
+		if err := store.Issue(first, lr.ids[seq:min(seq+maxBatchLetters, len(lr.ids))]); err != nil { // stores consecutive tickets durably
 			return stream.Out{}, nil, err
 		}
 	}
 	lr.next++
 	out, position := stream.Out{Port: lr.injection.Port}, binary.AppendUvarint(nil, uint64(seq))
+	// An empty ID marks a dead letter that was deleted or is not selected. ErrGap skips its sequence number.
 	if lr.ids[seq] == "" {
 		return out, position, stream.ErrGap
 	}
@@ -298,7 +300,7 @@ func (lr *letterReader) Done(pos stream.Position, _ error) {
 	lr.replay.mu.Lock()
 	lr.replay.acked = append(lr.replay.acked, lr.ids[seq])
 	lr.replay.mu.Unlock()
-	wait.Notify(lr.replay.hasAcks)
+	wait.Notify(lr.replay.ackReceived)
 }
 
 func (lr *letterReader) Close() error { return nil }

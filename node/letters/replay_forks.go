@@ -49,11 +49,12 @@ func (fp *forkPlanner) planFork(fork []dead.Letter) (ids []string, merge string)
 	)
 	pieces := make([]stream.Letter, len(fork))
 	for i, l := range fork {
-		pieces[i].Trail = l.Trail
+		pieces[i].Trail = l.Trail // the sequence path, which shows whether a piece is missing
 	}
 	for _, i := range stream.CompleteFork(pieces) {
 		merges := fp.mergesOf(fork[i].Role)
 		outer := slices.DeleteFunc(slices.Clone(merges), func(m string) bool { return len(fp.mergesOf(m)) > 1 })
+		// The piece must still lie within as many merges as it has nested forks.
 		if len(merges) != pieces[i].Forks() || len(outer) != 1 || merge != "" && merge != outer[0] {
 			return nil, ""
 		}
@@ -63,8 +64,8 @@ func (fp *forkPlanner) planFork(fork []dead.Letter) (ids []string, merge string)
 	return ids, merge
 }
 
-// Stranded counts the dead letters of a pipeline that cannot be replayed, because their merge could not complete. all
-// has the pipeline's dead letters and stored parts.
+// Stranded counts the unreplayable dead letters of a pipeline: those whose merge could not complete. all has the
+// pipeline's dead letters and stored parts.
 func Stranded(p topology.Pipeline, all []dead.Letter) (count int) {
 	fp, forks := newForkPlanner(p), make(map[string][]dead.Letter)
 	for _, l := range all {
@@ -94,7 +95,7 @@ func filterIDs(all []dead.Letter, wantParts bool) (ids []string) {
 
 // forkReplay is a fork that can be replayed.
 type forkReplay struct {
-	toSend         []string // the pieces that together make the fork complete
+	piecesToSend   []string // the pieces that together make the fork complete
 	letters, parts []string // all pieces, which are deleted when the fork is acked
 }
 
@@ -110,17 +111,18 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, claimed 
 		pieces[l.fork] = append(pieces[l.fork], dead.Letter{ID: l.id, Role: l.role.Role, Trail: l.sequencePath, Part: l.isPart})
 	}
 	fp, incomplete := newForkPlanner(p.Pipeline), 0
-	// Each fork is represented by a lead piece, which carries the record ID (dead.Ticket) of the replay.
+	// Each fork is represented by one lead piece, with which the replay stores the record ID that it uses (a dead.Ticket). A
+	// piece that has a ticket from an interrupted replay is preferred, so that the ID stays the same.
 	forks := make(map[string]forkReplay) // by the ID of the lead piece
 	leadIDs := make(map[string][]string) // by merge
 	for _, name := range names {
 		f := forkReplay{letters: filterIDs(pieces[name], false), parts: filterIDs(pieces[name], true)}
 		var merge string
-		f.toSend, merge = fp.planFork(pieces[name])
+		f.piecesToSend, merge = fp.planFork(pieces[name])
 		switch {
-		case f.toSend == nil:
+		case f.piecesToSend == nil:
 			incomplete += len(f.letters)
-		case !slices.ContainsFunc(f.toSend, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.RecordMax) }):
+		case !slices.ContainsFunc(f.piecesToSend, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.RecordMax) }):
 			all := slices.Concat(f.letters, f.parts)
 			lead := all[max(slices.IndexFunc(all, func(id string) bool { return r.tickets[id] != dead.Ticket{} }), 0)]
 			forks[lead] = f
@@ -128,6 +130,7 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, claimed 
 		}
 	}
 	if incomplete > 0 {
+		// MergeAgain is the advice on what to do instead.
 		r.warnf("%s: %d cannot be replayed, since no node that answers has the other parts of their records: %s", pipeline, incomplete, runner.MergeAgain)
 	}
 	var group sync.WaitGroup
@@ -158,11 +161,11 @@ func (fr *forkReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	}
 	out.Body = []byte(fr.ids[seq])
 	fr.pieces = nil
-	for _, id := range fr.forks[fr.ids[seq]].toSend {
+	for _, id := range fr.forks[fr.ids[seq]].piecesToSend {
 		l, c, err := fr.replay.letters.Store.Get(id)
 		if errors.Is(err, dead.ErrNone) { // Another node has retired it meanwhile.
 			fr.ids[seq] = ""
-			return out, position, stream.ErrGap
+			return out, position, stream.ErrGap // skips this sequence number
 		}
 		if err != nil {
 			return out, position, err
@@ -187,5 +190,5 @@ func (fr *forkReader) Done(pos stream.Position, _ error) {
 	fr.replay.acked = append(fr.replay.acked, f.letters...)
 	fr.replay.ackedParts = append(fr.replay.ackedParts, f.parts...)
 	fr.replay.mu.Unlock()
-	wait.Notify(fr.replay.hasAcks)
+	wait.Notify(fr.replay.ackReceived)
 }

@@ -36,14 +36,14 @@ type pendingWrite struct {
 
 // tryStore makes one attempt to store a dead letter, and returns its ID.
 func (ls *Letters) tryStore(ctx context.Context, letter wireLetter) (id string, err error) {
-	caller, err := ls.callerOf(letter.Letter.Pipeline)
+	commandNode, err := ls.commandNodeOf(letter.Letter.Pipeline)
 	if err != nil {
 		return "", err
 	}
-	if caller != "" && caller != ls.Self {
+	if commandNode != "" && commandNode != ls.Self {
 		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
-		return peers.AskOne[string](reqCtx, ls.Peers, caller, "dead/keep", letter)
+		return peers.AskOne[string](reqCtx, ls.Peers, commandNode, "dead/keep", letter)
 	}
 	w := &pendingWrite{wireLetter: letter, done: make(chan struct{})}
 	ls.writeQueue.Do(ctx, w, w.done, func(batch []*pendingWrite) { ls.commitBatch(ctx, batch) })
@@ -53,13 +53,14 @@ func (ls *Letters) tryStore(ctx context.Context, letter wireLetter) (id string, 
 	return w.id, w.err
 }
 
-// callerOf returns the node of the command that runs a pipeline, which stores that pipeline's dead letters. It returns
+// commandNodeOf returns the node of the command that runs a pipeline, which stores that pipeline's dead letters. It returns
 // "" if the pipeline belongs to the cluster.
-func (ls *Letters) callerOf(pipeline string) (topology.NodeID, error) {
+func (ls *Letters) commandNodeOf(pipeline string) (topology.NodeID, error) {
 	if ls.State == nil {
 		return "", nil
 	}
 	p, known := ls.State().Pipeline(pipeline)
+	// Only a command's later runs of a pipeline have a suffixed name, which FirstPass strips.
 	if !known && pipeline != topology.FirstPass(pipeline) {
 		return "", errors.New("the run of its caller has ended")
 	}
@@ -95,6 +96,7 @@ func (ls *Letters) commitBatch(ctx context.Context, batch []*pendingWrite) {
 func (ls *Letters) storeAnywhere(ctx context.Context, letters []wireLetter) (ids []string, err error) {
 	if ls.Store != nil {
 		ids, err = ls.handleStoreBatch(ctx, letters)
+		// The node of a command (OwnPipeline is set) never passes its dead letters on.
 		if err != errNoStorageNode || ls.OwnPipeline != "" {
 			return ids, err
 		}

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// minReportedFailure is how long a link must have been failing before status reports it.
-	minReportedFailure = stream.Silence
+	// minReportedOutage is how long a link must have been failing before status reports it.
+	minReportedOutage = stream.Silence
 	// maxFailureGap is the longest time between two errors that count as the same outage. It exceeds one attempt plus
 	// the backoff before it.
 	maxFailureGap = 3 * maxRetryDelay
@@ -54,6 +54,7 @@ func (op *Opener) markOpening(l topology.Link, now time.Time) {
 
 // recordFailure records why a link failed. start is when the attempt started.
 func (op *Opener) recordFailure(l topology.Link, err error, start, now time.Time) {
+	// A link closes with ErrSilent once it has carried nothing for the duration stream.Silence.
 	silent := errors.Is(err, stream.ErrSilent)
 	reason := op.explainFailure(l.To, err)
 	op.mu.Lock()
@@ -98,6 +99,7 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (nee
 	defer op.mu.Unlock()
 	failures := op.failures[sourceRole{pipeline, role}]
 	for l, f := range failures {
+		// Carrying lists the peers whose links are responding.
 		works := func(st stream.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
 		list := &needed
 		if slices.ContainsFunc(edges, func(st stream.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
@@ -106,7 +108,7 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (nee
 		switch {
 		case slices.ContainsFunc(edges, works):
 			delete(failures, l)
-		case alive[l.To] && now.Sub(f.firstAt) >= minReportedFailure:
+		case alive[l.To] && now.Sub(f.firstAt) >= minReportedOutage:
 			*list = append(*list, fmt.Sprintf("link %s to %s carries nothing: %s", l.Edge, l.To, f.reason))
 		}
 	}

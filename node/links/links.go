@@ -40,8 +40,8 @@ type Config struct {
 	Hooks   *stream.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 
-	// Resting reports the node's idle mode, in which it sends no heartbeats (see mux.Mux.BeatUnless). If it is nil, the
-	// node has no idle mode.
+	// Resting reports the node's idle mode, in which it sends no heartbeats. It returns nil while the node is active, and
+	// otherwise a channel that is closed when idle mode ends. If Resting is nil, the node has no idle mode.
 	Resting func() <-chan struct{}
 
 	// FirstRelease reports whether a node runs release 0.1.0, which encodes records differently. A nil function means
@@ -71,7 +71,7 @@ func New(cfg Config) *Opener {
 type Set struct {
 	opener     *Opener
 	group      sync.WaitGroup
-	links      map[topology.Link]*managedLink // includes drained links, because a reopened link waits for its predecessor
+	links      map[topology.Link]*managedLink // includes drained links, because a reopened link waits for the old one to close
 	heartbeats map[topology.NodeID]context.CancelFunc
 }
 
@@ -95,10 +95,12 @@ func (s *Set) Open(ctx context.Context, o *stream.Outlet, l topology.Link) {
 	previous := s.links[l]
 	ml := &managedLink{drain: make(chan struct{}), done: make(chan struct{})}
 	s.links[l] = ml
-	unwant := o.Want(l.Edge)
+	// Tell the outlet that a link of this edge is being opened, so that it does not take the first node that connects for
+	// the role's only one.
+	unregister := o.Want(l.Edge)
 	s.group.Go(func() { // runs until the link is drained or ctx is done
 		defer close(ml.done)
-		defer unwant()
+		defer unregister()
 		if previous != nil {
 			<-previous.done // A new connection would reset the one that is still draining.
 		}
@@ -184,6 +186,7 @@ func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topolog
 		delay := backoff.Next()
 		op.recordFailure(l, err, start, time.Now())
 		if errors.Is(err, stream.ErrSilent) {
+			// Large packets may be getting lost. On loopback, this switches to smaller ones.
 			op.cfg.Mux.Narrow(l.To, op.cfg.AddrOf(l.To))
 		}
 		op.cfg.Log.Info("link broken, trying again", "link", l.Edge, "peer", l.To, "after", delay, "err", err)

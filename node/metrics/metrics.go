@@ -131,7 +131,7 @@ func (s Scrape) Collect(ch chan<- prometheus.Metric) {
 	out.counter(leaderChanges, float64(max(s.State.Elections, 1)-1))
 	states := map[gossip.State]int{gossip.StateAlive: 0, gossip.StateDead: 0, gossip.StateLeft: 0}
 	for _, m := range s.Members {
-		// Count a dead node as having left if it was ephemeral or has been evicted, so that it triggers no alert.
+		// Count a dead node as having left if it was ephemeral or has been declared lost, so that it triggers no alert.
 		unexpected := !slices.Contains(m.Tags, topology.TagEphemeral) && !s.State.GaveUp(m.ID)
 		if m.State == gossip.StateDead && !unexpected {
 			m.State = gossip.StateLeft
@@ -176,6 +176,7 @@ func (out sampleWriter) writePipeline(p consensus.Pipeline) {
 		consensus.JobDone: 0, consensus.JobFailed: 0, consensus.JobTimedOut: 0, consensus.JobCancelled: 0,
 	}
 	ready := p.Jobs.Backlog.Ready()
+	// Accepted jobs are those in progress (Open), and those in the backlog that are due (Ready). The rest are due later.
 	states[consensus.JobAccepted] = len(p.Jobs.Open) + ready
 	states[consensus.JobScheduled] = p.Jobs.Backlog.Len() - ready
 	for _, job := range p.Jobs.Ended {
@@ -188,7 +189,7 @@ func (out sampleWriter) writePipeline(p consensus.Pipeline) {
 
 func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
 	id := string(n.ID)
-	out.gauge(heldBytes, float64(n.Held), id)
+	out.gauge(heldBytes, float64(n.Held), id) // bytes of unacked records
 	out.gauge(heldLimitBytes, float64(n.Memory), id)
 	if n.SickDisk.Cause != "" {
 		out.gauge(diskUnhealthy, 1, id, n.SickDisk.Cause)
@@ -203,7 +204,7 @@ func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
 	roles := make(map[[2]string]report.Role) // a role may be reported twice while its pipeline changes
 	for _, r := range n.Roles {
 		key := [2]string{r.Pipeline, r.Role}
-		roles[key] = r.Plus(roles[key])
+		roles[key] = r.Plus(roles[key]) // sums the counters
 	}
 	unhealthy := make(map[string][]api.SickNode) // by pipeline, because several edges may lead to one role
 	for _, r := range roles {
@@ -216,6 +217,7 @@ func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
 	for pipeline, peers := range unhealthy {
 		for _, peer := range peers {
 			_, admitted := s.Node(topology.NodeID(peer.Node))
+			// The gauge is 0 once the peer has recovered or left. Times counts its ejections.
 			out.boolGauge(peerUnhealthy, admitted && !peer.Over(), id, pipeline, peer.Role, peer.Node, peer.Cause)
 			out.counter(peerEjections, float64(peer.Times), id, pipeline, peer.Role, peer.Node)
 		}
@@ -223,6 +225,7 @@ func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
 }
 
 func (out sampleWriter) writeRole(node string, r report.Role) {
+	// Taken counts the records that a tap has read, or that any other role has handled.
 	counts := map[string]uint64{"taken": r.Taken(), "duplicate": r.Dups, "dead": r.Dead}
 	for _, e := range r.Edges {
 		counts["acked"] += e.Acked
@@ -241,7 +244,7 @@ func (out sampleWriter) writeRole(node string, r report.Role) {
 	for outcome, n := range counts {
 		out.counter(recordsTotal, float64(n), node, r.Pipeline, r.Role, outcome)
 	}
-	if r.Calls.Made+r.Calls.Remembered > 0 {
+	if r.Calls.Made+r.Calls.Remembered > 0 { // Remembered counts hits in the response cache
 		out.counter(callsTotal, float64(r.Calls.Made), node, r.Pipeline, r.Role, "made")
 		out.counter(callsTotal, float64(r.Calls.Repeated), node, r.Pipeline, r.Role, "repeated")
 		out.counter(callsTotal, float64(r.Calls.Remembered), node, r.Pipeline, r.Role, "remembered")
@@ -255,21 +258,22 @@ func (out sampleWriter) writeRole(node string, r report.Role) {
 // writeTapLag writes the lag of a tap. If one of its partitions cannot be measured, only the age of the last
 // measurement is written.
 func (out sampleWriter) writeTapLag(node string, r report.Role) {
-	sum, failed := r.Lag()
-	if !sum.Known() {
+	lag, failed := r.Lag()
+	if !lag.Known() {
 		return
 	}
-	out.gauge(lagAge, sum.AgeSeconds, node, r.Pipeline, r.Role)
+	out.gauge(lagAge, lag.AgeSeconds, node, r.Pipeline, r.Role)
 	if failed {
 		return
 	}
-	out.gauge(tapLag, float64(sum.Behind), node, r.Pipeline, r.Role, sum.Unit)
-	out.boolGauge(tapFarBehind, sum.Far, node, r.Pipeline, r.Role)
-	if sum.Total > 0 {
-		out.gauge(tapInput, float64(sum.Total), node, r.Pipeline, r.Role, sum.Unit)
+	// Behind is the input that is not acked yet. Far means that this is more than the tap gets acked in 10 seconds.
+	out.gauge(tapLag, float64(lag.Behind), node, r.Pipeline, r.Role, lag.Unit)
+	out.boolGauge(tapFarBehind, lag.Far, node, r.Pipeline, r.Role)
+	if lag.Total > 0 {
+		out.gauge(tapInput, float64(lag.Total), node, r.Pipeline, r.Role, lag.Unit)
 	}
-	if sum.Unit == string(stream.LagBytes) {
-		out.gauge(lagFiles, float64(sum.Files), node, r.Pipeline, r.Role)
+	if lag.Unit == string(stream.LagBytes) {
+		out.gauge(lagFiles, float64(lag.Files), node, r.Pipeline, r.Role)
 	}
 }
 

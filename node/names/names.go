@@ -62,6 +62,7 @@ func Role(s *consensus.State, name string) (role string, err error) {
 		return role, Check(s, name)
 	}
 	for _, p := range s.Pipelines {
+		// Whole includes the roles that an update has removed but that are still draining.
 		if _, has := p.Whole().Role(name); has {
 			return name, nil
 		}
@@ -82,7 +83,7 @@ func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
 	names = slices.Compact(names)
 	text := fmt.Sprintf("there is no node %s", name)
 	switch suggestion := spec.Nearest(name, names); {
-	case s.HasLeft(topology.NodeID(name), 0):
+	case s.HasLeft(topology.NodeID(name), 0): // boot number 0 matches any incarnation
 		text = fmt.Sprintf("node %s has left, or does so now", name)
 	case suggestion != "":
 		text += ": did you mean " + suggestion + "?"
@@ -92,7 +93,7 @@ func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
 	return api.NotFound.Errorf("%s", text)
 }
 
-// At identifies one edge of a pipeline.
+// At is a reference to one edge of a pipeline.
 type At struct {
 	Pipeline string        `json:"pipeline"`
 	Edge     topology.Edge `json:"edge"`
@@ -115,6 +116,8 @@ func Edge(s *consensus.State, from, to string) (At, error) {
 		for _, e := range p.Whole().Graph.Edges {
 			all = append(all, p.Name+"/"+e.String())
 			if r, _ := p.Role(e.From); e.Source() == source && e.To == to {
+				// A tap that is fed by weir put runs on no node. Misplaced is the error class for a request that does not apply to
+				// this pipeline (HTTP 409).
 				if r.Put {
 					return At{}, api.Misplaced.Errorf(
 						"role %s runs on no node, since it takes its records from weir put: peek at an edge after it", e.From)

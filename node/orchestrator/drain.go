@@ -14,7 +14,8 @@ import (
 // Once every node involved has seen the change and reports nothing in flight, finishDraining proposes Settle, which
 // deletes them.
 func (o *Orchestrator) finishDraining(ctx context.Context) {
-	s := o.cfg.Ledger.State()
+	s := o.cfg.Ledger.State() // Ledger is the Raft log.
+	// Keep the pipelines that are being removed, or that have leaving roles or edges.
 	draining := slices.DeleteFunc(slices.Clone(s.Pipelines), func(p consensus.Pipeline) bool { return !p.Ends() })
 	if len(draining) == 0 {
 		return
@@ -27,6 +28,7 @@ func (o *Orchestrator) finishDraining(ctx context.Context) {
 	reports := o.cfg.Reports(ctx, slices.Compact(ids))
 	for _, p := range draining {
 		fresh, complete := reportsAtEpoch(reports, nodesWithRecords(s, p), s.Epoch)
+		// A removed pipeline must also have delivered the callbacks of its ended jobs.
 		if !complete || !isDrained(p, fresh) || p.Removed && p.Jobs.AwaitsCallbacks() {
 			continue
 		}
@@ -39,12 +41,13 @@ func (o *Orchestrator) finishDraining(ctx context.Context) {
 }
 
 // nodesWithRecords returns the nodes that may hold records of p. In general that is every node, because any node can
-// accept a `weir put`. But a pipeline that is owned by a command does not wait for the temporary nodes of other
-// commands: in a busy cluster, one of those is always starting or has just gone.
+// accept a `weir put`. But a pipeline that a CLI command runs from its temporary node, p.Owner, does not wait for the
+// temporary nodes of other commands: in a busy cluster, one of those is always starting or has just gone.
 func nodesWithRecords(s *consensus.State, p consensus.Pipeline) (ids []topology.NodeID) {
-	graph := p.Whole()
+	graph := p.Whole() // includes the leaving roles and edges
 	for _, n := range s.Roster {
 		otherClient := p.Owner != "" && n.ID != p.Owner && isClientNode(s, n.ID)
+		// Another command's node still counts if it serves a role, or if a role accepts `weir put`.
 		if !otherClient || slices.ContainsFunc(graph.Roles, func(r topology.Role) bool { return r.Put || graph.ServedBy(n, r.Name) }) {
 			ids = append(ids, n.ID)
 		}
@@ -78,10 +81,12 @@ func isDrained(p consensus.Pipeline, reports []report.Node) bool {
 			if _, has := graph.Role(role.Role); role.Pipeline != p.Name || !has { // A role that has been deleted may still be reported.
 				continue
 			}
+			// A leaving tap must have finished reading, with all its records acked.
 			if role.Tap && p.Leaves(role.Role) && !role.Over {
 				return false
 			}
 			for _, e := range role.Edges {
+				// The exception is for a leaving role whose edge is lossy, or that is downstream of a lossy edge.
 				if isLeaving(e) && e.InflightRecords > 0 && !(p.Leaves(role.Role) && (e.Lossy || graph.BehindLossy(role.Role))) {
 					return false
 				}

@@ -25,7 +25,7 @@ type ephemeralNode struct {
 // node, such as a spot instance, may disappear for good. Other nodes are expected to return, so the cluster waits for
 // the data on them until an operator evicts them.
 func (o *Orchestrator) expireEphemeralNodes(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
-	s := o.cfg.Ledger.State()
+	s := o.cfg.Ledger.State() // Ledger is the Raft log.
 	o.trackEphemeralNodes(s, members, now)
 	for id, e := range o.ephemerals {
 		m, inGossip := members[id]
@@ -49,10 +49,13 @@ func (o *Orchestrator) expireEphemeralNodes(ctx context.Context, members map[top
 func (o *Orchestrator) trackEphemeralNodes(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) {
 	for id, m := range members {
 		if known := o.ephemerals[id]; m.node.Ephemeral() && known.boot < m.node.Boot {
+			// GaveUp reports whether the log has already declared the node lost.
 			o.ephemerals[id] = ephemeralNode{boot: m.node.Boot, lastSeenAt: now, declaredLost: s.GaveUp(id) && m.state != gossip.StateAlive}
 		}
 	}
-	for _, d := range s.Vanished { // After a restart of all nodes, gossip no longer knows these.
+	// Vanished lists the ephemeral nodes that left the roster and are not yet declared lost. After a restart of all nodes,
+	// gossip no longer knows them.
+	for _, d := range s.Vanished {
 		if o.ephemerals[d.ID].boot < d.Boot {
 			o.ephemerals[d.ID] = ephemeralNode{boot: d.Boot, lastSeenAt: now}
 		}
@@ -71,6 +74,7 @@ func (o *Orchestrator) trackEphemeralNodes(s *consensus.State, members map[topol
 func (o *Orchestrator) declareLost(ctx context.Context, s *consensus.State, id topology.NodeID, boot uint64) error {
 	for _, p := range s.Pipelines {
 		if reason := LostWith(p, id); reason != "" {
+			// The pipeline fails with exit code 1.
 			if err := o.cfg.Ledger.Propose(ctx, consensus.Fail(p.Name, reason, 1)); err != nil {
 				return err
 			}
@@ -84,6 +88,7 @@ func (o *Orchestrator) declareLost(ctx context.Context, s *consensus.State, id t
 func LostWith(p consensus.Pipeline, id topology.NodeID) string {
 	for _, c := range p.Claims {
 		r, _ := p.Role(c.Role)
+		// A whole-input role claims its spool on each node as a partition. A role that has shards uses no spool.
 		if c.Holder == id && r.Kind == topology.KindWhole && !c.Shared && !c.Done && p.Failed == nil && len(p.ShardsOf(c.Role)) == 0 {
 			return fmt.Sprintf("role %s: node %s was evicted, and the lines that it held are lost: weir apply starts the run again", c.Role, id)
 		}

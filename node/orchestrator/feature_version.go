@@ -33,7 +33,7 @@ func AllKnow(version int, s *consensus.State, members []gossip.Member, skipUnsee
 	return allSupport(version, s, seen)
 }
 
-// NewFeature describes a feature of the pipeline that requires release 0.4.0, or returns "" if it uses none.
+// NewFeature returns the description of a feature that p uses and that requires release 0.4.0, or "" if there is none.
 func NewFeature(p topology.Pipeline) string {
 	switch {
 	case p.Schedule.Cron != "":
@@ -48,24 +48,27 @@ func NewFeature(p topology.Pipeline) string {
 // any node.
 func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
 	feature := NewFeature(p)
+	// RulesQueue is the feature version of release 0.4.0, which adds job backlogs and schedules. The final false makes
+	// AllKnow count the nodes that gossip has not seen as unsupported.
 	if feature == "" || s.Rules >= consensus.RulesQueue || AllKnow(consensus.RulesQueue, s, members, false) {
 		return nil
 	}
 	return fmt.Errorf("pipeline %s has %s, which releases before 0.4.0 lack: upgrade all nodes first", p.Name, feature)
 }
 
-// dueFeatureVersion returns the feature version that the cluster should have.
+// targetFeatureVersion returns the feature version that the cluster should have.
 //
 // A pipeline that accepts jobs needs RulesQueue. Its first job would raise the version too, but by then a voter may be
 // dead and no node may remember its release. Pipelines whose jobs would crowd each other out need the newest version,
 // which reserves capacity for each of them.
-func dueFeatureVersion(s *consensus.State, members map[topology.NodeID]memberInfo) int {
+func targetFeatureVersion(s *consensus.State, members map[topology.NodeID]memberInfo) int {
 	takesJobs := func(p consensus.Pipeline) bool { return jobs.HasJobTap(p.Pipeline) }
 	switch {
-	case s.NeedsReserves() && allSupport(consensus.NewestRules(), s, members):
+	case s.NeedsReserves() && allSupport(consensus.NewestRules(), s, members): // NeedsReserves: pipelines need reserved job capacity.
 		return consensus.NewestRules()
 	case s.Rules < consensus.RulesQueue && slices.ContainsFunc(s.Pipelines, takesJobs) && allSupport(consensus.RulesQueue, s, members):
 		return consensus.RulesQueue
+	// RulesNow is the baseline version, which a cluster adopts as soon as all nodes support it.
 	case s.Rules < consensus.RulesNow && allSupport(consensus.RulesNow, s, members):
 		return consensus.RulesNow
 	}
@@ -74,8 +77,8 @@ func dueFeatureVersion(s *consensus.State, members map[topology.NodeID]memberInf
 
 // raiseFeatureVersion raises the cluster's feature version when a newer one is due and all nodes support it.
 func (o *Orchestrator) raiseFeatureVersion(ctx context.Context, members map[topology.NodeID]memberInfo) {
-	s := o.cfg.Ledger.State()
-	version := dueFeatureVersion(s, members)
+	s := o.cfg.Ledger.State() // Ledger is the Raft log.
+	version := targetFeatureVersion(s, members)
 	if version == s.Rules {
 		return
 	}

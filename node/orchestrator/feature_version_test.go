@@ -83,7 +83,7 @@ func TestOnlyJobsRequireQueueFeatureVersion(t *testing.T) {
 		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Roles: []topology.Role{{Jobs: tt.jobs}}}}}}
 		m := liveMember("a")
 		m.Rules = tt.known
-		if got := dueFeatureVersion(s, clusterMembers([]gossip.Member{m}, 7)); got != tt.want {
+		if got := targetFeatureVersion(s, clusterMembers([]gossip.Member{m}, 7)); got != tt.want {
 			t.Errorf("%+v: got rules %d", tt, got)
 		}
 	}

@@ -22,7 +22,8 @@ const (
 // was reading, unless that node responds promptly. An unresponsive previous leader has already been silent for an
 // entire election, and gossip would need several more seconds to declare it dead. takeOverJobs runs once in each term.
 func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.NodeID]memberInfo) {
-	s := o.cfg.Ledger.State()
+	s := o.cfg.Ledger.State() // Ledger is the Raft log.
+	// s.Recent lists the latest elections, oldest first.
 	if s.Leader != o.cfg.Self || s.Term == o.jobTakeoverTerm || len(s.Recent) < 2 {
 		return
 	}
@@ -34,8 +35,9 @@ func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.No
 	alive := func(id topology.NodeID) bool {
 		return id == o.cfg.Self || id != prevLeader && members[id].state == gossip.StateAlive
 	}
-	deadline := time.Now().Add(prevLeaderTimeout + o.cfg.Slack())
+	deadline := time.Now().Add(prevLeaderTimeout + o.cfg.Slack()) // Slack is extra time while this machine is overloaded.
 	for _, p := range s.Pipelines {
+		// Plan as if the previous leader had been down long enough, and keep only the job partitions that it held.
 		claims := planAssignments(s, p, alive, func(topology.NodeID) time.Duration { return jobsTakeoverDelay })
 		claims = slices.DeleteFunc(claims, func(c consensus.Claim) bool {
 			role, _ := p.Role(c.Role)
@@ -51,7 +53,8 @@ func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.No
 // respondsBy reports whether a voter has just responded to this leader's raft RPCs, or does so before the deadline.
 func (o *Orchestrator) respondsBy(ctx context.Context, id topology.NodeID, deadline time.Time) bool {
 	for {
-		if respondedAt, _ := o.cfg.Electorate.Answered(id); time.Since(respondedAt) < silentVoterTimeout {
+		// Answered returns the time of the voter's last response.
+		if respondedAt, _ := o.cfg.Electorate.Answered(id); time.Since(respondedAt) < voterResponseTimeout {
 			return true
 		}
 		if !time.Now().Before(deadline) || wait.Sleep(ctx, prevLeaderPollInterval) != nil {

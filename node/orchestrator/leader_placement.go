@@ -68,7 +68,7 @@ func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
 			continue
 		}
 		for _, r := range p.Roles {
-			if r.Put || !p.ServedBy(node, r.Name) {
+			if r.Put || !p.ServedBy(node, r.Name) { // No node serves a role that is fed by `weir put`.
 				continue
 			}
 			isPeer := func(n topology.Node) bool { return n.ID != id && p.ServedBy(n, r.Name) }
@@ -76,8 +76,9 @@ func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
 			switch {
 			case !slices.ContainsFunc(s.Roster, isPeer):
 				return impactStopsRole
-			case r.Kind == topology.KindTap && !r.Shared && r.Jobs == nil:
+			case r.Kind == topology.KindTap && !r.Shared && r.Jobs == nil: // Each node reads its own local input.
 				impact = max(impact, impactStopsPartitions)
+			// The role reads partitions (a tap or a whole-input role), assembles records, or receives a keyed edge.
 			case r.Kind.Reads(), r.Gather != "", slices.ContainsFunc(p.Keys, isKeyedInput):
 				impact = max(impact, impactDelaysRecords)
 			}
@@ -126,18 +127,20 @@ func betterLeaders(s *consensus.State, self topology.NodeID, available func(topo
 // nextPlacement returns the next step of leader placement: a leadership transfer, or one additional voter. The change
 // is empty if there is no better leader.
 func (o *Orchestrator) nextPlacement(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
-	alive, _, lost, silent := o.classifyNodes(s, members, now)
-	available := func(id topology.NodeID) bool { return alive[id] && !silent[id] && !steppedDownRecently(s, id, now) }
+	alive, _, storeLost, unresponsive := o.classifyNodes(s, members, now)
+	available := func(id topology.NodeID) bool {
+		return alive[id] && !unresponsive[id] && !steppedDownRecently(s, id, now)
+	}
 	voters, nonVoters := betterLeaders(s, o.cfg.Self, available)
 	for _, id := range nonVoters[:min(len(nonVoters), maxVoteCandidates)] {
-		if members[id].featureVersion <= consensus.RulesQueue {
+		if members[id].featureVersion <= consensus.RulesQueue { // RulesQueue is the feature version of release 0.4.0.
 			continue // a leader of release 0.4.0 selects voters by other criteria, and could undo the change
 		}
 		// Predict what voter selection does next. It removes the new voter again if the quorum would otherwise tolerate
 		// the loss of fewer disks, zones or machines, and then there is no point in adding it.
-		enlarged := *s
-		enlarged.Voters = append(slices.Clone(s.Voters), id)
-		next := o.chooseVoters(&enlarged, alive, nil, lost, silent, o.cfg.Voters)
+		withNewVoter := *s
+		withNewVoter.Voters = append(slices.Clone(s.Voters), id)
+		next := o.chooseVoters(&withNewVoter, alive, nil, storeLost, unresponsive, o.cfg.Voters)
 		if next.Remove != "" && next.Remove != id || slices.Contains(next.Transfer, id) {
 			return consensus.Change{Add: []topology.NodeID{id}}
 		}
@@ -148,6 +151,7 @@ func (o *Orchestrator) nextPlacement(s *consensus.State, members map[topology.No
 // steppedDownRecently reports whether a node gave up the leadership because it performed badly, less than
 // stepDownExclusionPeriod ago.
 func steppedDownRecently(s *consensus.State, id topology.NodeID, now time.Time) bool {
+	// s.Recent lists the latest elections, oldest first. An election has a Reason only if the leader before stepped down.
 	for i := 1; i < len(s.Recent); i++ {
 		next := s.Recent[i]
 		if s.Recent[i-1].Leader == id && next.Reason != "" && now.Sub(time.UnixMilli(next.CommittedMS)) < stepDownExclusionPeriod {

@@ -51,10 +51,10 @@ const (
 	unseenNodeGrace = 15 * time.Second
 	// restartGrace is how long a voter may be missing after a restart of the entire cluster.
 	restartGrace = 5 * time.Second
-	// silentVoterTimeout is how long a live voter may take to respond to its leader, which sends about ten requests in
+	// voterResponseTimeout is how long a live voter may take to respond to its leader, which sends about ten requests in
 	// that time.
-	silentVoterTimeout = 300 * time.Millisecond
-	defaultVoters      = 3
+	voterResponseTimeout = 300 * time.Millisecond
+	defaultVoters        = 3
 )
 
 // Membership reports which nodes are alive. It is implemented by gossip.Gossip.
@@ -62,7 +62,8 @@ type Membership interface {
 	Members() []gossip.Member
 }
 
-// Ledger is the cluster's replicated log. It is implemented by consensus.Consensus.
+// Ledger is the cluster's Raft log, and has nothing to do with a tap's read history. It is implemented by
+// consensus.Consensus.
 type Ledger interface {
 	State() *consensus.State
 	Changed() <-chan struct{}
@@ -71,11 +72,13 @@ type Ledger interface {
 	Probe(context.Context, topology.NodeID) error
 }
 
-// Electorate changes the set of raft voters. It is implemented by consensus.Consensus, which documents the methods.
+// Electorate is the voter manager: it changes the set of raft voters. It is implemented by consensus.Consensus, which
+// documents the methods.
 type Electorate interface {
 	AddVoters(ctx context.Context, nodes []topology.NodeID, prevIndex uint64) (failed topology.NodeID, err error)
 	RemoveVoter(ctx context.Context, id topology.NodeID, prevIndex uint64) error
 	TransferLeadership(ctx context.Context, to topology.NodeID) error
+	// Answered returns when a voter last responded to a raft RPC, and whether it has lost its raft state.
 	Answered(id topology.NodeID) (respondedAt time.Time, lost bool)
 }
 
@@ -84,8 +87,8 @@ type Config struct {
 	Self       topology.NodeID
 	Voters     int // desired number of voters; 0 means 3
 	Members    Membership
-	Ledger     Ledger
-	Electorate Electorate
+	Ledger     Ledger     // the Raft log
+	Electorate Electorate // changes the voters
 	// Reports fetches the status reports of nodes. Nodes that do not respond are omitted.
 	Reports func(context.Context, []topology.NodeID) map[topology.NodeID]report.Node
 	Slack   func() time.Duration // extra time for each timeout while this machine is overloaded; may be nil
@@ -93,8 +96,8 @@ type Config struct {
 	// Places returns the zone and machine of each node, over which voters and shard replicas are spread. If it is nil,
 	// all nodes are treated alike.
 	Places func() map[topology.NodeID]topology.Place
-	// Together is the number of nodes that are launched as a group with this one, or 0 if unknown. It requires
-	// MembersChanged, which returns a channel that is closed on the next membership change.
+	// Together is the group size: the number of nodes that are launched at the same time, including this one, or 0 if
+	// unknown. It requires MembersChanged, which returns a channel that is closed on the next membership change.
 	Together       int
 	MembersChanged func() <-chan struct{}
 }
@@ -104,7 +107,7 @@ type Config struct {
 type Orchestrator struct {
 	cfg       Config
 	startedAt time.Time
-	steps     atomic.Uint64
+	progress  atomic.Uint64 // counts the operations started; if it stalls, the leader steps down
 
 	// The remaining fields are used only by Run.
 	leaderSince       time.Time                      // zero unless this node is the leader
@@ -112,8 +115,8 @@ type Orchestrator struct {
 	probedAliveAt     map[topology.NodeID]time.Time  // when a node that gossip considers dead last responded to a probe
 	promotionFailedAt map[topology.NodeID]time.Time  // when a node last failed to become a voter
 	holderDownSince   map[topology.NodeID]time.Time  // since when the holder of a shared partition has been unreachable
-	problemSince      map[pipelineProblem]time.Time  // see checkOwnedPipelines
-	offerWaitSince    map[pendingOffer]time.Time     // see reconcileShards
+	problemSince      map[pipelineProblem]time.Time  // since when a CLI command's pipeline has been ownerless or unable to start
+	offerWaitSince    map[pendingOffer]time.Time     // since when the leader has waited for a node's offer to host shards
 	membersChangedAt  time.Time                      // when gossip or the roster last changed
 	stableWaitSince   time.Time                      // when the wait for stable membership started
 	prevEpoch         uint64                         // State.Epoch in the previous round
@@ -141,7 +144,7 @@ func New(cfg Config) *Orchestrator {
 	}
 	cfg.Voters = cmp.Or(cfg.Voters, defaultVoters)
 	o := &Orchestrator{cfg: cfg, startedAt: time.Now(), placementBackoff: wait.Backoff{Min: minPlacementBackoff, Max: maxPlacementBackoff}}
-	o.installStepCounters()
+	o.installProgressCounters()
 	return o
 }
 
@@ -179,7 +182,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 			membersChanged = o.cfg.MembersChanged()
 		}
 		if o.cfg.Ledger.IsLeader() {
-			o.steps.Add(1)
+			o.progress.Add(1)
 			o.reconcile(ctx, time.Now())
 		} else {
 			o.leaderSince = time.Time{}
@@ -192,29 +195,32 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 	if o.leaderSince.IsZero() {
 		o.cfg.Log.Info("leading", "term", o.cfg.Ledger.State().Term)
 		o.leaderSince, o.stableWaitSince = now, now
-		o.prevMembers, o.membersChangedAt = nil, time.Time{} // No wait for stability: the previous leader has done that.
+		// Do not wait for stable membership before changing voters: the previous leader has done that.
+		o.prevMembers, o.membersChangedAt = nil, time.Time{}
 		o.probedAliveAt = make(map[topology.NodeID]time.Time)
 		o.promotionFailedAt = make(map[topology.NodeID]time.Time)
 		o.problemSince, o.offerWaitSince = nil, nil
 		o.ephemerals = make(map[topology.NodeID]ephemeralNode)
-		o.holderDownSince = nil // Restart all takeover delays: this leader does not know when a holder stopped reading.
+		// Restart the delay after which an unreachable node's partitions are reassigned. This leader does not know when that
+		// node stopped reading.
+		o.holderDownSince = nil
 	}
 	s := o.cfg.Ledger.State()
 	members := clusterMembers(o.cfg.Members.Members(), s.LogID)
 	o.takeOverJobs(ctx, members)
-	joins := nodesToAdmit(s, members, o.admissionBaseline(members, now), o.cfg.Self)
-	if len(joins) > 0 || o.prevMembers != nil && (s.Epoch != o.prevEpoch || !maps.EqualFunc(members, o.prevMembers, sameMember)) {
+	toAdmit := nodesToAdmit(s, members, o.admissionBaseline(members, now), o.cfg.Self)
+	if len(toAdmit) > 0 || o.prevMembers != nil && (s.Epoch != o.prevEpoch || !maps.EqualFunc(members, o.prevMembers, sameMember)) {
 		o.membersChangedAt = now
 	}
-	left, suspects := nodesToEvict(s, members, o.cfg.Self, now.Sub(o.leaderSince))
+	left, maybeDead := nodesToEvict(s, members, o.cfg.Self, now.Sub(o.leaderSince))
 	o.prevMembers, o.prevEpoch = members, s.Epoch
-	if len(joins) > 0 {
-		o.proposeRosterChange(ctx, consensus.Admit(joins...), "admitted", nodeIDs(joins))
+	if len(toAdmit) > 0 {
+		o.proposeRosterChange(ctx, consensus.Admit(toAdmit...), "admitted", nodeIDs(toAdmit))
 	}
 	if len(left) > 0 {
-		o.proposeRosterChange(ctx, consensus.Evict(true, left...), "evicted those that left", left)
+		o.proposeRosterChange(ctx, consensus.Evict(true, left...), "evicted those that left", left) // true: the nodes left gracefully
 	}
-	if dead := o.confirmDead(ctx, suspects, now); len(dead) > 0 {
+	if dead := o.confirmDead(ctx, maybeDead, now); len(dead) > 0 {
 		o.proposeRosterChange(ctx, consensus.Evict(false, dead...), "evicted the dead", dead)
 	}
 	o.expireEphemeralNodes(ctx, members, now)
@@ -247,15 +253,15 @@ func (o *Orchestrator) proposeRosterChange(ctx context.Context, c consensus.Comm
 	o.cfg.Log.Info(logMsg, "nodes", ids, "epoch", o.cfg.Ledger.State().Epoch)
 }
 
-// confirmDead probes the suspects concurrently, and returns those that do not respond. Nodes that have responded within
-// probeValidity are skipped.
-func (o *Orchestrator) confirmDead(ctx context.Context, suspects []topology.NodeID, now time.Time) (dead []topology.NodeID) {
+// confirmDead probes the nodes in maybeDead concurrently, and returns those that do not respond. Nodes that have
+// responded within probeValidity are skipped.
+func (o *Orchestrator) confirmDead(ctx context.Context, maybeDead []topology.NodeID, now time.Time) (dead []topology.NodeID) {
 	ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.cfg.Slack())
 	defer cancel()
 	var group sync.WaitGroup
 	var mu sync.Mutex
-	suspects = slices.DeleteFunc(slices.Clone(suspects), func(id topology.NodeID) bool { return now.Sub(o.probedAliveAt[id]) < probeValidity })
-	for _, id := range suspects {
+	maybeDead = slices.DeleteFunc(slices.Clone(maybeDead), func(id topology.NodeID) bool { return now.Sub(o.probedAliveAt[id]) < probeValidity })
+	for _, id := range maybeDead {
 		group.Go(func() { // bounded by ProbeWait
 			err := o.cfg.Ledger.Probe(ctx, id)
 			mu.Lock()
@@ -279,7 +285,7 @@ func (o *Orchestrator) confirmDead(ctx context.Context, suspects []topology.Node
 // because the intermediate, even number of voters loses its quorum more easily.
 func (o *Orchestrator) reconcileVoters(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
 	for range 2 * consensus.VotersMax { // enough to replace every voter
-		o.steps.Add(1)
+		o.progress.Add(1)
 		s := o.cfg.Ledger.State()
 		c := o.nextVoterChange(s, members, now)
 		if len(c.Add) == 0 && c.Remove == "" && len(c.Transfer) == 0 {
@@ -308,17 +314,17 @@ func (o *Orchestrator) reconcileVoters(ctx context.Context, members map[topology
 
 // nextVoterChange returns the next change to the voters, not counting leader placement.
 func (o *Orchestrator) nextVoterChange(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
-	alive, left, lost, silent := o.classifyNodes(s, members, now)
-	return o.chooseVoters(s, alive, votersToRelease(s, members, left, now), lost, silent, targetVoterCount(s, members, alive, left, o.cfg.Voters))
+	alive, left, storeLost, unresponsive := o.classifyNodes(s, members, now)
+	return o.chooseVoters(s, alive, votersToRemove(s, members, left, now), storeLost, unresponsive, targetVoterCount(s, members, alive, left, o.cfg.Voters))
 }
 
 // chooseVoters selects the voters, and spreads them over zones and machines. Nodes that were launched as a group belong
 // to a single run on one machine, so there is no point in spreading them.
-func (o *Orchestrator) chooseVoters(s *consensus.State, alive, released, lost, silent map[topology.NodeID]bool, target int) consensus.Change {
+func (o *Orchestrator) chooseVoters(s *consensus.State, alive, toRemove, storeLost, unresponsive map[topology.NodeID]bool, target int) consensus.Change {
 	if o.cfg.Together > 0 {
-		return consensus.ChooseVoters(s, o.cfg.Self, alive, released, lost, silent, target)
+		return consensus.ChooseVoters(s, o.cfg.Self, alive, toRemove, storeLost, unresponsive, target)
 	}
-	return consensus.SpreadVoters(s, o.cfg.Self, o.cfg.Places(), alive, released, lost, silent, target)
+	return consensus.SpreadVoters(s, o.cfg.Self, o.cfg.Places(), alive, toRemove, storeLost, unresponsive, target)
 }
 
 // transferLeadership tries the candidates in order, until one of them takes over.
@@ -337,10 +343,10 @@ func (o *Orchestrator) transferLeadership(ctx context.Context, candidates []topo
 // voters that have lost their raft state, and the voters that are not responding. A node whose promotion has failed
 // does not count as alive for a while, so that another node is tried.
 func (o *Orchestrator) classifyNodes(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) (
-	alive, left, lost, silent map[topology.NodeID]bool,
+	alive, left, storeLost, unresponsive map[topology.NodeID]bool,
 ) {
 	alive, left = map[topology.NodeID]bool{o.cfg.Self: true}, make(map[topology.NodeID]bool)
-	lost, silent = make(map[topology.NodeID]bool), make(map[topology.NodeID]bool)
+	storeLost, unresponsive = make(map[topology.NodeID]bool), make(map[topology.NodeID]bool)
 	for id, m := range members {
 		listed, _ := s.Node(id)
 		switch departed := m.state == gossip.StateLeft || s.HasLeft(id, m.node.Boot); {
@@ -355,14 +361,14 @@ func (o *Orchestrator) classifyNodes(s *consensus.State, members map[topology.No
 	}
 	for _, id := range s.Voters {
 		var respondedAt time.Time
-		respondedAt, lost[id] = o.cfg.Electorate.Answered(id)
-		lost[id] = lost[id] || s.GaveUp(id)
-		silent[id] = id != o.cfg.Self && time.Since(respondedAt) > silentVoterTimeout+o.cfg.Slack()
+		respondedAt, storeLost[id] = o.cfg.Electorate.Answered(id)
+		storeLost[id] = storeLost[id] || s.GaveUp(id) // A voter that was declared lost counts too.
+		unresponsive[id] = id != o.cfg.Self && time.Since(respondedAt) > voterResponseTimeout+o.cfg.Slack()
 		if _, seen := members[id]; !seen && (now.Sub(respondedAt) < restartGrace || now.Sub(o.leaderSince) < restartGrace) {
 			alive[id] = true // When a cluster restarts, its nodes come back one by one.
 		}
 	}
-	return alive, left, lost, silent
+	return alive, left, storeLost, unresponsive
 }
 
 // clusterMembers returns the members that belong to the log with logID, or to no log yet.
@@ -383,8 +389,10 @@ func clusterMembers(all []gossip.Member, logID uint64) map[topology.NodeID]membe
 func nodesToAdmit(s *consensus.State, members, prev map[topology.NodeID]memberInfo, self topology.NodeID) (nodes []topology.Node) {
 	for id, m := range members {
 		known, ok := s.Node(id)
-		if s.Rules == 0 {
-			known.Disk = m.node.Disk // Release 0.1.0 lacks Disk, so an entry that changed only Disk would not raise its epoch.
+		if s.Rules == 0 { // The feature version is 0, so nodes of release 0.1.0 may be present.
+			// Ignore a difference in Disk alone. Release 0.1.0 lacks that field, so it would not raise the epoch for such an
+			// entry, and its State would diverge.
+			known.Disk = m.node.Disk
 		}
 		switch {
 		case m.state != gossip.StateAlive || s.HasLeft(id, m.node.Boot) || m.featureVersion < s.Rules:
@@ -414,24 +422,25 @@ func limitToOneEntry(nodes []topology.Node) []topology.Node {
 	return nodes
 }
 
-// nodesToEvict returns the nodes in the roster that have left gracefully, and those that are suspected to be dead. Once
-// this node has been the leader for a grace period, nodes that gossip does not know are suspects too. The grace period
-// is shorter if a shard could continue without the node.
-func nodesToEvict(s *consensus.State, members map[topology.NodeID]memberInfo, self topology.NodeID, tenure time.Duration) (left, suspects []topology.NodeID) {
+// nodesToEvict returns the nodes in the roster that have left gracefully, and those that may be dead. leaderFor is how
+// long this node has been the leader. After a grace period, nodes that gossip does not know may be dead too. The grace
+// period is shorter if a shard could continue without the node.
+func nodesToEvict(s *consensus.State, members map[topology.NodeID]memberInfo, self topology.NodeID,
+	leaderFor time.Duration) (left, maybeDead []topology.NodeID) {
 	for _, n := range s.Roster {
 		m, known := members[n.ID]
-		graceOver := tenure > unseenNodeGrace || tenure > restartGrace && holdsReplicatedShard(s, n.ID)
+		graceOver := leaderFor > unseenNodeGrace || leaderFor > restartGrace && holdsReplicatedShard(s, n.ID)
 		known = known && m.node.Boot >= n.Boot // A node can restart, join the roster and die before gossip reports that incarnation.
 		switch {
 		case n.ID == self:
 		case !known && !graceOver:
 		case !known, m.state == gossip.StateDead:
-			suspects = append(suspects, n.ID)
+			maybeDead = append(maybeDead, n.ID)
 		case m.state == gossip.StateLeft:
 			left = append(left, n.ID)
 		}
 	}
-	return left, suspects
+	return left, maybeDead
 }
 
 func sameMember(a, b memberInfo) bool {

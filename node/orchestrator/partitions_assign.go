@@ -11,9 +11,9 @@ import (
 	"weir/topology"
 )
 
-// defaultTakeoverDelay is how long the holder of a shared partition may be unreachable before the partition is
-// reassigned, unless the role sets takeover. A node that is alive but cut off stops reading 6 s after its last contact
-// with a leader.
+// defaultTakeoverDelay is how long the node that reads a shared partition, its holder, may be unreachable before the
+// partition is reassigned, unless the role sets `takeover`. A node that is alive but cut off stops reading 6 s after its
+// last contact with a leader.
 const defaultTakeoverDelay = 10 * time.Second
 
 // jobsTakeoverDelay replaces defaultTakeoverDelay for `tap: jobs`, where clients are waiting. It is safe even if the
@@ -28,7 +28,7 @@ const jobsTakeoverDelay = time.Second
 // Before that, it retires the node-local partitions that no node can read any more.
 func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
 	o.retirePartitions(ctx, members)
-	s := o.cfg.Ledger.State()
+	s := o.cfg.Ledger.State() // Ledger is the Raft log.
 	alive := func(id topology.NodeID) bool {
 		return id == o.cfg.Self || members[id].state == gossip.StateAlive || now.Sub(o.probedAliveAt[id]) < probeValidity
 	}
@@ -51,7 +51,7 @@ func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topolog
 
 // proposeClaims proposes claims in batches, and reports whether all of them were committed.
 func (o *Orchestrator) proposeClaims(ctx context.Context, pipeline string, claims []consensus.Claim) bool {
-	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) {
+	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) { // The limit for checkpoints in one command applies to claims too.
 		if err := o.cfg.Ledger.Propose(ctx, consensus.Claims(pipeline, batch...)); err != nil {
 			o.cfg.Log.Info("partitions not assigned, trying again", "pipeline", pipeline, "err", err)
 			return false
@@ -83,7 +83,7 @@ func planAssignments(s *consensus.State, p consensus.Pipeline, alive func(topolo
 			continue
 		}
 		held := make(map[topology.NodeID][]consensus.Claim) // claims of the eligible nodes
-		var restarted, free []consensus.Claim
+		var restarted, unassigned []consensus.Claim
 		for _, c := range p.Claims {
 			if c.Role != r.Name || !c.Shared || c.Done {
 				continue
@@ -91,15 +91,15 @@ func planAssignments(s *consensus.State, p consensus.Pipeline, alive func(topolo
 			switch i := slices.IndexFunc(eligible, func(n topology.Node) bool { return n.ID == c.Holder }); {
 			case i >= 0 && eligible[i].Boot == c.Boot:
 				held[c.Holder] = append(held[c.Holder], c)
-			case i >= 0:
+			case i >= 0: // The holder has restarted. Renew the claim for its new boot number.
 				c.Boot = eligible[i].Boot
 				held[c.Holder] = append(held[c.Holder], c)
 				restarted = append(restarted, c)
 			case c.Holder == "" || s.HasLeft(c.Holder, c.Boot) || isClaimExpired(s, p, r, c, downFor):
-				free = append(free, c)
+				unassigned = append(unassigned, c)
 			}
 		}
-		claims = append(claims, balancePartitions(eligible, held, restarted, free)...)
+		claims = append(claims, balancePartitions(eligible, held, restarted, unassigned)...)
 	}
 	return claims
 }
@@ -117,16 +117,16 @@ func isClaimExpired(s *consensus.State, p consensus.Pipeline, r topology.Role, c
 	return delay != topology.TakeoverNever && downFor(c.Holder) >= delay
 }
 
-// balancePartitions assigns each free partition to the node that holds the fewest. It then moves partitions until the
-// nodes' counts differ by at most one. It appends the new claims to claims, and updates held.
-func balancePartitions(eligible []topology.Node, held map[topology.NodeID][]consensus.Claim, claims, free []consensus.Claim) []consensus.Claim {
+// balancePartitions assigns each unassigned partition to the node that holds the fewest. It then moves partitions until
+// the nodes' counts differ by at most one. It appends the new claims to claims, and updates held.
+func balancePartitions(eligible []topology.Node, held map[topology.NodeID][]consensus.Claim, claims, unassigned []consensus.Claim) []consensus.Claim {
 	byHeld := func(a, b topology.Node) int { return cmp.Compare(len(held[a.ID]), len(held[b.ID])) }
 	for {
 		least, most := slices.MinFunc(eligible, byHeld), slices.MaxFunc(eligible, byHeld)
 		var c consensus.Claim
 		switch from := held[most.ID]; {
-		case len(free) > 0:
-			c, free = free[0], free[1:]
+		case len(unassigned) > 0:
+			c, unassigned = unassigned[0], unassigned[1:]
 		case len(from) >= len(held[least.ID])+2:
 			c, held[most.ID] = from[len(from)-1], from[:len(from)-1]
 			claims = slices.DeleteFunc(claims, func(g consensus.Claim) bool { return g.Partition == c.Partition && g.Role == c.Role })

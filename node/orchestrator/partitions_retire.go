@@ -14,13 +14,13 @@ import (
 // pipeline's list of retired claims. That requires the newest feature version, so nothing is retired while any node
 // runs an older release.
 func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topology.NodeID]memberInfo) {
-	s := o.cfg.Ledger.State()
+	s := o.cfg.Ledger.State() // Ledger is the Raft log.
 	for _, p := range s.Pipelines {
 		claims := claimsToRetire(s, p)
 		if len(claims) == 0 || s.Rules < consensus.NewestRules() && !allSupport(consensus.NewestRules(), s, members) {
 			continue
 		}
-		for batch := range slices.Chunk(claims, consensus.CheckpointsMax) {
+		for batch := range slices.Chunk(claims, consensus.CheckpointsMax) { // The limit for checkpoints in one command applies to claims too.
 			if err := o.cfg.Ledger.Propose(ctx, state.Retire(p.Name, batch...)); err != nil {
 				o.cfg.Log.Info("partitions not retired, trying again", "pipeline", p.Name, "err", err)
 				return
@@ -33,16 +33,18 @@ func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topolog
 	}
 }
 
-// claimsToRetire returns the claims on the local input of nodes that have been declared lost. A pipeline that is owned
-// by a command keeps such claims, because the command must not succeed with only part of its input.
+// claimsToRetire returns the claims on the local input of nodes that have been declared lost. A pipeline that a CLI
+// command runs, which has an Owner, keeps such claims, because the command must not succeed with only part of its input.
 func claimsToRetire(s *consensus.State, p consensus.Pipeline) (claims []consensus.Claim) {
 	if p.Owner != "" {
 		return nil
 	}
 	for _, c := range p.Claims {
+		// Skip partitions that other nodes can read, and those whose node has not been declared lost.
 		if c.Shared || !s.Orphaned(c) {
 			continue
 		}
+		// Look the role up in the complete graph, which includes the roles that are draining.
 		if role, _ := p.Whole().Role(c.Role); role.Kind == topology.KindTap {
 			claims = append(claims, c)
 		}

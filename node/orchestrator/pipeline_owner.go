@@ -30,7 +30,7 @@ const (
 
 // checkOwnedPipelines removes the pipelines whose owner is gone, and fails the owned pipelines that cannot start.
 func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
-	s, prev := o.cfg.Ledger.State(), o.problemSince
+	s, prev := o.cfg.Ledger.State(), o.problemSince // Ledger is the Raft log.
 	o.problemSince = make(map[pipelineProblem]time.Time)
 	problemAge := func(key pipelineProblem) time.Duration {
 		o.problemSince[key] = cmp.Or(prev[key], now)
@@ -50,7 +50,7 @@ func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topo
 		m, known := members[p.Owner]
 		absent := !known || m.state != gossip.StateAlive
 		if absent && (m.state == gossip.StateLeft || s.HasLeft(p.Owner, m.node.Boot) || problemAge(pipelineProblem{p.Created, false}) >= ownerGrace) {
-			o.removeOrphanedPipeline(ctx, p, m)
+			o.removeOwnerlessPipeline(ctx, p, m)
 		}
 	}
 }
@@ -61,15 +61,17 @@ type pipelineProblem struct {
 	unstartable bool   // true if a role cannot start, false if the owner is missing
 }
 
-// removeOrphanedPipeline removes a pipeline whose owner is gone. Unless the owner left gracefully, it also declares the
+// removeOwnerlessPipeline removes a pipeline whose owner is gone. Unless the owner left gracefully, it also declares the
 // owner lost.
-func (o *Orchestrator) removeOrphanedPipeline(ctx context.Context, p consensus.Pipeline, owner memberInfo) {
+func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p consensus.Pipeline, owner memberInfo) {
 	var err error
 	if owner.state != gossip.StateLeft {
 		err = o.cfg.Ledger.Propose(ctx, consensus.GiveUp(p.Owner, owner.node.Boot))
 	}
 	cmd := consensus.Remove(p.Name, p.Version)
-	if p.Removed { // The pipeline is waiting for in-flight records, whose sinks are gone with the owner.
+	// The pipeline is already being removed, and is waiting for in-flight records whose sinks are gone with the owner.
+	// Settle deletes it without waiting further.
+	if p.Removed {
 		cmd = consensus.Settle(p.Name, p.Version)
 	}
 	if err == nil {
@@ -86,12 +88,14 @@ func (o *Orchestrator) removeOrphanedPipeline(ctx context.Context, p consensus.P
 // returns a message that describes the failure, or "" if there is no such role.
 func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State, p consensus.Pipeline) string {
 	for _, r := range p.Roles {
-		if r.Spec == "" || p.Failed != nil {
+		if r.Spec == "" || p.Failed != nil { // Only a shipped role has a Spec.
 			continue
 		}
 		var ids []topology.NodeID
+		// A role that already has partitions or shards has started somewhere.
 		canRun := len(p.Partitions(r.Name)) > 0 || len(p.ShardsOf(r.Name)) > 0
 		for _, n := range s.Roster {
+			// Consider the nodes that agree to run shipped commands, and have all tags that the role requires.
 			if slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == "" {
 				ids = append(ids, n.ID)
 				canRun = canRun || r.Kind != topology.KindWhole && p.ServedBy(n, r.Name)
@@ -101,6 +105,7 @@ func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State
 			continue
 		}
 		reports := o.cfg.Reports(ctx, ids)
+		// Idle maps "pipeline/role" to the reason why that role is not running on the node.
 		idleReason := func(id topology.NodeID) string { return reports[id].Idle[p.Name+"/"+r.Name] }
 		if !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !idlereason.IsPermanent(idleReason(id)) }) {
 			return fmt.Sprintf("no node can start role %s: on %s: %s", r.Name, ids[0], idleReason(ids[0]))
@@ -113,5 +118,6 @@ func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State
 // Such a node is never made a voter, since it will soon be gone.
 func isClientNode(s *consensus.State, id topology.NodeID) bool {
 	n, _ := s.Node(id)
+	// A command tags its node with TagCaller.
 	return slices.Contains(n.Tags, topology.TagCaller) || slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Owner == id })
 }

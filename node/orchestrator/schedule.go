@@ -12,15 +12,15 @@ import (
 	"weir/topology"
 )
 
-// runPollInterval is how often the nodes of a run are polled while the log still shows unfinished partitions. Only the
-// nodes know whether such a partition has been abandoned.
+// runPollInterval is how often the nodes of a scheduled run are polled while the log still shows unfinished partitions.
+// Only the nodes know whether such a partition is still being read, or has been abandoned.
 const runPollInterval = 2 * time.Second
 
 // reconcileSchedules drives the pipelines that have a cron schedule. It ends the runs that are over, and starts those
 // that are due. The time of the next run is stored in the log, so a schedule survives a change of leader.
 func (o *Orchestrator) reconcileSchedules(ctx context.Context) {
 	o.endCompletedRuns(ctx)
-	for _, p := range o.cfg.Ledger.State().Pipelines {
+	for _, p := range o.cfg.Ledger.State().Pipelines { // Ledger is the Raft log.
 		if c, due := dueCommand(p, time.Now()); due {
 			o.proposeRunChange(ctx, c)
 		}
@@ -31,15 +31,17 @@ func (o *Orchestrator) reconcileSchedules(ctx context.Context) {
 // or one that starts a run. If several start times have been missed, only the latest is run. The function is pure.
 func dueCommand(p consensus.Pipeline, now time.Time) (_ consensus.Command, due bool) {
 	hasNext := p.Runs.NextMS != 0
+	// MayStart returns an error if no run can start now.
 	if p.Schedule.Cron == "" || hasNext && (now.UnixMilli() < p.Runs.NextMS || p.MayStart() != nil) {
 		return consensus.Command{}, false
 	}
 	schedule, err := cron.Parse(p.Schedule.Cron, p.Schedule.Zone)
 	switch {
 	case err != nil: // The node that applied the pipeline may have a newer time zone database.
-		return consensus.Fail(p.Name, err.Error(), 1), p.Failed == nil
+		return consensus.Fail(p.Name, err.Error(), 1), p.Failed == nil // exit code 1
 	case !hasNext:
 		from := max(now.UnixMilli(), p.Runs.Newest().StartedMS) // The previous leader's clock may have been ahead.
+		// Record the first start time of the new or changed schedule.
 		return state.Arm(p, schedule.Next(time.UnixMilli(from)).UnixMilli()), true
 	}
 	latest := schedule.Latest(time.UnixMilli(p.Runs.NextMS), now)
@@ -54,9 +56,9 @@ func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 	var toPoll []consensus.Pipeline
 	for _, p := range s.Pipelines {
 		switch {
-		case !p.Schedule.Reads() || !p.Runs.Running():
+		case !p.Schedule.Reads() || !p.Runs.Running(): // Skip schedules that submit jobs instead of reading taps.
 		case p.Failed != nil:
-			o.proposeRunChange(ctx, state.EndRun(p, time.Now().UnixMilli(), ""))
+			o.proposeRunChange(ctx, state.EndRun(p, time.Now().UnixMilli(), "")) // The pipeline's failure serves as the reason.
 		case pollAll || !slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done }):
 			toPoll = append(toPoll, p)
 		}
@@ -83,9 +85,10 @@ func (o *Orchestrator) finishRun(ctx context.Context, name string) {
 	s := o.cfg.Ledger.State()
 	p, _ := s.Pipeline(name)
 	if reports := o.fetchRunReports(ctx, s, p); reports.RunFinished(s, p) {
-		shortfall := reports.RunLacks(s, p)
-		c := state.EndRun(p, time.Now().UnixMilli(), shortfall.Reason)
-		c.Run.ExitCode = shortfall.ExitCode
+		// The run fails if it has skipped any input, such as unreadable files. Otherwise the result is zero.
+		skippedInput := reports.RunLacks(s, p)
+		c := state.EndRun(p, time.Now().UnixMilli(), skippedInput.Reason)
+		c.Run.ExitCode = skippedInput.ExitCode
 		o.proposeRunChange(ctx, c)
 	}
 }
@@ -98,6 +101,7 @@ func (o *Orchestrator) fetchRunReports(ctx context.Context, s *consensus.State, 
 			ids = append(ids, n.ID)
 		}
 	}
+	// Cache the reports, and fill in the last known report of each node that did not respond.
 	return o.runReports.Keep(s, o.cfg.Reports(ctx, ids))
 }
 

@@ -14,15 +14,15 @@ const (
 	// initialPlacementTimeout is how long new shards wait for all the nodes that their role expects. Nodes that come
 	// later get their share through rebalancing.
 	initialPlacementTimeout = 3 * time.Second
-	// offerTimeout is how long a restarted node keeps its replicas without renewing its offer.
-	offerTimeout = 5 * time.Second
+	// hostOfferTimeout is how long a restarted node keeps its replicas without offering again to host them.
+	hostOfferTimeout = 5 * time.Second
 )
 
 // pendingOffer identifies an offer that the leader is waiting for. An offer is the log entry by which a node states
 // that it can run a role and host its shards.
 type pendingOffer struct {
-	born uint64          // consensus.Shard.Born, which identifies the role's set of shards
-	node topology.NodeID // "" stands for all the nodes that the role expects
+	shardSetID uint64          // identifies the role's shards by their creation, consensus.Shard.Born
+	node       topology.NodeID // "" stands for all the nodes that the role expects
 }
 
 // reconcileShards moves each shard, a partition of a stateful role's state, one step towards the nodes that should hold
@@ -32,20 +32,23 @@ func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
 	o.offerWaitSince = make(map[pendingOffer]time.Time)
 	waitedFor := func(offer pendingOffer) time.Duration {
 		o.offerWaitSince[offer] = cmp.Or(prev[offer], now)
-		return now.Sub(o.offerWaitSince[offer]) - o.cfg.Slack()
+		return now.Sub(o.offerWaitSince[offer]) - o.cfg.Slack() // Slack is extra time while this machine is overloaded.
 	}
 	responds := o.newCachingProber(ctx)
+	// Visit every pipeline that can have shards, including the response cache. Ledger is the Raft log.
 	for _, p := range o.cfg.Ledger.State().Sharded() {
-		for _, first := range p.Shards {
+		for _, shard := range p.Shards {
 			// Shard 0 stands for its role, so that each role is planned once.
-			if first.Number > 0 {
+			if shard.Number > 0 {
 				continue
 			}
-			pl := shardPlanner{state: o.cfg.Ledger.State(), pipeline: p, role: first.Role, locations: o.cfg.Places(), waitedFor: waitedFor, responds: responds}
+			pl := shardPlanner{state: o.cfg.Ledger.State(), pipeline: p, role: shard.Role,
+				locations: o.cfg.Places(), waitedFor: waitedFor, responds: responds}
 			changes := pl.planChanges()
 			if len(changes) == 0 {
 				continue
 			}
+			// Regroup is the command that changes the replica sets of a role's shards.
 			if err := o.cfg.Ledger.Propose(ctx, consensus.Regroup(p.Name, pl.role, changes...)); err != nil {
 				o.cfg.Log.Info("shards not changed, trying again", "pipeline", p.Name, "role", pl.role, "err", err)
 				return
@@ -74,7 +77,7 @@ func (o *Orchestrator) newCachingProber(ctx context.Context) func(topology.NodeI
 		if _, probed := results[id]; !probed {
 			ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.cfg.Slack())
 			defer cancel()
-			o.steps.Add(1)
+			o.progress.Add(1)
 			results[id] = o.cfg.Ledger.Probe(ctx, id) == nil
 		}
 		return results[id]

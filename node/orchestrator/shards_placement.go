@@ -34,7 +34,7 @@ type shardPlanner struct {
 	// countLoad sets the remaining fields.
 	eligible   []topology.NodeID       // the nodes that may receive replicas
 	owned      map[topology.NodeID]int // number of this role's shards that each node owns
-	copies     map[topology.NodeID]int // number of this role's shards for which it is the backup or the candidate
+	backups    map[topology.NodeID]int // number of this role's shards for which it is the backup or the candidate
 	otherOwned map[topology.NodeID]int // number of shards of other roles that it owns
 	isCopying  bool                    // some shard of this role has a candidate
 }
@@ -51,9 +51,9 @@ func (pl *shardPlanner) planChanges() (changes []consensus.ShardChange) {
 		c := consensus.ShardChange{Kind: kind, Number: sh.Number, Epoch: sh.Epoch, Replica: consensus.Replica{Node: id}}
 		switch kind {
 		case consensus.ShardPlace:
-			if pl.pipeline.Copies(pl.role) > 1 {
+			if pl.pipeline.Copies(pl.role) > 1 { // The role wants more than one replica, so choose the first candidate too.
 				c.Candidate = pl.bestCopyTarget(consensus.Shard{Owner: c.Replica})
-				pl.copies[c.Candidate]++
+				pl.backups[c.Candidate]++
 			}
 			pl.owned[id]++
 		case consensus.ShardSwap, consensus.ShardLost:
@@ -62,7 +62,7 @@ func (pl *shardPlanner) planChanges() (changes []consensus.ShardChange) {
 				pl.owned[sh.Backup.Node]++
 			}
 		case consensus.ShardCopy:
-			pl.copies[id]++
+			pl.backups[id]++
 			pl.isCopying = true
 		}
 		changes = append(changes, c)
@@ -73,16 +73,16 @@ func (pl *shardPlanner) planChanges() (changes []consensus.ShardChange) {
 // countLoad determines the eligible nodes, and counts their replicas. Ephemeral nodes are eligible only if there are
 // too few others.
 func (pl *shardPlanner) countLoad() {
-	pl.eligible = pl.pipeline.Takers(pl.role)
+	pl.eligible = pl.pipeline.Takers(pl.role) // the nodes that made an offer, and are neither draining nor ejected
 	if persistent := slices.DeleteFunc(slices.Clone(pl.eligible), pl.isEphemeral); len(persistent) >= pl.pipeline.Copies(pl.role) {
 		pl.eligible = persistent
 	}
 	pl.owned = make(map[topology.NodeID]int)
-	pl.copies = make(map[topology.NodeID]int)
+	pl.backups = make(map[topology.NodeID]int)
 	pl.otherOwned = make(map[topology.NodeID]int)
 	for _, sh := range pl.pipeline.ShardsOf(pl.role) {
 		pl.owned[sh.Owner.Node]++
-		pl.copies[cmp.Or(sh.Candidate, sh.Backup.Node)]++
+		pl.backups[cmp.Or(sh.Candidate, sh.Backup.Node)]++
 		pl.isCopying = pl.isCopying || sh.Candidate != ""
 	}
 	for _, p := range pl.state.Pipelines {
@@ -95,20 +95,23 @@ func (pl *shardPlanner) countLoad() {
 }
 
 // nextChange returns the most urgent change for a shard, and the node that it applies to. An empty node ID means that
-// there is nothing to do. A shard is bound once its first owner has created a store for it. Until then it can be placed
-// freely.
+// there is nothing to do. Until its first owner has created a store for it, a shard can be placed freely, by ShardPlace.
+//
+// ShardDrop removes a failed backup or candidate. ShardLost removes a replica without marking its node as failed, and
+// the backup succeeds an owner that is removed this way.
 func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKind, topology.NodeID) {
 	owner, backup := sh.Owner.Node, sh.Backup.Node
-	bound, ownerStays := sh.Owner.Store != 0, pl.mayKeepReplica(sh, owner)
+	hasStore, ownerStays := sh.Owner.Store != 0, pl.mayKeepReplica(sh, owner)
 	switch {
-	case sh.Lost, pl.pipeline.Obsolete(sh):
-	case bound && !pl.inRoster(owner):
+	case sh.Lost, pl.pipeline.Obsolete(sh): // The last replica is lost, or the state will never be needed again.
+	case hasStore && !pl.inRoster(owner):
 		if pl.shouldAbandonOwner(sh) {
 			return consensus.ShardLost, owner
 		}
 	case pl.pipeline.Failed != nil: // The nodes of a failed pipeline do not copy state.
-	case !bound:
-		if !ownerStays && (owner != "" || pl.allHostsOffered() || pl.waitedFor(pendingOffer{born: sh.Born}) >= initialPlacementTimeout) {
+	case !hasStore:
+		// The first placement waits for all nodes of the role, up to a timeout. sh.Born identifies the role's set of shards.
+		if !ownerStays && (owner != "" || pl.allHostsOffered() || pl.waitedFor(pendingOffer{shardSetID: sh.Born}) >= initialPlacementTimeout) {
 			return consensus.ShardPlace, pl.bestOwner(pl.eligible)
 		}
 	case backup != "" && !pl.inRoster(backup):
@@ -132,12 +135,17 @@ func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKin
 // log's list of nodes. If the shard has no backup, its pipeline then fails.
 func (pl *shardPlanner) shouldAbandonOwner(sh consensus.Shard) bool {
 	backup := sh.Backup.Node
-	if pl.pipeline.Emitted(sh) { // All output is acked. Leave the pipeline finished, unless a node can finish it again.
+	// The shard's input has ended and all its output is acked. Leave the pipeline finished, unless the backup can take over
+	// and finish it again.
+	if pl.pipeline.Emitted(sh) {
 		return slices.Contains(pl.eligible, backup) && pl.responds(backup)
 	}
-	if h, _ := pl.pipeline.Host(pl.role, backup); h.Leaving && len(pl.eligible) == 0 { // All nodes are stopping, and the owner may be emitting its last rows.
+	// The backup's offer says that it is draining, and no node is eligible. So all nodes are stopping, and the owner may
+	// still be emitting its last rows.
+	if h, _ := pl.pipeline.Host(pl.role, backup); h.Leaving && len(pl.eligible) == 0 {
 		return false
 	}
+	// Stop waiting if the owner was declared lost, or if a live backup can take over.
 	return pl.state.GaveUp(sh.Owner.Node) || pl.inRoster(backup) && pl.responds(backup)
 }
 
@@ -156,19 +164,20 @@ func (pl *shardPlanner) nextRebalanceChange(sh consensus.Shard) (consensus.Shard
 		return pl.owned[owner] >= pl.owned[id]+2 && !pl.pipeline.Emitted(sh)
 	}
 	var (
-		single      = pl.pipeline.Copies(pl.role) == 1
-		best        = pl.bestCopyTarget(sh)
-		farther     = best != sh.Dropped && pl.distance(owner, best) > pl.distance(owner, backup)
-		leastLoaded = pl.bestOwner(pl.nodesWithoutReplica(sh))
+		singleReplica = pl.pipeline.Copies(pl.role) == 1
+		best          = pl.bestCopyTarget(sh)
+		// sh.Dropped is the node that was most recently removed from this shard for failing, and is avoided.
+		bestIsFarther = best != sh.Dropped && pl.distance(owner, best) > pl.distance(owner, backup)
+		leastLoaded   = pl.bestOwner(pl.nodesWithoutReplica(sh))
 	)
 	switch {
 	case isBetterOwner(backup):
 		return consensus.ShardSwap, backup
-	case single && backup != "":
+	case singleReplica && backup != "":
 		if pl.responds(owner) {
 			return consensus.ShardLost, backup // Unlike ShardDrop, this does not mark the node as failed, so it may get the shard again.
 		}
-	case !single && best != "" && (!pl.mayKeepReplica(sh, backup) || farther):
+	case !singleReplica && best != "" && (!pl.mayKeepReplica(sh, backup) || bestIsFarther):
 		return consensus.ShardCopy, best
 	case isBetterOwner(leastLoaded) && leastLoaded != sh.Dropped && !pl.isCopying:
 		return consensus.ShardCopy, leastLoaded
@@ -189,18 +198,18 @@ func (pl *shardPlanner) isEphemeral(id topology.NodeID) bool {
 }
 
 // mayKeepReplica reports whether a node may remain the owner, backup or candidate of a shard. A node that has made no
-// offer yet, for example after a restart, may do so for offerTimeout.
+// offer yet, for example after a restart, may do so for hostOfferTimeout.
 func (pl *shardPlanner) mayKeepReplica(sh consensus.Shard, id topology.NodeID) bool {
 	if _, offered := pl.pipeline.Host(pl.role, id); offered {
 		return slices.Contains(pl.eligible, id)
 	}
-	return pl.inRoster(id) && pl.waitedFor(pendingOffer{sh.Born, id}) < offerTimeout
+	return pl.inRoster(id) && pl.waitedFor(pendingOffer{sh.Born, id}) < hostOfferTimeout
 }
 
 // allHostsOffered reports whether there are enough eligible nodes to give each shard its own owner, and every node of
 // the role has made its offer.
 func (pl *shardPlanner) allHostsOffered() bool {
-	graph := pl.pipeline.Whole()
+	graph := pl.pipeline.Whole() // includes the roles that are draining
 	return len(pl.eligible) >= len(pl.pipeline.ShardsOf(pl.role)) && !slices.ContainsFunc(pl.state.Roster, func(n topology.Node) bool {
 		_, offered := pl.pipeline.Host(pl.role, n.ID)
 		return !offered && graph.ServedBy(n, pl.role)
@@ -227,7 +236,7 @@ func (pl *shardPlanner) bestCopyTarget(sh consensus.Shard) topology.NodeID {
 	owner := sh.Owner.Node
 	return cheapestNode(pl.nodesWithoutReplica(sh), func(id topology.NodeID) []int {
 		n, _ := pl.state.Node(id)
-		return []int{penalty(id == sh.Dropped), penalty(n.Ephemeral()), -pl.distance(owner, id), penalty(!n.Disk), pl.copies[id], penalty(id < owner)}
+		return []int{penalty(id == sh.Dropped), penalty(n.Ephemeral()), -pl.distance(owner, id), penalty(!n.Disk), pl.backups[id], penalty(id < owner)}
 	})
 }
 

@@ -29,26 +29,27 @@ const (
 	minFaultTolerantVoters = 3
 )
 
-// votersToRelease returns the voters in left that are to be removed even if no node replaces them (cases 1 and 3
-// above).
-func votersToRelease(s *consensus.State, members map[topology.NodeID]memberInfo, left map[topology.NodeID]bool, now time.Time) map[topology.NodeID]bool {
-	released := make(map[topology.NodeID]bool)
+// votersToRemove returns the voters that are to be removed even if no node replaces them (cases 1 and 3 above). It
+// picks them from left, the set of nodes that have shut down cleanly or are doing so.
+func votersToRemove(s *consensus.State, members map[topology.NodeID]memberInfo, left map[topology.NodeID]bool,
+	now time.Time) map[topology.NodeID]bool {
+	toRemove := make(map[topology.NodeID]bool)
 	var expired []topology.NodeID
 	for _, id := range s.Voters {
 		switch m := members[id]; {
 		case !left[id]:
 		case !m.node.Disk || m.node.Ephemeral():
-			released[id] = true
+			toRemove[id] = true
 		case m.state != gossip.StateAlive && now.Sub(m.since) >= stoppedVoterGracePeriod:
 			expired = append(expired, id)
 		}
 	}
 	if len(expired) >= 2 && len(s.Voters)-len(expired) >= minFaultTolerantVoters {
 		for _, id := range expired {
-			released[id] = true
+			toRemove[id] = true
 		}
 	}
-	return released
+	return toRemove
 }
 
 // targetVoterCount returns how many voters the cluster should have, which is normally the configured number. While a
@@ -61,6 +62,7 @@ func targetVoterCount(s *consensus.State, members map[topology.NodeID]memberInfo
 		}
 	}
 	for _, id := range s.Voters {
+		// The voter has announced its departure, but is still running.
 		voterIsLeaving = voterIsLeaving || left[id] && members[id].state == gossip.StateAlive
 	}
 	if !voterIsLeaving {

@@ -26,8 +26,12 @@ func Files() fs.FS { return embeddedFiles }
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// wideLayout and narrowLayout are the dimensions for drawing a graph. They leave space for the statistics that the
-// page shows in the boxes and on the edges.
+// wideLayout and narrowLayout are the dimensions for drawing a graph, in pixels. They leave space for the statistics
+// that the page shows in the boxes and on the edges.
+//
+// Box and Port are the heights of the boxes of a role and of a port, and Row is the distance from a role to its port.
+// Char is the width of a character, Least the minimum width of a role's box, and Gutter the gap between columns or
+// levels. Down draws the edges from top to bottom.
 var (
 	wideLayout   = topology.Measures{Row: 56, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 130, Margin: 4}
 	narrowLayout = topology.Measures{Down: true, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 76, Margin: 4}
@@ -55,7 +59,8 @@ func Handler(graph func(pipeline string) (topology.Graph, bool)) http.Handler {
 			m = narrowLayout
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(g.Picture(m)) // fails only if the client has disconnected
+		// Picture computes the positions of the boxes and lines. Encoding fails only if the client has disconnected.
+		_ = json.NewEncoder(w).Encode(g.Picture(m))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Security-Policy", contentSecurityPolicy)

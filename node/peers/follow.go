@@ -49,17 +49,17 @@ func (f *followBuffer[T]) takeAll() (values []T, missed uint64) {
 }
 
 // Follow merges a stream of values from every node in the roster, as weir logs and weir peek need. It makes the named
-// call to each node, and passes the values to deliver as they arrive, along with the number that it had to drop.
+// RPC to each node, and passes the values to deliver as they arrive, along with the number that it had to drop.
 //
 // If forever is set, Follow also calls nodes that join or come back, and runs until ctx is done. Otherwise it returns
-// after the last response. It fails if this node or a peer has reached its limit of followers.
+// after the last response. It fails if this node or a peer has reached its limit of concurrent Follow calls.
 func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever bool, deliver func(values []T, missed uint64) error) error {
 	select {
-	case ps.followerSlots <- struct{}{}:
-		defer func() { <-ps.followerSlots }()
+	case ps.followSemaphore <- struct{}{}:
+		defer func() { <-ps.followSemaphore }()
 	default:
 		return api.Busy.Errorf(
-			"%d others follow logs or records through node %s: try again, or ask another node", maxFollowers, ps.cfg.Self)
+			"%d others follow logs or records through node %s: try again, or ask another node", maxFollowClients, ps.cfg.Self)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	f := followBuffer[T]{ready: make(chan struct{}, 1)}
@@ -83,6 +83,7 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 					}
 					return err
 				})
+				// An API error's class is recognized by its exit code. Busy means that the peer has reached its limit.
 				if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Exit == api.Busy.Exit {
 					cancel(err) // fail, or the client would silently miss all of this node's values
 					return
@@ -121,13 +122,13 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 	return deliver(f.takeAll())
 }
 
-// Await blocks until more is closed. It is for handlers that serve Follow: while it waits, it sends empty keep-alive
-// responses, which fail once the caller has disconnected.
-func Await(ctx context.Context, more <-chan struct{}, send func(any) error) error {
+// Await blocks until valuesAdded is closed. It is for handlers that serve Follow: while it waits, it sends empty
+// keep-alive responses, which fail once the caller has disconnected.
+func Await(ctx context.Context, valuesAdded <-chan struct{}, send func(any) error) error {
 	tick := time.Tick(FollowEvery)
 	for {
 		select {
-		case <-more:
+		case <-valuesAdded:
 			return nil
 		case <-tick:
 			if err := send([]json.RawMessage{}); err != nil {

@@ -2,9 +2,9 @@ package peers
 
 import "sync"
 
-// Journal is a bounded in-memory buffer of the most recent values of a feed, such as log lines. Values have sequence
-// numbers, so each reader can follow at its own pace, find out how many values it has missed, and wait for more. A
-// Journal is safe for concurrent use.
+// Journal is a bounded in-memory buffer of the most recent values of a feed, such as log lines. Unlike weir's
+// crash-recovery journals, it is never written to disk. Values have sequence numbers, so each reader can keep its own
+// cursor, find out how many values it has missed, and wait for more. A Journal is safe for concurrent use.
 type Journal[T any] struct {
 	capacity int
 

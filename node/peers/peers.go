@@ -58,7 +58,7 @@ type callResponse struct {
 // Config holds the parts of a node that Peers uses.
 type Config struct {
 	Self   topology.NodeID
-	Mux    *mux.Mux
+	Mux    *mux.Mux // the QUIC transport
 	AddrOf func(topology.NodeID) string
 	State  func() *consensus.State
 	Log    *slog.Logger
@@ -66,12 +66,12 @@ type Config struct {
 
 // Peers is both the client and the server for calls between nodes. It is safe for concurrent use.
 type Peers struct {
-	cfg           Config
-	followerSlots chan struct{} // semaphore that limits concurrent calls of Follow
+	cfg             Config
+	followSemaphore chan struct{} // semaphore that limits concurrent calls of Follow
 }
 
 // New returns the Peers of a node.
-func New(cfg Config) *Peers { return &Peers{cfg, make(chan struct{}, maxFollowers)} }
+func New(cfg Config) *Peers { return &Peers{cfg, make(chan struct{}, maxFollowClients)} }
 
 // Once adapts a function with one typed argument and one result to a handler that sends a single response.
 func Once[In, Out any](f func(context.Context, In) (Out, error)) Answer {
@@ -108,13 +108,13 @@ func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Pe
 			ps.cfg.Log.Debug("call not read", "peer", p.ID, "err", err)
 			return
 		}
-		slots := short
+		semaphore := short
 		if longRunningCalls[req.Name] {
-			slots = long
+			semaphore = long
 		}
 		select {
-		case slots <- struct{}{}:
-			defer func() { <-slots }()
+		case semaphore <- struct{}{}:
+			defer func() { <-semaphore }()
 			if f, known := handlers[req.Name]; known {
 				err = f(ctx, req.In, func(out any) error {
 					b, err := json.Marshal(out)
@@ -124,7 +124,7 @@ func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Pe
 					return send(callResponse{Out: b})
 				})
 			} else { // the caller runs a newer release
-				err = api.Errorf(http.StatusNotFound, 1, "node %s %s %.40q", ps.cfg.Self, unknownCallText, req.Name)
+				err = api.Errorf(http.StatusNotFound, 1, "node %s %s %.40q", ps.cfg.Self, unknownCallText, req.Name) // 1 is the exit code for a CLI client
 			}
 		default:
 			err = tooManyCallsError(ps.cfg.Self)
@@ -244,11 +244,12 @@ func (ps *Peers) Roster() (ids []topology.NodeID) {
 }
 
 const (
-	// maxFollowers is how many clients may follow logs or records through one node. It leaves some of the mux's
-	// long-running streams for dead-letter replays, and for the calls of clients that have just disconnected.
-	maxFollowers = mux.LastingMax * 2 / 3
-	// maxLongCalls is how many long-running calls a node serves concurrently: enough for the followers of eight nodes.
-	maxLongCalls = 8 * maxFollowers
+	// maxFollowClients is how many clients may stream logs or records through one node (see Follow). mux.LastingMax is the
+	// limit on long-running streams to one peer. A third of those is left for dead-letter replays, and for the calls of
+	// clients that have just disconnected.
+	maxFollowClients = mux.LastingMax * 2 / 3
+	// maxLongCalls is how many long-running calls a node serves concurrently: enough for the Follow clients of eight nodes.
+	maxLongCalls = 8 * maxFollowClients
 )
 
 // longRunningCalls lists the calls that stay open for as long as a client is watching. They have their own connections

@@ -17,8 +17,8 @@ import (
 // 64 KiB of pipe(7). Size is also the maximum for an unprivileged user (/proc/sys/fs/pipe-max-size).
 const Size = 1 << 20
 
-// Grow enlarges a long-lived pipe to Size, if one of the user's slots for such pipes is free. Otherwise the pipe stays
-// as it is, which is only slower. The slot is released when f is garbage collected.
+// Grow enlarges a long-lived pipe to Size, if a permit is free in a semaphore that all of the user's processes share.
+// Otherwise the pipe stays as it is, which is only slower. The permit is released when f is garbage collected.
 func Grow(f any) {
 	file, ok := f.(*os.File)
 	if !ok {
@@ -27,7 +27,7 @@ func Grow(f any) {
 	if info, err := file.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return
 	}
-	if release := platform.TryAcquireSlot("weir-stream-pipes", maxLargePipeSlots); release != nil {
+	if release := platform.TryAcquireSemaphore("weir-stream-pipes", maxLargePipePermits); release != nil {
 		runtime.AddCleanup(file, func(release func()) { release() }, release)
 		GrowTo(f, Size)
 	}
@@ -53,10 +53,10 @@ func withFD(f any, fn func(fd uintptr)) {
 	}
 }
 
-// maxLargePipeSlots limits, across all processes of a user, both the number of Leases and the number of pipes that Grow
+// maxLargePipePermits limits, across all processes of a user, both the number of Leases and the number of pipes that Grow
 // has enlarged. Together those pipes hold 24 MiB. That is well below the 64 MiB after which Linux gives tiny pipes to
 // every program of the user (pipe-user-pages-soft).
-const maxLargePipeSlots = 8
+const maxLargePipePermits = 8
 
 // Lease is a permit to enlarge the stdin and stdout pipes of one child process. A nil Lease enlarges nothing, which is
 // only slower.
@@ -64,7 +64,7 @@ type Lease struct{ release func() }
 
 // Take acquires a Lease, or returns nil if none is free. Release it when the child process has exited.
 func Take() *Lease {
-	if release := platform.TryAcquireSlot("weir-program-pipes", maxLargePipeSlots); release != nil {
+	if release := platform.TryAcquireSemaphore("weir-program-pipes", maxLargePipePermits); release != nil {
 		return &Lease{release}
 	}
 	return nil

@@ -19,7 +19,8 @@ import (
 const (
 	// HeaderBytesMax is the maximum size of a response's headers, in bytes.
 	HeaderBytesMax = 64 << 10
-	// AnswerShown is how many bytes of the body of a non-2xx response are included in an error message.
+	// AnswerShown is the length of a response excerpt: how many bytes of the body of a non-2xx response are included in
+	// an error message.
 	AnswerShown = 200
 	// minEndpointRejectionDelay is the shortest delay before a retry after a status in endpointRejectionHints. It is long,
 	// because a person has to fix the cause.

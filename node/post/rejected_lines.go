@@ -15,7 +15,7 @@ import (
 // 4 KiB (see stream.Out).
 const maxLineNumbersBytes = 1 << 10
 
-// Refused collects the rejected lines of a block. When a destination rejects a block because of a few bad lines, Sift
+// Refused is the set of rejected lines of a block. When a destination rejects a block because of a few bad lines, Sift
 // finds those by bisection, so that all other lines are delivered and only the bad ones become a dead letter. The zero
 // value is empty.
 type Refused struct {
@@ -33,6 +33,7 @@ type Refused struct {
 // firstIndex is the zero-based index of lines[0] within its block. batchErr is the error if all the lines together have
 // already been rejected, or nil if they have not been tried yet.
 func (r *Refused) Sift(lines [][]byte, firstIndex int, batchErr error, try func(lo, hi int) error) error {
+	// The callback returns true to have its range split in half.
 	return bisect.Search(0, len(lines), func(lo, hi int) (bool, error) {
 		err := batchErr
 		if err == nil || hi-lo < len(lines) {

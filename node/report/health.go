@@ -25,18 +25,19 @@ const longWriteThreshold = 3 * time.Second
 func (v Survey) unhealthyNodes(s *consensus.State, p consensus.Pipeline) []api.SickNode {
 	all := v.senderFindings(s, p.Name)
 	for _, e := range p.Ejected {
-		// A node that cannot start a role ejects itself, so there may be no sender that knows about it. This entry is
-		// marked as Over so that any finding from a sender takes precedence in the merge.
+		// A node that cannot start a role ejects itself, so there may be no sender that knows about it. Idle has the node's own
+		// reason. The entry is marked as resolved (Over), so that any finding from a sender takes precedence in the merge.
 		evidence := cmp.Or(v.Last[e.Node].Idle[p.Name+"/"+e.Role], "weir logs "+e.Role+" says why")
-		all = append(all, healthreport.FromFinding(e.Role, health.Finding{Node: string(e.Node), Cause: health.CauseFailing, Evidence: evidence, Over: true, Times: 1}))
+		all = append(all, healthreport.FromFinding(e.Role,
+			health.Finding{Node: string(e.Node), Cause: health.CauseFailing, Evidence: evidence, Over: true, Times: 1}))
 	}
 	all = healthreport.Merge(all)
 	for i, n := range all {
 		id := topology.NodeID(n.Node)
 		if _, inRoster := s.Node(id); !inRoster {
-			all[i] = healthreport.WithState(api.SickGone, n)
+			all[i] = healthreport.WithState(api.SickGone, n) // has left the cluster
 		} else if _, ejected := p.Ejection(n.Role, id); ejected {
-			all[i] = healthreport.WithState(api.SickOut, n)
+			all[i] = healthreport.WithState(api.SickOut, n) // ejected
 		}
 	}
 	return all
@@ -50,8 +51,8 @@ func isReplaced(s *consensus.State, p consensus.Pipeline, all []api.SickNode, ro
 	return isEjected(id) && slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return p.ServedBy(n, role) && !isEjected(n.ID) })
 }
 
-// senderFindings returns the health findings of all senders of a pipeline. Those of a sender that has left the roster
-// are marked as ended.
+// senderFindings returns what all senders of a pipeline have found about unhealthy nodes. The findings of a sender that
+// has left the roster are marked as recovered, because it can no longer update them.
 func (v Survey) senderFindings(s *consensus.State, pipeline string) (all []api.SickNode) {
 	for id, r := range v.roleReports(pipeline) {
 		_, inRoster := s.Node(id)
@@ -69,6 +70,7 @@ func (v Survey) senderFindings(s *consensus.State, pipeline string) (all []api.S
 // are none.
 func (v Survey) describeLongWrites(s *consensus.State, pipeline string) string {
 	var texts []string
+	// v.Last has each node's latest report, which is fresh if v.Answered is set. Hung is the duration of the current write.
 	for _, node := range s.Roster {
 		for _, r := range v.Last[node.ID].Roles {
 			if r.Pipeline == pipeline && r.Hung >= longWriteThreshold && v.Answered[node.ID] {
@@ -95,7 +97,7 @@ func (v Survey) SickDisks() (all []api.SickDisk) {
 func (v Survey) AwaitedDisk(s *consensus.State, p consensus.Pipeline, role string) (api.SickDisk, bool) {
 	for _, disk := range v.SickDisks() {
 		id := topology.NodeID(disk.Node)
-		owns := func(sh consensus.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) }
+		owns := func(sh consensus.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) } // and the shard has output left
 		if slices.ContainsFunc(p.ShardsOf(role), owns) || v.cachesResponses(p.Name, role) && storesResponseCache(s, p, id) {
 			return disk, true
 		}
@@ -106,7 +108,7 @@ func (v Survey) AwaitedDisk(s *consensus.State, p consensus.Pipeline, role strin
 // cachesResponses reports whether any node reports that the role uses the response cache.
 func (v Survey) cachesResponses(pipeline, role string) bool {
 	for _, r := range v.roleReports(pipeline) {
-		if r.Role == role && r.Remembers && !r.Past {
+		if r.Role == role && r.Remembers && !r.Past { // a Past report only has the counters of earlier incarnations
 			return true
 		}
 	}
@@ -116,9 +118,9 @@ func (v Survey) cachesResponses(pipeline, role string) bool {
 // storesResponseCache reports whether the response cache that p uses is on the disk of node id.
 func storesResponseCache(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
 	switch {
-	case p.Owner != "":
+	case p.Owner != "": // the node of the CLI command that runs p has the cache
 		return id == p.Owner
-	case s.Answers != nil:
+	case s.Answers != nil: // the cluster-wide cache
 		return slices.ContainsFunc(s.Answers.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == id })
 	}
 	return true // the nodes of `weir run` and `weir up` share one data directory

@@ -19,8 +19,8 @@ type History struct {
 	last map[topology.NodeID]Node
 }
 
-// Keep stores the fresh reports, and returns a Survey of them and the last reports of all other nodes. It discards the
-// role reports of removed pipelines, and those from other runs of a scheduled pipeline.
+// Keep updates the cache with the fresh reports, and returns a Survey: those reports, and the last reports of all other
+// nodes. It discards the role reports of removed pipelines, and those from other runs of a scheduled pipeline.
 func (h *History) Keep(s *consensus.State, fresh map[topology.NodeID]Node) Survey {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -37,6 +37,7 @@ func (h *History) Keep(s *consensus.State, fresh map[topology.NodeID]Node) Surve
 		h.last[id] = r
 	}
 	for id, r := range h.last {
+		// Fold the counters of a node that was declared lost into the pseudo-node.
 		if !responded[id] && s.GaveUp(id) && !slices.ContainsFunc(r.Roles, provesCompletion) {
 			h.last[evictedNodesID] = h.last[evictedNodesID].plusPastCounters(r)
 			delete(h.last, id)
@@ -45,7 +46,7 @@ func (h *History) Keep(s *consensus.State, fresh map[topology.NodeID]Node) Surve
 	for id, r := range h.last {
 		r.Roles = slices.DeleteFunc(slices.Clone(r.Roles), func(r Role) bool {
 			p, known := s.Pipeline(r.Pipeline)
-			return !known || r.Round != p.Round()
+			return !known || r.Round != p.Round() // Round identifies the scheduled run
 		})
 		h.last[id] = r
 	}
@@ -64,6 +65,8 @@ func provesCompletion(r Role) bool { return r.Tap && r.Done || !r.Tap && r.Begun
 func (r Node) plusPastCounters(past Node) Node {
 	roles := slices.Clone(r.Roles)
 	for _, o := range past.Roles {
+		// Copy only the counters, and mark the copy as Past. Dups counts dropped duplicates, Others the records that were
+		// redelivered with different content, and ErrLost dropped lines of stderr.
 		o = Role{Past: true, Pipeline: o.Pipeline, Role: o.Role, Tap: o.Tap, Edges: o.Edges, Fields: o.Fields, FailedLines: o.FailedLines,
 			Records: o.Records, Lines: o.Lines, Bytes: o.Bytes, Written: o.Written, Dups: o.Dups, Others: o.Others, ErrLost: o.ErrLost, Round: o.Round,
 			Calls: o.Calls, Deduped: o.Deduped, Times: stream.Times{Busy: o.Times.Busy}}

@@ -17,8 +17,8 @@ import (
 func (v Survey) InputEnded(s *consensus.State, p consensus.Pipeline, role string) bool {
 	sources := 0
 	for _, name := range p.Upstream(role) {
-		r, _ := p.Whole().Role(name)
-		if !r.Kind.Reads() {
+		r, _ := p.Whole().Role(name) // Whole includes removed roles that are still draining
+		if !r.Kind.Reads() {         // not a source
 			continue
 		}
 		if !v.sourceEnded(s, p, r) {
@@ -32,6 +32,7 @@ func (v Survey) InputEnded(s *consensus.State, p consensus.Pipeline, role string
 // sourceEnded reports whether source r has ended on all nodes. This requires that all of its partitions are done, that
 // no node in the roster is still reading, and that every node which serves r has responded.
 func (v Survey) sourceEnded(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+	// If the taps read on a schedule, the partitions are still marked as done from the previous run until r has restarted.
 	if p.Schedule.Reads() && p.Runs.Running() && !v.hasJoinedRun(s, p, r) {
 		return false
 	}
@@ -44,11 +45,14 @@ func (v Survey) sourceEnded(s *consensus.State, p consensus.Pipeline, r topology
 			}
 		}
 	}
-	if claims < cmp.Or(len(p.ShardsOf(r.Name)), r.Nodes) { // some node of a whole-input role has not claimed its partition yet
+	// A whole-input role has one partition per shard, or else per node. Each of them must have been claimed.
+	if claims < cmp.Or(len(p.ShardsOf(r.Name)), r.Nodes) {
 		return false
 	}
-	// Require positive evidence, because a source that has not started yet has no unfinished partitions either.
+	// Require positive evidence, because a source that has not started yet has no unfinished partitions either. A retired
+	// claim is that of a partition whose input no longer exists.
 	sawEnd := claims > 0 || slices.ContainsFunc(p.Retired.Claims, func(c consensus.Claim) bool { return c.Role == r.Name && c.Done })
+	// Check the latest report of each node. A Past report only has the counters of earlier incarnations.
 	for id, node := range v.Last {
 		i := slices.IndexFunc(node.Roles, func(o Role) bool { return !o.Past && o.Pipeline == p.Name && o.Role == r.Name })
 		switch _, inRoster := s.Node(id); {
@@ -70,16 +74,17 @@ func (v Survey) sourceEnded(s *consensus.State, p consensus.Pipeline, r topology
 // describeCollecting describes, for each unfinished whole-input role, how much input it has collected and when its
 // program will run. It returns "" if there is no such role.
 func (v Survey) describeCollecting(p consensus.Pipeline) string {
-	bytes, when := make(map[string]int64), make(map[string]string) // by role
+	bytes, startsWhen := make(map[string]int64), make(map[string]string) // by role
 	for _, r := range v.roleReports(p.Name) {
+		// Gathers says in words when the program will run, and Gathered is the size of its input so far.
 		if r.Gathers != "" && !r.Past && !r.Done {
 			bytes[r.Role] += r.Gathered
-			when[r.Role] = max(when[r.Role], r.Gathers)
+			startsWhen[r.Role] = max(startsWhen[r.Role], r.Gathers)
 		}
 	}
 	var msgs []string
 	for _, role := range p.Roles {
-		if runs := when[role.Name]; runs != "" {
+		if runs := startsWhen[role.Name]; runs != "" {
 			msgs = append(msgs, fmt.Sprintf("role %s has %s of input, and %s", role.Name, api.Size(bytes[role.Name]), runs))
 		}
 	}

@@ -19,9 +19,9 @@ func Estimate(l api.Lag) api.Lag {
 	switch {
 	case l.Old:
 		l.AckedPerSecond, l.GrowthPerSecond = 0, 0
-	case l.Partial:
+	case l.Partial: // some partitions are not measured, so the true lag is unknown
 	case l.Total > 0 && l.AckedPerSecond > 0:
-		l.CatchUpSeconds = float64(l.Behind) / l.AckedPerSecond
+		l.CatchUpSeconds = float64(l.Behind) / l.AckedPerSecond // Behind is the lag itself
 	case l.GrowthPerSecond < 0:
 		l.CatchUpSeconds = float64(l.Behind) / -l.GrowthPerSecond
 	}
@@ -31,11 +31,11 @@ func Estimate(l api.Lag) api.Lag {
 // Lag returns the total lag of the partitions that the role's node measures. failed reports that one of them has no
 // lag, or that its measurement returned an error.
 func (r Role) Lag() (sum api.Lag, failed bool) {
-	own := slices.DeleteFunc(slices.Clone(r.Taps), func(t api.Tap) bool { return !t.Lag.Known() && t.LagError == "" })
-	if sums := sumLags(own); len(sums) > 0 {
+	measured := slices.DeleteFunc(slices.Clone(r.Taps), func(t api.Tap) bool { return !t.Lag.Known() && t.LagError == "" })
+	if sums := sumLags(measured); len(sums) > 0 {
 		sum = sums[0] // all partitions of a tap use the same unit
 	}
-	return sum, sum.Partial || slices.ContainsFunc(own, func(t api.Tap) bool { return t.LagError != "" && t.LagError != Measuring })
+	return sum, sum.Partial || slices.ContainsFunc(measured, func(t api.Tap) bool { return t.LagError != "" && t.LagError != Measuring })
 }
 
 // sumLags adds up the lags of partitions, and returns one sum per unit. If a partition is neither measured nor done,
@@ -60,6 +60,7 @@ func sumLags(taps []api.Tap) (sums []api.Lag) {
 		sum.Files += l.Files
 		sum.AckedPerSecond += l.AckedPerSecond
 		sum.GrowthPerSecond += l.GrowthPerSecond
+		// The sum is far behind (Far) or stale (Old) if any partition is.
 		sum.Far, sum.Old, sum.AgeSeconds = sum.Far || l.Far, sum.Old || l.Old, max(sum.AgeSeconds, l.AgeSeconds)
 	}
 	for i, sum := range sums {
@@ -82,7 +83,7 @@ func mergeLag(sum *api.Tap, t api.Tap, node string, fresh bool) {
 	switch prev := sum.Lag; {
 	case !t.Lag.Known():
 		if !prev.Known() && fresh {
-			sum.LagError = max(sum.LagError, t.LagError)
+			sum.LagError = max(sum.LagError, t.LagError) // max picks the same error in any order of nodes
 		}
 	case !prev.Known(), prev.Old && !t.Lag.Old, prev.Old == t.Lag.Old && node == sum.Node:
 		sum.Lag, sum.LagError = t.Lag, t.LagError

@@ -7,8 +7,9 @@ import (
 	"weir/topology"
 )
 
-// Blocks relates the lag of a tap to its lines, so that progress can be estimated within a block (a record of many
-// lines). It is reported by taps that read bounded input as blocks or entire files. Amounts are in the unit of the lag.
+// Blocks holds a tap's progress counters. They relate its lag, the input that is not acked yet, to its lines, so that
+// progress can be estimated within a block (a record of many lines). They are reported by taps that read bounded input
+// as blocks or entire files. Amounts are in the unit of the lag, such as bytes.
 type Blocks struct {
 	InFlight int64  `json:"in_flight"` // amount that is read but not acked
 	Read     int64  `json:"read"`      // amount that is read
@@ -27,6 +28,7 @@ func (b Blocks) Plus(o Blocks) Blocks {
 // late line holds back the tap's position. So lines that have reached the sinks are counted as done. The estimate is
 // exact if every line produces one result, and is otherwise off by at most the records in flight.
 func (v Survey) refineProgress(out *api.Pipeline, p topology.Pipeline) {
+	// Only bounded input has a Total, and Old marks a stale measurement.
 	if len(out.RoleLags) != 1 || len(out.Lag) != 1 || out.Lag[0].Total == 0 || out.Lag[0].Old {
 		return
 	}
@@ -52,8 +54,10 @@ func (v Survey) refineProgress(out *api.Pipeline, p topology.Pipeline) {
 	}
 	lag := out.Lag[0]
 	perLine := float64(blocks.Read) / float64(blocks.Lines)
+	// Estimate the input lines that are finished: those written or deduplicated per sink, plus those that failed.
 	stored := min((out.LinesOut+out.Duplicates)/sinks+out.FailedLines, out.LinesIn)
-	// Done is the amount in flight, minus the estimated size of the lines that are not stored yet.
+	// Done is the stored part of the unacked input (Behind): the amount in flight, minus the estimated size
+	// of the lines that are not stored yet. It stays below Behind, so that only the final ack shows 100 %.
 	lag.Done = min(blocks.InFlight-int64(float64(out.LinesIn-stored)*perLine), lag.Behind-1)
 	if lag.Done <= 0 {
 		return

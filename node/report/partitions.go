@@ -30,6 +30,7 @@ func (v Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) []api.
 			taps[key{c.Role, c.Partition}] = api.Tap{Node: string(c.Holder), Claim: c.Number, Done: c.Done}
 		}
 	}
+	// Add the counters from the latest report of each node.
 	for id, r := range v.Last {
 		for _, role := range r.Roles {
 			if _, known := p.Role(role.Role); role.Pipeline != p.Name || !known {
@@ -46,11 +47,14 @@ func (v Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) []api.
 				}
 				sum.Read += t.Read
 				sum.Acked += t.Acked
+				// OpenBytes is the size of an incomplete last line, and SetAside counts skipped bad items. For messages, max picks
+				// a non-empty one, and the same in any order of nodes.
 				sum.OpenBytes = max(sum.OpenBytes, t.OpenBytes)
 				sum.Idle = max(sum.Idle, t.Idle)
 				sum.SetAside += t.SetAside
 				sum.SetAsideReason = max(sum.SetAsideReason, t.SetAsideReason)
-				present := max(sum.Files.Read()+sum.Files.Passed, t.Files.Read()+t.Files.Passed) // all nodes of a shared tap see the same files
+				// All nodes of a shared tap see the same files, so count those only once. Passed counts the files that were not read.
+				present := max(sum.Files.Read()+sum.Files.Passed, t.Files.Read()+t.Files.Passed)
 				unreadable := max(sum.Files.Unreadable, t.Files.Unreadable)
 				sum.Files = sum.Files.Plus(t.Files)
 				sum.Files.Unreadable, sum.Unreadable = unreadable, max(sum.Unreadable, t.Unreadable)
@@ -58,7 +62,7 @@ func (v Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) []api.
 				if owner, sharded := owners[k]; !sharded || owner == id {
 					sum.Done = sum.Done || t.Done
 				}
-				mergeLag(&sum, t, string(id), v.Answered[id])
+				mergeLag(&sum, t, string(id), v.Answered[id]) // Answered: the report is fresh
 				taps[k] = sum
 			}
 		}
@@ -74,9 +78,10 @@ func (v Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) []api.
 	return list
 }
 
-// isPermanentlyLost reports whether a node's last report may mention partitions that were retired because their input
-// was lost with the node. The replicated state does not record evictions forever. So once p has retired partitions,
-// this is assumed of every unresponsive node outside the roster.
+// isPermanentlyLost reports whether node id is gone for good. Its last report may then mention partitions that were
+// retired, which means removed from the state because their input was lost with the node. That is certain if the node
+// was declared lost (GaveUp), but the state does not record that forever. So once p has retired partitions, it is
+// assumed of every unresponsive node outside the roster.
 func (v Survey) isPermanentlyLost(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
 	_, inRoster := s.Node(id)
 	return !inRoster && !v.Answered[id] && (s.GaveUp(id) || !p.Retired.IsZero())

@@ -26,9 +26,11 @@ import (
 //
 // unreachable has a message for each role whose nodes do not respond. These count as reasons to wait.
 func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable []string) api.Pipeline {
+	// Ending lists the parts that are draining, Dead the dead letter counts, and Sick the unhealthy nodes.
 	out := api.Pipeline{
-		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: leavingParts(p),
-		Taps: v.partitionStatus(s, p), Missing: v.missingFields(p.Pipeline), Dead: v.deadLetterCounts(s, p.Name), Sick: v.unhealthyNodes(s, p), FailingRoles: v.failingRoles(p.Name),
+		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: drainingParts(p),
+		Taps: v.partitionStatus(s, p), Missing: v.missingFields(p.Pipeline), Dead: v.deadLetterCounts(s, p.Name),
+		Sick: v.unhealthyNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
 	out.Schedule = Schedule(p)
 	out.Watermarks = v.roleWatermarks(p)
@@ -42,19 +44,22 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	var minorWaits []string // waits that block no other role
 	for id, r := range v.roleReports(p.Name) {
 		_, inRoster := s.Node(id)
-		active := inRoster || v.Answered[id] && !v.Last[id].Draining // its report may be newer than s
+		// A node that has just responded (Answered) counts even outside the roster, because its report may be newer than s.
+		active := inRoster || v.Answered[id] && !v.Last[id].Draining
 		role, known := p.Role(r.Role)
 		if known {
 			addCounters(&out, role.Kind, r)
 		}
-		if r.Past {
+		if r.Past { // only the counters of earlier incarnations
 			continue
 		}
 		if inRoster {
-			minorWaits = append(minorWaits, prefixWithNode(id, r.LossyLinks)...)
+			minorWaits = append(minorWaits, prefixWithNode(id, r.LossyLinks)...) // problems with the links of lossy edges
 		}
 		switch {
 		case !inRoster && !v.Answered[id]: // the node has departed, so its waits no longer matter
+		// A wait blocks no other role if the role is behind a lossy edge, or if other nodes have replaced this ejected one. The
+		// exception is an ejected node that still has dead letters to store (DeadWaits).
 		case afterLossy[r.Role], r.DeadWaits == "" && isReplaced(s, p, out.Sick, r.Role, id):
 			minorWaits = append(minorWaits, r.waitReasons(id, inRoster)...)
 		default:
@@ -68,7 +73,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 			terminals[r.Role] = true
 			unfinished = unfinished || active && !r.Done // the tap may know partitions that are not in the Raft log yet
 		case role.Kind == topology.KindSink:
-			if r.Begun {
+			if r.Begun { // the sink has opened its output
 				terminals[r.Role] = true
 			}
 			unfinished = unfinished || active && !r.Begun
@@ -76,7 +81,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	}
 	needed, lossy := splitLossy(p.Pipeline)
 	switch reason := cmp.Or(v.describeNotRunning(s, needed), strings.Join(waits, "; ")); {
-	case p.Failed != nil:
+	case p.Failed != nil: // GoesOn says whether the next apply resumes the pipeline or starts it over
 		out.State, out.Reason, out.ExitCode, out.GoesOn = "failed", p.Failed.Reason, p.Failed.ExitCode, s.GoesOn(p)
 	case len(terminals) > 0 && len(terminals) == countTerminals(p.Pipeline) && !unfinished && !p.BetweenRuns():
 		out.State = "finished"
@@ -126,7 +131,8 @@ func splitLossy(p topology.Pipeline) (needed, lossy topology.Pipeline) {
 
 // describeNotRunning describes the roles of p that run on no node, and why. It returns "" if all of them run.
 func (v Survey) describeNotRunning(s *consensus.State, p topology.Pipeline) string {
-	p.Unfit = nil // a node that cannot start a role reports the specific reason itself
+	// Count the nodes that have failed to start a role (Unfit) as serving it, because they report the specific reason.
+	p.Unfit = nil
 	if unserved := Unserved(s, p); len(unserved) > 0 {
 		return "no node serves " + strings.Join(unserved, ", ")
 	}
@@ -135,10 +141,10 @@ func (v Survey) describeNotRunning(s *consensus.State, p topology.Pipeline) stri
 
 // addCounters adds the counters of one role on one node to the pipeline's totals.
 func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
-	out.ErrLost += r.ErrLost
+	out.ErrLost += r.ErrLost // dropped lines of stderr
 	out.FailedLines += r.FailedLines
 	out.Deduped += r.Deduped
-	out.Nondeterministic += r.Others
+	out.Nondeterministic += r.Others // records that were redelivered with different content
 	switch {
 	case kind == topology.KindWhole: // a whole-input role is neither the pipeline's input nor its output
 	case r.Tap:
@@ -156,9 +162,10 @@ func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
 // notRunningReasons returns the reasons that nodes report for each role which some of them serve, but none runs.
 func (v Survey) notRunningReasons(s *consensus.State, p topology.Pipeline) (all []string) {
 	stored, _ := s.Pipeline(p.Name)
-	awaited := func(sh consensus.Shard) bool { return AwaitedFor(stored, sh, s.Roster) != "" }
+	// A shard is orphaned if none of its replicas is in the roster.
+	isOrphaned := func(sh consensus.Shard) bool { return AwaitedFor(stored, sh, s.Roster) != "" }
 	for _, role := range p.Roles {
-		if slices.ContainsFunc(stored.ShardsOf(role.Name), awaited) { // its nodes are standbys; describeOrphanedShards gives the cause
+		if slices.ContainsFunc(stored.ShardsOf(role.Name), isOrphaned) { // its nodes are standbys; describeOrphanedShards gives the cause
 			continue
 		}
 		runs := false
@@ -191,8 +198,8 @@ func Paused(p consensus.Pipeline) (names []string) {
 	return names
 }
 
-// leavingParts lists the roles and edges that the latest version has removed, but that still have records in flight.
-func leavingParts(p consensus.Pipeline) (parts []string) {
+// drainingParts lists the roles and edges that the latest version has removed, but that still have records in flight.
+func drainingParts(p consensus.Pipeline) (parts []string) {
 	for _, r := range p.Leaving.Roles {
 		parts = append(parts, "role "+r.Name)
 	}
@@ -235,7 +242,7 @@ func (v Survey) missingFields(p topology.Pipeline) (all []api.Missing) {
 	}
 	for _, c := range sums {
 		if c.Most() {
-			all = append(all, api.Missing{What: c.What, Lines: c.Lines, Missing: c.Missing, Near: c.Near})
+			all = append(all, api.Missing{What: c.What, Lines: c.Lines, Missing: c.Missing, Near: c.Near}) // Near is a similar name that did occur
 		}
 	}
 	slices.SortFunc(all, func(a, b api.Missing) int { return strings.Compare(a.What, b.What) })

@@ -34,8 +34,9 @@ func (v Survey) countedSince(p consensus.Pipeline) (inMS, outMS int64) {
 		if firstMS == 0 || r.StartedMS < firstMS {
 			firstMS = r.StartedMS
 		}
-		resumed = resumed || r.Resumed
+		resumed = resumed || r.Resumed // the pipeline had already acked input when r started
 	}
+	// Without claims there are no checkpoints, and taps that read on a schedule resume from one in every run.
 	if len(p.Claims) == 0 || p.Schedule.Reads() {
 		resumed = max(inMS, outMS)-firstMS > restartGapThreshold.Milliseconds()
 	}

@@ -17,8 +17,10 @@ func Refused(s *consensus.State, n Node) map[string]string {
 		}
 		for _, r := range p.Roles {
 			name := p.Name + "/" + r.Name
-			assigned := entry.Serves(p.Name, r.Name) || r.Lacks(entry) == "" // a shell command is also sent to nodes that lack its tags
-			if assigned && idlereason.IsNodeFault(n.Idle[name]) {
+			// A role is assigned if the node lists it, or has all its tags. The tags matter because a role's shell command is also
+			// sent to nodes that lack them.
+			assigned := entry.Serves(p.Name, r.Name) || r.Lacks(entry) == ""
+			if assigned && idlereason.IsNodeFault(n.Idle[name]) { // Idle has the reason why a role does not run
 				reasons[name] = n.Idle[name]
 			}
 		}

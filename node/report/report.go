@@ -61,9 +61,11 @@ type Path = mux.Path
 
 // Role is the report of one role on one node.
 type Role struct {
-	// These fields mean the same as in api.Role.
-	Halted   bool          `json:"halted,omitempty"`
-	Ahead    bool          `json:"ahead,omitempty"`
+	// Halted means that a slow role starts no new calls, because its node or its run is stopping.
+	Halted bool `json:"halted,omitempty"`
+	// Ahead means that a sink may have stored the results of records that a restart would read again.
+	Ahead bool `json:"ahead,omitempty"`
+	// CallWait is how long a leaving node would wait for a slow role's call in progress.
 	CallWait time.Duration `json:"call_wait,omitempty"`
 
 	Pipeline    string    `json:"pipeline"`
@@ -72,7 +74,7 @@ type Role struct {
 	Taps        []api.Tap `json:"taps,omitempty"`
 	Tap         bool      `json:"tap,omitempty"`
 	Done        bool      `json:"done,omitempty"`  // tap: all of its input is read and acked
-	Over        bool      `json:"over,omitempty"`  // tap: it will read nothing more on this node, and everything is acked
+	Over        bool      `json:"over,omitempty"`  // tap: stopped; it will read nothing more on this node, and everything is acked
 	Begun       bool      `json:"begun,omitempty"` // sink: its output is open for the current run
 	Records     uint64    `json:"records,omitempty"`
 	Lines       uint64    `json:"lines,omitempty"`
@@ -81,7 +83,7 @@ type Role struct {
 	Buffered    uint64    `json:"buffered,omitempty"` // sink: records held until their object is closed
 	Dups        uint64    `json:"dups,omitempty"`     // sink: duplicate records dropped
 	Deduped     uint64    `json:"deduped,omitempty"`  // lines dropped by a dedupe step
-	Others      uint64    `json:"others,omitempty"`   // records that were redelivered with different content, and written
+	Others      uint64    `json:"others,omitempty"`   // nondeterministic records: those that were redelivered with different content, and written
 	Waits       string    `json:"waits,omitempty"`    // why the role is retrying something
 	Idle        string    `json:"idle,omitempty"`     // why its tap has no input
 	DeadWaits   string    `json:"buries,omitempty"`   // why its dead letters have not been stored yet
@@ -114,12 +116,12 @@ type Role struct {
 	Calls     responsecache.Calls `json:"calls,omitzero"`      // calls to its program or endpoint
 	Remembers bool                `json:"remembers,omitempty"` // the role caches responses, and makes no call whose response cannot be stored
 
-	Round uint64 `json:"round,omitempty"` // the pipeline's Round (which scheduled run) when the role started
+	Round uint64 `json:"round,omitempty"` // identifies the scheduled run for which the role started
 
 	StartedMS int64 `json:"started_ms,omitempty"` // when the role started, and with it its counters, in Unix milliseconds
 	Resumed   bool  `json:"resumed,omitempty"`    // the pipeline had already acked input when the role started
 
-	Past bool `json:"-"` // from earlier incarnations of the node; only the counters are valid
+	Past bool `json:"-"` // a summary of earlier incarnations of the node, in which only the counters are valid
 }
 
 // Taken returns the number of records that a tap has read, or that any other role has handled.
@@ -135,9 +137,9 @@ type Edge struct {
 	api.Edge
 	Acked   uint64          `json:"acked"` // records acked
 	Nacked  uint64          `json:"nacked,omitempty"`
-	Latency map[int]uint64  `json:"latency,omitempty"` // bucket of the stream package's latency histogram -> records
-	Keys    fieldpath.Count `json:"keys,omitzero"`     // keyed edge: how many lines lacked the key
-	Cramped Cramped         `json:"cramped,omitzero"`
+	Latency map[int]uint64  `json:"latency,omitempty"`    // bucket of the stream package's latency histogram -> records
+	Keys    fieldpath.Count `json:"keys,omitzero"`        // keyed edge: how many lines lacked the key
+	Cramped Cramped         `json:"cramped,omitzero"`     // a link that is limited by memory, if any
 	Sick    []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes of the receiving role
 
 	Blocked time.Duration `json:"blocked,omitempty"` // total time during which at least one emitter waited for the edge
@@ -167,7 +169,7 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 	for _, f := range st.Sick {
 		e.Sick = append(e.Sick, healthreport.FromFinding(st.Edge.To, f))
 	}
-	e.Keys = fieldpath.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey}
+	e.Keys = fieldpath.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey} // Near: a similar name that did occur
 	if !st.FirstRedelivered.IsZero() {
 		e.FirstRedeliveredMS = st.FirstRedelivered.UnixMilli()
 	}
@@ -240,7 +242,7 @@ func (r Role) Plus(o Role) Role {
 		if sum.Latency = maps.Clone(sum.Latency); sum.Latency == nil {
 			sum.Latency = make(map[int]uint64)
 		}
-		sum.merge(e, true)
+		sum.merge(e, true) // true: add the gauges too
 		r.Edges[i] = sum
 	}
 	return r

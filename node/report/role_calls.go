@@ -31,7 +31,8 @@ func (v Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 			continue
 		}
 		slow := sum.Made > 0 && busy[name] >= max(minBusyTime, time.Duration(sum.Made)*slowCallThreshold)
-		if slow || sum.Remembered > 0 || role.Settings["remember"] != "" || role.Settings["rate"] != "" {
+		if slow || sum.Remembered > 0 || role.Settings["remember"] != "" || role.Settings["rate"] != "" { // Remembered counts cache hits
+			// Reused counts the calls that were expected to be repeated, but whose result a retry could use after all.
 			repeated := min(sum.Repeated-sum.Reused, sum.Made)
 			all = append(all, api.RoleCalls{Role: name, Made: sum.Made, Repeated: repeated, Remembered: sum.Remembered})
 		}
@@ -41,5 +42,6 @@ func (v Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 
 // MakesCalls reports whether roles of kind k call a program or an HTTP endpoint.
 func MakesCalls(k topology.Kind) bool {
+	// The first three are programs: one process per record, and long-running ones that exchange lines or frames.
 	return k == topology.KindEach || k == topology.KindLine || k == topology.KindFrame || k == topology.KindHTTP
 }

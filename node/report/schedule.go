@@ -17,7 +17,8 @@ import (
 // that: when a run starts, all partitions are still marked as done from the previous run, until a tap has checked for
 // new input. So the decision also needs the nodes' reports.
 
-// CannotStart returns the prefix of the reason in Node.Idle for a role that could not be created for the current run.
+// CannotStart returns the message prefix with which a node reports, in Node.Idle, that it could not create a role for
+// the current run.
 func CannotStart(p consensus.Pipeline) string {
 	return fmt.Sprintf("it cannot start for run %d", p.Runs.Newest().Number)
 }
@@ -27,22 +28,24 @@ func TakesPart(n topology.Node, p consensus.Pipeline) bool {
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return p.ServedBy(n, r.Name) })
 }
 
-// RunFinished reports whether all input of the current run has been read and acked.
+// RunFinished reports whether all input of the current run has been read and acked. It is false while a node of p has
+// not responded to the poll (v.Answered), or while a part of p is draining (p.Ends).
 func (v Survey) RunFinished(s *consensus.State, p consensus.Pipeline) bool {
 	unresponsive := func(n topology.Node) bool { return TakesPart(n, p) && !v.Answered[n.ID] }
-	stillReading := func(r topology.Role) bool { return r.Kind.Reads() && !v.sourceEnded(s, p, r) }
-	return p.Runs.Running() && !p.Ends() && !slices.ContainsFunc(s.Roster, unresponsive) && !slices.ContainsFunc(p.Roles, stillReading)
+	isActiveSource := func(r topology.Role) bool { return r.Kind.Reads() && !v.sourceEnded(s, p, r) }
+	return p.Runs.Running() && !p.Ends() && !slices.ContainsFunc(s.Roster, unresponsive) && !slices.ContainsFunc(p.Roles, isActiveSource)
 }
 
 // hasJoinedRun reports whether role r has started for the current run on at least one node, and on every node that may
 // have input of its own.
 func (v Survey) hasJoinedRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
-	inRun := func(o Role) bool { return o.Pipeline == p.Name && o.Role == r.Name && o.Round == p.Round() }
+	inRun := func(o Role) bool { return o.Pipeline == p.Name && o.Role == r.Name && o.Round == p.Round() } // Round identifies the run
 	started := false
 	for _, n := range s.Roster {
 		switch {
 		case slices.ContainsFunc(v.Last[n.ID].Roles, inRun):
 			started = true
+		// A node that serves a role which is not shared has its own partitions, unless it is only a standby (MayServe fails).
 		case p.ServedBy(n, r.Name) && !r.Shared && p.MayServe(r, n.ID) == nil:
 			return false
 		}
@@ -71,17 +74,17 @@ func (v Survey) Unstartable(s *consensus.State, p consensus.Pipeline) string {
 	return ""
 }
 
-// RunLacks checks whether a finished run has skipped any input, because files were unreadable or lines failed. It
+// RunLacks returns the failure of a finished run that is incomplete, because files were unreadable or lines failed. It
 // returns the zero Failure if the run is complete.
 func (v Survey) RunLacks(s *consensus.State, p consensus.Pipeline) consensus.Failure {
-	sum := v.Pipeline(s, p, nil)
-	for _, t := range sum.Taps {
+	status := v.Pipeline(s, p, nil)
+	for _, t := range status.Taps {
 		if t.Files.Unreadable > 0 {
 			return consensus.Failure{Reason: fmt.Sprintf("role %s cannot read %s", t.Role, t.Unreadable), ExitCode: exitcode.Failed}
 		}
 	}
-	if sum.FailedLines > 0 {
-		return consensus.Failure{Reason: api.Plural(sum.FailedLines, "line") + " failed: see weir dead list", ExitCode: exitcode.Data}
+	if status.FailedLines > 0 {
+		return consensus.Failure{Reason: api.Plural(status.FailedLines, "line") + " failed: see weir dead list", ExitCode: exitcode.Data}
 	}
 	return consensus.Failure{}
 }

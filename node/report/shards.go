@@ -18,7 +18,7 @@ func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
 			Owner: string(sh.Owner.Node), Backup: string(sh.Backup.Node), Candidate: string(sh.Candidate),
 		}
 		for _, r := range []consensus.Replica{sh.Owner, sh.Backup} {
-			if _, inRoster := s.Node(r.Node); inRoster && !sh.Lost {
+			if _, inRoster := s.Node(r.Node); inRoster && !sh.Lost { // Lost: the last replica was lost
 				out.Copies++
 			}
 		}
@@ -31,6 +31,7 @@ func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
 func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []string) {
 	lastRole := ""
 	for _, sh := range shards {
+		// sh.Copies is the actual number of replicas, and p.Copies the desired one.
 		if sh.Copies != 1 || sh.Role == lastRole || p.Copies(sh.Role) == 1 || p.Failed != nil {
 			continue
 		}
@@ -38,7 +39,7 @@ func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []s
 		suffix := ": start another node that serves it"
 		if sh.Candidate != "" {
 			suffix = " until node " + sh.Candidate + " has caught up"
-		} else if len(p.Takers(sh.Role)) > 1 {
+		} else if len(p.Takers(sh.Role)) > 1 { // another node can accept a replica
 			suffix = " yet"
 		} else if other := unavailableHost(p, sh); other != "" {
 			suffix = " while node " + other + " takes none"
@@ -51,7 +52,7 @@ func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []s
 // unavailableHost returns a node that could hold a replica of the shard if it were not unhealthy or leaving, or "" if
 // there is none.
 func unavailableHost(p consensus.Pipeline, sh api.Shard) string {
-	for _, h := range p.Hosts {
+	for _, h := range p.Hosts { // the nodes that serve a role with shards
 		if h.Role == sh.Role && h.Leaving && string(h.Node) != sh.Owner {
 			return string(h.Node)
 		}
@@ -59,8 +60,9 @@ func unavailableHost(p consensus.Pipeline, sh api.Shard) string {
 	return ""
 }
 
-// AwaitedFor names the nodes of which one must come back before a shard can continue, such as "a or b". It returns ""
-// if the shard is not waiting: because it has no state yet, has finished, or has a replica in the roster.
+// AwaitedFor returns the nodes that a shard is waiting for, such as "a or b". One of them must come back before the
+// shard can continue. It returns "" if the shard is not waiting: it has no state yet (no store), has emitted all
+// its output, or has a replica in the roster.
 func AwaitedFor(p consensus.Pipeline, sh consensus.Shard, roster []topology.Node) string {
 	hasReplica := func(n topology.Node) bool { return n.ID == sh.Owner.Node || n.ID == sh.Backup.Node }
 	switch {

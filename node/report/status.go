@@ -37,6 +37,7 @@ func (v Survey) roleReports(pipeline string) iter.Seq2[topology.NodeID, Role] {
 // Status returns the status of the cluster, as `weir status` displays it. members is the gossip membership and quorum
 // the quorum state, both as seen by node self.
 func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossip.Member, quorum bool) api.Status {
+	// VotersThere lists the available voters.
 	st := api.Status{
 		Epoch: s.Epoch, Term: s.Term, Quorum: quorum,
 		Leader: string(s.Leader), Voters: []string{}, VotersThere: v.Voters(s), Elections: []api.Election{},
@@ -45,13 +46,13 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 	for _, id := range s.Voters {
 		st.Voters = append(st.Voters, string(id))
 	}
-	for _, e := range s.Recent {
+	for _, e := range s.Recent { // the latest elections
 		st.Elections = append(st.Elections, api.Election{Term: e.Term, Leader: string(e.Leader), CommittedMS: e.CommittedMS, Reason: e.Reason})
 	}
 	for _, p := range s.Pipelines {
 		var unreachable []string
 		if !quorum { // without a leader, nothing removes dead nodes from the roster
-			needed, _ := splitLossy(p.Whole())
+			needed, _ := splitLossy(p.Whole()) // the roles whose acks the taps wait for, including draining ones
 			for _, role := range Deserted(s, needed, v.Answered) {
 				unreachable = append(unreachable, fmt.Sprintf("no node of role %s answers", role))
 			}
@@ -80,10 +81,11 @@ func (v Survey) nodeStatus(s *consensus.State, self topology.NodeID, all []gossi
 	ids := make(map[topology.NodeID]topology.Node)
 	for _, m := range all {
 		members[m.ID] = m
-		ended := m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagCaller) // otherwise the temporary node of every CLI run would leave a row
+		// Omit the temporary node of a CLI command once it has left, or every such command would leave a row.
+		isExitedCLI := m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagCaller)
 		departed := m.State == gossip.StateDead || m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagEphemeral)
-		evicted := departed && s.GaveUp(m.ID)
-		if !ended && !evicted {
+		evicted := departed && s.GaveUp(m.ID) // declared lost
+		if !isExitedCLI && !evicted {
 			ids[m.ID] = topology.Node{ID: m.ID, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags}
 		}
 	}
@@ -102,8 +104,9 @@ func (v Survey) nodeStatus(s *consensus.State, self topology.NodeID, all []gossi
 			out.State = string(m.State)
 		}
 		_, inRoster := s.Node(id)
-		vote, _ := s.Server(id)
-		out.VoteLost = v.Answered[id] && vote != "" && vote != last.Server
+		serverID, _ := s.Server(id)
+		// A voter that has restarted without its Raft state reports a different server ID.
+		out.VoteLost = v.Answered[id] && serverID != "" && serverID != last.Server
 		switch {
 		case out.State != "alive":
 		case inRoster && !v.Answered[id]:
@@ -126,9 +129,10 @@ func (v Survey) Roles(s *consensus.State) []api.Role {
 			role, _ := full.Role(name)
 			for _, node := range s.Roster {
 				for _, r := range v.Last[node.ID].Roles {
-					if r.Past || r.Pipeline != p.Name || r.Role != name {
+					if r.Past || r.Pipeline != p.Name || r.Role != name { // a Past report only has the counters of earlier incarnations
 						continue
 					}
+					// Ahead means that a sink may have stored results beyond the checkpoint.
 					out := api.Role{
 						Pipeline: p.Name, Role: name, Kind: string(role.Kind), Node: string(node.ID),
 						Handlers: r.Times.Handlers, BusySeconds: r.Times.Busy.Seconds(),
@@ -183,7 +187,7 @@ func (v Survey) edgeStatus(s *consensus.State) []api.Edge {
 	return sums
 }
 
-// Deserted returns the roles of p that some node in the roster serves, but none of the nodes that responded.
+// Deserted returns the unreachable roles of p: those that some node in the roster serves, but none that responded.
 func Deserted(s *consensus.State, p topology.Pipeline, responded map[topology.NodeID]bool) (roles []string) {
 	for _, r := range p.Roles {
 		serves := func(n topology.Node) bool { return p.ServedBy(n, r.Name) }
@@ -202,10 +206,10 @@ func Unserved(s *consensus.State, p topology.Pipeline) (roles []string) {
 		if r.Put {
 			continue // `weir put` can use any node
 		}
-		named := slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) })
+		isListed := slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) })
 		switch {
 		case slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return p.ServedBy(n, r.Name) }):
-		case named:
+		case isListed:
 			roles = append(roles, fmt.Sprintf("role %s with --tag %s", r.Name, strings.Join(r.Needs, " --tag ")))
 		case r.Spec != "":
 			roles = append(roles, fmt.Sprintf("role %s with %s", r.Name, strings.Join(append([]string{"--allow-exec"}, r.Needs...), " --tag ")))

@@ -13,6 +13,7 @@ import (
 func (v Survey) roleWatermarks(p consensus.Pipeline) (all []api.Watermark) {
 	byRole := make(map[string]api.Watermark)
 	for id, r := range v.roleReports(p.Name) {
+		// A Past report only has the counters of earlier incarnations of a node.
 		if r.Watermark != nil && !r.Past && v.Answered[id] {
 			byRole[r.Role] = *r.Watermark
 		}
@@ -35,7 +36,7 @@ func describeWatermark(w api.Watermark) string {
 	if w.HeldBy != "" {
 		text += ", and is held back by " + w.HeldBy
 	}
-	if w.Silent {
+	if w.Silent { // that input has produced no line yet
 		text += ", from which no line has come (the window's key idle limits that wait)"
 	}
 	if w.Late > 0 {

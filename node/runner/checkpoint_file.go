@@ -91,7 +91,7 @@ func (f *positionFile) load(p consensus.Pipeline) (saved savedPositions, _ error
 	}
 	saved.Claims = slices.DeleteFunc(saved.Claims, func(c consensus.Claim) bool {
 		r, exists := p.Role(c.Role)
-		return !exists || !r.Kind.Reads()
+		return !exists || !r.Kind.Reads() // Reads: the role is a tap, or has output of its own to read
 	})
 	slices.SortStableFunc(saved.Claims, func(a, b consensus.Claim) int { return cmp.Compare(a.Number, b.Number) })
 	return saved, nil
@@ -104,6 +104,7 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 		return err
 	}
 	for _, o := range saved.Opened {
+		// Restore the entry which tells a sink to append to its file instead of emptying it.
 		err := f.proposeAndWait(ctx, consensus.Open(f.pipeline, o), func(p consensus.Pipeline) bool {
 			_, logged := p.OpenedBy(o.File)
 			return logged
@@ -128,8 +129,8 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 	return nil
 }
 
-// proposeClaim proposes a saved claim and its position. It claims the partition twice, because a checkpoint reaches the
-// state of a non-voting node only together with a claim.
+// proposeClaim proposes a saved claim, and then its position as a checkpoint. A node that is not a voter learns of a
+// checkpoint only when the partition is next claimed, so proposeClaim then claims it again.
 func (f *positionFile) proposeClaim(ctx context.Context, old consensus.Claim) error {
 	var current consensus.Claim
 	claim := func() error {
@@ -144,8 +145,9 @@ func (f *positionFile) proposeClaim(ctx context.Context, old consensus.Claim) er
 	}
 	old.Number = current.Number
 	checkpoint := newCheckpoint(Key{f.pipeline, old.Role}, old, old.Next, old.Position)
-	checkpoint.Done, checkpoint.Ledger = old.Done, old.Ledger
+	checkpoint.Done, checkpoint.Ledger = old.Done, old.Ledger // Ledger is the read history.
 	err := f.proposeAndWait(ctx, consensus.Checkpoints(checkpoint), nil)
+	// Nothing is acked yet, so the position is the end of the first record. Only a Begin command stores that.
 	if err == nil && old.Next == 0 && len(old.Position) > 0 {
 		err = f.proposeAndWait(ctx, consensus.Begin(f.pipeline, old), nil)
 	}
@@ -212,6 +214,7 @@ func (f *positionFile) mergeClaimLocked(logged consensus.Claim) {
 		c = logged
 	}
 	c.Number = logged.Number
+	// The previous claim's number (Before) and the holder mean nothing to a later run, so they are not saved.
 	c.Before = 0
 	c.Holder = ""
 	c.Boot = 0
@@ -229,6 +232,7 @@ func (f *positionFile) save() error {
 	if text == nil || bytes.Equal(text, f.written) {
 		return nil
 	}
+	// true: sync the file, so that it survives a power failure.
 	if err := atomicfile.Replace(f.path, text, true); err != nil {
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
@@ -236,8 +240,8 @@ func (f *positionFile) save() error {
 	return nil
 }
 
-// encode returns the new content of the file. It returns nil until restore has succeeded, because the file knows more
-// than this run until then.
+// encode returns the new content of the file. It returns nil until restore has succeeded, because saving any earlier
+// would overwrite positions that this run has not loaded.
 func (f *positionFile) encode() []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -248,7 +252,7 @@ func (f *positionFile) encode() []byte {
 	for _, c := range p.Claims {
 		f.mergeClaimLocked(c)
 	}
-	for _, c := range p.Retired.Claims {
+	for _, c := range p.Retired.Claims { // the claims of partitions that no longer exist
 		delete(f.claims, partitionKey{c.Role, c.Partition})
 	}
 	if len(p.Opened) > len(f.opened) { // The cluster may already have deleted the pipeline.

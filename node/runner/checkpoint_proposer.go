@@ -30,9 +30,9 @@ type checkpointProposer struct {
 	propose func(context.Context, consensus.Command) error
 	file    *positionFile // also receives each checkpoint; may be nil
 
-	hasPending    chan struct{}      // signals that pending is not empty
-	partitionDone chan struct{}      // signals that a partition has finished, so run skips its pause
-	flushRequests chan chan struct{} // run proposes all of pending, then closes the channel it received
+	checkpointAdded chan struct{}      // signals that pending is not empty
+	partitionDone   chan struct{}      // signals that a partition has finished, so run skips its pause
+	flushRequests   chan chan struct{} // run proposes all of pending, then closes the channel it received
 
 	mu        sync.Mutex
 	pending   map[checkpointKey]consensus.Checkpoint // not yet in the log; protected by mu
@@ -43,7 +43,7 @@ type checkpointKey struct{ pipeline, role, partition string }
 
 func newCheckpointProposer(propose func(context.Context, consensus.Command) error, log *slog.Logger) *checkpointProposer {
 	return &checkpointProposer{
-		log: log, propose: propose, hasPending: make(chan struct{}, 1), partitionDone: make(chan struct{}, 1), flushRequests: make(chan chan struct{}),
+		log: log, propose: propose, checkpointAdded: make(chan struct{}, 1), partitionDone: make(chan struct{}, 1), flushRequests: make(chan chan struct{}),
 		pending: make(map[checkpointKey]consensus.Checkpoint), committed: make(map[checkpointKey]consensus.Checkpoint),
 	}
 }
@@ -60,7 +60,7 @@ func (p *checkpointProposer) add(cp consensus.Checkpoint) {
 	p.mu.Lock()
 	p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}] = p.mergedLocked(cp)
 	p.mu.Unlock()
-	wait.Notify(p.hasPending)
+	wait.Notify(p.checkpointAdded)
 	if cp.Done {
 		wait.Notify(p.partitionDone)
 	}
@@ -92,7 +92,7 @@ func (p *checkpointProposer) requeue(batch []consensus.Checkpoint) {
 			p.pending[key] = p.mergedLocked(cp)
 		}
 	}
-	wait.Notify(p.hasPending)
+	wait.Notify(p.checkpointAdded)
 }
 
 // run proposes checkpoints until ctx is done.
@@ -100,7 +100,7 @@ func (p *checkpointProposer) run(ctx context.Context) {
 	for {
 		var flushed chan struct{}
 		select {
-		case <-p.hasPending:
+		case <-p.checkpointAdded:
 		case flushed = <-p.flushRequests:
 		case <-ctx.Done():
 			return

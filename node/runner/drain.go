@@ -19,14 +19,14 @@ const (
 	// first interval is short because idle links close immediately.
 	minDrainPollInterval = time.Millisecond
 	drainPollInterval    = 20 * time.Millisecond
-	// DrainQuiet is how long a draining node waits for a role whose records are stuck because a node is missing. A node
-	// that restarts is usually back by then, and docker stop allows 10 s.
+	// DrainQuiet is the drain timeout for a role whose records are stuck because a node is missing. A node that restarts
+	// is usually back by then, and docker stop allows 10 s.
 	DrainQuiet = 8 * time.Second
-	// DrainIdle is how long a draining node waits for a role that is not stuck but finishes no record. It equals the
-	// time for which a long-running program may be silent. Afterwards, other nodes reread or resend the records.
+	// DrainIdle is the drain timeout for a role that is not stuck but finishes no record. It equals the time for which a
+	// long-running program may be silent. Afterwards, other nodes reread or resend the records.
 	DrainIdle = worker.DeadlineDefault
-	// DrainLost replaces DrainIdle for a tap that cannot reread its input, whose records would be lost. It equals the
-	// time for which a program that is started for each record may be silent.
+	// DrainLost is the drain timeout that replaces DrainIdle for a tap that cannot reread its input, whose records would
+	// be lost. It equals the time for which a program that is started for each record may be silent.
 	DrainLost = worker.DeadlineEach
 	// lossyDrainTimeout is how long a draining node waits for its lossy edges after it has finished everything else.
 	lossyDrainTimeout = time.Second
@@ -38,7 +38,8 @@ const (
 )
 
 // Drain finishes the node's work before a graceful shutdown. It returns when all records that this node has read are
-// acked, and no other node sends to it. It does not wait for roles that have timed out, nor for those named by Block.
+// acked, and no other node sends to it. It does not wait for roles that have timed out, nor for those that Runner.Block
+// has marked as held up by a halted role.
 //
 //  1. The node's shards move to other nodes.
 //  2. The node leaves the roster, so that it gets no more records. While its taps have unacked records, it does so only
@@ -46,8 +47,8 @@ const (
 //  3. The node drains the links of each finished role. The node at the other end may be leaving too, and be waiting
 //     for that.
 //
-// Meanwhile each whole-input role with periods closes its open window, and Drain waits for the result (see
-// flushWindows).
+// Meanwhile each role that aggregates its input in time windows closes its open window, and Drain waits for the result
+// (see flushWindows).
 //
 // If all nodes stop at the same time, there may be no leader to accept the departure. Drain then returns an error after
 // LeaveTimeout, by which time the nodes that send to this one have stopped too.
@@ -60,7 +61,7 @@ func (rn *Runner) Drain(ctx context.Context) error {
 	defer rn.failIfWindowsLost(ctx)
 	var leaveErr error // why the Raft log did not accept the departure
 	roles := make(map[*roleRunner]*drainProgress)
-	putProgress := newDrainProgress(0)
+	injectionProgress := newDrainProgress(0)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -70,9 +71,10 @@ func (rn *Runner) Drain(ctx context.Context) error {
 	for {
 		s := rn.Consensus.State()
 		reading, receiving, done := rn.classifyRoles(s, roles)
-		injecting := rn.injections.isBusy() && putProgress.observe(rn.injections.ackedRecords()) <= DrainIdle
+		// Injections are records that come from weir put or from a replay of dead letters, instead of from a running tap.
+		injecting := rn.injections.isBusy() && injectionProgress.observe(rn.injections.ackedRecords()) <= DrainIdle
 		if injecting {
-			putProgress.warnIfStalled(rn.Log, "put", DrainIdle)
+			injectionProgress.warnIfStalled(rn.Log, "put", DrainIdle)
 		}
 		leaveBlockers, flushing := rn.flushWindows(s, roles, reading, receiving, injecting, leaveErr != nil)
 		if reading = append(reading, leaveBlockers...); len(flushing) == 0 && (leaveErr != nil || len(reading) == 0 && len(receiving) == 0 && !injecting) {
@@ -102,6 +104,7 @@ func (rn *Runner) classifyRoles(s *consensus.State, roles map[*roleRunner]*drain
 		if roles[rr] == nil {
 			roles[rr] = newDrainProgress(rr.finishedRecords())
 		}
+		// Does any node other than this one have a link to the role?
 		hasSenders := rr.inlet != nil && rr.inlet.Fed(rn.Self.ID)
 		if hasSenders || rr.isBusy() {
 			roles[rr].busyAt = time.Now()
@@ -118,7 +121,7 @@ func (rn *Runner) classifyRoles(s *consensus.State, roles map[*roleRunner]*drain
 			reading = append(reading, rr)
 		case hasSenders || lossy:
 			receiving = append(receiving, rr)
-		case !rr.isBusy() && (rr.inlet == nil || !rr.inlet.Fed("")):
+		case !rr.isBusy() && (rr.inlet == nil || !rr.inlet.Fed("")): // No node has a link to it, not even this one.
 			done = append(done, rr)
 		}
 	}
@@ -144,6 +147,7 @@ func (rn *Runner) requestLinkDrain(ctx context.Context, roles []*roleRunner) {
 // othersCanTakeOver reports whether other nodes can resume the partitions of these taps, and serve all roles of this
 // node.
 func (rn *Runner) othersCanTakeOver(s *consensus.State, taps []*roleRunner) bool {
+	// Other nodes can resume only a shared tap, whose input they see too.
 	return !slices.ContainsFunc(taps, func(rr *roleRunner) bool { return !rr.caps.Shared }) &&
 		!slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool {
 			p, _ := s.Pipeline(rr.key.Pipeline)
@@ -219,6 +223,7 @@ func (rr *roleRunner) drainTimeout() time.Duration {
 	if rr.caps.ReadsOnce || rr.isComputingWindow() {
 		base = DrainLost
 	}
+	// Deadline is the handler's limit for making no progress, and Patience is the role's configured drain timeout.
 	return max(base, rr.cfg.Deadline, rr.cfg.Patience, time.Duration(rr.halt.callTimeout.Load()))
 }
 
@@ -262,13 +267,14 @@ func (rn *Runner) Withdraw(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout)
 	defer cancel()
 	hasLeft := func(s *consensus.State) bool { _, inRoster := s.Node(rn.Self.ID); return !inRoster }
+	// true marks the departure as graceful.
 	if err := rn.Consensus.ProposeUntil(ctx, consensus.Evict(true, rn.Self.ID), hasLeft); err != nil {
 		return fmt.Errorf("leave the roster: %w", err)
 	}
 	return nil
 }
 
-// Served reports whether any node of the roster other than except serves a role.
+// Served reports whether any node of the roster other than except serves a role. An empty except excludes no node.
 func Served(s *consensus.State, p topology.Pipeline, role string, except topology.NodeID) bool {
 	return slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return n.ID != except && p.ServedBy(n, role) })
 }

@@ -24,6 +24,7 @@ func (rr *roleRunner) isComputingWindow() bool {
 	if !rr.emitsWindows() {
 		return false
 	}
+	// The second result says when the program will run, or that it is running.
 	_, phase, _ := rr.state.Waits()
 	return phase == stream.WholeRuns
 }
@@ -31,7 +32,8 @@ func (rr *roleRunner) isComputingWindow() bool {
 // pendingWork reports whether a role with state has lines in its open window, and whether it has closed windows whose
 // results are not acked.
 func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
-	hasInput, hasResults = rr.state.Holds() // Check this first: a record is counted as read before the reader advances.
+	// Ask the state before the sources. A result is counted as read before it leaves the state, so this order misses none.
+	hasInput, hasResults = rr.state.Holds()
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	return hasInput, hasResults || slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool {
@@ -49,13 +51,14 @@ func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
 //
 // flushing has the periodic roles that have not finished. leaveBlockers has those that the node must wait for before it
 // leaves the roster.
-func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainProgress, reading, receiving []*roleRunner, injecting, cannotLeave bool) (leaveBlockers, flushing []*roleRunner) {
+func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainProgress,
+	reading, receiving []*roleRunner, injecting, cannotLeave bool) (leaveBlockers, flushing []*roleRunner) {
 	for _, rr := range rn.allRoles() {
-		prog := roles[rr]
-		if prog == nil {
+		progress := roles[rr]
+		if progress == nil {
 			continue
 		}
-		if !rr.emitsWindows() || prog.abandoned { // A role with shards learns only after its start that it has no periods.
+		if !rr.emitsWindows() || progress.abandoned { // A role with shards learns only after its start that it has no periods.
 			rr.stopReading()
 			continue
 		}
@@ -66,18 +69,18 @@ func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainP
 		receives := slices.Contains(receiving, rr) || slices.ContainsFunc(receiving, isUpstream)
 		upstreamEmits := slices.ContainsFunc(rn.allRoles(), func(o *roleRunner) bool { return isUpstream(o) && o.emitsWindows() })
 		_, inRoster := s.Node(rn.Self.ID)
-		switch early := receives && (cannotLeave || inRoster && (rr.hasMovableState() || rn.resultsReturnHere(s, p, rr))); {
+		switch closeEarly := receives && (cannotLeave || inRoster && (rr.hasMovableState() || rn.resultsReturnHere(s, p, rr))); {
 		case tapsActive || upstreamEmits && (!receives || cannotLeave):
-		case early:
-			if !prog.windowClosed && isClosed(rr.ready) {
+		case closeEarly:
+			if !progress.windowClosed && isClosed(rr.ready) {
 				// A step with state produces output for as long as it receives records, so limit the wait.
 				if hasInput, _ := rr.state.Holds(); !hasInput && rr.hasMovableState() {
-					prog.outputDeadline = time.Now().Add(LeaveTimeout)
+					progress.outputDeadline = time.Now().Add(LeaveTimeout)
 				}
-				rr.state.Cut()
-				prog.windowClosed = true
+				rr.state.Cut() // closes the open window
+				progress.windowClosed = true
 			}
-			if _, hasResults := rr.pendingWork(); hasResults && (prog.outputDeadline.IsZero() || time.Now().Before(prog.outputDeadline)) {
+			if _, hasResults := rr.pendingWork(); hasResults && (progress.outputDeadline.IsZero() || time.Now().Before(progress.outputDeadline)) {
 				leaveBlockers = append(leaveBlockers, rr)
 			} else if cannotLeave {
 				rr.stopReading()
@@ -140,6 +143,7 @@ func (rr *roleRunner) hasRemoteTap() bool {
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	return slices.ContainsFunc(p.Upstream(rr.key.Role), func(name string) bool {
 		r, _ := p.Role(name)
+		// Taps and whole-input roles are sources of records. No node runs the tap of weir put.
 		return r.Kind.Reads() && !r.Put && Served(s, p.Whole(), name, rr.Self.ID)
 	})
 }
@@ -150,6 +154,7 @@ func (rr *roleRunner) hasVolatileState() bool {
 	claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
 		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.hasPendingOutput(c.Partition))
 	})
+	// Kept means that the state survives a restart of the node.
 	return rr.state != nil && !rr.state.Kept() && claimed && !rr.isInputDone() && rr.ctx.Err() == nil
 }
 
@@ -168,5 +173,5 @@ func (rr *roleRunner) failOnDeparture(ctx context.Context, detail string) {
 	defer cancel()
 	reason := fmt.Sprintf("role %s: node %s has left %s: start the run again, with --data-dir if nodes may leave", rr.key.Role, rr.Self.ID, detail)
 	rr.Log.Warn("a pipeline fails, since this node leaves", "pipeline", rr.key.Pipeline, "reason", reason)
-	rr.proposeFailure(ctx, rr.key.Pipeline, reason, 1)
+	rr.proposeFailure(ctx, rr.key.Pipeline, reason, 1) // 1 is the exit code.
 }

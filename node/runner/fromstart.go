@@ -29,7 +29,7 @@ func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []str
 			clearer, ok = rn.Roles[i].Tap.(connector.StateClearer)
 		}
 		inUse := func(p consensus.Pipeline) bool {
-			r, has := p.Whole().Role(name)
+			r, has := p.Whole().Role(name) // includes roles that an update has removed, but that are still draining
 			return has && rn.configuredIndex(p, r) == i
 		}
 		switch {

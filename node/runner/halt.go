@@ -65,8 +65,10 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.Halt) (resp quiesce.Halt
 	defer cancel()
 	roles := slices.DeleteFunc(rn.allRoles(), func(rr *roleRunner) bool { return rr.key.Pipeline != req.Pipeline || rr.ctx.Err() != nil })
 	for _, rr := range roles {
+		// Version is set only for a role whose calls may be expensive. Once any role has halted (req.Begun), the others are
+		// told too, so that merges do not time out on missing parts.
 		if slices.Contains(req.Roles, rr.key.Role) && (rr.cfg.Version != nil || req.Begun) {
-			rr.renewHalt(req.Ends)
+			rr.renewHalt(req.Ends) // Ends: the entire run is ending
 		}
 	}
 	for _, rr := range roles {
@@ -79,19 +81,21 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.Halt) (resp quiesce.Halt
 		}
 		st := rr.inlet.HaltStatus(ctx)
 		switch st.Halt {
-		case stream.HaltHolding:
+		case stream.HaltHolding: // halted, and keeps its queued records
 			resp.Holding = append(resp.Holding, rr.key.Role)
-		case stream.HaltReturning:
+		case stream.HaltReturning: // halted, and returns its queued records to their senders
 			resp.Returning = append(resp.Returning, rr.key.Role)
 		default:
-			resp.Open = append(resp.Open, rr.key.Role)
+			resp.Open = append(resp.Open, rr.key.Role) // not halted
 		}
+		// Works means that a role is still processing records. If it has halted, those are calls in flight.
 		resp.Works = resp.Works || st.Works
 		if st.Works && st.Halt != stream.HaltNone {
 			resp.Calls = true
 			longest, _ := rr.inlet.LongestCall()
 			resp.Longest = max(resp.Longest, longest)
 		}
+		// Report sinks with buffered records, and flush them once all other work has stopped (req.Stores).
 		if rr.input != nil && slices.ContainsFunc(rr.input.Handlers(), func(h *stream.SinkHandler) bool { return h.RecordsUnstored() > 0 }) {
 			resp.Buffers = true
 			if req.Stores {
@@ -158,27 +162,31 @@ func (rn *Runner) Block(pipeline string, sources, others map[string]bool, longes
 	}
 }
 
-// callTracking is the setup of a role whose calls may be expensive. Only the goroutine of Runner.Run uses it.
-type callTracking struct {
+// slowCallConfig is the setup of a role whose calls may be expensive. Only the goroutine of Runner.Run uses it.
+type slowCallConfig struct {
 	fingerprint func() [16]byte // Role.Version of the newest handler; nil if calls are cheap
 	hasJournal  bool
 }
 
-// trackCalls allows a role with expensive calls to halt. As soon as some node can store an output journal, it also
+// configureSlowCalls allows a role with expensive calls to halt. As soon as some node can store an output journal, it also
 // gives the role one, so that a redelivered record does not repeat its call.
-func (rr *roleRunner) trackCalls() {
+func (rr *roleRunner) configureSlowCalls() {
 	if rr.calls.fingerprint == nil || rr.calls.hasJournal {
 		return
 	}
 	var journal responsecache.Journal
+	// Answers is the store of output journals. A role with a response cache (Remembers) needs none. The zero fingerprint
+	// only tests whether a journal is available.
 	if !rr.cfg.Remembers && rr.Answers != nil && rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil {
 		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.calls.fingerprint()) // Computing the fingerprint reads the role's files.
 	}
 	rr.calls.hasJournal = journal != nil
 	quota, handler := rr.cfg.CallQuota, rr.cfg.Handler
+	// With a response cache or a quota, the calls count as slow however long they take.
 	rr.inlet.WatchCalls(journal, rr.cfg.Remembers || quota != nil)
 	if quota != nil {
 		rr.inlet.LimitCalls(func() int64 {
+			// Calls that are known to repeat earlier ones do not count against the quota.
 			return quota.Left(int64(callStats(handler).Made) - int64(rr.inlet.Repeats().Certain()))
 		})
 	}
@@ -187,11 +195,11 @@ func (rr *roleRunner) trackCalls() {
 // reportHalt adds to a role's report what a run needs to know about halts when it ends. The role must have an inlet.
 func (rr *roleRunner) reportHalt(out *report.Role) {
 	out.Calls = out.Calls.Plus(rr.inlet.Repeats().Calls())
-	out.Calls.Remembered += rr.inlet.Recalled()
+	out.Calls.Remembered += rr.inlet.Recalled() // calls that the output journal has saved
 	out.Halted = rr.inlet.Halted()
-	out.Ahead = rr.inlet.Ahead()
+	out.Ahead = rr.inlet.Ahead() // A sink may have results of records that a restart would read again.
 	longest, slow := rr.inlet.LongestCall()
 	if slow {
-		out.CallWait = max(rr.drainTimeout(), 2*longest)
+		out.CallWait = max(rr.drainTimeout(), 2*longest) // how long to wait for the calls in flight
 	}
 }

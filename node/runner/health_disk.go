@@ -18,12 +18,13 @@ import (
 // that is almost full may fill up again with each new replica.
 func (rn *Runner) watchDisk(ctx context.Context) {
 	var backoff ejectionBackoff
+	// Stores hosts this node's shards. Its Waits method reports that writes are stalled on a full or hung disk.
 	isHealthy := func() bool { return !rn.Stores.Waits() }
 	for wait.Until(ctx, rn.Stores.Changed, rn.Stores.Waits) == nil {
 		backoff.extend(time.Now())
 		rn.Log.Warn("the disk takes no state: other nodes take over where they have a copy", "cause", rn.Stores.Trouble())
 		rn.diskUnhealthy.Store(true)
-		wait.Notify(rn.offersChanged)
+		wait.Notify(rn.offersChanged) // has the node tell the leader whether it can host shards
 		if wait.Sleep(ctx, time.Until(backoff.retryAt)) != nil || wait.Until(ctx, rn.Stores.Changed, isHealthy) != nil {
 			return
 		}
@@ -37,9 +38,9 @@ func (rn *Runner) watchDisk(ctx context.Context) {
 func (rn *Runner) diskProblem() api.SickDisk {
 	var problem store.Trouble
 	if rn.Stores != nil {
-		problem = rn.Stores.Trouble()
+		problem = rn.Stores.Trouble() // the disk's status; "" if it is healthy
 	}
-	if problem == "" && rn.Answers != nil {
+	if problem == "" && rn.Answers != nil { // Answers is the response cache.
 		problem = rn.Answers.Trouble()
 	}
 	disk := api.SickDisk{Node: string(rn.Self.ID), Cause: string(problem)}

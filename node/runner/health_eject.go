@@ -48,7 +48,7 @@ func (b *ejectionBackoff) extend(now time.Time) {
 
 // allUpgraded reports whether all nodes run a release that supports ejections and shards.
 func (env *nodeEnv) allUpgraded(s *consensus.State) bool {
-	return env.Upgraded != nil && env.Upgraded(s, false)
+	return env.Upgraded != nil && env.Upgraded(s, false) // false: a node that gossip has not seen yet is not ignored
 }
 
 // canEject reports whether slots may move away from an unhealthy node. Unlike allUpgraded, it trusts nodes that gossip
@@ -62,6 +62,7 @@ func (env *nodeEnv) canEject(s *consensus.State) bool {
 func hasSlots(s *consensus.State) bool {
 	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
 		full := p.Whole()
+		// Records are routed by slot on keyed edges, and into a merge or an ordered role (Gather).
 		return len(full.Keys) > 0 || slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Gather != "" })
 	})
 }
@@ -81,7 +82,7 @@ func pinRoutes(routes map[topology.Edge]topology.Route, s *consensus.State, p co
 // reviewEjections proposes the ejections and reinstatements that are due. It reports whether it must be called again
 // even if the cluster state does not change.
 func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (pollAgain bool) {
-	maps.DeleteFunc(rn.backoffs, func(_ Key, p ejectionBackoff) bool { return time.Since(p.retryAt) > backoffResetDelay })
+	maps.DeleteFunc(rn.backoffs, func(_ Key, b ejectionBackoff) bool { return time.Since(b.retryAt) > backoffResetDelay })
 	upgraded := hasSlots(s) && rn.allUpgraded(s)
 	var due []consensus.Command
 	for _, p := range s.Pipelines {
@@ -99,16 +100,16 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (poll
 			case ejected, keyed && !upgraded: // Gossip may not have reported a new node's release yet.
 				pollAgain = true
 			case keyed && rn.startFailed[key] && s.MayEject(p.Name, r.Name, rn.Self.ID):
-				due = append(due, consensus.Withdraw(p.Name, r.Name, rn.Self))
+				due = append(due, consensus.Withdraw(p.Name, r.Name, rn.Self)) // ejects this node itself
 			}
 		}
 	}
 	if upgraded {
 		due = append(due, rn.peerEjections(s)...)
 	}
-	if len(due) > 0 && rn.proposing.CompareAndSwap(false, true) {
+	if len(due) > 0 && rn.proposingEjections.CompareAndSwap(false, true) {
 		rn.group.Go(func() { // bounded by the timeout of Propose
-			defer rn.proposing.Store(false)
+			defer rn.proposingEjections.Store(false)
 			for _, cmd := range due {
 				if rn.Consensus.Propose(ctx, cmd) != nil {
 					return // The next call of reviewEjections retries.
@@ -129,6 +130,7 @@ func (rn *Runner) peerEjections(s *consensus.State) (ejections []consensus.Comma
 	}
 	for outlet, pipeline := range outlets {
 		for _, st := range outlet.Stats() {
+			// Sick lists the edge's unhealthy receivers. Move is set for those whose slots should be reassigned.
 			for _, f := range st.Sick {
 				if n, _ := s.Node(topology.NodeID(f.Node)); f.Move && s.MayEject(pipeline, st.Edge.To, n.ID) {
 					ejections = append(ejections, consensus.Eject(pipeline, st.Edge.To, n))
@@ -153,10 +155,10 @@ func (reg *injectionRegistry) outlets() map[*stream.Outlet]string {
 }
 
 // canRejoin reports whether the delay after an ejection has passed, and this node knows of no failure in the role.
-func (rn *Runner) canRejoin(key Key, ejection uint64) bool {
+func (rn *Runner) canRejoin(key Key, ejectionIndex uint64) bool {
 	b := rn.backoffs[key]
-	if b.ejectionIndex != ejection {
-		b.ejectionIndex = ejection
+	if b.ejectionIndex != ejectionIndex {
+		b.ejectionIndex = ejectionIndex
 		b.extend(time.Now())
 		rn.backoffs[key] = b
 		rn.Log.Info("other nodes take this node's share of a role", "pipeline", key.Pipeline, "role", key.Role, "pause", b.delay)
@@ -170,7 +172,7 @@ func (rn *Runner) canRejoin(key Key, ejection uint64) bool {
 	case rr.ctx.Err() != nil: // Another node runs this ordered role, and this one can be its standby.
 		return isClosed(rr.exited) && rr.activeWithdrawal() == nil
 	}
-	return isClosed(rr.ready) && rr.inlet.Stats().Hung == 0
+	return isClosed(rr.ready) && rr.inlet.Stats().Hung == 0 // Hung is the duration of a sink's slow write.
 }
 
 func isClosed(c <-chan struct{}) bool {

@@ -25,6 +25,7 @@ type healthFinding struct {
 // signals other goroutines.
 func (env *nodeEnv) healthCallback(pipeline string) func(topology.Edge, health.Finding) {
 	return func(e topology.Edge, f health.Finding) {
+		// If the unhealthy node's slots should be reassigned, wake the runner to propose its ejection.
 		if f.Move {
 			wait.Notify(env.reconcileDue)
 		}
@@ -53,9 +54,9 @@ func (rn *Runner) NextFindings(ctx context.Context) map[string][]api.SickNode {
 func (env *nodeEnv) logFinding(f healthFinding) {
 	log := env.Log.With("pipeline", f.pipeline, "role", f.edge.To, "peer", f.Node)
 	switch {
-	case f.Over:
+	case f.Over: // The node has recovered.
 		log.Info("peer is healthy again")
-	case f.Out:
+	case f.Out: // The node is ejected.
 		log.Warn("peer is taken out of its role", "cause", f.Cause, "evidence", f.Evidence, "times", f.Times)
 	default:
 		log.Info("peer gets less work", "cause", f.Cause, "evidence", f.Evidence)

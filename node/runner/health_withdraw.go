@@ -39,7 +39,8 @@ func (rr *roleRunner) tryWithdraw(err error) {
 		return
 	}
 	ejected := false
-	_ = wait.Until(rr.ctx, rr.Consensus.Changed, func() bool { // A role may start before its node is in the roster.
+	// A role may start before its node is in the roster. Wait until this incarnation has joined, or has left again.
+	_ = wait.Until(rr.ctx, rr.Consensus.Changed, func() bool {
 		s := rr.Consensus.State()
 		return isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
 	})
@@ -48,6 +49,7 @@ func (rr *roleRunner) tryWithdraw(err error) {
 		_, ejected = p.Ejection(rr.key.Role, rr.Self.ID)
 		return ejected || !s.MayEject(p.Name, rr.key.Role, rr.Self.ID) || !rr.allUpgraded(s)
 	}) // fails only if the role has stopped
+	// The role stops only if the log has accepted the ejection.
 	if ejected {
 		rr.Log.Warn("role is left to other nodes", "pipeline", rr.key.Pipeline, "role", rr.key.Role, "err", err)
 		rr.cancel(&withdrawal{error: err})

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// InjectionsMax is how many injections into one role a node runs concurrently. Each occupies a slot. Slot names are
-	// reused, because receivers remember every source and link for a while.
+	// InjectionsMax is how many injections into one role a node runs concurrently. Each reserves one of the ports "put-1",
+	// "put-2" and so on. These names are reused, because receivers remember every source and link for a while.
 	InjectionsMax = 16
 	// maxInjectionLinks is the number of a role's nodes to which an injection opens links on an edge without a key.
 	maxInjectionLinks = 8
@@ -33,18 +33,20 @@ const (
 	replayClaim = 1
 )
 
-// MergeAgain is the advice to users for dead letters that cannot be replayed because their merge lacks the other parts.
+// MergeAgain is the advice in error messages about dead letters that cannot be replayed, because their merge lacks the
+// other parts.
 const MergeAgain = "drop the letters and give their records to a tap again, or start over with --from-start"
 
 // forkReader is implemented by the Reader of an Injection that replays forks, which are records that were copied to
-// several branches for a later merge. Injection.Role is then that merge. For Pieces, see stream.OutletConfig.
+// several branches for a later merge. Injection.Role is then that merge. The reader yields one placeholder for each
+// fork, and Pieces returns the dead letters and stored parts for which the last placeholder stands.
 type forkReader interface{ Pieces() []stream.Letter }
 
 // Injection is a temporary source that brings records into a pipeline from outside its running taps: the records of
 // weir put, or replayed dead letters. It has its own outlet and links, and makes no checkpoints. Runner.Inject runs it.
 type Injection struct {
 	Pipeline string
-	Tap      string // the put tap whose edges the records take; if empty, they enter at Role
+	Tap      string // the tap that weir put writes to, whose edges the records take; if empty, they enter at Role
 	Role     string
 	Reader   stream.Reader
 	Partial  bool // Reader skips records that a later injection with the same ID will bring
@@ -69,16 +71,16 @@ type injectionRegistry struct {
 	*nodeEnv
 
 	// mu protects the fields below.
-	mu      sync.Mutex
-	slots   map[string]bool // the slots in use, by "pipeline/role#slot"
-	running map[*Injection]context.CancelFunc
-	stopped bool                // the node is leaving, and accepts no more injections
-	totals  map[Key]report.Role // stats of finished injections, by put tap
+	mu         sync.Mutex
+	portsInUse map[string]bool // by "pipeline/role#port"
+	running    map[*Injection]context.CancelFunc
+	stopped    bool                // the node is leaving, and accepts no more injections
+	totals     map[Key]report.Role // stats of finished injections, by put tap
 }
 
 func newInjectionRegistry(env *nodeEnv) *injectionRegistry {
 	return &injectionRegistry{
-		nodeEnv: env, slots: make(map[string]bool), running: make(map[*Injection]context.CancelFunc), totals: make(map[Key]report.Role),
+		nodeEnv: env, portsInUse: make(map[string]bool), running: make(map[*Injection]context.CancelFunc), totals: make(map[Key]report.Role),
 	}
 }
 
@@ -133,8 +135,9 @@ func (reg *injectionRegistry) ackedRecords() (n uint64) {
 	return n
 }
 
-// reserveSlot registers an injection in a free slot, and sets its Port and, if needed, its ID. release frees the slot.
-func (reg *injectionRegistry) reserveSlot(in *Injection, stop context.CancelFunc) (release func(), err error) {
+// reservePort registers an injection under a free port, and sets its Port and, if needed, its ID. release frees the
+// port.
+func (reg *injectionRegistry) reservePort(in *Injection, stop context.CancelFunc) (release func(), err error) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	if reg.stopped {
@@ -143,11 +146,11 @@ func (reg *injectionRegistry) reserveSlot(in *Injection, stop context.CancelFunc
 	role := cmp.Or(in.Tap, in.Role)
 	for i := range InjectionsMax {
 		name := fmt.Sprintf("put-%d", i+1)
-		slot := in.Pipeline + "/" + role + "#" + name
-		if reg.slots[slot] {
+		portKey := in.Pipeline + "/" + role + "#" + name
+		if reg.portsInUse[portKey] {
 			continue
 		}
-		reg.slots[slot], reg.running[in] = true, stop
+		reg.portsInUse[portKey], reg.running[in] = true, stop
 		in.Port = name
 		if in.ID == (stream.ID{}) {
 			in.ID = stream.ID{Source: stream.SourceID(in.Pipeline, role, string(reg.Self.ID)+"#"+name), Gen: randomGeneration()}
@@ -158,7 +161,7 @@ func (reg *injectionRegistry) reserveSlot(in *Injection, stop context.CancelFunc
 		return func() {
 			reg.mu.Lock()
 			defer reg.mu.Unlock()
-			delete(reg.slots, slot)
+			delete(reg.portsInUse, portKey)
 			delete(reg.running, in)
 		}, nil
 	}
@@ -175,7 +178,7 @@ func (in *Injection) edges(p consensus.Pipeline) (edges []topology.Edge) {
 		return edges
 	}
 	for _, e := range p.Whole().Graph.Out(in.Tap) {
-		if !p.Closed(e) {
+		if !p.Closed(e) { // A closed edge is draining, and takes no new records.
 			edges = append(edges, topology.Edge{From: in.Tap, Port: in.Port, To: e.To})
 		}
 	}
@@ -262,7 +265,7 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 	if err := in.validate(p, known); err != nil {
 		return err
 	}
-	release, err := reg.reserveSlot(in, stopReading)
+	release, err := reg.reservePort(in, stopReading)
 	if err != nil {
 		return err
 	}
@@ -271,6 +274,7 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 	if r, forks := in.Reader.(forkReader); forks {
 		pieces = r.Pieces
 	}
+	// Slack extends timeouts on an overloaded node. Share limits the outlet's memory to that of one more role.
 	outlet := stream.NewOutlet(stream.OutletConfig{
 		Slack: reg.Slack, Pieces: pieces,
 		Pipeline: in.Pipeline, Role: in.Tap, Budget: reg.Budget, NoLowWater: in.Partial,
@@ -340,9 +344,10 @@ func (reg *injectionRegistry) syncLoop(ctx, syncCtx context.Context, in *Injecti
 // updateEdges gives the outlet the pipeline's current edges. It reports false if records remain on an edge that was
 // removed or changed.
 func (in *Injection) updateEdges(s *consensus.State, p consensus.Pipeline, canEject bool) bool {
+	// Slots stay with their owners on routes where no node can be ejected.
 	from, _ := p.Role(in.Tap)
 	in.outlet.Route(pinRoutes(in.routes(s, p), s, p, canEject))
-	if !in.outlet.Revise(in.edges(p), from.Send) {
+	if !in.outlet.Revise(in.edges(p), from.Send) { // replaces the outlet's edges
 		return false
 	}
 	closing := in.outlet.Closing()
@@ -364,6 +369,7 @@ func (reg *injectionRegistry) wantedLinks(s *consensus.State, p consensus.Pipeli
 		}
 		var ids []topology.NodeID
 		for _, node := range s.Roster {
+			// Skip spare links, whose receiver is a standby or has withdrawn from the role.
 			if full.ServedBy(node, e.To) && !s.Spare(topology.Link{Pipeline: p.Name, Edge: e, To: node.ID}) {
 				ids = append(ids, node.ID)
 			}

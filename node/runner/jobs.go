@@ -12,9 +12,10 @@ import (
 	"weir/topology"
 )
 
-// jobTap is implemented by jobs.Tap and by taps that wrap one. It is only a placeholder for the real tap that In
-// returns, so it is not part of connector.TapCapabilities.
+// jobTap is implemented by jobs.Tap and by taps that wrap one. Such a tap is only a placeholder, so the interface is not
+// part of connector.TapCapabilities.
 type jobTap interface {
+	// In returns the real tap, which reads the jobs of a pipeline from the Raft log.
 	In(log jobs.Log, pipeline string) stream.Tap
 }
 
@@ -25,7 +26,7 @@ func (rn *Runner) bindJobs(p consensus.Pipeline, cfg Role) Role {
 		cfg.Tap = t.In(jobLog{rn.Consensus, rn}, p.Name)
 	}
 	if s, ok := cfg.Sink.(*jobs.Sink); ok {
-		cfg.Sink = s.In(rn.Consensus, p.Name)
+		cfg.Sink = s.In(rn.Consensus, p.Name) // the real sink, which commits results to the log
 	}
 	return cfg
 }
@@ -36,7 +37,7 @@ func (env *nodeEnv) jobStampFunc(p consensus.Pipeline, role string) func(*stream
 	if !jobs.HasJobTap(p.Pipeline) {
 		return nil
 	}
-	return jobs.Stamp(role, string(env.Self.ID))
+	return jobs.JobHeaderHook(role, string(env.Self.ID))
 }
 
 // wrapJobHandler wraps h so that the node tracks the jobs it works on. It returns h itself if the pipeline takes no
@@ -61,7 +62,7 @@ func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, byte
 		return 0, maxStatefulBatchBytes
 	}
 	if _, isResultSink := cfg.Sink.(*jobs.Sink); isResultSink {
-		return consensus.NewsMax, jobs.WriteBytes
+		return consensus.NewsMax, jobs.WriteBytes // the most job updates in one command, and the size of one write
 	}
 	if cfg.Handler != nil && jobs.HasJobTap(p.Pipeline) {
 		return 1, 0
@@ -74,13 +75,15 @@ func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, byte
 func (env *nodeEnv) deadLetterFunc(p consensus.Pipeline) func(context.Context, stream.Letter) error {
 	if p.Owner != "" {
 		owner, _ := env.Consensus.State().Node(p.Owner)
+		// TagKeeps marks a command's node that has a data directory. DeadOfCaller sends dead letters there.
 		if slices.Contains(owner.Tags, topology.TagKeeps) {
 			return env.DeadOfCaller
 		}
 		return nil
 	}
 	if jobs.HasJobTap(p.Pipeline) {
-		return jobs.Failed(env.Consensus, string(env.Self.ID), env.Dead)
+		// A dead letter of a job is also committed as that job's failure.
+		return jobs.WithJobFailures(env.Consensus, string(env.Self.ID), env.Dead)
 	}
-	return env.Dead
+	return env.Dead // the default store for dead letters
 }

@@ -25,6 +25,7 @@ func (l jobLog) Loads(ctx context.Context, p topology.Pipeline) []admit.Load {
 	loads, _ := l.runner.AnswerLoads(ctx, p.Name) // never fails
 	var others []topology.NodeID
 	for _, n := range l.State().Roster {
+		// Every role works on jobs except the tap that reads them, which has Jobs set.
 		isWorker := func(r topology.Role) bool { return r.Jobs == nil && p.ServedBy(n, r.Name) }
 		if n.ID != l.runner.Self.ID && slices.ContainsFunc(p.Roles, isWorker) {
 			others = append(others, n.ID)
@@ -33,6 +34,7 @@ func (l jobLog) Loads(ctx context.Context, p topology.Pipeline) []admit.Load {
 	if len(others) == 0 || l.runner.AskLoads == nil {
 		return loads
 	}
+	// AskLoads calls AnswerLoads on the other nodes.
 	for _, nodeLoads := range l.runner.AskLoads(ctx, others, p.Name, loadQueryTimeout) {
 		loads = append(loads, nodeLoads...)
 	}
@@ -50,7 +52,7 @@ func (rn *Runner) AnswerLoads(_ context.Context, pipeline string) ([]admit.Load,
 	}
 	rn.mu.Unlock()
 	startTimes := make(map[string][]time.Time)
-	for _, w := range rn.Jobs.All() {
+	for _, w := range rn.Jobs.All() { // the jobs that this node's roles are working on
 		if w.Pipeline == pipeline {
 			startTimes[w.Role] = append(startTimes[w.Role], w.Since)
 		}
@@ -62,11 +64,12 @@ func (rn *Runner) AnswerLoads(_ context.Context, pipeline string) ([]admit.Load,
 			load.Queued = rr.outlet.Queued()
 		}
 		if rr.inlet != nil {
+			// Hungry reports that the program has read all its input. Other handlers are assumed to be ready for more.
 			program, ok := rr.cfg.Handler.(interface{ Hungry() bool })
 			load.Occupancy = rr.inlet.Occupancy(!ok || program.Hungry())
 		}
 		if times := startTimes[load.Role]; len(times) > 0 {
-			load.Age = time.Since(times[len(times)/2])
+			load.Age = time.Since(times[len(times)/2]) // of the middle job
 		}
 		loads = append(loads, load)
 	}

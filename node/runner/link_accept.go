@@ -29,6 +29,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 		rn.Log.Debug("link not accepted", "peer", p.ID, "err", err)
 		return
 	}
+	// A peer that runs the first release, 0.1.0, encodes records differently.
 	if l.FirstRelease, err = rn.Links.FirstRelease(ctx, p.ID); err != nil {
 		_ = l.Refuse(wire.CodeStale, err.Error()) // The peer retries even if the rejection is lost.
 		return
@@ -50,10 +51,11 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 	defer context.AfterFunc(rr.linkContext(), cancel)()
 	var heartbeats sync.WaitGroup
 	if pipeline, _ := rn.Consensus.State().Pipeline(l.Pipeline); isInjectionLink(pipeline.Whole(), l.From) {
-		// The link of an injection (weir put, or a dead-letter replay) is in no layout, so no other heartbeat would detect
-		// the death of its sender. The goroutine runs until cancel.
+		// An injection brings records from weir put or from a dead-letter replay. Its link is in no layout, so no other
+		// heartbeat would detect the death of its sender. The goroutine runs until cancel.
 		heartbeats.Go(func() { rn.Links.Beat(serveCtx, p.ID) })
 	}
+	// The barrier holds the link back until those of the role's previous incarnation have closed.
 	if rr.barrier.enter(serveCtx) {
 		err = rr.inlet.Serve(serveCtx, l, p.ID)
 		rr.barrier.leave()
@@ -132,8 +134,8 @@ func (rn *Runner) validateLink(s *consensus.State, l *stream.Incoming, from topo
 	return nil
 }
 
-// isInjectionLink reports whether a link that starts at the role from belongs to an Injection. A replay of dead letters
-// has no role, and weir put uses a put tap.
+// isInjectionLink reports whether a link that starts at the role from belongs to an Injection. The link of a dead-letter
+// replay starts at no role, and that of weir put starts at a tap with Put set.
 func isInjectionLink(p topology.Pipeline, from string) bool {
 	tap, _ := p.Role(from)
 	return from == "" || tap.Put

@@ -5,13 +5,15 @@ import "weir/node/internal/quiesce"
 // Quiesce reports how many records of a paused pipeline or role are still in flight on this node, and has buffering
 // sinks flush theirs. The admin API polls it until all nodes report none.
 func (rn *Runner) Quiesce(req quiesce.Question) quiesce.Answer {
+	// Behind means that this node's roles have not seen the pause yet. PausedAt is the log index of the pause.
 	resp := quiesce.Answer{Behind: rn.reconciledIndex.Load() < req.PausedAt, Records: make(map[string]int)}
 	for _, rr := range rn.allRoles() {
 		if req.Covers(rr.key.Pipeline, rr.key.Role) && !isClosed(rr.exited) {
-			resp.Records[rr.key.Role] = rr.quiesce(req.Role == "")
+			resp.Records[rr.key.Role] = rr.quiesce(req.Role == "") // Without a role, the entire pipeline is paused.
 			resp.Progress += rr.finishedRecords()
 		}
 	}
+	// Injections bring records from weir put, or from a replay of dead letters.
 	for _, in := range rn.injections.started() {
 		if req.Covers(in.Pipeline, in.Tap) {
 			resp.Records[in.Tap] += max(in.outlet.Quiesce(), in.source.InFlight())

@@ -33,10 +33,11 @@ type logCorrection struct {
 // checkRecoveredLog returns when the log no longer relies on replicas that old shows to be outdated, or when ctx is
 // done. old is this node's last cluster state from before the recovery.
 func (rn *Runner) checkRecoveredLog(ctx context.Context, old *consensus.State) {
-	if !rn.proposeCorrections(ctx, old, false) {
+	if !rn.proposeCorrections(ctx, old, false) { // false: ownerReturnTimeout has not passed
 		return
 	}
 	rn.group.Go(func() { // runs at most until ctx is done
+		// Slack extends the timeout if this process is being scheduled late.
 		if wait.Sleep(ctx, ownerReturnTimeout+rn.Slack()) == nil {
 			rn.proposeCorrections(ctx, old, true)
 		}
@@ -93,9 +94,10 @@ func neededCorrections(old, cur *consensus.State, self topology.Node, timedOut b
 			outdated, staleBackups := findOutdatedState(cur, prev, p, r.Name, timedOut)
 			switch {
 			case outdated && p.Failed == nil:
-				due = append(due, logCorrection{consensus.Fail(p.Name, outdatedReason(p, r.Name), 1), &p})
+				due = append(due, logCorrection{consensus.Fail(p.Name, outdatedReason(p, r.Name), 1), &p}) // 1 is the exit code.
 			case outdated: // Remove the shards, so that neither weir apply nor a schedule can resume the pipeline.
 				if changes := replicaRemovals(p.ShardsOf(r.Name)); len(changes) > 0 {
+					// A Regroup command changes the replicas of a role's shards.
 					due = append(due, logCorrection{consensus.Regroup(p.Name, r.Name, changes...), &p})
 				}
 			case len(staleBackups) > 0:
@@ -117,9 +119,11 @@ func outdatedReason(p consensus.Pipeline, role string) string {
 // findOutdatedState reports whether the recovered pipeline p resumes a role from other stored state than prev used.
 // staleBackups has the shards of which only the backup is outdated.
 func findOutdatedState(cur *consensus.State, prev, p consensus.Pipeline, role string, timedOut bool) (outdated bool, staleBackups []consensus.Shard) {
+	// State in spool files is outdated if the recovery lost the log entries (State.Lacks) of the role's claim and of the one
+	// before it, and the new log has another generation. A claim's number is its log index.
 	for _, c := range prev.Claims {
-		startLost := cur.Lacks(c.Number) && (c.Before == 0 || cur.Lacks(c.Before))
-		if c.Role == role && prev.Spooled(role) && startLost {
+		claimLost := cur.Lacks(c.Number) && (c.Before == 0 || cur.Lacks(c.Before))
+		if c.Role == role && prev.Spooled(role) && claimLost {
 			claim, known := p.Claim(role, c.Partition)
 			outdated = outdated || !known || claim.Gen != c.Gen
 		}
@@ -127,8 +131,8 @@ func findOutdatedState(cur *consensus.State, prev, p consensus.Pipeline, role st
 	shards := p.ShardsOf(role)
 	for _, old := range prev.ShardsOf(role) {
 		switch {
-		case old.Owner.Store == 0 || !cur.Lacks(old.Epoch):
-		case old.Number >= len(shards) || shards[old.Number].Born != old.Born:
+		case old.Owner.Store == 0 || !cur.Lacks(old.Epoch): // The shard had no store yet, or the recovery kept its last change.
+		case old.Number >= len(shards) || shards[old.Number].Born != old.Born: // Born is the log index at which a shard was created.
 			outdated = outdated || cur.Lacks(old.Born) // Otherwise the pipeline has started over since.
 		case !hasReplica(old, shards[old.Number].Owner):
 			outdated = true
@@ -141,14 +145,15 @@ func findOutdatedState(cur *consensus.State, prev, p consensus.Pipeline, role st
 	return outdated, staleBackups
 }
 
-// hasReplica reports whether r is the owner or the backup of a shard. A first owner that has not named its store yet
-// matches by node, because it will name that same store.
+// hasReplica reports whether r is the owner or the backup of a shard. Replica.Store identifies a replica's data, and is
+// 0 until a first owner has reported it to the log. Such an owner matches by node, because it will report that same
+// store.
 func hasReplica(sh consensus.Shard, r consensus.Replica) bool {
 	return r.Node != "" && (r == sh.Owner || r == sh.Backup || r.Store == 0 && r.Node == sh.Owner.Node)
 }
 
-// skipsLostInput reports whether the input that a role has lost stays lost now that this node is back. If not, the taps
-// reread it from the positions in the recovered log, and no correction is needed.
+// skipsLostInput reports whether the pipeline would resume after the input that a role's state has lost, now that this
+// node is back. If not, the taps reread that input from the positions in the recovered log, and no correction is needed.
 func skipsLostInput(old *consensus.State, prev, p consensus.Pipeline, role string, self topology.Node) bool {
 	upstream := prev.Upstream(role)
 	return slices.ContainsFunc(prev.Roles, func(r topology.Role) bool {

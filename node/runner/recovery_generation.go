@@ -16,14 +16,17 @@ import (
 //  2. It continues in a generation whose ID is State.Began, the first log index after the recovery.
 
 // needsNewGeneration reports whether the output of a partition is still in a generation from before the last recovery.
+// rr.recoveryIndex is State.Began, or 0 if the cluster was never recovered.
 func (rr *roleRunner) needsNewGeneration(partition string) bool {
 	if rr.recoveryIndex == 0 || !rr.hasMovableState() {
 		return false
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	shards := p.ShardsOf(rr.key.Role)
-	mark, savedRecovery := rr.loadMark(partition)
-	return len(shards) > 0 && shards[0].Born < rr.recoveryIndex && savedRecovery < rr.recoveryIndex && mark.Gen != rr.recoveryIndex
+	// The mark is the low-water mark that the shard has saved with its state, along with State.Began at that time.
+	mark, markRecoveryIndex := rr.loadMark(partition)
+	// A shard that was created (Born) after the recovery has no outdated replica.
+	return len(shards) > 0 && shards[0].Born < rr.recoveryIndex && markRecoveryIndex < rr.recoveryIndex && mark.Gen != rr.recoveryIndex
 }
 
 // awaitNewGenerations waits until no shard of the role needs a new generation.
@@ -50,6 +53,7 @@ func (t *tapRunner) limitToStoredOutput(readCtx context.Context, run *partitionR
 	t.group.Go(func() { // runs at most until run.ctx is done
 		defer stop()
 		for {
+			// The second result says whether the shard has output that was not read yet.
 			_, unread := t.role.state.Tap(run.part.name).Holds()
 			if !unread || wait.Sleep(run.ctx, drainPollInterval) != nil {
 				return
@@ -59,8 +63,9 @@ func (t *tapRunner) limitToStoredOutput(readCtx context.Context, run *partitionR
 	return readCtx
 }
 
-// switchGeneration saves a low-water mark that starts the new generation at the acked position. It saves the mark as
-// predating the recovery, so that resumeFromSavedMark proposes its generation to the log.
+// switchGeneration saves a low-water mark that starts the new generation at the acked position, and restarts the read.
+// The mark gets the recovery index 0, as if it predated the recovery. On the restart, resumeFromSavedMark therefore
+// takes its generation for one that the log has lost, and proposes it.
 func (t *tapRunner) switchGeneration(run *partitionRun) error {
 	if t.role.readCtx.Err() != nil { // Some output may be unread, so leave this to the shard's next owner.
 		return nil

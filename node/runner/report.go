@@ -15,7 +15,8 @@ import (
 )
 
 // Report fills in the runner's part of a node's status report: stats and wait reasons for each role. weir status merges
-// the reports of all nodes. No node serves a put tap, so it is reported by the nodes that have handled a weir put.
+// the reports of all nodes. No node serves the tap that weir put writes to, so it is reported by the nodes that have run
+// an injection (a temporary source) for it.
 func (rn *Runner) Report(r *report.Node) {
 	r.Epoch, r.Draining, r.Idle = rn.reconciledEpoch.Load(), rn.draining.Load(), rn.idleReasonsByName()
 	r.SickDisk = rn.diskProblem()
@@ -42,9 +43,11 @@ type successReporter interface{ Succeeded() bool }
 type interpretedReporter interface{ Interpreted() []string }
 
 func (rr *roleRunner) report() report.Role {
+	// DeadWaits is why dead letters cannot be stored yet, Round identifies the scheduled run, and Remembers means that the
+	// role has a response cache.
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
-		Round: rr.round, Remembers: rr.cfg.Remembers, StartedMS: rr.startedAt.UnixMilli(), Resumed: rr.resumed,
+		Round: rr.scheduledRunID, Remembers: rr.cfg.Remembers, StartedMS: rr.startedAt.UnixMilli(), Resumed: rr.resumed,
 	}
 	if rr.outlet != nil {
 		stats := rr.outlet.Stats()
@@ -58,7 +61,7 @@ func (rr *roleRunner) report() report.Role {
 		rr.reportInput(&out)
 	}
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
-		out.Waits = h.Waits()
+		out.Waits = h.Waits() // Throughout, Waits is the reason why something is waiting or retrying, or "".
 	}
 	if h, ok := rr.cfg.Handler.(successReporter); ok {
 		out.NoSuccess = !h.Succeeded()
@@ -67,22 +70,23 @@ func (rr *roleRunner) report() report.Role {
 		out.Interpreted = h.Interpreted()
 	}
 	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
-		out.ErrLost = h.ErrLost()
+		out.ErrLost = h.ErrLost() // stderr lines that could not be emitted
 	}
 	out.Calls = callStats(rr.cfg.Handler)
 	if c, ok := rr.cfg.Handler.(fieldpath.MissingCounter); ok {
-		out.Fields = c.Missing()
+		out.Fields = c.Missing() // field paths that lines have lacked
 	}
 	if rr.inlet != nil {
 		st := rr.inlet.Stats()
 		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
 		out.FailedLines = rr.failedLines.Load()
-		out.Hung = st.Hung
+		out.Hung = st.Hung // duration of a sink's slow write
 		rr.reportHalt(&out)
+		// Handlers that missed their deadline (Stuck) are reported only once they keep the role from taking records.
 		if st.Hangs {
 			out.Stuck = st.Stuck
 		}
-		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests
+		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests // Rests: records are waiting for the rate limit
 	}
 	if rr.caps.Idle != nil {
 		out.Idle = rr.caps.Idle()
@@ -107,19 +111,19 @@ func (rr *roleRunner) reportInput(out *report.Role) {
 		out.Records += st.Records
 		out.Lines += st.Lines
 		out.Dups += st.Duplicates
-		out.Others += st.Nondeterministic
+		out.Others += st.Nondeterministic // redelivered with different content
 		out.Waits = cmp.Or(out.Waits, st.Waits)
 		out.Written += h.BytesWritten()
 		out.Buffered += h.RecordsBuffered()
 		out.NoSuccess = out.Lines == 0 && out.Dups == 0
-		out.Begun = isClosed(rr.ready)
+		out.Begun = isClosed(rr.ready) // The output is open.
 	}
 }
 
 // reportState adds to the report how much input a role with state has collected, and what it is waiting for.
 func (rr *roleRunner) reportState(out *report.Role) {
 	var problem string
-	out.Gathered, out.Gathers, problem = rr.state.Waits()
+	out.Gathered, out.Gathers, problem = rr.state.Waits() // bytes collected, and when they will be processed
 	out.Waits = cmp.Or(out.Waits, problem)
 	out.Deduped = rr.state.Dropped()
 	if mark := rr.state.Watermark(); mark != nil {
@@ -133,7 +137,7 @@ func (rr *roleRunner) reportState(out *report.Role) {
 // reportTap adds to the report what the role has read, in total and for each partition.
 func (rr *roleRunner) reportTap(out *report.Role) {
 	out.Times = out.Times.Plus(rr.outlet.Times())
-	out.Done, out.Over = rr.isInputDone(), rr.hasStoppedReading()
+	out.Done, out.Over = rr.isInputDone(), rr.hasStoppedReading() // Over: this node will read nothing more
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	out.Waits = cmp.Or(out.Waits, rr.claimRejection, rr.blockedReason)
@@ -146,6 +150,7 @@ func (rr *roleRunner) reportTap(out *report.Role) {
 	for _, p := range rr.partitions {
 		st := p.stats()
 		tapStats := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle}
+		// A tap that can find more input in a finished partition also counts its files.
 		if tap := rr.caps.Rereads; tap != nil {
 			tapStats.Files = p.counts.corrected(tap.Input(p.localName))
 		}
@@ -155,8 +160,9 @@ func (rr *roleRunner) reportTap(out *report.Role) {
 		if rr.caps.OpenBytes != nil && p.done {
 			tapStats.OpenBytes = rr.caps.OpenBytes()
 		}
-		tapStats.SetAside, tapStats.SetAsideReason = p.skipped.Stats()
+		tapStats.SetAside, tapStats.SetAsideReason = p.skipped.Stats() // bad input that was skipped
 		tapStats.Lag, tapStats.LagError = p.lag.status(st, p.done)
+		// A partition is not far behind if its lag is only what a buffering sink holds unacked.
 		if tapStats.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.isLagInFlight(st) {
 			tapStats.Lag.Far = false
 		}
@@ -185,6 +191,7 @@ func (reg *injectionRegistry) addToTotals(in *Injection) {
 	r := in.report()
 	for i := range r.Edges {
 		r.Edges[i].Links, r.Edges[i].InflightRecords, r.Edges[i].CreditUsed, r.Edges[i].CreditLimit = 0, 0, 0, 0
+		// Cramped describes a link that is limited by memory, and Sick lists unhealthy receivers.
 		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots, r.Edges[i].Cramped = 0, 0, 0, report.Cramped{}
 		r.Edges[i].Sick = healthreport.MarkRecovered(r.Edges[i].Sick)
 	}
@@ -243,7 +250,7 @@ func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter
 		if !l.Record.IsFile() {
 			lines = stream.Lines(l.Record.Body)
 		}
-		if err := rr.markRunFlawed(ctx); err != nil {
+		if err := rr.recordRunHadDeadLetter(ctx); err != nil {
 			return err
 		}
 		err := store(ctx, l)

@@ -7,10 +7,13 @@ import (
 	"weir/stream"
 )
 
-// AnswerFlow responds to a query for how far the records of a pipeline have advanced on this node. It returns a head
-// for each source with unacked records, and a cursor for each record that an ordered role with state expects next.
+// AnswerFlow responds to another node's query for how far the records of a pipeline have advanced on this node. It
+// returns:
+//   - a state.Head for each source with unacked records, which says how far that source is read and acked;
+//   - a state.Cursor for each source record that an ordered role with state expects next.
 func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flow, _ error) {
 	add := func(role string, source *stream.Source) {
+		// blocked means that the source's outlet is waiting for credit or memory.
 		next, acked, blocked := source.Head()
 		if acked < next.Seq {
 			flow.Heads = append(flow.Heads, state.Head{Role: role, Source: next.Source, Gen: next.Gen, Acked: acked, Next: next.Seq, Blocked: blocked})
@@ -29,6 +32,7 @@ func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flo
 		if rr.state == nil {
 			continue
 		}
+		// An ordered role holds records back until these source records arrive.
 		for _, id := range rr.inlet.Awaited() {
 			flow.Cursors = append(flow.Cursors, state.Cursor{Role: rr.key.Role, Source: id.Source, Gen: id.Gen, Next: id.Seq})
 		}

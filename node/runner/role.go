@@ -26,16 +26,16 @@ type Role struct {
 	Attempts int // how often a record may fail before it becomes a dead letter; 0 means 3
 	// Backoff is how long a record waits between two attempts. The zero value means 1.5 s to 10 s.
 	Backoff stream.Backoff
-	// Pauses is the total time that a record may spend waiting between attempts, across all roles. When its node drains,
-	// a Tap that cannot reread its input waits this much longer for acks.
+	// Pauses is the total retry delay: the time that a record may spend waiting between attempts, across all roles. When its
+	// node drains, a Tap that cannot reread its input waits this much longer for acks.
 	Pauses time.Duration
 	// Deadline is how long a Handler may make no progress before its records fail (see stream.InletConfig). 0 means no
 	// limit.
 	Deadline time.Duration
-	// Patience is the drain timeout: how long a departing node waits while the role finishes no record. It is at least 30
-	// s.
+	// Patience is the drain timeout: how long a departing node waits while the role finishes no record. It is at least
+	// 30 s.
 	Patience time.Duration
-	Linger   time.Duration  // for a Sink; see stream.InletConfig
+	Linger   time.Duration  // for a Sink: how long records may wait to fill a batch; see stream.InletConfig
 	Rate     stream.Rate    // for a Handler: the limit for all nodes of the role together; zero means none
 	Gather   *stream.Gather // for a Handler or Sink: which records it assembles, to merge or order them; may be nil
 	Sharing  stream.Sharing // for a Handler: how other nodes may steal its work
@@ -56,7 +56,8 @@ type Role struct {
 	// of a pipeline (topology.PassName) give the same input the same record IDs. The value must itself be random, and
 	// the Tap must be replayable.
 	Generation uint64
-	// Counted describes how the whole-input roles downstream of a Tap retain its lines. It is set by the assembler.
+	// Counted describes the stateful roles downstream of a Tap, which would count its lines twice if it reread them. It is
+	// set by the assembler.
 	Counted connector.Counted
 	// Pruning allows unread fields to be removed from the blocks of a Tap. If it is nil, blocks stay complete. It is set
 	// by the assembler.
@@ -66,13 +67,14 @@ type Role struct {
 	// CallQuota limits the lines for which a Handler may make calls in a run with --limit. nil means no limit. The
 	// caller ends the run when the quota is used up.
 	CallQuota *linelimit.Calls
-	// With lists roles that every node of this role also serves, such as the one that adds up an aggregate's partial sums.
+	// With lists companion roles, which every node of this role also serves, such as the one that adds up an aggregate's
+	// partial sums.
 	With []Role
 	// Dir is the directory of the pipeline file. If that directory is moved, a Sink keeps appending to its file there.
 	// It is set by the assembler.
 	Dir string
-	// Adopt returns the role configured with the settings that a pipeline has in the cluster. If it is nil, the role
-	// runs as it is. Only one goroutine calls it.
+	// Adopt reconfigures the role: it returns the role with the settings that a pipeline has in the cluster. If it is nil,
+	// the role runs as it is. Only one goroutine calls it.
 	Adopt func(topology.Pipeline, topology.Role) (Role, error)
 	// Premises returns the role's start-up dependencies: a summary of what it derives from a pipeline when it starts.
 	// The role restarts when the summary changes. It is set by the assembler.
@@ -88,6 +90,7 @@ type Role struct {
 // applyFraming makes a tap split its input into lines or blocks as the Raft log says, regardless of this node's
 // pipeline file. A merge relies on the line framing in the log, and stored positions are valid for only one framing.
 func (cfg *Role) applyFraming(r topology.Role) (err error) {
+	// r.Records is the framing in the log. A tap that cannot reread its input is never switched to blocks.
 	if cfg.Cut != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(cfg.Tap).ReadsOnce) {
 		cfg.Tap, cfg.Sink, err = cfg.Cut(r.Records)
 	}

@@ -17,6 +17,7 @@ func (rn *Runner) cleanUpRemoved(s *consensus.State) {
 			rn.Log.Info("role ends", "pipeline", rr.key.Pipeline, "role", rr.key.Role)
 			rr.cancel(fmt.Errorf("pipeline %s was removed", rr.key.Pipeline))
 			rn.checkpoints.dropPipeline(rr.key.Pipeline)
+			// Answers stores the pipeline's response caches and output journals.
 			if rn.Answers != nil {
 				rn.Answers.Removed(rr.key.Pipeline)
 			}
@@ -35,10 +36,10 @@ func (rn *Runner) cleanUpRemoved(s *consensus.State) {
 		default: // Keep it: the next role that uses the same tap or sink must wait for it to exit.
 		}
 	}
-	rn.pruneOffersLocked(s)
+	rn.pruneOffersLocked(s) // this node's offers to host shards
 	removed := func(key Key) bool {
 		p, _ := s.Pipeline(key.Pipeline)
-		_, has := p.Whole().Role(key.Role)
+		_, has := p.Whole().Role(key.Role) // includes roles that are still draining
 		return !has
 	}
 	maps.DeleteFunc(rn.idleReasons, func(key Key, _ string) bool { return removed(key) })

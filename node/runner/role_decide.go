@@ -16,12 +16,12 @@ import (
 
 // roleChanges describes how a new cluster state affects a running role.
 type roleChanges struct {
-	shardsMoved   bool  // the node owns a different set of the role's shards
-	nextRun       bool  // the pipeline's schedule has started another run
-	rejection     error // why the node may not serve the role: other nodes claimed it first
-	undeliverable bool  // the role has records that the new pipeline version cannot deliver
-	programErr    error // why the role cannot switch to the newly shipped program while running
-	newSettings   bool  // the role must restart to get the pipeline's settings
+	shardsMoved     bool  // the node owns a different set of the role's shards
+	nextRunStarted  bool  // the pipeline's schedule has started another run
+	rejection       error // why the node may not serve the role: other nodes claimed it first
+	undeliverable   bool  // the role has records that the new pipeline version cannot deliver
+	programErr      error // why the role cannot switch to the newly shipped program while running
+	settingsChanged bool  // the role must restart to get the pipeline's settings
 }
 
 // roleAction is what the runner does with a running role.
@@ -39,25 +39,26 @@ func decideRoleAction(c roleChanges) (roleAction, error) {
 	switch {
 	case c.shardsMoved:
 		return restartQuietly, shardhost.ErrMoved
-	case c.nextRun:
+	case c.nextRunStarted:
 		return restartQuietly, errNextRun
 	case c.undeliverable:
 		return restartWithWarning, errUndeliverable
 	case c.rejection != nil:
 		return stopRole, c.rejection
-	case c.programErr != nil, c.newSettings:
+	case c.programErr != nil, c.settingsChanged:
 		return restartWithWarning, cmp.Or(c.programErr, errSettingsChanged)
 	}
 	return keepRunning, nil
 }
 
-// errUndeliverable reports records that can never be delivered. Before the leader removes an edge, it checks only with
-// the pipeline's nodes that are in the roster, so a node that was away may still have records on that edge.
+// errUndeliverable reports records that can never be delivered. The leader removes an edge once the pipeline's nodes
+// report that it is empty. It asks only those in the roster, so a node that was away may still have records on it.
 var errUndeliverable = errors.New("records are on an edge that was removed or changed, and the cluster did not know of them")
 
 // hasUndeliverable reports whether the cluster has already removed one of the closing edges. These are the edges that
 // take no new records but still hold some.
 func hasUndeliverable(closing []topology.Edge, p consensus.Pipeline) bool {
+	// p.Leaving has the edges that the cluster is still draining.
 	return slices.ContainsFunc(closing, func(e topology.Edge) bool { return !slices.Contains(p.Leaving.Edges, e) })
 }
 

@@ -17,12 +17,12 @@ func TestDecideRoleAction(t *testing.T) {
 		"nothing has changed":         {roleChanges{}, keepRunning, nil},
 		"its shards have moved":       {roleChanges{shardsMoved: true}, restartQuietly, shardhost.ErrMoved},
 		"its last shard has moved":    {roleChanges{shardsMoved: true, rejection: taken}, restartQuietly, shardhost.ErrMoved},
-		"the next run begins":         {roleChanges{nextRun: true}, restartQuietly, errNextRun},
+		"the next run begins":         {roleChanges{nextRunStarted: true}, restartQuietly, errNextRun},
 		"others were first":           {roleChanges{rejection: taken}, stopRole, taken},
 		"it has missed a version":     {roleChanges{undeliverable: true}, restartWithWarning, errUndeliverable},
 		"its pipeline was made again": {roleChanges{undeliverable: true, rejection: taken}, restartWithWarning, errUndeliverable},
 		"another program is shipped":  {roleChanges{programErr: errProgramReplaced}, restartWithWarning, errProgramReplaced},
-		"it has other settings":       {roleChanges{newSettings: true}, restartWithWarning, errSettingsChanged},
+		"it has other settings":       {roleChanges{settingsChanged: true}, restartWithWarning, errSettingsChanged},
 	} {
 		if got, why := decideRoleAction(c.changes); got != c.want || !errors.Is(why, c.cause) {
 			t.Errorf("%s: it %s (%v), want %s (%v)", name, got, why, c.want, c.cause)

@@ -32,25 +32,27 @@ func (sw *swappableHandler) swap(h stream.Handler) (exited <-chan struct{}) {
 	v := &handlerVersion{Handler: h, drained: make(chan struct{}), exited: make(chan struct{})}
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
-	if len(sw.versions) > 0 && sw.newestLocked().activeBatches == 0 {
-		close(sw.newestLocked().drained)
+	if len(sw.versions) > 0 && sw.newestHandlerLocked().activeBatches == 0 {
+		close(sw.newestHandlerLocked().drained)
 	}
 	sw.versions = append(sw.versions, v)
 	return v.exited
 }
 
-func (sw *swappableHandler) newestLocked() *handlerVersion { return sw.versions[len(sw.versions)-1] }
+func (sw *swappableHandler) newestHandlerLocked() *handlerVersion {
+	return sw.versions[len(sw.versions)-1]
+}
 
 // Handle passes a batch to the newest handler.
 func (sw *swappableHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	sw.mu.Lock()
-	v := sw.newestLocked()
+	v := sw.newestHandlerLocked()
 	v.activeBatches++
 	sw.mu.Unlock()
 	defer func() {
 		sw.mu.Lock()
 		defer sw.mu.Unlock()
-		if v.activeBatches--; v.activeBatches == 0 && v != sw.newestLocked() {
+		if v.activeBatches--; v.activeBatches == 0 && v != sw.newestHandlerLocked() {
 			close(v.drained)
 		}
 	}()
@@ -61,7 +63,7 @@ func (sw *swappableHandler) Handle(ctx context.Context, b *stream.Batch) error {
 // exited, which may hold a lock or a port.
 func (sw *swappableHandler) Run(ctx context.Context) error {
 	for {
-		v := sw.oldest()
+		v := sw.oldestHandler()
 		runCtx, stop := context.WithCancelCause(ctx)
 		var group sync.WaitGroup
 		if h, ok := v.Handler.(stream.HandlerRunner); ok {
@@ -83,16 +85,17 @@ func (sw *swappableHandler) Run(ctx context.Context) error {
 	}
 }
 
-// oldest returns the handler whose processes are running.
-func (sw *swappableHandler) oldest() *handlerVersion {
+// oldestHandler returns the handler whose processes are running.
+func (sw *swappableHandler) oldestHandler() *handlerVersion {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
 	return sw.versions[0]
 }
 
-// NumberedPorts implements portNumberer by forwarding to the oldest handler.
+// NumberedPorts returns the ports on which the oldest handler's outputs are numbered separately. It implements
+// portNumberer.
 func (sw *swappableHandler) NumberedPorts() []string {
-	if h, ok := sw.oldest().Handler.(portNumberer); ok {
+	if h, ok := sw.oldestHandler().Handler.(portNumberer); ok {
 		return h.NumberedPorts()
 	}
 	return nil
@@ -101,37 +104,37 @@ func (sw *swappableHandler) NumberedPorts() []string {
 // portNumberer is a handler for whose outputs package stream generates IDs separately on each port.
 type portNumberer interface{ NumberedPorts() []string }
 
-// Waits implements stream.HandlerWaiter.
+// Waits returns why the running handler cannot work at present, or "". It implements stream.HandlerWaiter.
 func (sw *swappableHandler) Waits() string {
-	if h, ok := sw.oldest().Handler.(stream.HandlerWaiter); ok {
+	if h, ok := sw.oldestHandler().Handler.(stream.HandlerWaiter); ok {
 		return h.Waits()
 	}
 	return ""
 }
 
-// ErrLost implements stream.StderrCounter.
+// ErrLost returns how many stderr lines the running program could not emit. It implements stream.StderrCounter.
 func (sw *swappableHandler) ErrLost() uint64 {
-	if h, ok := sw.oldest().Handler.(stream.StderrCounter); ok {
+	if h, ok := sw.oldestHandler().Handler.(stream.StderrCounter); ok {
 		return h.ErrLost()
 	}
 	return 0
 }
 
-// Missing implements fieldpath.MissingCounter.
+// Missing returns how often input lines have lacked each field path. It implements fieldpath.MissingCounter.
 func (sw *swappableHandler) Missing() []fieldpath.Count {
-	if h, ok := sw.oldest().Handler.(fieldpath.MissingCounter); ok {
+	if h, ok := sw.oldestHandler().Handler.(fieldpath.MissingCounter); ok {
 		return h.Missing()
 	}
 	return nil
 }
 
-// Interpreted implements interpretedReporter.
+// Interpreted returns the parts of the handler's jq filters that are not compiled. It implements interpretedReporter.
 func (sw *swappableHandler) Interpreted() []string {
-	if h, ok := sw.oldest().Handler.(interpretedReporter); ok {
+	if h, ok := sw.oldestHandler().Handler.(interpretedReporter); ok {
 		return h.Interpreted()
 	}
 	return nil
 }
 
 // BlockMax returns the block size limit in bytes, which is the same for all versions.
-func (sw *swappableHandler) BlockMax() int { return maxBlockBytes(sw.oldest().Handler) }
+func (sw *swappableHandler) BlockMax() int { return maxBlockBytes(sw.oldestHandler().Handler) }

@@ -27,6 +27,7 @@ func (rr *roleRunner) isBusy() bool {
 			return false
 		}
 		st := p.run.source.Stats()
+		// A source counts as busy unless its only unacked record is that one.
 		return st.Read-st.Acked != 1 || !awaitsLink
 	})
 }

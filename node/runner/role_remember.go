@@ -18,9 +18,12 @@ func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
 	if !ok || !cfg.Remembers {
 		return nil
 	}
+	// env.Answers is the node's cache store, and a Memory is one role's response cache in it. The fingerprint is a hash of
+	// everything that determines the role's outputs.
 	open := func(fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
 		return env.Answers.Memory(key.Pipeline, key.Role, fingerprint, maxAge)
 	}
+	// Open a cache with dummy arguments, only to test whether some node can store one.
 	if env.Answers == nil || open([16]byte{}, 0) == nil {
 		return errNoCacheNode
 	}

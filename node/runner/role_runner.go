@@ -39,7 +39,7 @@ type roleRunner struct {
 	key      Key
 	cfg      Role
 	caps     connector.TapCapabilities // capabilities of cfg.Tap
-	shipment *shipment                 // for a shipped role, the source of its newest handler; used only by Runner.Run
+	shipment *shipment                 // for a shipped role, the fetched files of its newest handler; used only by Runner.Run
 	outlet   *stream.Outlet            // nil for a sink
 	inlet    *stream.Inlet             // nil for a tap
 	input    state.Input               // nil for a tap or a handler
@@ -63,8 +63,8 @@ type roleRunner struct {
 	failedLines atomic.Uint64 // lines in the dead letters that the role has stored
 
 	createdIndex   uint64      // log index at which the pipeline was created
-	round          uint64      // identifies the scheduled run; 0 without a schedule
-	recoveryIndex  uint64      // State.Began when the role started, which changes with each cluster recovery
+	scheduledRunID uint64      // identifies the scheduled run; 0 without a schedule
+	recoveryIndex  uint64      // first log index after the last cluster recovery (State.Began) when the role started
 	appliedVersion uint64      // the pipeline version whose edges the outlet has; used only by Runner.Run
 	appliedRoutes  routeInputs // the inputs of the outlet's routes; used only by Runner.Run
 
@@ -72,7 +72,7 @@ type roleRunner struct {
 	resumed   bool // the pipeline had already acked input at startedAt
 
 	deps  startupDeps // used only by Runner.Run
-	calls callTracking
+	calls slowCallConfig
 	halt  haltState
 
 	// mu protects the fields below.
@@ -103,8 +103,9 @@ func maxBlockBytes(h stream.Handler) int {
 // pipeline fails, or when a new version of the pipeline removes it.
 func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRunner {
 	rr := &roleRunner{nodeEnv: env, key: Key{p.Name, r.Name}, cfg: cfg, createdIndex: p.Created, exited: make(chan struct{}), ready: make(chan struct{})}
-	rr.round = p.Round()
+	rr.scheduledRunID = p.Round()
 	rr.startedAt = time.Now()
+	// A pipeline whose taps read on a schedule never counts as resumed.
 	rr.resumed = !p.Schedule.Reads() && slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Next > 0 })
 	rr.recoveryIndex = s.Began
 	rr.openState(p, r)
@@ -112,6 +113,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	caps := connector.TapCapabilitiesOf(cfg.Tap)
 	rr.caps = caps
 	if caps.ReadsOnce {
+		// The drain timeout (Patience) is longer if records would be lost, and also covers their retry delays (Pauses).
 		rr.cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
 	}
 	if caps.Lags != nil {
@@ -121,6 +123,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	rr.readCtx, rr.stopReading = context.WithCancel(rr.ctx)
 	rr.resetInboundLinks()
 	if cfg.Sink == nil || cfg.Tap != nil {
+		// Twin is the role name in the IDs of outputs, and Share is the outlet's memory limit. Awaited means that a client waits
+		// for each ack, so buffering sinks must not delay it.
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
 			Slack:    env.Slack,
 			Pipeline: p.Name, Role: r.Name, Twin: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
@@ -135,10 +139,11 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	in := stream.InletConfig{
 		Role: r.Name, Handler: env.wrapJobHandler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Gather: cfg.Gather,
-		Dead: rr.countFailedLines(env.deadLetterFunc(p)), Budget: env.Budget, RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler)),
-		Sharing: cfg.Sharing, Linger: cfg.Linger, Log: env.Log, Hooks: env.Hooks,
+		Dead: rr.countFailedLines(env.deadLetterFunc(p)), Budget: env.Budget,
+		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler)),
+		Sharing:   cfg.Sharing, Linger: cfg.Linger, Log: env.Log, Hooks: env.Hooks,
 	}
-	if r.Kind.Ends() {
+	if r.Kind.Ends() { // a sink, or a role that stores its input
 		in.Outlet = nil
 		in.Serial = true
 		in.Deadline = 0 // A sink may wait for its store indefinitely.
@@ -155,8 +160,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	return rr
 }
 
-// loadDeadLetters tells the inlet of a keyed role which records became dead letters before a restart. This preserves
-// the order within each key: such a record must not succeed after later records with the same key.
+// loadDeadLetters tells the inlet of a role with a keyed edge which records became dead letters before a restart. This
+// preserves the order within each key: such a record must not succeed after later records with the same key.
 func (rr *roleRunner) loadDeadLetters(p consensus.Pipeline) {
 	keyed := slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool { return k.Edge.To == rr.key.Role })
 	if !keyed || rr.cfg.Gather != nil || rr.DeadBefore == nil {
@@ -181,26 +186,28 @@ func (rr *roleRunner) applyPipeline(s *consensus.State, p consensus.Pipeline, r 
 		rr.appliedRoutes = routes
 	}
 	if rr.outlet != nil && rr.appliedVersion != p.Version {
+		// Replace the outlet's edges by those that still accept records.
 		open := slices.DeleteFunc(p.Whole().Graph.Out(r.Name), p.Closed)
 		if !rr.outlet.Revise(open, r.Send) {
 			return false
 		}
 		rr.appliedVersion = p.Version
 	}
-	if p.Leaves(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() {
+	if p.Leaves(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() { // Leaves: the role is being removed
 		rr.stopReading()
 	}
 	if rr.input != nil {
+		// Downstream of a lossy edge, records may arrive after their source records were acked.
 		rr.input.TakeLate(p.Whole().BehindLossy(r.Name))
 	}
 	rr.setPaused(p.Pauses(r))
-	rr.trackCalls()
+	rr.configureSlowCalls()
 	if rr.outlet == nil {
 		return true
 	}
 	if rr.caps.ReadsOnce || rr.state != nil { // A restart may not bring these records back, so move them off removed edges.
 		for _, e := range rr.outlet.Closing() {
-			if !slices.Contains(p.Leaving.Edges, e) {
+			if !slices.Contains(p.Leaving.Edges, e) { // The cluster no longer drains this edge.
 				rr.outlet.Redirect(e)
 			}
 		}
@@ -243,6 +250,7 @@ func (rr *roleRunner) memoryShare() int64 {
 		return 0
 	}
 	shares := len(rr.Roles)
+	// Roles come from the log if the node runs shell commands from it (Exec), or if one node (Home) runs all of a pipeline.
 	if p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline); rr.Exec != nil || p.Home != "" {
 		shares += expectedDynamicRoles
 	}

@@ -10,8 +10,8 @@ import (
 // A role can take its settings from the pipeline in the cluster state instead of from this node's own file (see
 // Role.Adopt). This file decides when such a role must restart because weir apply has changed what it depends on.
 
-// ProgramBehind replaces the program hash in a report if the role still runs with the settings of an earlier pipeline
-// version.
+// ProgramBehind means outdated. It replaces the program hash in a report if the role still runs with the settings of an
+// earlier pipeline version.
 const ProgramBehind = "behind"
 
 // errSettingsChanged is the cancellation cause of a role that restarts to pick up new settings.
@@ -22,7 +22,8 @@ type settingsHistory struct {
 	atStart, latest topology.Role // the role's definition when it started, and in the last state that was checked
 }
 
-// adoptFunc returns the Role.Adopt function of a role that is configured on this node, or nil if it has none.
+// adoptFunc returns the function that rebuilds a role with the pipeline's settings (Role.Adopt). It returns nil if the
+// role has none or is not configured on this node, or if one node (Pipeline.Home) runs the entire pipeline.
 func (rn *Runner) adoptFunc(p consensus.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
 	if i := rn.configuredIndex(p, r); i >= 0 && p.Home == "" {
 		return rn.Roles[i].Adopt
@@ -59,10 +60,10 @@ func (rn *Runner) needsNewSettings(rr *roleRunner, p consensus.Pipeline, r topol
 // startupDeps records what a role derived from its pipeline when it started, and the pipeline version against which
 // that was last checked.
 type startupDeps struct {
-	summary     string // the result of Role.Premises
+	summary     string // the result of Role.Premises, which summarizes what the role derives
 	version     uint64
-	storedPlan  string
-	wasDraining bool // parts of earlier pipeline versions were still draining
+	storedPlan  string // Pipeline.Basis: what the pipeline's positions, state and output depend on
+	wasDraining bool   // parts of earlier pipeline versions were still draining
 }
 
 // startupDepsChanged reports whether a role must restart because Role.Premises returns something else than at its
@@ -70,6 +71,7 @@ type startupDeps struct {
 // edges as well.
 func (rn *Runner) startupDepsChanged(rr *roleRunner, p consensus.Pipeline, r topology.Role) bool {
 	prev := rr.deps
+	// Ends reports that some part of the pipeline is draining.
 	if rr.cfg.Premises == nil || p.Ends() || prev.version == p.Version && prev.storedPlan == p.Basis && !prev.wasDraining {
 		return false
 	}

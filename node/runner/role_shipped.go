@@ -31,7 +31,7 @@ const minFetchRetryDelay, maxFetchRetryDelay = 500 * time.Millisecond, 10 * time
 type Maker = func(topology.Pipeline, topology.Role) (Role, error)
 
 var (
-	errStillFetching   = errors.New(report.Arriving)
+	errStillFetching   = errors.New(report.Arriving) // Arriving is the status text for a role whose files are being fetched.
 	errProgramReplaced = errors.New("the pipeline has another program for it")
 )
 
@@ -88,6 +88,7 @@ func (sh *shipment) makeSwappable(cfg Role) (_ Role, replaced <-chan struct{}) {
 // usesShippedRole reports whether this node serves a role from its Spec. That takes precedence over a role of the same
 // name in the node's own pipeline file.
 func (rn *Runner) usesShippedRole(p consensus.Pipeline, r topology.Role) bool {
+	// A pipeline with a Home runs entirely on that node. Lacks returns a required tag that this node does not have.
 	return r.Spec != "" && rn.Receive != nil && p.Home == "" && r.Lacks(rn.Self) == ""
 }
 
@@ -121,7 +122,7 @@ func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r to
 			sh.result.Store(&fetchResult{maker, release, err})
 			wait.Notify(rn.reconcileDue)
 			if r.Kind != topology.KindWhole {
-				rn.proposeFitness(ctx, key, err == nil)
+				rn.proposeCanStart(ctx, key, err == nil)
 			}
 			if err == nil {
 				<-ctx.Done()
@@ -132,12 +133,13 @@ func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r to
 	return sh
 }
 
-// proposeFitness records in the log whether this node can start a role. It returns when the cluster state agrees, or
+// proposeCanStart records in the log whether this node can start a role. It returns when the cluster state agrees, or
 // ctx is done.
-func (env *nodeEnv) proposeFitness(ctx context.Context, key Key, fit bool) {
-	_ = env.Consensus.ProposeUntil(ctx, consensus.Unfit(key.Pipeline, key.Role, env.Self.ID, !fit), func(s *consensus.State) bool {
+func (env *nodeEnv) proposeCanStart(ctx context.Context, key Key, canStart bool) {
+	// Pipeline.Unfit lists the nodes that cannot start a shipped role.
+	_ = env.Consensus.ProposeUntil(ctx, consensus.Unfit(key.Pipeline, key.Role, env.Self.ID, !canStart), func(s *consensus.State) bool {
 		p, exists := s.Pipeline(key.Pipeline)
-		return !exists || slices.Contains(p.Unfit, topology.Unfit{Role: key.Role, Node: env.Self.ID}) != fit
+		return !exists || slices.Contains(p.Unfit, topology.Unfit{Role: key.Role, Node: env.Self.ID}) != canStart
 	})
 }
 
@@ -163,7 +165,7 @@ func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p consensus.Pipeli
 // may be the fix, so the old one should not be left to finish its records.
 func (rr *roleRunner) tryHotSwap(sh *shipment, p consensus.Pipeline, r topology.Role) bool {
 	sw, ok := rr.cfg.Handler.(*swappableHandler)
-	if !ok || sw.Waits() != "" {
+	if !ok || sw.Waits() != "" { // Waits is not empty while the program is failing.
 		return false
 	}
 	cfg, err := sh.build(p.Whole(), r)
@@ -171,8 +173,8 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p consensus.Pipeline, r topology.
 		return false
 	}
 	rr.retainShipment(sh, sw.swap(cfg.Handler))
-	rr.calls = callTracking{fingerprint: cfg.Version}
-	rr.trackCalls()
+	rr.calls = slowCallConfig{fingerprint: cfg.Version}
+	rr.configureSlowCalls()
 	rr.Log.Info("role goes on with the new program", "pipeline", p.Name, "role", r.Name)
 	return true
 }

@@ -40,11 +40,12 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 		delete(rn.idleReasons, key)
 		return
 	}
+	// rejection is why this node should not run the role: others have claimed it first, or persistent nodes should.
 	rejection := cmp.Or(p.MayServe(r, rn.Self.ID), deferToPersistentNodes(s, p, r, rn.Self))
 	cfg, err := rn.prepareRole(maker, s, p, r, rejection)
 	if err != nil {
 		harmless := errors.Is(err, rejection) || errors.Is(err, errStillFetching) || errors.Is(err, errShardsUnplaced)
-		rn.startFailed[key] = !harmless && sh == nil // A shipment reports its own failure to the log.
+		rn.startFailed[key] = !harmless && sh == nil // For a shipped role, the goroutine that fetches it reports failures to the log.
 		rn.setIdleReason(ctx, key, err, harmless)
 		return
 	}
@@ -54,8 +55,8 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 // updateRunningRole applies s to a running role as far as that is possible without a restart, and returns the changes
 // that remain. sh is nil unless the role is shipped.
 func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *consensus.State, p consensus.Pipeline, r topology.Role) roleChanges {
-	c := roleChanges{shardsMoved: rr.shardsChanged(p), nextRun: rr.round != p.Round(), rejection: p.MayServe(r, rn.Self.ID)}
-	if c.shardsMoved || c.nextRun {
+	c := roleChanges{shardsMoved: rr.shardsChanged(p), nextRunStarted: rr.scheduledRunID != p.Round(), rejection: p.MayServe(r, rn.Self.ID)}
+	if c.shardsMoved || c.nextRunStarted {
 		return c
 	}
 	c.undeliverable = !rr.applyPipeline(s, p, r)
@@ -63,7 +64,7 @@ func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *consensus.S
 		return c
 	}
 	c.programErr = rn.switchProgram(rr, sh, p, r)
-	c.newSettings = c.programErr == nil && !rn.draining.Load() && (sh == nil && rn.needsNewSettings(rr, p, r) || rn.startupDepsChanged(rr, p, r))
+	c.settingsChanged = c.programErr == nil && !rn.draining.Load() && (sh == nil && rn.needsNewSettings(rr, p, r) || rn.startupDepsChanged(rr, p, r))
 	return c
 }
 
@@ -99,6 +100,8 @@ func (rn *Runner) launchRole(ctx context.Context, cfg Role, sh *shipment, s *con
 	cfg, replaced := sh.makeSwappable(rn.bindJobs(p, cfg))
 	rr, all := newRoleRunner(ctx, rn.nodeEnv, s, p, r, cfg), rn.allRoles()
 	rr.enablePartStorage(p)
+	// Record what the role derives from the pipeline (Premises), the stored plan (Basis), and whether parts of the pipeline
+	// are draining (Ends). The role restarts if what it derives changes.
 	if cfg.Premises != nil {
 		rr.deps = startupDeps{cfg.Premises(p.Whole()), p.Version, p.Basis, p.Ends()}
 	}
@@ -151,7 +154,7 @@ func (rn *Runner) setIdleReason(ctx context.Context, key Key, reason error, harm
 func (rn *Runner) makerFor(p consensus.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
 	i := rn.configuredIndex(p, r)
 	switch {
-	case p.Home == rn.Self.ID:
+	case p.Home == rn.Self.ID: // This node runs all roles of the pipeline, with registered processors.
 		return rn.Process
 	case p.Home != "":
 		return nil
@@ -159,11 +162,11 @@ func (rn *Runner) makerFor(p consensus.Pipeline, r topology.Role) func(topology.
 		return rn.shipments[Key{p.Name, r.Name}].build
 	case p.Owner != "" && p.Owner != rn.Self.ID && r.Sh == "": // Another command's pipeline: a local role could share only the name.
 		return nil
-	case i >= 0 && rn.Roles[i].Adopt != nil:
+	case i >= 0 && rn.Roles[i].Adopt != nil: // Adopt applies the pipeline's settings to the local role.
 		return rn.Roles[i].Adopt
 	case i >= 0:
 		return func(topology.Pipeline, topology.Role) (Role, error) { return rn.Roles[i], nil }
-	case r.Sh != "":
+	case r.Sh != "": // The role is a shell command from the log.
 		return rn.Exec
 	}
 	return nil
@@ -171,6 +174,7 @@ func (rn *Runner) makerFor(p consensus.Pipeline, r topology.Role) func(topology.
 
 // configuredIndex returns the index of a role in Config.Roles, or -1.
 func (rn *Runner) configuredIndex(p consensus.Pipeline, r topology.Role) int {
+	// A command may run its pipeline several times under suffixed names. FirstPass strips the suffix.
 	full := topology.FirstPass(p.Name) + "/" + r.Name
 	return slices.IndexFunc(rn.Roles, func(c Role) bool { return c.Name == r.Name || c.Name == full })
 }
@@ -178,6 +182,7 @@ func (rn *Runner) configuredIndex(p consensus.Pipeline, r topology.Role) int {
 // checkCompatible returns an error if this node cannot run a role. Its role of that name may be of another kind, the
 // node may lack a required tag, or the same tap or sink may be in use for another pipeline.
 func (rn *Runner) checkCompatible(key Key, r topology.Role, cfg Role) error {
+	// Both must agree on whether the role is a source of records (Reads), and whether records terminate at it (Ends).
 	if r.Kind.Reads() != (cfg.Tap != nil || cfg.Shard != nil) || r.Kind.Ends() != (cfg.Sink != nil || cfg.Shard != nil) {
 		return fmt.Errorf("this node has another kind of role than the cluster's %s", r.Kind)
 	}

@@ -19,17 +19,17 @@ func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node
 		if index == nil {
 			index = p.Index()
 		}
-		pinned := slices.ContainsFunc(index.In(r.Name), func(e topology.Edge) bool {
+		keyedOrLossy := slices.ContainsFunc(index.In(r.Name), func(e topology.Edge) bool {
 			_, keyed := index.Key(e)
-			return keyed || index.LossyOf(e) != ""
+			return keyed || index.LossyOf(e) != "" // LossyOf returns the edge's drop policy, if it has one.
 		})
 		hasPeers := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.ID != rn.Self.ID && p.ServedBy(n, r.Name) })
-		rr.inlet.Share(hasPeers && !pinned)
+		rr.inlet.Share(hasPeers && !keyedOrLossy) // turns work stealing on or off
 	}
 }
 
 // Hungry reports whether the handler is waiting for input, that is, could work on more records than it has.
 func (sw *swappableHandler) Hungry() bool {
-	h, ok := sw.oldest().Handler.(interface{ Hungry() bool })
+	h, ok := sw.oldestHandler().Handler.(interface{ Hungry() bool })
 	return !ok || h.Hungry()
 }

@@ -45,8 +45,8 @@ import (
 // Config holds what a Runner needs from its node.
 type Config struct {
 	Self topology.Node
-	// Owner is the name that prefixes partitions which only this node can see, such as local files. A later node with
-	// the same Owner may resume them.
+	// Owner is the prefix of the partitions that only this node can see, such as local files. A later node with the same
+	// Owner may resume them.
 	Owner     string
 	DataDir   string // empty if the node has no data directory
 	Roles     []Role
@@ -54,11 +54,11 @@ type Config struct {
 	Links     *links.Opener
 	Stores    *shardhost.Host // hosts the shards of roles with state; nil if no role sets Shard
 	Budget    *stream.Budget
-	// Slack returns how much to extend timeouts because this process is being scheduled late.
+	// Slack returns the timeout extension: how much longer to wait because this process is being scheduled late.
 	Slack func() time.Duration
 	// Dead stores a dead letter. If it is nil, the pipeline fails instead.
 	Dead func(context.Context, stream.Letter) error
-	// DeadWaits returns why dead letters of a role cannot be stored yet, or "" if none is waiting.
+	// DeadWaits returns the reason why dead letters of a role cannot be stored yet, or "" if none is waiting.
 	DeadWaits func(pipeline, role string) string
 	// Layout is called with each newly computed layout, which is the set of links that this node takes part in.
 	Layout func(epoch uint64, layout topology.Layout)
@@ -102,7 +102,7 @@ const BugEpochGen stream.Bug = "epoch for generation"
 // nodeEnv holds the configuration and services that all roles and injections of a node share.
 type nodeEnv struct {
 	Config
-	Jobs            jobs.Hands // the jobs that this node's roles are working on
+	Jobs            jobs.Hands // tracks the jobs that this node's roles are working on
 	checkpoints     *checkpointProposer
 	positionFile    *positionFile                     // nil if only the Raft log stores positions
 	group           sync.WaitGroup                    // goroutines of roles and their proposals
@@ -117,17 +117,17 @@ type nodeEnv struct {
 // links. Its exported methods may be called concurrently.
 type Runner struct {
 	*nodeEnv
-	injections *injectionRegistry
+	injections *injectionRegistry // temporary sources: weir put, and replays of dead letters
 
 	reconciledEpoch atomic.Uint64 // epoch of the last state that roles and links match
 	reconciledIndex atomic.Uint64 // log index of that state
 	draining        atomic.Bool   // set by StopReading
 	drainRequests   chan Key      // asks Run to drain the links that start at a role
 
-	proposing     atomic.Bool   // a proposal from reviewEjections is in flight
-	offersChanged chan struct{} // wakes offerLoop, which tells the leader what shards this node can host
-	offerOverdue  atomic.Bool   // an offer has waited for releaseDiscoveryTimeout
-	diskUnhealthy atomic.Bool   // the disk is full or hung, or was a moment ago
+	proposingEjections atomic.Bool   // a proposal from reviewEjections is in flight
+	offersChanged      chan struct{} // wakes offerLoop, which tells the leader what shards this node can host
+	offerOverdue       atomic.Bool   // an offer to host shards has waited too long to learn the releases of other nodes
+	diskUnhealthy      atomic.Bool   // the disk is full or hung, or was a moment ago
 
 	// mu protects the fields in this group.
 	mu sync.Mutex
@@ -191,7 +191,8 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 		changed := rn.Consensus.Changed()
 		s, old := rn.Consensus.State(), rn.lastState
 		rn.lastState = jobs.StripJobs(s)
-		if s.Began != old.Began { // The cluster was recovered, so the log may have lost entries.
+		// Began changes with each cluster recovery, after which the log may have lost entries.
+		if s.Began != old.Began {
 			rn.checkRecoveredLog(ctx, old)
 			rn.checkpoints.resendCommitted()
 			continue
@@ -253,6 +254,7 @@ func (rn *Runner) reconcile(ctx context.Context, s *consensus.State) {
 	}
 	layout := topology.ComputeFor(live, s.Roster, rn.Self.ID)
 	rn.Layout(s.Epoch, layout) // reported before filtering by claims, which change within an epoch
+	// Spare links lead to or from a node that is not running its role, such as a standby.
 	layout.Links = slices.DeleteFunc(layout.Links, s.Spare)
 	open, drain := topology.Diff(rn.layout, layout)
 	if rn.draining.Load() { // Nodes that left the roster may be draining too, and still need their links with this one.
@@ -274,7 +276,7 @@ func (rn *Runner) reconcile(ctx context.Context, s *consensus.State) {
 	for _, l := range layout.Links {
 		peers[l.From], peers[l.To] = true, true
 	}
-	rn.links.Beat(ctx, peers)
+	rn.links.Beat(ctx, peers) // exchanges heartbeats with exactly these peers
 }
 
 // openLink opens a link. It reports false if the role at which the link starts is not running here.

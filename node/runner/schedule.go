@@ -21,9 +21,11 @@ var errNextRun = errors.New("the pipeline begins another run")
 // mustWaitForRun reports whether a role must not start before the next run. A tap also waits for an up-to-date cluster
 // state, because one loaded from disk may show a run that ended long ago.
 func (rn *Runner) mustWaitForRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+	// Schedule.Reads is true if the schedule starts runs in which the taps read, and false if it submits jobs or is absent.
 	if !p.Schedule.Reads() {
 		return false
 	}
+	// Runs.Last has the most recent runs, so it is empty before the first.
 	return len(p.Runs.Last) == 0 || r.Kind == topology.KindTap && (p.BetweenRuns() || !isStateCurrent(s, rn.Self))
 }
 
@@ -47,20 +49,21 @@ func (rn *Runner) buildRole(maker Maker, p consensus.Pipeline, r topology.Role) 
 // isInSameRun reports whether the role belongs to the same run as a sender whose cluster state has senderEpoch.
 func (rr *roleRunner) isInSameRun(s *consensus.State, senderEpoch uint64) bool {
 	p, _ := s.Pipeline(rr.key.Pipeline)
-	return rr.round == p.Round() && (!p.Schedule.Reads() || s.Epoch >= senderEpoch)
+	return rr.scheduledRunID == p.Round() && (!p.Schedule.Reads() || s.Epoch >= senderEpoch) // Round identifies the pipeline's current run.
 }
 
-// markRunFlawed records in the Raft log that the current run has produced a dead letter. The log needs this because a
+// recordRunHadDeadLetter records in the Raft log that the current run has produced a dead letter. The log needs this because a
 // node's own counters are lost when the node exits.
-func (rr *roleRunner) markRunFlawed(ctx context.Context) error {
-	if rr.round == 0 {
+func (rr *roleRunner) recordRunHadDeadLetter(ctx context.Context) error {
+	if rr.scheduledRunID == 0 {
 		return nil
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	// A flaw is a deferred failure: the run continues, and is reported as failed when it ends.
 	cmd := state.FlawRun(p, consensus.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
 	return rr.Consensus.ProposeUntil(ctx, cmd, func(s *consensus.State) bool {
 		latest, _ := s.Pipeline(p.Name)
-		return latest.Round() != rr.round || !latest.Runs.Running() || latest.Runs.Flaw.Reason != ""
+		return latest.Round() != rr.scheduledRunID || !latest.Runs.Running() || latest.Runs.Flaw.Reason != ""
 	})
 }
 

@@ -26,7 +26,7 @@ func newSinkInput(rr *roleRunner) sinkInput {
 
 func (in sinkInput) Attach(inlet *stream.InletConfig) {
 	inlet.Handler = in.SinkHandler
-	inlet.OnLowWater = in.ForgetBelow
+	inlet.OnLowWater = in.ForgetBelow // The sink may discard the IDs below each new low-water mark.
 	inlet.OnFlush = in.OnFlush()
 }
 
@@ -47,6 +47,7 @@ func (in sinkInput) Run(ctx context.Context) error {
 
 func (in sinkInput) Handlers() []*stream.SinkHandler { return []*stream.SinkHandler{in.SinkHandler} }
 
+// Missing returns how often lines have lacked each field path that the sink reads.
 func (in sinkInput) Missing() []fieldpath.Count {
 	if counter, ok := in.role.cfg.Sink.(fieldpath.MissingCounter); ok {
 		return counter.Missing()
@@ -75,7 +76,7 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	decided := func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		if opened = file.wasOpened(p); !opened {
-			rejection = p.MayOpen()
+			rejection = p.MayOpen() // fails if the pipeline has reached its limit of opened files
 		}
 		return opened || rejection != nil
 	}
@@ -93,8 +94,9 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	if rejection != nil {
 		return rejection
 	}
+	// Insist retries while the sink's store is unavailable.
 	err = in.Insist(rr.ctx, func() error {
-		err := sink.Begin(rr.ctx, !opened)
+		err := sink.Begin(rr.ctx, !opened)                                // The second argument tells the sink to empty the file.
 		if _, isOSError := errors.AsType[syscall.Errno](err); isOSError { // Damaged output is not specific to this machine, and must still fail the run.
 			rr.tryWithdraw(err)
 		}
@@ -104,15 +106,15 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 		return err
 	}
 	if !opened {
-		return in.proposeOpening(file)
+		return in.proposeFileOpened(file)
 	}
 	// A sink that appends does not wait for a leader. The goroutine runs at most until rr.ctx is done.
-	rr.group.Go(func() { _ = in.proposeOpening(file) })
+	rr.group.Go(func() { _ = in.proposeFileOpened(file) })
 	return nil
 }
 
-// proposeOpening records in the log that the sink has opened a file, unless the log already has a complete entry.
-func (in sinkInput) proposeOpening(file sinkFile) error {
+// proposeFileOpened records in the log that the sink has opened a file, unless the log already has a complete entry.
+func (in sinkInput) proposeFileOpened(file sinkFile) error {
 	rr := in.role
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	entry, missing := file.missingOpening(p)

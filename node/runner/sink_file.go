@@ -33,7 +33,7 @@ func (f sinkFile) relativePath() string {
 // relative path. Releases up to 0.4.0 stored a random By, so a file that they opened gets a second entry.
 func (f sinkFile) missingOpening(p consensus.Pipeline) (_ consensus.Opening, missing bool) {
 	ours := consensus.Opening{File: f.hash(f.path), By: f.hash(f.relativePath())}
-	if _, logged := p.OpenedBy(ours.File); !logged {
+	if _, logged := p.OpenedBy(ours.File); !logged { // looks up the entry by its File
 		return ours, true
 	}
 	ours.File = ours.By
@@ -55,6 +55,7 @@ func (f sinkFile) wasOpened(p consensus.Pipeline) bool {
 	}
 	tried := make(map[string]bool)
 	for _, c := range p.Claims {
+		// A partition's name may list several absolute paths, separated by spaces. Take the first.
 		dir, _, _ := strings.Cut(progressOfClaim(c).Partition, " /")
 		for ; filepath.IsAbs(dir) && !tried[dir]; dir = filepath.Dir(dir) {
 			tried[dir] = true

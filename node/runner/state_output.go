@@ -47,12 +47,14 @@ func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
 	}
 	savedNext := run.part.lowWater.Next
 	t.group.Go(func() { // runs until run.ctx is done
-		for start, ended := time.Now(), false; ; {
-			if markSaved && !ended { // Not after the end, so that the reset cannot overtake the checkpoint of that end.
+		for start, inputEnded := time.Now(), false; ; {
+			// Do not reopen the claim once the input has ended, so that this cannot overtake the checkpoint that marks it done.
+			if markSaved && !inputEnded {
 				t.reopenClaim(run)
 			}
+			// Ending returns a function that signals the end of the input, unless more records arrive before it is called.
 			signalEnd := tap.Ending()
-			if ended = t.pollInputEnded(run); ended {
+			if inputEnded = t.pollInputEnded(run); inputEnded {
 				signalEnd()
 			}
 			others := max(len(t.role.Consensus.State().Roster)-1, 0)
@@ -63,7 +65,7 @@ func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
 			cp := t.role.checkpoints.lastCommitted(t.role.key, run.claim)
 			if cp.Next > savedNext && t.saveMark(run, wire.LowWater{Gen: cp.Gen, Next: cp.Next, Position: cp.Position}) == nil {
 				savedNext = cp.Next
-				tap.Forget(cp.Position)
+				tap.Forget(cp.Position) // lets the tap delete the results before this position
 			}
 		}
 	})
@@ -77,6 +79,7 @@ type emptySkipper interface{ SkipEmpty() }
 // state since then, if the cluster was restored from a backup.
 func (rr *roleRunner) hasEarlierRun() bool {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	// Delivered is set on a claim once a scheduled run has finished after reading its partition.
 	return slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Delivered })
 }
 
@@ -136,8 +139,8 @@ func (t *tapRunner) sleep(ctx context.Context, d time.Duration) error {
 // recovery can roll the log back to such a position. The role therefore saves its low-water mark, below which all
 // results are acked, next to its state before it deletes anything. It resumes from the higher of the two positions.
 
-// savedMarkHeaderBytes is the size of a saved mark without its position. It has three big-endian uint64s: State.Began,
-// the generation, and the sequence number of the next record.
+// savedMarkHeaderBytes is the size of a saved mark without its position. It has three big-endian uint64s: the first log
+// index after the last cluster recovery (State.Began), the generation, and the sequence number of the next record.
 const savedMarkHeaderBytes = 3 * 8
 
 // saveMark stores a low-water mark next to the role's state.
@@ -152,6 +155,7 @@ func (t *tapRunner) saveMark(run *partitionRun, mark wire.LowWater) error {
 // saveMarkAt is saveMark with an explicit State.Began, the index that identifies the last cluster recovery.
 func (t *tapRunner) saveMarkAt(recoveryIndex uint64, run *partitionRun, mark wire.LowWater) error {
 	b, _ := binary.Append(nil, binary.BigEndian, []uint64{recoveryIndex, mark.Gen, mark.Next}) // cannot fail: the size is fixed
+	// Note stores a few bytes of metadata with the state, and Noted returns them.
 	return t.role.state.Tap(run.part.name).Note(append(b, mark.Position...))
 }
 
@@ -186,8 +190,9 @@ func (t *tapRunner) reopenClaim(run *partitionRun) {
 	}
 }
 
-// hasNewWork is like hasPendingOutput, but ignores the results that a role without periods merely skips over after a
-// restart. If those made the role unfinished, a tap that starts later would reject a replaced input (see
+// hasNewWork reports whether a partition has collected input or, if its role has periods, unread results. A role without
+// periods has unread results also while it merely skips over old ones after a restart. Those must not mark it as
+// unfinished, because a tap refuses to reread a replaced input while a role downstream is unfinished (see
 // tapHasFinished).
 func (rr *roleRunner) hasNewWork(partition string) bool {
 	tap := rr.state.Tap(partition)

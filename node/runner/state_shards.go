@@ -110,6 +110,7 @@ func (rn *Runner) pendingOffers(s *consensus.State) (due []consensus.Command) {
 	}
 	broken := rn.Stores.Broken() != nil
 	unavailable := rn.draining.Load() || rn.diskUnhealthy.Load()
+	// The response cache has a shard too, in the pseudo-pipeline s.Answers.
 	if s.Answers != nil {
 		h, isHost := s.Answers.Host(consensus.AnswersName, rn.Self.ID)
 		leaving := unavailable || broken
@@ -121,7 +122,8 @@ func (rn *Runner) pendingOffers(s *consensus.State) (due []consensus.Command) {
 	defer rn.mu.Unlock()
 	for _, key := range slices.SortedFunc(maps.Keys(rn.shardOffers), Key.Compare) {
 		p, _ := s.Pipeline(key.Pipeline)
-		// If a node with a broken disk is the only host, it takes the role, so that the run fails with the disk's error.
+		// If a node with a broken disk is the only host, it takes the role, so that the run fails with the disk's error. Takers
+		// returns the hosts that can accept a replica.
 		hasOtherHost := slices.ContainsFunc(p.Takers(key.Role), func(id topology.NodeID) bool { return id != rn.Self.ID })
 		leaving := unavailable || broken && hasOtherHost
 		if h, offered := p.Host(key.Role, rn.Self.ID); p.Failed == nil && (!offered || h.Leaving != leaving) {
@@ -142,18 +144,20 @@ func (rn *Runner) pruneOffersLocked(s *consensus.State) {
 
 // awaitShardsMoved waits until other nodes have taken over the replicas of this draining node, as far as they can.
 func (rn *Runner) awaitShardsMoved(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, DrainLost)
+	ctx, cancel := context.WithTimeout(ctx, DrainLost) // the longest drain timeout
 	defer cancel()
 	for progressAt := time.Now(); ; {
 		s := rn.Consensus.State()
 		// Until the log knows that this node is leaving, the node may be assigned more shards.
 		unannounced := rn.Stores != nil && len(s.Roster) > 1 && time.Since(progressAt) < maxOfferRetryDelay && len(rn.pendingOffers(s)) > 0
+		// HandsOver reports whether the node still has a replica that could move.
 		if !isStateCurrent(s, rn.Self) || !unannounced && !s.HandsOver(rn.Self.ID) {
 			return
 		}
 		if isCopyingShard(s, rn.Self.ID) && rn.Consensus.Quorum() {
 			progressAt = time.Now()
 		}
+		// Slack extends the timeout if this process is being scheduled late.
 		if time.Since(progressAt) > shardMoveTimeout+rn.Slack() || wait.Sleep(ctx, drainPollInterval) != nil {
 			rn.Log.Warn("leave before other nodes have taken all state")
 			return
@@ -183,6 +187,7 @@ func (rr *roleRunner) openState(p consensus.Pipeline, r topology.Role) {
 		}
 		return
 	}
+	// Misrouted is called when a record arrives for another node's shard, and Moved when this node loses a shard.
 	shards := rr.Stores.Role(shardhost.RoleConfig{
 		Pipeline: p, Role: r, Open: rr.cfg.Shard, Misrouted: rr.resetInboundLinks, Dead: rr.countFailedLines(rr.deadLetterFunc(p)),
 		Moved: func() {

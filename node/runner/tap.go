@@ -44,26 +44,16 @@ var (
 	errPositionUnconfirmed = errors.New("the position waits for a leader")
 )
 
-// tapRunner runs the tap of a role. A node reads a partition only while it holds its claim, a fencing token in the Raft
-// log that also carries the checkpoint. One loop watches the cluster state and proposes claims, and one goroutine reads
-// each claimed partition.
-//
-// There are three kinds of taps:
-//   - A tap that cannot reread its input makes no claims. It starts afresh whenever its node starts.
-//   - A tap whose partitions only this node can see claims them once. After that it needs no leader.
-//   - A shared tap has partitions that all nodes can see, and the leader assigns them. If the node has had no contact
-//     with a leader for leaseTimeout, another node may have them, so it pauses.
-//
 // A node that restarts while there is no leader resumes under its old claim, unless another node may have the
-// partition. A glob waits for a leader: the node may have saved an old position, and files read since then may have
-// been deleted.
+// partition. A tap that reads a glob of files waits for a leader instead: the node may have saved an old position, and
+// files read since then may have been deleted.
 type tapRunner struct {
-	role            *roleRunner
-	usesLoggedNames bool // the partitions were taken from the log
+	role                 *roleRunner
+	usesLoggedPartitions bool // the partitions were taken from the log
 
-	migrated bool // no partition from before an edit of the tap is unfinished
+	migrated bool // the partitions from before an edit of the tap's path are all finished
 
-	lastCheck deletionCheck // used only by listPartitions, and then by relistLoop
+	lastDeletionCheck deletionCheck // used only by listPartitions, and then by relistLoop
 
 	group        sync.WaitGroup
 	runEnded     chan *partitionRun
@@ -144,6 +134,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 // same way. It waits for an up-to-date cluster state, because one loaded from disk may lack the claims.
 func (t *tapRunner) syncPartitionScheme(ctx context.Context) error {
 	rr := t.role
+	// Only a tap that can split its input in more than one way has a Conform function.
 	if rr.caps.Conform == nil {
 		return nil
 	}
@@ -197,6 +188,7 @@ func (t *tapRunner) checkPartitionScheme(s *consensus.State) error {
 func (t *tapRunner) listPartitions(ctx context.Context) error {
 	names, err := t.role.cfg.Tap.Partitions(ctx)
 	p, _ := t.role.Consensus.State().Pipeline(t.role.key.Pipeline)
+	// Rereads is set for a tap whose finished partitions may get more input, and Growing if its partitions can change.
 	if err != nil && t.role.caps.Rereads != nil && t.role.caps.Growing == nil && len(p.Partitions(t.role.key.Role)) > 0 {
 		t.role.Log.Warn("input that an earlier run has begun is not there", "role", t.role.key.Role, "err", err)
 		names, err = append(names, t.otherLoggedPartitions(p, names)...), nil
@@ -216,18 +208,18 @@ func (t *tapRunner) listPartitions(ctx context.Context) error {
 }
 
 // useLoggedPartitionsLocked takes partitions from the log, for two kinds of taps. A shared glob also gets the logged
-// partitions whose files were deleted, or appeared after it was listed. A stream.PartitionKeeper gets the logged
-// partitions in place of its own, which may differ at each start. It reads none until then.
+// partitions whose files were deleted, or appeared after it was listed. A tap whose own partitions may differ at each
+// start (caps.Keeper) gets the logged ones in their place. It reads none until then.
 func (t *tapRunner) useLoggedPartitionsLocked(p consensus.Pipeline) {
 	if t.role.caps.Shared && t.role.caps.Rereads != nil && t.role.caps.Keeper == nil {
 		t.addPartitionsLocked(t.otherLoggedPartitions(p, nil))
 	}
-	if t.role.caps.Keeper == nil || t.usesLoggedNames {
+	if t.role.caps.Keeper == nil || t.usesLoggedPartitions {
 		return
 	}
 	if names := t.role.caps.Keeper.Keep(p.Partitions(t.role.key.Role)); len(names) > 0 {
 		t.setPartitionsLocked(names)
-		t.usesLoggedNames = true
+		t.usesLoggedPartitions = true
 	}
 }
 
@@ -268,6 +260,7 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 	t.useLoggedPartitionsLocked(p)
 	t.dropRetiredLocked(p)
 	t.takeOverRestoredLocked(p)
+	// Partitions from before an edit of the tap must be finished before its current ones start.
 	migrating := t.addPreviousLocked(s, p)
 	for _, part := range rr.partitions {
 		if migrating && !part.isPrevious && part.run == nil {
@@ -333,7 +326,8 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 		part.lastClaim = c
 	case doReadLeaderless:
 		t.role.Hooks.Sometimes("a partition is read on without a leader")
-		c.Before = c.Number // The state may be old, so make downstreamLowWater query the downstream nodes.
+		// The state may be old. Setting the previous claim's number makes downstreamLowWater query the downstream nodes.
+		c.Before = c.Number
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, leaderless: true}, t.readPartition)
 	case doRefreshPosition:
 		part.staleClaim = c.Number
@@ -341,6 +335,7 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 	case doClaim:
 		c.Holder = facts.self.ID
 		c.Boot = facts.self.Boot
+		// Heir is set on a local partition after a restore from backup. This node becomes its successor.
 		if c.Heir != "" {
 			c.Heir = t.role.Owner
 		}
@@ -379,7 +374,8 @@ func (t *tapRunner) claimFor(p consensus.Pipeline, part *tapPartition) (c consen
 		return c, true
 	}
 	gen := cmp.Or(t.role.cfg.Generation, t.role.generationID(p))
-	// With All set, the log would mistake a partition from before an edit for a competing node's, and skip the claim.
+	// All makes the log skip the claim if the role already has other partitions. It would mistake a partition from before
+	// an edit for such a competing one, so All stays unset then.
 	all := t.role.caps.Keeper != nil && len(t.previousClaims(p)) == 0
 	return consensus.Claim{Role: t.role.key.Role, Partition: part.name, Shared: t.role.caps.Shared, Gen: gen, All: all}, false
 }
@@ -390,7 +386,7 @@ func (t *tapRunner) isLeaseExpired(s *consensus.State, p consensus.Pipeline) boo
 	if !t.role.caps.Shared || r.Takeover == topology.TakeoverNever {
 		return false
 	}
-	age := t.role.Consensus.Age()
+	age := t.role.Consensus.Age() // time since the last contact with a leader; negative if there was none
 	return (age < 0 || age > leaseTimeout) && slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
 		return n.ID != t.role.Self.ID && p.Whole().ServedBy(n, r.Name)
 	})

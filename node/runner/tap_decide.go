@@ -58,13 +58,16 @@ func decidePartition(f partitionFacts) partitionAction {
 	c, part := f.claim, f.part
 	var (
 		// A role with state finds out by itself whether it has more output.
-		finished         = f.claimInLog && c.Done && !f.hasState && !part.genRolledBack
-		mayGetMore       = f.caps.Rereads != nil && (!part.checkedForInput || f.input.Watched)
+		finished = f.claimInLog && c.Done && !f.hasState && !part.genRolledBack
+		// Rereads marks a tap whose finished partitions may get more input. A watched partition keeps waiting for more files.
+		mayGetMore = f.caps.Rereads != nil && (!part.checkedForInput || f.input.Watched)
+		// Without a read history (Ledger), the search for new input starts from the position. This node's copy of that may be
+		// old until the partition is claimed again after it was first seen done (staleClaim).
 		positionMayBeOld = len(c.Ledger) == 0 && (part.staleClaim == 0 || part.staleClaim == c.Number)
 		sameNodeID       = f.claimInLog && c.Holder == f.self.ID
 		ours             = sameNodeID && c.Boot == f.self.Boot
 		fenced           = c.Number <= part.lostClaim
-		// A cluster recovery has rolled the log back to this claim.
+		// The claim predates the last cluster recovery: its number is a log index, and Began is the first one after that.
 		rolledBack = c.Number < f.state.Began
 		takenOver  = part.lostClaim > 0 && isInRoster(f.state, c.Holder) && (c.Holder != f.self.ID || c.Boot > f.self.Boot)
 	)
@@ -85,13 +88,15 @@ func decidePartition(f partitionFacts) partitionAction {
 		return doRestoreGeneration
 	case ours && !fenced, f.caps.ReadsOnce:
 		return doRead
+	// With several files, those read since the saved position may have been deleted, so that case waits for a leader.
 	case sameNodeID && !fenced && f.leaderless && !f.input.Several:
 		return doReadLeaderless
 	case ours && rolledBack:
 		return doClaim
 	case f.caps.Shared && !f.claimInLog:
 		return doAnnounce
-	case part.isPrevious && f.claimInLog && c.Holder != f.self.ID && isHolderActive(f.state, c): // Another node of the role finishes it.
+	// The partition is from before an edit of the tap, and another node of the role finishes it.
+	case part.isPrevious && f.claimInLog && c.Holder != f.self.ID && isHolderActive(f.state, c):
 		return doNothing
 	// A newer claim is on its way, or the leader decides, or a later incarnation of this node is reading.
 	case ours, f.caps.Shared, takenOver:

@@ -27,6 +27,6 @@ func (f *fileCounts) observeClaim(c consensus.Claim) {
 // corrected returns the file counts for status, given the tap's own counts.
 func (f *fileCounts) corrected(in stream.Input) api.Files {
 	files := api.Files{New: max(0, in.New-f.recounted.New), Resumed: max(0, in.Resumed-f.recounted.Resumed), Replaced: max(0, in.Replaced-f.recounted.Replaced)}
-	files.Passed = max(0, in.Files-files.Read())
+	files.Passed = max(0, in.Files-files.Read()) // files that are present, but were not read
 	return files
 }

@@ -69,8 +69,9 @@ func (t *tapRunner) addPartitionsLocked(names []string) (added int) {
 func (t *tapRunner) shareLoggedPositions() {
 	p, _ := t.role.Consensus.State().Pipeline(t.role.key.Pipeline)
 	for _, c := range p.Claims {
+		// For a tap that reads files (Rereads), skip the logged partitions that it does not recognize.
 		if c.Role == t.role.key.Role && len(c.Position) > 0 && (t.role.caps.Rereads == nil || t.role.caps.Rereads.Input(c.Partition) != stream.Input{}) {
-			t.role.caps.Growing.Beside(c.Position)
+			t.role.caps.Growing.Beside(c.Position) // tells the tap the position of another partition
 		}
 	}
 }

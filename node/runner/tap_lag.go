@@ -132,6 +132,7 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 	for _, part := range rr.partitions {
 		c, _ := p.Claim(rr.key.Role, part.name)
 		c.Done = c.Done || part.done
+		// Partitions from before an edit of the tap are not measured.
 		if !part.isPrevious && t.shouldMeasure(s, p, c) {
 			claims[part] = c
 			if part.run != nil && part.run.source != nil {
@@ -147,6 +148,7 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 	group.SetLimit(maxLagConcurrency)
 	for part, c := range claims {
 		lags := rr.caps.Lags
+		// Measure only the input that the partition's read history (Ledger) does not cover.
 		if rr.caps.Rereads != nil {
 			lags = connector.TapCapabilitiesOf(rr.caps.Rereads.Beyond(c.Ledger)).Lags
 		}

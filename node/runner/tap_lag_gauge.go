@@ -125,6 +125,7 @@ func (g *lagGauge) measure(c consensus.Claim, lagAfter func(stream.Position) (st
 		cur.Lag, err = lagAfter(ackedPosition(cur.acked))
 	}
 	switch {
+	// Behind is the lag itself. There is no ack rate without a lag, or without recent acks in this generation.
 	case err != nil, c.Done, cur.Behind == 0, oldAck.Gen != c.Gen, oldAck.Next >= cur.acked.Next, now.Sub(acked.takenAt) > maxTrendAge:
 	case now.Sub(last.ackRateAt) < ackRateInterval:
 		cur.ackRate, cur.ackRateAt = last.ackRate, last.ackRateAt
@@ -147,7 +148,8 @@ func (g *lagGauge) measure(c consensus.Claim, lagAfter func(stream.Position) (st
 	return nil
 }
 
-// measureBlocks relates the lag to the number of lines that the source has read. It must be called after measure.
+// measureBlocks records how much input is in flight and how much was read, in the lag's unit, and how many lines were
+// read. Status can then convert the lag to lines. It must be called after measure.
 func (g *lagGauge) measureBlocks(source *stream.Source, lagAfter func(stream.Position) (stream.Lag, error)) {
 	g.mu.Lock()
 	last := g.last
@@ -155,8 +157,8 @@ func (g *lagGauge) measureBlocks(source *stream.Source, lagAfter func(stream.Pos
 	var blocks report.Blocks
 	st := source.Stats()
 	readsBlocks := st.Lines > st.Read || last.Unit == stream.LagBytes
-	if last.Total > 0 && readsBlocks && st.Read > st.Acked {
-		from, to, lines := source.Span()
+	if last.Total > 0 && readsBlocks && st.Read > st.Acked { // Total is the size of the input, or 0 if it is unbounded.
+		from, to, lines := source.Span() // where the source started, where it is now, and the lines between
 		all, errFrom := lagAfter(from)
 		unread, errTo := lagAfter(to)
 		if errFrom == nil && errTo == nil {
@@ -206,6 +208,7 @@ func (g *lagGauge) status(st stream.SourceStats, done bool) (_ api.Lag, staleRea
 			threshold = min(threshold, int64(farBehindLines*st.Bytes/st.Lines))
 		}
 	}
+	// Far means that the partition is far behind, and Old that the measurement is stale.
 	return report.Estimate(api.Lag{
 		Unit: string(cur.Unit), Behind: cur.Behind, Total: cur.Total, Files: cur.Files, AckedPerSecond: cur.ackRate, GrowthPerSecond: cur.growthRate,
 		Far: cur.Behind >= threshold && float64(cur.Behind) > cur.ackRate*farBehindDuration.Seconds(), AgeSeconds: age.Seconds(), Old: staleReason != "",

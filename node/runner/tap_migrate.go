@@ -40,10 +40,12 @@ func progressOfClaim(c consensus.Claim) connector.PartitionProgress {
 // Files that only another node can see count as a different input, whatever they contain.
 func (t *tapRunner) previousClaims(p consensus.Pipeline) (claims []consensus.Claim) {
 	rr := t.role
+	// caps.Heir is the tap's position migrator. A role with an inlet reads its own stored output, which is never migrated.
 	if rr.caps.Heir == nil || rr.inlet != nil {
 		return nil
 	}
 	for _, c := range p.Claims {
+		// c.Heir names the node that took the partition over after a restore from backup. rr.Owner is this node's name.
 		visible := c.Shared || rr.caps.Shared || c.Heir == rr.Owner || strings.HasPrefix(c.Partition, rr.Owner+":")
 		if c.Role != rr.key.Role || !visible {
 			continue
@@ -118,7 +120,7 @@ func (t *tapRunner) selectTap(run *partitionRun, from wire.LowWater) (stream.Tap
 // A history that is not empty already covers the claims that are older than its own.
 func (t *tapRunner) migrateHistory(run *partitionRun, history []byte) ([]byte, error) {
 	migrator, s := t.role.caps.Heir, t.role.Consensus.State()
-	if migrator == nil || !s.KeepsLedgers() {
+	if migrator == nil || !s.KeepsLedgers() { // The log may be too old to store read histories.
 		return history, nil
 	}
 	p, _ := s.Pipeline(t.role.key.Pipeline)

@@ -31,11 +31,11 @@ type tapPartition struct {
 
 	doneGen         uint64          // the generation that is done
 	doneClaim       uint64          // number of the claim under which it finished
-	upstreamGens    uint64          // for a role with state: upstreamGenSum as of the end of its input
+	upstreamGens    uint64          // for a role with state: checksum of the upstream taps' generations at the end of its input
 	checkedForInput bool            // this incarnation of the node has checked for new input, or need not
 	staleClaim      uint64          // the claim under which it was first seen done, whose position may be old
 	lastClaim       consensus.Claim // under which this node last read it; zero if the log has a newer generation
-	recoveryIndex   uint64          // State.Began in the last state, which changes with each cluster recovery
+	recoveryIndex   uint64          // first log index after the last cluster recovery (State.Began), as last seen
 	genRolledBack   bool            // a recovery has rolled the log back to before the generation of lastClaim
 
 	counts fileCounts
@@ -51,11 +51,9 @@ type tapPartition struct {
 	skipped badinput.Counter // counts bad input that was skipped
 }
 
-// resumePoint returns where reading starts under a claim. downstream is the mark that downstream nodes have reported.
-//
-// If nothing is acked yet, it falls back on firstRecord, because a recovered log may have regained the generation
-// without its first position. A different input would then be read under that generation, and be dropped as
-// duplicates.
+// If nothing is acked yet, it falls back on firstRecord. After a cluster recovery, the log may have the generation but
+// not the position that identifies its input. A different input would then be read under the same record IDs, and sinks
+// would drop it as duplicates.
 func (p *tapPartition) resumePoint(c consensus.Claim, downstream wire.LowWater) wire.LowWater {
 	from := newestLowWater(c, downstream, p.lowWater)
 	switch {
@@ -102,6 +100,7 @@ type partitionRun struct {
 // reopenAndVerify opens a partition at its start. first is where its first record ended when it was read before. If
 // that no longer holds, the input has been replaced, and an error is returned.
 func reopenAndVerify(ctx context.Context, tap stream.Tap, name string, first stream.Position) (stream.Reader, error) {
+	// Some taps can verify the input and reopen it at its start in one call.
 	if t := connector.TapCapabilitiesOf(tap).Comparer; t != nil {
 		return t.Again(ctx, name, first)
 	}

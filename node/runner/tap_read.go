@@ -70,7 +70,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		Claim: c.Number, Next: from.Next, Position: from.Position, ReceiptsDir: rr.receiptsDir(), Quota: rr.cfg.Quota,
 	}
 	if cfg.Quota != nil {
-		defer cfg.Quota.AfterSpent(rr.stopReading)()
+		defer cfg.Quota.AfterSpent(rr.stopReading)() // stop when the quota of --limit is used up
 	}
 	var readerCaps connector.ReaderCapabilities // set once the partition is open
 	if !rr.caps.ReadsOnce {
@@ -81,6 +81,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 			if readerCaps.Acks != nil {
 				readerCaps.Acks.Acked(mark.Position)
 			}
+			// Some readers supply a read history of the acked input at each checkpoint.
 			if readerCaps.Interim != nil {
 				history := readerCaps.Interim()
 				checkpoint.Ledger = history[:min(len(history), consensus.LedgerBytesMax)]
@@ -95,8 +96,10 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	if tap == nil {
 		return t.closePreviousAt(run, from)
 	}
-	guard := t.newRereadGuard(run)
+	// The guard fails the read if the input restarts while an aggregate downstream still holds its lines.
+	rereadCheck := t.newRereadGuard(run)
 	err = t.openReader(run, tap, &cfg)
+	// A generation from before an edit of the tap (isPrevious) ends here if its input was replaced.
 	if run.isPrevious && errors.Is(err, stream.ErrReset) {
 		return t.closePreviousAt(run, from)
 	}
@@ -104,7 +107,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		if gen := t.nextGenerationID(); gen != c.Gen {
 			return t.handleInputReset(run, gen, err)
 		}
-		cfg.Next, cfg.Position = 0, nil // reached only with BugEpochGen
+		cfg.Next, cfg.Position = 0, nil // reached only with the planted bug BugEpochGen
 		cfg.Reader, err = tap.Open(run.ctx, run.part.localName, nil)
 	}
 	if _, retryable := stream.RetryAfter(err); retryable {
@@ -123,9 +126,9 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	}
 	run.part.lag.recordAck(run.acked)
 	readerCaps = connector.ReaderCapabilitiesOf(cfg.Reader)
-	if guard != nil {
-		guard.Reader = cfg.Reader
-		cfg.Reader = guard
+	if rereadCheck != nil {
+		rereadCheck.Reader = cfg.Reader
+		cfg.Reader = rereadCheck
 	}
 	defer rr.trackHighWater(&cfg)()
 	source := stream.NewSource(cfg)
@@ -221,7 +224,7 @@ func (t *tapRunner) setBlockedReason(reason string) {
 // downstreamLowWater returns the highest low-water mark that downstream nodes know for a source, if it was read under
 // an earlier claim. It waits up to downstreamMarkTimeout for the links to those nodes.
 func (t *tapRunner) downstreamLowWater(ctx context.Context, c consensus.Claim, source uint64) (mark wire.LowWater) {
-	if c.Before == 0 {
+	if c.Before == 0 { // There was no earlier claim.
 		return mark
 	}
 	for range int(downstreamMarkTimeout / linkPollInterval) {
@@ -232,13 +235,13 @@ func (t *tapRunner) downstreamLowWater(ctx context.Context, c consensus.Claim, s
 			return mark
 		}
 	}
-	mark, _ = t.role.outlet.Known(source, c.Gen)
+	mark, _ = t.role.outlet.Known(source, c.Gen) // the mark that receivers reported when their links opened
 	return mark
 }
 
 // hasEnoughLinks reports whether each edge has links to all downstream nodes, or to sufficientLinks of them. One link
-// is enough for a job tap: the log knows which jobs have finished, and jobs must not wait for a link to their last
-// reader.
+// is enough for a tap of jobs: the log knows which jobs have finished, and jobs must not wait for a link to the node
+// that read them last.
 func (t *tapRunner) hasEnoughLinks() bool {
 	s := t.role.Consensus.State()
 	p, _ := s.Pipeline(t.role.key.Pipeline)
@@ -247,6 +250,7 @@ func (t *tapRunner) hasEnoughLinks() bool {
 		enough = 1
 	}
 	return !slices.ContainsFunc(t.role.outlet.Stats(), func(e stream.EdgeStats) bool {
+		// Leave out the nodes whose links are spare, because they are standbys or have withdrawn from the role.
 		receivers := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool {
 			return s.Spare(topology.Link{Pipeline: p.Name, Edge: e.Edge, From: t.role.Self.ID, To: n.ID})
 		})
@@ -272,13 +276,16 @@ func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error)
 	}
 	rr.Hooks.Sometimes("a partition begins again")
 	routine := rr.caps.Rereads != nil && connector.IsRoutineReset(cause)
-	if routine { // Wait for read histories: read from its start, the partition would hit the same reset again.
+	// Without a read history, the partition would be read from its start and hit the same reset again. So wait until the log
+	// can store one.
+	if routine {
 		if err := t.awaitHistorySupport(run); err != nil {
 			return err
 		}
 	}
 	if rr.caps.Rereads == nil || !rr.Consensus.State().KeepsLedgers() {
 		if run.acked.Next > 0 && rr.feedsPendingResult() {
+			// An aggregate downstream would count the lines twice, so fail instead.
 			return rr.cfg.Counted.Twice(cause.Error())
 		}
 		rr.Log.Warn("a partition is read from its start, as a new generation: its input is not the one that was read before",

@@ -20,7 +20,8 @@ func (rr *roleRunner) receiptsDir() string {
 		return ""
 	}
 	hasState := func(r topology.Role) bool { return r.Kind == topology.KindWhole }
-	// After a cluster recovery, use a new directory. Earlier receipts may be for input to state that the recovery lost.
+	// After a cluster recovery, use a new directory, named by the first log index after it (Began). Earlier receipts may be
+	// for input to state that the recovery lost.
 	if s.Began > 0 && slices.ContainsFunc(p.Roles, hasState) {
 		return filepath.Join(rr.DataDir, "receipts", strconv.FormatUint(s.Began, 10))
 	}

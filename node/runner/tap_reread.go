@@ -41,7 +41,8 @@ func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline
 	if t.role.prevRunFinished == nil && isStateCurrent(s, t.role.Self) {
 		t.role.prevRunFinished = new(tapHasFinished(p, t.role.key.Role))
 	}
-	if s.Began != part.recoveryIndex { // A cluster recovery may have rolled the log back.
+	// Began changes with each cluster recovery, which may have rolled the log back.
+	if s.Began != part.recoveryIndex {
 		part.recoveryIndex, part.done = s.Began, false
 		role, _ := p.Role(t.role.key.Role) // Jobs are stored in the log, so any that it has lost are never read again.
 		part.genRolledBack = role.Jobs == nil && part.lastClaim.Number > 0 && (!inLog || c.Number <= part.lastClaim.Number && c.Gen != part.lastClaim.Gen)
@@ -55,7 +56,8 @@ func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline
 	if part.mustFinishAgain(c, t.role.Self) {
 		part.done = false
 	}
-	if part.done && (t.role.hasPendingOutput(part.name) || t.role.state != nil && part.upstreamGens != upstreamGenSum(p, t.role.key.Role) || t.role.caps.Rereads != nil && c.Gen != part.doneGen) {
+	if part.done && (t.role.hasPendingOutput(part.name) || t.role.state != nil && part.upstreamGens != upstreamGenSum(p, t.role.key.Role) ||
+		t.role.caps.Rereads != nil && c.Gen != part.doneGen) {
 		part.done = false
 	}
 }
@@ -63,7 +65,7 @@ func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline
 // upstreamGenSum returns a checksum that changes whenever a tap upstream of a role starts a new generation.
 func upstreamGenSum(p consensus.Pipeline, role string) (sum uint64) {
 	upstream := p.Upstream(role)
-	for _, claims := range [2][]consensus.Claim{p.Claims, p.Retired.Claims} {
+	for _, claims := range [2][]consensus.Claim{p.Claims, p.Retired.Claims} { // Retired has the claims of removed partitions.
 		for _, c := range claims {
 			if slices.Contains(upstream, c.Role) {
 				sum += c.Gen
@@ -84,7 +86,7 @@ func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 	if history, err = t.migrateHistory(run, history); err != nil {
 		return err
 	}
-	err = t.finishGeneration(run, history, true)
+	err = t.finishGeneration(run, history, true) // true: check for unread input
 	if run.done && !t.role.caps.Shared && t.inputStats(run.part).Files == 0 {
 		t.role.Log.Warn("the input of an earlier run is gone, and there is no other", "role", t.role.key.Role, "input", run.part.localName)
 	}
@@ -98,7 +100,7 @@ func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnr
 	if !bytes.Equal(history, run.claim.Ledger) && t.role.Consensus.State().KeepsLedgers() {
 		run.history = history
 	}
-	more := t.inputStats(run.part).Watched
+	more := t.inputStats(run.part).Watched // A watched partition is unbounded, and waits for more files.
 	if checkUnread && !more {
 		more, err = t.role.caps.Rereads.Unread(run.ctx, run.part.localName, history)
 	}
@@ -141,7 +143,7 @@ func (t *tapRunner) tapAfterHistory(run *partitionRun, started bool) (stream.Tap
 	if err == nil && !started {
 		err = t.mergeSiblingHistories(run)
 	}
-	return t.role.caps.Rereads.Beyond(run.claim.Ledger), err
+	return t.role.caps.Rereads.Beyond(run.claim.Ledger), err // a tap that skips what the read history covers
 }
 
 // mergeSiblingHistories handles input that belongs to this partition, but was read earlier as part of other partitions.
@@ -158,6 +160,7 @@ func (t *tapRunner) mergeSiblingHistories(run *partitionRun) error {
 			histories[c.Partition] = c.Ledger
 		}
 	}
+	// Inherit returns this partition's history extended by what the others have read of its input, or nil.
 	if history := t.role.caps.Inherit(run.part.localName, histories); history != nil {
 		return t.startGeneration(run, t.nextGenerationID(), history)
 	}

@@ -15,6 +15,7 @@ import (
 
 // tapHasFinished reports whether a tap has been read to its end, and all whole-input roles have emitted their results.
 func tapHasFinished(p consensus.Pipeline, tap string) bool {
+	// A claim is Delivered once a scheduled run has emitted the results for its input.
 	resultOwed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Role == tap && !c.Delivered })
 	return len(p.Partitions(tap)) > 0 && !slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
 		r, _ := p.Role(c.Role)
@@ -28,6 +29,8 @@ func (rr *roleRunner) feedsPendingResult() bool {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	finished := rr.prevRunFinished != nil && *rr.prevRunFinished
+	// Counted.By names the downstream role that would count the lines twice. ForEver means that it retains them even after
+	// emitting a result.
 	return rr.cfg.Counted.By != "" && (rr.cfg.Counted.ForEver || !finished)
 }
 
@@ -53,6 +56,7 @@ type rereadGuard struct {
 func (g *rereadGuard) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	out, pos, err := g.Reader.Next(ctx)
 	if g.role.caps.Replaced(g.partition) > g.replacedAtOpen {
+		// Twice builds the error about lines that would be counted twice.
 		return stream.Out{}, nil, g.role.cfg.Counted.Twice("lines of " + g.partition + " have changed since they were read")
 	}
 	return out, pos, err

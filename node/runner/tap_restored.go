@@ -16,12 +16,13 @@ func (t *tapRunner) takeOverRestoredLocked(p consensus.Pipeline) {
 	if rr.caps.Shared || rr.caps.ReadsOnce || rr.inlet != nil {
 		return
 	}
-	prefix := rr.Owner + ":"
+	prefix := rr.Owner + ":" // Owner is this node's name in partition names.
 	for i, part := range rr.partitions {
 		name := prefix + strings.TrimPrefix(part.localName, prefix)
 		if _, known := p.Claim(rr.key.Role, name); !known {
 			for _, c := range p.Claims {
 				_, localName, _ := strings.Cut(c.Partition, ":")
+				// The partition is available if it has no successor yet (Vacant), or this node already is that.
 				if c.Role == rr.key.Role && prefix+localName == name && (c.Heir == consensus.Vacant || c.Heir == rr.Owner) {
 					name = c.Partition
 				}

@@ -32,18 +32,18 @@ func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 		return
 	}
 	claims, names := t.retirableClaims(listed)
-	if slices.Equal(names, t.lastCheck.names) && time.Since(t.lastCheck.checkedAt) < deletionCheckInterval {
+	if slices.Equal(names, t.lastDeletionCheck.names) && time.Since(t.lastDeletionCheck.checkedAt) < deletionCheckInterval {
 		return
 	}
 	if len(names) == 0 || !t.canRetire() {
-		t.lastCheck = deletionCheck{}
+		t.lastDeletionCheck = deletionCheck{}
 		return
 	}
-	t.lastCheck = deletionCheck{names, time.Now()}
+	t.lastDeletionCheck = deletionCheck{names, time.Now()}
 	deleted := rr.caps.Deleted(ctx, names)
 	claims = slices.DeleteFunc(claims, func(c consensus.Claim) bool { return !slices.Contains(deleted, c.Partition) })
 	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) {
-		t.lastCheck = deletionCheck{} // Whatever remains is retried in the next round.
+		t.lastDeletionCheck = deletionCheck{} // Whatever remains is retried in the next round.
 		if err := t.proposeRetire(ctx, batch); err != nil {
 			rr.Log.Debug("partitions not retired, trying again", "role", rr.key.Role, "err", err)
 			return
@@ -57,6 +57,7 @@ func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 // canRetire reports whether all nodes run a release that supports retired partitions.
 func (t *tapRunner) canRetire() bool {
 	s := t.role.Consensus.State()
+	// Rules is the cluster's feature version. KnowNewestRules checks whether all nodes support the newest one.
 	return s.Rules >= consensus.NewestRules() || t.role.KnowNewestRules != nil && t.role.KnowNewestRules(s)
 }
 
@@ -79,6 +80,7 @@ func (t *tapRunner) retirableClaims(listed []string) (claims []consensus.Claim, 
 	}
 	rr.mu.Unlock()
 	for _, c := range p.Claims {
+		// Grows reports whether the tap keeps listing its partitions while it runs.
 		eligible := c.Holder == rr.Self.ID || c.Done || !isHolderActive(s, c) || !rr.caps.Growing.Grows()
 		if c.Role == rr.key.Role && c.Shared && eligible && !keep[c.Partition] {
 			claims = append(claims, c)
@@ -143,7 +145,7 @@ func (rr *roleRunner) awaitsPartitionsLocked() bool {
 func (t *tapRunner) warnIfPositionLost(c consensus.Claim) {
 	rr := t.role
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	isNew := c.Before == 0 && len(c.Position) == 0 && len(c.Ledger) == 0
+	isNew := c.Before == 0 && len(c.Position) == 0 && len(c.Ledger) == 0 // Before is the previous claim's number, and Ledger the read history.
 	if p.Retired.Forgotten > 0 && isNew && !c.Shared && !rr.caps.ReadsOnce && rr.inlet == nil {
 		rr.Log.Warn("a partition is read as a new one: if this node has read it before it was evicted, its position is forgotten, "+
 			"and its lines may come twice, or be skipped by from: end", "role", rr.key.Role, "partition", c.Partition)

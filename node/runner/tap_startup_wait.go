@@ -44,6 +44,7 @@ func (t *tapRunner) awaitRoster(timeout time.Duration, ready func(topology.Pipel
 func keysHaveOwners(p topology.Pipeline, roster []topology.Node, expected map[string]int) bool {
 	return !slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool {
 		role, _ := p.Role(k.To)
+		// These kinds of program keep running between records, and exchange lines or frames with weir.
 		longRunning := role.Kind == topology.KindLine || role.Kind == topology.KindFrame
 		return longRunning && nodesServing(roster, p.Name, k.To) < expected[k.To]
 	})
@@ -53,6 +54,7 @@ func keysHaveOwners(p topology.Pipeline, roster []topology.Node, expected map[st
 // the program is missing would look like the role's only node, and would fail the run.
 func programsHavePeers(p topology.Pipeline, roster []topology.Node, expected map[string]int) bool {
 	return !slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
+		// KindEach is a program that is started for each record.
 		isProgram := r.Kind == topology.KindEach || r.Kind == topology.KindLine || r.Kind == topology.KindFrame
 		return isProgram && expected[r.Name] > 1 && nodesServing(roster, p.Name, r.Name) < expected[r.Name]
 	})

@@ -26,7 +26,8 @@ func KafkaFake(t T, args ...string) *Server {
 	t.Helper()
 	s := newServer(t)
 	path := filepath.Join(s.Dir, "kfake")
-	if out, err := exec.Command("go", "run", "-exec", "cp", "weir/node/servertest/kfake", path).CombinedOutput(); err != nil { // Unlike go build, go run caches the linked binary.
+	// Build the broker, and copy the binary to path instead of running it. Unlike go build, go run caches the linked binary.
+	if out, err := exec.Command("go", "run", "-exec", "cp", "weir/node/servertest/kfake", path).CombinedOutput(); err != nil {
 		t.Fatal("build kfake: ", err, ": ", string(out))
 	}
 	_, port, _ := net.SplitHostPort(s.Addr)
@@ -39,9 +40,9 @@ func KafkaFake(t T, args ...string) *Server {
 // mockAddrPattern finds the broker's address in the message that librdkafka logs when it starts its mock cluster.
 var mockAddrPattern = regexp.MustCompile(`replaced with (127\.0\.0\.1:\d+)\n`)
 
-// KafkaMock starts librdkafka's mock cluster, inside a kcat process, as a single broker. It supports Freeze, but Kill
-// loses its data and its address. It creates any topic that a client requests, and retains only the last 5 MiB of each
-// partition.
+// KafkaMock starts librdkafka's mock cluster, inside a kcat process, as a single broker. It can be suspended with
+// Freeze, but Kill loses its data and its address. It creates any topic that a client requests, and retains only the
+// last 5 MiB of each partition.
 func KafkaMock(t T) *Server {
 	t.Helper()
 	path := requireProgram(t, "kcat")

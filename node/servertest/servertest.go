@@ -48,14 +48,15 @@ type Server struct {
 	cred   *syscall.Credential // nil means the test's own user
 	ready  func() bool         // reports whether the server accepts requests
 	cmd    *exec.Cmd           // nil if the server is not running
-	frozen bool
+	frozen bool                // suspended with SIGSTOP
 }
 
 // startupTimeout is how long a server may take to become ready. It is generous, because after kill -9 Postgres waits
 // for its old children to exit and replays its log, possibly on a busy machine.
 const startupTimeout = 30 * time.Second
 
-// skipNotInstalled is tier.Missing for a T. It skips the test, or fails it if the environment variable CI is set.
+// skipNotInstalled handles a missing server program. It skips the test, or fails it if the environment variable CI is
+// set. tier.Missing does the same for tests that have a complete *testing.T.
 func skipNotInstalled(t T, server string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {
@@ -170,14 +171,14 @@ func FreeAddr() string {
 		if !lockPort(port) {
 			continue
 		}
-		stream, err := net.Listen("tcp", addr)
+		tcpListener, err := net.Listen("tcp", addr)
 		if err != nil {
 			continue
 		}
-		packets, err := net.ListenPacket("udp", addr)
-		_ = stream.Close()
+		udpConn, err := net.ListenPacket("udp", addr)
+		_ = tcpListener.Close()
 		if err == nil {
-			_ = packets.Close()
+			_ = udpConn.Close()
 			return addr
 		}
 	}
@@ -233,8 +234,8 @@ func (s *Server) Start() {
 		must(s.t, err)
 		s.cmd = s.command(s.argv...)
 		s.cmd.Stdout, s.cmd.Stderr = out, out
-		err = platform.Start(s.cmd, syscall.SIGKILL)
-		_ = out.Close() // The server has its own descriptor.
+		err = platform.Start(s.cmd, syscall.SIGKILL) // The server gets SIGKILL if this process dies.
+		_ = out.Close()                              // The server has its own descriptor.
 		must(s.t, err)
 		for time.Now().Before(deadline) && s.isRunning() {
 			if s.ready() {

@@ -75,14 +75,15 @@ type (
 	LockedError = write.LockedError
 	// DamagedError reports that the compressed output at Path is intact only up to byte Offset. Err is the cause.
 	DamagedError = write.DamagedError
-	// ReaderGone reports a broken pipe: the reader of the pipe called Name has exited.
+	// ReaderGone is the error for a broken pipe: the reader of the pipe called Name has exited.
 	ReaderGone = write.ReaderGone
 )
 
-// HeaderNoNewline marks a record as unterminated. File sinks and Writer do not append a newline to such a record.
+// HeaderUnended is the header that marks a record as unterminated. File sinks and Writer do not append a newline to
+// such a record.
 const HeaderUnended = write.HeaderNoNewline
 
-// NoNewlineHeader returns headers that consist of HeaderUnended.
+// Unended returns the headers for a record that must not get a newline. They consist of HeaderUnended.
 func Unended() map[string]string { return write.NoNewlineHeader() }
 
 // OpenFile opens or creates a file, and locks it until Close. A record that is delivered twice is written once.
@@ -100,7 +101,7 @@ func Writer(w io.Writer, name string) stream.Sink { return write.Writer(w, name)
 // Discard returns a sink that drops all records.
 func Discard() stream.Sink { return write.Discard() }
 
-// ClassifyDiskError classifies an error from writing to path. It returns a stream.Retry if the disk is full, and otherwise a
+// DiskFailed classifies an error from writing to path. It returns a stream.Retry if the disk is full, and otherwise a
 // *DiskError, which stops the run.
 func DiskFailed(path string, err error) error { return write.ClassifyDiskError(path, err) }
 

@@ -109,7 +109,7 @@ type (
 	Secret      = configkey.Secret      // a string that is never printed
 	Pos         = configkey.Pos         // a position in a pipeline File, with Line and Col
 	Error       = configkey.Error       // a problem at a Pos, described by the sentence Text
-	NotYetError = configkey.NotYetError // What the file uses at a Pos is not implemented in this version.
+	NotYetError = configkey.NotYetError // a use of a planned feature (What) at a Pos, which this version does not implement
 )
 
 // Nearest returns the candidate that is most similar to word, or "" if none is close enough.
@@ -121,7 +121,7 @@ func Literal(path string) string { return glob.Quote(path) }
 // CheckGlob returns an error if pattern is not a valid glob. The result is the same on every machine.
 func CheckGlob(pattern string) error { return glob.Validate(pattern) }
 
-// IsPerProcessStream reports whether a path, such as /dev/stdin, refers to a different stream in each process that opens it.
+// OwnStream reports whether a path, such as /dev/stdin, refers to a different stream in each process that opens it.
 func OwnStream(path string) bool { return file.IsPerProcessStream(path) }
 
 // CheckFileName returns an error if name is not a valid template for the file names of a sink.
@@ -137,9 +137,9 @@ func FillFileName(name string, word func(string) error, text func(string)) error
 // the rest.
 func SplitObjectKey(key string) (prefix, name string) { return s3.SplitObjectKey(key) }
 
-// DefaultOKCodes returns the exit codes that ack a record by default: 0, and also 1 for a program such as grep.
+// DefaultOK returns the exit codes that ack a record by default: 0, and also 1 for a program such as grep.
 func DefaultOK(exec []string, sh string) []int { return shellcmd.DefaultOKCodes(exec, sh) }
 
-// UnbufferedHint suggests how to stop a command from buffering its output, such as "sed -u". It returns "" if the command
-// is not known to buffer.
+// Unbuffered returns a hint on how to stop a command from buffering its output, such as "sed -u". It returns "" if the
+// command is not known to buffer.
 func Unbuffered(exec []string, sh string) string { return shellcmd.UnbufferedHint(exec, sh) }

@@ -30,8 +30,11 @@ type File pipefile.File
 // Env, Files, Document, Order, Mode, Nodes, Capacity, Procs, OK, Every, Zone, Deadline, Attempts, Backoff, Rate, Needs,
 // Records, Send, Origin, Shared, Takeover, Batch, Speculate, Remember and Copies correspond to the keys of a role, and
 // their zero values select the defaults. Rate is per second. Block fixes the size in bytes of a tap's blocks, which are
-// records of many lines. Local is true if all nodes of the role are in one process. Resolve sets AnyRecords, Expires
-// and Feeds.
+// records of many lines. Local is true if all nodes of the role are in one process.
+//
+// Resolve sets three fields. AnyRecords is true if both lines and blocks would work as Records. Expires is true if a
+// dedupe's input is unbounded, so that its keys may expire. Feeds describes how event time advances in each role
+// upstream of a stateful step.
 type Role = pipefile.Role
 
 // Merge configures how the results that several branches produced from one record are combined. As is object, array,

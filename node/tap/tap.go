@@ -35,7 +35,7 @@ import (
 //   - Encoding is the character encoding of text that has no byte order mark.
 //   - Raw makes File split compressed data at its newlines, without decompressing it.
 //   - SkipBlank skips records that consist only of blank lines.
-//   - Origin adds headers that identify a record's source, and Numbered adds stream.HeaderAt.
+//   - Origin adds headers that say where a record was read, and Numbered adds stream.HeaderAt, with line numbers.
 //   - Shared declares that all nodes of the role see the same files.
 //   - Watch makes a glob keep running, and read each new file that appears.
 //   - Outputs and Series exclude the pipeline's own output from globs: plain paths, and rotating files, respectively.
@@ -48,10 +48,11 @@ type Config = text.Config
 type (
 	// Origin adds headers with Host and Path to each record. If Path is empty, the name of the record's source is used.
 	Origin = text.Origin
-	// Spread keeps blocks small enough that all workers of a cluster get some. Create one with NewSpread.
+	// Spread is a limit on the block size, which keeps blocks small enough that all workers of a cluster get some. Create
+	// one with NewSpread.
 	Spread = text.Spread
-	// Store is the object store that Objects reads from. Its methods are List, Stat, Open, and Away, which returns the
-	// error that is being retried.
+	// Store is the object store that Objects reads from. Its methods are List, Stat, Open, and Away. While the store is
+	// unavailable, Away returns the error that is being retried.
 	Store = read.Store
 	// Generated configures Generate: the number of Records (0 for unbounded), their Size in bytes, and their Rate per
 	// second (0 for unlimited).
@@ -63,8 +64,8 @@ type (
 	// record's body. By default that is an entry's only field, or else all its fields as JSON.
 	RedisStream = redis.Stream
 	// RunProgram runs a program once. It is a func(ctx context.Context, stdout *os.File, rest func() (held bool)) error.
-	// After the program has exited, it calls rest, which waits until the output has been read, and reports whether a
-	// leftover child process still holds stdout open.
+	// After the program has exited, it calls rest, which waits until the remaining output has been read. held reports
+	// whether a leftover child process still holds stdout open.
 	RunProgram = program.RunFunc
 )
 
@@ -84,24 +85,24 @@ type (
 	EntryError = redis.EntryError
 )
 
-// Cutter splits a file or a pipe into blocks of lines. Unlike a tap, it neither adds nor drops any byte. If Binary is
-// set, it accepts NUL bytes.
+// Cutter is a block splitter: it splits a file or a pipe into blocks of lines. Unlike a tap, it neither adds nor drops
+// any byte. If its field Binary is set, it accepts NUL bytes.
 type Cutter = text.Cutter
 
-// MaxPlannedBlockBytes is the upper limit for Config.BlockMax, in bytes.
+// BlockBytesMax is the upper limit for Config.BlockMax, in bytes.
 const BlockBytesMax = text.MaxPlannedBlockBytes
 
 // ErrNoLines reports that a Cutter cannot split its input, which has a NUL byte or a line that is too long.
 var ErrNoLines = text.ErrNoLines
 
-// NewFileTap returns a tap that reads one file to its end.
+// File returns a tap that reads one file to its end.
 func File(path string, cfg Config) (stream.Tap, error) { return read.NewFileTap(path, cfg) }
 
-// NewFollowTap returns a tap that reads the lines of a file as they are written, and follows log rotation, like
+// Follow returns a tap that reads the lines of a file as they are written, and follows log rotation, like
 // `tail -n +1 -F`.
 func Follow(path string, cfg Config) (stream.Tap, error) { return read.NewFollowTap(path, cfg) }
 
-// NewGlobTap returns a tap that reads the files that match the patterns.
+// Glob returns a tap that reads the files that match the patterns.
 func Glob(patterns []string, cfg Config) (stream.Tap, error) { return read.NewGlobTap(patterns, cfg) }
 
 // Objects is like Glob, but reads objects from a store.
@@ -141,7 +142,7 @@ func NewSpread(size int64) *Spread { return text.NewSpread(size) }
 // Text returns a reader of the contents of f, decompressed if its name ends in .gz or .zst.
 func Text(f *os.File) io.Reader { return text.Decompress(f) }
 
-// RemainingBytes returns how many bytes of f remain to be read, or 0 if f is not a regular file.
+// Unread returns how many bytes of f remain to be read, or 0 if f is not a regular file.
 func Unread(f *os.File) int64 { return text.RemainingBytes(f) }
 
 // Size returns how many bytes a tap will read. It returns 0 if the tap is unbounded or the size is unknown, as for

@@ -20,25 +20,29 @@ import (
 // its node. Input n is the file input.n, and the program's output for it is result.n. Each has a checksum file.
 type fileBackend struct{ *wholeRole }
 
+// appendLocked writes records to the active (newest) input through fb.spool, which is an ordinary file sink.
 func (fb fileBackend) appendLocked(ctx context.Context, rs []stream.Record, seen stream.Seen, _ time.Time) error {
 	path := fb.inputPath(fb.activeInput)
 	if info, err := os.Stat(path); err != nil {
 		return damagedError(path, err)
-	} else if info.Size() != fb.inputSum.Bytes { // The file sink would otherwise append to the altered file.
-		return fb.inputSum.compare(path, checksum{Bytes: info.Size()})
+	} else if info.Size() != fb.inputChecksum.Bytes { // The file sink would otherwise append to the altered file.
+		return fb.inputChecksum.compare(path, checksum{Bytes: info.Size()})
 	}
 	if err := fb.spool.Write(ctx, rs, seen); err != nil {
 		return err
 	}
-	_, _ = fb.inputSum.Write(fb.spool.Written()) // This never fails.
-	_ = fb.inputSum.save(path, false)            // The saved checksum may lag until the input is sealed.
+	// Extend the checksum by the bytes that the sink has just written. This never fails.
+	_, _ = fb.inputChecksum.Write(fb.spool.Written())
+	// Skip the fsync, because the saved checksum may lag until the input is complete.
+	_ = fb.inputChecksum.save(path, false)
 	return nil
 }
 
 func (fb fileBackend) startNextInputLocked() error {
-	if err := fb.inputSum.save(fb.inputPath(fb.activeInput), fb.IsDurable()); err != nil {
+	if err := fb.inputChecksum.save(fb.inputPath(fb.activeInput), fb.IsDurable()); err != nil {
 		return err
 	}
+	// Switch the sink to the next file. It carries its dedup set over.
 	return fb.spool.Next(fb.inputPath(fb.activeInput + 1))
 }
 
@@ -75,6 +79,8 @@ func (fb fileBackend) ensureResultFile(_ context.Context, n int) (bool, error) {
 	return err == nil, nil
 }
 
+// releaseInput removes what is obsolete once input n has its result. A role that accumulates its inputs keeps the input
+// file, because each later run of the program reads it again.
 func (fb fileBackend) releaseInput(n int) {
 	obsolete := []string{fb.journalPath(n)}
 	if !fb.cfg.Accumulates {
@@ -117,36 +123,36 @@ func (r *inputFileReader) verify() error {
 	return want.compare(r.file.Name(), r.sum)
 }
 
-// noteFileBytes is the size of the file that SaveNote writes. It holds the value's CRC-32 (4 bytes), its length
+// metadataFileBytes is the size of the file that SaveMetadata writes. It holds the value's CRC-32 (4 bytes), its length
 // (2 bytes), the value itself, and zero padding.
-const noteFileBytes = 512
+const metadataFileBytes = 512
 
-// SaveNote atomically stores a small, opaque value next to the inputs. The node uses it to record where to resume.
-func (fb fileBackend) SaveNote(note []byte) error {
-	if len(note) > noteFileBytes-6 {
-		return fmt.Errorf("keep a note of %d bytes: at most %d fit", len(note), noteFileBytes-6)
+// SaveMetadata atomically stores a small, opaque value next to the inputs. The node uses it to record where to resume.
+func (fb fileBackend) SaveMetadata(metadata []byte) error {
+	if len(metadata) > metadataFileBytes-6 {
+		return fmt.Errorf("keep a note of %d bytes: at most %d fit", len(metadata), metadataFileBytes-6)
 	}
-	b := make([]byte, noteFileBytes)
-	binary.BigEndian.PutUint32(b, crc32.ChecksumIEEE(note))
-	binary.BigEndian.PutUint16(b[4:], uint16(len(note)))
-	copy(b[6:], note)
-	return overwriteSector(fb.notePath(), b, fb.IsDurable())
+	b := make([]byte, metadataFileBytes)
+	binary.BigEndian.PutUint32(b, crc32.ChecksumIEEE(metadata))
+	binary.BigEndian.PutUint16(b[4:], uint16(len(metadata)))
+	copy(b[6:], metadata)
+	return overwriteSector(fb.metadataPath(), b, fb.IsDurable())
 }
 
-// LoadNote returns the value that SaveNote stored last, or nil if there is none or it is corrupt.
-func (fb fileBackend) LoadNote() []byte {
-	b, _ := os.ReadFile(fb.notePath())
-	if len(b) != noteFileBytes {
+// LoadMetadata returns the value that SaveMetadata stored last, or nil if there is none or it is corrupt.
+func (fb fileBackend) LoadMetadata() []byte {
+	b, _ := os.ReadFile(fb.metadataPath())
+	if len(b) != metadataFileBytes {
 		return nil
 	}
-	note := b[6:min(6+int(binary.BigEndian.Uint16(b[4:])), noteFileBytes)]
-	if len(note) == 0 || crc32.ChecksumIEEE(note) != binary.BigEndian.Uint32(b) {
+	metadata := b[6:min(6+int(binary.BigEndian.Uint16(b[4:])), metadataFileBytes)]
+	if len(metadata) == 0 || crc32.ChecksumIEEE(metadata) != binary.BigEndian.Uint32(b) {
 		return nil
 	}
-	return note
+	return metadata
 }
 
-func (r *wholeRole) notePath() string {
+func (r *wholeRole) metadataPath() string {
 	r.statusMu.Lock()
 	defer r.statusMu.Unlock()
 	return filepath.Join(r.dir, ".note")

@@ -22,13 +22,13 @@ import (
 // Each key in the shard's store is one of these bytes, followed by the numbers listed. Numbers and structs are encoded
 // big-endian.
 const (
-	keyFormat      = 'f' // no numbers -> Config.Format of the inputs
-	keyInputHeader = 'h' // input number -> inputHeader
-	keyResultSum   = 'm' // result number -> checksum; written after all its data, so it marks the result as complete
-	keyNote        = 'n' // no numbers -> the value from SaveNote
-	keyDedupSet    = 's' // source, index -> one increment of the sink's dedup set (stream.Seen.Bytes)
-	keyInputData   = 't' // input number, offset -> data
-	keyResultData  = 'u' // result number, offset -> data
+	keyFormat         = 'f' // no numbers -> Config.Format of the inputs
+	keyInputHeader    = 'h' // input number -> inputHeader
+	keyResultChecksum = 'm' // result number -> checksum; written after all its data, so it marks the result as complete
+	keyMetadata       = 'n' // no numbers -> the value from SaveMetadata
+	keyDedupSet       = 's' // source, index -> one increment of the sink's dedup set (stream.Seen.Bytes)
+	keyInputData      = 't' // input number, offset -> data
+	keyResultData     = 'u' // result number, offset -> data
 )
 
 const (
@@ -60,7 +60,7 @@ type inputHeader struct {
 type storeBackend struct {
 	role          *wholeRole
 	store         store.Store
-	durable       func() bool              // reports whether the store outlives this process
+	isDurable     func() bool              // reports whether the store outlives this process
 	commit        func(*store.Batch) error // for callers that have no context; cancelCommits interrupts it
 	cancelCommits context.CancelFunc
 
@@ -72,17 +72,18 @@ type storeBackend struct {
 
 	// These fields are protected by role.statusMu.
 	inputSizes map[int]int64 // in bytes, by input number
-	note       []byte        // cached value of keyNote
+	metadata   []byte        // cached value of keyMetadata
 }
 
-// Over is like New, but for one shard of a role whose state lives in st. It resumes from the contents of st, which may
-// have been written by another node. durable reports whether st outlives this node's process.
+// Over returns the tap and the sink for one shard of a whole-input role, whose state lives in st. It is the sharded
+// form of New. It resumes from the contents of st, which may have been written by another node. durable reports whether
+// st outlives this node's process.
 //
 // Config.Dir is emptied first, and removed at the end. Only weir itself can call Over, since the store's type is
 // internal.
 func Over(cfg Config, st store.Store, durable func() bool) (stream.SpoolTap, stream.Sink, error) {
 	r := newWholeRole(cfg)
-	s := &storeBackend{role: r, store: st, durable: durable, dedupKeyCounts: make(map[uint64]uint64), inputSizes: make(map[int]int64)}
+	s := &storeBackend{role: r, store: st, isDurable: durable, dedupKeyCounts: make(map[uint64]uint64), inputSizes: make(map[int]int64)}
 	r.backend = s
 	r.createFile = func(path string) (resultFile, error) { return os.Create(path) }
 	err := s.resume()
@@ -95,7 +96,7 @@ func Over(cfg Config, st store.Store, durable func() bool) (stream.SpoolTap, str
 		err = errors.Join(os.RemoveAll(cfg.Dir), os.MkdirAll(cfg.Dir, 0o700))
 	}
 	if err != nil {
-		return nil, nil, sink.DiskFailed(cfg.Dir, err)
+		return nil, nil, sink.DiskFailed(cfg.Dir, err) // The error is retryable if the disk is full, and otherwise fatal.
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	s.cancelCommits = stop
@@ -121,11 +122,12 @@ func (r *wholeRole) reportIfDiskFull(err error) {
 	}
 	checker, ok := s.store.(interface{ CheckRoom() })
 	if ok {
-		checker.CheckRoom()
+		checker.CheckRoom() // Make the store probe its disk for free space.
 	}
 }
 
-// resume restores the role's state from the store: the active input, the oldest result, the format and the saved note.
+// resume restores the role's state from the store: the active input, which is the one being appended to, the oldest
+// result, the format and the saved metadata.
 func (s *storeBackend) resume() error {
 	r := s.role
 	var newest inputHeader
@@ -137,13 +139,13 @@ func (s *storeBackend) resume() error {
 		return decodeErr == nil
 	})
 	s.inputSizes[r.activeInput] = newest.Bytes
-	r.inputSum.Bytes = newest.Bytes
+	r.inputChecksum.Bytes = newest.Bytes
 	if newest.Bytes > 0 {
 		r.lastWriteAt = time.Unix(0, newest.Last)
 	}
 	r.publishStatusLocked()
 	r.oldestResult = slices.Min(slices.Collect(maps.Keys(s.inputSizes)))
-	resultsErr := s.store.Scan([]byte{keyResultSum}, []byte{keyResultSum + 1}, func(key, _ []byte) bool {
+	resultsErr := s.store.Scan([]byte{keyResultChecksum}, []byte{keyResultChecksum + 1}, func(key, _ []byte) bool {
 		r.oldestResult = int(binary.BigEndian.Uint64(key[1:]))
 		return false
 	})
@@ -155,7 +157,7 @@ func (s *storeBackend) resume() error {
 	if !r.canReadFormat(s.format) && s.inputBytes() > 0 {
 		return &stream.ConfigError{Err: errFormatMismatch}
 	}
-	s.note, _, err = s.store.Get([]byte{keyNote})
+	s.metadata, _, err = s.store.Get([]byte{keyMetadata})
 	return err
 }
 
@@ -190,7 +192,7 @@ func (s *storeBackend) Close() error {
 	s.cancelCommits()
 	s.role.mu.Lock()
 	defer s.role.mu.Unlock()
-	s.role.stopEagerRunLocked()
+	s.role.stopEagerRunLocked() // The program may have been started before its input was complete.
 	return os.RemoveAll(s.role.dir)
 }
 
@@ -207,6 +209,7 @@ func (s *storeBackend) appendLocked(ctx context.Context, rs []stream.Record, see
 		b.Set([]byte{keyFormat}, []byte(r.cfg.Format))
 	}
 	prefix, index := subKey([]byte{keyDedupSet}, seen.Source), s.dedupKeyCounts[seen.Source]
+	// A complete snapshot of the dedup set replaces all earlier increments.
 	for seen.Whole && index > 0 {
 		index--
 		b.Delete(subKey(prefix, index))
@@ -216,31 +219,31 @@ func (s *storeBackend) appendLocked(ctx context.Context, rs []stream.Record, see
 	for i := range rs {
 		s.textBuf = write.AppendText(s.textBuf, &rs[i])
 	}
-	size := putChunked(b, numberedKey(keyInputData, r.activeInput), r.inputSum.Bytes, s.textBuf)
+	size := putChunked(b, numberedKey(keyInputData, r.activeInput), r.inputChecksum.Bytes, s.textBuf)
 	b.Set(numberedKey(keyInputHeader, r.activeInput), encodeFixed(inputHeader{size, now.UnixNano()}))
 	if err := s.store.Commit(ctx, b); err != nil {
 		return asRetryable(err)
 	}
 	s.format = r.cfg.Format
 	s.dedupKeyCounts[seen.Source] = index + 1
-	r.inputSum.Bytes = size
-	s.setSize(r.activeInput, size)
+	r.inputChecksum.Bytes = size
+	s.setInputSize(r.activeInput, size)
 	return nil
 }
 
 func (s *storeBackend) startNextInputLocked() error {
 	r := s.role
 	var b store.Batch
-	b.Set(numberedKey(keyInputHeader, r.activeInput), encodeFixed(inputHeader{Bytes: r.inputSum.Bytes})) // An empty first input has no header yet.
+	b.Set(numberedKey(keyInputHeader, r.activeInput), encodeFixed(inputHeader{Bytes: r.inputChecksum.Bytes})) // An empty first input has no header yet.
 	b.Set(numberedKey(keyInputHeader, r.activeInput+1), encodeFixed(inputHeader{}))
 	if err := s.commit(&b); err != nil {
 		return err
 	}
-	s.setSize(r.activeInput+1, 0)
+	s.setInputSize(r.activeInput+1, 0)
 	return nil
 }
 
-func (s *storeBackend) setSize(n int, size int64) {
+func (s *storeBackend) setInputSize(n int, size int64) {
 	s.role.statusMu.Lock()
 	defer s.role.statusMu.Unlock()
 	s.inputSizes[n] = size
@@ -276,7 +279,7 @@ func (s *storeBackend) commitResult(ctx context.Context, n int, res *resultWrite
 	}
 	defer file.Close() // The file is only read.
 	var b store.Batch
-	b.Delete(numberedKey(keyResultSum, n)) // An earlier attempt may have stored some or all of a different result.
+	b.Delete(numberedKey(keyResultChecksum, n)) // An earlier attempt may have stored some or all of a different result.
 	b.DeleteRange(numberedKey(keyResultData, n), numberedKey(keyResultData, n+1))
 	var copiedSum checksum
 	buf := make([]byte, min(transferBatchBytes, res.sum.Bytes))
@@ -292,12 +295,13 @@ func (s *storeBackend) commitResult(ctx context.Context, n int, res *resultWrite
 			if err := res.sum.compare(file.Name(), copiedSum); err != nil {
 				return err
 			}
-			b.Set(numberedKey(keyResultSum, n), encodeFixed(res.sum))
+			b.Set(numberedKey(keyResultChecksum, n), encodeFixed(res.sum))
 		}
 		if err := s.commit(&b); err != nil {
 			return err
 		}
 		if last {
+			// The local file is only a copy, and needs no fsync.
 			return res.commit(false)
 		}
 	}
@@ -311,7 +315,7 @@ func (s *storeBackend) ensureResultFile(ctx context.Context, n int) (bool, error
 	if _, err := os.Stat(r.resultPath(n)); err == nil {
 		return true, nil
 	}
-	value, found, err := s.store.Get(numberedKey(keyResultSum, n))
+	value, found, err := s.store.Get(numberedKey(keyResultChecksum, n))
 	if !found {
 		return false, asRetryable(err)
 	}
@@ -331,6 +335,8 @@ func (s *storeBackend) ensureResultFile(ctx context.Context, n int) (bool, error
 	return true, res.commit(false)
 }
 
+// releaseInput deletes input n, which has its result. A role that accumulates its inputs keeps it, because each later
+// run of the program reads it again.
 func (s *storeBackend) releaseInput(n int) {
 	if s.role.cfg.Accumulates || !s.hasInput(n) {
 		return
@@ -347,30 +353,30 @@ func (s *storeBackend) releaseInput(n int) {
 func (s *storeBackend) removeResult(n int) {
 	s.releaseInput(n)
 	var b store.Batch
-	b.Delete(numberedKey(keyResultSum, n))
+	b.Delete(numberedKey(keyResultChecksum, n))
 	b.DeleteRange(numberedKey(keyResultData, n), numberedKey(keyResultData, n+1))
 	_ = s.commit(&b) // After an error, the shard's next owner deletes the result.
 	fileBackend{s.role}.removeResult(n)
 }
 
-func (s *storeBackend) IsDurable() bool { return s.durable() }
+func (s *storeBackend) IsDurable() bool { return s.isDurable() }
 
-func (s *storeBackend) SaveNote(note []byte) error {
+func (s *storeBackend) SaveMetadata(metadata []byte) error {
 	var b store.Batch
-	b.Set([]byte{keyNote}, note)
+	b.Set([]byte{keyMetadata}, metadata)
 	if err := s.commit(&b); err != nil {
 		return err
 	}
 	s.role.statusMu.Lock()
 	defer s.role.statusMu.Unlock()
-	s.note = bytes.Clone(note)
+	s.metadata = bytes.Clone(metadata)
 	return nil
 }
 
-func (s *storeBackend) LoadNote() []byte {
+func (s *storeBackend) LoadMetadata() []byte {
 	s.role.statusMu.Lock()
 	defer s.role.statusMu.Unlock()
-	return bytes.Clone(s.note)
+	return bytes.Clone(s.metadata)
 }
 
 func encodeFixed[T inputHeader | checksum](v T) []byte {

@@ -24,7 +24,8 @@ type checksum struct {
 	Bytes int64
 	CRC   uint32
 
-	// Block and RecordMax record how a result was originally split into records.
+	// Block and RecordMax record how a result was originally split into records: whether into blocks or into lines, and
+	// with which size limit in bytes.
 	Block     bool
 	RecordMax int64
 }
@@ -89,7 +90,7 @@ func loadChecksum(path string) (c checksum, found bool, err error) {
 	return c, true, nil
 }
 
-// save stores c as the checksum of the file at path.
+// save stores c as the checksum of the file at path. If durable is set, it syncs the write to disk.
 func (c checksum) save(path string, durable bool) error {
 	b, _ := binary.Append(nil, binary.BigEndian, c) // A fixed-size value always encodes.
 	return overwriteSector(checksumPath(path), b, durable)
@@ -100,7 +101,7 @@ func (c checksum) save(path string, durable bool) error {
 func overwriteSector(path string, b []byte, durable bool) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
-		return sink.DiskFailed(path, err)
+		return sink.DiskFailed(path, err) // The error is retryable if the disk is full, and otherwise fatal.
 	}
 	if err := atomicfile.WriteAndClose(f, b, durable); err != nil {
 		return sink.DiskFailed(path, err)

@@ -16,13 +16,13 @@ import (
 )
 
 // exactReader reads the result file of a whole-input role so that a sink can reproduce it byte for byte, even if it is
-// binary, has overlong lines, or lacks a final newline.
+// binary, has overlong lines, or lacks a final newline. Config.Exact requests it.
 //
 // As long as the file tap can split the result into lines, the reader returns that tap's records and positions. A run
 // that started without Config.Exact can therefore be resumed with it. From the first line that the tap rejects, the
 // reader switches to raw chunks, which have their own position format.
 type exactReader struct {
-	lines stream.Reader // the file tap; nil if it has rejected the entire file
+	lineReader stream.Reader // the file tap; nil if it has rejected the entire file
 
 	file             *os.File
 	size             int64
@@ -31,9 +31,9 @@ type exactReader struct {
 	chunk       []byte // buffer whose length is the chunk size
 	chunkOffset int64  // start of the next chunk; -1 while records come from the file tap
 
-	// next is the record after the one that was last returned. With omitFinalNewline, the reader stays one record ahead in
-	// order to recognize the last one.
-	next *prefetchedRecord
+	// prefetched is the record after the one that was last returned. With omitFinalNewline, the reader stays one record
+	// ahead in order to recognize the last one.
+	prefetched *prefetchedRecord
 }
 
 // prefetchedRecord holds the results of one call of the file tap's Next.
@@ -60,19 +60,20 @@ func (r *wholeRole) openResult(ctx context.Context, path string, pos stream.Posi
 	if offset, ok := bytes.CutPrefix(pos, []byte(chunkPositionPrefix)); ok && len(offset) == 8 {
 		e.chunkOffset, pos = int64(binary.BigEndian.Uint64(offset)), nil
 	}
-	tapCfg.Raw = true
+	tapCfg.Raw = true // Do not decompress the result.
 	file, err := tap.File(path, tapCfg)
 	if err == nil {
-		e.lines, err = file.Open(ctx, path, pos)
+		e.lineReader, err = file.Open(ctx, path, pos)
 	}
 	if !r.cfg.Exact && e.chunkOffset < 0 {
-		return e.lines, err
+		return e.lineReader, err
 	}
 	if _, utf16 := errors.AsType[*tap.EncodingError](err); utf16 {
-		e.lines, e.chunkOffset = nil, max(e.chunkOffset, 0)
+		e.lineReader, e.chunkOffset = nil, max(e.chunkOffset, 0)
 	} else if err != nil {
 		return nil, err
 	}
+	// Beside means that other results go to the same sinks.
 	if err := e.openAndInspect(path, r.cfg.Beside); err != nil {
 		return nil, errors.Join(damagedError(path, err), e.Close())
 	}
@@ -93,6 +94,7 @@ func (e *exactReader) openAndInspect(path string, sharesSinks bool) (err error) 
 	if _, err = e.file.ReadAt(head, 0); err == nil {
 		_, err = e.file.ReadAt(last, e.size-1)
 	}
+	// The bytes 0 to 6 do not occur in text.
 	isText := !slices.ContainsFunc(head, func(b byte) bool { return b < '\a' })
 	e.omitFinalNewline = last[0] != '\n' && !(sharesSinks && isText)
 	return err
@@ -110,6 +112,7 @@ func (e *exactReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	if e.chunkOffset >= e.size {
 		return stream.Out{}, nil, io.EOF
 	}
+	// The header tells the sink to append no newline to this record.
 	out := stream.Out{Body: e.chunk[:min(int64(len(e.chunk)), e.size-e.chunkOffset)], Header: sink.Unended()}
 	if _, err := e.file.ReadAt(out.Body, e.chunkOffset); err != nil {
 		return stream.Out{}, nil, damagedError(e.file.Name(), err)
@@ -123,18 +126,18 @@ func (e *exactReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 // nextFromFileTap returns the file tap's next record. It marks the last record if that must not get a newline.
 func (e *exactReader) nextFromFileTap(ctx context.Context) (stream.Out, stream.Position, error) {
 	if !e.omitFinalNewline {
-		return e.lines.Next(ctx)
+		return e.lineReader.Next(ctx)
 	}
 	read := func() *prefetchedRecord {
-		out, pos, err := e.lines.Next(context.WithoutCancel(ctx)) // Reading a local file does not block for long.
+		out, pos, err := e.lineReader.Next(context.WithoutCancel(ctx)) // Reading a local file does not block for long.
 		return &prefetchedRecord{stream.Out{Body: bytes.Clone(out.Body)}, bytes.Clone(pos), err}
 	}
-	current := e.next
+	current := e.prefetched
 	if current == nil {
 		current = read()
 	}
-	if e.next = nil; current.err == nil {
-		if e.next = read(); errors.Is(e.next.err, io.EOF) {
+	if e.prefetched = nil; current.err == nil {
+		if e.prefetched = read(); errors.Is(e.prefetched.err, io.EOF) {
 			current.out.Header = sink.Unended()
 		}
 	}
@@ -145,8 +148,8 @@ func (e *exactReader) Done(stream.Position, error) {}
 
 func (e *exactReader) Close() error {
 	_ = e.file.Close() // The file was only read.
-	if e.lines == nil {
+	if e.lineReader == nil {
 		return nil
 	}
-	return e.lines.Close()
+	return e.lineReader.Close()
 }

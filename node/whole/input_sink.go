@@ -25,7 +25,7 @@ type inputSink struct{ role *wholeRole }
 // Path identifies the input by its node, because every node of the role has a separate input.
 func (in *inputSink) Path() string { return "/input of/" + in.role.cfg.Node }
 
-// Begin resumes the newest input, or removes all files if fresh is set.
+// Begin opens the sink. It resumes the newest input, or removes all files if fresh is set.
 func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
 	r := in.role
 	r.mu.Lock()
@@ -40,12 +40,14 @@ func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
 	if err := r.checkFormat(); err != nil {
 		return err
 	}
+	// A temporary directory does not survive the node, so Hasty skips every fsync there.
 	file, err := sink.OpenFile(sink.FileConfig{Path: r.inputPath(r.activeInput), Hasty: r.cfg.Dir == "", Disk: r.cfg.Disk, Log: r.cfg.Log})
 	if err != nil {
 		return err
 	}
 	r.spool = file.(spoolFile) // The sink for a regular file has these methods.
 	if !fresh {
+		// Reject a file that another process has changed, which the file sink's Begin would tolerate.
 		if err := r.spool.Intact(); err != nil {
 			return damagedError(r.inputPath(r.activeInput), err)
 		}
@@ -55,10 +57,10 @@ func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
 		err = r.spool.Begin(ctx, fresh)
 	}
 	if err == nil {
-		err = r.resumeSumLocked()
+		err = r.restoreChecksumLocked()
 	}
 	r.lastWriteAt, r.oldestResult, r.inputEnded = time.Time{}, 0, false
-	if err == nil && r.inputSum.Bytes > 0 {
+	if err == nil && r.inputChecksum.Bytes > 0 {
 		r.lastWriteAt = info.ModTime()
 	}
 	r.setReadingResult(0)
@@ -66,9 +68,9 @@ func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
 	return err
 }
 
-// resumeSumLocked verifies the active input against its saved checksum, and then extends the checksum over any final
+// restoreChecksumLocked verifies the active input against its saved checksum, and then extends the checksum over any final
 // writes that it did not cover.
-func (r *wholeRole) resumeSumLocked() error {
+func (r *wholeRole) restoreChecksumLocked() error {
 	path := r.inputPath(r.activeInput)
 	want, _, err := loadChecksum(path)
 	if err != nil {
@@ -79,16 +81,16 @@ func (r *wholeRole) resumeSumLocked() error {
 		return damagedError(path, err)
 	}
 	defer f.Close() // The file is only read.
-	r.inputSum = checksum{}
-	err = r.inputSum.extendFromFile(f, want.Bytes)
-	prefixSum := r.inputSum
-	if err = cmp.Or(err, r.inputSum.extendFromFile(f, math.MaxInt64)); err != nil {
+	r.inputChecksum = checksum{}
+	err = r.inputChecksum.extendFromFile(f, want.Bytes)
+	prefixSum := r.inputChecksum
+	if err = cmp.Or(err, r.inputChecksum.extendFromFile(f, math.MaxInt64)); err != nil {
 		return damagedError(path, err)
 	}
 	if err := want.compare(path, prefixSum); err != nil {
 		return err
 	}
-	return r.inputSum.save(path, false)
+	return r.inputChecksum.save(path, false)
 }
 
 func (r *wholeRole) setDir(dir string) {
@@ -115,6 +117,7 @@ func (r *wholeRole) prepareDir(fresh bool) (err error) {
 				r.cfg.Log.Warn("the run begins anew: lines that an earlier run has gathered are dropped", "dir", r.dir, "bytes", info.Size())
 			}
 			err = errors.Join(err, os.Remove(filepath.Join(r.dir, f.Name())))
+			// The journal of input.N is named .input.N.seen.
 		} else if name, ok := strings.CutSuffix(f.Name(), ".seen"); ok {
 			n, _ := strconv.Atoi(strings.TrimPrefix(name, ".input."))
 			r.activeInput = max(r.activeInput, n)
@@ -128,6 +131,7 @@ func (r *wholeRole) prepareDir(fresh bool) (err error) {
 	case r.activeInput < 0:
 		return &stream.ConfigError{Err: errors.New("the input that this node had is lost with it: start over with --from-start, and keep a --data-dir if nodes may die")}
 	default:
+		// A later input that has data must have had a journal, so that journal is lost.
 		if next, err := os.Stat(r.inputPath(r.activeInput + 1)); err == nil && next.Size() > 0 {
 			return damagedError(r.journalPath(r.activeInput+1), fs.ErrNotExist)
 		}
@@ -154,7 +158,7 @@ func (in *inputSink) Close() error {
 	}
 	err := r.spool.Close()
 	r.spool = nil
-	r.stopEagerRunLocked()
+	r.stopEagerRunLocked() // The program may have been started before its input was complete.
 	if r.cfg.Dir == "" {
 		err = errors.Join(err, os.RemoveAll(r.dir))
 		r.setDir("")
@@ -181,6 +185,7 @@ func (r *wholeRole) checkFormat() error {
 			return &stream.ConfigError{Err: errFormatMismatch}
 		}
 	}
+	// Replace the file atomically, and sync it.
 	if err := atomicfile.Replace(path, []byte(r.cfg.Format), true); err != nil {
 		return sink.DiskFailed(path, err)
 	}

@@ -24,18 +24,18 @@ const (
 )
 
 // runWithRetries runs the program of a whole-input role over input n until it succeeds, and stores its output as result
-// n. It gives up after Config.Attempts failures, or on an error that a retry cannot fix. A stream.Retry does not count
-// as a failure.
+// n. It gives up after Config.Attempts failures, or on an error that a retry cannot fix. A transient error
+// (stream.Retry) does not count as a failure.
 func (r *wholeRole) runWithRetries(ctx context.Context, n int) error {
-	defer r.setStatus(false, nil)
+	defer r.setProgramStatus(false, nil)
 	backoff, failures := (wait.Backoff{Min: minRerunDelay, Max: maxRerunDelay}), 0
 	for {
-		r.setStatus(true, nil)
+		r.setProgramStatus(true, nil)
 		err := r.runOnce(ctx, n)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		r.setStatus(false, err)
+		r.setProgramStatus(false, err)
 		delay, retry := stream.RetryAfter(err)
 		if !retry {
 			failures++
@@ -44,7 +44,8 @@ func (r *wholeRole) runWithRetries(ctx context.Context, n int) error {
 		if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr {
 			return err
 		}
-		if r.cfg.Print != nil && stream.ExitCode(err) == exitcode.Data { // The same input would fail again.
+		// Print is set if the program is a function in this process. If that rejects the data, it would do so again.
+		if r.cfg.Print != nil && stream.ExitCode(err) == exitcode.Data {
 			return err
 		}
 		if failures == r.cfg.Attempts {
@@ -58,8 +59,8 @@ func (r *wholeRole) runWithRetries(ctx context.Context, n int) error {
 	}
 }
 
-// setStatus records for the role's status whether the program is running, and the error that is being retried, if any.
-func (r *wholeRole) setStatus(running bool, err error) {
+// setProgramStatus records for the role's status whether the program is running, and the error that is being retried, if any.
+func (r *wholeRole) setProgramStatus(running bool, err error) {
 	r.reportIfDiskFull(err)
 	r.statusMu.Lock()
 	defer r.statusMu.Unlock()
@@ -96,6 +97,7 @@ func (r *wholeRole) runOnce(ctx context.Context, n int) (err error) {
 	if err := p.finish(); err != nil {
 		return err
 	}
+	// Store the framing with the checksum, because positions in the result are valid only under that framing.
 	p.result.sum.Block = r.cfg.Tap.Block
 	p.result.sum.RecordMax = int64(r.cfg.Tap.RecordMax)
 	return r.backend.commitResult(ctx, n, p.result)
@@ -103,7 +105,7 @@ func (r *wholeRole) runOnce(ctx context.Context, n int) (err error) {
 
 // programRun is one execution of the role's program.
 type programRun struct {
-	earlierInputs int         // how many earlier inputs are fed to the program first
+	earlierInputs int         // how many earlier inputs are fed to the program first, if each result must cover all of them
 	input         inputReader // positioned after the data that has been fed so far
 	stdin         *os.File    // a pipe rather than the input file, because sort takes twice as long on a file
 	result        *resultWriter
@@ -119,15 +121,16 @@ func (r *wholeRole) startProgram(ctx context.Context, n int) (*programRun, error
 	}
 	file, err := r.createFile(r.resultPath(n) + ".new")
 	if err != nil {
-		_ = input.Close() // The input was never read.
-		return nil, sink.DiskFailed(r.resultPath(n), err)
+		_ = input.Close()                                 // The input was never read.
+		return nil, sink.DiskFailed(r.resultPath(n), err) // The error is retryable if the disk is full, and otherwise fatal.
 	}
 	stdinReader, stdinWriter, err := os.Pipe()
 	if err != nil {
 		return nil, stream.Retry(0, errors.Join(err, input.Close(), file.Close()))
 	}
-	pipes.Grow(stdinWriter)
-	p := &programRun{earlierInputs: r.earlierInputCount(n), input: input, stdin: stdinWriter, exited: make(chan error, 1)} // Buffered, since finish may be called later.
+	pipes.Grow(stdinWriter) // Enlarge the pipe's kernel buffer, for throughput.
+	// exited is buffered, since finish may be called long after the program has exited.
+	p := &programRun{earlierInputs: r.earlierInputCount(n), input: input, stdin: stdinWriter, exited: make(chan error, 1)}
 	p.result = &resultWriter{role: r, path: r.resultPath(n), file: file}
 	ctx, p.kill = context.WithCancel(ctx)
 	go func() { // This goroutine ends with the program, and finish waits for it.

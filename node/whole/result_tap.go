@@ -32,7 +32,8 @@ func (t *resultTap) Partitions(context.Context) ([]string, error) { return []str
 // End signals that the sink has received all input. If more records arrive anyway, they revoke the signal.
 func (t *resultTap) End() { t.Ending()() }
 
-// Ending returns a function that acts like End, unless records have arrived since Ending was called.
+// Ending prepares a conditional End. The returned function acts like End, unless records have arrived since Ending was
+// called.
 func (t *resultTap) Ending() func() {
 	r, writes := t.role, t.role.writeCount.Load()
 	return func() {
@@ -43,8 +44,8 @@ func (t *resultTap) Ending() func() {
 	}
 }
 
-// SkipEmpty signals that the role produced results before it had its present state. The program then does not run over
-// an empty input.
+// SkipEmpty keeps the program from running over an empty input. It is for a role that has already produced results,
+// of which its present state has no trace.
 func (t *resultTap) SkipEmpty() {
 	t.role.mu.Lock()
 	defer t.role.mu.Unlock()
@@ -54,8 +55,8 @@ func (t *resultTap) SkipEmpty() {
 // Late returns a channel that is signaled when records arrive after the end of the input.
 func (t *resultTap) Late() <-chan struct{} { return t.role.lateInput }
 
-// Holds reports whether the active input has records, and whether the reader has yet to finish the results of inputs
-// that are sealed or about to be.
+// Holds reports what the role still has to process: whether the active input has records, and whether the reader has
+// yet to finish the results of inputs that are sealed or about to be.
 func (t *resultTap) Holds() (hasActiveInput, hasUnreadResults bool) {
 	r := t.role
 	r.statusMu.Lock()
@@ -63,7 +64,7 @@ func (t *resultTap) Holds() (hasActiveInput, hasUnreadResults bool) {
 	return r.activeHasRecords, r.readingResult < r.sealedInputs || r.sealRequested
 }
 
-// Periodic reports whether Config.Every is set.
+// Periodic reports whether the program runs once per period, whose length is Config.Every.
 func (t *resultTap) Periodic() bool { return t.role.cfg.Every > 0 }
 
 // Cut ends the current period early, by sealing the active input if it has records.
@@ -78,11 +79,11 @@ func (t *resultTap) Cut() {
 // Kept reports whether the input is durable, so that it survives a restart of the node.
 func (t *resultTap) Kept() bool { return t.role.backend.IsDurable() }
 
-// Note stores a small value for the caller, such as the position to resume from, as durably as the input.
-func (t *resultTap) Note(note []byte) error { return t.role.backend.SaveNote(note) }
+// Note stores a small piece of metadata for the caller, such as the position to resume from, as durably as the input.
+func (t *resultTap) Note(note []byte) error { return t.role.backend.SaveMetadata(note) }
 
-// Noted returns the value that Note stored last, or nil.
-func (t *resultTap) Noted() []byte { return t.role.backend.LoadNote() }
+// Noted returns the metadata that Note stored last, or nil.
+func (t *resultTap) Noted() []byte { return t.role.backend.LoadMetadata() }
 
 // Forget removes the results before a position. It spares those that the reader has yet to read, because the reader may
 // have started at an older position.
@@ -110,7 +111,7 @@ func (t *resultTap) Waits() (bytes int64, schedule, retryReason string) {
 	}
 	switch {
 	case r.programRunning:
-		schedule = stream.WholeRuns
+		schedule = stream.WholeRuns // the phrase "runs now"
 	case r.cfg.Every > 0:
 		schedule = fmt.Sprintf("runs every %v", r.cfg.Every)
 	case r.sealedInputs == 0 || r.activeHasRecords:
@@ -141,6 +142,7 @@ func (t *resultTap) Open(ctx context.Context, _ string, pos stream.Position) (st
 		return r, nil
 	}
 	err = r.openCurrent(ctx, pos, r.role.cfg.Tap)
+	// ErrReset means that the position no longer matches the file. That is harmless if the result had been read completely.
 	if errors.Is(err, stream.ErrReset) && r.isEndOfResult(ctx, pos) {
 		r.advance()
 		return r, nil
@@ -165,12 +167,12 @@ func splitPosition(pos stream.Position) (n int, inner stream.Position) {
 
 // resultReader reads the results in order, and runs the program for each one that does not exist yet.
 type resultReader struct {
-	role       *wholeRole
-	resultNum  int
-	records    stream.Reader // reads the current result; nil if it is not open yet
-	verifyFile *os.File      // the same file, to verify it again after the last record; nil if it has no checksum
-	sum        checksum
-	pos        stream.Position // buffer for the position that Next returns
+	role         *wholeRole
+	resultNum    int
+	records      stream.Reader // reads the current result; nil if it is not open yet
+	fileToVerify *os.File      // the same file, to verify it again after the last record; nil if it has no checksum
+	sum          checksum
+	pos          stream.Position // buffer for the position that Next returns
 }
 
 // openCurrent verifies the checksum of the current result, and opens the result at a position.
@@ -179,21 +181,21 @@ func (r *resultReader) openCurrent(ctx context.Context, pos stream.Position, tap
 	if r.sum, hasSum, err = loadChecksum(path); err != nil {
 		return err
 	}
-	verifyFile, err := os.Open(path)
+	fileToVerify, err := os.Open(path)
 	if err != nil {
 		return damagedError(path, err)
 	}
 	if hasSum {
-		err = r.sum.verifyFile(verifyFile)
+		err = r.sum.verifyFile(fileToVerify)
 	}
 	if err == nil {
 		r.records, err = r.role.openResult(ctx, path, pos, tapCfg)
 	}
 	if err != nil || !hasSum {
-		_ = verifyFile.Close() // The file was only read.
+		_ = fileToVerify.Close() // The file was only read.
 		return err
 	}
-	r.verifyFile = verifyFile
+	r.fileToVerify = fileToVerify
 	return nil
 }
 
@@ -222,8 +224,8 @@ func (r *resultReader) Next(ctx context.Context) (stream.Out, stream.Position, e
 			r.pos = append(binary.BigEndian.AppendUint64(r.pos[:0], uint64(r.resultNum)), inner...)
 			return out, r.pos, err
 		}
-		if r.verifyFile != nil { // The file may have changed while it was being read.
-			if err := r.sum.verifyFile(r.verifyFile); err != nil {
+		if r.fileToVerify != nil { // The file may have changed while it was being read.
+			if err := r.sum.verifyFile(r.fileToVerify); err != nil {
 				return stream.Out{}, nil, err
 			}
 		}
@@ -244,10 +246,10 @@ func (r *resultReader) Close() (err error) {
 	if r.records != nil {
 		err = r.records.Close()
 	}
-	if r.verifyFile != nil {
-		err = errors.Join(err, r.verifyFile.Close())
+	if r.fileToVerify != nil {
+		err = errors.Join(err, r.fileToVerify.Close())
 	}
-	r.records, r.verifyFile = nil, nil
+	r.records, r.fileToVerify = nil, nil
 	return err
 }
 
@@ -270,13 +272,14 @@ func (r *resultReader) produceAndOpen(ctx context.Context) error {
 	if err := r.openCurrent(ctx, nil, role.cfg.Tap); err != nil {
 		return err
 	}
-	role.backend.releaseInput(n)
+	role.backend.releaseInput(n) // The input is no longer needed, since its result exists.
 	return nil
 }
 
 // awaitSealed waits until input n is sealed, and seals it itself when that is due. It returns io.EOF if the input has
 // ended and there will be no input n.
 func (r *wholeRole) awaitSealed(ctx context.Context, n int) error {
+	// Count the wait as idle time in the role's statistics.
 	defer stream.Starved(ctx)()
 	for {
 		r.mu.Lock()
@@ -287,6 +290,8 @@ func (r *wholeRole) awaitSealed(ctx context.Context, n int) error {
 		} else if n > r.activeInput {
 			err = damagedError(r.journalPath(n), fs.ErrNotExist)
 		}
+		// After the end of the input, an empty active input yields no result, unless the program has never run and is not
+		// periodic.
 		if ended := r.inputEnded && n == r.activeInput; ended && r.lastWriteAt.IsZero() && (n > 0 || r.hasEarlierResults || r.cfg.Every > 0) {
 			err = io.EOF
 		} else if ended && err == nil { // A program that runs only once also runs over an empty input.
@@ -294,7 +299,7 @@ func (r *wholeRole) awaitSealed(ctx context.Context, n int) error {
 		}
 		sealed, wake := n < r.activeInput, r.readerWakeup
 		r.mu.Unlock()
-		r.setStatus(false, err)
+		r.setProgramStatus(false, err)
 		var recheck <-chan time.Time
 		switch _, retry := stream.RetryAfter(err); {
 		case sealed || err != nil && !retry:

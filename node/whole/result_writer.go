@@ -30,7 +30,7 @@ type resultFile interface {
 	Sync() error
 }
 
-// createResult creates an empty file, through Config.Disk if that is set.
+// createResult creates an empty file. It uses Config.Disk, the simulator's file system, if that is set.
 func (r *wholeRole) createResult(path string) (resultFile, error) {
 	if r.cfg.Disk == nil {
 		return os.Create(path)
@@ -56,6 +56,7 @@ func (w writerFunc) Write(p []byte) (int, error) {
 // captureOutput runs the program, and writes its output to the result file. The program's stdout is a pipe rather than
 // the file itself, because many programs ignore a failed write and still exit with 0.
 func (w *resultWriter) captureOutput(ctx context.Context, stdin *os.File) error {
+	// Print is set if the program is a function in this process, which needs no pipe.
 	if run := w.role.cfg.Print; run != nil {
 		return run(ctx, stdin, writerFunc(func(p []byte) error { return w.write(ctx, p) }))
 	}
@@ -63,7 +64,7 @@ func (w *resultWriter) captureOutput(ctx context.Context, stdin *os.File) error 
 	if err != nil {
 		return stream.Retry(0, err)
 	}
-	pipes.Grow(stdoutWriter)
+	pipes.Grow(stdoutWriter) // Enlarge the pipe's kernel buffer to pipes.Size, for throughput.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	copyDone := make(chan error)
@@ -130,6 +131,7 @@ func (w *resultWriter) write(ctx context.Context, p []byte) error {
 		if p = p[n:]; err == nil {
 			continue
 		}
+		// Classify the error. Only a full disk is retryable.
 		err = sink.DiskFailed(w.path, err)
 		if _, full := stream.RetryAfter(err); !full {
 			return err

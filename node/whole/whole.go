@@ -64,14 +64,14 @@ type Config struct {
 	// Log may be nil, which discards the log.
 	Log *slog.Logger
 
-	// Exact indicates that the results go, in order, only to sinks that understand sink.HeaderUnended. Those sinks then
-	// reproduce the results byte for byte.
+	// Exact requests byte-for-byte output. It indicates that the results go, in order, only to sinks that understand
+	// sink.HeaderUnended, the header that suppresses the newline after a record.
 	Exact bool
-	// Beside indicates that those sinks are shared with other results. A text result then always ends with a newline, so
-	// that its last line is not joined to the first line of another.
+	// Beside means that other results go to the same sinks. A text result then always ends with a newline, so that its last
+	// line is not joined to the first line of another.
 	Beside bool
 
-	// Print replaces Run for a program that is a function in this process. Its stdout is not a pipe, which among other
+	// Print is the program as a function in this process, and replaces Run. Its stdout is not a pipe, which among other
 	// things would stop the fake clock of testing/synctest.
 	Print func(ctx context.Context, stdin io.Reader, stdout io.Writer) error
 	// Pure indicates that the program has no effect besides its output. It then reads the first input eagerly, while that
@@ -80,7 +80,8 @@ type Config struct {
 	// Format identifies the encoding of the records, if only one particular program can read them. The role rejects a Dir
 	// that holds records of another format.
 	Format string
-	// Reads reports whether the program can also read records of another Format. Nil means that it cannot.
+	// Reads is a compatibility check: it reports whether the program can also read records of another Format. Nil means
+	// that it cannot.
 	Reads func(format string) bool
 	// Replaces indicates that each result replaces the previous one, and must therefore cover all records so far. Unless
 	// the role has retained those records, it rejects records that arrive after its first result.
@@ -110,11 +111,11 @@ type wholeRole struct {
 	// mu protects the fields below, up to statusMu. It is held while waiting for the disk or for a replica.
 	mu                chanMutex
 	spool             spoolFile   // writes the active input; nil until Begin is called
-	inputSum          checksum    // of the active input
+	inputChecksum     checksum    // of the active input
 	activeInput       int         // number of the input being appended to; all earlier ones are sealed
 	lastWriteAt       time.Time   // zero if the active input has no records
 	inputEnded        bool        // the sink has received all input
-	hasEarlierResults bool        // the role produced results before it had its present state
+	hasEarlierResults bool        // the role has already produced results, of which its present state has no trace
 	oldestResult      int         // results with lower numbers have been removed
 	eagerRun          *programRun // the program, if it is reading the input while that is written
 
@@ -157,10 +158,12 @@ type storageBackend interface {
 	releaseInput(n int)
 	removeResult(n int)
 
-	// The remaining methods implement Kept, Note and Noted of stream.SpoolTap.
+	// The remaining methods back Kept, Note and Noted of the role's tap. IsDurable reports whether the data survives a
+	// restart of the node.
 	IsDurable() bool
-	SaveNote([]byte) error
-	LoadNote() []byte
+	// SaveMetadata stores a small value for the node, such as the position to resume from. LoadMetadata returns it, or nil.
+	SaveMetadata([]byte) error
+	LoadMetadata() []byte
 }
 
 // inputReader reads one input. After io.EOF, a further Read returns whatever has been appended since.
@@ -174,8 +177,11 @@ type inputReader interface {
 type spoolFile interface {
 	stream.Sink
 	Begin(ctx context.Context, fresh bool) error
+	// Intact returns an error if another process has changed the file or its journal.
 	Intact() error
+	// Written returns the bytes that the last Write appended.
 	Written() []byte
+	// Next switches to another file, and carries the dedup set over.
 	Next(path string) error
 }
 
@@ -228,7 +234,8 @@ func (r *wholeRole) writeRecords(ctx context.Context, rs []stream.Record, seen s
 	if err := r.sealIfDueLocked(now); err != nil {
 		return err
 	}
-	if r.cfg.Replaces && r.inputSum.Bytes == 0 && r.earlierInputCount(r.activeInput) < r.activeInput {
+	// The new result would replace the previous one, but the program can no longer read all earlier inputs.
+	if r.cfg.Replaces && r.inputChecksum.Bytes == 0 && r.earlierInputCount(r.activeInput) < r.activeInput {
 		return &stream.ConfigError{Err: errLateRecords}
 	}
 	if err := r.backend.appendLocked(ctx, rs, seen, now); err != nil {
@@ -301,7 +308,7 @@ func (r *wholeRole) sealLocked() error {
 	err := r.backend.startNextInputLocked()
 	if err == nil {
 		r.activeInput++
-		r.lastWriteAt, r.inputSum = time.Time{}, checksum{}
+		r.lastWriteAt, r.inputChecksum = time.Time{}, checksum{}
 		r.publishStatusLocked()
 		wait.Notify(r.readerWakeup)
 	}

@@ -10,8 +10,8 @@ import (
 	"weir/topology"
 )
 
-// blame returns a diagnosis that names the role as its pipeline's bottleneck. The rules call it to produce the text
-// that `weir why` prints: the role's load during the sample, followed by the formatted reason.
+// blame returns a diagnosis (an api.Limit) that names the role as its pipeline's bottleneck. The rules call it to
+// produce the text that `weir why` prints: the role's load during the sample, followed by the formatted reason.
 func (r *roleLoad) blame(cause api.Cause, advice, reason string, args ...any) *api.Limit {
 	stats := fmt.Sprintf("%s, busy %s, %s", api.Plural(len(r.instances), "node"), api.Percent(r.busy()), formatRate(r.perSecond))
 	if blocked := r.upstreamBlocked(); blocked >= minBlocked {
@@ -28,13 +28,14 @@ func (e *edgeLoad) blame(cause api.Cause, advice, reason string, args ...any) *a
 	return &api.Limit{Cause: cause, Role: e.To, Text: text, Advice: advice}
 }
 
-// withInterpreted appends to a diagnosis the parts of a step's jq filters that are interpreted instead of compiled. It
+// withInterpretedJQ appends to a diagnosis the parts of a step's jq filters that are interpreted, not compiled. It
 // only does so if that step's compute time is the bottleneck.
-func (p *pipelineLoad) withInterpreted(limit api.Limit) api.Limit {
-	r, ok := find(p.roles, func(r *roleLoad) bool { return r.Name == limit.Role })
+func (p *pipelineLoad) withInterpretedJQ(limit api.Limit) api.Limit {
+	r, ok := find(p.blockingRoles, func(r *roleLoad) bool { return r.Name == limit.Role })
 	if !ok || !slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause) {
 		return limit
 	}
+	// An instance is the role on one node. before and after are its reports at the start and the end of the sample.
 	if inst, ok := find(r.instances, func(inst roleInstance) bool { return len(inst.after.Interpreted) > 0 }); ok {
 		limit.Text += fmt.Sprintf(" Its filter interprets `%s`, which is slower than compiled jq.", strings.Join(inst.after.Interpreted, "` and `"))
 	}
@@ -58,7 +59,7 @@ func (p *pipelineLoad) inputRate() (read float64, caveats string) {
 		if n := r.bufferedRecords(); n > 0 {
 			caveats += fmt.Sprintf(" %s has %s in an open object, and acks when that is closed.", r.Name, api.Plural(n, "record"))
 		}
-		if slices.ContainsFunc(r.instances, func(p roleInstance) bool { return p.after.Dead > p.before.Dead }) {
+		if slices.ContainsFunc(r.instances, func(p roleInstance) bool { return p.after.Dead > p.before.Dead }) { // Dead counts dead letters
 			caveats += fmt.Sprintf(" But %s gives records up as dead letters.", r.Name)
 		}
 		if e, ok := find(r.in, func(e *edgeLoad) bool { return e.dropped }); ok {
@@ -68,10 +69,11 @@ func (p *pipelineLoad) inputRate() (read float64, caveats string) {
 	return read, caveats
 }
 
-// describeSpeed describes the role's time per record. If the window has too few records, it uses the lifetime average.
+// describeSpeed describes the role's time per record. If the sample has too few records, it uses the average since the
+// role started.
 func (r *roleLoad) describeSpeed() string {
-	switch total := r.lifetime(); {
-	case r.records >= minSamples*uint64(max(r.Handlers, 1)):
+	switch total := r.sinceStart(); {
+	case r.records >= minSignificant*uint64(max(r.Handlers, 1)):
 		return formatDuration(r.timePerRecord()) + " a record"
 	case total.records > 0:
 		return formatDuration(total.timePerRecord()) + " a record so far"
@@ -91,7 +93,7 @@ func (r *roleLoad) workerNoun() string {
 		return "program"
 	case r.Kind == topology.KindHTTP:
 		return "endpoint"
-	case r.Kind.Ends():
+	case r.Kind.Ends(): // a sink or a whole-input role
 		return "store"
 	}
 	return "handler"

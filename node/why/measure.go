@@ -13,23 +13,23 @@ import (
 	"weir/topology"
 )
 
-// pipelineLoad is the activity of a pipeline during the sampling window of `weir why`. Each node reports its counters
-// at the start and at the end of the window. This file turns the differences into a graph of roles and edges with rates
+// pipelineLoad is the activity of a pipeline during the sampling period of `weir why`. Each node reports its counters
+// at the start and at the end of the period. This file turns the differences into a graph of roles and edges with rates
 // and utilizations, which the bottleneck rules then examine.
 type pipelineLoad struct {
 	consensus.Pipeline
-	allRoles     []*roleLoad           // in graph order
-	roles        []*roleLoad           // those that can block the taps, because no lossy edge leads to them
-	roster       []topology.Node       // all nodes of the cluster
-	unresponsive []topology.Node       // the nodes in the roster that sent no sample
-	processors   []consensus.Processor // the HTTP workers that are registered with the cluster
+	allRoles      []*roleLoad           // in graph order
+	blockingRoles []*roleLoad           // those that can block the taps, because no lossy edge leads to them
+	roster        []topology.Node       // all nodes of the cluster
+	unresponsive  []topology.Node       // the nodes in the roster that sent no sample
+	processors    []consensus.Processor // the HTTP workers that are registered with the cluster
 }
 
-// workStats is the work that a set of handlers did during the window.
+// workStats is the work that a set of handlers did during the period.
 type workStats struct {
-	stream.Times
-	records   uint64
-	perSecond float64
+	stream.Times // their total busy, blocked and idle time
+	records      uint64
+	perSecond    float64
 }
 
 // roleLoad is the activity of a role, summed over its nodes.
@@ -47,7 +47,7 @@ type roleLoad struct {
 type roleInstance struct {
 	workStats
 	sample        Sample
-	before, after report.Role // the role's reports at the start and the end of the window
+	before, after report.Role // the role's reports at the start and the end of the period
 }
 
 // edgeLoad is the activity of an edge, summed over its links.
@@ -55,20 +55,21 @@ type edgeLoad struct {
 	api.EdgeLoad
 	from, to          *roleLoad
 	key               string // empty if the edge has no key
-	dropped           bool   // the edge is lossy and dropped records during the window
-	acked             int64  // records acked during the window
-	lingering         int64  // lower bound on the records that were in flight for the entire window
-	retries, suspects int64  // records awaiting a retry, and in quarantine, at the end of the window
+	dropped           bool   // the edge is lossy and dropped records during the period
+	acked             int64  // records acked during the period
+	longInFlight      int64  // lower bound on the records that were in flight for the entire period
+	retries, suspects int64  // records awaiting a retry, and in quarantine, at the end of the period
 	waitingSlots      int    // key slots whose records are waiting for their node
 
-	blockedTime time.Duration // time that emitters waited for the edge during the window, summed over the senders
+	blockedTime time.Duration // time that emitters waited for the edge during the period, summed over the senders
 
-	lowMemLink   report.Cramped  // a link that is limited by memory at the end of the window
+	lowMemLink   report.Cramped  // a link that is limited by memory at the end of the period
 	lowMemSender topology.NodeID // the sender on that link
 }
 
 // measureLoad computes the load of a pipeline from the nodes' samples.
 func measureLoad(def consensus.Pipeline, samples map[topology.NodeID]Sample) *pipelineLoad {
+	// full includes the removed roles and edges that are still draining.
 	p, full, byName := &pipelineLoad{Pipeline: def}, def.Whole(), make(map[string]*roleLoad)
 	nodes := slices.Sorted(maps.Keys(samples))
 	for _, name := range full.Graph.Roles() {
@@ -91,11 +92,11 @@ func measureLoad(def consensus.Pipeline, samples map[topology.NodeID]Sample) *pi
 			load.addSender(sender)
 		}
 		load.to.in = append(load.to.in, load)
-		if full.LossyOf(e) == "" {
+		if full.LossyOf(e) == "" { // not a lossy edge
 			load.from.out = append(load.from.out, load)
 		}
 	}
-	p.roles = slices.DeleteFunc(slices.Clone(p.allRoles), func(r *roleLoad) bool { return full.BehindLossy(r.Name) })
+	p.blockingRoles = slices.DeleteFunc(slices.Clone(p.allRoles), func(r *roleLoad) bool { return full.BehindLossy(r.Name) })
 	return p
 }
 
@@ -107,7 +108,8 @@ func (r *roleLoad) addNode(pipeline string, s Sample) {
 		return
 	}
 	before, _ := find(s.Before.Roles, same)
-	if before.Taken() > after.Taken() || before.Times.Idle > after.Times.Idle { // the role restarted during the window
+	// Taken counts the records that the role has read or handled. If a counter went down, the role has restarted.
+	if before.Taken() > after.Taken() || before.Times.Idle > after.Times.Idle {
 		before = report.Role{}
 	}
 	w := workStats{Times: after.Times.Since(before.Times), records: after.Taken() - before.Taken()}
@@ -117,11 +119,11 @@ func (r *roleLoad) addNode(pipeline string, s Sample) {
 }
 
 // addSender adds the activity of the edge's links from one sending node.
-func (e *edgeLoad) addSender(p roleInstance) {
+func (e *edgeLoad) addSender(inst roleInstance) {
 	same := func(other report.Edge) bool { return other.From == e.From && other.To == e.To }
-	before, _ := find(p.before.Edges, same)
-	after, _ := find(p.after.Edges, same)
-	e.PerSecond += float64(max(int64(after.RecordsTotal-before.RecordsTotal), 0)) / p.sample.Took.Seconds()
+	before, _ := find(inst.before.Edges, same)
+	after, _ := find(inst.after.Edges, same)
+	e.PerSecond += float64(max(int64(after.RecordsTotal-before.RecordsTotal), 0)) / inst.sample.Took.Seconds()
 	e.InflightRecords += after.InflightRecords
 	e.CreditUsed += after.CreditUsed
 	e.CreditLimit += after.CreditLimit
@@ -131,19 +133,19 @@ func (e *edgeLoad) addSender(p roleInstance) {
 	e.waitingSlots += after.WaitingSlots
 	e.blockedTime += max(after.Blocked-before.Blocked, 0)
 	e.acked += int64(after.Acked - before.Acked)
-	e.lingering += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
+	e.longInFlight += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
 	e.retries += max(before.RetryRecords, after.RetryRecords)
 	e.suspects += after.SuspectRecords
 	if after.Cramped.Peer != "" {
-		e.lowMemLink, e.lowMemSender = after.Cramped, p.nodeID()
+		e.lowMemLink, e.lowMemSender = after.Cramped, inst.nodeID()
 	}
 }
 
-// rankedRoles returns all roles, with the one named first at the front, and the others from the busiest down.
-func (p *pipelineLoad) rankedRoles(first string) []*roleLoad {
+// rankedRoles returns all roles, with the one named firstName at the front, and the others from the busiest down.
+func (p *pipelineLoad) rankedRoles(firstName string) []*roleLoad {
 	rank := func(r *roleLoad) float64 {
-		if r.Name == first {
-			return 2
+		if r.Name == firstName {
+			return 2 // above any busy fraction
 		}
 		return r.busy()
 	}
@@ -152,7 +154,7 @@ func (p *pipelineLoad) rankedRoles(first string) []*roleLoad {
 
 // rolesWhere returns the roles that can block the taps and that match wanted, busiest first.
 func (p *pipelineLoad) rolesWhere(wanted func(*roleLoad) bool) []*roleLoad {
-	return slices.DeleteFunc(p.rankedRoles(""), func(r *roleLoad) bool { return !slices.Contains(p.roles, r) || !wanted(r) })
+	return slices.DeleteFunc(p.rankedRoles(""), func(r *roleLoad) bool { return !slices.Contains(p.blockingRoles, r) || !wanted(r) })
 }
 
 func (w workStats) plus(o workStats) workStats {
@@ -168,17 +170,17 @@ func (w workStats) blocked() float64 {
 // timePerRecord returns the average time that a handler spent on a record.
 func (w workStats) timePerRecord() time.Duration { return w.Busy / time.Duration(max(w.records, 1)) }
 
-// lifetime returns the role's work since it started on its nodes. It is useful for a slow role, which may not finish
-// any record during the window.
-func (r *roleLoad) lifetime() (w workStats) {
+// sinceStart returns the role's work since it started on its nodes. It is useful for a slow role, which may not finish
+// any record during the period.
+func (r *roleLoad) sinceStart() (w workStats) {
 	for _, p := range r.instances {
-		w = w.plus(p.lifetime())
+		w = w.plus(p.sinceStart())
 	}
 	return w
 }
 
-// busiest returns the instance with the highest utilization. The role must have at least one instance.
-func (r *roleLoad) busiest() roleInstance {
+// busiestInstance returns the instance with the highest utilization. The role must have at least one instance.
+func (r *roleLoad) busiestInstance() roleInstance {
 	return slices.MaxFunc(r.instances, func(a, b roleInstance) int { return cmp.Compare(a.busy(), b.busy()) })
 }
 
@@ -192,21 +194,22 @@ func (r *roleLoad) workExcept(skip roleInstance) (w workStats) {
 	return w
 }
 
-// holdsRecords reports whether some records spent the entire window at this role itself, as opposed to waiting for
+// holdsRecords reports whether some records spent the entire period at this role itself, as opposed to waiting for
 // downstream roles.
 func (r *roleLoad) holdsRecords() bool {
-	return r.inMinusOut(func(e *edgeLoad) int64 { return e.lingering }) > 0
+	return r.inMinusOut(func(e *edgeLoad) int64 { return e.longInFlight }) > 0
 }
 
 // isUnderPressure reports whether the pipeline would be faster if this role were. That is the case if an upstream role
 // is blocked, if jobs are waiting in the backlog, if records queue for the role's handlers, or if the input has ended
 // and the role holds the last records.
 func (r *roleLoad) isUnderPressure() bool {
-	reads := func(up *roleLoad) bool { return up.Kind == topology.KindTap && up.Handlers > 0 }
-	return r.upstreamBlocked() >= minBlocked || r.hasJobBacklog() || r.holdsRecords() && (r.heldRecords() > int64(r.Handlers) || !slices.ContainsFunc(r.upstream(), reads))
+	isReadingTap := func(up *roleLoad) bool { return up.Kind == topology.KindTap && up.Handlers > 0 }
+	return r.upstreamBlocked() >= minBlocked || r.hasJobBacklog() ||
+		r.holdsRecords() && (r.heldRecords() > int64(r.Handlers) || !slices.ContainsFunc(r.upstream(), isReadingTap))
 }
 
-// heldRecords estimates how many records are at the role itself at the end of the window. It assumes that the role
+// heldRecords estimates how many records are at the role itself at the end of the period. It assumes that the role
 // emits one record for each that it receives.
 func (r *roleLoad) heldRecords() int64 {
 	return r.inMinusOut(func(e *edgeLoad) int64 { return e.InflightRecords })
@@ -255,14 +258,14 @@ func (r *roleLoad) upstreamBlocked() (highest float64) {
 	return highest
 }
 
-// lifetime returns the role's work since it started on this node.
-func (p roleInstance) lifetime() workStats {
+// sinceStart returns the role's work since it started on this node.
+func (p roleInstance) sinceStart() workStats {
 	return workStats{Times: p.after.Times, records: p.after.Taken()}
 }
 
 func (p roleInstance) nodeID() topology.NodeID { return p.sample.After.ID }
 
-// networkStats sums the packets that p's node sent and lost during the window on its paths to the nodes of a role. RTT
+// networkStats sums the packets that p's node sent and lost during the period on its paths to the nodes of a role. RTT
 // is the longest round trip among them.
 func (p roleInstance) networkStats(to *roleLoad) (sum report.Path) {
 	for _, receiver := range to.instances {

@@ -28,11 +28,12 @@ const (
 	// skewFactor is the multiple of the other nodes' load, or of their time per record, at which one node is an
 	// outlier.
 	skewFactor = 3
-	// minSamples is the smallest number of records, or of lost packets, that is significant.
-	minSamples = 5
-	// idleCPUs is the CPU usage of a node during a sample if its role only waits (measured: 1.2 CPUs for 28 nodes). A
-	// node whose role computes uses at least activeCPUs more, unless many such nodes share the machine.
-	idleCPUs, activeCPUs = 0.04, 0.1
+	// minSignificant is the smallest number of records, or of lost packets, that is significant. Some rules also use it
+	// as a factor.
+	minSignificant = 5
+	// idleNodeCPUs is the CPU usage of a node during a sample if its role only waits (measured: 1.2 CPUs for 28 nodes). A
+	// node whose role computes uses at least minComputeCPUs more, unless many such nodes share the machine.
+	idleNodeCPUs, minComputeCPUs = 0.04, 0.1
 	// shortRunTime is the time per record below which, on a busy machine, starting a process is a large part of the
 	// work.
 	shortRunTime = 50 * time.Millisecond
@@ -44,13 +45,16 @@ const (
 	minPacketLoss = 0.02
 )
 
-// A bottleneckRule tests one role for one kind of bottleneck. It returns the diagnosis, or nil if it does not apply.
+// A bottleneckRule tests one role for one kind of bottleneck. It returns the diagnosis (an api.Limit, usually built by
+// blame), or nil if it does not apply. A role has one instance per node, whose fields before and after are the node's
+// reports at the start and the end of the sampling period.
 type bottleneckRule func(*roleLoad) *api.Limit
 
 // findBottleneck determines what limits the pipeline's throughput, for `weir why`. It works on the load that was
-// measured during the sampling window, and on status, the pipeline's status at the end of that window.
+// measured during the sampling period, and on status, the pipeline's status at the end of that period.
 //
-// The rules run in order from the most to the least certain, and the first match wins:
+// The rules run in order from the most to the least certain, and the first match wins. A role is under pressure if
+// records or jobs are waiting for it.
 //
 //  1. Hard stops: a pause, a missing node, an unhealthy disk or node.
 //  2. Roles under pressure that are saturated, or limited by a rate or by a link's memory.
@@ -70,14 +74,17 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 	case "finished":
 		return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it has finished."}
 	}
+	// Skip a role that only seems busy, because it starts a batch for whatever little input it gets.
 	candidates := p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() && !r.onlySeemsBusy() })
 	for _, stage := range []struct {
 		roles []*roleLoad
 		rules []bottleneckRule
 	}{
-		{p.roles, []bottleneckRule{p.checkPaused, p.checkLostInputNode, p.checkNoNode, checkUnhealthyDisk, checkEjectedKeyOwner, checkHungWrite}},
+		{p.blockingRoles, []bottleneckRule{p.checkPaused, p.checkLostInputNode, p.checkNoNode, checkUnhealthyDisk, checkEjectedKeyOwner, checkHungWrite}},
 		{candidates, []bottleneckRule{checkLinkMemory, p.checkSaturated, p.checkRateLimit}},
-		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.Reads() }), []bottleneckRule{checkReportedWait, checkPacketLoss}},
+		// Kind.Reads is true of the sources: taps and whole-input roles.
+		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.Reads() }),
+			[]bottleneckRule{checkReportedWait, checkPacketLoss}},
 		{candidates, []bottleneckRule{checkHotKey, checkSlowBranch, checkSenderMemory, checkProcessesFull, checkSlowRecords, checkSlowLink}},
 		{p.rolesWhere(func(r *roleLoad) bool { return r.Kind.Reads() }), []bottleneckRule{checkSlowTap}},
 	} {
@@ -89,22 +96,23 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 			}
 		}
 	}
-	return *cmp.Or(p.checkStalled(status), p.checkIdleTap(), p.checkTapLag(status), p.checkJobBacklog(), &api.Limit{Cause: api.CauseNone, Text: p.describeKeepingUp()})
+	return *cmp.Or(p.checkStalled(status), p.checkIdleTap(), p.checkTapLag(status), p.checkJobBacklog(),
+		&api.Limit{Cause: api.CauseNone, Text: p.describeKeepingUp()})
 }
 
 // checkStalled detects a pipeline that is stalled for a reason that no rule has identified. Either its status is
-// "waiting", or an edge has records in flight and none was acked during the window.
+// "waiting", or an edge has records in flight and none was acked during the sampling period.
 func (p *pipelineLoad) checkStalled(status api.Pipeline) *api.Limit {
 	const advice = "weir status and weir logs may say more."
 	if status.State == "waiting" {
 		return &api.Limit{Cause: api.CauseUnknown, Text: "it waits: " + status.Reason + ".", Advice: advice}
 	}
-	for _, r := range p.roles {
+	for _, r := range p.blockingRoles {
 		if e, ok := find(r.out, func(e *edgeLoad) bool { return e.waitingSlots > 0 }); ok {
 			return e.blame(api.CauseUnknown, advice, "The records of some keys wait for their node.")
 		}
 		stalled := func(e *edgeLoad) bool {
-			return e.acked == 0 && (e.lingering > 0 && !p.awaitsSinkFlush(e.to) || r.records == 0 && r.blocked() >= minBlocked)
+			return e.acked == 0 && (e.longInFlight > 0 && !p.awaitsSinkFlush(e.to) || r.records == 0 && r.blocked() >= minBlocked)
 		}
 		if e, ok := find(r.out, stalled); ok {
 			return e.blame(api.CauseUnknown, advice, "It stands: records wait, and none was acked in %s.", formatDuration(Window))
@@ -115,7 +123,7 @@ func (p *pipelineLoad) checkStalled(status api.Pipeline) *api.Limit {
 
 // checkIdleTap detects a tap that reads nothing, and that reports why it has no input.
 func (p *pipelineLoad) checkIdleTap() *api.Limit {
-	for _, r := range p.roles {
+	for _, r := range p.blockingRoles {
 		if inst, ok := find(r.instances, func(inst roleInstance) bool { return inst.after.Idle != "" }); ok && r.records == 0 {
 			text := fmt.Sprintf("%s waits for input on %s: %s.", r.Name, inst.nodeID(), inst.after.Idle)
 			return &api.Limit{Cause: api.CauseUnknown, Role: r.Name, Text: text}
@@ -128,7 +136,7 @@ func (p *pipelineLoad) checkIdleTap() *api.Limit {
 // of it, either buffers records in an object (such as an S3 upload) that it has not closed yet, or is writing a batch
 // and keeps up with its input.
 func (p *pipelineLoad) awaitsSinkFlush(r *roleLoad) bool {
-	return slices.ContainsFunc(p.roles, func(sink *roleLoad) bool {
+	return slices.ContainsFunc(p.blockingRoles, func(sink *roleLoad) bool {
 		writesBatch := sink.busy() >= minBusy && sink.onlySeemsBusy()
 		return (sink.bufferedRecords() > 0 || writesBatch) && (sink == r || slices.Contains(sink.upstream(), r))
 	})
@@ -181,7 +189,7 @@ func (p *pipelineLoad) checkPaused(r *roleLoad) *api.Limit {
 // checkNoNode detects a role that runs on no node, or whose node or processor (a registered HTTP worker) does not
 // respond.
 func (p *pipelineLoad) checkNoNode(r *roleLoad) *api.Limit {
-	available := func(other consensus.Processor) bool { return other.Name == r.Processor && other.AwayMS == 0 }
+	available := func(other consensus.Processor) bool { return other.Name == r.Processor && other.AwayMS == 0 } // AwayMS is 0 if reachable
 	if r.Processor != "" && !slices.ContainsFunc(p.processors, available) {
 		return &api.Limit{Cause: api.CauseNoNode, Role: r.Name, Text: "no processor " + r.Processor + " answers.", Advice: "Start one."}
 	}
@@ -190,7 +198,7 @@ func (p *pipelineLoad) checkNoNode(r *roleLoad) *api.Limit {
 		return r.blame(api.CauseNoNode, "Start that node again: without a leader no other node takes its part.",
 			"Records wait for node %s, which does not answer.", n.ID)
 	}
-	if len(r.instances) > 0 || r.Put {
+	if len(r.instances) > 0 || r.Put { // a tap for `weir put` needs no node
 		return nil
 	}
 	if unresponsive {
@@ -209,15 +217,17 @@ func (p *pipelineLoad) checkNoNode(r *roleLoad) *api.Limit {
 // checkSaturated detects a role whose handlers are always busy on at least one node, and determines what they spend
 // their time on.
 func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
-	if r.busiest().busy() < minBusy {
+	if r.busiestInstance().busy() < minBusy {
 		return nil
 	}
-	limit := cmp.Or(checkReportedWait(r), checkSlowNode(r), checkHotNode(r), checkAvoidedNode(r), checkCPU(r), checkSlowSink(r), checkFewHandlers(r), blameProgram(r))
+	limit := cmp.Or(checkReportedWait(r), checkSlowNode(r), checkHotNode(r), checkAvoidedNode(r),
+		checkCPU(r), checkSlowSink(r), checkFewHandlers(r), blameProgram(r))
 	if tap, ok := p.findLineTap(r); ok && slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause) {
 		limit.Advice += fmt.Sprintf(" Its program starts for each line: if %s follows a file or reads other text, records: block there "+
 			"gives it many lines a run.", tap.Name)
 	}
-	if m, waits := find(p.roles, func(m *roleLoad) bool { return m.Gather == topology.GatherParts && m.awaitsBranchOf(r) }); waits {
+	// Mention a merge (GatherParts) that is waiting for r.
+	if m, waits := find(p.blockingRoles, func(m *roleLoad) bool { return m.Gather == topology.GatherParts && m.awaitsBranchOf(r) }); waits {
 		limit.Text += fmt.Sprintf(" The merge at %s waits for this branch.", m.Name)
 	}
 	return limit
@@ -226,7 +236,7 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 // findLineTap finds an upstream tap whose single-line records make r start its program once per line, and which might
 // emit blocks of lines instead. That is only a suggestion, since the replicated state does not show what a tap reads.
 func (p *pipelineLoad) findLineTap(r *roleLoad) (tap *roleLoad, ok bool) {
-	if r.Kind != topology.KindEach {
+	if r.Kind != topology.KindEach { // only KindEach starts a process per record
 		return nil, false
 	}
 	return find(r.upstream(), func(tap *roleLoad) bool {
@@ -251,7 +261,7 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 	}
 	for _, p := range r.instances {
 		switch waits := cmp.Or(p.after.Waits, p.before.Waits); {
-		case p.after.DeadWaits != "":
+		case p.after.DeadWaits != "": // why its dead letters cannot be stored
 			return r.blame(api.CauseStoreAway, "", "On %s, %s.", p.nodeID(), p.after.DeadWaits)
 		case waits != "" && r.Kind == topology.KindSink:
 			return r.blame(api.CauseStoreAway, "Bring the store back: nothing is lost meanwhile.", "On %s it cannot write: %s.", p.nodeID(), waits)
@@ -259,7 +269,8 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 			return r.blame(api.CauseRetry, logs, "On %s it pauses and tries again: %s.", p.nodeID(), waits)
 		case p.after.Stuck > 0:
 			return r.blame(api.CauseSlowProgram, logs, "On %s its handlers hang, past their deadline.", p.nodeID())
-		case p.throttled() >= minThrottled, p.lifetime().Paced == 0 && p.after.RateLimited: // nodes before 0.5.0 only report RateLimited
+		// Nodes before 0.5.0 report only RateLimited, and not the time spent waiting for the rate limit (Paced).
+		case p.throttled() >= minThrottled, p.sinceStart().Paced == 0 && p.after.RateLimited:
 			return r.rateBottleneck()
 		}
 	}
@@ -273,7 +284,7 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 func checkSlowNode(r *roleLoad) *api.Limit {
 	p := slices.MaxFunc(r.instances, func(a, b roleInstance) int { return cmp.Compare(a.timePerRecord(), b.timePerRecord()) })
 	others := r.workExcept(p)
-	if p.busy() < minBusy || others.records < minSamples*uint64(len(r.instances)) || p.timePerRecord() < skewFactor*others.timePerRecord() {
+	if p.busy() < minBusy || others.records < minSignificant*uint64(len(r.instances)) || p.timePerRecord() < skewFactor*others.timePerRecord() {
 		return nil
 	}
 	return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", p.nodeID()),
@@ -285,7 +296,7 @@ const skewedKeyAdvice = "Choose a key with more values: more nodes do not help."
 // checkHotNode detects a node that receives most of the records of a keyed edge.
 func checkHotNode(r *roleLoad) *api.Limit {
 	e, keyed := find(r.in, func(e *edgeLoad) bool { return e.key != "" })
-	p := r.busiest()
+	p := r.busiestInstance()
 	if !keyed || len(r.instances) < 2 || p.busy() < skewFactor*r.workExcept(p).busy() {
 		return nil
 	}
@@ -297,9 +308,10 @@ func checkHotNode(r *roleLoad) *api.Limit {
 // key.
 func checkHotKey(r *roleLoad) *api.Limit {
 	e, keyed := find(r.in, func(e *edgeLoad) bool { return e.key != "" })
-	p := r.busiest()
+	p := r.busiestInstance()
 	working := r.busy() * float64(r.Handlers) // average number of busy handlers
-	if !keyed || working > maxHotKeyHandlers || r.heldRecords() < minSamples*maxHotKeyHandlers || working < minBusy && !(r.holdsRecords() && p.Busy > p.Blocked) {
+	if !keyed || working > maxHotKeyHandlers || r.heldRecords() < minSignificant*maxHotKeyHandlers ||
+		working < minBusy && !(r.holdsRecords() && p.Busy > p.Blocked) {
 		return nil
 	}
 	return r.blame(api.CauseSkewedKey, skewedKeyAdvice, "The key %s is skewed: most records have the same, and node %s takes those one at a time.",
@@ -310,15 +322,15 @@ func checkHotKey(r *roleLoad) *api.Limit {
 func checkCPU(r *roleLoad) *api.Limit {
 	var used float64
 	for _, p := range r.instances {
-		if p.sample.CPUSpent {
+		if p.sample.CPUSpent { // no more CPU time was available
 			used += p.sample.CPU
 		}
 	}
-	if nodes := float64(len(r.instances)); used < idleCPUs*nodes+min(activeCPUs*nodes, float64(r.busiest().sample.CPUs)/4) {
+	if nodes := float64(len(r.instances)); used < idleNodeCPUs*nodes+min(minComputeCPUs*nodes, float64(r.busiestInstance().sample.CPUs)/4) {
 		return nil
 	}
 	advice := "Start nodes on another machine."
-	if r.Kind == topology.KindEach && r.lifetime().timePerRecord() < shortRunTime {
+	if r.Kind == topology.KindEach && r.sinceStart().timePerRecord() < shortRunTime {
 		advice = "Try mode: line, which starts no process for each record, or start nodes on another machine."
 	}
 	return r.blame(api.CauseCPU, advice, "Its machine has no CPU left: its nodes and their programs get %.1f cores.", used)
@@ -335,7 +347,7 @@ func checkSlowSink(r *roleLoad) *api.Limit {
 
 // checkFewHandlers detects a role that is configured with less concurrency than the default.
 func checkFewHandlers(r *roleLoad) *api.Limit {
-	p := r.busiest()
+	p := r.busiestInstance()
 	defaultN := stream.CapacityDefault
 	if r.isProgram() {
 		defaultN = p.sample.CPUs
@@ -361,7 +373,7 @@ func checkPacketLoss(r *roleLoad) *api.Limit {
 			if problem, ok := find(p.after.Links, func(text string) bool { return strings.Contains(text, e.From+" -> "+e.To+" ") }); ok {
 				return e.blame(api.CauseNetworkLoss, advice, "On %s, %s.", p.nodeID(), problem)
 			}
-			if path := p.networkStats(r); path.Lost >= minSamples && float64(path.Lost) >= minPacketLoss*float64(path.Sent) {
+			if path := p.networkStats(r); path.Lost >= minSignificant && float64(path.Lost) >= minPacketLoss*float64(path.Sent) {
 				return e.blame(api.CauseNetworkLoss, advice, "The network loses %s of the packets of %s.",
 					api.Percent(float64(path.Lost)/float64(max(path.Sent, path.Lost))), p.nodeID())
 			}
@@ -373,7 +385,7 @@ func checkPacketLoss(r *roleLoad) *api.Limit {
 // checkSlowBranch detects a merge or an ordered role whose records are waiting for a few others, which an upstream role
 // is still working on.
 func checkSlowBranch(r *roleLoad) *api.Limit {
-	if r.Gather == "" || !r.holdsRecords() {
+	if r.Gather == "" || !r.holdsRecords() { // Gather is empty unless the role merges or orders
 		return nil
 	}
 	late, ok := find(r.upstream(), func(up *roleLoad) bool { return up.holdsRecords() && up.Busy > up.Blocked })
@@ -390,7 +402,7 @@ func checkLinkMemory(r *roleLoad) *api.Limit {
 	for _, e := range r.in {
 		if link := e.lowMemLink; link.Peer != "" {
 			lowNode := e.lowMemSender
-			if link.AtPeer {
+			if link.AtPeer { // the receiver is the one that is low on memory
 				lowNode = link.Peer
 			}
 			return e.blame(api.CauseMemory, fmt.Sprintf("Raise --memory of node %s.", lowNode),
@@ -432,11 +444,12 @@ func checkSlowLink(r *roleLoad) *api.Limit {
 	}
 	return cmp.Or(checkCPU(r), checkCPU(e.from), e.blame(api.CauseLink, "Send blocks of lines, or start more nodes: each link has its own window.",
 		"Its records are on their way, or wait for their acks: %d are in flight, and a round trip takes %s.",
-		e.InflightRecords, formatDuration(e.from.busiest().networkStats(r).RTT)))
+		e.InflightRecords, formatDuration(e.from.busiestInstance().networkStats(r).RTT)))
 }
 
 // checkSlowTap detects a source that is reading as fast as it can, or a whole-input role whose program is running.
 func checkSlowTap(r *roleLoad) *api.Limit {
+	// Gathers says when the program of a whole-input role runs, and Gathered is the size of its input.
 	if p, ok := find(r.instances, func(p roleInstance) bool { return p.after.Gathers == stream.WholeRuns }); ok {
 		return r.blame(api.CauseSlowProgram, "With a key, several nodes share that work.",
 			"Its program runs over %s of input on %s.", api.Size(p.after.Gathered), p.nodeID())

@@ -26,6 +26,7 @@ func (r *roleLoad) hasJobBacklog() bool {
 // checkProcessesFull detects a program with `mode: frame` whose processes all have a job. Such a program only receives
 // a job when it reads one, so its handlers look idle even though it is at capacity.
 func checkProcessesFull(r *roleLoad) *api.Limit {
+	// Busy and Blocked are total handler times. heldRecords counts the records at the role itself.
 	if r.Kind != topology.KindFrame || !r.hasJobBacklog() || r.Busy <= r.Blocked || r.heldRecords() < int64(r.Handlers) {
 		return nil
 	}
@@ -34,7 +35,7 @@ func checkProcessesFull(r *roleLoad) *api.Limit {
 
 // checkJobBacklog detects a backlog that no role explains.
 func (p *pipelineLoad) checkJobBacklog() *api.Limit {
-	tap, ok := find(p.roles, func(r *roleLoad) bool { return r.backlog > 0 })
+	tap, ok := find(p.blockingRoles, func(r *roleLoad) bool { return r.backlog > 0 })
 	if !ok {
 		return nil
 	}
@@ -45,21 +46,21 @@ func (p *pipelineLoad) checkJobBacklog() *api.Limit {
 	}
 }
 
-// withBacklog appends to a result the number of waiting jobs, and the highest priority that is starving.
+// withBacklog appends to a bottleneck diagnosis the number of waiting jobs, and the highest priority that is starving.
 func withBacklog(limit api.Limit, jobs *consensus.Jobs) api.Limit {
 	if jobs == nil || jobs.Backlog.Ready() == 0 {
 		return limit
 	}
 	limit.Text += fmt.Sprintf(" The backlog has %s waiting for a worker.", api.Plural(jobs.Backlog.Ready(), "job"))
-	if len(jobs.Open) == 0 {
+	if len(jobs.Open) == 0 { // the jobs that have left the backlog and not ended yet
 		return limit
 	}
-	started := jobs.Open[len(jobs.Open)-1]
-	nowMS := max(jobs.EndedMS, dueAtMS(started)) // a lower bound for the current time, since this package reads no clock
-	for job, ok := nextLowerPriority(jobs, started.Priority); ok; job, ok = nextLowerPriority(jobs, job.Priority) {
+	lastStarted := jobs.Open[len(jobs.Open)-1]
+	nowMS := max(jobs.EndedMS, dueAtMS(lastStarted)) // a lower bound for the current time, since this package reads no clock
+	for job, ok := nextLowerPriority(jobs, lastStarted.Priority); ok; job, ok = nextLowerPriority(jobs, job.Priority) {
 		if waited := time.Duration(nowMS-dueAtMS(&job)) * time.Millisecond; waited >= starvationThreshold && isPassedOver(jobs, &job) {
 			limit.Text += fmt.Sprintf(" Priority %d starves: its next job has waited %s, while jobs of priority %d start.",
-				job.Priority, formatDuration(waited), started.Priority)
+				job.Priority, formatDuration(waited), lastStarted.Priority)
 			break
 		}
 	}
@@ -83,6 +84,7 @@ func isPassedOver(jobs *consensus.Jobs, waiting *consensus.Job) bool {
 // nextLowerPriority returns the first ready job with a priority below the given one.
 func nextLowerPriority(jobs *consensus.Jobs, priority int32) (consensus.Job, bool) {
 	if priority > math.MinInt32 {
+		// InTurn yields the ready jobs up to a priority, in the order in which they will start.
 		for job := range jobs.Backlog.InTurn(priority - 1) {
 			return job, true
 		}

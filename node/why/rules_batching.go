@@ -22,8 +22,9 @@ const (
 
 // onlySeemsBusy reports whether the role is busy with batches, but would receive no more input if it were faster.
 func (r *roleLoad) onlySeemsBusy() bool {
-	isBatching := r.Kind.Ends() || r.Kind == topology.KindWhole || r.Settings["batch"] != ""
-	return isBatching && len(r.instances) > 0 && r.busiest().busy() >= minBlocked && r.isInputLimited(make(map[*roleLoad]bool))
+	isBatching := r.Kind.Ends() || r.Kind == topology.KindWhole || r.Settings["batch"] != "" // Ends: records end here, as at a sink
+	// The role must be busy for a significant fraction of its time on some node. The threshold is that for backpressure.
+	return isBatching && len(r.instances) > 0 && r.busiestInstance().busy() >= minBlocked && r.isInputLimited(make(map[*roleLoad]bool))
 }
 
 // isInputLimited reports whether all input of the role is limited by something other than the role itself and the roles
@@ -51,13 +52,16 @@ func (e *edgeLoad) isLimitedElsewhere(memo map[*roleLoad]bool) bool {
 	switch {
 	case len(sender.instances) == 0:
 		return false
-	// A short wait in the middle of the graph may never propagate to the upstream role that limits the throughput.
+	// The sender waits for this edge. That may be a short wait in the middle of the graph, which never propagates to the
+	// upstream role that limits the throughput. So unless the sender is a source (Reads), check its own input.
 	case e.blocked() >= minEdgeBlocked:
 		return !sender.Kind.Reads() && sender.isInputLimited(memo)
 	case sender.blocked() >= minBlocked: // the sender waits for another branch
 		return true
 	// Clients that put records or submit jobs wait for acks, so their idle tap does not prove a lack of input.
 	case sender.Kind == topology.KindTap:
+		// The sender's blocked fraction is an average over its partitions, so also compare the edge's blocked time with the
+		// length of the sampling period (Window).
 		onePartitionWaits := e.blockedTime.Seconds() >= minBlocked*Window.Seconds()
 		return sender.Handlers > 0 && !onePartitionWaits && !sender.Put && sender.Jobs == nil
 	}
@@ -70,7 +74,7 @@ func (r *roleLoad) isAtOwnLimit() bool {
 		return false
 	}
 	oneHandlerBusy := r.busy()*float64(r.Handlers) >= minBusy
-	return r.busiest().busy() >= minBusy || checkReportedWait(r) != nil || checkHotKey(r) != nil || oneHandlerBusy && checkSlowRecords(r) != nil
+	return r.busiestInstance().busy() >= minBusy || checkReportedWait(r) != nil || checkHotKey(r) != nil || oneHandlerBusy && checkSlowRecords(r) != nil
 }
 
 // blocked returns the fraction of the sender's time that it spends waiting for this edge. If the waiting cannot be
@@ -81,6 +85,7 @@ func (e *edgeLoad) blocked() float64 {
 		longest = max(longest, other.blockedTime)
 	}
 	lacksMemory := slices.ContainsFunc(sender.instances, func(inst roleInstance) bool { return inst.after.LacksMemory })
+	// With SendSplit each record takes any one edge, so the sender does not wait for a particular one.
 	if longest == 0 || lacksMemory || sender.Send == topology.SendSplit {
 		return sender.blocked()
 	}

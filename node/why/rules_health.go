@@ -22,7 +22,7 @@ func (p *pipelineLoad) markUnhealthy(all []api.SickNode) {
 		r.unhealthy = slices.DeleteFunc(slices.Clone(all), func(n api.SickNode) bool { return n.Role != r.Name })
 		for _, n := range r.unhealthy {
 			i := slices.IndexFunc(r.instances, func(inst roleInstance) bool { return string(inst.nodeID()) == n.Node })
-			if n.State == api.SickOut && i >= 0 && len(r.instances) > 1 {
+			if n.State == api.SickOut && i >= 0 && len(r.instances) > 1 { // SickOut: ejected
 				r.workStats = r.workExcept(r.instances[i])
 				r.instances = slices.Delete(r.instances, i, i+1)
 			}
@@ -48,7 +48,7 @@ func checkUnhealthyDisk(r *roleLoad) *api.Limit {
 
 // checkEjectedKeyOwner detects a node that has been ejected, but still owns keys.
 func checkEjectedKeyOwner(r *roleLoad) *api.Limit {
-	n, ok := find(r.unhealthy, func(n api.SickNode) bool { return n.State == api.SickMoving })
+	n, ok := find(r.unhealthy, func(n api.SickNode) bool { return n.State == api.SickMoving }) // ejected, keys not yet moved
 	if !ok {
 		return nil
 	}
@@ -62,12 +62,15 @@ func checkHungWrite(r *roleLoad) *api.Limit {
 	if len(r.instances) == 0 {
 		return nil
 	}
+	// An instance is the role on one node, and before and after are its reports at the start and the end of the sample.
+	// Hung is the duration of the current write, and Waits the reason for a retry.
 	p := slices.MaxFunc(r.instances, func(a, b roleInstance) int { return cmp.Compare(a.after.Hung, b.after.Hung) })
 	if p.after.Hung < longWriteThreshold || p.after.Waits != "" {
 		return nil
 	}
 	msg := fmt.Sprintf("A write on node %s has lasted %s", p.nodeID(), formatDuration(p.after.Hung))
 	peer, hasHealthyPeer := find(r.instances, func(inst roleInstance) bool { return inst.before.Hung == 0 && inst.after.Hung == 0 })
+	// A long write is harmless if the sink is merely writing a batch, while an upstream role limits the throughput.
 	if !hasHealthyPeer && p.after.Hung < maxBatchWriteTime && r.onlySeemsBusy() && slices.ContainsFunc(r.upstream(), (*roleLoad).isAtOwnLimit) {
 		return nil
 	}
@@ -82,16 +85,20 @@ func checkHungWrite(r *roleLoad) *api.Limit {
 		"%s, while none is late on %s.", msg, peer.nodeID())
 }
 
-// checkAvoidedNode detects a slow node to which the senders currently give almost no work. The window has too little
-// data on such a node, so this rule uses its lifetime totals.
+// checkAvoidedNode detects a slow node to which the senders currently give almost no work. The sample has too little
+// data on such a node, so this rule uses its totals since the role started.
 func checkAvoidedNode(r *roleLoad) *api.Limit {
-	peer := r.busiest()
-	baseline := peer.lifetime()
+	peer := r.busiestInstance()
+	baseline := peer.sinceStart()
 	for _, p := range r.instances {
-		own := p.lifetime()
-		if p.busy() < minBusy && p.records < minSamples && own.records > 0 && baseline.records >= minSamples*own.records && own.timePerRecord() >= minSamples*baseline.timePerRecord() {
+		own := p.sinceStart()
+		// The node is nearly idle. Compared to the busiest one, it has done several times fewer records, each several times
+		// slower.
+		if p.busy() < minBusy && p.records < minSignificant && own.records > 0 &&
+			baseline.records >= minSignificant*own.records && own.timePerRecord() >= minSignificant*baseline.timePerRecord() {
 			return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", p.nodeID()),
-				"Node %s takes %s a record so far, and gets little work: %s takes %s.", p.nodeID(), formatDuration(own.timePerRecord()), peer.nodeID(), formatDuration(baseline.timePerRecord()))
+				"Node %s takes %s a record so far, and gets little work: %s takes %s.",
+				p.nodeID(), formatDuration(own.timePerRecord()), peer.nodeID(), formatDuration(baseline.timePerRecord()))
 		}
 	}
 	return nil

@@ -21,11 +21,12 @@ func (p *pipelineLoad) checkTapLag(status api.Pipeline) *api.Limit {
 	return nil
 }
 
-// withLags appends the relevant lags and all watermarks to the text of a result. A tap's lag is relevant if:
+// withLags appends the relevant lags and all watermarks to the text of a bottleneck diagnosis. A tap's lag is relevant
+// if:
 //
-//   - the tap is far behind, or cannot measure its lag;
+//   - the tap is far behind (Far), or cannot measure its lag;
 //   - the lag is growing while the pipeline has a bottleneck; or
-//   - the pipeline is paused, and the tap has input left.
+//   - the pipeline is paused, and the tap has input left (Behind).
 func withLags(limit api.Limit, status api.Pipeline) api.Limit {
 	for _, r := range status.RoleLags {
 		relevant := r.Lag.GrowthPerSecond > 0 && limit.Cause != api.CauseNone || limit.Cause == api.CausePaused

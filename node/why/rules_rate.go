@@ -8,6 +8,7 @@ import (
 
 // throttled returns the fraction of the time, from 0 to 1, in which the role's rate limit admitted no record.
 func (w workStats) throttled() float64 {
+	// Paced is the time spent waiting for the rate limit. It is included in the other three.
 	return float64(w.Paced) / float64(max(w.Busy+w.Blocked+w.Idle, 1))
 }
 
@@ -16,11 +17,12 @@ func (w workStats) throttled() float64 {
 // picks the one that has been throttled for the largest part of its lifetime.
 func (p *pipelineLoad) checkRateLimit(r *roleLoad) *api.Limit {
 	tighter := func(other *roleLoad) bool {
-		return other.throttled() >= minThrottled && other.lifetime().throttled() > r.lifetime().throttled()
+		return other.throttled() >= minThrottled && other.sinceStart().throttled() > r.sinceStart().throttled()
 	}
-	if r.throttled() < minThrottled || slices.ContainsFunc(p.roles, tighter) {
+	if r.throttled() < minThrottled || slices.ContainsFunc(p.blockingRoles, tighter) {
 		return nil
 	}
+	// That rule finds the rate limit too, but prefers a more specific wait, such as a retry.
 	return checkReportedWait(r)
 }
 

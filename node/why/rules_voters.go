@@ -24,6 +24,7 @@ func withSlowVoters(limit api.Limit, s *consensus.State, p consensus.Pipeline, s
 	var slow []string
 	fast := 0
 	for _, id := range s.Voters {
+		// LogWrite is how long the voter takes to write a Raft entry to disk, as of the end of the sample.
 		if sample, responded := samples[id]; sample.After.LogWrite >= health.SlowWriteThreshold {
 			slow = append(slow, fmt.Sprintf("%s on %s", formatDuration(sample.After.LogWrite), id))
 		} else if responded {

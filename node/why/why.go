@@ -41,8 +41,9 @@ type Sample struct {
 // Explain returns the load and the bottleneck of the pipeline named only, or of all pipelines if only is empty.
 func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string) api.Why {
 	out := api.Why{Limits: []api.Limit{}, Roles: []api.RoleLoad{}, Edges: []api.EdgeLoad{}, Nodes: []api.NodeLoad{}}
-	out.Sick = make(map[string][]api.SickNode)
-	out.NoCopy = make(map[string][]string)
+	out.Sick = make(map[string][]api.SickNode) // unhealthy nodes
+	out.NoCopy = make(map[string][]string)     // warnings about under-replicated state
+	// Build the status from the final report of each sample.
 	survey := report.Survey{Last: make(map[topology.NodeID]report.Node), Answered: make(map[topology.NodeID]bool)}
 	for _, id := range slices.Sorted(maps.Keys(samples)) {
 		last := samples[id].After
@@ -64,17 +65,19 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 		load := measureLoad(p, samples)
 		load.roster, load.unresponsive, load.processors = s.Roster, unresponsive, s.Processors
 		for _, r := range load.allRoles {
-			r.disk, _ = survey.AwaitedDisk(s, p, r.Name)
+			r.disk, _ = survey.AwaitedDisk(s, p, r.Name) // an unhealthy disk that the role is waiting for
 		}
 		status := survey.Pipeline(s, p, nil)
 		if len(status.NoCopy) > 0 {
 			out.NoCopy[p.Name] = status.NoCopy
 		}
+		// Keep the nodes that are still unhealthy. Over is true of those that have recovered or left.
 		if unhealthy := slices.DeleteFunc(slices.Clone(status.Sick), api.SickNode.Over); len(unhealthy) > 0 {
 			out.Sick[p.Name] = unhealthy
 			load.markUnhealthy(unhealthy)
 		}
-		limit := withLags(withSlowVoters(load.withInterpreted(load.findBottleneck(status)), s, p, samples), status)
+		// limit is the diagnosis of the bottleneck. Each wrapper corrects or extends it.
+		limit := withLags(withSlowVoters(load.withInterpretedJQ(load.findBottleneck(status)), s, p, samples), status)
 		limit = withBacklog(limit, p.Jobs)
 		limit.Pipeline = p.Name
 		out.Limits = append(out.Limits, limit)

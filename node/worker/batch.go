@@ -30,8 +30,8 @@ type batchingHandler struct {
 	target     batchTarget
 	queue      *batchQueue
 	document   *Document
-	tombstones bool // tombstones bypass the target
-	frameMode  bool // a line may have any number of outputs, so the outputs of a block are not joined
+	tombstones bool // Kafka tombstones (messages without a value) are emitted unchanged
+	frameMode  bool // mode frame: a line may have any number of outputs, so a block's outputs are not joined
 	readsJSON  bool // the target expects JSON, so blank lines are not sent to it
 
 	// blockSlots is a semaphore that limits how many multi-batch blocks are in progress. Without it, all such blocks
@@ -44,9 +44,9 @@ type batchTarget interface {
 	stream.HandlerRunner
 	// sendBatch sends lines to the process with the given index, and stores the outputs or the error in each line.
 	sendBatch(ctx context.Context, process int, lines []*batchLine)
-	// isUnproven reports whether the target has yet to respond to anything, so that a few more consecutive failures
-	// would stop the role.
-	isUnproven() bool
+	// awaitsFirstResponse reports whether the target is a program that has never responded. A few consecutive failures
+	// of such a program stop the role, because the program is then presumed to be broken.
+	awaitsFirstResponse() bool
 }
 
 func newBatchingHandler(p *program, target batchTarget, size Batch, concurrency int) *batchingHandler {
@@ -57,7 +57,7 @@ func newBatchingHandler(p *program, target batchTarget, size Batch, concurrency 
 func (h *batchingHandler) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
-	for process := range h.queue.keyed {
+	for process := range h.queue.perProcess { // the queue has one list for each process
 		group.Go(func() {
 			for ctx.Err() == nil {
 				h.resolveBatch(ctx, process, h.queue.nextBatch(ctx, process))
@@ -67,7 +67,7 @@ func (h *batchingHandler) Run(ctx context.Context) error {
 	return h.target.Run(ctx)
 }
 
-// Waits implements stream.HandlerWaiter.
+// Waits returns the reason why the target cannot process records at the moment, or "" if it can.
 func (h *batchingHandler) Waits() string {
 	if waiter, ok := h.target.(stream.HandlerWaiter); ok {
 		return waiter.Waits()
@@ -89,61 +89,62 @@ func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines [
 			fresh = append(fresh, l)
 		}
 	}
-	suspects := h.tryBatch(ctx, process, fresh)
-	// While the target is unproven, send lines singly. With a bad first line, bisection would fail every first half,
-	// which looks like a broken program.
-	for len(suspects) > 0 && h.target.isUnproven() {
-		suspects[0].awaitRate(1)
-		h.tryBatch(ctx, process, suspects[:1])
-		suspects = suspects[1:]
+	toBisect := h.tryBatch(ctx, process, fresh)
+	// Until the target has responded once, send lines singly. With a bad first line, bisection would fail every first
+	// half in a row, and the role would be stopped as if its program were broken.
+	for len(toBisect) > 0 && h.target.awaitsFirstResponse() {
+		toBisect[0].awaitRateLimit(1)
+		h.tryBatch(ctx, process, toBisect[:1])
+		toBisect = toBisect[1:]
 	}
-	half := len(suspects) / 2
-	for _, part := range [][]*batchLine{suspects[:half], suspects[half:]} {
-		_ = bisect.Search(0, len(part), func(lo, hi int) (bool, error) { // errors are stored in the lines
-			pending := filterSuspects(part[lo:hi])
+	half := len(toBisect) / 2
+	for _, chunk := range [][]*batchLine{toBisect[:half], toBisect[half:]} {
+		_ = bisect.Search(0, len(chunk), func(lo, hi int) (bool, error) { // errors are stored in the lines
+			pending := linesToBisect(chunk[lo:hi])
 			if len(pending) > 0 {
-				pending[0].awaitRate(len(pending))
+				pending[0].awaitRateLimit(len(pending))
 			}
 			return len(h.tryBatch(ctx, process, pending)) > 0, nil
 		})
 	}
 }
 
-// tryBatch sends one batch. It returns the suspects: lines whose failure may have been caused by another line of the
-// batch. All other lines are marked as done.
-func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*batchLine) (suspects []*batchLine) {
+// tryBatch sends one batch. It returns the lines whose failure may have been caused by another line of the batch. All
+// other lines are marked as done.
+func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*batchLine) (toBisect []*batchLine) {
 	lines = failHaltedLines(lines)
 	if len(lines) == 0 {
 		return nil
 	}
 	for _, l := range lines {
 		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
-		h.calls.addCalls(&l.record, 1, l.sent)
+		h.calls.addCalls(&l.record, 1, l.sent) // count one call, as a repetition if the line was sent before
 		l.sent = true
 	}
 	h.target.sendBatch(ctx, process, lines)
 	for _, l := range lines {
 		if l.err == nil {
-			l.journal.Add(l.number, 1, l.outs)
+			l.journal.Add(l.number, 1, l.outs) // journal this one line's outputs, so that a redelivery needs no call
 		}
-		l.suspect = len(lines) > 1 && ctx.Err() == nil && isBatchWideError(l.err)
-		if !l.suspect {
+		l.needsBisect = len(lines) > 1 && ctx.Err() == nil && isBatchWideError(l.err)
+		if !l.needsBisect {
 			close(l.done)
 		}
 	}
-	return filterSuspects(lines)
+	return linesToBisect(lines)
 }
 
 // Handle processes all records of b concurrently, so that they can share a batch.
 func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	if s, ok := h.target.(*processPool); ok {
-		s.beingProbed.Store(b.Probe())
+		s.beingProbed.Store(b.Probe()) // Probe is true while senders consider this node unhealthy
 	}
 	handle := withTombstoneBypass(h.tombstones, h.handle)
 	var others sync.WaitGroup
 	defer others.Wait()
 	g := newRecordGroup(b, h.document, h.role)
-	defer g.release()
+	// Single-line records join g and are queued together. Every other record gets a goroutine of its own.
+	defer g.returnToPool()
 	for i, r := range b.Records {
 		if !g.tryAdd(i) {
 			others.Go(func() { // exits when the record has its responses, or when ctx is done
@@ -157,7 +158,8 @@ func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	return nil
 }
 
-// TakesGroups reports true, because the records of one Handle call share batches with those of all other calls.
+// TakesGroups reports whether the handler can work on other records while one awaits its response. It can, because
+// the records of all Handle calls share batches.
 func (h *batchingHandler) TakesGroups() bool { return true }
 
 // handleLines queues records that are one line each, waits for their results, and emits their outputs.
@@ -202,15 +204,15 @@ func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream
 	if err := collect(ctx, r, new(responseCollector)); err != nil {
 		return err
 	}
-	var parts *stream.Parts
+	var journal *stream.Parts
 	if len(lines) == 1 {
 		lines[0].sendAlone = r.Attempt > 1
 	} else {
-		parts = stream.PartsOf(ctx, &r)
+		journal = stream.PartsOf(ctx, &r) // the output journal for this record's documents
 	}
-	h.enqueueUnjournaled(parts, lines)
-	waiter := lineRetrier{batchingHandler: h}
-	if err := waiter.awaitWithRetries(ctx, lines); err != nil {
+	h.enqueueUnjournaled(journal, lines)
+	retrier := lineRetrier{batchingHandler: h}
+	if err := retrier.awaitWithRetries(ctx, lines); err != nil {
 		return err
 	}
 	return withDocuments(h.document, h.role, func(ctx context.Context, r stream.Record, em stream.Emitter) error {
@@ -236,9 +238,10 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 		releaseSlot = sync.OnceFunc(func() { <-h.blockSlots })
 		defer releaseSlot()
 	}
+	// The bisector does no search here. It only joins the lines' outputs and collects their dead letters.
 	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
-	waiter := lineRetrier{batchingHandler: h}
-	parts := stream.PartsOf(ctx, r)
+	retrier := lineRetrier{batchingHandler: h}
+	journal := stream.PartsOf(ctx, r) // the output journal for this block's lines
 	// queued holds the lines of the previous iteration. The next lines are queued before these are awaited, because
 	// these may need them to fill a batch.
 	var queued []*batchLine
@@ -254,11 +257,11 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 				lines = append(lines, l)
 			}
 		}
-		h.enqueueUnjournaled(parts, lines)
+		h.enqueueUnjournaled(journal, lines)
 		if text == nil {
 			releaseSlot() // let the next block fill the last batch of this one
 		}
-		if err := waiter.awaitWithRetries(ctx, queued); err != nil {
+		if err := retrier.awaitWithRetries(ctx, queued); err != nil {
 			return err
 		}
 		for _, l := range queued {
@@ -275,9 +278,8 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 }
 
 // addLineResult adds the result of one line to the output of its block. A line that failed permanently becomes a dead
-// letter. If separate is set, a line may have any number of outputs, and they are emitted as they are instead of
-// joined.
-func (b *bisector) addLineResult(ctx context.Context, line *stream.Record, number int, result *lineResult, separate bool) error {
+// letter. If emitSeparately is set, a line may have any number of outputs, which are not joined.
+func (b *bisector) addLineResult(ctx context.Context, line *stream.Record, number int, result *lineResult, emitSeparately bool) error {
 	if b.prog.isPermanentFailure(ctx, result.err, line.Attempt) {
 		b.addDeadLetter(line.Body, number, result.err)
 		return nil
@@ -285,7 +287,7 @@ func (b *bisector) addLineResult(ctx context.Context, line *stream.Record, numbe
 	for stderrLine := range bytes.Lines(result.stderr.text) {
 		b.stderr.add(bytes.TrimSuffix(stderrLine, newline))
 	}
-	if separate || result.err != nil || len(result.outs) == 0 {
+	if emitSeparately || result.err != nil || len(result.outs) == 0 {
 		return result.emitTo(ctx, b.em)
 	}
 	b.stdout.buf = append(result.outs[0].Body, '\n')

@@ -21,13 +21,13 @@ type batchQueue struct {
 	size       Batch
 	linesAdded []chan struct{} // for each process, signals that it should check the queue again
 
-	mu     sync.Mutex     // protects shared and keyed
-	shared []*batchLine   // lines without a key, which any process may take
-	keyed  [][]*batchLine // for each process, the lines of the keys that it owns
+	mu         sync.Mutex     // protects shared and perProcess
+	shared     []*batchLine   // lines without a key, which any process may take
+	perProcess [][]*batchLine // for each process, the lines of the keys that it owns
 }
 
 func newBatchQueue(size Batch, processes int) *batchQueue {
-	q := &batchQueue{size: size, keyed: make([][]*batchLine, processes)}
+	q := &batchQueue{size: size, perProcess: make([][]*batchLine, processes)}
 	for range processes {
 		q.linesAdded = append(q.linesAdded, make(chan struct{}, 1))
 	}
@@ -42,14 +42,15 @@ func (q *batchQueue) add(lines []*batchLine) {
 	for _, l := range lines {
 		l.dueAt = now.Add(q.size.Wait)
 		list := &q.shared
-		if slot := l.record.KeySlot; slot != 0 {
-			list = &q.keyed[slot%len(q.keyed)]
+		if slot := l.record.KeySlot; slot != 0 { // 0 means that the record has no key
+			list = &q.perProcess[slot%len(q.perProcess)]
 		}
 		*list = append(*list, l)
 	}
 	for process, wake := range q.linesAdded {
-		if n := len(q.shared) + len(q.keyed[process]); n > 0 && n <= len(lines) || n >= q.size.Lines {
-			wait.Notify(wake) // the process must start a timer for its first line, or has a full batch
+		// If n <= len(lines), these may be the first lines for the process, which must then start a timer.
+		if n := len(q.shared) + len(q.perProcess[process]); n > 0 && n <= len(lines) || n >= q.size.Lines {
+			wait.Notify(wake) // the process must start that timer, or has a full batch
 		}
 	}
 }
@@ -68,13 +69,13 @@ func awaitLines(ctx context.Context, lines []*batchLine) error {
 // nil when ctx is done.
 func (q *batchQueue) nextBatch(ctx context.Context, process int) []*batchLine {
 	for {
-		lines, pause := q.tryDequeue(process)
+		lines, untilDue := q.tryDequeue(process)
 		if lines != nil {
 			return lines
 		}
 		select {
 		case <-q.linesAdded[process]:
-		case <-time.After(pause):
+		case <-time.After(untilDue):
 		case <-ctx.Done():
 			return nil
 		}
@@ -82,15 +83,15 @@ func (q *batchQueue) nextBatch(ctx context.Context, process int) []*batchLine {
 }
 
 // tryDequeue removes and returns a batch if one is ready. Otherwise it returns the time until one is due.
-func (q *batchQueue) tryDequeue(process int) (lines []*batchLine, pause time.Duration) {
+func (q *batchQueue) tryDequeue(process int) (lines []*batchLine, untilDue time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n := min(len(q.shared)+len(q.keyed[process]), q.size.Lines)
+	n := min(len(q.shared)+len(q.perProcess[process]), q.size.Lines)
 	if n == 0 {
 		return nil, noTimeout
 	}
-	if pause := time.Until((*q.oldestListLocked(process))[0].dueAt); pause > 0 && n < q.size.Lines {
-		return nil, pause
+	if untilDue := time.Until((*q.oldestListLocked(process))[0].dueAt); untilDue > 0 && n < q.size.Lines {
+		return nil, untilDue
 	}
 	for range n {
 		list := q.oldestListLocked(process)
@@ -101,14 +102,14 @@ func (q *batchQueue) tryDequeue(process int) (lines []*batchLine, pause time.Dur
 	return lines, 0
 }
 
-// oldestListLocked returns the shared list or the process's keyed list, whichever starts with the older line. The
+// oldestListLocked returns the shared list or the process's own list, whichever starts with the older line. The
 // caller must hold q.mu.
 func (q *batchQueue) oldestListLocked(process int) *[]*batchLine {
-	keyed := q.keyed[process]
+	keyed := q.perProcess[process]
 	if len(keyed) == 0 || len(q.shared) > 0 && q.shared[0].dueAt.Before(keyed[0].dueAt) {
 		return &q.shared
 	}
-	return &q.keyed[process]
+	return &q.perProcess[process]
 }
 
 // batchLine is one line that is queued or in flight. It owns a copy of its record, because the handler that queued it
@@ -116,31 +117,33 @@ func (q *batchQueue) oldestListLocked(process int) *[]*batchLine {
 type batchLine struct {
 	lineResult // the handler may read it once done is closed
 
-	record      stream.Record
-	number      int             // line number within its block, starting at 1
-	dueAt       time.Time       // when the line stops waiting for its batch to fill
-	sendAlone   bool            // the line failed an earlier attempt
-	sent        bool            // the line has already been sent to the target in this attempt
-	suspect     bool            // its last batch failed, possibly because of another line
-	awaitRate   func(lines int) // blocks until the role's rate limit allows resending that many lines
-	checkHalted func() error    // returns an error if the role has halted and may start no new call
-	journal     *stream.Parts   // output journal of the line's block, or nil
-	cancelled   <-chan struct{} // closed when nobody waits for the result any more
-	done        chan struct{}
+	record         stream.Record
+	number         int             // line number within its block, starting at 1
+	dueAt          time.Time       // when the line stops waiting for its batch to fill
+	sendAlone      bool            // the line failed an earlier attempt
+	sent           bool            // the line has already been sent to the target in this attempt
+	needsBisect    bool            // its last batch failed, possibly because of another line
+	awaitRateLimit func(lines int) // blocks until the role's rate limit allows resending that many lines
+	checkHalted    func() error    // returns an error if the role has halted and may start no new call
+	journal        *stream.Parts   // output journal of the line's block, or nil
+	cancelled      <-chan struct{} // closed when nobody waits for the result any more
+	done           chan struct{}
 }
 
 func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
 	r.Body, r.Key = bytes.Clone(r.Body), bytes.Clone(r.Key)
 	r.Header = maps.Clone(r.Header)
-	awaitRate := func(lines int) { _ = stream.Pace(ctx, lines) } // fails only if the line is abandoned
+	// stream.Pace waits for the role's rate limit. It fails only if the line is abandoned or the role has halted.
+	awaitRateLimit := func(lines int) { _ = stream.Pace(ctx, lines) }
+	// A sleep of zero length returns immediately, with an error if the role has halted.
 	checkHalted := func() error { return stream.Sleep(ctx, 0) }
-	return &batchLine{record: r, awaitRate: awaitRate, checkHalted: checkHalted, cancelled: ctx.Done(), done: make(chan struct{})}
+	return &batchLine{record: r, awaitRateLimit: awaitRateLimit, checkHalted: checkHalted, cancelled: ctx.Done(), done: make(chan struct{})}
 }
 
 func (l *batchLine) isAbandoned() bool { return wait.Poll(l.cancelled) }
 
-func filterSuspects(lines []*batchLine) []*batchLine {
-	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool { return !l.suspect })
+func linesToBisect(lines []*batchLine) []*batchLine {
+	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool { return !l.needsBisect })
 }
 
 // isBatchWideError reports whether a line's error may have been caused by any line of its batch. That excludes errors
@@ -149,6 +152,7 @@ func isBatchWideError(err error) bool {
 	if _, perLine := errors.AsType[singleRecordError](err); perLine || err == nil {
 		return false
 	}
+	// An error with a class, such as a retry, carries an exit code. Only unclassified and poison errors blame the input.
 	return stream.ExitCode(err) == 0 || stream.IsPoison(err)
 }
 

@@ -25,51 +25,53 @@ type lineRetrier struct {
 	*batchingHandler
 	// madeProgress is set once a line has succeeded or failed permanently.
 	madeProgress bool
-	// sawFinalFailure is set once a resent line has failed permanently. Other lines that fail individually then skip
-	// the requested delay before their first retry, so that they are classified sooner.
-	sawFinalFailure bool
+	// sawPermanentFailure is set once a resent line has failed permanently, which shows that the input has bad lines.
+	// Other lines with a deferred error then skip the requested delay before their first retry, so that they are
+	// classified sooner.
+	sawPermanentFailure bool
 }
 
 // awaitWithRetries blocks until every line has its result. Lines that it resends are replaced in the slice.
-func (w *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine) error {
+func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine) error {
 	backoff := wait.Backoff{Min: minBackoff, Max: maxBackoff}
 	pending, retries := lines, 0
-	for first := true; ; first = false {
+	for isFirstTry := true; ; isFirstTry = false {
 		if err := awaitLines(ctx, pending); err != nil {
 			return err
 		}
 		needsRetry, delay := false, time.Duration(0)
 		for _, l := range pending {
-			after, retry := stream.RetryAfter(l.err)
+			requestedDelay, retry := stream.RetryAfter(l.err)
 			needsRetry = needsRetry || retry
-			if skipDelay := first && w.sawFinalFailure && stream.IsDeferred(l.err); !skipDelay {
-				delay = max(delay, after)
+			// A deferred error concerns this line only, and leaves open whether the line or the target is at fault.
+			if skipDelay := isFirstTry && lr.sawPermanentFailure && stream.IsDeferred(l.err); !skipDelay {
+				delay = max(delay, requestedDelay)
 			}
-			if l.err == nil || w.isPermanentFailure(ctx, l.err, l.record.Attempt) {
-				w.madeProgress = true
-				w.sawFinalFailure = w.sawFinalFailure || !first && l.err != nil
+			if l.err == nil || lr.isPermanentFailure(ctx, l.err, l.record.Attempt) {
+				lr.madeProgress = true
+				lr.sawPermanentFailure = lr.sawPermanentFailure || !isFirstTry && l.err != nil
 				retries = 0
 				backoff.Reset()
 			}
 		}
-		if !needsRetry || !w.madeProgress || retries == maxLineRetries || delay > maxLineRetryDelay {
+		if !needsRetry || !lr.madeProgress || retries == maxLineRetries || delay > maxLineRetryDelay {
 			return nil
 		}
 		retries++
 		if err := stream.Sleep(ctx, max(delay, backoff.Next())); err != nil {
 			return err
 		}
-		pending = w.replaceRetriable(ctx, lines)
-		if err := stream.Pace(ctx, len(pending)); err != nil {
+		pending = lr.replaceRetriable(ctx, lines)
+		if err := stream.Pace(ctx, len(pending)); err != nil { // wait for the role's rate limit
 			return err
 		}
-		w.queue.add(pending)
+		lr.queue.add(pending)
 	}
 }
 
 // replaceRetriable replaces each line that is to be retried with a new copy, and returns the copies. The old lines
 // cannot be reused, because a process may still be reading them.
-func (w *lineRetrier) replaceRetriable(ctx context.Context, lines []*batchLine) (fresh []*batchLine) {
+func (lr *lineRetrier) replaceRetriable(ctx context.Context, lines []*batchLine) (fresh []*batchLine) {
 	for i, old := range lines {
 		if _, retry := stream.RetryAfter(old.err); !retry {
 			continue
@@ -78,8 +80,10 @@ func (w *lineRetrier) replaceRetriable(ctx context.Context, lines []*batchLine) 
 		l.number = old.number
 		l.journal = old.journal
 		l.sent = old.sent
-		if stream.IsDeferred(old.err) { // an endpoint blames a line only on its last attempt
-			l.record.Attempt = max(l.record.Attempt, w.attempts)
+		// An endpoint's client attributes a deferred failure to the line only on the last attempt. Treat the retry as that
+		// attempt, so that a bad line fails permanently instead of being deferred again.
+		if stream.IsDeferred(old.err) {
+			l.record.Attempt = max(l.record.Attempt, lr.attempts)
 		}
 		lines[i] = l
 		fresh = append(fresh, l)

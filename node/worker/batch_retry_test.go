@@ -78,7 +78,7 @@ func TestRejectedLinesOfABlockAreClassifiedInOnePass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const pause = 5 * time.Second
 		p := &httpHandler{cfg: HTTPConfig{Attempts: 3, Capacity: 1, RecordMax: 1 << 10, Batch: &Batch{2, time.Millisecond}}}
-		p.settings = &program{maxOutput: p.cfg.RecordMax + 1, attempts: p.cfg.Attempts}
+		p.limits = &program{maxOutput: p.cfg.RecordMax + 1, attempts: p.cfg.Attempts}
 		post := func(_ context.Context, q *endpoint.Request) ([]byte, error) {
 			if strings.Contains(string(q.Record.Body), "bad") {
 				return nil, &endpoint.AmbiguousError{Err: errors.New("403 Forbidden"), Pause: pause, Alone: time.Hour}

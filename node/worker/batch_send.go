@@ -24,6 +24,7 @@ func newProgramBatcher(p *program, cfg Config) *batchingHandler {
 	pool.batched = true
 	h := newBatchingHandler(p, pool, *cfg.Batch, pool.procs)
 	h.document, h.frameMode = cfg.Document, cfg.Frame
+	// Kafka tombstones (messages without a value) bypass the program, except in mode frame without documents.
 	h.tombstones = cfg.Tombstones && (cfg.Line || cfg.Document != nil)
 	return h
 }
@@ -35,26 +36,27 @@ func (ls batchLineResults) To(i int) stream.Emitter { return ls[i] }
 
 func (ls batchLineResults) Nack(i int, err error) { ls[i].err = err }
 
-func (pool *processPool) isUnproven() bool { return !pool.hasResponded.Load() }
+func (pool *processPool) awaitsFirstResponse() bool { return !pool.hasResponded.Load() }
 
-// sendBatch submits a batch to one process and waits for the responses. The batch is a single task in mode line, and
-// one task per line in mode frame. The tasks count for almost nothing against the process's window of unanswered
-// records, because the program reads the entire batch before it responds.
+// sendBatch submits a batch to one process and waits for the responses. A task is a run of records for one process.
+// The batch is a single task in mode line, and one task per line in mode frame.
 func (pool *processPool) sendBatch(ctx context.Context, process int, lines []*batchLine) {
 	records := make([]stream.Record, len(lines))
 	for i, l := range lines {
 		records[i] = l.record
 	}
-	step := 1
-	if pool.lockstep {
-		step = len(lines)
+	linesPerTask := 1
+	if pool.lineMode {
+		linesPerTask = len(lines)
 	}
 	var done sync.WaitGroup
-	for from := 0; from < len(lines); from += step {
-		t := task{results: batchLineResults(lines), records: records, next: from, end: from + step, cost: 1, done: &done}
+	for from := 0; from < len(lines); from += linesPerTask {
+		// A process gets only a limited number of bytes of unanswered input. The program reads the entire batch before it
+		// responds, so each task is charged just 1 byte against that limit.
+		t := task{results: batchLineResults(lines), records: records, next: from, end: from + linesPerTask, cost: 1, done: &done}
 		done.Add(1)
 		select {
-		case pool.keyedTasks[process] <- t:
+		case pool.perProcessTasks[process] <- t:
 		case <-ctx.Done():
 			t.nack(context.Cause(ctx))
 		}
@@ -64,13 +66,14 @@ func (pool *processPool) sendBatch(ctx context.Context, process int, lines []*ba
 
 // newBatcher returns the handler of an endpoint that receives batches.
 func (h *httpHandler) newBatcher() *batchingHandler {
-	b := newBatchingHandler(h.settings, h, *h.cfg.Batch, h.cfg.Capacity)
+	b := newBatchingHandler(h.limits, h, *h.cfg.Batch, h.cfg.Capacity)
 	b.document, b.tombstones = h.cfg.Document, h.cfg.Tombstones
 	b.readsJSON = h.readsJSON
 	return b
 }
 
-func (h *httpHandler) isUnproven() bool { return false }
+// awaitsFirstResponse reports false, because early failures of an endpoint never stop the role.
+func (h *httpHandler) awaitsFirstResponse() bool { return false }
 
 // sendBatch posts the lines in one request. The response must have one line for each, or be empty.
 func (h *httpHandler) sendBatch(ctx context.Context, _ int, lines []*batchLine) {

@@ -17,15 +17,15 @@ import (
 
 // Limits of a bisection. Finding one bad line among n takes 2 log2 n processes, or 20 for a block of a thousand lines.
 const (
-	// A part with at most maxLinearLines lines is run line by line instead of in halves. That takes as many processes
+	// A chunk with at most maxLinearLines lines is run line by line instead of in halves. That takes as many processes
 	// if one line is bad, and half as many if every other line is.
 	maxLinearLines = 8
-	// maxFailedParts is how many parts may fail before the first one succeeds, if no part of the previous bisected
+	// maxFailedChunks is how many chunks may fail before the first one succeeds, if no chunk of the previous bisected
 	// block succeeded. A program that rejects everything is thus tried line by line only once.
-	maxFailedParts = 32
-	// minPartDeadline is the shortest time without progress that a part is allowed, unless the role's deadline is
+	maxFailedChunks = 32
+	// minChunkDeadline is the shortest time without progress that a chunk is allowed, unless the role's deadline is
 	// shorter.
-	minPartDeadline = 30 * time.Second
+	minChunkDeadline = 30 * time.Second
 	// maxReasonBytes limits the error text in the header of a line's dead letter, because the headers of a stream.Out
 	// share a size limit.
 	maxReasonBytes = 1 << 10
@@ -34,14 +34,14 @@ const (
 	maxSeparateDeadLetters = 60_000
 )
 
-// errAllPartsFail aborts a bisection in which every part fails.
-var errAllPartsFail = errors.New("each part of the block fails")
+// errAllChunksFail aborts a bisection in which every chunk fails.
+var errAllChunksFail = errors.New("each part of the block fails")
 
 // bisector finds the bad lines of a block on which a program has failed, so that one bad line does not turn its entire
 // block into a dead letter.
 //
-//  1. It runs the program on each half of the block, and recursively on the halves of each part that fails.
-//  2. It joins the output of the parts that succeed into one record, or several if that exceeds the record limit.
+//  1. It runs the program on each half of the block, and recursively on the halves of each chunk that fails.
+//  2. It joins the output of the chunks that succeed into one record, or several if that exceeds the record limit.
 //  3. It emits each line that fails by itself on port dead.
 //
 // Handlers that already have a result for each line use a bisector only for steps 2 and 3.
@@ -49,27 +49,28 @@ type bisector struct {
 	prog   *program
 	record *stream.Record
 	em     stream.Emitter
-	stdout *stdoutBuffer // output of the current part
+	stdout *stdoutBuffer // output of the current chunk
 	stderr *stderrLines
 
-	failedParts int // failed parts, not counting exit code 65 and excess output
-	anyPassed   bool
-	pending     []byte       // output of successful parts that is not yet emitted, newline-terminated
-	deadLetters []stream.Out // their bodies are slices of the record's body
-	firstErr    error        // the error of the first dead letter
+	failedChunks  int // excludes exit code 65 (bad data) and excess output, which do not suggest a broken program
+	anySucceeded  bool
+	pendingOutput []byte       // output of successful chunks that is not yet emitted, newline-terminated
+	deadLetters   []stream.Out // their bodies are slices of the record's body
+	firstErr      error        // the error of the first dead letter
 }
 
-// run bisects the record, which has the given number of lines and has failed with blockErr. It calls releaseSlot as
-// soon as it has no more processes to run.
+// run bisects the record, which has the given number of lines and has failed with blockErr. As soon as it has no more
+// processes to run, it calls releaseSlot, which frees the caller's slot in the semaphore for concurrent processes.
 func (b *bisector) run(ctx context.Context, blockErr error, lines int, releaseSlot func()) error {
-	*b.stderr = stderrLines{limit: b.stderr.limit} // discard the block's stderr, which the parts will print again
+	*b.stderr = stderrLines{limit: b.stderr.limit} // discard the block's stderr, which the chunks will print again
+	// The record may itself be a chunk of a larger block, so its lines are numbered from stream.FirstLine.
 	err := b.splitAndTry(ctx, b.record.Body, stream.FirstLine(ctx), lines, b.prog.deadline)
 	releaseSlot()
-	allFailed := err == nil && !b.anyPassed && b.failedParts > 0
-	if b.anyPassed || allFailed {
+	allFailed := err == nil && !b.anySucceeded && b.failedChunks > 0
+	if b.anySucceeded || allFailed {
 		b.prog.presumedBroken.Store(allFailed)
 	}
-	if allFailed || errors.Is(err, errAllPartsFail) {
+	if allFailed || errors.Is(err, errAllChunksFail) {
 		return b.deadLetterBlock(ctx, blockErr)
 	}
 	if err != nil {
@@ -115,11 +116,10 @@ func (b *bisector) finish(ctx context.Context) error {
 	return err
 }
 
-// splitAndTry runs the program on both halves of a part, or on each of its lines if there are few. line is the number
-// of the part's first line.
-func (b *bisector) splitAndTry(ctx context.Context, part []byte, line, lines int, deadline time.Duration) error {
-	if len(part) <= 2*normalBlockBytes { // otherwise each half is still as large as a normal block
-		deadline = max(deadline/2, min(minPartDeadline, deadline)) // half the work gets half the time
+// splitAndTry runs the program on both halves of a chunk, or on each of its lines if there are few.
+func (b *bisector) splitAndTry(ctx context.Context, chunk []byte, firstLine, lines int, deadline time.Duration) error {
+	if len(chunk) <= 2*normalBlockBytes { // otherwise each half is still as large as a normal block
+		deadline = max(deadline/2, min(minChunkDeadline, deadline)) // half the work gets half the time
 	}
 	size := lines / 2
 	if lines <= maxLinearLines {
@@ -130,11 +130,11 @@ func (b *bisector) splitAndTry(ctx context.Context, part []byte, line, lines int
 			size = lines
 		}
 		var head []byte
-		head, part = splitAfterLines(part, size)
-		if err := b.tryPart(ctx, head, line, size, deadline); err != nil {
+		head, chunk = splitAfterLines(chunk, size)
+		if err := b.tryChunk(ctx, head, firstLine, size, deadline); err != nil {
 			return err
 		}
-		line, lines = line+size, lines-size
+		firstLine, lines = firstLine+size, lines-size
 	}
 	return nil
 }
@@ -153,48 +153,48 @@ func splitAfterLines(text []byte, n int) (head, rest []byte) {
 	return text[:offset-1], text[offset:]
 }
 
-// tryPart runs the program on one part. If the part fails permanently, it is split further, or becomes a dead letter if
-// it is a single line.
-func (b *bisector) tryPart(ctx context.Context, part []byte, line, lines int, deadline time.Duration) error {
-	if err := stream.Pace(ctx, lines); err != nil {
+// tryChunk runs the program on one chunk. If the chunk fails permanently, it is split further, or becomes a dead letter
+// if it is a single line.
+func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines int, deadline time.Duration) error {
+	if err := stream.Pace(ctx, lines); err != nil { // wait for the role's rate limit
 		return err
 	}
-	err := b.prog.runProcess(ctx, b.record, part, deadline, b.stdout, b.stderr)
+	err := b.prog.runProcess(ctx, b.record, chunk, deadline, b.stdout, b.stderr)
 	switch {
 	case err == nil:
-		b.anyPassed = true
+		b.anySucceeded = true
 		return b.appendLargeOutput(ctx)
 	case !b.prog.isPermanentFailure(ctx, err, b.record.Attempt):
 		return err
 	}
 	if stream.ExitCode(err) != exitDataErr && !errors.Is(err, errOutputTooLarge) {
-		b.failedParts++
+		b.failedChunks++
 	}
-	if b.failedParts >= maxFailedParts && !b.anyPassed && b.prog.presumedBroken.Load() {
-		return errAllPartsFail
+	if b.failedChunks >= maxFailedChunks && !b.anySucceeded && b.prog.presumedBroken.Load() {
+		return errAllChunksFail
 	}
 	if lines > 1 {
-		return b.splitAndTry(ctx, part, line, lines, deadline)
+		return b.splitAndTry(ctx, chunk, firstLine, lines, deadline)
 	}
-	b.addDeadLetter(part, line, err)
+	b.addDeadLetter(chunk, firstLine, err)
 	return nil
 }
 
-// appendOutput appends the current part's output to the pending output. It flushes first if the two would not fit into
+// appendOutput appends the current chunk's output to the pending output. It flushes first if the two would not fit into
 // one record.
 func (b *bisector) appendOutput(ctx context.Context) error {
 	printed := b.stdout.buf
 	if len(printed) == 0 {
 		return nil
 	}
-	if len(b.pending)+len(printed)+1 > b.prog.maxOutput {
+	if len(b.pendingOutput)+len(printed)+1 > b.prog.maxOutput {
 		if err := b.flush(ctx); err != nil {
 			return err
 		}
 	}
-	b.pending = append(b.pending, printed...)
+	b.pendingOutput = append(b.pendingOutput, printed...)
 	if printed[len(printed)-1] != '\n' {
-		b.pending = append(b.pending, '\n')
+		b.pendingOutput = append(b.pendingOutput, '\n')
 	}
 	return nil
 }
@@ -202,27 +202,27 @@ func (b *bisector) appendOutput(ctx context.Context) error {
 // appendLargeOutput is like appendOutput, but accepts output of any size. It emits only full records, so that their
 // boundaries do not depend on how the block was split.
 func (b *bisector) appendLargeOutput(ctx context.Context) error {
-	b.pending = append(b.pending, b.stdout.buf...)
-	if len(b.pending) > 0 && !bytes.HasSuffix(b.pending, newline) {
-		b.pending = append(b.pending, '\n')
+	b.pendingOutput = append(b.pendingOutput, b.stdout.buf...)
+	if len(b.pendingOutput) > 0 && !bytes.HasSuffix(b.pendingOutput, newline) {
+		b.pendingOutput = append(b.pendingOutput, '\n')
 	}
-	for len(b.pending) > b.prog.maxOutput {
-		head, rest := b.prog.splitOffRecord(b.pending)
+	for len(b.pendingOutput) > b.prog.maxOutput {
+		head, rest := b.prog.splitOffRecord(b.pendingOutput)
 		if head == nil {
 			return b.prog.outputLimitError()
 		}
 		if err := b.em.Emit(ctx, stream.Out{Body: head, Key: b.record.Key, Header: b.record.Header}); err != nil {
 			return err
 		}
-		b.pending = append(b.pending[:0], rest...)
+		b.pendingOutput = append(b.pendingOutput[:0], rest...)
 	}
 	return nil
 }
 
 // flush emits the pending output.
 func (b *bisector) flush(ctx context.Context) error {
-	text := b.pending
-	b.pending = b.pending[:0] // the buffer can be reused, because Emit copies
+	text := b.pendingOutput
+	b.pendingOutput = b.pendingOutput[:0] // the buffer can be reused, because Emit copies
 	return b.prog.emitLines(ctx, text, b.record, b.em)
 }
 
@@ -251,6 +251,7 @@ func (p *program) isPermanentFailure(ctx context.Context, err error, attempt int
 	if err == nil || ctx.Err() != nil {
 		return false
 	}
+	// This is weir's own exit code for the error's class: 65 for a poison record, and 0 for an unclassified failure.
 	code := stream.ExitCode(err)
 	return code == exitDataErr || errors.Is(err, errOutputTooLarge) || code == 0 && attempt >= p.attempts
 }

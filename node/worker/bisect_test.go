@@ -99,7 +99,7 @@ func TestBisectGivesUpEarlyOnBrokenProgram(t *testing.T) {
 	r := makeRecord(numberLines(50))
 	r.Attempt = 3
 	runs := 0
-	for i, most := range []int{1 + 2*50, 1 + maxFailedParts} {
+	for i, most := range []int{1 + 2*50, 1 + maxFailedChunks} {
 		if got := errText(p.handle(ctx, r, &fakeEmitter{})); got != "sh: exit 4" {
 			t.Errorf("block %d: error %q", i, got)
 		}

@@ -8,22 +8,22 @@ import (
 	"weir/stream"
 )
 
-// maxTrackedFailures is how many records of failed groups a role tracks, which equals the number of records that one
-// sender retains. When the set is full, it is cleared.
+// maxTrackedFailures limits the size of callCounter.inFailedGroup, and equals the number of records that one sender
+// retains. When the set is full, it is cleared.
 const maxTrackedFailures = 4096
 
 // callCounter counts a role's calls to its program or endpoint, so that users can see what a run has cost: calls made,
 // and calls saved by the response cache. Repeated calls are counted through stream.Record.Calls. The zero value is
 // ready to use, and safe for concurrent use.
 type callCounter struct {
-	made, cached atomic.Uint64
-	anyFailed    atomic.Bool // lets hasFailed skip the lock until the first failure
+	made, cacheHits atomic.Uint64
+	anyFailed       atomic.Bool // lets wasInFailedGroup skip the lock until the first failure
 
 	mu sync.Mutex
-	// failed is the set of documents that were sent in a group that failed, and must be retried alone. It is needed
-	// because a record that is asked to retry later keeps its attempt number, so nothing else shows that it was tried
+	// inFailedGroup is the set of documents that were sent to the program together in a group that failed. Each must be
+	// retried alone. Such a retry uses up no attempt, so the record's attempt number does not show that it was tried
 	// before. Protected by mu.
-	failed map[stream.ID]bool
+	inFailedGroup map[stream.ID]bool
 }
 
 // addCalls counts calls for a record. isRepeat means that their lines have already had a call in this attempt.
@@ -45,24 +45,24 @@ func callsForBody(r *stream.Record, body []byte) uint64 {
 	return stream.Lines(body)
 }
 
-// recordFailure marks a record as a member of a group that has failed.
-func (c *callCounter) recordFailure(id stream.ID) {
+// markGroupFailed marks a record as a member of a group that has failed.
+func (c *callCounter) markGroupFailed(id stream.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.failed == nil || len(c.failed) == maxTrackedFailures {
-		c.failed = make(map[stream.ID]bool)
+	if c.inFailedGroup == nil || len(c.inFailedGroup) == maxTrackedFailures {
+		c.inFailedGroup = make(map[stream.ID]bool)
 	}
-	c.failed[id] = true
+	c.inFailedGroup[id] = true
 	c.anyFailed.Store(true)
 }
 
-func (c *callCounter) hasFailed(id stream.ID) bool {
+func (c *callCounter) wasInFailedGroup(id stream.ID) bool {
 	if !c.anyFailed.Load() {
 		return false
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.failed[id]
+	return c.inFailedGroup[id]
 }
 
 // A process in mode line works on one line at a time, so the lines that are still waiting in its pipe do not count as
@@ -71,7 +71,8 @@ func (c *callCounter) hasFailed(id stream.ID) bool {
 // batch, so the two methods below count no calls for it.
 
 // countFinishedRecord is called when the record at index has its response. It counts the remaining lines of that
-// record, and the first line of the next one. Only readResponses calls it.
+// record, and the first line of the next one. t is the run of records, records[next:end], that the process is working
+// on. Only readResponses calls it.
 func (p *lineProtocol) countFinishedRecord(t *task, index int) {
 	r := &t.records[index]
 	p.linesCounted += int(stream.Lines(r.Body))
@@ -79,7 +80,7 @@ func (p *lineProtocol) countFinishedRecord(t *task, index int) {
 		return
 	}
 	if calls := callsForBody(r, r.Body); calls > 1 {
-		p.pool.calls.addCalls(r, calls-1, false)
+		p.pool.calls.addCalls(r, calls-1, false) // false: these are not repeated calls
 	}
 	if index+1 < t.end {
 		p.pool.calls.addCalls(&t.records[index+1], 1, false)
@@ -91,7 +92,7 @@ func (p *lineProtocol) countFinishedRecord(t *task, index int) {
 // lines that it was sent count. The caller must hold pooledProcess.mu.
 func (p *lineProtocol) countUnfinishedTask(t *task) {
 	lines := p.linesSent - p.linesCounted
-	if ps := p.cmd.ProcessState; !p.draining || ps == nil || !ps.Success() {
+	if ps := p.cmd.ProcessState; !p.closingStdin || ps == nil || !ps.Success() {
 		lines = min(lines, p.linesAnswered-p.linesCounted+1)
 	}
 	current := t.next + p.recordsDone
@@ -99,17 +100,17 @@ func (p *lineProtocol) countUnfinishedTask(t *task) {
 		r := &t.records[i]
 		calls := min(callsForBody(r, r.Body), uint64(lines))
 		if i == current {
-			calls--
+			calls-- // its first line was counted when the process reached it
 		}
 		p.pool.calls.addCalls(r, calls, false)
 		lines -= int(stream.Lines(r.Body))
 	}
 }
 
-// Calls returns the counts since the handler was created.
+// Calls returns how many calls were made, and how many the response cache saved, since the handler was created.
 func (p *program) Calls() responsecache.Calls {
-	return responsecache.Calls{Made: p.calls.made.Load(), Remembered: p.calls.cached.Load()}
+	return responsecache.Calls{Made: p.calls.made.Load(), Remembered: p.calls.cacheHits.Load()}
 }
 
 // Calls returns the counts since the handler was created.
-func (h *httpHandler) Calls() responsecache.Calls { return h.settings.Calls() }
+func (h *httpHandler) Calls() responsecache.Calls { return h.limits.Calls() }

@@ -22,6 +22,7 @@ type singleRecordBatch struct {
 	err error
 }
 
+// To returns the emitter for the outputs of the only record.
 func (b *singleRecordBatch) To(int) stream.Emitter { return b.em }
 
 func (b *singleRecordBatch) Nack(_ int, err error) { b.err = err }
@@ -45,8 +46,8 @@ func (c *responseCollector) Emit(_ context.Context, out stream.Out) error {
 	return nil
 }
 
-// stderrCollector is embedded in buffering emitters. It collects the stderr lines that are meant for port err, which
-// always arrive through EmitBatch.
+// stderrCollector is embedded in buffering emitters. It collects the stderr lines that are meant for port err. In this
+// package a program's responses use Emit and its stderr lines use EmitBatch, so the method tells them apart.
 type stderrCollector struct{ stderr stderrLines }
 
 func (p *program) newStderrCollector() stderrCollector {
@@ -61,5 +62,5 @@ func (c *stderrCollector) EmitBatch(_ context.Context, outs []stream.Out) error 
 	return nil
 }
 
-// Offer completes the stream.Emitter interface. Nothing in this package calls it.
+// Offer, the non-blocking form of Emit, only completes the stream.Emitter interface. Nothing in this package calls it.
 func (*stderrCollector) Offer(stream.Out) error { return errors.ErrUnsupported }

@@ -14,8 +14,8 @@ import (
 
 // Document configures how a role treats records that are JSON objects, which weir calls documents.
 type Document struct {
-	Merge bool `json:",omitempty"` // merge the response into the object; if false, the response replaces it
-	// Under, with Merge, names the field in which the response is stored. If it is empty, the response must be an
+	Merge bool `json:",omitempty"` // add the response to the object; if false, the response replaces it
+	// Under is the name of the field in which Merge stores the response. If it is empty, the response must be an
 	// object, whose fields are added to the document.
 	Under    string   `json:",omitempty"`
 	Requires []string `json:",omitempty"` // fields that an object must have to be sent to the program
@@ -38,11 +38,11 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 	if d == nil {
 		return handle
 	}
-	handleDoc := func(ctx context.Context, doc *documentMerger, r stream.Record, em stream.Emitter, original []byte, isOnly bool) error {
-		if d.Merge || !r.IsFile() || !isOnly {
+	handleDoc := func(ctx context.Context, doc *documentMerger, r stream.Record, em stream.Emitter, original []byte, isOnlyDocument bool) error {
+		if d.Merge || !r.IsFile() || !isOnlyDocument {
 			r.Body = jsonl.ToSingleLine(doc.text)
 		}
-		em = doc.wrapEmitter(d, role, r.Out, original, em)
+		em = doc.emitterForResponses(d, role, r.Out, original, em)
 		if err := handle(ctx, r, em); err != nil {
 			return err
 		}
@@ -58,9 +58,12 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 		if len(docs) == 1 {
 			return handleDoc(ctx, docs[0], r, em, r.Body, true)
 		}
-		noter, _ := em.(stream.Noter)
-		if _, awaited := annotationCapacity(noter); awaited && len(docs) > 1 {
-			return stream.Poison(fmt.Errorf("role %s gave %d documents as one record, which the merge would make one of: %s", r.From, len(docs), splitDocumentsHint))
+		// Between a fork and its merge role, a record must be one document, because that role joins one from each branch.
+		// The emitter's annotation interface, stream.Noter, tells whether such a role is downstream.
+		annotator, _ := em.(stream.Noter)
+		if _, feedsMerge := annotationCapacity(annotator); feedsMerge && len(docs) > 1 {
+			return stream.Poison(fmt.Errorf("role %s gave %d documents as one record, which the merge would make one of: %s",
+				r.From, len(docs), splitDocumentsHint))
 		}
 		combined := &multiDocumentEmitter{Emitter: em}
 		for _, doc := range docs {
@@ -82,12 +85,12 @@ type documentMerger struct {
 	text   []byte
 	fields jsonObject
 
-	// wrapEmitter sets the fields of this group.
+	// emitterForResponses sets the fields of this group.
 	stream.Emitter
-	under, role string
-	original    []byte     // the document as it arrived
-	input       stream.Out // the document as the program receives it
-	unanswered  bool       // Document.Merge is set, and nothing has been emitted yet
+	responseField, role string     // responseField is Document.Under
+	original            []byte     // the document as it arrived
+	input               stream.Out // the document as the program receives it
+	awaitsResponse      bool       // Document.Merge is set, and nothing has been emitted yet
 
 	merged     jsonObject // the document merged with the latest response
 	mergedText []byte     // merged, encoded as one line
@@ -135,19 +138,21 @@ func releaseDocuments(docs []*documentMerger) {
 		if len(doc.text) > maxPooledDocumentBytes || cap(doc.mergedText) > maxPooledDocumentBytes {
 			continue
 		}
-		*doc = documentMerger{fields: jsonObject{members: doc.fields.members[:0]}, merged: jsonObject{members: doc.merged.members[:0]}, mergedText: doc.mergedText}
+		*doc = documentMerger{fields: jsonObject{members: doc.fields.members[:0]},
+			merged:     jsonObject{members: doc.merged.members[:0]},
+			mergedText: doc.mergedText}
 		documentPool.Put(doc)
 	}
 }
 
-// wrapEmitter returns the emitter to which the responses to the document must go. The caller must call finish once the
+// emitterForResponses returns the emitter to which the responses to the document must go. The caller must call finish once the
 // program has responded.
-func (doc *documentMerger) wrapEmitter(d *Document, role string, input stream.Out, original []byte, em stream.Emitter) stream.Emitter {
+func (doc *documentMerger) emitterForResponses(d *Document, role string, input stream.Out, original []byte, em stream.Emitter) stream.Emitter {
 	if !d.Merge {
 		return em
 	}
-	doc.Emitter, doc.under, doc.role = em, d.Under, role
-	doc.input, doc.original, doc.unanswered = input, original, true
+	doc.Emitter, doc.responseField, doc.role = em, d.Under, role
+	doc.input, doc.original, doc.awaitsResponse = input, original, true
 	return doc
 }
 
@@ -195,22 +200,22 @@ func (e *multiDocumentEmitter) flush(ctx context.Context) error {
 // Emit merges an output of the program into the document. Each JSON value in the output is a separate response, and
 // produces one merged document.
 func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
-	if doc.merged.copyFrom(&doc.fields); doc.under == "" && doc.merged.tryAddMembers(o.Body) {
+	if doc.merged.copyFrom(&doc.fields); doc.responseField == "" && doc.merged.tryAddMembers(o.Body) {
 		doc.mergedText = doc.merged.appendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
 		return doc.emitAnnotated(ctx, o, &doc.merged)
 	}
-	texts, err := parseResponses(&stream.Record{From: doc.role, Out: o}, doc.under)
+	texts, err := parseResponses(&stream.Record{From: doc.role, Out: o}, doc.responseField)
 	if err != nil {
 		return stream.Poison(err)
 	}
 	var file []byte
 	for i, text := range texts {
-		if doc.merged.copyFrom(&doc.fields); doc.under == "" {
+		if doc.merged.copyFrom(&doc.fields); doc.responseField == "" {
 			doc.merged.addMembers(text)
 		} else {
-			name, _ := json.Marshal(doc.under) // encoding a string cannot fail
-			doc.merged.put(jsonMember{doc.under, string(name), string(text)})
+			name, _ := json.Marshal(doc.responseField)                                // encoding a string cannot fail
+			doc.merged.put(jsonMember{doc.responseField, string(name), string(text)}) // decoded name, raw name, raw value
 		}
 		doc.mergedText = doc.merged.appendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
@@ -229,25 +234,27 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 
 // parseResponses returns the responses in an output. They may be any JSON values if they are stored under a field, and
 // must be objects otherwise.
-func parseResponses(output *stream.Record, under string) ([][]byte, error) {
-	if under != "" {
+func parseResponses(output *stream.Record, responseField string) ([][]byte, error) {
+	if responseField != "" {
 		return parseValues(output)
 	}
 	return parseObjects(output)
 }
 
-// emitAnnotated emits the resulting document. Between a fork and its merge, it attaches an annotation that tells the
-// merge which fields have changed.
+// emitAnnotated emits the resulting document. Between a fork and its merge role, it attaches an annotation: a few bytes
+// of record metadata that tell the merge role which fields have changed.
 func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fields *jsonObject) error {
-	doc.unanswered = false
-	noter, _ := doc.Emitter.(stream.Noter)
-	capacity, awaited := annotationCapacity(noter)
-	if !awaited {
+	doc.awaitsResponse = false
+	annotator, _ := doc.Emitter.(stream.Noter)
+	capacity, feedsMerge := annotationCapacity(annotator)
+	if !feedsMerge {
 		return doc.Emitter.Emit(ctx, o)
 	}
 	c := diffMembers(doc.fields.members, fields.members)
-	c.fromHash, c.toHash, c.baseHashes = hashBody(doc.original), hashBody(o.Body), hashFields(doc.fields.members, capacity)
-	return noter.EmitNoted(ctx, o, c.encodeAnnotation(capacity))
+	// The merge role never sees the fork's document. The hashes let it chain the annotations of consecutive roles, and
+	// recognize the original values.
+	c.baseBodyHash, c.newBodyHash, c.baseFieldHashes = hashBody(doc.original), hashBody(o.Body), hashFields(doc.fields.members, capacity)
+	return annotator.EmitNoted(ctx, o, c.encodeAnnotation(capacity))
 }
 
 // EmitBatch forwards the program's stderr lines. These follow its responses, so the document is finished first.
@@ -260,7 +267,7 @@ func (doc *documentMerger) EmitBatch(ctx context.Context, outs []stream.Out) err
 
 // finish emits the document unchanged if there was no response to merge into it.
 func (doc *documentMerger) finish(ctx context.Context) error {
-	if !doc.unanswered {
+	if !doc.awaitsResponse {
 		return nil
 	}
 	return doc.emitAnnotated(ctx, doc.input, &doc.fields)

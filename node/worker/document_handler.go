@@ -10,45 +10,46 @@ import (
 	"weir/stream"
 )
 
-// singlesAfterFailure is how many documents a program in mode line receives one at a time after a failure. A failed
+// sendAloneAfterFailure is how many documents a program in mode line receives one at a time after a failure. A failed
 // group must be repeated entirely, which has to remain rare.
-const singlesAfterFailure = 10_000
+const sendAloneAfterFailure = 10_000
 
-// slowLineThreshold is the time per document from which documents are sent one at a time, unless we can observe the
-// program reading its input again. A program this slow may be waiting for a service, and would then appear to have
-// finished its group.
+// slowLineThreshold is the time per document from which documents are sent one at a time. In mode line, weir checks
+// for surplus responses once the process has gone to sleep after a group. A program this slow may instead be asleep
+// waiting for a service. The limit does not apply if we can observe that the program blocks in a read of stdin.
 const slowLineThreshold = time.Millisecond
 
-// documentHandler is the handler of a long-running program (mode line or frame) whose records are JSON documents. It
-// sends records that hold exactly one document in groups, so that the program does not have to wait for weir after each
-// response.
+// documentHandler is the handler of a long-running program whose records are JSON documents. The program responds to
+// lines in order (mode line), or to requests by ID (mode frame). The handler sends records that hold exactly one
+// document in groups, so that the program does not have to wait for weir after each response.
 //
-// In mode line, responses are matched to documents only by their position, and one failure invalidates the entire
+// In mode line, responses are matched to documents only by their order, and one failure invalidates the entire
 // group. Groups are therefore kept short, and are avoided after a failure.
 type documentHandler struct {
 	*processPool
-	document     *Document
-	fallback     recordFunc   // handles records that are not exactly one document on one line
-	nanosPerLine atomic.Int64 // time per document in the last group; 0 if unknown
-	singlesLeft  atomic.Int64 // how many more documents must be sent one at a time
+	document           *Document
+	fallback           recordFunc   // handles records that are not exactly one document on one line
+	nanosPerLine       atomic.Int64 // time per document in the last group; 0 if unknown
+	sendAloneRemaining atomic.Int64 // how many more documents must be sent one at a time
 }
 
 func newDocumentHandler(pool *processPool, cfg Config) *documentHandler {
-	return &documentHandler{processPool: pool, document: cfg.Document, fallback: withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, pool.handleOne))}
+	return &documentHandler{processPool: pool, document: cfg.Document,
+		fallback: withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, pool.handleOne))}
 }
 
 // Handle sends the documents of b to the program in order.
 func (h *documentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	g := newRecordGroup(b, h.document, h.role)
-	defer g.release()
+	defer g.returnToPool()
 	send := h.handle
-	if h.lockstep {
+	if h.lineMode {
 		send = func(ctx context.Context, _ []stream.Record, _ resultBatch) error { return h.sendLineGroup(ctx, g) }
 	}
 	wantsStderr := b.HasEdge(stream.PortErr) // if so, each stderr line must be attributed to its own document
 	for i := range b.Records {
 		r := &b.Records[i]
-		sendAlone := h.lockstep && (wantsStderr || h.mustSendAlone(r))
+		sendAlone := h.lineMode && (wantsStderr || h.mustSendAlone(r))
 		if sendAlone {
 			g.flush(ctx, send)
 		}
@@ -58,7 +59,7 @@ func (h *documentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 			if err := h.fallback(ctx, *r, b.To(i)); err != nil {
 				b.Nack(i, err)
 			}
-		case sendAlone, h.lockstep && h.isGroupFull(len(g.records)):
+		case sendAlone, h.lineMode && h.isGroupFull(len(g.records)):
 			g.flush(ctx, send)
 		}
 	}
@@ -66,10 +67,10 @@ func (h *documentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	return nil
 }
 
-// mustSendAlone reports whether a document must not share a group. A program that has miscounted once is never trusted
-// again: it might omit one response and add another, which the count for a group would not reveal.
+// mustSendAlone reports whether a document must not share a group. A program that has once printed too many or too few
+// responses is never trusted again: it might omit one and add another, which the count for a group would not reveal.
 func (h *documentHandler) mustSendAlone(r *stream.Record) bool {
-	return h.miscounted.Load() || h.singlesLeft.Load() > 0 || h.calls.hasFailed(r.ID)
+	return h.hadCountMismatch.Load() || h.sendAloneRemaining.Load() > 0 || h.calls.wasInFailedGroup(r.ID)
 }
 
 // isGroupFull reports whether a group with this many documents should be sent without adding another. It applies to
@@ -85,25 +86,26 @@ func (h *documentHandler) isGroupFull(documents int) bool {
 func (h *documentHandler) sendLineGroup(ctx context.Context, g *recordGroup) error {
 	startedAt := time.Now()
 	err := h.handle(ctx, g.records, g)
-	h.nanosPerLine.Store(int64(time.Since(startedAt))/int64(len(g.records)) + 1)
-	failed := slices.IndexFunc(g.results, func(c groupResult) bool { return c.err != nil })
-	if failed < 0 {
-		h.singlesLeft.Add(-int64(len(g.records)))
+	h.nanosPerLine.Store(int64(time.Since(startedAt))/int64(len(g.records)) + 1) // +1, because 0 means unknown
+	firstFailed := slices.IndexFunc(g.results, func(c groupResult) bool { return c.err != nil })
+	if firstFailed < 0 {
+		h.sendAloneRemaining.Add(-int64(len(g.records)))
 		return err
 	}
-	h.singlesLeft.Store(singlesAfterFailure)
+	h.sendAloneRemaining.Store(sendAloneAfterFailure)
 	if err != nil || len(g.results) == 1 {
 		return err
 	}
-	retryErr := stream.Retry(0, errors.New(g.results[failed].err.Error()))
+	retryErr := stream.Retry(0, errors.New(g.results[firstFailed].err.Error())) // 0 lets the sender choose the delay
 	for i := range g.results {
-		c := &g.results[i]
-		if stateful := g.records[i].KeySlot != 0; stateful && (c.err == nil || stream.IsPoison(c.err)) {
+		result := &g.results[i]
+		// A record with a key (KeySlot is not 0) always goes to the same process, which may keep state for that key.
+		if stateful := g.records[i].KeySlot != 0; stateful && (result.err == nil || stream.IsPoison(result.err)) {
 			continue // the process is still alive with its state, and would count the document twice
 		}
-		h.calls.recordFailure(g.records[i].ID)
-		if _, isFatal := errors.AsType[*stream.ConfigError](c.err); !isFatal {
-			c.err = retryErr
+		h.calls.markGroupFailed(g.records[i].ID)
+		if _, isFatal := errors.AsType[*stream.ConfigError](result.err); !isFatal {
+			result.err = retryErr
 		}
 	}
 	return nil

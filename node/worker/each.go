@@ -12,8 +12,8 @@ import (
 	"weir/stream"
 )
 
-// DeadlineEach is the default for how long a program in mode each may go without reading or printing a byte. It is
-// generous, because it is meant to kill programs that hang, not those that are slow.
+// DeadlineEach is the default for how long a program in mode each, which runs one process per record, may go without
+// reading or printing a byte. It is generous, because it is meant to kill programs that hang, not those that are slow.
 const DeadlineEach = 10 * time.Minute
 
 // ticksPerDeadline is how many times progress is checked within one deadline. A hung program is killed at most an
@@ -26,14 +26,15 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	if err := wait.Acquire(ctx, p.processSlots); err != nil {
 		return err
 	}
-	releaseSlot := func() { <-p.processSlots }   // called before Emit, which may block, so that another process can run
-	if err := stream.Sleep(ctx, 0); err != nil { // the role may have halted while we waited for a slot
+	releaseSlot := func() { <-p.processSlots } // called before Emit, which may block, so that another process can run
+	// A sleep of zero length fails if the role has halted, which may have happened while we waited for a slot.
+	if err := stream.Sleep(ctx, 0); err != nil {
 		releaseSlot()
 		return err
 	}
 	out := p.stdoutBuffers.Get().(*stdoutBuffer)
 	defer func() {
-		if out.recycle(p.maxBlockBytes) {
+		if out.resetForReuse(p.maxBlockBytes) {
 			p.stdoutBuffers.Put(out)
 		}
 	}()
@@ -79,13 +80,16 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 	defer p.stderrTails.Put(tail)
 	tail.prepare(p.stderrLog, stderr.add)
 
+	// The lease is the process's permission to enlarge its pipe buffers.
 	out.lease = pipes.Take()
 	defer out.lease.Release()
 	in := &stdinWriter{body: body, omitNewline: r.IsFile(), lease: out.lease}
 	cmd := p.newProcess(ctx)
 	cmd.Env = append(appendHeaderEnv(p.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
 	cmd.killDescendants = belongsToJob(*r)
-	cmd.mayHaveStartedWork = p.attempts == 1 && (r.IsFile() || belongsToJob(*r)) // for these, the headers alone let the program start working
+	// With a single attempt, a record must not be run on another node once work on it may have begun. For a file or a job,
+	// the headers in the environment are enough for the program to begin, even if it never reads stdin.
+	cmd.mayHaveStartedWork = p.attempts == 1 && (r.IsFile() || belongsToJob(*r))
 	cmd.Stdin = in
 	cmd.Stdout = out
 	cmd.Stderr = tail
@@ -94,7 +98,7 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 	if err := p.startWithWatchedStdin(cmd); err != nil {
 		return err
 	}
-	p.calls.addCalls(r, callsForBody(r, body), len(body) < len(r.Body))
+	p.calls.addCalls(r, callsForBody(r, body), len(body) < len(r.Body)) // a run on a slice of the body repeats earlier calls
 	stop := cmd.startWatchdog(deadline, func() int64 { return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() }, kill)
 	err := p.wait(ctx, cmd)
 	stop()
@@ -112,27 +116,27 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 // late. onStall is never called after stop has returned.
 func startWatchdog(timeout time.Duration, progress func() int64, onStall func()) (stop func()) {
 	var timer *time.Timer
-	seen, idleTicks := int64(-1), 0
-	// lock is held by whoever has taken its token. A tick never waits for it: a missing token means that the watchdog
-	// was stopped.
-	lock := make(chan struct{}, 1)
+	lastProgress, idleTicks := int64(-1), 0 // -1 makes the first tick count as progress
+	// lockToken is held by whoever has taken its token. A tick never waits for it: a missing token means that the
+	// watchdog was stopped.
+	lockToken := make(chan struct{}, 1)
 	interval := max(timeout/ticksPerDeadline, time.Millisecond)
 	timer = time.AfterFunc(noTimeout, func() {
-		if !wait.Poll(lock) {
+		if !wait.Poll(lockToken) {
 			return
 		}
 		current := progress()
-		if idleTicks++; current != seen {
-			seen, idleTicks = current, 0
+		if idleTicks++; current != lastProgress {
+			lastProgress, idleTicks = current, 0
 		}
 		if idleTicks < ticksPerDeadline {
 			timer.Reset(interval)
 		} else {
 			onStall()
 		}
-		lock <- struct{}{}
+		lockToken <- struct{}{}
 	})
-	lock <- struct{}{}
+	lockToken <- struct{}{}
 	timer.Reset(interval)
-	return func() { <-lock; timer.Stop() }
+	return func() { <-lockToken; timer.Stop() }
 }

@@ -27,12 +27,12 @@ const frameOverheadBytes = 64 << 10
 // as JSON Lines.
 func newFramePool(p *program) *processPool {
 	pool := newProcessPool(p)
-	pool.maxTaskRecords = WindowRecords / 4
+	pool.maxTaskRecords = WindowRecords / 4 // a task (a run of records for one process) takes a quarter of its read-ahead
 	pool.newProtocol = func(proc *pooledProcess) processProtocol { return &frameProtocol{pooledProcess: proc} }
 	return pool
 }
 
-// frameRequest is the JSON form in which a program receives a record. A record with parts has no content of its own.
+// frameRequest is the JSON form in which a program receives a record. The input of a merge role has only Parts.
 type frameRequest struct {
 	ID      uint64 `json:"id"`
 	Attempt int    `json:"attempt"`
@@ -69,6 +69,7 @@ type frameProtocol struct {
 	maxBodyBytes atomic.Int64 // the largest maxResponseSize of any record sent so far
 }
 
+// writeTask writes one request for each of t.records[t.next:t.end], and reports whether the write succeeded.
 func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
 	p.requestBuf.Reset()
 	enc := json.NewEncoder(&p.requestBuf)
@@ -89,7 +90,7 @@ func (p *frameProtocol) writeTask(_ context.Context, w io.Writer, t task) bool {
 		_ = enc.Encode(&req) // cannot fail for this type and a bytes.Buffer
 	}
 	p.mu.Lock()
-	if len(p.inFlight) > 0 && p.inFlight[0].id == t.id {
+	if len(p.inFlight) > 0 && p.inFlight[0].id == t.id { // the deadline starts if this is the oldest unanswered task
 		p.resetTimerLocked(p.pool.deadline)
 	}
 	p.mu.Unlock()
@@ -171,8 +172,8 @@ func (r stderrSyncedReader) Read(p []byte) (int, error) {
 func (p *frameProtocol) readLine(br *bufio.Reader) bool {
 	p.responseBuf = p.responseBuf[:0]
 	for {
-		part, err := br.ReadSlice('\n')
-		p.responseBuf = append(p.responseBuf, part...)
+		fragment, err := br.ReadSlice('\n')
+		p.responseBuf = append(p.responseBuf, fragment...)
 		limit := 3*max(p.pool.maxOutput, int(p.maxBodyBytes.Load())) + frameOverheadBytes // Python's json.dumps can triple the size of UTF-8 text
 		switch {
 		case len(p.responseBuf) > limit:
@@ -204,7 +205,7 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 		p.pool.hasResponded.Store(true)
 	}
 	var stderr stderrLines
-	if isFinal && i == 0 {
+	if isFinal && i == 0 { // stderr lines are attributed to the oldest unanswered record
 		stderr = p.takeStderr()
 	}
 
@@ -252,12 +253,12 @@ func (p *frameProtocol) emitOutput(ctx context.Context, t *task, resp *frameResp
 	if resp.Header != nil {
 		out.Header = resp.Header
 		for name, value := range r.Header {
-			if brokermsg.IsOriginHeader(name) {
+			if brokermsg.IsOriginHeader(name) { // headers that say where the record came from are always kept
 				out.Header[name] = value
 			}
 		}
 	}
-	return emitSplit(ctx, out, p.pool.maxOutput-1, t.results.To(t.next))
+	return emitSplit(ctx, out, p.pool.maxOutput-1, t.results.To(t.next)) // maxOutput includes a final newline
 }
 
 // singleRecordError is a failure that is known to concern one record only, regardless of which others were sent with
@@ -271,7 +272,7 @@ func (resp *frameResponse) toError(name string) error {
 	err := singleRecordError(name + ": " + truncateMessage(*resp.Error))
 	switch {
 	case resp.Retry:
-		return stream.Retry(0, err)
+		return stream.Retry(0, err) // 0 lets the sender choose the delay
 	case resp.Poison:
 		return stream.Poison(err)
 	}

@@ -50,6 +50,7 @@ func parseSimpleResponse(text []byte) *frameResponse {
 			if resp.ID = id; err != nil || id == 0 {
 				return nil
 			}
+		// FixUnicode changes only a string with invalid UTF-8 or an unpaired surrogate, which the slow path must reject.
 		case string(name) == "body" && resp.Body == nil && value[0] == '"' && bytes.Equal(jsonl.FixUnicode(value), value):
 			resp.Body = new(string(fieldpath.AppendUnquoted(make([]byte, 0, len(value)), value)))
 		case string(name) == "done" && !resp.Done && string(value) == "true":

@@ -11,17 +11,17 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// checkStrictJSON rejects a response in mode frame that encoding/json would silently alter. It detects half of a
-// surrogate pair, which would become U+FFFD, a duplicate key, and a key that matches one of ours only when case is
-// ignored. text must be one valid object in UTF-8 that has already been decoded into a frameResponse.
+// checkStrictJSON rejects a program's JSON response (mode frame) that encoding/json would silently alter. It detects
+// half of a surrogate pair, which would become U+FFFD, a duplicate key, and a key that matches one of ours only when
+// case is ignored. text must be one valid object in UTF-8 that has already been decoded into a frameResponse.
 func checkStrictJSON(text []byte) error {
-	keys := [2]map[string]bool{{}, {}} // keys seen in the response itself, and in its nested header object
+	seenKeys := [2]map[string]bool{{}, {}} // keys seen in the response itself, and in its nested header object
 	depth, isKey := 0, false
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
 		case '{':
 			depth++
-			clear(keys[depth-1])
+			clear(seenKeys[depth-1])
 			isKey = true
 		case '}':
 			depth--
@@ -31,9 +31,9 @@ func checkStrictJSON(text []byte) error {
 		case ':':
 			isKey = false
 		case '"':
-			s := fieldpath.FirstValue(text[i:])
+			s := fieldpath.FirstValue(text[i:]) // the entire string, with its quotes
 			i += len(s) - 1
-			if !bytes.Equal(jsonl.FixUnicode(s), s) {
+			if !bytes.Equal(jsonl.FixUnicode(s), s) { // FixUnicode replaces unpaired surrogates
 				return errors.New("it has half of a surrogate pair, which is no UTF-8: such bytes go into body64")
 			}
 			if !isKey {
@@ -44,10 +44,10 @@ func checkStrictJSON(text []byte) error {
 			switch {
 			case depth == 1 && !slices.Contains(responseKeys, key):
 				return fmt.Errorf("unknown field %s", s)
-			case keys[depth-1][key]:
+			case seenKeys[depth-1][key]:
 				return fmt.Errorf("the key %s is there twice", s)
 			}
-			keys[depth-1][key] = true
+			seenKeys[depth-1][key] = true
 		}
 	}
 	return nil

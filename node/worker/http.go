@@ -28,13 +28,13 @@ type HTTPConfig struct {
 	Header  map[string]string
 	Timeout time.Duration // how long no byte may be sent or received; 0 means DeadlineDefault
 
-	// Dead and Retry list status codes that make a dead letter and that request a later retry, overriding their usual
-	// meaning.
+	// Dead lists the HTTP status codes that make a record a dead letter, and Retry those that request a later retry.
+	// Both override the usual meaning of a status.
 	Dead, Retry []int
 
 	Role       string    // used in errors about documents
 	Document   *Document // treats records as JSON objects; if nil, they are arbitrary text
-	Tombstones bool      // passes Kafka tombstones through unchanged
+	Tombstones bool      // passes Kafka tombstones (messages without a value) through unchanged
 	// Batch, if not nil, puts the lines of several records into one request, whose response has one line for each.
 	// Otherwise a request holds one record.
 	Batch    *Batch
@@ -72,7 +72,7 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 		return nil, errors.New("worker: field Batch: it needs at least one line, and a URL without fields")
 	}
 	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
-	h.settings = &program{role: cfg.Role, name: cfg.Role, maxOutput: cfg.RecordMax + 1, attempts: cfg.Attempts}
+	h.limits = &program{role: cfg.Role, name: cfg.Role, maxOutput: cfg.RecordMax + 1, attempts: cfg.Attempts}
 	for name, value := range cfg.Header {
 		h.readsJSON = h.readsJSON || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
 	}
@@ -99,7 +99,7 @@ type httpHandler struct {
 	stream.Handler
 	cfg       HTTPConfig
 	client    *endpoint.Client
-	settings  *program // holds only the names, limits and call counts; no process is run
+	limits    *program // holds only the names, limits and call counts; no process is run
 	readsJSON bool     // the URL template or the endpoint parses records as JSON
 }
 
@@ -110,14 +110,14 @@ func (h *httpHandler) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// handle posts one record. The client may send a block in several parts, whose responses are joined into one output, or
-// into several if they exceed the record limit.
+// handle posts one record. The client may send a block in several chunks, whose responses are joined into one output,
+// or into several if they exceed the record limit.
 func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.readsJSON && !r.IsFile() {
 		if jsonl.IsBlank(r.Body) {
 			return nil
 		}
-		r.Body = fieldpath.TrimLine(r.Body)
+		r.Body = fieldpath.TrimLine(r.Body) // remove a byte order mark and a trailing CR
 	}
 	var text []byte
 	hasText := false
@@ -147,13 +147,15 @@ func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emi
 // countRequest updates the call counts. The halves of a bisected block count as repetitions of its request. With
 // placeholders in the URL, each line is a call of its own.
 func (h *httpHandler) countRequest(req *endpoint.Request) {
-	h.settings.calls.addCalls(req.Record, 1, req.Part != "" && !strings.Contains(h.cfg.URL, "{json:"))
+	// req.Part is the range of lines that the request covers, or "" for the entire record.
+	h.limits.calls.addCalls(req.Record, 1, req.Part != "" && !strings.Contains(h.cfg.URL, "{json:"))
 }
 
 // post sends one request, and returns the response body if the status is 2xx.
 func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	// req.Moved counts the body bytes transferred in both directions. Cancel the request if it stops growing.
 	defer startWatchdog(h.cfg.Timeout, req.Moved.Load, func() { cancel(fmt.Errorf("no byte came or went for %v", h.cfg.Timeout)) })()
 
 	r, id := req.Record, req.Record.ID
@@ -170,7 +172,9 @@ func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, 
 		h.countRequest(req)
 	}
 	if err != nil {
-		if !connected && stream.ExitCode(err) == 0 { // a connection failure is not the record's fault
+		// A connection failure is not the record's fault. Unless the error already has a class, which gives it an exit
+		// code, retry it after a delay of the sender's choice.
+		if !connected && stream.ExitCode(err) == 0 {
 			err = stream.Retry(0, err)
 		}
 		return nil, err
@@ -180,7 +184,7 @@ func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, 
 		return nil, h.client.ClassifyResponse(resp)
 	}
 	limit := h.maxResponseSize(r)
-	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+2))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+2)) // +2: a final newline, and one byte to detect excess
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)

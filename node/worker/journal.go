@@ -24,13 +24,14 @@ func withJournaledDocuments(d *Document, role string, call recordFunc) recordFun
 		if !bytes.Contains(r.Body, newline) {
 			return unjournaled(ctx, r, em)
 		}
+		// journal is the output journal for this record's documents. It is nil, and finds nothing, if the role has none.
 		journal, index := stream.PartsOf(ctx, &r), -1
 		return withDocuments(d, role, func(ctx context.Context, doc stream.Record, em stream.Emitter) error {
 			index++
-			if outs, found := journal.Find(index, 1); found {
+			if outs, found := journal.Find(index, 1); found { // 1: each entry covers one document
 				return emitJournaled(ctx, outs, em)
 			}
-			if err := stream.Sleep(ctx, 0); err != nil { // fails if the role has halted
+			if err := stream.Sleep(ctx, 0); err != nil { // a sleep of zero length fails if the role has halted
 				return err
 			}
 			if journal == nil {
@@ -73,13 +74,13 @@ func (h *batchingHandler) enqueueUnjournaled(journal *stream.Parts, lines []*bat
 	}))
 }
 
-// failHaltedLines fails lines without a call if their role has halted, and returns the remaining lines.
+// failHaltedLines fails the lines whose role has halted, without sending them, and returns the remaining lines.
 func failHaltedLines(lines []*batchLine) []*batchLine {
 	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool {
 		err := l.checkHalted()
 		if err != nil {
 			l.lineResult = lineResult{err: err}
-			l.suspect = false
+			l.needsBisect = false
 			close(l.done)
 		}
 		return err != nil

@@ -13,8 +13,8 @@ import (
 
 // jsonMember is one field of a JSON object.
 type jsonMember struct {
-	key         string // the decoded name
-	name, value string // raw JSON text, with quotes and escapes
+	key            string // the decoded name
+	rawName, value string // raw JSON text, with quotes and escapes
 }
 
 // jsonObject holds members in the order in which their names first appeared. For duplicate names, the last value wins.
@@ -48,9 +48,9 @@ func notJSONError(r *stream.Record, kind string) error {
 	return fmt.Errorf("role %s gave no JSON %s: %.80q%s", r.From, kind, r.Body, jsonl.ErrorHint(r.Body))
 }
 
-// parsePartObject parses one input of a merge, and returns the members of all JSON objects in it. Objects that disagree
-// on a member must be separate documents, which is an error.
-func parsePartObject(r *stream.Record) (jsonObject, error) {
+// parseMergeInput parses one input of a merge role, and returns the members of all JSON objects in it. Objects that
+// disagree on a member must be separate documents, which is an error.
+func parseMergeInput(r *stream.Record) (jsonObject, error) {
 	var o jsonObject
 	if o.tryAddMembers(r.Body) {
 		return o, nil
@@ -66,7 +66,7 @@ func parsePartObject(r *stream.Record) (jsonObject, error) {
 		for i, m := range before {
 			if canonicalJSON(m.value) != canonicalJSON(o.members[i].value) {
 				return o, fmt.Errorf("role %s gave %d documents as one record, with several values of %s: use merge: array, or %s",
-					r.From, len(texts), m.name, splitDocumentsHint)
+					r.From, len(texts), m.rawName, splitDocumentsHint)
 			}
 		}
 	}
@@ -100,7 +100,7 @@ func (o *jsonObject) scan(text []byte, valid func([]byte) bool) bool {
 	}
 	nextValue := func() string {
 		skipSpace()
-		size := fieldpath.ScalarLength(text[pos:])
+		size := fieldpath.ScalarLength(text[pos:]) // 0 for a value that needs full validation
 		if size == 0 {
 			if first := fieldpath.FirstValue(text[pos:]); valid(first) {
 				size = len(first)
@@ -114,15 +114,15 @@ func (o *jsonObject) scan(text []byte, valid func([]byte) bool) bool {
 	}
 	for {
 		var m jsonMember
-		if m.name = nextValue(); m.name == "" || m.name[0] != '"' || skipSpace() != ':' {
+		if m.rawName = nextValue(); m.rawName == "" || m.rawName[0] != '"' || skipSpace() != ':' {
 			return false
 		}
 		pos++
 		if m.value = nextValue(); m.value == "" {
 			return false
 		}
-		if m.key = m.name[1 : len(m.name)-1]; strings.IndexByte(m.key, '\\') >= 0 {
-			m.key = string(fieldpath.AppendUnquoted(nil, []byte(m.name)))
+		if m.key = m.rawName[1 : len(m.rawName)-1]; strings.IndexByte(m.key, '\\') >= 0 {
+			m.key = string(fieldpath.AppendUnquoted(nil, []byte(m.rawName)))
 		}
 		o.put(m)
 		if c := skipSpace(); c != ',' {
@@ -176,7 +176,7 @@ func (o *jsonObject) copyFrom(other *jsonObject) {
 func (o *jsonObject) encode() []byte {
 	size := 2
 	for i := range o.members {
-		size += len(o.members[i].name) + len(o.members[i].value) + 2
+		size += len(o.members[i].rawName) + len(o.members[i].value) + 2
 	}
 	return o.appendEncoded(make([]byte, 0, size))
 }
@@ -188,7 +188,7 @@ func (o *jsonObject) appendEncoded(out []byte) []byte {
 		if i > 0 {
 			out = append(out, ',')
 		}
-		out = append(append(append(out, o.members[i].name...), ':'), o.members[i].value...)
+		out = append(append(append(out, o.members[i].rawName...), ':'), o.members[i].value...)
 	}
 	return jsonl.ToSingleLine(append(out, '}'))
 }

@@ -17,10 +17,10 @@ const normalBlockBytes = 512 << 10
 // limit. Otherwise it returns 0.
 func (p *program) BlockMax() int { return p.maxBlockBytes }
 
-// maxPrintedBytes returns how much a program in mode each may print for r, or for a part of r, before it is killed. For
-// a large block that is twice the block's size, the same ratio as for a normal block.
+// maxPrintedBytes returns how much a process that was started for r, or for a chunk of r, may print before it is
+// killed. For a large block that is twice the block's size, the same ratio as for a normal block.
 func (p *program) maxPrintedBytes(r *stream.Record) int {
-	if p.maxBlockBytes == 0 || r.IsFile() || len(r.Body) <= normalBlockBytes {
+	if p.maxBlockBytes == 0 || r.IsFile() || len(r.Body) <= normalBlockBytes { // maxOutput is the size limit of a record plus its final newline
 		return p.maxOutput
 	}
 	return max(p.maxOutput, 2*len(r.Body))

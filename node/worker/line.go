@@ -32,26 +32,28 @@ const (
 // process.
 type lineHandler struct {
 	*processPool
-	probeTimeout      time.Duration // how long the role's first response may take
-	idleWait          time.Duration // idleWaitTimeout, except in tests
-	unbufferedCommand string        // a variant of the command that does not buffer its output; empty if unknown
+	firstResponseLimit time.Duration // how long the role's first response may take
+	idleTimeout        time.Duration // how long to wait for a process to sleep after its last response; only tests change it
+	unbufferedCommand  string        // a variant of the command that does not buffer its output; empty if unknown
 
-	// silenceNanos starts at minSilenceTimeout. It doubles whenever we close a silent process's stdin and no response
+	// silenceTimeoutNanos starts at minSilenceTimeout. It doubles whenever we close a silent process's stdin and no response
 	// turns out to be missing.
-	silenceNanos atomic.Int64
-	startupNanos atomic.Int64 // time from the start of the newest process to its first response
+	silenceTimeoutNanos atomic.Int64
+	startupNanos        atomic.Int64 // time from the start of the newest process to its first response
 
-	tombstones bool // tombstones bypass the program
+	tombstones bool // Kafka tombstones (messages without a value) bypass the program
 }
 
 func newLineHandler(p *program, cfg Config) *lineHandler {
-	h := &lineHandler{processPool: newProcessPool(p), probeTimeout: firstResponseTimeout, idleWait: idleWaitTimeout, unbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh)}
-	h.lockstep = true
+	h := &lineHandler{processPool: newProcessPool(p), firstResponseLimit: firstResponseTimeout,
+		idleTimeout: idleWaitTimeout, unbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh)}
+	h.lineMode = true
 	h.tombstones = cfg.Tombstones
-	h.silenceNanos.Store(int64(minSilenceTimeout))
-	// A program that waits for a GPU sleeps just like one that forgot to flush, so allow the full deadline.
+	h.silenceTimeoutNanos.Store(int64(minSilenceTimeout))
+	// A program that waits for a GPU sleeps just like one that forgot to flush. If the user has set a deadline or batches,
+	// the program is expected to be slow, so allow the full deadline.
 	if cfg.Deadline > 0 || cfg.Batch != nil {
-		h.probeTimeout = p.deadline
+		h.firstResponseLimit = p.deadline
 	}
 	h.newProtocol = func(proc *pooledProcess) processProtocol { return &lineProtocol{pooledProcess: proc, handler: h} }
 	return h
@@ -60,17 +62,17 @@ func newLineHandler(p *program, cfg Config) *lineHandler {
 // silenceTimeout returns how long a program may be silent before its stdin is closed. It is at least the start-up time
 // of a process, and grows if earlier processes were merely slow.
 func (h *lineHandler) silenceTimeout() time.Duration {
-	return time.Duration(max(h.silenceNanos.Load(), h.startupNanos.Load()))
+	return time.Duration(max(h.silenceTimeoutNanos.Load(), h.startupNanos.Load()))
 }
 
 // noResponseError explains why a program may have read its first line without printing anything.
 func (h *lineHandler) noResponseError() error {
 	if h.unbufferedCommand != "" {
 		return fmt.Errorf("%s has read a line and not answered it for %v: run %s, so that it holds no answer back; one that does "+
-			"not answer every line needs mode: each", h.name, h.probeTimeout, h.unbufferedCommand)
+			"not answer every line needs mode: each", h.name, h.firstResponseLimit, h.unbufferedCommand)
 	}
 	return fmt.Errorf("%s has read a line and not answered it for %v: let it flush each answer (as python3 -u does), or raise "+
-		"deadline if it is slow; one that does not answer every line needs mode: each", h.name, h.probeTimeout)
+		"deadline if it is slow; one that does not answer every line needs mode: each", h.name, h.firstResponseLimit)
 }
 
 // lineProtocol implements processProtocol for one process in mode line.
@@ -94,15 +96,15 @@ type lineProtocol struct {
 	linesCounted int // lines of all records that have their response; owned by readResponses
 
 	// The fields below are protected by pooledProcess.mu.
-	linesSent      int
-	linesAnswered  int
-	busySince      time.Time     // when the process last went from no outstanding lines to some
-	answeredBefore int           // linesAnswered at busySince
-	stateful       bool          // it has had a keyed record, so silence never closes its stdin
-	fullySent      bool          // all lines of the task have been sent
-	answeredAtTick int           // linesAnswered at the last timeout
-	silentFor      time.Duration // time without a response, summed over timeouts
-	hadUnreadInput bool          // part of the first line was unread at the last timeout
+	linesSent             int
+	linesAnswered         int
+	busySince             time.Time     // when the process last went from no outstanding lines to some
+	answeredAtBusyStart   int           // linesAnswered at busySince
+	hasKeyState           bool          // it has had a record with a key and may hold state, so silence never closes its stdin
+	fullySent             bool          // all lines of the task have been sent
+	answeredAtLastTimeout int           // linesAnswered at the last timeout
+	silentFor             time.Duration // time without a response, summed over timeouts
+	hadUnreadInput        bool          // part of the first line was unread at the last timeout
 }
 
 // heldResponse is a response that may become several output records. It is held until its task completes, because a
@@ -126,7 +128,7 @@ type recordStderr struct {
 }
 
 // writeTask writes the lines of a task. Until some process of the role has responded, the first line is sent alone as a
-// probe: the program must respond to it exactly once while its stdin stays open. With a Batch there is no probe, and
+// test: the program must respond to it exactly once while its stdin stays open. With a Batch there is no such test, and
 // the lines are preceded by a line with their count.
 func (p *lineProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool {
 	text := p.requestBuf[:0]
@@ -163,17 +165,17 @@ func (p *lineProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool 
 	return err == nil
 }
 
-// trackSent records that lines are about to be written. last indicates that they are the task's final lines.
-func (p *lineProtocol) trackSent(lines int, last bool) {
+// trackSent records that lines are about to be written. isLast indicates that they are the task's final lines.
+func (p *lineProtocol) trackSent(lines int, isLast bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.linesSent == p.linesAnswered {
-		p.silentFor, p.busySince, p.answeredBefore = 0, time.Now(), p.linesAnswered
+		p.silentFor, p.busySince, p.answeredAtBusyStart = 0, time.Now(), p.linesAnswered
 		p.scheduleCheckLocked()
 	}
 	p.linesSent += lines
-	p.fullySent = last
-	p.stateful = p.stateful || len(p.inFlight) > 0 && p.inFlight[0].record().KeySlot != 0
+	p.fullySent = isLast
+	p.hasKeyState = p.hasKeyState || len(p.inFlight) > 0 && p.inFlight[0].record().KeySlot != 0
 }
 
 // isResponsiveLocked reports whether the program is known to respond while its stdin is open. The caller must hold
@@ -184,10 +186,10 @@ func (p *lineProtocol) isResponsiveLocked() bool {
 
 // scheduleCheckLocked sets the timer for the next call of onTimeout. The caller must hold p.mu.
 func (p *lineProtocol) scheduleCheckLocked() {
-	timeout := p.handler.probeTimeout
+	timeout := p.handler.firstResponseLimit
 	if p.isResponsiveLocked() {
 		timeout = max(p.handler.deadline-p.silentFor, time.Millisecond)
-		if !p.draining {
+		if !p.closingStdin {
 			timeout = min(timeout, p.handler.silenceTimeout())
 		}
 	}
@@ -195,7 +197,7 @@ func (p *lineProtocol) scheduleCheckLocked() {
 }
 
 func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) {
-	br := bufio.NewReaderSize(&pacedResponseReader{Reader: r, progress: p.currentProgress}, initialBufferBytes)
+	br := bufio.NewReaderSize(&bulkResponseReader{Reader: r, progress: p.currentProgress}, initialBufferBytes)
 	for {
 		p.responseBuf = p.responseBuf[:0]
 		if !p.readLine(br, r, p.handler.maxOutput) {
@@ -247,12 +249,13 @@ func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit in
 		return false
 	}
 	if !p.awaitsResponse() {
-		p.kill(&stream.ConfigError{Err: p.surplusError()}) // fatal, because its earlier responses were already accepted
+		// An unsolicited line stops the role: the earlier responses may have been misaligned, and were already accepted.
+		p.kill(&stream.ConfigError{Err: p.surplusError()})
 		return false
 	}
 	for {
-		part, err := br.ReadSlice('\n')
-		p.responseBuf = append(p.responseBuf, part...)
+		fragment, err := br.ReadSlice('\n')
+		p.responseBuf = append(p.responseBuf, fragment...)
 		switch {
 		case len(p.responseBuf) > limit:
 			p.kill(p.handler.outputLimitError())
@@ -264,7 +267,7 @@ func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit in
 			}
 			if !last || p.hasNoSurplus(br, r) {
 				p.handler.hasResponded.Store(true)
-				wait.Notify(p.windowFreed)
+				wait.Notify(p.wakeWriter)
 				return true
 			}
 			err := p.surplusError()
@@ -281,7 +284,7 @@ func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit in
 
 // surplusError marks the program as having miscounted, and returns the error for a line that responds to nothing.
 func (p *lineProtocol) surplusError() error {
-	p.handler.miscounted.Store(true)
+	p.handler.hadCountMismatch.Store(true)
 	if p.handler.batched {
 		return fmt.Errorf("%s printed a line that nobody asked for: with batch it must read a count and then so many lines, and "+
 			"answer each of these with one", p.handler.name)
@@ -301,7 +304,7 @@ func (p *lineProtocol) awaitsResponse() bool {
 func (p *lineProtocol) currentProgress() taskProgress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return taskProgress{startedAt: p.busySince, done: p.linesAnswered - p.answeredBefore, remaining: p.linesSent - p.linesAnswered}
+	return taskProgress{startedAt: p.busySince, done: p.linesAnswered - p.answeredAtBusyStart, remaining: p.linesSent - p.linesAnswered}
 }
 
 // trackResponse counts a response line, and reports whether it was the last outstanding one.
@@ -349,22 +352,24 @@ func (p *lineProtocol) onTimeout() error {
 	if waiting == 0 {
 		return nil
 	}
-	if p.silentFor += p.timeout; p.linesAnswered != p.answeredAtTick {
-		p.answeredAtTick, p.silentFor = p.linesAnswered, 0
+	if p.silentFor += p.timeout; p.linesAnswered != p.answeredAtLastTimeout {
+		p.answeredAtLastTimeout, p.silentFor = p.linesAnswered, 0
 	}
-	unread := pipes.Unread(p.stdin) > 0
+	unread := pipes.Unread(p.stdin) > 0 // its stdin pipe still holds input
 	switch {
 	case p.isResponsiveLocked():
 		if p.silentFor >= p.handler.deadline {
-			p.handler.miscounted.Store(true)
+			p.handler.hadCountMismatch.Store(true)
 			return fmt.Errorf("%s: gave no answer for %v, with %d of its lines unanswered, and was killed: in mode: line it must "+
 				"answer each; raise deadline if it is slow", p.handler.name, p.handler.deadline, waiting)
 		}
-		if !p.draining && !p.stateful && p.fullySent && !unread && p.silentFor >= p.handler.silenceTimeout() {
-			p.draining = true
-			wait.Notify(p.windowFreed)
+		if !p.closingStdin && !p.hasKeyState && p.fullySent && !unread && p.silentFor >= p.handler.silenceTimeout() {
+			p.closingStdin = true
+			wait.Notify(p.wakeWriter)
 		}
-	case (unread || !platform.IsSleeping(p.cmd.Process.Pid)) && time.Since(p.startedAt) < p.handler.deadline, p.hadUnreadInput && !unread: // it may also have read the line only just now
+	// Keep waiting while the process is starting or running, or if it has read the line only since the last check.
+	case (unread || !platform.IsSleeping(p.cmd.Process.Pid)) && time.Since(p.startedAt) < p.handler.deadline,
+		p.hadUnreadInput && !unread:
 		p.hadUnreadInput = unread
 	case unread:
 		return unusableOnNode(fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+
@@ -383,14 +388,14 @@ func (p *lineProtocol) checkCleanExit() error {
 	switch {
 	case len(p.responseBuf) > 0 && !bytes.HasSuffix(p.responseBuf, newline):
 		return fmt.Errorf("%s: ended in the middle of an answer", p.handler.name)
-	case waiting > 0 && p.draining:
-		p.handler.miscounted.Store(true)
+	case waiting > 0 && p.closingStdin:
+		p.handler.hadCountMismatch.Store(true)
 		return fmt.Errorf("%s: left %d of its lines without an answer: in mode: line it must answer each line with one; mode: each "+
 			"lets it print any number", p.handler.name, waiting)
 	case waiting > 0:
 		return fmt.Errorf("%s: ended with %d of its lines unanswered: in mode: line it must read until its input ends", p.handler.name, waiting)
-	case p.draining:
-		p.handler.silenceNanos.Store(2 * int64(p.handler.silenceTimeout()))
+	case p.closingStdin:
+		p.handler.silenceTimeoutNanos.Store(2 * int64(p.handler.silenceTimeout()))
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 
 // Handle implements stream.Handler for mode line. It returns when every record has a response or was nacked.
 func (h *lineHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	h.beingProbed.Store(b.Probe())
+	h.beingProbed.Store(b.Probe()) // Probe is true while senders consider this node unhealthy
 	return h.handleWithTombstones(ctx, b.Records, b)
 }
 
@@ -41,14 +41,16 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 		}
 		return h.emitStderr(ctx, &block.stderr, r, em)
 	}
+	// The block's results are dropped, so count its calls as repeated in the role's statistics.
 	r.Calls.Discard()
 	// Only the bisector's joining of outputs and dead letters is used here, not its search.
 	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer)}
 	responses := responseCollector{stderrCollector: h.newStderrCollector()}
+	// n is the line number for dead letters. It starts above 1 if r is a chunk of a larger block.
 	for text, n := r.Body, stream.FirstLine(ctx); text != nil; n++ {
 		line := *r
 		line.Body, text = splitAfterLines(text, 1)
-		if err := stream.Pace(ctx, 1); err != nil {
+		if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 			return err
 		}
 		err := responses.collect(ctx, h.processPool, line)
@@ -73,7 +75,7 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 // emitResponses emits the responses to the lines of a block. It splits them into records at the same points as
 // handleLineByLine, so both paths produce identical records.
 func (h *lineHandler) emitResponses(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
-	for body := range outputsplit.Records(text, h.maxOutput-1) {
+	for body := range outputsplit.Records(text, h.maxOutput-1) { // maxOutput includes a final newline
 		if err := em.Emit(ctx, stream.Out{Body: body, Key: r.Key, Header: r.Header}); err != nil {
 			return err
 		}

@@ -16,23 +16,23 @@ const (
 	maxReadPause = 8 * time.Millisecond
 )
 
-// taskProgress describes how far a process is with the lines that it was sent.
+// taskProgress describes how far a process is with its task, the run of lines that it was last sent.
 type taskProgress struct {
 	startedAt       time.Time
 	done, remaining int // lines
 }
 
-// pacedResponseReader reads the stdout of a long-running program in mode line. For a fast program, waking up for every
-// response line would cost more than the line itself. The reader therefore estimates when most outstanding responses
-// will have arrived, sleeps until then, and reads them together.
-type pacedResponseReader struct {
+// bulkResponseReader reads the stdout of a long-running program that responds to each line with one line. For a fast
+// program, waking up for every response would cost more than the line itself. The reader therefore estimates when most
+// outstanding responses will have arrived, sleeps until then, and reads them together.
+type bulkResponseReader struct {
 	*pipereader.Reader
 	progress    func() taskProgress
 	estimator   lineTimeEstimator
 	mayHaveMore bool // the last read filled at least half the buffer, so do not pause
 }
 
-func (r *pacedResponseReader) Read(b []byte) (int, error) {
+func (r *bulkResponseReader) Read(b []byte) (int, error) {
 	if pause := r.estimator.nextPause(r.progress(), time.Now()); pause > 0 && !r.mayHaveMore {
 		r.Pause(pause)
 	}

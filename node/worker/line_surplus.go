@@ -10,14 +10,14 @@ import (
 	"weir/internal/base/platform"
 )
 
-// This file detects surplus responses in mode line, where responses are matched to input lines only by position. A
-// program that has printed two lines for one input appears to be done while it is still working on its last line, and
-// all later responses would be attributed to the wrong lines. A task (a run of records) therefore completes only when
-// its process has nothing more to print.
+// This file detects surplus responses in mode line, where a program must respond to each line with one line, and
+// responses are matched to lines only by their order. A program that has printed two lines for one input appears to be
+// done while it is still working on its last line, and all later responses would be attributed to the wrong lines. A
+// task (a run of records) therefore completes only when its process has nothing more to print.
 
 const (
 	// surplusWaitTimeout is how long we watch for a second line after a role's first response. A prompt or a duplicate
-	// response would follow immediately. A role that is added to a running graph delays its records by this much.
+	// response would follow immediately. This wait happens once, and delays the role's first records.
 	surplusWaitTimeout = 100 * time.Millisecond
 	// surplusPollInterval is how often we check during that time whether the process is waiting for its next line.
 	surplusPollInterval = 2 * time.Millisecond
@@ -37,16 +37,16 @@ func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool
 	if br.Buffered() > 0 || r.UnreadBytes() > 0 {
 		return false
 	}
-	if !p.handler.hasResponded.Load() && p.printsAfterProbe(r) {
+	if !p.handler.hasResponded.Load() && p.printsAfterFirstResponse(r) {
 		return false
 	}
 	pid := p.cmd.Process.Pid
 	isDone := func() bool { return platform.IsReadingStdin(pid) || r.UnreadBytes() > 0 || p.cmd.hasExited() }
-	if p.handler.blocksOnStdin.Load() && !pollUntil(stdinReadWaitFactor*p.handler.idleWait, isDone) {
+	if p.handler.blocksOnStdin.Load() && !pollUntil(stdinReadWaitFactor*p.handler.idleTimeout, isDone) {
 		p.handler.blocksOnStdin.Store(false)
 	}
 	if !p.neverSleeps {
-		p.neverSleeps = !pollUntil(p.handler.idleWait, func() bool { return platform.IsSleeping(pid) })
+		p.neverSleeps = !pollUntil(p.handler.idleTimeout, func() bool { return platform.IsSleeping(pid) })
 	}
 	p.tasksEnded++
 	// Check with decreasing frequency whether the program blocks on stdin. One with an event loop never does.
@@ -56,9 +56,10 @@ func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool
 	return r.UnreadBytes() == 0
 }
 
-// printsAfterProbe reports whether more output arrives within surplusWaitTimeout after the role's first response. It
+// printsAfterFirstResponse reports whether more output arrives within surplusWaitTimeout after the role's first response. It
 // stops waiting early if the process cannot continue without another input line.
-func (p *lineProtocol) printsAfterProbe(r *pipereader.Reader) bool {
+func (p *lineProtocol) printsAfterFirstResponse(r *pipereader.Reader) bool {
+	// IsIdleOnStdin means that the process can do nothing until it gets more input, so nothing more will be printed.
 	for start := time.Now(); time.Since(start) < surplusWaitTimeout && !platform.IsIdleOnStdin(p.cmd.Process.Pid); {
 		if n, err := r.ReadWithTimeout(make([]byte, 1), surplusPollInterval); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n > 0

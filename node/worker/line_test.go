@@ -62,7 +62,7 @@ func startLine(t *testing.T, cfg Config) (*lineHandler, context.Context) {
 	}
 	p, ctx := newTestProgram(t, cfg)
 	l := newLineHandler(p, cfg)
-	l.idleWait = 2 * time.Second // on a busy machine, a shell may wait long for a CPU between two lines
+	l.idleTimeout = 2 * time.Second // on a busy machine, a shell may wait long for a CPU between two lines
 	ctx, cancel := context.WithCancel(ctx)
 	ran := make(chan struct{})
 	go func() { defer close(ran); _ = l.Run(ctx) }()
@@ -149,9 +149,9 @@ func TestLineErrors(t *testing.T) {
 			t.Parallel()
 			l, ctx := startLine(t, Config{Sh: tc.sh})
 			if strings.Contains(tc.want, "for 1s") {
-				l.probeTimeout = time.Second
+				l.firstResponseLimit = time.Second
 			}
-			l.silenceNanos.Store(int64(time.Minute)) // so that a slow program is not suspected of skipping a line
+			l.silenceTimeoutNanos.Store(int64(time.Minute)) // so that a slow program is not suspected of skipping a line
 			b := newFakeBatch(len(tc.in))
 			if err := l.handle(ctx, makeRecords(tc.in...), b); err != nil {
 				t.Fatal(err)
@@ -211,9 +211,9 @@ func TestLineSlowPrograms(t *testing.T) {
 			l, ctx := startLine(t, Config{Sh: tc.sh, Deadline: max(tc.deadline, 0)})
 			switch tc.deadline {
 			case 0:
-				l.probeTimeout = 500 * time.Millisecond
+				l.firstResponseLimit = 500 * time.Millisecond
 			case -1:
-				l.probeTimeout = 50 * time.Millisecond
+				l.firstResponseLimit = 50 * time.Millisecond
 			}
 			b := newFakeBatch(3)
 			if err := l.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
@@ -306,7 +306,7 @@ func TestLineRestarts(t *testing.T) {
 func TestLineRetriedRecordRunsAlone(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, Config{Sh: `while read x; do test "$x" = bad && exit 3; echo "$x"; done`})
-	l.silenceNanos.Store(int64(time.Minute)) // so that a slow program is not suspected of skipping a line
+	l.silenceTimeoutNanos.Store(int64(time.Minute)) // so that a slow program is not suspected of skipping a line
 	rs := makeRecords("a", "bad", "b", "c")
 	b := newFakeBatch(len(rs))
 	if err := l.handle(ctx, rs, b); err != nil {
@@ -341,7 +341,7 @@ func TestUnsentTaskMovesToNextProcess(t *testing.T) {
 	done.Add(2)
 	for _, j := range []task{
 		{results: bad, records: makeRecords("bad"), end: 1, cost: 1, done: &done},
-		{results: good, records: makeRecords("good"), end: 1, cost: windowBytes, done: &done},
+		{results: good, records: makeRecords("good"), end: 1, cost: maxInFlightBytes, done: &done},
 	} {
 		select {
 		case s.sharedTasks <- j: // the process that has the first task also takes the second

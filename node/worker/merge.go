@@ -16,14 +16,14 @@ import (
 // results, called parts, into one record again. The zero value concatenates the parts as text.
 type MergeConfig struct {
 	Object   bool   // the parts are JSON objects, whose members are combined into one object
-	Conflict bool   // with Object: two different changes to a member are an error; if false, the later part wins
+	Conflict bool   // with Object: fail if two parts change a member differently; if false, the later part wins
 	Array    bool   // the parts are JSON values, which become the elements of an array
 	Sep      string // separator between texts
 	Lines    bool   // the parts are blocks of lines, and line i of the result combines line i of every part
 
 	RecordMax int // with Lines: a larger result is split into records of this many bytes; 0 means stream.RecordBytesMax
 
-	Tombstones bool // if one part is a Kafka tombstone, it is the result
+	Tombstones bool // if one part is a Kafka tombstone (a message without a value), it is the result
 }
 
 // forkInfo is implemented by the emitters of a stream.Batch, and describes the block that the fork sent.
@@ -41,15 +41,17 @@ func Merge(cfg MergeConfig) stream.Handler {
 		if cfg.mergesJSON() && allBlank(r.Parts) {
 			return nil
 		}
-		noter, _ := e.(stream.Noter)
-		out, annotation, err := cfg.merge(r.Parts, noter)
+		// A stream.Noter reads and writes annotations: record metadata in which the roles of a branch describe which
+		// fields they have changed.
+		annotator, _ := e.(stream.Noter)
+		out, annotation, err := cfg.merge(r.Parts, annotator)
 		switch {
 		case err != nil:
 			return stream.Poison(err)
 		case cfg.Lines:
 			return emitSplit(ctx, out, cmp.Or(cfg.RecordMax, stream.RecordBytesMax), e)
 		case annotation != nil:
-			return noter.EmitNoted(ctx, out, annotation)
+			return annotator.EmitNoted(ctx, out, annotation)
 		}
 		return e.Emit(ctx, out)
 	}))
@@ -63,8 +65,8 @@ func allBlank(parts []stream.Record) bool {
 }
 
 // merge combines the parts. The output has the headers of all parts and the first key. annotation, if not nil,
-// describes the changed fields for an enclosing merge (see changeSet). noter may be nil.
-func (cfg MergeConfig) merge(parts []stream.Record, noter stream.Noter) (out stream.Out, annotation []byte, err error) {
+// describes the changed fields for an enclosing merge (see changeSet). annotator may be nil.
+func (cfg MergeConfig) merge(parts []stream.Record, annotator stream.Noter) (out stream.Out, annotation []byte, err error) {
 	combine := cfg.joinTexts
 	switch {
 	case cfg.Object:
@@ -77,10 +79,10 @@ func (cfg MergeConfig) merge(parts []stream.Record, noter stream.Noter) (out str
 	}
 	switch {
 	case cfg.Lines:
-		fork, _ := noter.(forkInfo)
+		fork, _ := annotator.(forkInfo)
 		out.Body, err = cfg.mergeByLine(parts, fork, combine)
 	case cfg.Object:
-		out.Body, annotation, err = cfg.mergeObjects(parts, noter)
+		out.Body, annotation, err = cfg.mergeObjects(parts, annotator)
 	default:
 		out.Body, err = combine(parts)
 	}
@@ -117,31 +119,31 @@ func joinAsArray(parts []stream.Record) ([]byte, error) {
 	return jsonl.ToSingleLine(slices.Concat([]byte("["), bytes.Join(all, []byte(",")), []byte("]"))), nil
 }
 
-// mergeObjects combines the changes that the branches made to a JSON object. noter supplies the parts' annotations,
+// mergeObjects combines the changes that the branches made to a JSON object. annotator supplies the parts' annotations,
 // which record those changes, and may be nil. The returned annotation is for an enclosing merge.
-func (cfg MergeConfig) mergeObjects(parts []stream.Record, noter stream.Noter) (body, annotation []byte, err error) {
-	f, err := newObjectMerge(parts, noter)
+func (cfg MergeConfig) mergeObjects(parts []stream.Record, annotator stream.Noter) (body, annotation []byte, err error) {
+	om, err := newObjectMerge(parts, annotator)
 	if err != nil {
 		return nil, nil, err
 	}
-	capacity, awaited := annotationCapacity(noter)
-	if !awaited || !f.annotated {
-		merged, err := f.merge(nil, cfg.Conflict)
+	capacity, feedsMerge := annotationCapacity(annotator)
+	if !feedsMerge || !om.annotated {
+		merged, err := om.merge(nil, cfg.Conflict)
 		return merged.encode(), nil, err
 	}
-	merged, c, err := f.mergeNested(cfg.Conflict)
+	merged, changes, err := om.mergeNested(cfg.Conflict)
 	body = merged.encode()
-	c.toHash = hashBody(body)
-	return body, c.encodeAnnotation(capacity), err
+	changes.newBodyHash = hashBody(body) // lets the enclosing merge check that this annotation describes the body it receives
+	return body, changes.encodeAnnotation(capacity), err
 }
 
-// annotationCapacity returns the space available for an annotation, and whether a downstream merge awaits one. noter
-// may be nil.
-func annotationCapacity(noter stream.Noter) (bytes int, awaited bool) {
-	if noter == nil {
+// annotationCapacity returns the space available for an annotation, and whether a downstream merge awaits one.
+// annotator may be nil.
+func annotationCapacity(annotator stream.Noter) (bytes int, feedsMerge bool) {
+	if annotator == nil {
 		return 0, false
 	}
-	return noter.NoteRoom()
+	return annotator.NoteRoom()
 }
 
 // branchLines holds the lines that one branch produced for a block.
@@ -151,10 +153,10 @@ type branchLines struct {
 }
 
 // splitByBranch splits the parts into lines and groups them by branch. A branch whose output for a block exceeded the
-// record limit delivers several parts, which are joined again. sent is the number of lines that the fork sent.
-func splitByBranch(parts []stream.Record, fork forkInfo, sent int) (branches []branchLines) {
+// record limit delivers several parts, which are joined again. forkLines is the number of lines that the fork sent.
+func splitByBranch(parts []stream.Record, fork forkInfo, forkLines int) (branches []branchLines) {
 	for i, p := range parts {
-		continues := i > 0 && len(branches[len(branches)-1].lines) < sent && p.From == parts[i-1].From && fork.Branch(i) == fork.Branch(i-1)
+		continues := i > 0 && len(branches[len(branches)-1].lines) < forkLines && p.From == parts[i-1].From && fork.Branch(i) == fork.Branch(i-1)
 		if !continues {
 			branches = append(branches, branchLines{role: p.From})
 		}
@@ -168,18 +170,18 @@ func splitByBranch(parts []stream.Record, fork forkInfo, sent int) (branches []b
 // block. It fails if the line counts do not match. fork may be nil.
 func (cfg MergeConfig) alignBranches(parts []stream.Record, fork forkInfo) ([]branchLines, error) {
 	const remedy = "must answer each line by one, or set records: line at the tap"
-	var sent, nonBlank int
+	var forkLines, nonBlank int
 	if fork != nil {
-		sent, nonBlank = fork.ForkLines()
+		forkLines, nonBlank = fork.ForkLines()
 	}
-	branches := splitByBranch(parts, fork, sent)
+	branches := splitByBranch(parts, fork, forkLines)
 	firstMismatch := func(lines int) int {
 		return slices.IndexFunc(branches, func(c branchLines) bool { return len(c.lines) != lines })
 	}
-	if len(branches) == 1 || firstMismatch(cmp.Or(sent, len(branches[0].lines))) < 0 {
+	if len(branches) == 1 || firstMismatch(cmp.Or(forkLines, len(branches[0].lines))) < 0 {
 		return branches, nil
 	}
-	if cfg.mergesJSON() && (sent == 0 || nonBlank < sent) { // some branches skip blank lines, while others pass them through
+	if cfg.mergesJSON() && (forkLines == 0 || nonBlank < forkLines) { // some branches skip blank lines, while others pass them through
 		for i := range branches {
 			branches[i].lines = slices.DeleteFunc(branches[i].lines, jsonl.IsBlank)
 		}

@@ -24,13 +24,13 @@ import (
 // A changeSet travels to the merge as an annotation: a few bytes that are attached to the record and invisible to
 // programs (see stream.Noter).
 type changeSet struct {
-	fromHash, toHash uint64       // hashes of the base body and the new body; 0 if unknown
-	baseFields       int          // number of fields in the base document
-	overwritten      []indexRange // indexes of the overwritten fields; ranges may overlap
-	// oldValues maps the name hash of each overwritten field to the hash of its earliest known value. It is valid even
-	// if fromHash is unknown.
-	oldValues  map[uint32]uint32
-	baseHashes []uint32 // hash of the name and value of each base field; nil if unknown
+	baseBodyHash, newBodyHash uint64       // hashes of the base body and the new body; 0 if unknown
+	baseFields                int          // number of fields in the base document
+	overwritten               []indexRange // indexes of the overwritten fields; ranges may overlap
+	// oldValueHashes maps the name hash of each overwritten field to the hash of its earliest known value. It is valid
+	// even if baseBodyHash is unknown.
+	oldValueHashes  map[uint32]uint32
+	baseFieldHashes []uint32 // hash of the name and value of each base field; nil if unknown
 }
 
 // indexRange is the half-open range of field indexes [from, to).
@@ -57,8 +57,8 @@ func diffMembers(before, after []jsonMember) changeSet {
 	return c
 }
 
-// hashFields returns the value for changeSet.baseHashes, given the bytes available for the annotation. It returns nil
-// for a wide document, and for any annotation but a record's first.
+// hashFields returns the value for changeSet.baseFieldHashes, given the bytes available for the annotation. It returns
+// nil for a document with too many fields, and for any annotation but a record's first, which alone has the full capacity.
 func hashFields(document []jsonMember, capacity int) (hashes []uint32) {
 	if capacity < maxAnnotationBytes || len(document) > maxHashedFields {
 		return nil
@@ -72,24 +72,24 @@ func hashFields(document []jsonMember, capacity int) (hashes []uint32) {
 
 // recordOldValue stores the hash of a field's value, unless an earlier value is already known.
 func (c *changeSet) recordOldValue(name, value uint32) {
-	if c.oldValues == nil {
-		c.oldValues = make(map[uint32]uint32)
+	if c.oldValueHashes == nil {
+		c.oldValueHashes = make(map[uint32]uint32)
 	}
-	if _, known := c.oldValues[name]; !known {
-		c.oldValues[name] = value
+	if _, known := c.oldValueHashes[name]; !known {
+		c.oldValueHashes[name] = value
 	}
 }
 
 // addOldValues copies the old values that other knows and c does not.
 func (c *changeSet) addOldValues(other changeSet) {
-	for name, value := range other.oldValues {
+	for name, value := range other.oldValueHashes {
 		c.recordOldValue(name, value)
 	}
 }
 
 // extend appends the changes that were made directly after c.
 func (c *changeSet) extend(next changeSet) {
-	c.toHash, c.overwritten = next.toHash, append(c.overwritten, next.overwritten...)
+	c.newBodyHash, c.overwritten = next.newBodyHash, append(c.overwritten, next.overwritten...)
 	c.addOldValues(next)
 }
 
@@ -104,10 +104,10 @@ func (c *changeSet) overwrittenMask(n int) []bool {
 	return mask
 }
 
-// The flags in an annotation's first byte, and the size limits of annotations. flagVersion is always set. An annotation
-// without flagHasRanges consists of that byte alone.
+// The flags in an annotation's first byte, and the size limits of annotations. flagAlwaysSet marks this version of the
+// format. An annotation without flagHasRanges consists of that byte alone.
 const (
-	flagVersion = 1 << iota
+	flagAlwaysSet = 1 << iota
 	flagHasRanges
 	// minAnnotationBytes is the space that an annotation leaves free, so that a later one can at least record that it
 	// did not fit. It is the size of one element of a sequence path.
@@ -120,13 +120,13 @@ const (
 // encodeAnnotation serializes as much of the change set as fits into capacity bytes. Old values may use only half of
 // the space, because further roles may follow. Counts and ranges are varints, and trailing zeros are omitted:
 //
-//	flags (1 byte), fromHash (6 bytes), toHash (6 bytes), baseFields
+//	flags (1 byte), baseBodyHash (6 bytes), newBodyHash (6 bytes), baseFields
 //	number of ranges, then the gap before each range and its length
 //	number of field hashes, then 4 bytes for each
 //	number of old values, then 8 bytes for each
 func (c *changeSet) encodeAnnotation(capacity int) []byte {
-	b := []byte{flagVersion | flagHasRanges}
-	for _, hash := range []uint64{c.fromHash, c.toHash} {
+	b := []byte{flagAlwaysSet | flagHasRanges}
+	for _, hash := range []uint64{c.baseBodyHash, c.newBodyHash} {
 		b = append(b, binary.BigEndian.AppendUint64(nil, hash)[2:]...)
 	}
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(c.baseFields)), uint64(len(c.overwritten)))
@@ -136,21 +136,22 @@ func (c *changeSet) encodeAnnotation(capacity int) []byte {
 		prevEnd = s.to
 	}
 	if len(b)+minAnnotationBytes > capacity {
-		return []byte{flagVersion}
+		return []byte{flagAlwaysSet}
 	}
 	rangesEnd := len(b)
-	if b = append(b, 0); capacity >= maxAnnotationBytes && len(b)+4*len(c.baseHashes)+minAnnotationBytes <= capacity {
-		b[rangesEnd] = byte(len(c.baseHashes))
-		for _, hash := range c.baseHashes {
+	// The appended 0 is the number of field hashes, which is overwritten if they are included.
+	if b = append(b, 0); capacity >= maxAnnotationBytes && len(b)+4*len(c.baseFieldHashes)+minAnnotationBytes <= capacity {
+		b[rangesEnd] = byte(len(c.baseFieldHashes))
+		for _, hash := range c.baseFieldHashes {
 			b = binary.BigEndian.AppendUint32(b, hash)
 		}
 	}
-	if len(c.oldValues) > 0 && rangesEnd+1+8*len(c.oldValues) > (capacity-len(b)+rangesEnd)/2 {
+	if len(c.oldValueHashes) > 0 && rangesEnd+1+8*len(c.oldValueHashes) > (capacity-len(b)+rangesEnd)/2 { // the old values do not fit into their half
 		return b
 	}
-	b = binary.AppendUvarint(b, uint64(len(c.oldValues)))
-	for _, name := range slices.Sorted(maps.Keys(c.oldValues)) {
-		b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, name), c.oldValues[name])
+	b = binary.AppendUvarint(b, uint64(len(c.oldValueHashes)))
+	for _, name := range slices.Sorted(maps.Keys(c.oldValueHashes)) {
+		b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, name), c.oldValueHashes[name])
 	}
 	return []byte(strings.TrimRight(string(b), "\x00"))
 }
@@ -183,10 +184,10 @@ func (r *annotationReader) readUvarint() (n int) {
 // information.
 func decodeChangeSet(annotation []byte) (c changeSet) {
 	r := annotationReader(annotation)
-	if r.readFixed(1) != flagVersion|flagHasRanges {
+	if r.readFixed(1) != flagAlwaysSet|flagHasRanges {
 		return c
 	}
-	c.fromHash, c.toHash, c.baseFields = r.readFixed(6), r.readFixed(6), r.readUvarint()
+	c.baseBodyHash, c.newBodyHash, c.baseFields = r.readFixed(6), r.readFixed(6), r.readUvarint()
 	prevEnd := 0
 	for range min(r.readUvarint(), len(annotation)) {
 		gap := r.readUvarint()
@@ -195,7 +196,7 @@ func decodeChangeSet(annotation []byte) (c changeSet) {
 		c.overwritten = append(c.overwritten, indexRange{from, prevEnd})
 	}
 	for range min(r.readUvarint(), maxHashedFields) {
-		c.baseHashes = append(c.baseHashes, uint32(r.readFixed(4)))
+		c.baseFieldHashes = append(c.baseFieldHashes, uint32(r.readFixed(4)))
 	}
 	for range min(r.readUvarint(), len(annotation)) {
 		c.recordOldValue(uint32(r.readFixed(4)), uint32(r.readFixed(4)))
@@ -208,7 +209,7 @@ func decodeChangeSet(annotation []byte) (c changeSet) {
 // there are no annotations, the only segment says that body is unchanged.
 func changeHistory(annotations [][]byte, body []byte) (segments []changeSet) {
 	add := func(c changeSet) {
-		if n := len(segments); n > 0 && c.fromHash != 0 && segments[n-1].toHash == c.fromHash {
+		if n := len(segments); n > 0 && c.baseBodyHash != 0 && segments[n-1].newBodyHash == c.baseBodyHash {
 			segments[n-1].extend(c)
 		} else {
 			segments = append(segments, c)
@@ -218,7 +219,7 @@ func changeHistory(annotations [][]byte, body []byte) (segments []changeSet) {
 		add(decodeChangeSet(annotation))
 	}
 	hash := hashBody(body)
-	add(changeSet{fromHash: hash, toHash: hash, baseFields: math.MaxInt})
+	add(changeSet{baseBodyHash: hash, newBodyHash: hash, baseFields: math.MaxInt}) // an empty change at body; MaxInt means that no field counts as added
 	return segments
 }
 

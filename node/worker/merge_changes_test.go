@@ -163,7 +163,7 @@ func TestMergeKeepsEachChange(t *testing.T) {
 
 func parseFields(t *testing.T, body string) map[string]string {
 	r := makeRecord(body)
-	o, err := parsePartObject(&r)
+	o, err := parseMergeInput(&r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +250,7 @@ func TestMergeAgainstAModel(t *testing.T) {
 func TestMergeAfterReplacingPrograms(t *testing.T) {
 	sets := func(name, value string) branchStep {
 		return func(d *forkedDocument) error {
-			o, _ := parsePartObject(new(makeRecord(d.body)))
+			o, _ := parseMergeInput(new(makeRecord(d.body)))
 			o.put(jsonMember{name, `"` + name + `"`, value})
 			return replacingRole(string(o.encode()))(d)
 		}

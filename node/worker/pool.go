@@ -30,56 +30,59 @@ const (
 	healthyUptime = 60 * time.Second
 )
 
-// The window limits how much unanswered input a process may have. A single record may exceed it.
+// These constants limit how much unanswered input a process may have in flight. A single record may exceed them.
 const (
 	// WindowRecords is how many records a program may read ahead of its responses.
 	WindowRecords = 64
-	// windowBytes equals the capacity of the stdin pipe, so that the next records are ready when the program finishes
+	// maxInFlightBytes equals the capacity of the stdin pipe, so that the next records are ready when the program finishes
 	// one.
-	windowBytes = pipes.Size
+	maxInFlightBytes = pipes.Size
 )
 
-// processPool is the handler of a long-running program, in mode line or frame. Such a program pays its start-up cost
-// once and then handles many records.
+// processPool is the handler of a long-running program, which pays its start-up cost once and then handles many
+// records. The program responds to lines in order (mode line), or to JSON requests by ID (mode frame).
 //
 //  1. Handle splits its records into tasks and offers them on unbuffered channels.
-//  2. A process (pooledProcess) takes a task when its window has capacity. Its processProtocol writes the records and
-//     emits the responses.
+//  2. A process (pooledProcess) takes a task when it is below its in-flight limit. Its processProtocol writes the
+//     records and emits the responses.
 //  3. If a process exits, its unanswered records are nacked, and supervise starts a replacement.
 //
 // Every task is completed or nacked before Handle returns. Processes exist only during Run, which may be called again
 // after it has returned.
 type processPool struct {
 	*program
-	log            *slog.Logger
-	procs          int
-	maxTaskRecords int  // 0 means no limit
-	lockstep       bool // a process has only one task at a time (mode line)
-	batched        bool // the protocol marks where each batch ends
-	newProtocol    func(*pooledProcess) processProtocol
-	hasResponded   atomic.Bool // some process has responded, which proves that the program works
-	miscounted     atomic.Bool // in mode line, the program once skipped a response or printed a surplus one
+	log              *slog.Logger
+	procs            int
+	maxTaskRecords   int  // 0 means no limit
+	lineMode         bool // mode line, in which a process has only one task at a time
+	batched          bool // the protocol marks where each batch ends
+	newProtocol      func(*pooledProcess) processProtocol
+	hasResponded     atomic.Bool // some process has responded, which proves that the program works
+	hadCountMismatch atomic.Bool // in mode line, the program once skipped a response or printed a surplus one
 	// blocksOnStdin is set if a program in mode line was seen to wait in a read of stdin between tasks. Any other wait
 	// then means that it is still working on a line.
-	blocksOnStdin atomic.Bool
-	sharedTasks   chan task   // unbuffered; any process receives from it when it has capacity
-	keyedTasks    []chan task // unbuffered; for each process, the tasks with the keys that it owns
+	blocksOnStdin   atomic.Bool
+	sharedTasks     chan task   // unbuffered; any process receives from it when it has capacity
+	perProcessTasks []chan task // unbuffered; for each process, the tasks with the keys that it owns
 
 	// beingProbed is set if the last batch was a probe: senders consider this node unhealthy and send it only
-	// occasional records. They then pace the restarts, so no backoff is needed.
+	// occasional records. A process starts only for a record, so restarts are then rare and need no backoff.
 	beingProbed    atomic.Bool
 	stdinPipes     sync.Map               // a set whose keys are the stdin pipes of running processes
 	backingOff     atomic.Int32           // number of processes that are waiting to be restarted
 	lastExitReason atomic.Pointer[string] // why the most recent of those exited
 
-	respondedProcesses atomic.Uint64 // number of processes that have responded, and thus have read the role's files
-	version            atomic.Uint64 // a process created under an earlier version gets no more lines; see versionTracker
+	// respondedProcesses counts the processes that have responded, and thus have read the role's files, such as its
+	// script. The response cache checks those files for edits whenever the count grows.
+	respondedProcesses atomic.Uint64
+	// filesVersion is incremented after such an edit. A process that was created earlier gets no more lines.
+	filesVersion atomic.Uint64
 }
 
 func newProcessPool(p *program) *processPool {
 	pool := &processPool{program: p, log: p.stderrLog.log, procs: cap(p.processSlots), sharedTasks: make(chan task)}
 	for range pool.procs {
-		pool.keyedTasks = append(pool.keyedTasks, make(chan task))
+		pool.perProcessTasks = append(pool.perProcessTasks, make(chan task))
 	}
 	return pool
 }
@@ -105,7 +108,7 @@ type task struct {
 	next    int
 	end     int
 	id      uint64 // sequence number within its process, starting at 1
-	cost    int    // how much of the window it occupies, in bytes
+	cost    int    // bytes that it counts against maxInFlightBytes
 	done    *sync.WaitGroup
 }
 
@@ -136,18 +139,18 @@ func (pool *processPool) Handle(ctx context.Context, b *stream.Batch) error {
 }
 
 // TakesGroups reports whether a process can work on other records while one is waiting for its response.
-func (pool *processPool) TakesGroups() bool { return !pool.lockstep }
+func (pool *processPool) TakesGroups() bool { return !pool.lineMode }
 
-// submit splits records into tasks that fit the window, sends them to queue, and waits until all have a response or
-// were nacked.
+// submit splits records into tasks within the in-flight limits, sends them to queue, and waits until all have a
+// response or were nacked.
 func (pool *processPool) submit(ctx context.Context, queue chan<- task, records []stream.Record, b resultBatch) error {
 	var done sync.WaitGroup
 	defer done.Wait() // the records are valid only until we return
 	for from := 0; from < len(records); {
 		t := task{results: b, records: records, next: from, end: from, done: &done}
 		for t.end < len(records) && (pool.maxTaskRecords == 0 || t.end-from < pool.maxTaskRecords) {
-			cost := pool.windowCost(&records[t.end])
-			if t.end > from && t.cost+cost > windowBytes {
+			cost := pool.inFlightCost(&records[t.end])
+			if t.end > from && t.cost+cost > maxInFlightBytes {
 				break
 			}
 			t.cost += cost
@@ -160,7 +163,9 @@ func (pool *processPool) submit(ctx context.Context, queue chan<- task, records 
 			done.Done()
 			return context.Cause(ctx)
 		}
-		if pool.lockstep { // lineProtocol counts the other lines as the process reaches them.
+		// Update the role's call statistics. In mode line, count only the first line here. lineProtocol counts the others
+		// as the process reaches them.
+		if pool.lineMode {
 			pool.calls.addCalls(&records[from], 1, false)
 			from = t.end
 		}
@@ -171,33 +176,33 @@ func (pool *processPool) submit(ctx context.Context, queue chan<- task, records 
 	return nil
 }
 
-// windowCost returns how much of the window a record occupies, in bytes. A record that has failed before occupies all
-// of it, so that no other record is blamed if it crashes the process again.
-func (pool *processPool) windowCost(r *stream.Record) int {
-	minCost := windowBytes / WindowRecords
+// inFlightCost returns how many bytes a record counts against maxInFlightBytes. A record that has failed before takes
+// the entire limit, so that no other record is blamed if it crashes the process again.
+func (pool *processPool) inFlightCost(r *stream.Record) int {
+	minCost := maxInFlightBytes / WindowRecords
 	switch {
 	case r.Attempt > 1:
-		return windowBytes
-	case pool.lockstep:
+		return maxInFlightBytes
+	case pool.lineMode:
 		minCost = 0
 	}
-	return min(max(len(r.Body)+1, minCost), windowBytes)
+	return min(max(len(r.Body)+1, minCost), maxInFlightBytes)
 }
 
 // Run runs the pool's processes until ctx is done. Each starts when its first record arrives. At the end their stdin is
 // closed, and any that has not exited after the grace period is killed.
 func (pool *processPool) Run(ctx context.Context) error {
 	var group sync.WaitGroup
-	for _, keyed := range pool.keyedTasks {
-		group.Go(func() { pool.supervise(ctx, keyed) })
+	for _, ownTasks := range pool.perProcessTasks {
+		group.Go(func() { pool.supervise(ctx, ownTasks) })
 	}
 	group.Wait()
 	return context.Cause(ctx)
 }
 
-// supervise runs one process after another for one slot of the pool, with a backoff after failures. It starts a process
-// only when there is a task for it.
-func (pool *processPool) supervise(ctx context.Context, keyed <-chan task) {
+// supervise runs one of the pool's processes, and replaces it when it exits, with a backoff after failures. It starts a
+// process only when there is a task for it.
+func (pool *processPool) supervise(ctx context.Context, ownTasks <-chan task) {
 	backoff := wait.Backoff{Min: minBackoff, Max: maxBackoff}
 	var firstStartedAt time.Time // start of the first process, which limits how long the role may go without a response
 	var next *task               // dequeued by the previous process, but not sent
@@ -206,14 +211,14 @@ func (pool *processPool) supervise(ctx context.Context, keyed <-chan task) {
 			select {
 			case t := <-pool.sharedTasks:
 				next = &t
-			case t := <-keyed:
+			case t := <-ownTasks:
 				next = &t
 			case <-ctx.Done():
 				return
 			}
 		}
 		proc := newPooledProcess(pool)
-		proc.keyedTasks = keyed
+		proc.ownTasks = ownTasks
 		if firstStartedAt.IsZero() {
 			firstStartedAt = proc.startedAt
 		}
@@ -221,7 +226,7 @@ func (pool *processPool) supervise(ctx context.Context, keyed <-chan task) {
 		err := proc.run(ctx, *next)
 		next = proc.unsentTask
 		if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr || ctx.Err() != nil {
-			next = pool.rejectTasks(ctx, keyed, next, err)
+			next = pool.rejectTasks(ctx, ownTasks, next, err)
 			if next == nil {
 				return
 			}
@@ -277,31 +282,31 @@ func (pool *processPool) Waits() string {
 // rejectTasks nacks next and all later tasks with err, a fatal error, and returns nil when ctx is done. Such a nack
 // stops the pipeline once its Handle call returns, unless other nodes can do the work. In that case senders probe this
 // node, and rejectTasks returns the first probe so that it can be tried on a new process.
-func (pool *processPool) rejectTasks(ctx context.Context, keyed <-chan task, next *task, err error) (probe *task) {
+func (pool *processPool) rejectTasks(ctx context.Context, ownTasks <-chan task, next *task, err error) (probe *task) {
 	for {
 		next.nack(err)
 		select {
-		case t := <-keyed:
+		case t := <-ownTasks:
 			next = &t
 		case t := <-pool.sharedTasks:
 			next = &t
 		case <-ctx.Done():
 			return nil
 		}
-		if pool.beingProbed.Load() && health.IsLocal(err) && ctx.Err() == nil {
+		if pool.beingProbed.Load() && health.IsLocal(err) && ctx.Err() == nil { // IsLocal: the cause may be specific to this machine
 			return next
 		}
 	}
 }
 
-// A record in a program's pipe cannot be recalled. If a role runs on several nodes, the inlet therefore calls Hungry to
-// find out whether this node is waiting for input, before it accepts more.
+// A record in a program's pipe cannot be recalled. If a role runs on several nodes, the inlet therefore accepts more
+// records only while the handler is waiting for input, which the Hungry methods report.
 
-// Hungry reports whether another process could start immediately.
+// Hungry reports whether the handler is waiting for input: another process could start immediately.
 func (p *program) Hungry() bool { return len(p.processSlots) < cap(p.processSlots) }
 
-// Hungry reports whether some process has read all its input, or no process is running. A busy program that handles one
-// record at a time leaves the next one unread.
+// Hungry reports whether the pool is waiting for input: some process has read all of its own, or none is running. A
+// busy program that handles one record at a time leaves the next one unread.
 func (pool *processPool) Hungry() bool {
 	running := false
 	for stdin := range pool.stdinPipes.Range {

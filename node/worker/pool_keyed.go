@@ -12,21 +12,21 @@ import (
 
 // queueFor returns the task queue for a record: the shared queue, or the queue of the process that owns its key.
 func (pool *processPool) queueFor(r *stream.Record) chan task {
-	if r.KeySlot == 0 {
+	if r.KeySlot == 0 { // the record has no key
 		return pool.sharedTasks
 	}
-	return pool.keyedTasks[r.KeySlot%len(pool.keyedTasks)]
+	return pool.perProcessTasks[r.KeySlot%len(pool.perProcessTasks)]
 }
 
-// handle partitions the records by queue and submits the partitions concurrently. It returns when every record has a
-// response or was nacked.
+// handle groups the records by queue and submits the groups concurrently. It returns when every record has a response
+// or was nacked.
 func (pool *processPool) handle(ctx context.Context, records []stream.Record, b resultBatch) error {
 	first := pool.queueFor(&records[0])
-	same := 1
-	for same < len(records) && pool.queueFor(&records[same]) == first {
-		same++
+	sameQueueCount := 1
+	for sameQueueCount < len(records) && pool.queueFor(&records[sameQueueCount]) == first {
+		sameQueueCount++
 	}
-	if same == len(records) {
+	if sameQueueCount == len(records) {
 		return pool.submit(ctx, first, records, b)
 	}
 	subsets := make(map[chan task]subBatch)
@@ -50,6 +50,7 @@ type subBatch struct {
 	indexes []int // index of each record in parent
 }
 
+// To returns the emitter for the outputs of record i of the subset.
 func (s subBatch) To(i int) stream.Emitter { return s.parent.To(s.indexes[i]) }
 
 func (s subBatch) Nack(i int, err error) { s.parent.Nack(s.indexes[i], err) }

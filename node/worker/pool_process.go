@@ -18,51 +18,51 @@ import (
 	"weir/stream"
 )
 
-// pooledProcess is one process of a long-running program (mode line or frame) in a processPool. It receives tasks,
-// which are runs of records, and tracks a window of those that still await a response. A timer kills the process if it
-// stops responding.
+// pooledProcess is one process of a long-running program in a processPool. It receives tasks, which are runs of
+// records, and limits how many bytes of them may await a response. The program responds to lines in order (mode line),
+// or to requests by ID (mode frame). A timer kills the process if it stops responding.
 //
 // Two goroutines of os/exec drive it. One takes tasks and writes them to stdin (writeLoop). The other reads the
 // responses and emits them (the protocol's readResponses). With a single goroutine both pipes could fill up, and we
 // would wait for the program while it waits for us.
 type pooledProcess struct {
-	pool        *processPool
-	protocol    processProtocol
-	keyedTasks  <-chan task // tasks with keys that this process owns
-	startedAt   time.Time
-	kill        context.CancelCauseFunc
-	cmd         *process
-	stderrTail  *stderrTail
-	isLastTry   bool          // if it exits before the role's first response, it is not restarted
-	windowFreed chan struct{} // capacity 1; signals that a response has arrived
-	readerDone  chan struct{} // closed when readResponses returns
-	hasStderr   atomic.Bool   // pendingStderr is not empty
+	pool       *processPool
+	protocol   processProtocol
+	ownTasks   <-chan task // tasks with keys that this process owns
+	startedAt  time.Time
+	kill       context.CancelCauseFunc
+	cmd        *process
+	stderrTail *stderrTail
+	isLastTry  bool          // if it exits before the role's first response, it is not restarted
+	wakeWriter chan struct{} // capacity 1; signals that a response has arrived, or that stdin must be closed
+	readerDone chan struct{} // closed when readResponses returns
+	hasStderr  atomic.Bool   // pendingStderr is not empty
 	// unsentTask was dequeued, but none of it was written. It belongs to writeLoop, and to the pool once run has
 	// returned.
 	unsentTask *task
 
-	version uint64 // processPool.version when the process was created
+	filesVersion uint64 // version of the role's files, such as its script, when the process was created
 
 	mu            sync.Mutex // protects the fields below
 	stdin         io.Writer  // nil until the process has started
 	inFlight      []task     // tasks with unanswered records, oldest first
 	lastTaskID    uint64
-	windowUsed    int         // total cost of inFlight, in bytes
+	inFlightBytes int         // total cost of inFlight, in bytes
 	pendingStderr stderrLines // stderr lines, attributed to the oldest unanswered record
 	timer         *time.Timer
 	timeout       time.Duration // the period that the timer is counting down
 	ticksLeft     int           // ticks of timeout that remain; see startTimerLocked
 	emitting      bool          // an output is waiting for credit, which does not count against the process
-	closing       bool          // the timer is waiting for the process to exit, not for a response
-	draining      bool          // stdin is being closed, so that the process prints any responses it still has
+	inGracePeriod bool          // the timer is waiting for the process to exit, not for a response
+	closingStdin  bool          // stdin is being closed, so that the process prints any responses it still has
 	madeProgress  bool          // the process has responded to something, so a restart needs no backoff
 	completedTask bool          // the process has completed at least one task
 }
 
 func newPooledProcess(pool *processPool) *pooledProcess {
-	p := &pooledProcess{pool: pool, startedAt: time.Now(), stderrTail: new(stderrTail), windowFreed: make(chan struct{}, 1), readerDone: make(chan struct{})}
+	p := &pooledProcess{pool: pool, startedAt: time.Now(), stderrTail: new(stderrTail), wakeWriter: make(chan struct{}, 1), readerDone: make(chan struct{})}
 	p.pendingStderr.limit = pool.maxOutput
-	p.version = pool.version.Load()
+	p.filesVersion = pool.filesVersion.Load()
 	p.protocol = pool.newProtocol(p)
 	return p
 }
@@ -78,6 +78,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	defer p.timer.Stop()
 	first = p.addTask(first)
 
+	// The lease is the process's permission to enlarge its pipe buffers.
 	lease := pipes.Take()
 	defer lease.Release()
 	cmd.Stdin = stdinFunc(func(w io.Writer) {
@@ -88,7 +89,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 		defer p.startGracePeriod() // with its output closed, the process must exit
 		defer close(p.readerDone)
 		lease.Grow(r, pipes.Size)
-		responses, err := pipereader.New(r.(pipereader.Pipe), p.pool.grace/ticksPerDeadline, p.graceExpiredFunc())
+		responses, err := pipereader.New(r.(pipereader.Pipe), p.pool.gracePeriod/ticksPerDeadline, p.graceExpiredFunc())
 		if err != nil {
 			kill(stream.Retry(0, fmt.Errorf("read the output of %s: %w", p.pool.name, err)))
 			return
@@ -110,6 +111,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	if p.isLastTry && ctx.Err() == nil && !p.pool.hasResponded.Load() {
 		err = unusableOnNode(fmt.Errorf("%w; it was started again and again and never answered: try it by hand", err))
 	}
+	// If the program may have begun a record that has only one attempt, tell the sender not to run it on another node.
 	p.nackInFlight(cmd.markIfStarted(err))
 	return err
 }
@@ -122,11 +124,11 @@ func (p *pooledProcess) graceExpiredFunc() func() bool {
 		if exitedAt.IsZero() && p.cmd.hasExited() {
 			exitedAt = time.Now()
 		}
-		return !exitedAt.IsZero() && time.Since(exitedAt) >= p.pool.grace
+		return !exitedAt.IsZero() && time.Since(exitedAt) >= p.pool.gracePeriod
 	}
 }
 
-// writeLoop writes t, and then further tasks as the window allows, until ctx is done or the process exits. The
+// writeLoop writes t, and then further tasks as the in-flight limit allows, until ctx is done or the process exits. The
 // program's stdin is closed when writeLoop returns.
 func (p *pooledProcess) writeLoop(ctx context.Context, w io.Writer, t task) {
 	p.mu.Lock()
@@ -134,23 +136,24 @@ func (p *pooledProcess) writeLoop(ctx context.Context, w io.Writer, t task) {
 	p.mu.Unlock()
 	p.pool.stdinPipes.Store(w, nil)
 	defer p.pool.stdinPipes.Delete(w)
-	for p.protocol.writeTask(ctx, w, t) && p.waitUntil(ctx, func() bool { return p.windowUsed == 0 || !p.pool.lockstep && p.windowUsed < windowBytes }) {
+	for p.protocol.writeTask(ctx, w, t) &&
+		p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 || !p.pool.lineMode && p.inFlightBytes < maxInFlightBytes }) {
 		select {
 		case t = <-p.pool.sharedTasks:
-		case t = <-p.keyedTasks:
+		case t = <-p.ownTasks:
 		case <-p.readerDone:
 			return
 		case <-ctx.Done():
 			return
 		}
-		// The role's files have changed, so this process is replaced. That happens only at the start of a batch,
-		// because the rest of a batch stays with its process.
-		if t.next == 0 && p.version != p.pool.version.Load() {
+		// The role's files have changed, so this process is replaced. That happens only at the start of a batch (t.next is
+		// 0), because the rest of a batch stays with its process.
+		if t.next == 0 && p.filesVersion != p.pool.filesVersion.Load() {
 			p.unsentTask = &t
 			p.drainAndClose(ctx)
 			return
 		}
-		if !p.waitUntil(ctx, func() bool { return p.windowUsed == 0 || p.windowUsed+t.cost <= windowBytes }) {
+		if !p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 || p.inFlightBytes+t.cost <= maxInFlightBytes }) {
 			p.unsentTask = &t
 			return
 		}
@@ -161,9 +164,9 @@ func (p *pooledProcess) writeLoop(ctx context.Context, w io.Writer, t task) {
 // drainAndClose waits for the outstanding responses, and then gives the process the grace period to exit at the end of
 // its input.
 func (p *pooledProcess) drainAndClose(ctx context.Context) {
-	if p.waitUntil(ctx, func() bool { return p.windowUsed == 0 }) {
+	if p.waitUntil(ctx, func() bool { return p.inFlightBytes == 0 }) {
 		p.mu.Lock()
-		p.draining = true
+		p.closingStdin = true
 		p.mu.Unlock()
 		p.startGracePeriod()
 	}
@@ -174,13 +177,13 @@ func (p *pooledProcess) drainAndClose(ctx context.Context) {
 func (p *pooledProcess) waitUntil(ctx context.Context, cond func() bool) bool {
 	for {
 		p.mu.Lock()
-		ok, draining := cond(), p.draining
+		ok, draining := cond(), p.closingStdin
 		p.mu.Unlock()
 		if ok || draining {
 			return !draining
 		}
 		select {
-		case <-p.windowFreed:
+		case <-p.wakeWriter:
 		case <-p.readerDone:
 			return false
 		case <-ctx.Done():
@@ -189,17 +192,17 @@ func (p *pooledProcess) waitUntil(ctx context.Context, cond func() bool) bool {
 	}
 }
 
-// addTask adds a task to the window and returns it with its ID set. In mode frame, responses arrive in any order, so
-// each record enters the window as a task of its own, with consecutive IDs.
+// addTask adds a task to inFlight and returns it with its ID set. In mode frame, responses arrive in any order, so each
+// record becomes a task of its own, with consecutive IDs.
 func (p *pooledProcess) addTask(t task) task {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t.id = p.lastTaskID + 1
-	p.windowUsed += t.cost
+	p.inFlightBytes += t.cost
 	rest := t
-	for ; !p.pool.lockstep && rest.next < rest.end-1; rest.next++ {
+	for ; !p.pool.lineMode && rest.next < rest.end-1; rest.next++ {
 		single := rest
-		single.end, single.cost = single.next+1, p.pool.windowCost(single.record())
+		single.end, single.cost = single.next+1, p.pool.inFlightCost(single.record())
 		t.done.Add(1)
 		p.inFlight = append(p.inFlight, single)
 		rest.id, rest.cost = rest.id+1, rest.cost-single.cost
@@ -209,17 +212,17 @@ func (p *pooledProcess) addTask(t task) task {
 	return t
 }
 
-// completeTaskLocked removes the task at index i from the window and wakes its submitter. The caller must hold p.mu.
+// completeTaskLocked removes the task at index i from inFlight and wakes its submitter. The caller must hold p.mu.
 func (p *pooledProcess) completeTaskLocked(i int) {
 	if !p.completedTask {
 		p.completedTask = true
 		p.pool.respondedProcesses.Add(1)
 	}
-	p.windowUsed -= p.inFlight[i].cost
+	p.inFlightBytes -= p.inFlight[i].cost
 	p.inFlight[i].done.Done()
 	p.pendingStderr.limit = p.pool.maxOutput
 	p.inFlight = slices.Delete(p.inFlight, i, i+1)
-	wait.Notify(p.windowFreed)
+	wait.Notify(p.wakeWriter)
 }
 
 // addStderrLine buffers a line of stderr for the oldest unanswered record, or for the next record if there is none.
@@ -244,7 +247,7 @@ func (p *pooledProcess) takeStderr() stderrLines {
 
 // resetTimerLocked restarts the timer, unless the grace period has begun. The caller must hold p.mu.
 func (p *pooledProcess) resetTimerLocked(timeout time.Duration) {
-	if !p.closing {
+	if !p.inGracePeriod {
 		p.startTimerLocked(timeout)
 	}
 }
@@ -263,9 +266,9 @@ const noTimeout = time.Duration(1<<63 - 1)
 func (p *pooledProcess) startGracePeriod() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.closing {
-		p.closing = true
-		p.startTimerLocked(p.pool.grace)
+	if !p.inGracePeriod {
+		p.inGracePeriod = true
+		p.startTimerLocked(p.pool.gracePeriod)
 	}
 }
 
@@ -279,7 +282,7 @@ func (p *pooledProcess) onTimer() {
 		p.ticksLeft--
 		p.timer.Reset(p.timeout / ticksPerDeadline)
 	case p.cmd.hasExited(): // a descendant holds the pipes until the grace period ends
-	case p.closing:
+	case p.inGracePeriod:
 		err = fmt.Errorf("%s: closed its output, and was killed as it did not end", p.pool.name)
 	case p.emitting:
 		p.startTimerLocked(p.pool.deadline)
@@ -292,7 +295,7 @@ func (p *pooledProcess) onTimer() {
 	}
 }
 
-// exitReason returns an error that explains why the process exited, or nil if it drained cleanly.
+// exitReason returns an error that explains why the process exited, or nil if it exited cleanly after we closed stdin.
 func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessState) error {
 	switch {
 	case ctx.Err() != nil:
@@ -302,9 +305,9 @@ func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessS
 	}
 	err := p.protocol.checkCleanExit()
 	switch {
-	case p.draining && err == nil:
+	case p.closingStdin && err == nil:
 		return nil
-	case p.draining && ps.ExitCode() != 0:
+	case p.closingStdin && ps.ExitCode() != 0:
 		return fmt.Errorf("%w (%w)", err, p.pool.exitError(ps, p.stderrTail))
 	case ps.ExitCode() != 0:
 		return p.pool.exitError(ps, p.stderrTail)
@@ -314,9 +317,9 @@ func (p *pooledProcess) exitReason(ctx, procCtx context.Context, ps *os.ProcessS
 	return fmt.Errorf("%s: exit 0", p.pool.name)
 }
 
-// isSoleSuspect reports whether exit code 65 (bad data) can be attributed to the only record of this task. A block on
+// isSingleBlamableRecord reports whether exit code 65 (bad data) can be attributed to the only record of this task. A block on
 // its first attempt does not qualify: it is retried first, and then sent line by line.
-func (t *task) isSoleSuspect() bool {
+func (t *task) isSingleBlamableRecord() bool {
 	r := t.record()
 	return t.end == t.next+1 && (r.Attempt > 1 || !bytes.Contains(r.Body, newline))
 }
@@ -332,7 +335,7 @@ func (p *pooledProcess) nackInFlight(err error) {
 	}
 	p.madeProgress = p.madeProgress || len(unanswered) > 0 && (unanswered[0].record().Attempt > 1 || p.pool.batched)
 	p.mu.Unlock()
-	if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == exitDataErr && len(unanswered) == 1 && unanswered[0].isSoleSuspect() {
+	if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == exitDataErr && len(unanswered) == 1 && unanswered[0].isSingleBlamableRecord() {
 		err = stream.Poison(err)
 	}
 	for _, t := range unanswered {

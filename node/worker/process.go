@@ -26,8 +26,8 @@ type process struct {
 	tree               platform.ProcessTree
 	killDescendants    bool // kill all descendants at its exit, even if it succeeds
 	started            atomic.Bool
-	watchedStdin       *watchedPipe // nil unless records have only one attempt
-	mayHaveStartedWork bool         // it may have worked on such a record, which must then not be run again
+	watchedStdin       *watchedPipe // detects whether the process read any input; nil unless records have only one attempt
+	mayHaveStartedWork bool         // it may have begun a record that has only one attempt, which no node may then rerun
 }
 
 // newProcess returns an unstarted process of the program. When ctx is done, the process and its descendants receive
@@ -38,7 +38,7 @@ func (p *program) newProcess(ctx context.Context) *process {
 	cmd.Dir = p.dir
 	cmd.Env = p.env
 	cmd.Cancel = cmd.tree.Terminate
-	cmd.WaitDelay = p.grace
+	cmd.WaitDelay = p.gracePeriod
 	return cmd
 }
 
@@ -61,7 +61,9 @@ func (p *program) wait(ctx context.Context, cmd *process) error {
 	err := platform.Wait(cmd.Cmd)
 	_, isExitErr := errors.AsType[*exec.ExitError](err)
 	switch code := cmd.ProcessState.ExitCode(); {
-	case ctx.Err() == nil && !cmd.killDescendants && isExitErr && code > 0 && p.okExitCodes[code]: // as frequent as grep finding nothing, so kill only the group, which is cheap
+	// An allowed nonzero exit code may be frequent, as when grep finds nothing. Kill only the process group, which is
+	// cheaper than a search for all descendants.
+	case ctx.Err() == nil && !cmd.killDescendants && isExitErr && code > 0 && p.okExitCodes[code]:
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	case ctx.Err() != nil || cmd.killDescendants || err != nil:
 		cmd.tree.Kill()

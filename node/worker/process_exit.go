@@ -32,7 +32,7 @@ type ExitError struct {
 	Name   string         // the program's name
 	Code   int            // exit code, or -1 if a signal killed it
 	Signal syscall.Signal // the signal that killed it, or 0
-	Last   string         // the end of its stderr, at most 4 KiB
+	Last   string         // the last output on its stderr, at most 4 KiB
 }
 
 // Stderr returns the end of the program's stderr, for inclusion in a dead letter.
@@ -57,8 +57,8 @@ func (e *ExitError) Error() string {
 	return e.Name + ": " + status + ": " + e.Last
 }
 
-// classifyExit translates the exit of a process in mode each into the result of its record. nil acks the record, a
-// stream.Poison makes it a dead letter immediately, and most other errors count as a failed attempt.
+// classifyExit translates the exit of a process that ran for one record into that record's result. nil acks the record,
+// a stream.Poison makes it a dead letter immediately, and most other errors count as a failed attempt.
 func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBuffer, tail *stderrTail) error {
 	if out.overflowed {
 		return p.outputLimitError()
@@ -72,7 +72,7 @@ func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBu
 	}
 	if out.readErr != nil {
 		return fmt.Errorf("%s: exited, but %v later something it started still held its standard output: send that one's "+
-			"elsewhere", p.name, p.grace)
+			"elsewhere", p.name, p.gracePeriod)
 	}
 	return p.pipeError(waitErr)
 }
@@ -109,7 +109,7 @@ func (p *program) exitError(ps *os.ProcessState, tail *stderrTail) error {
 		return unusableOnNode(e)
 	}
 	if e.Code == exitTempfail {
-		return stream.Retry(0, e)
+		return stream.Retry(0, e) // 0 lets the sender choose the delay
 	}
 	return e
 }

@@ -239,8 +239,8 @@ type rateLimitedLog struct {
 	isStdout bool // the lines are standard output, and are logged as Info instead of Warn
 
 	mu          sync.Mutex // protects the fields below
-	windowStart time.Time  // start of the current one-second window
-	logged      int        // bytes logged in this window
+	periodStart time.Time  // start of the current one-second period
+	logged      int        // bytes logged in this period
 	dropped     int        // bytes dropped and not yet reported
 }
 
@@ -260,13 +260,13 @@ func (l *rateLimitedLog) logLine(line []byte) {
 }
 
 // reserve reports whether n more bytes may be logged at time now. dropped is the number of dropped bytes that the
-// caller must report. The first drop in a window is returned immediately, so that the log never ends without mentioning
+// caller must report. The first drop in a period is returned immediately, so that the log never ends without mentioning
 // it.
 func (l *rateLimitedLog) reserve(n int, now time.Time) (allowed bool, dropped int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.Sub(l.windowStart) >= time.Second {
-		l.windowStart, l.logged = now, 0
+	if now.Sub(l.periodStart) >= time.Second {
+		l.periodStart, l.logged = now, 0
 		dropped, l.dropped = l.dropped, 0
 	}
 	if l.logged > logBytesPerSecond {

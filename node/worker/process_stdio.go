@@ -17,32 +17,34 @@ var newline = []byte{'\n'}
 // that does not read everything breaks the pipe, which os/exec does not treat as an error.
 type stdinWriter struct {
 	body        []byte
-	omitNewline bool // the body is a file, and is written byte for byte
-	lease       *pipes.Lease
+	omitNewline bool         // the body is a file, and is written byte for byte
+	lease       *pipes.Lease // permission to enlarge the pipe's buffer; may be nil
 
 	written atomic.Int64 // bytes
 	pipe    atomic.Value // holds the io.Writer of the pipe, once there is one
 }
 
-// writeChunkBytes is how much of a body is written in one call. Each chunk that the pipe accepts counts as progress.
-// Most blocks need one or two.
-const writeChunkBytes = 256 << 10
+// maxWriteBytes is how much of a body is written in one call. Each write that the pipe accepts counts as progress. Most
+// blocks need one or two.
+const maxWriteBytes = 256 << 10
 
 // WriteTo is called by os/exec, and writes the body without an intermediate copy.
 func (in *stdinWriter) WriteTo(w io.Writer) (int64, error) {
 	large := len(in.body) > pipes.Size
 	if large {
-		in.lease.Grow(w, normalBlockBytes) // limited, because the watchdog cannot see the program read the last pipeful
+		// Enlarge the pipe only to the size of a normal block. Once stdin is closed, the watchdog cannot see the program
+		// read what is still in the pipe, so that remainder must not take too long.
+		in.lease.Grow(w, normalBlockBytes)
 	} else {
 		in.lease.Grow(w, pipes.Size)
 	}
 	in.pipe.Store(w)
 	for rest := in.body; len(rest) > 0; {
-		chunk := writeChunkBytes
+		writeSize := maxWriteBytes
 		if large {
-			chunk = awaitPipeSpace(w)
+			writeSize = awaitPipeSpace(w)
 		}
-		n, err := w.Write(rest[:min(chunk, len(rest))])
+		n, err := w.Write(rest[:min(writeSize, len(rest))])
 		if in.written.Add(int64(n)); err != nil {
 			return in.written.Load(), err
 		}
@@ -56,7 +58,7 @@ func (in *stdinWriter) WriteTo(w io.Writer) (int64, error) {
 }
 
 // A full pipe wakes its writer for every page that is read, which costs more than the copying. The writer of a large
-// body therefore sleeps for fullPipeDelay when the pipe has less than half a chunk free.
+// body therefore sleeps for fullPipeDelay when the pipe has less than half of maxWriteBytes free.
 const (
 	fullPipeDelay = 2 * time.Millisecond
 	pipePageBytes = 4 << 10
@@ -66,11 +68,11 @@ const (
 // nearly full. The result is at least one page, so the write may still block.
 func awaitPipeSpace(w io.Writer) int {
 	free := normalBlockBytes - pipes.Unread(w)
-	if free < writeChunkBytes/2 {
+	if free < maxWriteBytes/2 {
 		time.Sleep(fullPipeDelay)
 		free = normalBlockBytes - pipes.Unread(w)
 	}
-	return min(max(free/pipePageBytes-2, 1)*pipePageBytes, writeChunkBytes) // a partly read page is not free yet
+	return min(max(free/pipePageBytes-2, 1)*pipePageBytes, maxWriteBytes) // a partly read page is not free yet
 }
 
 // bytesConsumed returns how many bytes the program has read, as far as we can observe. Once the pipe is closed, it
@@ -119,9 +121,9 @@ func (o *stdoutBuffer) prepare(limit int, onOverflow func()) {
 	o.bytesRead.Store(0)
 }
 
-// recycle clears the state of the last process, and reports whether the buffer is small enough to be reused. It allows
-// for the output of blocks of maxBlock bytes.
-func (o *stdoutBuffer) recycle(maxBlock int) bool {
+// resetForReuse clears the state of the last process, and reports whether the buffer is small enough to be reused. It
+// allows for the output of blocks of maxBlock bytes.
+func (o *stdoutBuffer) resetForReuse(maxBlock int) bool {
 	o.prepare(0, nil)
 	return cap(o.buf) <= max(maxRetainedBufferBytes, 2*maxBlock+1)
 }

@@ -12,9 +12,9 @@ import (
 
 // recordGroup collects records of a stream.Batch that are sent to a program or an endpoint together, which is cheaper
 // than a call for each. Every record in it is a single line, and also a single JSON document if the role takes
-// documents. It implements resultBatch, and maps the results back to the source batch.
+// documents. It implements resultBatch, and maps the results back to the parent batch.
 type recordGroup struct {
-	source   *stream.Batch
+	parent   *stream.Batch
 	document *Document // nil if records are arbitrary text
 	role     string
 
@@ -26,32 +26,32 @@ type recordGroup struct {
 // groupResult receives the outputs and the error of one record in a group.
 type groupResult struct {
 	emitter stream.Emitter
-	index   int // index of the record in the source batch
+	index   int // index of the record in the parent batch
 	err     error
 }
 
 var recordGroupPool = sync.Pool{New: func() any { return new(recordGroup) }}
 
-func newRecordGroup(source *stream.Batch, d *Document, role string) *recordGroup {
+func newRecordGroup(parent *stream.Batch, d *Document, role string) *recordGroup {
 	g := recordGroupPool.Get().(*recordGroup)
-	g.source, g.document, g.role = source, d, role
+	g.parent, g.document, g.role = parent, d, role
 	return g
 }
 
-// release returns the group, which must be empty, to the pool.
-func (g *recordGroup) release() {
-	g.source = nil
+// returnToPool makes the group, which must be empty, available for reuse.
+func (g *recordGroup) returnToPool() {
+	g.parent = nil
 	recordGroupPool.Put(g)
 }
 
-// tryAdd adds record i of the source batch to the group. It returns false if the record is a file, blank or multi-line,
+// tryAdd adds record i of the parent batch to the group. It returns false if the record is a file, blank or multi-line,
 // or is not exactly one document that the role accepts.
 func (g *recordGroup) tryAdd(i int) bool {
-	r := &g.source.Records[i]
-	if r.IsFile() || jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 { // a tombstone is blank too
+	r := &g.parent.Records[i]
+	if r.IsFile() || jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 { // a Kafka message without a value is blank too
 		return false
 	}
-	input, em := *r, g.source.To(i)
+	input, em := *r, g.parent.To(i)
 	if g.document != nil {
 		docs, err := appendDocuments(g.docs, r, g.document, g.role)
 		if err != nil || len(docs) != len(g.docs)+1 {
@@ -60,14 +60,14 @@ func (g *recordGroup) tryAdd(i int) bool {
 		doc := docs[len(g.docs)]
 		g.docs = docs
 		input.Body = jsonl.ToSingleLine(doc.text)
-		em = doc.wrapEmitter(g.document, g.role, input.Out, r.Body, em)
+		em = doc.emitterForResponses(g.document, g.role, input.Out, r.Body, em)
 	}
 	g.records = append(g.records, input)
 	g.results = append(g.results, groupResult{emitter: em, index: i})
 	return true
 }
 
-// flush passes the records to handle, nacks those that failed in the source batch, and empties the group.
+// flush passes the records to handle, nacks those that failed in the parent batch, and empties the group.
 func (g *recordGroup) flush(ctx context.Context, handle func(context.Context, []stream.Record, resultBatch) error) {
 	if len(g.records) == 0 {
 		return
@@ -75,10 +75,10 @@ func (g *recordGroup) flush(ctx context.Context, handle func(context.Context, []
 	err := handle(ctx, g.records, g)
 	for i, res := range g.results {
 		if res.err = cmp.Or(res.err, err); res.err == nil && g.document != nil {
-			res.err = g.docs[i].finish(ctx)
+			res.err = g.docs[i].finish(ctx) // emits the document unchanged if it got no response to merge
 		}
 		if res.err != nil {
-			g.source.Nack(res.index, res.err)
+			g.parent.Nack(res.index, res.err)
 		}
 	}
 	releaseDocuments(g.docs)

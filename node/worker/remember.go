@@ -22,10 +22,10 @@ import (
 type Remember struct {
 	Calls  int           // maximum number of lines in flight at the program or endpoint
 	MaxAge time.Duration // age at which a cached response expires; 0 means never
-	// Rated is set if the role has a rate limit. Each line is then sent as soon as its token is available.
+	// Rated is set if the role has a rate limit. Each line is then sent alone, as soon as the limit allows it.
 	Rated bool
-	// Decide computes the role's fingerprint from its current files. If it is nil, nothing is cached, and the inlet
-	// takes the rate limit's tokens as usual.
+	// Decide computes the role's fingerprint, a digest of its definition and current files under which responses are
+	// cached. If it is nil, nothing is cached, and the inlet applies the rate limit instead of the handler.
 	Decide func() responsecache.Decider
 }
 
@@ -37,22 +37,23 @@ const storeWaitDivisor = 16
 // cachingHandler is the handler of a role with remember. It wraps the handler of a program or an endpoint, and calls it
 // only for lines that are not in the response cache, so that an expensive call is paid for once.
 //
-// A line takes a call slot only after a cache miss, and holds it at most until its response is stored.
+// A semaphore limits the concurrent calls. A line takes one of its slots only after a cache miss, and holds it at most
+// until its response is stored.
 //
-//	Handle ──line──> Recall ──miss──> call slot, rate limit ──> call ──> Store ──> outputs
+//	Handle ──line──> lookup ──miss──> call slot, rate limit ──> call ──> Store ──> outputs
 //	                   └─────────────────────── hit ──────────────────────────────────┘
 type cachingHandler struct {
 	*program // for an endpoint, holds only the names, limits and call counts
 
-	inner      stream.Handler // configured without documents and tombstones, which are handled here
-	call       recordFunc     // sends one line to inner
-	pool       *processPool   // nil unless inner is a long-running program
-	document   *Document
-	tombstones bool
-	visible    visibleFields // which parts of a record go into the cache key
-	batched    bool
-	coalescer  *lineCoalescer  // nil if every line is sent by itself
-	versions   *versionTracker // nil if nothing is cached
+	inner          stream.Handler // configured without documents and tombstones, which are handled here
+	call           recordFunc     // sends one line to inner
+	pool           *processPool   // nil unless inner is a long-running program
+	document       *Document
+	tombstones     bool          // Kafka tombstones (messages without a value) are emitted unchanged
+	cacheKeyFields visibleFields // which parts of a record go into the cache key
+	batched        bool
+	coalescer      *lineCoalescer  // nil if every line is sent by itself
+	versions       *versionTracker // nil if nothing is cached
 
 	callSlots chan struct{} // semaphore with one slot for each concurrent call
 	// largeBlockLock is held while the lines of a large block are being started. Without it, all such blocks would
@@ -84,7 +85,8 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 		h.call = p.handle
 	}
 	h.batched = cfg.Batch != nil
-	h.visible = visibleFields{headers: !cfg.Line, key: cfg.Frame}
+	// In mode line the program receives no headers, and only in mode frame does it receive the record's key.
+	h.cacheKeyFields = visibleFields{headers: !cfg.Line, key: cfg.Frame}
 	if h.versions != nil {
 		h.versions.pool = h.pool
 	}
@@ -93,11 +95,11 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 
 // newCachingHandler returns the handler of an endpoint with Remember.
 func (h *httpHandler) newCachingHandler() *cachingHandler {
-	c := newCachingHandler(h.settings, *h.cfg.Remember, h.cfg.Document, slog.New(slog.DiscardHandler))
+	c := newCachingHandler(h.limits, *h.cfg.Remember, h.cfg.Document, slog.New(slog.DiscardHandler))
 	c.tombstones = h.cfg.Tombstones
 	c.inner, c.call = h, h.handle
 	c.batched = h.cfg.Batch != nil
-	c.visible = visibleFields{headers: !c.batched}
+	c.cacheKeyFields = visibleFields{headers: !c.batched}
 	if c.batched {
 		b := h.newBatcher()
 		b.document, b.tombstones = nil, false
@@ -126,7 +128,7 @@ func (h *cachingHandler) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// Waits implements stream.HandlerWaiter.
+// Waits returns the reason why the program cannot process records at the moment, or "" if it can.
 func (h *cachingHandler) Waits() string {
 	if h.pool == nil {
 		return ""
@@ -145,7 +147,7 @@ func (h *cachingHandler) mustRunInOrder(r *stream.Record) bool { return r.KeySlo
 // Handle processes the records of b concurrently, except that records with the same key run in order.
 func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	if h.pool != nil {
-		h.pool.beingProbed.Store(b.Probe())
+		h.pool.beingProbed.Store(b.Probe()) // Probe is true while senders consider this node unhealthy
 	}
 	handle := withTombstoneBypass(h.tombstones, h.handle)
 	work := func(indexes []int) {
@@ -160,15 +162,15 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 		return nil
 	}
 	var group sync.WaitGroup // its goroutines exit when their records are done, or when ctx is
-	keyed := make(map[int][]int)
+	byKeySlot := make(map[int][]int)
 	for i := range b.Records {
 		if r := &b.Records[i]; h.mustRunInOrder(r) {
-			keyed[r.KeySlot] = append(keyed[r.KeySlot], i)
+			byKeySlot[r.KeySlot] = append(byKeySlot[r.KeySlot], i)
 		} else {
 			group.Go(func() { work([]int{i}) })
 		}
 	}
-	for _, indexes := range keyed {
+	for _, indexes := range byKeySlot {
 		group.Go(func() { work(indexes) })
 	}
 	group.Wait()
@@ -190,7 +192,7 @@ func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
 		// A record that is one multi-line JSON document stays in one piece, except in mode line and with batches, which
 		// always receive separate lines.
-		if !h.visible.headers || h.batched || !urltemplate.IsMultilineDocument(r.Body) {
+		if !h.cacheKeyFields.headers || h.batched || !urltemplate.IsMultilineDocument(r.Body) {
 			return h.handleBlock(ctx, &r, em)
 		}
 		r.Body = jsonl.ToSingleLine(r.Body)
@@ -237,9 +239,11 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 			}
 		}
 	}
+	// The bisector does no search here. It only joins the lines' outputs and collects their dead letters.
 	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
 	err := h.resolveAll(ctx, lines, func(l *lineRequest) error {
-		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.visible.key)
+		// cacheKeyFields.key is set only in mode frame, where a line may have several outputs that are not joined.
+		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.cacheKeyFields.key)
 	})
 	if err == nil {
 		err = joiner.finish(ctx)
@@ -272,6 +276,7 @@ func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineReq
 		if len(pending) > 2*cap(h.callSlots) || h.mustRunInOrder(&l.record) {
 			consumeOldest()
 		}
+		// An error concerns one line if it has no class, and thus no exit code, or if it defers just that line.
 		isLineError := stream.ExitCode(err) == 0 || stream.IsDeferred(err)
 		if ctx.Err() != nil || err != nil && (!isLineError || h.mustRunInOrder(&l.record)) {
 			break
@@ -289,7 +294,8 @@ func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineReq
 // resolve obtains the result of a line, from the cache or by a call.
 func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
 	l.stderrCollector = h.newStderrCollector()
-	// Track the line's calls separately. Those whose response was not cached stay pending for the entire record.
+	// For the role's statistics, a call is pending until its response is stored, because a retry would repeat it. Track
+	// this line's calls separately, and afterwards move those that are still pending to the record.
 	recordCalls := l.record.Calls
 	l.record.Calls = recordCalls.ForLine()
 	defer func() { recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls)) }()
@@ -310,15 +316,15 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 	if err != nil {
 		return err
 	}
-	key := h.visible.cacheKey(&l.record)
-	stored, found, err := v.cache.Recall(ctx, key)
+	key := h.cacheKeyFields.cacheKey(&l.record)
+	stored, found, err := v.cache.Recall(ctx, key) // the cache lookup
 	if err != nil {
 		return err
 	}
 	v.recordReply()
 	l.version = v
 	if found {
-		h.calls.cached.Add(1)
+		h.calls.cacheHits.Add(1)
 		l.outs, err = decodeCachedResponse(stored, &l.record)
 		return err
 	}
@@ -347,7 +353,7 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 			return err
 		}
 		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
-		l.record.Calls.Discard()
+		l.record.Calls.Discard() // count the calls of the failed attempt as repeated
 	}
 	if err := wait.Acquire(ctx, h.callSlots); err != nil {
 		return err
@@ -368,7 +374,7 @@ func (l *lineRequest) awaitCallAllowed(ctx context.Context) error {
 	if l.version == nil {
 		return nil
 	}
-	if err := stream.Pace(ctx, 1); err != nil {
+	if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 		return err
 	}
 	return l.version.awaitCache(ctx)

@@ -12,9 +12,9 @@ import (
 // responses in a crash. With one line of 1 ms per task, the process would be idle for a third of the time.
 const targetTaskDuration = 20 * time.Millisecond
 
-// lineCoalescer keeps a fast program in mode line busy when its role uses the response cache, which otherwise sends
-// each cache miss by itself. It works like a group commit: a line that obtains a call slot becomes the leader, and
-// sends the lines that are still waiting for a slot in the same task.
+// lineCoalescer keeps a fast long-running program busy when its role uses the response cache, which otherwise sends
+// each cache miss by itself. It works like a group commit. A semaphore limits the concurrent calls. A line that obtains
+// one of its slots becomes the leader, and sends the lines that are still waiting for a slot in the same task.
 type lineCoalescer struct {
 	pool         *processPool
 	waiting      chan waitingLine // unbuffered; whoever receives a line must report its outcome
@@ -27,7 +27,8 @@ type waitingLine struct {
 	succeeded chan bool // capacity 1
 }
 
-// canCoalesce reports whether r may share a task with other lines. c may be nil.
+// canCoalesce reports whether r may share a task with other lines. A record with a key (KeySlot is not 0) must go to a
+// particular process, and one that has failed before is sent alone. c may be nil.
 func (c *lineCoalescer) canCoalesce(r *stream.Record) bool {
 	return c != nil && r.KeySlot == 0 && r.Attempt == 1 && !r.IsFile()
 }
@@ -58,7 +59,7 @@ func (c *lineCoalescer) callWithWaiters(ctx context.Context, leader *lineRequest
 // takeWaiters takes as many waiting lines as fit into targetTaskDuration along with the leader. It does not block.
 func (c *lineCoalescer) takeWaiters() (waiters []waitingLine) {
 	perLine := time.Duration(c.nanosPerLine.Load())
-	for perLine > 0 && time.Duration(len(waiters)+2)*perLine <= targetTaskDuration {
+	for perLine > 0 && time.Duration(len(waiters)+2)*perLine <= targetTaskDuration { // +2: the leader and the next waiter
 		select {
 		case w := <-c.waiting:
 			waiters = append(waiters, w)
@@ -76,9 +77,9 @@ func (ls lineRequestResults) To(i int) stream.Emitter { return ls[i] }
 
 func (ls lineRequestResults) Nack(i int, err error) { ls[i].err = err }
 
-// callCoalesced makes the call for a line that may share a task, as the leader or as a waiter. settled is false if the
+// callCoalesced makes the call for a line that may share a task, as the leader or as a waiter. isFinal is false if the
 // line must be retried alone.
-func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (settled bool, err error) {
+func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (isFinal bool, err error) {
 	w := waitingLine{l, make(chan bool, 1)}
 	select {
 	case h.coalescer.waiting <- w:

@@ -25,7 +25,7 @@ type visibleFields struct{ headers, key bool }
 // collision-resistant.
 func (v visibleFields) cacheKey(r *stream.Record) responsecache.Key {
 	text := v.appendContent(make([]byte, 0, len(r.Body)+16), &r.Out)
-	for i := range r.Parts {
+	for i := range r.Parts { // the inputs of a merge role, each with the role that produced it
 		text = v.appendContent(varint.AppendBytes(text, r.Parts[i].From), &r.Parts[i].Out)
 	}
 	sum := sha256.Sum256(text)
@@ -39,7 +39,7 @@ func (v visibleFields) appendContent(b []byte, o *stream.Out) []byte {
 	}
 	header := maps.Clone(o.Header)
 	maps.DeleteFunc(header, func(name, _ string) bool {
-		return name != stream.HeaderRecord && (!v.headers || isDeliveryHeader(name))
+		return name != stream.HeaderRecord && (!v.headers || isDeliveryHeader(name)) // HeaderRecord says whether the record is a file
 	})
 	return appendHeader(b, header)
 }
@@ -125,7 +125,7 @@ func decodeCachedResponse(stored []byte, r *stream.Record) (outs []stream.Out, e
 			readHeader(&in, func(name, _ string) { delete(o.Header, name) })
 			readHeader(&in, func(name, value string) { o.Header[name] = value })
 		}
-		if in.Short || flags > knownFlags {
+		if in.Short || flags > knownFlags { // the data is truncated, or has unknown flags
 			return nil, errBadCachedResponse
 		}
 		outs = append(outs, o)

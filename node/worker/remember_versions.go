@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// fileCheckInterval is how long after an edit of its files a role in mode each may still be served the old cached
-	// responses.
+	// fileCheckInterval is how long after an edit of its files a role in mode each (one process per record) may still be
+	// served the old cached responses.
 	fileCheckInterval = 100 * time.Millisecond
-	// cacheLivenessWindow is how long a reply from the cache counts as proof that it is reachable. A role with 1,000
-	// calls per second gets replies more often than that, and never needs to probe.
-	cacheLivenessWindow = 10 * time.Millisecond
+	// cacheLivenessPeriod is how long a reply from the cache counts as proof that it is reachable. A role with 1,000
+	// calls per second gets replies more often than that, and never needs a test lookup.
+	cacheLivenessPeriod = 10 * time.Millisecond
 	// maxUnusedVersions is how many times in a row a role's files may change before a response is stored. No person
 	// edits that often, so the program itself must be writing them.
 	maxUnusedVersions = 8
@@ -28,30 +28,29 @@ const (
 
 var errNoCache = errors.New("it has remember, which needs a node with --data-dir")
 
-// roleVersion is the state of a role's files, such as its script, between two edits. It has their fingerprint (the
-// embedded Decider) and the cache of the responses that they produced.
+// roleVersion is the state of a role's files, such as its script, between two edits.
 type roleVersion struct {
-	responsecache.Decider
-	cache       responsecache.Memory
-	lastReplyAt atomic.Pointer[time.Time] // when the cache last replied
+	responsecache.Decider                           // the fingerprint of the files: their digest, and a check for changes
+	cache                 responsecache.Memory      // the cached responses that these files produced
+	lastReplyAt           atomic.Pointer[time.Time] // when the cache last replied
 }
 
 // recordReply records that the cache has just replied.
 func (v *roleVersion) recordReply() { v.lastReplyAt.Store(new(time.Now())) }
 
-// awaitCache blocks until the cache has replied within cacheLivenessWindow. A line may have waited long for its call
-// slot, and a call that starts after the cache became unreachable would be paid for twice. The probe looks up a random
-// key, so that it cannot wait for another call's key lock.
+// awaitCache blocks until the cache has replied within cacheLivenessPeriod. A line may have waited long for its turn
+// to call, and a call that starts after the cache became unreachable would be paid for twice.
 func (v *roleVersion) awaitCache(ctx context.Context) error {
-	if time.Since(*v.lastReplyAt.Load()) < cacheLivenessWindow {
+	if time.Since(*v.lastReplyAt.Load()) < cacheLivenessPeriod {
 		return nil
 	}
-	var probe responsecache.Key
-	_, _ = rand.Read(probe[:]) // never fails
-	if _, _, err := v.cache.Recall(ctx, probe); err != nil {
+	var randomKey responsecache.Key
+	_, _ = rand.Read(randomKey[:]) // never fails
+	// Test the cache with a lookup. A miss locks its key until Release, so use a random key that no other call has locked.
+	if _, _, err := v.cache.Recall(ctx, randomKey); err != nil {
 		return err
 	}
-	v.cache.Release(probe)
+	v.cache.Release(randomKey)
 	v.recordReply()
 	return nil
 }
@@ -69,7 +68,7 @@ type versionTracker struct {
 
 	mu             sync.Mutex // protects the fields below; held while files are read, since calls must wait for that
 	open           responsecache.Opener
-	newest         *roleVersion // nil until the first line
+	newestVersion  *roleVersion // nil until the first line
 	checkedAt      time.Time    // when the last check of the files started
 	processesSeen  uint64       // processPool.respondedProcesses at that check
 	unusedVersions int          // consecutive versions under which nothing was stored
@@ -81,7 +80,7 @@ func (t *versionTracker) reset(open responsecache.Opener) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.open = open
-	t.newest = nil
+	t.newestVersion = nil
 	t.unusedVersions = 0
 }
 
@@ -95,15 +94,15 @@ func (t *versionTracker) current() (*roleVersion, error) {
 	case t.unusedVersions >= maxUnusedVersions:
 		return nil, &stream.ConfigError{Err: fmt.Errorf("its file %s changes with each call, so no answer can be remembered: "+
 			"if the program writes that file, leave its name out of the role", t.changedFile)}
-	case t.newest == nil || t.newest.cache == nil:
+	case t.newestVersion == nil || t.newestVersion.cache == nil:
 		t.newVersionLocked()
 	default:
 		t.checkFilesLocked(time.Now().Add(-fileCheckInterval))
 	}
-	if t.newest.cache == nil { // all nodes with a data directory have left since the role started
+	if t.newestVersion.cache == nil { // all nodes with a data directory have left since the role started
 		return nil, stream.Retry(0, errNoCache)
 	}
-	return t.newest, nil
+	return t.newestVersion, nil
 }
 
 // isStillCurrent reports whether a call that has just returned was served by the files of version v.
@@ -111,14 +110,14 @@ func (t *versionTracker) isStillCurrent(v *roleVersion) bool {
 	endedAt := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if v != t.newest {
+	if v != t.newestVersion {
 		return false
 	}
 	t.checkFilesLocked(endedAt)
-	if v == t.newest {
+	if v == t.newestVersion {
 		t.unusedVersions = 0
 	}
-	return v == t.newest
+	return v == t.newestVersion
 }
 
 // checkFilesLocked starts a new version if the files have changed. It skips the check if there was one after asOf or,
@@ -134,7 +133,7 @@ func (t *versionTracker) checkFilesLocked(asOf time.Time) {
 		return
 	}
 	t.checkedAt = time.Now()
-	if file := t.newest.Changed(); file != "" {
+	if file := t.newestVersion.Changed(); file != "" {
 		t.log.Warn("a file of the role has changed, so its lines are asked anew", "file", file)
 		t.unusedVersions++
 		t.changedFile = file
@@ -146,8 +145,8 @@ func (t *versionTracker) checkFilesLocked(asOf time.Time) {
 func (t *versionTracker) newVersionLocked() {
 	t.checkedAt = time.Now()
 	fingerprint := t.cfg.Decide()
-	t.newest = &roleVersion{Decider: fingerprint, cache: t.open(fingerprint.Digest, t.cfg.MaxAge)}
+	t.newestVersion = &roleVersion{Decider: fingerprint, cache: t.open(fingerprint.Digest, t.cfg.MaxAge)}
 	if t.pool != nil {
-		t.pool.version.Add(1)
+		t.pool.filesVersion.Add(1)
 	}
 }

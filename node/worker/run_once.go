@@ -10,20 +10,20 @@ import (
 )
 
 // Prints returns a function that runs a program as a source of data: once, and without input. The program prints to
-// stdout, a file that the caller closes. After the process has exited, the function calls drain, in which the caller
-// reads what leftover descendants still print. drain reports whether one of them still holds stdout, in which case they
-// are killed.
+// stdout, a file that the caller closes. After the process has exited, the function calls readRemaining, in which the
+// caller reads what leftover descendants still print. readRemaining reports whether one of them still holds stdout
+// open, in which case they are killed.
 //
 // The function returns nil for exit code 0 and the codes in cfg.OK. It terminates the program and its descendants when
 // ctx is done. Its errors are those of the handler from New, including a *stream.ConfigError if the command cannot be
 // run. It must be used by one goroutine only.
-func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, drain func() (held bool)) error, error) {
+func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, readRemaining func() (stillOpen bool)) error, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context, stdout *os.File, drain func() bool) error {
-		return p.runOnce(ctx, nil, stdout, drain)
+	return func(ctx context.Context, stdout *os.File, readRemaining func() bool) error {
+		return p.runOnce(ctx, nil, stdout, readRemaining)
 	}, nil
 }
 
@@ -40,8 +40,8 @@ func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error,
 	}, nil
 }
 
-// runOnce runs one process to completion. stdin and drain may be nil. See Prints for drain.
-func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout *os.File, drain func() bool) error {
+// runOnce runs one process to completion. stdin and readRemaining may be nil. See Prints for readRemaining.
+func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout *os.File, readRemaining func() bool) error {
 	tail := p.stderrTails.Get().(*stderrTail)
 	defer p.stderrTails.Put(tail)
 	cmd := p.newProcess(ctx)
@@ -50,9 +50,9 @@ func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout *os.File,
 	if err := p.start(cmd); err != nil {
 		return err
 	}
-	if drain != nil {
+	if readRemaining != nil {
 		platform.AwaitExit(cmd.Process.Pid)
-		if drain() {
+		if readRemaining() {
 			cmd.tree.Kill()
 		}
 	}

@@ -37,10 +37,11 @@ type programSink struct {
 	stdoutTail, stderrTail stderrTail
 }
 
-// Load returns no state, because a program cannot be queried for the records that it has already written.
+// Load returns no stored dedup set, because a program cannot be queried for the records that it has already written.
 func (*programSink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
-// Write runs the program to completion for each file, and for each run of text records.
+// Write runs the program to completion for each file, and for each run of text records. It ignores the update to the
+// dedup set (stream.Seen), which a program cannot store.
 func (s *programSink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -86,7 +87,7 @@ func (s *programSink) runProcess(ctx context.Context, r *stream.Record, in *stdi
 	s.stderrTail.prepare(s.stderrLog, func([]byte) {})
 	cmd := s.newProcess(ctx)
 	cmd.Env = append(appendHeaderEnv(s.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
-	cmd.killDescendants = forJob
+	cmd.killDescendants = forJob // nothing that a job started may outlive its run
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, &s.stdoutTail, &s.stderrTail
 	if err := s.start(cmd); err != nil {
 		return err

@@ -36,17 +36,17 @@ func (h *lineHandler) handleWithTombstones(ctx context.Context, records []stream
 	if !h.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return brokermsg.IsTombstone(r.Body, r.Header) }) {
 		return h.handle(ctx, records, b)
 	}
-	values := subBatch{parent: b}
+	nonTombstones := subBatch{parent: b}
 	for i, r := range records {
 		if !brokermsg.IsTombstone(r.Body, r.Header) {
-			values.records = append(values.records, r)
-			values.indexes = append(values.indexes, i)
+			nonTombstones.records = append(nonTombstones.records, r)
+			nonTombstones.indexes = append(nonTombstones.indexes, i)
 		} else if err := b.To(i).Emit(ctx, stream.Out{Key: r.Key, Header: r.Header}); err != nil {
 			return err
 		}
 	}
-	if len(values.records) == 0 {
+	if len(nonTombstones.records) == 0 {
 		return nil
 	}
-	return h.handle(ctx, values.records, values)
+	return h.handle(ctx, nonTombstones.records, nonTombstones)
 }

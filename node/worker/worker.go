@@ -80,8 +80,9 @@ type Config struct {
 	// output is split into several records.
 	BlockMax int
 
-	Document   *Document // treats records as JSON objects; if nil, they are arbitrary text
-	Tombstones bool      // passes Kafka tombstones through unchanged; with Frame, only if Document is set
+	Document *Document // treats records as JSON objects; if nil, they are arbitrary text
+	// Tombstones passes Kafka messages without a value through unchanged. With Frame, it applies only if Document is set.
+	Tombstones bool
 
 	Pipeline, Role, Node string // passed to the program in its environment; Role is also logged
 
@@ -141,14 +142,14 @@ type program struct {
 	dir             string
 	env             []string // clipped to its length, so that append copies it
 	okExitCodes     [maxExitCode + 1]bool
-	maxOutput       int // size limit of an output record in bytes, including the final newline
-	maxBlockBytes   int // Config.BlockMax
-	grace           time.Duration
+	maxOutput       int           // size limit of an output record in bytes, including the final newline
+	maxBlockBytes   int           // Config.BlockMax
+	gracePeriod     time.Duration // terminationGrace, except in tests
 	deadline        time.Duration
 	attempts        int
 	stderrLog       *rateLimitedLog
 	processSlots    chan struct{} // semaphore with one slot for each concurrent process
-	presumedBroken  atomic.Bool   // set if no line of the last bisected block succeeded
+	presumedBroken  atomic.Bool   // no line of the last bisected block succeeded, so the next bisection gives up early
 	lostStderrLines atomic.Uint64 // stderr lines that did not fit the limit of port err
 	calls           callCounter
 
@@ -179,6 +180,8 @@ func New(cfg Config) (stream.Handler, error) {
 	case cfg.Frame:
 		return newFramePool(p), nil
 	}
+	// Mode each. From the outside in: iterate over a batch's records, pass Kafka tombstones through, split a record into
+	// documents and journal their outputs, and run one process.
 	return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, p.handle))), p}, nil
 }
 
@@ -195,7 +198,7 @@ func newProgram(cfg Config) (*program, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
-	p := &program{role: cfg.Role, argv: cfg.Exec, dir: cfg.Dir, grace: terminationGrace, maxBlockBytes: cfg.BlockMax}
+	p := &program{role: cfg.Role, argv: cfg.Exec, dir: cfg.Dir, gracePeriod: terminationGrace, maxBlockBytes: cfg.BlockMax}
 	p.deadline, p.attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	p.maxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
 	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) {

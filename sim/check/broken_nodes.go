@@ -15,30 +15,33 @@ import (
 type brokenNodeTracker struct {
 	history      *History
 	activeBreaks map[topology.NodeID]int // by node: the number of active "break" faults
-	// senderLinks and receiverLinks hold the open links as each end sees them, by link incarnation (LifeID). Both are
-	// needed because records may still arrive after the sender has closed a link.
+	// senderLinks and receiverLinks hold the open links as each end sees them. A LifeID identifies one incarnation of
+	// a link, from its opening until it closes. Both maps are needed because records may still arrive after the sender
+	// has closed a link.
 	senderLinks   map[LifeID]topology.Link
 	receiverLinks map[LifeID]topology.Link
-	// unavoidable holds the failure events on nodes for which a sender had no link to a healthy alternative.
-	unavoidable map[*Event]bool
-	// failed lists, by node, the distinct records that it has failed since it last broke, in order.
-	failed map[topology.NodeID][]uint64
+	// unavoidableFailures holds the EventFailed events on nodes to which some sender had no healthy alternative.
+	unavoidableFailures map[*Event]bool
+	// failedRecords lists, by node, the numbers of the distinct records that it has failed since it last broke, in
+	// order.
+	failedRecords map[topology.NodeID][]uint64
 }
 
 func newBrokenNodeTracker(h *History) *brokenNodeTracker {
 	return &brokenNodeTracker{
-		history: h, activeBreaks: make(map[topology.NodeID]int), senderLinks: make(map[LifeID]topology.Link), unavoidable: make(map[*Event]bool),
-		receiverLinks: make(map[LifeID]topology.Link), failed: make(map[topology.NodeID][]uint64),
+		history: h, activeBreaks: make(map[topology.NodeID]int), senderLinks: make(map[LifeID]topology.Link), unavoidableFailures: make(map[*Event]bool),
+		receiverLinks: make(map[LifeID]topology.Link), failedRecords: make(map[topology.NodeID][]uint64),
 	}
 }
 
 // observe updates the tracker with the next event of the history.
 func (b *brokenNodeTracker) observe(e *Event) {
+	// The Text of a fault event is the scenario's line for that fault.
 	isBreak := strings.HasPrefix(e.Text, "break ")
 	switch {
 	case e.Kind == EventFaultBegin && isBreak:
 		if b.activeBreaks[e.Node]++; b.activeBreaks[e.Node] == 1 {
-			delete(b.failed, e.Node)
+			delete(b.failedRecords, e.Node)
 		}
 	case e.Kind == EventFaultEnd && isBreak:
 		b.activeBreaks[e.Node] = max(b.activeBreaks[e.Node]-1, 0)
@@ -46,22 +49,22 @@ func (b *brokenNodeTracker) observe(e *Event) {
 		delete(b.activeBreaks, e.Node)
 		maps.DeleteFunc(b.senderLinks, func(_ LifeID, l topology.Link) bool { return l.From == e.Node })
 		maps.DeleteFunc(b.receiverLinks, func(_ LifeID, l topology.Link) bool { return l.From == e.Node || l.To == e.Node })
-	case e.Kind == EventLinkAccept:
+	case e.Kind == EventLinkAccept: // the receiver opens its end; history.Life looks up the link
 		b.receiverLinks[e.Life] = b.history.Life(e.Life).Link
-	case e.Kind == EventLinkEnd:
+	case e.Kind == EventLinkEnd: // the receiver closes its end
 		delete(b.receiverLinks, e.Life)
-	case e.Kind == EventLinkOpen:
+	case e.Kind == EventLinkOpen: // the sender opens its end
 		b.senderLinks[e.Life] = b.history.Life(e.Life).Link
-	case e.Kind == EventLinkClose:
+	case e.Kind == EventLinkClose: // the sender closes its end
 		delete(b.senderLinks, e.Life)
-	case e.Kind == EventFailed:
-		if !slices.Contains(b.failed[e.Node], e.Record) {
-			b.failed[e.Node] = append(b.failed[e.Node], e.Record)
+	case e.Kind == EventFailed: // a handler has failed a record because its node is broken
+		if !slices.Contains(b.failedRecords[e.Node], e.Record) {
+			b.failedRecords[e.Node] = append(b.failedRecords[e.Node], e.Record)
 		}
 		for _, links := range []map[LifeID]topology.Link{b.senderLinks, b.receiverLinks} {
 			for _, l := range links {
 				if l.To == e.Node && !b.hasHealthyAlternative(l) {
-					b.unavoidable[e] = true
+					b.unavoidableFailures[e] = true
 				}
 			}
 		}
@@ -69,10 +72,12 @@ func (b *brokenNodeTracker) observe(e *Event) {
 }
 
 // tooFewKeysToDetect reports whether a dead letter is excused because weir could not yet tell that its node was
-// broken. That is so if the record is one of the first two that the node failed, and the node's failures since it
-// broke cover fewer than three keys (health.MinFailedKeys). Such a node is indistinguishable from two bad records.
+// broken. On a keyed edge, weir blames a node only once it has failed three different keys (health.MinFailedKeys),
+// since fewer are indistinguishable from bad records. A dead letter is therefore excused if its record is one of the
+// first two that the node failed, and the node's failures since it broke cover fewer than three keys. numKeys is the
+// number of keys in the workload, or 0 if records have none.
 func (b *brokenNodeTracker) tooFewKeysToDetect(deadLetter *Event, numKeys uint64) bool {
-	failed := b.failed[deadLetter.Node]
+	failed := b.failedRecords[deadLetter.Node]
 	if numKeys == 0 || !slices.Contains(failed[:min(len(failed), health.MinFailedKeys-1)], deadLetter.Record) {
 		return false
 	}

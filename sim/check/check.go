@@ -20,15 +20,17 @@ import (
 // Expect describes the pipeline and the limits against which a run is checked. A zero field disables the checks that
 // depend on it.
 type Expect struct {
-	// Outcomes says, by tap, where each of its records must end up.
+	// Outcomes holds, by tap, the tree of all paths through the graph, which says where each record must end up.
 	Outcomes map[string]Outcome
-	// Fate returns the planned behavior of a record at a role. path lists the roles that the record has passed.
+	// Fate returns what the workload plans for a record at a role, such as to fail or hang. path lists the roles that
+	// the record has passed.
 	Fate func(role string, record uint64, path string) Fate
 	// Capacity is, by role, the number of records that one node processes concurrently.
 	Capacity map[string]int
-	// Tagged is, by role, the number of its first nodes that have the tag that the role needs. 0 means all nodes.
+	// Tagged limits which nodes may serve a role that requires a node tag: only the role's first Tagged[role] nodes
+	// have the tag. 0 means that all nodes may serve it.
 	Tagged map[string]int
-	// Live marks the taps that cannot read a record a second time.
+	// Live marks the non-replayable taps, which cannot read a record a second time.
 	Live map[string]bool
 	// Whole marks the whole-input roles (mode: whole).
 	Whole map[string]bool
@@ -36,26 +38,26 @@ type Expect struct {
 	Merges map[string]bool
 	// Keys is the number of distinct record keys, if the records of a key must keep their order.
 	Keys uint64
-	// Ordered has an entry for each role that restores the tap's order. The entry maps a leaf (see Outcome.Leaf) to
-	// its rank among the outputs of one source record.
+	// Ordered has an entry for each role that restores the tap's order. The entry maps the ID of each output that the
+	// role writes for a source record (Outcome.Leaf) to the rank of that output in the required order.
 	Ordered map[string]map[uint64]int
 	// Late marks the roles downstream of a lossy edge, where records may arrive late.
 	Late map[string]bool
 	// Lossy lists the lossy edges that lead directly from a tap to a sink.
 	Lossy []topology.Edge
-	// Once demands that a sink's file holds a record only once for each generation that read it.
+	// Once forbids duplicates: a sink's file may hold a record only once for each generation that read it.
 	Once bool
 	// Ledgers is set if taps keep a read history, so that a run must not read what an earlier run has read.
 	Ledgers bool
-	// Fails is the fraction of attempts that the workload fails on purpose.
+	// Fails is the planned failure rate: the fraction of attempts that the workload fails on purpose.
 	Fails float64
 	// Attempts is the maximum number of attempts for a record.
 	Attempts uint64
 	// Memory is the maximum number of bytes of records in a node's memory.
 	Memory uint64
-	// Settle is the time after the last fault and the last read within which all records must be acked.
+	// Settle is a timeout: all records must be acked within this time after the last fault and the last read.
 	Settle time.Duration
-	// Flows demands a minimum throughput in certain periods.
+	// Flows lists throughput requirements, each of which demands a minimum for one period of the run.
 	Flows []Flow
 	// Nodes lists, by role, the names of its nodes. If it is nil, nodes are named after their role, as in work-1.
 	Nodes map[string][]string
@@ -64,10 +66,11 @@ type Expect struct {
 	Ephemeral []string
 }
 
-// fateOf returns the planned fate of the record in a dead-letter event. It returns false if the graph has no path that
-// leads to such a dead letter.
-func (x *Expect) fateOf(e *Event) (Fate, bool) {
+// plannedFate returns the planned behavior of the record in a dead-letter event. It returns false if the graph has no
+// path that leads to such a dead letter.
+func (x *Expect) plannedFate(e *Event) (Fate, bool) {
 	for _, o := range x.Outcomes {
+		// e.Leaf identifies the path by which the record came, and e.Text is the role at its end.
 		if found := o.Find(e.Leaf); found != nil && x.Fate != nil {
 			return x.Fate(e.Text, e.Record, found.Path), true
 		}
@@ -86,11 +89,11 @@ type Violation struct {
 }
 
 // eventFilter selects the events that serve as evidence for a violation: those at or after since that concern the
-// record, one of the link incarnations, or one of the nodes. A zero field selects nothing, except for kinds.
+// record, one of the links, or one of the nodes. A zero field selects nothing, except for kinds.
 type eventFilter struct {
 	since  time.Duration
 	record *uint64
-	links  []LifeID
+	links  []LifeID // each identifies one incarnation of a link
 	nodes  []topology.NodeID
 	// kinds restricts the events selected by links and nodes. If it is nil, all events of the links are selected.
 	kinds []EventKind
@@ -121,8 +124,10 @@ func Verify(h *History, x Expect) ([]Violation, []Property) {
 	faults := newFaultTracker()
 	return run.verify(
 		faults,
-		newRecordChecker(run, faults), newAttemptChecker(run), newLowWaterChecker(run), newDedupChecker(run), newLinkChecker(run, faults), newFencingChecker(run),
-		newDetectionChecker(run), newConsensusChecker(run), newTrafficChecker(run, faults), newPauseChecker(run, faults), newOrderChecker(run), newKeyOwnerChecker(run),
+		newRecordChecker(run, faults), newAttemptChecker(run), newLowWaterChecker(run), newDedupChecker(run),
+		newLinkChecker(run, faults), newFencingChecker(run),
+		newDetectionChecker(run), newConsensusChecker(run), newTrafficChecker(run, faults),
+		newPauseChecker(run, faults), newOrderChecker(run), newKeyOwnerChecker(run),
 		newLossyEdgeChecker(run, faults), newReplayChecker(run, faults), newThroughputChecker(run),
 	)
 }
@@ -157,7 +162,7 @@ func (r *checkedRun) verify(checkers ...checker) ([]Violation, []Property) {
 		for _, c := range checkers {
 			c.observe(e)
 		}
-		if e.Kind != EventKept { // scans for dead letters continue after the run
+		if e.Kind != EventKept { // EventKept comes from scans of the dead-letter stores, which continue after the run
 			endAt = e.At
 		}
 	}
@@ -212,15 +217,16 @@ func (h *History) evidence(v *Violation) (events []Event) {
 // node.
 func (f *eventFilter) matches(e *Event) bool {
 	switch {
+	// These kinds concern a record, but are declared outside the range of the other record events.
 	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed, e.Kind == EventSalvaged, e.Kind == EventGivenUp:
 		return f.record != nil && e.Record == *f.record
-	case e.Kind == EventWithdrawn:
+	case e.Kind == EventWithdrawn: // likewise for a link: the sender has removed records from it
 		return slices.Contains(f.links, e.Life)
-	case e.Kind > EventOver:
+	case e.Kind > EventOver: // an operator action, such as a replay; these are declared after the end-of-run event
 		return true
-	case e.Kind >= EventStarted: // a fault
+	case e.Kind >= EventStarted: // a fault, a node's start or stop, a pause, or the end of the run
 		return f.since > 0 || slices.Contains(f.nodes, e.Node)
-	case f.record != nil && e.Record == *f.record && e.Kind >= EventRead && e.Kind <= EventStored:
+	case f.record != nil && e.Record == *f.record && e.Kind >= EventRead && e.Kind <= EventStored: // the range of record events
 		return true
 	case e.Life != 0 && slices.Contains(f.links, e.Life):
 		return f.kinds == nil || slices.Contains(f.kinds, e.Kind)

@@ -198,7 +198,7 @@ func TestCheckersReportExactViolations(t *testing.T) {
 		{"acked and not taken", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventDone, one, 0, 1)}, []string{"I6"}},
 		{"taken at the time of its ack", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventDone, one, 0, 1), linkEvent(EventTaken, one, 1, 21), linkEvent(EventGranted, one, 1, 21), after}, nil},
 		{"credit does not come back", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventTaken, one, 1, 20)}, []string{"I7"}},
-		{"more credit than there is", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventTaken, one, 1, 2*maxDistantCredit+9)}, []string{"I7"}},
+		{"more credit than there is", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventTaken, one, 1, 2*maxHighLatencyCredit+9)}, []string{"I7"}},
 		{"a limit that never arrives", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventTaken, one, 1, 21), after}, []string{"I7"}},
 		{"a limit from the end of a fault, on its way", []any{lost, 9 * time.Second}, nil},
 		{"a limit from the end of a fault that never arrives", []any{lost, after}, []string{"I7"}},

@@ -11,10 +11,13 @@ import (
 // attemptChecker checks retries and dead letters in the history of a simulated run:
 //
 //   - No record exceeds the attempt limit, and a record becomes a dead letter only with cause (property I9).
-//   - A record that crashes its node takes down only a few nodes before quarantine stops it (property F24).
+//   - A record that crashes its node takes down only a few nodes before quarantine stops it.
 //
-// The workload plans in advance how each record fares at each role (see Fate). Injected faults can use up the attempts
-// of a good record too, so the checker also works out how many attempts they can account for.
+// The workload plans in advance how each record behaves at each role, which is called its Fate. Injected faults can
+// use up the attempts of a good record too, so the checker also works out how many attempts they can account for.
+//
+// In the events about a record, Text is the role, N is the attempt, and Leaf identifies the record's path through the
+// graph. Record is the record's number, whose bits above RecordBits are the index of its partition.
 type attemptChecker struct {
 	run *checkedRun
 	// crashCounts counts, by record, the nodes that it has crashed since the last fault or since its partition was
@@ -23,29 +26,29 @@ type attemptChecker struct {
 	openedAt    map[uint64]time.Duration // by partition index: when it was last opened
 	crashedNode topology.NodeID          // the node that a record has just crashed
 	replayed    map[uint64]bool          // records that a dead-letter replay has delivered
-	// busyFaults counts the active "busy" faults, which make nodes defer records. Deferring a record clears it of
-	// suspicion, so crashes are not counted while such a fault is active.
-	busyFaults int
-	broken     *brokenNodeTracker
+	// busyFaults counts the active "busy" faults, which make nodes ask for records to be retried later. Such a reply
+	// shows that the record did not crash the node and ends its quarantine, so crashes are not counted meanwhile.
+	busyFaults  int
+	brokenNodes *brokenNodeTracker
 }
 
 func newAttemptChecker(run *checkedRun) *attemptChecker {
 	return &attemptChecker{
-		run: run, broken: newBrokenNodeTracker(run.history),
+		run: run, brokenNodes: newBrokenNodeTracker(run.history),
 		crashCounts: make(map[uint64]uint64), openedAt: make(map[uint64]time.Duration), replayed: make(map[uint64]bool),
 	}
 }
 
 func (c *attemptChecker) observe(e *Event) {
-	c.broken.observe(e)
+	c.brokenNodes.observe(e)
 	limit := c.run.expect.Attempts
 	switch e.Kind {
-	case EventHandled, EventSunk:
+	case EventHandled, EventSunk: // a handler has received the record, or a sink has written it
 		c.run.countCheckIf("I9", limit > 0)
 		if limit > 0 && e.N > limit {
 			c.run.report("I9", e.At, recordFilter(e.Record), "record %s is at attempt %d, %d is the most", recordName(e.Record), e.N, limit)
 		}
-	case EventLetter:
+	case EventLetter: // the record has become a dead letter
 		c.checkDeadLetter(e)
 	case EventReplayed:
 		c.replayed[e.Record] = true
@@ -60,7 +63,7 @@ func (c *attemptChecker) observe(e *Event) {
 		if c.crashCounts[e.Record]++; limit > 0 && c.crashCounts[e.Record] > (limit+2)*c.upstreamCopies(e) {
 			c.run.report("F24", e.At, recordFilter(e.Record), "record %s has ended %d nodes", recordName(e.Record), c.crashCounts[e.Record])
 		}
-	case EventOpened: // the new reader counts attempts from zero
+	case EventOpened: // a tap has opened the partition, and its new reader counts attempts from zero
 		c.openedAt[e.Record>>RecordBits] = e.At
 		maps.DeleteFunc(c.crashCounts, func(record, _ uint64) bool { return record>>RecordBits == e.Record>>RecordBits })
 	case EventFaultBegin, EventFaultEnd, EventFrozen, EventKilled, EventStopped: // attempt counts may be lost with a node
@@ -81,6 +84,7 @@ func (c *attemptChecker) upstreamCopies(crash *Event) (n uint64) {
 	for _, e := range c.run.history.All {
 		switch {
 		case e.Kind == EventLinkAccept && e.Node == crash.Node:
+			// The crashed node receives on this link, so the role at the other end is upstream of it.
 			upstream[c.run.history.Life(e.Life).Link.Edge.From] = true
 		case e.Kind == EventHandled && e.Record == crash.Record && upstream[e.Text] && e.At <= crash.At:
 			n++
@@ -106,13 +110,14 @@ func (c *attemptChecker) receivedAt(crash *Event) (at time.Duration) {
 // checkDeadLetter checks that the record of an EventLetter deserved to become a dead letter, and that it had all its
 // attempts first.
 func (c *attemptChecker) checkDeadLetter(e *Event) {
-	fate, ok := c.run.expect.fateOf(e)
+	fate, ok := c.run.expect.plannedFate(e)
 	switch {
 	case !ok:
 		return // the graph has no such path, which recordChecker reports
-	case fate.AtOnce: // the handler declared the record poison, so one attempt is enough
-	case c.run.expect.Whole[e.Text] && c.replayed[e.Record]: // it may arrive after the end of the role's input
-	case c.inheritsDeadLetter(e), c.broken.tooFewKeysToDetect(e, c.run.expect.Keys):
+	case fate.AtOnce: // the handler declared the record poison on its first failure, so one attempt is enough
+	case c.run.expect.Whole[e.Text] && c.replayed[e.Record]: // a replay may reach a whole-input role after its input has ended
+	case c.inheritsDeadLetter(e), c.brokenNodes.tooFewKeysToDetect(e, c.run.expect.Keys):
+	// The record could have succeeded, and faults do not explain all its attempts.
 	case !fate.Hopeless() && c.justifiedAttempts(e, fate) < c.run.expect.Attempts:
 		c.run.report("I9", e.At, recordFilter(e.Record), "record %s is a dead letter of %s, but its handler can handle it",
 			recordName(e.Record), e.Text)
@@ -160,14 +165,14 @@ func (c *attemptChecker) justifiedAttempts(deadLetter *Event, fate Fate) uint64 
 		switch {
 		case e.Kind == EventHandled && e.Record == deadLetter.Record && e.Text == deadLetter.Text:
 			handledBy, handledAt = e.Node, e.At
-			if e.N <= uint64(fate.Fails) {
+			if e.N <= uint64(fate.Fails) { // the workload plans the first fate.Fails attempts to fail
 				failed++
 			}
-		case e.Kind == EventFailed && e.Record == deadLetter.Record && e.Text == deadLetter.Text:
-			if e.N > uint64(fate.Fails) && c.broken.unavoidable[e] {
+		case e.Kind == EventFailed && e.Record == deadLetter.Record && e.Text == deadLetter.Text: // the node is broken
+			if e.N > uint64(fate.Fails) && c.brokenNodes.unavoidableFailures[e] {
 				failed++
 			}
-		case e.Kind == EventLate && e.Record == deadLetter.Record && e.Text == deadLetter.Text:
+		case e.Kind == EventLate && e.Record == deadLetter.Record && e.Text == deadLetter.Text: // the handler was canceled
 			timedOut++
 		case e.Kind == EventLinkClose && handledBy != "" && e.At >= handledAt:
 			if l := c.run.history.Life(e.Life).Link; l.To == handledBy && l.Edge.To == deadLetter.Text {

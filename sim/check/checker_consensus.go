@@ -15,22 +15,23 @@ import (
 //   - An ephemeral node is never a voter (property I26).
 type consensusChecker struct {
 	run        *checkedRun
-	leaders    map[logScoped]topology.NodeID // by term
-	states     map[uint64]*Event             // by log index: the first report of that state
-	firstState *Event                        // the first report of any state with a log ID
-	epochs     map[logScoped]*epochLayout
-	logOfNode  map[topology.NodeID]uint64 // by node: the number of the log that it follows
+	leaders    map[termOrEpochKey]topology.NodeID // by term
+	states     map[uint64]*Event                  // by log index: the first report of that state
+	firstState *Event                             // the first report of any state with a log ID
+	layouts    map[termOrEpochKey]*epochLayout    // by epoch
+	logOfNode  map[topology.NodeID]uint64         // by node: the number of the log that it follows
 	// pending holds election and layout events until time advances. The state that tells which log they belong to may
 	// come later in the history, with the same timestamp.
 	pending []*Event
 }
 
-// logScoped is a term or an epoch n, qualified by the number of its log. A recovery from the loss of the quorum starts
-// a new log, and the old voters may continue with theirs until they learn of the new one.
-type logScoped struct{ log, n uint64 }
+// termOrEpochKey is a term or an epoch n, qualified by the number of its log. A recovery from the loss of the quorum
+// starts a new log, and the old voters may continue with theirs until they learn of the new one.
+type termOrEpochKey struct{ log, n uint64 }
 
 // logIndexBits is the number of low bits of an index that count within one log. A recovery skips at least 2^32
-// indexes (consensus/state/recover.go), so the high bits serve as the number of the log.
+// indexes (consensus/state/recover.go), so the high bits serve as the number of the log. That number is distinct from
+// StateSeen.LogID, which all nodes of a cluster must share throughout a run.
 const logIndexBits = 32
 
 // epochLayout holds the links of one epoch, as the nodes report them.
@@ -41,7 +42,7 @@ type epochLayout struct {
 
 func newConsensusChecker(run *checkedRun) *consensusChecker {
 	return &consensusChecker{
-		run: run, leaders: make(map[logScoped]topology.NodeID), states: make(map[uint64]*Event), epochs: make(map[logScoped]*epochLayout),
+		run: run, leaders: make(map[termOrEpochKey]topology.NodeID), states: make(map[uint64]*Event), layouts: make(map[termOrEpochKey]*epochLayout),
 		logOfNode: make(map[topology.NodeID]uint64),
 	}
 }
@@ -66,7 +67,7 @@ func (c *consensusChecker) observe(e *Event) {
 // checkPending checks the pending elections and layouts, each within the log that its node follows.
 func (c *consensusChecker) checkPending() {
 	for _, e := range c.pending {
-		key := logScoped{c.logOfNode[e.Node], e.N}
+		key := termOrEpochKey{c.logOfNode[e.Node], e.N} // N is the term of an election, or the epoch of a layout
 		if e.Kind == EventLayout {
 			c.checkLayout(e, key)
 			continue
@@ -113,13 +114,13 @@ func (c *consensusChecker) checkVoters(e *Event) {
 	}
 }
 
-// checkLayout checks that both ends of a link have it in their layout, once both follow the epoch. A node without
-// links is skipped: its pipeline may have failed, which the epoch does not show.
-func (c *consensusChecker) checkLayout(e *Event, epoch logScoped) {
-	layout := c.epochs[epoch]
+// checkLayout checks that both ends of a link have it in their layout, once both have reported their layout for the
+// epoch. A node without links is skipped: its pipeline may have failed, which does not change the epoch.
+func (c *consensusChecker) checkLayout(e *Event, epoch termOrEpochKey) {
+	layout := c.layouts[epoch]
 	if layout == nil {
 		layout = &epochLayout{make(map[topology.NodeID]map[uint64]bool), make(map[topology.NodeID][]LinkSeen)}
-		c.epochs[epoch] = layout
+		c.layouts[epoch] = layout
 	}
 	if len(e.State.Layout) == 0 || layout.links[e.Node] != nil {
 		return

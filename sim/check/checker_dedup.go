@@ -7,16 +7,16 @@ const dedupPageSize = 64
 
 // dedupChecker checks that the dedup set of a sink stays bounded (property I15). A sink remembers the source records
 // ("roots") that it has written, in order to drop duplicates. It evicts those below the source's low-water mark, below
-// which all records are acked. Apart from a partial page, the set may therefore hold no more records than were unacked
-// when the tap read the newest of them.
+// which all records are acked. Apart from a partial page of dedupPageSize, the set may therefore hold no more records
+// than were unacked when the tap read the newest of them.
 //
 // The bound holds during faults too, because every link carries a mark before the records that were read after it.
 // Only the newest generation of a source is checked, because the marks of older ones are not forwarded.
 type dedupChecker struct {
-	run       *checkedRun
-	current   map[nodePartition]*sourceReader // the latest reader of each partition on each node
-	readers   map[sourceGeneration][]*sourceReader
-	newestGen map[uint64]uint64 // by source ID
+	run           *checkedRun
+	latestReaders map[nodePartition]*sourceReader // the latest reader of each partition on each node
+	readers       map[sourceGeneration][]*sourceReader
+	newestGen     map[uint64]uint64 // by source ID
 }
 
 // sourceGeneration identifies a generation of a source, within which records have unique sequence numbers.
@@ -26,49 +26,51 @@ type sourceGeneration struct{ source, gen uint64 }
 // record.
 type sourceReader struct {
 	partition string
-	next      uint64 // sequence number of the record that is read next
+	nextSeq   uint64 // sequence number of the record that is read next
 	marks     []sentMark
 }
 
-// sentMark is a low-water mark (low), with the sequence number that was next to be read when the mark was sent.
-type sentMark struct{ next, low uint64 }
+// sentMark is a low-water mark, with the sequence number that was next to be read when the mark was sent.
+type sentMark struct{ nextSeq, lowWater uint64 }
 
 func newDedupChecker(run *checkedRun) *dedupChecker {
 	return &dedupChecker{
-		run: run, current: make(map[nodePartition]*sourceReader), readers: make(map[sourceGeneration][]*sourceReader), newestGen: make(map[uint64]uint64),
+		run: run, latestReaders: make(map[nodePartition]*sourceReader), readers: make(map[sourceGeneration][]*sourceReader), newestGen: make(map[uint64]uint64),
 	}
 }
 
 func (c *dedupChecker) observe(e *Event) {
+	// In the events about a source, Record is the source's ID, N its generation, and Text its partition.
 	gen, key := sourceGeneration{e.Record, e.N}, nodePartition{e.Node, e.Text}
 	switch e.Kind {
-	case EventSource:
-		rd := &sourceReader{partition: e.Text, next: e.M, marks: []sentMark{{e.M, 0}}} // no mark has been sent yet
-		c.current[key] = rd
+	case EventSource: // a source starts reading, at sequence number M
+		rd := &sourceReader{partition: e.Text, nextSeq: e.M, marks: []sentMark{{e.M, 0}}} // no mark has been sent yet
+		c.latestReaders[key] = rd
 		c.readers[gen] = append(c.readers[gen], rd)
 		c.newestGen[e.Record] = e.N
 	case EventRead:
-		if rd := c.current[key]; rd != nil {
-			rd.next++
+		if rd := c.latestReaders[key]; rd != nil {
+			rd.nextSeq++
 		}
-	case EventLowWater:
-		if rd := c.current[key]; rd != nil {
-			rd.marks = append(rd.marks, sentMark{rd.next, e.M})
+	case EventLowWater: // the source sends the mark M
+		if rd := c.latestReaders[key]; rd != nil {
+			rd.marks = append(rd.marks, sentMark{rd.nextSeq, e.M})
 		}
-	case EventSeen:
+	case EventSeen: // a sink reports the size of its dedup set
+		// A sink downstream of a lossy edge may get records late, so the bound does not apply to it.
 		if c.newestGen[e.Record] == e.N && !c.run.expect.receivesLate(e.Node) {
 			c.checkSize(e, c.readers[gen])
 		}
 	}
 }
 
-// checkSize checks the size of the dedup set that an EventSeen reports. The sink's newest record may have come from
-// any of the readers, so the one with the lowest mark sets the bound.
+// checkSize checks a sink's report that its dedup set holds e.Roots records, of which the newest has the sequence
+// number e.M-1. That record may have come from any of the readers, so the one with the lowest mark sets the bound.
 func (c *dedupChecker) checkSize(e *Event, readers []*sourceReader) {
 	c.run.checkCounts["I15"]++
 	low, partition := e.M, ""
 	for _, rd := range readers {
-		if e.M > rd.next || e.M <= rd.marks[0].next {
+		if e.M > rd.nextSeq || e.M <= rd.marks[0].nextSeq {
 			continue // this reader did not read the newest record
 		}
 		if l := rd.lowWaterAt(e.M - 1); l < low {
@@ -84,6 +86,6 @@ func (c *dedupChecker) checkSize(e *Event, readers []*sourceReader) {
 // lowWaterAt returns a mark that was certainly sent to all nodes before record seq was read. That is the second to last
 // mark at the time, since the last one may not have gone out yet.
 func (rd *sourceReader) lowWaterAt(seq uint64) uint64 {
-	n := sort.Search(len(rd.marks), func(i int) bool { return rd.marks[i].next > seq })
-	return rd.marks[max(n-2, 0)].low
+	n := sort.Search(len(rd.marks), func(i int) bool { return rd.marks[i].nextSeq > seq })
+	return rd.marks[max(n-2, 0)].lowWater
 }

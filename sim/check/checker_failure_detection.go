@@ -18,11 +18,13 @@ const (
 )
 
 // detectionChecker checks failure detection: senders must close their links to a dead or frozen node promptly, so that
-// the records on those links go to other nodes (property F3).
+// the records on those links go to other nodes.
 //
-// When a node fails, the checker schedules two checks: one for established links, and a later one for young links that
-// may still have been in their handshake. A node without records in flight sends no heartbeats, so for a link that is
+// When a node fails, the checker schedules two checks: one for established links, and a later one for links that may
+// still have been in their handshake. A node without records in flight sends no heartbeats, so for a link that is
 // empty at the failure, the clock starts with its next record.
+//
+// A LifeID, as in Event.Life, identifies one incarnation of a link, and History.Life looks up its two ends.
 type detectionChecker struct {
 	run *checkedRun
 	// openedAt holds the open link incarnations of each receiver, with the time when each was opened.
@@ -30,10 +32,11 @@ type detectionChecker struct {
 	down     map[topology.NodeID]bool          // nodes that are dead or frozen
 	failedAt map[topology.NodeID]time.Duration // when each node last died or froze
 	inFlight map[LifeID]*inFlightRecords
-	// pendingOld and pendingYoung queue the failures that are yet to be checked, oldest first. pendingYoung is for the
-	// links that were younger than maxHandshakeTime at the failure, and pendingOld for the others.
-	pendingOld   []nodeFailure
-	pendingYoung []nodeFailure
+	// establishedChecks and handshakeChecks queue the failures that are yet to be checked, oldest first.
+	// handshakeChecks is for the links that were younger than maxHandshakeTime at the failure, and establishedChecks
+	// for the others.
+	establishedChecks []nodeFailure
+	handshakeChecks   []nodeFailure
 }
 
 // nodeFailure is the moment from which senders should notice that a node is dead or frozen.
@@ -64,11 +67,11 @@ func (c *detectionChecker) observe(e *Event) {
 		c.down[e.Node] = true
 		c.failedAt[e.Node] = e.At
 		c.scheduleCheck(nodeFailure{node: e.Node, at: e.At})
-	case EventThawed: // links to the node may stay open
+	case EventThawed: // the frozen node runs again, so links to it may stay open
 		delete(c.failedAt, e.Node)
 		delete(c.down, e.Node)
 		ofNode := func(f nodeFailure) bool { return f.node == e.Node }
-		c.pendingOld, c.pendingYoung = slices.DeleteFunc(c.pendingOld, ofNode), slices.DeleteFunc(c.pendingYoung, ofNode)
+		c.establishedChecks, c.handshakeChecks = slices.DeleteFunc(c.establishedChecks, ofNode), slices.DeleteFunc(c.handshakeChecks, ofNode)
 	case EventStarted: // the links that its previous process opened ended without an event
 		delete(c.down, e.Node)
 		for _, links := range c.openedAt {
@@ -82,7 +85,7 @@ func (c *detectionChecker) observe(e *Event) {
 		c.openedAt[to][e.Life], c.inFlight[e.Life] = e.At, &inFlightRecords{seqs: make(map[uint64]bool)}
 	case EventSent:
 		c.trackSent(e)
-	case EventFreed, EventWithdrawn:
+	case EventFreed, EventWithdrawn: // the sequence numbers [N, M) were acked, or removed without an ack
 		if l := c.inFlight[e.Life]; l != nil {
 			maps.DeleteFunc(l.seqs, func(seq uint64, _ bool) bool { return e.N <= seq && seq < e.M })
 		}
@@ -93,11 +96,11 @@ func (c *detectionChecker) observe(e *Event) {
 }
 
 func (c *detectionChecker) scheduleCheck(f nodeFailure) {
-	c.pendingOld, c.pendingYoung = append(c.pendingOld, f), append(c.pendingYoung, f)
+	c.establishedChecks, c.handshakeChecks = append(c.establishedChecks, f), append(c.handshakeChecks, f)
 }
 
-// trackSent adds records to those in flight on a link. If the link was empty and has outlived its receiver, its clock
-// starts now.
+// trackSent adds the sequence numbers [e.N, e.M) to those in flight on a link. If the link was empty and has outlived
+// its receiver, its clock starts now.
 func (c *detectionChecker) trackSent(e *Event) {
 	l, to := c.inFlight[e.Life], c.run.history.Life(e.Life).Link.To
 	if l == nil {
@@ -116,13 +119,14 @@ func (c *detectionChecker) trackSent(e *Event) {
 
 // checkDue checks the failures whose detection deadline has passed.
 func (c *detectionChecker) checkDue(now time.Duration) {
-	for len(c.pendingOld) > 0 && now > c.pendingOld[0].at+maxDetectionDelay {
-		c.checkLinksClosed(c.pendingOld[0], maxDetectionDelay, func(age time.Duration) bool { return age >= maxHandshakeTime })
-		c.pendingOld = c.pendingOld[1:]
+	for len(c.establishedChecks) > 0 && now > c.establishedChecks[0].at+maxDetectionDelay {
+		c.checkLinksClosed(c.establishedChecks[0], maxDetectionDelay, func(age time.Duration) bool { return age >= maxHandshakeTime })
+		c.establishedChecks = c.establishedChecks[1:]
 	}
-	for len(c.pendingYoung) > 0 && now > c.pendingYoung[0].at+maxHandshakeTime+maxDetectionDelay {
-		c.checkLinksClosed(c.pendingYoung[0], maxHandshakeTime+maxDetectionDelay, func(age time.Duration) bool { return age >= 0 && age < maxHandshakeTime })
-		c.pendingYoung = c.pendingYoung[1:]
+	for len(c.handshakeChecks) > 0 && now > c.handshakeChecks[0].at+maxHandshakeTime+maxDetectionDelay {
+		c.checkLinksClosed(c.handshakeChecks[0], maxHandshakeTime+maxDetectionDelay,
+			func(age time.Duration) bool { return age >= 0 && age < maxHandshakeTime })
+		c.handshakeChecks = c.handshakeChecks[1:]
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 //     records under older claims.
 type fencingChecker struct {
 	run    *checkedRun
-	links  map[topology.Link]*fenceState
+	links  map[topology.Link]*linkIncarnations
 	ended  map[LifeID]bool     // incarnations that their receiver no longer reads
 	claims map[claimKey]uint64 // the newest claim under which the node has accepted records
 }
@@ -28,26 +28,26 @@ type claimKey struct {
 // linkLifecycleKinds are the events that start and end a link incarnation, at the sender and at the receiver.
 var linkLifecycleKinds = []EventKind{EventLinkOpen, EventLinkClose, EventLinkAccept, EventLinkEnd}
 
-// fenceState is the receiver's view of one link across its incarnations.
-type fenceState struct {
-	open   LifeID // the incarnation being read, or 0
-	newest LifeID // the incarnation accepted last
+// linkIncarnations is the receiver's view of one link across its incarnations.
+type linkIncarnations struct {
+	current LifeID // the incarnation being read, or 0
+	newest  LifeID // the incarnation accepted last
 }
 
 func newFencingChecker(run *checkedRun) *fencingChecker {
-	return &fencingChecker{run: run, links: make(map[topology.Link]*fenceState), ended: make(map[LifeID]bool), claims: make(map[claimKey]uint64)}
+	return &fencingChecker{run: run, links: make(map[topology.Link]*linkIncarnations), ended: make(map[LifeID]bool), claims: make(map[claimKey]uint64)}
 }
 
 func (c *fencingChecker) observe(e *Event) {
 	switch e.Kind {
-	case EventLinkAccept:
+	case EventLinkAccept: // the receiver starts to read the incarnation e.Life
 		c.checkAccept(e)
-	case EventLinkEnd:
+	case EventLinkEnd: // the receiver stops reading it
 		c.ended[e.Life] = true
-		if f := c.links[c.run.history.Life(e.Life).Link]; f != nil && f.open == e.Life {
-			f.open = 0
+		if f := c.links[c.run.history.Life(e.Life).Link]; f != nil && f.current == e.Life {
+			f.current = 0
 		}
-	case EventClaimed:
+	case EventClaimed: // the node accepts records under the claim e.N, from the source whose ID is in e.Record
 		key := claimKey{e.Node, e.Record}
 		if e.N < c.claims[key] {
 			filter := eventFilter{nodes: []topology.NodeID{e.Node}, kinds: []EventKind{EventClaimed}}
@@ -56,9 +56,9 @@ func (c *fencingChecker) observe(e *Event) {
 		c.claims[key] = e.N
 	case EventStarted: // a restarted node may have lost its claims
 		maps.DeleteFunc(c.claims, func(key claimKey, _ uint64) bool { return key.node == e.Node })
-	case EventTaken:
+	case EventTaken: // the receiver's handlers have dequeued records from the link
 		if c.ended[e.Life] {
-			c.report(e, 0, "%s takes records of a generation that has ended")
+			c.report(e, 0, "%s takes records of a generation that has ended") // 0: no other incarnation is involved
 		}
 	}
 }
@@ -69,16 +69,16 @@ func (c *fencingChecker) checkAccept(e *Event) {
 	incarnation := c.run.history.Life(e.Life)
 	f := c.links[incarnation.Link]
 	if f == nil {
-		f = new(fenceState)
+		f = new(linkIncarnations)
 		c.links[incarnation.Link] = f
 	}
 	switch {
-	case f.open != 0:
-		c.report(e, f.open, "%s reads a new generation before the last one has ended")
+	case f.current != 0:
+		c.report(e, f.current, "%s reads a new generation before the last one has ended")
 	case f.newest != 0 && !isNewer(incarnation, c.run.history.Life(f.newest)):
 		c.report(e, f.newest, "%s reads a generation that is not later than the last one")
 	}
-	f.open, f.newest = e.Life, e.Life
+	f.current, f.newest = e.Life, e.Life
 }
 
 // isNewer reports whether a comes from a later boot of the sender than b, or from a later generation of the same boot.
@@ -87,7 +87,7 @@ func isNewer(a, b Life) bool {
 }
 
 // report records a violation on the link of e. format has one %s, for the name of the link. The evidence includes the
-// other incarnation.
+// other incarnation, unless that is 0.
 func (c *fencingChecker) report(e *Event, other LifeID, format string) {
 	c.run.report("I5", e.At, eventFilter{links: []LifeID{e.Life, other}, kinds: linkLifecycleKinds}, format, c.run.history.linkName(e.Life))
 }

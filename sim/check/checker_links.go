@@ -15,21 +15,23 @@ import (
 //   - No credit is lost, and a receiver grants no more than its limit (property I7).
 //
 // Sequence numbers and credit start afresh with each incarnation (Life) of a link. Credit is expressed as a limit: the
-// first sequence number that the sender may not send yet.
+// first sequence number that the sender may not send yet. In an event about credit, M is that limit, and N is the
+// number of records dequeued. In an event about sends or acks, [N, M) is a range of sequence numbers.
 type linkChecker struct {
-	run    *checkedRun
-	faults *faultTracker
-	links  []linkState                 // indexed by LifeID
-	roles  map[receiverKey]*roleCredit // of the receiving roles
+	run         *checkedRun
+	faults      *faultTracker
+	links       []linkState                 // indexed by LifeID
+	roleCredits map[receiverKey]*roleCredit // of the receiving roles
 }
 
 // linkState is what the sender and the receiver have reported about one link incarnation.
 type linkState struct {
-	// sent is the sender's next sequence number, and limit is the credit limit that the sender knows of.
-	sent, limit uint64
-	accepted    bool
-	// taken is the number of records that the receiver has dequeued, and granted is the limit that it has granted.
-	taken, granted uint64
+	// sent is the sender's next sequence number, and senderLimit is the credit limit that the sender knows of.
+	sent, senderLimit uint64
+	accepted          bool // the receiver has accepted the link
+	// dequeued is the number of records that the receiver has passed to handlers, and granted is the credit limit that
+	// it has granted.
+	dequeued, granted uint64
 	// acked has a bit for each sequence number that the receiver has acked.
 	acked big.Int
 	// earlyAck is an ack for a record that the receiver has not yet reported as dequeued. That is legal if the report
@@ -48,13 +50,13 @@ type receiverKey struct {
 // roleCredit counts the open incoming links of a role on a node, and the unused credit on all of them together.
 type roleCredit struct{ links, unused uint64 }
 
-// CreditMax is the maximum credit, in records, that a role on a node grants. Links that have gone silent may keep
-// unused credit in addition, up to the same amount (stream/inlet_credit.go).
+// CreditMax is the maximum credit, in records, that a role on a node grants. Links whose senders have stopped sending
+// may keep unused credit in addition, up to the same amount (stream/inlet_credit.go).
 const CreditMax = 4096
 
-// maxDistantCredit replaces CreditMax when a sender has a long round-trip time, as it does after a fault that delays
+// maxHighLatencyCredit replaces CreditMax when a sender has a long round-trip time, as it does after a fault that delays
 // packets (stream/link_distance.go).
-const maxDistantCredit = 32 * CreditMax
+const maxHighLatencyCredit = 32 * CreditMax
 
 // DeliveryMax is the longest time that a frame may take from one end of a link to the other when there are no faults.
 const DeliveryMax = time.Second
@@ -66,14 +68,14 @@ const DeliveryMax = time.Second
 const maxRetransmitDelay = 10 * time.Second
 
 func newLinkChecker(run *checkedRun, faults *faultTracker) *linkChecker {
-	return &linkChecker{run: run, faults: faults, roles: make(map[receiverKey]*roleCredit)}
+	return &linkChecker{run: run, faults: faults, roleCredits: make(map[receiverKey]*roleCredit)}
 }
 
 func (c *linkChecker) observe(e *Event) {
 	if e.Kind == EventStarted {
 		c.endLinksOf(e.Node)
 	}
-	if e.Life == 0 {
+	if e.Life == 0 { // the event is not about a link
 		return
 	}
 	for len(c.links) <= int(e.Life) {
@@ -83,27 +85,27 @@ func (c *linkChecker) observe(e *Event) {
 	l.lastEventAt = e.At
 	c.checkEarlyAck(l, e.At)
 	switch e.Kind {
-	case EventLinkAccept:
+	case EventLinkAccept: // at the receiver
 		l.accepted, l.granted, l.acceptedAt = true, e.M, e.At
 		role := c.creditOf(e)
 		role.links++
 		role.unused += e.M
-	case EventLinkEnd:
+	case EventLinkEnd: // at the receiver
 		l.receiverEnded = true
 		role := c.creditOf(e)
 		role.links--
-		role.unused -= l.granted - l.taken
-	case EventLinkClose:
+		role.unused -= l.granted - l.dequeued
+	case EventLinkClose: // at the sender
 		l.senderEnded = true
 	case EventSent:
 		c.checkSent(e, l)
 	case EventLinkOpen, EventGranted:
 		c.checkGrant(e, l)
-	case EventFreed:
+	case EventFreed: // the sender has released acked records
 		c.checkReleased(e, l)
-	case EventTaken:
+	case EventTaken: // the receiver has dequeued records
 		c.checkDequeued(e, l)
-	case EventDone:
+	case EventDone: // the receiver has acked records
 		c.trackAck(e, l)
 	}
 }
@@ -115,27 +117,27 @@ func (c *linkChecker) endLinksOf(id topology.NodeID) {
 		c.links[i].senderEnded = c.links[i].senderEnded || link.From == id
 		c.links[i].receiverEnded = c.links[i].receiverEnded || link.To == id
 	}
-	maps.DeleteFunc(c.roles, func(k receiverKey, _ *roleCredit) bool { return k.node == id })
+	maps.DeleteFunc(c.roleCredits, func(k receiverKey, _ *roleCredit) bool { return k.node == id })
 }
 
 // creditOf returns the credit of the role that receives on the link of e.
 func (c *linkChecker) creditOf(e *Event) *roleCredit {
 	key := receiverKey{e.Node, c.run.history.Life(e.Life).Link.Edge.To}
-	if c.roles[key] == nil {
-		c.roles[key] = new(roleCredit)
+	if c.roleCredits[key] == nil {
+		c.roleCredits[key] = new(roleCredit)
 	}
-	return c.roles[key]
+	return c.roleCredits[key]
 }
 
 // checkGrant checks a credit limit that has reached the sender. It must not fall, or exceed what the receiver granted.
 func (c *linkChecker) checkGrant(e *Event, l *linkState) {
 	switch {
-	case e.M < l.limit:
-		c.report("I4", e, "the limit of %s fell from %d to %d", l.limit, e.M)
+	case e.M < l.senderLimit:
+		c.report("I4", e, "the limit of %s fell from %d to %d", l.senderLimit, e.M)
 	case e.M > l.granted:
 		c.report("I4", e, "%s was granted %d records and counts %d", l.granted, e.M)
 	}
-	l.limit = e.M
+	l.senderLimit = e.M
 }
 
 // checkSent checks that newly sent records continue the sequence and stay within the credit limit.
@@ -144,8 +146,8 @@ func (c *linkChecker) checkSent(e *Event, l *linkState) {
 	switch {
 	case e.N != l.sent:
 		c.report("I4", e, "%s sends link seq %d where %d is the next", e.N, l.sent)
-	case e.M > l.limit:
-		c.report("I4", e, "%s sends up to link seq %d and may send below %d", e.M-1, l.limit)
+	case e.M > l.senderLimit:
+		c.report("I4", e, "%s sends up to link seq %d and may send below %d", e.M-1, l.senderLimit)
 	}
 	l.sent = e.M
 }
@@ -164,10 +166,10 @@ func (c *linkChecker) checkDequeued(e *Event, l *linkState) {
 		l.earlyAck = nil
 	}
 	role := c.creditOf(e)
-	role.unused += e.M - e.N - (l.granted - l.taken)
-	l.taken, l.granted = e.N, e.M
+	role.unused += e.M - e.N - (l.granted - l.dequeued)
+	l.dequeued, l.granted = e.N, e.M
 	minCredit := min(2*uint64(c.run.expect.Capacity[c.run.history.Life(e.Life).Link.Edge.To]), CreditMax)
-	switch maxCredit := 2*maxDistantCredit + role.links; {
+	switch maxCredit := 2*maxHighLatencyCredit + role.links; {
 	case e.N == 0, l.receiverEnded: // the link has carried nothing yet, or is closed
 	case role.unused < minCredit:
 		c.report("I7", e, "the receiver of %s lets %d records be sent over all its links: it has place for %d", role.unused, minCredit)
@@ -178,7 +180,7 @@ func (c *linkChecker) checkDequeued(e *Event, l *linkState) {
 
 // trackAck records the sequence numbers that the receiver has acked.
 func (c *linkChecker) trackAck(e *Event, l *linkState) {
-	if e.M > l.taken {
+	if e.M > l.dequeued {
 		l.earlyAck = e
 	}
 	for seq := e.N; seq < e.M; seq++ {
@@ -189,7 +191,7 @@ func (c *linkChecker) trackAck(e *Event, l *linkState) {
 // checkEarlyAck reports an acked record that was not dequeued by the end of the instant of its ack.
 func (c *linkChecker) checkEarlyAck(l *linkState, now time.Duration) {
 	if l.earlyAck != nil && now > l.earlyAck.At {
-		c.report("I6", l.earlyAck, "the receiver of %s acks link seq %d and has taken what is below %d", l.earlyAck.M-1, l.taken)
+		c.report("I6", l.earlyAck, "the receiver of %s acks link seq %d and has taken what is below %d", l.earlyAck.M-1, l.dequeued)
 		l.earlyAck = nil
 	}
 }
@@ -215,7 +217,7 @@ func (c *linkChecker) report(rule string, e *Event, format string, a, b uint64) 
 func (c *linkChecker) finish(now time.Duration) {
 	for i := range c.links {
 		l := &c.links[i]
-		c.checkEarlyAck(l, now+1)
+		c.checkEarlyAck(l, now+1) // +1: the run's last instant is over too
 		timeout := DeliveryMax
 		if faultEnd := c.faults.changedAt; l.lastEventAt <= faultEnd && faultEnd-l.acceptedAt <= maxRetransmitDelay {
 			timeout = maxRetransmitDelay
@@ -229,10 +231,10 @@ func (c *linkChecker) finish(now time.Duration) {
 		}
 		e := &Event{At: now, Life: LifeID(i)}
 		switch {
-		case l.sent != l.taken:
-			c.report("I7", e, "%s is idle, %d records were sent and %d taken", l.sent, l.taken)
-		case l.limit != l.granted:
-			c.report("I7", e, "%s is idle, its receiver grants %d and its sender has heard of %d", l.granted, l.limit)
+		case l.sent != l.dequeued:
+			c.report("I7", e, "%s is idle, %d records were sent and %d taken", l.sent, l.dequeued)
+		case l.senderLimit != l.granted:
+			c.report("I7", e, "%s is idle, its receiver grants %d and its sender has heard of %d", l.granted, l.senderLimit)
 		}
 	}
 }

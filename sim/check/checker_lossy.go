@@ -13,13 +13,13 @@ import (
 // The check is skipped if any partition was opened twice, because a tap that stops does not report what it had in
 // flight.
 type lossyEdgeChecker struct {
-	run     *checkedRun
-	faults  *faultTracker
-	read    map[nodePartition]uint64 // by node and tap; the key's partition field holds the tap's name
-	acked   map[senderEdge]uint64
-	dropped map[senderEdge]uint64
-	// opened holds the names of the partitions opened so far. The opening count in Event.N cannot serve instead,
-	// because it restarts when an input is replaced.
+	run        *checkedRun
+	faults     *faultTracker
+	readCounts map[nodePartition]uint64 // by node and tap; the key's partition field holds the tap's name
+	acked      map[senderEdge]uint64
+	dropped    map[senderEdge]uint64
+	// opened holds the names of the partitions opened so far. An EventOpened also says how often its partition has
+	// been opened, but that count restarts when a scenario replaces the partition's input, and so would miss a repeat.
 	opened   map[string]bool
 	reopened bool // some partition was opened a second time
 }
@@ -32,32 +32,33 @@ type senderEdge struct {
 
 func newLossyEdgeChecker(run *checkedRun, faults *faultTracker) *lossyEdgeChecker {
 	return &lossyEdgeChecker{
-		run: run, faults: faults, read: make(map[nodePartition]uint64), acked: make(map[senderEdge]uint64), dropped: make(map[senderEdge]uint64),
+		run: run, faults: faults, readCounts: make(map[nodePartition]uint64), acked: make(map[senderEdge]uint64), dropped: make(map[senderEdge]uint64),
 		opened: make(map[string]bool),
 	}
 }
 
 func (c *lossyEdgeChecker) observe(e *Event) {
 	switch e.Kind {
-	case EventOpened:
+	case EventOpened: // Text is the name of the partition, as in EventRead
 		c.reopened = c.reopened || c.opened[e.Text]
 		c.opened[e.Text] = true
 	case EventRead:
-		c.read[nodePartition{e.Node, TapOf(e.Text)}]++
-	case EventFreed:
+		c.readCounts[nodePartition{e.Node, TapOf(e.Text)}]++
+	case EventFreed: // the sequence numbers [N, M) were acked on the link that Life identifies
 		c.acked[senderEdge{e.Node, c.run.history.Life(e.Life).Link.Edge.String()}] += e.M - e.N
-	case EventDropped:
+	case EventDropped: // the edge named Text has dropped N records
 		c.dropped[senderEdge{e.Node, e.Text}] += e.N
 	}
 }
 
 func (c *lossyEdgeChecker) finish(now time.Duration) {
+	// Acks may still be in transit until the network has had time to retransmit after the last fault.
 	if c.reopened || !c.faults.undisturbedFor(maxRetransmitDelay, now) {
 		return
 	}
 	for _, edge := range c.run.expect.Lossy {
 		c.run.checkCounts["I21"]++
-		for reader, read := range c.read {
+		for reader, read := range c.readCounts {
 			id := reader.node
 			key := senderEdge{id, edge.String()}
 			acked, dropped := c.acked[key], c.dropped[key]

@@ -32,11 +32,12 @@ type nodePartition struct {
 	partition string
 }
 
-// partitionOpening tracks the acks that a tap has received since it opened a partition.
+// partitionOpening tracks the acks that a tap has received since it opened a partition. Acks name a record by its
+// record number, which is fixed for the run. Marks use sequence numbers instead, which the source assigns.
 type partitionOpening struct {
-	first       uint64  // number of the record at which the tap started
-	acked       big.Int // a bit for each record, counted from first
-	ackedPrefix uint64  // how many records, counted from first, are acked without a gap
+	firstRecord uint64  // number of the record at which the tap started
+	acked       big.Int // a bit for each record, counted from firstRecord
+	ackedPrefix uint64  // how many records, counted from firstRecord, are acked without a gap
 }
 
 // sourceKey identifies a generation of a source on one node. The node is part of the key because two nodes may read a
@@ -50,7 +51,7 @@ type sourceKey struct {
 type sourceState struct {
 	partition string
 	opening   *partitionOpening
-	firstSeq  uint64 // the sequence number that the source gives to opening.first
+	firstSeq  uint64 // the sequence number that the source gives to opening.firstRecord
 	mark      uint64 // the last low-water mark
 }
 
@@ -63,18 +64,19 @@ func (c *lowWaterChecker) observe(e *Event) {
 		c.checkPending()
 	}
 	switch e.Kind {
-	case EventOpened:
-		c.openings[nodePartition{e.Node, e.Text}] = &partitionOpening{first: e.Record}
+	case EventOpened: // Text is the name of the partition, as in the other events
+		c.openings[nodePartition{e.Node, e.Text}] = &partitionOpening{firstRecord: e.Record}
 	case EventAcked:
-		if o := c.openings[nodePartition{e.Node, e.Text}]; o != nil && e.Record >= o.first { // an earlier opening may still get acks
-			o.acked.SetBit(&o.acked, int(e.Record-o.first), 1)
+		if o := c.openings[nodePartition{e.Node, e.Text}]; o != nil && e.Record >= o.firstRecord { // an earlier opening may still get acks
+			o.acked.SetBit(&o.acked, int(e.Record-o.firstRecord), 1)
 			for o.acked.Bit(int(o.ackedPrefix)) == 1 {
 				o.ackedPrefix++
 			}
 		}
-	case EventSource:
-		c.sources[sourceKey{e.Node, e.Record, e.N}] = &sourceState{partition: e.Text, opening: c.openings[nodePartition{e.Node, e.Text}], firstSeq: e.M}
-	case EventLowWater:
+	case EventSource: // the source whose ID is in Record starts generation N, at sequence number M
+		c.sources[sourceKey{e.Node, e.Record, e.N}] = &sourceState{partition: e.Text,
+			opening: c.openings[nodePartition{e.Node, e.Text}], firstSeq: e.M}
+	case EventLowWater: // the same fields, except that M is the mark
 		c.pending = append(c.pending, pendingMark{*e, c.sources[sourceKey{e.Node, e.Record, e.N}]})
 	}
 }
@@ -88,7 +90,7 @@ func (c *lowWaterChecker) checkPending() {
 			continue
 		}
 		c.run.checkCounts["I3"]++
-		firstUnacked := s.opening.first + s.opening.ackedPrefix
+		firstUnacked := s.opening.firstRecord + s.opening.ackedPrefix
 		switch {
 		case e.M < s.mark:
 			c.run.report("I3", e.At, eventFilter{}, "the mark of %s fell from %d to %d", s.partition, s.mark, e.M)

@@ -2,7 +2,8 @@ package check
 
 import "cmp"
 
-// KeyOf returns the key of a record in a workload with numKeys keys: its offset in its partition, modulo numKeys.
+// KeyOf returns the key of a record in a workload with numKeys keys: its offset in its partition, modulo numKeys. The
+// low RecordBits bits of a record's number are that offset, and the high bits are the index of the partition.
 func KeyOf(number, numKeys uint64) uint64 { return number & (1<<RecordBits - 1) % numKeys }
 
 // orderChecker checks that records arrive in the order in which the tap read them. That is guaranteed for the records
@@ -22,11 +23,13 @@ type orderChecker struct {
 	written     map[recordLeaf]bool
 	deadLetters map[uint64]*Event         // by record: its first dead letter
 	mayBeLate   map[uint64]bool           // records that were replayed, or retried on another node after their dead letter
-	newest      map[orderScope]recordLeaf // the furthest record that has arrived in each scope
-	liveStart   map[uint64]uint64         // by partition index: the first record since a live tap last started
+	furthest    map[orderScope]recordLeaf // the furthest record that has arrived in each scope
+	// restartRecords holds, by partition index, the first record that a live tap has read since it last started.
+	restartRecords map[uint64]uint64
 }
 
-// recordLeaf identifies one output of a source record: the record's number, and the ID of its path through the graph.
+// recordLeaf identifies one output of a source record by the record's number and a leaf, which is the ID of the
+// output's path through the graph.
 type recordLeaf struct{ record, leaf uint64 }
 
 // orderScope identifies a set of records that must arrive in order. For keyed records, these are the records of a
@@ -39,49 +42,52 @@ type orderScope struct {
 
 func newOrderChecker(run *checkedRun) *orderChecker {
 	return &orderChecker{
-		run: run, written: make(map[recordLeaf]bool), newest: make(map[orderScope]recordLeaf), liveStart: make(map[uint64]uint64),
+		run: run, written: make(map[recordLeaf]bool), furthest: make(map[orderScope]recordLeaf), restartRecords: make(map[uint64]uint64),
 		deadLetters: make(map[uint64]*Event), mayBeLate: make(map[uint64]bool),
 	}
 }
 
 func (c *orderChecker) observe(e *Event) {
+	// Text is the partition's name in an EventOpened, and the role's name in the other events.
 	if e.Kind == EventOpened && c.run.expect.Live[TapOf(e.Text)] {
-		c.liveStart[e.Record>>RecordBits] = e.Record
+		c.restartRecords[e.Record>>RecordBits] = e.Record
 	}
 	deadLetter := c.deadLetters[e.Record]
-	if e.Kind == EventLetter && deadLetter == nil {
+	if e.Kind == EventLetter && deadLetter == nil { // the record has become a dead letter
 		c.deadLetters[e.Record] = e
 	}
 	if e.Kind == EventReplayed || e.Kind == EventHandled && deadLetter != nil && e.Text == deadLetter.Text && e.Node != deadLetter.Node {
 		c.mayBeLate[e.Record] = true
 	}
+	// ranks gives the required order among the outputs of one source record.
 	ranks, ordered := c.run.expect.Ordered[e.Text]
 	current := recordLeaf{e.Record, e.Leaf}
-	if e.Kind == EventSalvaged { // the record was written before its node died
+	if e.Kind == EventSalvaged { // a restarted sink has found the record in its file
 		c.written[current] = true
 	}
+	// Check the first arrival of an output at a sink (EventSunk), or at the handler of an ordered role.
 	if applies := e.Kind == EventSunk && (ordered || c.run.expect.Keys > 0) || e.Kind == EventHandled && ordered; !applies || c.written[current] {
 		return
 	}
 	c.written[current] = true
-	if c.mayBeLate[e.Record] || ordered && deadLetter != nil || !ordered && e.Record < c.liveStart[e.Record>>RecordBits] {
+	if c.mayBeLate[e.Record] || ordered && deadLetter != nil || !ordered && e.Record < c.restartRecords[e.Record>>RecordBits] {
 		return
 	}
 	scope, rule, detail := orderScope{partition: e.Record >> RecordBits}, "I17", "which has the same key"
 	if ordered {
-		scope.role, scope.gen = e.Text, e.M
+		scope.role, scope.gen = e.Text, e.M // M is the source's generation
 		rule, detail = "I19", "which comes later"
 	} else {
 		scope.key, scope.leaf = KeyOf(e.Record, c.run.expect.Keys), e.Leaf
 	}
 	c.run.checkCounts[rule]++
-	newest, ok := c.newest[scope]
-	if ok && cmp.Or(cmp.Compare(current.record, newest.record), cmp.Compare(ranks[current.leaf], ranks[newest.leaf])) < 0 {
+	furthest, ok := c.furthest[scope]
+	if ok && cmp.Or(cmp.Compare(current.record, furthest.record), cmp.Compare(ranks[current.leaf], ranks[furthest.leaf])) < 0 {
 		c.run.report(rule, e.At, recordFilter(e.Record), "%s gets record %s after record %s, %s",
-			e.Node, recordName(e.Record), recordName(newest.record), detail)
+			e.Node, recordName(e.Record), recordName(furthest.record), detail)
 		return
 	}
-	c.newest[scope] = current
+	c.furthest[scope] = current
 }
 
 // keyOwnerChecker checks that all records of a key reach the same node of a whole-input role (property I18). Otherwise
@@ -102,6 +108,7 @@ func newKeyOwnerChecker(run *checkedRun) *keyOwnerChecker {
 }
 
 func (c *keyOwnerChecker) observe(e *Event) {
+	// A whole-input role reports each write to its spool as an EventSunk.
 	if e.Kind != EventSunk || !c.run.expect.Whole[e.Text] || c.run.expect.Keys == 0 {
 		return
 	}

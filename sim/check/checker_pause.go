@@ -6,9 +6,9 @@ import (
 	"weir/topology"
 )
 
-// pauseChecker checks that a paused role neither reads nor dequeues records once all nodes know of the pause (property
-// A6). It checks only while no other fault is active, because a partitioned node cannot learn of the pause.
-// recordChecker checks that the role works again after it is resumed.
+// pauseChecker checks that a paused role neither reads nor dequeues records once all nodes know of the pause. It
+// checks only while no other fault is active, because a partitioned node cannot learn of the pause. recordChecker
+// checks that the role works again after it is resumed.
 type pauseChecker struct {
 	run         *checkedRun
 	faults      *faultTracker
@@ -26,13 +26,13 @@ func newPauseChecker(run *checkedRun, faults *faultTracker) *pauseChecker {
 
 func (c *pauseChecker) observe(e *Event) {
 	switch e.Kind {
-	case EventPaused:
+	case EventPaused: // Text is the role, as in EventResumed
 		c.run.checkCounts["A6"]++
 		c.paused[e.Text] = true
 		clear(c.pausedReads)
 	case EventResumed:
 		delete(c.paused, e.Text)
-	case EventRead:
+	case EventRead: // Text is the partition
 		tap := TapOf(e.Text)
 		if !c.hasPropagated(e.At) || !c.paused[tap] && !c.paused[""] {
 			return
@@ -40,7 +40,7 @@ func (c *pauseChecker) observe(e *Event) {
 		if c.pausedReads[e.Node]++; c.pausedReads[e.Node] > 1 {
 			c.run.report("A6", e.At, recordFilter(e.Record), "%s reads record %s while %s is paused", e.Node, recordName(e.Record), tap)
 		}
-	case EventTaken:
+	case EventTaken: // handlers have dequeued N records in total from the link incarnation that Life identifies
 		previous := c.dequeued[e.Life]
 		c.dequeued[e.Life] = e.N
 		if role := c.run.history.Life(e.Life).Link.Edge.To; c.hasPropagated(e.At) && c.paused[role] && e.N > previous {
@@ -50,8 +50,9 @@ func (c *pauseChecker) observe(e *Event) {
 	}
 }
 
-// hasPropagated reports whether all nodes have had time to learn of a pause, with no fault in the way.
+// hasPropagated reports whether all nodes have had time to learn of a pause, with no fault in the way. The pause itself
+// sets faults.changedAt, and DeliveryMax is the longest time that a message takes without faults.
 func (c *pauseChecker) hasPropagated(now time.Duration) bool {
 	f := c.faults
-	return f.active == 0 && len(f.frozen) == 0 && now-f.changedAt >= DeliveryMax
+	return f.activeFaults == 0 && len(f.frozen) == 0 && now-f.changedAt >= DeliveryMax
 }

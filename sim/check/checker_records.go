@@ -14,18 +14,22 @@ import (
 //   - Sinks hold only records that a tap has read, and hold each once per generation (property I2).
 //   - A tap never resumes past an unacked record (property I3), and a later run does not reread input (property I24).
 //   - After the last fault, all records are acked in time (property I13) and no node still holds any (property I22).
-//   - A merge gets the right parts (property I20), and only nodes with a role's tag work for it (property A25).
+//   - A merge gets the right parts (property I20).
+//   - Only nodes that have the tag that a role requires work for that role.
 //
 // An output is identified by its leaf, which is the ID of its path through the graph (see Outcome). A tap may open a
 // partition several times, for example after a restart, and these openings are numbered from 1.
+//
+// In a tap's events, Text is the partition and N the opening. In a role's events, Text is the role. A record's number
+// consists of its partition's index and, in the low RecordBits bits, its offset.
 type recordChecker struct {
 	run        *checkedRun
 	faults     *faultTracker
 	partitions []*partitionState          // by partition index
 	fileIDs    map[topology.NodeID]uint32 // by node: a number for its sink's file, from 1
 	gens       map[nodePartition]uint64   // the current generation of each source
-	leftovers  []*Event                   // the EventLeft of each node that holds records at the end
-	runEnd     *Event                     // the EventOver, once it is observed
+	heldAtEnd  []*Event                   // an event for each node that still holds records at the end of the run
+	runEnd     *Event                     // the event that ends the run, once it is observed
 	recovered  bool                       // a recovery from quorum loss may have rolled back the Raft log
 }
 
@@ -34,8 +38,8 @@ type partitionState struct {
 	name       string
 	lastOpen   *Event // the last EventOpened, or nil if another input has replaced this one
 	openCount  uint64
-	readAll    bool // the last opening has reached the end of the input
-	outcome    Outcome
+	readAll    bool          // the last opening has reached the end of the input
+	outcome    Outcome       // where each of its records must end up
 	records    []recordState // by offset
 	lastReadAt time.Duration
 }
@@ -66,12 +70,12 @@ func (c *recordChecker) observe(e *Event) {
 		c.checkOpen(e)
 	case EventRead:
 		c.checkRead(e)
-	case EventAppended:
+	case EventAppended: // the partition has more input for the next run
 		p, _ := c.lookup(e)
 		p.readAll = false
 	case EventRecovered:
 		c.recovered = true
-	case EventSource:
+	case EventSource: // a source starts generation N
 		c.gens[nodePartition{e.Node, e.Text}] = e.N
 	case EventReadAll:
 		p, _ := c.lookup(e)
@@ -79,30 +83,31 @@ func (c *recordChecker) observe(e *Event) {
 	case EventHandled:
 		c.run.countCheckIf("I20", c.run.expect.Merges[e.Text])
 		c.run.countCheckIf("A25", c.run.expect.Tagged[e.Text] > 0)
+		// Only the first tagged nodes of the role have its tag.
 		if tagged := c.run.expect.Tagged[e.Text]; tagged > 0 && c.run.expect.nodeNumber(e.Text, e.Node) > tagged {
 			c.run.report("A25", e.At, recordFilter(e.Record), "%s works on record %s for %s without the tag",
 				e.Node, recordName(e.Record), e.Text)
 		}
-	case EventSunk, EventSalvaged, EventLetter:
+	case EventSunk, EventSalvaged, EventLetter: // a sink wrote it, or found it on restart, or it is a dead letter
 		c.checkWrite(e)
 	case EventAcked:
 		c.checkAck(e)
-	case EventStored:
+	case EventStored: // the final scan has found it in a sink's file
 		c.checkStoredCopy(e)
-	case EventBroken:
+	case EventBroken: // a body was corrupt, or a scan failed
 		c.run.report("I2", e.At, eventFilter{}, "%s", e.Text)
-	case EventParts:
+	case EventParts: // a merge has received the wrong parts
 		c.run.report("I20", e.At, recordFilter(e.Record), "%s was given %s", e.Node, e.Text)
-	case EventLeft:
-		c.leftovers = append(c.leftovers, e)
+	case EventLeft: // the node still holds N bytes of records at the end
+		c.heldAtEnd = append(c.heldAtEnd, e)
 	case EventOver:
 		c.runEnd = e
-	case EventKept:
+	case EventKept: // a scan has found it in a dead-letter store
 		if c.runEnd != nil { // only the final scan counts: a replay may delete what earlier scans found
 			_, rec := c.lookup(e)
 			rec.deadLetters = append(rec.deadLetters, e.Leaf)
 		}
-	case EventReplayed:
+	case EventReplayed: // M is a hash of the record's new ID
 		if _, rec := c.lookup(e); !slices.Contains(rec.gens, e.M) {
 			rec.gens = append(rec.gens, e.M)
 		}
@@ -212,6 +217,7 @@ func (c *recordChecker) checkStoredCopy(e *Event) {
 			n++
 		}
 	}
+	// expect.Once forbids duplicates, except on the paths where no sink could recognize them.
 	if limit := max(len(rec.gens), 1); c.run.expect.Once && n > limit && !p.outcome.mayRepeat(e.Record, e.Leaf) {
 		c.run.report("I2", e.At, recordFilter(e.Record), "the file of %s has record %s %d times, and it was read or replayed in %d generations",
 			e.Node, recordName(e.Record), n, limit)
@@ -248,8 +254,9 @@ func (c *recordChecker) checkNoneLost(runEnd *Event) {
 	}
 }
 
-// finish checks that no record was lost. It also checks that all records were read and acked within Expect.Settle
-// after the last fault and the last read, provided that the tap's node is up and every role has a running node.
+// finish checks that no record was lost. It also checks that all records were read and acked within the timeout
+// Expect.Settle after the last fault and the last read, provided that the tap's node is up and every role has a
+// running node.
 func (c *recordChecker) finish(now time.Duration) {
 	c.checkNoneLost(c.runEnd)
 	for role := range c.run.expect.Capacity {
@@ -259,7 +266,7 @@ func (c *recordChecker) finish(now time.Duration) {
 	}
 	c.checkNoneHeld(now)
 	for _, p := range c.partitions {
-		first, unacked := -1, 0
+		first, unacked := -1, 0 // first is the offset of the first unacked record, or -1
 		var read uint64
 		for i := range p.records {
 			rec := &p.records[i]
@@ -274,8 +281,8 @@ func (c *recordChecker) finish(now time.Duration) {
 		}
 		since := max(p.lastReadAt, c.faults.changedAt)
 		excused := c.faults.isDisturbed() || now-since < c.run.expect.Settle || p.lastOpen == nil || c.faults.down[p.lastOpen.Node]
-		settled := p.readAll && unacked == 0 // such a run ends before the deadline, and has met the guarantee
-		if c.run.expect.Settle == 0 || excused && !settled {
+		allAcked := p.readAll && unacked == 0 // such a run ends before the deadline, and has met the guarantee
+		if c.run.expect.Settle == 0 || excused && !allAcked {
 			continue
 		}
 		c.run.checkCounts["I13"] += read
@@ -298,11 +305,11 @@ func (c *recordChecker) checkNoneHeld(now time.Duration) {
 		since = max(since, p.lastReadAt)
 	}
 	tooEarly := c.faults.isDisturbed() || now-since < c.run.expect.Settle
-	if c.run.expect.Settle == 0 || tooEarly && len(c.leftovers) > 0 {
+	if c.run.expect.Settle == 0 || tooEarly && len(c.heldAtEnd) > 0 {
 		return
 	}
 	c.run.checkCounts["I22"]++
-	for _, e := range c.leftovers {
+	for _, e := range c.heldAtEnd {
 		c.run.report("I22", now, nodeFilter(e), "%s holds %d bytes of records, %v after the last fault and read", e.Node, e.N, now-since)
 	}
 }

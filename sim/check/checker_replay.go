@@ -6,9 +6,9 @@ import "time"
 // once, however many nodes store a copy (property I23), and it must end (property I13). recordChecker checks that the
 // replayed records then reach their sinks.
 //
-// What a role reports does not show which dead letters exist: a node may store one whose creator dies before the
-// confirmation, and a creator may die before any node has stored it. The checker therefore follows each dead letter by
-// its ID, and relies only on EventKept, which comes from scans of the nodes' stores:
+// What a role reports does not show which dead letters exist. A node may store one whose creator dies before it learns
+// so, and a creator may die before any node has stored it. The checker therefore follows each dead letter by its ID,
+// and relies only on scans of the nodes' stores, which yield an EventKept for each dead letter:
 //
 //  1. Each call may deliver a dead letter once, if some node stored it while the call ran. A repeated delivery under
 //     the same record ID does not count, since sinks drop it.
@@ -19,14 +19,14 @@ type replayChecker struct {
 	faults      *faultTracker
 	calls       map[uint64]replayCall // the calls in progress, by number
 	deadLetters map[deadLetterKey]*deadLetterState
-	ordered     []*deadLetterState // the values of deadLetters in order of discovery; append-only
+	discovered  []*deadLetterState // the values of deadLetters in order of discovery; append-only
 }
 
 // replayCall is a replay that is in progress.
 type replayCall struct {
-	request *Event
-	stable  bool               // at the request, all nodes were up and there had been no fault for a while
-	due     []*deadLetterState // the dead letters that were stored before the call
+	request      *Event
+	faultFree    bool               // at the request, all nodes were up and there had been no fault for a while
+	storedBefore []*deadLetterState // the dead letters that were stored before the call
 }
 
 // deadLetterKey identifies a dead letter. The record and the role are part of the key, so that a delivery must match
@@ -39,10 +39,10 @@ type deadLetterKey struct {
 // deadLetterState tracks one dead letter, across all its copies.
 type deadLetterState struct {
 	deadLetterKey
-	calls       map[uint64]bool // the calls that may deliver it
-	deliveries  map[uint64]bool // hashes of the record IDs under which its role received it
-	failedAgain bool            // its replay created a new dead letter, perhaps without reaching a handler
-	retired     bool
+	allowedCalls map[uint64]bool // the calls that may deliver it
+	deliveries   map[uint64]bool // hashes of the record IDs under which its role received it
+	failedAgain  bool            // its replay created a new dead letter, perhaps without reaching a handler
+	retired      bool            // a successful call has covered it, so no later call may deliver it
 }
 
 func newReplayChecker(run *checkedRun, faults *faultTracker) *replayChecker {
@@ -53,19 +53,19 @@ func (c *replayChecker) observe(e *Event) {
 	switch e.Kind {
 	case EventKept:
 		c.trackStored(e)
-	case EventReplayAsked:
-		c.calls[e.N] = replayCall{e, len(c.faults.down) == 0 && c.faults.undisturbedFor(steadyStateDelay, e.At), c.ordered}
-	case EventReplayed:
+	case EventReplayAsked: // the call with the number N starts
+		c.calls[e.N] = replayCall{e, len(c.faults.down) == 0 && c.faults.undisturbedFor(steadyStateDelay, e.At), c.discovered}
+	case EventReplayed: // dead letter N has reached the role Text; M is a hash of the record's new ID
 		c.run.checkCounts["I23"]++
 		l := c.deadLetter(e.N, e)
-		if l.deliveries[e.M] = true; len(l.deliveries) > len(l.calls) {
+		if l.deliveries[e.M] = true; len(l.deliveries) > len(l.allowedCalls) {
 			c.run.report("I23", e.At, recordFilter(e.Record), "replays have delivered dead letter %016x of record %s to %s %d times, and only %d could",
-				l.id, recordName(l.record), l.role, len(l.deliveries), len(l.calls))
+				l.id, recordName(l.record), l.role, len(l.deliveries), len(l.allowedCalls))
 		}
-	case EventReplayEnded:
+	case EventReplayEnded: // call N ends; Text is empty if it has succeeded
 		call := c.calls[e.N]
-		if delete(c.calls, e.N); call.stable && e.Text == "" && c.faults.changedAt < call.request.At {
-			c.retire(call.due, e.At)
+		if delete(c.calls, e.N); call.faultFree && e.Text == "" && c.faults.changedAt < call.request.At {
+			c.retire(call.storedBefore, e.At)
 		}
 	}
 }
@@ -74,27 +74,29 @@ func (c *replayChecker) observe(e *Event) {
 func (c *replayChecker) deadLetter(id uint64, e *Event) *deadLetterState {
 	key := deadLetterKey{id, e.Record, e.Text}
 	if c.deadLetters[key] == nil {
-		c.deadLetters[key] = &deadLetterState{deadLetterKey: key, calls: make(map[uint64]bool), deliveries: make(map[uint64]bool)}
-		c.ordered = append(c.ordered, c.deadLetters[key])
+		c.deadLetters[key] = &deadLetterState{deadLetterKey: key, allowedCalls: make(map[uint64]bool), deliveries: make(map[uint64]bool)}
+		c.discovered = append(c.discovered, c.deadLetters[key])
 	}
 	return c.deadLetters[key]
 }
 
-// trackStored handles a dead letter that a scan has found. Unless it is retired, each call in progress may deliver it.
+// trackStored handles the dead letter e.N, which a scan has found. Unless it is retired, each call in progress may
+// deliver it.
 func (c *replayChecker) trackStored(e *Event) {
-	if e.M != 0 {
+	if e.M != 0 { // this dead letter results from the failed replay of dead letter M
 		c.deadLetter(e.M, e).failedAgain = true
 	}
 	if l := c.deadLetter(e.N, e); !l.retired {
 		for call := range c.calls {
-			l.calls[call] = true
+			l.allowedCalls[call] = true
 		}
 	}
 }
 
-// retire checks that a complete replay has delivered all the due dead letters, and marks them as retired.
-func (c *replayChecker) retire(due []*deadLetterState, at time.Duration) {
-	for _, l := range due {
+// retire checks that a successful replay has delivered all the dead letters that were stored before it, and marks them
+// as retired.
+func (c *replayChecker) retire(storedBefore []*deadLetterState, at time.Duration) {
+	for _, l := range storedBefore {
 		if !l.retired && len(l.deliveries) == 0 && !l.failedAgain {
 			c.run.report("I23", at, recordFilter(l.record), "a replay is reported as complete, and has not delivered dead letter %016x of record %s to %s",
 				l.id, recordName(l.record), l.role)
@@ -103,7 +105,8 @@ func (c *replayChecker) retire(due []*deadLetterState, at time.Duration) {
 	}
 }
 
-// finish reports the calls that are still in progress, Expect.Settle after both their request and the last fault.
+// finish reports the calls that are still in progress when the timeout Expect.Settle has passed since both their
+// request and the last fault.
 func (c *replayChecker) finish(now time.Duration) {
 	for _, call := range c.calls {
 		if settle := c.run.expect.Settle; settle > 0 && c.faults.undisturbedFor(settle, now) && now-call.request.At >= settle {

@@ -8,7 +8,7 @@ import "time"
 type Flow struct {
 	From, To time.Duration // since the start of the run
 	Within   time.Duration // the longest time from the first read of a record to its ack
-	Records  int
+	Records  int           // the minimum number of records
 }
 
 // throughputChecker checks the requirements in Expect.Flows (property I25). It ignores what whole-input roles read,
@@ -24,6 +24,7 @@ func newThroughputChecker(run *checkedRun) *throughputChecker {
 }
 
 func (c *throughputChecker) observe(e *Event) {
+	// In both kinds of events, Text is the name of the partition, which starts with that of its role.
 	if len(c.run.expect.Flows) == 0 || e.Kind != EventRead && e.Kind != EventAcked || c.run.expect.Whole[TapOf(e.Text)] {
 		return
 	}

@@ -3,8 +3,8 @@ package check
 import "time"
 
 const (
-	// maxResendFraction is the largest fraction of records that may be resent while there is no fault. The failures
-	// that the workload plans (Expect.Fails) come on top of it.
+	// maxResendFraction is the largest fraction of records that may be resent while there is no fault. The rate of
+	// failures that the workload causes on purpose (Expect.Fails) is allowed on top of it.
 	maxResendFraction = 0.10
 	// minResendSample is the number of records that must have been sent for that fraction to be checked.
 	minResendSample = 1000
@@ -26,13 +26,14 @@ func newTrafficChecker(run *checkedRun, faults *faultTracker) *trafficChecker {
 
 func (c *trafficChecker) observe(e *Event) {
 	switch e.Kind {
-	case EventHeld:
+	case EventHeld: // the node holds N bytes of records, which is a new peak
 		c.run.countCheckIf("I8", c.run.expect.Memory > 0)
 		if limit := c.run.expect.Memory; limit > 0 && e.N > limit {
 			c.run.report("I8", e.At, nodeFilter(e), "%s holds %d bytes of records, %d is the most", e.Node, e.N, limit)
 		}
-	case EventSent:
-		if c.faults.undisturbedFor(max(steadyStateDelay, c.run.expect.Settle), e.At) { // until then, the fault still causes resends
+	case EventSent: // the sequence numbers [N, M) were sent, and Again is how many of them were resends
+		// A fault may cause resends for as long as expect.Settle, the time that the cluster has to ack all records.
+		if c.faults.undisturbedFor(max(steadyStateDelay, c.run.expect.Settle), e.At) {
 			c.sent += e.M - e.N
 			c.resent += uint64(e.Again)
 		}

@@ -10,12 +10,12 @@ import (
 // the cluster has been left alone for a while, and their checkers consult the tracker for that. Frozen nodes and
 // paused roles count as active faults. The tracker must observe each event before those checkers do.
 type faultTracker struct {
-	changedAt time.Duration            // time of the last event about a fault, a pause, or a node's start or stop
-	active    int                      // number of faults that have begun and not ended
-	started   map[topology.NodeID]bool // nodes that have started at least once
-	down      map[topology.NodeID]bool // nodes that are killed, stopped or frozen
-	frozen    map[topology.NodeID]bool
-	paused    map[string]bool // by role; "" stands for all taps
+	changedAt    time.Duration            // time of the last event about a fault, a pause, or a node's start or stop
+	activeFaults int                      // number of faults that have begun and not ended
+	started      map[topology.NodeID]bool // nodes that have started at least once
+	down         map[topology.NodeID]bool // nodes that are killed, stopped or frozen
+	frozen       map[topology.NodeID]bool
+	paused       map[string]bool // by role; "" stands for all taps
 }
 
 func newFaultTracker() *faultTracker {
@@ -28,12 +28,12 @@ func newFaultTracker() *faultTracker {
 func (t *faultTracker) observe(e *Event) {
 	switch e.Kind {
 	case EventFaultBegin:
-		t.active++
+		t.activeFaults++
 	case EventFaultEnd:
-		t.active--
+		t.activeFaults--
 	case EventFrozen:
 		t.down[e.Node], t.frozen[e.Node] = true, true
-	case EventThawed:
+	case EventThawed: // the frozen node runs again
 		delete(t.down, e.Node)
 		delete(t.frozen, e.Node)
 	case EventKilled, EventStopped:
@@ -42,11 +42,11 @@ func (t *faultTracker) observe(e *Event) {
 	case EventStarted:
 		t.started[e.Node] = true
 		delete(t.down, e.Node)
-	case EventPauseAsked:
+	case EventPauseAsked: // an operator has requested a pause of the role in Text
 		t.paused[e.Text] = true
 	case EventResumed:
 		delete(t.paused, e.Text)
-	case EventPaused:
+	case EventPaused: // the requested pause has taken effect, which only updates changedAt
 	default:
 		return
 	}
@@ -55,7 +55,7 @@ func (t *faultTracker) observe(e *Event) {
 
 // isDisturbed reports whether a fault is active, a node is frozen or a role is paused.
 func (t *faultTracker) isDisturbed() bool {
-	return t.active > 0 || len(t.frozen) > 0 || len(t.paused) > 0
+	return t.activeFaults > 0 || len(t.frozen) > 0 || len(t.paused) > 0
 }
 
 // undisturbedFor reports whether the run has been free of faults for at least d at time now.
@@ -63,12 +63,12 @@ func (t *faultTracker) undisturbedFor(d, now time.Duration) bool {
 	return !t.isDisturbed() && now-t.changedAt >= d
 }
 
-// hasLiveNode reports whether a running node serves the role. If the role needs a tag, only its first nodes count,
-// since only they have the tag.
+// hasLiveNode reports whether a running node serves the role. If the role requires a node tag, only its first
+// x.Tagged[role] nodes count, since only they have the tag.
 func (t *faultTracker) hasLiveNode(role string, x *Expect) bool {
 	tagged := x.Tagged[role]
 	for id := range t.started {
-		if n := x.nodeNumber(role, id); !t.down[id] && n > 0 && (tagged == 0 || n <= tagged) {
+		if n := x.nodeNumber(role, id); !t.down[id] && n > 0 && (tagged == 0 || n <= tagged) { // n is 0 for a node of another role
 			return true
 		}
 	}

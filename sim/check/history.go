@@ -11,8 +11,8 @@ import (
 // EventKind says what happened in an Event, and determines what the event's other fields mean.
 type EventKind uint8
 
-// The kinds of events. The capitalized words in their comments are fields of Event, and fields that a kind does not
-// mention are zero.
+// The kinds of events. The capitalized words in their comments are fields of Event. Fields that apply to a kind neither
+// by its own comment nor by that of its group are zero.
 const (
 	_ EventKind = iota
 
@@ -20,11 +20,11 @@ const (
 	// path through the graph by which it came, as in Outcome.Leaf and Outcome.Letter.
 	EventOpened  // a tap opened partition Text for the Nth time, starting at Record
 	EventRead    // a tap read Record, in its Nth opening of partition Text
-	EventAcked   // the tap received the ack of Record
+	EventAcked   // the tap received the ack of Record, in its Nth opening of partition Text
 	EventHandled // a handler of role Text received Record; N = attempt, M = source generation
 	EventLate    // a handler of role Text was canceled while it processed Record
 	EventCrashed // Record crashed the node
-	EventSunk    // sink role Text wrote Record durably; M = source generation
+	EventSunk    // sink role Text wrote Record durably; N = attempt, M = source generation
 	EventLetter  // role Text dead-lettered Record durably; N = attempt, M = hash of the record ID
 	EventStored  // at the end of the run, Record is in the file of role Text
 	EventReadAll // a tap reached the end of its input before Record; N = which opening
@@ -46,9 +46,10 @@ const (
 	EventTaken      // handlers have dequeued the records below N; M = credit limit
 	EventDone       // the receiver acked sequence numbers [N, M)
 
-	EventSource   // source Record starts generation N of partition Text; M = number of its next record
+	// Events about sources and memory use, reported by the nodes. Where one names a source, Record is the source's ID.
+	EventSource   // source Record starts generation N of partition Text; M = its next sequence number
 	EventClaimed  // the node accepts records of source Record under claim N
-	EventLowWater // the low-water mark of source Record in generation N is M: all below are acked
+	EventLowWater // source Record of partition Text has the low-water mark M in generation N
 	EventSeen     // the sink's dedup set holds Roots records of source Record in generation N, all below M
 	EventHeld     // the node holds N bytes of records, which is a new peak
 	EventLeft     // at the end of the run, the node still holds N bytes of records
@@ -99,14 +100,14 @@ type Event struct {
 	At     time.Duration // virtual time since the start of the run
 	Node   topology.NodeID
 	Kind   EventKind
-	Again  uint32
-	Life   LifeID
-	Roots  uint32
-	Record uint64
-	Leaf   uint64
-	N, M   uint64
-	Text   string
-	State  *StateSeen
+	Again  uint32     // resend count: how many of the records in an EventSent were sent before
+	Life   LifeID     // the link incarnation, in an event about a link
+	Roots  uint32     // dedup set size, in source records, in an EventSeen
+	Record uint64     // a record's number (see RecordBits), or a source's ID
+	Leaf   uint64     // the ID of the record's path through the graph
+	N, M   uint64     // numeric arguments, such as an attempt or a range
+	Text   string     // usually the name of a role or a partition
+	State  *StateSeen // set in EventState and EventLayout
 }
 
 // LifeID identifies a link incarnation (a Life) within a History. IDs start at 1, and 0 means none.
@@ -118,7 +119,7 @@ type Life struct {
 	Boot, Generation uint64 // of the sender
 }
 
-// StateSeen describes the state that a node has applied.
+// StateSeen is a summary of the replicated state that a node has applied.
 type StateSeen struct {
 	Index, Epoch, LogID, Term uint64     // the log index, the layout epoch, the ID of the log and the Raft term
 	Hash                      uint64     // hash of the entire state
@@ -127,7 +128,7 @@ type StateSeen struct {
 	Voters []topology.NodeID
 }
 
-// LinkSeen describes a link in a node's layout. Within one history, equal links have equal hashes.
+// LinkSeen is a summary of one link in a node's layout. Within one history, equal links have equal hashes.
 type LinkSeen struct {
 	Hash     uint64
 	From, To topology.NodeID
@@ -155,7 +156,7 @@ type History struct {
 	count          int    // number of events in chunks
 	incarnations   []Life // indexed by LifeID-1
 	incarnationIDs map[Life]LifeID
-	reached        map[string]uint64 // by rare branch of weir's code: how many times it was taken
+	branchCounts   map[string]uint64 // how many times each rare code path of weir was taken; see Reach
 }
 
 // NewHistory returns a history that starts now and timestamps the events that are added to it.

@@ -21,7 +21,7 @@ type Entry struct {
 	Text    string          `json:"text"`
 }
 
-// kindNames gives the value of Entry.Kind for each kind of event.
+// kindNames gives the value of Entry.Kind for each kind of event. The EventKind constants describe the kinds.
 var kindNames = map[EventKind]string{
 	EventOpened: "opened", EventRead: "read", EventAcked: "acked", EventHandled: "handled",
 	EventLate: "late", EventCrashed: "crashed", EventSunk: "sunk", EventLetter: "letter",
@@ -62,6 +62,9 @@ func toSeconds(d time.Duration) float64 { return float64(d) / float64(time.Secon
 // zero, or use it for a source ID or a start offset.
 func (e *Event) hasRecord() bool {
 	switch e.Kind {
+	// A record is read, acked, handled, canceled (Late), written (Sunk) or dead-lettered (Letter), crashes its node, is
+	// found in a sink's file (Stored, Salvaged) or a dead-letter store (Kept), is merged wrongly (Parts), is replayed,
+	// fails on a broken node, or starts its last attempt (GivenUp).
 	case EventRead, EventAcked, EventHandled, EventLate, EventCrashed, EventSunk, EventLetter, EventStored, EventParts,
 		EventReplayed, EventKept, EventFailed, EventSalvaged, EventGivenUp:
 		return true
@@ -71,8 +74,8 @@ func (e *Event) hasRecord() bool {
 
 // Entry returns the violation as an entry of a saved history.
 func (v *Violation) Entry() Entry {
-	entry := Entry{Seconds: toSeconds(v.At), Kind: "violation", Text: v.Rule + ": " + v.Text}
-	if v.filter.record != nil {
+	entry := Entry{Seconds: toSeconds(v.At), Kind: "violation", Text: v.Rule + ": " + v.Text} // Rule is the code of the violated property
+	if v.filter.record != nil {                                                               // the violation is about one record
 		entry.Record = recordName(*v.filter.record)
 	}
 	return entry

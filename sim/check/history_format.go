@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// Story formats a violation for a person to read: a headline, followed by one line for each event of its evidence.
+// Story formats a violation for a person to read: a headline, followed by one line for each event of its evidence
+// (v.Part).
 func (h *History) Story(v *Violation) string {
 	b := new(strings.Builder)
 	fmt.Fprintln(b, v)
@@ -53,7 +54,8 @@ var eventFormats = map[EventKind]string{
 	EventReplayEnded: "ends the replay %s", EventReplayed: "(%s) gets record %s by a replay", EventKept: "(%s) keeps record %s as a dead letter",
 }
 
-// formatArgs returns the arguments for the format of e in eventFormats.
+// formatArgs returns the arguments for the format of e in eventFormats. The fields N, M and Text mean something else
+// for each kind of event, as the formats show. e.Life identifies a link incarnation.
 func (h *History) formatArgs(e *Event) []any {
 	switch e.Kind {
 	case EventOpened:
@@ -69,7 +71,7 @@ func (h *History) formatArgs(e *Event) []any {
 	case EventLinkClose, EventLinkEnd:
 		return []any{h.linkName(e.Life)}
 	case EventSent:
-		return []any{h.linkName(e.Life), e.N, e.M - 1, e.Again}
+		return []any{h.linkName(e.Life), e.N, e.M - 1, e.Again} // [N, M) is half-open; Again counts resends
 	case EventFreed, EventDone, EventWithdrawn:
 		return []any{h.linkName(e.Life), e.N, e.M - 1}
 	case EventGranted, EventTaken:
@@ -81,7 +83,7 @@ func (h *History) formatArgs(e *Event) []any {
 	case EventClaimed:
 		return []any{e.Record, e.N}
 	case EventSeen:
-		return []any{e.Roots, e.Record, e.M}
+		return []any{e.Roots, e.Record, e.M} // the size of a dedup set, its source's ID, and its upper bound
 	case EventHeld, EventLeft, EventElected:
 		return []any{e.N}
 	case EventState:
@@ -102,7 +104,7 @@ func (h *History) linkName(id LifeID) string {
 	return fmt.Sprintf("the link %s -> %s (generation %d.%d)", l.Link.From, l.Link.To, l.Generation/maxAttempts, l.Generation%maxAttempts)
 }
 
-// recordName formats a record number as its partition index and its offset, as in 0:17.
+// recordName formats a record number as its partition index and its offset (the low RecordBits bits), as in 0:17.
 func recordName(n uint64) string { return fmt.Sprintf("%d:%d", n>>RecordBits, n&(1<<RecordBits-1)) }
 
 // TapOf returns the name of the tap that a partition belongs to, which is the part of its name before the first slash.

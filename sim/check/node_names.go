@@ -35,6 +35,7 @@ func NameOf(id topology.NodeID) string {
 // serve the role.
 func (x *Expect) nodeNumber(role string, id topology.NodeID) int {
 	name := NameOf(id)
+	// x.Nodes lists the nodes of each role. Without it, a node's name gives its role.
 	if x.Nodes == nil && RoleOf(name) == role {
 		return max(NumberOf(name), 1)
 	}

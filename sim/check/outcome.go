@@ -20,7 +20,7 @@ type Outcome struct {
 	Path string
 	// Leaf is the ID of the output that a sink or the spool of a whole-input role writes. It is 0 for other roles.
 	Leaf uint64
-	// Letter is the ID of the dead letter that the role may create instead.
+	// Letter is the dead letter ID: it identifies the dead letter that the role may create instead.
 	Letter uint64
 	// All holds the next outcomes if the role copies each record to all its edges.
 	All []Outcome
@@ -28,14 +28,14 @@ type Outcome struct {
 	One []Outcome
 	// Lossy is set if a lossy edge leads to the role. The record may then be missing, or duplicated after a fault.
 	Lossy bool
-	// Detour is set if an optional role directly precedes this one. A record that is resent after that role was added
-	// or removed has a different ID, so it may be duplicated.
+	// Detour is set if an optional role, which a scenario removes from the graph and adds again, directly precedes this
+	// one. A record that is resent after such a change has a different ID, so it may be duplicated.
 	Detour bool
 	// Second is the outcome of the second output, if the role emits two outputs for some inputs.
 	Second *Outcome
-	// Paired reports whether the role emits two outputs for record n.
+	// Paired reports whether the role emits two outputs for record n. It is set whenever Second is.
 	Paired func(n uint64) bool
-	// Mixed is set if the order of the two outputs varies between attempts.
+	// Mixed is set if the two outputs may be swapped from one attempt to the next.
 	Mixed bool
 
 	// Nothing reports whether the role emits nothing for record n, given the IDs of the record's dead letters. If it
@@ -131,7 +131,7 @@ func (o *Outcome) maySwap(n, id uint64) bool {
 // record and its path, so the checkers know it in advance.
 type Fate struct {
 	Poison bool // every attempt fails
-	AtOnce bool // the first failure declares the record poison, so it is not retried
+	AtOnce bool // no retries: the first failure declares the record poison
 	Hangs  bool // every attempt blocks until it is canceled
 	Kills  bool // every attempt crashes its node
 	Fails  int  // the number of attempts that fail before one succeeds
@@ -139,5 +139,5 @@ type Fate struct {
 	Pair   bool // the role emits two outputs
 }
 
-// Hopeless reports whether no attempt can succeed, so that the record must end as a dead letter.
+// Hopeless reports whether every attempt must fail, so that the record must end as a dead letter.
 func (f Fate) Hopeless() bool { return f.Poison || f.Hangs || f.Kills }

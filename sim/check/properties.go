@@ -9,7 +9,9 @@ type Property struct {
 	Violations int    `json:"violations"`
 }
 
-// propertySpecs lists every property: its code, the unit in which its checks are counted, and its description.
+// propertySpecs lists every property: its code (rule), the unit in which its checks are counted, and its description.
+// A code is only an identifier for reports, and its letter and number have no further meaning. The descriptions appear
+// in reports too. They say "whole role" for a whole-input role, and "ends" where a record crashes a node.
 var propertySpecs = []struct{ rule, unit, text string }{
 	{"I1", "ack", "a record is acked to its tap when all its sinks have it durably, or when it is a dead letter"},
 	{"I2", "output", "a sink has only records that a tap read, by paths of the graph; its file has each once a generation"},

@@ -7,7 +7,8 @@ import (
 
 // rareBranches lists the rarely taken code paths in weir that report themselves to the simulator, through
 // stream.Hooks.Sometimes. The list measures coverage: a set of runs that never reached a branch has not tested it.
-// A test compares the list with the calls in the source code.
+// Each entry is the label that one such call passes, so a search for it finds the code. A test compares the list with
+// the calls in the source code.
 var rareBranches = []string{
 	"a batch comes on a link that was replaced",
 	"a broken link leaves the layout",
@@ -71,17 +72,17 @@ var rareBranches = []string{
 func (h *History) Reach(branch string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.reached == nil {
-		h.reached = make(map[string]uint64)
+	if h.branchCounts == nil {
+		h.branchCounts = make(map[string]uint64)
 	}
-	h.reached[branch]++
+	h.branchCounts[branch]++
 }
 
 // Reached returns how many times each rare branch has been taken so far.
 func (h *History) Reached() map[string]uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return maps.Clone(h.reached)
+	return maps.Clone(h.branchCounts)
 }
 
 // Unreached returns the rare branches that none of the runs reached. Each argument is a result of History.Reached.

@@ -12,7 +12,7 @@ import (
 
 // rareBranches lists exactly the branches that weir's source code reports.
 func TestRareBranchesMatchSourceCode(t *testing.T) {
-	call := regexp.MustCompile(`[sS]ometimes\("([^"]+)"\)`)
+	call := regexp.MustCompile(`(?:[sS]ometimes|reportRareBranch)\("([^"]+)"\)`)
 	var reported []string
 	for _, pkg := range []string{"stream", "gossip", "consensus", "node"} {
 		err := filepath.WalkDir(filepath.Join("..", "..", pkg), func(path string, d fs.DirEntry, err error) error {

@@ -23,5 +23,5 @@ func Hash(name string) uint64 {
 	return h.Sum64()
 }
 
-// Unit maps a hash to [0, 1). It uses the 53 highest bits, which is all that a float64 holds.
+// Unit maps a hash to the unit interval [0, 1). It uses the 53 highest bits, which is all that a float64 holds.
 func Unit(x uint64) float64 { return float64(x>>11) / (1 << 53) }

@@ -23,8 +23,8 @@ import (
 type Disk struct {
 	NoSync bool // makes syncs ineffective: a planted bug that the simulator's checks must find
 
-	seed       uint64
-	fullFaults atomic.Int64 // number of active disk-full faults
+	seed           uint64
+	diskFullFaults atomic.Int64 // number of active disk-full faults
 
 	// mu protects the fields below, and all inodes.
 	mu           sync.Mutex
@@ -56,10 +56,10 @@ func NewDisk(seed uint64) *Disk {
 	return &Disk{seed: seed, files: make(map[string]*inode)}
 }
 
-// Fill adds delta to the number of active disk-full faults. While there are any, writes that grow a file fail.
-func (d *Disk) Fill(delta int) { d.fullFaults.Add(int64(delta)) }
+// Fill starts (delta 1) or ends (delta -1) a disk-full fault. While any is active, writes that grow a file fail.
+func (d *Disk) Fill(delta int) { d.diskFullFaults.Add(int64(delta)) }
 
-// Lag adds delta to the time that a sync takes. It also affects the syncs that are in progress.
+// Lag changes the sync latency by delta. It also affects the syncs that are in progress.
 func (d *Disk) Lag(delta time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -69,7 +69,7 @@ func (d *Disk) Lag(delta time.Duration) {
 // random returns the next random number in [0, 1). The caller must hold d.mu.
 func (d *Disk) random() float64 {
 	d.randCount++
-	return draw.Unit(draw.Mix(d.seed, d.randCount))
+	return draw.Unit(draw.Mix(d.seed, d.randCount)) // hash the seed and the counter, and scale the result
 }
 
 // Cut simulates a power cut. The directory reverts to its state at a random moment since the last SyncDir. In each
@@ -128,10 +128,12 @@ func (f *inode) undo(c *fileChange) {
 // Mount is the access of one node process to a Disk, and implements sink.Disk. End revokes it, so that the remaining
 // goroutines of a dead node cannot write.
 type Mount struct {
-	disk        *Disk
-	cutsAtMount int      // disk.powerCuts when the disk was mounted
-	ended       bool     // protected by disk.mu
-	torn        *tornLog // set by Commit; nil if no write to the Raft log has followed a power cut
+	disk             *Disk
+	powerCutsAtMount int  // disk.powerCuts when the disk was mounted
+	revoked          bool // protected by disk.mu
+	// tornRaftLog is what a power cut has left of the node's Raft log, which is a real file outside the Disk. Commit
+	// sets it at the first write to that log after a power cut. Until then it is nil.
+	tornRaftLog *tornLog
 }
 
 // diskFile is an open file on a Disk. It implements sink.File.
@@ -145,36 +147,36 @@ type diskFile struct {
 func (d *Disk) Mount() *Mount {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &Mount{disk: d, cutsAtMount: d.powerCuts}
+	return &Mount{disk: d, powerCutsAtMount: d.powerCuts}
 }
 
 // End revokes the access of a dead node and releases its file locks.
 func (m *Mount) End() {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
-	m.ended = true
+	m.revoked = true
 }
 
 // syncPollInterval is how often a slow sync checks whether the disk is fast again or its node has died.
 const syncPollInterval = 50 * time.Millisecond
 
-// AwaitSync blocks for as long as a sync takes on this disk, or until the mount has ended.
+// AwaitSync blocks for as long as a sync takes on this disk, or until the mount is revoked.
 func (m *Mount) AwaitSync() {
 	for start := time.Now(); ; {
 		m.disk.mu.Lock()
 		remaining := m.disk.syncDelay - time.Since(start)
-		ended := m.ended
+		revoked := m.revoked
 		m.disk.mu.Unlock()
-		if remaining <= 0 || ended {
+		if remaining <= 0 || revoked {
 			return
 		}
 		time.Sleep(min(remaining, syncPollInterval))
 	}
 }
 
-// checkAlive returns an I/O error for the operation if the mount has ended. The caller must hold disk.mu.
-func (m *Mount) checkAlive(op, path string) error {
-	if m.ended {
+// checkNotRevoked returns an I/O error for the operation if End has revoked the mount. The caller must hold disk.mu.
+func (m *Mount) checkNotRevoked(op, path string) error {
+	if m.revoked {
 		return &fs.PathError{Op: op, Path: path, Err: syscall.EIO}
 	}
 	return nil
@@ -189,7 +191,7 @@ func (m *Mount) snapshotDir() {
 func (m *Mount) Open(path string) (sink.File, error) {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
-	if err := m.checkAlive("open", path); err != nil {
+	if err := m.checkNotRevoked("open", path); err != nil {
 		return nil, err
 	}
 	f := m.disk.files[path]
@@ -204,7 +206,7 @@ func (m *Mount) Open(path string) (sink.File, error) {
 func (m *Mount) Rename(from, to string) error {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
-	if err := m.checkAlive("rename", from); err != nil {
+	if err := m.checkNotRevoked("rename", from); err != nil {
 		return err
 	}
 	f := m.disk.files[from]
@@ -220,7 +222,7 @@ func (m *Mount) Rename(from, to string) error {
 func (m *Mount) Remove(path string) error {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
-	if err := m.checkAlive("remove", path); err != nil {
+	if err := m.checkNotRevoked("remove", path); err != nil {
 		return err
 	}
 	if m.disk.files[path] == nil {
@@ -236,7 +238,7 @@ func (m *Mount) Remove(path string) error {
 func (m *Mount) SyncDir(dir string) error {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
-	if err := m.checkAlive("sync", dir); err != nil {
+	if err := m.checkNotRevoked("sync", dir); err != nil {
 		return err
 	}
 	if !m.disk.NoSync {
@@ -248,13 +250,13 @@ func (m *Mount) SyncDir(dir string) error {
 func (f *diskFile) Size() (int64, error) {
 	f.mount.disk.mu.Lock()
 	defer f.mount.disk.mu.Unlock()
-	return int64(len(f.inode.data)), f.mount.checkAlive("stat", f.path)
+	return int64(len(f.inode.data)), f.mount.checkNotRevoked("stat", f.path)
 }
 
 func (f *diskFile) ReadAt(p []byte, off int64) (int, error) {
 	f.mount.disk.mu.Lock()
 	defer f.mount.disk.mu.Unlock()
-	if err := f.mount.checkAlive("read", f.path); err != nil {
+	if err := f.mount.checkNotRevoked("read", f.path); err != nil {
 		return 0, err
 	}
 	n := copy(p, f.inode.data[min(off, int64(len(f.inode.data))):])
@@ -268,12 +270,12 @@ func (f *diskFile) ReadAt(p []byte, off int64) (int, error) {
 func (f *diskFile) WriteAt(p []byte, off int64) (int, error) {
 	f.mount.disk.mu.Lock()
 	defer f.mount.disk.mu.Unlock()
-	if err := f.mount.checkAlive("write", f.path); err != nil {
+	if err := f.mount.checkNotRevoked("write", f.path); err != nil {
 		return 0, err
 	}
 	size := int64(len(f.inode.data))
 	var err error
-	if f.mount.disk.fullFaults.Load() > 0 && off+int64(len(p)) > size {
+	if f.mount.disk.diskFullFaults.Load() > 0 && off+int64(len(p)) > size {
 		p, err = p[:len(p)/2], &fs.PathError{Op: "write", Path: f.path, Err: syscall.ENOSPC}
 	}
 	old := f.inode.data[min(off, size):min(off+int64(len(p)), size)]
@@ -284,7 +286,7 @@ func (f *diskFile) WriteAt(p []byte, off int64) (int, error) {
 func (f *diskFile) Truncate(size int64) error {
 	f.mount.disk.mu.Lock()
 	defer f.mount.disk.mu.Unlock()
-	if err := f.mount.checkAlive("truncate", f.path); err != nil {
+	if err := f.mount.checkNotRevoked("truncate", f.path); err != nil {
 		return err
 	}
 	oldSize := int64(len(f.inode.data))
@@ -304,7 +306,7 @@ func (f *diskFile) Sync() error {
 	f.mount.AwaitSync()
 	f.mount.disk.mu.Lock()
 	defer f.mount.disk.mu.Unlock()
-	if err := f.mount.checkAlive("sync", f.path); err != nil {
+	if err := f.mount.checkNotRevoked("sync", f.path); err != nil {
 		return err
 	}
 	if !f.mount.disk.NoSync {
@@ -317,11 +319,11 @@ func (f *diskFile) Sync() error {
 func (f *diskFile) Lock() error {
 	f.mount.disk.mu.Lock()
 	defer f.mount.disk.mu.Unlock()
-	if o := f.inode.lockHolder; o != nil && o != f && !o.mount.ended {
+	if o := f.inode.lockHolder; o != nil && o != f && !o.mount.revoked {
 		return &sink.LockedError{Path: f.path}
 	}
 	f.inode.lockHolder = f
-	return f.mount.checkAlive("lock", f.path)
+	return f.mount.checkNotRevoked("lock", f.path)
 }
 
 // Named reports whether the path under which the file was opened still refers to it.

@@ -15,10 +15,10 @@ import (
 // packetDecision describes what the network does with one packet. The active faults modify it in turn, oldest first.
 type packetDecision struct {
 	// Inputs, which the network sets.
-	from, to string // port names
-	bytes    int    // size, including the IP and UDP headers
-	now      time.Duration
-	key      uint64 // hash of the seed, the two ports and the packet's number; the source of all randomness
+	from, to   string // port names
+	bytes      int    // size, including the IP and UDP headers
+	now        time.Duration
+	randomSeed uint64 // hash of the seed, the two ports and the packet's number; the source of all randomness
 
 	// Results, which the faults set.
 	lost      bool
@@ -29,7 +29,7 @@ type packetDecision struct {
 
 // random returns a number in [0, 1) that depends only on the packet and the purpose.
 func (d *packetDecision) random(purpose string) float64 {
-	return draw.Unit(draw.Mix(d.key, draw.Hash(purpose)))
+	return draw.Unit(draw.Mix(d.randomSeed, draw.Hash(purpose))) // hash both, and scale the result
 }
 
 // Fault is a network fault, such as loss or delay. The network calls apply under its lock for each packet in the
@@ -53,14 +53,14 @@ func (s Scope) coversDirection(from, to string) bool {
 	return (s.From == nil || slices.Contains(s.From, from)) && (s.To == nil || slices.Contains(s.To, to))
 }
 
-// activeFault is a fault that is currently imposed, with its scope.
+// activeFault is a fault that is currently injected, with its scope.
 type activeFault struct {
 	Fault
 	Scope
 }
 
-// Impose starts a fault on the packets in a scope. The returned function ends it.
-func (n *Network) Impose(f Fault, s Scope) (lift func()) {
+// Impose injects a fault into the packets in a scope. The returned function removes it.
+func (n *Network) Impose(f Fault, s Scope) (remove func()) {
 	added := &activeFault{f, s}
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -62,9 +62,9 @@ type portPair struct{ from, to string }
 
 // pathState is the state of one direction between two ports.
 type pathState struct {
-	key     uint64        // hash of the seed and the two port names
-	sent    uint64        // number of packets sent, which is the seq of the next one
-	lastDue time.Duration // arrival time of the last packet that keeps FIFO order
+	randomSeed uint64        // hash of the seed and the two port names
+	sent       uint64        // number of packets sent, which is the seq of the next one
+	lastDue    time.Duration // arrival time of the last packet that keeps FIFO order
 }
 
 // packet is a datagram in transit or in a receive buffer.
@@ -130,7 +130,7 @@ func (n *Network) deliverPacket(p *packet) {
 	to.inbox = append(to.inbox, p)
 	to.inboxBytes += len(p.data)
 	if !to.frozen {
-		wait.Notify(to.ready)
+		wait.Notify(to.ready) // wake a blocked ReadFrom
 	}
 }
 
@@ -145,7 +145,7 @@ func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 	d := &n.decision
 	*d = packetDecision{
 		from: from.name, to: to.name, bytes: len(b) + headerBytes, now: n.Now(),
-		key: draw.Mix(path.key, path.sent), copies: 1,
+		randomSeed: draw.Mix(path.randomSeed, path.sent), copies: 1, // Mix hashes two numbers into one
 	}
 	seq := path.sent
 	path.sent++
@@ -170,7 +170,7 @@ func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 func (n *Network) pathOf(from, to string) *pathState {
 	path := n.paths[portPair{from, to}]
 	if path == nil {
-		path = &pathState{key: draw.Mix(draw.Mix(n.seed, draw.Hash(from)), draw.Hash(to))}
+		path = &pathState{randomSeed: draw.Mix(draw.Mix(n.seed, draw.Hash(from)), draw.Hash(to))}
 		n.paths[portPair{from, to}] = path
 	}
 	return path

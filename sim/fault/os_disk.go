@@ -9,22 +9,24 @@ import (
 	"weir/node/sink"
 )
 
-// hungSyncThreshold is the sync delay from which StateDisk makes writes hang. It is how long a write of keyed state
-// may take before its node counts as unhealthy.
+// hungSyncThreshold is the sync delay from which StateDisk makes writes hang. It is how long a write to a shard may
+// take before its node counts as unhealthy.
 const hungSyncThreshold = 10 * time.Second
 
-// System returns a sink.Disk that is backed by the real files of the host, for code that cannot use the in-memory
-// Disk. The files cannot grow while the simulated disk is full. They are never synced, and power cuts do not harm them.
+// System returns a sink.Disk on the operating system's real files, for code that cannot use the simulated, in-memory
+// Disk that m gives access to. The files cannot grow while the simulated disk is full. They are never synced, and
+// power cuts do not harm them.
 func (m *Mount) System() sink.Disk { return osDisk{m.disk} }
 
-// StateDisk implements node.Hooks.StateDisk, which a node calls before each write to its store of keyed state. That
-// store uses real files, so the hook is how the simulated disk's faults reach it. StateDisk returns ENOSPC while the
-// disk is full. It returns EAGAIN, which makes the write hang, while a sync takes hungSyncThreshold or more.
+// StateDisk returns the fault, if any, for the next write to a node's shard store. It implements node.Hooks.StateDisk,
+// which a node calls before each such write. That store uses real files, so the hook is how the simulated disk's faults
+// reach it. StateDisk returns ENOSPC while the disk is full. While a sync takes hungSyncThreshold or more, it returns
+// EAGAIN, which the node treats as a write that hangs.
 func (m *Mount) StateDisk() error {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
 	switch {
-	case m.disk.fullFaults.Load() > 0:
+	case m.disk.diskFullFaults.Load() > 0:
 		return syscall.ENOSPC
 	case m.disk.syncDelay >= hungSyncThreshold:
 		return syscall.EAGAIN
@@ -55,7 +57,7 @@ type osFile struct {
 
 // WriteAt writes p at off. If the disk is full and the write would grow the file, it writes half of p and fails.
 func (f osFile) WriteAt(p []byte, off int64) (int, error) {
-	full := f.disk.fullFaults.Load() > 0
+	full := f.disk.diskFullFaults.Load() > 0
 	if size, err := f.Size(); !full || err != nil || off+int64(len(p)) <= size {
 		return f.File.WriteAt(p, off)
 	}

@@ -7,25 +7,25 @@ type Cut struct{}
 
 func (Cut) apply(p *packetDecision) { p.lost = true }
 
-// partition drops packets between groups of ports.
-type partition struct {
-	group map[string]int // by port name
+// networkPartition drops packets between groups of ports. A port is a node's socket on the simulated network.
+type networkPartition struct {
+	groupOfPort map[string]int // by port name: the index of its group
 }
 
 // NewPartition returns a fault that drops all packets between the groups. A port in no group is not affected.
 func NewPartition(groups [][]string) Fault {
-	p := partition{group: make(map[string]int)}
+	p := networkPartition{groupOfPort: make(map[string]int)}
 	for i, names := range groups {
 		for _, name := range names {
-			p.group[name] = i
+			p.groupOfPort[name] = i
 		}
 	}
 	return p
 }
 
-func (p partition) apply(d *packetDecision) {
-	a, fromKnown := p.group[d.from]
-	b, toKnown := p.group[d.to]
+func (p networkPartition) apply(d *packetDecision) {
+	a, fromKnown := p.groupOfPort[d.from]
+	b, toKnown := p.groupOfPort[d.to]
 	d.lost = fromKnown && toKnown && a != b
 }
 
@@ -34,6 +34,7 @@ type Loss struct {
 	Share float64 // the fraction, from 0 to 1
 }
 
+// The argument of random only names the decision, so that each fault gets its own random number for the packet.
 func (l Loss) apply(p *packetDecision) { p.lost = p.random("loss") < l.Share }
 
 // burstLoss drops packets in bursts. Each direction between two ports is in either a good or a bad state, and drops all
@@ -44,9 +45,9 @@ type burstLoss struct {
 	bad        map[portPair]bool
 }
 
-// NewBurst returns a fault that drops the fraction share of all packets, in bursts of length packets on average.
-func NewBurst(share, length float64) Fault {
-	return &burstLoss{lossRate: share, meanLength: length, bad: make(map[portPair]bool)}
+// NewBurst returns a fault that drops the fraction lossRate of all packets, in bursts of meanLength packets on average.
+func NewBurst(lossRate, meanLength float64) Fault {
+	return &burstLoss{lossRate: lossRate, meanLength: meanLength, bad: make(map[portPair]bool)}
 }
 
 func (b *burstLoss) apply(p *packetDecision) {
@@ -75,7 +76,7 @@ const duplicateDelay = 3 * time.Millisecond
 
 // Duplicate delivers the fraction Share of all packets twice.
 type Duplicate struct {
-	Share float64
+	Share float64 // the fraction, from 0 to 1
 }
 
 func (d Duplicate) apply(p *packetDecision) {
@@ -86,7 +87,7 @@ func (d Duplicate) apply(p *packetDecision) {
 
 // Reorder delays the fraction Share of all packets, so that later ones overtake them.
 type Reorder struct {
-	Share float64
+	Share float64       // the fraction, from 0 to 1
 	By    time.Duration // the maximum extra delay
 }
 

@@ -41,7 +41,7 @@ func (p *Port) WriteTo(b []byte, to net.Addr) (int, error) {
 	}
 	addr := udp.AddrPort()
 	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
-	if wait.Poll(p.closed) {
+	if wait.Poll(p.closed) { // a non-blocking check
 		return 0, net.ErrClosed
 	}
 	p.net.mu.Lock()
@@ -113,7 +113,7 @@ func (p *Port) SetReadDeadline(t time.Time) error {
 	p.net.mu.Lock()
 	p.deadline = t
 	p.net.mu.Unlock()
-	wait.Notify(p.ready)
+	wait.Notify(p.ready) // wake a blocked ReadFrom
 	return nil
 }
 

@@ -26,17 +26,19 @@ const (
 type tornLog struct {
 	path    string
 	content []byte
-	// backlogs holds the log's backlog files by path. They are saved too, because later writes remove them.
-	backlogs map[string][]byte
+	// backlogFiles holds, by path, the files next to the log in which it stores waiting jobs. They are saved too,
+	// because later writes remove them.
+	backlogFiles map[string][]byte
 }
 
 // Commit calls write, which must make one transaction on the log at path. The first transaction after a power cut is
-// torn, and later ones are lost. Both take effect only in Unmount. Calls must not overlap.
+// torn, and later ones are lost. Both take effect only in Unmount. Calls must not overlap. The Mount is one node
+// process's access to its simulated disk, which counts the power cuts.
 func (m *Mount) Commit(path string, write func() error) error {
 	m.disk.mu.Lock()
 	powerCuts := m.disk.powerCuts
 	m.disk.mu.Unlock()
-	if powerCuts == m.cutsAtMount || m.torn != nil {
+	if powerCuts == m.powerCutsAtMount || m.tornRaftLog != nil { // no power cut yet, or a transaction is torn already
 		return write()
 	}
 	before, err := os.ReadFile(path)
@@ -54,7 +56,8 @@ func (m *Mount) Commit(path string, write func() error) error {
 	if err != nil {
 		return err
 	}
-	m.torn = &tornLog{path, tearTransaction(before, after, draw.Mix(m.disk.seed, uint64(powerCuts))), backlogs}
+	// draw.Mix hashes its arguments, so the damage differs for each power cut but is reproducible.
+	m.tornRaftLog = &tornLog{path, tearTransaction(before, after, draw.Mix(m.disk.seed, uint64(powerCuts))), backlogs}
 	return nil
 }
 
@@ -79,15 +82,15 @@ func readBacklogs(path string) (map[string][]byte, error) {
 // Unmount restores the log to the state in which a power cut left it, if there was one. Call it after the node has
 // stopped.
 func (m *Mount) Unmount() error {
-	if m.torn == nil {
+	if m.tornRaftLog == nil {
 		return nil
 	}
-	for path, content := range m.torn.backlogs {
+	for path, content := range m.tornRaftLog.backlogFiles {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			return err
 		}
 	}
-	return os.WriteFile(m.torn.path, m.torn.content, 0o600)
+	return os.WriteFile(m.tornRaftLog.path, m.tornRaftLog.content, 0o600)
 }
 
 // tearTransaction returns the contents of a bbolt file after an interrupted transaction, given its contents before and

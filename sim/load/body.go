@@ -27,8 +27,9 @@ func (w *Workload) makeBody(number uint64, path string) []byte {
 }
 
 // minBodySize returns the size to which a body with this path is padded. The last role of the path, which produced the
-// body, may demand more than the workload's size (Role.Expands).
+// body, may have a minimum output size (Role.Expands) above the workload's.
 func (w *Workload) minBodySize(path string) int {
+	// A role that emits two outputs for one input has a suffix on its name in the path of the second.
 	producer := strings.TrimSuffix(path[strings.LastIndexByte(path, '>')+1:], secondOutputSuffix)
 	return max(w.bodySize, w.roles[producer].Expands)
 }
@@ -40,7 +41,7 @@ const lineBufferBytes = 128
 func (w *Workload) appendLine(b []byte, number uint64, path string) []byte {
 	b = strconv.AppendUint(b, number, 10)
 	b = append(append(append(b, ' '), path...), ' ')
-	return strconv.AppendUint(b, draw.Mix(w.seed, draw.Mix(number, draw.Hash(path))), 16)
+	return strconv.AppendUint(b, draw.Mix(w.seed, draw.Mix(number, draw.Hash(path))), 16) // SUM is a hash of all three
 }
 
 // keyHeader is the name of the header that holds a record's key.
@@ -79,7 +80,8 @@ func (w *Workload) parseLine(line []byte) (number uint64, path string, err error
 	return number, path, nil
 }
 
-// reportCorrupt records in the history that a role received a body that the workload never produced.
+// reportCorrupt records in the history, as an EventBroken, that a role received a body that the workload never
+// produced.
 func (w *Workload) reportCorrupt(id topology.NodeID, role string, body []byte) {
 	w.history.Add(check.Event{Kind: check.EventBroken, Node: id, Text: fmt.Sprintf("%s was given %.60q", role, body)})
 }

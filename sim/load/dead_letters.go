@@ -21,49 +21,54 @@ import (
 //
 // The workload assumes that an operator replays only after fixing the cause, so the role that dead-lettered a record
 // handles it successfully on replay. Downstream roles treat the record like any other, and may dead-letter it in turn.
+//
+// An event about a dead letter has two IDs. N is the ID under which the nodes store it. Leaf identifies the record's
+// path, which lists the roles that it has passed, as in "source>work".
 
 // maxSnapshotReads is how many times a file is read in order to get the same bytes twice in a row. Two reads differ
 // only if there is a commit between them.
 const maxSnapshotReads = 100
 
-// hashRecordID hashes a record ID into the single number that an event has space for.
+// hashRecordID hashes all fields of a record ID into the single number that an event has space for.
 func hashRecordID(id stream.ID) uint64 {
 	return draw.Mix(draw.Mix(draw.Mix(id.Source, id.Gen), draw.Mix(id.Seq, id.Path)), id.Sum)
 }
 
-// parseLetterID converts the hexadecimal ID of a stored dead letter to a number. It returns 0 if id is not such an ID.
-func parseLetterID(id string) uint64 {
+// parseStoreID converts the hexadecimal ID of a stored dead letter to a number. It returns 0 if id is not such an ID.
+func parseStoreID(id string) uint64 {
 	n, _ := strconv.ParseUint(id, 16, 64)
 	return n
 }
 
-// fateOnArrival returns the planned behavior of a record that a role has just received. path ends with that role. If
-// the record comes from a replay and not from an upstream role, fateOnArrival adds an EventReplayed to the history, and
-// clears the planned permanent failures.
-func (w *Workload) fateOnArrival(id topology.NodeID, role Role, r *stream.Record, number uint64, path string) check.Fate {
+// planOnArrival returns the planned behavior (check.Fate) of a record that a role has just received. path ends with
+// that role. If the record comes from a replay and not from an upstream role, planOnArrival adds an EventReplayed to
+// the history, and clears the planned permanent failures.
+func (w *Workload) planOnArrival(id topology.NodeID, role Role, r *stream.Record, number uint64, path string) check.Fate {
 	f := w.planFate(role, number, path)
-	if r.From != "" {
+	if r.From != "" { // the upstream role, which a replayed record lacks
 		return f
 	}
-	letterID := parseLetterID(r.Header[brokermsg.HeaderDeadLetterID])
+	storeID := parseStoreID(r.Header[brokermsg.HeaderDeadLetterID])
 	w.mu.Lock()
-	dataDirs, scanned := w.dataDirs, w.scannedLetters[letterID]
+	dataDirs, scanned := w.dataDirs, w.scannedDeadLetters[storeID]
 	w.mu.Unlock()
 	// The checks must learn of the dead letter before its delivery. If it was stored after the last scan, a new scan
 	// still finds it, since a replay deletes it only after the ack.
 	if !scanned && dataDirs != "" {
 		if err := w.ScanLetters(dataDirs); err != nil {
+			// EventBroken makes the checks fail the run.
 			w.history.Add(check.Event{Kind: check.EventBroken, Node: id, Text: err.Error()})
 		}
 	}
-	w.history.Add(check.Event{Kind: check.EventReplayed, Node: id, Record: number, Leaf: deadLetterID(path), N: letterID, M: hashRecordID(r.ID), Text: role.Name})
-	f.Poison, f.Hangs, f.Kills = false, false, false
+	w.history.Add(check.Event{Kind: check.EventReplayed, Node: id, Record: number, Leaf: deadLetterPathID(path),
+		N: storeID, M: hashRecordID(r.ID), Text: role.Name})
+	f.Poison, f.Hangs, f.Kills = false, false, false // the attempt neither fails for good, nor hangs, nor crashes the node
 	return f
 }
 
-// ScanLetters adds an EventKept to the history for each dead letter that any node currently stores. dataDirs is the
-// parent of the nodes' data directories, each of which is named after its node. The nodes may be running, and calls
-// may be concurrent.
+// ScanLetters scans the dead-letter stores of all nodes, and adds an EventKept to the history for each dead letter in
+// them. dataDirs is the parent of the nodes' data directories, each of which is named after its node. The nodes may be
+// running, and calls may be concurrent.
 func (w *Workload) ScanLetters(dataDirs string) error {
 	dirs, err := os.ReadDir(dataDirs)
 	if err != nil {
@@ -82,7 +87,7 @@ func (w *Workload) ScanLetters(dataDirs string) error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.dataDirs, w.scannedLetters = dataDirs, scanned
+	w.dataDirs, w.scannedDeadLetters = dataDirs, scanned
 	return nil
 }
 
@@ -117,7 +122,8 @@ func readStable(path string) ([]byte, error) {
 	return nil, fmt.Errorf("%s changed during each of %d reads", path, maxSnapshotReads)
 }
 
-// Kept adds an EventKept to the history for each dead letter in the store at path, whose node must have stopped.
+// Kept scans the dead-letter store at path, whose node must have stopped, and adds an EventKept to the history for each
+// dead letter in it.
 func (w *Workload) Kept(id topology.NodeID, path string) error {
 	events, err := w.readDeadLetters(id, path)
 	for _, e := range events {
@@ -128,7 +134,7 @@ func (w *Workload) Kept(id topology.NodeID, path string) error {
 
 // readDeadLetters returns an EventKept for each dead letter in the store at path.
 func (w *Workload) readDeadLetters(id topology.NodeID, path string) (events []check.Event, err error) {
-	store, err := dead.Open(path, true)
+	store, err := dead.Open(path, true) // true: skip fsync
 	if err != nil {
 		return nil, err
 	}
@@ -146,11 +152,12 @@ func (w *Workload) readDeadLetters(id topology.NodeID, path string) (events []ch
 		if err != nil {
 			return nil, err
 		}
-		e := check.Event{Kind: check.EventKept, Node: id, Record: number, Leaf: deadLetterID(recordPath + ">" + l.Role), N: parseLetterID(l.ID), Text: l.Role}
+		e := check.Event{Kind: check.EventKept, Node: id, Record: number, Leaf: deadLetterPathID(recordPath + ">" + l.Role),
+			N: parseStoreID(l.ID), Text: l.Role}
 		// The header names the replayed dead letter that has failed again. Downstream records inherit the header, so it
 		// counts only on a record that did not come from another role.
 		if l.From == "" {
-			e.M = parseLetterID(content.Header[brokermsg.HeaderDeadLetterID])
+			e.M = parseStoreID(content.Header[brokermsg.HeaderDeadLetterID]) // M is the ID of the replayed dead letter
 		}
 		events = append(events, e)
 	}

@@ -11,6 +11,9 @@ import (
 // This file plans what happens to each record, as pure functions of the seed, the record's number and its path. A path
 // lists the roles that the record has passed, as in "source>work". The handlers act on the plan, and the checks get the
 // same plan through Workload.Expect.
+//
+// The random choices are hashes: draw.Mix hashes two numbers, and draw.Unit scales a hash to [0, 1). A small constant
+// as the second argument of Mix only makes one choice independent of the others.
 
 // secondOutputSuffix follows a role's name in the path of its second output for one input, as in "source>work+".
 const secondOutputSuffix = "+"
@@ -19,24 +22,27 @@ const secondOutputSuffix = "+"
 // last role of path.
 func (w *Workload) planFate(r Role, number uint64, path string) (f check.Fate) {
 	// A merge dead-letters a record immediately if a branch that it needs has dropped the record.
-	if r.Gather == topology.GatherParts && w.mergeTombstone(r, number, path, nil) == tombstoneDropped {
-		return check.Fate{Poison: true, AtOnce: true}
+	if r.Gather == topology.GatherParts && w.mergeTombstoneReason(r, number, path, nil) == tombstoneDropped {
+		return check.Fate{Poison: true, AtOnce: true} // a permanent failure without retries
 	}
 	recordHash := draw.Mix(draw.Mix(w.seed, number), draw.Hash(path))
-	runHash := draw.Mix(draw.Mix(w.seed, number/uint64(max(r.Runs, 1))), draw.Hash(path))
-	switch u := draw.Unit(draw.Mix(runHash, 1)); {
+	// Streaks of r.Runs consecutive records share a hash, and so fail together.
+	streakHash := draw.Mix(draw.Mix(w.seed, number/uint64(max(r.Runs, 1))), draw.Hash(path))
+	// r.Fails, r.Poisons, r.Hangs, r.Kills, r.Pairs and r.Drops are the fractions of records with each behavior.
+	switch u := draw.Unit(draw.Mix(streakHash, 1)); {
 	case u < r.Fails: // a transient failure: a later attempt succeeds
-		f.Fails = 1 + int(draw.Mix(recordHash, 2)%(maxAttempts-1))
+		f.Fails = 1 + int(draw.Mix(recordHash, 2)%(maxAttempts-1)) // how many attempts fail
 	case u < r.Fails+r.Poisons:
 		f.Poison = true
-		f.AtOnce = r.Kind == topology.KindSink || draw.Mix(recordHash, 4)%3 == 0
+		f.AtOnce = r.Kind == topology.KindSink || draw.Mix(recordHash, 4)%3 == 0 // whether to skip the retries
 	case u < r.Fails+r.Poisons+r.Hangs:
 		f.Hangs = true
 	case u < r.Fails+r.Poisons+r.Hangs+r.Kills:
-		f.Kills = true
+		f.Kills = true // the record crashes its node
 	default:
-		f.Pair = draw.Unit(draw.Mix(recordHash, 3)) < r.Pairs
+		f.Pair = draw.Unit(draw.Mix(recordHash, 3)) < r.Pairs // the role emits two outputs
 	}
+	// The role emits no output if it is the one that drops this record, unless every attempt fails anyway.
 	f.None = r.Drops > 0 && w.droppingRole(number) == r.Name && !f.Hopeless()
 	return f
 }
@@ -64,8 +70,9 @@ func (w *Workload) expectedOutcomes() map[string]check.Outcome {
 	return byTap
 }
 
-// deadLetterID returns the ID (check.Outcome.Letter) of a dead letter that the last role of path creates.
-func deadLetterID(path string) uint64 { return draw.Hash("dead " + path) }
+// deadLetterPathID returns the ID by which the checks know a dead letter that the last role of path creates
+// (check.Outcome.Letter).
+func deadLetterPathID(path string) uint64 { return draw.Hash("dead " + path) }
 
 // roleOutcome returns what must happen to a record that reaches role r, which is the last role of path. It covers the
 // cases in which r emits no output or two outputs.
@@ -73,12 +80,13 @@ func (w *Workload) roleOutcome(r topology.Role, path string) check.Outcome {
 	o := w.outputOutcome(r, path)
 	role := w.roles[r.Name]
 	if role.Drops > 0 || r.Gather == topology.GatherParts {
+		// The role emits nothing if it drops the record, or if it is a merge and a branch has dead-lettered the record.
 		o.Nothing = func(n uint64, deadIDs []uint64) bool {
-			return w.planFate(role, n, path).None || r.Gather == topology.GatherParts && w.mergeTombstone(role, n, path, deadIDs) == tombstoneDeadLetter
+			return w.planFate(role, n, path).None || r.Gather == topology.GatherParts && w.mergeTombstoneReason(role, n, path, deadIDs) == tombstoneDeadLetter
 		}
 	}
 	if role.Pairs > 0 {
-		o.Mixed = w.swapsOutputs
+		o.Mixed = w.swapsOutputs // the two outputs may be swapped on a retry
 		second := w.outputOutcome(r, path+secondOutputSuffix)
 		o.Second = &second
 		o.Paired = func(n uint64) bool { return w.planFate(role, n, path).Pair }
@@ -88,25 +96,26 @@ func (w *Workload) roleOutcome(r topology.Role, path string) check.Outcome {
 
 // outputOutcome returns what must happen to one output of role r, or to one record that r writes if it is a sink.
 func (w *Workload) outputOutcome(r topology.Role, path string) check.Outcome {
-	o := check.Outcome{Path: path, Letter: deadLetterID(path)}
+	o := check.Outcome{Path: path, Letter: deadLetterPathID(path)}
 	if r.Kind == topology.KindSink || r.Kind == topology.KindWhole {
-		o.Leaf = draw.Hash(path)
+		o.Leaf = draw.Hash(path) // the ID of what the sink, or the whole-input role's spool, writes
 	}
 	var next []check.Outcome
-	for _, name := range w.nextRoles(r.Name, "") {
+	for _, name := range w.nextRoles(r.Name, "") { // "": each merge directly follows its fork, as in paths
 		to, _ := w.pipeline.Role(name)
 		o := w.roleOutcome(to, path+">"+name)
 		edge := topology.Edge{From: r.Name, To: name}
-		o.Lossy = w.pipeline.LossyOf(edge) != ""
-		// An edge that the full graph lacks bypasses an optional role. That does not matter at a merge, whose output
+		o.Lossy = w.pipeline.LossyOf(edge) != "" // LossyOf returns the drop policy, which only a lossy edge has
+		// Detour marks a role that follows an optional role, which a scenario may remove from the graph. nextRoles skips
+		// optional roles, so such an edge is missing from the full graph. That does not matter at a merge, whose output
 		// always has the ID of its fork.
 		o.Detour = w.forkOf[name] == "" && !slices.Contains(w.pipeline.Graph.Edges, edge)
 		next = append(next, o)
 	}
 	if r.Send == topology.SendSplit {
-		o.One = next
+		o.One = next // each record takes one of the edges
 	} else {
-		o.All = next
+		o.All = next // each record takes all edges
 	}
 	return o
 }

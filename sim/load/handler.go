@@ -14,18 +14,22 @@ import (
 )
 
 // roleHandler is the stream.Handler of a simulated processing role. For each record it reports the attempt to the
-// history, sleeps for a service time, and then acts out the record's planned fate (check.Fate): it fails, hangs,
+// history, sleeps for a service time, and then acts out the record's planned behavior (check.Fate): it fails, hangs,
 // crashes the node, or emits up to two outputs.
+//
+// A record's body holds the number of its source record, and its path: the roles that it has passed, as in
+// "source>work". Random choices are hashes (draw.Mix) of these and the seed. A small constant as the second argument
+// only makes one choice independent of the others.
 type roleHandler struct {
 	w          *Workload
 	id         topology.NodeID
 	role       Role
-	pace       *Pace // applies the scenario's faults, such as a slow or stalled node
+	faults     *Pace // applies the scenario's faults, such as a slow or stalled node
 	hasOutputs bool  // the role has outgoing edges
 }
 
 func (h *roleHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	err := h.pace.Work(ctx, func() error { return stream.Each(h.handleRecord).Handle(ctx, b) })
+	err := h.faults.Work(ctx, func() error { return stream.Each(h.handleRecord).Handle(ctx, b) })
 	if ctx.Err() != nil { // the deadline has passed, or the node is stopping
 		h.reportCanceled(b)
 	}
@@ -45,13 +49,14 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 		return err
 	}
 	h.checkParts(number, path, r.Parts)
+	// Leaf identifies the path, N is the attempt, and M the source's generation.
 	h.w.history.Add(check.Event{
 		Kind: check.EventHandled, Node: h.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), M: r.ID.Gen, Text: h.role.Name,
 	})
 	inputPath := path
 	path += ">" + h.role.Name
-	fate := h.w.fateOnArrival(h.id, h.role, &r, number, path)
-	if h.pace.Broken() {
+	fate := h.w.planOnArrival(h.id, h.role, &r, number, path)
+	if h.faults.Broken() {
 		h.w.history.Add(check.Event{Kind: check.EventFailed, Node: h.id, Record: number, N: uint64(r.Attempt), Text: h.role.Name})
 		return errBrokenNode
 	}
@@ -62,24 +67,24 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 	switch {
 	case fate.Poison:
 		return failPoison(fate, hash)
-	case fate.Hangs, fate.Kills:
+	case fate.Hangs, fate.Kills: // block until the handler is canceled, or the node is killed
 		if fate.Kills {
 			h.w.requestCrash(ctx, Crash{h.id, number})
 		}
 		<-ctx.Done()
 		return context.Cause(ctx)
-	case r.Attempt <= fate.Fails:
+	case r.Attempt <= fate.Fails: // the first fate.Fails attempts fail
 		return errPlannedFailure
-	case h.role.Optional:
+	case h.role.Optional: // a role that the scenario may remove from the graph, and that must not change records
 		return h.passThrough(ctx, r, e, number, inputPath)
-	case !h.hasOutputs, fate.None:
+	case !h.hasOutputs, fate.None: // the record has no output
 		return nil
 	}
 	outs, header := []string{path}, r.Header
-	if r.Parts != nil {
+	if r.Parts != nil { // the role is a merge
 		header = r.Parts[0].Header
 	}
-	if fate.Pair {
+	if fate.Pair { // the record has two outputs
 		outs = append(outs, path+secondOutputSuffix)
 		if h.w.swapsOutputs && draw.Mix(hash, uint64(time.Now().UnixNano()))&1 == 0 { // vary the order between attempts
 			outs[0], outs[1] = outs[1], outs[0]
@@ -93,7 +98,7 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 	return nil
 }
 
-// reportCanceled adds an EventLate to the history for each record of a batch whose handler was canceled.
+// reportCanceled records in the history, as an EventLate for each record, that the handler of a batch was canceled.
 func (h *roleHandler) reportCanceled(b *stream.Batch) {
 	for i := range b.Records {
 		if number, path, err := h.w.identifyRecord(h.role.Name, &b.Records[i]); err == nil {
@@ -106,7 +111,7 @@ func (h *roleHandler) reportCanceled(b *stream.Batch) {
 // fails in the same manner on every attempt.
 func failPoison(f check.Fate, hash uint64) error {
 	switch {
-	case f.AtOnce:
+	case f.AtOnce: // the record must become a dead letter without retries
 		return stream.Poison(errPlannedFailure)
 	case draw.Mix(hash, 5)%2 == 0:
 		panic(fmt.Sprintf("planned, for a poison record: %v", errPlannedFailure))
@@ -129,17 +134,17 @@ func (w *Workload) requestCrash(ctx context.Context, c Crash) {
 	}
 }
 
-// serviceTime returns how long a record takes at role r: 0.5 to 1.5 times the role's average. The records that a tap
-// reads in one burst all take the same time, except in one of mixedBurstPeriod bursts. Role.Varies makes a few records
-// far slower.
+// serviceTime returns how long a record takes at role r: 0.5 to 1.5 times the role's average, r.Takes. A tap reads
+// records in bursts, and those of one burst all take the same time, except in one of mixedBurstPeriod bursts. If
+// r.Varies is set, one in that many records is an outlier, and takes that many times the average.
 func (w *Workload) serviceTime(r Role, number, hash uint64) time.Duration {
 	if r.Varies > 0 && draw.Mix(hash, 6)%uint64(r.Varies) == 0 {
 		return r.Takes * time.Duration(r.Varies)
 	}
-	p, n := number>>check.RecordBits, number&(1<<check.RecordBits-1)
-	burst := draw.Mix(draw.Mix(w.seed, p), draw.Mix(draw.Hash(r.Name), uint64(time.Duration(n)*w.recordInterval/w.burstInterval)))
-	if burst%mixedBurstPeriod != 0 {
-		hash = burst
+	partIndex, offset := number>>check.RecordBits, number&(1<<check.RecordBits-1)
+	burstHash := draw.Mix(draw.Mix(w.seed, partIndex), draw.Mix(draw.Hash(r.Name), uint64(time.Duration(offset)*w.recordInterval/w.burstInterval)))
+	if burstHash%mixedBurstPeriod != 0 {
+		hash = burstHash
 	}
 	return time.Duration((0.5 + draw.Unit(hash)) * float64(r.Takes)).Round(max(r.Takes/serviceTimeSteps, 1))
 }

@@ -10,7 +10,9 @@ import (
 	"weir/topology"
 )
 
-// linkEventKinds maps the link events of package stream to the corresponding events of the history.
+// linkEventKinds maps the link events of package stream to the corresponding events of the history. The sender reports
+// that it opens or closes a link, sends, is granted credit, frees acked records or withdraws unacked ones. The receiver
+// reports that it accepts or ends a link, dequeues records (Taken) or acks them (Done).
 var linkEventKinds = [...]check.EventKind{
 	stream.EventOpen: check.EventLinkOpen, stream.EventClose: check.EventLinkClose,
 	stream.EventSent: check.EventSent, stream.EventGrant: check.EventGranted, stream.EventFreed: check.EventFreed,
@@ -22,14 +24,16 @@ var linkEventKinds = [...]check.EventKind{
 // They cover the node's links, sources, memory use, Raft state and dead letters.
 func (w *Workload) Hooks(id topology.NodeID) *node.Hooks {
 	hooks := HooksFor(w.history, id)
+	// The node calls this hook when it has created a dead letter.
 	hooks.Letter = func(l stream.Letter) {
 		number, path, err := w.identifyRecord(l.Role, &l.Record)
 		if err != nil {
 			w.reportCorrupt(id, l.Role, l.Record.Body)
 			return
 		}
+		// Leaf identifies the record's path through the graph, N is the attempt, and Text the role.
 		w.history.Add(check.Event{
-			Kind: check.EventLetter, Node: id, Record: number, Leaf: deadLetterID(path + ">" + l.Role), N: uint64(l.Record.Attempt),
+			Kind: check.EventLetter, Node: id, Record: number, Leaf: deadLetterPathID(path + ">" + l.Role), N: uint64(l.Record.Attempt),
 			M: hashRecordID(l.Record.ID), Text: l.Role,
 		})
 	}
@@ -39,14 +43,15 @@ func (w *Workload) Hooks(id topology.NodeID) *node.Hooks {
 // HooksFor returns hooks that report to h everything that Workload.Hooks does, except for dead letters. Those can be
 // identified only by the workload that produced their bodies.
 func HooksFor(h *check.History, id topology.NodeID) *node.Hooks {
-	var peakHeld atomic.Int64 // the most bytes of records that the node has held so far
+	var peakBytes atomic.Int64 // the most bytes of records that the node has held so far
 	return &node.Hooks{
 		Hooks: stream.Hooks{
-			Watch:   func(e stream.Event) { recordStreamEvent(h, id, &peakHeld, &e) },
-			Reached: h.Reach,
+			Watch:   func(e stream.Event) { recordStreamEvent(h, id, &peakBytes, &e) },
+			Reached: h.Reach, // counts how often each rare code path is taken
 		},
 		NoSync:  true,
 		Elected: func(term uint64) { h.Add(check.Event{Kind: check.EventElected, Node: id, N: term}) },
+		// A StateSeen is a summary of the replicated state that the node has applied.
 		State: func(s node.StateSeen) {
 			h.Add(check.Event{Kind: check.EventState, Node: id, N: s.Index, State: &check.StateSeen{
 				Index: s.Index, Epoch: s.Epoch, LogID: s.LogID, Term: s.Term, Hash: s.Hash, Voters: s.Voters,
@@ -62,36 +67,38 @@ func HooksFor(h *check.History, id topology.NodeID) *node.Hooks {
 	}
 }
 
-// recordStreamEvent translates an event of a node's links, sources or sinks, and adds it to the history.
-func recordStreamEvent(h *check.History, id topology.NodeID, peakHeld *atomic.Int64, e *stream.Event) {
+// recordStreamEvent translates an event of a node's links, sources or sinks, and adds it to the history. Both types of
+// event have general-purpose numbers, Lo and Hi in one and N and M in the other, whose meaning depends on the kind.
+func recordStreamEvent(h *check.History, id topology.NodeID, peakBytes *atomic.Int64, e *stream.Event) {
 	switch e.Kind {
-	case stream.EventSource:
+	case stream.EventSource: // the source with the ID Lo starts reading partition Text, at sequence number Hi
 		h.Add(check.Event{Kind: check.EventSource, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Text: e.Text})
-	case stream.EventClaimed:
+	case stream.EventClaimed: // the node accepts records of source Lo under claim Hi
 		h.Add(check.Event{Kind: check.EventClaimed, Node: id, Record: e.Lo, N: e.Hi})
-	case stream.EventLowWater:
+	case stream.EventLowWater: // source Lo has the low-water mark Hi
 		h.Add(check.Event{Kind: check.EventLowWater, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Text: e.Text})
-	case stream.EventDropped:
+	case stream.EventDropped: // a lossy edge has dropped Hi records
 		h.Add(check.Event{Kind: check.EventDropped, Node: id, N: e.Hi, Text: e.Link.Edge.String()})
-	case stream.EventHeld:
-		recordPeakMemory(h, id, peakHeld, e.Held)
-	case stream.EventSeen:
+	case stream.EventHeld: // the node holds Held bytes of records
+		recordPeakMemory(h, id, peakBytes, e.Held)
+	case stream.EventSeen: // a sink's dedup set holds Held records of source Lo, all below Hi
 		h.Add(check.Event{Kind: check.EventSeen, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Roots: uint32(e.Held)})
-	default:
+	default: // a link event, in which Lo and Hi are sequence numbers, and Again counts resends
 		l := e.Link
 		l.To = cmp.Or(l.To, id) // the events of a receiver leave To empty
+		// A Life is one incarnation of a link. Both ends get the same ID for it.
 		linkID := h.LifeID(check.Life{Link: l, Boot: e.Boot, Generation: e.Generation})
 		h.Add(check.Event{Kind: linkEventKinds[e.Kind], Node: id, Life: linkID, N: e.Lo, M: e.Hi, Again: uint32(e.Again)})
 		if e.Kind == stream.EventSent {
-			recordPeakMemory(h, id, peakHeld, e.Held)
+			recordPeakMemory(h, id, peakBytes, e.Held)
 		}
 	}
 }
 
 // recordPeakMemory adds the bytes of records that a node holds to the history, if they are a new peak.
-func recordPeakMemory(h *check.History, id topology.NodeID, peakHeld *atomic.Int64, bytes int64) {
-	for peak := peakHeld.Load(); bytes > peak; peak = peakHeld.Load() {
-		if peakHeld.CompareAndSwap(peak, bytes) {
+func recordPeakMemory(h *check.History, id topology.NodeID, peakBytes *atomic.Int64, bytes int64) {
+	for peak := peakBytes.Load(); bytes > peak; peak = peakBytes.Load() {
+		if peakBytes.CompareAndSwap(peak, bytes) {
 			h.Add(check.Event{Kind: check.EventHeld, Node: id, N: uint64(bytes)})
 		}
 	}

@@ -32,17 +32,18 @@ func (w *Workload) identifyRecord(role string, r *stream.Record) (number uint64,
 		return 0, "", err
 	}
 	roles := strings.Split(path, ">")
+	// The fork's name has a suffix if the record is the second of two outputs for one input.
 	forkIndex := slices.IndexFunc(roles, func(r string) bool { return strings.TrimSuffix(r, secondOutputSuffix) == fork })
 	return number, strings.Join(roles[:forkIndex+1], ">"), nil
 }
 
-// checkParts adds an EventParts to the history unless a merge has received exactly the expected parts of one fork, in
-// the order of the branches. A merge with Role.Any may lack some of them.
+// checkParts reports an error to the history (EventParts) unless a merge has received exactly the expected parts of one
+// fork, in the order of the branches. A merge with Role.Any accepts partial results, and may lack some of them.
 func (h *roleHandler) checkParts(number uint64, forkPath string, parts []stream.Record) {
 	if parts == nil {
 		return
 	}
-	want, reason := h.w.partsFrom(h.role.Name, h.w.forkOf[h.role.Name], number, forkPath, nil)
+	want, reason := h.w.partsAfterEmit(h.role.Name, h.w.forkOf[h.role.Name], number, forkPath, nil) // nil: no dead letters are known
 	next := 0
 	ok := h.role.Any || reason == 0
 	for _, p := range h.w.requiredParts(number, forkPath, parts) {
@@ -60,19 +61,19 @@ func (h *roleHandler) checkParts(number uint64, forkPath string, parts []stream.
 	}
 }
 
-// tombstone is the reason why a branch delivers no part to a merge, or 0 if it delivers. If there are several reasons,
-// the highest value wins.
-type tombstone int
+// tombstoneReason is the reason why a branch delivers no part to a merge, or 0 if it delivers. If there are several
+// reasons, the highest value wins.
+type tombstoneReason int
 
 const (
-	tombstoneDropped    tombstone = iota + 1 // a role dropped the record
-	tombstoneDeadLetter                      // the record became a dead letter
+	tombstoneDropped    tombstoneReason = iota + 1 // a role dropped the record
+	tombstoneDeadLetter                            // the record became a dead letter
 )
 
-// mergeTombstone returns the reason why a merge emits nothing for record n, or 0 if it can merge the parts. path ends
+// mergeTombstoneReason returns the reason why a merge emits nothing for record n, or 0 if it can merge the parts. path ends
 // with the merge. deadIDs holds the IDs of the dead letters that the record is known to have.
-func (w *Workload) mergeTombstone(merge Role, n uint64, path string, deadIDs []uint64) tombstone {
-	parts, reason := w.partsFrom(merge.Name, w.forkOf[merge.Name], n, strings.TrimSuffix(path, ">"+merge.Name), deadIDs)
+func (w *Workload) mergeTombstoneReason(merge Role, n uint64, path string, deadIDs []uint64) tombstoneReason {
+	parts, reason := w.partsAfterEmit(merge.Name, w.forkOf[merge.Name], n, strings.TrimSuffix(path, ">"+merge.Name), deadIDs)
 	if merge.Any && len(parts) > 0 {
 		return 0
 	}
@@ -82,48 +83,50 @@ func (w *Workload) mergeTombstone(merge Role, n uint64, path string, deadIDs []u
 	return reason
 }
 
-// partsFrom returns the paths of the parts that reach a merge when role emits record n with the given path. worst is
-// the highest tombstone among the branches that deliver nothing.
-func (w *Workload) partsFrom(merge, role string, n uint64, path string, deadIDs []uint64) (parts []string, worst tombstone) {
+// partsAfterEmit returns the paths of the parts that reach a merge when role emits record n with the given path. worst
+// is the highest tombstoneReason among the branches that deliver nothing.
+func (w *Workload) partsAfterEmit(merge, role string, n uint64, path string, deadIDs []uint64) (parts []string, worst tombstoneReason) {
 	for _, to := range w.nextRoles(role, merge) {
 		switch {
 		case to == merge:
 			parts = append(parts, path)
 		case w.reachesMerge(to, merge):
-			more, reason := w.partsThrough(merge, w.roles[to], n, path+">"+to, deadIDs)
+			more, reason := w.partsAfterReceive(merge, w.roles[to], n, path+">"+to, deadIDs)
 			parts, worst = append(parts, more...), max(worst, reason)
 		}
 	}
 	return parts, worst
 }
 
-// partsThrough is like partsFrom for a record that role r receives, and may still drop, double or dead-letter. path
-// ends with r.
-func (w *Workload) partsThrough(merge string, r Role, n uint64, path string, deadIDs []uint64) (parts []string, worst tombstone) {
-	if r.Gather == topology.GatherParts {
-		if worst = w.mergeTombstone(r, n, path, deadIDs); worst == tombstoneDeadLetter {
+// partsAfterReceive is like partsAfterEmit for a record that role r receives, and may still drop, double or
+// dead-letter. path ends with r.
+func (w *Workload) partsAfterReceive(merge string, r Role, n uint64, path string, deadIDs []uint64) (parts []string, worst tombstoneReason) {
+	if r.Gather == topology.GatherParts { // r is itself a merge, nested in this branch
+		if worst = w.mergeTombstoneReason(r, n, path, deadIDs); worst == tombstoneDeadLetter {
 			return nil, worst
 		}
 	}
+	// Look up what the workload plans for the record at r.
 	fate := w.planFate(r, n, path)
 	switch {
-	case fate.Hopeless(), slices.Contains(deadIDs, deadLetterID(path)):
+	case fate.Hopeless(), slices.Contains(deadIDs, deadLetterPathID(path)): // every attempt fails, or the dead letter is known
 		return nil, tombstoneDeadLetter
-	case fate.None:
+	case fate.None: // r emits no output
 		return nil, tombstoneDropped
 	}
-	parts, worst = w.partsFrom(merge, r.Name, n, path, deadIDs)
-	if fate.Pair {
-		more, reason := w.partsFrom(merge, r.Name, n, path+secondOutputSuffix, deadIDs)
+	parts, worst = w.partsAfterEmit(merge, r.Name, n, path, deadIDs)
+	if fate.Pair { // r emits a second output
+		more, reason := w.partsAfterEmit(merge, r.Name, n, path+secondOutputSuffix, deadIDs)
 		parts, worst = append(parts, more...), max(worst, reason)
 	}
 	return parts, worst
 }
 
-// nextRoles returns the roles that handle the output of a role, in the graph without optional roles. As in paths, a
-// merge counts as directly following its fork. The exception is the named merge, which follows the ends of its branches.
+// nextRoles returns the roles that handle the output of a role. It uses the minimal graph, which lacks the optional
+// roles that a scenario may remove. As in paths, a merge counts as directly following its fork. The exception is the
+// named merge, which follows the ends of its branches.
 func (w *Workload) nextRoles(role, merge string) (roles []string) {
-	for _, e := range w.minimal.Graph.Out(role) {
+	for _, e := range w.minimalPipeline.Graph.Out(role) {
 		if e.Port == "" && (w.forkOf[e.To] == "" || e.To == merge) { // the workload uses no ports
 			roles = append(roles, e.To)
 		}

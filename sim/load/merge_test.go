@@ -45,7 +45,7 @@ func TestPartsAndTombstonesAtMerge(t *testing.T) {
 		any, dropped bool
 		letter       string
 		parts        string
-		tombstone    tombstone
+		tombstone    tombstoneReason
 	}{
 		{simple, "m", false, false, "", "source>a source>b", 0},
 		{simple, "m", false, true, "", "source>a", tombstoneDropped},
@@ -57,7 +57,7 @@ func TestPartsAndTombstonesAtMerge(t *testing.T) {
 		{nested, "n", true, true, "source>f>a", "source>c", tombstoneDeadLetter},
 	} {
 		w := newMergeWorkload(t, test.graph, test.any)
-		parts, tombstone := w.partsFrom(test.merge, "source", findRecord(w, test.dropped), "source", []uint64{deadLetterID(test.letter)})
+		parts, tombstone := w.partsAfterEmit(test.merge, "source", findRecord(w, test.dropped), "source", []uint64{deadLetterPathID(test.letter)})
 		if got := strings.Join(parts, " "); got != test.parts || tombstone != test.tombstone {
 			t.Errorf("%+v: %q, tombstone %d", test, got, tombstone)
 		}
@@ -75,11 +75,11 @@ func TestExpectedOutcomeOfMerge(t *testing.T) {
 	}{
 		{false, false, 0, row},
 		{false, false, draw.Hash(row), ""},
-		{false, false, deadLetterID("source>a"), ""},
-		{false, true, deadLetterID("source>m"), ""},
+		{false, false, deadLetterPathID("source>a"), ""},
+		{false, true, deadLetterPathID("source>m"), ""},
 		{false, true, 0, row},
-		{true, false, deadLetterID("source>a"), row},
-		{true, true, deadLetterID("source>a"), ""},
+		{true, false, deadLetterPathID("source>a"), row},
+		{true, true, deadLetterPathID("source>a"), ""},
 	} {
 		w := newMergeWorkload(t, graph, test.any)
 		o := w.expectedOutcomes()["source"]

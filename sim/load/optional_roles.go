@@ -21,10 +21,12 @@ func (w *Workload) Without(omitted map[string]bool) topology.Pipeline {
 	p.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return omitted[r.Name] })
 	p.Graph.Edges = nil
 	for _, e := range w.pipeline.Graph.Edges {
+		// Follow the edge past omitted roles, each of which has one outgoing edge.
 		to := e.To
 		for omitted[e.To] {
 			e.To = w.pipeline.Graph.Out(e.To)[0].To
 		}
+		// forkOf maps each merge to its fork. An edge that now leads from a fork straight to its merge is an empty branch.
 		if emptyBranch := e.To != to && w.forkOf[e.To] == e.From; !omitted[e.From] && !emptyBranch {
 			p.Graph.Edges = append(p.Graph.Edges, e)
 		}
@@ -37,7 +39,7 @@ func (w *Workload) Without(omitted map[string]bool) topology.Pipeline {
 // a merge belongs to.
 func (w *Workload) CheckOptional() error {
 	for merge, fork := range w.forkOf {
-		if w.minimal.Validate() != nil || w.minimal.ForkOf(merge) != fork {
+		if w.minimalPipeline.Validate() != nil || w.minimalPipeline.ForkOf(merge) != fork { // minimal is the pipeline without any optional role
 			return errors.New("a merge must keep two branches of its fork, and no edge may be there twice")
 		}
 	}
@@ -46,10 +48,13 @@ func (w *Workload) CheckOptional() error {
 
 // passThrough handles a record at an optional role by emitting it unchanged. If the role is an entire branch, it emits
 // nothing when the merge would emit nothing without this branch, so that the branch does not change the outcome.
+// number identifies the source record, and path lists the roles that it has passed, as in "source>work".
 func (h *roleHandler) passThrough(ctx context.Context, r stream.Record, e stream.Emitter, number uint64, path string) error {
 	merge := h.w.pipeline.Graph.Out(h.role.Name)[0].To
+	// The last role of the path has a suffix if the record is the second of its two outputs.
 	upstream := strings.TrimSuffix(path[strings.LastIndex(path, ">")+1:], secondOutputSuffix)
-	if h.w.forkOf[merge] == upstream && h.w.mergeTombstone(h.w.roles[merge], number, path+">"+merge, nil) > 0 {
+	// A reason above 0 means that the other branches leave the merge without the parts that it needs.
+	if h.w.forkOf[merge] == upstream && h.w.mergeTombstoneReason(h.w.roles[merge], number, path+">"+merge, nil) > 0 {
 		return nil
 	}
 	return e.Emit(ctx, r.Out)

@@ -11,34 +11,34 @@ import (
 	"weir/stream"
 )
 
-// Pace injects faults into the work of one simulated node. The node's handlers, tap and sink consult it, and a scenario
-// uses it to stall them (Hold), slow them down (Stretch), make them defer records (Refuse), or make the handlers fail
-// (Break). Faults may overlap, so each kind is counted. A Pace is safe for concurrent use.
+// Pace is the fault injector for the work of one simulated node. The node's handlers, tap and sink consult it, and a
+// scenario uses it to stall them (Hold), slow them down (Stretch), make them defer records (Refuse), or make the
+// handlers fail (Break). Faults may overlap, so each kind is counted. A Pace is safe for concurrent use.
 type Pace struct {
 	busyFaults  atomic.Int64 // active faults that make work fail with a request to retry later
 	breakFaults atomic.Int64 // active faults that make the handlers fail every record
 
 	// mu protects the fields below.
 	mu              sync.Mutex
-	holds           int           // calls to Hold that are not yet released
-	released        chan struct{} // closed while holds is 0
+	stalls          int           // calls to Hold that are not yet released
+	unstalled       chan struct{} // closed while stalls is 0
 	slowdown        float64       // the factor by which work takes longer
 	slowdownChanged chan struct{} // closed and replaced when slowdown changes
 }
 
 // NewPace returns a Pace without faults.
 func NewPace() *Pace {
-	p := &Pace{released: make(chan struct{}), slowdown: 1, slowdownChanged: make(chan struct{})}
-	close(p.released)
+	p := &Pace{unstalled: make(chan struct{}), slowdown: 1, slowdownChanged: make(chan struct{})}
+	close(p.unstalled)
 	return p
 }
 
-// Hold blocks all new work until each call to Hold has been matched by a call to Release.
+// Hold stalls all new work until each call to Hold has been matched by a call to Release.
 func (p *Pace) Hold() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.holds++; p.holds == 1 {
-		p.released = make(chan struct{})
+	if p.stalls++; p.stalls == 1 {
+		p.unstalled = make(chan struct{})
 	}
 }
 
@@ -46,12 +46,12 @@ func (p *Pace) Hold() {
 func (p *Pace) Release() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.holds--; p.holds == 0 {
-		close(p.released)
+	if p.stalls--; p.stalls == 0 {
+		close(p.unstalled)
 	}
 }
 
-// Stretch multiplies the time that work takes by factor. It also affects work that is in progress.
+// Stretch slows work down: it multiplies the time that work takes by factor. It also affects work that is in progress.
 func (p *Pace) Stretch(factor float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -60,10 +60,11 @@ func (p *Pace) Stretch(factor float64) {
 	p.slowdownChanged = make(chan struct{})
 }
 
-// Refuse adds delta to the number of active busy faults. While there are any, work fails with a request to retry later.
+// Refuse starts (delta 1) or ends (delta -1) a busy fault. While any is active, work fails with a request to retry
+// later.
 func (p *Pace) Refuse(delta int) { p.busyFaults.Add(int64(delta)) }
 
-// Break adds delta to the number of active faults that make the handlers fail every record.
+// Break starts (delta 1) or ends (delta -1) a fault that makes the handlers fail every record.
 func (p *Pace) Break(delta int) { p.breakFaults.Add(int64(delta)) }
 
 // Broken reports whether the handlers must currently fail every record.
@@ -71,34 +72,34 @@ func (p *Pace) Broken() bool { return p.breakFaults.Load() > 0 }
 
 var errBusy = errors.New("the scenario has it refused")
 
-// admit blocks while work is on hold. It then returns a retryable error if a busy fault is active.
-func (p *Pace) admit(ctx context.Context) error {
+// beforeWork blocks while work is stalled. It then returns a retryable error if a busy fault is active.
+func (p *Pace) beforeWork(ctx context.Context) error {
 	if err := p.Wait(ctx); err != nil {
 		return err
 	}
 	if p.busyFaults.Load() > 0 {
-		return stream.Retry(0, errBusy)
+		return stream.Retry(0, errBusy) // 0: no particular delay is requested
 	}
 	return nil
 }
 
-// Wait blocks while work is on hold, or until ctx is done.
+// Wait blocks while work is stalled, or until ctx is done.
 func (p *Pace) Wait(ctx context.Context) error {
 	for {
 		p.mu.Lock()
-		held, released := p.holds > 0, p.released
+		stalled, unstalled := p.stalls > 0, p.unstalled
 		p.mu.Unlock()
-		if !held {
+		if !stalled {
 			return nil
 		}
-		if err := wait.For(ctx, released); err != nil {
+		if err := wait.For(ctx, unstalled); err != nil {
 			return err
 		}
 	}
 }
 
 // applySlowdown sleeps until the work that began at start, and has just finished, has taken slowdown times as long. It
-// then blocks while work is on hold.
+// then blocks while work is stalled.
 func (p *Pace) applySlowdown(ctx context.Context, start time.Time) error {
 	workTime := time.Since(start)
 	for {
@@ -122,7 +123,7 @@ func (p *Pace) applySlowdown(ctx context.Context, start time.Time) error {
 
 // Work calls do under the current faults. It may block or fail before the call, and may block after a successful one.
 func (p *Pace) Work(ctx context.Context, do func() error) error {
-	if err := p.admit(ctx); err != nil {
+	if err := p.beforeWork(ctx); err != nil {
 		return err
 	}
 	start := time.Now()

@@ -28,7 +28,8 @@ func (w *Workload) Append() {
 	w.inputEndAt = time.Time{}
 	grown := false
 	for _, p := range w.partitions {
-		if w.roles[check.TapOf(p.name)].Kind == topology.KindTap && w.inInputLocked(w.dueAt(p, p.readEnd, w.recordInterval)) {
+		// A tap's partition has grown if its next unread record now belongs to the input.
+		if w.roles[check.TapOf(p.name)].Kind == topology.KindTap && w.inCurrentRunLocked(w.dueAt(p, p.readEnd, w.recordInterval)) {
 			p.ended, grown = false, true
 			w.history.Add(check.Event{Kind: check.EventAppended, Record: p.recordNumber(p.readEnd), Text: p.name})
 		}
@@ -40,7 +41,8 @@ func (w *Workload) Append() {
 	}
 }
 
-// isScheduled reports whether the taps read only during the runs of a schedule.
+// isScheduled reports whether the taps read only during the runs of a cron schedule. A schedule that submits jobs
+// instead does not count.
 func (w *Workload) isScheduled() bool { return w.pipeline.Schedule.Reads() }
 
 // Undelivered returns the name of a partition with an unacked record that was due before the given time, or "".
@@ -51,30 +53,32 @@ func (w *Workload) Undelivered(before time.Time) string {
 		if p.replaced || w.roles[check.TapOf(p.name)].Kind != topology.KindTap {
 			continue
 		}
-		if due := w.dueAt(p, p.acked.firstMissing(), w.recordInterval); due.Before(before) && w.inInputLocked(due) {
+		if due := w.dueAt(p, p.acked.firstMissing(), w.recordInterval); due.Before(before) && w.inCurrentRunLocked(due) {
 			return p.name
 		}
 	}
 	return ""
 }
 
-// rereadTap is a tap with which each run continues where the previous one ended. It implements stream.RereadTap. Its
-// read history, which that interface calls a ledger, is the position after the last record of the earlier runs.
-type rereadTap struct {
+// incrementalTap is a tap with which each run continues where the previous one ended. It implements stream.RereadTap.
+// Its read history, which that interface calls a ledger, is the position after the last record of the earlier runs.
+// A position consists of a record offset and the partition's index, which changes when a scenario replaces the input.
+type incrementalTap struct {
 	*generatorTap
 	readHistory []byte
 }
 
 // Beyond returns a tap that skips the records that the given read history covers.
-func (t rereadTap) Beyond(readHistory []byte) stream.Tap {
-	return rereadTap{t.generatorTap, readHistory}
+func (t incrementalTap) Beyond(readHistory []byte) stream.Tap {
+	return incrementalTap{t.generatorTap, readHistory}
 }
 
-func (t rereadTap) Input(string) stream.Input { return stream.Input{} }
+// Input would describe the files of a partition, but a simulated partition has none.
+func (t incrementalTap) Input(string) stream.Input { return stream.Input{} }
 
 // resumePosition returns the partition and the position at which a new generation starts, according to a read history.
 // It returns nil for both if the history is empty or belongs to an input that has been replaced.
-func (t rereadTap) resumePosition(name string, readHistory []byte) (p *partition, pos stream.Position) {
+func (t incrementalTap) resumePosition(name string, readHistory []byte) (p *partition, pos stream.Position) {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
 	if p = t.w.partitions[name]; p == nil || p.replaced || len(readHistory) == 0 {
@@ -87,7 +91,7 @@ func (t rereadTap) resumePosition(name string, readHistory []byte) (p *partition
 }
 
 // Unread reports whether the partition may have records that the read history does not cover.
-func (t rereadTap) Unread(_ context.Context, name string, readHistory []byte) (bool, error) {
+func (t incrementalTap) Unread(_ context.Context, name string, readHistory []byte) (bool, error) {
 	p, pos := t.resumePosition(name, readHistory)
 	if p == nil {
 		return true, nil
@@ -99,11 +103,11 @@ func (t rereadTap) Unread(_ context.Context, name string, readHistory []byte) (b
 	if t.w.isScheduled() && due.After(time.Now()) {
 		return false, nil
 	}
-	return t.w.inInputLocked(due), nil
+	return t.w.inCurrentRunLocked(due), nil
 }
 
 // Ledger returns the read history after reading up to pos.
-func (t rereadTap) Ledger(_ context.Context, _ string, readHistory []byte, pos stream.Position) ([]byte, error) {
+func (t incrementalTap) Ledger(_ context.Context, _ string, readHistory []byte, pos stream.Position) ([]byte, error) {
 	if len(pos) == 0 {
 		return readHistory, nil
 	}
@@ -111,7 +115,7 @@ func (t rereadTap) Ledger(_ context.Context, _ string, readHistory []byte, pos s
 }
 
 // Open opens a partition at pos, or at the end of the read history if pos is nil.
-func (t rereadTap) Open(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
+func (t incrementalTap) Open(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
 	if pos == nil {
 		_, pos = t.resumePosition(name, t.readHistory)
 	}
@@ -122,14 +126,15 @@ func (t rereadTap) Open(ctx context.Context, name string, pos stream.Position) (
 	return historyReader{r.(*partitionReader), t.readHistory}, nil
 }
 
-// Again reopens a partition at the first record of the generation, which ends at the position first. It fails with
-// stream.ErrReset if that position belongs to another input.
-func (t rereadTap) Again(ctx context.Context, name string, first stream.Position) (stream.Reader, error) {
+// Again reopens a partition at the first record of the generation, so that weir can tell whether the input has been
+// replaced. first is the position after that record. Again fails with stream.ErrReset if the position belongs to
+// another input.
+func (t incrementalTap) Again(ctx context.Context, name string, first stream.Position) (stream.Reader, error) {
 	index, next := decodePosition(first)
 	return t.Open(ctx, name, (&partition{index: index}).position(next-1))
 }
 
-// historyReader is the reader of a rereadTap. It implements stream.LedgerReader.
+// historyReader is the reader of an incrementalTap. It implements stream.LedgerReader.
 type historyReader struct {
 	*partitionReader
 	readHistory []byte

@@ -20,17 +20,18 @@ type Role struct {
 	Takes time.Duration
 	// Send says how outputs are distributed over the outgoing edges. "" copies them to all.
 	Send topology.Send
-	// Tagged, if not 0, makes the role need a tag that only its first Tagged nodes have.
+	// Tagged is the number of the role's nodes, counted from the first, that have a node tag which the role requires.
+	// With 0 the role requires no tag.
 	Tagged int
 	// Deadline limits each call of the handler. 0 means no limit.
 	Deadline time.Duration
 	// Gather makes the role an assembling role, that is, a merge or an ordered role. "" means neither.
 	Gather topology.Gather
-	// Any lets a merge proceed with the parts that it has when a branch delivers nothing.
+	// Any allows partial merges: the merge proceeds with the parts that it has when a branch delivers nothing.
 	Any bool
 	// Optional marks a role that the scenario removes from the graph for a while.
 	Optional bool
-	// Expands is the minimum size of the role's outputs, in bytes.
+	// Expands is the minimum output size, in bytes. The role pads its outputs to it.
 	Expands int
 	// Every makes a whole-input role run its program once for each period of this length. With 0 it runs once, over
 	// all input.
@@ -38,10 +39,10 @@ type Role struct {
 
 	Partitions int           // the number of partitions of a tap on each node; the default is 1
 	Shared     bool          // all nodes of the tap see the same partitions
-	Live       bool          // the tap cannot read a record again
-	Takeover   time.Duration // how long a shared partition waits for its failed node; 0 selects weir's default
+	Live       bool          // non-replayable: the tap cannot read a record again
+	Takeover   time.Duration // how long until another node takes over a failed node's shared partition; 0 = default
 
-	// The following are the fractions of the role's records that have each planned behavior; see check.Fate.
+	// The following are the fractions of the role's records that the workload makes behave in each way; see check.Fate.
 	Fails   float64 // fail a few times, and then succeed
 	Poisons float64 // fail on every attempt
 	Hangs   float64 // block until they are canceled
@@ -49,12 +50,12 @@ type Role struct {
 	Pairs   float64 // yield two outputs
 	Drops   float64 // yield no output
 
-	Runs   int // failures come in runs of this many consecutive records; 0 makes them independent
-	Varies int // one in Varies records takes Varies times as long; 0 disables this
+	Runs   int // streak length: this many consecutive records fail together; 0 makes failures independent
+	Varies int // slow outliers: one in Varies records takes Varies times as long; 0 disables this
 }
 
-// assembleConfig returns the stream configuration for a merge or an ordered role, and nil for other roles.
-func (r Role) assembleConfig() *stream.Gather {
+// assemblyConfig returns the stream configuration for a merge or an ordered role, and nil for other roles.
+func (r Role) assemblyConfig() *stream.Gather {
 	if r.Gather == "" {
 		return nil
 	}

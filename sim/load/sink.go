@@ -26,14 +26,17 @@ type fileSink interface {
 
 // checkedSink is the sink of a simulated pipeline. It wraps weir's real file sink, on a simulated disk. It verifies the
 // body of each record, rejects the records that are planned to be poison, and reports durable writes to the history.
-// Each write takes an extra Role.Takes.
+// Each write takes the role's service time (Role.Takes) in addition.
+//
+// A body holds the number of its source record and its path, which lists the roles that it has passed, as in
+// "source>work". It is padded with dots. Events identify an output by the number (Record) and the path's hash (Leaf).
 type checkedSink struct {
 	fileSink
-	w    *Workload
-	id   topology.NodeID
-	role Role
-	pace *Pace        // applies the scenario's faults, such as a slow or stalled node
-	disk *fault.Mount // nil for the spool of a whole-input role
+	w      *Workload
+	id     topology.NodeID
+	role   Role
+	faults *Pace        // applies the scenario's faults, such as a slow or stalled node
+	disk   *fault.Mount // nil for the spool of a whole-input role
 
 	unpadded []stream.Record // scratch space, reused by each Write
 }
@@ -51,29 +54,30 @@ func openFileSink(path string, m *fault.Mount) (fileSink, error) {
 }
 
 // Begin starts the file sink. If the node died during a write, the sink may have kept some of those records. They are
-// synced at this point and will not be written again, so Begin reports them to the history as EventSalvaged.
+// synced at this point and will not be written again, so Begin reports them to the history as EventSalvaged. fresh is
+// set if this is the first start for the file in this run, which replaces the file's content.
 func (s *checkedSink) Begin(ctx context.Context, fresh bool) error {
 	if err := s.fileSink.Begin(ctx, fresh); err != nil || s.disk == nil {
 		return err
 	}
-	unsynced := s.w.swapUnsynced(s.id, nil)
-	if unsynced == nil {
+	failedWrite := s.w.swapFailedWrite(s.id, nil)
+	if failedWrite == nil {
 		return nil
 	}
 	return s.w.scanFile(StoreOf(s.role.Name, s.id), s.disk, func(e check.Event) {
-		if slices.ContainsFunc(unsynced, func(u check.Event) bool { return u.Record == e.Record && u.Leaf == e.Leaf }) {
+		if slices.ContainsFunc(failedWrite, func(u check.Event) bool { return u.Record == e.Record && u.Leaf == e.Leaf }) {
 			e.Kind = check.EventSalvaged
 			s.w.history.Add(e)
 		}
 	})
 }
 
-// swapUnsynced stores the events for the records of a node's last failed write, and returns those stored before.
-func (w *Workload) swapUnsynced(id topology.NodeID, events []check.Event) []check.Event {
+// swapFailedWrite stores the events for the records of a node's last failed write, and returns those stored before.
+func (w *Workload) swapFailedWrite(id topology.NodeID, events []check.Event) []check.Event {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	previous := w.unsynced[id]
-	w.unsynced[id] = events
+	previous := w.failedWrites[id]
+	w.failedWrites[id] = events
 	return previous
 }
 
@@ -81,18 +85,19 @@ func (w *Workload) swapUnsynced(id topology.NodeID, events []check.Event) []chec
 // abandoned during the simulated delay that follows, because an error would claim that they were rolled back.
 func (s *checkedSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	stored := false
-	err := s.pace.Work(ctx, func() error {
+	err := s.faults.Work(ctx, func() error {
 		err := s.verifyAndWrite(ctx, rs, seen)
 		stored = err == nil
 		return err
 	})
-	if stored && errors.Is(err, health.ErrAbandoned) {
+	if stored && errors.Is(err, health.ErrAbandoned) { // the write was canceled because the node is ejected
 		return nil
 	}
 	return err
 }
 
-// verifyAndWrite verifies the bodies, writes them without their padding, and adds an EventSunk for each to the history.
+// verifyAndWrite verifies the bodies and writes them without their padding. It reports each durable write to the
+// history as an EventSunk.
 func (s *checkedSink) verifyAndWrite(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	if err := wait.Sleep(ctx, s.role.Takes); err != nil {
 		return err
@@ -106,16 +111,17 @@ func (s *checkedSink) verifyAndWrite(ctx context.Context, rs []stream.Record, se
 			return err
 		}
 		path += ">" + s.role.Name
-		if s.w.fateOnArrival(s.id, s.role, &r, number, path).Poison {
+		if s.w.planOnArrival(s.id, s.role, &r, number, path).Poison {
 			return stream.Poison(errPlannedFailure)
 		}
 		s.unpadded[i].Body = bytes.TrimRight(r.Body, ".")
+		// N is the attempt, and M the source's generation.
 		events = append(events, check.Event{
 			Kind: check.EventSunk, Node: s.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), M: r.ID.Gen, Text: s.role.Name,
 		})
 	}
 	if err := s.fileSink.Write(ctx, s.unpadded, seen); err != nil {
-		s.w.swapUnsynced(s.id, events)
+		s.w.swapFailedWrite(s.id, events)
 		return err
 	}
 	for _, e := range events {
@@ -124,16 +130,16 @@ func (s *checkedSink) verifyAndWrite(ctx context.Context, rs []stream.Record, se
 	return nil
 }
 
-// Stored adds an EventStored to the history for each record in a sink's file. It first opens the file as a restarted
-// node would, so that the sink's crash recovery runs.
+// Stored scans a sink's file, and adds an EventStored to the history for each record in it. It first opens the file as
+// a restarted node would, so that the sink's crash recovery runs.
 func (w *Workload) Stored(path string, d *fault.Disk) error {
 	m := d.Mount()
 	s, err := openFileSink(path, m)
 	if err != nil {
 		return err
 	}
-	defer s.Close() // nothing is written
-	if err := s.Begin(context.Background(), false); err != nil {
+	defer s.Close()                                              // nothing is written
+	if err := s.Begin(context.Background(), false); err != nil { // false: keep the file's content
 		return err
 	}
 	return w.scanFile(path, m, w.history.Add)

@@ -34,7 +34,7 @@ func TestAbandonedWriteFailsOnlyIfNothingIsStored(t *testing.T) {
 			stall()
 			want = health.ErrAbandoned
 		}
-		s := &checkedSink{fileSink: callbackSink{onWrite: stall}, pace: pace}
+		s := &checkedSink{fileSink: callbackSink{onWrite: stall}, faults: pace}
 		if err := s.Write(ctx, nil, stream.Seen{}); !errors.Is(err, want) {
 			t.Errorf("stored: %t, and Write returns %v", stores, err)
 		}

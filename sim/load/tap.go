@@ -20,11 +20,11 @@ type partition struct {
 	index          uint64    // unique among all partitions of the run, including replaced ones
 	startedAt      time.Time // when it was first opened; record n is due n intervals later
 	openCount      uint64
-	replaced       bool      // the next opening from the start creates a new input with this name
+	replaced       bool      // a scenario has swapped the input; the next opening from the start creates the new one
 	ended          bool      // the last opening has read all records
 	acked          recordSet // records acked to any opening
 	ackedSinceOpen recordSet // records acked to the last opening
-	first          uint64    // offset at which the last opening started
+	startOffset    uint64    // offset at which the last opening started
 	readEnd        uint64    // offset after the last record read
 }
 
@@ -73,7 +73,7 @@ type generatorTap struct {
 	w        *Workload
 	id       topology.NodeID
 	role     Role
-	pace     *Pace         // applies the scenario's faults, such as a stalled node
+	faults   *Pace         // applies the scenario's faults, such as a stalled node
 	interval time.Duration // between records of one partition
 }
 
@@ -105,18 +105,20 @@ func (t *generatorTap) Open(_ context.Context, name string, pos stream.Position)
 		return nil, err
 	}
 	r := &partitionReader{generatorTap: t, p: p, opening: p.openCount, next: first, openedAt: time.Now()}
+	// In a tap's events, Text is the partition and N the number of the opening.
 	t.w.history.Add(check.Event{Kind: check.EventOpened, Node: t.id, Text: name, Record: p.recordNumber(r.next), N: r.opening})
 	return r, nil
 }
 
-// Again reopens a partition at its start. It fails with stream.ErrReset if pos belongs to another input.
+// Again reopens a partition at its start, so that weir can tell whether the input has been replaced. It fails with
+// stream.ErrReset if pos belongs to another input.
 func (t *generatorTap) Again(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
 	index, _ := decodePosition(pos)
 	return t.Open(ctx, name, (&partition{index: index}).position(0))
 }
 
 // openPartition starts a new opening of a partition, which it creates if necessary, and returns the offset to read
-// from. A live tap cannot reread, so it always continues after the last record read.
+// from. A live tap is one that cannot read a record twice, so it always continues after the last record read.
 func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p *partition, first uint64, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -137,7 +139,7 @@ func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p
 	}
 	p.openCount++
 	p.ended = false
-	p.first = first
+	p.startOffset = first
 	p.readEnd = first
 	p.ackedSinceOpen = recordSet{}
 	return p, first, nil
@@ -162,6 +164,7 @@ func (w *Workload) Replace(role, name string) {
 
 // waitNext waits until the next record is due. It returns false if the input ends before that record.
 func (r *partitionReader) waitNext(ctx context.Context) (bool, error) {
+	// Under a cron schedule, a run reads only the records that were due when it opened the partition.
 	if r.w.isScheduled() && r.w.dueAt(r.p, r.next, r.interval).After(r.openedAt) {
 		return false, nil
 	}
@@ -171,7 +174,7 @@ func (r *partitionReader) waitNext(ctx context.Context) (bool, error) {
 	}
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
-	return r.w.inInputLocked(dueAt), nil
+	return r.w.inCurrentRunLocked(dueAt), nil
 }
 
 // dueAt returns when the record at offset n is due. The time is rounded down, so that records come in bursts.
@@ -179,9 +182,10 @@ func (w *Workload) dueAt(p *partition, n uint64, interval time.Duration) time.Ti
 	return p.startedAt.Add((time.Duration(n) * interval).Truncate(w.burstInterval))
 }
 
-// inInputLocked reports whether a record that is due at dueAt belongs to the input of the current run. The caller must
+// inCurrentRunLocked reports whether a record that is due at dueAt belongs to the input of the current run. The caller must
 // hold w.mu.
-func (w *Workload) inInputLocked(dueAt time.Time) bool {
+func (w *Workload) inCurrentRunLocked(dueAt time.Time) bool {
+	// Workload.Stop ends the input for good, and Workload.EndInput until the next run. A zero time means no such end.
 	return (w.stoppedAt.IsZero() || !dueAt.After(w.stoppedAt)) && (w.inputEndAt.IsZero() || !dueAt.After(w.inputEndAt))
 }
 
@@ -198,9 +202,9 @@ func (r *partitionReader) sleepUntilDue(ctx context.Context, stopped <-chan stru
 	return dueAt, context.Cause(ctx)
 }
 
-// recordRead reports that the next record was read, or that it does not exist because the input has ended. It advances
-// the reader in the first case, and returns the record's number.
-func (r *partitionReader) recordRead(exists bool) (number uint64) {
+// reportRead reports to the history that the next record was read, or that it does not exist because the input has
+// ended. It advances the reader in the first case, and returns the record's number.
+func (r *partitionReader) reportRead(exists bool) (number uint64) {
 	number = r.p.recordNumber(r.next)
 	r.w.trackRead(r.p, r.opening, r.next, exists)
 	if !exists {
@@ -249,20 +253,21 @@ type partitionReader struct {
 }
 
 func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if err := r.pace.Wait(ctx); err != nil {
+	if err := r.faults.Wait(ctx); err != nil {
 		return stream.Out{}, nil, err
 	}
 	exists, err := r.waitNext(ctx)
 	if err != nil {
 		return stream.Out{}, nil, err
 	}
-	number := r.recordRead(exists)
+	number := r.reportRead(exists)
 	if !exists {
 		return stream.Out{}, nil, io.EOF
 	}
 	return stream.Out{Body: r.w.makeBody(number, check.TapOf(r.p.name)), Header: r.w.makeHeader(number)}, r.p.position(r.next), nil
 }
 
+// Done reports the ack of the record before pos to the history.
 func (r *partitionReader) Done(pos stream.Position, _ error) {
 	_, n := decodePosition(pos)
 	r.w.history.Add(check.Event{Kind: check.EventAcked, Node: r.id, Record: r.p.recordNumber(n - 1), N: r.opening, Text: r.p.name})

@@ -22,25 +22,28 @@ const outputWrites = 8
 
 // newWholeInputRole builds a simulated whole-input role (mode: whole) from weir's real implementation. Such a role has
 // two halves: a sink that spools all input, and a tap that reads the output of a program run over the spool. Both keep
-// their files in dir. The program is simulated by sortProgram.
-func (w *Workload) newWholeInputRole(r Role, id topology.NodeID, m *fault.Mount, dir string, pace *Pace) (stream.Tap, stream.Sink, error) {
-	out, in, err := whole.New(whole.Config{
-		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: maxAttempts,
-		Disk: m.System(),
+// their files in dir. The program is simulated by sortProgram, subject to the scenario's faults for this node.
+func (w *Workload) newWholeInputRole(r Role, id topology.NodeID, m *fault.Mount, dir string, faults *Pace) (stream.Tap, stream.Sink, error) {
+	outputTap, spoolSink, err := whole.New(whole.Config{
+		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: maxAttempts, // Every is the period between runs, or 0
+		Disk: m.System(), // real files, which cannot grow while the simulated disk is full
+		// Print is the program, as a function in this process.
 		Print: func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
-			return pace.Work(ctx, func() error { return w.sortProgram(ctx, id, r, stdin, stdout) })
+			return faults.Work(ctx, func() error { return w.sortProgram(ctx, id, r, stdin, stdout) })
 		},
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	spool := r
-	spool.Takes = 0 // the service time applies to the program, not to spool writes
-	checked := &checkedSink{fileSink: in.(fileSink), w: w, id: id, role: spool, pace: pace}
-	return &resultTap{out.(stream.SpoolTap), &generatorTap{w, id, r, pace, w.intervalFor(r.Nodes)}}, checked, nil
+	spoolRole := r
+	spoolRole.Takes = 0 // Takes is the service time, which applies to the program and not to spool writes
+	checked := &checkedSink{fileSink: spoolSink.(fileSink), w: w, id: id, role: spoolRole, faults: faults}
+	return &programOutputTap{outputTap.(stream.SpoolTap),
+		&generatorTap{w, id, r, faults, w.intervalFor(r.Nodes)}}, checked, nil
 }
 
 // sortProgram is the program of a whole-input role. It prints one line for each input line, sorted by record number.
+// A line holds that number and its path, which lists the roles that the record has passed, as in "source>work".
 func (w *Workload) sortProgram(ctx context.Context, id topology.NodeID, r Role, stdin io.Reader, stdout io.Writer) error {
 	text, err := io.ReadAll(stdin)
 	if err != nil {
@@ -75,45 +78,47 @@ func (w *Workload) sortProgram(ctx context.Context, id topology.NodeID, r Role, 
 	return nil
 }
 
-// resultTap is the tap half of a whole-input role. It reads the program's output from weir's real SpoolTap, and mirrors
-// each line as a record of a simulated partition, so that the checks for taps apply to it too.
+// programOutputTap is the tap half of a whole-input role. It reads the program's output from weir's real SpoolTap, and
+// mirrors each line as a record of a simulated partition (generatorTap), so that the checks for taps apply to it too.
 //
-// Its positions consist of a position in the simulated partition, followed by one of the SpoolTap.
-type resultTap struct {
+// Its positions consist of positionBytes for the simulated partition, followed by a position of the SpoolTap.
+type programOutputTap struct {
 	stream.SpoolTap
 	*generatorTap
 }
 
-func (t *resultTap) Partitions(ctx context.Context) ([]string, error) {
+func (t *programOutputTap) Partitions(ctx context.Context) ([]string, error) {
 	return t.generatorTap.Partitions(ctx)
 }
 
-func (t *resultTap) Forget(pos stream.Position) {
+// Forget tells the SpoolTap that no position before pos will be opened again.
+func (t *programOutputTap) Forget(pos stream.Position) {
 	if len(pos) > positionBytes {
 		t.SpoolTap.Forget(pos[positionBytes:])
 	}
 }
 
 // Open opens both the program's output and the simulated partition that mirrors it.
-func (t *resultTap) Open(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
+func (t *programOutputTap) Open(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
 	var spoolPos stream.Position
 	if pos != nil {
 		spoolPos = pos[positionBytes:]
 	}
-	lines, err := t.SpoolTap.Open(ctx, "result", spoolPos)
+	lines, err := t.SpoolTap.Open(ctx, "result", spoolPos) // "result" is the SpoolTap's name for its partition
 	if err != nil {
 		return nil, err
 	}
-	tracker, err := t.generatorTap.Open(ctx, name, pos)
+	mirror, err := t.generatorTap.Open(ctx, name, pos)
 	if err != nil {
 		_ = lines.Close() // nothing was read
 		return nil, err
 	}
-	return &resultReader{tracker.(*partitionReader), lines}, nil
+	return &programOutputReader{mirror.(*partitionReader), lines}, nil
 }
 
-// Again reopens the output at its start, provided that pos belongs to this output.
-func (t *resultTap) Again(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
+// Again reopens the output at its start, so that weir can tell whether it has been replaced. It fails unless pos
+// belongs to this output.
+func (t *programOutputTap) Again(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
 	lines, err := t.SpoolTap.Open(ctx, "result", pos[positionBytes:])
 	if err == nil {
 		err = lines.Close()
@@ -124,29 +129,29 @@ func (t *resultTap) Again(ctx context.Context, name string, pos stream.Position)
 	return t.Open(ctx, name, nil)
 }
 
-// resultReader is the reader of a resultTap.
-type resultReader struct {
+// programOutputReader is the reader of a programOutputTap.
+type programOutputReader struct {
 	*partitionReader
 	lines stream.Reader // the real reader of the program's output
 }
 
-// Next returns the next line of output. It paces the lines like the records of a simulated tap, so that faults can
-// strike while they are in flight.
-func (r *resultReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if err := r.pace.Wait(ctx); err != nil {
+// Next returns the next line of output. It delivers the lines at the rate of a simulated tap, so that faults can strike
+// while they are in flight.
+func (r *programOutputReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if err := r.faults.Wait(ctx); err != nil {
 		return stream.Out{}, nil, err
 	}
 	out, spoolPos, err := r.lines.Next(ctx)
 	if err != nil && err != io.EOF {
 		return out, spoolPos, err
 	}
-	if r.next == 0 { // the reader has been waiting for the program, so pacing starts here
+	if r.next == 0 { // the reader has been waiting for the program, so the lines' due times count from here
 		r.p.startedAt = time.Now()
 	}
-	if _, err := r.sleepUntilDue(ctx, nil); err != nil {
+	if _, err := r.sleepUntilDue(ctx, nil); err != nil { // nil: stopping the workload does not cut the wait short
 		return stream.Out{}, nil, err
 	}
-	r.recordRead(err == nil)
+	r.reportRead(err == nil) // false reports the end of the output
 	if err != nil {
 		return out, nil, err
 	}
@@ -158,9 +163,9 @@ func (r *resultReader) Next(ctx context.Context) (stream.Out, stream.Position, e
 	return out, append(r.p.position(r.next), spoolPos...), nil
 }
 
-func (r *resultReader) Done(pos stream.Position, err error) {
+func (r *programOutputReader) Done(pos stream.Position, err error) {
 	r.partitionReader.Done(pos, err)
 	r.lines.Done(pos[positionBytes:], err)
 }
 
-func (r *resultReader) Close() error { return r.lines.Close() }
+func (r *programOutputReader) Close() error { return r.lines.Close() }

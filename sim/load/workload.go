@@ -46,22 +46,22 @@ const (
 // the record has passed, and a checksum of both and the seed, which reveals corruption. Each record of a partition
 // becomes available ("due") at a fixed time.
 type Workload struct {
-	seed           uint64
-	pipeline       topology.Pipeline
-	minimal        topology.Pipeline // pipeline without the optional roles
-	roles          map[string]Role
-	bodySize       int               // minimum size of a body, in bytes
-	numKeys        uint64            // number of distinct record keys; 0 if records have none
-	forkOf         map[string]string // by merge: the role whose copies it merges
-	swapsOutputs   bool              // roles that emit two outputs for an input vary their order between attempts
-	memoryLimit    uint64            // bytes of records that a node's send windows may hold
-	reruns         bool              // the pipeline runs more than once, so taps keep a read history
-	history        *check.History
-	rate           int           // records per second, of all taps together
-	recordInterval time.Duration // average time between records of one partition
-	burstInterval  time.Duration // time between a tap's bursts of reads
-	stopped        chan struct{} // closed by Stop
-	crashes        chan Crash
+	seed            uint64
+	pipeline        topology.Pipeline
+	minimalPipeline topology.Pipeline // pipeline without the optional roles, which a scenario may remove
+	roles           map[string]Role
+	bodySize        int               // minimum size of a body, in bytes
+	numKeys         uint64            // number of distinct record keys; 0 if records have none
+	forkOf          map[string]string // by merge: the role whose copies it merges
+	swapsOutputs    bool              // roles that emit two outputs for an input vary their order between attempts
+	memoryLimit     uint64            // bytes of records that a node's send windows may hold
+	reruns          bool              // the pipeline runs more than once, so taps keep a read history
+	history         *check.History
+	rate            int           // records per second, of all taps together
+	recordInterval  time.Duration // average time between records of one partition
+	burstInterval   time.Duration // time between a tap's bursts of reads
+	stopped         chan struct{} // closed by Stop
+	crashes         chan Crash
 
 	// mu protects the fields below, and all partitions.
 	mu            sync.Mutex
@@ -71,22 +71,22 @@ type Workload struct {
 	inputEndAt    time.Time             // set by EndInput; records due later belong to the next run
 	lastReadAt    time.Time             // when a tap last read a record
 
-	unsynced map[topology.NodeID][]check.Event // by sink node: the records of its last failed write
+	failedWrites map[topology.NodeID][]check.Event // by sink node: the records of its last failed write
 
-	dataDirs       string          // the argument of the last ScanLetters, or "" if there was none
-	scannedLetters map[uint64]bool // the IDs of the dead letters that this scan found
+	dataDirs           string          // the parent of the nodes' data directories, once a scan for dead letters has run
+	scannedDeadLetters map[uint64]bool // the IDs of the dead letters that the last scan found
 }
 
 // Config describes a workload.
 type Config struct {
 	Graph   topology.Graph
-	Roles   []Role // one for each role of the graph
-	Rate    int    // records per second, of all taps together
-	Size    int    // minimum size of a record, in bytes
-	Keys    int    // number of distinct record keys; 0 if the edges are not keyed
-	Lossy   []topology.EdgeLossy
-	Memory  int  // bytes that a node's send windows may hold; 0 selects weir's default
-	Reruns  bool // the pipeline runs more than once, so taps keep a read history
+	Roles   []Role               // one for each role of the graph
+	Rate    int                  // records per second, of all taps together
+	Size    int                  // minimum size of a record, in bytes
+	Keys    int                  // number of distinct record keys; 0 if the edges are not keyed
+	Lossy   []topology.EdgeLossy // the lossy edges, with their drop policies
+	Memory  int                  // bytes that a node's send windows may hold; 0 selects weir's default
+	Reruns  bool                 // the pipeline runs more than once, so taps keep a read history
 	Seed    uint64
 	History *check.History
 
@@ -97,10 +97,12 @@ type Config struct {
 func New(cfg Config) *Workload {
 	w := &Workload{
 		seed: cfg.Seed, history: cfg.History, stopped: make(chan struct{}), crashes: make(chan Crash),
-		reruns: cfg.Reruns || cfg.Schedule != "", bodySize: cfg.Size, numKeys: uint64(cfg.Keys), memoryLimit: uint64(cmp.Or(cfg.Memory, stream.MemoryDefault)),
-		pipeline: topology.Pipeline{Name: pipelineName, Graph: cfg.Graph, Lossy: cfg.Lossy, Schedule: topology.Schedule{Cron: cfg.Schedule}},
-		roles:    make(map[string]Role), forkOf: make(map[string]string), swapsOutputs: true, partitions: make(map[string]*partition),
-		unsynced: make(map[topology.NodeID][]check.Event),
+		// Runs on a cron schedule are reruns too.
+		reruns: cfg.Reruns || cfg.Schedule != "", bodySize: cfg.Size, numKeys: uint64(cfg.Keys),
+		memoryLimit: uint64(cmp.Or(cfg.Memory, stream.MemoryDefault)),
+		pipeline:    topology.Pipeline{Name: pipelineName, Graph: cfg.Graph, Lossy: cfg.Lossy, Schedule: topology.Schedule{Cron: cfg.Schedule}},
+		roles:       make(map[string]Role), forkOf: make(map[string]string), swapsOutputs: true, partitions: make(map[string]*partition),
+		failedWrites: make(map[topology.NodeID][]check.Event),
 	}
 	partitions, maxNodes, optional := 0, 0, make(map[string]bool)
 	for _, r := range cfg.Roles {
@@ -110,17 +112,17 @@ func New(cfg Config) *Workload {
 			Name: r.Name, Kind: r.Kind, Nodes: r.wholeInputNodes(), Send: r.Send, Needs: r.requiredTags(), Shared: r.Shared, Takeover: r.Takeover,
 			Gather: r.Gather,
 		})
-		w.swapsOutputs = w.swapsOutputs && r.Gather == ""
+		w.swapsOutputs = w.swapsOutputs && r.Gather == "" // not if the graph has a merge or an ordered role
 		partitions += r.partitionCount()
 	}
 	slices.SortFunc(w.pipeline.Roles, func(a, b topology.Role) int { return cmp.Compare(a.Name, b.Name) })
 	for _, r := range cfg.Roles {
-		if r.Gather == topology.GatherParts {
+		if r.Gather == topology.GatherParts { // the role is a merge
 			w.forkOf[r.Name] = w.pipeline.ForkOf(r.Name)
 		}
 	}
 	w.pipeline.Keys = w.edgeKeys(cfg.Graph)
-	w.minimal = w.Without(optional)
+	w.minimalPipeline = w.Without(optional)
 	w.rate = max(cfg.Rate, 1)
 	w.recordInterval = w.intervalFor(max(partitions, 1))
 	w.burstInterval = time.Second * time.Duration(maxNodes*burstRecordsPerNode) / time.Duration(max(cfg.Rate, 1))
@@ -153,7 +155,8 @@ func (w *Workload) Memory() int64 { return int64(w.memoryLimit) }
 // Crashes delivers a request whenever a record is planned to crash its node. The receiver must kill the node.
 func (w *Workload) Crashes() <-chan Crash { return w.crashes }
 
-// Tags returns the tags of the named node of a role. Only the first Role.Tagged nodes have any.
+// Tags returns the node tags of the named node of a role. If the role requires a tag, Role.Tagged says how many of its
+// nodes have it, counted from the first.
 func (w *Workload) Tags(role, name string) []string {
 	if r := w.roles[role]; check.NumberOf(name) <= r.Tagged {
 		return r.requiredTags()
@@ -161,30 +164,30 @@ func (w *Workload) Tags(role, name string) []string {
 	return nil
 }
 
-// Role creates the named role for a node, subject to the faults in pace. A sink writes to the disk m, and a whole-input
-// role to files in dir. A tap reads partitions that are named after the node, unless they are shared.
-func (w *Workload) Role(name string, id topology.NodeID, m *fault.Mount, dir string, pace *Pace) (node.Role, error) {
+// Role creates the named role for a node, subject to the given faults. A sink writes to the simulated disk of mount,
+// and a whole-input role to files in dir. A tap reads partitions that are named after the node, unless they are shared.
+func (w *Workload) Role(name string, id topology.NodeID, mount *fault.Mount, dir string, faults *Pace) (node.Role, error) {
 	r := w.roles[name]
-	role := node.Role{Name: name, Capacity: r.Capacity, Attempts: maxAttempts, Deadline: r.Deadline, Gather: r.assembleConfig()}
+	role := node.Role{Name: name, Capacity: r.Capacity, Attempts: maxAttempts, Deadline: r.Deadline, Gather: r.assemblyConfig()}
 	role.Backoff = stream.Backoff{Min: minBackoff, Max: maxBackoff}
 	switch r.Kind {
 	case topology.KindTap:
-		t := &generatorTap{w, id, r, pace, w.recordInterval}
-		if role.Tap = t; w.reruns && !r.Live {
-			role.Tap = rereadTap{generatorTap: t}
+		t := &generatorTap{w, id, r, faults, w.recordInterval}
+		if role.Tap = t; w.reruns && !r.Live { // a live tap cannot read a record twice, so it keeps no read history
+			role.Tap = incrementalTap{generatorTap: t}
 		}
 	case topology.KindWhole:
 		var err error
-		role.Tap, role.Sink, err = w.newWholeInputRole(r, id, m, dir, pace)
+		role.Tap, role.Sink, err = w.newWholeInputRole(r, id, mount, dir, faults)
 		return role, err
 	case topology.KindSink:
-		file, err := openFileSink(StoreOf(name, id), m)
+		file, err := openFileSink(StoreOf(name, id), mount)
 		if err != nil {
 			return role, err
 		}
-		role.Sink = &checkedSink{fileSink: file, w: w, id: id, role: r, pace: pace, disk: m}
+		role.Sink = &checkedSink{fileSink: file, w: w, id: id, role: r, faults: faults, disk: mount}
 	default:
-		role.Handler = &roleHandler{w: w, id: id, role: r, pace: pace, hasOutputs: len(w.pipeline.Graph.Out(name)) > 0}
+		role.Handler = &roleHandler{w: w, id: id, role: r, faults: faults, hasOutputs: len(w.pipeline.Graph.Out(name)) > 0}
 	}
 	return role, nil
 }
@@ -217,14 +220,14 @@ func (w *Workload) LastRead() time.Time {
 	return w.lastReadAt
 }
 
-// Settled reports whether all taps have read all their records and received all acks. The same must hold for the
-// output of every node of a whole-input role.
+// Settled reports whether the run is complete: all taps have read all their records and received all acks. The same
+// must hold for the output of every node of a whole-input role.
 func (w *Workload) Settled() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	opened := make(map[string]int)
 	for _, p := range w.partitions {
-		if !p.ended || p.ackedSinceOpen.count+p.first < p.readEnd {
+		if !p.ended || p.ackedSinceOpen.count+p.startOffset < p.readEnd {
 			return false
 		}
 		opened[check.TapOf(p.name)]++
@@ -258,16 +261,16 @@ const (
 	sinkCapacity = check.CreditMax
 )
 
-// Settle returns the time after the last fault and the last read within which all records must be acked. Quarantine,
-// handler deadlines, eviction, whole-input roles and the takeover of partitions each extend it.
+// Settle returns the timeout for acks: the time after the last fault and the last read within which all records must be
+// acked. Quarantine, handler deadlines, eviction, whole-input roles and the takeover of partitions each extend it.
 func (w *Workload) Settle() time.Duration {
 	total := baseSettleTimeout
 	for _, r := range w.roles {
-		if r.Hangs > 0 {
+		if r.Hangs > 0 { // some records block until the deadline of each attempt
 			total += maxAttempts * r.Deadline
 		}
 		if r.Kind == topology.KindGo { // in quarantine, the records of a dead node are handled one at a time
-			total += time.Duration(cmp.Or(r.Capacity, stream.CapacityDefault)) * 3 * r.Takes / 2
+			total += time.Duration(cmp.Or(r.Capacity, stream.CapacityDefault)) * 3 * r.Takes / 2 // a record takes up to 1.5 times the average, r.Takes
 		}
 		if w.numKeys > 0 || r.Gather != "" { // the slots of a dead node wait until it is evicted
 			total += maxEvictionDelay
@@ -275,7 +278,7 @@ func (w *Workload) Settle() time.Duration {
 		if r.Kind == topology.KindWhole {
 			total += maxEndOfInputDelay + 3*r.Takes/2
 		}
-		if r.Shared {
+		if r.Shared { // another node takes over the partitions of a failed one after this delay
 			total += cmp.Or(r.Takeover, defaultTakeoverDelay)
 		}
 	}
@@ -286,10 +289,10 @@ func (w *Workload) Settle() time.Duration {
 func (w *Workload) Expect() check.Expect {
 	x := check.Expect{
 		Outcomes: w.expectedOutcomes(),
-		Fate:     func(role string, n uint64, path string) check.Fate { return w.planFate(w.roles[role], n, path) },
+		Fate:     func(role string, n uint64, path string) check.Fate { return w.planFate(w.roles[role], n, path) }, // the planned behavior of each record
 		Capacity: make(map[string]int), Tagged: make(map[string]int), Live: make(map[string]bool), Whole: make(map[string]bool),
 		Ordered:  make(map[string]map[uint64]int),
-		Attempts: maxAttempts, Once: true, Ledgers: w.reruns, Settle: w.Settle(),
+		Attempts: maxAttempts, Once: true, Ledgers: w.reruns, Settle: w.Settle(), // Once forbids duplicates in sinks' files
 		Memory: w.memoryLimit + edgeSlackBytes*uint64(len(w.pipeline.Graph.Edges)),
 		Late:   make(map[string]bool), Merges: make(map[string]bool),
 	}
@@ -305,14 +308,14 @@ func (w *Workload) Expect() check.Expect {
 		if r.Gather == topology.GatherOrder {
 			x.Ordered[name] = make(map[uint64]int)
 			for _, o := range x.Outcomes {
-				o.Rank(name, x.Ordered[name])
+				o.Rank(name, x.Ordered[name]) // number the outputs in their required order
 			}
 		}
-		x.Fails += r.Fails
+		x.Fails += r.Fails // the planned failure rate
 		x.Tagged[name] = r.Tagged
 		_, x.Merges[name] = w.forkOf[name]
 		x.Whole[name] = r.Kind == topology.KindWhole
-		x.Late[name] = w.pipeline.BehindLossy(name)
+		x.Late[name] = w.pipeline.BehindLossy(name) // downstream of a lossy edge, records may arrive late
 		switch r.Kind {
 		case topology.KindTap:
 			x.Live[name] = r.Live

@@ -17,7 +17,8 @@ const KindShip Kind = 17
 // connection.
 const KindReplica Kind = 18
 
-// KindAnswers is the kind of stream from a node to a store of the response cache. It uses a data connection.
+// KindAnswers is the kind of stream for the response cache, from a node to one of the cache's stores. It uses a data
+// connection.
 const KindAnswers Kind = 19
 
 // Calls (RPC streams of KindCall) are triggered by users, so their number is unbounded, but a connection carries
@@ -48,7 +49,7 @@ var ErrTooManyCalls = errors.New("too many lasting calls to one node: end some o
 // user follows it. Otherwise it behaves like Open. A long-running call never makes another stream wait.
 func (m *Mux) OpenLasting(ctx context.Context, id topology.NodeID, addr string) (net.Conn, error) {
 	if id == m.cfg.ID {
-		return m.openLocal(ctx, KindCall)
+		return m.openLocal(ctx, KindCall) // an in-memory pipe to this node's own handler
 	}
 	s, err := m.openOnFreeConn(ctx, dialTarget{id: id, addr: addr, class: classControl, index: longCallIndex}, KindCall)
 	if err != nil {

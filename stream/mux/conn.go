@@ -31,8 +31,8 @@ func (c connClass) alpn() string {
 // which is twice the size of a full mesh for one edge.
 const maxDataConns = 8
 
-// maxConnsPerPeer is the maximum number of connections with one incarnation of a peer. For each connKey, it allows
-// the current connection and a replaced one that is still draining.
+// maxConnsPerPeer is the maximum number of connections with one incarnation of a peer. For each class and index, it
+// allows the current connection and a replaced one that is still draining.
 const maxConnsPerPeer = 2 * (maxDataConns + maxControlConns)
 
 // peerConn is an authenticated QUIC connection to another node, on which the HELLO exchange has completed. Both
@@ -40,25 +40,27 @@ const maxConnsPerPeer = 2 * (maxDataConns + maxControlConns)
 type peerConn struct {
 	// The following fields are immutable.
 	quicConn   *quic.Conn
-	key        connKey // position in the connection table
+	key        connKey // the peer's ID, the class, and the index within that class
 	peer       Peer
 	outbound   bool   // dialed by this node
-	dialSeq    uint64 // the dialer's sequence number for this dial
+	dialSeq    uint64 // the dialer's count of its dials; of two duplicates, the later dial wins
 	logID      uint64 // ID of the peer's Raft log
 	dialedAddr string // the address as our caller passed it; empty if the peer dialed
 
-	secretID atomic.Pointer[[clusterIDBytes]byte] // the latest cluster secret that the peer has proved it holds
+	// secretID identifies the latest cluster secret that the peer has proved it holds. Secrets can be rotated.
+	secretID atomic.Pointer[[clusterIDBytes]byte]
 
-	becameUnused  chan struct{} // signaled when the last open stream closes
-	peerHeartbeat chan struct{} // signaled when the peer's heartbeat shows that it receives our echoes
-	localStreams  atomic.Int32  // open streams that this node initiated
-	activeStreams atomic.Int32  // streams from either side that this node has not closed
-	openCalls     atomic.Int32  // see openPrimaryCall
+	lastStreamClosed chan struct{} // signaled when the last open stream closes
+	// peerHeartbeat is signaled when a heartbeat from the peer confirms that our replies to its heartbeats arrive.
+	peerHeartbeat    chan struct{}
+	initiatedStreams atomic.Int32 // open streams that this node initiated
+	activeStreams    atomic.Int32 // streams from either side that this node has not closed
+	openCalls        atomic.Int32 // RPC streams that count toward maxCallsOnPrimary
 }
 
-// rank returns the attributes that decide between two connections with the same key.
-func (c *peerConn) rank() connRank {
-	return connRank{boot: c.peer.Boot, outbound: c.outbound, dialSeq: c.dialSeq}
+// priority returns the attributes that decide which of two connections with the same key is kept.
+func (c *peerConn) priority() connPriority {
+	return connPriority{boot: c.peer.Boot, outbound: c.outbound, dialSeq: c.dialSeq}
 }
 
 // isClosed reports whether either side has closed the connection.
@@ -71,20 +73,20 @@ func (c *peerConn) close(code quic.ApplicationErrorCode, reason string) {
 // open opens a stream and writes its kind byte. If the connection has no free streams, open either blocks or
 // returns errConnFull, depending on connKey.blocksWhenFull.
 func (c *peerConn) open(ctx context.Context, k Kind) (*peerStream, error) {
-	if k == KindCall && c.key.index == 0 {
+	if k == KindCall && c.key.index == 0 { // RPC calls may use only part of the first control connection
 		return c.openPrimaryCall(ctx)
 	}
 	return c.openStream(ctx, k)
 }
 
 func (c *peerConn) openStream(ctx context.Context, k Kind) (*peerStream, error) {
-	if c.localStreams.Add(1) > maxStreams && !c.key.blocksWhenFull() {
-		c.localStreams.Add(-1)
+	if c.initiatedStreams.Add(1) > maxStreams && !c.key.blocksWhenFull() {
+		c.initiatedStreams.Add(-1)
 		return nil, errConnFull
 	}
 	q, err := c.openQUICStream(ctx)
 	if err != nil {
-		c.localStreams.Add(-1)
+		c.initiatedStreams.Add(-1)
 		return nil, err
 	}
 	s := newPeerStream(c, q, true)
@@ -140,7 +142,7 @@ const unusedConnTimeout = 20 * time.Second
 func (m *Mux) closeWhenUnused(ctx context.Context, c *peerConn) {
 	for unused := time.NewTimer(unusedConnTimeout); ; {
 		select {
-		case <-c.becameUnused:
+		case <-c.lastStreamClosed:
 			unused.Reset(unusedConnTimeout)
 		case <-unused.C:
 			if c.activeStreams.Load() == 0 {
@@ -179,13 +181,14 @@ func (m *Mux) serveConn(ctx context.Context, c *peerConn) {
 func (m *Mux) serveStream(ctx context.Context, s *peerStream) {
 	defer s.Close()
 	var kindByte [1]byte
+	// Slack extends the timeout while this process is being scheduled late.
 	_ = s.SetReadDeadline(time.Now().Add(helloTimeout + m.cfg.Slack()))
 	if _, err := s.Read(kindByte[:]); err != nil {
 		s.Reset()
 		return
 	}
 	k := Kind(kindByte[0])
-	if k == kindProof {
+	if k == kindProof { // after a rotation of the secret, the peer requests proof that we hold the new one
 		m.respondToChallenge(s)
 		return
 	}

@@ -29,7 +29,7 @@ type dialTarget struct {
 // pendingDial is a dial in progress, on which several callers may wait. conn and err are set before done is closed.
 type pendingDial struct {
 	done      chan struct{}
-	keyFilled chan struct{} // closed when any connection with the target's key is added, even an inbound one
+	connAdded chan struct{} // closed when any connection with the target's key is added, even an inbound one
 	conn      *peerConn
 	err       error
 }
@@ -92,7 +92,7 @@ func (t *connTable) findOrStartDial(target dialTarget) (c *peerConn, d *pendingD
 	if d := t.dials[target]; d != nil {
 		return nil, d, false
 	}
-	d = &pendingDial{done: make(chan struct{}), keyFilled: make(chan struct{})}
+	d = &pendingDial{done: make(chan struct{}), connAdded: make(chan struct{})}
 	t.dials[target] = d
 	return nil, d, true
 }
@@ -122,14 +122,15 @@ func (t *connTable) add(c *peerConn) (obsolete []*peerConn, draining *peerConn, 
 		switch {
 		case other.peer.ID != c.peer.ID || other.isClosed():
 		case other.peer.Boot > c.peer.Boot:
-			return nil, nil, ErrOldBoot
+			return nil, nil, ErrOldBoot // c leads to an earlier incarnation than one that is already connected
 		case other.peer.Boot < c.peer.Boot:
 			obsolete = append(obsolete, other)
 		}
 	}
+	// Wake the callers that wait for a dial with the same key, unless connAdded is already closed.
 	for target, d := range t.dials {
-		if (connKey{target.id, target.class, target.index}) == c.key && !wait.Poll(d.keyFilled) {
-			close(d.keyFilled)
+		if (connKey{target.id, target.class, target.index}) == c.key && !wait.Poll(d.connAdded) {
+			close(d.connAdded)
 		}
 	}
 	old := t.current[c.key]
@@ -137,7 +138,7 @@ func (t *connTable) add(c *peerConn) (obsolete []*peerConn, draining *peerConn, 
 		t.current[c.key], t.all[c] = c, struct{}{}
 		return obsolete, nil, nil
 	}
-	switch resolveDuplicate(t.self < c.key.id, old.rank(), c.rank()) {
+	switch resolveDuplicate(t.self < c.key.id, old.priority(), c.priority()) {
 	case closeOld:
 		t.current[c.key], t.all[c] = c, struct{}{}
 		return obsolete, nil, nil
@@ -227,11 +228,11 @@ func (t *connTable) close() {
 	t.closed = true
 }
 
-// connRank holds the attributes that decide between two connections with the same key.
-type connRank struct {
+// connPriority holds the attributes that decide which of two connections with the same key is kept.
+type connPriority struct {
 	boot     uint64 // the peer's incarnation number
 	outbound bool   // dialed by this node
-	dialSeq  uint64 // the dialer's sequence number for this dial
+	dialSeq  uint64 // the dialer's count of its dials, which is higher for a later dial
 }
 
 // duplicateOutcome is the decision between an existing and a new connection with the same key.
@@ -250,7 +251,7 @@ const (
 //  1. The connection to the newer incarnation of the peer wins.
 //  2. If each side dialed one, the connection that the lower node ID dialed wins.
 //  3. If one side dialed both, the later dial wins.
-func resolveDuplicate(localIDIsLower bool, old, new connRank) duplicateOutcome {
+func resolveDuplicate(localIDIsLower bool, old, new connPriority) duplicateOutcome {
 	switch {
 	case new.boot > old.boot:
 		return closeOld

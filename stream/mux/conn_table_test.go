@@ -22,19 +22,19 @@ func TestBothEndsResolveDuplicatesAlike(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		// x and y are the view of the node with the lower ID. The other node sees outbound inverted.
-		genRank := func(name string, serial uint64) connRank {
-			return connRank{boot: 1, outbound: rapid.Bool().Draw(t, name), dialSeq: serial}
+		genRank := func(name string, serial uint64) connPriority {
+			return connPriority{boot: 1, outbound: rapid.Bool().Draw(t, name), dialSeq: serial}
 		}
 		x, y := genRank("x", 1), genRank("y", 2)
-		mirror := func(o connRank) connRank { o.outbound = !o.outbound; return o }
-		winner := func(lower bool, old, new connRank) connRank {
+		mirror := func(o connPriority) connPriority { o.outbound = !o.outbound; return o }
+		winner := func(lower bool, old, new connPriority) connPriority {
 			if resolveDuplicate(lower, old, new) == drainOld {
 				return new
 			}
 			return old
 		}
 		want := winner(true, x, y)
-		for name, got := range map[string]connRank{
+		for name, got := range map[string]connPriority{
 			"lower, y first":  winner(true, y, x),
 			"higher, x first": mirror(winner(false, mirror(x), mirror(y))),
 			"higher, y first": mirror(winner(false, mirror(y), mirror(x))),
@@ -50,16 +50,16 @@ func TestResolveDuplicate(t *testing.T) {
 	for _, test := range []struct {
 		name     string
 		lower    bool
-		old, new connRank
+		old, new connPriority
 		want     duplicateOutcome
 	}{
-		{"a later start", true, connRank{1, true, 9}, connRank{2, false, 1}, closeOld},
-		{"an earlier start", false, connRank{2, true, 1}, connRank{1, false, 9}, rejectNew},
-		{"the lower dialled, that is we", true, connRank{1, false, 1}, connRank{1, true, 1}, drainOld},
-		{"the lower dialled, that is the peer", false, connRank{1, true, 1}, connRank{1, false, 1}, drainOld},
-		{"the higher dialled", true, connRank{1, true, 1}, connRank{1, false, 1}, drainNew},
-		{"a later dial of one side", true, connRank{1, false, 1}, connRank{1, false, 2}, drainOld},
-		{"an earlier dial of one side", true, connRank{1, false, 2}, connRank{1, false, 1}, drainNew},
+		{"a later start", true, connPriority{1, true, 9}, connPriority{2, false, 1}, closeOld},
+		{"an earlier start", false, connPriority{2, true, 1}, connPriority{1, false, 9}, rejectNew},
+		{"the lower dialled, that is we", true, connPriority{1, false, 1}, connPriority{1, true, 1}, drainOld},
+		{"the lower dialled, that is the peer", false, connPriority{1, true, 1}, connPriority{1, false, 1}, drainOld},
+		{"the higher dialled", true, connPriority{1, true, 1}, connPriority{1, false, 1}, drainNew},
+		{"a later dial of one side", true, connPriority{1, false, 1}, connPriority{1, false, 2}, drainOld},
+		{"an earlier dial of one side", true, connPriority{1, false, 2}, connPriority{1, false, 1}, drainNew},
 	} {
 		if got := resolveDuplicate(test.lower, test.old, test.new); got != test.want {
 			t.Errorf("%s: outcome %d, want %d", test.name, got, test.want)

@@ -42,6 +42,7 @@ func (m *Mux) openOnFreeConn(ctx context.Context, target dialTarget, k Kind) (*p
 		case err == nil:
 			return s, nil
 		case errors.Is(err, errConnFull):
+			// Try the next connection to the same peer, unless its class has no more.
 			if target.index++; target.index == maxDataConns {
 				return nil, ErrTooManyLinks
 			} else if target.class == classControl && target.index == maxControlConns {
@@ -80,7 +81,9 @@ func (m *Mux) connect(ctx context.Context, target dialTarget) (*peerConn, error)
 			}
 		}
 		select {
-		case <-pending.keyFilled: // The peer may have dialed us, while we dial the dead address of its previous incarnation.
+		// A connection for the target exists now. The peer may have dialed us, while we dial the dead address of its previous
+		// incarnation.
+		case <-pending.connAdded:
 			c = m.conns.find(target)
 		case <-pending.done:
 		case <-ctx.Done():
@@ -129,12 +132,14 @@ func (m *Mux) dialQUIC(ctx context.Context, target dialTarget, addr *net.UDPAddr
 	secrets := m.secrets.Load()
 	conf := secrets.clientConfig.Clone()
 	conf.NextProtos = append([]string{target.class.alpn()}, conf.NextProtos...)
+	// Slack extends the timeout while this process is being scheduled late.
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+m.cfg.Slack())
 	defer cancel()
 	q, err := m.transport.Dial(ctx, addr, conf, m.quicConfigFor(addr))
 	if err == nil {
 		return q, nil
 	}
+	// If the cluster has retired our secret, and we have received no new one during the dial, this node cannot rejoin.
 	if secrets.isRetiredSecretError(err) && secrets == m.secrets.Load() {
 		wait.Notify(m.lockedOut)
 		return nil, ErrOldSecret
@@ -151,7 +156,9 @@ func (m *Mux) completeDial(ctx context.Context, result handshakeResult, target d
 	if err = result.err; err == nil {
 		if c, err = m.sendHello(ctx, result.quicConn, target); err == nil {
 			err = m.register(ctx, c)
-		} else if errors.Is(err, ErrOldBoot) && m.oldBootStreak.extend(time.Now()) > supersededDelay {
+		} else if errors.Is(err, ErrOldBoot) && m.supersededStreak.extend(time.Now()) > supersededDelay {
+			// A peer responds with ErrOldBoot if it is connected to a newer incarnation of this node. If such responses continue
+			// for supersededDelay, that incarnation must be alive, so notify the user of the Mux.
 			wait.Notify(m.superseded)
 		}
 	}
@@ -186,7 +193,7 @@ func (m *Mux) sendHello(ctx context.Context, q *quic.Conn, target dialTarget) (*
 		return nil, translateDialError(err)
 	}
 	_ = s.SetDeadline(time.Now().Add(helloTimeout + m.cfg.Slack()))
-	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) })
+	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) }) // a deadline in the past aborts blocked I/O
 	defer stop()
 	local := m.localHello(secretID, target.index, m.dialSeq.Add(1))
 	if _, err := s.Write(local.appendTo([]byte{byte(KindHello)})); err != nil {
@@ -194,7 +201,7 @@ func (m *Mux) sendHello(ctx context.Context, q *quic.Conn, target dialTarget) (*
 	}
 	_ = s.Close()
 	remote, err := readHello(s)
-	s.CancelRead(streamClosed)
+	s.CancelRead(streamClosed) // stop reading the stream, with the code for a normal close
 	if err != nil {
 		return nil, translateDialError(err)
 	}
@@ -206,9 +213,9 @@ func (m *Mux) sendHello(ctx context.Context, q *quic.Conn, target dialTarget) (*
 
 // acceptLoop accepts connections until ctx is done, when it returns nil, or until the socket fails.
 func (m *Mux) acceptLoop(ctx context.Context, ln *quic.Listener) error {
-	slots := make(chan struct{}, maxPendingHellos) // a semaphore
+	semaphore := make(chan struct{}, maxPendingHellos)
 	for {
-		if wait.Acquire(ctx, slots) != nil {
+		if wait.Acquire(ctx, semaphore) != nil {
 			return nil
 		}
 		q, err := ln.Accept(ctx)
@@ -219,7 +226,7 @@ func (m *Mux) acceptLoop(ctx context.Context, ln *quic.Listener) error {
 			return fmt.Errorf("accept on %s: %w", m.cfg.Conn.LocalAddr(), err)
 		}
 		m.group.Go(func() { // bounded by helloTimeout
-			defer func() { <-slots }()
+			defer func() { <-semaphore }()
 			m.handleInbound(ctx, q)
 		})
 	}
@@ -228,6 +235,7 @@ func (m *Mux) acceptLoop(ctx context.Context, ln *quic.Listener) error {
 // handleInbound runs the HELLO exchange on an accepted connection. If that fails, it logs the reason and closes the
 // connection.
 func (m *Mux) handleInbound(ctx context.Context, q *quic.Conn) {
+	// The handshake is over, so release its place in the handshake limiter (see admitHandshake).
 	if done, ok := q.Context().Value(handshakeDoneKey{}).(func()); ok {
 		done()
 	}
@@ -286,7 +294,7 @@ func (m *Mux) respondToHello(ctx context.Context, q *quic.Conn) error {
 	if state.NegotiatedProtocol == classControl.alpn() {
 		class = classControl
 	}
-	c := newPeerConn(q, remote, class, remote.dialSeq, "")
+	c := newPeerConn(q, remote, class, remote.dialSeq, "") // no dialed address, because the peer dialed
 	// Register before responding, so that both ends know the connection by the time the dialer has the response.
 	if err := m.register(ctx, c); err != nil {
 		return err
@@ -302,15 +310,15 @@ func (m *Mux) respondToHello(ctx context.Context, q *quic.Conn) error {
 // newPeerConn creates a connection from the peer's HELLO. dialedAddr is empty if the peer dialed.
 func newPeerConn(q *quic.Conn, remote helloMsg, class connClass, dialSeq uint64, dialedAddr string) *peerConn {
 	c := &peerConn{
-		logID:         remote.logID,
-		quicConn:      q,
-		key:           connKey{remote.nodeID, class, remote.index},
-		peer:          Peer{ID: remote.nodeID, Boot: remote.boot, Addr: q.RemoteAddr().String(), Epoch: remote.epoch},
-		outbound:      dialedAddr != "",
-		dialSeq:       dialSeq,
-		dialedAddr:    dialedAddr,
-		peerHeartbeat: make(chan struct{}, 1),
-		becameUnused:  make(chan struct{}, 1),
+		logID:            remote.logID,
+		quicConn:         q,
+		key:              connKey{remote.nodeID, class, remote.index},
+		peer:             Peer{ID: remote.nodeID, Boot: remote.boot, Addr: q.RemoteAddr().String(), Epoch: remote.epoch},
+		outbound:         dialedAddr != "",
+		dialSeq:          dialSeq,
+		dialedAddr:       dialedAddr,
+		peerHeartbeat:    make(chan struct{}, 1),
+		lastStreamClosed: make(chan struct{}, 1),
 	}
 	c.secretID.Store(&remote.clusterID)
 	return c
@@ -323,26 +331,26 @@ func (m *Mux) register(ctx context.Context, c *peerConn) error {
 	if err != nil {
 		return err
 	}
-	// The connection's secret may have been retired during the HELLO exchange. Challenge would have missed the
-	// connection if it scanned the table before the add.
+	// The connection's secret may have been retired during the HELLO exchange. Mux.Challenge, which closes the connections
+	// with a retired secret, would have missed this one if it scanned the table before the add.
 	if m.secrets.Load().keysFor(*c.secretID.Load()) == nil {
 		m.conns.remove(c)
 		return ErrOtherCluster
 	}
 	for _, earlier := range obsolete {
-		m.reportBranch("a later start of a peer connects")
+		m.reportRareBranch("a later start of a peer connects") // coverage hook for the simulator
 		earlier.close(codeSuperseded, "a later start of this node connected")
 	}
 	if draining != nil {
-		m.reportBranch("two nodes dial each other at once")
+		m.reportRareBranch("two nodes dial each other at once")
 		m.group.Go(func() { draining.drain(ctx) }) // exits when the connection closes or ctx is done
 	}
 	m.group.Go(func() { m.serveConn(ctx, c) }) // exits when the connection closes
 	return nil
 }
 
-// handshakeDoneKey is the context key for the function that releases an inbound connection's slot in the handshake
-// limiter. The context is the only means that quic-go offers to pass it to the accept loop.
+// handshakeDoneKey is the context key for the function that removes an inbound connection from the handshake limiter's
+// count. The context is the only means that quic-go offers to pass it to the accept loop.
 type handshakeDoneKey struct{}
 
 // admitHandshake is quic-go's hook for new inbound connections. It counts the handshake in the limiter until the

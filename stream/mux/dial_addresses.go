@@ -84,16 +84,17 @@ func (m *Mux) dialAny(ctx context.Context, to dialTarget, addrs []*net.UDPAddr) 
 			results <- handshakeResult{addr, q, err}
 		})
 	}
-	failures := make([]error, 0, len(addrs)) // one entry per result received, with nil for a success
+	outcomes := make([]error, 0, len(addrs)) // one entry per result received, with nil for a success
 	defer func() {
 		cancel()
-		for range started - len(failures) { // close the connections of attempts that finish too late
+		for range started - len(outcomes) { // close the connections of attempts that finish too late
 			if h := <-results; h.quicConn != nil {
+				// codeRetired tells the peer that the connection is not needed.
 				_ = h.quicConn.CloseWithError(codeRetired, "another address of the name answered first")
 			}
 		}
 	}()
-	for startNext(); len(failures) < len(addrs); {
+	for startNext(); len(outcomes) < len(addrs); {
 		var next <-chan time.Time
 		if started < len(addrs) {
 			next = time.After(nextAddressDelay)
@@ -102,11 +103,11 @@ func (m *Mux) dialAny(ctx context.Context, to dialTarget, addrs []*net.UDPAddr) 
 		case <-next:
 			startNext()
 		case h := <-results:
-			c, err := m.completeDial(ctx, h, to)
+			c, err := m.completeDial(ctx, h, to) // exchanges HELLO messages and registers the connection
 			if err != nil && len(addrs) > 1 {
 				err = fmt.Errorf("%s: %w", h.addr, err)
 			}
-			failures = append(failures, err)
+			outcomes = append(outcomes, err)
 			if err == nil {
 				return c, nil
 			}
@@ -115,7 +116,7 @@ func (m *Mux) dialAny(ctx context.Context, to dialTarget, addrs []*net.UDPAddr) 
 			}
 		}
 	}
-	return nil, mostInformativeError(failures)
+	return nil, mostInformativeError(outcomes)
 }
 
 // mostInformativeError selects the failure to report. An error response from a node ranks above a timeout. Having
@@ -125,7 +126,7 @@ func mostInformativeError(failures []error) error {
 		switch {
 		case errors.Is(err, errDialedSelf):
 			return 0
-		case errors.Is(err, ErrNoAnswer):
+		case errors.Is(err, ErrNoAnswer): // a timeout
 			return 1
 		}
 		return 2

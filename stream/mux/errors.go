@@ -15,9 +15,13 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// Errors from establishing a connection. Their messages are shown to operators. ErrNarrow means that the path's MTU
-// is too small, ErrCrowded that the peer has reached its handshake limit, and ErrOldBoot that a newer incarnation
-// of this node is connected.
+// Errors from establishing a connection. Their messages are shown to operators. The less obvious ones are:
+//
+//   - ErrOtherLog: the peer has a different Raft log.
+//   - ErrNotPeer: the address belongs to a different node than the requested one.
+//   - ErrOldBoot: the peer is connected to a newer incarnation of this node.
+//   - ErrNarrow: the path's MTU is too small. The sizes in the message include the UDP and IP headers.
+//   - ErrCrowded: the peer has reached its limit of concurrent handshakes.
 var (
 	ErrOtherCluster = errors.New("the peer belongs to another cluster (other secret): give both the same secret")
 	ErrOldSecret    = errors.New("weir cluster rotate has changed the cluster's secret, and this node has the old one: " +
@@ -46,7 +50,7 @@ var (
 	ErrNoHandler = errors.New("the peer does not serve this kind of stream")
 )
 
-// ErrDead is returned by Beat when the peer has failed, shut down or restarted.
+// ErrDead is returned by the heartbeat monitor, Mux.Beat, when the peer has failed, shut down or restarted.
 var ErrDead = errors.New("the peer is dead")
 
 // Errors that are handled within this package.
@@ -66,8 +70,8 @@ const (
 	codeRejected   quic.ApplicationErrorCode = 4 // rejected for a reason that has no code of its own
 )
 
-// rejectionErrors maps the close codes that reject a HELLO to their sentinel errors. The close message carries the
-// details.
+// rejectionErrors maps the close codes that reject a HELLO, the first message of a connection, to their sentinel
+// errors. The close message carries the details.
 var rejectionErrors = map[quic.ApplicationErrorCode]error{
 	16: ErrOtherCluster,
 	17: ErrOtherLog,
@@ -82,7 +86,7 @@ var rejectionErrors = map[quic.ApplicationErrorCode]error{
 const (
 	streamClosed    quic.StreamErrorCode = 0 // closed by its user
 	streamReset     quic.StreamErrorCode = 1 // reset by its user
-	streamNoHandler quic.StreamErrorCode = 2
+	streamNoHandler quic.StreamErrorCode = 2 // the receiver has no handler for this kind of stream
 )
 
 // TLS alerts in the form of QUIC transport error codes (RFC 9001 section 4.8, RFC 8446 section 6.2).

@@ -68,8 +68,8 @@ func TestStalledLinks(t *testing.T) {
 			}
 			return checkEcho(c, "is there room?")
 		})
-		n1.conns.find(dialTarget{id: "n2", class: classData}).localStreams.Add(1) // as if the 64th were stalled too
-		took("a heartbeat", func() error {                                        // includes dialing the control connection
+		n1.conns.find(dialTarget{id: "n2", class: classData}).initiatedStreams.Add(1) // as if the 64th were stalled too
+		took("a heartbeat", func() error {                                            // includes dialing the control connection
 			c, err := n1.Open(ctx, "n2", n2.addr, KindBeat)
 			if err != nil {
 				return err

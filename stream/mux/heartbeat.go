@@ -27,7 +27,7 @@ const (
 	maxMissedHeartbeats = 5
 	localPauseThreshold = 2 * heartbeatInterval // a gap this long between checks means that we were paused, not the peer
 
-	maxMissedIfSuspect = 3 // applies to a peer that Config.Doubts reports as suspect
+	maxMissedIfLikelyDead = 3 // applies if there is other evidence that the peer has died (Config.Doubts)
 )
 
 // heartbeatBytes is the size of a heartbeat. A restarted node responds to packets of unknown connections with a
@@ -77,9 +77,10 @@ func (m *Mux) Beat(ctx context.Context, id topology.NodeID, addr string) error {
 	return m.BeatUnless(ctx, id, addr, nil)
 }
 
-// BeatUnless is like Beat, but sends no heartbeats while the local node is in idle mode. idleUntil returns nil if
-// the node is active, and otherwise a channel that is closed when idle mode ends. A peer that dies in the meantime
-// is detected one second after that, or when its connection times out. The peer's own heartbeats are always echoed.
+// BeatUnless is like Beat, but sends no heartbeats while the local node is in idle mode, in which it holds no records
+// that would need redelivery. idleUntil returns nil if the node is active, and otherwise a channel that is closed when
+// idle mode ends. A peer that dies in the meantime is detected one second after that, or when its connection times out.
+// The peer's own heartbeats are always echoed.
 func (m *Mux) BeatUnless(ctx context.Context, id topology.NodeID, addr string, idleUntil func() <-chan struct{}) error {
 	if idleUntil == nil {
 		idleUntil = func() <-chan struct{} { return nil }
@@ -92,8 +93,10 @@ func (m *Mux) BeatUnless(ctx context.Context, id topology.NodeID, addr string, i
 	if ctx.Err() != nil {
 		return nil
 	}
-	if errors.Is(err, ErrNoAnswer) || errors.Is(err, ErrNotPeer) { // otherwise open streams would wait for the idle timeout
-		m.reportBranch("a peer dies before its first heartbeat")
+	// If the dial timed out, or another node has the address, close the connections to all incarnations of the peer.
+	// Otherwise their open streams would wait for QUIC's idle timeout.
+	if errors.Is(err, ErrNoAnswer) || errors.Is(err, ErrNotPeer) {
+		m.reportRareBranch("a peer dies before its first heartbeat") // coverage hook for the simulator
 		m.closeDeadPeer(id, 0)
 	}
 	if err != nil {
@@ -121,7 +124,8 @@ func (m *Mux) closeDeadPeer(id topology.NodeID, boot uint64) {
 func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <-chan struct{}) error {
 	peer := s.conn.peer.ID
 	sender := heartbeatSender{
-		m: m, stream: s, sendDue: make(chan struct{}, 1), peerResponded: make(chan struct{}, 1), streamFailed: make(chan struct{}, 1), peerDied: make(chan error, 1),
+		m: m, stream: s, sendDue: make(chan struct{}, 1), peerResponded: make(chan struct{}, 1),
+		streamFailed: make(chan struct{}, 1), peerDied: make(chan error, 1),
 	}
 	senderCtx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -143,7 +147,8 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 			return nil
 		}
 		responded := wait.Poll(sender.peerResponded)
-		if detector.check(time.Now(), responded, m.cfg.Slack()) || m.isSuspicionConfirmed(peer, detector.misses) {
+		// Slack is extra time for the peer, because this process is being scheduled late.
+		if detector.check(time.Now(), responded, m.cfg.Slack()) || m.isDeathConfirmed(peer, detector.misses) {
 			return fmt.Errorf("%w: %d heartbeats without an answer", ErrDead, detector.misses)
 		}
 		if idleEnded := idleUntil(); idleEnded != nil && responded {
@@ -161,10 +166,10 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 	}
 }
 
-// isSuspicionConfirmed reports whether a peer is already suspect, and has missed enough heartbeats to be declared
-// dead early.
-func (m *Mux) isSuspicionConfirmed(peer topology.NodeID, misses int) bool {
-	return misses >= maxMissedIfSuspect+int(m.cfg.Slack()/heartbeatInterval) && m.cfg.Doubts != nil && m.cfg.Doubts(peer)
+// isDeathConfirmed reports whether a peer can be declared dead early: there is other evidence that it has died, and it
+// has missed enough heartbeats to confirm that.
+func (m *Mux) isDeathConfirmed(peer topology.NodeID, misses int) bool {
+	return misses >= maxMissedIfLikelyDead+int(m.cfg.Slack()/heartbeatInterval) && m.cfg.Doubts != nil && m.cfg.Doubts(peer)
 }
 
 // heartbeatSender sends a heartbeat on each tick, unless the peer's own heartbeats make that unnecessary, and
@@ -191,12 +196,12 @@ func (h *heartbeatSender) run(ctx context.Context) {
 			h.peerDied <- fmt.Errorf("%w: it stopped", ErrDead)
 			return
 		}
-		h.m.reportBranch("heartbeats go on over another stream")
+		h.m.reportRareBranch("heartbeats go on over another stream")
 		if !h.reopenStream(ctx) {
 			return
 		}
 		if h.stream.conn.peer.Boot != boot {
-			h.m.reportBranch("a heartbeat finds that a peer has started anew")
+			h.m.reportRareBranch("a heartbeat finds that a peer has started anew")
 			_ = h.stream.Close()
 			h.peerDied <- fmt.Errorf("%w: it has started anew", ErrDead)
 			return
@@ -216,12 +221,12 @@ func (h *heartbeatSender) sendLoop(ctx context.Context) error {
 	wg.Go(func() { readErr <- h.readEchoes(&lastEchoed) }) // exits when the stream is closed
 	defer wg.Wait()
 	defer h.stream.Close()
-	peerLeads := h.stream.conn.peer.ID < h.m.cfg.ID // if both nodes are monitoring, the lower ID sends
-	pingedByPeer := false                           // since the previous tick
+	peerSendsHeartbeats := h.stream.conn.peer.ID < h.m.cfg.ID // if both nodes are monitoring, the lower ID sends
+	pingedByPeer := false                                     // since the previous tick
 	for seq := uint64(1); ; {
 		select {
 		case <-h.sendDue:
-		case <-h.stream.conn.peerHeartbeat:
+		case <-h.stream.conn.peerHeartbeat: // signaled by echoHeartbeats
 			pingedByPeer = true
 			wait.Notify(h.peerResponded)
 			continue
@@ -230,9 +235,10 @@ func (h *heartbeatSender) sendLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if pingedByPeer && peerLeads {
+		if pingedByPeer && peerSendsHeartbeats {
 			pingedByPeer = false
-			lastEchoed.Store(0) // our next heartbeat must not report an echo as old as this one
+			// Forget the last echo. If we resume sending, it would be too old to prove that both directions still work.
+			lastEchoed.Store(0)
 			continue
 		}
 		msg := newHeartbeatMsg(seq, lastEchoed.Load())

@@ -35,7 +35,7 @@ const maxHelloBytes = 4096
 // sent immediately, so the timeout only has to cover round trips and a heavily loaded machine.
 const helloTimeout = 3 * time.Second
 
-// helloFixedBytes is the size of the body without the node ID.
+// helloFixedBytes is the size of the body without the node ID: the fields of helloMsg in order, and the ID's length.
 const helloFixedBytes = 2 + 2 + clusterIDBytes + 8 + 8 + 8 + 4 + 8 + 2
 
 // helloMsg is the message with which each end of a connection identifies itself.
@@ -45,7 +45,7 @@ type helloMsg struct {
 	logID                  uint64               // ID of the node's Raft log, or 0 if it has none yet
 	boot                   uint64               // the node's incarnation number
 	epoch                  uint64               // epoch of the node's copy of the cluster state
-	index                  uint32               // index of the connection within its class; repeated in the response
+	index                  uint32               // tells apart parallel connections between two nodes; repeated in the response
 	dialSeq                uint64               // the dialer's counter; of two connections from one dialer, the later wins
 	nodeID                 topology.NodeID
 }
@@ -103,7 +103,7 @@ func parseHello(b []byte) (helloMsg, error) {
 		return helloMsg{}, fmt.Errorf("%w: a node id of %d bytes in a HELLO", ErrProtocol, n)
 	}
 	h.nodeID = topology.NodeID(b[:n])
-	if h.boot == 0 || h.index >= maxDataConns {
+	if h.boot == 0 || h.index >= maxDataConns { // boot numbers start at 1, and no class of connection has more indexes
 		return helloMsg{}, fmt.Errorf("%w: boot id %d, connection %d in a HELLO", ErrProtocol, h.boot, h.index)
 	}
 	return h, nil
@@ -134,7 +134,7 @@ func validateHello(local, remote helloMsg, certID topology.NodeID) error {
 			local.minVersion, local.maxVersion, remote.minVersion, remote.maxVersion)
 	case local.logID != 0 && remote.logID != 0 && remote.logID != local.logID:
 		return fmt.Errorf("%w: log %016x here, %016x there", ErrOtherLog, local.logID, remote.logID)
-	case remote.nodeID != certID:
+	case remote.nodeID != certID: // the HELLO must name the node that the certificate names
 		return fmt.Errorf("%w: it says %q, its certificate %q", ErrNotPeer, remote.nodeID, certID)
 	case remote.nodeID == local.nodeID:
 		return fmt.Errorf("%w: %q", ErrSameID, local.nodeID)

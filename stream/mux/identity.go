@@ -39,14 +39,14 @@ type derivedKeys struct {
 	nodeKey       ed25519.PrivateKey // if nil, issueCertificate generates one
 	clusterID     [clusterIDBytes]byte
 	caKey         ed25519.PrivateKey
-	proofKey      []byte // HMAC key for peerConn.computeProof
-	retiredMarker []byte // see RetiredMark
-	// resetKey also depends on the node ID. It is the same after a restart, so peers detect the restart immediately
-	// through a QUIC stateless reset. Without it, they would take 12 s.
+	proofKey      []byte // HMAC key with which a node proves on an open connection that it holds the secret
+	retiredMarker []byte // a hash of the secret, by which certificates list it once a rotation has retired it
+	// resetKey is the key for QUIC stateless resets, and also depends on the node ID. It is the same after a restart, so
+	// the node can reset its old connections, and peers detect the restart immediately. Without it, they would take 12 s.
 	resetKey quic.StatelessResetKey
 
 	certSerial     *big.Int          // serial number of the node's certificate; random if nil
-	retiredMarkers []string          // markers of retired secrets, to list in the certificate
+	retiredMarkers []string          // the retiredMarker of each earlier secret, to list in the certificate
 	caCert         *x509.Certificate // set by issueCertificate
 }
 

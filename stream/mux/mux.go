@@ -30,15 +30,15 @@ const (
 	KindHello   Kind = 0 // internal: the first stream of a connection
 	KindGossip  Kind = 1
 	KindRaft    Kind = 2
-	KindWatch   Kind = 3
-	KindPropose Kind = 4
+	KindWatch   Kind = 3  // the committed Raft entries, for an observer
+	KindPropose Kind = 4  // a proposal for the Raft leader
 	KindBeat    Kind = 5  // internal: heartbeats
 	KindCall    Kind = 6  // RPC calls between nodes
-	kindProof   Kind = 15 // internal, on a connection of either class: see Challenge
+	kindProof   Kind = 15 // internal, on a connection of either class: proof of a rotated secret
 	KindLink    Kind = 16 // the records of one pipeline edge
 )
 
-// class returns the class of connection that carries streams of this kind.
+// class returns the class of connection, control or data, that carries streams of this kind.
 func (k Kind) class() connClass {
 	if k < KindLink {
 		return classControl
@@ -50,7 +50,7 @@ func (k Kind) class() connClass {
 // X.509 limits to 64 (RFC 5280, ub-common-name).
 const maxNodeIDBytes = 64
 
-// Peer describes a connected node, as it identified itself in its HELLO message.
+// Peer describes a connected node, as it identified itself in HELLO, the first message of a connection.
 type Peer struct {
 	ID    topology.NodeID
 	Boot  uint64 // incarnation number, which increases with each start
@@ -76,8 +76,8 @@ type Config struct {
 	Log         *slog.Logger  // nil discards the log
 	// Slack returns extra time to add to timeouts, because this process is itself being scheduled late. nil means none.
 	Slack func() time.Duration
-	// Doubts reports whether a peer is suspect, because there is other evidence that it has died. A suspect peer is
-	// declared dead after fewer missed heartbeats. nil means that no peer is suspect.
+	// Doubts reports whether there is evidence other than heartbeats that a peer has died. Such a peer is declared dead
+	// after fewer missed heartbeats. nil means that there is never such evidence.
 	Doubts func(topology.NodeID) bool
 	// Reached is the simulator's coverage hook, and is called when a rare branch is taken. It may be nil.
 	Reached func(branch string)
@@ -110,8 +110,8 @@ type Mux struct {
 	// The following fields are immutable after New.
 	cfg        Config
 	certSerial *big.Int      // serial number of this process's certificates
-	lockedOut  chan struct{} // signal for LockedOut
-	superseded chan struct{} // signal for Superseded
+	lockedOut  chan struct{} // signaled when a peer reports that the cluster has retired our secret
+	superseded chan struct{} // signaled when a newer incarnation of this node is known to be running
 	transport  *quic.Transport
 
 	// The handlers are immutable once Run is called.
@@ -123,15 +123,15 @@ type Mux struct {
 	tasks       chan func(context.Context) // functions for Run to start in group
 	stopping    chan struct{}              // closed when Run starts to shut down
 	group       sync.WaitGroup             // only Run and the group's own goroutines add to it
-	dialSeq     atomic.Uint64              // numbers our dials; see helloMsg.dialSeq
+	dialSeq     atomic.Uint64              // numbers our dials, so that the later of two duplicate connections wins
 
 	secrets          atomic.Pointer[secretSet]
 	smallPacketsOnly atomic.Bool      // set once large packets have been lost on loopback
 	handshakes       handshakeLimiter // limits inbound handshakes
 	rejectionLog     logThrottle
-	oldBootStreak    streakTimer // how long peers have been rejecting us with ErrOldBoot
-	droppedPackets   atomic.Uint64
-	foreignPackets   atomic.Uint64
+	supersededStreak streakTimer   // how long peers have been rejecting us in favor of a newer incarnation
+	droppedPackets   atomic.Uint64 // packets dropped because a queue was full
+	foreignPackets   atomic.Uint64 // packets that were neither QUIC nor valid raw packets
 }
 
 // New validates cfg and creates a Mux, which takes ownership of the socket. Nothing runs until Run is called.
@@ -173,13 +173,13 @@ func New(cfg Config) (*Mux, error) {
 		tasks:         make(chan func(context.Context)),
 		stopping:      make(chan struct{}),
 	}
-	if err := m.SetSecrets([][]byte{cfg.Secret}, nil); err != nil {
+	if err := m.SetSecrets([][]byte{cfg.Secret}, nil); err != nil { // no secret has been retired yet
 		return nil, err
 	}
 	m.handlers[KindBeat] = echoHeartbeats
 	disableQUICBufferWarning()
 	m.transport = &quic.Transport{
-		Conn:                enableGRO(cfg.Conn, m.enqueuePacket),
+		Conn:                enableGRO(cfg.Conn, m.enqueuePacket), // with UDP generic receive offload, where available
 		StatelessResetKey:   &keys.resetKey,
 		VerifySourceAddress: m.handshakes.mustVerifyAddress,
 		ConnContext:         m.admitHandshake,
@@ -209,6 +209,7 @@ func (m *Mux) Run(ctx context.Context) error {
 	defer cancel(nil)
 	conf := quicConfig()
 	conf.GetConfigForClient = func(c *quic.ClientInfo) (*quic.Config, error) { return m.quicConfigFor(c.RemoteAddr), nil }
+	// Start from the TLS configuration of the oldest secret. Each handshake then selects the newest secret that both hold.
 	server := m.secrets.Load().serverConfigs[0].Clone()
 	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		return m.secrets.Load().serverConfigFor(hello), nil
@@ -325,8 +326,8 @@ func (m *Mux) Paths() map[topology.NodeID]Path {
 	return paths
 }
 
-// ClusterID returns the ID of the cluster: 16 hex digits that derive from its secret. During a rotation, the old
-// secret is used.
+// ClusterID returns the ID of the cluster: 16 hex digits that derive from its secret. While the secret is being
+// rotated, the Mux accepts two, and the ID is that of the older one.
 func (m *Mux) ClusterID() string { return m.secrets.Load().keys[0].clusterIDHex() }
 
 // ClusterID returns the cluster ID that derives from a secret.
@@ -348,8 +349,8 @@ func describeNode(id topology.NodeID, addr string) string {
 	return fmt.Sprintf("%s at %s", id, addr)
 }
 
-// reportBranch notifies the simulator's coverage hook, Config.Reached, that a rare branch was taken.
-func (m *Mux) reportBranch(branch string) {
+// reportRareBranch notifies the simulator's coverage hook, Config.Reached, that a rare branch was taken.
+func (m *Mux) reportRareBranch(branch string) {
 	if m.cfg.Reached != nil {
 		m.cfg.Reached(branch)
 	}

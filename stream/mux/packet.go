@@ -62,15 +62,16 @@ func (m *Mux) Send(b []byte, addr string) error {
 // Dropped returns the number of packets that this node has dropped because a queue was full.
 func (m *Mux) Dropped() uint64 { return m.droppedPackets.Load() }
 
-// Foreign returns the number of non-QUIC packets that were discarded because they were not valid raw packets.
+// Foreign returns the number of unrecognized packets, which were discarded as neither QUIC nor valid raw packets.
 func (m *Mux) Foreign() uint64 { return m.foreignPackets.Load() }
 
 // isQUIC reports whether quic-go treats a packet with this first byte as QUIC (RFC 9443).
 func isQUIC(first byte) bool { return first&0xc0 != 0 }
 
-// readPackets moves raw packets from quic-go's short queue to packetQueue. It is needed where the socket does not
-// intercept them before quic-go does (see enableGRO). To keep up, it must do nothing else. Only one instance may
-// run, because the first call of ReadNonQUICPacket is not safe for concurrent use.
+// readPackets moves raw packets from quic-go's short queue to packetQueue. It is needed on sockets without generic
+// receive offload, since only the offload wrapper (enableGRO) diverts raw packets before they reach quic-go. To keep
+// up, it must do nothing else. Only one instance may run, because the first call of ReadNonQUICPacket is not safe for
+// concurrent use.
 func (m *Mux) readPackets(ctx context.Context) {
 	buf := make([]byte, packetHeaderBytes+maxPacketPayload)
 	for {

@@ -30,7 +30,7 @@ const (
 
 // Connection timeouts.
 const (
-	idleTimeout       = 10 * time.Second // closes connections without heartbeats, which detect failures sooner
+	idleTimeout       = 10 * time.Second // a fallback: where heartbeats run, they detect a dead peer sooner
 	keepAliveInterval = idleTimeout / 2  // the longest that quic-go accepts; it retransmits a lost keep-alive
 	handshakeTimeout  = 3 * time.Second  // several round trips on a bad network path
 )
@@ -50,8 +50,8 @@ func quicConfig() *quic.Config {
 		MaxStreamReceiveWindow:         maxStreamWindow,
 		InitialConnectionReceiveWindow: connWindow,
 		MaxConnectionReceiveWindow:     connWindow,
-		MaxIncomingStreams:             maxStreams + 1, // one more for the HELLO stream, which may close slightly late
-		MaxIncomingUniStreams:          -1,
+		MaxIncomingStreams:             maxStreams + 1, // one more for the stream of the initial HELLO exchange, which may close late
+		MaxIncomingUniStreams:          -1,             // none allowed
 		InitialPacketSize:              quicPacketBytes,
 		DisablePathMTUDiscovery:        true,
 	}
@@ -62,20 +62,20 @@ func quicConfig() *quic.Config {
 func (m *Mux) quicConfigFor(addr net.Addr) *quic.Config {
 	c := quicConfig()
 	c.DisablePathMTUDiscovery = m.smallPacketsOnly.Load() || !isLoopback(addr)
-	c.HandshakeIdleTimeout += m.cfg.Slack()
+	c.HandshakeIdleTimeout += m.cfg.Slack() // extra time while this process is being scheduled late
 	return c
 }
 
-// Narrow reports that full-size packets to the peer at addr appear to be lost. It has an effect only on loopback,
-// where packets are larger than elsewhere. There it permanently disables large packets, and closes the peer's
-// connections so that new ones are dialed. The decision is based on the address and not on an open connection,
-// because the peer may have just closed them all for the same reason.
+// Narrow falls back to small packets, and is called when full-size packets to the peer at addr appear to be lost. It
+// has an effect only on loopback, where packets are larger than elsewhere. There it permanently disables large packets,
+// and closes the peer's connections so that new ones are dialed. The decision is based on the address and not on an
+// open connection, because the peer may have just closed them all for the same reason.
 func (m *Mux) Narrow(id topology.NodeID, addr string) {
 	if ap, err := netip.ParseAddrPort(addr); err != nil || !ap.Addr().Unmap().IsLoopback() || m.smallPacketsOnly.Swap(true) {
 		return
 	}
 	m.cfg.Log.Warn("loopback loses large packets, smaller ones are sent from now on", "bytes", quicPacketBytes)
-	for _, c := range m.conns.connsTo(id, 0) {
+	for _, c := range m.conns.connsTo(id, 0) { // boot number 0 matches all incarnations
 		c.close(codeRetired, "large packets are lost")
 	}
 }

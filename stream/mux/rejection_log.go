@@ -55,7 +55,7 @@ func (m *Mux) logRejection(addr string, err error) {
 // logDialRejection logs that a peer we dialed does not belong to our cluster. It logs nothing until this node has
 // joined a cluster, because until then the caller of the dial reports the error.
 func (m *Mux) logDialRejection(addr string, err error) {
-	if m.cfg.LogID() == 0 {
+	if m.cfg.LogID() == 0 { // the node has no Raft log yet
 		return
 	}
 	switch rejectionReason(err) {
@@ -64,16 +64,17 @@ func (m *Mux) logDialRejection(addr string, err error) {
 	}
 }
 
-// supersededDelay is how long peers must keep rejecting this incarnation of the node in favor of a newer one,
-// before the newer one is known to be alive. If it were dead, their connections to it would have closed after
-// idleTimeout.
+// supersededDelay is how long peers must keep rejecting this incarnation of the node (with ErrOldBoot) in favor of a
+// newer one, before the newer one is known to be alive. If it were dead, their connections to it would have closed
+// after QUIC's idleTimeout.
 const supersededDelay = idleTimeout + keepAliveInterval
 
 // Superseded returns a channel that receives a value once peers have been connected to a newer incarnation of this
 // node for so long that it must be running.
 func (m *Mux) Superseded() <-chan struct{} { return m.superseded }
 
-// streakTimer measures how long an event has kept recurring. A gap longer than idleTimeout starts a new streak.
+// streakTimer measures how long an event, such as those rejections, has kept recurring. A gap longer than idleTimeout
+// starts a new streak.
 type streakTimer struct {
 	mu                sync.Mutex
 	startedAt, lastAt time.Time

@@ -29,8 +29,9 @@ const proofTimeout = 3 * time.Second
 func (m *Mux) Challenge(ctx context.Context) {
 	secrets := m.secrets.Load()
 	var group sync.WaitGroup
-	for _, c := range m.unprovedConns(secrets) {
+	for _, c := range m.retiredSecretConns(secrets) {
 		group.Go(func() { // bounded by proofTimeout
+			// Request proof of the oldest secret that is still accepted. Each secret is identified by its cluster ID.
 			if k := &secrets.keys[0]; m.requestProof(ctx, c, k) {
 				c.secretID.Store(&k.clusterID)
 			} else if ctx.Err() == nil && !c.isClosed() {
@@ -44,14 +45,14 @@ func (m *Mux) Challenge(ctx context.Context) {
 
 // Unproved returns the number of open connections that still rely on a retired secret, and that Challenge has yet
 // to verify or close.
-func (m *Mux) Unproved() int { return len(m.unprovedConns(m.secrets.Load())) }
+func (m *Mux) Unproved() int { return len(m.retiredSecretConns(m.secrets.Load())) }
 
-func (m *Mux) unprovedConns(secrets *secretSet) []*peerConn {
+func (m *Mux) retiredSecretConns(secrets *secretSet) []*peerConn {
 	return slices.DeleteFunc(m.conns.allConns(), func(c *peerConn) bool { return c.isClosed() || secrets.keysFor(*c.secretID.Load()) != nil })
 }
 
 // requestProof challenges the peer, and reports whether it holds the secret of k. Even a connection at its stream
-// limit has a stream to spare for this: the one that was reserved for its HELLO.
+// limit has a stream to spare for this: the one that was reserved for the HELLO exchange at its start.
 func (m *Mux) requestProof(ctx context.Context, c *peerConn, k *derivedKeys) bool {
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout+m.cfg.Slack())
 	defer cancel()
@@ -60,12 +61,12 @@ func (m *Mux) requestProof(ctx context.Context, c *peerConn, k *derivedKeys) boo
 		return false
 	}
 	defer s.CancelRead(streamClosed)
-	defer context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) })()
-	_, _ = s.Write(append([]byte{byte(kindProof)}, k.clusterID[:]...)) // if the write fails, so does the read
+	defer context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) })() // a deadline in the past aborts blocked I/O
+	_, _ = s.Write(append([]byte{byte(kindProof)}, k.clusterID[:]...))            // if the write fails, so does the read
 	_ = s.Close()
 	got := make([]byte, sha256.Size)
 	_, err = io.ReadFull(s, got)
-	return err == nil && hmac.Equal(got, c.computeProof(k, !c.outbound))
+	return err == nil && hmac.Equal(got, c.computeProof(k, !c.outbound)) // the peer is the dialer unless we dialed
 }
 
 // respondToChallenge sends a proof for the requested secret, if this node holds it.

@@ -19,7 +19,7 @@ import (
 type secretSet struct {
 	keys          []derivedKeys // one entry per secret, oldest first
 	serverConfigs []*tls.Config // parallel to keys
-	clientConfig  *tls.Config   // NextProtos lists the secrets; each dial prepends its connection class
+	clientConfig  *tls.Config   // NextProtos lists the secrets' IDs; each dial prepends its real ALPN protocol
 }
 
 // secretProtoPrefix starts the ALPN protocol name with which a dialer advertises a secret. An acceptor never
@@ -27,8 +27,8 @@ type secretSet struct {
 const secretProtoPrefix = "weir-secret/"
 
 // SetSecrets replaces the secrets that authenticate new connections. They must be ordered oldest first. Open
-// connections are not affected until Challenge is called. retired lists the markers of retired secrets (see
-// RetiredMark), and a dialer that still uses one of those secrets gets ErrOldSecret.
+// connections are not affected until Challenge has their peers prove that they hold an accepted secret. retired lists
+// the markers of retired secrets (see RetiredMark), and a dialer that still uses one of those gets ErrOldSecret.
 func (m *Mux) SetSecrets(secrets [][]byte, retired []string) error {
 	set, caPool := &secretSet{}, x509.NewCertPool()
 	set.clientConfig = newClientTLS(tls.Certificate{}, caPool)
@@ -77,7 +77,8 @@ func (s *secretSet) serverConfigFor(hello *tls.ClientHelloInfo) *tls.Config {
 	return s.serverConfigs[0]
 }
 
-// keysFor returns the keys of the accepted secret with the given cluster ID, or nil if there is none.
+// keysFor returns the keys of an accepted secret, or nil if there is none. A secret is identified by the cluster ID
+// that derives from it.
 func (s *secretSet) keysFor(clusterID [clusterIDBytes]byte) *derivedKeys {
 	for i := range s.keys {
 		if s.keys[i].clusterID == clusterID {
@@ -109,5 +110,6 @@ func (s *secretSet) isRetiredSecretError(err error) bool {
 	})
 }
 
-// LockedOut returns a channel that is signaled when a dial fails with ErrOldSecret.
+// LockedOut returns a channel that is signaled when a dial fails because the cluster has retired this node's secret
+// (ErrOldSecret).
 func (m *Mux) LockedOut() <-chan struct{} { return m.lockedOut }

@@ -20,7 +20,7 @@ type peerStream struct {
 
 	activeWrites atomic.Int32 // number of Write calls in progress
 	closed       atomic.Bool
-	countsAsCall atomic.Bool // the stream is included in conn.openCalls
+	countsAsCall atomic.Bool // the stream is an RPC call that still counts toward conn.openCalls
 }
 
 func newPeerStream(c *peerConn, q *quic.Stream, openedLocally bool) *peerStream {
@@ -34,6 +34,7 @@ func (s *peerStream) Read(p []byte) (int, error) {
 	if err != nil {
 		err = translateStreamError(err)
 	}
+	// A call counts toward the connection's limit until the peer has closed its side.
 	if err == io.EOF && s.countsAsCall.Swap(false) {
 		s.conn.openCalls.Add(-1)
 	}
@@ -60,7 +61,7 @@ func (s *peerStream) Close() error {
 	if !s.markClosed() {
 		return nil
 	}
-	s.CancelRead(streamClosed)
+	s.CancelRead(streamClosed) // the argument is the QUIC error code that the peer sees
 	if s.activeWrites.Load() > 0 {
 		s.CancelWrite(streamReset)
 		return nil
@@ -85,10 +86,10 @@ func (s *peerStream) markClosed() bool {
 		return false
 	}
 	if s.conn.activeStreams.Add(-1) == 0 {
-		wait.Notify(s.conn.becameUnused)
+		wait.Notify(s.conn.lastStreamClosed)
 	}
 	if s.openedLocally {
-		s.conn.localStreams.Add(-1)
+		s.conn.initiatedStreams.Add(-1)
 	}
 	return true
 }

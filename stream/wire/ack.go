@@ -7,14 +7,13 @@ import "encoding/binary"
 type Range struct{ Lo, Hi uint64 }
 
 // Ack is the frame with which the receiver of a link reports its progress, and grants the sender credit for more
-// records. Taken and Limit are absolute values within one generation of the link, so a lost or repeated frame does
-// no harm.
+// records. Taken and Limit are cumulative since the link was opened, so a lost or repeated frame does no harm.
 type Ack struct {
 	Taken   uint64  // number of records that handlers have dequeued so far
 	Limit   uint64  // credit: records with a link sequence number below Limit may be sent
 	Handled []Range // records whose handler has returned, but whose outputs are not all acked
 	Acked   []Range // records that are complete, both on this node and downstream
-	// Overdrawn is set if this node, or one downstream of it, has exceeded its memory budget with records that wait for
+	// Overdrawn is set if the memory budget is exceeded, on this node or on one downstream of it, by records that wait for
 	// other records, as at a merge. It is encoded as an optional final byte with the value 1.
 	Overdrawn bool
 }
@@ -26,7 +25,7 @@ const RangesMax = 4096
 // them.
 func (a *Ack) Append(b []byte) []byte {
 	start := len(b)
-	b = append(b, 0, 0, 0, 0, 0)
+	b = append(b, 0, 0, 0, 0, 0) // space for the frame header, which PutHeader fills in
 	b = binary.AppendUvarint(b, a.Taken)
 	b = binary.AppendUvarint(b, a.Limit)
 	b = appendRanges(b, a.Handled)

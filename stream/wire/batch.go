@@ -9,19 +9,26 @@ import (
 // Record is a record in the form in which it is sent over a link, the stream between two nodes of a pipeline. The
 // hash of the body is not transmitted, because the receiver computes it.
 type Record struct {
-	Source, Gen, Claim uint64 // the tap's source, its generation, and the reader's fencing token
-	Seq, Path          uint64 // the source record's sequence number, and a hash of the derivation from it
-	Attempt            uint64 // delivery attempt, starting at 1
-	Suspect            bool   // suspected of causing a crash, so it is not handled before its TAKEN-ACK
-	Keyed              bool   // the edge has a routing key, which hashes to Slot
-	Slot               uint8
-	Lane               uint8  // subdivision of the slot, up to Lanes; 0 if the record may have any of its keys
-	Trail              []byte // sequence path: its position for downstream merges and ordered roles, or nil
-	Key, Body          []byte
-	Header             map[string]string // nil, or up to 32 entries with 4 KiB in total
+	// Source identifies the partition that the record's root was read from. Gen is that partition's generation, and Claim
+	// is its reader's fencing token.
+	Source, Gen, Claim uint64
+	// Seq is the sequence number of the root. Path is a hash of how the record was derived from the root, and tells its
+	// descendants apart. It is unrelated to the sequence path in Trail.
+	Seq, Path uint64
+	Attempt   uint64 // delivery attempt, starting at 1
+	// Suspect is set if the record may have crashed a node. The receiver handles it only after the sender has confirmed, in
+	// a TAKEN-ACK frame, that it knows the record was dequeued. Another crash can then be attributed to the record.
+	Suspect bool
+	Keyed   bool // the edge has a routing key, which hashes to Slot
+	Slot    uint8
+	// Lane is a finer hash bucket within Slot, from 1 to Lanes. It is 0 if the record may contain any key of the slot.
+	Lane      uint8
+	Trail     []byte // sequence path: its position for downstream merges and ordered roles, or nil
+	Key, Body []byte
+	Header    map[string]string // nil, or up to 32 entries with 4 KiB in total
 
-	// At holds the value of the HeaderAt header in a decoded record. It is stored outside Header, because allocating a
-	// map for each line would cost more than transmitting the line.
+	// At is the position in the input at which a decoded record starts: the value of its HeaderAt header. It is stored
+	// outside Header, because allocating a map for each line would cost more than transmitting the line.
 	At string
 
 	Lineage Lineage
@@ -43,7 +50,7 @@ const Lanes = 63
 const (
 	batchHeaderBytes = 13
 
-	batchCreditSpent = 1 << 0 // this batch uses up the sender's credit
+	batchCreditExhausted = 1 << 0 // this batch uses up the sender's credit
 
 	flagSource   = 1 << 0 // source, generation (8 bytes each) and claim
 	flagSeq      = 1 << 1 // a signed difference from the expected Seq
@@ -73,7 +80,7 @@ func FinishBatch(b []byte, firstSeq uint64, count int, creditSpent bool) {
 	PutHeader(b, TypeBatch, len(b)-HeaderBytes)
 	b[HeaderBytes] = 0
 	if creditSpent {
-		b[HeaderBytes] = batchCreditSpent
+		b[HeaderBytes] = batchCreditExhausted
 	}
 	binary.BigEndian.PutUint64(b[HeaderBytes+1:], firstSeq)
 	binary.BigEndian.PutUint32(b[HeaderBytes+9:], uint32(count))
@@ -87,6 +94,7 @@ type Coder struct {
 
 // RecordBytes returns a cheap upper bound for the number of bytes that Coder.Append adds for r.
 func RecordBytes(r *Record) int {
+	// The flags, source and generation, claim, Seq, Path and attempt, followed by the lineage and the body.
 	n := 1 + 16 + 10 + 10 + 8 + 10 + maxLineageBytes + uvarintBytes(uint64(len(r.Body))) + len(r.Body)
 	if r.Keyed {
 		n += 2
@@ -161,7 +169,7 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 		flags |= flagKey
 		b = appendLengthPrefixed(b, r.Key)
 	}
-	if r.Lineage.Origin != 0 || len(r.Header) > 0 || r.At != "" {
+	if r.Lineage.Origin != 0 || len(r.Header) > 0 || r.At != "" { // Origin is 0 if the lineage is unknown
 		flags |= flagHeader
 		b = appendRecordHeaders(b, r)
 	}
@@ -201,7 +209,7 @@ func ParseBatch(body []byte) (Batch, error) {
 	if len(body) < batchHeaderBytes {
 		return Batch{}, ErrShort
 	}
-	if body[0]&^batchCreditSpent != 0 {
+	if body[0]&^batchCreditExhausted != 0 {
 		return Batch{}, fmt.Errorf("batch with flags %#x: %w", body[0], ErrBad)
 	}
 	n := binary.BigEndian.Uint32(body[9:])
@@ -232,7 +240,7 @@ func (b *Batch) Next(r *Record) error {
 	var seqPath []byte
 	switch {
 	case flags&flagExtended == 0:
-	case b.legacyFormat:
+	case b.legacyFormat: // in release 0.1.0, this flag itself meant suspect, and no second byte followed
 		ext = extSuspect
 	default:
 		if ext = d.readByte(); ext&extSequencePath != 0 {
@@ -264,7 +272,7 @@ func (b *Batch) Next(r *Record) error {
 		r.Key = d.readBytes(maxKeyBytes)
 	}
 	if flags&flagHeader != 0 {
-		if n := d.readLineage(&r.Lineage); n > 0 {
+		if n := d.readLineage(&r.Lineage); n > 0 { // also returns the number of headers, which shares a varint with it
 			r.Header, r.At = d.readRecordHeaders(n)
 		}
 	}

@@ -15,8 +15,8 @@ const TypeMark = TypeLowWater
 // Deprecated: Use [ParseLowWater].
 func ParseMark(body []byte) (Mark, error) { return ParseLowWater(body) }
 
-// Clear is an alias for TakenAck, the frame with which a sender confirms which records it knows the receiver has
-// dequeued.
+// Clear is an alias for TakenAck. With this frame, a sender confirms that it has seen the receiver's report of which
+// records it has dequeued.
 //
 // Deprecated: Use [TakenAck].
 type Clear = TakenAck

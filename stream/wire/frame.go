@@ -25,11 +25,11 @@ import (
 const (
 	// Version is the base version, which all nodes support.
 	Version = 1
-	// VersionFar adds the PART and WINDOW frames, which provide compression and flow control for long-distance links.
+	// VersionFar is for long-distance links. It adds compression (PART frames) and flow control (WINDOW frames).
 	VersionFar = 2
 	// VersionLineage adds the [Lineage] of a record.
 	VersionLineage = 3
-	// VersionRepeats adds the fields that mark repeated work to [Lineage] and [Nack].
+	// VersionRepeats adds the flags in [Lineage] and [Nack] that mark a record whose work may be done twice.
 	VersionRepeats = 4
 )
 
@@ -45,17 +45,17 @@ const (
 	TypeLowWater Type = 5
 	TypeAck      Type = 6
 	TypeNack     Type = 7
-	TypeTakenAck Type = 8
-	TypePart     Type = 9
-	TypeWindow   Type = 10
+	TypeTakenAck Type = 8  // the sender's confirmation of which records were dequeued
+	TypePart     Type = 9  // a chunk of a compressed batch
+	TypeWindow   Type = 10 // the receiver's limit on the bytes in flight
 
 	firstSkippableType Type = 0x80
-	TypeCancel         Type = 0x81
-	TypeFlush          Type = 0x82
+	TypeCancel         Type = 0x81 // records whose acks the sender no longer waits for
+	TypeFlush          Type = 0x82 // the sender is waiting for the acks of handled records
 	TypeTrial          Type = 0x83 // start or end of a suspect record's isolation run
 	TypeVitals         Type = 0x84 // the receiver's health stats
 	TypeStanding       Type = 0x85 // the health status that the sender assigns to the receiver
-	TypeHighWater      Type = 0x86 // how far a source has sent its records
+	TypeHighWater      Type = 0x86 // an upper bound on the sequence numbers that a source has sent
 )
 
 // Skippable reports whether a reader that does not recognize the type may ignore the frame.
@@ -138,7 +138,7 @@ type Hello struct {
 	Port       string
 	To         string // target role of the edge
 	Boot       uint64 // the sender's incarnation number
-	Generation uint64 // a counter; together with Boot, it orders successive links
+	Generation uint64 // counts the sender's link openings; with Boot, it orders them
 	Epoch      uint64 // epoch of the cluster state from which the sender computed the link
 	RecordMax  uint64 // maximum size of a record's body, in bytes
 }
@@ -214,7 +214,7 @@ type Code uint64
 
 // The codes of HELLO-ERR (below 16) and of NACK.
 const (
-	CodeRefused Code = 1 // the link is not in the receiver's cluster state, or is of an older generation: do not retry
+	CodeRefused Code = 1 // the link is not in the receiver's cluster state, or a newer one exists: do not retry
 	CodeStale   Code = 2 // the receiver's cluster state is out of date: retry later
 	CodeVersion Code = 3 // there is no common protocol version
 
@@ -244,8 +244,9 @@ func ParseHelloErr(body []byte) (HelloErr, error) {
 	return h, d.finish()
 }
 
-// LowWater carries the low-water mark of a source: every record of the generation Gen with a sequence number below
-// Next has been acked end to end. The frame needs no credit, and every role forwards it downstream.
+// LowWater carries the low-water mark of a source, the reader of one partition: every record of the generation Gen with
+// a sequence number below Next has been acked end to end. Claim is the reader's fencing token. The frame needs no
+// credit, and every role forwards it downstream.
 type LowWater struct {
 	Source, Gen, Claim, Next uint64
 	Position                 []byte // opaque read position of the tap, at most 4 KiB
@@ -281,9 +282,9 @@ func (d *decoder) readLowWater() LowWater {
 	return LowWater{Source: d.readUint64(), Gen: d.readUint64(), Claim: d.readUvarint(), Next: d.readUvarint(), Position: d.readBytes(maxPositionBytes)}
 }
 
-// TakenAck confirms that the sender knows that the receiver has dequeued all records with a link sequence number
-// below Below. The receiver waits for it before it handles a suspect record, so that the sender can attribute a
-// crash to that record.
+// TakenAck is the sender's reply to Ack.Taken. It confirms that the sender knows that all records with a link sequence
+// number below Below have been dequeued. The receiver waits for it before it handles a suspect record, so that the
+// sender can attribute a crash to that record.
 type TakenAck struct {
 	Below uint64
 }
@@ -300,8 +301,9 @@ func ParseTakenAck(body []byte) (TakenAck, error) {
 	return c, d.finish()
 }
 
-// Trial marks the start or the end of an isolation run. A merge or an ordered role sends it when it passes a
-// suspect record to its handler, and again when the handler returns.
+// Trial marks the start or the end of an isolation run, in which a record that may have crashed a node is handled
+// alone. A merge or an ordered role sends it when it passes such a record to its handler, and again when the handler
+// returns.
 type Trial struct {
 	Seq  uint64 // link sequence number of the record
 	Over bool   // the handler has returned
@@ -346,10 +348,12 @@ func AppendFlush(b []byte) []byte { return append(b, byte(TypeFlush), 0, 0, 0, 0
 
 // Nack returns one record to the sender, because the receiver could not process it.
 type Nack struct {
-	Seq    uint64 // link sequence number of the record
-	Code   Code
-	Exit   uint64 // exit code for a run that stops because of this failure; 0 means 1
-	After  uint64 // minimum retry delay in ms; with CodeStop, nonzero if another node might succeed
+	Seq  uint64 // link sequence number of the record
+	Code Code
+	Exit uint64 // exit code for a run that stops because of this failure; 0 means 1
+	// After is the minimum retry delay, in milliseconds. With CodeStop it is instead a flag, which is nonzero if another
+	// node might succeed.
+	After  uint64
 	Reason string
 
 	// OutputsSent is set if the failed attempt has already sent outputs downstream. It requires VersionRepeats.

@@ -15,6 +15,15 @@ const rateScale = 1000
 // sender compares the stats of its receivers to detect an unhealthy node. Each VITALS replaces the previous one.
 func AppendVitals(b []byte, v health.Vitals) []byte {
 	return appendFrame(b, TypeVitals, func(b []byte) []byte {
+		// The fields are, in order:
+		//
+		//   - Passed, Failed and Streak: the successful and the failed handler calls, and the failures since the last success.
+		//   - Rate: the fraction of recent calls that failed.
+		//   - Stored: the number of writes that a sink has completed.
+		//   - Slowest and Hung: the duration of its slowest recent write, and of its current write so far.
+		//   - Refused: whether the current write is being retried.
+		//   - BlameRate: the fraction of recent calls that used up one of a record's attempts.
+		//   - Later: whether the last failure requested a retry, which uses no attempt.
 		for _, n := range []uint64{v.Passed, v.Failed, v.Streak, uint64(v.Rate * rateScale), v.Stored,
 			uint64(v.Slowest.Milliseconds()), uint64(v.Hung.Milliseconds()), boolToUint(v.Refused), uint64(v.BlameRate * rateScale), boolToUint(v.Later)} {
 			b = binary.AppendUvarint(b, n)
@@ -49,8 +58,9 @@ func (d *decoder) readMillis() time.Duration {
 }
 
 // AppendStanding appends a STANDING frame, with which a sender notifies a receiver of the health status that it has
-// assigned to it. The initial status of a link is health.Unrated.
+// assigned to it. A link starts without a status (health.Unrated).
 func AppendStanding(b []byte, s health.Standing) []byte {
+	// The frame type, a 4-byte body length of 1, and the status.
 	return append(b, byte(TypeStanding), 0, 0, 0, 1, byte(s))
 }
 
@@ -58,7 +68,7 @@ func AppendStanding(b []byte, s health.Standing) []byte {
 func ParseStanding(body []byte) (health.Standing, error) {
 	d := decoder{buf: body}
 	s := health.Standing(d.readByte())
-	if s > health.Ejected {
+	if s > health.Ejected { // Ejected is the highest valid status
 		d.fail(ErrBad)
 	}
 	return s, d.finish()

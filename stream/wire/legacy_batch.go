@@ -8,9 +8,9 @@ import (
 // This file provides compatibility with the first release, 0.1.0. That release also announces protocol Version 1,
 // but its format differs:
 //
-//   - The bit flagExtended marks a record as suspect, and no second flags byte follows.
+//   - The bit flagExtended marks a record as suspect. In later releases, it announces a second flags byte.
 //   - Records have neither a slot nor a sequence path (Record.Trail).
-//   - An ACK cannot carry Ack.Overdrawn.
+//   - An ACK cannot report that the receiver's memory budget is exceeded (Ack.Overdrawn).
 //
 // A link's handshake does not reveal the peer's release, so the node has to determine it by other means. Any
 // further change to a frame requires a new protocol version.
@@ -25,6 +25,7 @@ func ForFirstRelease(frame []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Keep the frame header and the batch header, and encode the records again after them.
 	out := slices.Grow(slices.Clone(frame[:BatchPrefix]), len(frame))
 	var c Coder
 	var r Record
@@ -35,6 +36,7 @@ func ForFirstRelease(frame []byte) ([]byte, error) {
 		if r.Keyed || r.Trail != nil {
 			return nil, errors.New("the peer runs a release without keys, merges and orders: upgrade it")
 		}
+		// Encode the record as not suspect, which avoids the second flags byte, and then set the old format's suspect bit.
 		flagsOffset, suspect := len(out), r.Suspect
 		r.Suspect = false
 		r.Lineage = Lineage{}

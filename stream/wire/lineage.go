@@ -10,7 +10,7 @@ import (
 // which a retry has produced, from the result of a different input. The zero value means that the lineage is
 // unknown.
 type Lineage struct {
-	// Origin is a hash of the source record's body. It is never 0 in a known lineage.
+	// Origin is the root hash: a hash of the source record's body. It is never 0 in a known lineage.
 	Origin uint32
 	// Way is the fork path. It distinguishes the copies that forks have made of the source record, and is 0 if the
 	// record has passed no fork.
@@ -22,14 +22,15 @@ type Lineage struct {
 
 	// Redelivered is set if a handler may have processed the record before, in an attempt that no node has reported.
 	// Outputs inherit the flag. OutputsRedelivered sets the flag on the outputs, but not on the record itself. Both
-	// serve to count repeated calls and require VersionRepeats. Sinks ignore them.
+	// serve only to count repeated handler calls, and are sent only from protocol version VersionRepeats on. Sinks ignore
+	// them.
 	Redelivered, OutputsRedelivered bool
 }
 
 // A lineage is encoded before the headers of a record. The following bits indicate which of its fields are present.
 // They are combined with the number of headers into one uvarint.
 const (
-	hasOrigin   = 1 << 6 // 4 bytes
+	hasRootHash = 1 << 6 // 4 bytes
 	hasForkPath = 1 << 7 // 4 bytes
 	hasWeight   = 1 << 8 // 8 bytes
 
@@ -37,7 +38,7 @@ const (
 	isRedelivered      = 1 << 9
 	outputsRedelivered = 1 << 10
 
-	lineageFlags = hasOrigin | hasForkPath | hasWeight | isRedelivered | outputsRedelivered
+	lineageFlags = hasRootHash | hasForkPath | hasWeight | isRedelivered | outputsRedelivered
 
 	maxLineageBytes = 2 + 4 + 4 + 8
 )
@@ -60,7 +61,7 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	if l.OutputsRedelivered {
 		count |= outputsRedelivered
 	}
-	b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, count|hasOrigin), l.Origin)
+	b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, count|hasRootHash), l.Origin)
 	if l.Way != 0 {
 		b = binary.BigEndian.AppendUint32(b, l.Way)
 	}
@@ -73,7 +74,7 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 // readLineage decodes the output of appendWithHeaderCount into l, and returns the number of headers.
 func (d *decoder) readLineage(l *Lineage) (numHeaders uint64) {
 	count := d.readUvarint()
-	if count&hasOrigin == 0 {
+	if count&hasRootHash == 0 {
 		return count
 	}
 	l.Origin = d.readUint32()
@@ -97,6 +98,7 @@ func WithoutLineage(frame []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Keep the frame header and the batch header, and encode the records again after them.
 	out := slices.Grow(slices.Clone(frame[:BatchPrefix]), len(frame))
 	var c Coder
 	var r Record

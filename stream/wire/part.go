@@ -5,9 +5,10 @@ import (
 	"fmt"
 )
 
-// A compressed batch of records is sent as consecutive PART frames, with no other frame between them. Each holds
-// the next PartBytes of the batch's body, or the remainder, and is compressed independently. Neither end therefore
-// needs a second buffer as large as the largest record.
+// A PART frame carries one chunk of a compressed batch of records, and is unrelated to the parts of a fork. The frames
+// of a batch are consecutive, with no other frame between them. Each holds the next PartBytes of the batch's body, or
+// the remainder, and is compressed independently. Neither end therefore needs a second buffer as large as the largest
+// record.
 //
 // The body of a PART consists of the codec (1 byte), the uncompressed size of the entire batch body (4 bytes), and
 // the compressed data.

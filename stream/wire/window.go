@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// WindowBytes is the initial flow control window: the number of bytes that a sender may write after its HELLO,
-// before it has received a WINDOW frame. It is enough for a link to run at full speed on a LAN.
+// WindowBytes is the initial flow control window: the number of bytes that a sender may write after HELLO, the first
+// frame of a link, before it has received a WINDOW frame. It is enough for a link to run at full speed on a LAN.
 const WindowBytes = 512 << 10
 
 // Window is the frame with which the receiver of a link limits how many bytes the sender may write. It keeps the
@@ -15,14 +15,14 @@ const WindowBytes = 512 << 10
 type Window struct {
 	Read  uint64        // bytes that the receiver has read since the HELLO
 	Size  uint64        // bytes that the sender may write beyond Read
-	Ahead time.Duration // the longest round-trip time from the receiver to a downstream sink
-	Short bool          // the receiver is low on memory, and would otherwise offer a larger Size
+	Ahead time.Duration // downstream latency: the longest round-trip time from the receiver to a sink
+	Short bool          // memory pressure: the receiver would otherwise offer a larger Size
 }
 
 // Append appends the encoded frame to b.
 func (w Window) Append(b []byte) []byte {
 	start := len(b)
-	b = append(b, 0, 0, 0, 0, 0)
+	b = append(b, 0, 0, 0, 0, 0) // space for the frame header, which PutHeader fills in
 	b = binary.AppendUvarint(b, w.Read)
 	b = binary.AppendUvarint(b, w.Size)
 	b = binary.AppendUvarint(b, uint64(w.Ahead/time.Microsecond))

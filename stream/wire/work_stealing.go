@@ -17,7 +17,8 @@ type ShareKind uint8
 // The kinds that a receiver sends.
 const (
 	// ShareBehind reports that the receiver is backlogged and has work to offload. Count is a bit mask of the types of
-	// work available, and Width is the number of its handlers.
+	// work available: queued records, unstarted lines of a block, or running work that a helper may repeat. Width is the
+	// number of the receiver's handlers.
 	ShareBehind ShareKind = 1
 	// ShareIdle reports that Count handlers are idle. It is the response to ShareAsk.
 	ShareIdle ShareKind = 2
@@ -35,8 +36,8 @@ const (
 	ShareAsk ShareKind = 5
 	// ShareRecall requests the return of all queued records that no handler has started.
 	ShareRecall ShareKind = 6
-	// ShareBorrow requests a task to steal, and assigns it an ID. Count is a bit mask of the acceptable types of work,
-	// and Mean is the time per record of the helper that will run the task.
+	// ShareBorrow is a steal request: it asks the backlogged receiver for a task, and assigns that task an ID. Count is a
+	// bit mask of the acceptable types of work, and Mean is the time per record of the helper that will run the task.
 	ShareBorrow ShareKind = 7
 )
 
@@ -47,8 +48,8 @@ const (
 	// ShareResult returns the result of the stolen task ID. Data holds its Count outputs, which took Width calls to a
 	// program or an endpoint.
 	ShareResult ShareKind = 9
-	// ShareOver ends the stolen task ID without a result. If a result was dropped, Width is the number of calls that it
-	// took. Count is 1 if the task ended because the other node was lost.
+	// ShareOver aborts the stolen task ID without a result. If a result was dropped, Width is the number of calls that it
+	// took. Count is 1 if the task ended because the other node was lost, and otherwise 0.
 	ShareOver ShareKind = 10
 )
 
@@ -60,11 +61,11 @@ const (
 	maxShareChunkBytes = ControlBytesMax - 64
 )
 
-// Share is a work-stealing message. The meaning of its fields depends on Kind.
+// Share is a work-stealing message. Its fields are generic operands, and each ShareKind documents how it uses them.
 type Share struct {
 	Kind             ShareKind
-	ID, Count, Width uint64
-	Mean, Least      time.Duration
+	ID, Count, Width uint64        // Width is a number of handlers or of calls
+	Mean, Least      time.Duration // the mean and the minimum time per record
 	Data             []byte
 }
 

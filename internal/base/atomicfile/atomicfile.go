@@ -49,7 +49,7 @@ func writeAndRename(path string, fill func(io.Writer) error) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	if err := errors.Join(fill(f), WriteAndClose(f, nil, true)); err != nil {
+	if err := errors.Join(fill(f), WriteAndClose(f, nil, true)); err != nil { // fill writes the data; then sync and close.
 		return err
 	}
 	if err := os.Rename(f.Name(), path); err != nil {

@@ -24,8 +24,8 @@ const (
 
 // Schedule is a parsed cron expression together with its time zone.
 type Schedule struct {
-	// spec holds the five fields. It is given wall-clock times disguised as UTC, because in a real zone the library
-	// would drop the times that the clocks skip.
+	// spec holds the five fields, as parsed by the library robfig/cron. It is given wall-clock times labeled as UTC,
+	// because in a real zone the library would drop the times that the clocks skip.
 	spec *robfig.SpecSchedule
 	// interval is set instead of spec for an @every expression.
 	interval time.Duration
@@ -118,22 +118,22 @@ func (s Schedule) Next(after time.Time) (next time.Time) {
 		case first.After(after):
 			return next
 		case last.After(after) && next.IsZero() && s.spec.Hour&allHoursMask == allHoursMask:
-			next = last
+			next = last // Remember the second occurrence of a repeated time, but look for an earlier match.
 		}
 	}
 }
 
-// Latest returns the last firing time that is not after now. due must be a firing time that has already passed. Latest
-// bisects the interval, so it does not visit every firing time in between.
-func (s Schedule) Latest(due, now time.Time) time.Time {
-	for step := now.Sub(due); step >= time.Second/2; {
-		if later := s.Next(due.Add(step)); later.After(now) {
+// Latest returns the last firing time that is not after now. firing must be a firing time that has already passed.
+// Latest bisects the interval, so it does not visit every firing time in between.
+func (s Schedule) Latest(firing, now time.Time) time.Time {
+	for step := now.Sub(firing); step >= time.Second/2; {
+		if later := s.Next(firing.Add(step)); later.After(now) {
 			step /= 2
 		} else {
-			due = later
+			firing = later
 		}
 	}
-	return due
+	return firing
 }
 
 // nextWallTime returns the next wall-clock time that matches spec, or the zero time if there is none.

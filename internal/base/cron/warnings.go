@@ -1,7 +1,7 @@
 package cron
 
-// This file warns about cron expressions that may not mean what the user expects. Their meaning cannot be corrected
-// instead, because the leader computes the firing times, and leaders of all releases must agree on them.
+// This file warns about cron expressions that may not mean what the user expects. weir cannot simply change how it
+// interprets them, because the Raft leader computes the firing times, and leaders of all releases must agree on them.
 
 import (
 	"fmt"
@@ -43,7 +43,8 @@ func Warnings(expr string) (warnings []string) {
 	return warnings
 }
 
-// itemWarning checks one item of a field's comma-separated list. It returns the end of a warning, or "".
+// itemWarning checks one item of a field's comma-separated list. It returns the text that follows the quoted expression
+// in a warning, or "" if the item is fine.
 func itemWarning(field int, item string) string {
 	_, step, hasStep := strings.Cut(item, "/")
 	if strings.HasPrefix(item, "*-") || strings.HasPrefix(item, "?-") {
@@ -54,7 +55,7 @@ func itemWarning(field int, item string) string {
 		return ""
 	}
 	warning := fmt.Sprintf(": the step of %s is beyond its range of %s, so that means only %d", item, fieldNames[field], bits.TrailingZeros64(values))
-	if minutes, _ := strconv.Atoi(step); field == 0 && item[0] == '*' && minutes <= 24*60 {
+	if minutes, _ := strconv.Atoi(step); field == 0 && item[0] == '*' && minutes <= 24*60 { // Field 0 is the minutes.
 		warning += fmt.Sprintf(": for a period, write one such as @every %dm", minutes)
 	}
 	return warning
@@ -72,7 +73,8 @@ func valueMask(field int, item string) uint64 {
 	return [...]uint64{s.Minute, s.Hour, s.Dom, s.Month, s.Dow}[field] &^ wildcardBit
 }
 
-// dayFieldsWarning returns the end of a warning if weir combines the two day fields differently from crontab, or "".
+// dayFieldsWarning returns a warning's text, as itemWarning does, if weir combines the day of the month (Dom) and the
+// day of the week (Dow) differently from crontab.
 //
 // In crontab, a day must match both fields if one of them begins with a star, and otherwise either field. The library
 // instead requires both only if one of them has a star without a step.
@@ -96,5 +98,6 @@ func ZoneWarning(expr, zone string) string {
 	if err != nil || schedule.interval == 0 || zone == "" || zone == "UTC" {
 		return ""
 	}
-	return fmt.Sprintf("zone %s has no effect on schedule %q, whose periods are aligned to UTC: leave it out, or write a line such as '0 0 * * *'", zone, expr)
+	return fmt.Sprintf("zone %s has no effect on schedule %q, whose periods are aligned to UTC: leave it out, or write a line such as '0 0 * * *'",
+		zone, expr)
 }

@@ -63,7 +63,7 @@ func (p Path) IsLikelyTypo() bool {
 // validate the line.
 func (p Path) Find(line []byte) []byte {
 	value := p.FindRaw(line)
-	if len(value) == 0 || value[0] == 'n' {
+	if len(value) == 0 || value[0] == 'n' { // Only null begins with n.
 		return nil
 	}
 	return value
@@ -77,7 +77,7 @@ func (p Path) FindRaw(line []byte) []byte {
 	if value == nil && p.jqSteps != nil {
 		value = line
 		for _, step := range p.jqSteps {
-			value, _ = findChildren(value, step, step)
+			value, _ = findChildren(value, step, step) // Only one name is needed, so pass it twice.
 		}
 	}
 	return value
@@ -95,33 +95,33 @@ func findDotted(value []byte, path string) []byte {
 	}
 }
 
-// findChildren looks up two members of an object, or two elements of an array, in a single pass. The name short must be
-// a prefix of the name long.
-func findChildren(value []byte, long, short string) (longValue, shortValue []byte) {
+// findChildren looks up two members of an object, or two elements of an array, in a single pass: the one named
+// fullPath, such as "a.b", and the one named firstName, such as "a". firstName must be a prefix of fullPath.
+func findChildren(value []byte, fullPath, firstName string) (fullPathValue, firstNameValue []byte) {
 	if len(value) == 0 {
 		return nil, nil
 	}
 	if value[0] == '[' {
-		if shortValue = arrayElement(value, short); long == short {
-			longValue = shortValue
+		if firstNameValue = arrayElement(value, firstName); fullPath == firstName {
+			fullPathValue = firstNameValue
 		}
-		return longValue, shortValue
+		return fullPathValue, firstNameValue
 	}
 	for m := newMemberScanner(value); m.next(); {
 		switch string(m.name) {
-		case long:
-			longValue = m.value
-		case short:
-			shortValue = m.value
+		case fullPath:
+			fullPathValue = m.value
+		case firstName:
+			firstNameValue = m.value
 		default:
 			continue
 		}
 		// A later member with the same name would win. Searching the rest for the name is much faster than parsing it.
-		if rest := value[m.offset:]; !bytes.Contains(rest, []byte(short)) && bytes.IndexByte(rest, '\\') < 0 {
+		if rest := value[m.offset:]; !bytes.Contains(rest, []byte(firstName)) && bytes.IndexByte(rest, '\\') < 0 {
 			break
 		}
 	}
-	return longValue, shortValue
+	return fullPathValue, firstNameValue
 }
 
 // arrayElement returns the element at a decimal index, or nil. A negative index counts from the end, as in jq.

@@ -2,7 +2,7 @@ package fieldpath
 
 // This file scans JSON text in place, so that a field of a record can be found without decoding the record. Nothing
 // here validates its input: scanning simply stops at text that is not JSON. The file also defines the canonical form
-// in which values are used as keys.
+// of a value that serves as a record's key, for example to route or group the record.
 
 import (
 	"bytes"
@@ -14,14 +14,14 @@ import (
 	"unicode/utf8"
 )
 
-// maxCanonicalDepth is the nesting depth down to which a key is canonicalized. It bounds the stack, and the number of
-// passes over the text.
+// maxCanonicalDepth is the nesting depth down to which AppendCanonicalKey normalizes a value. It bounds the stack, and
+// the number of passes over the text.
 const maxCanonicalDepth = 16
 
 // memberScanner iterates over the members of an object, or the elements of an array.
 type memberScanner struct {
 	text        []byte
-	offset      int    // position in text just after the current value
+	offset      int    // index in text just after the current value
 	name, value []byte // the current member; name is unquoted and unescaped
 }
 

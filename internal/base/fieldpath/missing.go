@@ -20,15 +20,19 @@ const (
 	maxSuggestionBytes = 120
 )
 
-// Count is a missing-field count. It counts the input lines that lacked a field which the pipeline refers to. A
-// misspelled field name causes no error by itself, so weir uses these counts to warn about it and to suggest the right
-// name. Counts from several nodes can be added up.
+// Count tallies the input lines that lacked one field which the pipeline refers to. A misspelled field name causes no
+// error by itself, so weir uses these counts to warn about it and to suggest the right name. Counts from several nodes
+// can be added up.
 type Count struct {
-	What    string `json:"what"`            // the key, column or expression, as shown in the warning
-	Lines   uint64 `json:"lines"`           // lines examined
-	Missing uint64 `json:"missing"`         // lines that lacked the field
-	Near    string `json:"near,omitempty"`  // suggestion: a similar name that one of those lines has
-	Found   bool   `json:"found,omitempty"` // One line with the field is enough to rule out a typo, and there was one.
+	// What is the field reference as shown in the warning: a key, a column or an expression.
+	What    string `json:"what"`
+	Lines   uint64 `json:"lines"`   // lines examined
+	Missing uint64 `json:"missing"` // lines that lacked the field
+	// Near is the suggested correction: a similar field name in one of the lines that lacked the field.
+	Near string `json:"near,omitempty"`
+	// Found means that some line had the field. Only users for which one such line rules out a typo, such as a jq filter,
+	// set it.
+	Found bool `json:"found,omitempty"`
 
 	samples int // lines searched for a suggestion so far
 }
@@ -56,7 +60,8 @@ func (c *Count) Add(o Count) {
 	c.Missing += o.Missing
 }
 
-// Most reports whether a warning is due: more than half of the lines lacked the field, and Found is not set.
+// Most reports whether the field is missing from most lines, so that a warning is due: more than half lacked it, and
+// Found is not set.
 func (c Count) Most() bool { return !c.Found && c.Missing > c.Lines/2 }
 
 // SumCounts merges two lists, adding up the counts that have the same What. It modifies neither list.
@@ -82,7 +87,7 @@ func SuggestPath(path string, line []byte) string {
 	walk = func(object []byte, parentPath string, depth int) {
 		for m := newMemberScanner(object); object[0] == '{' && m.next(); {
 			switch memberPath := parentPath + JQSelector(string(m.name)); {
-			case m.value[0] == 'n' || len(m.value) == 2 && m.value[0] == '"' || len(memberPath) > maxSuggestionBytes:
+			case m.value[0] == 'n' || len(m.value) == 2 && m.value[0] == '"' || len(memberPath) > maxSuggestionBytes: // Skip null, "" and overlong paths.
 			case normalizeName(memberPath) == want:
 				pathMatch = memberPath
 			case normalizeName(string(m.name)) == want:
@@ -93,7 +98,7 @@ func SuggestPath(path string, line []byte) string {
 		}
 	}
 	if line = line[skipWhitespace(line, 0):]; want != "" && len(line) > 0 {
-		walk(line, "", 1)
+		walk(line, "", 1) // The top level has the empty path and depth 1.
 	}
 	return cmp.Or(pathMatch, nameMatch)
 }

@@ -1,8 +1,8 @@
 // Package gctune adjusts the GOGC percentage of Go's garbage collector at run time, in two phases:
 //
 //  1. At startup, it skips the first few collections, which would slow down a short run.
-//  2. Later, it keeps a large heap from doubling between collections. weir's heap is mostly records, caches and
-//     filters. These contain no pointers, so collecting more often costs little.
+//  2. Later, it keeps a large heap from doubling between collections. weir's heap is mostly byte buffers, such as
+//     records and caches. These contain no pointers, so collecting more often costs little.
 package gctune
 
 import (
@@ -16,8 +16,8 @@ import (
 const (
 	// defaultGCPercent is Go's default for GOGC.
 	defaultGCPercent = 100
-	// minHeadroomBytes is how much a heap that is larger than this may always grow between two collections. It matches
-	// the heap of a busy node without state.
+	// minHeadroomBytes is the least growth that is allowed between two collections, once the heap exceeds this size. It is
+	// about the size of the heap of a busy node that has no stateful role.
 	minHeadroomBytes = 24 << 20
 	// minGCPercent bounds how often a very large heap is collected.
 	minGCPercent = 20
@@ -26,7 +26,7 @@ const (
 	startupGCPercent = defaultGCPercent * minHeadroomBytes / (4 << 20)
 )
 
-var adaptOnce sync.Once
+var limitGrowthOnce sync.Once
 
 // DelayFirstCycle lets the heap grow to minHeadroomBytes before the next collection, unless GOGC or the program has
 // chosen a percentage. The three collections that this skips would take a tenth of a short run. After the next
@@ -36,7 +36,7 @@ func DelayFirstCycle() {
 		return
 	}
 	compareAndSetGCPercent(defaultGCPercent, startupGCPercent)
-	runtime.AddCleanup(new(*byte), func(struct{}) { LimitHeapGrowth() }, struct{}{})
+	runtime.AddCleanup(new(*byte), func(struct{}) { LimitHeapGrowth() }, struct{}{}) // The cleanup runs after the next collection.
 }
 
 // compareAndSetGCPercent sets the GC percentage to next if it is currently old.
@@ -51,7 +51,7 @@ func compareAndSetGCPercent(old, next uint64) {
 // LimitHeapGrowth recomputes the GC percentage after every collection, for the rest of the process's life. It does
 // nothing if GOGC or the program has chosen another percentage.
 func LimitHeapGrowth() {
-	adaptOnce.Do(func() {
+	limitGrowthOnce.Do(func() {
 		compareAndSetGCPercent(startupGCPercent, defaultGCPercent)
 		adjustAfterCycle(defaultGCPercent)
 	})

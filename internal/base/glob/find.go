@@ -31,18 +31,18 @@ type Word struct {
 // a[1] matches a file or directory that is really named "a[1]".
 func Find(pattern string) ([]Word, error) { return FindFunc(pattern, nil) }
 
-// FindFunc is like Find, but calls visit, if it is not nil, before it reads a directory. The directory need not exist.
-// If visit returns false, the directory is skipped.
-func FindFunc(pattern string, visit func(dir string) bool) ([]Word, error) {
+// FindFunc is like Find, but calls filterDir, if it is not nil, before it reads a directory. The directory need not
+// exist. If filterDir returns false, the directory is skipped.
+func FindFunc(pattern string, filterDir func(dir string) bool) ([]Word, error) {
 	texts, err := ExpandBraces(pattern)
 	if err != nil {
 		return nil, err
 	}
 	var words []Word
 	for _, text := range texts {
-		w, err := findWord(text, false, visit)
+		w, err := findWord(text, false, filterDir)
 		if err == nil && w.isEmpty() && strings.ContainsAny(text, `[\`) {
-			w, err = findWord(text, true, visit)
+			w, err = findWord(text, true, filterDir) // Retry, preferring literal names.
 		}
 		if err != nil {
 			return nil, err
@@ -51,7 +51,7 @@ func FindFunc(pattern string, visit func(dir string) bool) ([]Word, error) {
 	}
 	// If no expanded word matched, the braces may be part of a file name.
 	if texts[0] != pattern && !slices.ContainsFunc(words, func(w Word) bool { return !w.isEmpty() }) {
-		if w, err := findWord(pattern, true, visit); err == nil && !w.isEmpty() {
+		if w, err := findWord(pattern, true, filterDir); err == nil && !w.isEmpty() {
 			return []Word{w}, nil
 		}
 	}
@@ -72,11 +72,12 @@ type walker struct {
 	Word
 	// preferLiteral makes a path segment match only the file of exactly that name, if there is one.
 	preferLiteral bool
-	visit         func(dir string) bool
+	filterDir     func(dir string) bool // see FindFunc; may be nil
 }
 
-func findWord(word string, preferLiteral bool, visit func(dir string) bool) (Word, error) {
-	w, dir := walker{Word{Text: word}, preferLiteral, visit}, ""
+// findWord returns the matches of one word. See walker for preferLiteral.
+func findWord(word string, preferLiteral bool, filterDir func(dir string) bool) (Word, error) {
+	w, dir := walker{Word{Text: word}, preferLiteral, filterDir}, ""
 	if strings.HasPrefix(word, "/") {
 		dir = "/"
 	}
@@ -117,6 +118,7 @@ func (w *walker) walk(dir string, segs []string) error {
 		return err
 	}
 	for _, e := range w.readDir(dir) {
+		// A hidden entry matches only if the segment itself begins with a dot.
 		if isHidden(e.Name()) && !isHidden(name) || !doublestar.MatchUnvalidated(pattern, mapInvalidBytes(e.Name())) {
 			continue
 		}
@@ -152,7 +154,9 @@ func (w *walker) addMatch(path string) error {
 	return nil
 }
 
-func (w *walker) shouldEnter(dir string) bool { return w.visit == nil || w.visit(cmp.Or(dir, ".")) }
+func (w *walker) shouldEnter(dir string) bool {
+	return w.filterDir == nil || w.filterDir(cmp.Or(dir, "."))
+}
 
 // readDir returns the entries of a directory. A path that is missing or is a file has none. Any other error is
 // recorded in Unlisted.

@@ -22,8 +22,8 @@ import (
 
 var wildcardEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// Quote returns a pattern that matches only the given path. Braces that would not expand are left unescaped, because
-// a tap's partitions are named after their patterns, and escaping would rename them.
+// Quote returns a pattern that matches only the given path. Braces that would not expand are left unescaped. A file
+// tap uses the pattern's text as the name of a partition, so needless escapes would change that name.
 func Quote(path string) string {
 	quoted := wildcardEscaper.Replace(path)
 	if _, _, choices := splitAtFirstBraces(quoted); choices != nil || strings.Count(path, "{") != strings.Count(path, "}") {
@@ -102,7 +102,7 @@ func compileSegment(seg string) (string, error) {
 			}
 		case c == ']' && i > bracketStart:
 			bracketStart = -1
-		case c == '[' && len(rest) > 1 && slices.Contains([]byte(":=."), rest[0]):
+		case c == '[' && len(rest) > 1 && slices.Contains([]byte(":=."), rest[0]): // the start of [:class:], [=x=] or [.x.]
 			name, _, closed := strings.Cut(rest[1:], rest[:1]+"]")
 			if !closed {
 				break

@@ -6,11 +6,12 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 )
 
-// KeyMatcher applies a glob to an object store, which has a flat list of keys instead of directories. word is one
-// result of ExpandBraces, and must have passed Validate.
+// KeyMatcher applies a glob to an object store, which has a flat list of keys instead of directories. word is a pattern
+// without brace alternatives, as ExpandBraces returns it, and must have passed Validate.
 //
 // match reports whether Find would match a key if the key were a path. isRecursive reports whether a matching key can
-// have a slash after the word's LiteralPrefix, in which case listing one level of the store is not enough.
+// have a slash after the text that precedes the first wildcard, in which case listing one level of the
+// store is not enough.
 func KeyMatcher(word string) (match func(key string) bool, isRecursive bool) {
 	var segs []segmentPattern
 	for text := range strings.SplitSeq(word, "/") {
@@ -41,7 +42,7 @@ func matchSegments(segs []segmentPattern, names []string) bool {
 	for _, seg := range segs {
 		if seg.pattern == "**" {
 			for i, name := range names {
-				matched[i+1] = matched[i+1] || matched[i] && !isHidden(name)
+				matched[i+1] = matched[i+1] || matched[i] && !isHidden(name) // ** does not match names that begin with a dot.
 			}
 			continue
 		}

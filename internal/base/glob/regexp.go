@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// Regexp translates a glob into a regular expression that matches the same paths, including hidden ones. word is one
-// result of ExpandBraces, and must have passed Validate.
+// Regexp translates a glob into a regular expression that matches the same paths, including names that begin with a
+// dot. word is a pattern without brace alternatives, as ExpandBraces returns it, and must have passed Validate.
 func Regexp(word string) string {
 	expr := "(?s)^"
 	for seg := range strings.SplitAfterSeq(string([]rune(word)), "/") { // Converting to runes makes the word valid UTF-8.
@@ -18,7 +18,7 @@ func Regexp(word string) string {
 		case "**":
 			expr += ".*"
 		default:
-			pattern, _ := compileSegment(seg)
+			pattern, _ := compileSegment(seg) // Spells out POSIX classes such as [:digit:].
 			expr += patternToken().ReplaceAllStringFunc(pattern, translateToken)
 		}
 	}
@@ -47,7 +47,8 @@ func translateBracket(members []rune) string {
 	for i := 0; i < len(members); i++ {
 		switch c := members[i]; {
 		case i == 0 && (c == '!' || c == '^'):
-			expr += "^/-/" // Exclude the slash. It is written as a range so that it cannot become the start of another one.
+			// Exclude the slash too. It is written as the range /-/, so that a following hyphen cannot form a range with it.
+			expr += "^/-/"
 		case c == '-':
 			expr += "-"
 		case c == '\\' && i+1 < len(members):

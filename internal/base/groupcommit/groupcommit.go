@@ -13,8 +13,8 @@ import (
 // Queue collects the items for the next batch. It has no goroutine of its own. Instead, the waiting callers take turns:
 // one of them at a time processes a batch on behalf of all, while new items accumulate for the next batch.
 type Queue[T comparable] struct {
-	newFilter  func() func(T) bool
-	processing chan struct{} // semaphore with one slot, held by the caller that is processing a batch
+	newBatchFilter func() func(T) bool
+	processing     chan struct{} // semaphore with one slot, held by the caller that is processing a batch
 
 	mu      sync.Mutex
 	pending []T // items that are not in a batch yet, oldest first; protected by mu
@@ -23,14 +23,14 @@ type Queue[T comparable] struct {
 // NewQueue returns an empty Queue. newFilter is called once per batch. The function that it returns is called for each
 // pending item, oldest first, and reports whether the item joins the batch. That function must accept the first item.
 func NewQueue[T comparable](newFilter func() func(T) bool) *Queue[T] {
-	return &Queue[T]{newFilter: newFilter, processing: make(chan struct{}, 1)}
+	return &Queue[T]{newBatchFilter: newFilter, processing: make(chan struct{}, 1)}
 }
 
 // Do queues an item, and blocks until done is closed or ctx is done. While it waits, it may process batches by calling
 // process, which must close the done channel of every item that it is given.
 //
 // Do returns false if ctx was done before the item joined a batch. The item has then been removed from the queue.
-func (q *Queue[T]) Do(ctx context.Context, item T, done <-chan struct{}, process func([]T)) (taken bool) {
+func (q *Queue[T]) Do(ctx context.Context, item T, done <-chan struct{}, process func([]T)) (batched bool) {
 	q.mu.Lock()
 	q.pending = append(q.pending, item)
 	q.mu.Unlock()
@@ -39,8 +39,8 @@ func (q *Queue[T]) Do(ctx context.Context, item T, done <-chan struct{}, process
 		case <-done:
 			return true
 		case q.processing <- struct{}{}:
-			if !wait.Poll(done) { // A caller whose item is done must not be delayed by the items of others.
-				process(q.removeMatching(q.newFilter()))
+			if !wait.Poll(done) { // Skip the batch if done is closed: this caller must not be delayed by the items of others.
+				process(q.removeMatching(q.newBatchFilter()))
 			}
 			<-q.processing
 		case <-ctx.Done():

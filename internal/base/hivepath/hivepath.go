@@ -27,7 +27,7 @@ var zeroPaddedKeys = []string{"month", "day", "hour", "minute"}
 // A Column is the name and the value that a key=value directory assigns to all rows below it.
 type Column struct {
 	Name  string
-	Key   []byte // Name as a JSON string
+	Key   []byte // Name quoted as a JSON string, ready to be written as an object key
 	Value []byte // JSON text
 }
 

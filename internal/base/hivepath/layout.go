@@ -10,8 +10,8 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// maxExactNumberLength is the length up to which a number keeps all its digits when it is converted to a canonical key.
-// Longer numbers are compared as written.
+// maxExactNumberLength is the length up to which a number keeps all its digits when it is normalized by way of a
+// float64. Longer numbers are compared as written.
 const maxExactNumberLength = 15
 
 // A Layout describes the Hive-style key=value directories into which a sink writes its files. Such a directory stores a
@@ -82,12 +82,12 @@ func (l Layout) OmitColumns(name, line []byte) ([]byte, error) {
 // pathHasValue reports whether value can be recovered from the directory for key in a file name. It also returns
 // true for null, since there is then no value to lose.
 func (l Layout) pathHasValue(name []byte, key string, value []byte) bool {
-	text := string(fieldpath.AppendCanonicalKey(nil, value))
+	text := string(fieldpath.AppendCanonicalKey(nil, value)) // Unquote a string, and normalize a number: 1.0 becomes 1.
 	if len(value) > maxExactNumberLength && fieldpath.NumberLength(value) > 0 {
 		text = string(value)
 	}
 	for k, v := range partitionDirs(l.prefix + string(name)) {
-		if k == key && (v == text || v == "0"+text && slices.Contains(zeroPaddedKeys, key)) {
+		if k == key && (v == text || v == "0"+text && slices.Contains(zeroPaddedKeys, key)) { // as in month=03
 			return true
 		}
 	}

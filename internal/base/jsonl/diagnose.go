@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// HeadBytes is how much of the start of an input DiagnoseInput and NeedsSplit examine.
+	// HeadBytes is how much of the start of an input is examined to detect its format.
 	HeadBytes = 64 << 10
 	// minUnfinishedDocumentBytes is how much valid but unfinished JSON counts as proof of a multi-line document, as
 	// opposed to a truncated first line.
@@ -27,15 +27,17 @@ func DiagnoseInput(head []byte) string {
 		return "is in " + encoding + ": set encoding: " + strings.ToLower(encoding) + " on its tap, or convert it first, as with iconv -f " +
 			encoding + " -t UTF-8"
 	}
-	head = skipFiller(head)
+	head = trimLeadingBlanks(head)
 	line, _, _ := bytes.Cut(head, []byte("\n"))
 	end, err := valueEnd(head)
+	// The first value ends within the first line. A CR with more text after it is then the line terminator.
 	if err == nil && end < len(line) {
 		rest := bytes.TrimLeft(line[end:], " \t")
 		if len(rest) > 0 && rest[0] == '\r' && !IsBlank(rest) {
 			return `has lines that end in CR alone: convert it first, as with tr '\r' '\n'`
 		}
 	}
+	// Treat a long document that is still unfinished as one that fills the head.
 	if errors.Is(err, io.ErrUnexpectedEOF) && len(head) >= minUnfinishedDocumentBytes {
 		end, err = len(head), nil
 	}
@@ -80,7 +82,7 @@ func ErrorHint(text []byte) string {
 		return ""
 	}
 	end, err := valueEnd(text)
-	switch rest := skipFiller(text[end:]); {
+	switch rest := trimLeadingBlanks(text[end:]); {
 	case len(text) == 1:
 		return ": print each document on one line, as jq -c does"
 	case err != nil:
@@ -94,6 +96,6 @@ func ErrorHint(text []byte) string {
 
 // IsArrayOfObjects reports whether text begins like a JSON array of objects.
 func IsArrayOfObjects(text []byte) bool {
-	rest, isArray := bytes.CutPrefix(skipFiller(text), []byte("["))
-	return isArray && bytes.HasPrefix(skipFiller(rest), []byte("{"))
+	rest, isArray := bytes.CutPrefix(trimLeadingBlanks(text), []byte("["))
+	return isArray && bytes.HasPrefix(trimLeadingBlanks(rest), []byte("{"))
 }

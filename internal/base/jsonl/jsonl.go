@@ -22,8 +22,8 @@ const (
 	ctrlZ = 0x1a
 )
 
-// skipFiller removes leading white space, byte order marks and Ctrl-Z characters. It returns nil if nothing remains.
-func skipFiller(text []byte) []byte {
+// trimLeadingBlanks removes leading white space, byte order marks and Ctrl-Z characters. It returns nil if nothing remains.
+func trimLeadingBlanks(text []byte) []byte {
 	for len(text) > 0 {
 		switch c := text[0]; {
 		case c == ' ', c == '\t', c == '\r', c == '\n', c == ctrlZ:
@@ -38,10 +38,10 @@ func skipFiller(text []byte) []byte {
 }
 
 // IsBlank reports whether text contains only white space, byte order marks and Ctrl-Z characters.
-func IsBlank(text []byte) bool { return len(skipFiller(text)) == 0 }
+func IsBlank(text []byte) bool { return len(trimLeadingBlanks(text)) == 0 }
 
 // Trim removes leading byte order marks and surrounding white space from text.
-func Trim(text []byte) []byte { return bytes.TrimRight(skipFiller(text), whitespace) }
+func Trim(text []byte) []byte { return bytes.TrimRight(trimLeadingBlanks(text), whitespace) }
 
 // Values splits text into its JSON values, which are subslices of text. A value may span several lines, but two values
 // may not share a line, so "3 14" is not JSON. ok is false if text contains anything else, or is not UTF-8.
@@ -52,7 +52,7 @@ func Values(text []byte) (values [][]byte, ok bool) {
 	if !utf8.Valid(text) {
 		return nil, false
 	}
-	for text = skipFiller(text); len(text) > 0; text = skipFiller(text) {
+	for text = trimLeadingBlanks(text); len(text) > 0; text = trimLeadingBlanks(text) {
 		end, err := valueEnd(text)
 		if err != nil {
 			return nil, false
@@ -71,7 +71,7 @@ func Valid(text []byte) bool {
 	if !utf8.Valid(text) {
 		return false
 	}
-	if len(text) > maxDepth && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > maxDepth {
+	if len(text) > maxDepth && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > maxDepth { // maxDepth is encoding/json's nesting limit.
 		return json.Valid(text)
 	}
 	return gjson.ValidBytes(text)

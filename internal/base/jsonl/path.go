@@ -35,6 +35,7 @@ func ParsePath(text string) (Path, error) {
 	}
 	var path Path
 	for offset := 0; offset < len(text); {
+		// The groups are a bare name, a quoted name after a dot, a quoted name in brackets, and the question mark.
 		m := stepSyntax.FindStringSubmatch(text[offset:])
 		if m == nil {
 			return nil, errSyntax

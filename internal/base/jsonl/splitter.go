@@ -27,7 +27,7 @@ const (
 // Its error messages complete a sentence that begins with the name of the input. After an error, the last line of the
 // output may be incomplete.
 type Splitter struct {
-	path         Path
+	path         Path // a jq path such as .Records[]: a list of steps, each a key or the wildcard []
 	maxLineBytes int
 
 	state      scanState
@@ -49,12 +49,12 @@ type Splitter struct {
 type scanState uint8
 
 const (
-	atValue scanState = iota
-	atFirstValue
+	atValue      scanState = iota
+	atFirstValue           // after [: a value or the closing bracket
 	atKey
-	atFirstKey
+	atFirstKey // after {: a key or the closing brace
 	atColon
-	atComma
+	atComma // after a value: a comma, or the closing bracket or brace
 	inString
 	inEscape
 	inLiteral // a number, true, false or null
@@ -273,11 +273,11 @@ func (s *Splitter) lineTooLongError() error {
 // HeadBytes always gives one.
 func NeedsSplit(head []byte) (needs, certain bool) {
 	head = head[:min(len(head), HeadBytes)]
-	text := skipFiller(head)
+	text := trimLeadingBlanks(head)
 	if len(text) > 0 && text[0] != '{' && text[0] != '[' {
 		return false, !strings.HasPrefix(byteOrderMark, string(text)) || len(head) == HeadBytes
 	}
-	s := NewSplitter(nil, math.MaxInt)
+	s := NewSplitter(nil, math.MaxInt) // The nil path selects entire documents.
 	var out []byte
 	var err error
 	loneBracket := false // The first line consists of just an opening bracket.

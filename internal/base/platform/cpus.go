@@ -28,6 +28,7 @@ func cpuQuota(root fs.FS) float64 {
 	quota := math.Inf(1)
 	for line := range strings.Lines(read("proc/self/cgroup")) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		// A line is ID:CONTROLLERS:PATH. Use that of cgroup v2, which lists no controllers, or that of v1's cpu controller.
 		if len(parts) < 3 || parts[1] != "" && !slices.Contains(strings.Split(parts[1], ","), "cpu") {
 			continue
 		}
@@ -45,7 +46,8 @@ func cpuQuota(root fs.FS) float64 {
 	return quota
 }
 
-// spareProcs is how much AddSpareProcs adds to GOMAXPROCS. It covers the two concurrent fsyncs of a file sink.
+// spareProcs is how much AddSpareProcs adds to GOMAXPROCS. A file sink can have two fsyncs in progress at a time, and
+// each occupies a scheduler processor.
 const spareProcs = 2
 
 // addedProcs is how much AddSpareProcs has actually added: 0 or spareProcs.

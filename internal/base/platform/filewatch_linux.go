@@ -23,8 +23,8 @@ func NewFileWatcher() *FileWatcher {
 	return &FileWatcher{fd: fd}
 }
 
-// WatchFile watches a file for writes, renames and deletion. It returns the watch ID that Drain will report, or 0 if
-// the file cannot be watched.
+// WatchFile watches a file for writes, renames and deletion. It returns the watch ID that ReadEvents will report, or 0
+// if the file cannot be watched.
 func (w *FileWatcher) WatchFile(path string) int {
 	watch, _ := w.addWatch(path, unix.IN_MODIFY|unix.IN_ATTRIB|unix.IN_MOVE_SELF)
 	return watch
@@ -58,19 +58,21 @@ func (w *FileWatcher) Unwatch(watch int) {
 	_, _ = unix.InotifyRmWatch(w.fd, uint32(watch)) // Fails if the file was deleted, which has already removed the watch.
 }
 
-// maxDrainReads is enough reads to empty the kernel's default queue of 16,384 events. The limit keeps busy writers from
-// holding up Drain forever.
-const maxDrainReads = 64
+// maxEventReads is enough reads to empty the kernel's default queue of 16,384 events. The limit keeps busy writers from
+// holding up ReadEvents forever.
+const maxEventReads = 64
 
-// Drain calls changed with the watch ID of each event since the last call. It returns false if the kernel's queue
+// ReadEvents calls changed with the watch ID of each event since the last call. It returns false if the kernel's queue
 // overflowed, so that some events were lost.
-func (w *FileWatcher) Drain(changed func(watch int)) (complete bool) {
+func (w *FileWatcher) ReadEvents(changed func(watch int)) (complete bool) {
 	complete = true
-	for range maxDrainReads {
+	for range maxEventReads {
 		n, _ := unix.Read(w.fd, w.buf[:])
 		if n <= 0 {
 			break
 		}
+		// Each struct inotify_event has its watch ID at offset 0, which is -1 for an overflow, and the length of the name that
+		// follows it at offset 12.
 		for b := w.buf[:n]; len(b) > 0; b = b[unix.SizeofInotifyEvent+binary.NativeEndian.Uint32(b[12:]):] {
 			if watch := int32(binary.NativeEndian.Uint32(b)); watch < 0 {
 				complete = false

@@ -18,8 +18,8 @@ func (*FileWatcher) WatchDir(string) int { return 0 }
 // Unwatch does nothing.
 func (*FileWatcher) Unwatch(int) {}
 
-// Drain reports no changes.
-func (*FileWatcher) Drain(func(watch int)) (complete bool) { return true }
+// ReadEvents reports no changes. The result true means that no events were lost.
+func (*FileWatcher) ReadEvents(func(watch int)) (complete bool) { return true }
 
 // Close does nothing.
 func (*FileWatcher) Close() {}

@@ -18,7 +18,8 @@ func IsOpenForWriting(path string) bool {
 		return false
 	}
 	if _, err = unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_RDLCK); err == nil {
-		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_UNLCK) // Close would not release it if a starting child shares fd.
+		// Release the lease explicitly. Close would not, if a child between fork and exec has a copy of fd.
+		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_UNLCK)
 	}
 	return err == unix.EAGAIN
 }

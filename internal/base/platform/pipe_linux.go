@@ -17,18 +17,18 @@ func GrowPipe(fd uintptr, bytes int) bool {
 	return err == nil
 }
 
-// TryAcquireSlot acquires a slot of a named semaphore with n slots, which all processes of this user share. weir uses
-// it to ration large pipes. It returns a function that releases the slot, or nil if no slot is free.
+// TryAcquireSemaphore takes one of the permits of a named semaphore, which all processes of this user share. weir uses
+// it to limit how many pipes it enlarges. It returns a function that gives the permit back, or nil if none is free.
 //
-// A slot is held by binding an abstract Unix socket. That leaves no file behind, and the kernel releases the slot if
+// A permit is held by binding an abstract Unix socket. That leaves no file behind, and the kernel frees the permit if
 // the process dies.
-func TryAcquireSlot(name string, n int) (release func()) {
+func TryAcquireSemaphore(name string, permits int) (release func()) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil
 	}
 	release = func() { _ = unix.Close(fd) }
-	for i := range n {
+	for i := range permits {
 		if unix.Bind(fd, &unix.SockaddrUnix{Name: fmt.Sprintf("@%s-%d-%d", name, os.Getuid(), i)}) == nil {
 			return release
 		}

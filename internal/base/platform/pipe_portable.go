@@ -11,9 +11,9 @@ import (
 // GrowPipe does nothing: only Linux lets a process choose the size of a pipe.
 func GrowPipe(uintptr, int) bool { return false }
 
-// TryAcquireSlot returns nil, which means that no slot is free. Slots exist only to ration large pipes, which only
-// Linux has.
-func TryAcquireSlot(string, int) (release func()) { return nil }
+// TryAcquireSemaphore returns nil, which means that no permit is free. The semaphore exists only to limit how many
+// pipes a user's processes enlarge, which only Linux allows.
+func TryAcquireSemaphore(string, int) (release func()) { return nil }
 
 // NewWakeupFD returns a descriptor that becomes readable when wake is called, which lets another goroutine interrupt
 // AwaitReadable. closeFD closes the descriptor.

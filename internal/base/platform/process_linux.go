@@ -63,6 +63,7 @@ func IsReadingStdin(pid int) bool {
 
 func isThreadReadingStdin(pid int, thread string) bool {
 	call, args, _ := strings.Cut(readProcFile(fmt.Sprintf("/proc/%d/task/%s/syscall", pid, thread)), " ")
+	// The first argument of the call, "0x0", is the descriptor of stdin.
 	return (call == strconv.Itoa(unix.SYS_READ) || call == strconv.Itoa(unix.SYS_READV)) && strings.HasPrefix(args, "0x0 ")
 }
 
@@ -74,7 +75,7 @@ func isRunning(pid int) bool {
 }
 
 // readProcFile returns the contents of a file in /proc, or "" if the process has exited or denies access. It takes a
-// third of the time of os.ReadFile, which matters to callers that inspect a program after each of its responses.
+// third of the time of os.ReadFile, which matters because weir may inspect a program after each line that it prints.
 func readProcFile(path string) string {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -97,7 +98,7 @@ func AllStopped(pids []int) bool {
 	for _, pid := range pids {
 		threads, _ := procfs.AllThreads(pid) // An error means that the process has exited.
 		for _, thread := range threads {
-			if stat, err := thread.Stat(); err == nil && !strings.Contains("TtZX", stat.State) {
+			if stat, err := thread.Stat(); err == nil && !strings.Contains("TtZX", stat.State) { // stopped, traced, zombie or dead
 				return false
 			}
 		}

@@ -31,13 +31,13 @@ type ProcessTree struct {
 	startedAt time.Time
 }
 
-// ownerToken distinguishes this process's markers from those of other weir processes. It has ten decimal digits, which
+// instanceToken distinguishes this process's markers from those of other weir processes. It has ten decimal digits, which
 // leaves space for the nine digits of a tree ID within 63 bits.
-var ownerToken = 1e9 + rand.Uint64N(8e9)
+var instanceToken = 1e9 + rand.Uint64N(8e9)
 
-// markerEnvVar is the name of the environment variable that holds a tree's ID. The name includes ownerToken, so if a
+// markerEnvVar is the name of the environment variable that holds a tree's ID. The name includes instanceToken, so if a
 // program itself runs weir, the programs of that inner weir carry both variables.
-var markerEnvVar = fmt.Sprintf("WEIR_FAMILY_%d", ownerToken)
+var markerEnvVar = fmt.Sprintf("WEIR_FAMILY_%d", instanceToken)
 
 // maxTreeID is the largest tree ID, after which IDs wrap around. It has nine digits.
 const maxTreeID = 1e9 - 1
@@ -63,7 +63,7 @@ func (t *ProcessTree) Start(cmd *exec.Cmd) error {
 		return err
 	}
 	t.pid = cmd.Process.Pid
-	t.setRlimitMarker()
+	t.setRlimitMarker() // On Linux, add the resource limit as a second marker.
 	return nil
 }
 
@@ -75,9 +75,9 @@ func (t *ProcessTree) Terminate() error {
 	if t.pid == 0 { // kill(2) would interpret 0 as our own process group.
 		return os.ErrProcessDone
 	}
-	members := t.members() // List them before signalling, while the parent links are still intact.
+	processes := t.listProcesses() // List them before signalling, while the parent links are still intact.
 	err := syscall.Kill(-t.pid, syscall.SIGTERM)
-	for _, p := range members {
+	for _, p := range processes {
 		if p.group != t.pid {
 			_ = syscall.Kill(p.pid, syscall.SIGTERM) // Fails if the process has exited or belongs to another user.
 		}
@@ -92,11 +92,11 @@ func (t *ProcessTree) Kill() {
 	defer t.mu.Unlock()
 	killed := make(map[int]bool)
 	for range maxScanRounds {
-		members, killedBefore := t.members(), len(killed)
+		processes, killedBefore := t.listProcesses(), len(killed)
 		if t.pid != 0 {
 			_ = syscall.Kill(-t.pid, syscall.SIGKILL)
 		}
-		for _, p := range members {
+		for _, p := range processes {
 			_ = syscall.Kill(p.pid, syscall.SIGKILL) // Fails if the process has exited or belongs to another user.
 			killed[p.pid] = true
 		}
@@ -111,7 +111,7 @@ func (t *ProcessTree) Kill() {
 // cleanup shell kills them a moment after the exit.
 func KillAllTrees() {
 	if treesStarted.Load() > 0 {
-		new(ProcessTree).Kill()
+		new(ProcessTree).Kill() // The zero tree has ID 0, which matches all trees.
 	}
 }
 
@@ -121,9 +121,10 @@ type candidateProcess struct {
 	hasMarker          bool // The process carries that tree's marker.
 }
 
-// members lists the processes of the tree. The caller holds mu.
-func (t *ProcessTree) members() (found []candidateProcess) {
+// listProcesses lists the processes of the tree. The caller holds mu.
+func (t *ProcessTree) listProcesses() (found []candidateProcess) {
 	children := make(map[int][]candidateProcess)
+	// candidates scans the process table, in a way that depends on the system.
 	for _, p := range t.candidates() {
 		if p.hasMarker || t.pid != 0 && p.group == t.pid {
 			found = append(found, p)
@@ -144,9 +145,9 @@ func (t *ProcessTree) matchesMarker(value string) bool {
 }
 
 // cleanupScript kills all trees after this process has died, however it died. The script blocks until descriptor 3, a
-// pipe from this process, reaches end of file. It then kills the processes that listMarkedScript prints, and repeats
-// that until it finds no new ones. It detaches from its parent immediately, so that it survives a kill of all our
-// descendants.
+// pipe from this process, reaches end of file. It then kills the processes that carry a marker, which listMarkedScript
+// prints, and repeats that until it finds no new ones. It detaches from its parent immediately, so that it survives a
+// kill of all our descendants.
 const cleanupScript = `trap '' HUP INT QUIT TERM
 marked() { ` + listMarkedScript + `; }
 {
@@ -176,7 +177,7 @@ func ensureCleanupShell() {
 	defer cleanupShell.mu.Unlock()
 	if cleanupShell.pipe != nil {
 		pollFDs := []unix.PollFd{{Fd: int32(cleanupShell.pipe.Fd()), Events: unix.POLLOUT}}
-		if _, _ = unix.Poll(pollFDs, 0); pollFDs[0].Revents&(unix.POLLERR|unix.POLLHUP) == 0 {
+		if _, _ = unix.Poll(pollFDs, 0); pollFDs[0].Revents&(unix.POLLERR|unix.POLLHUP) == 0 { // The shell is alive as long as the pipe has a reader.
 			return
 		}
 		cleanupShell.pipe.Close()
@@ -193,7 +194,7 @@ func ensureCleanupShell() {
 	defer r.Close() // The shell has its own copy.
 	shell := &exec.Cmd{
 		Path: "/bin/sh", Args: []string{"sh", "-c", cleanupScript, "weir-sweeper"}, Dir: "/", ExtraFiles: []*os.File{r},
-		Env:         []string{"LC_ALL=C", "PATH=/usr/bin:/bin:" + os.Getenv("PATH"), fmt.Sprint("token=", ownerToken)},
+		Env:         []string{"LC_ALL=C", "PATH=/usr/bin:/bin:" + os.Getenv("PATH"), fmt.Sprint("token=", instanceToken)},
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true}, // The shell must survive a kill of our process group or session.
 	}
 	if shell.Run() != nil {

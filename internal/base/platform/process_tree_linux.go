@@ -14,8 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listMarkedScript prints the PIDs of the processes that belong to this process's ProcessTrees. These are recognized by
-// an inherited marker that contains $token, which is ownerToken. The script ignores a process that merely has the
+// listMarkedScript prints the PIDs of the programs that this weir process has started, and of their descendants. These
+// inherit two markers, an environment variable and a resource limit (see setRlimitMarker). Both contain $token, which
+// is instanceToken, a random number that identifies this weir process. The script ignores a process that merely has the
 // marker's text in the value of another variable. A grep that lacks -z, such as that of BusyBox, ends lines at zero
 // bytes anyway.
 const listMarkedScript = `{
@@ -28,8 +29,8 @@ const listMarkedScript = `{
 // environment. The marker is stored as the soft limit on file locks, which children inherit but the kernel does not
 // enforce (see getrlimit(2)). Processes that the program started before this call have only the environment marker.
 func (t *ProcessTree) setRlimitMarker() {
-	// If this fails, the environment marker remains.
-	_ = unix.Prlimit(t.pid, unix.RLIMIT_LOCKS, &unix.Rlimit{Cur: ownerToken*1e9 + t.id, Max: unix.RLIM_INFINITY}, nil)
+	// The value is instanceToken followed by the tree's nine-digit ID. If this call fails, the environment marker remains.
+	_ = unix.Prlimit(t.pid, unix.RLIMIT_LOCKS, &unix.Rlimit{Cur: instanceToken*1e9 + t.id, Max: unix.RLIM_INFINITY}, nil)
 }
 
 // canListProcesses reports whether /proc is mounted and belongs to this process's PID namespace (see
@@ -53,19 +54,19 @@ func (t *ProcessTree) candidates() (all []candidateProcess) {
 	if !canListProcesses() {
 		return nil
 	}
-	next := t.pid
+	nextPID := t.pid // the first PID to inspect; 0 to list all processes instead
 	if time.Since(t.startedAt) > maxRangeScanAge {
-		next = 0
+		nextPID = 0
 	}
 	for round := range maxScanRounds {
-		last := lastPID()
+		newestPID := lastPID()
 		var pids []int
 		switch {
-		case next > 0 && next <= last+1 && last-next < maxRangeScanPIDs:
-			for pid := next; pid <= last; pid++ {
+		case nextPID > 0 && nextPID <= newestPID+1 && newestPID-nextPID < maxRangeScanPIDs:
+			for pid := nextPID; pid <= newestPID; pid++ {
 				pids = append(pids, pid)
 			}
-		case round < 2:
+		case round < 2: // List all processes at most twice.
 			procs, _ := procfs.AllProcs() // Without /proc, the list is empty.
 			for _, p := range procs {
 				pids = append(pids, p.PID)
@@ -79,8 +80,8 @@ func (t *ProcessTree) candidates() (all []candidateProcess) {
 				all = append(all, p)
 			}
 		}
-		if next = last + 1; last == 0 {
-			next = 0
+		if nextPID = newestPID + 1; newestPID == 0 {
+			nextPID = 0
 		}
 	}
 	return all
@@ -100,7 +101,8 @@ func (t *ProcessTree) inspectProcess(pid int) (p candidateProcess, ok bool) {
 	if unix.Prlimit(pid, unix.RLIMIT_LOCKS, nil, &limit) == unix.ESRCH {
 		return p, false
 	}
-	if p.hasMarker = limit.Cur/1e9 == ownerToken; p.hasMarker && t.id != 0 && limit.Cur%1e9 != t.id {
+	// Reject a process whose limit names another tree. A tree with ID 0 stands for all trees of this weir process.
+	if p.hasMarker = limit.Cur/1e9 == instanceToken; p.hasMarker && t.id != 0 && limit.Cur%1e9 != t.id {
 		return p, false
 	}
 	// Indexes of the fields after the command name, where 0 is the third field in proc_pid_stat(5).
@@ -108,6 +110,7 @@ func (t *ProcessTree) inspectProcess(pid int) (p candidateProcess, ok bool) {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	intField := func(i int) int64 { n, _ := strconv.ParseInt(string(fields[i]), 10, 64); return n }
+	// A thread has the exit signal -1. A zombie counts as alive only if it still has other threads.
 	if len(fields) <= exitSignal || intField(exitSignal) < 0 || fields[state][0] == 'Z' && intField(threads) <= 1 {
 		return p, false
 	}

@@ -15,7 +15,7 @@ import (
 // ProcessTree and the cleanup script must find the same process. They must ignore the processes of another weir node,
 // and a process that has the marker only in the value of a variable.
 func TestOnlyOwnMarkerIsFound(t *testing.T) {
-	ours, other := markerEnvVar+"=1", fmt.Sprintf("WEIR_FAMILY_%d=1", ownerToken+1)
+	ours, other := markerEnvVar+"=1", fmt.Sprintf("WEIR_FAMILY_%d=1", instanceToken+1)
 	var pids []int
 	for _, env := range [][]string{{other, ours}, {other}, {"SEEN=" + ours}, {"NOT_" + ours}, {}} {
 		cat := exec.Command("cat")
@@ -33,11 +33,11 @@ func TestOnlyOwnMarkerIsFound(t *testing.T) {
 		}
 		pids = append(pids, cat.Process.Pid)
 	}
-	if found := new(ProcessTree).members(); len(found) == 0 || slices.ContainsFunc(found, func(p candidateProcess) bool { return p.pid != pids[0] }) {
+	if found := new(ProcessTree).listProcesses(); len(found) == 0 || slices.ContainsFunc(found, func(p candidateProcess) bool { return p.pid != pids[0] }) {
 		t.Errorf("of %v the node finds %v, want the first", pids, found)
 	}
 	shell := exec.Command("sh", "-c", listMarkedScript)
-	shell.Env = []string{"LC_ALL=C", "PATH=" + os.Getenv("PATH"), fmt.Sprint("token=", ownerToken)}
+	shell.Env = []string{"LC_ALL=C", "PATH=" + os.Getenv("PATH"), fmt.Sprint("token=", instanceToken)}
 	if out, err := shell.Output(); strings.TrimSpace(string(out)) != strconv.Itoa(pids[0]) {
 		t.Errorf("of %v the sweeper finds %q, %v, want the first", pids, out, err)
 	}

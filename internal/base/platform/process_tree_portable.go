@@ -9,11 +9,13 @@ import (
 	"syscall"
 )
 
-// listMarkedScript prints the PIDs of the processes whose environment has a ProcessTree marker for $token, which is
-// ownerToken. The brackets keep grep from matching its own command line.
+// listMarkedScript prints the PIDs of the programs that this weir process has started, and of their descendants. These
+// inherit a marker: an environment variable whose name contains $token, which is instanceToken, a random number that
+// identifies this weir process. The brackets keep grep from matching its own command line.
 const listMarkedScript = `ps axeww -o pid= -o command= | grep " WEIR_FAMILY_$token[=]" | while read -r pid rest; do echo "$pid"; done`
 
-// setRlimitMarker does nothing, because only Linux lets a process set the resource limits of another.
+// setRlimitMarker does nothing. On Linux it adds a resource limit as a second marker, but only Linux lets a process
+// set the limits of another.
 func (*ProcessTree) setRlimitMarker() {}
 
 func canListProcesses() bool { return true }

@@ -36,7 +36,8 @@ var watchdog struct {
 // startWithDeathSignal starts cmd, and has the watchdog send it sig when this process dies.
 func startWithDeathSignal(cmd *exec.Cmd, sig syscall.Signal) error {
 	watchdog.mu.Lock()
-	// Make sure that the watchdog runs before the child starts, so that the child is unprotected for only one write.
+	// Send an empty line, which starts the watchdog if necessary. Only one write then lies between the child's start and
+	// its registration, during which a crash would leave the child running.
 	err := sendToWatchdog("")
 	watchdog.mu.Unlock()
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 // single PerLine tool (one that treats each line independently) whose words are all literal. For any other stage, Argv
 // returns nil.
 func (s Stage) Argv() (argv []string) {
+	// s.Text is the stage's command line, which is one part of a shell pipeline.
 	file, isPOSIX, _ := parseShell(s.Text)
 	if s.Scope != PerLine || !isPOSIX || len(file.Stmts) != 1 || strings.Contains(s.Text, "\\\n") || strings.Contains(s.Text, "\r") {
 		return nil
@@ -28,7 +29,9 @@ func (s Stage) Argv() (argv []string) {
 		}
 		argv = append(argv, w.text)
 	}
-	if path.Base(argv[0]) != s.Name { // The command starts with a wrapper such as exec, which may be a shell builtin.
+	// s.Name is the program that does the work. If the first word differs, it is a wrapper such as exec, which may be a
+	// shell builtin.
+	if path.Base(argv[0]) != s.Name {
 		return nil
 	}
 	return argv

@@ -2,7 +2,7 @@ package shellcmd
 
 // This file classifies a simple command: one program with its arguments. It removes the shell's quoting, skips wrappers
 // such as env, and consults the table of known tools to find the command's Scope, that is, whether it may run on blocks
-// of lines in parallel (PerLine) or must see all input in one run (WholeInput).
+// of lines in parallel (PerLine), must see all input in one run (WholeInput), or is not in the table (Unknown).
 
 import (
 	"path"
@@ -13,17 +13,18 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// Command is one program of a command line, with its classification. The Text of its Stage is empty.
+// Command is one program of a command line, with its classification.
 type Command struct {
+	// Stage holds the program's Name, its Scope, and in Why the reason for that scope. Its Text is empty.
 	Stage
 	// Words holds all words without their quotes, including those before the program's name.
 	Words []string
-	// Across means "works across lines": the scope is WholeInput because of how the command processes its input lines,
-	// and not because it ignores them.
+	// Across means "works across lines": the scope is WholeInput because the output for one line may depend on other
+	// lines. It is false for a command that is WholeInput because it is not a filter, such as ls.
 	Across bool
 	// Doubt means "uncertain": the scope is WholeInput only because the table of known tools cannot prove otherwise.
 	Doubt bool
-	// Always means that the tool is WholeInput regardless of its flags and script.
+	// Always means "always WholeInput": no flags or script can make the tool PerLine.
 	Always bool
 
 	args   []string // the words after the program's name
@@ -54,8 +55,8 @@ var (
 
 // unquoteWord removes the quotes and escapes from a word. Each parameter or command substitution becomes a "$".
 func unquoteWord(w *syntax.Word) (out shellWord) {
-	var add func(parts []syntax.WordPart, quoted bool)
-	add = func(parts []syntax.WordPart, quoted bool) {
+	var appendParts func(parts []syntax.WordPart, quoted bool)
+	appendParts = func(parts []syntax.WordPart, quoted bool) {
 		for i, part := range parts {
 			switch part := part.(type) {
 			case *syntax.Lit:
@@ -63,22 +64,23 @@ func unquoteWord(w *syntax.Word) (out shellWord) {
 					out.text += doubleQuotedEscape.ReplaceAllString(part.Value, "$1")
 					continue
 				}
-				unescaped := unquotedEscape.ReplaceAllString(part.Value, "_")
+				// Mask the escaped characters and a final $, since the shell does not expand them.
+				maskedText := unquotedEscape.ReplaceAllString(part.Value, "_")
 				if i == len(parts)-1 {
-					unescaped = strings.TrimSuffix(unescaped, "$")
+					maskedText = strings.TrimSuffix(maskedText, "$")
 				}
 				out.text += unquotedEscape.ReplaceAllString(part.Value, "$1")
-				out.mayExpand = out.mayExpand || expansionSyntax.MatchString(unescaped)
+				out.mayExpand = out.mayExpand || expansionSyntax.MatchString(maskedText)
 			case *syntax.SglQuoted:
 				out.text += part.Value
 			case *syntax.DblQuoted:
-				add(part.Parts, true)
+				appendParts(part.Parts, true)
 			default:
 				out.text, out.mayExpand = out.text+"$", true
 			}
 		}
 	}
-	add(w.Parts, false)
+	appendParts(w.Parts, false)
 	return out
 }
 
@@ -158,6 +160,7 @@ func classifyWords(all []shellWord) Command {
 	case isSystemProgram(words[0].text):
 		c.classifyLauncher()
 	}
+	// squeezesNewlines marks a tr -s that the next command may still turn into PerLine, so it needs the same checks.
 	if !allFlagsKnown && (c.Scope != WholeInput || c.squeezesNewlines) {
 		c.markUncertain("follows a flag that the table does not know")
 		c.squeezesNewlines = false
@@ -201,7 +204,7 @@ func (c *Command) classifyLauncher() {
 	for i, arg := range c.args {
 		if strings.ContainsAny(arg, " \t\n|;&") { // The argument may be a shell command line.
 			for _, inner := range Commands(nil, arg) {
-				if inner.Across || inner.Concat {
+				if inner.Across || inner.Concat { // The tool works across lines, or is a compressor.
 					c.markNonFilter("may run " + inner.Name)
 					return
 				}
@@ -233,7 +236,7 @@ func (c *Command) markCrossLine(phrase string) {
 }
 
 // markNonFilter classifies c as WholeInput because it does not act as a filter on its input lines. phrase is as for
-// markCrossLine.
+// markCrossLine. It clears Concat (a compressor) and JSON (reads JSON values), which apply only to PerLine commands.
 func (c *Command) markNonFilter(phrase string) {
 	c.Scope, c.Why, c.Concat, c.JSON = WholeInput, c.Name+" "+phrase, false, false
 }

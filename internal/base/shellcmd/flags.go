@@ -5,9 +5,10 @@ import (
 	"strings"
 )
 
-// flagSpec lists the flags of a known tool by their effect on its Scope, that is, on whether the tool treats each line
-// independently and so may run on blocks of lines in parallel. Each list is space-separated. A flag that is in no list
-// is assumed to be unsafe.
+// flagSpec lists the flags of a known tool by their effect on its Scope. A tool is PerLine if it treats each line
+// independently, and so may run on blocks of lines in parallel. Otherwise it is WholeInput, and runs once over all
+// input. A safe flag is one that leaves the tool PerLine, and a flag that is in no list is assumed to be unsafe. Each
+// list is space-separated.
 type flagSpec struct {
 	boolFlags      string // safe flags without a value
 	valueFlags     string // safe flags that take a value
@@ -53,6 +54,7 @@ func (f flagSpec) parseArgs(c *Command) (parsed parsedArgs, ok bool) {
 			}
 			continue
 		}
+		// Take one flag at a time from a group such as -abc. arg holds what is left, and is "-" when nothing is.
 		for arg != "-" {
 			name, value, attached := arg[:2], arg[2:], len(arg) > 2
 			if arg = "-" + value; name == "--" {

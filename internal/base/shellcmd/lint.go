@@ -1,6 +1,7 @@
 package shellcmd
 
-// This file provides the queries that the checks of a pipeline file use to warn about a role's command line.
+// This file provides the queries that the checks of a pipeline file use to warn about a role's command line. A command
+// has the scope PerLine if it treats each line independently, and so may run on blocks of lines in parallel.
 
 import (
 	"regexp"
@@ -38,6 +39,8 @@ func Commands(argv []string, text string) []Command {
 			redirected = append(redirected, node)
 		case *syntax.CallExpr:
 			for _, c := range classifyCall(node).flatten() {
+				// Across means that the command combines several of the role's input lines. That does not apply if its pipeline makes
+				// it PerLine, or if it reads a redirected stdin.
 				c.Across = c.Across && !isPerLine[node] && !slices.ContainsFunc(redirected, func(n syntax.Node) bool { return n.End().After(node.Pos()) })
 				cs = append(cs, c)
 			}
@@ -80,12 +83,13 @@ func OverwrittenFile(argv []string, text string) string {
 	}
 	for _, r := range redirections(text) {
 		words = append(words, unquoteWord(r.Word).text)
-		if (r.Op == syntax.RdrOut || r.Op == syntax.RdrClob || r.Op == syntax.RdrAll) && (r.N == nil || r.N.Value == "1") {
+		if (r.Op == syntax.RdrOut || r.Op == syntax.RdrClob || r.Op == syntax.RdrAll) && (r.N == nil || r.N.Value == "1") { // >, >| or &> of stdout
 			files = append(files, unquoteWord(r.Word).text)
 		}
 	}
 	for _, file := range files {
 		mentions := slices.DeleteFunc(slices.Clone(words), func(w string) bool { return w != file })
+		// isStoredFile rules out "-" and devices.
 		if isStoredFile(file) && !strings.Contains(file, "$") && len(mentions) <= 1 {
 			return file
 		}

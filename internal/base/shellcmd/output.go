@@ -13,7 +13,7 @@ import (
 // or else as the shell text sh.
 func DefaultOKCodes(exec []string, sh string) []int {
 	if cs := Commands(exec, sh); len(cs) > 0 {
-		return append([]int{0}, cs[len(cs)-1].OK...)
+		return append([]int{0}, cs[len(cs)-1].OK...) // OK has the program's success codes other than 0.
 	}
 	return []int{0}
 }

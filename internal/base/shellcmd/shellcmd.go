@@ -40,23 +40,26 @@ type Stage struct {
 	Scope Scope
 	Why   string // the reason for the scope, such as "sort needs all lines"
 
-	// Concat marks a PerLine stage whose output is not lines, such as gzip. The outputs for the blocks must be
-	// concatenated in order, without splitting them or adding to them. The stage must run once even for empty input.
+	// Concat means that the outputs must be concatenated as raw bytes. It marks a PerLine stage whose output is not lines,
+	// such as gzip. The outputs for the blocks are joined in order, without splitting them or adding to them. The stage
+	// must run once even for empty input.
 	Concat bool
-	// OK lists the exit codes besides 0 that do not mean failure for a block, such as 1 for grep. A single run over all
+	// OK lists the success exit codes besides 0, such as 1 for a grep that finds nothing in a block. A single run over all
 	// lines would exit with such a code only if every block does, or if there is no input.
 	OK []int
 	// Piped means that a | follows in the same command line, so the shell would ignore the stage's exit code.
 	Piped bool
-	// JSON marks a PerLine stage that reads JSON values, such as jq. Running it on blocks is only correct if no value
-	// spans lines. A block that ends inside a value fails. A single run over that block and all later ones then gives
-	// the same result as the shell.
+	// JSON means that the stage reads JSON values, as jq does. It is set only for a PerLine stage, and running that on
+	// blocks is only correct if no value spans lines. A block that ends inside a value fails. The caller can then run the
+	// stage once over that block and all later ones, which gives the same result as the shell.
 	JSON bool
 
 	failsOnBadInput     bool // Bad input aborts the stage, so a following | must not hide its exit code.
 	printsMultilineJSON bool // The stage prints JSON values that span several lines.
 
-	squeezesNewlines bool // The stage would be PerLine, except that it may print an empty line at the start of a block.
+	// squeezesNewlines marks a tr -s that collapses runs of newlines. Run on blocks, it may print an extra empty line at
+	// the start of one, so it is PerLine only if the next stage has dropsEmptyLines.
+	squeezesNewlines bool
 	dropsEmptyLines  bool // The stage drops empty lines, and does nothing else.
 }
 
@@ -111,7 +114,8 @@ func ApplyPipelineRules(stages []Stage) {
 	}
 }
 
-// canMerge reports whether a and the following stage b can run as one stage, in one shell.
+// canMerge reports whether a and the following stage b can run as one stage, in one shell. PerLine stages stay apart if
+// the pipe would hide a failure of a, or if b reads JSON and so may have to be run again on its own (see Stage.JSON).
 func canMerge(a, b Stage) bool {
 	return a.Scope == b.Scope && (a.Scope != PerLine || !a.failsOnBadInput && !b.JSON)
 }

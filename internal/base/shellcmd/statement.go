@@ -17,11 +17,13 @@ func classifyPipeline(parts []*syntax.Stmt) []Stage {
 	stages := make([]Stage, len(parts))
 	for i, part := range parts {
 		stages[i] = classifyStatement(part)
+		// A tr -s that collapses newlines may print an extra empty line at the start of a block. That is harmless if the next
+		// command drops empty lines.
 		if i > 0 && stages[i-1].squeezesNewlines && stages[i].Scope == PerLine && stages[i].dropsEmptyLines {
 			stages[i-1].Scope, stages[i-1].Why = PerLine, "tr treats each line alone once the empty lines are dropped"
 		}
 	}
-	ApplyPipelineRules(stages)
+	ApplyPipelineRules(stages) // Demote stages that are PerLine alone, but not next to these others.
 	return stages
 }
 
@@ -49,6 +51,7 @@ func (s Stage) adjustForSetup(list ...*syntax.Stmt) Stage {
 		for node := range syntax.Preorder(stmt) {
 			switch node := node.(type) {
 			case *syntax.CmdSubst, *syntax.ProcSubst:
+				// A stage with squeezesNewlines may still become PerLine in classifyPipeline, so it is checked too.
 				if (s.Scope != WholeInput || s.squeezesNewlines) && !isSetupStatement(stmt) {
 					return s.asWholeInput("a substitution runs a command, which may read the input")
 				}
@@ -75,7 +78,7 @@ func (s Stage) adjustForSetup(list ...*syntax.Stmt) Stage {
 // asWholeInput returns s as a stage that runs once over all input, with the same accepted exit codes.
 func (s Stage) asWholeInput(reason string) Stage {
 	whole := wholeInputStage(s.Name, reason)
-	whole.OK = s.OK
+	whole.OK = s.OK // the success exit codes besides 0
 	return whole
 }
 
@@ -125,7 +128,7 @@ func classifyStatement(stmt *syntax.Stmt) Stage {
 	}
 	for _, r := range stmt.Redirs {
 		s.squeezesNewlines = false
-		if s.Scope != WholeInput && (opensFile(r) || s.Scope == PerLine && r.Op == syntax.DplOut) {
+		if s.Scope != WholeInput && (opensFile(r) || s.Scope == PerLine && r.Op == syntax.DplOut) { // DplOut is >&.
 			return wholeInputStage(s.Name, "the command has the redirection "+r.Op.String())
 		}
 	}
@@ -189,7 +192,7 @@ func classifyCompound(list ...*syntax.Stmt) Stage {
 			case *syntax.Redirect:
 				mayKeepState = mayKeepState || opensFile(node)
 			case *syntax.CallExpr:
-				if c := classifyCall(node); c.Scope == Unknown {
+				if c := classifyCall(node); c.Scope == Unknown { // a program of the user's
 					s = c.Stage
 				} else if !inList("echo printf test [ true : sleep continue", c.Name) || c.Name == "printf" && slices.Contains(c.args, "-v") {
 					mayKeepState = true
@@ -197,7 +200,7 @@ func classifyCompound(list ...*syntax.Stmt) Stage {
 			}
 		}
 	}
-	if s.Why == "" || mayKeepState {
+	if s.Why == "" || mayKeepState { // Why, the reason for the scope, is empty if no such program was found.
 		return wholeInputStage("sh", "a loop of the shell may keep state across lines")
 	}
 	return s
@@ -217,7 +220,7 @@ func opensFile(r *syntax.Redirect) bool {
 	switch {
 	case r.Op == syntax.DplOut:
 		return false
-	case r.Op == syntax.AppOut && r.N != nil && r.N.Value == "2":
+	case r.Op == syntax.AppOut && r.N != nil && r.N.Value == "2": // 2>>
 		return false
 	case r.Op == syntax.RdrOut || r.Op == syntax.AppOut:
 		return unquoteWord(r.Word).text != "/dev/null"

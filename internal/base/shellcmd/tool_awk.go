@@ -8,6 +8,9 @@ import (
 
 // classifyAwk decides whether an awk command treats each line independently (scope PerLine), so that weir may run it on
 // blocks of lines in parallel. See awkAnalyzer for the rules.
+//
+// Both markCrossLine and markUncertain set the scope to WholeInput, which means one run over all input. The first is
+// for a construct that involves several lines, and the second for one that cannot be analyzed.
 func classifyAwk(c *Command) {
 	parsed, ok := flagSpec{valueFlags: "-F -v -W --field-separator --assign"}.parseArgs(c)
 	if !ok {
@@ -51,19 +54,19 @@ var (
 // tokenizeAwk splits an awk program into tokens. A regular expression becomes the token "//", and a newline that ends a
 // statement becomes ";". Comments and all other newlines are dropped.
 func tokenizeAwk(text string) (tokens []string) {
-	var parenOwners []string // the token before each open parenthesis
+	var parenPrefixes []string // the token before each open parenthesis
 	last := ";"
 	afterOperand := false // The last token ends an operand, so a statement may end here.
 	for text != "" {
 		m := awkTokenSyntax.FindStringSubmatch(text)
 		token := m[1]
 		if text[0] == '/' && (!afterOperand || inList("print printf", last)) {
-			_, text = splitAtDelimiter(text[1:], '/', true)
+			_, text = splitAtDelimiter(text[1:], '/', true) // Skip the regular expression.
 			token = "//"
 		} else {
 			text = text[len(m[0]):]
 		}
-		if token == "\n" && afterOperand && len(parenOwners) == 0 {
+		if token == "\n" && afterOperand && len(parenPrefixes) == 0 {
 			token = ";"
 		}
 		if token == "" || token == "\n" {
@@ -71,10 +74,10 @@ func tokenizeAwk(text string) (tokens []string) {
 		}
 		afterOperand = awkOperandEnd.MatchString(token) && !inList("else do", token)
 		if token == "(" {
-			parenOwners = append(parenOwners, last)
-		} else if token == ")" && len(parenOwners) > 0 {
-			afterOperand = !inList("if for while", parenOwners[len(parenOwners)-1]) // After a condition, the body is still to come.
-			parenOwners = parenOwners[:len(parenOwners)-1]
+			parenPrefixes = append(parenPrefixes, last)
+		} else if token == ")" && len(parenPrefixes) > 0 {
+			afterOperand = !inList("if for while", parenPrefixes[len(parenPrefixes)-1]) // After a condition, the body is still to come.
+			parenPrefixes = parenPrefixes[:len(parenPrefixes)-1]
 		}
 		tokens = append(tokens, token)
 		last = token
@@ -94,7 +97,7 @@ type awkAnalyzer struct {
 	pos    int // index of the current token
 
 	initialized       [][]string // the initialized variables of the top level, and of each open brace
-	openCalls         []awkCall  // the open parentheses and brackets
+	openGroups        []awkGroup // the open parentheses and brackets
 	pendingAssignment string     // the variable that becomes initialized when the current statement ends
 	readUninitialized []string   // variables that were read while not initialized
 	written           []string   // variables that are modified outside BEGIN
@@ -102,8 +105,8 @@ type awkAnalyzer struct {
 	inPrint           bool       // The current token is in a print statement.
 }
 
-// awkCall is an open parenthesis or bracket: the token before it, and the index of the current argument.
-type awkCall struct {
+// awkGroup is an open parenthesis or bracket: the token before it, and the index of the current argument.
+type awkGroup struct {
 	name     string
 	argIndex int
 }
@@ -137,17 +140,17 @@ func (a *awkAnalyzer) checkToken() {
 			a.inBegin = a.inBegin && len(a.initialized) > 1
 		}
 	case "(", "[":
-		a.openCalls = append(a.openCalls, awkCall{name: a.peek(-1)})
+		a.openGroups = append(a.openGroups, awkGroup{name: a.peek(-1)})
 	case ")", "]":
-		a.openCalls = a.openCalls[:max(len(a.openCalls)-1, 0)]
+		a.openGroups = a.openGroups[:max(len(a.openGroups)-1, 0)]
 	case ",":
-		if len(a.openCalls) > 0 {
-			a.openCalls[len(a.openCalls)-1].argIndex++
+		if len(a.openGroups) > 0 {
+			a.openGroups[len(a.openGroups)-1].argIndex++
 		} else if len(a.initialized) == 1 {
 			a.cmd.markCrossLine("has a range of lines")
 		}
 	case ">", ">>", "|", "@":
-		if t != ">" || a.inPrint && len(a.openCalls) == 0 {
+		if t != ">" || a.inPrint && len(a.openGroups) == 0 {
 			a.cmd.markUncertain("writes to a file or a command")
 		}
 	case "BEGIN":
@@ -155,7 +158,7 @@ func (a *awkAnalyzer) checkToken() {
 	case "print", "printf":
 		a.checkPrint()
 	case "match":
-		if a.startsStatement(0) && len(a.openCalls) == 0 || a.peek(-1) == "(" && inList("if while", a.peek(-2)) && a.startsStatement(-2) {
+		if a.startsStatement(0) && len(a.openGroups) == 0 || a.peek(-1) == "(" && inList("if while", a.peek(-2)) && a.startsStatement(-2) {
 			a.markInitialized("RSTART", "RLENGTH")
 		}
 		a.recordWrite("RSTART")
@@ -183,8 +186,8 @@ func (a *awkAnalyzer) rejectCrossLineName(name string) bool {
 	return a.cmd.Scope != PerLine
 }
 
-// checkPrint analyzes a print or printf statement. Output in BEGIN would be repeated for each block, and a printf must
-// end its line.
+// checkPrint analyzes a print or printf statement. Output in BEGIN would be repeated for each block of input lines, and
+// a printf must end its line.
 func (a *awkAnalyzer) checkPrint() {
 	a.inPrint = true
 	n := 1
@@ -202,9 +205,9 @@ func (a *awkAnalyzer) checkPrint() {
 
 // checkVariable analyzes a use of an identifier, which may read a variable, modify it, or call a function.
 func (a *awkAnalyzer) checkVariable(name string) {
-	var call awkCall
-	if len(a.openCalls) > 0 {
-		call = a.openCalls[len(a.openCalls)-1]
+	var group awkGroup
+	if len(a.openGroups) > 0 {
+		group = a.openGroups[len(a.openGroups)-1]
 	}
 	switch {
 	case a.peek(1) == "(":
@@ -212,17 +215,19 @@ func (a *awkAnalyzer) checkVariable(name string) {
 		return
 	case a.inBegin:
 		return
-	case inList("FS OFS FPAT FIELDWIDTHS IGNORECASE CONVFMT OFMT SUBSEP", name): // These take effect before a statement can set them.
+	// awk uses these variables implicitly, as when it splits a line, possibly before a statement sets them. Count that as a
+	// read.
+	case inList("FS OFS FPAT FIELDWIDTHS IGNORECASE CONVFMT OFMT SUBSEP", name):
 		a.readUninitialized = append(a.readUninitialized, name)
-	case a.peek(1) == "=" && (a.startsStatement(0) && len(a.openCalls) == 0 || a.peek(-2) == "for" && a.startsStatement(-2)):
+	case a.peek(1) == "=" && (a.startsStatement(0) && len(a.openGroups) == 0 || a.peek(-2) == "for" && a.startsStatement(-2)):
 		a.pendingAssignment = name
-	case call == awkCall{"split", 1} && len(a.openCalls) == 1 && a.isUnconditionalSplit():
+	case group == awkGroup{"split", 1} && len(a.openGroups) == 1 && a.isUnconditionalSplit(): // split fills the array in its second argument.
 		a.markInitialized(name)
 	case !slices.Contains(slices.Concat(a.initialized...), name):
 		a.readUninitialized = append(a.readUninitialized, name)
 	}
 	isWrite := inList("= += -= *= /= %= ^= **= ++ -- [", a.peek(1)) || inList("++ -- delete", a.peek(-1)) ||
-		a.peek(-2) == "for" || call.argIndex == 1 && call.name == "split" || call.argIndex >= 2 && inList("sub gsub match split", call.name)
+		a.peek(-2) == "for" || group.argIndex == 1 && group.name == "split" || group.argIndex >= 2 && inList("sub gsub match split", group.name)
 	if isWrite || slices.Contains(a.written, name) {
 		a.recordWrite(name)
 	}

@@ -2,8 +2,8 @@ package shellcmd
 
 import "strings"
 
-// interpreters lists the programs that run scripts, each with the flags that affect neither which script runs nor how
-// it gets its input.
+// interpreters lists the programs that run scripts, by their space-separated names. Each has the flags, without and
+// with a value, that affect neither which script runs nor how it gets its input.
 var interpreters = []struct {
 	names string
 	flagSpec
@@ -30,16 +30,17 @@ func interpreterName(program string) string {
 	return ""
 }
 
-// classifyInterpreter classifies a command such as python or node. If the command runs a script file, its scope stays
-// Unknown, as for any other program of the user's. Otherwise it must see all input in one run (WholeInput), because an
-// inline script may keep state, and any unknown flag may supply one.
+// classifyInterpreter decides whether a command such as python or node may run on blocks of lines in parallel. If the
+// command runs a script file, its scope stays Unknown, as for any other program of the user's. Otherwise it must see
+// all input in one run (WholeInput), because an inline script may keep state, and any unknown flag may supply one.
 func classifyInterpreter(c *Command) {
 	for _, l := range interpreters {
 		if !inList(l.names, interpreterName(c.Name)) {
 			continue
 		}
-		l.stopAtOperand = true
+		l.stopAtOperand = true // The arguments after the script's name belong to the script.
 		parsed, ok := l.parseArgs(c)
+		// The script must be a file, not "-" or a device. A final "$" stands for a shell expansion, whose result is unknown.
 		if !ok || len(parsed.operands) == 0 || !isStoredFile(parsed.operands[0]) || strings.HasSuffix(parsed.operands[0], "$") {
 			c.markUncertain("has a script that may keep state across lines")
 		}

@@ -36,8 +36,9 @@ func classifyJQ(c *Command) {
 	if !ok || !c.markPerLineIfStdin(parsed.operands[min(1, len(parsed.operands)):]) {
 		return
 	}
+	// Without -R, jq reads JSON values and not lines. Either way, bad input makes it fail.
 	c.JSON, c.failsOnBadInput = !parsed.has("-R --raw-input"), true
 	if m := jqCrossLineNames.FindStringSubmatch(jqObjectKey.ReplaceAllString(strings.Join(parsed.operands, " "), " ")); m != nil {
-		c.markCrossLine("has " + m[1] + ", which works across lines")
+		c.markCrossLine("has " + m[1] + ", which works across lines") // jq must see all input in one run.
 	}
 }

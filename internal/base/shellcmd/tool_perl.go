@@ -20,7 +20,7 @@ var (
 // on blocks of lines in parallel. That is the case for -n or -p with an inline script of substitutions and matches
 // only.
 func classifyPerl(c *Command) {
-	if classifyInterpreter(c); c.Scope == Unknown || len(c.args) == 0 {
+	if classifyInterpreter(c); c.Scope == Unknown || len(c.args) == 0 { // Unknown means that perl runs a script file.
 		return
 	}
 	last := len(c.args) - 1
@@ -31,7 +31,7 @@ func classifyPerl(c *Command) {
 		}
 	}
 	if strings.ContainsAny(options, "np") && isPerLinePerlScript(c.args[last], strings.Contains(options, "l")) {
-		c.Across, c.Doubt = false, false
+		c.Across, c.Doubt = false, false // Undo classifyInterpreter's finding that the script may work across lines.
 		c.markPerLine()
 	}
 }
@@ -45,7 +45,7 @@ func isPerLinePerlScript(script string, stripsNewline bool) bool {
 			return false
 		}
 		var pattern, replacement string
-		delim := (m[1] + m[2])[0]
+		delim := (m[1] + m[2])[0] // m[1] is the delimiter of a substitution, and m[2] that of a match.
 		if pattern, script = splitAtDelimiter(script[len(m[0]):], delim, false); m[1] != "" {
 			replacement, script = splitAtDelimiter(script, delim, false)
 		}

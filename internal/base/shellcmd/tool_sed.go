@@ -25,12 +25,14 @@ func classifySed(c *Command) {
 		for s.skip(" \t\n;"); s.rest != "" && c.Scope == PerLine; s.skip(" \t\n;") {
 			s.checkCommand()
 		}
+		// Recognize sed '/^$/d', which lets a preceding tr -s run on blocks although it may print extra empty lines.
 		c.dropsEmptyLines = c.Scope == PerLine && len(scripts) == 1 && scripts[0] == "/^$/d"
 	}
 }
 
-// sedAnalyzer scans a sed script, and sets the command's scope to WholeInput at the first construct that it cannot
-// prove to involve only the current line.
+// sedAnalyzer scans a sed script, and sets the command's scope to WholeInput (one run over all input) at the first
+// construct that it cannot prove to involve only the current line. markCrossLine does so for a construct that is known
+// to involve several lines, and markUncertain for any other.
 type sedAnalyzer struct {
 	cmd  *Command
 	rest string // the part of the script that has not been scanned yet
@@ -58,7 +60,7 @@ func (s *sedAnalyzer) checkCommand() {
 	hasAddress := s.rest[0] == '/' || s.rest[0] == '\\'
 	if hasAddress {
 		s.rest = strings.TrimPrefix(s.rest, `\`)
-		if s.readDelimited(s.nextByte(), true) == "" {
+		if s.readDelimited(s.nextByte(), true) == "" { // An empty pattern reuses the last one, perhaps from an earlier line.
 			s.cmd.markUncertain("repeats its last pattern")
 			return
 		}
@@ -96,7 +98,8 @@ func (s *sedAnalyzer) checkCommand() {
 	}
 }
 
-// readDelimited consumes the text up to and including a delimiter, and returns it without the delimiter.
+// readDelimited consumes the text up to and including a delimiter, and returns it without the delimiter. isPattern
+// means that the text is a regular expression.
 func (s *sedAnalyzer) readDelimited(delim byte, isPattern bool) (text string) {
 	text, s.rest = splitAtDelimiter(s.rest, delim, isPattern)
 	return text

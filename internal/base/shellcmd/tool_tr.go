@@ -8,7 +8,8 @@ import (
 )
 
 // classifyTr decides whether a tr command treats each line independently (scope PerLine), so that weir may run it on
-// blocks of lines in parallel. That is the case if each input newline comes out as exactly one newline.
+// blocks of lines in parallel. That is the case if each input newline comes out as exactly one newline. Every mark
+// method except markPerLine makes the command run once over all input, and records the given reason.
 func classifyTr(c *Command) {
 	parsed, ok := flagSpec{boolFlags: "-c -C -d -s --complement --delete --squeeze-repeats"}.parseArgs(c)
 	if !ok {
@@ -42,7 +43,7 @@ func classifyTr(c *Command) {
 		c.markCrossLine("replaces newlines")
 	case parsed.has("-s --squeeze-repeats") && bytes.IndexByte(lastSet, '\n') >= 0:
 		c.markCrossLine("squeezes newlines")
-		c.squeezesNewlines = true
+		c.squeezesNewlines = true // The command can still become PerLine, if the next one drops empty lines.
 	default:
 		c.markPerLine()
 	}
@@ -60,7 +61,7 @@ func expandTrSet(text string) (set []byte, ok bool) {
 	if strings.ContainsFunc(text, func(r rune) bool { return r > 127 }) {
 		return nil, false
 	}
-	canRange, inRange := false, false
+	canRange, inRange := false, false // whether the last element can start a range such as a-z; whether its hyphen has been read
 	for text != "" {
 		m := trElement.FindStringSubmatch(text)
 		text = text[len(m[0]):]

@@ -2,6 +2,9 @@ package shellcmd
 
 // This file is the table of known Unix tools. Each tool has a classifier, which inspects a command's arguments and sets
 // its Scope: PerLine if it may run on blocks of lines in parallel, or WholeInput if it must see all input in one run.
+//
+// Three methods set WholeInput, each with a phrase that gives the reason: markCrossLine if the output for a line depends
+// on other lines, markUncertain if it may, and markNonFilter if the command does not filter its input at all.
 
 import (
 	"regexp"
@@ -25,6 +28,7 @@ func classifierFor(name string) func(*Command) {
 	case "rg":
 		return classifyRipgrep
 	case "zgrep", "zegrep", "zfgrep", "bzgrep", "xzgrep", "zstdgrep":
+		// Exit code 1 only means that nothing matched, so it counts as success.
 		return func(c *Command) { c.OK = []int{1}; c.markUncertain("may read compressed input") }
 	case "sed":
 		return classifySed
@@ -62,6 +66,7 @@ func classifierFor(name string) func(*Command) {
 	}
 	for _, group := range wholeInputTools {
 		if inList(group.names, name) {
+			// Always records that no flag can change the result.
 			return func(c *Command) { group.mark(c, group.phrase); c.Always = true }
 		}
 	}
@@ -114,7 +119,7 @@ const searchCrossLineFlags = "-c -m -n -b -q -l -A -B -C --count --max-count --l
 
 // classifySearch classifies grep and rg. Their first operand is the pattern, unless a flag supplies one.
 func (c *Command) classifySearch(f flagSpec) {
-	c.OK = []int{1}
+	c.OK = []int{1} // Exit code 1 only means that nothing matched, so it counts as success.
 	parsed, ok := f.parseArgs(c)
 	switch {
 	case !ok:
@@ -168,6 +173,7 @@ func classifyIconv(c *Command) {
 func classifyTee(c *Command) {
 	if parsed, ok := (flagSpec{boolFlags: "-a -i --append"}).parseArgs(c); ok && len(parsed.operands) > 0 {
 		c.markNonFilter("writes files")
+		// If tee overwrites a file, the file's contents depend on all lines, so tee counts as working across lines.
 		c.Across = !parsed.has("-a --append") && slices.ContainsFunc(parsed.operands, isStoredFile)
 	} else if ok {
 		c.markPerLine()
@@ -195,12 +201,13 @@ func classifyCompressor(c *Command) {
 		f.valueFlags = "-T --threads"
 	}
 	if parsed, ok := f.parseArgs(c); ok && c.markPerLineIfStdin(parsed.operands) {
+		// Concat has the outputs joined as raw bytes. Why is the explanation that users see.
 		c.Concat, c.Why = true, c.Name+" compresses each block alone"
 	}
 }
 
-// classifyXargs leaves the scope Unknown if xargs runs an unknown program once per line or word, and not at all for
-// empty input. Any other use is WholeInput.
+// classifyXargs leaves the scope Unknown, as for a user's own program, if xargs runs a program that is not in the table
+// once per line or word, and not at all for empty input. Any other use is WholeInput.
 func classifyXargs(c *Command) {
 	xargsOnly := *c
 	end := 0

@@ -11,8 +11,9 @@ import (
 // Console manages the stderr of a running command. It prints log lines and, on a terminal only, keeps progress lines
 // below them that are redrawn in place. Its methods may be called concurrently.
 type Console struct {
-	Out  io.Writer
-	Live bool // whether progress is shown; must be set before the first method call
+	Out io.Writer
+	// Live enables the progress lines. It must be set before the first method call.
+	Live bool
 
 	mu       sync.Mutex
 	progress string // the progress lines that are on the screen; protected by mu
@@ -64,6 +65,7 @@ func (c *Console) SetProgress(text string) {
 // eraseProgress clears the progress lines and moves the cursor to the start of the first one. The caller holds mu.
 func (c *Console) eraseProgress() {
 	if c.progress != "" {
+		// ESC[K clears a line, and ESC[A moves up. Unwrap bypasses the writer that would replace these control characters.
 		fmt.Fprint(Unwrap(c.Out), "\r\x1b[K"+strings.Repeat("\x1b[A\x1b[K", strings.Count(c.progress, "\n")))
 	}
 }
@@ -78,9 +80,11 @@ func (c *Console) drawProgress() {
 // LineWriter is an io.Writer that splits a log into lines and passes them to a callback. It is not safe for concurrent
 // use.
 type LineWriter struct {
-	BytesMax int          // maximum line length; the rest of a longer line is dropped
-	Each     func(string) // called with each line, without its newline
-	partial  []byte       // the current line, whose newline has not arrived yet
+	// BytesMax is the maximum line length in bytes. The rest of a longer line is dropped.
+	BytesMax int
+	// Each is the callback, which receives each line without its newline.
+	Each    func(string)
+	partial []byte // the current line, whose newline has not arrived yet
 }
 
 func (l *LineWriter) Write(b []byte) (int, error) {

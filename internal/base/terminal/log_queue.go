@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// maxQueueBytes is how much log output may be queued. It holds one minute of the most that a role's programs are
-	// allowed to log.
+	// maxQueueBytes is how much log output may be queued. weir rate-limits the stderr of a role's programs, and this is
+	// one minute of output at that limit.
 	maxQueueBytes = 4 << 20
 	// syncWriteTimeout is how long Write waits for its message to be written if the queue was idle. With a fast reader,
 	// the log therefore stays in order with stdout, and a crash loses none of it.
@@ -53,7 +53,7 @@ func (q *LogQueue) Write(p []byte) (int, error) {
 	if q.writeDone == nil {
 		q.writeStartedAt = time.Now()
 		q.writeDone = make(chan struct{})
-		go q.drain() // Ends when the queue is empty, or with the process: a blocked write cannot be interrupted.
+		go q.writePending() // Ends when the queue is empty, or with the process: a blocked write cannot be interrupted.
 		q.waitForWrite(nil, syncWriteTimeout)
 	}
 	return len(p), nil
@@ -68,30 +68,30 @@ func (q *LogQueue) Flush(ctx context.Context, timeout time.Duration) {
 	}
 }
 
-// waitForWrite waits until the current write finishes, done is closed, or timeout expires. The caller holds mu, which
-// is released during the wait.
-func (q *LogQueue) waitForWrite(done <-chan struct{}, timeout time.Duration) {
+// waitForWrite waits until the current write finishes, canceled is closed, or timeout expires. canceled may be nil. The
+// caller holds mu, which is released during the wait.
+func (q *LogQueue) waitForWrite(canceled <-chan struct{}, timeout time.Duration) {
 	writeDone := q.writeDone
 	q.mu.Unlock()
 	defer q.mu.Lock()
 	select {
 	case <-writeDone:
-	case <-done:
+	case <-canceled:
 	case <-time.After(timeout):
 	}
 }
 
 // pop removes and returns the oldest message. The caller holds mu.
 func (q *LogQueue) pop() []byte {
-	oldest := q.pending[0]
+	message := q.pending[0]
 	q.pending[0] = nil
 	q.pending = q.pending[1:]
-	q.pendingBytes -= len(oldest)
-	return oldest
+	q.pendingBytes -= len(message)
+	return message
 }
 
-// drain writes queued messages to Out until the queue is empty.
-func (q *LogQueue) drain() {
+// writePending writes queued messages to Out until the queue is empty.
+func (q *LogQueue) writePending() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.pending) > 0 {

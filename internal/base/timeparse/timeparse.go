@@ -190,7 +190,7 @@ func (s *timeScanner) scanFraction() {
 func (s *timeScanner) scanName(names []string) int {
 	for i, name := range names {
 		for _, n := range [...]int{len(name), min(3, len(name))} {
-			if len(s.rest) >= n && s.rest[0]&^0x20 == name[0] && strings.EqualFold(s.rest[:n], name[:n]) {
+			if len(s.rest) >= n && s.rest[0]&^0x20 == name[0] && strings.EqualFold(s.rest[:n], name[:n]) { // &^0x20 converts a letter to upper case.
 				s.rest = s.rest[n:]
 				return i + 1
 			}
@@ -216,16 +216,16 @@ func (s *timeScanner) buildTime(zone *time.Location, now time.Time) (time.Time, 
 	if s.meridiem > 0 && s.hour < 12 {
 		s.hour += 12 * (s.meridiem - 1)
 	}
-	first, last := s.year, s.year
+	minYear, maxYear := s.year, s.year
 	inferYear := !s.hasYear && s.month > 0
 	if inferYear {
-		last = now.UTC().Year() + 1
-		first = last - 9 // Leap years are at most eight years apart.
+		maxYear = now.UTC().Year() + 1
+		minYear = maxYear - 9 // Leap years are at most eight years apart.
 	} else if !s.hasYear {
-		first, last = 1900, 1900 // as in strptime(3)
+		minYear, maxYear = 1900, 1900 // as in strptime(3)
 	}
 	month, day := time.Month(max(s.month, 1)), max(s.day, 1)
-	for year := last; year >= first; year-- {
+	for year := maxYear; year >= minYear; year-- {
 		t := time.Date(year, month, day, s.hour, s.minute, s.second, s.nanos, zone)
 		exists := day <= 28 || time.Date(year, month, day, 0, 0, 0, 0, time.UTC).Day() == day
 		if exists && (!inferYear || t.Sub(now) <= maxFutureSkew) {

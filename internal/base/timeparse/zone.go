@@ -70,11 +70,12 @@ func LookupRegion(name string) *time.Location {
 	return LookupZone(name)
 }
 
-// scanZone consumes a zone name, a numeric offset, or both as in GMT+2. next is the rest of the format. If that may
-// match the offset itself, an offset after a name is left for it.
-func (s *timeScanner) scanZone(next string) {
+// scanZone consumes a zone name, a numeric offset, or both as in GMT+2, from s.rest, the unparsed input. restFormat is
+// the strptime format that follows the zone directive. If it begins with a directive or a sign, it may match an offset
+// itself, so an offset after a name is not consumed.
+func (s *timeScanner) scanZone(restFormat string) {
 	nameLen := 0
-	for nameLen < len(s.rest) && s.rest[nameLen]|0x20-'a' < 26 {
+	for nameLen < len(s.rest) && s.rest[nameLen]|0x20-'a' < 26 { // an ASCII letter of either case
 		nameLen++
 	}
 	name := s.rest[:nameLen]
@@ -83,13 +84,13 @@ func (s *timeScanner) scanZone(next string) {
 	}
 	s.rest = s.rest[len(name):]
 	isNegative := strings.HasPrefix(s.rest, "-")
-	allowsOffset := name == "" || (name == "GMT" || name == "UTC") && strings.IndexAny(next, "%+-") != 0
+	allowsOffset := name == "" || (name == "GMT" || name == "UTC") && strings.IndexAny(restFormat, "%+-") != 0
 	if !allowsOffset || !s.skipOneOf("+-") {
 		s.zoneName = name
 		s.failed = name == ""
 		return
 	}
-	minutes := 60 * s.scanNumber(2, 0, 23)
+	minutes := 60 * s.scanNumber(2, 0, 23) // up to two digits, from 0 to 23
 	if len(s.rest) > 1 && isDigit(s.rest[1]) && (s.skipOneOf(":") || isDigit(s.rest[0])) {
 		minutes += s.scanNumber(2, 0, 59)
 	}

@@ -6,8 +6,9 @@ import "encoding/binary"
 // Reader decodes values from the start of Rest. After a failure it returns zero values, so a caller only needs to check
 // Short once, after its last read.
 type Reader struct {
-	Rest  []byte // the unread input; empty once Short is set
-	Short bool   // The input was truncated, or has a number of more than 64 bits.
+	Rest []byte // the unread input; empty once Short is set
+	// Short is the sticky error flag: the input was truncated, or has a number of more than 64 bits.
+	Short bool
 }
 
 // Uvarint reads an unsigned varint.

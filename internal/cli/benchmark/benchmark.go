@@ -66,11 +66,13 @@ func (c Config) validate() error {
 		return exitcode.Errorf(exitcode.Usage, "--size %s: a record holds at most %s", c.Size, maxRecordSize)
 	case !slices.Contains([]string{"", DataRandom, DataText}, c.Data):
 		return exitcode.Errorf(exitcode.Usage, "--data %s: choose random or text", c.Data)
-	case !slices.Contains([]topology.Compression{"", topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd}, topology.Compression(c.Compress)):
+	case !slices.Contains([]topology.Compression{"", topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd},
+		topology.Compression(c.Compress)):
 		return exitcode.Errorf(exitcode.Usage, "--compress %s: choose auto, off, s2 or zstd", c.Compress)
 	case c.Rounds < 1 || c.Rounds > MaxRounds:
 		return exitcode.Errorf(exitcode.Usage, "--rounds %d: choose 1 to %d", c.Rounds, MaxRounds)
 	}
+	// Validate the address of the HTTP listener.
 	return api.TCP{Addr: c.HTTP}.Check()
 }
 
@@ -123,6 +125,7 @@ func (r benchReport) write(w io.Writer, asJSON bool) error {
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "%s a second of %s over %s between %d processes\n", api.Plural(uint64(r.RecordsPerSecond), "record"),
 		api.Plural(uint64(r.Size), "byte"), api.Plural(uint64(r.Hops), "hop"), r.Hops+1)
+	// The arguments are the column headings. A leading > aligns a column to the right.
 	t := terminal.NewTable("", ">MB/s", "")
 	for _, row := range []struct {
 		name   string

@@ -37,7 +37,8 @@ const (
 // childConfig tells a child process which node of the benchmark's pipeline it is, and how to join the others.
 type childConfig benchharness.ChildConfig
 
-// roleName returns the name of the role that the child runs, which is also the ID of its node.
+// roleName returns the name of the role that the child runs, which is also the ID of its node. Index is the child's
+// place in the chain of roles, from 0 for the tap to Hops, the number of edges, for the sink.
 func (cfg childConfig) roleName() string {
 	switch cfg.Index {
 	case 0:
@@ -56,6 +57,7 @@ func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	if err := in.Decode(&cfg); err != nil {
 		return exitcode.Errorf(exitcode.Usage, "bench-node is what bench starts: use weir bench")
 	}
+	// The parent may only want the sample data (the corpus) that record bodies are sliced from.
 	if cfg.Corpus {
 		_, err := stdout.Write(generateCorpus(cfg.Data, cfg.Size))
 		return err
@@ -66,8 +68,8 @@ func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	return nil
 }
 
-// childRoles holds the taps (sources) and the sink that the parent's requests act on.
-type childRoles struct {
+// tapsAndSink holds the taps (sources) and the sink that the parent's requests act on.
+type tapsAndSink struct {
 	tap     *bench.Tap  // used by the first node
 	bulkTap *bench.Tap  // used by the first node, if there is a second edge with background traffic
 	sink    *bench.Sink // used by the last node
@@ -76,8 +78,9 @@ type childRoles struct {
 // runNode runs the child's node and its listener for raw streams. It reports their addresses to the parent, and then
 // handles requests until stdin is closed.
 func (cfg childConfig) runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
-	roles := childRoles{sink: new(bench.Sink)}
+	roles := tapsAndSink{sink: new(bench.Sink)}
 	if cfg.Index == 0 {
+		// Size is the record size on the measured edge. Bulk is that on the background edge, or 0 if there is none.
 		data := generateCorpus(cfg.Data, max(cfg.Size, cfg.Bulk))
 		roles.tap = bench.NewTapOf(data, cfg.Size)
 		if cfg.Bulk > 0 {
@@ -88,6 +91,7 @@ func (cfg childConfig) runNode(ctx context.Context, in *json.Decoder, out *json.
 	if err != nil {
 		return err
 	}
+	// The raw listener accepts plain QUIC and TLS streams, which are the baselines without weir.
 	raw, err := bench.ListenRaw()
 	if err != nil {
 		return err
@@ -112,7 +116,7 @@ func (cfg childConfig) runNode(ctx context.Context, in *json.Decoder, out *json.
 }
 
 // nodeConfig returns the configuration of the child's node. The first node is the only voter, and defines the pipeline.
-func (cfg childConfig) nodeConfig(roles childRoles) node.Config {
+func (cfg childConfig) nodeConfig(roles tapsAndSink) node.Config {
 	role := node.Role{Name: cfg.roleName()}
 	switch cfg.Index {
 	case 0:
@@ -132,6 +136,7 @@ func (cfg childConfig) nodeConfig(roles childRoles) node.Config {
 	case cfg.Bulk > 0 && cfg.Index == cfg.Hops:
 		c.Roles = append(c.Roles, node.Role{Name: "bulksink", Sink: new(bench.Sink)})
 	}
+	// All nodes but the first join that one, and get the pipeline from it.
 	if cfg.Join != "" {
 		c.Join, c.Pipelines, c.HTTP = []string{cfg.Join}, nil, api.TCP{}
 	}
@@ -173,8 +178,9 @@ func buildPipeline(cfg childConfig) topology.Pipeline {
 	return p
 }
 
-// handleRequest executes one request from the parent.
-func (r childRoles) handleRequest(ctx context.Context, req benchharness.Request) (resp benchharness.Response) {
+// handleRequest executes one request from the parent. req.Do names the operation, req.For is how long to send, and
+// req.Wait is the time allowed beyond that.
+func (r tapsAndSink) handleRequest(ctx context.Context, req benchharness.Request) (resp benchharness.Response) {
 	ctx, cancel := context.WithTimeoutCause(ctx, req.For+cmp.Or(req.Wait, defaultRequestTimeout), errRequestTimeout)
 	defer cancel()
 	var err error
@@ -186,8 +192,10 @@ func (r childRoles) handleRequest(ctx context.Context, req benchharness.Request)
 	case benchharness.OpProfile:
 		err = setCPUProfile(req.File)
 	case benchharness.OpLatencies:
+		// Report percentiles of the tap-to-sink latencies since the previous such request.
 		resp = benchharness.LatencyResponse(r.sink.Lags())
 	case benchharness.OpQUIC:
+		// Measure the throughput of a raw stream to the last node, here with QUIC and below with TLS.
 		resp.BytesPerSecond, err = bench.PourQUIC(ctx, req.Addr, req.For)
 	case benchharness.OpTLS:
 		resp.BytesPerSecond, err = bench.PourTLS(ctx, req.Addr, req.For)
@@ -200,8 +208,10 @@ func (r childRoles) handleRequest(ctx context.Context, req benchharness.Request)
 	return resp
 }
 
-// sendRecords runs the tap for the requested time. If there is a second edge, its tap runs concurrently at full load.
-func (r childRoles) sendRecords(ctx context.Context, req benchharness.Request) (resp benchharness.Response, err error) {
+// sendRecords runs the tap for the duration req.For, with one record per req.Every, or at full load if that is 0. If
+// there is a background edge, its tap runs concurrently at full load. The response has each tap's record count and
+// elapsed time.
+func (r tapsAndSink) sendRecords(ctx context.Context, req benchharness.Request) (resp benchharness.Response, err error) {
 	var g errgroup.Group
 	if r.bulkTap != nil {
 		g.Go(func() (err error) { // This goroutine ends with ctx at the latest.

@@ -19,9 +19,9 @@ type childGroup []*childProcess
 
 // childProcess is the parent's handle on one `weir bench-node` process.
 type childProcess struct {
-	role string
-	cmd  *exec.Cmd
-	benchharness.Child
+	role               string
+	cmd                *exec.Cmd
+	benchharness.Child // the pipes for requests and responses
 }
 
 // Run implements `weir bench`. It starts a cluster of child processes with the given secret, measures it, and prints
@@ -44,6 +44,7 @@ func runBenchmark(cfg Config, secret []byte, stderr io.Writer) (report benchRepo
 	if err != nil {
 		return report, err
 	}
+	// In each request, Do is the operation, and For is how long to send.
 	if _, err := children.tap().roundTrip(benchharness.Request{Do: benchharness.OpRecords, For: warmUpDuration}); err != nil {
 		return report, err
 	}
@@ -69,6 +70,7 @@ func startChildren(cfg Config, secret []byte, stderr io.Writer) (children childG
 	childCfg := childConfig{Hops: cfg.Hops, Size: int(cfg.Size), Data: cfg.Data, Compress: cfg.Compress, Secret: secret, HTTP: cfg.HTTP}
 	for ; childCfg.Index <= cfg.Hops; childCfg.Index++ {
 		child := &childProcess{role: childCfg.roleName(), cmd: &exec.Cmd{Path: exe, Args: []string{"weir", benchharness.ChildSubcommand}, Stderr: stderr}}
+		// Connect to the child's stdin and stdout, and start it so that it gets SIGKILL if this process dies.
 		if err = child.Attach(child.cmd); err == nil {
 			err = platform.Start(child.cmd, syscall.SIGKILL)
 		}
@@ -79,6 +81,7 @@ func startChildren(cfg Config, secret []byte, stderr io.Writer) (children childG
 		if resp, err = child.roundTrip(childCfg); err != nil {
 			return children, resp, err
 		}
+		// All later children join the cluster at the first one's address.
 		if childCfg.Join == "" {
 			childCfg.Join = resp.Addr
 		}
@@ -129,6 +132,7 @@ func (g childGroup) measureRound(samples *roundSamples, sinkAddrs benchharness.R
 	if err != nil {
 		return err
 	}
+	// Space the records out, so that the rate is at most 1/lightLoadDivisor of the one just measured.
 	lightLoadInterval := max(minLightLoadInterval, lightLoadDivisor*records.Took/time.Duration(records.Records))
 	if _, err := g.tap().roundTrip(benchharness.Request{Do: benchharness.OpRecords, For: lightLoadPhaseDuration, Every: lightLoadInterval}); err != nil {
 		return err

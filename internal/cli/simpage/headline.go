@@ -20,9 +20,9 @@ func Headline(res *sim.Result) string {
 	case len(res.Violations) > 0:
 		first := &res.Violations[0]
 		return fmt.Sprintf("A guarantee was violated at %.1f s: %s.", first.At.Seconds(), first.Text)
-	case res.Outcome == nil:
+	case res.Outcome == nil: // The work was synthetic, so there is no comparison with a reference run.
 		return fmt.Sprintf("All guarantees held: %s read, %s lost.", api.Plural(res.Read, "record"), api.Count(res.Lost))
-	case len(res.Outcome.Findings) == 0:
+	case len(res.Outcome.Findings) == 0: // A finding explains a difference from the reference run.
 		return fmt.Sprintf("All guarantees held: the sinks have the same %s as without faults.", api.Plural(res.Outcome.Compared, "line"))
 	}
 	var total simmodel.Counts
@@ -39,7 +39,7 @@ func Headline(res *sim.Result) string {
 func Guarantee(res *sim.Result, v *check.Violation) string {
 	for _, p := range res.Properties {
 		if p.Rule == v.Rule {
-			return fmt.Sprintf("%s (rule %s)", p.Promise, p.Rule)
+			return fmt.Sprintf("%s (rule %s)", p.Promise, p.Rule) // Promise is the guarantee in words.
 		}
 	}
 	return "rule " + v.Rule

@@ -25,25 +25,25 @@ type nodeLane struct {
 	Work  []uint64 `json:"work"` // records read or received from links, per time step
 	Spans []*span  `json:"spans"`
 
-	openSpans []*span // the spans that have not ended yet
+	openSpans []*span // the spans that are not closed yet
 }
 
-// beginSpan opens a span at the time of e. It extends to the end of the run unless it is ended earlier.
-func (l *nodeLane) beginSpan(a timeAxis, e *check.Event, kind, text string) {
+// openSpan opens a span at the time of e. It extends to the end of the run unless it is closed earlier.
+func (l *nodeLane) openSpan(a timeAxis, e *check.Event, kind, text string) {
 	s := &span{From: e.At.Seconds(), To: a.end.Seconds(), Kind: kind, Text: text}
 	l.Spans = append(l.Spans, s)
 	l.openSpans = append(l.openSpans, s)
 }
 
-// endSpan ends the oldest open span that has the given text.
-func (l *nodeLane) endSpan(e *check.Event, text string) {
+// closeSpan closes the oldest open span that has the given text.
+func (l *nodeLane) closeSpan(e *check.Event, text string) {
 	if i := slices.IndexFunc(l.openSpans, func(s *span) bool { return s.Text == text }); i >= 0 {
 		l.openSpans[i].To = e.At.Seconds()
 		l.openSpans = slices.Delete(l.openSpans, i, i+1)
 	}
 }
 
-func (l *nodeLane) endAllSpans(e *check.Event) {
+func (l *nodeLane) closeAllSpans(e *check.Event) {
 	for _, s := range l.openSpans {
 		s.To = e.At.Seconds()
 	}
@@ -54,21 +54,21 @@ func (l *nodeLane) endAllSpans(e *check.Event) {
 func (l *nodeLane) applyEvent(a timeAxis, e *check.Event) {
 	switch e.Kind {
 	case check.EventStarted:
-		l.endAllSpans(e)
+		l.closeAllSpans(e)
 	case check.EventKilled:
-		l.endAllSpans(e)
-		l.beginSpan(a, e, "down", "killed")
+		l.closeAllSpans(e)
+		l.openSpan(a, e, "down", "killed")
 	case check.EventStopped:
-		l.endAllSpans(e)
-		l.beginSpan(a, e, "down", "left")
+		l.closeAllSpans(e)
+		l.openSpan(a, e, "down", "left")
 	case check.EventFrozen:
-		l.beginSpan(a, e, "fault", "frozen")
+		l.openSpan(a, e, "fault", "frozen")
 	case check.EventThawed:
-		l.endSpan(e, "frozen")
+		l.closeSpan(e, "frozen")
 	case check.EventFaultBegin:
-		l.beginSpan(a, e, "fault", e.Text)
+		l.openSpan(a, e, "fault", e.Text)
 	case check.EventFaultEnd:
-		l.endSpan(e, e.Text)
+		l.closeSpan(e, e.Text)
 	}
 }
 
@@ -89,7 +89,7 @@ func buildLanes(a timeAxis, events []*check.Event, faults []sim.Span) (lanes []*
 		case l == nil:
 		case e.Kind == check.EventRead:
 			l.Work[a.stepIndex(e.At)]++
-		case e.Kind == check.EventTaken:
+		case e.Kind == check.EventTaken: // Handlers have dequeued records. N is the cumulative count of the incarnation e.Life.
 			l.Work[a.stepIndex(e.At)] += e.N - min(received[e.Life], e.N)
 			received[e.Life] = e.N
 		default:
@@ -132,7 +132,9 @@ func leaderTerms(a timeAxis, events []*check.Event, samples []sim.Sample) (terms
 		if e.Kind != check.EventElected {
 			continue
 		}
+		// In an election event, N is the Raft term.
 		last = &span{From: e.At.Seconds(), To: a.end.Seconds(), Kind: "leads", Text: fmt.Sprintf("%s, term %d", name, e.N), Of: name}
+		// The simulator samples the cluster periodically. Led says whether it had a leader.
 		if i := slices.IndexFunc(samples, func(s sim.Sample) bool { return s.At > e.At && !s.Led }); i >= 0 {
 			last.To = samples[i].At.Seconds()
 		}

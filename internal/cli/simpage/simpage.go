@@ -24,7 +24,7 @@ var staticFiles embed.FS
 // A Run is a simulated run, together with the context that the page shows about it.
 type Run struct {
 	Scenario string   `json:"scenario"`
-	About    string   `json:"about"`
+	About    string   `json:"about"`   // the scenario's description
 	Command  string   `json:"command"` // the command line that reproduces the run
 	Notes    []string `json:"notes"`   // which roles were real and which were modeled
 

@@ -26,19 +26,19 @@ type pageData struct {
 	Headline   string            `json:"headline"`
 	Outcome    *simmodel.Outcome `json:"outcome"` // nil if the work was synthetic
 	Error      string            `json:"error"`
-	Tally      check.Tally       `json:"tally"`
+	Tally      check.Tally       `json:"tally"` // counts of the records read, acked, lost and duplicated
 	Properties []check.Property  `json:"properties,omitempty"`
 	Violations []violation       `json:"violations,omitempty"`
 
-	End     float64     `json:"end"`
-	Step    float64     `json:"step"`
-	Rate    []float64   `json:"rate"`   // records acked per second
-	Memory  []int64     `json:"memory"` // bytes of records held in memory
-	Median  []float64   `json:"median"` // latency from a record's first read to its ack; 0 if none was acked
-	Slowest []float64   `json:"slowest"`
+	End     float64     `json:"end"`     // the length of the run
+	Step    float64     `json:"step"`    // the length of a time step
+	Rate    []float64   `json:"rate"`    // records acked per second
+	Memory  []int64     `json:"memory"`  // bytes of records held in memory
+	Median  []float64   `json:"median"`  // latency from a record's first read to its ack; 0 if none was acked
+	Slowest []float64   `json:"slowest"` // the maximum of that latency
 	Faults  []*span     `json:"faults,omitempty"`
 	Leaders []*span     `json:"leaders,omitempty"`
-	Lanes   []*nodeLane `json:"lanes,omitempty"`
+	Lanes   []*nodeLane `json:"lanes,omitempty"` // a timeline row for each node
 
 	Roles map[string]string `json:"roles"` // keyed by node
 }
@@ -54,7 +54,7 @@ func newPageData(run Run) *pageData {
 	res := run.Result
 	v := &pageData{Run: run, Seed: res.Seed, Verdict: res.Verdict(), Outcome: res.Outcome, Tally: res.Tally, Properties: res.Properties}
 	v.Headline = Headline(res)
-	if res.Outcome == nil && res.Held() {
+	if res.Outcome == nil && res.Held() { // The work was synthetic, and all guarantees held.
 		v.Verdict = "held"
 	}
 	if res.Err != nil {
@@ -92,7 +92,7 @@ func eventsBeforeShutdown(h *check.History) (events []*check.Event) {
 		return nil
 	}
 	for _, e := range h.All {
-		if e.Kind == check.EventOver {
+		if e.Kind == check.EventOver { // the end of the run
 			break
 		}
 		events = append(events, e)
@@ -118,7 +118,8 @@ func throughputSeries(a timeAxis, events []*check.Event) []float64 {
 	return rate
 }
 
-// memorySeries returns the highest memory sample of each step. A step without samples repeats the preceding sample.
+// memorySeries returns the highest memory sample of each step, in bytes of unacked records (Held). A step without
+// samples repeats the preceding sample.
 func memorySeries(a timeAxis, samples []sim.Sample) []int64 {
 	held := make([]int64, a.numSteps())
 	var last sim.Sample

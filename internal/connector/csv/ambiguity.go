@@ -15,22 +15,27 @@ import (
 // contain the separator, such as lists of tags. Like guessSeparator, it returns the sampled rows and the index of the
 // header row.
 func (f *FileFormat) resolveTitleOrSingleColumn(text []byte, offset int, atEOF bool, rows []sampledRow, headerIndex int, dialect Dialect) ([]sampledRow, int) {
-	commas := f.rowSyntax
-	commas.sep = ','
-	single, table := commas.sampleRows(text, offset, atEOF), rows[headerIndex:]
-	if consistencyScore(single, 1) < len(single) || strings.HasPrefix(single[0].fields[0], "#") {
+	commaSyntax := f.rowSyntax
+	commaSyntax.sep = ','
+	singleColumnRows, table := commaSyntax.sampleRows(text, offset, atEOF), rows[headerIndex:]
+	// consistencyScore is the number of rows with the given number of fields, minus the number of other rows. The table
+	// stands unless every row is a single field when it is split at commas.
+	if consistencyScore(singleColumnRows, 1) < len(singleColumnRows) || strings.HasPrefix(singleColumnRows[0].fields[0], "#") {
 		return rows, headerIndex
 	}
 	names, score := table[0].fields, consistencyScore(table, len(table[0].fields))
+	// If a later row repeats one of the first eight names, the presumed header is more likely a list of tags.
 	namesRecur := slices.ContainsFunc(table[1:], func(r sampledRow) bool {
-		return !slices.Equal(r.fields, names) && slices.ContainsFunc(r.fields, func(v string) bool { return v != "" && slices.Contains(names[:min(len(names), 8)], v) })
+		return !slices.Equal(r.fields, names) &&
+			slices.ContainsFunc(r.fields, func(v string) bool { return v != "" && slices.Contains(names[:min(len(names), 8)], v) })
 	})
 	switch {
+	// Numbers or dates below the names, or consistent rows after an empty line, indicate a real table.
 	case score > 0 && hasValueBelow(table), score == len(table) && score > 1 && table[0].afterBlankLine:
 		return rows, headerIndex
 	case score <= 0 || namesRecur:
 		f.sep = ','
-		return single, 0
+		return singleColumnRows, 0
 	}
 	withTitle, singleColumn := dialect, dialect
 	withTitle.Skip, singleColumn.Sep = new(f.CountLines(text[:table[0].start])), ","
@@ -49,11 +54,11 @@ func (f *FileFormat) checkCommentAmbiguity(text []byte, rows []sampledRow, heade
 		if !couldBeHeader || rows[k+1].afterBlankLine || f.looksLikeProse(text, r) && !f.looksLikeProse(text, header) {
 			continue
 		}
-		upper, lower := dialect, dialect
-		upper.Skip = new(f.CountLines(text[:r.start]))
-		lower.Skip = new(f.CountLines(text[:header.start]))
+		commentAsHeader, asDetected := dialect, dialect
+		commentAsHeader.Skip = new(f.CountLines(text[:r.start]))
+		asDetected.Skip = new(f.CountLines(text[:header.start]))
 		f.Unclear = fmt.Sprintf("may begin with a comment: if the names are in line %d, write %s; if line %d has them, write %s",
-			*lower.Skip+1, lower, *upper.Skip+1, upper)
+			*asDetected.Skip+1, asDetected, *commentAsHeader.Skip+1, commentAsHeader)
 	}
 }
 
@@ -104,6 +109,7 @@ func (f *FileFormat) checkHeaderAmbiguity(first sampledRow, data []sampledRow, l
 	if len(first.fields) == 1 && dialect.Sep == "" {
 		f.checkSingleColumnAmbiguity(first.fields[0], data, dialect)
 	}
+	// looksLikeValue holds for a number, a date or a time, which is rarely a column name.
 	if dialect.Skip != nil || len(data) == 0 || !slices.ContainsFunc(first.fields, looksLikeValue) || namesAreIndexes(first.fields) {
 		return
 	}
@@ -134,10 +140,12 @@ func (f *FileFormat) checkSingleColumnAmbiguity(name string, data []sampledRow, 
 		dialect.Sep = name[k : k+1]
 	}
 	differs := func(r sampledRow) bool {
-		return len(r.fields) != 1 || looksLikeValue(r.fields[0]) && strings.Contains(name, " ") || strings.Count(r.fields[0], dialect.Sep) != strings.Count(name, dialect.Sep)
+		return len(r.fields) != 1 || looksLikeValue(r.fields[0]) && strings.Contains(name, " ") ||
+			strings.Count(r.fields[0], dialect.Sep) != strings.Count(name, dialect.Sep)
 	}
 	if strings.Contains(":^~\x01\x1f", dialect.Sep) && len(data) > 0 && !slices.ContainsFunc(data, differs) {
-		f.Unclear = fmt.Sprintf("has %q in each row: if that is its separator, write %s; if the file has one column, write %s", dialect.Sep, dialect, singleColumn)
+		f.Unclear = fmt.Sprintf("has %q in each row: if that is its separator, write %s; if the file has one column, write %s",
+			dialect.Sep, dialect, singleColumn)
 		return
 	}
 	f.Doubts = append(f.Doubts, fmt.Sprintf("it has one column: if it has more, name the separator, as in %s", dialect))

@@ -24,9 +24,9 @@ var (
 // general path, which handles every format and reports errors; AppendPlain is the fast path for ordinary rows.
 //
 // n is the size of the row in text, or 0 if more text is needed. line is the row's line number, or 0 if that is
-// unknown. atEOF means that the file has no more text, and windowFull that the caller cannot supply more. The error for
+// unknown. atEOF means that the file has no more text, and atSizeLimit that the caller cannot supply more. The error for
 // an invalid row completes the sentence "the row at line 3 ...".
-func (f *FileFormat) Append(body, text []byte, line int, atEOF, windowFull bool) (_ []byte, n int, err error) {
+func (f *FileFormat) Append(body, text []byte, line int, atEOF, atSizeLimit bool) (_ []byte, n int, err error) {
 	if n, err = f.splitRow(&f.row, text, atEOF); err != nil {
 		return body, 0, errors.New(badQuotesReason(err, text[:n], f.dialect))
 	}
@@ -37,9 +37,10 @@ func (f *FileFormat) Append(body, text []byte, line int, atEOF, windowFull bool)
 	switch {
 	case n == 0, f.legacy && f.lineEndLen(text, 0, atEOF) > 0:
 		return body, n, nil
-	case f.legacy:
+	case f.legacy: // The parser of weir's first releases skips only empty lines, so the cases below do not apply.
 	case len(f.columns) == 1 && fields == 1: // An empty line is an empty value, except at the end of the file.
-		if !windowFull && len(text) < maxTrailingBlankBytes && (len(f.row.text) == 0 || text[0] == 0x1a) && f.isBlank(text) {
+		// 0x1a is Ctrl-Z, which marks the end of a DOS file.
+		if !atSizeLimit && len(text) < maxTrailingBlankBytes && (len(f.row.text) == 0 || text[0] == 0x1a) && f.isBlank(text) {
 			if !atEOF {
 				return body, 0, nil
 			}
@@ -53,6 +54,7 @@ func (f *FileFormat) Append(body, text []byte, line int, atEOF, windowFull bool)
 		return body, n, ErrRepeatedHeader
 	}
 	if fields < f.minFields || fields > len(f.columns) {
+		// A ragged row has too few or too many fields. By default it is an error; with "fill" it is converted anyway.
 		switch f.dialect.Ragged {
 		case "":
 			return body, 0, f.raggedRowError(line)
@@ -103,6 +105,7 @@ var thousandsPattern = regexp.MustCompile(`^-?[1-9]\d{0,2}\.\d{3}$`)
 func (f *FileFormat) appendNumber(body, value []byte, name string) ([]byte, error) {
 	dialect, text := f.dialect, value
 	if dialect.Decimal == "," {
+		// Turn the decimal comma into a point. Any original point becomes a "?", so that parsing fails.
 		text = bytes.Replace(bytes.ReplaceAll(value, []byte("."), []byte("?")), []byte(","), []byte("."), 1)
 	}
 	if dialect.Decimal == "" && f.sep == ';' && thousandsPattern.Match(value) {
@@ -117,7 +120,9 @@ func (f *FileFormat) appendNumber(body, value []byte, name string) ([]byte, erro
 		dialect.Decimal = ","
 		return body, fmt.Errorf("has %.40q in the column %s: if the comma is its decimal mark, write %s", value, name, dialect)
 	}
-	return body, fmt.Errorf("has %.40q in the column %s, which is not a number without units or separators of thousands: correct it, or take the column out of numbers", value, name)
+	return body, fmt.Errorf(
+		"has %.40q in the column %s, which is not a number without units or separators of thousands: correct it, or take the column out of numbers",
+		value, name)
 }
 
 // raggedRowError returns the error for a row whose number of fields differs from the number of columns. The message
@@ -129,7 +134,7 @@ func (f *FileFormat) raggedRowError(line int) error {
 	fill.Ragged = "fill"
 	skip.Ragged = "skip"
 	withTitle, singleColumn := dialect, dialect
-	withTitle.Skip = f.altHeaderSkip
+	withTitle.Skip = f.altHeaderSkip // the number of lines above another row that could be the header; may be nil
 	singleColumn.Sep = ";"
 	switch {
 	case f.altHeaderSkip != nil && line > 0 && line <= *f.altHeaderSkip+1 && len(f.columns) > 1:

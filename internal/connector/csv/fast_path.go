@@ -18,26 +18,26 @@ const (
 	shortCopyBytes = 32
 )
 
-// A plainColumn is a column with the precomputed JSON that AppendPlain writes before each value.
-type plainColumn struct {
+// A fastPathColumn is a column with the precomputed JSON that AppendPlain writes before each value.
+type fastPathColumn struct {
 	column
 	prefix   []byte // a comma, the key and, for a string, the opening quote
 	prunable bool   // No later step reads the column, so pruned rows omit it.
 }
 
-func newPlainColumn(c column) plainColumn {
+func newFastPathColumn(c column) fastPathColumn {
 	prefix := append(append(make([]byte, 0, shortCopyBytes), ','), c.key...)
 	if !c.numeric {
 		prefix = append(prefix, '"')
 	}
-	return plainColumn{column: c, prefix: prefix}
+	return fastPathColumn{column: c, prefix: prefix}
 }
 
-// SetRequiredColumns sets what a pruned row must retain: the named columns, and at least the first headBytes bytes of
-// the unpruned row's JSON.
+// SetRequiredColumns configures pruning, which omits unused columns from a row. A pruned row retains the named columns,
+// and at least the first headBytes bytes of the unpruned row's JSON, which error messages quote.
 func (f *FileFormat) SetRequiredColumns(names []string, headBytes int) {
-	for i := range f.plainColumns {
-		c := &f.plainColumns[i]
+	for i := range f.fastPathColumns {
+		c := &f.fastPathColumns[i]
 		c.prunable = headBytes <= 0 && !slices.Contains(names, c.name)
 		if !c.unnamed {
 			headBytes -= len(c.prefix) + 1
@@ -53,9 +53,9 @@ func (f *FileFormat) SetRequiredColumns(names []string, headBytes int) {
 func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, omitted int) {
 	prevLen := len(body)
 	valueBytes := 0
-	var seen uint64 // the OR of all scanned words; a high bit means that UTF-8 must be validated
+	var scannedBits uint64 // the OR of all scanned words; a high bit means that UTF-8 must be validated
 	seps := lowBits * uint64(f.sep)
-	for i := range f.plainColumns {
+	for i := range f.fastPathColumns {
 		terminators := seps
 		quoted := n < len(text) && text[n] == '"'
 		if quoted {
@@ -65,7 +65,7 @@ func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, o
 		start := n
 		for n+8 <= len(text) {
 			word := binary.LittleEndian.Uint64(text[n:])
-			seen |= word
+			scannedBits |= word
 			if found := findSpecialByte(word, terminators); found != 0 {
 				n += bits.TrailingZeros64(found) / 8
 				break
@@ -73,25 +73,25 @@ func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, o
 			n += 8
 		}
 		value := text[start:n]
-		end := f.sep
-		if i == len(f.plainColumns)-1 {
-			end = '\n'
+		terminator := f.sep
+		if i == len(f.fastPathColumns)-1 {
+			terminator = '\n'
 		}
 		switch {
-		case !quoted && n < len(text) && text[n] == end:
+		case !quoted && n < len(text) && text[n] == terminator:
 			n++
-		case quoted && n+1 < len(text) && text[n] == '"' && text[n+1] == end:
+		case quoted && n+1 < len(text) && text[n] == '"' && text[n+1] == terminator:
 			n += 2
-		case !quoted && n+1 < len(text) && text[n] == '\r' && text[n+1] == '\n' && end == '\n':
+		case !quoted && n+1 < len(text) && text[n] == '\r' && text[n+1] == '\n' && terminator == '\n':
 			n += 2
 		default:
-			seen = highBits
-			if value, n = f.finishField(value, text, n, quoted, end); n == 0 {
+			scannedBits = highBits // finishField does not track non-ASCII bytes, so force the UTF-8 validation.
+			if value, n = f.finishField(value, text, n, quoted, terminator); n == 0 {
 				return nil, 0, 0
 			}
 		}
 		valueBytes += len(value)
-		c := &f.plainColumns[i]
+		c := &f.fastPathColumns[i]
 		if c.unnamed && len(value) == 0 {
 			continue
 		}
@@ -113,7 +113,8 @@ func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, o
 			body = append(appendShort(appendShort(body, c.prefix), value), '"')
 		}
 	}
-	if valueBytes == 0 || len(body) == prevLen || seen&highBits != 0 && !utf8.Valid(text[:n]) || len(f.plainColumns) > 1 && bytes.Equal(text[:n], f.header) {
+	if valueBytes == 0 || len(body) == prevLen || scannedBits&highBits != 0 && !utf8.Valid(text[:n]) ||
+		len(f.fastPathColumns) > 1 && bytes.Equal(text[:n], f.header) {
 		return nil, 0, 0
 	}
 	body[prevLen] = '{' // Overwrite the first comma.
@@ -126,14 +127,14 @@ func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, o
 func findSpecialByte(word, terminators uint64) uint64 {
 	controlOrQuote := (word ^ lowBits*0x02) - lowBits*0x21 // The XOR swaps the quote with the space.
 	backslash := (word ^ lowBits*'\\') - lowBits
-	end := (word ^ terminators) - lowBits
-	return (controlOrQuote | backslash | end) &^ word & highBits
+	terminator := (word ^ terminators) - lowBits
+	return (controlOrQuote | backslash | terminator) &^ word & highBits
 }
 
 // finishField scans the rest of a field byte by byte, from offset on. head is the part that is already scanned. It
 // returns the JSON-escaped value, and the offset after the terminator end. That offset is 0 if the field needs the
 // general path or has a different terminator.
-func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, end byte) (value []byte, next int) {
+func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, terminator byte) (value []byte, next int) {
 	value = append(f.row.text[:0], head...)
 	for closed := false; offset < len(text); offset++ {
 		c := text[offset]
@@ -142,7 +143,7 @@ func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, end
 			following = text[offset+1]
 		}
 		switch {
-		case !quoted && c == end:
+		case !quoted && c == terminator:
 			f.row.text = value
 			return value, offset + 1
 		case !quoted && c == '\r' && following == '\n':
@@ -176,7 +177,7 @@ func (f *FileFormat) isPlainNumber(value []byte) bool {
 		return false
 	}
 	fraction := value[intDigits+1:]
-	mayBeThousands := f.sep == ';' && len(fraction) == 3
+	mayBeThousands := f.sep == ';' && len(fraction) == 3 // In a file with semicolons, 1.234 often means 1234.
 	return len(fraction) > 0 && countDigits(fraction) == len(fraction) && !mayBeThousands
 }
 

@@ -17,7 +17,7 @@ import (
 type FileFormat struct {
 	rowSyntax
 	dialect   Dialect
-	Size      int // bytes before the first data row
+	Size      int // the size of the preamble: the bytes before the first data row, such as titles and the header row
 	Line      int // the line number at offset Size
 	columns   []column
 	minFields int // A row needs fields up to the last named column.
@@ -36,7 +36,7 @@ type FileFormat struct {
 	// Sure means that a larger sample is unlikely to change the result.
 	Sure bool
 
-	plainColumns []plainColumn // nil if AppendPlain cannot handle this file
+	fastPathColumns []fastPathColumn // nil if AppendPlain cannot handle this file
 
 	row     rawRow // the row that Append is working on
 	decoded []byte // scratch space for decoding its fields
@@ -52,14 +52,14 @@ type column struct {
 // minSampleBytes is how much of a file is used to detect its format. The sample grows if it contains no data row.
 const minSampleBytes = 64 << 10
 
-// Detect returns the format of a file that starts with text, or nil if it needs more text. live means that the input is
-// a pipe or similar, where more text may be slow to come. Unless live is set, the result does not depend on how much of
+// Detect returns the format of a file that starts with text, or nil if it needs more text. mayBlock means that the input
+// is a pipe or similar, where more text may be slow to come. Unless it is set, the result does not depend on how much of
 // the file text contains. legacy selects the parsing of weir's first releases. Any error is a *RowError without a file
 // name.
-func Detect(text []byte, dialect Dialect, maxRecordBytes int, atEOF, live, legacy bool) (*FileFormat, error) {
+func Detect(text []byte, dialect Dialect, maxRecordBytes int, atEOF, mayBlock, legacy bool) (*FileFormat, error) {
 	for size := minSampleBytes; ; size *= 2 {
 		usesAllText := len(text) <= size
-		if usesAllText && !atEOF && !live {
+		if usesAllText && !atEOF && !mayBlock {
 			return nil, nil
 		}
 		f := &FileFormat{dialect: dialect, rowSyntax: rowSyntax{unitBytes: 1, quotes: dialect.Quotes, legacy: legacy}}
@@ -121,8 +121,8 @@ func (f *FileFormat) detectEncoding(text []byte, dialect Dialect) (bomBytes int,
 	case bytes.HasPrefix(text, []byte("\ufeff")):
 		return 3, nil
 	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")):
-		f.unitBytes = 2
-		f.lowByteIndex = int(0xff - text[0])
+		f.unitBytes = 2                      // A UTF-16 code unit has two bytes.
+		f.lowByteIndex = int(0xff - text[0]) // 0 for little-endian (FF FE), 1 for big-endian (FE FF)
 		f.legacy = false
 		f.Notes = append(f.Notes, "UTF-16")
 		return 2, nil
@@ -154,6 +154,7 @@ func (f *FileFormat) detectFromSample(text []byte, atEOF bool, dialect Dialect) 
 		start = append(start, f.charAt(text, i))
 	}
 	seps, allowTitles := cmp.Or(dialect.Sep, ",;\t|"), dialect.Skip == nil && dialect.Names == nil
+	// Spreadsheets accept a first line such as "sep=;", which names the separator.
 	switch sepDirective := sepLine.FindSubmatch(start); {
 	case f.legacy:
 		seps, allowTitles = ",", false
@@ -217,7 +218,9 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 		f.Size = first.end
 		f.header = bytes.Clone(text[first.start:first.end])
 	}
-	if k := slices.IndexFunc(rows, func(r sampledRow) bool { return len(r.fields) == width }); k > headerIndex && !slices.ContainsFunc(rows[k].fields, looksLikeValue) {
+	// If a later row is the first with the usual number of fields, and has no numbers or dates, it may be the real header.
+	if k := slices.IndexFunc(rows, func(r sampledRow) bool { return len(r.fields) == width }); k > headerIndex &&
+		!slices.ContainsFunc(rows[k].fields, looksLikeValue) {
 		f.altHeaderSkip = new(f.CountLines(text[:rows[k].start]))
 	}
 	if f.sep != ',' && dialect.Sep == "" {
@@ -231,6 +234,7 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 	}
 	f.buildColumns(names, dialect)
 	f.sampledDataRows, f.maxFields = len(data), len(names)
+	// consistencyScore is the number of rows with width fields minus the others, so this requires over 3/4 of the rows.
 	if 2*consistencyScore(data, width) > len(data) {
 		f.maxFields = max(f.maxFields, width)
 	}
@@ -240,7 +244,7 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 		linesAboveSecond = f.CountLines(text[:data[0].start])
 	}
 	f.checkHeaderAmbiguity(first, data, linesAboveFirst, linesAboveSecond, dialect)
-	// A preamble looks like a table without a header row, so an ambiguous result is final only with a full sample.
+	// Title lines alone look like a table without a header row, so an ambiguous result is final only with a full sample.
 	f.Sure = f.Sure && (f.Unclear == "" || len(rows) == maxSampleRows)
 	for _, name := range dialect.Numbers {
 		if !slices.ContainsFunc(f.columns, func(c column) bool { return c.name == name }) && len(data) > 0 {
@@ -281,7 +285,7 @@ func (f *FileFormat) buildColumns(names []string, dialect Dialect) {
 		c.key, c.numeric = append(appendJSONString(nil, []byte(c.name)), ':'), slices.Contains(dialect.Numbers, c.name)
 		f.columns = append(f.columns, c)
 		if canUseFastPath {
-			f.plainColumns = append(f.plainColumns, newPlainColumn(c))
+			f.fastPathColumns = append(f.fastPathColumns, newFastPathColumn(c))
 		}
 	}
 	if renamed != nil {

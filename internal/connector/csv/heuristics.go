@@ -57,7 +57,7 @@ func (s *rowSyntax) usesCRLineEnds(text []byte) bool {
 			quoted = !quoted
 		case c == '\n' && !quoted:
 			lf++
-		case c == '\r' && !quoted && s.lineEndLen(text, offset, false) == 0:
+		case c == '\r' && !quoted && s.lineEndLen(text, offset, false) == 0: // a CR that is not part of a CRLF
 			cr++
 		}
 	}
@@ -120,16 +120,17 @@ func isHeaderBelowTitles(rows []sampledRow, i int) bool {
 	if r.hasBadQuotes || slices.ContainsFunc(r.fields, looksLikeValue) {
 		return false
 	}
-	if top := rows[0]; !r.afterBlankLine && !rows[1].afterBlankLine && len(top.fields) == len(r.fields) && top.fields[0] == "" && top.nonEmpty == len(r.fields)-1 {
+	if top := rows[0]; !r.afterBlankLine && !rows[1].afterBlankLine && len(top.fields) == len(r.fields) &&
+		top.fields[0] == "" && top.nonEmpty == len(r.fields)-1 {
 		return false // The first row is the header: pandas and R leave the index column unnamed.
 	}
 	// Among the rows above that are not comments, find the highest number of non-empty fields, and whether any row has
 	// several words.
 	maxNonEmpty, hasPhrase := 0, false
 	for _, above := range rows[:i] {
-		first := strings.Join(above.fields, "")
-		if !strings.HasPrefix(first, "#") || len(above.fields) == len(r.fields) && above.nonEmpty > 1 && !(valuesBelow && strings.HasPrefix(first, "# ")) {
-			maxNonEmpty, hasPhrase = max(maxNonEmpty, above.nonEmpty), hasPhrase || strings.Contains(first, " ")
+		rowText := strings.Join(above.fields, "")
+		if !strings.HasPrefix(rowText, "#") || len(above.fields) == len(r.fields) && above.nonEmpty > 1 && !(valuesBelow && strings.HasPrefix(rowText, "# ")) {
+			maxNonEmpty, hasPhrase = max(maxNonEmpty, above.nonEmpty), hasPhrase || strings.Contains(rowText, " ")
 		}
 	}
 	switch {
@@ -137,7 +138,7 @@ func isHeaderBelowTitles(rows []sampledRow, i int) bool {
 		return false
 	case maxNonEmpty == 0:
 		return true
-	case 2*maxNonEmpty > r.nonEmpty:
+	case 2*maxNonEmpty > r.nonEmpty: // A row above is more than half as full, so require strong evidence.
 		return r.afterBlankLine && valuesBelow
 	case i > 1 && !r.afterBlankLine && !hasPhrase: // The rows above may be the start of a sparse table.
 		return false
@@ -171,6 +172,8 @@ func (s *rowSyntax) guessSeparator(text []byte, offset int, atEOF bool, seps str
 		if allowTitles {
 			i = findHeaderRow(rows)
 		}
+		// Scores are compared element by element: whether there is a valid header of several columns, the consistency, fewer
+		// title rows, more columns, and last the kind of separator.
 		score := []int{0}
 		if len(rows) > 0 && len(rows[i].fields) > 1 && !rows[i].hasBadQuotes {
 			score = []int{1, consistencyScore(rows[i:], len(rows[i].fields)), -i, len(rows[i].fields)}

@@ -16,16 +16,22 @@ var DialectType = configkey.NewType(configkey.AnyOf(configkey.Flag.Schema, new(D
 // EncodingType parses and validates the name of a character encoding.
 var EncodingType = configkey.Text.WithCheck(checkEncoding)
 
+// keys declares the CSV settings. Each affects how a file is split into rows, so editing one changes record IDs.
 func (c *Dialect) keys() configkey.Set {
 	return configkey.Set{
-		"sep":      configkey.NewType(configkey.TextSchema, readSep).Bind(&c.Sep, configkey.ChangesRecordIDs, "The character between two fields, or tab (default: detected)."),
-		"skip":     configkey.NewType(configkey.IntegerSchema(0), readSkip).Bind(&c.Skip, configkey.ChangesRecordIDs, "How many lines to skip at the start of each file."),
-		"encoding": EncodingType.Bind(&c.Encoding, configkey.ChangesRecordIDs, "The encoding of a file without a byte order mark, as in windows-1252 (default: UTF-8)."),
-		"names":    configkey.FieldNames.Bind(&c.Names, configkey.ChangesRecordIDs, "The names of the columns, for a file without a header row."),
-		"numbers":  configkey.FieldNames.Bind(&c.Numbers, configkey.ChangesRecordIDs, "The columns that are numbers instead of strings."),
-		"decimal":  configkey.OneOf(",", ".").Bind(&c.Decimal, configkey.ChangesRecordIDs, "The decimal mark of the numeric columns (default: a point)."),
-		"quotes":   configkey.OneOf("backslash", "none").Bind(&c.Quotes, configkey.ChangesRecordIDs, "With backslash, a backslash escapes a quote. With none, quotes are plain text (default: a quote is escaped by doubling it)."),
-		"ragged":   configkey.OneOf("fill", "skip").Bind(&c.Ragged, configkey.ChangesRecordIDs, "What to do with a row that has too few or too many fields (default: the row is invalid)."),
+		"sep": configkey.NewType(configkey.TextSchema, readSep).Bind(&c.Sep, configkey.ChangesRecordIDs,
+			"The character between two fields, or tab (default: detected)."),
+		"skip": configkey.NewType(configkey.IntegerSchema(0), readSkip).Bind(&c.Skip, configkey.ChangesRecordIDs,
+			"How many lines to skip at the start of each file."),
+		"encoding": EncodingType.Bind(&c.Encoding, configkey.ChangesRecordIDs,
+			"The encoding of a file without a byte order mark, as in windows-1252 (default: UTF-8)."),
+		"names":   configkey.FieldNames.Bind(&c.Names, configkey.ChangesRecordIDs, "The names of the columns, for a file without a header row."),
+		"numbers": configkey.FieldNames.Bind(&c.Numbers, configkey.ChangesRecordIDs, "The columns that are numbers instead of strings."),
+		"decimal": configkey.OneOf(",", ".").Bind(&c.Decimal, configkey.ChangesRecordIDs, "The decimal mark of the numeric columns (default: a point)."),
+		"quotes": configkey.OneOf("backslash", "none").Bind(&c.Quotes, configkey.ChangesRecordIDs,
+			"With backslash, a backslash escapes a quote. With none, quotes are plain text (default: a quote is escaped by doubling it)."),
+		"ragged": configkey.OneOf("fill", "skip").Bind(&c.Ragged, configkey.ChangesRecordIDs,
+			"What to do with a row that has too few or too many fields (default: the row is invalid)."),
 	}
 }
 

@@ -18,7 +18,7 @@ type rowSyntax struct {
 	sep               byte
 	crEndsLine        bool                  // A bare CR also ends a line.
 	trimsLeadingSpace bool                  // Spaces after a separator are not part of the field.
-	quotes            string                // see Dialect.Quotes
+	quotes            string                // "backslash" if a backslash escapes a quote, "none" if quotes are plain text, "" if they are doubled
 	unitBytes         int                   // the size of an ASCII character: 1, or 2 in UTF-16
 	lowByteIndex      int                   // which byte of a code unit holds the ASCII code
 	decoder           transform.Transformer // nil for UTF-8 and UTF-16
@@ -138,25 +138,26 @@ func (s *rowSyntax) splitRow(dst *rawRow, text []byte, atEOF bool) (n int, err e
 			}
 		}
 		start := offset
-		end := 0
+		lineEndBytes := 0
 		c := byte(0)
 		for ; ; offset += s.unitBytes {
 			if c = s.charAt(text, offset); c == '\r' || c == '\n' {
-				end = s.lineEndLen(text, offset, atEOF)
+				lineEndBytes = s.lineEndLen(text, offset, atEOF)
 			}
-			if c == s.sep || c == charEnd || end != 0 {
+			if c == s.sep || c == charEnd || lineEndBytes != 0 {
 				break
 			}
 		}
-		if end < 0 || c == charEnd && !atEOF {
+		if lineEndBytes < 0 || c == charEnd && !atEOF {
 			return 0, nil
 		}
 		rest := text[start:offset]
 		if c == charEnd {
+			// Drop NUL padding and the DOS end-of-file marker Ctrl-Z (0x1a) from the end of the file.
 			for last := len(rest) - s.unitBytes; s.charAt(rest, max(last, 0)) == 0 || s.charAt(rest, max(last, 0)) == 0x1a; last -= s.unitBytes {
 				rest = rest[:last]
 			}
-			if end = len(text) - offset; end > 0 && text[offset] != 0x1a { // Keep half a UTF-16 code unit, so that decodeField rejects it.
+			if lineEndBytes = len(text) - offset; lineEndBytes > 0 && text[offset] != 0x1a { // Keep half a UTF-16 code unit, so that decodeField rejects it.
 				rest = text[start:]
 			}
 		}
@@ -167,7 +168,7 @@ func (s *rowSyntax) splitRow(dst *rawRow, text []byte, atEOF bool) (n int, err e
 		}
 		dst.ends = append(dst.ends, len(dst.text))
 		if c != s.sep {
-			return offset + end, err
+			return offset + lineEndBytes, err
 		}
 	}
 }
@@ -263,7 +264,7 @@ func (s *rowSyntax) FirstLineLen(text []byte) int {
 
 // PlainTextFormat returns a format for text that is not CSV, for use with ReadLineEnd.
 func PlainTextFormat() *FileFormat {
-	return &FileFormat{rowSyntax: rowSyntax{unitBytes: 1, legacy: true}}
+	return &FileFormat{rowSyntax: rowSyntax{unitBytes: 1, legacy: true}} // legacy makes CR CR LF not count as one line terminator.
 }
 
 // UTF16TextFormat returns a format for UTF-16 text that is not CSV, for use with CompleteRowsLen and ReadLineEnd.

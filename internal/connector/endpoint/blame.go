@@ -14,25 +14,28 @@ const (
 	// records. It is therefore also the maximum number of dead letters that result when an endpoint starts to reject
 	// everything.
 	maxIsolatedFailures = 8
-	// maxSuspects is how many failed requests a BlameTracker remembers. It equals the number of unacked records that
+	// maxTrackedFailures is how many failed requests a BlameTracker remembers. It equals the number of unacked records that
 	// the senders of four nodes can hold.
-	maxSuspects = 1 << 14
+	maxTrackedFailures = 1 << 14
 )
 
-// An AmbiguousError is a failure, such as a 404, that could be the fault of either the endpoint or the record. Proven,
-// Alone and Ever are delays, measured from the record's first such failure, after which the record is blamed.
+// An AmbiguousError is a failure, such as a 404, that could be the fault of either the endpoint or the record. To blame
+// the record is to decide that it is at fault, so that it may become a dead letter. Proven, Alone and Ever are delays,
+// measured from the record's first such failure, after which the record is blamed.
 type AmbiguousError struct {
 	Err error
 	// Pause is the delay before the next try, if this failure does not count as an attempt.
 	Pause time.Duration
-	// Proven applies if the endpoint has accepted a request that started after the record's first failure.
+	// Proven is the delay if the endpoint is proven to work: it has accepted a request that started after the record's first
+	// failure.
 	Proven time.Duration
-	// Alone applies if no such request exists, but only a few records are failing. It is doubled for the only record
-	// that the endpoint has ever received.
+	// Alone is the delay for an isolated failure: no such request exists, but only a few records are failing. It is doubled
+	// for the only record that the endpoint has ever received.
 	Alone time.Duration
-	// Ever applies regardless of any evidence. Zero means never.
+	// Ever is the maximum delay, which applies regardless of any evidence. Zero means no maximum.
 	Ever time.Duration
-	// Stands means that no other records are tried while many records are failing with this error.
+	// Stands means that the sender stands still during an outage: while many records are failing with this error, no other
+	// records are tried.
 	Stands bool
 }
 
@@ -59,13 +62,13 @@ type BlameTracker struct {
 	// failureStreak holds the sequence numbers above lastSucceeded at which records failed for the first time, in
 	// ascending order. Only the highest maxIsolatedFailures+1 are retained.
 	failureStreak []uint64
-	suspects      map[requestKey]firstFailure
+	firstFailures map[requestKey]firstFailure
 }
 
 // A requestKey identifies a record, or a part of one, across retries.
 type requestKey struct {
 	id   stream.ID
-	part string
+	part string // the range of lines within a block; "" for the whole record
 }
 
 // A firstFailure records when a request first failed ambiguously.
@@ -86,22 +89,23 @@ func (b *BlameTracker) Start(id stream.ID, part string) TrackedRequest {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.lastStarted++
-	_, isRetry := b.suspects[requestKey{id, part}]
+	_, isRetry := b.firstFailures[requestKey{id, part}]
 	return TrackedRequest{requestKey{id, part}, b.lastStarted, isRetry}
 }
 
 // A blamedError is an ambiguous failure that has been blamed on its record.
 type blamedError struct {
 	error
-	proven bool // false if the record was blamed only for lack of contrary evidence
+	conclusive bool // false if the record was blamed only for lack of contrary evidence
 }
 
 // Finish records the outcome of a request, and returns the error that the caller should report. Only an *AmbiguousError
 // is changed. It becomes:
 //
 //   - stream.Poison, a dead letter, if the record is blamed and this is its last attempt;
-//   - stream.Doubt, a failed attempt, if the record is blamed earlier or the endpoint seems to work;
-//   - otherwise stream.Retry or stream.Defer, which do not count as an attempt.
+//   - stream.Doubt, a failed attempt that never makes a dead letter, if the record is blamed earlier or the endpoint
+//     seems to work;
+//   - otherwise stream.Retry, or stream.Defer, which lets other records proceed. Neither counts as an attempt.
 func (b *BlameTracker) Finish(t TrackedRequest, isLastAttempt bool, err error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -112,7 +116,7 @@ func (b *BlameTracker) Finish(t TrackedRequest, isLastAttempt bool, err error) e
 			b.failureStreak = slices.DeleteFunc(b.failureStreak, func(n uint64) bool { return n < b.lastSucceeded })
 		}
 		if err == nil || stream.IsPoison(err) {
-			delete(b.suspects, t.requestKey)
+			delete(b.firstFailures, t.requestKey)
 		}
 		return err
 	}
@@ -120,12 +124,12 @@ func (b *BlameTracker) Finish(t TrackedRequest, isLastAttempt bool, err error) e
 	first, cause := b.recordFailure(t), errors.New(err.Error())
 	waited := time.Since(first.failedAt)
 	endpointHealthy := b.lastSucceeded > 0 && len(b.failureStreak) <= maxIsolatedFailures
-	proven := b.lastSucceeded > first.lastStarted && waited >= ambiguous.Proven || ambiguous.Ever > 0 && waited >= ambiguous.Ever
-	blamed := proven || endpointHealthy && waited >= ambiguous.Alone || len(b.failureStreak) == 1 && waited >= 2*ambiguous.Alone
+	conclusive := b.lastSucceeded > first.lastStarted && waited >= ambiguous.Proven || ambiguous.Ever > 0 && waited >= ambiguous.Ever
+	blamed := conclusive || endpointHealthy && waited >= ambiguous.Alone || len(b.failureStreak) == 1 && waited >= 2*ambiguous.Alone
 	switch {
 	case blamed && isLastAttempt:
-		delete(b.suspects, t.requestKey)
-		return stream.Poison(&blamedError{cause, proven})
+		delete(b.firstFailures, t.requestKey)
+		return stream.Poison(&blamedError{cause, conclusive})
 	case blamed, endpointHealthy, b.lastSucceeded > first.lastStarted:
 		return stream.Doubt(ambiguous.Pause, cause)
 	case ambiguous.Stands && len(b.failureStreak) > maxIsolatedFailures:
@@ -136,26 +140,26 @@ func (b *BlameTracker) Finish(t TrackedRequest, isLastAttempt bool, err error) e
 
 // recordFailure returns the first failure of a request, and registers this one if there was none. b.mu must be held.
 func (b *BlameTracker) recordFailure(t TrackedRequest) firstFailure {
-	s, known := b.suspects[t.requestKey]
+	first, known := b.firstFailures[t.requestKey]
 	if known {
-		return s
+		return first
 	}
-	if b.suspects == nil {
-		b.suspects = make(map[requestKey]firstFailure)
+	if b.firstFailures == nil {
+		b.firstFailures = make(map[requestKey]firstFailure)
 	}
-	if len(b.suspects) == maxSuspects {
-		for other := range b.suspects { // Evict an arbitrary entry. Its delays start over.
-			delete(b.suspects, other)
+	if len(b.firstFailures) == maxTrackedFailures {
+		for other := range b.firstFailures { // Evict an arbitrary entry. Its delays start over.
+			delete(b.firstFailures, other)
 			break
 		}
 	}
-	s = firstFailure{time.Now(), b.lastStarted}
-	b.suspects[t.requestKey] = s
+	first = firstFailure{time.Now(), b.lastStarted}
+	b.firstFailures[t.requestKey] = first
 	if t.seq > b.lastSucceeded {
 		i, _ := slices.BinarySearch(b.failureStreak, t.seq)
 		if b.failureStreak = slices.Insert(b.failureStreak, i, t.seq); len(b.failureStreak) > maxIsolatedFailures+1 {
 			b.failureStreak = slices.Delete(b.failureStreak, 0, 1)
 		}
 	}
-	return s
+	return first
 }

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// maxFailedPartsWithoutSuccess is how many parts of a block may fail before any has succeeded. Beyond that, the
-	// endpoint is assumed to reject everything for now.
+	// maxFailedPartsWithoutSuccess is how many parts of a block (ranges of lines, each sent as one request) may fail before
+	// any has succeeded. Beyond that, the endpoint is assumed to reject everything for now.
 	maxFailedPartsWithoutSuccess = 32
 	// maxResultCacheBytes limits the results that a client caches for partly delivered blocks. Evicting them costs
 	// repeated requests.
@@ -108,8 +108,9 @@ type deliveryAttempt struct {
 
 	journal *stream.Parts // stores responses so that they survive a restart of this process
 
-	// firstBlamed is the first part of the block that was blamed for an ambiguous failure. Once it is set, further
-	// ambiguous failures are blamed immediately, so that bisection does not wait again at each level.
+	// firstBlamed is the first part of the block that was blamed for an ambiguous failure, that is, for one such as a 404
+	// that could also be the endpoint's fault. Once it is set, further ambiguous failures are blamed immediately, so that
+	// bisection does not wait again at each level.
 	firstBlamed *blamedError
 }
 
@@ -121,7 +122,7 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 		return nil, stream.Poison(err)
 	}
 	if d.requestCount++; d.requestCount > 1 {
-		if err := stream.Pace(ctx, 1); err != nil {
+		if err := stream.Pace(ctx, 1); err != nil { // Wait until the rate limit allows one more request.
 			return nil, err
 		}
 	}
@@ -135,7 +136,8 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 	case ambiguous && d.isBatch:
 		err = errors.New(err.Error())
 	case ambiguous && d.firstBlamed != nil:
-		err = stream.Poison(&blamedError{errors.New(err.Error()), d.firstBlamed.proven})
+		err = stream.Poison(&blamedError{errors.New(err.Error()), d.firstBlamed.conclusive})
+	// An error without an exit code is unclassified. On a block's last attempt, blame it on these lines, conclusively.
 	case err != nil && stream.ExitCode(err) == 0 && d.isLastAttempt && d.lines != nil:
 		err = stream.Poison(&blamedError{err, true})
 	default:
@@ -155,8 +157,8 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 	}
 	res, cached := d.finished.byPart[part]
 	if cached {
-		if res.discardedOnRetry {
-			d.record.Calls.Reuse()
+		if res.countedAsRepeated {
+			d.record.Calls.Reuse() // Correct the call statistics: this request is not repeated after all.
 		}
 		return res.response, res.err
 	}
@@ -164,7 +166,8 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 		return outs[0].Body, nil
 	}
 	res.response, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
-	res.discardedOnRetry = d.url.HasFields() && res.err == nil && d.journal == nil && !d.record.Calls.Redelivered()
+	// Without a journal, the response survives only in this client's cache. Calls holds the record's call statistics.
+	res.countedAsRepeated = d.url.HasFields() && res.err == nil && d.journal == nil && !d.record.Calls.Redelivered()
 	d.finished.add(part, res)
 	if res.err == nil && part != "" { // The inlet journals the result of a complete record.
 		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response}})
@@ -177,6 +180,7 @@ func (d *deliveryAttempt) postBlock(ctx context.Context) error {
 	var rejected post.Refused
 	var firstBlamedErr error // the error that wraps d.firstBlamed
 	failures, anyAccepted := 0, false
+	// Sift tries all lines, starting at index 0, bisects each range that is rejected, and collects the bad lines in rejected.
 	err := rejected.Sift(d.lines, 0, nil, func(lo, hi int) error {
 		response, err := d.postPart(ctx, lo, hi)
 		if err == nil {
@@ -192,7 +196,7 @@ func (d *deliveryAttempt) postBlock(ctx context.Context) error {
 		return err
 	})
 	switch allFailed := errors.Is(err, errAllPartsFailed); {
-	case (allFailed || err == nil) && !anyAccepted && d.firstBlamed != nil && !d.firstBlamed.proven && len(d.lines) > maxIsolatedFailures:
+	case (allFailed || err == nil) && !anyAccepted && d.firstBlamed != nil && !d.firstBlamed.conclusive && len(d.lines) > maxIsolatedFailures:
 		// So many rejected lines without any success point to the endpoint, not the lines. Discard the results and
 		// retry later.
 		d.finished = newBlockResults()
@@ -214,6 +218,7 @@ func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
 		if fieldpath.IsBlank(d.lines[i]) {
 			continue
 		}
+		// With a single line, Sift only adds the line to rejected if the endpoint rejects it.
 		err := rejected.Sift(d.lines[i:i+1], i, nil, func(int, int) error {
 			response, err := d.postPart(ctx, i, i+1)
 			if err != nil || retryErr != nil {
@@ -233,9 +238,9 @@ func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
 type partResult struct {
 	response []byte
 	err      error
-	// discardedOnRetry is set if a retry of the block counts this request as a repeated call, because the retry may run
-	// on another node. A retry that finds this result in the cache corrects the count.
-	discardedOnRetry bool
+	// countedAsRepeated is set if a retry of the block counts this request as a repeated call in the role's statistics,
+	// because the retry may run on another node. A retry that finds this result in the cache corrects the count.
+	countedAsRepeated bool
 }
 
 // blockResults holds the final results of a block's parts: successes and permanent rejections.

@@ -40,9 +40,9 @@ type Config struct {
 	URL         string
 	Method      string // "" means POST
 	Header      map[string]string
-	Dead, Retry []int         // see StatusPolicy
+	Dead, Retry []int         // the statuses that make a dead letter, and those that cause a later retry
 	Timeout     time.Duration // the time that Post allows for one request
-	Attempts    int           // the first attempt at which an ambiguous failure can be blamed on the record
+	Attempts    int           // the first attempt at which a failure that may be the endpoint's fault can be blamed on the record
 	Conns       int           // the maximum number of concurrent requests
 	Ordered     bool          // The lines of a block must be delivered in order.
 	// Post sends one request by calling Client.Do, and returns the body of a 2xx response.
@@ -57,8 +57,8 @@ type Client struct {
 	statusPolicy StatusPolicy
 	pooled       *http.Transport // reuses connections
 	unpooled     *http.Transport // opens a new connection for each request
-	blame        BlameTracker
-	results      resultCache
+	blame        BlameTracker    // decides whether a failure is the fault of the record or of the endpoint
+	results      resultCache     // the results of partly delivered blocks, so that a retry does not post their lines again
 }
 
 // New creates a client. Any error is a *stream.ConfigError.
@@ -155,6 +155,7 @@ func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, conne
 		transport = c.unpooled
 	}
 	resp, err = transport.RoundTrip(c.newHTTPRequest(ctx, q, progress))
+	// The repeated request first waits for the role's rate limit (stream.Pace).
 	if err != nil && progress.reused.Load() && !progress.multiplexed.Load() && !progress.gotResponse.Load() && stream.Pace(ctx, 1) == nil && ctx.Err() == nil {
 		progress = new(requestProgress)
 		resp, err = c.unpooled.RoundTrip(c.newHTTPRequest(ctx, q, progress))
@@ -164,6 +165,7 @@ func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, conne
 		return resp, true, nil
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		// The cause may be this machine's trust store, so mark the error as local: another node may still succeed.
 		return nil, false, &stream.ConfigError{Err: health.MarkLocal(cert)}
 	}
 	switch {

@@ -16,8 +16,8 @@ const (
 	// maxErrorBodyBytes is how much of an error response is read and searched for secrets. It exceeds the amount that
 	// is shown, so that truncation cannot cut a secret in two and leave its first half visible.
 	maxErrorBodyBytes = 4 << 10
-	// isolatedRejectionDelay is how long the last few records must keep being rejected before they are blamed, when no
-	// later request shows that the endpoint works.
+	// isolatedRejectionDelay applies if only a few records are being rejected, and no later request shows that the endpoint
+	// works. They must keep being rejected for this long before they, and not the endpoint, are held to be at fault.
 	isolatedRejectionDelay = 8 * time.Second
 )
 
@@ -37,7 +37,7 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 		return nil
 	}
 	text := p.Secrets.Redact(string(body[:min(len(body), maxErrorBodyBytes)]))
-	text = text[:min(len(text), post.AnswerShown)]
+	text = text[:min(len(text), post.AnswerShown)] // Keep only as many bytes as an error message shows.
 	redacted := &http.Response{StatusCode: resp.StatusCode, Status: p.Secrets.Redact(resp.Status), Header: resp.Header}
 	message := redacted.Status
 	if words := strings.Fields(strings.ToValidUTF8(text, "?")); len(words) > 0 {
@@ -47,9 +47,12 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	case slices.Contains(p.Dead, resp.StatusCode):
 		return stream.Poison(errors.New(message))
 	case slices.Contains(p.Retry, resp.StatusCode):
-		return stream.Defer(post.RetryAfter(resp, time.Now()), errors.New(message))
+		return stream.Defer(post.RetryAfter(resp, time.Now()), errors.New(message)) // Only this record waits; the others proceed.
 	}
+	// Outcome applies the defaults: a retry for statuses such as 429 and 503, and a dead letter for most other 4xx.
 	err := post.Outcome(redacted, []byte(text), time.Now())
+	// A refusal is a status such as 401 or 404, which usually concerns the URL or the client rather than the record. Pause
+	// is the delay before the next try, and Alone the delay after which an isolated failure is blamed on the record.
 	if after, _ := stream.RetryAfter(err); post.IsRefusal(resp.StatusCode) {
 		return &AmbiguousError{Err: errors.New(err.Error()), Pause: after, Alone: isolatedRejectionDelay}
 	}

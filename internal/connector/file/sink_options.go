@@ -16,9 +16,11 @@ import (
 // Parquet. name is the template for the names of the files. The file sink and the object store sink share this code,
 // and the validation below.
 func NewPartsConfig(name string, env connector.SinkEnv) write.PartitionedConfig {
+	// With the option hive, columns that appear in directory names such as app=web are left out of the files.
 	if env.Hive {
 		env.RemoveColumns(write.HiveKeys(env.Dir, name))
 	}
+	// Template has {node} filled in, and OnAllNodes is the template before that, which covers the files of every node.
 	cfg := write.PartitionedConfig{SinkEnv: env, Template: env.ExpandNode(name), OnAllNodes: name}
 	if connector.IsParquet(name) {
 		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(env.Columns) }
@@ -34,15 +36,16 @@ func CheckPartsOptions(d *configkey.Decoder, n configkey.Node, name string, o *c
 			return d.Errorf(configkey.ValueOf(configkey.ValueOf(n, "columns"), c.Name), "column %s: %v", configkey.Truncate(c.Name), err)
 		}
 	}
-	seen := configkey.KeyNodes(n)
-	switch csvKey := cmp.Or(seen["csv"], seen["header"]); {
+	keyNodes := configkey.KeyNodes(n)
+	switch csvKey := cmp.Or(keyNodes["csv"], keyNodes["header"]); {
 	case connector.IsParquet(name) && csvKey != nil:
 		return d.Errorf(csvKey, "sink has %s, and its name says Parquet: leave one out", csvKey.Value)
+	// A name that still contains a placeholder or an unset variable (IsUnresolved) cannot be checked yet.
 	case connector.IsParquet(name), d.IsUnresolved(name):
 	case connector.IsParquet(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst")):
 		return d.Errorf(n, "Parquet is compressed already: end the name with .parquet")
 	case o.Columns != nil:
-		return d.Errorf(seen["columns"], "sink has columns, which needs a name that ends with .parquet: those of CSV go in header")
+		return d.Errorf(keyNodes["columns"], "sink has columns, which needs a name that ends with .parquet: those of CSV go in header")
 	}
 	return cmp.Or(o.CheckTime(d, n, name), o.CheckHeader(d, n), checkHive(d, n, name, *o))
 }
@@ -74,7 +77,8 @@ var (
 func rejectURL(d *configkey.Decoder, n configkey.Node, key string) error {
 	text, err := d.ExpandedText(n, key)
 	if m := urlSchemeRE.FindStringSubmatch(text); m != nil {
-		return d.Errorf(n, "%s is a URL (%s), and must be a local path: for a bucket write {s3: 's3://…'}, and for a server {http: URL}", key, configkey.Truncate(m[0]))
+		return d.Errorf(n, "%s is a URL (%s), and must be a local path: for a bucket write {s3: 's3://…'}, and for a server {http: URL}",
+			key, configkey.Truncate(m[0]))
 	}
 	return err
 }
@@ -90,6 +94,7 @@ func checkFileName(d *configkey.Decoder, n configkey.Node, _ string) error {
 
 // checkDirectoryName rejects URLs, and placeholders other than {node}, in the path of a directory sink.
 func checkDirectoryName(d *configkey.Decoder, n configkey.Node, _ string) error {
+	// Reject the placeholders that depend on a line's fields or time. Variables are masked, since they have braces too.
 	if fileseries.NeedsNamer(variableRE.ReplaceAllString(n.Value, "x")) {
 		return d.Errorf(n, "directory can have only {node}: to sort lines into files, write {file: 'out/{json:app}/{date}.jsonl'}")
 	}

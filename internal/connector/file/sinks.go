@@ -22,6 +22,7 @@ var SinkKind = connector.Sink[string]{
 	Type:    pathType("sink: stdout").WithCheck(checkFileName),
 	Options: []string{"append", "header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
 	Check: func(d *configkey.Decoder, n configkey.Node, path string, o *connector.SinkOptions) error {
+		// Check the name against the rotation settings, unless it still contains an unset variable or a placeholder for one.
 		if err := o.Series(path).Check(); err != nil && !d.IsUnresolved(path) {
 			return d.Errorf(configkey.KeyNodes(n)["rotate"], "%v", err)
 		}
@@ -32,6 +33,7 @@ var SinkKind = connector.Sink[string]{
 		if err := rejectPerProcessStream(path, "sink: stdout"); err != nil {
 			return nil, err
 		}
+		// A sink that chooses a file for each line, or encodes lines as CSV or Parquet, cannot copy blocks unchanged.
 		if env.ProcessesEachLine(path) {
 			return write.OpenPartitioned(NewPartsConfig(path, env))
 		}
@@ -45,11 +47,15 @@ var SinkKind = connector.Sink[string]{
 
 // fileSinkTraits describes a file sink to the planner and to lint, without opening it.
 func fileSinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
+	// Records can be stored twice only if another node takes over (Repeats). The sink locks its file. Sample is an example
+	// of a path that it writes, and Shown is the destination in the summary of a run.
 	t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode, Stores: connector.StoresText, Locks: true, File: path, Sample: path, Shown: path}
 	t.ByLine = o.ProcessesEachLine(path)
 	t.ReadsJSON = o.ReadsJSON(path)
+	// A Parquet sink buffers records, and acks them long after it receives them.
 	t.HoldsAcks = connector.IsParquet(path)
 	if t.HoldsAcks {
+		// After the sink has closed, check that no acked rows are left in a hidden file, as a kill can cause.
 		t.Delivered = func(node string) error { return write.CheckNoHiddenOutput(strings.ReplaceAll(path, "{node}", node)) }
 	}
 	if s := o.Series(path); s.Rotates() || t.ByLine {
@@ -60,6 +66,7 @@ func fileSinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
 		t.Warning = "has {date} or {n} in the name of its file, which are plain text without rotate: add rotate, as in rotate: {every: 24h}"
 	}
 	if !strings.Contains(path, "{node}") {
+		// Several nodes would write to the same file. Clash describes that conflict and its remedy for lint.
 		ext := filepath.Ext(path)
 		t.Clash = "one file: name it " + strings.TrimSuffix(filepath.Base(path), ext) + "-{node}" + ext
 	}

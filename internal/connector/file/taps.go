@@ -27,6 +27,8 @@ var TapKind = connector.Tap[string]{
 			return nil, err
 		}
 		if env.Follow {
+			// The user has left the framing open (AnyRecords), records carry line numbers, other nodes serve the role too, and there
+			// is no data directory for a journal.
 			if env.AnyRecords && env.Text.Numbered && env.Events == nil && env.DataDir == "" && !env.Alone {
 				env.Text.Block = false // Blocks need a journal to be resent after a restart, and single lines do not.
 			}
@@ -39,7 +41,8 @@ var TapKind = connector.Tap[string]{
 
 var (
 	// GlobTapKind declares `tap: {glob: PATTERNS}`, which reads or follows the files that match.
-	GlobTapKind = newGlobKind("glob", "The files that match a pattern. ** is any number of directories.", configkey.NewType(configkey.TextOrListSchema, decodeGlobs))
+	GlobTapKind = newGlobKind("glob", "The files that match a pattern. ** is any number of directories.",
+		configkey.NewType(configkey.TextOrListSchema, decodeGlobs))
 	// DirectoryTapKind declares `tap: {directory: PATH}`, a shorthand for the glob PATH/*.
 	DirectoryTapKind = newGlobKind("directory", "All files of a directory.", configkey.NewType(configkey.TextSchema, decodeDirectory))
 )
@@ -77,16 +80,16 @@ func applyUntilEnd(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap,
 
 // checkFollowOptions rejects invalid combinations of follow, watch, from, until and csv.
 func checkFollowOptions[S any](d *configkey.Decoder, n configkey.Node, _ S, o *connector.TapOptions) error {
-	switch seen := configkey.KeyNodes(n); {
+	switch keyNodes := configkey.KeyNodes(n); {
 	case o.Follow && o.CSV && !o.UntilEnd:
-		return d.Errorf(seen["csv"], "tap has csv, which goes with follow only beside until: end: "+
+		return d.Errorf(keyNodes["csv"], "tap has csv, which goes with follow only beside until: end: "+
 			"add that, or read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
 	case o.Follow && o.Watch:
-		return d.Errorf(seen["watch"], "tap has follow, for files that grow, and watch, for files that come complete: leave one out")
-	case !o.Follow && seen["from"] != nil:
-		return d.Errorf(seen["from"], "tap has from, which says where a followed file begins: add follow: true, or leave it out")
+		return d.Errorf(keyNodes["watch"], "tap has follow, for files that grow, and watch, for files that come complete: leave one out")
+	case !o.Follow && keyNodes["from"] != nil:
+		return d.Errorf(keyNodes["from"], "tap has from, which says where a followed file begins: add follow: true, or leave it out")
 	case !o.Follow && o.UntilEnd:
-		return d.Errorf(seen["until"], "tap has until, which says where a followed file ends: add follow: true, or leave it out")
+		return d.Errorf(keyNodes["until"], "tap has until, which says where a followed file ends: add follow: true, or leave it out")
 	}
 	return nil
 }
@@ -95,6 +98,9 @@ func checkFollowOptions[S any](d *configkey.Decoder, n configkey.Node, _ S, o *c
 func tapTraits(path string, patterns []string, o connector.TapOptions) connector.TapTraits {
 	unbounded := o.Follow && !o.UntilEnd || o.Watch
 	interleavesFiles := o.Follow && patterns != nil
+	// Endless means unbounded, and Suspends that the tap ends although its input does not. Origin says that the tap knows
+	// where each line came from. Journals says that even single lines keep their IDs only thanks to a journal, and SkipsOld
+	// that a first run starts at the current end of the input.
 	return connector.TapTraits{
 		Endless: unbounded, Suspends: o.UntilEnd, Resumes: true, Rereadable: !unbounded, StableIDs: true, Ordered: !o.Watch && !interleavesFiles,
 		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: interleavesFiles || o.UntilEnd || o.Follow && o.Events != nil,
@@ -116,6 +122,7 @@ func decodeGlobs(d *configkey.Decoder, n configkey.Node, _ string) ([]string, er
 		if err != nil {
 			return "", err
 		}
+		// A pattern that still contains an unset variable or a placeholder cannot be validated yet.
 		if err := glob.Validate(g); err != nil && !d.IsUnresolved(g) {
 			return "", d.Errorf(v, "glob: %v", err)
 		}

@@ -60,17 +60,17 @@ func (a Alphabet) appendEscaped(dst []byte, c byte) []byte {
 
 // appendValue gives the same result as Alphabet.appendValue, with a fast path for short ASCII values.
 func (n *Namer) appendValue(dst, value []byte) []byte {
-	out, allBits := dst, byte(0)
-	for _, c := range value[:min(len(value), n.valueLimit+1)] {
-		allBits |= c
+	out, orOfBytes := dst, byte(0)
+	for _, c := range value[:min(len(value), n.maxEscapedBytes+1)] {
+		orOfBytes |= c
 		if n.allowed[c] {
 			out = append(out, c)
 		} else {
 			out = n.alphabet.appendEscaped(out, c)
 		}
 	}
-	if allBits >= utf8.RuneSelf || value[0] == '.' || len(out)-len(dst) > n.valueLimit {
-		return n.alphabet.appendValue(dst, value, n.valueLimit)
+	if orOfBytes >= utf8.RuneSelf || value[0] == '.' || len(out)-len(dst) > n.maxEscapedBytes {
+		return n.alphabet.appendValue(dst, value, n.maxEscapedBytes)
 	}
 	return out
 }
@@ -113,13 +113,13 @@ func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
 //
 // A Namer is not safe for concurrent use.
 type Namer struct {
-	parts      []templatePart
-	alphabet   Alphabet
-	allowed    [256]bool       // alphabet.allowedASCII()
-	timeField  *fieldpath.Path // the field that holds a line's time; nil means the wall clock
-	readsJSON  bool            // lines must be JSON
-	valueLimit int             // maximum bytes of an escaped value
-	zone       Zone
+	parts           []templatePart
+	alphabet        Alphabet
+	allowed         [256]bool       // alphabet.allowedASCII()
+	timeField       *fieldpath.Path // the field that holds a line's time; nil means the wall clock
+	readsJSON       bool            // lines must be JSON
+	maxEscapedBytes int             // maximum bytes of an escaped value
+	zone            Zone
 
 	hourStart, hourEnd int64 // in Unix seconds: the hour for which the time parts are formatted
 	nameBuf, valueBuf  []byte
@@ -135,23 +135,24 @@ type templatePart struct {
 // NewNamer returns a Namer for a template. timeField is the path of the field that holds a line's time. If it is "",
 // the wall clock is used.
 func NewNamer(template, timeField string, a Alphabet) *Namer {
-	n := &Namer{alphabet: a, allowed: a.allowedASCII(), readsJSON: timeField != "" || HasField(template), valueLimit: maxValueBytes}
+	n := &Namer{alphabet: a, allowed: a.allowedASCII(), readsJSON: timeField != "" || HasField(template), maxEscapedBytes: maxValueBytes}
 	if timeField != "" {
 		n.timeField = new(fieldpath.Parse(timeField))
 	}
-	sample := ""
+	// Build a name with a zero byte for each field, to see how much of each path segment remains for the field values.
+	sampleName := ""
 	for _, t := range tokenize(template) {
 		p := templatePart{text: t, layout: timeLayouts[t]}
 		if isFieldPlaceholder(t) {
 			p.field = new(fieldPathOf(t))
 			t = "\x00"
 		}
-		sample += SampleName(t, time.Time{})
+		sampleName += SampleName(t, time.Time{})
 		n.parts = append(n.parts, p)
 	}
-	for segment := range strings.SplitSeq(sample, "/") {
+	for segment := range strings.SplitSeq(sampleName, "/") {
 		if fields := strings.Count(segment, "\x00"); fields > 0 {
-			n.valueLimit = max(minValueLimitBytes, min(n.valueLimit, (maxSegmentBytes-len(segment))/fields))
+			n.maxEscapedBytes = max(minValueLimitBytes, min(n.maxEscapedBytes, (maxSegmentBytes-len(segment))/fields))
 		}
 	}
 	return n
@@ -216,6 +217,7 @@ func (n *Namer) setHour(t time.Time) {
 			continue
 		}
 		p.text = t.In(n.zone.locationOrUTC()).Format(p.layout)
+		// There is a warning only if the user chose no zone.
 		if n.zone.warning != nil && n.timeField != nil && p.layout != timeLayouts["{hour}"] && p.text != t.Format(p.layout) {
 			n.zone.warning.logOnce(t)
 		}
@@ -235,8 +237,8 @@ func (n *Namer) timeOf(line []byte) (time.Time, error) {
 	return t, nil
 }
 
-// webLayouts are the time formats of access logs, mail and HTTP.
-var webLayouts = []string{"02/Jan/2006:15:04:05 -0700", time.RFC1123Z, "Mon, 02 Jan 2006 15:04:05 GMT"}
+// internetTimeLayouts are the time formats of access logs, mail and HTTP.
+var internetTimeLayouts = []string{"02/Jan/2006:15:04:05 -0700", time.RFC1123Z, "Mon, 02 Jan 2006 15:04:05 GMT"}
 
 // maxUnixSeconds distinguishes the units of a Unix time: a larger number must be in a finer unit. As seconds it is in
 // the year 5138, and as milliseconds in 1973.
@@ -245,7 +247,7 @@ const maxUnixSeconds = 1e11
 // parseTime parses a date, or a Unix time in seconds, milliseconds, microseconds or nanoseconds. zone applies to a date
 // that has no UTC offset.
 func parseTime(text string, zone *time.Location) (t time.Time, ok bool) {
-	if strings.IndexByte(text, '-') == len("2026") {
+	if strings.IndexByte(text, '-') == len("2026") { // a date that starts with a four-digit year
 		t, err := timeparse.ParseInLocation(text, zone)
 		return t, err == nil
 	}
@@ -253,9 +255,9 @@ func parseTime(text string, zone *time.Location) (t time.Time, ok bool) {
 		for count >= maxUnixSeconds {
 			count /= 1000
 		}
-		return time.Unix(count, 0).UTC(), count > -maxUnixSeconds/10
+		return time.Unix(count, 0).UTC(), count > -maxUnixSeconds/10 // Reject times before about 1650.
 	}
-	for _, layout := range webLayouts {
+	for _, layout := range internetTimeLayouts {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t, true
 		}

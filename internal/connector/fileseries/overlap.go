@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// Meets is an overlap test. It reports whether a regular expression matches the start of any name that the series can
-// produce from its template. weir uses it to find patterns in a pipeline that would match a sink's own outputs. The
-// assertions \b and \B are assumed to hold.
+// Meets reports whether a series overlaps a regular expression, that is, whether expr matches the start of any name that
+// the series' template can produce. weir uses it to find patterns in a pipeline that would match a sink's own outputs.
+// The assertions \b and \B are assumed to hold.
 func (s Series) Meets(expr string) bool {
 	namesProg, exprProg := compileProgram(s.nameRegexp().String()), compileProgram("(?:"+expr+")(?s:.*)")
 	if namesProg == nil || exprProg == nil {
@@ -16,13 +16,13 @@ func (s Series) Meets(expr string) bool {
 	}
 	// Intersect the two automata: search all pairs of instructions that the same text can lead to, for a pair in which
 	// both match.
-	type pair struct {
+	type statePair struct {
 		pc    [2]uint32 // the instruction index in each program
 		atEnd bool      // a $ has been passed, so no more text may follow
 	}
-	visited := make(map[pair]bool)
-	var reachesMatch func(pair) bool
-	reachesMatch = func(p pair) bool {
+	visited := make(map[statePair]bool)
+	var reachesMatch func(statePair) bool
+	reachesMatch = func(p statePair) bool {
 		if visited[p] {
 			return false
 		}
@@ -45,10 +45,11 @@ func (s Series) Meets(expr string) bool {
 		if a.Op == syntax.InstMatch && b.Op == syntax.InstMatch {
 			return true
 		}
-		overlap := slices.ContainsFunc(a.Rune, b.MatchRune) || slices.ContainsFunc(b.Rune, a.MatchRune) // If two ranges overlap, one contains a bound of the other.
-		return overlap && !p.atEnd && reachesMatch(pair{pc: [2]uint32{a.Out, b.Out}})
+		// Both instructions consume a character. If their ranges overlap, one contains a bound of the other.
+		overlap := slices.ContainsFunc(a.Rune, b.MatchRune) || slices.ContainsFunc(b.Rune, a.MatchRune)
+		return overlap && !p.atEnd && reachesMatch(statePair{pc: [2]uint32{a.Out, b.Out}})
 	}
-	return reachesMatch(pair{pc: [2]uint32{uint32(namesProg.Start), uint32(exprProg.Start)}})
+	return reachesMatch(statePair{pc: [2]uint32{uint32(namesProg.Start), uint32(exprProg.Start)}})
 }
 
 // compileProgram compiles a regular expression into its instructions. It returns nil if the expression is invalid.
@@ -61,8 +62,9 @@ func compileProgram(expr string) *syntax.Prog {
 	return prog
 }
 
-// Typical returns the series with a fixed sample value in place of {node} and of each {json:PATH}. An expression that
-// matches this series does not depend on particular values of the fields.
+// Typical returns a sample of the series, with the fixed value "x" in place of {node} and of each {json:PATH}, the
+// placeholder for a field of the line. If an expression overlaps the sample, the overlap does not depend on particular
+// values of the fields.
 func (s Series) Typical() Series {
 	tokens := tokenize(s.Name)
 	for i, t := range tokens {

@@ -53,6 +53,8 @@ func (s Series) Numbered() bool { return strings.Contains(s.Name, numberPlacehol
 
 // Check returns an error if rotation could give two outputs the same name.
 func (s Series) Check() error {
+	// Each day gets its own name if the template has {date} or {day} and the period is a whole number of days. A Namer
+	// fills in {day} and {hour}.
 	daily := (s.HasPlaceholder() || strings.Contains(s.Name, "{day}")) && s.Every%day == 0
 	hourly := strings.Contains(s.Name, "{hour}") && s.Every == time.Hour
 	if s.Numbered() || s.Size == 0 && (s.Every == 0 || daily || hourly) {
@@ -66,10 +68,10 @@ func (s Series) Path(startAt time.Time, n int64) string {
 	return WithNumber(strings.ReplaceAll(s.Name, datePlaceholder, startAt.In(s.Zone.locationOrUTC()).Format(time.DateOnly)), n)
 }
 
-// Shown returns the template as a wildcard pattern, with a * for each placeholder other than {node}.
+// Shown returns the wildcard pattern of the series: the template with a * for each placeholder other than {node}.
 func (s Series) Shown() string { return maskPlaceholders(s.Name, "*") }
 
-// End returns when an output that starts at startAt must be closed, or the zero time for never. Periods are aligned to
+// End returns the rotation time of an output that starts at startAt, or the zero time for never. Periods are aligned to
 // the clock, so a period of 1h ends on the full hour.
 func (s Series) End(startAt time.Time) (end time.Time) {
 	if s.Every > 0 {
@@ -84,7 +86,7 @@ func (s Series) End(startAt time.Time) (end time.Time) {
 
 // Split returns the deepest directory that contains all outputs, and the series relative to that directory.
 func (s Series) Split() (dir string, rel Series) {
-	first := strings.Index(maskPlaceholders(s.Name, "\x00"), "\x00")
+	first := strings.Index(maskPlaceholders(s.Name, "\x00"), "\x00") // A zero byte cannot occur in a path, so it marks the first placeholder.
 	dirLen := strings.LastIndex(s.Name[:max(first, 0)], "/") + 1
 	dir, s.Name = filepath.Clean(s.Name[:dirLen]), s.Name[dirLen:]
 	return dir, s

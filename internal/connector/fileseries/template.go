@@ -49,8 +49,8 @@ func HasField(name string) bool { return slices.ContainsFunc(tokenize(name), isF
 // HasTime reports whether a name has a time placeholder, such as {date} or {hour}.
 func HasTime(name string) bool { return slices.ContainsFunc(tokenize(name), isTimePlaceholder) }
 
-// NeedsNamer reports whether a name has a placeholder that only a Namer can fill in: a field, or a time other than
-// {date}.
+// NeedsNamer reports whether a name must be expanded for each line, which is the job of a Namer. That is so if it has a
+// field, or a time placeholder other than {date}.
 func NeedsNamer(name string) bool {
 	return slices.ContainsFunc(tokenize(name), func(t string) bool { return isFieldPlaceholder(t) || isTimePlaceholder(t) && t != datePlaceholder })
 }
@@ -67,7 +67,8 @@ func CheckName(name string) error {
 				return fmt.Errorf("%.40s names no field: write a path, as in {json:user.id}", t)
 			}
 		default:
-			return fmt.Errorf("there is no %.40s: it can be {json:PATH}, %s or %s", t, strings.Join(fixedPlaceholders[:len(fixedPlaceholders)-1], ", "), nodePlaceholder)
+			return fmt.Errorf("there is no %.40s: it can be {json:PATH}, %s or %s", t,
+				strings.Join(fixedPlaceholders[:len(fixedPlaceholders)-1], ", "), nodePlaceholder)
 		}
 	}
 	return nil

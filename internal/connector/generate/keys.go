@@ -24,7 +24,8 @@ func (s *TapSettings) keys() configkey.Set {
 	return configkey.Set{
 		"records": configkey.Count(math.MaxInt).Bind(&s.Records, configkey.ChangesResults, "How many lines to generate (default: no limit)."),
 		"size":    configkey.Size(topology.RecordBytesCeiling).Bind(&s.Size, configkey.ChangesResults, "The size of a line, as in 1KiB (default: 128)."),
-		"rate":    configkey.Count(math.MaxInt).Bind(&s.Rate, configkey.TuningOnly, "How many lines to generate per second (default: as fast as the pipeline accepts them)."),
+		"rate": configkey.Count(math.MaxInt).Bind(&s.Rate, configkey.TuningOnly,
+			"How many lines to generate per second (default: as fast as the pipeline accepts them)."),
 	}
 }
 
@@ -34,6 +35,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Doc:  "Generates numbered test lines.",
 	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).keys}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
+		// With a rate, lines arrive one at a time (Trickles). Spent is the message that explains why a second run reads nothing.
 		return connector.TapTraits{
 			Endless: s.Records == 0, Resumes: true, Rereadable: s.Records > 0, StableIDs: true, Ordered: true, Trickles: s.Rate > 0,
 			Spent: "generates its lines only once: use a program, as in tap: {sh: seq 10}",

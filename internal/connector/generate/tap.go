@@ -61,6 +61,7 @@ func NewTap(params Lines, cfg text.Config) (stream.Tap, error) {
 	if params.Size > text.MaxRecordBytes(cfg) {
 		return nil, fmt.Errorf("tap generate: Size: %d is more than a record may hold, %d bytes: raise record-max", params.Size, text.MaxRecordBytes(cfg))
 	}
+	// The partition is not shared between nodes, and can be read again from a position.
 	return &generateTap{PartitionScope: text.NewPartitionScope(false, true), cfg: cfg, params: params}, nil
 }
 
@@ -80,12 +81,14 @@ func (t *generateTap) Open(_ context.Context, partition string, pos stream.Posit
 		return nil, fmt.Errorf("open tap generate: it has no partition %s", partition)
 	}
 	line := lineTemplate(t.params.Size)
-	r := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
+	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
 	if t.cfg.Block && t.params.Rate > 0 {
-		r.Cut = text.FrameFixedBlocks
-		r.Block = int(min(t.params.Rate*blockInterval.Seconds()*float64(len(line)), text.DefaultMaxBlockBytes))
+		rule.Cut = text.FrameFixedBlocks
+		// The block size in bytes covers the lines of one blockInterval.
+		rule.Block = int(min(t.params.Rate*blockInterval.Seconds()*float64(len(line)), text.DefaultMaxBlockBytes))
 	}
-	offset, err := read.ParseCountPosition(r, pos, t.params.Size)
+	// A position holds a byte offset, and a hash of the framing rule and the line size, which must not have changed.
+	offset, err := read.ParseCountPosition(rule, pos, t.params.Size)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
@@ -93,11 +96,12 @@ func (t *generateTap) Open(_ context.Context, partition string, pos stream.Posit
 		params:         t.params,
 		line:           line,
 		linesGenerated: offset / int64(len(line)),
-		ruleHash:       r.Hash(t.params.Size),
+		ruleHash:       rule.Hash(t.params.Size),
 		consumedBytes:  offset,
-		pacer:          pacer{rate: t.params.Rate, startedAt: time.Now()},
+		limiter:        rateLimiter{rate: t.params.Rate, startedAt: time.Now()},
 	}
-	return text.NewReader(text.Config{Spread: t.cfg.Spread}, src, r, offset), nil
+	// Of the text settings only Spread applies, which shrinks blocks to keep the workers of a cluster busy.
+	return text.NewReader(text.Config{Spread: t.cfg.Spread}, src, rule, offset), nil
 }
 
 // numberDigits is the width of a line's number. The number wraps around when it overflows.
@@ -122,7 +126,7 @@ type lineSource struct {
 	ruleHash       uint32 // the hash of the framing rule and line size, stored in positions
 	consumedBytes  int64
 	position       []byte // the position after consumedBytes
-	pacer          pacer
+	limiter        rateLimiter
 }
 
 func (s *lineSource) Read(ctx context.Context, p []byte) (int, error) {
@@ -160,14 +164,14 @@ func (s *lineSource) waitForDueLines(ctx context.Context) (int, error) {
 	case len(s.unread) > 0: // Finish the current line, which was already due.
 		return 0, nil
 	}
-	paced, err := s.pacer.wait(ctx)
-	return min(due, paced), err
+	allowed, err := s.limiter.wait(ctx)
+	return min(due, allowed), err
 }
 
 // nextLine writes the next number into the current line and marks it as unread.
 func (s *lineSource) nextLine() {
 	s.linesGenerated++
-	s.pacer.linesIssued++
+	s.limiter.linesIssued++
 	for i, v := numberDigits-1, s.linesGenerated; i >= 0; i-- {
 		s.line[i] = byte('0' + v%10)
 		v /= 10
@@ -185,16 +189,16 @@ func (s *lineSource) Location() (string, int64) { return "generate", s.consumedB
 
 func (s *lineSource) Close() error { return nil }
 
-// A pacer computes how many lines are due at a fixed rate.
-type pacer struct {
+// A rateLimiter computes how many lines are due at a fixed rate.
+type rateLimiter struct {
 	rate        float64 // lines per second
 	startedAt   time.Time
-	linesIssued int64 // includes the time slots that were dropped because of maxCatchUp
+	linesIssued int64 // lines generated, plus those forgone because the tap fell behind by more than maxCatchUp
 }
 
 // dueLines returns how many lines may be generated at now. The first is due immediately, and another every 1/rate
 // seconds.
-func (p *pacer) dueLines(now time.Time) int {
+func (p *rateLimiter) dueLines(now time.Time) int {
 	due := int64(p.rate*now.Sub(p.startedAt).Seconds()) + 1 - p.linesIssued
 	maxBurst := max(1, int64(p.rate*maxCatchUp.Seconds()))
 	if due > maxBurst {
@@ -205,7 +209,7 @@ func (p *pacer) dueLines(now time.Time) int {
 }
 
 // wait blocks until at least one line is due, and returns how many are.
-func (p *pacer) wait(ctx context.Context) (int, error) {
+func (p *rateLimiter) wait(ctx context.Context) (int, error) {
 	for {
 		if n := p.dueLines(time.Now()); n > 0 {
 			return n, nil

@@ -28,9 +28,11 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() configkey.Set {
 	return configkey.Set{
-		"listen": configkey.NewType(configkey.TextSchema, readListen).Bind(&s.Listen, configkey.TuningOnly, "The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
-		"path":   configkey.Text.WithCheck(checkPath).Bind(&s.Path, configkey.TuningOnly, "The URL path at which the tap accepts requests."),
-		"token":  configkey.SecretText.WithCheck(checkToken).Bind(&s.Token, configkey.TuningOnly, "The bearer token that each request must have, as in '${TOKEN}'."),
+		"listen": configkey.NewType(configkey.TextSchema, readListen).Bind(&s.Listen, configkey.TuningOnly,
+			"The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
+		"path": configkey.Text.WithCheck(checkPath).Bind(&s.Path, configkey.TuningOnly, "The URL path at which the tap accepts requests."),
+		"token": configkey.SecretText.WithCheck(checkToken).Bind(&s.Token, configkey.TuningOnly,
+			"The bearer token that each request must have, as in '${TOKEN}'."),
 		"headers": configkey.NewType(configkey.ListOf(configkey.TextSchema), readHeaderNames).Bind(&s.Headers, configkey.ChangesResults,
 			"The request headers that each record gets, as in [X-Signature]."),
 		"cert": configkey.Path.Bind(&s.Cert, configkey.TuningOnly, "A PEM file with the certificate for HTTPS."),
@@ -43,9 +45,11 @@ var TapKind = connector.Tap[*TapSettings]{
 	Name: "http",
 	Doc:  "Listens on an address, and makes a record of the body of each POST.",
 	Type: configkey.Object[TapSettings]{
+		// Short names the key whose value may be written instead of the mapping, and Needs lists the required keys.
 		Keys: (*TapSettings).keys, Default: TapSettings{Path: "/"}, Short: "listen", Needs: []string{"listen"}, Example: "{listen: ':8080'}",
 	}.Type().WithCheck(checkAccess),
 	Traits: func(*TapSettings, connector.TapOptions) connector.TapTraits {
+		// The tap is unbounded, listens on a port, makes one record of each request, and knows where each came from.
 		return connector.TapTraits{Endless: true, Listens: true, Messages: true, Origin: true}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
@@ -55,7 +59,7 @@ var TapKind = connector.Tap[*TapSettings]{
 
 func readListen(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	listen, err := d.ExpandedText(n, key)
-	if err != nil || d.IsUnresolved(listen) {
+	if err != nil || d.IsUnresolved(listen) { // A variable whose value is not known yet cannot be validated.
 		return listen, err
 	}
 	host, port, err := net.SplitHostPort(listen)
@@ -139,9 +143,11 @@ func (e *Endpoint) Headers() map[string]string {
 
 func (e *Endpoint) keys() configkey.Set {
 	return configkey.Set{
-		"url":     connector.URLType("http", "https").Bind(&e.URL, configkey.ChangesResults, "The URL. {json:FIELD} stands for a field of the record."),
-		"method":  configkey.NewType(configkey.TextSchema, readMethod).Bind(&e.Method, configkey.ChangesResults, "GET, HEAD, POST, PUT, PATCH or DELETE (default: POST)."),
-		"header":  configkey.NewType(configkey.MapOf(configkey.TextSchema), readHeader).Bind(&e.Header, configkey.ChangesResults, "The headers of each request. A value may use ${NAME}."),
+		"url": connector.URLType("http", "https").Bind(&e.URL, configkey.ChangesResults, "The URL. {json:FIELD} stands for a field of the record."),
+		"method": configkey.NewType(configkey.TextSchema, readMethod).Bind(&e.Method, configkey.ChangesResults,
+			"GET, HEAD, POST, PUT, PATCH or DELETE (default: POST)."),
+		"header": configkey.NewType(configkey.MapOf(configkey.TextSchema), readHeader).Bind(&e.Header, configkey.ChangesResults,
+			"The headers of each request. A value may use ${NAME}."),
 		"timeout": configkey.Duration(maxRequestTimeout).Bind(&e.Timeout, configkey.TuningOnly, "How long a request may take (default: 30s)."),
 		"dead":    statusesType(&e.Retry).Bind(&e.Dead, configkey.TuningOnly, "The status codes that make the record a dead letter at once."),
 		"retry":   statusesType(&e.Dead).Bind(&e.Retry, configkey.TuningOnly, "The status codes after which the record is retried without limit."),
@@ -153,9 +159,10 @@ var EndpointType = configkey.Object[Endpoint]{Keys: (*Endpoint).keys, Short: "ur
 
 // SinkKind declares the http sink, which sends a request for each record.
 var SinkKind = connector.Sink[*Endpoint]{
-	Name:   "http",
-	Doc:    "Sends each record to an HTTP endpoint.",
-	Type:   EndpointType,
+	Name: "http",
+	Doc:  "Sends each record to an HTTP endpoint.",
+	Type: EndpointType,
+	// Posts means that the sink sends one request per record, even if the record is a block.
 	Traits: func(*Endpoint, connector.SinkOptions) connector.SinkTraits { return connector.SinkTraits{Posts: true} },
 	Open: func(e *Endpoint, env connector.SinkEnv) (stream.Sink, error) {
 		return NewSink(SinkConfig{

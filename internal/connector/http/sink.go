@@ -40,16 +40,17 @@ const (
 	// maxConcurrentPosts is how many requests may be in flight. It is enough to hide the round-trip time, and few
 	// enough for a server with one thread per request.
 	maxConcurrentPosts = 16
-	// maxDrainBytes is how much of a response body is read so that its connection can be reused. If the body is longer,
+	// maxDiscardBytes is how much of a response body is read so that its connection can be reused. If the body is longer,
 	// the connection is closed.
-	maxDrainBytes = 64 << 10
-	// drainTimeout is how long to wait for the rest of a response once its status is known.
-	drainTimeout = time.Second
+	maxDiscardBytes = 64 << 10
+	// discardTimeout is how long to wait for the rest of a response once its status is known.
+	discardTimeout = time.Second
 	// maxCachedOutcomes is how many records of partly failed Writes are remembered: two of the largest batches, which
 	// have 4096 records. Eviction costs repeated requests, which the idempotency key makes harmless.
 	maxCachedOutcomes = 8192
-	// minBlameDelay is how long a record is retried after an ambiguous failure, even though the endpoint accepts other
-	// records. It should outlast a brief failure of one of several servers behind the same address.
+	// minBlameDelay is how long a record is retried after an ambiguous failure, one that may be the fault of either the
+	// endpoint or the record, even though the endpoint accepts other records. Only then is the record blamed, so that it may
+	// become a dead letter. The delay should outlast a brief failure of one of several servers behind the same address.
 	minBlameDelay = 10 * time.Second
 	// ambiguousRetryDelay is the minimum delay between the retries of such a record once its attempts are used up.
 	ambiguousRetryDelay = time.Second
@@ -118,15 +119,16 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 	return err
 }
 
-// isRecordSpecific reports whether an error concerns only its own record, and implies nothing about the others.
+// isRecordSpecific reports whether an error concerns only its own record, and implies nothing about the others. Such a
+// record is either poison or deferred, which means that it is retried later while the others proceed.
 func isRecordSpecific(err error) bool { return stream.IsPoison(err) || stream.IsDeferred(err) }
 
 // postAll posts the records that have no cached outcome, and returns the result for each record. A nil result means
 // that the record was accepted.
 func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 	results := make([]error, len(records))
-	var halted atomic.Bool // set when further requests would be useless or out of order
-	var g errgroup.Group   // Every request ends within its timeout.
+	var stopPosting atomic.Bool // set when further requests would be useless or out of order
+	var g errgroup.Group        // Every request ends within its timeout.
 	g.SetLimit(maxConcurrentPosts)
 	if s.cfg.Ordered {
 		g.SetLimit(1)
@@ -138,18 +140,18 @@ func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
 			results[i] = previous.err
 			if previous.err != nil && s.cfg.Ordered {
 				_ = g.Wait() // Let the earlier records be posted first.
-				halted.Store(true)
+				stopPosting.Store(true)
 			}
 			continue
 		}
 		results[i] = errNotTried
 		g.Go(func() error {
-			if halted.Load() || ctx.Err() != nil {
+			if stopPosting.Load() || ctx.Err() != nil {
 				return nil
 			}
 			results[i] = s.client.Deliver(ctx, &records[i], func([]byte) error { return nil })
 			if results[i] != nil && (s.cfg.Ordered || !isRecordSpecific(results[i])) {
-				halted.Store(true)
+				stopPosting.Store(true)
 			}
 			return nil
 		})
@@ -190,13 +192,17 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	case !connected:
 		return nil, stream.Retry(0, store.NetworkCause(err))
 	default:
-		return nil, &endpoint.AmbiguousError{Err: store.NetworkCause(err), Pause: ambiguousRetryDelay, Proven: minBlameDelay, Alone: store.RetryTimeout, Stands: true}
+		// No response arrived. The record is blamed after the delay Proven if the endpoint accepts later requests, or after
+		// Alone if only a few records fail. While many fail, Stands keeps further records from being tried.
+		return nil, &endpoint.AmbiguousError{Err: store.NetworkCause(err), Pause: ambiguousRetryDelay,
+			Proven: minBlameDelay, Alone: store.RetryTimeout, Stands: true}
 	}
 	defer resp.Body.Close()
-	drainTimer := time.AfterFunc(drainTimeout, cancel)
-	defer drainTimer.Stop()
+	discardTimer := time.AfterFunc(discardTimeout, cancel)
+	defer discardTimer.Stop()
 	err = s.client.ClassifyResponse(resp)
-	_, _ = io.CopyN(io.Discard, resp.Body, maxDrainBytes)
+	_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
+	// An error without an exit code is unclassified, as a 500 is. After the delay Ever, the record is blamed in any case.
 	if err != nil && stream.ExitCode(err) == 0 {
 		err = &endpoint.AmbiguousError{Err: err, Pause: ambiguousRetryDelay, Proven: minBlameDelay, Alone: store.RetryTimeout, Ever: store.RetryTimeout}
 	}

@@ -145,7 +145,7 @@ func TestSinkPostsConcurrently(t *testing.T) {
 // Each kind of response maps to the right error, and none makes the sink hang or buffer without limit.
 func TestSinkClassifiesResponses(t *testing.T) {
 	tier.Slow(t)
-	long := strings.Repeat("x", 4*maxDrainBytes)
+	long := strings.Repeat("x", 4*maxDiscardBytes)
 	raw := func(text string) func(w http.ResponseWriter, _ string) bool {
 		return func(w http.ResponseWriter, _ string) bool {
 			c, _, err := w.(http.Hijacker).Hijack()
@@ -178,7 +178,7 @@ func TestSinkClassifiesResponses(t *testing.T) {
 		"without an end": {func(w http.ResponseWriter, _ string) bool {
 			w.WriteHeader(200)
 			w.(http.Flusher).Flush()
-			time.Sleep(2 * drainTimeout)
+			time.Sleep(2 * discardTimeout)
 			return false
 		}, accepted, ""},
 		"429":                  {status(429, "Retry-After", "7"), 75, "429 Too Many Requests: why"},

@@ -35,7 +35,8 @@ const (
 	// maxActiveRequests limits the requests that are being read or are waiting for their acks. It equals the number of
 	// unacked records that a link can hold.
 	maxActiveRequests = 4096
-	// maxConnections leaves space for as many connections again, whose clients are told to retry.
+	// maxConnections allows as many further connections as there are active requests, so that their clients can be told to
+	// retry.
 	maxConnections = 2 * maxActiveRequests
 	// maxBufferedBodyBytes limits the memory of all bodies that are being read concurrently. A single body may exceed
 	// it.
@@ -96,14 +97,14 @@ func newTap(listenCfg Listen, headers []string, cfg text.Config) (stream.Tap, er
 }
 
 type httpTap struct {
-	text.PartitionScope
-	cfg    text.Config
-	listen string
-	path   string
-	token  string
-	cert   serverauth.Certificate
+	text.PartitionScope // The zero value means that the input is local to this node and cannot be read again.
+	cfg                 text.Config
+	listen              string
+	path                string
+	token               string
+	cert                serverauth.Certificate
 
-	headers []string
+	headers []string // the names of the request headers to copy into records
 }
 
 func (t *httpTap) Partitions(context.Context) ([]string, error) {
@@ -138,7 +139,8 @@ func (e *portInUseError) ExitCode() int { return 75 }
 // serve handles the requests on ln until the returned reader is closed.
 func (t *httpTap) serve(ln net.Listener) *tapReader {
 	r := &tapReader{
-		path: t.path, token: t.token, allowedHosts: t.allowedHosts(ln), maxRecordBytes: text.MaxRecordBytes(t.cfg), addsOriginHeaders: t.cfg.Origin != nil, headerNames: t.headers,
+		path: t.path, token: t.token, allowedHosts: t.allowedHosts(ln),
+		maxRecordBytes: text.MaxRecordBytes(t.cfg), addsOriginHeaders: t.cfg.Origin != nil, headerNames: t.headers,
 		handoff: make(chan *tapRequest), stopped: make(chan struct{}), awaitingAck: make(map[uint64]*tapRequest),
 	}
 	r.server = &http.Server{
@@ -181,9 +183,9 @@ type tapReader struct {
 	addsOriginHeaders bool // Records get headers with the client's address and the path.
 	server            *http.Server
 	serving           sync.WaitGroup
-	handoff           chan *tapRequest
-	stopped           chan struct{} // closed by Close
-	positionBuf       [8]byte       // backs the position that Next returned last
+	handoff           chan *tapRequest // unbuffered; passes each request from its handler to Next
+	stopped           chan struct{}    // closed by Close
+	positionBuf       [8]byte          // backs the position that Next returned last
 
 	mu             sync.Mutex // protects all fields below
 	draining       bool       // No further requests are accepted.
@@ -204,7 +206,7 @@ type tapRequest struct {
 // Next receives the next request from its handler. If ctx ends first, the reader starts draining and rejects all
 // further requests.
 func (r *tapReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	defer stream.Starved(ctx)()
+	defer stream.Starved(ctx)() // Count the time in Next as idle in the tap's metrics.
 	select {
 	case q := <-r.handoff:
 		out := stream.Out{Body: q.body, Header: q.header}
@@ -356,7 +358,7 @@ func (r *tapReader) handle(req *http.Request) (status int, message string) {
 	}
 	size, status, message := r.readBody(body, &q.body)
 	if status == 0 {
-		status, message = r.handOff(q)
+		status, message = r.sendToNext(q)
 	}
 	r.mu.Lock()
 	r.bufferedBytes -= size
@@ -419,8 +421,8 @@ func (r *tapReader) reserveMemory(n int) bool {
 	return true
 }
 
-// handOff passes the request to Next. It returns status 0 if Next received it.
-func (r *tapReader) handOff(q *tapRequest) (status int, message string) {
+// sendToNext passes the request to Next. It returns status 0 if Next received it.
+func (r *tapReader) sendToNext(q *tapRequest) (status int, message string) {
 	r.mu.Lock()
 	q.number = r.nextNumber
 	r.nextNumber++

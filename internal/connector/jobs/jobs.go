@@ -41,15 +41,17 @@ func defaultSettings() *TapSettings {
 	return &TapSettings{Max: state.JobsMaxUnset, History: maxHistory}
 }
 
-// limits converts the settings to the form that the Raft log stores. There, a Max of state.JobsMaxUnset with zero Bytes
-// means that both limits have their defaults.
+// limits converts the settings to the form that the Raft log stores. state.JobsMaxUnset is 10,000, the default of
+// releases before 0.4.0. In the log, that Max with zero Bytes means that both limits have their current defaults.
 func (s *TapSettings) limits() *topology.Jobs {
 	limits := &topology.Jobs{Max: s.Max, Bytes: s.Bytes, History: s.History, Timeout: s.Timeout, Partial: s.Partial}
 	switch {
 	case s.Max != state.JobsMaxUnset:
-	case s.hasMax && s.Bytes == 0:
+	case s.hasMax && s.Bytes == 0: // The user wrote that very number, so set Bytes to keep Max from being taken for the default.
 		limits.Bytes = state.BacklogBytesDefault
-	case !s.hasMax && state.NeedsBacklog(topology.Jobs{Bytes: s.Bytes}): // A pipeline file for 0.3.0 keeps its limits.
+	// Bytes exceeds what releases before 0.4.0 allow, so use the newer default for Max too. A pipeline file that was written
+	// for 0.3.0 keeps its limits.
+	case !s.hasMax && state.NeedsBacklog(topology.Jobs{Bytes: s.Bytes}):
 		limits.Max = state.JobsMaxDefault
 	}
 	return limits
@@ -57,8 +59,10 @@ func (s *TapSettings) limits() *topology.Jobs {
 
 func (s *TapSettings) keys() configkey.Set {
 	return configkey.Set{
-		"max":     configkey.Count(maxUnfinishedJobs).Bind(&s.Max, configkey.TuningOnly, "How many jobs may be unfinished at once.").OnPresent(func() { s.hasMax = true }),
-		"bytes":   configkey.Size(maxBacklogBytes).WithCheck(checkBytes).Bind(&s.Bytes, configkey.TuningOnly, "The maximum total size of all unfinished jobs, as in 1GiB."),
+		"max": configkey.Count(maxUnfinishedJobs).Bind(&s.Max, configkey.TuningOnly,
+			"How many jobs may be unfinished at once.").OnPresent(func() { s.hasMax = true }),
+		"bytes": configkey.Size(maxBacklogBytes).WithCheck(checkBytes).Bind(&s.Bytes, configkey.TuningOnly,
+			"The maximum total size of all unfinished jobs, as in 1GiB."),
 		"history": configkey.Count(maxHistory).Bind(&s.History, configkey.TuningOnly, "How many ended jobs the cluster keeps."),
 		"timeout": configkey.Duration(maxJobTimeout).Bind(&s.Timeout, configkey.TuningOnly, "How long a job may take, as in 5m."),
 		"partial": configkey.Flag.Bind(&s.Partial, configkey.TuningOnly, "Counts a job as done if it has any result, even if one of its branches failed."),
@@ -77,9 +81,10 @@ var TapKind = connector.Tap[*TapSettings]{
 	Name:    "jobs",
 	Doc:     "Accepts jobs from weir submit and the HTTP API.",
 	Type:    configkey.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaultSettings(), Check: checkSchedule}.Type(),
-	Bare:    defaultSettings,
-	Ignores: []string{"csv"},
+	Bare:    defaultSettings, // for "tap: jobs" without a value
+	Ignores: []string{"csv"}, // has no effect, but an earlier release accepted it
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
+		// The tap is unbounded, all nodes see the same jobs (Remote), and each job is one record (Messages).
 		return connector.TapTraits{
 			Endless: true, Resumes: true, StableIDs: true, Remote: true, Messages: true, Jobs: s.limits(), Schedule: s.schedule,
 		}
@@ -94,7 +99,7 @@ var SinkKind = connector.Sink[bool]{
 	Type: configkey.Flag,
 	Bare: connector.NoSettings,
 	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Results: true}
+		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Results: true} // Results: each record goes to its job's submitter.
 	},
 	Open: func(bool, connector.SinkEnv) (stream.Sink, error) { return new(jobs.Sink), nil },
 }

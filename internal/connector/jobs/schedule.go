@@ -15,7 +15,8 @@ func (s *TapSettings) scheduleKeys() configkey.Set {
 	return configkey.Set{
 		"schedule": configkey.Cron.Bind(&s.schedule.Cron, configkey.TuningOnly, "A cron line. The tap submits a job at each of its times."),
 		"zone":     configkey.Zone.Bind(&s.schedule.Zone, configkey.TuningOnly, "The time zone of the schedule (default: UTC)."),
-		"document": document.Bind(&s.schedule.Document, configkey.ChangesResults, "The document that the schedule submits, as a mapping or JSON text (default: an empty object)."),
+		"document": document.Bind(&s.schedule.Document, configkey.ChangesResults,
+			"The document that the schedule submits, as a mapping or JSON text (default: an empty object)."),
 	}
 }
 
@@ -71,7 +72,7 @@ func appendJSON(b []byte, n configkey.Node) []byte {
 		return append(bytes.TrimSuffix(b, []byte(",")), ']')
 	case configkey.IsNull(n):
 		return append(b, "null"...)
-	case n.Style == 0 && json.Valid([]byte(n.Value)):
+	case n.Style == 0 && json.Valid([]byte(n.Value)): // Style 0 is an unquoted YAML scalar.
 		return append(b, n.Value...)
 	}
 	return appendJSONString(b, n.Value)

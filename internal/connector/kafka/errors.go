@@ -32,7 +32,7 @@ func (f *clientFactory) classifyError(err error) error {
 	case isPermanent(err):
 		return f.configError(f.explainError(err))
 	}
-	return transientError{fmt.Errorf("%s: %w", f.name, f.explainError(err))}
+	return transientError{fmt.Errorf("%s: %w", f.errorPrefix, f.explainError(err))}
 }
 
 // transientError wraps an error that classifyError has found worth a retry.
@@ -41,14 +41,15 @@ type transientError struct{ error }
 // isPermanent reports whether an error is caused by the user's settings or permissions.
 func isPermanent(err error) bool {
 	code, _ := errors.AsType[*kerr.Error](err)
+	// The broker rejects the credentials, the permissions, a name, or a feature that the client needs.
 	switch code {
 	case kerr.SaslAuthenticationFailed, kerr.UnsupportedSaslMechanism, kerr.IllegalSaslState, kerr.TopicAuthorizationFailed,
 		kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed, kerr.InvalidTopicException, kerr.InvalidGroupID,
 		kerr.UnsupportedVersion, kerr.UnsupportedForMessageFormat, kerr.InvalidRequiredAcks:
 		return true
 	}
-	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err) // this client does not trust the broker's certificate
+	_, plaintext := errors.AsType[tls.RecordHeaderError](err)             // the broker's port does not use TLS
 	return untrusted || plaintext || isTLSRejection(err)
 }
 

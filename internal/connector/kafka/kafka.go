@@ -1,16 +1,16 @@
 // Package kafka is weir's Kafka connector: a tap that reads topics and a sink that writes them. It uses the franz-go
 // client.
 //
-//	brokers ──fetch──> tapSession ──batches──> a partitionReader for each partition ──> records and gaps
-//	                   tapSession <──acked offsets── readers;  tapSession ──commit──> the consumer group
+//	brokers ──fetch──> tapSession ──batches──> a partitionReader for each partition ──> records
+//	                   tapSession <──acked offsets── readers; tapSession ──commit──> the consumer group
 //
-//	records ──> Sink ──one message per line, in rounds──> brokers
+//	records ──> Sink ──one message per line, at most one batch per partition in flight──> brokers
 //
 // The package never joins a consumer group and never creates a topic. DESIGN.md explains how records are numbered.
 //
-// Goroutines, in addition to those of the client: a session has one that commits offsets, and one for each broker
-// that it fetches from. They exit when the last reader closes. A sink has one while a Write is in flight, and Close
-// stops it.
+// Goroutines, in addition to those of the client: a tapSession, which a tap's readers share, has one that commits
+// offsets, and one for each broker that it fetches from. They exit when the last reader closes. A sink has one while a
+// Write is in flight, and Close stops it.
 package kafka
 
 import (
@@ -40,8 +40,8 @@ const (
 	// minRetryDelay and maxRetryDelay bound the backoff between two attempts.
 	minRetryDelay = 50 * time.Millisecond
 	maxRetryDelay = 2 * time.Second
-	// maxBatchBytes is the size limit of a decompressed record batch. It leaves ample space for a record of the largest
-	// allowed record-max, and is below the 100 MiB that a broker accepts in one request.
+	// maxBatchBytes is the size limit of a decompressed record batch. It leaves ample space for the largest record that
+	// the setting record-max can allow, and is below the 100 MiB that a broker accepts in one request.
 	maxBatchBytes = 96 << 20
 )
 
@@ -53,19 +53,21 @@ const HeaderID = "weir-id"
 // nor written to it.
 func isControlHeader(name string) bool {
 	switch name {
+	// In order, these headers give the form of a Kafka value, whether it was one line or document, the metadata of its
+	// messages, whether the record is a file, its location in the input, its job, and that it has no final newline.
 	case brokermsg.HeaderValue, brokermsg.HeaderSingle, brokermsg.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
 		return true
 	}
-	return brokermsg.IsOriginHeader(name)
+	return brokermsg.IsOriginHeader(name) // such as the file that the record came from
 }
 
 // clientFactory holds the connection settings of a topic, and creates franz-go clients from them. The tap and the sink
 // both embed it.
 type clientFactory struct {
-	topic    string
-	name     string // describes the brokers and the topic in error messages
-	usesSASL bool
-	options  []kgo.Opt
+	topic       string
+	errorPrefix string // describes the brokers and the topic in error messages
+	usesSASL    bool
+	options     []kgo.Opt
 }
 
 // newClientFactory builds the client options for a topic, and reads its TLS files. Any error is a *stream.ConfigError.
@@ -78,7 +80,7 @@ func newClientFactory(t KafkaTopic) (*clientFactory, error) {
 	// malformed responses to them.
 	versions.SetMaxKeyVersion(int16(kmsg.ApiVersions), 2)
 	versions.SetMaxKeyVersion(int16(kmsg.ListOffsets), 3)
-	f := &clientFactory{topic: t.Topic, name: fmt.Sprintf("kafka at %s, topic %s", strings.Join(t.Brokers, ","), t.Topic), usesSASL: t.SASL != nil}
+	f := &clientFactory{topic: t.Topic, errorPrefix: fmt.Sprintf("kafka at %s, topic %s", strings.Join(t.Brokers, ","), t.Topic), usesSASL: t.SASL != nil}
 	f.options = []kgo.Opt{
 		kgo.SeedBrokers(t.Brokers...), kgo.ClientID("weir"), kgo.MaxVersions(versions), kgo.DisableClientMetrics(),
 		kgo.DialTimeout(requestTimeout), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(30 * time.Second),
@@ -138,7 +140,7 @@ func (f *clientFactory) newClient(extra ...kgo.Opt) (*kgo.Client, error) {
 
 // configError wraps err in a *stream.ConfigError, which stops the run instead of being retried.
 func (f *clientFactory) configError(err error) error {
-	return &stream.ConfigError{Err: fmt.Errorf("%s: %w", f.name, err)}
+	return &stream.ConfigError{Err: fmt.Errorf("%s: %w", f.errorPrefix, err)}
 }
 
 func isConfigError(err error) bool {

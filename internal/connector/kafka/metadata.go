@@ -28,8 +28,8 @@ type topicMetadata struct {
 }
 
 type partitionLeader struct {
-	broker int32 // -1 if the partition has no leader
-	epoch  int32
+	broker      int32 // -1 if the partition has no leader
+	leaderEpoch int32
 }
 
 // topicID folds the topic's UUID into 64 bits. It distinguishes the topic from deleted topics with the same name, and
@@ -81,11 +81,11 @@ func fetchMetadata(ctx context.Context, requestor kmsg.Requestor, topic string) 
 	return m, nil
 }
 
-// probe fetches the topic's metadata over new connections, so that it also tests the credentials. An error that a retry
-// cannot fix is a *stream.ConfigError.
-func (f *clientFactory) probe(ctx context.Context) (*topicMetadata, error) {
+// checkTopic fetches the topic's metadata over new connections, so that it also tests the credentials. An error that a
+// retry cannot fix is a *stream.ConfigError.
+func (f *clientFactory) checkTopic(ctx context.Context) (*topicMetadata, error) {
 	for backoff, attempt := (wait.Backoff{Min: 2 * minRetryDelay, Max: maxRetryDelay}), 1; ; attempt++ {
-		m, err := f.probeOnce(ctx)
+		m, err := f.checkTopicOnce(ctx)
 		switch needsConfirmation := errors.Is(err, errClosedAfterHandshake) || errors.Is(err, kerr.UnknownTopicOrPartition); {
 		case err == nil:
 			return m, nil
@@ -100,9 +100,9 @@ func (f *clientFactory) probe(ctx context.Context) (*topicMetadata, error) {
 	}
 }
 
-// probeOnce queries all bootstrap brokers concurrently. It returns the first metadata that arrives or, if all requests
-// fail, the most informative error.
-func (f *clientFactory) probeOnce(ctx context.Context) (*topicMetadata, error) {
+// checkTopicOnce queries all bootstrap brokers concurrently. It returns the first metadata that arrives or, if all
+// requests fail, the most informative error.
+func (f *clientFactory) checkTopicOnce(ctx context.Context) (*topicMetadata, error) {
 	var handshake handshakeObserver
 	client, err := f.newClient(kgo.WithHooks(&handshake))
 	if err != nil {
@@ -123,21 +123,21 @@ func (f *clientFactory) probeOnce(ctx context.Context) (*topicMetadata, error) {
 			results <- result{m, err}
 		}()
 	}
-	var best result
+	var chosen result
 	for range seeds {
 		r := <-results
 		if isConnectionClosed(r.err) && handshake.completed.Load() {
 			r.err = errClosedAfterHandshake
 		}
 		_, isKafkaError := errors.AsType[*kerr.Error](r.err)
-		if best.m == nil && (best.err == nil || r.m != nil || isKafkaError || r.err == errClosedAfterHandshake || isPermanent(r.err)) {
-			best = r
+		if chosen.m == nil && (chosen.err == nil || r.m != nil || isKafkaError || r.err == errClosedAfterHandshake || isPermanent(r.err)) {
+			chosen = r
 		}
-		if best.m != nil {
+		if chosen.m != nil {
 			cancel()
 		}
 	}
-	return best.m, best.err
+	return chosen.m, chosen.err
 }
 
 // handshakeObserver is a client hook that records whether any broker has answered an ApiVersions request. A broker that
@@ -168,7 +168,7 @@ func listOffsets(ctx context.Context, client *kgo.Client, topic string, target i
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.IsolationLevel, req.Topics = readCommitted, []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
 	if target == offsetHighWatermark {
-		req.IsolationLevel, target = 0, offsetEnd
+		req.IsolationLevel, target = 0, offsetEnd // 0 is read_uncommitted.
 	}
 	for _, partition := range partitions {
 		p := kmsg.NewListOffsetsRequestTopicPartition()

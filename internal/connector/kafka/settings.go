@@ -39,12 +39,12 @@ type SASL struct {
 type TapSettings struct {
 	KafkaTopic
 	Group    string `json:",omitempty"` // the consumer group to which acked offsets are committed; "" means none
-	Latest   bool   `json:",omitempty"` // from: latest (skip the records that exist at the first start)
+	Latest   bool   `json:",omitempty"` // `from: latest`: skip the records that exist at the first start
 	UntilEnd bool   `json:",omitempty"` // until: end (stop at the current end of the topic)
 	Trim     bool   `json:",omitempty"` // oversize: trim (omit keys and headers that exceed weir's limits)
 
 	Topics []string `json:",omitempty"` // topic names and patterns; used instead of Topic
-	Since  int64    `json:",omitempty"` // from: TIME, in Unix milliseconds
+	Since  int64    `json:",omitempty"` // `from: TIME`: the start time, in Unix milliseconds
 }
 
 // SinkSettings is the configuration of a Kafka sink, as written in a pipeline file.
@@ -65,23 +65,32 @@ var saslMechanisms = []string{"plain", "scram-sha-256", "scram-sha-512"}
 const exampleSettings = "{brokers: ['127.0.0.1:9092'], topic: orders}"
 
 // configKeys declares the YAML keys that the tap and the sink share. Each entry has a parser, the field that it fills,
-// the effect that changing the key has on a pipeline with stored progress, and its documentation.
+// the effect that changing the key has on a pipeline with stored progress, and its documentation. The effect
+// TuningOnly means that the stored progress stays valid.
 func (t *KafkaTopic) configKeys() configkey.Set {
 	return configkey.Set{
 		"brokers": configkey.NewType(configkey.TextOrListSchema, readBrokers).Bind(&t.Brokers, configkey.TuningOnly, "The bootstrap brokers, as HOST:PORT."),
 		"topic":   configkey.NewType(configkey.TextSchema, readTopic).Bind(&t.Topic, configkey.ChangesLocation, "The name of the topic, which must exist."),
-		"tls":     configkey.NewType(configkey.AnyOf(configkey.Bool.Schema, new(TLS).configKeys().Schema()), readTLS).Bind(&t.TLS, configkey.TuningOnly, "Connects with TLS."),
-		"sasl":    configkey.NewType(new(SASL).configKeys().Schema("mechanism", "user", "password"), readSASL).Bind(&t.SASL, configkey.TuningOnly, "Authenticates with SASL."),
+		"tls": configkey.NewType(configkey.AnyOf(configkey.Bool.Schema, new(TLS).configKeys().Schema()),
+			readTLS).Bind(&t.TLS, configkey.TuningOnly, "Connects with TLS."),
+		"sasl": configkey.NewType(new(SASL).configKeys().Schema("mechanism", "user", "password"),
+			readSASL).Bind(&t.SASL, configkey.TuningOnly, "Authenticates with SASL."),
 	}
 }
 
 func (s *TapSettings) configKeys() configkey.Set {
 	return s.KafkaTopic.configKeys().With(configkey.Set{
-		"group":    configkey.LimitedText(maxGroupNameBytes).Bind(&s.Group, configkey.TuningOnly, "The consumer group to which the tap commits its acked offsets."),
-		"from":     configkey.NewType(configkey.TextSchema, s.readFrom).Bind(&s.Since, configkey.ChangesStartPosition, "Where to start in a partition without a checkpoint or a committed offset: earliest (default), latest or a time."),
-		"topic":    configkey.NewType(configkey.TextOrListSchema, s.readTopics).Bind(&s.Topics, configkey.ChangesLocation, "A topic that exists, a pattern such as 'logs-*' or '^logs-[0-9]+$', or a list of these."),
-		"until":    configkey.EnumBool("end", "end").Bind(&s.UntilEnd, configkey.TuningOnly, "Stops at the current end of the topic, instead of waiting for new records."),
-		"oversize": configkey.EnumBool("trim", "fail", "trim").Bind(&s.Trim, configkey.ChangesResults, "What to do with a record whose key or headers exceed weir's limits; trim omits them (default: fail)."),
+		"group": configkey.LimitedText(maxGroupNameBytes).Bind(&s.Group, configkey.TuningOnly,
+			"The consumer group to which the tap commits its acked offsets."),
+		"from": configkey.NewType(configkey.TextSchema, s.readFrom).Bind(&s.Since, configkey.ChangesStartPosition,
+			"Where to start in a partition without a checkpoint or a committed offset: earliest (default), latest or a time."),
+		"topic": configkey.NewType(configkey.TextOrListSchema, s.readTopics).Bind(&s.Topics, configkey.ChangesLocation,
+			"A topic that exists, a pattern such as 'logs-*' or '^logs-[0-9]+$', or a list of these."),
+		// EnumBool takes the word that sets the field to true, followed by all allowed words.
+		"until": configkey.EnumBool("end", "end").Bind(&s.UntilEnd, configkey.TuningOnly,
+			"Stops at the current end of the topic, instead of waiting for new records."),
+		"oversize": configkey.EnumBool("trim", "fail", "trim").Bind(&s.Trim, configkey.ChangesResults,
+			"What to do with a record whose key or headers exceed weir's limits; trim omits them (default: fail)."),
 	})
 }
 
@@ -93,7 +102,11 @@ var TapKind = connector.Tap[*TapSettings]{
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
 		names, patterns := s.namesAndPatterns()
 		return connector.TapTraits{
+			// The tap is unbounded without `until: end`. It resumes from checkpoints, and a reread record keeps its ID. With a
+			// group it also stores its offsets in Kafka, and with `from: latest` it skips the existing records.
 			Endless: !s.UntilEnd, Resumes: true, StableIDs: true, Commits: s.Group != "", SkipsOld: s.Latest,
+			// All nodes see the same input. Records have headers, can name the topic and offset that they came from, and can
+			// hold a value as an entire file.
 			Remote: true, Headers: true, Origin: true, WholeFiles: true,
 			Brokers: s.Brokers, Topics: names, TopicPatterns: patterns,
 		}
@@ -101,9 +114,14 @@ var TapKind = connector.Tap[*TapSettings]{
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
 		framing := env.Text
 		cfg := TapConfig{
+			// If a downstream role acks records that it has not stored durably, no offsets are committed. Counted names the
+			// downstream roles that have state.
 			TapSettings: *s, NoCommit: env.VolatileAcks, Counted: env.Counted, Log: env.Log,
+			// The planner has decided whether either framing will do, whether JSON documents must be put on one line, whether
+			// a sink stores tombstones, and whether a filter reads message metadata.
 			AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones, Meta: env.Meta,
-			Blocks: framing.Block, Files: framing.Files, Origin: framing.Origin != nil, SkipBlank: framing.SkipBlank && !framing.Files, RecordMax: framing.RecordMax,
+			Blocks: framing.Block, Files: framing.Files, Origin: framing.Origin != nil,
+			SkipBlank: framing.SkipBlank && !framing.Files, RecordMax: framing.RecordMax,
 		}
 		if len(s.Topics) > 0 {
 			return newMultiTopicTap(cfg)
@@ -121,7 +139,7 @@ func (s *TapSettings) readTopics(d *configkey.Decoder, n configkey.Node, key str
 		}
 		if !isPattern(entry) {
 			_, err = readTopic(d, v, key)
-		} else if _, regexpErr := regexp.Compile(patternToRegexp(entry)); regexpErr != nil && !d.IsUnresolved(entry) {
+		} else if _, regexpErr := regexp.Compile(patternToRegexp(entry)); regexpErr != nil && !d.IsUnresolved(entry) { // Text with a variable that has no value yet cannot be validated.
 			err = d.Errorf(v, "topic: %s", configkey.Truncate(regexpErr.Error()))
 		}
 		if err != nil {
@@ -157,8 +175,9 @@ func (s *TapSettings) readFrom(d *configkey.Decoder, n configkey.Node, key strin
 func (s *SinkSettings) configKeys() configkey.Set {
 	key := new(topology.Key)
 	return s.KafkaTopic.configKeys().With(configkey.Set{
-		"topic": configkey.NewType(configkey.TextSchema, readSinkTopic).Bind(&s.Topic, configkey.ChangesLocation, "The name of the topic, which must exist. It may have placeholders."),
-		"key":   connector.RecordKey(key, configkey.ChangesResults).OnPresent(func() { s.Key = key }),
+		"topic": configkey.NewType(configkey.TextSchema, readSinkTopic).Bind(&s.Topic, configkey.ChangesLocation,
+			"The name of the topic, which must exist. It may have placeholders."),
+		"key": connector.RecordKey(key, configkey.ChangesResults).OnPresent(func() { s.Key = key }),
 	})
 }
 
@@ -167,9 +186,9 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Name:    "kafka",
 	Doc:     "Writes each line to a Kafka topic.",
 	Type:    configkey.Object[SinkSettings]{Keys: (*SinkSettings).configKeys, Needs: []string{"brokers", "topic"}, Example: exampleSettings}.Type(),
-	Options: []string{"time", "zone"},
+	Options: []string{"time", "zone"}, // the general sink options that apply: they fill time placeholders in the topic name
 	Check: func(d *configkey.Decoder, n configkey.Node, s *SinkSettings, o *connector.SinkOptions) error {
-		return o.CheckTime(d, n, s.Topic)
+		return o.CheckTime(d, n, s.Topic) // Rejects those options if the name has no time placeholder.
 	},
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
 		return connector.SinkTraits{Stores: connector.StoresMessages, Brokers: s.Brokers, Topic: s.Topic}

@@ -23,15 +23,15 @@ const writeStallTimeout = 3 * time.Second
 // The sink waits for unreachable brokers. If the brokers reject the sink itself, as for wrong credentials, the error is
 // a *stream.ConfigError. A record that they reject becomes a dead letter.
 type Sink struct {
-	store.NoDedup
-	producer orderedProducer // used by the goroutine of the write in flight
-	encoder  messageEncoder
+	store.NoDedup                 // provides a Load method that returns an empty dedup set
+	producer      orderedProducer // used by the goroutine of the write in flight
+	encoder       messageEncoder
 
 	inflight *inflightWrite // nil if there is none
-	// outcomes is filled when a line of the last write was rejected. It maps every record of that write to its rejected
-	// lines, if any. The caller then isolates the bad records by repeating the write in smaller parts. Those calls are
-	// answered from this map, so that the accepted lines are not written again.
-	outcomes map[stream.ID]stream.FailedLines
+	// lastRejections is filled when a line of the last write was rejected. It maps every record of that write to its
+	// rejected lines, or to nil if it has none. The caller then isolates the bad records by repeating the write in smaller
+	// parts. Those calls are answered from this map, so that the accepted lines are not written again.
+	lastRejections map[stream.ID]stream.FailedLines
 }
 
 // inflightWrite is a write that runs in the background, and may outlast the call of Write that started it. A retry with
@@ -50,7 +50,7 @@ func NewSink(cfg SinkSettings, log *slog.Logger) (*Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Sink{producer: orderedProducer{clientFactory: factory, roundLimit: maxRoundBytes}, outcomes: make(map[stream.ID]stream.FailedLines)}
+	s := &Sink{producer: orderedProducer{clientFactory: factory, roundBytesLimit: maxRoundBytes}, lastRejections: make(map[stream.ID]stream.FailedLines)}
 	s.encoder.log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if cfg.Key != nil {
 		s.encoder.extractKey, s.encoder.keyName = stream.KeyFinder(*cfg.Key), cfg.Key.String()
@@ -60,10 +60,10 @@ func NewSink(cfg SinkSettings, log *slog.Logger) (*Sink, error) {
 
 // Write implements stream.Sink.
 func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
-	if len(s.outcomes) > 0 && !slices.ContainsFunc(records, func(r stream.Record) bool { _, ok := s.outcomes[r.ID]; return !ok }) {
-		return s.resultFromOutcomes(records)
+	if len(s.lastRejections) > 0 && !slices.ContainsFunc(records, func(r stream.Record) bool { _, ok := s.lastRejections[r.ID]; return !ok }) {
+		return s.resultFromLastWrite(records)
 	}
-	clear(s.outcomes)
+	clear(s.lastRejections)
 	if w := s.inflight; w != nil && !slices.EqualFunc(w.ids, records, func(id stream.ID, r stream.Record) bool { return id == r.ID }) {
 		if err := s.awaitWrite(ctx); err != nil { // The caller abandoned that write, but these records must not overtake it.
 			return err
@@ -77,14 +77,14 @@ func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 		return err
 	}
 	for _, id := range w.ids {
-		s.outcomes[id] = nil
+		s.lastRejections[id] = nil
 	}
 	for _, m := range w.messages {
 		if id := w.ids[m.recordIndex]; m.rejection != nil {
-			s.outcomes[id] = append(s.outcomes[id], stream.FailedLine{Index: m.lineIndex, Body: slices.Clone(m.value), Err: m.rejection})
+			s.lastRejections[id] = append(s.lastRejections[id], stream.FailedLine{Index: m.lineIndex, Body: slices.Clone(m.value), Err: m.rejection})
 		}
 	}
-	return s.resultFromOutcomes(records)
+	return s.resultFromLastWrite(records)
 }
 
 // startWrite encodes the records, and starts a goroutine that produces them.
@@ -103,7 +103,7 @@ func (s *Sink) startWrite(ctx context.Context, records []stream.Record) {
 }
 
 // awaitWrite waits up to writeStallTimeout for the write in flight. If the write has not finished by then, awaitWrite
-// returns an error that explains the delay, and probes the brokers if the producer has no explanation.
+// returns an error that explains the delay. If the producer has no explanation, it queries the brokers for one.
 func (s *Sink) awaitWrite(ctx context.Context) error {
 	w := s.inflight
 	select {
@@ -116,11 +116,11 @@ func (s *Sink) awaitWrite(ctx context.Context) error {
 	}
 	retryReason := s.producer.retryReason.Load()
 	if retryReason != nil {
-		return stream.Retry(0, *retryReason)
+		return stream.Retry(0, *retryReason) // 0 leaves the retry delay to the caller.
 	}
 	var err error
-	if s.producer.router == nil {
-		_, err = s.producer.probe(ctx)
+	if s.producer.router == nil { // The sink has one fixed topic, which can be checked.
+		_, err = s.producer.checkTopic(ctx)
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -128,23 +128,23 @@ func (s *Sink) awaitWrite(ctx context.Context) error {
 	case isConfigError(err):
 		return err
 	case err == nil:
-		err = fmt.Errorf("%s: records are not acknowledged: a partition lacks a leader or in-sync replicas, or its broker is slow", s.producer.name)
+		err = fmt.Errorf("%s: records are not acknowledged: a partition lacks a leader or in-sync replicas, or its broker is slow", s.producer.errorPrefix)
 	}
 	return stream.Retry(0, err)
 }
 
-// resultFromOutcomes returns the result of a Write whose records all have an entry in s.outcomes. It removes those
-// entries, unless several records fail together and the caller will retry them in smaller parts.
-func (s *Sink) resultFromOutcomes(records []stream.Record) error {
+// resultFromLastWrite returns the result of a Write whose records all have an entry in s.lastRejections. It removes
+// those entries, unless several records fail together and the caller will retry them in smaller parts.
+func (s *Sink) resultFromLastWrite(records []stream.Record) error {
 	var failed stream.FailedLines
 	for i := 0; i < len(records) && failed == nil; i++ {
-		failed = s.outcomes[records[i].ID]
+		failed = s.lastRejections[records[i].ID]
 	}
 	if failed != nil && len(records) > 1 {
 		return stream.Poison(failed[0].Err)
 	}
 	for i := range records {
-		delete(s.outcomes, records[i].ID)
+		delete(s.lastRejections, records[i].ID)
 	}
 	switch {
 	case failed == nil:
@@ -152,7 +152,7 @@ func (s *Sink) resultFromOutcomes(records []stream.Record) error {
 	case isSingleMessage(&records[0]):
 		return stream.Poison(failed[0].Err)
 	}
-	return stream.Poison(failed)
+	return stream.Poison(failed) // Only these lines of the record become dead letters.
 }
 
 // Close cancels the write in flight and closes the connections. Everything that was acked is already on the brokers.

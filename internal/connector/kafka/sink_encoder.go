@@ -29,9 +29,9 @@ type outgoingMessage struct {
 
 // estimatedSize returns a close upper bound on the number of bytes that the message takes in a record batch.
 func (m *outgoingMessage) estimatedSize() int {
-	n := len(m.key) + len(m.value) + 32
+	n := len(m.key) + len(m.value) + 32 // 32 bytes cover the fixed fields and length prefixes of a Kafka record.
 	for _, h := range m.headers {
-		n += len(h.Key) + len(h.Value) + 8
+		n += len(h.Key) + len(h.Value) + 8 // 8 bytes cover the two length prefixes.
 	}
 	return n
 }
@@ -58,8 +58,11 @@ func isSingleMessage(r *stream.Record) bool {
 	if r.IsFile() || bytes.IndexByte(r.Body, '\n') < 0 {
 		return true
 	}
-	form := r.Header[brokermsg.HeaderValue]
-	return (form == brokermsg.ValueMultiline || form == brokermsg.ValueFinalNewline) && (r.Header[brokermsg.HeaderSingle] == "" || isSingleLineOrDocument(r.Body))
+	// The tap sets HeaderValue if the Kafka value was not a plain line. It adds HeaderSingle if the value was one line or
+	// one JSON document despite its newlines.
+	valueForm := r.Header[brokermsg.HeaderValue]
+	return (valueForm == brokermsg.ValueMultiline || valueForm == brokermsg.ValueFinalNewline) &&
+		(r.Header[brokermsg.HeaderSingle] == "" || isSingleLineOrDocument(r.Body))
 }
 
 // isSingleLineOrDocument reports whether text is one line or one JSON document.
@@ -69,22 +72,23 @@ func isSingleLineOrDocument(text []byte) bool {
 }
 
 // encode converts records into messages, which are valid until the next call. Each message carries the headers of its
-// record, except weir's control headers, and a HeaderID.
+// record, except those that are internal to weir, and a HeaderID: the record's ID, plus the line number if the record
+// is split.
 func (e *messageEncoder) encode(records []stream.Record) []outgoingMessage {
-	e.messages, e.arena, e.headers = e.messages[:0], slices.Grow(e.arena[:0], 1), e.headers[:0]
+	e.messages, e.arena, e.headers = e.messages[:0], slices.Grow(e.arena[:0], 1), e.headers[:0] // Grow makes the arena non-nil.
 	for i := range records {
 		r := &records[i]
-		var forwarded []kgo.RecordHeader
+		var recordHeaders []kgo.RecordHeader
 		if len(r.Header) > 0 {
 			for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 				if !isControlHeader(name) && name != HeaderID {
-					forwarded = append(forwarded, kgo.RecordHeader{Key: name, Value: e.growArena(append(e.arena, r.Header[name]...))})
+					recordHeaders = append(recordHeaders, kgo.RecordHeader{Key: name, Value: e.commitToArena(append(e.arena, r.Header[name]...))})
 				}
 			}
 		}
 		var key []byte
 		if r.Key != nil {
-			key = e.growArena(append(e.arena, r.Key...))
+			key = e.commitToArena(append(e.arena, r.Key...))
 		}
 		id, isSingle := hexID(r.ID), isSingleMessage(r)
 		for line, rest, more := 0, r.Body, true; more; line++ {
@@ -94,17 +98,18 @@ func (e *messageEncoder) encode(records []stream.Record) []outgoingMessage {
 				idHeader = strconv.AppendInt(append(idHeader, '-'), int64(line+1), 10)
 			}
 			first := len(e.headers)
-			e.headers = append(append(e.headers, forwarded...), kgo.RecordHeader{Key: HeaderID, Value: e.growArena(idHeader)})
-			m := outgoingMessage{key: e.messageKey(r, text, key), value: e.messageValue(r, text), headers: slices.Clip(e.headers[first:]), recordIndex: i, lineIndex: line}
+			e.headers = append(append(e.headers, recordHeaders...), kgo.RecordHeader{Key: HeaderID, Value: e.commitToArena(idHeader)})
+			m := outgoingMessage{key: e.messageKey(r, text, key), value: e.messageValue(r, text),
+				headers: slices.Clip(e.headers[first:]), recordIndex: i, lineIndex: line}
 			e.messages = append(e.messages, m)
 		}
 	}
 	return e.messages
 }
 
-// growArena takes the result of appending to e.arena, makes it the new arena, and returns the appended bytes.
+// commitToArena takes the result of appending to e.arena, makes it the new arena, and returns the appended bytes.
 // The result is never nil, so an empty key or value stays distinct from null.
-func (e *messageEncoder) growArena(grown []byte) []byte {
+func (e *messageEncoder) commitToArena(grown []byte) []byte {
 	added := slices.Clip(grown[len(e.arena):])
 	e.arena = grown
 	return added
@@ -117,9 +122,9 @@ func (e *messageEncoder) messageValue(r *stream.Record, text []byte) []byte {
 	case form == brokermsg.ValueNull && len(r.Body) == 0:
 		return nil
 	case form == brokermsg.ValueFinalNewline:
-		return e.growArena(append(append(e.arena, text...), '\n'))
+		return e.commitToArena(append(append(e.arena, text...), '\n'))
 	}
-	return e.growArena(append(e.arena, text...))
+	return e.commitToArena(append(e.arena, text...))
 }
 
 // messageKey returns the configured key of a line. If none is configured or the line lacks it, it returns recordKey.
@@ -127,7 +132,7 @@ func (e *messageEncoder) messageKey(r *stream.Record, text, recordKey []byte) []
 	if e.extractKey == nil {
 		return recordKey
 	}
-	if key := e.growArena(e.extractKey(e.arena, r, text)); len(key) > 0 {
+	if key := e.commitToArena(e.extractKey(e.arena, r, text)); len(key) > 0 {
 		return key
 	}
 	if recordKey == nil && !e.warnedMissingKey && !fieldpath.IsBlank(text) {

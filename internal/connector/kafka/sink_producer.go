@@ -14,8 +14,8 @@ import (
 	"weir/internal/base/wait"
 )
 
-// maxRoundBytes is the size limit of a round, unless it consists of a single larger message. It is below the batch size
-// of 1 MB that brokers accept by default.
+// maxRoundBytes is the size limit of a round (the messages that are in flight together), unless it consists of a single
+// larger message. It is below the batch size of 1 MB that brokers accept by default.
 const maxRoundBytes = 960_000
 
 // orderedProducer writes the sink's messages to the brokers, and keeps them in order even when some fail.
@@ -26,11 +26,11 @@ const maxRoundBytes = 960_000
 // the brokers' size limit.
 type orderedProducer struct {
 	*clientFactory
-	client       *kgo.Client     // nil before the first use and after a failure
-	router       *topicRouter    // nil if the sink has a single topic
-	primedTopics map[string]bool // the topics whose partitions the client has discovered, keyed by outgoingMessage.topic
-	roundLimit   int             // in bytes; lowered if the topic accepts only smaller batches
-	records      []kgo.Record    // reused by every round
+	client           *kgo.Client     // nil before the first use and after a failure
+	router           *topicRouter    // picks each message's topic if the topic name has placeholders; otherwise nil
+	discoveredTopics map[string]bool // the topics whose partitions the client has discovered, keyed by outgoingMessage.topic
+	roundBytesLimit  int             // in bytes; lowered if the topic accepts only smaller batches
+	records          []kgo.Record    // reused by every round
 
 	// retryReason is the error after which produceAll is retrying. It is nil if there is none, and also while the
 	// client retries internally.
@@ -45,18 +45,18 @@ func (p *orderedProducer) produceAll(ctx context.Context, messages []outgoingMes
 	for i := range messages {
 		pending[i] = &messages[i]
 	}
-	routed := p.router == nil
+	topicsAssigned := p.router == nil
 	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); len(pending) > 0; {
 		err := p.ensureClient(ctx)
-		if err == nil && !routed {
+		if err == nil && !topicsAssigned {
 			pending, err = p.router.assignTopics(ctx, p.clientFactory, pending)
-			routed = err == nil
+			topicsAssigned = err == nil
 		}
 		if err == nil && len(pending) > 0 {
 			n := p.nextRoundLen(pending)
 			var unresolved []*outgoingMessage
 			if unresolved, err = p.sendAndBisect(ctx, pending[:n]); len(unresolved) > 0 {
-				copy(pending[n-len(unresolved):], slices.Clone(unresolved))
+				copy(pending[n-len(unresolved):], slices.Clone(unresolved)) // Requeue them at the front, in order.
 			}
 			pending = pending[n-len(unresolved):]
 		}
@@ -64,7 +64,7 @@ func (p *orderedProducer) produceAll(ctx context.Context, messages []outgoingMes
 			continue
 		}
 		p.closeClient() // A new client gets a new producer ID, and has no cached metadata of a deleted topic.
-		routed = p.router == nil
+		topicsAssigned = p.router == nil
 		if err = p.classifyError(err); isConfigError(err) {
 			return err
 		}
@@ -83,12 +83,12 @@ func (p *orderedProducer) ensureClient(ctx context.Context) (err error) {
 		return nil
 	}
 	if p.router != nil {
-		clear(p.router.exists)
-	} else if _, err := p.probe(ctx); err != nil {
+		clear(p.router.exists) // Forget which topics exist, so that the router checks each again.
+	} else if _, err := p.checkTopic(ctx); err != nil {
 		return err
 	}
 	p.retryReason.Store(nil)
-	p.primedTopics = make(map[string]bool)
+	p.discoveredTopics = make(map[string]bool)
 	p.client, err = p.clientFactory.newClient(kgo.DefaultProduceTopic(p.topic), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ManualFlushing(),
 		kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(maxBatchBytes), kgo.MaxBufferedRecords(maxRoundBytes))
 	return err
@@ -98,9 +98,9 @@ func (p *orderedProducer) ensureClient(ctx context.Context) (err error) {
 // topic's partitions would send part of a round early, so the first round for a topic has only one message.
 func (p *orderedProducer) nextRoundLen(pending []*outgoingMessage) int {
 	n := 1
-	primed := p.primedTopics[pending[0].topic]
-	for bytes := pending[0].estimatedSize(); primed && n < len(pending); n++ {
-		if bytes += pending[n].estimatedSize(); bytes > p.roundLimit || p.router != nil && !p.primedTopics[pending[n].topic] {
+	discovered := p.discoveredTopics[pending[0].topic]
+	for bytes := pending[0].estimatedSize(); discovered && n < len(pending); n++ {
+		if bytes += pending[n].estimatedSize(); bytes > p.roundBytesLimit || p.router != nil && !p.discoveredTopics[pending[n].topic] {
 			break
 		}
 	}
@@ -129,7 +129,7 @@ func (p *orderedProducer) sendAndBisect(ctx context.Context, round []*outgoingMe
 		for _, m := range failed[:half] {
 			bytes += m.estimatedSize()
 		}
-		p.roundLimit = min(p.roundLimit, bytes)
+		p.roundBytesLimit = min(p.roundBytesLimit, bytes)
 	}
 	return unresolved, err
 }
@@ -160,7 +160,7 @@ func (p *orderedProducer) sendRound(ctx context.Context, round []*outgoingMessag
 	}
 	outstanding.Wait()
 	if len(recordErrs) == 0 {
-		p.primedTopics[round[0].topic] = true
+		p.discoveredTopics[round[0].topic] = true
 	}
 	for i := 0; i < len(round) && len(recordErrs) > 0; i++ {
 		switch recordErr := recordErrs[&p.records[i]]; {
@@ -184,11 +184,11 @@ func isTooLarge(err error) bool {
 func (p *orderedProducer) explainRejection(m *outgoingMessage, err error) error {
 	switch {
 	case isTooLarge(err):
-		return fmt.Errorf("%s: a record of %d bytes is above the broker's limit: raise the topic's max.message.bytes", p.name, len(m.key)+len(m.value))
+		return fmt.Errorf("%s: a record of %d bytes is above the broker's limit: raise the topic's max.message.bytes", p.errorPrefix, len(m.key)+len(m.value))
 	case m.key == nil:
-		return fmt.Errorf("%s: the broker refuses the record, which has no key: a compacted topic needs one", p.name)
+		return fmt.Errorf("%s: the broker refuses the record, which has no key: a compacted topic needs one", p.errorPrefix)
 	}
-	return fmt.Errorf("%s: the broker refuses the record: %w", p.name, err)
+	return fmt.Errorf("%s: the broker refuses the record: %w", p.errorPrefix, err)
 }
 
 func (p *orderedProducer) closeClient() {

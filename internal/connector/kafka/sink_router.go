@@ -36,7 +36,7 @@ type topicRouter struct {
 // values.
 func readSinkTopic(d *configkey.Decoder, n configkey.Node, keyName string) (string, error) {
 	name, err := d.ExpandedText(n, keyName)
-	if err != nil || d.IsUnresolved(name) {
+	if err != nil || d.IsUnresolved(name) { // A name with a variable that has no value yet cannot be validated.
 		return name, err
 	}
 	if err := fileseries.CheckName(name); err != nil {
@@ -45,6 +45,7 @@ func readSinkTopic(d *configkey.Decoder, n configkey.Node, keyName string) (stri
 	if (fileseries.Series{Name: name}).Numbered() {
 		return "", d.Errorf(n, "topic has {n}, which numbers files and objects: leave it out")
 	}
+	// Fill the placeholders with an arbitrary node ID, time and field values, and check the result as a topic name.
 	sample := *n
 	sample.Value = fileseries.SampleName(connector.Env{Node: "x"}.ExpandNode(name), time.Time{})
 	_, err = readTopic(d, &sample, keyName)
@@ -54,7 +55,7 @@ func readSinkTopic(d *configkey.Decoder, n configkey.Node, keyName string) (stri
 // openSink creates a sink, and gives it a topicRouter if its topic varies from line to line.
 func openSink(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 	cfg := *s
-	cfg.Topic = env.ExpandNode(cfg.Topic)
+	cfg.Topic = env.ExpandNode(cfg.Topic) // Replaces {node} with this node's ID.
 	sink, err := NewSink(cfg, env.Log)
 	if err != nil {
 		return nil, err
@@ -68,15 +69,15 @@ func openSink(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 // newTopicNamer returns the namer that expands the topic's placeholders, or nil if the sink has a single topic.
 func newTopicNamer(s *SinkSettings, env connector.SinkEnv) *fileseries.Namer {
 	if topic := env.ExpandNode(s.Topic); fileseries.HasField(topic) || fileseries.HasTime(topic) {
-		return fileseries.NewNamer(topic, env.Time, fileseries.TopicAlphabet).WithZone(env.NameZone())
+		return fileseries.NewNamer(topic, env.Time, fileseries.TopicAlphabet).WithZone(env.NameZone()) // Dates in the name use the sink's time zone.
 	}
 	return nil
 }
 
-// RejectionCheck returns a function that predicts, without a broker, which lines of a record the sink would reject:
+// NewRejectFunc returns a function that predicts, without a broker, which lines of a record the sink would reject:
 // those from which no topic name can be built. It returns nil for a sink with a single topic. A line that lacks the
 // key is not rejected, but written without one.
-func RejectionCheck(s *SinkSettings, env connector.SinkEnv) connector.RejectFunc {
+func NewRejectFunc(s *SinkSettings, env connector.SinkEnv) connector.RejectFunc {
 	namer := newTopicNamer(s, env)
 	if namer == nil {
 		return nil
@@ -123,9 +124,11 @@ func (r *topicRouter) checkTopicExists(ctx context.Context, factory clientFactor
 		return factory.configError(fmt.Errorf("the lines name more than %d topics that do not exist: name them by a field with fewer values", maxMissingTopics))
 	}
 	factory.topic = topic
-	_, err := factory.probeOnce(ctx)
+	_, err := factory.checkTopicOnce(ctx)
+	// A broker that closes the connection after the handshake may be rejecting the login, or only shutting down. Several
+	// attempts tell the two apart.
 	if errors.Is(err, errClosedAfterHandshake) {
-		_, err = factory.probe(ctx)
+		_, err = factory.checkTopic(ctx)
 	}
 	switch code, _ := errors.AsType[*kerr.Error](err); {
 	case err == nil:

@@ -24,17 +24,17 @@ import (
 // TapConfig specifies which topic a tap reads, and how it turns Kafka values into records. Topic is required.
 type TapConfig struct {
 	TapSettings
-	NoCommit   bool // commit no offsets to the group, because an ack does not mean that a record is durable
+	NoCommit   bool // commit no offsets to the consumer group; set if downstream roles ack records that are not durable
 	Blocks     bool // put many values into each record as lines, without keys or headers; excludes Files and Origin
 	Files      bool // treat each value as an entire file instead of as text
-	Origin     bool // add the headers host, path and line
+	Origin     bool // add headers that locate each record: host (a broker), path (TOPIC/PARTITION) and line (the offset)
 	SkipBlank  bool // skip blank values and tombstones
 	Tombstones bool // keep tombstones even with SkipBlank
-	Documents  bool // put each JSON document on one line
-	Meta       bool // add the header brokermsg.HeaderMessages, which describes the original messages
-	AnyRecords bool // with Blocks: the tap may fall back to one value per record
+	Documents  bool // reformat each multi-line JSON document as one line
+	Meta       bool // include message metadata (offset, time, key, headers) in the header brokermsg.HeaderMessages
+	AnyRecords bool // with Blocks: either framing is acceptable, so the tap may fall back to one value per record
 
-	Counted   connector.Counted // which downstream roles have state
+	Counted   connector.Counted // names the downstream roles that have state, whose results skipped input would falsify
 	RecordMax int               // the size limit of a value in bytes; 0 means stream.RecordBytesMax
 	Log       *slog.Logger      // nil discards the log
 }
@@ -48,13 +48,13 @@ type Tap struct {
 	*clientFactory
 	cfg TapConfig
 
-	emitMu contextMutex // lets one reader emit at a time (see emitLease); shared by all topics of a multiTopicTap
+	emitMu contextMutex // lets one partition reader emit at a time; shared by all topics of a multiTopicTap
 
-	hasOldNodes         atomic.Bool // nodes of a release before 0.4.0 may read the positions
+	hasOldReleaseNodes  atomic.Bool // nodes of a release before 0.4.0 may read the positions
 	compactionCheck     sync.Once   // runs detectCompaction
 	missingStateWarning sync.Once   // warns that downstream state lacks the records before the group's offsets
-	compacted           atomic.Bool
-	addedLater          atomic.Bool   // the topic appeared after the group had started on other topics of the same multiTopicTap
+	topicCompacted      atomic.Bool
+	topicAddedLater     atomic.Bool   // the topic matched a pattern only after the group had offsets in other topics, so it ignores `from: latest`
 	topicDeleted        atomic.Bool   // the topic was listed before, but the brokers report that it does not exist
 	topicID             atomic.Uint64 // as of the last call of Partitions
 
@@ -91,16 +91,16 @@ func NewTap(cfg TapConfig) (*Tap, error) {
 func (t *Tap) cloneForTopic(cfg TapConfig) *Tap {
 	factory := *t.clientFactory
 	factory.topic = cfg.Topic
-	factory.name = fmt.Sprintf("kafka at %s, topic %s", strings.Join(cfg.Brokers, ","), cfg.Topic)
+	factory.errorPrefix = fmt.Sprintf("kafka at %s, topic %s", strings.Join(cfg.Brokers, ","), cfg.Topic)
 	return &Tap{clientFactory: &factory, cfg: cfg, emitMu: t.emitMu, endOffsets: make(map[int32]int64), waitReasons: make(map[int32]string)}
 }
 
-// Shared implements stream.SharedTap.
+// Shared implements stream.SharedTap. All nodes see the same partitions, and divide them among themselves.
 func (t *Tap) Shared() bool { return true }
 
-// Conform tells the tap whether nodes of a release before 0.4.0 serve the same role. If so, the tap writes positions in
-// the format that those nodes can parse.
-func (t *Tap) Conform(_ []string, hasOldNodes bool) { t.hasOldNodes.Store(hasOldNodes) }
+// Conform adapts the tap to its cluster. If nodes of a release before 0.4.0 serve the same role, the tap writes
+// positions in the format that those nodes can parse. The first argument, the partitions in the Raft log, is unused.
+func (t *Tap) Conform(_ []string, hasOldNodes bool) { t.hasOldReleaseNodes.Store(hasOldNodes) }
 
 // Partitions returns the names of the topic's partitions, and waits for the brokers if necessary. A topic that was
 // deleted while the tap was running has no partitions.
@@ -113,10 +113,10 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 		switch {
 		case listedBefore && hasSession:
 			err = t.withSession(func(s *tapSession) (err error) { meta, err = s.metadataSince(ctx, time.Now()); return err })
-		case listedBefore && t.Grows():
-			meta, err = t.probeOnce(ctx)
+		case listedBefore && t.Grows(): // checkTopic would treat a deleted topic as a configuration error.
+			meta, err = t.checkTopicOnce(ctx)
 		default:
-			meta, err = t.probe(ctx)
+			meta, err = t.checkTopic(ctx)
 		}
 		if listedBefore && t.Grows() && errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return nil
@@ -130,7 +130,8 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 	if meta == nil {
 		return nil, nil
 	}
-	if t.cfg.Blocks && t.cfg.AnyRecords && !t.hasOldNodes.Load() {
+	// Compaction changes the contents of blocks between two reads, so a compacted topic is read one value per record.
+	if t.cfg.Blocks && t.cfg.AnyRecords && !t.hasOldReleaseNodes.Load() {
 		t.compactionCheck.Do(func() { t.detectCompaction(ctx) })
 	}
 	t.topicID.Store(meta.topicID())
@@ -144,8 +145,9 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 // Grows implements stream.GrowingTap. An unbounded tap also reads partitions that are added while it runs.
 func (t *Tap) Grows() bool { return !t.cfg.UntilEnd }
 
-// Beside implements stream.GrowingTap. It receives the position of another partition, and takes the topic's initial
-// partition count from it. The count shows whether a partition without a position was added later.
+// Beside implements stream.GrowingTap. Before a partition without a checkpoint is opened, weir calls Beside with the
+// checkpoint of each sibling partition. Every position stores how many partitions the topic had at first, which shows
+// whether the partition to be opened was added later.
 func (t *Tap) Beside(position stream.Position) {
 	if pos, ok := parsePosition(position); ok && pos.initialPartitions > 0 {
 		t.observePartitionCount(int(pos.initialPartitions))
@@ -166,22 +168,23 @@ func (t *Tap) parsePartition(partition string) (int32, error) {
 	digits, hasPrefix := strings.CutPrefix(partition, t.topic+"/")
 	n, err := strconv.ParseUint(digits, 10, 31)
 	if !hasPrefix || err != nil {
-		return 0, fmt.Errorf("%s: it has no partition %s", t.name, partition)
+		return 0, fmt.Errorf("%s: it has no partition %s", t.errorPrefix, partition)
 	}
 	return int32(n), nil
 }
 
 // Open returns a reader that resumes a partition after a position. It does not wait for the brokers; the reader does.
 func (t *Tap) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
-	return tapWithHistory{t, nil}.Open(ctx, partition, after)
+	return tapWithHistory{t, nil}.Open(ctx, partition, after) // nil means no read history.
 }
 
-// Again implements stream.Comparer. It rereads a generation (a run of consecutively numbered records) from its start.
-// The first position of a generation holds its starting offset, so the reader starts at that offset again.
+// Again implements stream.Comparer. It reopens a partition at the start of a generation, given that generation's first
+// position, so that the caller can check whether the input was replaced. A reader's first result is a marker without a
+// record, whose position holds the starting offset. The new reader returns that marker again.
 func (t *Tap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	r, err := t.Open(ctx, partition, first)
 	if err == nil {
-		r.(*partitionReader).startEmitted = false
+		r.(*partitionReader).startMarkerReturned = false
 	}
 	return r, err
 }
@@ -196,21 +199,22 @@ type tapWithHistory struct {
 	history []byte
 }
 
-// Open returns a reader that resumes after the given position or, without one, after the read history. It returns a
-// reset error if the position's generation cannot be continued.
+// Open returns a reader that resumes after the given position or, without one, after the read history. If the
+// position's generation cannot be continued, it returns a stream.ErrReset, which makes weir start a new generation.
 func (t tapWithHistory) Open(_ context.Context, partition string, after stream.Position) (stream.Reader, error) {
 	n, err := t.parsePartition(partition)
 	if err != nil {
 		return nil, err
 	}
 	r := &partitionReader{tap: t.Tap, partition: n, endOffset: noEndOffset, header: make(map[string]string), generationAcked: make(chan struct{}, 1)}
-	r.pos, r.startEmitted = parsePosition(after)
-	switch r.hasPosition, r.resumed = r.startEmitted, r.startEmitted; {
+	// A valid position implies that an earlier reader has begun the generation and returned its start marker.
+	r.pos, r.startMarkerReturned = parsePosition(after)
+	switch r.hasPosition, r.resumesGeneration = r.startMarkerReturned, r.startMarkerReturned; {
 	case len(after) == 0:
 		r.pos, r.hasPosition = parsePosition(t.history)
 		r.pos.endsGeneration, r.pos.framing = false, t.currentFraming()
-	case !r.startEmitted:
-		return nil, fmt.Errorf("%s: the position is that of another tap: %w", t.name, stream.ErrReset)
+	case !r.startMarkerReturned:
+		return nil, fmt.Errorf("%s: the position is that of another tap: %w", t.errorPrefix, stream.ErrReset)
 	case r.pos.endsGeneration, !t.canResumeFraming(r.pos.framing):
 		return nil, generationResetError(r.pos.offset)
 	}
@@ -228,7 +232,7 @@ func (t *Tap) Ledger(_ context.Context, _ string, history []byte, position strea
 	return history, nil
 }
 
-// Unread implements stream.RereadTap. It reports whether the partition has changed since the read history was stored.
+// Unread implements stream.RereadTap. It reports whether the partition has input that the read history does not cover.
 // An unbounded tap always returns true, and leaves it to the reader to wait for records.
 func (t *Tap) Unread(ctx context.Context, partition string, history []byte) (unread bool, err error) {
 	pos, ok := parsePosition(history)
@@ -243,8 +247,9 @@ func (t *Tap) Unread(ctx context.Context, partition string, history []byte) (unr
 				return err
 			}
 			end, err := s.lookupOffset(ctx, n, offsetEnd)
+			// Equal offsets are not enough: a new leader may have truncated the partition, which then grew to the same length.
 			if err == nil && end == pos.offset && pos.belongsTo(meta) {
-				end, err = s.untruncatedOffset(ctx, meta, n, pos)
+				end, err = s.validEndOffset(ctx, meta, n, pos)
 			}
 			unread = end != pos.offset || !pos.belongsTo(meta)
 			return err
@@ -253,8 +258,9 @@ func (t *Tap) Unread(ctx context.Context, partition string, history []byte) (unr
 	return unread, err
 }
 
-// Input implements stream.RereadTap. A Kafka partition has no files to count. The result must be nonzero nevertheless,
-// because zero means that the partition belongs to another tap.
+// Input implements stream.RereadTap. It describes a partition's input in terms of files, which Kafka does not have. The
+// result must be nonzero nevertheless, because zero means that the partition belongs to another tap. So an unbounded
+// tap reports input that is watched for more data, and a bounded tap input that may consist of several files.
 func (t *Tap) Input(partition string) stream.Input {
 	_, err := t.parsePartition(partition)
 	return stream.Input{Watched: err == nil && !t.cfg.UntilEnd, Several: err == nil && t.cfg.UntilEnd}
@@ -283,7 +289,7 @@ func (t *Tap) retryTransient(ctx context.Context, partition int32, attempt func(
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case partition != waitKeyListing && t.cfg.UntilEnd && (isConnectionClosed(err) || errors.Is(err, kerr.UnknownTopicOrPartition)):
-			if _, probeErr := t.probe(ctx); isConfigError(probeErr) { // A bounded tap does not wait for a deleted topic.
+			if _, probeErr := t.checkTopic(ctx); isConfigError(probeErr) { // A bounded tap does not wait for a deleted topic.
 				err = probeErr
 			}
 		}

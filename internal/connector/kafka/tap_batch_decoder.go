@@ -15,8 +15,8 @@ import (
 type batchDecoder struct {
 	fetchedBytes int    // total size of the fetched batches, decoded or not
 	undecoded    []byte // the batches that remain to be decoded
-	// aborted lists the aborted transactions whose abort marker has not been decoded yet, sorted by first offset.
-	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
+	// abortedTxns lists the aborted transactions whose abort marker has not been decoded yet, sorted by first offset.
+	abortedTxns []kmsg.FetchResponseTopicPartitionAbortedTransaction
 	// recordPool holds the records of the last batch. The next batch reuses its memory.
 	recordPool []kgo.Record
 }
@@ -24,8 +24,8 @@ type batchDecoder struct {
 // reset discards the decoder's state and makes it decode the batches of a new fetch.
 func (d *batchDecoder) reset(result fetchResult) {
 	clear(d.recordPool[:cap(d.recordPool)]) // The records point into the previous fetch and would keep it alive.
-	d.fetchedBytes, d.undecoded, d.aborted = len(result.batches), result.batches, result.aborted
-	slices.SortFunc(d.aborted, func(x, y kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+	d.fetchedBytes, d.undecoded, d.abortedTxns = len(result.batches), result.batches, result.abortedTxns
+	slices.SortFunc(d.abortedTxns, func(x, y kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
 		return cmp.Compare(x.FirstOffset, y.FirstOffset)
 	})
 }
@@ -34,11 +34,12 @@ func (d *batchDecoder) reset(result fetchResult) {
 // that follows the batch. The records are valid only until the next call.
 func (d *batchDecoder) decodeNext(from int64, decompressor kgo.Decompressor) ([]*kgo.Record, int64, error) {
 	size, nextOffset := peekBatch(d.undecoded)
-	numStarted := 0
-	for numStarted < len(d.aborted) && d.aborted[numStarted].FirstOffset < nextOffset {
-		numStarted++
+	// Count the aborted transactions that begin in this batch or before it. Only those can have records in it.
+	numStartedTxns := 0
+	for numStartedTxns < len(d.abortedTxns) && d.abortedTxns[numStartedTxns].FirstOffset < nextOffset {
+		numStartedTxns++
 	}
-	singleBatch := kmsg.FetchResponseTopicPartition{RecordBatches: d.undecoded[:size], AbortedTransactions: d.aborted[:numStarted]}
+	singleBatch := kmsg.FetchResponseTopicPartition{RecordBatches: d.undecoded[:size], AbortedTransactions: d.abortedTxns[:numStartedTxns]}
 	d.undecoded = d.undecoded[size:]
 	decoded, decodedUpTo := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
 		Offset: from, IsolationLevel: kgo.ReadCommitted(), KeepControlRecords: true, Pools: []kgo.Pool{d},
@@ -53,9 +54,9 @@ func (d *batchDecoder) decodeNext(from int64, decompressor kgo.Decompressor) ([]
 	}
 	// The batch holds a transaction marker, whose key is a two-byte version and a two-byte type. Type 0 means abort.
 	if marker := decoded.Records[0]; len(marker.Key) >= 4 && marker.Key[2] == 0 && marker.Key[3] == 0 {
-		for i, txn := range d.aborted[:numStarted] {
+		for i, txn := range d.abortedTxns[:numStartedTxns] {
 			if txn.ProducerID == marker.ProducerID {
-				d.aborted = slices.Delete(d.aborted, i, i+1)
+				d.abortedTxns = slices.Delete(d.abortedTxns, i, i+1)
 				break
 			}
 		}

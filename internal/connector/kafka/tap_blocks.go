@@ -3,9 +3,9 @@ package kafka
 // This file builds blocks: weir records that carry many Kafka values as lines, which saves per-record overhead.
 //
 // A block holds the values of one record batch, or of part of one. Sinks detect duplicates by sequence number, so a
-// reader that resumes after a failure must build exactly the same blocks as its predecessor. A batch changes only when
-// records are removed from it, so the blocks are the same as long as the reader finds every offset. If an offset is
-// missing, the reader starts a new generation, which restarts the partition's sequence numbers.
+// reader that resumes after a failure must build exactly the same blocks as the reader that failed. A batch changes
+// only when records are removed from it, so the blocks are the same as long as the reader finds every offset. If an
+// offset is missing, the reader starts a new generation, which restarts the partition's sequence numbers.
 
 import (
 	"bytes"
@@ -30,21 +30,22 @@ import (
 // maxBlockBytes is the size limit of a block that holds several values.
 const maxBlockBytes = 128 << 10
 
-// framingWithMeta is a flag in a framing code. If it is set, a block also ends when the header that describes its
-// messages is full.
+// framingWithMeta is a flag in a framing code (see currentFraming). It means that each block has a header with the
+// metadata of its Kafka messages (TapConfig.Meta), and also ends when that header is full.
 const framingWithMeta = 1 << 6
 
 // currentFraming returns the framing code for a new generation. The code is stored in every position and tells how
 // Kafka values are grouped into records. Zero means one record per value. Any other code is the base-2 logarithm of
 // the block size limit in bytes, optionally combined with framingWithMeta.
 func (t *Tap) currentFraming() uint8 {
-	if t.compacted.Load() {
+	if t.topicCompacted.Load() {
 		return 0
 	}
 	return t.configuredFraming()
 }
 
-// canResumeFraming reports whether the tap can continue a generation that was read with the given framing code.
+// canResumeFraming reports whether the tap can continue a generation that was read with the given framing code. Code 0,
+// one record per value, is also acceptable if the configuration allows either framing.
 func (t *Tap) canResumeFraming(framing uint8) bool {
 	return framing == t.configuredFraming() || framing == 0 && t.cfg.AnyRecords
 }
@@ -60,7 +61,7 @@ func (t *Tap) detectCompaction(ctx context.Context) {
 		if err != nil || len(resp.Resources) != 1 {
 			return cmp.Or(err, errIncompleteResponse)
 		}
-		t.compacted.Store(slices.ContainsFunc(resp.Resources[0].Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
+		t.topicCompacted.Store(slices.ContainsFunc(resp.Resources[0].Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
 			return c.Name == name && c.Value != nil && strings.Contains(*c.Value, "compact")
 		}))
 		return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
@@ -75,7 +76,7 @@ func (t *Tap) configuredFraming() uint8 {
 	if !t.cfg.Blocks {
 		return 0
 	}
-	framing := uint8(max(bits.Len(uint(min(t.cfg.RecordMax, maxBlockBytes)))-1, 1))
+	framing := uint8(max(bits.Len(uint(min(t.cfg.RecordMax, maxBlockBytes)))-1, 1)) // log2 of the size limit, rounded down, and at least 1
 	if t.cfg.Meta {
 		framing |= framingWithMeta
 	}
@@ -85,8 +86,8 @@ func (t *Tap) configuredFraming() uint8 {
 // nextBlock returns the next values of the current batch as one block. If the batch has no value to return, it returns
 // stream.ErrGap, which uses up a sequence number without a record.
 func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Position, error) {
-	n, size := 0, 0 // size counts the values as Kafka stores them, before any conversion.
-	lines, maxLines := 0, linelimit.LineCap(ctx)
+	n, size := 0, 0                              // size counts the values as Kafka stores them, before any conversion.
+	lines, maxLines := 0, linelimit.LineCap(ctx) // --limit may cap the lines of this block; 0 means no cap
 	r.resetMessagesHeader()
 	for r.blockBody = r.blockBody[:0]; n < len(r.records) && r.records[n].Offset < r.endOffset; n++ {
 		value := bytes.TrimSuffix(r.records[n].Value, []byte{'\n'})
@@ -102,7 +103,7 @@ func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Pos
 			break
 		}
 		size += len(value) + 1
-		if r.tap.cfg.Documents {
+		if r.tap.cfg.Documents { // Put each multi-line JSON document on one line.
 			value = brokermsg.FlattenDocuments(value)
 		}
 		if maxLines > 0 {
@@ -177,9 +178,9 @@ func (r *partitionReader) appendMessageMeta(rec *kgo.Record, value []byte) bool 
 // every offset in its range. A batch in one of the old message set formats never qualifies.
 func hasEveryOffset(b []byte, from int64) bool {
 	size, next := peekBatch(b)
-	if size < batchHeaderBytes || b[batchMagicPos] < 2 {
+	if size < batchHeaderBytes || b[batchMagicPos] < 2 { // Magic 2 is the record batch format of Kafka 0.11 and later.
 		return false
 	}
 	first := int64(binary.BigEndian.Uint64(b))
-	return first <= from && int64(binary.BigEndian.Uint32(b[batchHeaderBytes-4:])) == next-first
+	return first <= from && int64(binary.BigEndian.Uint32(b[batchHeaderBytes-4:])) == next-first // The last four bytes of the batch header are the record count.
 }

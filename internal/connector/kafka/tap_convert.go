@@ -24,7 +24,7 @@ func (r *partitionReader) convertRecord(rec *kgo.Record) (stream.Out, error) {
 	switch i := bytes.IndexByte(rec.Value, '\n'); {
 	case rec.Value == nil:
 		valueForm = brokermsg.ValueNull
-	case i < 0 || cfg.Files:
+	case i < 0 || cfg.Files: // A plain line or an entire file needs no header.
 	case rec.Value[len(rec.Value)-1] == '\n':
 		out.Body, valueForm = rec.Value[:len(rec.Value)-1], brokermsg.ValueFinalNewline
 	default:
@@ -33,10 +33,11 @@ func (r *partitionReader) convertRecord(rec *kgo.Record) (stream.Out, error) {
 	if len(out.Body) > cfg.RecordMax {
 		return out, fmt.Errorf("the value has %d bytes, more than %d: raise record-max", len(out.Body), cfg.RecordMax)
 	}
-	if valueForm != "" && cfg.Documents {
+	if valueForm != "" && cfg.Documents { // Put a multi-line JSON document on one line.
 		out.Body = brokermsg.FlattenDocuments(out.Body)
 	}
-	if cfg.Blocks && !cfg.Meta { // The result stands in for a block, and blocks have no key or headers.
+	// The pipeline expects blocks, which have no key or headers unless message metadata (cfg.Meta) was requested.
+	if cfg.Blocks && !cfg.Meta {
 		return stream.Out{Body: out.Body}, nil
 	}
 	if valueForm != "" || len(rec.Headers) > 0 || cfg.Files || cfg.Origin || cfg.Meta {
@@ -48,7 +49,7 @@ func (r *partitionReader) convertRecord(rec *kgo.Record) (stream.Out, error) {
 	if out.Key == nil && out.Header == nil {
 		return out, nil
 	}
-	err := (&wire.Record{Key: out.Key, Header: out.Header}).Check()
+	err := (&wire.Record{Key: out.Key, Header: out.Header}).Check() // Checks weir's size limits for keys and headers.
 	switch {
 	case err == nil:
 		return out, nil
@@ -67,18 +68,20 @@ func (r *partitionReader) resetHeaders(rec *kgo.Record, valueForm string) map[st
 	if valueForm != "" {
 		r.header[brokermsg.HeaderValue] = valueForm
 	}
+	// Mark a value that is one line or one JSON document despite its newlines. If a program turns it into several, the
+	// sink then writes each as a message.
 	if valueForm != "" && valueForm != brokermsg.ValueNull && isSingleLineOrDocument(rec.Value) {
 		r.header[brokermsg.HeaderSingle] = "true"
 	}
 	if r.tap.cfg.Files {
 		r.header[stream.HeaderRecord] = stream.RecordFile
 	}
-	if r.tap.cfg.Meta {
+	if r.tap.cfg.Meta { // A downstream filter reads the message's metadata.
 		r.resetMessagesHeader()
 		r.messagesHeader = brokermsg.Metadata{Offset: rec.Offset, Time: rec.Timestamp}.AppendEntry(r.messagesHeader)
 		r.header[brokermsg.HeaderMessages] = string(r.messagesHeader)
 	}
-	if r.tap.cfg.Origin {
+	if r.tap.cfg.Origin { // Locate the record in the input, with the same headers as for a line of a file.
 		r.header["host"], r.header["line"] = r.tap.cfg.Brokers[0], strconv.FormatInt(rec.Offset, 10)
 		r.header["path"] = r.tap.topic + "/" + strconv.Itoa(int(r.partition))
 	}

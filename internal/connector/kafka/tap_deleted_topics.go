@@ -1,7 +1,7 @@
 package kafka
 
-// This file distinguishes a deleted topic from one whose brokers are unreachable. The runner retires the partitions of
-// a deleted topic, but must keep the positions of a topic that is only unavailable.
+// This file distinguishes a deleted topic from one whose brokers are unreachable. The runner stops tracking the
+// partitions of a deleted topic, but must keep the positions of a topic that is only unavailable.
 
 import (
 	"context"
@@ -54,9 +54,9 @@ func (t *Tap) confirmDeleted(ctx context.Context, partitions []string, interval 
 // missingPartitions queries the brokers once, and returns those of the topic's given partitions that do not exist.
 // A topic that was recreated may have fewer partitions than before.
 func (t *Tap) missingPartitions(ctx context.Context, topic string, partitions []string) []string {
-	d := *t.clientFactory
-	d.topic = topic
-	meta, err := d.probeOnce(ctx)
+	factory := *t.clientFactory
+	factory.topic = topic
+	meta, err := factory.checkTopicOnce(ctx)
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return partitions
 	}
@@ -69,20 +69,22 @@ func (t *Tap) missingPartitions(ctx context.Context, topic string, partitions []
 	})
 }
 
-// Idle returns a status message if the topic was deleted while the tap was running, and "" otherwise.
+// Idle explains, for status output, why the tap has nothing to read. It returns "" unless the topic was deleted while
+// the tap was running.
 func (t *Tap) Idle() string {
 	if t.topicDeleted.Load() {
-		return t.name + ": the topic was deleted, and is read when it is created again"
+		return t.errorPrefix + ": the topic was deleted, and is read when it is created again"
 	}
 	return ""
 }
 
 // Deleted returns those of the given partitions that no longer exist, exactly as a single-topic Tap does.
 func (t *multiTopicTap) Deleted(ctx context.Context, partitions []string) []string {
-	return t.lister.Deleted(ctx, partitions)
+	return t.lister.Deleted(ctx, partitions) // Deleted works for any topic, so the Tap that lists the topics can serve it.
 }
 
-// Idle returns a status message if an explicitly named topic was deleted, or if no topic matches any more.
+// Idle explains, for status output, why the tap has nothing to read: an explicitly named topic was deleted, or no topic
+// matches a pattern any more. Otherwise it returns "".
 func (t *multiTopicTap) Idle() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -91,15 +93,15 @@ func (t *multiTopicTap) Idle() string {
 			return tap.Idle()
 		}
 	}
-	if t.partitionCounts != nil && len(t.partitionCounts) == 0 {
-		return t.lister.name + ": no topic matches any more"
+	if t.partitionCounts != nil && len(t.partitionCounts) == 0 { // The map is nil until the topics have been listed.
+		return t.lister.errorPrefix + ": no topic matches any more"
 	}
 	return ""
 }
 
-// evictAbsentTapsLocked drops the taps of topics that no longer exist and have no readers. Otherwise, topics that are
+// dropAbsentTapsLocked drops the taps of topics that no longer exist and have no readers. Otherwise, topics that are
 // named by date would make the map grow forever. t.mu must be held.
-func (t *multiTopicTap) evictAbsentTapsLocked() {
+func (t *multiTopicTap) dropAbsentTapsLocked() {
 	maps.DeleteFunc(t.taps, func(topic string, tap *Tap) bool {
 		_, present := t.partitionCounts[topic]
 		tap.mu.Lock()

@@ -1,8 +1,9 @@
 package kafka
 
-// A sink syncs once for each run of consecutive records from the same partition. Under backpressure, readers that emit
-// concurrently interleave their records ever more finely, until nearly every record needs its own sync. To keep the
-// runs long, only one reader of a tap emits at a time, under a lease that is limited in records and in time.
+// A sink syncs to disk once for each sequence of consecutive records from the same partition. Under backpressure,
+// partition readers that emit concurrently interleave their records ever more finely, until nearly every record needs
+// its own sync. To keep the sequences long, only one reader of a tap emits at a time, under a lease that is limited in
+// records and in time.
 
 import (
 	"context"
@@ -20,12 +21,12 @@ const (
 // emitLease is one reader's temporary hold on the tap's emit mutex. It applies only to single records, not to blocks.
 // The zero value is a lease that is not held.
 type emitLease struct {
-	remaining atomic.Int32 // how many more records the lease covers
-	expiry    *time.Timer  // unlocks the mutex after maxLeaseDuration
+	remaining   atomic.Int32 // how many more records the lease covers
+	expiryTimer *time.Timer  // unlocks the mutex after maxLeaseDuration
 }
 
-// admitRecord charges one record to the lease. If the lease is used up or has expired, it waits for a new one.
-func (l *emitLease) admitRecord(ctx context.Context, emitMu contextMutex) error {
+// acquireForRecord charges one record to the lease. If the lease is used up or has expired, it waits for a new one.
+func (l *emitLease) acquireForRecord(ctx context.Context, emitMu contextMutex) error {
 	if l.remaining.Add(-1) >= 0 {
 		return nil
 	}
@@ -34,7 +35,7 @@ func (l *emitLease) admitRecord(ctx context.Context, emitMu contextMutex) error 
 		return err
 	}
 	l.remaining.Store(maxLeaseRecords - 1)
-	l.expiry = time.AfterFunc(maxLeaseDuration, func() {
+	l.expiryTimer = time.AfterFunc(maxLeaseDuration, func() {
 		l.remaining.Store(0)
 		emitMu.unlock()
 	})
@@ -44,7 +45,7 @@ func (l *emitLease) admitRecord(ctx context.Context, emitMu contextMutex) error 
 // release ends the lease and unlocks emitMu, if the lease is still held.
 func (l *emitLease) release(emitMu contextMutex) {
 	l.remaining.Store(0)
-	if l.expiry != nil && l.expiry.Stop() {
+	if l.expiryTimer != nil && l.expiryTimer.Stop() { // If Stop fails, the timer or an earlier release has unlocked the mutex.
 		emitMu.unlock()
 	}
 }

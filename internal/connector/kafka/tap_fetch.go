@@ -29,16 +29,16 @@ const (
 	maxFetchBytes          = 4 << 20
 	// maxBufferedBytes is how much fetched data the readers of a session may hold before the session stops fetching.
 	maxBufferedBytes = 16 << 20
-	// minFetchWait and maxFetchWait bound how long a broker may hold a Fetch request while it waits for records.
-	// Fetches that are queued in the meantime wait too, so the wait is only as long as the time since the broker last
-	// returned records.
+	// minFetchWait and maxFetchWait bound how long a broker may hold a Fetch request while it waits for records. A fetch
+	// that is queued in the meantime is delayed until that request returns. To keep this delay short on a busy broker, a
+	// request waits only as long as the time since the broker last returned records.
 	minFetchWait = 2 * time.Millisecond
 	maxFetchWait = 250 * time.Millisecond
 )
 
 // pendingFetch is a reader's request for the batches of its partition from an offset on.
 type pendingFetch struct {
-	topic         *topicMetadata
+	topicMeta     *topicMetadata
 	partition     int32
 	offset        int64
 	returnIfEmpty bool             // deliver a result even if it has no records, instead of fetching again
@@ -48,17 +48,17 @@ type pendingFetch struct {
 
 // fetchResult is the outcome of a pendingFetch. The reader that receives it must call releaseBytes for its batches.
 type fetchResult struct {
-	batches    []byte // complete record batches, still encoded
-	nextOffset int64  // the offset that follows the last batch
-	aborted    []kmsg.FetchResponseTopicPartitionAbortedTransaction
-	err        error
+	batches     []byte // complete record batches, still encoded
+	nextOffset  int64  // the offset that follows the last batch
+	abortedTxns []kmsg.FetchResponseTopicPartitionAbortedTransaction
+	err         error
 }
 
 // enqueueFetch queues a fetch for the leader of a partition, and starts that broker's fetch loop if it is not running.
 func (s *tapSession) enqueueFetch(topic *topicMetadata, partition int32, offset int64, returnIfEmpty bool) *pendingFetch {
-	pending := &pendingFetch{topic: topic, partition: partition, offset: offset, returnIfEmpty: returnIfEmpty, result: make(chan fetchResult, 1)}
+	pending := &pendingFetch{topicMeta: topic, partition: partition, offset: offset, returnIfEmpty: returnIfEmpty, result: make(chan fetchResult, 1)}
 	broker := topic.leaders[partition].broker
-	if broker < 0 {
+	if broker < 0 { // The partition has no leader.
 		pending.result <- fetchResult{err: kerr.LeaderNotAvailable}
 		return pending
 	}
@@ -122,17 +122,17 @@ func (s *tapSession) dequeueFetches(ctx context.Context, broker int32) (fetches 
 		_ = wait.For(ctx, bufferFreed)
 		s.mu.Lock()
 	}
-	var deferred []*pendingFetch
+	var otherTopicID []*pendingFetch
 	for _, pending := range s.fetchQueues[broker] {
 		switch {
-		case pending.canceled || ctx.Err() != nil:
-		case len(fetches) > 0 && pending.topic.uuid != fetches[0].topic.uuid:
-			deferred = append(deferred, pending)
+		case pending.canceled || ctx.Err() != nil: // Drop the fetch.
+		case len(fetches) > 0 && pending.topicMeta.uuid != fetches[0].topicMeta.uuid:
+			otherTopicID = append(otherTopicID, pending)
 		default:
 			fetches = append(fetches, pending)
 		}
 	}
-	if s.fetchQueues[broker] = deferred; len(fetches) == 0 {
+	if s.fetchQueues[broker] = otherTopicID; len(fetches) == 0 {
 		delete(s.fetchQueues, broker)
 	}
 	return fetches
@@ -142,11 +142,11 @@ func (s *tapSession) dequeueFetches(ctx context.Context, broker int32) (fetches 
 func (s *tapSession) sendFetch(ctx context.Context, broker int32, fetches []*pendingFetch, maxWait time.Duration) (map[int32]fetchResult, error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = int32(maxWait.Milliseconds()), 1, maxFetchBytes, readCommitted
-	req.SessionEpoch, req.Topics = -1, []kmsg.FetchRequestTopic{{Topic: s.tap.topic, TopicID: fetches[0].topic.uuid}}
+	req.SessionEpoch, req.Topics = -1, []kmsg.FetchRequestTopic{{Topic: s.tap.topic, TopicID: fetches[0].topicMeta.uuid}} // Session epoch -1 disables Kafka's incremental fetch sessions.
 	for _, pending := range fetches {
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = pending.partition, pending.offset, maxPartitionFetchBytes
-		p.CurrentLeaderEpoch = pending.topic.leaders[pending.partition].epoch
+		p.CurrentLeaderEpoch = pending.topicMeta.leaders[pending.partition].leaderEpoch
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
 	resp, err := req.RequestWith(ctx, s.client.Broker(int(broker)))
@@ -156,7 +156,7 @@ func (s *tapSession) sendFetch(ctx context.Context, broker int32, fetches []*pen
 	results := make(map[int32]fetchResult, len(fetches))
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			result := fetchResult{aborted: p.AbortedTransactions, err: kerr.ErrorForCode(p.ErrorCode)}
+			result := fetchResult{abortedTxns: p.AbortedTransactions, err: kerr.ErrorForCode(p.ErrorCode)}
 			if result.err == nil {
 				result.batches, result.nextOffset = trimPartialBatch(p.RecordBatches)
 			}
@@ -183,7 +183,9 @@ func (s *tapSession) deliverResults(broker int32, fetches []*pendingFetch, resul
 			continue
 		case err != nil:
 			result = fetchResult{err: err}
-		case pending.topic.topicID() != s.topicID: // Older Fetch versions identify the topic only by name.
+		// The topic was deleted and recreated since the fetch was queued. The broker may not notice, because older Fetch
+		// versions identify the topic only by name.
+		case pending.topicMeta.topicID() != s.topicID:
 			result = fetchResult{err: kerr.InconsistentTopicID}
 		case result.err == nil && len(result.batches) == 0 && !pending.returnIfEmpty:
 			requeued = append(requeued, pending)
@@ -217,8 +219,8 @@ func peekBatch(b []byte) (size int, nextOffset int64) {
 	if size <= batchMagicPos || size > len(b) {
 		return 0, 0
 	}
-	nextOffset = int64(binary.BigEndian.Uint64(b)) + 1 // A message set starts with the offset of its last message.
-	if b[batchMagicPos] >= 2 && size >= batchHeaderBytes {
+	nextOffset = int64(binary.BigEndian.Uint64(b)) + 1     // A message set starts with the offset of its last message.
+	if b[batchMagicPos] >= 2 && size >= batchHeaderBytes { // Magic 2 is the record batch format of Kafka 0.11 and later.
 		nextOffset += int64(int32(binary.BigEndian.Uint32(b[batchLastOffsetDeltaPos:])))
 	}
 	return size, nextOffset

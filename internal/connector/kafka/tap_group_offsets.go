@@ -28,8 +28,9 @@ const (
 	// finalCommitTimeout is how long a closing reader waits for its commit. It is shorter than the 5 s after which
 	// `weir up` kills a node.
 	finalCommitTimeout = 3 * time.Second
-	// partitionCountPrefix precedes partitionPosition.initialPartitions in the metadata of a committed offset. A run
-	// without stored positions uses that count to recognize partitions that were added later.
+	// partitionCountPrefix begins the metadata string of a committed offset. It is followed by the number of partitions
+	// that the topic had when the tap first saw it. A run without stored positions uses that count to recognize partitions
+	// that were added later.
 	partitionCountPrefix = "weir-partitions="
 )
 
@@ -52,14 +53,14 @@ func (t *Tap) fetchGroupOffsets(ctx context.Context, client *kgo.Client, topics 
 	return resp, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// fetchCommittedOffset returns the group's offset for a partition, which is negative if the group has none. The leader
-// epoch is encoded as in partitionPosition. As a side effect, the tap records how many partitions the topic had when
-// the group started to read it.
+// fetchCommittedOffset returns the group's offset for a partition, which is negative if the group has none, and its
+// leader epoch plus one, which is 0 if the epoch is unknown. As a side effect, the tap records how many partitions the
+// topic had when the group started to read it.
 func (s *tapSession) fetchCommittedOffset(ctx context.Context, partition int32) (offset int64, epochPlusOne int32, _ error) {
 	if s.tap.cfg.Group == "" {
 		return -1, 0, nil
 	}
-	partitions := slices.Compact([]int32{0, partition})
+	partitions := slices.Compact([]int32{0, partition}) // A new partition has no commit yet, so also get the partition count from partition 0.
 	resp, err := s.tap.fetchGroupOffsets(ctx, s.client, []kmsg.OffsetFetchRequestTopic{{Topic: s.tap.topic, Partitions: partitions}})
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return -1, 0, nil
@@ -115,7 +116,7 @@ func (t *Tap) committedTopics(ctx context.Context) (topics []string, _ error) {
 
 // recordAck records that a partition has been acked up to pos, so that the next commit includes it.
 func (s *tapSession) recordAck(partition int32, pos partitionPosition) {
-	if s.tap.cfg.Group == "" || s.tap.cfg.NoCommit || pos.offset < 0 {
+	if s.tap.cfg.Group == "" || s.tap.cfg.NoCommit || pos.offset < 0 { // NoCommit means that acked records may not be durable.
 		return
 	}
 	s.mu.Lock()
@@ -133,8 +134,8 @@ func (s *tapSession) runCommitLoop(ctx context.Context) {
 	}
 }
 
-// releasePartition makes a final commit and stops tracking the partition, which another node may read from here on.
-func (s *tapSession) releasePartition(partition int32) {
+// commitAndForgetPartition makes a final commit and stops tracking the partition, which another node may read from here on.
+func (s *tapSession) commitAndForgetPartition(partition int32) {
 	ctx, cancel := context.WithTimeout(s.client.Context(), finalCommitTimeout)
 	defer cancel()
 	s.commitPending(ctx)
@@ -154,7 +155,7 @@ func (s *tapSession) commitPending(ctx context.Context) {
 	s.mu.Lock()
 	for partition, progress := range s.commits {
 		// An offset in a deleted topic must not be committed for a new topic with the same name.
-		isCurrentTopic := progress.acked.topicID == s.topicID || progress.acked.topicID == 0 || s.topicID == 0
+		isCurrentTopic := progress.acked.topicID == s.topicID || progress.acked.topicID == 0 || s.topicID == 0 // An ID of 0 is unknown.
 		if isCurrentTopic && (progress.acked != progress.committed || time.Since(progress.committedAt) > recommitInterval) {
 			pending[partition] = progress.acked
 		}

@@ -13,7 +13,7 @@ const offsetRangesTTL = 500 * time.Millisecond
 
 // offsetRanges holds the start and end offsets of all partitions of a topic.
 type offsetRanges struct {
-	topic        *topicMetadata
+	topicMeta    *topicMetadata
 	starts, ends map[int32]int64 // by partition
 	err          error           // why a partition is missing from starts or ends
 	fetchedAt    time.Time
@@ -31,29 +31,29 @@ func (t *Tap) Lag(ctx context.Context, partition string, acked stream.Position) 
 	start, hasStart := ranges.starts[n]
 	end, hasEnd := ranges.ends[n]
 	switch {
-	case ranges.topic != nil && int(n) >= len(ranges.topic.leaders):
+	case ranges.topicMeta != nil && int(n) >= len(ranges.topicMeta.leaders):
 		return lag, nil // The topic no longer has this partition.
 	case !hasStart || !hasEnd:
 		return lag, t.classifyError(ranges.err)
 	}
 	pos, ok := parsePosition(acked)
 	if !ok { // Nothing is acked yet, so measure from where the partition would start.
-		if err := t.withSession(func(s *tapSession) (err error) { pos, err = s.initialPosition(ctx, n, ranges.topic); return err }); err != nil {
+		if err := t.withSession(func(s *tapSession) (err error) { pos, err = s.initialPosition(ctx, n, ranges.topicMeta); return err }); err != nil {
 			return lag, t.classifyError(err)
 		}
 	}
-	if !pos.belongsTo(ranges.topic) {
+	if !pos.belongsTo(ranges.topicMeta) { // The position is in a deleted topic with the same name, so all records are unread.
 		pos.offset = start
 	}
-	if t.cfg.UntilEnd {
+	if t.cfg.UntilEnd { // A bounded tap stops at the end offset that the partition had when it was opened.
 		t.mu.Lock()
 		if endAtOpen, ok := t.endOffsets[n]; ok {
 			end = endAtOpen
 		}
 		t.mu.Unlock()
-		lag.Total = max(end-start, 0)
+		lag.Total = max(end-start, 0) // all offsets to read, acked or not
 	}
-	lag.Behind = max(end-max(pos.offset, start), 0)
+	lag.Behind = max(end-max(pos.offset, start), 0) // the offsets that are not acked yet
 	return lag, nil
 }
 
@@ -67,10 +67,10 @@ func (t *Tap) recentOffsetRanges(ctx context.Context) *offsetRanges {
 	}
 	ranges = new(offsetRanges)
 	ranges.err = t.withSession(func(s *tapSession) (err error) {
-		if ranges.topic, err = s.metadataSince(ctx, time.Now().Add(-offsetRangesTTL)); err != nil {
+		if ranges.topicMeta, err = s.metadataSince(ctx, time.Now().Add(-offsetRangesTTL)); err != nil {
 			return err
 		}
-		partitions := make([]int32, len(ranges.topic.leaders))
+		partitions := make([]int32, len(ranges.topicMeta.leaders))
 		for i := range partitions {
 			partitions[i] = int32(i)
 		}

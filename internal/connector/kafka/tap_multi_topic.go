@@ -68,7 +68,7 @@ func newMultiTopicTap(cfg TapConfig) (*multiTopicTap, error) {
 	if err != nil {
 		return nil, err
 	}
-	lister.name += strings.Join(cfg.Topics, ", ")
+	lister.errorPrefix += strings.Join(cfg.Topics, ", ")
 	names, patterns := cfg.namesAndPatterns()
 	t := &multiTopicTap{lister: lister, names: names, taps: make(map[string]*Tap), initialTopics: make(map[string]bool)}
 	for _, pattern := range patterns {
@@ -96,7 +96,9 @@ func (t *multiTopicTap) tapFor(partition string) *Tap {
 	if t.taps[topic] == nil && (named || t.matchesPattern(topic)) {
 		cfg := t.lister.cfg
 		cfg.Topic = topic
-		cfg.Latest = cfg.Latest && (named || len(t.initialTopics) == 0 || t.initialTopics[topic]) // A topic that appeared later has only new records.
+		// `from: latest` skips the records from before the pipeline's first start. A topic that appeared later has none, and is
+		// read from its beginning.
+		cfg.Latest = cfg.Latest && (named || len(t.initialTopics) == 0 || t.initialTopics[topic])
 		t.taps[topic] = t.lister.cloneForTopic(cfg)
 	}
 	return cmp.Or(t.taps[topic], t.lister)
@@ -114,8 +116,9 @@ func (t *multiTopicTap) activeTaps() (taps []*Tap) {
 	return taps
 }
 
-// Conform receives the partitions that the Raft log has for the role, and records their topics as initial topics. It
-// ignores the flag for older nodes, because no older release can read several topics.
+// Conform adapts the tap to its cluster. It receives the partitions that the Raft log has for the role, and adds their
+// topics to initialTopics. It ignores the second argument, which says whether nodes of an older release serve the role,
+// because no older release can read several topics.
 func (t *multiTopicTap) Conform(knownPartitions []string, _ bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,7 +139,7 @@ func (t *multiTopicTap) listTopics(ctx context.Context) (map[string]int, error) 
 		return topics, nil
 	}
 	err := t.lister.retryTransient(ctx, waitKeyListing, func() error {
-		meta, err := t.lister.probe(ctx)
+		meta, err := t.lister.checkTopic(ctx)
 		if err != nil {
 			return err
 		}
@@ -193,7 +196,7 @@ func (t *multiTopicTap) Partitions(ctx context.Context) (names []string, _ error
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.partitionCounts = topics
-	t.evictAbsentTapsLocked()
+	t.dropAbsentTapsLocked()
 	return names, nil
 }
 
@@ -216,20 +219,21 @@ func (t *multiTopicTap) markTopicsAddedLater(ctx context.Context, topics map[str
 	}
 	for topic := range topics {
 		if !isNamed(topic) && !slices.Contains(committed, topic) {
-			t.tapFor(topic).addedLater.Store(true)
+			t.tapFor(topic).topicAddedLater.Store(true)
 		}
 	}
 	return nil
 }
 
-// Shared implements stream.SharedTap.
+// Shared implements stream.SharedTap. All nodes see the same partitions, and divide them among themselves.
 func (t *multiTopicTap) Shared() bool { return true }
 
 // Grows implements stream.GrowingTap. An unbounded tap also reads topics and partitions that are added while it runs.
 func (t *multiTopicTap) Grows() bool { return t.lister.Grows() }
 
-// Beside implements stream.GrowingTap. It forwards the position of an existing partition to the tap of its topic.
-// A position identifies its topic only by ID.
+// Beside implements stream.GrowingTap. Before a partition without a checkpoint is opened, weir calls Beside with the
+// checkpoint of each other partition, from which a Tap learns whether the partition was added later. Beside forwards
+// the position to the Tap of its topic, which a position identifies only by ID.
 func (t *multiTopicTap) Beside(position stream.Position) {
 	pos, _ := parsePosition(position)
 	t.mu.Lock()
@@ -247,7 +251,8 @@ func (t *multiTopicTap) Open(ctx context.Context, partition string, after stream
 	return t.tapFor(partition).Open(ctx, partition, after)
 }
 
-// Again implements stream.Comparer. It rereads a partition from the first of its current positions.
+// Again implements stream.Comparer. It reopens a partition at the start of a generation, given that generation's first
+// position, so that the caller can check whether the input was replaced.
 func (t *multiTopicTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	return t.tapFor(partition).Again(ctx, partition, first)
 }
@@ -272,13 +277,13 @@ func (t *multiTopicTap) Ledger(ctx context.Context, partition string, history []
 	return t.tapFor(partition).Ledger(ctx, partition, history, position)
 }
 
-// Unread implements stream.RereadTap.
+// Unread implements stream.RereadTap. It reports whether the partition has input that the read history does not cover.
 func (t *multiTopicTap) Unread(ctx context.Context, partition string, history []byte) (bool, error) {
 	return t.tapFor(partition).Unread(ctx, partition, history)
 }
 
-// Input implements stream.RereadTap. For a topic of an earlier run that has been deleted it returns zero, which means
-// that the partition no longer belongs to this tap.
+// Input implements stream.RereadTap. It describes a partition's input. For a topic of an earlier run that has been
+// deleted it returns the zero value, which means that the partition no longer belongs to this tap.
 func (t *multiTopicTap) Input(partition string) stream.Input {
 	tap := t.tapFor(partition)
 	t.mu.Lock()

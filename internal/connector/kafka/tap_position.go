@@ -15,9 +15,9 @@ import (
 // then stored as the partition's read history, and the next generation starts from it.
 type partitionPosition struct {
 	endsGeneration    bool   // the generation ends here, and the next one starts at this offset
-	framing           uint8  // how Kafka values are grouped into records; see Tap.currentFraming
+	framing           uint8  // 0 means one record per Kafka value; other codes give the size limit of a block (see Tap.currentFraming)
 	initialPartitions uint16 // how many partitions the topic had when the tap first saw it
-	topicID           uint64 // see topicMetadata.topicID; 0 if the brokers report none
+	topicID           uint64 // the topic's UUID folded into 64 bits; 0 if the brokers report none
 	offset            int64  // of the next record; offsetStart means the earliest one in the partition
 	epochPlusOne      int32  // the leader epoch of the last batch read, plus one; 0 if it is unknown
 }
@@ -72,8 +72,9 @@ func (p *partitionPosition) belongsTo(topic *topicMetadata) bool {
 	return p.topicID == 0 || topic.topicID() == 0 || p.topicID == topic.topicID()
 }
 
-// generationResetError returns the error that a reader reports after the last position of a generation. The reset is
-// marked as routine, because no record is delivered twice and the reader has already logged any problem.
+// generationResetError returns the error that a reader reports after the last position of a generation. It is a
+// stream.ErrReset, which makes weir start a new generation. It is marked as routine, meaning that it is no cause for a
+// warning, because no record is delivered twice and the reader has already logged any problem.
 func generationResetError(offset int64) error {
 	if offset == offsetStart {
 		return connector.RoutineReset("the partition is read from its start")

@@ -38,31 +38,32 @@ const (
 // weir gives each result of Next a sequence number, and sinks use those numbers to detect duplicates. A record must
 // therefore get the same number every time it is read, even if compaction or retention has removed earlier records:
 //
-//  1. The first number is a gap (stream.ErrGap, a number without a record). Its position fixes the starting offset, so
-//     that `from: latest` means the same offset after a restart.
+//  1. The first number is the start marker, which is a gap (stream.ErrGap, a number without a record). Its position
+//     fixes the starting offset, so that `from: latest` means the same offset after a restart.
 //  2. Every later number stands for one offset. An offset without a record is a gap.
 //  3. If the numbering cannot continue, as after a truncation, the reader ends the generation: it waits until all its
-//     records are acked and returns a reset. A new reader then numbers from the beginning.
+//     records are acked and returns stream.ErrReset. A new reader then numbers from the beginning.
 //
-// Blocks, which hold many values in one record, are numbered differently: see tap_blocks.go.
+// If pos.framing is above 0, the reader returns blocks, which hold many values in one record. Each number then stands
+// for one block: see tap_blocks.go.
 type partitionReader struct {
 	tap       *Tap
 	session   *tapSession
 	partition int32
 
-	pos          partitionPosition // the position after the last result of Next
-	hasPosition  bool              // pos is known
-	startEmitted bool              // the gap that opens the generation has been returned
-	resumed      bool              // an earlier reader started this generation
-	endOffset    int64             // records at or after this offset are not read
-	topic        *topicMetadata    // nil until initialize has loaded it
+	pos                 partitionPosition // the position after the last result of Next
+	hasPosition         bool              // pos is known
+	startMarkerReturned bool              // the gap that starts the generation has been returned
+	resumesGeneration   bool              // an earlier reader started this generation
+	endOffset           int64             // records at or after this offset are not read
+	topicMeta           *topicMetadata    // nil until initialize has loaded it
 
-	pending     *pendingFetch // the fetch in flight, or nil
-	decoder     batchDecoder
-	records     []*kgo.Record // the records of the current batch from pos on
-	decodedUpTo int64         // records includes every record between pos and this offset
+	inflightFetch *pendingFetch // the fetch in flight, or nil
+	decoder       batchDecoder
+	records       []*kgo.Record // the records of the current batch from pos on
+	decodedUpTo   int64         // the offsets from pos up to this one are decoded; those that are not in records are gaps
 
-	lease     emitLease // keeps the tap's readers from interleaving their records
+	emitLease emitLease // keeps the tap's readers from interleaving their records
 	refetches int       // how many times the batch at the current offset has been fetched again
 
 	// The buffers in this group back the results of Next, and are reused by every call.
@@ -87,10 +88,10 @@ func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position
 		case r.pos.endsGeneration:
 			r.releaseBuffers()
 			return stream.Out{}, nil, r.awaitGenerationAcked(ctx)
-		case !r.startEmitted && r.hasPosition && r.pos.offset >= 0:
-			r.startEmitted = true
-			return r.emitGap()
-		case r.topic == nil:
+		case !r.startMarkerReturned && r.hasPosition && r.pos.offset >= 0:
+			r.startMarkerReturned = true
+			return r.gapResult()
+		case r.topicMeta == nil:
 			err = r.initialize(ctx)
 		case r.pos.offset >= r.endOffset:
 			r.releaseBuffers()
@@ -102,10 +103,10 @@ func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position
 			r.pos.offset, r.pos.endsGeneration = min(nextOffset, r.endOffset), true
 		case nextOffset > r.pos.offset:
 			r.pos.offset++
-			return r.emitGap()
+			return r.gapResult()
 		case len(r.records) > 0:
 			return r.nextRecord(ctx)
-		case len(r.decoder.undecoded) > 0 && r.pos.framing > 0 && r.resumed && !hasEveryOffset(r.decoder.undecoded, r.pos.offset):
+		case len(r.decoder.undecoded) > 0 && r.pos.framing > 0 && r.resumesGeneration && !hasEveryOffset(r.decoder.undecoded, r.pos.offset):
 			// Records were removed from the batch, so its blocks could differ from those of the earlier reader.
 			r.pos.endsGeneration = true
 		case len(r.decoder.undecoded) > 0:
@@ -117,20 +118,20 @@ func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position
 			return stream.Out{}, nil, err
 		}
 		if r.pos.endsGeneration {
-			return r.emitGap()
+			return r.gapResult()
 		}
 	}
 }
 
-// emitGap returns the current position without a record.
-func (r *partitionReader) emitGap() (stream.Out, stream.Position, error) {
+// gapResult returns the current position without a record.
+func (r *partitionReader) gapResult() (stream.Out, stream.Position, error) {
 	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
 	return stream.Out{}, r.encodedPos, stream.ErrGap
 }
 
 // nextRecord converts and returns the next record of the current batch.
 func (r *partitionReader) nextRecord(ctx context.Context) (stream.Out, stream.Position, error) {
-	if err := r.lease.admitRecord(ctx, r.tap.emitMu); err != nil {
+	if err := r.emitLease.acquireForRecord(ctx, r.tap.emitMu); err != nil {
 		return stream.Out{}, nil, err
 	}
 	out, convertErr := r.convertRecord(r.records[0])
@@ -142,11 +143,11 @@ func (r *partitionReader) nextRecord(ctx context.Context) (stream.Out, stream.Po
 	r.records = r.records[1:]
 	r.pos.offset++
 	if convertErr != nil {
-		return r.emitGap()
+		return r.gapResult()
 	}
 	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
 	if r.tap.cfg.SkipBlank && jsonl.IsBlank(out.Body) && !(r.tap.cfg.Tombstones && brokermsg.IsTombstone(out.Body, out.Header)) {
-		return stream.Out{}, r.encodedPos, stream.ErrGone
+		return stream.Out{}, r.encodedPos, stream.ErrGone // Skip the blank value. Like a gap, it uses up its sequence number.
 	}
 	return out, r.encodedPos, nil
 }
@@ -154,7 +155,7 @@ func (r *partitionReader) nextRecord(ctx context.Context) (stream.Out, stream.Po
 // skipBadInput counts and reports the unreadable input at the current offset, so that the caller can skip it. If the
 // tap is bounded (until: end), it returns an error that stops the run instead.
 func (r *partitionReader) skipBadInput(ctx context.Context, cause error) error {
-	cause = fmt.Errorf("%s, partition %d, offset %d: %w", r.tap.name, r.partition, r.pos.offset, cause)
+	cause = fmt.Errorf("%s, partition %d, offset %d: %w", r.tap.errorPrefix, r.partition, r.pos.offset, cause)
 	if r.tap.cfg.UntilEnd {
 		return text.BadDataErrorf("%v", cause)
 	}
@@ -180,7 +181,7 @@ func (r *partitionReader) decodeNextBatch(ctx context.Context) (err error) {
 		r.refetches = 0
 		r.pos.epochPlusOne = batchEpochPlusOne(batch)
 	}
-	if r.tap.hasOldNodes.Load() {
+	if r.tap.hasOldReleaseNodes.Load() { // Nodes of releases before 0.4.0 cannot parse a position with a leader epoch.
 		r.pos.epochPlusOne = 0
 	}
 	if err != nil {
@@ -190,10 +191,10 @@ func (r *partitionReader) decodeNextBatch(ctx context.Context) (err error) {
 	return nil
 }
 
-// initialize does the setup that needs the brokers. Before the generation's opening gap has been returned, it finds
+// initialize does the setup that needs the brokers. Before the generation's start marker has been returned, it finds
 // the starting offset. After that, it validates the position and, for a bounded tap, finds the end offset.
 func (r *partitionReader) initialize(ctx context.Context) error {
-	defer stream.Starved(ctx)()
+	defer stream.Starved(ctx)()           // Counts the wait as idle time in the role's statistics.
 	since := time.Now().Add(-time.Second) // Readers that are opened together share one metadata response.
 	return r.tap.retryTransient(ctx, r.partition, func() error {
 		topic, err := r.awaitPartition(ctx, since)
@@ -203,7 +204,7 @@ func (r *partitionReader) initialize(ctx context.Context) error {
 		if since = time.Now(); err != nil || int(r.partition) >= len(topic.leaders) {
 			return err
 		}
-		if !r.startEmitted {
+		if !r.startMarkerReturned {
 			return r.resolveStart(ctx, topic)
 		}
 		if positionValid, err := r.applyMetadata(ctx, topic); !positionValid || !r.tap.cfg.UntilEnd {
@@ -225,7 +226,7 @@ func (r *partitionReader) initialize(ctx context.Context) error {
 // resolveStart determines the offset at which a new generation starts.
 func (r *partitionReader) resolveStart(ctx context.Context, topic *topicMetadata) (err error) {
 	pos := partitionPosition{framing: r.pos.framing, initialPartitions: r.pos.initialPartitions, topicID: topic.topicID()}
-	if r.hasPosition {
+	if r.hasPosition { // The previous generation asked for the earliest offset, which must be looked up.
 		pos.offset, err = r.session.lookupOffset(ctx, r.partition, offsetStart)
 	} else {
 		pos, err = r.session.initialPosition(ctx, r.partition, topic)
@@ -247,7 +248,7 @@ func (r *partitionReader) awaitPartition(ctx context.Context, since time.Time) (
 		case err != nil || int(r.partition) < len(topic.leaders):
 			return topic, err
 		case !first && r.tap.cfg.UntilEnd:
-			r.topic, r.endOffset = topic, math.MinInt64
+			r.topicMeta, r.endOffset = topic, math.MinInt64 // With this end offset, Next returns io.EOF.
 			return topic, nil
 		case !first:
 			r.tap.setWaitReason(r.partition, nil)
@@ -262,8 +263,8 @@ func (r *partitionReader) awaitPartition(ctx context.Context, since time.Time) (
 // verifyTopicID reports whether the topic is still the one that was read so far. If it was deleted and recreated,
 // verifyTopicID ends the generation, and the next one starts at the earliest offset.
 func (r *partitionReader) verifyTopicID() bool {
-	if r.pos.belongsTo(r.topic) {
-		r.pos.topicID = cmp.Or(r.pos.topicID, r.topic.topicID())
+	if r.pos.belongsTo(r.topicMeta) {
+		r.pos.topicID = cmp.Or(r.pos.topicID, r.topicMeta.topicID())
 		return true
 	}
 	r.tap.cfg.Log.Warn("the topic was deleted and created again: it is read from its start", "topic", r.tap.topic, "partition", r.partition)
@@ -274,8 +275,8 @@ func (r *partitionReader) verifyTopicID() bool {
 // fetchBatches waits for more batches, and then prefetches the ones after them. Instead of returning batches, it may
 // find that offsets are missing, or end the generation.
 func (r *partitionReader) fetchBatches(ctx context.Context) error {
-	defer stream.Starved(ctx)()
-	r.lease.release(r.tap.emitMu)
+	defer stream.Starved(ctx)() // Counts the wait as idle time in the role's statistics.
+	r.emitLease.release(r.tap.emitMu)
 	r.session.releaseBytes(r.decoder.fetchedBytes)
 	r.decoder.reset(fetchResult{})
 	r.records = nil
@@ -291,7 +292,7 @@ func (r *partitionReader) fetchBatches(ctx context.Context) error {
 				return err
 			}
 		}
-		result, err := r.awaitFetch(ctx, !failedAt.IsZero())
+		result, err := r.awaitFetch(ctx, !failedAt.IsZero()) // A retry accepts an empty result, which shows that the broker is back.
 		switch {
 		case errors.Is(err, kerr.OffsetOutOfRange):
 			return r.handleOutOfRange(ctx)
@@ -302,7 +303,7 @@ func (r *partitionReader) fetchBatches(ctx context.Context) error {
 			return errIncompleteResponse
 		}
 		if r.decoder.reset(result); len(result.batches) > 0 && result.nextOffset < r.endOffset {
-			r.pending = r.session.enqueueFetch(r.topic, r.partition, result.nextOffset, false)
+			r.inflightFetch = r.session.enqueueFetch(r.topicMeta, r.partition, result.nextOffset, false) // false: keep fetching until there are records
 		}
 		return nil
 	})
@@ -311,17 +312,17 @@ func (r *partitionReader) fetchBatches(ctx context.Context) error {
 // awaitFetch returns the fetch result for the reader's current offset. If that takes long, the reader frees its record
 // pool, so that an idle partition holds no memory for records.
 func (r *partitionReader) awaitFetch(ctx context.Context, returnIfEmpty bool) (fetchResult, error) {
-	if r.pending != nil && r.pending.offset != r.pos.offset {
-		r.session.cancelFetch(r.pending)
-		r.pending = nil
+	if r.inflightFetch != nil && r.inflightFetch.offset != r.pos.offset {
+		r.session.cancelFetch(r.inflightFetch)
+		r.inflightFetch = nil
 	}
-	if r.pending == nil {
-		r.pending = r.session.enqueueFetch(r.topic, r.partition, r.pos.offset, returnIfEmpty)
+	if r.inflightFetch == nil {
+		r.inflightFetch = r.session.enqueueFetch(r.topicMeta, r.partition, r.pos.offset, returnIfEmpty)
 	}
 	for idle := time.After(maxFetchWait); ; {
 		select {
-		case result := <-r.pending.result:
-			r.pending = nil
+		case result := <-r.inflightFetch.result:
+			r.inflightFetch = nil
 			return result, result.err
 		case <-idle:
 			r.decoder.recordPool = nil
@@ -373,7 +374,8 @@ func (r *partitionReader) awaitGenerationAcked(ctx context.Context) error {
 	return cmp.Or(wait.For(ctx, r.generationAcked), generationResetError(r.pos.offset))
 }
 
-// Done does nothing, because the reader needs only the cumulative position that Acked receives.
+// Done receives the outcome of a single record. It does nothing, because the reader needs only the cumulative position
+// that Acked receives.
 func (r *partitionReader) Done(stream.Position, error) {}
 
 // Acked implements stream.AckedReader.
@@ -385,7 +387,8 @@ func (r *partitionReader) Acked(position stream.Position) {
 	}
 }
 
-// Browse lets the generation end without waiting for acks. It is for dry runs, which ack nothing.
+// Browse tells the reader that it serves a dry run, which acks nothing. The generation then ends without waiting for
+// acks.
 func (r *partitionReader) Browse() { wait.Notify(r.generationAcked) }
 
 // Ledger implements stream.LedgerReader. The read history of a Kafka partition is simply its last position.
@@ -396,18 +399,18 @@ func (r *partitionReader) Ledger(ctx context.Context, position stream.Position, 
 // releaseBuffers frees everything that the reader has fetched. A finished reader must not use up the session's buffer
 // limit and block other readers, because its own acks may depend on their records.
 func (r *partitionReader) releaseBuffers() {
-	r.lease.release(r.tap.emitMu)
-	if r.pending != nil {
-		r.session.cancelFetch(r.pending)
+	r.emitLease.release(r.tap.emitMu)
+	if r.inflightFetch != nil {
+		r.session.cancelFetch(r.inflightFetch)
 	}
 	r.session.releaseBytes(r.decoder.fetchedBytes)
-	r.pending, r.decoder, r.records, r.blockBody = nil, batchDecoder{}, nil, nil
+	r.inflightFetch, r.decoder, r.records, r.blockBody = nil, batchDecoder{}, nil, nil
 }
 
 // Close commits the acked offset, and releases the shared session.
 func (r *partitionReader) Close() error {
 	r.releaseBuffers()
-	r.session.releasePartition(r.partition)
+	r.session.commitAndForgetPartition(r.partition)
 	r.tap.releaseSession()
 	return nil
 }

@@ -96,7 +96,7 @@ func TestProbeReportsUnreachableBrokers(t *testing.T) {
 	f := newFakeCluster(t, 1, nil)
 	tap := f.newTap(TapConfig{})
 	f.Close()
-	if _, err := tap.probe(testContext(t)); err == nil || !strings.Contains(err.Error(), ": no broker can be reached at 127.0.0.1:") {
+	if _, err := tap.checkTopic(testContext(t)); err == nil || !strings.Contains(err.Error(), ": no broker can be reached at 127.0.0.1:") {
 		t.Error(err)
 	}
 }

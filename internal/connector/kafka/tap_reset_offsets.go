@@ -21,13 +21,13 @@ import (
 const offsetResetTimeout = 15 * time.Second
 
 // ClearState implements connector.StateClearer. It clears the group's offsets by committing -1, which means "no offset".
-// Deleting the offsets would require an additional permission.
+// Deleting the offsets would require an additional permission. report prints a message to the user.
 func (t *Tap) ClearState(ctx context.Context, report func(string)) error {
 	if t.cfg.Group == "" {
 		return nil
 	}
 	return t.retryOffsetReset(ctx, func(ctx context.Context) error {
-		topic, err := t.probe(ctx)
+		topic, err := t.checkTopic(ctx)
 		if err != nil {
 			return err
 		}
@@ -49,15 +49,15 @@ func (t *Tap) ClearState(ctx context.Context, report func(string)) error {
 
 // retryOffsetReset calls attempt until it succeeds, the brokers reject it, or offsetResetTimeout has passed.
 func (t *Tap) retryOffsetReset(ctx context.Context, attempt func(context.Context) error) error {
-	timeoutErr := exitcode.Errorf(exitcode.Busy, "%s: the offsets of group %s cannot be forgotten, since the brokers do not answer", t.name, t.cfg.Group)
+	timeoutErr := exitcode.Errorf(exitcode.Busy, "%s: the offsets of group %s cannot be forgotten, since the brokers do not answer", t.errorPrefix, t.cfg.Group)
 	ctx, cancel := context.WithTimeoutCause(ctx, offsetResetTimeout, timeoutErr)
 	defer cancel()
-	return t.retryTransient(ctx, waitKeyListing, func() error { return attempt(ctx) })
+	return t.retryTransient(ctx, waitKeyListing, func() error { return attempt(ctx) }) // The key files the error under the whole tap, not a partition, in status output.
 }
 
 // ClearState implements connector.StateClearer. It clears the group's offsets in every topic that the tap would read.
 func (t *multiTopicTap) ClearState(ctx context.Context, report func(string)) error {
-	if t.lister.cfg.Group == "" {
+	if t.lister.cfg.Group == "" { // lister is the Tap that lists the topics, and has the shared configuration.
 		return nil
 	}
 	var topics map[string]int
@@ -85,15 +85,16 @@ func isGroupInUse(err error) bool {
 // seen the records before that offset. It returns an error if an upsert would then overwrite complete totals with
 // partial ones, and logs one warning if any other downstream role has state.
 func (t *Tap) checkDownstreamState() error {
-	downstream := t.cfg.Counted
-	if downstream.Replaces != "" {
+	// Counted describes the downstream roles that accumulate state from this tap's lines.
+	statefulRoles := t.cfg.Counted
+	if statefulRoles.Replaces != "" { // Replaces names a role whose partial result would overwrite a total in a table.
 		return t.configError(fmt.Errorf("group %s has offsets, but role %s lacks the lines before them, so upsert would replace its totals by a part: "+
-			"use the data directory that has them, or start over with --from-start", t.cfg.Group, downstream.Replaces))
+			"use the data directory that has them, or start over with --from-start", t.cfg.Group, statefulRoles.Replaces))
 	}
-	if downstream.Keeper != "" {
+	if statefulRoles.Keeper != "" { // Keeper names a role with any kind of state.
 		t.missingStateWarning.Do(func() {
 			t.cfg.Log.Warn("the tap continues at its group's offsets, but a role downstream has no state of the lines before them",
-				"group", t.cfg.Group, "topic", t.topic, "role", downstream.Keeper, "remedy", "keep one --data-dir, or start over with --from-start")
+				"group", t.cfg.Group, "topic", t.topic, "role", statefulRoles.Keeper, "remedy", "keep one --data-dir, or start over with --from-start")
 		})
 	}
 	return nil

@@ -58,7 +58,8 @@ func (t *Tap) acquireSession() (*tapSession, error) {
 		}
 		s := &tapSession{
 			tap: t, client: client, stop: stop, decompressor: client.OptValue(kgo.WithDecompressor).(kgo.Decompressor),
-			metadataMu: make(contextMutex, 1), commitMu: make(contextMutex, 1), fetchQueues: make(map[int32][]*pendingFetch), commits: make(map[int32]*commitProgress),
+			metadataMu: make(contextMutex, 1), commitMu: make(contextMutex, 1),
+			fetchQueues: make(map[int32][]*pendingFetch), commits: make(map[int32]*commitProgress),
 		}
 		if t.cfg.Group != "" {
 			s.goroutines.Go(func() { s.runCommitLoop(ctx) }) // exits on stop
@@ -124,7 +125,8 @@ func (s *tapSession) metadataSince(ctx context.Context, since time.Time) (*topic
 	return m, nil
 }
 
-// lookupOffset returns the offset of a target in one partition. See listOffsets for the targets.
+// lookupOffset returns an offset in one partition. target is offsetStart, offsetEnd, offsetHighWatermark, or a time in
+// Unix milliseconds. For a time after all records, the offset is -1.
 func (s *tapSession) lookupOffset(ctx context.Context, partition int32, target int64) (int64, error) {
 	offsets, err := listOffsets(ctx, s.client, s.tap.topic, target, partition)
 	return offsets[partition], err
@@ -137,7 +139,7 @@ func (s *tapSession) offsetForStartTime(ctx context.Context, partition int32) (i
 	if err != nil {
 		return 0, err
 	}
-	offset, err := s.lookupOffset(ctx, partition, s.tap.cfg.Since)
+	offset, err := s.lookupOffset(ctx, partition, s.tap.cfg.Since) // Since is the start time, in Unix milliseconds.
 	if offset < 0 {
 		offset = end
 	}
@@ -145,17 +147,17 @@ func (s *tapSession) offsetForStartTime(ctx context.Context, partition int32) (i
 }
 
 // initialPosition returns where to start a partition for which weir has no position: at the group's offset if there is
-// one, and otherwise as the from key specifies. A partition or topic that was added after the tap's first start ignores
-// `from: latest`, because all of its records are new.
+// one, and otherwise as the `from` setting specifies. A partition or topic that was added after the tap's first start
+// ignores `from: latest`, because all of its records are new.
 func (s *tapSession) initialPosition(ctx context.Context, partition int32, topic *topicMetadata) (pos partitionPosition, err error) {
 	pos = partitionPosition{framing: s.tap.currentFraming(), topicID: topic.topicID()}
 	pos.offset, pos.epochPlusOne, err = s.fetchCommittedOffset(ctx, partition)
-	initialPartitions := s.tap.observePartitionCount(len(topic.leaders))
+	initialPartitions := s.tap.observePartitionCount(len(topic.leaders)) // Returns the fewest partitions that the topic is known to have had.
 	pos.initialPartitions = uint16(initialPartitions)
-	if pos.offset < 0 || s.tap.hasOldNodes.Load() { // Nodes of older releases cannot parse a position with an epoch.
+	if pos.offset < 0 || s.tap.hasOldReleaseNodes.Load() { // Nodes of older releases cannot parse a position with an epoch.
 		pos.epochPlusOne = 0
 	}
-	if err == nil && pos.offset > 0 {
+	if err == nil && pos.offset > 0 { // Starting here skips records, which downstream roles with state may need.
 		err = s.tap.checkDownstreamState()
 	}
 	if err != nil || pos.offset >= 0 {
@@ -166,7 +168,7 @@ func (s *tapSession) initialPosition(ctx context.Context, partition int32, topic
 		return pos, err
 	}
 	target := int64(offsetStart)
-	if s.tap.cfg.Latest && !s.tap.addedLater.Load() && int(partition) < initialPartitions {
+	if s.tap.cfg.Latest && !s.tap.topicAddedLater.Load() && int(partition) < initialPartitions {
 		target = offsetEnd
 	}
 	pos.offset, err = s.lookupOffset(ctx, partition, target)

@@ -12,22 +12,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// batchEpochPlusOne returns the leader epoch of the batch at the start of b, encoded as in partitionPosition: the epoch
-// plus one, or 0 if it is unknown.
+// batchEpochPlusOne returns the leader epoch of the batch at the start of b in the form that a position stores: the
+// epoch plus one, or 0 if it is unknown.
 func batchEpochPlusOne(b []byte) int32 {
-	if b[batchMagicPos] < 2 {
+	if b[batchMagicPos] < 2 { // The formats before magic 2 have no leader epoch.
 		return 0
 	}
-	return max(int32(binary.BigEndian.Uint32(b[batchLengthEnd:]))+1, 0)
+	return max(int32(binary.BigEndian.Uint32(b[batchLengthEnd:]))+1, 0) // In a batch header, the epoch follows the length field.
 }
 
-// untruncatedOffset returns the offset up to which the partition still holds the records that were read before pos.
+// validEndOffset returns the offset up to which the partition still holds the records that were read before pos.
 // The result is pos.offset unless a new leader has truncated the log.
-func (s *tapSession) untruncatedOffset(ctx context.Context, topic *topicMetadata, partition int32, pos partitionPosition) (int64, error) {
+func (s *tapSession) validEndOffset(ctx context.Context, topic *topicMetadata, partition int32, pos partitionPosition) (int64, error) {
 	p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	p.Partition = partition
 	p.LeaderEpoch = pos.epochPlusOne - 1
-	p.CurrentLeaderEpoch = topic.leaders[partition].epoch
+	p.CurrentLeaderEpoch = topic.leaders[partition].leaderEpoch
 	if pos.epochPlusOne == 0 || p.CurrentLeaderEpoch <= p.LeaderEpoch {
 		return pos.offset, nil
 	}
@@ -51,11 +51,11 @@ func (s *tapSession) untruncatedOffset(ctx context.Context, topic *topicMetadata
 // applyMetadata switches the reader to new topic metadata, and reports whether the partition still holds what has been
 // read. If it does not, the reader rewinds and ends its generation (the current run of sequence numbers).
 func (r *partitionReader) applyMetadata(ctx context.Context, topic *topicMetadata) (positionValid bool, err error) {
-	r.topic = topic
-	if !r.verifyTopicID() {
+	r.topicMeta = topic
+	if !r.verifyTopicID() { // The topic was deleted and recreated, and the reader has been rewound.
 		return false, nil
 	}
-	validOffset, err := r.session.untruncatedOffset(ctx, topic, r.partition, r.pos)
+	validOffset, err := r.session.validEndOffset(ctx, topic, r.partition, r.pos)
 	if err != nil || validOffset == r.pos.offset {
 		return err == nil, err
 	}

@@ -24,24 +24,24 @@ func DescribeDestination(s *Sink) string {
 // UpsertKeyFunc returns a function that appends the upsert key of the row that the sink would make of a line, formatted
 // as in user="ann". tableID identifies the table and its key columns, so it differs between sinks if either differs.
 func UpsertKeyFunc(s *Sink) (tableID string, appendKey func(dst, line []byte, header map[string]string) []byte) {
-	var columns map[string]string
-	var key []string
+	var columns map[string]string // maps each column to where its value comes from, such as "json:PATH" or "header:NAME"
+	var keyColumns []string
 	if s.SQLite != nil {
-		tableID, columns, key = s.SQLite.Table, s.SQLite.Columns, s.SQLite.Upsert
+		tableID, columns, keyColumns = s.SQLite.Table, s.SQLite.Columns, s.SQLite.Upsert
 	} else if s.Postgres != nil {
-		tableID, columns, key = s.Postgres.Table, s.Postgres.Columns, s.Postgres.Upsert
+		tableID, columns, keyColumns = s.Postgres.Table, s.Postgres.Columns, s.Postgres.Upsert
 	}
-	paths := make([]fieldpath.Path, len(key))
-	for i, name := range key {
+	paths := make([]fieldpath.Path, len(keyColumns))
+	for i, name := range keyColumns {
 		paths[i] = fieldpath.Parse(strings.TrimPrefix(columns[name], "json:"))
 	}
-	return fmt.Sprint(tableID, key), func(dst, line []byte, header map[string]string) []byte {
-		for i, name := range key {
+	return fmt.Sprint(tableID, keyColumns), func(dst, line []byte, header map[string]string) []byte {
+		for i, name := range keyColumns {
 			if i > 0 {
 				dst = append(dst, ' ')
 			}
 			dst = append(append(dst, name...), '=')
-			switch source, rest, _ := strings.Cut(columns[name], ":"); source {
+			switch valueKind, rest, _ := strings.Cut(columns[name], ":"); valueKind {
 			case "json":
 				dst = fieldpath.AppendCanonicalKey(dst, paths[i].Find(line))
 			case "header":

@@ -30,17 +30,18 @@ type registryRow[Holder, Options, Traits, Env, Instance any] struct {
 	open           func(*Holder, Env) (Instance, error)
 }
 
-// newRow wraps a kind in a registryRow. The settings are stored in the holder's field that field returns or, if field
-// is nil, in the map that other returns.
-func newRow[H, S, O, T, Env, Instance any](k connector.Kind[S, O, T, Env, Instance], field func(*H) *S, other func(*H) *settingsByKind) registryRow[H, O, T, Env, Instance] {
+// newRow wraps a kind in a registryRow. H, S, O and T are the types of the holder, settings, options and traits. The
+// settings are stored in the holder's field that field returns or, if field is nil, in the map from settingsMap.
+func newRow[H, S, O, T, Env, Instance any](k connector.Kind[S, O, T, Env, Instance],
+	field func(*H) *S, settingsMap func(*H) *settingsByKind) registryRow[H, O, T, Env, Instance] {
 	get := func(h *H) S { return *field(h) }
 	set := func(h *H, s S) { *field(h) = s }
 	if field == nil {
 		get = func(h *H) S {
-			s, _ := (*other(h))[k.Name].(S)
+			s, _ := (*settingsMap(h))[k.Name].(S)
 			return s
 		}
-		set = func(h *H, s S) { *other(h) = settingsByKind{k.Name: s} }
+		set = func(h *H, s S) { *settingsMap(h) = settingsByKind{k.Name: s} }
 	}
 	r := registryRow[H, O, T, Env, Instance]{
 		Name:           k.Name,
@@ -48,17 +49,18 @@ func newRow[H, S, O, T, Env, Instance any](k connector.Kind[S, O, T, Env, Instan
 		ignoredOptions: k.Ignores,
 		key: func(h *H) configkey.Key {
 			var s S
+			// Parse the key's value into s, and store it if the key is present. Editing it changes where the data is.
 			return k.Type.Bind(&s, configkey.ChangesLocation, k.Doc).OnPresent(func() { set(h, s) })
 		},
 		isSet: func(h *H) bool {
 			v := reflect.ValueOf(get(h))
-			return (*other(h))[k.Name] != nil || !v.IsZero() && (v.Kind() != reflect.Slice || v.Len() > 0)
+			return (*settingsMap(h))[k.Name] != nil || !v.IsZero() && (v.Kind() != reflect.Slice || v.Len() > 0)
 		},
 		traits:        func(h *H, o O) T { return k.Traits(get(h), o) },
 		defaultTraits: func() T { return k.Traits(emptySettings[S](), *new(O)) },
 		open:          func(h *H, env Env) (Instance, error) { return k.Open(get(h), env) },
 	}
-	if k.Bare != nil {
+	if k.Bare != nil { // Bare supplies the settings for a name that appears without a value.
 		r.setDefaults = func(h *H) { set(h, k.Bare()) }
 	}
 	if k.Check != nil {
@@ -98,7 +100,7 @@ func (t registry[H, O, T, Env, Instance]) names(match func(i int) bool) (names [
 	return names
 }
 
-// configkey returns the pipeline file key of every kind, bound to h.
+// keys returns the pipeline file key of every kind, bound to h.
 func (t registry[H, O, T, Env, Instance]) keys(h *H) configkey.Set {
 	set := make(configkey.Set)
 	for _, r := range t {
@@ -113,10 +115,10 @@ func (t registry[H, O, T, Env, Instance]) schema(options configkey.Set) configke
 	return configkey.AnyOf(configkey.OneOf(bare...).Schema, t.keys(new(H)).With(options).Schema())
 }
 
-// read parses a tap or sink into h and o. The value is either the bare name of a kind, or a mapping with exactly one
-// kind and its options. what is "tap" or "sink", for messages. plannedKeys are reserved for future features, and are
-// rejected.
-func (t registry[H, O, T, Env, Instance]) read(d *configkey.Decoder, n configkey.Node, what string, h *H, o *O, options configkey.Set, plannedKeys ...string) error {
+// read parses a tap or sink into h and o. The value is either the name of a kind alone, or a mapping with exactly one
+// kind and its options. noun is "tap" or "sink", for messages. reservedKeys are for future features, and are rejected.
+func (t registry[H, O, T, Env, Instance]) read(d *configkey.Decoder, n configkey.Node, noun string, h *H, o *O,
+	options configkey.Set, reservedKeys ...string) error {
 	if name, ok := configkey.Scalar(n); ok {
 		for _, r := range t {
 			if r.Name == name && r.setDefaults != nil {
@@ -124,20 +126,20 @@ func (t registry[H, O, T, Env, Instance]) read(d *configkey.Decoder, n configkey
 				return nil
 			}
 		}
-		return d.Errorf(n, "%s must say which, as in {file: PATH}, not %q", what, name)
+		return d.Errorf(n, "%s must say which, as in {file: PATH}, not %q", noun, name)
 	}
-	if err := d.DecodeMapping(n, what, t.keys(h).With(options), plannedKeys...); err != nil {
+	if err := d.DecodeMapping(n, noun, t.keys(h).With(options), reservedKeys...); err != nil {
 		return err
 	}
 	seen := configkey.KeyNodes(n)
 	if len(t.names(func(i int) bool { return seen[t[i].Name] != nil })) != 1 {
-		return d.Errorf(n, "%s must have exactly one of %s", what, configkey.JoinOr(t.names(func(int) bool { return true })))
+		return d.Errorf(n, "%s must have exactly one of %s", noun, configkey.JoinOr(t.names(func(int) bool { return true })))
 	}
 	r := t.find(h)
 	for key := range configkey.Pairs(n) {
 		acceptingKinds := t.names(func(i int) bool { return slices.Contains(t[i].Options, key.Value) })
 		if acceptingKinds != nil && !slices.Contains(acceptingKinds, r.Name) && !slices.Contains(r.ignoredOptions, key.Value) {
-			return d.Errorf(key, "%s has %s, which goes with %s", what, key.Value, configkey.JoinOr(acceptingKinds))
+			return d.Errorf(key, "%s has %s, which goes with %s", noun, key.Value, configkey.JoinOr(acceptingKinds))
 		}
 	}
 	if r.check == nil {
@@ -147,10 +149,10 @@ func (t registry[H, O, T, Env, Instance]) read(d *configkey.Decoder, n configkey
 }
 
 // open opens the tap or sink that h describes.
-func (t registry[H, O, T, Env, Instance]) open(h *H, what string, env Env) (none Instance, _ error) {
+func (t registry[H, O, T, Env, Instance]) open(h *H, noun string, env Env) (none Instance, _ error) {
 	r := t.find(h)
 	if r == nil {
-		return none, &stream.ConfigError{Err: fmt.Errorf("its %s is of no kind that this weir knows", what)}
+		return none, &stream.ConfigError{Err: fmt.Errorf("its %s is of no kind that this weir knows", noun)}
 	}
 	return r.open(h, env)
 }

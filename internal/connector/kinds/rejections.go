@@ -29,24 +29,26 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	if s == nil {
 		return nil, nil
 	}
-	t, env := SinkTraits(s), connector.SinkEnv{Env: connector.Env{Node: "node"}, SinkOptions: s.options()}
+	traits, env := SinkTraits(s), connector.SinkEnv{Env: connector.Env{Node: "node"}, SinkOptions: s.options()}
 	switch {
 	case s.Postgres != nil:
 		return tableRejectFunc(s.Postgres.Columns, s.Postgres.Upsert, headers), nil
 	case s.SQLite != nil:
 		return tableRejectFunc(s.SQLite.Columns, s.SQLite.Upsert, headers), nil
 	case s.Kafka != nil:
-		return kafka.RejectionCheck(s.Kafka, env), nil
+		return kafka.NewRejectFunc(s.Kafka, env), nil
 	case s.HTTP != nil:
 		return endpoint.RejectFunc(string(s.HTTP.URL)), nil
-	case t.RecordName != "" && headers == UnknownHeaders:
+	// RecordName is set if the sink writes a file or object for each record. Its name may depend on the record's headers.
+	case traits.RecordName != "" && headers == UnknownHeaders:
 		return nil, nil
-	case t.RecordName != "" && s.S3 != nil:
+	case traits.RecordName != "" && s.S3 != nil:
 		return s3.NewRecordKeyValidator(s.S3.Address, env), nil
-	case t.RecordName != "":
+	case traits.RecordName != "":
 		return write.DirectoryRejectFunc(s.Name), nil
-	case t.ReadsJSON || s.Time != "":
-		return write.PartitionedRejectFunc(file.NewPartsConfig(cmp.Or(t.File, t.Objects), env))
+	// The sink parses each line as JSON in order to encode it or to choose its output file.
+	case traits.ReadsJSON || s.Time != "":
+		return write.PartitionedRejectFunc(file.NewPartsConfig(cmp.Or(traits.File, traits.Objects), env))
 	}
 	return nil, nil
 }

@@ -15,7 +15,8 @@ import (
 )
 
 // Sink is the parsed configuration of a sink, the destination of a pipeline's records. Exactly one field that selects a
-// kind is set, along with any options of that kind. Its JSON encoding is part of the program hash.
+// kind is set, along with any options of that kind. Its JSON encoding is part of the program hash, by which nodes check
+// that they run the same role.
 type Sink struct {
 	File   string           `json:",omitempty"` // a path; {node} is the node's ID; .gz and .zst files are compressed
 	Append bool             `json:",omitempty"` // for File: preserve the content from before the run
@@ -83,7 +84,7 @@ func SinkType() configkey.Type[*Sink] {
 	return configkey.NewType(Sinks.schema(new(connector.SinkOptions).Keys()), func(d *configkey.Decoder, n configkey.Node, key string) (*Sink, error) {
 		var s Sink
 		var o connector.SinkOptions
-		err := Sinks.read(d, n, key, &s, &o, o.Keys(), "sink-grace")
+		err := Sinks.read(d, n, key, &s, &o, o.Keys(), "sink-grace") // sink-grace is a reserved key, and is rejected.
 		s.Append = o.Append
 		s.Header = o.Header
 		s.Rotate = o.Rotate

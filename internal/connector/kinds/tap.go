@@ -16,7 +16,8 @@ import (
 )
 
 // Tap is the parsed configuration of a tap, the source of a pipeline's records. Exactly one field that selects a kind
-// is set, along with any options such as Follow and CSV. Its JSON encoding is part of the program hash.
+// is set, along with any options such as Follow and CSV. Its JSON encoding is part of the program hash, by which nodes
+// check that they run the same role.
 type Tap struct {
 	File     string                `json:",omitempty"` // a path; .gz and .zst files are decompressed
 	Follow   bool                  `json:",omitempty"` // for File or Glob: keep reading lines as they are appended
@@ -106,7 +107,8 @@ func FormatTapKinds(hasTrait func(connector.TapTraits) bool) string {
 // OpenTap opens the tap that t describes. It must be of a kind that nodes serve, which excludes put.
 func OpenTap(t *Tap, env connector.TapEnv) (stream.Tap, error) {
 	env.TapOptions = t.options()
-	// A tap that reads rows from files may be reading a data lake with Hive-style key=value directories.
+	// A tap that reads rows from files may be reading a data lake with Hive-style key=value directories. The trait
+	// WholeFiles identifies taps of files, and Text.Files means that each file is one record instead of rows.
 	if TapTraits(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) {
 		env.Text = text.WithHive(env.Text, t.Hive, env.Dir)
 	}

@@ -128,7 +128,7 @@ type boundedThriftReader struct {
 
 func (r *boundedThriftReader) ReadList() (thrift.List, error) {
 	list, err := r.BytesReader.ReadList()
-	if int(list.Size) > min(maxListLength, r.size-r.BytesRead()) {
+	if int(list.Size) > min(maxListLength, r.size-r.BytesRead()) { // Each element takes at least one byte.
 		return thrift.List{}, io.ErrUnexpectedEOF
 	}
 	return list, err

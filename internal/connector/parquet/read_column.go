@@ -22,12 +22,12 @@ type levels struct{ def, rep uint8 }
 // Every entry has levels, but only those with the maximum definition level have a value. The others stand for a null or
 // an empty list somewhere on the column's path.
 type columnReader struct {
-	name      string
-	index     int // the column's position among the chunks of a row group
-	typ       format.Type
-	width     int // bytes per value; 0 for variable-length values
-	maxLevels levels
-	render    renderer
+	name       string
+	index      int // the column's position among the chunks of a row group
+	typ        format.Type
+	width      int // bytes per value; 0 for variable-length values
+	maxLevels  levels
+	renderJSON renderer // appends a value as JSON
 
 	chunk            chunkReader
 	remainingEntries int64       // in the pages of the chunk after the current one
@@ -52,7 +52,8 @@ func (c *columnReader) startChunk(in Input, chunkInfo *columnChunk) error {
 	case m.Type != c.typ || first < 0 || m.TotalCompressedSize < 0 || m.TotalCompressedSize > in.Size-first:
 		return fmt.Errorf("the footer is wrong about the column %q", c.name)
 	}
-	c.chunk = chunkReader{file: in.File, codec: m.Codec, offset: first, unreadBytes: m.TotalCompressedSize, buf: c.chunk.buf[:0], decompressed: c.chunk.decompressed}
+	c.chunk = chunkReader{file: in.File, codec: m.Codec, offset: first, unreadBytes: m.TotalCompressedSize,
+		buf: c.chunk.buf[:0], decompressed: c.chunk.decompressed}
 	c.remainingEntries = m.NumValues
 	c.nextEntry = len(c.defs)
 	c.dictionary.offsets = c.dictionary.offsets[:0]
@@ -88,9 +89,9 @@ func (c *columnReader) appendValue(dst []byte) []byte {
 	c.nextValue++
 	c.nextEntry++
 	if len(c.dictIndexes) > 0 {
-		return append(dst, c.dictionary.at(int(c.dictIndexes[i]))...)
+		return append(dst, c.dictionary.valueAt(int(c.dictIndexes[i]))...)
 	}
-	return c.render(dst, c.values.at(i))
+	return c.renderJSON(dst, c.values.valueAt(i))
 }
 
 func (c *columnReader) readPage() error {
@@ -99,7 +100,7 @@ func (c *columnReader) readPage() error {
 		return err
 	}
 	if h.Type == format.DataPageV2 {
-		return c.readDataPageV2(&h.DataPageHeaderV2.V, data, int(h.UncompressedPageSize))
+		return c.readDataPageV2(&h.DataPageHeaderV2.V, data, int(h.UncompressedPageSize)) // V is the value of an optional Thrift field.
 	}
 	data, err = c.chunk.decompress(data, int(h.UncompressedPageSize))
 	switch {
@@ -125,7 +126,7 @@ func (c *columnReader) readDictionary(data []byte, n int) error {
 	d.data = d.data[:0]
 	d.offsets = append(d.offsets[:0], 0)
 	for i := range n {
-		d.data = c.render(d.data, c.values.at(i))
+		d.data = c.renderJSON(d.data, c.values.valueAt(i))
 		d.offsets = append(d.offsets, uint32(len(d.data)))
 		if len(d.data) > maxPageBytes {
 			return rejectionError(fmt.Sprintf("has a Parquet dictionary above %d MiB: write it with smaller row groups", maxPageBytes>>20))
@@ -177,7 +178,7 @@ func (c *columnReader) readEntries(n int, reps, defs []byte, encoding format.Enc
 	c.nextEntry = 0
 	c.nextValue = 0
 	c.dictIndexes = c.dictIndexes[:0]
-	present := bytes.Count(c.defs, []byte{c.maxLevels.def})
+	present := bytes.Count(c.defs, []byte{c.maxLevels.def}) // the entries that have a value
 	switch {
 	case repErr != nil || defErr != nil || present == 0:
 		return cmp.Or(repErr, defErr)
@@ -187,7 +188,7 @@ func (c *columnReader) readEntries(n int, reps, defs []byte, encoding format.Enc
 	case len(data) == 0:
 		return errCorruptPage
 	}
-	c.dictIndexes, err = decodeRLE(c.dictIndexes, data[1:], int(data[0]), present)
+	c.dictIndexes, err = decodeRLE(c.dictIndexes, data[1:], int(data[0]), present) // The first byte is the bit width of the indexes.
 	for _, i := range c.dictIndexes {
 		if i >= uint32(c.dictionary.count()) {
 			return errors.New("a value is not in the dictionary")

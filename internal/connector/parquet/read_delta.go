@@ -14,33 +14,35 @@ import (
 
 // decodeDeltas decodes the values of a page in one of the delta encodings into c.values.
 func (c *columnReader) decodeDeltas(e format.Encoding, data []byte) error {
+	// Each encoding starts with a sequence of integers: the values themselves, their lengths, or their prefix lengths. There
+	// are at most as many as the page has entries, each of which has a definition level in c.defs.
 	ints, data, err := decodeDeltaInts(data, len(c.defs))
 	switch v := &c.values; {
 	case err != nil:
 		return err
 	case e == format.DeltaBinaryPacked && (c.typ == format.Int32 || c.typ == format.Int64):
 		for i, n := range ints {
-			v.data = binary.LittleEndian.AppendUint64(v.data, uint64(n))[:(i+1)*v.width]
+			v.data = binary.LittleEndian.AppendUint64(v.data, uint64(n))[:(i+1)*v.width] // Keep 4 or 8 bytes.
 		}
 		return nil
 	case e == format.DeltaLengthByteArray && c.typ == format.ByteArray:
-		return v.appendPrefixCoded(make([]int64, len(ints)), ints, data)
+		return v.appendPrefixCoded(make([]int64, len(ints)), ints, data) // No value shares a prefix.
 	case e == format.DeltaByteArray:
-		suffixes, data, err := decodeDeltaInts(data, len(ints))
+		suffixLengths, data, err := decodeDeltaInts(data, len(ints))
 		if err != nil {
 			return err
 		}
-		return v.appendPrefixCoded(ints, suffixes, data)
+		return v.appendPrefixCoded(ints, suffixLengths, data)
 	}
 	return errCorruptPage
 }
 
-// appendPrefixCoded adds prefix-compressed values. Value i consists of the first prefixes[i] bytes of the previous
-// value, followed by the next suffixes[i] bytes of data. All lengths are validated before anything is allocated.
-func (v *valueBuffer) appendPrefixCoded(prefixes, suffixes []int64, data []byte) error {
+// appendPrefixCoded adds prefix-compressed values. Value i consists of the first prefixLengths[i] bytes of the previous
+// value, followed by the next suffixLengths[i] bytes of data. All lengths are validated before anything is allocated.
+func (v *valueBuffer) appendPrefixCoded(prefixLengths, suffixLengths []int64, data []byte) error {
 	total, prevLen, remaining := 0, 0, len(data)
-	for i := range suffixes {
-		prefix, suffix := int(int32(prefixes[i])), int(int32(suffixes[i]))
+	for i := range suffixLengths {
+		prefix, suffix := int(int32(prefixLengths[i])), int(int32(suffixLengths[i]))
 		if prefix < 0 || prefix > prevLen || suffix < 0 || suffix > remaining || v.width > 0 && prefix+suffix != v.width {
 			return errCorruptPage
 		}
@@ -52,10 +54,10 @@ func (v *valueBuffer) appendPrefixCoded(prefixes, suffixes []int64, data []byte)
 		}
 	}
 	v.offsets = append(v.offsets, 0)
-	for i := range suffixes {
+	for i := range suffixLengths {
 		previous := v.data[v.offsets[max(0, i-1)]:]
-		v.data = append(append(v.data, previous[:int32(prefixes[i])]...), data[:int32(suffixes[i])]...)
-		data = data[int32(suffixes[i]):]
+		v.data = append(append(v.data, previous[:int32(prefixLengths[i])]...), data[:int32(suffixLengths[i])]...)
+		data = data[int32(suffixLengths[i]):]
 		v.offsets = append(v.offsets, uint32(len(v.data)))
 	}
 	return nil
@@ -75,15 +77,17 @@ func decodeDeltaInts(data []byte, limit int) (ints []int64, rest []byte, _ error
 		n := readUvarint()
 		return int64(n>>1) ^ -int64(n&1)
 	}
+	// The header gives the values per block, the miniblocks per block, the total count, and the first value. Each block
+	// then has a minimum delta, a bit width for each miniblock, and the bit-packed deltas above that minimum.
 	perBlock := readUvarint()
 	miniblocks := readUvarint()
 	count := readUvarint()
-	last := readZigzag()
+	previous := readZigzag()
 	if !valid || count > uint64(limit) || perBlock > math.MaxInt32 || miniblocks == 0 || miniblocks > perBlock || perBlock%(8*miniblocks) != 0 {
 		return nil, nil, errCorruptPage
 	}
 	perMiniblock := perBlock / miniblocks
-	for ints = append(ints, last); len(ints) < int(count); {
+	for ints = append(ints, previous); len(ints) < int(count); {
 		minDelta := readZigzag()
 		if !valid || int(miniblocks) > len(data) {
 			return nil, nil, errCorruptPage
@@ -96,8 +100,8 @@ func decodeDeltaInts(data []byte, limit int) (ints []int64, rest []byte, _ error
 				return nil, nil, errCorruptPage
 			}
 			for k := range n {
-				last += minDelta + int64(bitsAt(data, k*width, width))
-				ints = append(ints, last)
+				previous += minDelta + int64(bitsAt(data, k*width, width))
+				ints = append(ints, previous)
 			}
 			data = data[min(perMiniblock*width/8, uint64(len(data))):] // Some writers do not pad the last miniblock.
 		}

@@ -211,7 +211,7 @@ func appendFloat16(dst, v []byte) []byte {
 	case exponent == 31:
 		f = math.NaN()
 	}
-	return appendFloat(dst, math.Copysign(f, float64(int16(half))))
+	return appendFloat(dst, math.Copysign(f, float64(int16(half)))) // int16(half) is negative if the sign bit is set.
 }
 
 // appendBigInt appends a big-endian two's complement integer in decimal.
@@ -238,7 +238,7 @@ func insertDecimalPoint(dst []byte, start int, t *format.DecimalType) []byte {
 	}
 	point := len(dst) - digits
 	dst = slices.Insert(dst, point, '.')
-	if t.Precision > doublePrecision {
+	if t.Precision > doublePrecision { // the 15 decimal digits that a double always preserves
 		return dst
 	}
 	return dst[:max(point+2, len(bytes.TrimRight(dst, "0")))]

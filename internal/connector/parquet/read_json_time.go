@@ -89,9 +89,10 @@ func appendTimeOfDay(dst []byte, d time.Duration) []byte {
 	return bytes.TrimRight(appendPadded(append(dst, '.'), int64(d%time.Second), 1e8), "0")
 }
 
-// appendPadded appends n with leading zeros, so that it has at least as many digits as power, which is a power of ten.
-func appendPadded(dst []byte, n, power int64) []byte {
-	for ; power > max(n, 1); power /= 10 {
+// appendPadded appends n with leading zeros, so that it has at least as many digits as powerOfTen. For example, 10
+// pads to two digits, and 1000 to four.
+func appendPadded(dst []byte, n, powerOfTen int64) []byte {
+	for ; powerOfTen > max(n, 1); powerOfTen /= 10 {
 		dst = append(dst, '0')
 	}
 	return strconv.AppendInt(dst, n, 10)

@@ -7,17 +7,18 @@ import (
 	"weir/internal/fieldprune"
 )
 
-// minUnprunedRows is how many rows at the start of a file always have all their columns, because steps take the samples
-// for their warnings from the first lines.
+// minUnprunedRows is how many rows at the start of a file always have all their columns. Steps examine their first
+// lines in order to warn about mistakes such as a misspelled field, and need complete rows for that.
 const minUnprunedRows = 1000
 
-// pruned returns a root with only the needed fields, in their existing order, or with just the first field if none is
-// needed. Pruning lets the Reader skip the columns that no downstream step reads.
+// withOnlyFields prunes the schema whose root is n, so that the Reader can skip the columns that no downstream step
+// reads. It returns a root with only the needed fields, in their existing order, or with just the first field if none
+// is needed.
 //
 // It returns n unchanged if a needed field is missing, because the warning about a misspelled field looks for a similar
-// name among the others. It also does so if a step may merge objects among the needed fields, because the order of the
-// result then depends on the entire line.
-func (n *schemaNode) pruned(needed fieldprune.Columns) *schemaNode {
+// name among the others. It also does so if a step may merge objects among the needed fields (needed.Merges), because
+// the order of the members in that step's output then depends on the entire line.
+func (n *schemaNode) withOnlyFields(needed fieldprune.Columns) *schemaNode {
 	names := needed.Fields
 	for _, name := range names {
 		i := slices.IndexFunc(n.children, func(child *schemaNode) bool { return child.name == name })
@@ -25,7 +26,7 @@ func (n *schemaNode) pruned(needed fieldprune.Columns) *schemaNode {
 			return n
 		}
 	}
-	root := &schemaNode{form: asObject}
+	root := &schemaNode{form: formObject}
 	for i, child := range n.children {
 		if slices.Contains(names, child.name) || i == 0 && len(names) == 0 {
 			root.addChild(child)
@@ -37,24 +38,25 @@ func (n *schemaNode) pruned(needed fieldprune.Columns) *schemaNode {
 // planPruning computes the pruned schema, and disables pruning if the file has nothing to skip.
 func (r *Reader) planPruning() {
 	r.fullRoot = r.root
-	r.prunedRoot = r.root.pruned(r.in.Pruning)
+	r.prunedRoot = r.root.withOnlyFields(r.in.Pruning)
 	if r.in.Pruning.Gate == nil || r.totalRows <= minUnprunedRows || len(r.prunedRoot.children) == len(r.fullRoot.children) {
-		r.rootValidUntil = math.MaxInt64
+		r.recheckPruningAt = math.MaxInt64 // Never reconsider.
 	}
 }
 
-// chooseRoot decides whether the next rows are pruned. It consults the pipeline's fieldprune.Gate, which remembers up to
-// which offset each file is pruned, so that reading a file again gives the same lines. The gate closes for good once
-// somebody needs complete rows.
-func (r *Reader) chooseRoot() error {
-	until := r.in.Pruning.Gate.Extend(r.in.Name, r.pos.Offset)
-	if until <= r.pos.Offset {
-		r.rootValidUntil = math.MaxInt64
+// choosePrunedOrFullSchema decides whether the next rows are pruned. It consults the pipeline's fieldprune.Gate, a
+// switch that is turned off for good once somebody needs complete rows. The gate also remembers up to which offset each
+// file is pruned, so that reading a file again gives the same lines.
+func (r *Reader) choosePrunedOrFullSchema() error {
+	// While pruning is on, Extend moves the end of the file's pruned range past the current offset.
+	prunedUntil := r.in.Pruning.Gate.Extend(r.in.Name, r.pos.Offset)
+	if prunedUntil <= r.pos.Offset {
+		r.recheckPruningAt = math.MaxInt64
 		return r.stopPruning()
 	}
 	if r.pos.Row >= minUnprunedRows {
 		r.root = r.prunedRoot
-		r.rootValidUntil = until
+		r.recheckPruningAt = prunedUntil
 	}
 	return nil
 }

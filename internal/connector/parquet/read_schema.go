@@ -24,10 +24,10 @@ var (
 type jsonForm uint8
 
 const (
-	asValue jsonForm = iota
-	asObject
-	asList // The only child is the element.
-	asMap  // The only child is a group of key and value.
+	formPrimitive jsonForm = iota
+	formObject
+	formList // The only child is the element.
+	formMap  // The only child is a group of key and value.
 )
 
 // schemaNode is a field in the schema of a Parquet file that is being read. Parquet stores nested data as flat leaf
@@ -47,7 +47,7 @@ type schemaNode struct {
 	isScalar   bool            // the field's JSON is never an object or an array
 
 	element  *format.SchemaElement
-	constant []byte // the JSON value of a field that has no columns; see addConstants
+	constant []byte // the JSON value of a field that has no columns; see addPathColumns
 }
 
 // schemaParser builds a tree of schemaNodes from the elements of a Parquet schema, which are listed depth first.
@@ -71,7 +71,7 @@ func (p *schemaParser) parseGroup(n *schemaNode, e *format.SchemaElement, lv lev
 	if e.NumChildren.V <= 0 || depth > maxSchemaDepth {
 		return errInvalidSchema
 	}
-	n.form = asObject
+	n.form = formObject
 	_, n.hasVariant = e.LogicalType.Value.(*format.VariantType)
 	for range e.NumChildren.V {
 		child, err := p.parseField(lv, depth+1)
@@ -103,19 +103,19 @@ func (p *schemaParser) parseField(lv levels, depth int) (*schemaNode, error) {
 		if render == nil {
 			return nil, errInvalidSchema
 		}
-		n.columns = []*columnReader{{name: e.Name, index: p.numColumns, typ: e.Type.V, width: width, maxLevels: lv, render: render}}
+		n.columns = []*columnReader{{name: e.Name, index: p.numColumns, typ: e.Type.V, width: width, maxLevels: lv, renderJSON: render}}
 		p.numColumns++
 		_, isJSON := logicalType(e).(*format.JsonType)
 		n.isScalar = !isJSON
 	} else if err := p.parseGroup(n, e, lv, depth); err != nil {
 		return nil, err
-	} else if len(n.children) == 1 && n.children[0].form == asList && n.children[0].defLevel == n.defLevel {
+	} else if len(n.children) == 1 && n.children[0].form == formList && n.children[0].defLevel == n.defLevel {
 		n.unwrapListOrMap(e)
 	}
 	if e.RepetitionType.V != format.Repeated {
 		return n, nil
 	}
-	list := &schemaNode{name: n.name, jsonKey: n.jsonKey, form: asList, defLevel: lv.def - 1, repLevel: lv.rep, listDepth: lv.rep - 1}
+	list := &schemaNode{name: n.name, jsonKey: n.jsonKey, form: formList, defLevel: lv.def - 1, repLevel: lv.rep, listDepth: lv.rep - 1}
 	list.addChild(n)
 	return list, nil
 }
@@ -137,22 +137,24 @@ func (n *schemaNode) unwrapListOrMap(e *format.SchemaElement) {
 		return
 	}
 	repeated := n.children[0]
-	n.form = asList
+	n.form = formList
 	n.repLevel = repeated.repLevel
 	n.children = repeated.children
 	switch entry := n.children[0]; {
 	case isMap && len(entry.children) == 2:
-		n.form = asMap
-	case entry.form == asObject && len(entry.children) == 1 && entry.name != "array" && entry.name != n.name+"_tuple":
+		n.form = formMap
+	// With these two names, the group itself is the element.
+	case entry.form == formObject && len(entry.children) == 1 && entry.name != "array" && entry.name != n.name+"_tuple":
 		n.children = entry.children
 	}
 }
 
-// addConstants adds to a root node the columns that come from key=value directories in the file's path, unless the file
+// addPathColumns adds to a root node the columns that come from key=value directories in the file's path, unless the file
 // has columns of those names.
-func (n *schemaNode) addConstants(columns []hivepath.Column) {
+func (n *schemaNode) addPathColumns(columns []hivepath.Column) {
 	for _, c := range columns {
 		if !slices.ContainsFunc(n.children, func(child *schemaNode) bool { return child.name == c.Name }) {
+			// c.Key is the name as a JSON string.
 			n.addChild(&schemaNode{name: c.Name, jsonKey: append(slices.Clip(c.Key), ':'), isScalar: true, constant: c.Value})
 		}
 	}
@@ -167,7 +169,7 @@ func (n *schemaNode) selectFields(names []string) (*schemaNode, error) {
 	}
 	root := n
 	if len(names) > 0 {
-		root = &schemaNode{form: asObject}
+		root = &schemaNode{form: formObject}
 	}
 	for _, name := range names {
 		i := slices.Index(available, name)
@@ -196,27 +198,27 @@ func (n *schemaNode) appendJSON(dst []byte) ([]byte, error) {
 		return nil, err
 	}
 	switch def := first.defs[first.nextEntry]; {
-	case n.form == asValue && def == n.defLevel:
+	case n.form == formPrimitive && def == n.defLevel:
 		return first.appendValue(dst), nil
 	case def < n.defLevel:
-		return append(dst, "null"...), n.skipEmpty(def)
-	case n.form == asValue:
+		return append(dst, "null"...), n.skipNullOrEmpty(def)
+	case n.form == formPrimitive:
 		return nil, errInconsistentLevels
-	case n.form == asObject:
+	case n.form == formObject:
 		return n.appendObject(dst)
-	case def == n.defLevel && n.form == asList:
-		return append(dst, "[]"...), n.skipEmpty(def)
+	case def == n.defLevel && n.form == formList:
+		return append(dst, "[]"...), n.skipNullOrEmpty(def)
 	case def == n.defLevel:
-		return append(dst, "{}"...), n.skipEmpty(def)
-	case n.form == asList:
+		return append(dst, "{}"...), n.skipNullOrEmpty(def)
+	case n.form == formList:
 		return n.appendElements(append(dst, '['), (*schemaNode).appendJSON, ']')
 	}
 	return n.appendElements(append(dst, '{'), (*schemaNode).appendMapEntry, '}')
 }
 
-// skipEmpty consumes the one entry that each column has for a null or an empty list. For a null fixed-length array,
+// skipNullOrEmpty consumes the one entry that each column has for a null or an empty list. For a null fixed-length array,
 // DuckDB writes an entry for each element, so it consumes those too.
-func (n *schemaNode) skipEmpty(def uint8) error {
+func (n *schemaNode) skipNullOrEmpty(def uint8) error {
 	for _, c := range n.columns {
 		if err := c.ensureEntry(); err != nil {
 			return err

@@ -24,7 +24,7 @@ func (v *valueBuffer) count() int {
 	return max(0, len(v.offsets)-1)
 }
 
-func (v *valueBuffer) at(i int) []byte {
+func (v *valueBuffer) valueAt(i int) []byte {
 	if v.width > 0 {
 		return v.data[i*v.width:][:v.width]
 	}

@@ -20,8 +20,8 @@ type Input struct {
 	Name    string
 	Size    int64    // in bytes
 	Columns []string // the top-level columns to read; nil means all
-	// First and End select the row groups that start within this byte range. If End is not positive, the range extends
-	// to the end of the file.
+	// First and End are the start and end offsets of a byte range of the file. Only the row groups that start within it are
+	// read. If End is not positive, the range extends to the end of the file.
 	First, End int64
 	Pruning    fieldprune.Columns // lets the Reader skip columns that no downstream step reads
 	Hive       []hivepath.Column  // columns from key=value directories, added to each row unless the file has them
@@ -43,12 +43,12 @@ type Reader struct {
 	groupStarts   []RowPosition // of the row groups started so far
 	totalRows     int64         // in all selected row groups
 
-	fullRoot, prunedRoot *schemaNode // root is one of these two
-	rootValidUntil       int64       // the output offset at which chooseRoot must be called again
+	fullRoot, prunedRoot *schemaNode // the schema with all selected columns, and without those that Pruning skips; root is one of them
+	recheckPruningAt     int64       // the output offset at which to decide again between those two
 
-	lines    []byte // buffered output
-	returned int    // bytes of lines that Read has already returned
-	err      error  // returned once lines is drained
+	lines         []byte // buffered output
+	returnedBytes int    // bytes of lines that Read has already returned
+	err           error  // returned once lines is drained
 }
 
 // NewReader returns a Reader for in. It does no I/O.
@@ -94,15 +94,15 @@ func (r *Reader) BytesConsumed() int64 {
 // never outputs part of a failed row.
 func (r *Reader) Read(p []byte) (int, error) {
 	r.ensureOpen()
-	if len(r.lines)-r.returned < len(p) {
-		r.lines = append(r.lines[:0], r.lines[r.returned:]...)
-		r.returned = 0
+	if len(r.lines)-r.returnedBytes < len(p) {
+		r.lines = append(r.lines[:0], r.lines[r.returnedBytes:]...)
+		r.returnedBytes = 0
 		for r.err == nil && len(r.lines) < len(p) {
 			r.setErr(r.appendNextRow())
 		}
 	}
-	n := copy(p, r.lines[r.returned:])
-	r.returned += n
+	n := copy(p, r.lines[r.returnedBytes:])
+	r.returnedBytes += n
 	if n > 0 {
 		return n, nil
 	}
@@ -124,7 +124,7 @@ func (r *Reader) ensureOpen() {
 
 // readMetadata reads the footer, and selects the row groups and the columns to read.
 func (r *Reader) readMetadata() error {
-	meta, end, err := readFooter[fileFooter](r.in.File, r.in.Size)
+	meta, footerOffset, err := readFooter[fileFooter](r.in.File, r.in.Size)
 	if err != nil {
 		return err
 	}
@@ -142,8 +142,8 @@ func (r *Reader) readMetadata() error {
 		}
 		rows += g.NumRows
 		// Clamping puts each row group into exactly one byte range, even if its offset is damaged.
-		first := min(max(0, firstPageOffset(&g.Columns[0].MetaData)), end)
-		if g.NumRows > 0 && r.in.First <= first && first < r.in.End {
+		groupOffset := min(max(0, firstPageOffset(&g.Columns[0].MetaData)), footerOffset)
+		if g.NumRows > 0 && r.in.First <= groupOffset && groupOffset < r.in.End {
 			r.pendingGroups = append(r.pendingGroups, g)
 			r.totalRows += g.NumRows
 		}
@@ -151,7 +151,7 @@ func (r *Reader) readMetadata() error {
 	if rows < meta.NumRows {
 		return fmt.Errorf("its row groups have %d of %d rows", rows, meta.NumRows)
 	}
-	root.addConstants(r.in.Hive)
+	root.addPathColumns(r.in.Hive)
 	r.root, err = root.selectFields(r.in.Columns)
 	if err == nil {
 		r.planPruning()
@@ -166,8 +166,8 @@ func (r *Reader) appendNextRow() error {
 			return err
 		}
 	}
-	if r.pos.Offset >= r.rootValidUntil {
-		if err := r.chooseRoot(); err != nil {
+	if r.pos.Offset >= r.recheckPruningAt {
+		if err := r.choosePrunedOrFullSchema(); err != nil {
 			return err
 		}
 	}

@@ -23,7 +23,8 @@ import (
 // strings. If the type was inferred, the conversion must not lose anything.
 func (s *fieldSchema) appendConverted(dst, value, text []byte, declared bool) (_ []byte, fits bool) {
 	quoted := value[0] == '"'
-	acceptAsLiteral := declared || !quoted
+	// A number or a boolean may be quoted only if its type was declared.
+	quotingAllowed := declared || !quoted
 	switch s.Kind {
 	case kindText:
 		return appendLengthPrefixed(dst, text), declared || quoted
@@ -31,26 +32,27 @@ func (s *fieldSchema) appendConverted(dst, value, text []byte, declared bool) (_
 		return appendLengthPrefixed(dst, value), true
 	case kindBoolean:
 		if string(text) == "true" {
-			return append(dst, 1), acceptAsLiteral
+			return append(dst, 1), quotingAllowed
 		}
-		return append(dst, 0), acceptAsLiteral && string(text) == "false"
+		return append(dst, 0), quotingAllowed && string(text) == "false"
 	case kindBigint:
 		n, ok := parseInt(text)
-		return binary.LittleEndian.AppendUint64(dst, uint64(n)), acceptAsLiteral && ok
+		return binary.LittleEndian.AppendUint64(dst, uint64(n)), quotingAllowed && ok
 	case kindInteger:
 		n, ok := parseInt(text)
-		return binary.LittleEndian.AppendUint32(dst, uint32(n)), acceptAsLiteral && ok && n == int64(int32(n))
+		return binary.LittleEndian.AppendUint32(dst, uint32(n)), quotingAllowed && ok && n == int64(int32(n))
 	case kindDouble:
 		f, err := strconv.ParseFloat(string(text), 64)
 		return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), err == nil && (declared || !quoted && !losesDigits(text, f))
 	case kindDecimal:
 		dst, fits = s.appendDecimal(dst, text)
-		return dst, acceptAsLiteral && fits
+		return dst, quotingAllowed && fits
 	case kindDate:
 		t, err := time.Parse(time.DateOnly, string(text))
 		return binary.LittleEndian.AppendUint32(dst, uint32(t.Unix()/secondsPerDay)), err == nil
 	case kindTimestamp, kindTimestampTZ:
 		t, err := timeparse.Parse(string(text))
+		// The column holds microseconds.
 		return binary.LittleEndian.AppendUint64(dst, uint64(t.UnixMicro())), err == nil && (declared || t.Nanosecond()%1000 == 0)
 	}
 	return dst, false

@@ -17,27 +17,29 @@ import (
 // fileEncoding is the connector.FileEncoding with which a sink writes JSON lines as Parquet. It holds the sink's
 // columns, which the user declares or the sink infers from its first rows. Once the columns are known, it is immutable.
 type fileEncoding struct {
-	declared   bool                   // the user listed the columns, so other fields are dropped and strings are converted
-	root       *fieldSchema           // nil while the columns are not known
-	schemaJSON []byte                 // root as JSON, the form in which a sink stores it
-	schema     []format.SchemaElement // root as the schema of a Parquet footer
-	leaves     []leafColumn
+	columnsDeclared bool                   // the user listed the columns, so other fields are dropped and strings are converted
+	root            *fieldSchema           // nil while the columns are not known
+	schemaJSON      []byte                 // root as JSON, the form in which a sink stores it
+	schema          []format.SchemaElement // root as the schema of a Parquet footer
+	leafColumns     []leafColumn
 }
 
 // leafColumn describes a column of primitive values in the files that are written.
 type leafColumn struct {
-	levels // the column's maximum levels
-	typ    format.Type
-	path   []string
+	// levels holds the column's maximum definition level (how many fields on its path are optional or repeated) and
+	// repetition level (how many lists enclose it).
+	levels
+	typ  format.Type
+	path []string
 }
 
 // NewEncoding returns an encoding for the given columns, whose types must have passed CheckType. If there are none, the
 // columns are inferred later.
 func NewEncoding(columns []connector.Column) connector.FileEncoding {
-	e := &fileEncoding{declared: len(columns) > 0}
+	e := &fileEncoding{columnsDeclared: len(columns) > 0}
 	root := &fieldSchema{Kind: kindStruct}
 	for _, c := range columns {
-		s, err := parseType(c.Type, 0)
+		s, err := parseType(c.Type, 0) // at nesting depth 0
 		if err != nil {
 			s = &fieldSchema{Kind: kindJSON} // JSON can hold any value.
 		}
@@ -85,15 +87,16 @@ func (e *fileEncoding) setSchema(root *fieldSchema) {
 	e.schema[0].RepetitionType = thrift.New(format.Required)
 }
 
-// addToSchema appends a field and its descendants to e.schema and e.leaves, depth first, and fills in their derived
-// fields. lv holds the field's definition and repetition levels. A list gets Parquet's standard three-level structure.
+// addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first, and fills in their
+// derived fields. lv holds the field's definition and repetition levels. A list gets Parquet's standard three-level
+// structure.
 func (e *fileEncoding) addToSchema(s *fieldSchema, path []string, lv levels) {
 	element := s.schemaElement()
 	element.Name = path[len(path)-1]
 	s.jsonKey = string(appendString(nil, []byte(s.Name))) + ":"
 	s.id = len(e.schema)
 	s.levels = lv
-	s.firstColumn = len(e.leaves)
+	s.firstColumn = len(e.leafColumns)
 	e.schema = append(e.schema, element)
 	switch s.Kind {
 	case kindStruct:
@@ -108,9 +111,9 @@ func (e *fileEncoding) addToSchema(s *fieldSchema, path []string, lv levels) {
 		s.Fields[0].displayPath = s.displayPath + "[]"
 		e.addToSchema(s.Fields[0], append(path, "list", "element"), levels{lv.def + 2, lv.rep + 1})
 	default:
-		e.leaves = append(e.leaves, leafColumn{lv, element.Type.V, slices.Clone(path[1:])})
+		e.leafColumns = append(e.leafColumns, leafColumn{lv, element.Type.V, slices.Clone(path[1:])})
 	}
-	s.endColumn = len(e.leaves)
+	s.endColumn = len(e.leafColumns)
 }
 
 // schemaElement returns the field's entry in a Parquet schema. Its Type is set only if the field is a valid primitive.

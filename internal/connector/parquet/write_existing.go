@@ -20,12 +20,13 @@ import (
 // convertedRowGroupBytes is the size of the row groups in a converted file, before compression.
 const convertedRowGroupBytes = 16 << 20
 
-// HasColumn implements connector.SeriesEncoding.
+// HasColumn reports whether the sink writes a top-level column of that name. It implements connector.SeriesEncoding.
 func (e *fileEncoding) HasColumn(column string) bool {
 	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *fieldSchema) bool { return f.Name == column })
 }
 
-// SchemaOf implements connector.SeriesEncoding.
+// SchemaOf returns the columns of an existing file in the JSON form in which a sink stores them, or nil if the file has
+// no rows. It implements connector.SeriesEncoding.
 func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error) {
 	meta, _, err := readFooter[fileFooter](file, file.Size())
 	if err != nil || meta.NumRows == 0 {
@@ -47,7 +48,7 @@ func schemaFromFile(schema []format.SchemaElement) (*fieldSchema, error) {
 	}
 	root := schemaFromNode(tree)
 	for _, f := range root.Fields {
-		if !f.isValid(1) {
+		if !f.isValid(1) { // Top-level fields are at depth 1.
 			return nil, fmt.Errorf("weir does not write the type of its column %.60q", f.Name)
 		}
 	}
@@ -58,16 +59,16 @@ func schemaFromFile(schema []format.SchemaElement) (*fieldSchema, error) {
 func schemaFromNode(n *schemaNode) *fieldSchema {
 	s := new(fieldSchema)
 	switch {
-	case n.hasVariant:
-	case n.form == asObject:
+	case n.hasVariant: // weir cannot write Parquet's VARIANT type, so Kind stays empty.
+	case n.form == formObject:
 		s.Kind = kindStruct
 		for _, child := range n.children {
 			s.addField(child.name, schemaFromNode(child))
 		}
-	case n.form == asList:
+	case n.form == formList:
 		s.Kind = kindList
 		s.addField("", schemaFromNode(n.children[0]))
-	case n.form == asValue:
+	case n.form == formPrimitive:
 		*s = schemaFromLeaf(n.element)
 	}
 	return s

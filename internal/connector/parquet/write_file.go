@@ -8,8 +8,8 @@ import (
 	"weir/internal/connector"
 )
 
-// createdBy identifies the files that weir wrote, which are the ones that Join can copy. The version is that of the
-// file layout. It must be present, because readers ignore the statistics of a file without one.
+// createdBy identifies the files that weir wrote, which are the only ones that it adds rows to (see Join). The version
+// is that of the file layout. It must be present, because readers ignore the statistics of a file without one.
 const createdBy = "weir version 1.0.0"
 
 // Finish encodes the buffered rows as a complete Parquet file with one row group.
@@ -19,13 +19,13 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 	}
 	file := []byte(magic)
 	meta := &format.FileMetaData{Version: 1, Schema: b.schema, NumRows: b.numRows, CreatedBy: createdBy}
-	meta.ColumnOrders = slices.Repeat([]format.ColumnOrder{{Value: new(format.TypeDefinedOrder)}}, len(b.leaves))
+	meta.ColumnOrders = slices.Repeat([]format.ColumnOrder{{Value: new(format.TypeDefinedOrder)}}, len(b.leafColumns))
 	if b.numRows == 0 {
 		return appendFooter(file, meta)
 	}
 	group := format.RowGroup{NumRows: b.numRows}
 	size := 0
-	for i, l := range b.leaves {
+	for i, l := range b.leafColumns {
 		b.writer.flushPage(l, &b.columns[i])
 		for _, p := range b.columns[i].pages {
 			if p.err != nil {
@@ -35,7 +35,7 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 		}
 	}
 	file = slices.Grow(file, size)
-	for i, l := range b.leaves {
+	for i, l := range b.leafColumns {
 		var chunk format.ColumnMetaData
 		file, chunk = appendColumnChunk(file, l, b.columns[i].pages)
 		group.Columns = append(group.Columns, format.ColumnChunk{MetaData: chunk})

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// minExtendBytes is the smallest file that is extended in place. Copying a smaller one costs about as much as
+	// minAppendInPlaceBytes is the smallest file that is appended to in place. Copying a smaller one costs about as much as
 	// reading its footer.
-	minExtendBytes = 256 << 10
-	// wasteDivisor limits the obsolete footers inside an extended file to 1/32 of its size, about 3%.
-	wasteDivisor = 32
+	minAppendInPlaceBytes = 256 << 10
+	// obsoleteFooterDivisor limits the obsolete footers that appending leaves inside a file to 1/32 of its size, about 3%.
+	obsoleteFooterDivisor = 32
 )
 
 // Join writes one Parquet file that has the rows of all files. A Parquet file ends with its metadata, so a sink cannot
@@ -58,7 +58,7 @@ func (e *fileEncoding) withDeclaredColumns(files []*io.SectionReader) iter.Seq2[
 
 // needsConversion reports whether a file has rows whose columns differ from the declared ones.
 func (e *fileEncoding) needsConversion(meta *format.FileMetaData) bool {
-	if !e.declared || meta.NumRows == 0 {
+	if !e.columnsDeclared || meta.NumRows == 0 {
 		return false
 	}
 	root, err := schemaFromFile(meta.Schema)
@@ -66,26 +66,26 @@ func (e *fileEncoding) needsConversion(meta *format.FileMetaData) bool {
 	return err != nil || !bytes.Equal(schemaJSON, e.schemaJSON)
 }
 
-// AppendableSuffix returns the row groups of more and a new footer, to be appended to file. The old footer remains as a
-// gap between row groups, which readers never look at. The result is nil if Join is the better choice: if the file is
-// small, has too many such gaps, or needs conversion.
-func (e *fileEncoding) AppendableSuffix(file *io.SectionReader, more []*io.SectionReader) ([]byte, error) {
-	if file.Size() < minExtendBytes {
+// AppendableSuffix returns the row groups of newFiles and a new footer, to be appended to file. The old footer remains
+// as a gap between row groups, which readers never look at. The result is nil if Join is the better choice: if the file
+// is small, has too many such gaps, or needs conversion.
+func (e *fileEncoding) AppendableSuffix(file *io.SectionReader, newFiles []*io.SectionReader) ([]byte, error) {
+	if file.Size() < minAppendInPlaceBytes {
 		return nil, nil
 	}
 	meta, err := readOwnFooter(file)
 	if err != nil {
 		return nil, err
 	}
-	waste := file.Size()
+	footerBytes := file.Size()
 	for _, g := range meta.RowGroups {
-		waste -= rowGroupBytes(g)
+		footerBytes -= rowGroupBytes(g)
 	}
-	if waste > file.Size()/wasteDivisor || e.needsConversion(meta) {
+	if footerBytes > file.Size()/obsoleteFooterDivisor || e.needsConversion(meta) {
 		return nil, nil
 	}
 	var tail bytes.Buffer
-	err = copyRowGroups(&tail, file.Size(), meta, e.withDeclaredColumns(more))
+	err = copyRowGroups(&tail, file.Size(), meta, e.withDeclaredColumns(newFiles))
 	return tail.Bytes(), err
 }
 
@@ -101,7 +101,7 @@ var errForeignFile = text.BadDataErrorf("weir adds rows only to a complete Parqu
 // readOwnFooter reads the footer of a file that weir wrote, and returns errForeignFile for any other file. It also
 // checks that the column chunks of each row group are contiguous, as Finish writes them.
 func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
-	meta, end, err := readFooter[format.FileMetaData](f, f.Size())
+	meta, footerOffset, err := readFooter[format.FileMetaData](f, f.Size())
 	if _, isIOErr := errors.AsType[*fs.PathError](err); isIOErr {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
 		offset = max(offset, g.Columns[0].MetaData.DataPageOffset)
 		for i := range g.Columns {
 			chunk := &g.Columns[i].MetaData
-			if chunk.DataPageOffset != offset || chunk.TotalCompressedSize < 0 || chunk.TotalCompressedSize > end-offset {
+			if chunk.DataPageOffset != offset || chunk.TotalCompressedSize < 0 || chunk.TotalCompressedSize > footerOffset-offset {
 				return nil, errForeignFile
 			}
 			offset += chunk.TotalCompressedSize

@@ -15,7 +15,7 @@ import (
 func TestExtendingStopsAtWasteLimit(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var lines []string
-	for range minExtendBytes / 7 {
+	for range minAppendInPlaceBytes / 7 {
 		lines = append(lines, fmt.Sprintf(`{"n":%d}`, random.Int64()))
 	}
 	e := inferredEncoding(lines[0])
@@ -34,7 +34,7 @@ func TestExtendingStopsAtWasteLimit(t *testing.T) {
 		}
 	}
 	copied := taptest.Must(joinFiles(file))
-	if waste := len(file) - len(copied); waste <= 0 || waste > len(file)/wasteDivisor {
+	if waste := len(file) - len(copied); waste <= 0 || waste > len(file)/obsoleteFooterDivisor {
 		t.Errorf("a copy saves %d of %d bytes", waste, len(file))
 	}
 	for _, f := range [][]byte{file, copied} {

@@ -15,6 +15,7 @@ const minFullPrecisionDouble = 1e-300
 // losesDigits reports whether f, the double nearest to a JSON number, would be read back as a different number. A
 // fraction that is f printed with C's %.17g counts as exact, because it came from that very double.
 func losesDigits(number []byte, f float64) bool {
+	// A double always preserves 15 significant digits (doublePrecision), so a short number is safe.
 	if len(number) <= doublePrecision && math.Abs(f) > minFullPrecisionDouble && !math.IsInf(f, 0) {
 		return false
 	}
@@ -23,6 +24,7 @@ func losesDigits(number []byte, f float64) bool {
 	matchesAtPrecision := func(precision int) bool {
 		return bytes.Equal(digits, appendSignificantDigits(outputBuf[:0], strconv.AppendFloat(formatBuf[:0], f, 'e', precision, 64)))
 	}
+	// Precision -1 gives the shortest form that identifies f, and 16 gives the 17 digits of %.17g.
 	return !matchesAtPrecision(-1) && !(f != math.Trunc(f) && matchesAtPrecision(16))
 }
 

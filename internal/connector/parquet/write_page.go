@@ -20,8 +20,8 @@ import (
 // pages compress worse.
 const minEarlyPageBytes = 32 << 10
 
-// zstdEncoder is shared by all sinks, and compresses one page per core at a time. Thanks to that and its small window,
-// its memory does not grow with the number of files being written.
+// zstdEncoder is shared by all sinks, and compresses one page per core at a time. Thanks to that and its small
+// compression window, its memory does not grow with the number of files being written.
 var zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
 	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(512<<10)) // The options are valid.
 	return e
@@ -37,12 +37,12 @@ type encodedPage struct {
 	err              error // an encoding error, which Finish reports
 }
 
-// EncodePending compresses each column that has buffered enough for a page. Several cores can thus each compress their
-// own rowBuffer, which leaves less work for Finish.
+// EncodePending compresses the pending entries, those not yet in a page, of each column that has enough for a page.
+// Several cores can thus each compress their own rowBuffer, which leaves less work for Finish.
 func (b *rowBuffer) EncodePending() {
 	for i := range b.columns {
 		if c := &b.columns[i]; len(c.data) >= minEarlyPageBytes {
-			b.writer.flushPage(b.leaves[i], c)
+			b.writer.flushPage(b.leafColumns[i], c)
 		}
 	}
 }
@@ -55,14 +55,15 @@ func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 	for i := range other.columns {
 		dst, src := &b.columns[i], &other.columns[i]
 		if len(src.pages) > 0 {
-			b.writer.flushPage(b.leaves[i], dst)
+			b.writer.flushPage(b.leafColumns[i], dst)
 			dst.pages = append(dst.pages, src.pages...)
 			src.pages = nil
 		}
+		// Each entry has a definition level and a repetition level, which encode nulls and list nesting.
 		dst.defs = append(dst.defs, src.defs...)
 		dst.reps = append(dst.reps, src.reps...)
 		dst.data = append(dst.data, src.data...)
-		dst.committedEntries = len(dst.defs)
+		dst.committedEntries = len(dst.defs) // Everything belongs to complete rows, so a later failed row must not roll it back.
 		dst.committedBytes = len(dst.data)
 		src.resetPending()
 	}
@@ -138,7 +139,7 @@ func packBits(dst, booleans []byte) []byte {
 // pageStatistics counts the nulls among a column's pending entries. For integers and times it also finds the minimum
 // and the maximum, which let queries skip row groups.
 func pageStatistics(l leafColumn, c *columnBuffer) format.Statistics {
-	present := bytes.Count(c.defs, []byte{l.def})
+	present := bytes.Count(c.defs, []byte{l.def}) // Only entries at the maximum definition level have a value.
 	s := format.Statistics{NullCount: int64(len(c.defs) - present)}
 	if present == 0 || l.typ != format.Int32 && l.typ != format.Int64 {
 		return s

@@ -20,7 +20,7 @@ var errNotRow = errors.New("the line is no JSON object with fields, which a row 
 // path is present) and a repetition level (rep: which list it continues, or 0 at the start of a row).
 type rowBuffer struct {
 	*fileEncoding
-	columns []columnBuffer // indexed like leaves
+	columns []columnBuffer // indexed like leafColumns
 	numRows int64
 	size    int // uncompressed bytes of all rows
 	writer  pageWriter
@@ -44,7 +44,7 @@ func (b *rowBuffer) Size() int { return b.size }
 
 func (b *rowBuffer) initColumns() {
 	if b.columns == nil {
-		b.columns = make([]columnBuffer, len(b.leaves))
+		b.columns = make([]columnBuffer, len(b.leafColumns))
 		b.lastObjectByField = make([]int64, len(b.schema))
 	}
 }
@@ -136,7 +136,7 @@ func (b *rowBuffer) appendLevels(s *fieldSchema, def, rep uint8) {
 	for i := s.firstColumn; i < s.endColumn; i++ {
 		c := &b.columns[i]
 		c.defs = append(c.defs, def)
-		if b.leaves[i].rep > 0 {
+		if b.leafColumns[i].rep > 0 {
 			c.reps = append(c.reps, rep)
 		}
 	}
@@ -155,12 +155,12 @@ func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
 	switch {
 	case value == nil:
 		return errNotRow
-	case value[0] == 'n':
-		b.appendLevels(s, s.def-1, rep)
+	case value[0] == 'n': // null
+		b.appendLevels(s, s.def-1, rep) // One level below the field's own means that it is absent.
 		return nil
 	}
 	c := &b.columns[s.firstColumn]
-	data, fits := s.appendConverted(c.data, value, text, b.declared)
+	data, fits := s.appendConverted(c.data, value, text, b.columnsDeclared)
 	if !fits {
 		return b.typeMismatchError(s, value)
 	}
@@ -174,10 +174,11 @@ func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
 	if s.Kind == kindDecimal {
 		name = fmt.Sprintf("decimal(%d,%d)", s.Precision, s.Scale)
 	}
-	if b.declared {
+	if b.columnsDeclared {
 		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.displayPath, value, name)
 	}
-	return fmt.Errorf("%s is %.60s, but %s gave it the type %s: set the types by columns on the sink", s.displayPath, value, connector.InferredSchemaPhrase, name)
+	return fmt.Errorf("%s is %.60s, but %s gave it the type %s: set the types by columns on the sink",
+		s.displayPath, value, connector.InferredSchemaPhrase, name)
 }
 
 // parseList consumes a JSON array whose opening bracket has been read.
@@ -193,7 +194,7 @@ func (b *rowBuffer) parseList(s *fieldSchema, rep uint8) error {
 		if !b.consume(',') {
 			return errNotRow
 		}
-		rep = s.rep + 1
+		rep = s.rep + 1 // Further elements continue this list.
 	}
 }
 
@@ -253,7 +254,7 @@ func (b *rowBuffer) parseMemberName(s *fieldSchema, expected int) (int, error) {
 	switch value, _ := b.scanValue(); {
 	case value == nil:
 		return 0, errNotRow
-	case b.declared || value[0] == 'n':
+	case b.columnsDeclared || value[0] == 'n':
 		return -1, nil
 	}
 	return 0, fmt.Errorf("%s%.100s is not among the columns of %s: name all by columns on the sink",

@@ -120,6 +120,7 @@ func parseType(text string, depth int) (*fieldSchema, error) {
 	if k, ok := typeAliases[lower]; ok {
 		return &fieldSchema{Kind: k}, nil
 	}
+	// Only the names of primitive kinds map to a physical Parquet type.
 	if s := (&fieldSchema{Kind: typeKind(lower)}); s.schemaElement().Type.Valid {
 		return s, nil
 	}
@@ -178,7 +179,7 @@ func kindOf(value []byte) typeKind {
 // observe widens the inferred type so that it also holds value, which must be valid JSON. Conflicting types widen to
 // JSON.
 func (s *fieldSchema) observe(value []byte, depth int) {
-	if value[0] == 'n' {
+	if value[0] == 'n' { // null
 		return
 	}
 	k := kindOf(value)

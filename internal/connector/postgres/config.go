@@ -15,9 +15,10 @@ import (
 // maxPollInterval is the largest value of the key poll, which is the time between two checks for new rows.
 const maxPollInterval = 24 * time.Hour
 
-// urlConfigKey declares the key url of a pipeline file. edit states what a change of its value means for a run.
-func urlConfigKey(dst *connector.URL, edit configkey.EditEffect) configkey.Key {
-	return connector.URLType("postgres", "postgresql").Bind(dst, edit, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
+// urlConfigKey declares the key url of a pipeline file. editEffect states what happens to the stored progress of a
+// pipeline if the user edits the URL between two runs.
+func urlConfigKey(dst *connector.URL, editEffect configkey.EditEffect) configkey.Key {
+	return connector.URLType("postgres", "postgresql").Bind(dst, editEffect, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
 }
 
 // TapSettings is the configuration of a postgres tap in a pipeline file. Exactly one of Table and Query is set.
@@ -31,11 +32,15 @@ type TapSettings struct {
 
 func (s *TapSettings) configKeys() configkey.Set {
 	return configkey.Set{
-		"url":    urlConfigKey(&s.URL, configkey.ResetsPosition),
-		"table":  configkey.NewType(configkey.TextSchema, decodeTableName).Bind(&s.Table, configkey.ChangesLocation, "The table or view, as NAME or SCHEMA.NAME."),
-		"cursor": configkey.NewType(configkey.TextOrListSchema, decodeCursor).Bind(&s.Cursor, configkey.ResetsPosition, "The columns whose values grow with each new or changed row (default: the primary key)."),
-		"poll":   configkey.Duration(maxPollInterval).Bind(&s.Poll, configkey.TuningOnly, "How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
-		"query":  configkey.NewType(configkey.TextSchema, decodeQuery).Bind(&s.Query, configkey.ResetsPosition, "A SELECT that is read once, in place of a table."),
+		"url": urlConfigKey(&s.URL, configkey.ResetsPosition),
+		"table": configkey.NewType(configkey.TextSchema, decodeTableName).Bind(&s.Table, configkey.ChangesLocation,
+			"The table or view, as NAME or SCHEMA.NAME."),
+		"cursor": configkey.NewType(configkey.TextOrListSchema, decodeCursor).Bind(&s.Cursor,
+			configkey.ResetsPosition, "The columns whose values grow with each new or changed row (default: the primary key)."),
+		"poll": configkey.Duration(maxPollInterval).Bind(&s.Poll, configkey.TuningOnly,
+			"How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
+		"query": configkey.NewType(configkey.TextSchema, decodeQuery).Bind(&s.Query, configkey.ResetsPosition,
+			"A SELECT that is read once, in place of a table."),
 	}
 }
 
@@ -45,10 +50,13 @@ func (s *TapSettings) configKeys() configkey.Set {
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "postgres",
 	Doc:  "Reads rows of Postgres as JSON objects.",
+	// Needs lists the required keys.
 	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).configKeys, Needs: []string{"url"}, Check: validateTapSettings}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
+		// The tap is unbounded if it polls, and all nodes see the same database (Remote).
 		t := connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true}
 		if s.Query != "" {
+			// Spent is the message that explains why a second run would read nothing.
 			t.Spent = "reads its query only once: make a view of it, and read that by table and cursor"
 		}
 		return t
@@ -121,6 +129,7 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) configKeys() configkey.Set {
+	// The table name may have 2 parts, SCHEMA.NAME.
 	return table.ConfigKeys(&s.Table, 2, &s.Columns).With(configkey.Set{"url": urlConfigKey(&s.URL, configkey.ChangesLocation)})
 }
 
@@ -138,6 +147,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		},
 	}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
+		// The table's unique key keeps the sink from storing a record twice.
 		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {

@@ -95,14 +95,18 @@ func ClassifyError(e *pgconn.PgError) store.ErrorClass {
 	if !ok {
 		class = classBySQLState[e.Code[:min(2, len(e.Code))]]
 	}
+	// Routine is the C function of the server that raised the error. For these functions, the SQLSTATE does not show
+	// whether the record is at fault.
 	switch e.Routine {
 	case "exec_stmt_raise", "PLy_elog_impl", "PLy_output", // raised by user code, which can choose any SQLSTATE
 		"ExecWithCheckOptions", // a row security policy may reject one row or all of them
 		"int84", "int82":       // a default value, usually from a sequence, has outgrown its column
+		// The exception is 44000, a violation of a view's WITH CHECK OPTION, which does blame the row.
 		if e.Code != "44000" || e.Routine != "ExecWithCheckOptions" {
 			return store.Unclassified
 		}
 	}
+	// Where is the call stack of the SQL functions in which the error occurred.
 	if class != store.Transient && userFunctionPattern.MatchString(e.Where) {
 		return store.Unclassified
 	}

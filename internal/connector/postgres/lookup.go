@@ -29,11 +29,12 @@ type LookupSettings struct {
 var LookupType = configkey.Object[LookupSettings]{
 	Keys: func(s *LookupSettings) configkey.Set {
 		return configkey.Set{
-			"url":   urlConfigKey(&s.URL, configkey.ChangesResults),
-			"table": configkey.NewType(configkey.TextSchema, decodeTableName).Bind(&s.Table, configkey.ChangesResults, "The table or view, as NAME or SCHEMA.NAME."),
+			"url": urlConfigKey(&s.URL, configkey.ChangesResults),
+			"table": configkey.NewType(configkey.TextSchema, decodeTableName).Bind(&s.Table, configkey.ChangesResults,
+				"The table or view, as NAME or SCHEMA.NAME."),
 		}
 	},
-	Needs:   []string{"url", "table"},
+	Needs:   []string{"url", "table"}, // the required keys
 	Example: "{url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: users}",
 }.Type()
 
@@ -47,6 +48,7 @@ type Lookup struct {
 // NewLookup returns a Lookup that searches by the given column. It does not connect until the first Select.
 func NewLookup(s *LookupSettings, column string) (*Lookup, error) {
 	src, err := newDataSource(Config{URL: string(s.URL), Table: s.Table}, "weir lookup")
+	// Each transaction sets a savepoint, to which filterValidKeys rolls back after a failed statement.
 	return &Lookup{session{dataSource: src, setupSQL: "; SAVEPOINT lookup", txTimeout: responseTimeout}, column}, err
 }
 
@@ -58,11 +60,12 @@ func (l *Lookup) Select(ctx context.Context, texts []string, yield func(textInde
 	if err == nil {
 		return nil
 	}
+	// Only permanent errors carry an exit code. An error that still has none after classifyError is retried.
 	if stream.ExitCode(err) == 0 {
 		err = l.session.classifyError(err)
 	}
 	if stream.ExitCode(err) == 0 {
-		return stream.Retry(0, l.session.wrapError(err))
+		return stream.Retry(0, l.session.wrapError(err)) // with 0, the caller chooses the delay
 	}
 	return l.session.wrapError(err)
 }
@@ -70,28 +73,29 @@ func (l *Lookup) Select(ctx context.Context, texts []string, yield func(textInde
 // query does the work of Select inside a transaction.
 func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex int, row []byte) error) error {
 	table := pgx.Identifier(strings.Split(l.session.Table, ".")).Sanitize()
-	columns, err := l.session.newRowEncoder(ctx, "SELECT * FROM "+table)
+	encoder, err := l.session.newRowEncoder(ctx, "SELECT * FROM "+table)
 	if err != nil {
 		return err
 	}
-	i := columns.columnIndex(l.column)
+	i := encoder.columnIndex(l.column)
 	if i < 0 {
 		return configErrorf("it has no column %s", l.column)
 	}
-	expr, typeName, err := l.comparisonExpr(ctx, columns[i])
+	expr, typeName, err := l.comparisonExpr(ctx, encoder[i])
 	if err != nil {
 		return err
 	}
 	// OFFSET 0 stops the planner from merging the search into the join. The search can then use an index, even through
 	// a view that groups its rows.
 	sql := fmt.Sprintf("SELECT %[1]s, k.n FROM (SELECT * FROM %[2]s r WHERE %[3]s = ANY ($1::%[4]s[]) OFFSET 0) r "+
-		"JOIN unnest($1::%[4]s[]) WITH ORDINALITY k (value, n) ON %[3]s = k.value", strings.Join(columns.selectList(), ", "), table, expr, typeName)
-	search := func(keys []lookupKey) error {
+		"JOIN unnest($1::%[4]s[]) WITH ORDINALITY k (value, n) ON %[3]s = k.value", strings.Join(encoder.selectList(), ", "), table, expr, typeName)
+	searchKeys := func(keys []lookupKey) error {
 		result := l.session.conn.ExecParams(ctx, sql, [][]byte{arrayLiteral(keys)}, nil, nil, nil)
 		for result.NextRow() {
 			values := result.Values()
-			n := parseInt(string(values[len(columns)]))
-			if err := yield(keys[n-1].index, columns.appendRow(nil, values)); err != nil {
+			// The extra last column is k.n, the index of the matching key, counted from 1.
+			n := parseInt(string(values[len(encoder)]))
+			if err := yield(keys[n-1].index, encoder.appendRow(nil, values)); err != nil {
 				return err // The session closes its connection, which discards the remaining rows.
 			}
 		}
@@ -100,11 +104,11 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 	}
 	var candidates []lookupKey
 	for index, text := range texts {
-		if mayBeValidValue(columns[i].typeOID, text) {
+		if mayBeValidValue(encoder[i].typeOID, text) {
 			candidates = append(candidates, lookupKey{index, text})
 		}
 	}
-	searchErr := search(candidates)
+	searchErr := searchKeys(candidates)
 	if !mayBeInvalidValueError(searchErr) {
 		return searchErr
 	}
@@ -117,7 +121,7 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 	if len(valid) == len(candidates) {
 		return searchErr
 	}
-	return search(valid)
+	return searchKeys(valid)
 }
 
 // lookupKey is a text to search for, with its index in the argument of Select.
@@ -147,6 +151,7 @@ func (l *Lookup) comparisonExpr(ctx context.Context, c resultColumn) (expr, type
 		return "", "", err
 	}
 	typeName, category := row[0], row[1]
+	// The categories A, C and G are arrays, composite types and geometric types.
 	if c.format == formatJSON || c.typeOID == pgtype.XMLOID || strings.Contains("ACG", category) {
 		return "(to_json(" + expr + ") #>> '{}')", "text", nil
 	}

@@ -1,11 +1,11 @@
 // Package postgres connects weir to PostgreSQL. It has taps that read a table or a query, a sink that fills a table,
 // and the client of the lookup step. In a tap, data flows as follows:
 //
-//	server ──rows as text──> rowEncoder ──JSON──> rowSpool ──> recordFramer ──> lines or blocks
+//	server ──rows as text──> rowEncoder ──JSON──> rowBuffer ──> recordFramer ──> lines or blocks
 //
-// The result of each statement is read completely into a spool, so backpressure from the pipeline never holds a
-// transaction open. All transactions of the taps and the lookup are read-only. The package starts no goroutines.
-// DESIGN.md explains why a tap loses no rows.
+// The result of each statement is read completely into a buffer that can spill to disk, so backpressure from the
+// pipeline never holds a transaction open. All transactions of the taps and the lookup are read-only. The package
+// starts no goroutines. DESIGN.md explains why a tap loses no rows.
 package postgres
 
 import (
@@ -33,11 +33,13 @@ type Config struct {
 	Poll   time.Duration // interval between checks for new rows of Table; 0 means read it once
 	Query  string
 
-	Block      bool         // each record is a block of several rows, instead of a single row
-	BlockBytes int          // size of a block; 0 means that blocks grow as more input is read
-	RecordMax  int          // maximum size of a record in bytes; 0 means stream.RecordBytesMax
-	Dir        string       // for results that do not fit in memory; "" means the temporary directory
-	JournalDir string       // stores the rows of Table until they are acked; if "", each reader gives them new IDs
+	Block      bool   // each record is a block of several rows, instead of a single row
+	BlockBytes int    // target size of a block; 0 means that blocks grow as more input is read
+	RecordMax  int    // maximum size of a record in bytes; 0 means stream.RecordBytesMax
+	Dir        string // directory for results that do not fit in memory; "" means the temporary directory
+	// JournalDir stores the rows of Table until they are acked, so that a restarted reader emits them with the same
+	// record IDs. If it is "", each reader gives them new IDs.
+	JournalDir string
 	Log        *slog.Logger // nil discards the log
 }
 
@@ -67,7 +69,7 @@ func newDataSource(cfg Config, applicationName string) (*dataSource, error) {
 	cfg.RecordMax, cfg.Log = cmp.Or(cfg.RecordMax, stream.RecordBytesMax), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	addr := net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
 	src := &dataSource{Config: cfg, connConfig: &conn.Config, databaseURL: fmt.Sprintf("postgres://%s/%s", addr, cmp.Or(conn.Database, conn.User))}
-	src.slowThreshold = defaultSlowThreshold
+	src.waitReportDelay = defaultWaitReportDelay // how long a wait may last before the status reports it
 	src.displayName = "postgres at " + addr + ", table " + cfg.Table
 	if cfg.Query != "" {
 		src.displayName = "postgres at " + addr + ", query"
@@ -78,15 +80,16 @@ func newDataSource(cfg Config, applicationName string) (*dataSource, error) {
 // dataSource holds the configuration and status that are common to the table tap, the query tap and the lookup.
 type dataSource struct {
 	Config
-	waitStatus
+	waitStatus  // why the tap is currently waiting, for the node's status
 	connConfig  *pgconn.Config
 	databaseURL string // without credentials; prefix of the partition name
 	displayName string // identifies the source in errors and logs
 
-	restartCount atomic.Int64 // how often the tap had to go back to the start of its table
+	rewindCount atomic.Int64 // how often the tap had to go back to the start of its table
 }
 
-// Shared implements stream.SharedTap.
+// Shared implements stream.SharedTap. All nodes see the same database, so the orchestrator assigns the partition to
+// one of them.
 func (*dataSource) Shared() bool { return true }
 
 func configErrorf(format string, args ...any) error {

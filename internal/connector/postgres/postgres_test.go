@@ -93,7 +93,7 @@ func (d *testDatabase) newTap(cfg Config) stream.Tap {
 	tap, err := NewTap(cfg)
 	d.must(err)
 	if table, ok := tap.(tableTap); ok {
-		table.slowThreshold = 50 * time.Millisecond
+		table.waitReportDelay = 50 * time.Millisecond
 	}
 	return tap
 }

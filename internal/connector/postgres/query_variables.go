@@ -25,31 +25,35 @@ var (
 // constant that it is in.
 func decodeQuery(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	sql, err := d.Text(n, key)
-	if err != nil || !d.ShouldValidate() { // The hash of the program covers the query as written, before substitution.
+	// The pipeline file is decoded a second time, with placeholders for its variables, to compute a hash that is equal on
+	// all machines. ShouldValidate is false then, and the hash covers the query as written.
+	if err != nil || !d.ShouldValidate() {
 		return sql, err
 	}
 	expand := func(text string) string {
 		if text[0] == '\\' {
 			return text
 		}
-		text, _ = d.ExpandFunc(n, text, func(_, value, _ string) string { return escapeAllRunes(value) }) // The pattern only matches well-formed variables.
+		// Replace the variable by its escaped value. That cannot fail, since the pattern only matches well-formed variables.
+		text, _ = d.ExpandFunc(n, text, func(_, value, _ string) string { return escapeAllRunes(value) })
 		return text
 	}
 	var out strings.Builder
 	for sql != "" {
-		token, expandable := nextToken(sql)
+		token, searchText := nextToken(sql)
 		sql = sql[len(token):]
 		switch {
-		case !variablePattern.MatchString(expandable):
+		case !variablePattern.MatchString(searchText):
 			out.WriteString(token)
 			continue
 		case token[0] == '\'':
+			// Turn a plain string into an escape string, E'...', which can hold the output of escapeAllRunes.
 			token = "E" + strings.ReplaceAll(token, `\`, `\\`)
 		case strings.HasPrefix(token, "${"):
 			token = "E'" + token + "'"
 		case token[0] == '"', token[0] == '$':
 			return "", d.Errorf(n, "query has %[1]s in a quoted name or between dollar quotes, and a variable can only be a value: write '%[1]s'",
-				variablePattern.FindString(expandable))
+				variablePattern.FindString(searchText))
 		}
 		out.WriteString(" " + escapeOrVariablePattern.ReplaceAllStringFunc(token, expand) + " ")
 	}
@@ -58,13 +62,14 @@ func decodeQuery(d *configkey.Decoder, n configkey.Node, key string) (string, er
 
 // nextToken returns the first token of sql, which must not be empty, and the part of that token to search for
 // variables. That part is empty for a comment.
-func nextToken(sql string) (token, expandable string) {
+func nextToken(sql string) (token, searchText string) {
 	switch token = tokenPattern.FindString(sql); {
 	case strings.HasPrefix(sql, "/*"):
 		return sql[:blockCommentLen(sql)], ""
 	case strings.HasPrefix(token, "--"):
 		return token, ""
 	case len(token) > 1 && token[0] == '$' && token[1] != '{':
+		// The token is the tag of a dollar quote, such as $x$. The string extends to the next occurrence of that tag.
 		quotedText, rest, _ := strings.Cut(sql[len(token):], token)
 		return sql[:len(sql)-len(rest)], quotedText
 	}

@@ -15,8 +15,8 @@ import (
 type jsonFormat int
 
 const (
-	formatByServer jsonFormat = iota // the server converts it: the statement wraps the column in to_json
-	formatJSON
+	formatServerJSON jsonFormat = iota // the server converts it: the statement wraps the column in to_json
+	formatJSON                         // the value is already JSON
 	formatString
 	formatNumber
 	formatBool
@@ -36,7 +36,7 @@ func jsonFormatOf(oid uint32) jsonFormat {
 	case pgtype.TimestampOID, pgtype.TimestamptzOID:
 		return formatTimestamp
 	}
-	return formatByServer
+	return formatServerJSON
 }
 
 // resultColumn describes one column of a statement's result.
@@ -49,7 +49,7 @@ type resultColumn struct {
 
 // selectExpr returns the column's entry in a select list over a relation with the alias r.
 func (c resultColumn) selectExpr() string {
-	if c.format == formatByServer {
+	if c.format == formatServerJSON {
 		return "to_json(r." + quoteIdent(c.name) + ")"
 	}
 	return "r." + quoteIdent(c.name)
@@ -100,7 +100,8 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
 		switch v, format := values[i], e[i].format; {
 		case v == nil:
 			b = append(b, "null"...)
-		case format == formatNumber && v[len(v)-1] <= '9': // NaN and Infinity are not JSON numbers, so they become strings
+		// A finite number ends in a digit. NaN and Infinity end in a letter, and become strings because JSON lacks them.
+		case format == formatNumber && v[len(v)-1] <= '9':
 			b = append(b, v...)
 		case format == formatBool && v[0] == 't':
 			b = append(b, "true"...)
@@ -108,7 +109,7 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
 			b = append(b, "false"...)
 		case format == formatTimestamp:
 			b = appendTimestamp(b, v)
-		case format == formatJSON, format == formatByServer:
+		case format == formatJSON, format == formatServerJSON:
 			b = appendSingleLineJSON(b, v)
 		default:
 			b = appendJSONString(b, v)
@@ -124,6 +125,7 @@ func appendTimestamp(b, v []byte) []byte {
 	if date := bytes.IndexByte(v, ' '); date >= 0 { // "infinity" contains no space
 		b, v = append(append(b, v[:date]...), 'T'), v[date+1:]
 	}
+	// The session's time zone is UTC, so the offset is always +00.
 	if zone := bytes.IndexByte(v, '+'); zone >= 0 {
 		b, v = append(append(b, v[:zone+3]...), ":00"...), v[zone+3:]
 	}
@@ -148,12 +150,12 @@ func appendSingleLineJSON(b, v []byte) []byte {
 func appendJSONString(b, v []byte) []byte {
 	const hexDigits, shortEscapes = "0123456789abcdef", "btn.fr" // shortEscapes is indexed from '\b'
 	b = append(b, '"')
-	pendingFrom := 0
+	uncopiedStart := 0
 	for i, c := range v {
 		if c >= ' ' && c != '"' && c != '\\' {
 			continue
 		}
-		b, pendingFrom = append(append(b, v[pendingFrom:i]...), '\\'), i+1
+		b, uncopiedStart = append(append(b, v[uncopiedStart:i]...), '\\'), i+1
 		switch {
 		case c >= ' ':
 			b = append(b, c)
@@ -163,5 +165,5 @@ func appendJSONString(b, v []byte) []byte {
 			b = append(b, 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
 		}
 	}
-	return append(append(b, v[pendingFrom:]...), '"')
+	return append(append(b, v[uncopiedStart:]...), '"')
 }

@@ -21,9 +21,9 @@ const (
 	// value. A slow statement is indistinguishable from a dead connection, so each attempt that times out doubles the
 	// session's limit.
 	responseTimeout = 30 * time.Second
-	// defaultSlowThreshold is how long a tap waits for the server, or for the transactions of other sessions, before its
+	// defaultWaitReportDelay is how long a tap waits for the server, or for the transactions of other sessions, before its
 	// status reports the wait.
-	defaultSlowThreshold = 2 * time.Second
+	defaultWaitReportDelay = 2 * time.Second
 	// closeTimeout limits the graceful shutdown of a connection.
 	closeTimeout = time.Second
 	// minRetryDelay and maxRetryDelay bound the backoff between two attempts of a transaction.
@@ -87,12 +87,14 @@ func (s *session) runTxWithRetry(ctx context.Context, fn func(context.Context) e
 		case err == nil:
 			return nil
 		}
+		// Only permanent errors carry an exit code.
 		if err = s.wrapError(s.classifyError(err)); stream.ExitCode(err) != 0 {
 			return err
 		}
 		if s.setLastError(err.Error()); !warned {
 			s.Log.Warn("postgres cannot be read, trying again", "err", err)
 		}
+		// SleepIdle counts the delay as idle time in the tap's metrics.
 		if err := text.SleepIdle(ctx, backoff.Next()); err != nil {
 			return err
 		}
@@ -125,7 +127,9 @@ func (s *session) classifyError(err error) error {
 	}
 	err = fmt.Errorf("%s (SQLSTATE %s)", pe.Message, pe.Code)
 	switch class := ClassifyError(pe); {
-	case class == store.Transient && pe.Code != codeReadOnlyTransaction, pe.Code == CodeQueryCanceled && s.Query == "": // after a timeout, a table is read in smaller pages
+	// These errors may go away on a retry. That includes a statement timeout while reading a table, because the retry
+	// selects fewer rows. A user's query would only time out again.
+	case class == store.Transient && pe.Code != codeReadOnlyTransaction, pe.Code == CodeQueryCanceled && s.Query == "":
 		return err
 	case class == store.BadRecord:
 		return text.BadDataErrorf("%v", err)
@@ -177,26 +181,26 @@ func (s *session) close() {
 
 // waitStatus records why a tap is waiting, for the node's status output. It is safe for concurrent use.
 type waitStatus struct {
-	slowThreshold time.Duration // defaultSlowThreshold, except in tests
+	waitReportDelay time.Duration // defaultWaitReportDelay, except in tests
 
 	mu               sync.Mutex
 	lastError        string    // error of the latest attempt, while it is being retried
-	blockedReason    string    // describes the open transaction of another session that the tap waits for
+	openTxWaitReason string    // describes the open transaction of another session that the tap waits for
 	requestStartedAt time.Time // zero if no request is in flight
 }
 
-// Waits returns the reason why the tap is not making progress. It returns "" if the tap is reading, or if there is
-// nothing to read.
+// Waits returns the wait reason for the node's status: why the tap is not making progress. It returns "" if the tap
+// is reading, or if there is nothing to read.
 func (s *dataSource) Waits() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch elapsed := time.Since(s.requestStartedAt); {
 	case s.lastError != "":
 		return s.lastError
-	case !s.requestStartedAt.IsZero() && elapsed > s.slowThreshold:
+	case !s.requestStartedAt.IsZero() && elapsed > s.waitReportDelay:
 		return fmt.Sprintf("%s: the server has not finished its answer for %v", s.displayName, elapsed.Round(time.Second))
 	}
-	return s.blockedReason
+	return s.openTxWaitReason
 }
 
 func (s *waitStatus) setLastError(message string) {
@@ -205,10 +209,10 @@ func (s *waitStatus) setLastError(message string) {
 	s.lastError = message
 }
 
-func (s *waitStatus) setBlockedReason(reason string) {
+func (s *waitStatus) setOpenTxWaitReason(reason string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.blockedReason = reason
+	s.openTxWaitReason = reason
 }
 
 // trackRequest records that the tap is waiting for the server, until the caller calls done.

@@ -21,8 +21,8 @@ import (
 )
 
 // timeoutSettingsSQL returns the SET LOCAL statements that make the server time out before the client does, at
-// store.ResponseTimeout. A server limit that is already shorter is left alone. The server's error then distinguishes a lock,
-// which the sink waits for, from a slow row. The numbers are milliseconds.
+// store.ResponseTimeout. The server's error then distinguishes a lock, which the sink waits for, from a slow row. A
+// server limit that is already shorter is left alone. The column "most" is the largest allowed limit, in milliseconds.
 const timeoutSettingsSQL = `SELECT coalesce(string_agg('; SET LOCAL ' || name || ' = ' || most, ''), '')
 	FROM (VALUES ('lock_timeout', 20000), ('statement_timeout', 25000)) v (name, most)
 	WHERE extract(epoch FROM current_setting(name)::interval) * 1000 NOT BETWEEN 1 AND most`
@@ -42,7 +42,8 @@ const timeoutSettingsSQL = `SELECT coalesce(string_agg('; SET LOCAL ' || name ||
 //   - A row that the table rejects (invalid JSON, a NUL in text, a constraint) is a stream.Poison, and becomes a dead
 //     letter. In a block of lines, only that line does.
 //   - So does a row that fails for any other reason while other rows succeed.
-//   - If no row succeeds, the error is a stream.Defer, and eventually a *stream.ConfigError.
+//   - If no row succeeds, the error is a stream.Defer, which retries these records later while others proceed. If that
+//     lasts too long, the error is a *stream.ConfigError.
 func NewSink(url string, tableCfg table.Config) (stream.Sink, error) {
 	cfg, err := ParseURL(url, "weir")
 	if err != nil {
@@ -50,7 +51,7 @@ func NewSink(url string, tableCfg table.Config) (stream.Sink, error) {
 	}
 	s := &sink{
 		connConfig: cfg, log: cmp.Or(tableCfg.Log, slog.New(slog.DiscardHandler)),
-		configuredTable: tableCfg.Table, statementRows: table.MaxBatchRows,
+		configuredTable: tableCfg.Table, maxStatementRows: table.MaxBatchRows,
 		displayName: fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), tableCfg.Table),
 	}
 	s.Writer = table.NewWriter(s, tableCfg)
@@ -68,7 +69,7 @@ type sink struct {
 
 	log *slog.Logger
 
-	statementRows int // maximum rows per statement; halved after a timeout, and grows back with each commit
+	maxStatementRows int // halved after a timeout, and grows back with each commit
 
 	conn     *pgx.Conn      // nil if not connected
 	beginSQL string         // starts a transaction whose commit is durable
@@ -93,7 +94,7 @@ func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.T
 	}
 	switch {
 	case err == nil:
-		s.statementRows = min(s.statementRows+s.statementRows/32+1, table.MaxBatchRows)
+		s.maxStatementRows = min(s.maxStatementRows+s.maxStatementRows/32+1, table.MaxBatchRows)
 	case ctx.Err() != nil:
 		s.disconnect()
 		return context.Cause(ctx)
@@ -131,13 +132,13 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 // insertUnderSavepoint inserts rows. If the table rejects them, it rolls back only these rows, and the transaction
 // remains usable.
 func (s *sink) insertUnderSavepoint(ctx context.Context, tx pgx.Tx, rows []table.Row, watchdog *time.Timer) error {
-	// Restore statementRows afterwards. The caller is bisecting, which shrinks the statements anyway, and one slow row
-	// must not slow down all later Writes.
+	// Restore maxStatementRows afterwards. With savepoints, table.Writer is bisecting the rows to find a bad one. That
+	// shrinks the statements anyway, and one slow row must not slow down all later Writes.
 	defer func(saved int) {
 		if ctx.Err() == nil {
-			s.statementRows = saved
+			s.maxStatementRows = saved
 		}
-	}(s.statementRows)
+	}(s.maxStatementRows)
 	insertErr := s.insertInChunks(ctx, tx, rows, watchdog)
 	if insertErr == nil {
 		_, err := tx.Exec(ctx, "RELEASE weir; SAVEPOINT weir")
@@ -159,18 +160,19 @@ func (s *sink) insertUnderSavepoint(ctx context.Context, tx pgx.Tx, rows []table
 	case duplicate:
 		return table.ErrDuplicate
 	case pe.Code == codeUniqueViolation && ClassifyError(pe) == store.BadRecord:
+		// The row violates another unique key than the one of record ID and line, so it is a bad record and no redelivery.
 		return stream.Poison(errors.New(insertErr.Error()))
 	}
 	return insertErr
 }
 
-// insertInChunks inserts rows with at most statementRows in each statement, and lowers that limit after a timeout.
+// insertInChunks inserts rows with at most maxStatementRows in each statement, and lowers that limit after a timeout.
 func (s *sink) insertInChunks(ctx context.Context, tx pgx.Tx, rows []table.Row, watchdog *time.Timer) error {
-	for chunk := range slices.Chunk(rows, s.statementRows) {
+	for chunk := range slices.Chunk(rows, s.maxStatementRows) {
 		watchdog.Reset(store.ResponseTimeout)
 		err := s.copyOrInsert(ctx, tx, chunk)
 		if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == CodeQueryCanceled || err != nil && ctx.Err() != nil {
-			s.statementRows = max(len(chunk)/2, 1)
+			s.maxStatementRows = max(len(chunk)/2, 1)
 		}
 		if err != nil {
 			return err
@@ -201,7 +203,7 @@ func (s *sink) columnArrays(ctx context.Context, rows []table.Row) ([]any, error
 	for i := range columns {
 		columns[i] = make([][]byte, len(rows))
 	}
-	texts := []byte{} // not nil, because an empty value sliced from nil would be sent as NULL
+	valueBuf := []byte{} // not nil, because an empty value sliced from nil would be sent as NULL
 	for i := range rows {
 		r := &rows[i]
 		values, err := s.RowValues(ctx, r)
@@ -211,8 +213,8 @@ func (s *sink) columnArrays(ctx context.Context, rows []table.Row) ([]any, error
 		ids[i], lines[i] = r.ID, r.Line
 		for k, v := range values {
 			if v.Kind != jq.Null {
-				texts = append(texts, v.Text...)
-				columns[k][i] = texts[len(texts)-len(v.Text):]
+				valueBuf = append(valueBuf, v.Text...)
+				columns[k][i] = valueBuf[len(valueBuf)-len(v.Text):]
 			}
 		}
 	}
@@ -238,7 +240,8 @@ func (s *sink) ensureConnected(ctx context.Context) error {
 	}
 	s.conn, s.stmts = conn, sinkStatements{}
 	var synchronousCommit, timeoutSettings string
-	if err := conn.QueryRow(ctx, `SELECT current_setting('synchronous_commit'), (`+timeoutSettingsSQL+`)`).Scan(&synchronousCommit, &timeoutSettings); err != nil {
+	if err := conn.QueryRow(ctx, `SELECT current_setting('synchronous_commit'), (`+timeoutSettingsSQL+`)`).Scan(&synchronousCommit,
+		&timeoutSettings); err != nil {
 		return err
 	}
 	s.beginSQL = "BEGIN" + timeoutSettings
@@ -252,8 +255,8 @@ func (s *sink) ensureConnected(ctx context.Context) error {
 	return err
 }
 
-// prepareDedupTable creates the table weir_seen if it is missing. The sink stores the set of records that it has
-// written there. If the user lacks the privileges for that table, the sink continues without it.
+// prepareDedupTable creates the table weir_seen if it is missing. The sink stores its dedup set there. If the user
+// lacks the privileges for that table, the sink continues without it.
 func (s *sink) prepareDedupTable(ctx context.Context) error {
 	_, createErr := s.conn.Exec(ctx, table.CreateDedupTableSQL("bytea")) // the table may exist even if this user cannot create it
 	const hasPrivilegesSQL = `SELECT coalesce(bool_and(has_table_privilege(to_regclass('weir_seen'), p)), false) FROM unnest('{SELECT,INSERT,UPDATE}'::text[]) p`
@@ -290,9 +293,10 @@ func (s *sink) classifyError(err error) error {
 	}
 	class := ClassifyError(pe)
 	switch {
-	case pe.Code == "42P10" && class == store.Permanent: // The server's message is about our ON CONFLICT clause, which the user never sees.
+	// 42P10 means that no unique key matches our ON CONFLICT clause. The user never sees that clause, so reword the error.
+	case pe.Code == "42P10" && class == store.Permanent:
 		pe.Message = "it has no unique key of " + s.DescribeKey()
-	case pe.Code == "42501" && class == store.Permanent && s.IsUpsert() && s.stmts.insert != "":
+	case pe.Code == "42501" && class == store.Permanent && s.IsUpsert() && s.stmts.insert != "": // insufficient_privilege
 		pe.Message += ": upsert needs SELECT, INSERT and UPDATE"
 	case pe.Code == codeNotNullViolation && pe.ColumnName != "" && !s.FillsColumn(pe.ColumnName):
 		class = store.Unclassified // the sink does not fill that column, so the line is not at fault
@@ -303,6 +307,7 @@ func (s *sink) classifyError(err error) error {
 		s.disconnect() // the server may have become a standby, or may be shutting down
 	}
 	if err = fmt.Errorf("%s: %s (SQLSTATE %s)", s.displayName, pe.Message, pe.Code); class == store.Unclassified {
+		// Either the row or the database may be at fault. Where is the server's stack of function calls.
 		return store.UnclassifiedError{Err: err, Where: pe.Where}
 	}
 	return class.Wrap(err)

@@ -24,8 +24,8 @@ type uniqueIndex struct {
 	Immediate bool     // the constraint is not deferrable
 }
 
-// covers reports whether the index includes all of the given columns.
-func (idx uniqueIndex) covers(columns []string) bool {
+// hasColumns reports whether the index includes all of the given columns.
+func (idx uniqueIndex) hasColumns(columns []string) bool {
 	return !slices.ContainsFunc(columns, func(c string) bool { return !slices.Contains(idx.Columns, c) })
 }
 
@@ -44,35 +44,37 @@ func (s *sink) loadUniqueIndexes(ctx context.Context) ([]uniqueIndex, error) {
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[uniqueIndex])
 }
 
-// conflictClause returns the clause that ends the sink's INSERT. It picks the first of these options that the server
-// accepts when it is appended to explainSQL:
+// conflictClause returns the clause that ends the sink's INSERT. explainSQL is an EXPLAIN of that INSERT, which tests a
+// clause without writing anything. conflictClause picks the first of these options that the server accepts:
 //
 //   - ON CONFLICT with the key columns. This needs the SELECT privilege on them.
 //   - ON CONFLICT without columns, but only if no other index could reject a row. Otherwise it would silently drop
 //     rows that are not duplicates.
-//   - No clause. A duplicate then causes an error, which isDuplicate recognizes.
+//   - No clause, returned as "". A duplicate then causes an error, which isDuplicate recognizes.
 func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainSQL string) (string, error) {
 	indexes, err := s.loadUniqueIndexes(ctx)
 	if err != nil {
 		return "", err
 	}
-	var isTable, hasPolicies bool
-	err = s.conn.QueryRow(ctx, `SELECT relkind IN ('r', 'p'), row_security_active(oid) FROM pg_class WHERE oid = $1::regclass`, s.quotedTable).Scan(&isTable, &hasPolicies)
+	var isBaseTable, hasRowSecurity bool
+	err = s.conn.QueryRow(ctx, `SELECT relkind IN ('r', 'p'), row_security_active(oid) FROM pg_class WHERE oid = $1::regclass`,
+		s.quotedTable).Scan(&isBaseTable, &hasRowSecurity)
 	if err != nil {
 		return "", err
 	}
 	if schema.IsUpsert() {
 		if slices.ContainsFunc(indexes, func(idx uniqueIndex) bool {
-			return !idx.Immediate && len(idx.Columns) == len(schema.Upsert) && idx.covers(schema.Upsert)
+			return !idx.Immediate && len(idx.Columns) == len(schema.Upsert) && idx.hasColumns(schema.Upsert)
 		}) {
-			return "", &stream.ConfigError{Err: fmt.Errorf("its unique key of %s is deferrable, and upsert needs one that is NOT DEFERRABLE", schema.DescribeKey())}
+			return "", &stream.ConfigError{Err: fmt.Errorf("its unique key of %s is deferrable, and upsert needs one that is NOT DEFERRABLE",
+				schema.DescribeKey())}
 		}
 		return schema.OnConflictSQL(), nil
 	}
 	id, line := schema.IDColumns()
 	key := []string{id, line}
-	keyIndex := slices.IndexFunc(indexes, func(idx uniqueIndex) bool { return idx.covers(key) })
-	if keyIndex < 0 && isTable {
+	keyIndex := slices.IndexFunc(indexes, func(idx uniqueIndex) bool { return idx.hasColumns(key) })
+	if keyIndex < 0 && isBaseTable {
 		return schema.OnConflictSQL(), nil // the INSERT will fail, and the server reports the missing key
 	}
 	if keyIndex >= 0 {
@@ -80,11 +82,12 @@ func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainS
 		s.warnOfUnfilledKeyColumns(schema, key)
 	}
 	var clauses []string
-	if !slices.ContainsFunc(indexes, func(idx uniqueIndex) bool { return !idx.Immediate && idx.covers(key) }) {
-		if !hasPolicies { // if the clause names columns, each row must also pass the row security policies for SELECT
+	// ON CONFLICT does not work with a deferrable key.
+	if !slices.ContainsFunc(indexes, func(idx uniqueIndex) bool { return !idx.Immediate && idx.hasColumns(key) }) {
+		if !hasRowSecurity { // if the clause names columns, each row must also pass the row security policies for SELECT
 			clauses = append(clauses, " ON CONFLICT ("+quoteIdentList(key)+") DO NOTHING")
 		}
-		if isTable && !slices.ContainsFunc(indexes, func(idx uniqueIndex) bool { return !idx.Immediate || !idx.covers([]string{id, line}) }) {
+		if isBaseTable && !slices.ContainsFunc(indexes, func(idx uniqueIndex) bool { return !idx.Immediate || !idx.hasColumns([]string{id, line}) }) {
 			clauses = append(clauses, " ON CONFLICT DO NOTHING")
 		}
 	}
@@ -94,7 +97,7 @@ func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainS
 			return clause, err
 		}
 	}
-	if !isTable {
+	if !isBaseTable {
 		s.log.Warn("the sink cannot see a unique key: after a crash, rows may be there twice", "sink", s.displayName,
 			"remedy", "give the table behind it a unique key of "+schema.DescribeKey())
 	}
@@ -129,7 +132,8 @@ func (s *sink) isDuplicate(ctx context.Context, e *pgconn.PgError) (duplicate bo
 	id, line := s.IDColumns()
 	err = s.conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_index i JOIN pg_class c ON c.oid = indexrelid JOIN pg_namespace n ON n.oid = relnamespace
 		JOIN pg_attribute a ON a.attrelid = indrelid AND a.attname = $3::text AND (a.atttypid = 'bytea'::regtype OR indrelid = $5::regclass)
-		WHERE nspname = $1 AND relname = $2 AND ARRAY[$3::text, $4::text] <@ `+indexColumnsSQL+`)`, e.SchemaName, e.ConstraintName, id, line, s.quotedTable).Scan(&duplicate)
+		WHERE nspname = $1 AND relname = $2 AND ARRAY[$3::text, $4::text] <@ `+indexColumnsSQL+`)`,
+		e.SchemaName, e.ConstraintName, id, line, s.quotedTable).Scan(&duplicate)
 	return duplicate, err
 }
 
@@ -147,9 +151,10 @@ const (
 	triggerInstead = 1 << 6
 )
 
-// MayComeFromAfterTrigger implements table.Database. It searches the context of the error for the function of an
-// AFTER INSERT trigger. The search covers all triggers, since the one in question may be on a partition, or on the
-// table that underlies a view.
+// MayComeFromAfterTrigger implements table.Database, whose caller needs to know whether an insert failed before or
+// after the unique keys were checked. It searches cause.Where, the server's stack of function calls, for the function
+// of an AFTER INSERT trigger. The search covers all triggers, since the one in question may be on a partition, or on
+// the table that underlies a view.
 func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, cause store.UnclassifiedError) (bool, error) {
 	mask := triggerBefore | triggerInsert | triggerInstead
 	if s.IsUpsert() {

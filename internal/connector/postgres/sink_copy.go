@@ -22,9 +22,9 @@ import (
 const MinCopyRows = 128
 
 // copyRows is the fast path of the sink: it writes rows with COPY, under a savepoint. COPY cannot skip duplicates.
-// If the server rejects it for any reason, nothing is written and done is false. The caller then falls back to an
+// If the server rejects it for any reason, nothing is written and copied is false. The caller then falls back to an
 // INSERT, which skips the rows that already exist, or reports what is wrong.
-func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, rows []table.Row) (done bool, err error) {
+func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, rows []table.Row) (copied bool, err error) {
 	// COPY would also fill a table that has lost the sink's unique key, or whose column types have changed. Planning the
 	// INSERT with EXPLAIN fails in those cases.
 	if _, err := tx.Exec(ctx, s.stmts.explain+"; SAVEPOINT weir_copy"); err != nil {
@@ -46,10 +46,11 @@ func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, rows []table.Row) (done 
 	if !ok || s.conn.IsClosed() || pe.Code == CodeQueryCanceled {
 		return false, err
 	}
-	// Stop using COPY if it will keep failing. It cannot parse an array, composite or hstore value that is written as
-	// JSON, and later rows will be written the same way.
-	if ClassifyError(pe) == store.Permanent || pe.Code != codeUniqueViolation && slices.ContainsFunc(s.stmts.columnTypes, func(typ columnType) bool { return typ.container != "" }) {
-		s.stmts.copy = ""
+	// Stop using COPY if it will keep failing. It cannot parse a value of a container type (array, composite or hstore)
+	// that is written as JSON, and later rows will be written the same way.
+	if ClassifyError(pe) == store.Permanent ||
+		pe.Code != codeUniqueViolation && slices.ContainsFunc(s.stmts.columnTypes, func(typ columnType) bool { return typ.containerKind != "" }) {
+		s.stmts.copy = "" // disables COPY until the next connect
 	}
 	_, err = tx.Exec(ctx, "ROLLBACK TO weir_copy; RELEASE weir_copy")
 	return false, err
@@ -118,12 +119,12 @@ func appendCopyRow(b []byte, r *table.Row, values []table.Value, types []columnT
 var copyEscapes = [256]byte{'\\': '\\', '\n': 'n', '\r': 'r', '\t': 't'}
 
 func appendCopyEscaped(b, text []byte) []byte {
-	pendingFrom := 0
+	uncopiedStart := 0
 	for i, c := range text {
 		if escape := copyEscapes[c]; escape != 0 {
-			b = append(append(b, text[pendingFrom:i]...), '\\', escape)
-			pendingFrom = i + 1
+			b = append(append(b, text[uncopiedStart:i]...), '\\', escape)
+			uncopiedStart = i + 1
 		}
 	}
-	return append(b, text[pendingFrom:]...)
+	return append(b, text[uncopiedStart:]...)
 }

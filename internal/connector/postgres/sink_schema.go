@@ -33,40 +33,42 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 		return stmts, err
 	}
 	schema := resolveColumnCase(s.Schema, types)
-	var values, arrays, nulls []string
+	// nullArrays stands in for arrayParams in the EXPLAIN, which is run without parameters.
+	var selectExprs, arrayParams, nullArrays []string
 	addArrayParam := func(elemType string) {
-		arrays = append(arrays, fmt.Sprintf("$%d::%s[]", len(arrays)+1, elemType))
-		nulls = append(nulls, "NULL::"+elemType+"[]")
+		arrayParams = append(arrayParams, fmt.Sprintf("$%d::%s[]", len(arrayParams)+1, elemType))
+		nullArrays = append(nullArrays, "NULL::"+elemType+"[]")
 	}
 	if !s.IsUpsert() {
-		values = []string{s.KeySQL()}
+		selectExprs = []string{s.KeySQL()}
 		stmts.copy = `COPY ` + s.quotedTable + ` (` + schema.ColumnListSQL() + `) FROM STDIN (ENCODING 'UTF8')`
 		addArrayParam("bytea")
 		addArrayParam("int4")
 	}
 	for i, c := range schema.Columns {
 		typ := types[c.Name]
-		if typ.name == "" {
+		if typ.name == "" { // the table lacks this column
 			return sinkStatements{}, &stream.ConfigError{Err: s.missingColumnError(c)}
 		}
 		value, err := typ.castExpr(c)
 		if err != nil {
 			return sinkStatements{}, &stream.ConfigError{Err: err}
 		}
-		values = append(values, value+" AS "+c.Quoted())
+		selectExprs = append(selectExprs, value+" AS "+c.Quoted())
 		stmts.columnTypes = append(stmts.columnTypes, typ)
 		addArrayParam("bytea")
+		// Tell the value extractor whether the column stores JSON, accepts any bytes, and is NOT NULL.
 		s.SetColumnType(i, typ.isJSON() && c.Header == "", typ.name == "bytea", typ.notNull)
 		if !typ.supportsCopy {
 			stmts.copy = ""
 		}
 	}
-	explain := "EXPLAIN " + s.insertSQL(schema, values, nulls)
+	explain := "EXPLAIN " + s.insertSQL(schema, selectExprs, nullArrays)
 	clause, err := s.conflictClause(ctx, schema, explain)
 	if err != nil {
 		return sinkStatements{}, err
 	}
-	stmts.insert = s.insertSQL(schema, values, arrays) + clause
+	stmts.insert = s.insertSQL(schema, selectExprs, arrayParams) + clause
 	stmts.explain = explain + clause
 	stmts.failsOnDuplicate = clause == ""
 	return stmts, nil
@@ -92,16 +94,19 @@ func resolveColumnCase(s table.Schema, types map[string]columnType) table.Schema
 	return s
 }
 
-// insertSQL returns an INSERT that unnests the array expressions arrays into rows, and selects values from them.
-func (s *sink) insertSQL(schema table.Schema, values, arrays []string) string {
-	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`, strings.Join(values, ", "), strings.Join(arrays, ", "), schema.ColumnListSQL())
+// insertSQL returns an INSERT with one SQL array for each column. It unnests those arrays into rows, and stores the
+// result of the expressions selectExprs for each row.
+func (s *sink) insertSQL(schema table.Schema, selectExprs, arrays []string) string {
+	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`,
+		strings.Join(selectExprs, ", "), strings.Join(arrays, ", "), schema.ColumnListSQL())
 	if s.IsUpsert() { // a statement may update each row only once, so keep only the last line for each key
-		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`, schema.KeySQL(), schema.ColumnListSQL(), from)
+		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`,
+			schema.KeySQL(), schema.ColumnListSQL(), from)
 	}
 	return `INSERT INTO ` + s.quotedTable + ` (` + schema.ColumnListSQL() + `) SELECT ` + from
 }
 
-// missingColumnError is the error of a table without a column.
+// missingColumnError reports that the table lacks the column c.
 func (s *sink) missingColumnError(c table.Column) error {
 	if s.IsUpsert() {
 		return fmt.Errorf("it has no column %s", c.Name)
@@ -116,6 +121,7 @@ func (t columnType) castExpr(c table.Column) (string, error) {
 	switch {
 	case t.name == "bytea":
 		return c.Quoted(), nil
+	// A column that holds the entire line (IsLine) must accept text.
 	case c.IsLine() && !t.isJSON() && t.name != "text" && t.name != "character varying":
 		return "", fmt.Errorf("its column %s is of type %s: it must be text, varchar, json, jsonb or bytea", c.Name, t.name)
 	case t.emptyIsNull:
@@ -124,7 +130,7 @@ func (t columnType) castExpr(c table.Column) (string, error) {
 	if t.name == "interval" { // for the type "interval day", an INSERT reads 1 as a day, but a cast reads it as a second
 		return fmt.Sprintf("interval_in(textout(%s), 0, %d)", text, t.modifier), nil
 	}
-	if t.container != "" {
+	if t.containerKind != "" {
 		return t.fromJSONExpr(text), nil
 	}
 	return text + "::" + t.name, nil
@@ -134,12 +140,12 @@ func (t columnType) castExpr(c table.Column) (string, error) {
 // to_json produces, and otherwise the type's own syntax, such as {1,2} or [0:1]={1,2}.
 func (t columnType) fromJSONExpr(text string) string {
 	isJSON := `%[1]s LIKE '[%%]'`
-	if t.container != "array" {
+	if t.containerKind != "array" {
 		isJSON = `%[1]s LIKE '{%%}'`
 	}
 	value := `(SELECT v FROM json_to_record(json_build_object('v', %[1]s::json)) AS j (v %[2]s))`
 	switch {
-	case t.container == "hstore":
+	case t.containerKind == "hstore":
 		value = `(SELECT coalesce(%[2]s(array_agg(j.key), array_agg(j.value)), '') FROM json_each_text(%[1]s::json) j)`
 	case t.name == "json[]", t.name == "jsonb[]": // A nested JSON array is an element, not another dimension.
 		value = `ARRAY(SELECT nullif(j.value::text, 'null') FROM json_array_elements(%[1]s::json) j)::%[2]s`
@@ -151,12 +157,12 @@ func (t columnType) fromJSONExpr(text string) string {
 type columnType struct {
 	// name is the type without its length, and for a domain its base type. A cast to the full type would silently
 	// truncate a text that is too long, whereas the INSERT rejects it.
-	name         string
-	modifier     int32  // the type's parameters, such as its length, as encoded in atttypmod
-	emptyIsNull  bool   // for numbers, dates, times and booleans, which have no empty value
-	notNull      bool   // the column or its domain is NOT NULL
-	supportsCopy bool   // COPY stores the same value as an INSERT with a cast
-	container    string // "array", "composite" or "hstore", which to_json does not print as strings; otherwise ""
+	name          string
+	modifier      int32  // the type's parameters, such as its length, as encoded in atttypmod
+	emptyIsNull   bool   // for numbers, dates, times and booleans, which have no empty value
+	notNull       bool   // the column or its domain is NOT NULL
+	supportsCopy  bool   // COPY stores the same value as an INSERT with a cast
+	containerKind string // "array", "composite" or "hstore", which to_json does not print as strings; otherwise ""
 }
 
 func (t columnType) isJSON() bool { return t.name == "json" || t.name == "jsonb" }
@@ -207,9 +213,13 @@ func (s *sink) resolveTableName(ctx context.Context) error {
 
 // loadColumnTypes reads the types of the table's columns from the catalog, keyed by column name.
 func (s *sink) loadColumnTypes(ctx context.Context) (map[string]columnType, error) {
-	// The last output column is supportsCopy. COPY ignores rules and user-defined casts, and fails on views and with row
-	// security. It parses the elements of an interval array differently. It also stores the record ID in hex if that
-	// column is of type text, so the INSERT must do the same.
+	// The last output column is supportsCopy. It is false in these cases:
+	//
+	//   - The table has rules, or the type has a user-defined cast (OID 16384 or higher). COPY ignores both.
+	//   - The relation is a view or has row security. COPY fails on both.
+	//   - The column is an interval array with a modifier. COPY parses its elements differently.
+	//   - bytea_output is not hex. If the record ID column has the type text, COPY stores the ID in hex, but the INSERT
+	//     stores it in the format of bytea_output.
 	const query = `WITH RECURSIVE columns (name, type, modifier, required) AS (
 			SELECT attname::text, atttypid, atttypmod, attnotnull FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped
 			UNION ALL SELECT name, typbasetype, greatest(modifier, typtypmod), required OR typnotnull
@@ -227,6 +237,7 @@ func (s *sink) loadColumnTypes(ctx context.Context) (map[string]columnType, erro
 	types := make(map[string]columnType)
 	var name string
 	var typ columnType
-	_, err = pgx.ForEachRow(rows, []any{&name, &typ.name, &typ.modifier, &typ.notNull, &typ.emptyIsNull, &typ.container, &typ.supportsCopy}, func() error { types[name] = typ; return nil })
+	_, err = pgx.ForEachRow(rows, []any{&name, &typ.name, &typ.modifier, &typ.notNull, &typ.emptyIsNull, &typ.containerKind, &typ.supportsCopy},
+		func() error { types[name] = typ; return nil })
 	return types, err
 }

@@ -6,27 +6,28 @@ import (
 )
 
 // ackedBlocks tracks the blocks (records of several rows) that were acked with exactly the contents that the table
-// tap's journal has. When a reader replays the journal, it may update rows to their current values, but it must
-// leave these blocks alone. A single changed row would give the block a different ID, and sinks would store all of
-// its rows a second time.
+// tap's journal has. The journal is a copy on disk of the rows that were sent, which the next reader replays. That
+// reader may update rows to their current values, but it must leave these blocks alone. A record's ID includes a hash
+// of its body, so one changed row would give the block a new ID, and sinks would store all of its rows a second time.
 //
 // ackedBlocks is safe for concurrent use.
 type ackedBlocks struct {
 	mu sync.Mutex
-	// blocks is keyed by record number. False means that the block was sent with other contents than the journal has.
-	blocks map[int64]bool
+	// matchesJournal maps the record number of a block to true if it was acked with the contents that the journal has,
+	// and to false if it was sent with other contents.
+	matchesJournal map[int64]bool
 }
 
-// record adds a block, unless it is already present. The first call wins, so the ack of a block that was recorded
-// as changed has no effect.
-func (a *ackedBlocks) record(number int64, unchanged bool) {
+// addIfAbsent adds a block that was either acked (true) or sent with updated rows (false). The first call wins, so
+// the later ack of a block with updated rows has no effect.
+func (a *ackedBlocks) addIfAbsent(number int64, matchesJournal bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.blocks == nil {
-		a.blocks = make(map[int64]bool)
+	if a.matchesJournal == nil {
+		a.matchesJournal = make(map[int64]bool)
 	}
-	if _, known := a.blocks[number]; !known {
-		a.blocks[number] = unchanged
+	if _, known := a.matchesJournal[number]; !known {
+		a.matchesJournal[number] = matchesJournal
 	}
 }
 
@@ -34,14 +35,14 @@ func (a *ackedBlocks) record(number int64, unchanged bool) {
 func (a *ackedBlocks) contains(number int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.blocks[number]
+	return a.matchesJournal[number]
 }
 
 // recordNumbers returns the numbers of the blocks for which contains is true, in no particular order.
 func (a *ackedBlocks) recordNumbers() (numbers []int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for number, unchanged := range a.blocks {
+	for number, unchanged := range a.matchesJournal {
 		if unchanged {
 			numbers = append(numbers, number)
 		}
@@ -53,5 +54,5 @@ func (a *ackedBlocks) recordNumbers() (numbers []int64) {
 func (a *ackedBlocks) deleteBelow(first int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	maps.DeleteFunc(a.blocks, func(number int64, _ bool) bool { return number < first })
+	maps.DeleteFunc(a.matchesJournal, func(number int64, _ bool) bool { return number < first })
 }

@@ -23,11 +23,12 @@ type tableInfo struct {
 	// isBaseTable is false for views and similar relations, whose rows have no xmin system column.
 	isBaseTable bool
 	keyIsUnique bool // no two rows have the same sortKey
-	// allowsLateTies is true if a new row may have the same first key column as the last row read, and yet sort before it.
-	allowsLateTies bool
-	indexedColumns int   // length of the longest prefix of sortKey that an index covers
-	identityHash   int64 // see tablePosition.identityHash
-	orderingRisks
+	// mayGetLateTies is true if a late tie is possible: a new row that has the same first key column as the last row
+	// read, and yet does not sort after it. The tap recognizes such a row by its xmin.
+	mayGetLateTies   bool
+	indexedPrefixLen int   // length of the longest prefix of sortKey that an index covers
+	identityHash     int64 // hash of the table's OID and the sort key's collations; never 0
+	orderingRisks          // reasons why rows may enter the table out of cursor order
 }
 
 // tableColumn describes a column of a table, as found in pg_attribute.
@@ -38,8 +39,8 @@ type tableColumn struct {
 	typeCategory string // pg_type.typcategory
 	collation    string
 	nullable     bool
-	// operators are the operators by which ORDER BY sorts the column, in the order of btreeStrategies. If it is empty,
-	// the built-in operators apply.
+	// operators are the operators by which ORDER BY sorts the column, for <, <=, =, >= and >. If it is empty, the
+	// built-in operators apply.
 	operators []string
 }
 
@@ -97,13 +98,14 @@ func (s *session) loadTableInfo(ctx context.Context) (*tableInfo, error) {
 	if err := info.chooseSortKey(s.Cursor, columns, indexes); err != nil {
 		return nil, err
 	}
+	// classRow holds: whether it is a table, whether other tables inherit from it, and its OID.
 	info.isBaseTable, info.keyIsUnique = classRow[0] == "t", info.keyIsUnique && classRow[1] == "f"
-	info.allowsLateTies = info.isBaseTable && len(s.Cursor) > 0 && (len(info.sortKey) > 1 || !info.keyIsUnique)
+	info.mayGetLateTies = info.isBaseTable && len(s.Cursor) > 0 && (len(info.sortKey) > 1 || !info.keyIsUnique)
 	identity := classRow[2]
 	for _, col := range info.sortKey {
 		identity += " " + col.collation
 	}
-	info.identityHash = int64(crc32.ChecksumIEEE([]byte(identity))) + 1
+	info.identityHash = int64(crc32.ChecksumIEEE([]byte(identity))) + 1 // 0 stands for a position that has no hash
 	info.orderingRisks, err = s.loadOrderingRisks(ctx, info)
 	return info, err
 }
@@ -145,7 +147,7 @@ func (s *session) loadIndexes(ctx context.Context, table string) (indexes []tabl
 	return indexes, err
 }
 
-// chooseSortKey sets sortKey, keyIsUnique and indexedColumns. It extends the cursor by the columns of a unique
+// chooseSortKey sets sortKey, keyIsUnique and indexedPrefixLen. It extends the cursor by the columns of a unique
 // index, unless the cursor is unique by itself.
 func (info *tableInfo) chooseSortKey(cursor []string, columns []tableColumn, indexes []tableIndex) error {
 	for _, name := range cursor {
@@ -173,7 +175,7 @@ func (info *tableInfo) chooseSortKey(cursor []string, columns []tableColumn, ind
 		for n < min(len(idx.attnums), len(info.sortKey)) && idx.attnums[n] == info.sortKey[n].attnum {
 			n++
 		}
-		info.indexedColumns = max(info.indexedColumns, n)
+		info.indexedPrefixLen = max(info.indexedPrefixLen, n)
 	}
 	return nil
 }
@@ -209,14 +211,15 @@ func unquotedName(name string) string { return name }
 // qualifiedName returns the SQL reference to a column of the relation with the alias r.
 func qualifiedName(name string) string { return "r." + quoteIdent(name) }
 
-// keyHash identifies the sort key. The key values in a tablePosition are valid only while this hash is unchanged.
+// keyHash identifies the sort key. The key values in a stored position are valid only while this hash is unchanged.
 func (info *tableInfo) keyHash() uint32 {
-	return crc32.ChecksumIEEE(fmt.Append(nil, joinColumnNames(info.sortKey, quoteIdent), info.allowsLateTies))
+	return crc32.ChecksumIEEE(fmt.Append(nil, joinColumnNames(info.sortKey, quoteIdent), info.mayGetLateTies))
 }
 
-// boundColumns returns the columns whose values make up the key of a roundBound, the upper limit of one scan.
+// boundColumns returns the columns that define the upper bound of one scan of the table. If late ties are possible,
+// that is only the first key column.
 func (info *tableInfo) boundColumns() []tableColumn {
-	if info.allowsLateTies {
+	if info.mayGetLateTies {
 		return info.sortKey[:1]
 	}
 	return info.sortKey

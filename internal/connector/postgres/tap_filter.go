@@ -9,9 +9,15 @@ import (
 	"strings"
 )
 
-// rowFilter builds the FROM and WHERE clauses of a SELECT on the tap's table, which has the alias r. The tap reads
-// the table in the order of a sort key, in rounds that each end at a roundBound, and the methods select ranges of
-// that order. Values that came from the table are always passed as parameters.
+// rowFilter builds the FROM and WHERE clauses of a SELECT on the tap's table, which has the alias r. Values that came
+// from the table are always passed as parameters.
+//
+// The tap reads the table in the order of a sort key, in scans called rounds. Each round ends at a roundBound: the
+// greatest key when the round started, and the xmax of that snapshot. A tablePosition holds the bounds of the previous
+// round (lower) and of the current one (upper), and the last key read.
+//
+// A late tie is a new row whose first key column equals that of a bound. If the table may get those, a bound has only
+// that column, and the xmin of a row decides on which side of the bound it falls.
 type rowFilter struct {
 	*tableInfo
 	snapshotXmax int64 // first transaction ID that the current snapshot does not see as finished
@@ -49,9 +55,9 @@ func comparisonSQL(columns []tableColumn, operator string, params []string) stri
 	if !slices.ContainsFunc(columns, func(col tableColumn) bool { return col.operatorFor(operator) != firstOperator }) {
 		return fmt.Sprintf("(%s) %s (%s)", joinColumnNames(columns, qualifiedName), firstOperator, strings.Join(params, ", "))
 	}
-	strict := operator[:1]
-	return fmt.Sprintf("(%s AND (%s OR %s))", comparisonSQL(columns[:1], strict+"=", params[:1]),
-		comparisonSQL(columns[:1], strict, params[:1]), comparisonSQL(columns[1:], operator, params[1:]))
+	strictOperator := operator[:1]
+	return fmt.Sprintf("(%s AND (%s OR %s))", comparisonSQL(columns[:1], strictOperator+"=", params[:1]),
+		comparisonSQL(columns[:1], strictOperator, params[:1]), comparisonSQL(columns[1:], operator, params[1:]))
 }
 
 // btreeStrategies lists the comparisons of a B-tree operator class, in the order of their strategy numbers.
@@ -68,13 +74,13 @@ func (c tableColumn) operatorFor(strategy string) string {
 // writtenSince returns a condition that holds for rows written by transaction xid or a later one. The arithmetic is
 // modulo 2^32, because the xmin of a row has only the low 32 bits of the transaction ID.
 func (f *rowFilter) writtenSince(xid int64) string {
-	switch count := f.snapshotXmax - xid; {
-	case count == 0:
+	switch xidsSince := f.snapshotXmax - xid; {
+	case xidsSince == 0:
 		return "false"
-	case count < 0: // xid is in the future, so this is a different server and any row may be new
+	case xidsSince < 0: // xid is in the future, so this is a different server and any row may be new
 		return "true"
 	default:
-		return fmt.Sprintf("(r.xmin::text::int8 - %d) & 4294967295 < %d", xid, count)
+		return fmt.Sprintf("(r.xmin::text::int8 - %d) & 4294967295 < %d", xid, xidsSince)
 	}
 }
 
@@ -83,13 +89,13 @@ func (f *rowFilter) afterBound(b roundBound, lastKey rowKey) *rowFilter {
 	switch { // Use a single lower limit. Given two, the server might start its index scan at the wrong one.
 	case lastKey != "":
 		f.where("%s", f.compareKey(">", lastKey))
-	case b.key != "" && f.allowsLateTies:
+	case b.key != "" && f.mayGetLateTies:
 		f.where("%s", f.compareKey(">=", b.key))
 	case b.key != "":
 		f.where("%s", f.compareKey(">", b.key))
 	}
 	// A row that ties with the bound comes after it only if it was written later.
-	if b.key != "" && f.allowsLateTies {
+	if b.key != "" && f.mayGetLateTies {
 		f.where("(%s OR %s)", f.compareKey(">", b.key), f.writtenSince(b.xmax))
 	}
 	return f
@@ -97,17 +103,17 @@ func (f *rowFilter) afterBound(b roundBound, lastKey rowKey) *rowFilter {
 
 // upToBound selects the rows up to and including the bound b.
 func (f *rowFilter) upToBound(b roundBound) *rowFilter {
-	if f.where("%s", f.compareKey("<=", b.key)); f.allowsLateTies && f.snapshotXmax != b.xmax {
+	if f.where("%s", f.compareKey("<=", b.key)); f.mayGetLateTies && f.snapshotXmax != b.xmax {
 		f.where("(%s OR NOT %s)", f.compareKey("<", b.key), f.writtenSince(b.xmax))
 	}
 	return f
 }
 
-// alreadyPassed selects the rows that a reader resuming at pos would never see, even if they were new. pos must not
+// beforePosition selects the rows that a reader resuming at pos would never see, even if they were new. pos must not
 // be at the start of the table.
-func (f *rowFilter) alreadyPassed(pos tablePosition) *rowFilter {
+func (f *rowFilter) beforePosition(pos tablePosition) *rowFilter {
 	last := cmp.Or(pos.lastKey, pos.lower.key)
-	if f.allowsLateTies {
+	if f.mayGetLateTies {
 		return f.where("%s", f.compareKey("<", newRowKey(last.values()[:1])))
 	}
 	return f.where("%s", f.compareKey("<=", last))

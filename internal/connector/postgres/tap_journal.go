@@ -26,25 +26,28 @@ import (
 // A journal belongs to one generation, that is, one numbering of the tap's records. It has a file for each page
 // whose records may have been sent and are not all acked yet.
 //
-// A pageJournal is not safe for concurrent use, except for its field acked.
+// A pageJournal is not safe for concurrent use, except for its field ackedBlocks.
 type pageJournal struct {
 	// id identifies the journal in positions. It is 0 if the node has no data directory, and nothing is stored then.
 	id         int64
 	pathPrefix string  // common prefix of the paths of the journal's files
 	pageStarts []int64 // number of the first record of each page, in ascending order
-	// staleBelow marks the pages that start below this record number as stale: a reader that was closed left them
-	// behind, and their rows are read from the table again on replay. See tableReader.refreshPage.
+	// staleBelow marks the pages that start below this record number as stale. A reader that was closed left them
+	// behind, perhaps because of a bad row that the user has corrected since. A replay therefore reads their rows from
+	// the table again.
 	staleBelow int64
 
-	acked ackedBlocks
+	ackedBlocks ackedBlocks // blocks that a replay must emit unchanged, even from a stale page
 }
 
 // pageHeader starts the file of a page. It is followed by the encoded tablePosition before the page, and then by
 // the rows. The fields are exported for encoding/binary.
 type pageHeader struct {
-	Before, RecordMax int64 // recordFramer.bytesFramed and recordFramer.maxRecordBytes
-	Rows              int64
-	MarkBytes         uint16 // length of the encoded position
+	// Before is the number of bytes in all records before the page, and RecordMax the size limit of a record. Both
+	// determine how the page's rows are grouped into blocks.
+	Before, RecordMax int64
+	Rows              int64  // number of rows in the page
+	MarkBytes         uint16 // length of the encoded position, in bytes
 	Last              bool   // the page is the last of its round (one scan up to a fixed cursor value)
 }
 
@@ -64,7 +67,7 @@ func createJournal(t tableTap) (*pageJournal, error) {
 	if t.JournalDir == "" {
 		return &pageJournal{}, nil
 	}
-	j := journalWithID(t, rand.Int64()|1)
+	j := journalWithID(t, rand.Int64()|1) // the ID must not be 0
 	dir := filepath.Dir(j.pathPrefix)
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		return nil, wrapDiskError(err)
@@ -90,10 +93,10 @@ func findJournal(t tableTap, id int64) *pageJournal {
 	}
 	slices.Sort(j.pageStarts)
 	stale, _ := os.ReadFile(j.pathPrefix + staleFileSuffix) // The file does not exist after a crash.
-	below, blocks, _ := strings.Cut(string(stale), " ")
-	j.staleBelow = parseInt(below)
-	for block := range strings.FieldsSeq(blocks) {
-		j.acked.record(parseInt(block), true)
+	staleBelowText, ackedBlocksText, _ := strings.Cut(string(stale), " ")
+	j.staleBelow = parseInt(staleBelowText)
+	for block := range strings.FieldsSeq(ackedBlocksText) {
+		j.ackedBlocks.addIfAbsent(parseInt(block), true) // true: acked with the contents that the journal has
 	}
 	return j
 }
@@ -113,10 +116,12 @@ func (j *pageJournal) writePage(pos tablePosition, framer *recordFramer, lastInR
 		return wrapDiskError(err)
 	}
 	encodedPos := pos.appendTo(nil)
-	header := pageHeader{Before: framer.bytesFramed, RecordMax: int64(framer.maxRecordBytes), Rows: framer.rowCount, MarkBytes: uint16(len(encodedPos)), Last: lastInRound}
+	header := pageHeader{Before: framer.bytesFramed, RecordMax: int64(framer.maxRecordBytes), Rows: framer.rowCount,
+		MarkBytes: uint16(len(encodedPos)), Last: lastInRound}
 	if err = binary.Write(f, binary.LittleEndian, header); err == nil {
 		_, err = io.Copy(f, io.MultiReader(bytes.NewReader(encodedPos), framer.contents()))
 	}
+	// Sync the file, and then its new name.
 	if err = errors.Join(err, atomicfile.WriteAndClose(f, nil, true)); err == nil {
 		err = atomicfile.Rename(f.Name(), j.pagePath(pos.nextRecord), true)
 	}
@@ -157,23 +162,23 @@ func decodePage(r io.Reader, framer *recordFramer) (pos tablePosition, lastInRou
 	return parseTablePosition(encodedPos), header.Last, framer.load(r, header.Rows)
 }
 
-// removeAckedPages removes the pages whose record numbers are all below acked. The last page is always retained,
+// removeAckedPages removes the pages whose record numbers are all below ackedBelow. The last page is always retained,
 // because the checkpoint from which the next reader resumes may be older than the acks.
-func (j *pageJournal) removeAckedPages(acked int64) {
-	for len(j.pageStarts) > 1 && j.pageStarts[1] <= acked && os.Remove(j.pagePath(j.pageStarts[0])) == nil {
+func (j *pageJournal) removeAckedPages(ackedBelow int64) {
+	for len(j.pageStarts) > 1 && j.pageStarts[1] <= ackedBelow && os.Remove(j.pagePath(j.pageStarts[0])) == nil {
 		j.pageStarts = j.pageStarts[1:]
-		j.acked.deleteBelow(j.pageStarts[0])
+		j.ackedBlocks.deleteBelow(j.pageStarts[0])
 	}
 }
 
 // markStale records on disk that the current pages were left by a reader that was closed, as opposed to one that
-// crashed. It also saves the numbers of the acked blocks.
+// crashed. The file holds staleBelow and then the numbers of the acked blocks, separated by spaces.
 func (j *pageJournal) markStale() error {
 	text := fmt.Append(nil, slices.Max(j.pageStarts)+1)
-	for _, block := range j.acked.recordNumbers() {
+	for _, block := range j.ackedBlocks.recordNumbers() {
 		text = fmt.Append(text, " ", block)
 	}
-	if err := atomicfile.Replace(j.pathPrefix+staleFileSuffix, text, false); err != nil {
+	if err := atomicfile.Replace(j.pathPrefix+staleFileSuffix, text, false); err != nil { // without fsync
 		return wrapDiskError(err)
 	}
 	return nil

@@ -39,6 +39,7 @@ func (m *lagMeter) measure(ctx context.Context, pos tablePosition) (stream.Lag, 
 		defer ts.close()
 	}
 	err := ts.runTx(ctx, func(ctx context.Context) (err error) {
+		// checkTable rewinds pos if the table was replaced. lag.Behind is the number of rows that are not acked yet.
 		if _, err = ts.checkTable(ctx, &pos); err == nil {
 			lag.Behind, err = ts.countRowsAfter(ctx, pos)
 		}
@@ -50,11 +51,12 @@ func (m *lagMeter) measure(ctx context.Context, pos tablePosition) (stream.Lag, 
 	return lag, nil
 }
 
-// countRowsAfter returns how many rows come after pos. If pos is in the middle of a round (one scan up to a fixed
-// cursor value), the result is the rest of that round plus all rows beyond it.
+// countRowsAfter returns how many rows come after pos. The tap reads in rounds, which are scans from the bound
+// pos.lower up to the bound pos.upper. If pos is in the middle of a round, the result is the rest of that round plus
+// all rows beyond it.
 func (ts *tableSession) countRowsAfter(ctx context.Context, pos tablePosition) (int64, error) {
-	if pos.upper.key == "" {
-		return ts.countRows(ctx, ts.newFilter().afterBound(pos.lower, ""))
+	if pos.upper.key == "" { // between two rounds
+		return ts.countRows(ctx, ts.newFilter().afterBound(pos.lower, "")) // "": no row after the bound has been read
 	}
 	leftInRound, err := ts.countRows(ctx, ts.newFilter().restOfRound(pos))
 	if err != nil {
@@ -67,7 +69,7 @@ func (ts *tableSession) countRowsAfter(ctx context.Context, pos tablePosition) (
 // countRows returns the number of rows that match filter. From maxExactCount on, the result is an estimate.
 func (ts *tableSession) countRows(ctx context.Context, filter *rowFilter) (int64, error) {
 	order := ""
-	if ts.info.indexedColumns > 0 { // the ORDER BY makes the server use the index
+	if ts.info.indexedPrefixLen > 0 { // the ORDER BY makes the server use the index
 		order = " ORDER BY " + joinColumnNames(ts.info.sortKey[:1], qualifiedName)
 	}
 	row, err := ts.queryRow(ctx, fmt.Sprintf("SELECT count(*) FROM (SELECT%s%s LIMIT %d) c", filter.fromClause(), order, maxExactCount), filter.args...)

@@ -25,7 +25,8 @@ func (k rowKey) values() []string {
 // roundBound is the upper limit of a round. The tap reads a table in rounds, and each round covers the rows up to
 // the greatest key that the table had when the round started. The zero value sorts before all rows.
 type roundBound struct {
-	// key is that greatest key. With tableInfo.allowsLateTies, it has only the first column.
+	// key is that greatest key. It has only the first column if new rows may share that column's value with the bound.
+	// Their xmin, compared with xmax, then decides whether they belong to the round.
 	key rowKey
 	// xmax is the xmax of the snapshot that saw the key: no transaction with this ID or a higher one had finished.
 	xmax int64
@@ -34,14 +35,14 @@ type roundBound struct {
 // tablePosition records which rows have been read: all rows up to the bound lower, and of the rows up to the bound
 // upper, those whose key is not greater than lastKey.
 type tablePosition struct {
-	keyHash      uint32     // tableInfo.keyHash of the sort key that the keys below belong to
+	keyHash      uint32     // identifies the sort key columns that the keys below belong to
 	filenodeHash int64      // hash of the table's data files, which changes when it is truncated or rewritten
 	lower, upper roundBound // bounds of the previous and the current round; upper is zero between rounds
 	lastKey      rowKey     // empty if no row of the current round has been read
 
 	// Release 0.3.0 ignores the following fields, and they are zero in the positions that it wrote.
 	identityHash int64 // hash of the table's OID and the sort key's collations
-	journalID    int64 // ID of the pageJournal that holds the next records, or 0 if there is none
+	journalID    int64 // ID of the on-disk journal that holds the next records, or 0 if there is none
 	nextRecord   int64 // number of the next record; the numbering restarts with each journal
 }
 
@@ -72,12 +73,12 @@ func parseTablePosition(b []byte) (p tablePosition) {
 	r := varint.Reader{Rest: b[1:]}
 	p.keyHash, p.filenodeHash, p.lower.xmax, p.upper.xmax = uint32(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
 	p.lower.key, p.upper.key, p.lastKey = rowKey(r.Bytes()), rowKey(r.Bytes()), rowKey(r.Bytes())
-	if len(r.Rest) > 0 {
+	if len(r.Rest) > 0 { // a position of release 0.3.0 ends here
 		p.identityHash = int64(r.Uvarint())
 		p.journalID = int64(r.Uvarint())
 		p.nextRecord = int64(r.Uvarint())
 	}
-	if r.Short {
+	if r.Short { // the input was truncated or malformed
 		return tablePosition{}
 	}
 	return p

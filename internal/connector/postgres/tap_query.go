@@ -17,7 +17,7 @@ import (
 	"weir/stream"
 )
 
-// queryTap emits the result of a SELECT once. A reader fetches the complete result into a spool before it returns
+// queryTap emits the result of a SELECT once. A reader fetches the complete result into a buffer before it returns
 // the first record. A query has no cursor to resume from, so after a restart the next reader runs it again. That
 // reader skips the acked rows if the result has the same fingerprint, and fails otherwise.
 type queryTap struct {
@@ -27,13 +27,13 @@ type queryTap struct {
 
 // queryPosition is a position in the result of a query. The fields are exported for encoding/binary.
 type queryPosition struct {
-	Version byte
+	Version byte // queryPositionTag, or 0 if the query has not run yet
 	Result  resultFingerprint
-	Taken   int64 // number of rows before the position
+	Taken   int64 // number of rows that were emitted before the position
 }
 
-// resultFingerprint identifies a result. With blocks, Sum also covers the size settings, since those determine how
-// rows are grouped into records.
+// resultFingerprint identifies a result by its size and a CRC-32 of its rows, Sum. With blocks, Sum also covers the
+// size settings, since those determine how rows are grouped into records.
 type resultFingerprint struct {
 	Rows, Bytes int64
 	Sum         uint32
@@ -67,16 +67,17 @@ func (t *queryTap) Open(_ context.Context, _ string, resumeAt stream.Position) (
 	return r, nil
 }
 
-// Again implements stream.Comparer. It reopens the result at its first row, and expects the fingerprint in first.
-func (t *queryTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
-	opened, err := t.Open(ctx, partition, first)
+// Again reopens the result at its first row, so that weir can check whether the input has changed (stream.Comparer).
+// The reader fails unless the result has the fingerprint in firstPos, the position after the first record.
+func (t *queryTap) Again(ctx context.Context, partition string, firstPos stream.Position) (stream.Reader, error) {
+	opened, err := t.Open(ctx, partition, firstPos)
 	if r, ok := opened.(*queryReader); ok {
 		r.pos.Taken, r.fetched = 0, false
 	}
 	return opened, err
 }
 
-// Lag implements stream.LagTap.
+// Lag implements stream.LagTap. It returns the number of rows that are not acked yet, as Behind.
 func (t *queryTap) Lag(_ context.Context, _ string, acked stream.Position) (stream.Lag, error) {
 	if len(acked) > 0 {
 		pos, err := parseQueryPosition(acked)
@@ -105,8 +106,10 @@ func (r *queryReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		}
 	}
 	for !r.isEmpty() {
+		// Under --limit, a block must not exceed the remaining number of lines. 0 means no limit.
 		r.maxRows = linelimit.LineCap(ctx)
-		if r.rowsFramed < r.pos.Taken { // A line limit may have ended the last acked block early.
+		// While skipping acked rows, end the block where the acked rows end. An earlier --limit may have cut it short there.
+		if r.rowsFramed < r.pos.Taken {
 			r.maxRows = int(r.pos.Taken - r.rowsFramed)
 		}
 		body, err := r.frameRecord(&r.tap.Config)
@@ -131,7 +134,7 @@ func (p queryPosition) appendTo(b []byte) []byte {
 	return le.AppendUint64(le.AppendUint32(b, p.Result.Sum), uint64(p.Taken))
 }
 
-// runQuery fills the spool with the result, and checks it against the fingerprint of an earlier reader. It turns off
+// runQuery fills the buffer with the result, and checks it against the fingerprint of an earlier reader. It turns off
 // synchronized scans, because a scan that joins a running one would return the rows in a different order each time.
 func (r *queryReader) runQuery(ctx context.Context) error {
 	s := &session{dataSource: r.tap.dataSource, setupSQL: "; SET LOCAL synchronize_seqscans = off"}
@@ -153,7 +156,7 @@ func (r *queryReader) runQuery(ctx context.Context) error {
 	return nil
 }
 
-// fetchResult makes one attempt to read the complete result into the spool, and returns its fingerprint.
+// fetchResult makes one attempt to read the complete result into the buffer, and returns its fingerprint.
 func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFingerprint, error) {
 	r.reset()
 	sql := strings.TrimRight(s.Query, "; \t\r\n")
@@ -161,7 +164,7 @@ func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFinger
 	if err != nil {
 		return resultFingerprint{}, err
 	}
-	if slices.ContainsFunc(encoder, func(c resultColumn) bool { return c.format == formatByServer }) {
+	if slices.ContainsFunc(encoder, func(c resultColumn) bool { return c.format == formatServerJSON }) {
 		sql = "SELECT " + strings.Join(encoder.selectList(), ", ") + " FROM (" + sql + "\n) r"
 	}
 	crcTable := crc32.MakeTable(crc32.Castagnoli)
@@ -174,20 +177,20 @@ func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFinger
 	for result.NextRow() {
 		line = encoder.appendRow(line[:0], result.Values())
 		sum = crc32.Update(sum, crcTable, line)
-		if err := r.add(nil, line); err != nil {
+		if err := r.add(nil, line); err != nil { // the rows of a query have no sort key
 			return resultFingerprint{}, err
 		}
 	}
 	if _, err := result.Close(); err != nil {
 		return resultFingerprint{}, err
 	}
-	return resultFingerprint{r.rowCount, r.lineBytes, sum}, r.seal()
+	return resultFingerprint{r.rowCount, r.lineBytes, sum}, r.finishWriting()
 }
 
 // Done implements stream.Reader. It does nothing, because the position holds all progress.
 func (r *queryReader) Done(stream.Position, error) {}
 
-// Close frees the spool.
+// Close frees the buffer.
 func (r *queryReader) Close() error {
 	r.reset()
 	return nil

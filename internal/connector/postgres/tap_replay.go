@@ -13,28 +13,29 @@ import (
 	"weir/stream"
 )
 
-// replayNextPage loads the next page of the journal into the spool. A page that was left by a reader that was
-// closed, as opposed to one that crashed, is also refreshed from the table.
+// replayNextPage loads the next page of the journal into the reader's row buffer. A stale page, which was left by a
+// reader that was closed and did not crash, is also refreshed from the table.
 func (r *tableReader) replayNextPage(ctx context.Context) error {
-	first := r.pagesToReplay[0]
-	pos, lastInRound, err := r.journal.readPage(first, &r.recordFramer)
-	if stream.ExitCode(err) != 0 {
+	firstRecord := r.pagesToReplay[0]
+	pos, lastInRound, err := r.journal.readPage(firstRecord, &r.recordFramer)
+	if stream.ExitCode(err) != 0 { // only a failure of the local disk has an exit code here
 		return err
 	}
 	if err != nil {
-		return fmt.Errorf("%w: read %s: %v", stream.ErrReset, r.journal.pagePath(first), err)
+		// The page is unreadable, so its records cannot be reproduced. ErrReset starts a new generation.
+		return fmt.Errorf("%w: read %s: %v", stream.ErrReset, r.journal.pagePath(firstRecord), err)
 	}
 	r.pagesToReplay = r.pagesToReplay[1:]
 	r.pos = pos
-	r.isLastPage = lastInRound
+	r.isLastPage = lastInRound // a round is one scan of the table up to a fixed cursor value
 	r.recordFramer.lastKey = append(r.recordFramer.lastKey[:0], pos.lastKey...)
-	if r.isEmpty() || first >= r.journal.staleBelow {
+	if r.isEmpty() || firstRecord >= r.journal.staleBelow {
 		return nil
 	}
 	return r.runTxWithRetry(ctx, r.refreshPage)
 }
 
-// refreshPage makes the framer emit the current version of each row of the page. The previous run may have stopped
+// refreshPage makes the reader emit the current version of each row of the page. The previous run may have stopped
 // because of one of these rows, and the user may have corrected it since. Every row stays in the record that it was
 // in, so records without a change keep their IDs. Blocks that were already acked are not refreshed.
 func (r *tableReader) refreshPage(ctx context.Context) error {
@@ -47,10 +48,10 @@ func (r *tableReader) refreshPage(ctx context.Context) error {
 	r.rewriteRow = func(key, line []byte) ([]byte, error) {
 		revised, err := current.currentLine(key, line)
 		switch {
-		case r.journal.acked.contains(r.pos.nextRecord):
+		case r.journal.ackedBlocks.contains(r.pos.nextRecord):
 			return line, nil
 		case !bytes.Equal(revised, line):
-			r.journal.acked.record(r.pos.nextRecord, false)
+			r.journal.ackedBlocks.addIfAbsent(r.pos.nextRecord, false) // false: the block differs from the journal
 		}
 		return revised, err
 	}
@@ -58,6 +59,7 @@ func (r *tableReader) refreshPage(ctx context.Context) error {
 		return nil
 	}
 	filter := r.newFilter().restOfRound(pos)
+	// Fetch the page's key range, with no row limit.
 	return r.fetchRows(ctx, filter.where("%s", filter.compareKey("<=", rowKey(r.lastLoadedKey))), math.MaxInt32, current.add)
 }
 
@@ -68,7 +70,7 @@ type currentRows struct {
 	hasDuplicateKeys bool           // some rows share a key, so a key does not identify a row
 }
 
-// add stores a row. An empty key means that the next row has the same key; see tableReader.fetchRows.
+// add stores a row. Among rows with equal keys, all but the last are passed with an empty key.
 func (c *currentRows) add(key, line []byte) error {
 	text := string(line)
 	c.lineByKey[string(key)] = text

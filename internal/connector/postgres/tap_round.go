@@ -27,8 +27,8 @@ const (
 	// initialPageRows is the row limit of the first page. The limit grows up to fourfold with each page, until pages
 	// reach their target size in bytes.
 	initialPageRows = 256
-	// targetPageBytes lets a page fit into the memory of a rowSpool. Without an index on the complete sort key, the
-	// server has to sort for every page, so the larger targetSortedPageBytes applies.
+	// targetPageBytes lets a page fit into the memory of the reader's row buffer. Without an index on the complete sort
+	// key, the server has to sort for every page, so the larger targetSortedPageBytes applies.
 	targetPageBytes       = 2 << 20
 	targetSortedPageBytes = 64 << 20
 	// minOpenTxPollDelay and maxOpenTxPollDelay bound the backoff between two checks of the open transactions.
@@ -39,15 +39,16 @@ const (
 // startRound waits for the next poll, and performs steps 1 and 2 above. If the table has new rows, it sets the
 // upper bound of the reader's position.
 func (r *tableReader) startRound(ctx context.Context) error {
+	// SleepIdle counts the wait as idle time in the tap's metrics.
 	if err := text.SleepIdle(ctx, time.Until(r.roundStartedAt.Add(r.Poll))); err != nil {
 		return err
 	}
 	r.roundStartedAt = time.Now()
-	defer r.setBlockedReason("")
+	defer r.setOpenTxWaitReason("")
 	var bound roundBound
-	var open []openTransaction
-	// boundConn is the connection that determined bound and open. A restarted server reuses virtual transaction IDs, so
-	// on a new connection both are determined again.
+	var openTxs []openTransaction
+	// boundConn is the connection that determined bound and openTxs. A restarted server reuses virtual transaction IDs,
+	// so on a new connection both are determined again.
 	var boundConn *pgconn.PgConn
 	backoff, warned := wait.Backoff{Min: minOpenTxPollDelay, Max: maxOpenTxPollDelay}, false
 	for {
@@ -55,33 +56,33 @@ func (r *tableReader) startRound(ctx context.Context) error {
 			if boundConn == r.conn {
 				stillOpen, err := r.listOpenTransactions(ctx, bound)
 				if err == nil {
-					open = slices.DeleteFunc(open, func(t openTransaction) bool { return !slices.ContainsFunc(stillOpen, t.sameAs) })
+					openTxs = slices.DeleteFunc(openTxs, func(t openTransaction) bool { return !slices.ContainsFunc(stillOpen, t.sameAs) })
 				}
 				return err
 			}
 			if err = r.checkTableAndWarn(ctx); err != nil {
 				return err
 			}
-			if bound, err = r.nextBound(ctx, r.pos); err != nil || bound.key == "" {
+			if bound, err = r.nextBound(ctx, r.pos); err != nil || bound.key == "" { // an empty key means that there are no new rows
 				return err
 			}
-			open, err = r.listOpenTransactions(ctx, bound)
+			openTxs, err = r.listOpenTransactions(ctx, bound)
 			boundConn = r.conn
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if bound.key == "" || len(open) == 0 {
+		if bound.key == "" || len(openTxs) == 0 {
 			r.pos.upper = bound
 			return nil
 		}
-		if waited := time.Since(r.roundStartedAt); waited > r.slowThreshold {
-			r.setBlockedReason(fmt.Sprintf("%s: new rows have waited %v for %s to end, since it may still commit earlier rows",
-				r.displayName, waited.Round(time.Second), open[0].description))
+		if waited := time.Since(r.roundStartedAt); waited > r.waitReportDelay {
+			r.setOpenTxWaitReason(fmt.Sprintf("%s: new rows have waited %v for %s to end, since it may still commit earlier rows",
+				r.displayName, waited.Round(time.Second), openTxs[0].description))
 			if !warned {
 				warned = true
-				r.Log.Warn("new rows wait for an open transaction, which may still commit earlier rows", "tap", r.displayName, "for", open[0].description)
+				r.Log.Warn("new rows wait for an open transaction, which may still commit earlier rows", "tap", r.displayName, "for", openTxs[0].description)
 			}
 		}
 		if err := text.SleepIdle(ctx, backoff.Next()); err != nil {
@@ -102,6 +103,7 @@ func (r *tableReader) checkTableAndWarn(ctx context.Context) error {
 	}
 	if !r.warningsLogged {
 		r.warningsLogged = true
+		// The warnings about the cursor matter only to a tap that polls, or that continues after an earlier round.
 		if r.logTableWarnings(); r.Poll > 0 || r.pos.lower.key != "" {
 			r.logCursorWarnings()
 		}
@@ -144,7 +146,7 @@ func (r *tableReader) fetchAndJournalPage(ctx context.Context) error {
 	return r.journal.writePage(r.pos, &r.recordFramer, r.isLastPage)
 }
 
-// fetchPage makes one attempt to fill the spool with the next rows of the round.
+// fetchPage makes one attempt to fill the row buffer with the next rows of the round.
 func (r *tableReader) fetchPage(ctx context.Context) error {
 	r.reset()
 	r.isLastPage = false
@@ -155,7 +157,9 @@ func (r *tableReader) fetchPage(ctx context.Context) error {
 		r.roundStartedAt = time.Time{}
 		return nil
 	}
-	if r.pos.lastKey == "" { // a transaction that the round waited for may have added NULL keys
+	// Before the round's first page, check again for NULL keys, which no comparison matches. A transaction that the round
+	// waited for may have added some.
+	if r.pos.lastKey == "" {
 		if err := r.rejectNullKeys(ctx, r.pos.lower); err != nil {
 			return err
 		}
@@ -166,12 +170,12 @@ func (r *tableReader) fetchPage(ctx context.Context) error {
 		return err
 	}
 	target := int64(targetPageBytes)
-	if r.info.indexedColumns < len(r.info.sortKey) {
+	if r.info.indexedPrefixLen < len(r.info.sortKey) {
 		target = targetSortedPageBytes
 	}
-	r.pageRowLimit = max(1, min(4*limit, target/(r.rowSpool.lineBytes/(r.rowSpool.rowCount+1)+1)))
-	r.isLastPage, r.recordFramer.lastKey = r.rowSpool.rowCount < limit, append(r.recordFramer.lastKey[:0], r.pos.lastKey...)
-	return r.seal()
+	r.pageRowLimit = max(1, min(4*limit, target/(r.rowBuffer.lineBytes/(r.rowBuffer.rowCount+1)+1)))
+	r.isLastPage, r.recordFramer.lastKey = r.rowBuffer.rowCount < limit, append(r.recordFramer.lastKey[:0], r.pos.lastKey...)
+	return r.finishWriting()
 }
 
 // pageSQL returns the select list of a page's statement, its ORDER BY and limit clauses, and the index of each sort
@@ -181,7 +185,7 @@ func (info *tableInfo) pageSQL(encoder rowEncoder, limit int64) (selectList, suf
 	columns := encoder.selectList()
 	for _, col := range info.sortKey {
 		i := encoder.columnIndex(col.name)
-		if i < 0 || encoder[i].format == formatByServer {
+		if i < 0 || encoder[i].format == formatServerJSON {
 			i, columns = len(columns), append(columns, qualifiedName(col.name))
 		}
 		keyIndexes = append(keyIndexes, i)

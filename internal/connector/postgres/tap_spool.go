@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// spoolChunkBytes is how much of a rowSpool is held in memory, not counting its last row.
-	spoolChunkBytes = 4 << 20
+	// bufferSegmentBytes is how much of a rowBuffer is held in memory, not counting its last row.
+	bufferSegmentBytes = 4 << 20
 	// minBlockBytes and maxBlockBytes are the sizes of the first blocks and of the largest, as in the taps for files. In
 	// between, the size of a block is the number of bytes before it, divided by blockGrowthDivisor.
 	minBlockBytes      = 4 << 10
@@ -23,46 +23,46 @@ const (
 	blockGrowthDivisor = 16
 )
 
-// rowSpool buffers the rows of one result, so that a tap can finish its transaction without waiting for the
-// pipeline. Each row is a line of JSON with its sort key. A spool is filled, sealed, and then read once. If the rows
-// exceed one chunk of memory, they spill to an unlinked temporary file.
-type rowSpool struct {
+// rowBuffer holds the rows of one result, so that a tap can finish its transaction without waiting for the pipeline.
+// Each row is a line of JSON with its sort key. A buffer is filled, completed with finishWriting, and then read once.
+// It has one segment of rows in memory, and further segments spill to an unlinked temporary file.
+type rowBuffer struct {
 	rowCount      int64  // rows added since the last reset
 	lineBytes     int64  // total size of their lines
 	lastLoadedKey []byte // key of the last row that load read
 
-	chunk        []byte // for each row: the key length and line length (4 bytes each), the key, the line
-	readOffset   int    // start of the next row in chunk
+	segment      []byte // for each row: the key length and line length (4 bytes each), the key, the line
+	readOffset   int    // start of the next row in segment
 	file         spillbuffer.File
-	fileReader   io.Reader // reads file after seal
-	spilledSizes []int     // sizes of the chunks in file that have not been read yet
+	fileReader   io.Reader // reads file after finishWriting
+	spilledSizes []int     // sizes of the segments in file that have not been read yet
 }
 
-func (s *rowSpool) add(key, line []byte) error {
-	if len(s.chunk) >= spoolChunkBytes {
+func (s *rowBuffer) add(key, line []byte) error {
+	if len(s.segment) >= bufferSegmentBytes {
 		if err := s.spill(); err != nil {
 			return err
 		}
 	}
-	s.chunk = binary.LittleEndian.AppendUint32(s.chunk, uint32(len(key)))
-	s.chunk = binary.LittleEndian.AppendUint32(s.chunk, uint32(len(line)))
-	s.chunk = append(append(s.chunk, key...), line...)
+	s.segment = binary.LittleEndian.AppendUint32(s.segment, uint32(len(key)))
+	s.segment = binary.LittleEndian.AppendUint32(s.segment, uint32(len(line)))
+	s.segment = append(append(s.segment, key...), line...)
 	s.rowCount, s.lineBytes = s.rowCount+1, s.lineBytes+int64(len(line))
 	return nil
 }
 
-// spill moves the chunk in memory to the file.
-func (s *rowSpool) spill() error {
-	if _, err := s.file.Write(s.chunk); err != nil {
+// spill moves the segment in memory to the file.
+func (s *rowBuffer) spill() error {
+	if _, err := s.file.Write(s.segment); err != nil {
 		return wrapDiskError(err)
 	}
-	s.spilledSizes = append(s.spilledSizes, len(s.chunk))
-	s.chunk = s.chunk[:0]
+	s.spilledSizes = append(s.spilledSizes, len(s.segment))
+	s.segment = s.segment[:0]
 	return nil
 }
 
-// seal finishes writing, and prepares the spool for reading.
-func (s *rowSpool) seal() error {
+// finishWriting prepares the buffer for reading.
+func (s *rowBuffer) finishWriting() error {
 	if s.file.Size() == 0 {
 		return nil
 	}
@@ -71,16 +71,16 @@ func (s *rowSpool) seal() error {
 	return err
 }
 
-// contents returns all rows in the format that load accepts. The spool must be sealed, and not read from yet.
-func (s *rowSpool) contents() io.Reader {
+// contents returns all rows in the format that load accepts. Call it after finishWriting, and before reading any row.
+func (s *rowBuffer) contents() io.Reader {
 	if s.file.Size() > 0 {
 		return s.file.Reader()
 	}
-	return bytes.NewReader(s.chunk)
+	return bytes.NewReader(s.segment)
 }
 
-// load replaces the contents of the spool with rowCount rows from r, and seals it.
-func (s *rowSpool) load(r io.Reader, rowCount int64) error {
+// load replaces the contents of the buffer with rowCount rows from r, and prepares it for reading.
+func (s *rowBuffer) load(r io.Reader, rowCount int64) error {
 	s.reset()
 	var row bytes.Buffer // grows only with the bytes that r delivers, so a corrupt length allocates nothing
 	var lengths [8]byte
@@ -99,33 +99,33 @@ func (s *rowSpool) load(r io.Reader, rowCount int64) error {
 			return err
 		}
 	}
-	return s.seal()
+	return s.finishWriting()
 }
 
-func (s *rowSpool) isEmpty() bool { return s.readOffset == len(s.chunk) && len(s.spilledSizes) == 0 }
+func (s *rowBuffer) isEmpty() bool { return s.readOffset == len(s.segment) && len(s.spilledSizes) == 0 }
 
-// peek returns the next row without consuming it. The spool must not be empty. The slices are valid until the next
+// peek returns the next row without consuming it. The buffer must not be empty. The slices are valid until the next
 // call.
-func (s *rowSpool) peek() (key, line []byte, err error) {
-	if s.readOffset == len(s.chunk) {
-		s.chunk, s.readOffset = slices.Grow(s.chunk[:0], s.spilledSizes[0])[:s.spilledSizes[0]], 0
+func (s *rowBuffer) peek() (key, line []byte, err error) {
+	if s.readOffset == len(s.segment) {
+		s.segment, s.readOffset = slices.Grow(s.segment[:0], s.spilledSizes[0])[:s.spilledSizes[0]], 0
 		s.spilledSizes = s.spilledSizes[1:]
-		if _, err := io.ReadFull(s.fileReader, s.chunk); err != nil {
+		if _, err := io.ReadFull(s.fileReader, s.segment); err != nil {
 			return nil, nil, wrapDiskError(err)
 		}
 	}
-	row := s.chunk[s.readOffset:]
+	row := s.segment[s.readOffset:]
 	keyLen, lineLen := binary.LittleEndian.Uint32(row), binary.LittleEndian.Uint32(row[4:])
 	return row[8:][:keyLen], row[8+keyLen:][:lineLen], nil
 }
 
 // skipRow consumes the row that peek has returned.
-func (s *rowSpool) skipRow(key, line []byte) { s.readOffset += 8 + len(key) + len(line) }
+func (s *rowBuffer) skipRow(key, line []byte) { s.readOffset += 8 + len(key) + len(line) }
 
-// reset empties the spool and frees its file.
-func (s *rowSpool) reset() {
+// reset empties the buffer and frees its file.
+func (s *rowBuffer) reset() {
 	s.file.Reset()
-	*s = rowSpool{file: s.file, chunk: s.chunk[:0]}
+	*s = rowBuffer{file: s.file, segment: s.segment[:0]}
 }
 
 // diskError reports that rows could not be stored on the local disk.
@@ -137,15 +137,15 @@ func wrapDiskError(err error) error {
 	return diskError{fmt.Errorf("keep the rows on disk: %w", err)}
 }
 
-// recordFramer groups the rows of a spool into records: either one row each, or blocks of newline-separated rows.
+// recordFramer groups the rows of a buffer into records: either one row each, or blocks of newline-separated rows.
 // Framing is deterministic, so replaying the same rows yields the same records.
 type recordFramer struct {
-	rowSpool
-	rowsFramed   int64  // rows in all records so far
-	bytesFramed  int64  // bytes in all records so far
-	lastKey      []byte // latest non-empty key among those rows
-	lastRowIsTie bool   // the latest row has an empty key, because it shares its key with the next row
-	body         []byte // reused for the result of frameRecord
+	rowBuffer
+	rowsFramed       int64  // rows in all records so far
+	bytesFramed      int64  // bytes in all records so far
+	lastKey          []byte // latest non-empty key among those rows
+	lastRowSharesKey bool   // the latest row has an empty key, because it shares its key with the next row
+	body             []byte // reused for the result of frameRecord
 
 	maxRows        int // row limit of the next record; 0 means none
 	maxRecordBytes int // size limit of a block that has more than one row
@@ -155,13 +155,13 @@ type recordFramer struct {
 }
 
 func newRecordFramer(cfg *Config) recordFramer {
-	return recordFramer{rowSpool: rowSpool{file: spillbuffer.File{Dir: cfg.Dir}}, maxRecordBytes: cfg.RecordMax}
+	return recordFramer{rowBuffer: rowBuffer{file: spillbuffer.File{Dir: cfg.Dir}}, maxRecordBytes: cfg.RecordMax}
 }
 
-// frameRecord returns the body of the next record. The spool must not be empty. A row that exceeds maxRecordBytes is
+// frameRecord returns the body of the next record. The buffer must not be empty. A row that exceeds maxRecordBytes is
 // returned as a record by itself.
 func (f *recordFramer) frameRecord(cfg *Config) ([]byte, error) {
-	targetBytes := 1
+	targetBytes := 1 // without blocks, the first row completes the record
 	if cfg.Block {
 		targetBytes = cmp.Or(cfg.BlockBytes, int(min(max(f.bytesFramed/blockGrowthDivisor, minBlockBytes), maxBlockBytes)))
 	}
@@ -176,7 +176,7 @@ func (f *recordFramer) frameRecord(cfg *Config) ([]byte, error) {
 			break
 		}
 		output := line
-		if f.rewriteRow != nil { // On an error the row is not consumed, or else the spool might appear to be finished.
+		if f.rewriteRow != nil { // On an error the row is not consumed, or else the buffer might appear to be finished.
 			if output, err = f.rewriteRow(key, line); err != nil {
 				return nil, err
 			}
@@ -184,7 +184,7 @@ func (f *recordFramer) frameRecord(cfg *Config) ([]byte, error) {
 		if len(key) > 0 {
 			f.lastKey = append(f.lastKey[:0], key...)
 		}
-		f.lastRowIsTie = len(key) == 0
+		f.lastRowSharesKey = len(key) == 0
 		f.skipRow(key, line)
 		f.rowsFramed++
 		size += len(line) + 1

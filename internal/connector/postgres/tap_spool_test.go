@@ -11,14 +11,14 @@ import (
 // trip through contents and load that the journal makes.
 func TestSpoolSpillsToFile(t *testing.T) {
 	framer := newRecordFramer(&Config{Dir: t.TempDir()})
-	row := func(i byte) []byte { return bytes.Repeat([]byte{i}, spoolChunkBytes/3) }
+	row := func(i byte) []byte { return bytes.Repeat([]byte{i}, bufferSegmentBytes/3) }
 	for _, rows := range []byte{7, 1, 4} {
 		for i := range rows {
 			if err := framer.add([]byte{i}, row(i)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := framer.seal(); err != nil {
+		if err := framer.finishWriting(); err != nil {
 			t.Fatal(err)
 		}
 		saved, err := io.ReadAll(framer.contents())

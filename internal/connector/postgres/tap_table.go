@@ -17,8 +17,9 @@ import (
 // tableTap reads a table in the order of its cursor: the columns whose values grow with each new row.
 //
 // Sinks drop duplicates by record number, within one generation (one numbering of the tap's records). Rows change,
-// so a reader can reproduce the numbering of an earlier reader only from that reader's journal. A reader without the
-// journal must return a reset, which starts a new generation. Otherwise sinks would drop new rows as duplicates.
+// so a reader can reproduce the numbering of an earlier reader only from that reader's journal, a copy on disk of the
+// rows that it sent. A reader without the journal must return a stream.ErrReset, which starts a new generation.
+// Otherwise sinks would drop new rows as duplicates.
 //
 // A new generation starts after the read history, which is simply the last acked position of the earlier ones.
 type tableTap struct {
@@ -27,7 +28,8 @@ type tableTap struct {
 	history []byte // read history: an encoded tablePosition, or nil
 }
 
-// errJournalMissing is the reset that a reader returns if this node lacks the journal of its generation.
+// errJournalMissing is the stream.ErrReset that a reader returns if this node lacks the journal of its generation.
+// RoutineReset marks it as a part of normal operation.
 const errJournalMissing = connector.RoutineReset("the rows of a table may have changed since they were read")
 
 func (t tableTap) partitionName() string { return t.databaseURL + "/" + t.Table }
@@ -56,9 +58,10 @@ func (t tableTap) Open(_ context.Context, _ string, resumeAt stream.Position) (s
 	return r, nil
 }
 
-// Again implements stream.Comparer. It replays, from record 0, the generation that the given position belongs to.
-func (t tableTap) Again(_ context.Context, _ string, first stream.Position) (stream.Reader, error) {
-	return t.resume(parseTablePosition(first).journalID, 0)
+// Again reopens the input at its start, so that weir can check whether it has changed (stream.Comparer). The reader
+// replays, from record 0, the generation that firstPos belongs to.
+func (t tableTap) Again(_ context.Context, _ string, firstPos stream.Position) (stream.Reader, error) {
+	return t.resume(parseTablePosition(firstPos).journalID, 0)
 }
 
 // resume returns a reader that replays a journal, starting at record number next.
@@ -77,16 +80,17 @@ func (t tableTap) resume(journalID, next int64) (stream.Reader, error) {
 
 func (t tableTap) newReader(j *pageJournal) *tableReader {
 	t.lag.setReaderOpen(true)
-	return &tableReader{tableSession: newTableSession(t.dataSource), recordFramer: newRecordFramer(&t.Config), lag: t.lag, journal: j, pageRowLimit: initialPageRows}
+	return &tableReader{tableSession: newTableSession(t.dataSource), recordFramer: newRecordFramer(&t.Config),
+		lag: t.lag, journal: j, pageRowLimit: initialPageRows}
 }
 
-// Beyond implements stream.RereadTap. It returns a copy of the tap that skips the rows in a read history.
+// Beyond returns a copy of the tap that skips the rows in a read history. It implements stream.RereadTap.
 func (t tableTap) Beyond(history []byte) stream.Tap {
 	t.history = history
 	return t
 }
 
-// Ledger implements stream.RereadTap. It returns the read history up to pos, which is pos itself.
+// Ledger returns the read history up to pos, which is pos itself. It implements stream.RereadTap.
 func (t tableTap) Ledger(_ context.Context, _ string, history []byte, pos stream.Position) ([]byte, error) {
 	if len(pos) > 0 {
 		return pos, nil
@@ -98,7 +102,7 @@ func (t tableTap) Ledger(_ context.Context, _ string, history []byte, pos stream
 // it returns true and leaves the error to the reader, which knows whether to retry.
 func (t tableTap) Unread(ctx context.Context, _ string, history []byte) (bool, error) {
 	pos := parseTablePosition(history)
-	if t.Poll > 0 || pos.upper.key != "" {
+	if t.Poll > 0 || pos.upper.key != "" { // the tap polls, or stopped in the middle of a scan
 		return true, nil
 	}
 	ts := newTableSession(t.dataSource)
@@ -116,16 +120,17 @@ func (t tableTap) Unread(ctx context.Context, _ string, history []byte) (bool, e
 	return err != nil || bound.key != "", nil
 }
 
-// Input implements stream.RereadTap. Setting Several keeps a node from reading while there is no leader, because its
-// copy of the cluster state may not show that the generation has already started.
+// Input describes the partition to the runner, and implements stream.RereadTap. Watched means that the tap polls for
+// more input. Several normally describes a set of files that can change. It is set here because a node does not read
+// such input while there is no leader: its copy of the cluster state may not show that the generation has started.
 func (t tableTap) Input(partition string) stream.Input {
 	isOurs := partition == t.partitionName()
 	return stream.Input{Several: isOurs, Watched: isOurs && t.Poll > 0}
 }
 
-// Replaced implements connector.TapCapabilities.Replaced. It returns how often the tap went back to the start of the table,
-// so that an aggregate does not add the rows of a new table to those of the old one.
-func (t tableTap) Replaced(string) int { return int(t.restartCount.Load()) }
+// Replaced returns how often the tap went back to the start of the table, so that an aggregate does not add the rows
+// of a new table to those of the old one. It is one of the connector.TapCapabilities.
+func (t tableTap) Replaced(string) int { return int(t.rewindCount.Load()) }
 
 // Lag implements stream.LagTap.
 func (t tableTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
@@ -137,7 +142,8 @@ func (t tableTap) Lag(ctx context.Context, _ string, acked stream.Position) (str
 
 // tableReader is the stream.Reader of a tableTap. It first replays the pages that an earlier reader left in the
 // journal, and then reads the table in rounds. A round covers the rows up to the greatest cursor value that the table
-// had when the round started. It is fetched in pages, and each page is spooled, journaled and framed into records.
+// had when the round started. It is fetched in pages, one SELECT each. A page is buffered, written to the journal, and
+// then framed into records.
 type tableReader struct {
 	*tableSession
 	recordFramer
@@ -150,7 +156,7 @@ type tableReader struct {
 
 	pos            tablePosition // position after the last framed record; lags nextToEmit while a replay skips records
 	pageRowLimit   int64         // LIMIT of the next page
-	isLastPage     bool          // the spool holds the last rows of the round
+	isLastPage     bool          // the row buffer holds the last rows of the round
 	roundStartedAt time.Time     // zero if this reader has not started a round
 	warningsLogged bool          // the warnings about the table were logged
 	hasHistory     bool          // an earlier generation has read rows
@@ -172,6 +178,7 @@ func (r *tableReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	pos.nextRecord = r.nextToEmit
 	r.posBuf = pos.appendTo(r.posBuf[:0])
 	if len(body) == 0 {
+		// ErrGap reports that this record number has no record.
 		return stream.Out{}, r.posBuf, stream.ErrGap
 	}
 	return stream.Out{Body: body}, r.posBuf, nil
@@ -182,16 +189,17 @@ func (r *tableReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 func (r *tableReader) readRecord(ctx context.Context) (body []byte, err error) {
 	for r.pos.nextRecord <= r.nextToEmit {
 		if r.isEmpty() {
-			if err := r.advanceSpool(ctx); err != nil {
+			if err := r.refillStep(ctx); err != nil {
 				return nil, err
 			}
-			// Count a restart if reading begins at the top of the table although rows were read before.
+			// Count a rewind if reading begins at the top of the table although rows were read before.
 			if atTableStart := !r.isEmpty() && r.pos.isAtStart() && r.pos.nextRecord >= r.nextToEmit; atTableStart && (r.hasHistory || r.pos.nextRecord > 0) {
-				r.restartCount.Add(1)
+				r.rewindCount.Add(1)
 			}
 			body = nil
 			continue
 		}
+		// Under --limit, a block must not exceed the remaining number of lines. 0 means no limit.
 		r.maxRows = linelimit.LineCapAt(ctx, uint64(r.pos.nextRecord))
 		if body, err = r.frameRecord(&r.Config); err != nil {
 			return nil, r.wrapError(err)
@@ -202,9 +210,9 @@ func (r *tableReader) readRecord(ctx context.Context) (body []byte, err error) {
 	return body, nil
 }
 
-// advanceSpool takes one step toward refilling the empty spool: it replays a page, finishes the round, fetches a page
-// or starts a round. The spool may still be empty afterwards.
-func (r *tableReader) advanceSpool(ctx context.Context) error {
+// refillStep takes one step toward refilling the empty row buffer: it replays a page, finishes the round, fetches a
+// page or starts a round. The buffer may still be empty afterwards.
+func (r *tableReader) refillStep(ctx context.Context) error {
 	r.rewriteRow = nil
 	if len(r.pagesToReplay) > 0 {
 		return r.replayNextPage(ctx)
@@ -219,7 +227,7 @@ func (r *tableReader) advanceSpool(ctx context.Context) error {
 		r.pos.upper = roundBound{}
 		r.pos.lastKey = ""
 		return nil
-	case r.pos.upper.key != "":
+	case r.pos.upper.key != "": // a round is in progress
 		return r.fetchAndJournalPage(ctx)
 	case r.Poll == 0 && !r.roundStartedAt.IsZero():
 		return io.EOF
@@ -234,7 +242,7 @@ func (r *tableReader) handleOversizedRecord(ctx context.Context, body []byte) er
 		return fmt.Errorf("%w: a block has outgrown record-max", stream.ErrReset)
 	}
 	row := "a row"
-	if !r.lastRowIsTie {
+	if !r.lastRowSharesKey {
 		columns := "the key"
 		if r.info != nil { // A replay may not have loaded the table's definition.
 			columns = joinColumnNames(r.info.sortKey, unquotedName)
@@ -249,7 +257,7 @@ func (r *tableReader) handleOversizedRecord(ctx context.Context, body []byte) er
 	return nil
 }
 
-// Acked implements stream.AckedReader.
+// Acked implements stream.AckedReader. All records before pos are acked.
 func (r *tableReader) Acked(pos stream.Position) {
 	r.ackedBelow.Store(parseTablePosition(pos).nextRecord)
 }
@@ -257,7 +265,7 @@ func (r *tableReader) Acked(pos stream.Position) {
 // Done implements stream.Reader. It records the ack of a block, which may be far ahead of the checkpoint.
 func (r *tableReader) Done(pos stream.Position, err error) {
 	if err == nil && r.Block && r.journal.id != 0 {
-		r.journal.acked.record(parseTablePosition(pos).nextRecord-1, true)
+		r.journal.ackedBlocks.addIfAbsent(parseTablePosition(pos).nextRecord-1, true) // true: acked with the contents that the journal has
 	}
 }
 
@@ -278,9 +286,10 @@ func (r *tableReader) Close() error {
 	return r.journal.markStale()
 }
 
-// Ledger implements stream.LedgerReader. It returns the read history: pos, or the final position if done is set.
-func (r *tableReader) Ledger(_ context.Context, pos stream.Position, done bool) ([]byte, error) {
-	if done {
+// Ledger returns the read history: pos, or the final position if all records are acked. It implements
+// stream.LedgerReader.
+func (r *tableReader) Ledger(_ context.Context, pos stream.Position, allAcked bool) ([]byte, error) {
+	if allAcked {
 		return r.pos.appendTo(nil), nil
 	}
 	return pos, nil

@@ -14,7 +14,7 @@ import (
 type tableSession struct {
 	session
 	info                 *tableInfo // nil until the table's definition has been loaded
-	filenodeHash         int64      // see tablePosition.filenodeHash; the value when info was loaded
+	filenodeHash         int64      // hash of the table's data files when info was loaded; changes on a truncate or rewrite
 	snapshotXmax         int64      // xmax of the current transaction's snapshot
 	isStandby            bool
 	warnedOfFutureCursor bool
@@ -42,17 +42,18 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 	// there is an index, because without statistics the server would sort all rows for each page instead of using it.
 	state, err := ts.queryRow(ctx, partitionTreeCTE+`SELECT txid_snapshot_xmax(txid_current_snapshot()), pg_is_in_recovery(),
 		(SELECT sum(coalesce(pg_relation_filenode(oid), oid)::int8) FROM tree), set_config('enable_sort', $2, true),
-		(SELECT 1 FROM `+ts.info.quotedName+` LIMIT 0)`, []byte(ts.info.quotedName), fmt.Append(nil, ts.info.indexedColumns == 0))
+		(SELECT 1 FROM `+ts.info.quotedName+` LIMIT 0)`, []byte(ts.info.quotedName), fmt.Append(nil, ts.info.indexedPrefixLen == 0))
 	if err != nil {
 		return "", err
 	}
+	// state holds the snapshot's xmax, whether the server is a standby, and the hash of the table's data files.
 	if ts.snapshotXmax, ts.isStandby = parseInt(state[0]), state[1] == "t"; wasLoaded && parseInt(state[2]) != ts.filenodeHash {
 		ts.info = nil
 		return ts.checkTable(ctx, pos)
 	}
 	ts.filenodeHash = parseInt(state[2])
 	switch lastXmax := max(pos.lower.xmax, pos.upper.xmax); {
-	case lastXmax == 0:
+	case lastXmax == 0: // pos has not started any scan, so it fits every table
 	case pos.keyHash != ts.info.keyHash():
 		restartReason = "its cursor or its unique key has other columns than before"
 	case pos.identityHash != 0 && pos.identityHash != ts.info.identityHash:
@@ -70,8 +71,8 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 	return restartReason, nil
 }
 
-// nextBound returns the bound of the next round: the greatest key among the rows after the previous round of pos.
-// The key is empty if there are no new rows.
+// nextBound returns the upper bound of the next round (one scan of the table): the greatest key among the rows after
+// pos.lower, which is the bound of the previous round. The key is empty if there are no new rows.
 func (ts *tableSession) nextBound(ctx context.Context, pos tablePosition) (roundBound, error) {
 	if err := ts.rejectNullKeys(ctx, pos.lower); err != nil {
 		return roundBound{}, err
@@ -82,7 +83,8 @@ func (ts *tableSession) nextBound(ctx context.Context, pos tablePosition) (round
 		inFutureExpr = qualifiedName(columns[0].name) + " > now() + '1 minute'"
 	}
 	order := joinColumnNames(columns, func(name string) string { return qualifiedName(name) + " DESC" })
-	rows, err := ts.queryRows(ctx, "SELECT "+inFutureExpr+", "+joinColumnNames(columns, qualifiedName)+filter.fromClause()+" ORDER BY "+order+" LIMIT 1", filter.args...)
+	rows, err := ts.queryRows(ctx, "SELECT "+inFutureExpr+", "+joinColumnNames(columns, qualifiedName)+
+		filter.fromClause()+" ORDER BY "+order+" LIMIT 1", filter.args...)
 	if err != nil || len(rows) == 0 {
 		return roundBound{}, err
 	}
@@ -96,7 +98,8 @@ func (ts *tableSession) nextBound(ctx context.Context, pos tablePosition) (round
 
 func (ts *tableSession) checkKeySize(size int) error {
 	if size > maxKeyBytes {
-		return text.BadDataErrorf("a row has more than %d bytes in %s, which is too long for a cursor", maxKeyBytes, joinColumnNames(ts.info.sortKey, unquotedName))
+		return text.BadDataErrorf("a row has more than %d bytes in %s, which is too long for a cursor",
+			maxKeyBytes, joinColumnNames(ts.info.sortKey, unquotedName))
 	}
 	return nil
 }
@@ -109,6 +112,8 @@ func (ts *tableSession) rejectNullKeys(ctx context.Context, lower roundBound) er
 			continue
 		}
 		filter := ts.newFilter().where("%s IS NULL", qualifiedName(col.name))
+		// For a NULL in a later column, only check the rows whose first column is not below the bound. The values in a key are
+		// separated by zero bytes.
 		if first, _, _ := strings.Cut(string(lower.key), "\x00"); i > 0 && lower.key != "" {
 			filter.where("%s", filter.compareKey(">=", newRowKey([]string{first})))
 		}

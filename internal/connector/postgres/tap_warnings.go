@@ -20,6 +20,8 @@ type orderingRisks struct {
 // no sequence of its own, a function or the application may fill it from any sequence that no column owns, so all
 // of those are checked.
 func (s *session) loadOrderingRisks(ctx context.Context, info *tableInfo) (orderingRisks, error) {
+	// In the query, "sources" are the relations to inspect, "owned" the sequences that belong to any column, and "own" the
+	// sequences of the cursor's first column. $3 is true if that column is a number.
 	row, err := s.queryRow(ctx, `WITH RECURSIVE sources (oid) AS (SELECT $1::regclass::oid UNION SELECT part FROM sources, LATERAL (
 			SELECT inhrelid FROM pg_inherits WHERE inhparent = sources.oid
 			UNION ALL SELECT refobjid FROM pg_rewrite w JOIN pg_depend ON classid = 'pg_rewrite'::regclass AND objid = w.oid
@@ -41,7 +43,7 @@ func (s *session) loadOrderingRisks(ctx context.Context, info *tableInfo) (order
 
 // logTableWarnings logs the conditions that make reading slow, or may make the tap miss rows.
 func (ts *tableSession) logTableWarnings() {
-	if ts.info.indexedColumns == 0 && ts.info.isBaseTable {
+	if ts.info.indexedPrefixLen == 0 && ts.info.isBaseTable {
 		ts.Log.Warn("no index begins with the cursor, so the server scans the whole table for each page and each poll", "tap", ts.displayName,
 			"remedy", fmt.Sprintf("CREATE INDEX ON %s (%s)", ts.info.quotedName, joinColumnNames(ts.info.sortKey, quoteIdent)))
 	}

@@ -1,3 +1,3 @@
 package program
 
-const OrphanOutputTimeout = orphanOutputTimeout
+const OrphanOutputTimeout = leftoverChildTimeout

@@ -31,16 +31,18 @@ func newTapKind[S any](name, doc string, value configkey.Type[S], toProgram func
 		Type:    value,
 		Options: connector.TextOptions(),
 		Traits: func(s S, _ connector.TapOptions) connector.TapTraits {
-			return connector.TapTraits{Ordered: true, Trickles: true, Program: toProgram(s)}
+			return connector.TapTraits{Ordered: true, Trickles: true, Program: toProgram(s)} // Trickles: lines arrive one at a time.
 		},
 		Open: func(s S, env connector.TapEnv) (stream.Tap, error) {
 			cfg := workerConfig(toProgram(s), env.Env)
-			cfg.OK = shellcmd.DefaultOKCodes(cfg.Exec, cfg.Sh)
+			cfg.OK = shellcmd.DefaultOKCodes(cfg.Exec, cfg.Sh) // the exit codes that count as success
+			// Prints returns a function that runs the program once, and writes its output to a given file.
 			run, err := worker.Prints(cfg)
 			if err != nil {
 				return nil, err
 			}
 			name := filepath.Base(append(cfg.Exec, "sh")[0])
+			// Counted.By names a downstream role that would count lines twice if the program were restarted, or is "".
 			return &programTap{cfg: env.Text, name: name, run: run, countingRole: env.Counted.By}, env.Text.Validate()
 		},
 	}

@@ -24,21 +24,21 @@ const (
 	maxRestartDelay = 30 * time.Second
 	// minHealthyRuntime is how long a program must have run for its failure not to count as an attempt.
 	minHealthyRuntime = 30 * time.Second
-	// orphanOutputTimeout is how long the tap waits, after the program has exited, for leftover child processes that
+	// leftoverChildTimeout is how long the tap waits, after the program has exited, for leftover child processes that
 	// hold its stdout open but print nothing. The timer runs only during a read.
-	orphanOutputTimeout = 2 * time.Second
+	leftoverChildTimeout = 2 * time.Second
 )
 
 // NewTap returns a tap of the lines that a program prints. One goroutine calls run, which runs the program once. If run
-// returns nil or a *stream.ConfigError, the tap ends. After any other error, the program is restarted with a delay of 1
-// s to 30 s, and its output makes new records. The tap fails if the program fails within 30 s of its start cfg.Attempts
-// times in a row.
+// returns nil or a *stream.ConfigError, the tap ends. After any other error, the program is restarted with a delay of
+// 1 s to 30 s, and its output makes new records. The tap fails if the program fails within 30 s of its start
+// cfg.Attempts times in a row.
 //
 // A program's output cannot be read again, so unacked lines are lost if the node fails. Closing the reader terminates
 // the program.
 //
-// Once its process has exited, run must call drain, which blocks while the tap reads the output of any leftover child
-// processes. If they keep stdout open but print nothing for 2 s, drain returns true and run must kill them.
+// Once its process has exited, run must call awaitOutputRead, which blocks while the tap reads the output of any
+// leftover child processes. If they keep stdout open but print nothing for 2 s, it returns true and run must kill them.
 func NewTap(name string, run RunFunc, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap program: %w", err)
@@ -47,16 +47,16 @@ func NewTap(name string, run RunFunc, cfg text.Config) (stream.Tap, error) {
 }
 
 // A RunFunc runs a program once. See NewTap for its contract.
-type RunFunc = func(ctx context.Context, stdout *os.File, drain func() (held bool)) error
+type RunFunc = func(ctx context.Context, stdout *os.File, awaitOutputRead func() (heldOpen bool)) error
 
 type programTap struct {
-	text.PartitionScope
-	cfg  text.Config
-	name string
-	run  RunFunc
+	text.PartitionScope // The zero value means that the input is local to this node and cannot be read again.
+	cfg                 text.Config
+	name                string
+	run                 RunFunc
 
-	// countingRole names a downstream whole-input role (mode: whole) that accumulates the tap's lines, or is "". With
-	// such a role, a program that has printed anything cannot be restarted.
+	// countingRole names a downstream whole-input role (mode: whole) that accumulates the tap's lines, or is "". With such
+	// a role, a program that has printed anything cannot be restarted, because its lines would be counted twice.
 	countingRole string
 }
 
@@ -104,10 +104,10 @@ func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
 		_ = s.stdout.SetReadDeadline(time.Time{})
 		exited := wait.Poll(s.exited)
 		if exited {
-			_ = s.stdout.SetReadDeadline(time.Now().Add(orphanOutputTimeout))
+			_ = s.stdout.SetReadDeadline(time.Now().Add(leftoverChildTimeout))
 		}
 		stop := context.AfterFunc(ctx, func() { _ = s.stdout.SetReadDeadline(time.Unix(1, 0)) })
-		doneWaiting := stream.Starved(ctx)
+		doneWaiting := stream.Starved(ctx) // Count the wait as idle time in the tap's metrics.
 		n, err := s.stdout.Read(p[:min(len(p), text.MaxReadBytes)])
 		doneWaiting()
 		interrupted := !stop()
@@ -123,7 +123,7 @@ func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
 			return 0, fmt.Errorf("read what %s prints: %w", s.tap.name, err)
 		case exited && pipes.Unread(s.stdout) == 0: // A timeout alone does not prove that the pipe is empty.
 			text.Logger(s.tap.cfg).Warn("a program has ended, and something it started holds its output and prints nothing: it is killed",
-				"program", s.tap.name, "after", orphanOutputTimeout, "remedy", "have the program wait for it, or send its output elsewhere")
+				"program", s.tap.name, "after", leftoverChildTimeout, "remedy", "have the program wait for it, or send its output elsewhere")
 			return 0, s.waitForExit(ctx, true)
 		}
 	}
@@ -140,13 +140,13 @@ func (s *programSource) start(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read what %s prints: %w", s.tap.name, err)
 	}
-	pipes.Grow(r)
+	pipes.Grow(r) // Enlarge the pipe's buffer.
 	s.stdout, s.startedAt = r, time.Now()
 	exited := make(chan struct{})
-	held := make(chan bool, 1)
+	heldOpen := make(chan bool, 1)
 	result := make(chan error, 1)
 	s.exited = exited
-	s.heldOpen = held
+	s.heldOpen = heldOpen
 	s.result = result
 	go func() { // ends when the process does, or on Close
 		err := s.tap.run(s.ctx, w, func() bool {
@@ -154,7 +154,7 @@ func (s *programSource) start(ctx context.Context) error {
 			close(exited)
 			_ = r.SetReadDeadline(time.Unix(1, 0)) // Wake a blocked read, so that it checks exited.
 			select {
-			case h := <-held:
+			case h := <-heldOpen:
 				return h
 			case <-s.ctx.Done():
 				return true
@@ -166,11 +166,12 @@ func (s *programSource) start(ctx context.Context) error {
 	return nil
 }
 
-// waitForExit waits for the result of a process whose output has been drained. It returns io.EOF if the program
-// succeeded, and text.ErrNextFile if it will be restarted.
-func (s *programSource) waitForExit(ctx context.Context, held bool) (err error) {
+// waitForExit waits for the result of a process whose output has been drained. heldOpen says whether a child process
+// still holds stdout open. It returns io.EOF if the program succeeded. If the program will be restarted, it returns
+// text.ErrNextFile, so that the reader treats the output of each run like a separate file.
+func (s *programSource) waitForExit(ctx context.Context, heldOpen bool) (err error) {
 	select {
-	case s.heldOpen <- held:
+	case s.heldOpen <- heldOpen:
 	default: // An earlier call has sent the value, and was then interrupted by its ctx.
 	}
 	select {

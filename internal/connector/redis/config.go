@@ -14,11 +14,11 @@ const maxStreamNameBytes = 512
 
 const exampleSettings = "{url: 'redis://127.0.0.1:6379', stream: lines}"
 
-// commonConfigKeys declares the keys of a pipeline file that the tap and the sink share. urlEdit states what a change
-// of the URL means for a run.
-func commonConfigKeys(url *connector.URL, stream *string, urlEdit configkey.EditEffect) configkey.Set {
+// commonConfigKeys declares the keys of a pipeline file that the tap and the sink share. urlEditEffect states what
+// happens to the stored progress of a pipeline if the user edits the URL between two runs.
+func commonConfigKeys(url *connector.URL, stream *string, urlEditEffect configkey.EditEffect) configkey.Set {
 	return configkey.Set{
-		"url":    connector.URLType("redis", "rediss").Bind(url, urlEdit, "The server, as in redis://HOST:6379/0."),
+		"url":    connector.URLType("redis", "rediss").Bind(url, urlEditEffect, "The server, as in redis://HOST:6379/0."),
 		"stream": configkey.LimitedText(maxStreamNameBytes).Bind(stream, configkey.ChangesLocation, "The name of the stream."),
 	}
 }
@@ -42,8 +42,11 @@ func (s *TapSettings) configKeys() configkey.Set {
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "redis",
 	Doc:  "Reads the entries of a Redis stream.",
+	// Needs lists the required keys.
 	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).configKeys, Needs: []string{"url", "stream"}, Example: exampleSettings}.Type(),
 	Traits: func(*TapSettings, connector.TapOptions) connector.TapTraits {
+		// The tap is unbounded, and all nodes see the same stream (Remote). Each entry is one record (Messages), and the tap
+		// can add headers that tell where it came from (Origin).
 		return connector.TapTraits{Endless: true, Resumes: true, StableIDs: true, Ordered: true, Remote: true, Messages: true, Origin: true}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
@@ -70,8 +73,10 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Doc:  "Appends each line to a Redis stream.",
 	Type: configkey.Object[SinkSettings]{Keys: (*SinkSettings).configKeys, Needs: []string{"url", "stream"}, Example: exampleSettings}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
+		// The dedup set is stored with this node's stream, so only a redelivery to another node is stored twice.
 		t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode}
 		if !strings.Contains(s.Stream, "{node}") {
+			// A stream can have only one writer. Clash names what several nodes would conflict on, and gives the remedy.
 			t.Clash = "one stream: name it " + s.Stream + "-{node}"
 		}
 		return t

@@ -55,6 +55,7 @@ func (c *Conn) Client() (client rueidis.Client, isNew bool, err error) {
 		return c.client, false, nil
 	}
 	client, err = rueidis.NewClient(c.options)
+	// A server that does not speak RESP3 responds with NOPROTO, so fall back to RESP2.
 	if re, ok := rueidis.IsRedisErr(err); ok && strings.HasPrefix(re.Error(), "NOPROTO") && !c.options.AlwaysRESP2 {
 		c.options.AlwaysRESP2 = true
 		return c.Client()

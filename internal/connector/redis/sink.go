@@ -33,14 +33,13 @@ type SinkConfig struct {
 // entire file is a single entry. The fields of an entry are id (the record's ID, as 80 hex digits), line (the line's
 // index in the record, from 0), body, and header:NAME for each header of the record.
 //
-// A record is acked once Redis has its entries, together with the sink's dedup set (a stream.Seen: the records that
-// it has already written). They survive a power failure only with appendfsync always, and the sink warns when it
-// connects if Redis is configured otherwise.
+// A record is acked once Redis has its entries, together with the update to the sink's dedup set. They survive a power
+// failure only with appendfsync always, and the sink warns when it connects if Redis is configured otherwise.
 //
 // A record that is delivered twice is stored once, even if a connection breaks before the response arrives: each Write
 // has a sequence number, and Redis applies each number once. Therefore a stream can have only one sink, and a sink
-// waits if another one has started to write to its stream. For a stream STREAM, the sink also uses the keys
-// weir:seen:{STREAM}:writer and weir:seen:{STREAM}:SOURCE.
+// waits if another one has started to write to its stream. For a stream STREAM, the sink also uses the writer key
+// weir:seen:{STREAM}:writer, and the key weir:seen:{STREAM}:SOURCE for the dedup set of each source (tap partition).
 //
 // The sink waits for a server that is unavailable, loading, full or a replica. Any other error is a
 // *stream.ConfigError. No error contains the password of the URL.
@@ -89,7 +88,7 @@ func (s *sink) Load(ctx context.Context, source uint64) ([]byte, error) {
 	if err := s.ensureOwnership(ctx); err != nil {
 		return nil, s.classifyError(ctx, err)
 	}
-	seen, err := s.client.Do(ctx, s.client.B().Get().Key(s.companionKey(store.HexSource(source))).Build()).AsBytes()
+	seen, err := s.client.Do(ctx, s.client.B().Get().Key(s.sameSlotKey(store.HexSource(source))).Build()).AsBytes()
 	if err != nil && !rueidis.IsRedisNil(err) {
 		return nil, s.classifyError(ctx, err)
 	}
@@ -97,16 +96,19 @@ func (s *sink) Load(ctx context.Context, source uint64) ([]byte, error) {
 }
 
 // Write implements stream.Sink. It appends the entries and updates the dedup set atomically, and at most once.
-func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+func (s *sink) Write(ctx context.Context, records []stream.Record, dedupUpdate stream.Seen) error {
 	if err := s.ensureOwnership(ctx); err != nil {
 		return s.classifyError(ctx, err)
 	}
-	mode := "append"
-	if seen.Whole {
-		mode = "replace"
+	dedupMode := "append"
+	if dedupUpdate.Whole { // the update is a complete snapshot of the dedup set
+		dedupMode = "replace"
 	}
+	// The script takes the expected token, the next token, the maximum length of the stream, the dedup mode and the dedup
+	// update. The ID, body and headers of each record follow.
 	args := make([]string, 0, 5+2*len(records))
-	args = append(args, s.writerToken(s.writeCount), s.writerToken(s.writeCount+1), strconv.Itoa(cmp.Or(s.cfg.MaxLen, math.MaxInt)), mode, rueidis.BinaryString(seen.Bytes))
+	args = append(args, s.writerToken(s.writeCount), s.writerToken(s.writeCount+1),
+		strconv.Itoa(cmp.Or(s.cfg.MaxLen, math.MaxInt)), dedupMode, rueidis.BinaryString(dedupUpdate.Bytes))
 	var id [store.IDBytes]byte
 	for i := range records {
 		args = append(args, hex.EncodeToString(store.AppendID(id[:0], records[i].ID)), rueidis.BinaryString(records[i].Body))
@@ -114,7 +116,7 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.S
 			args = appendHeaderArgs(args, &records[i])
 		}
 	}
-	keys := []string{s.cfg.Stream, s.companionKey("writer"), s.companionKey(store.HexSource(seen.Source))}
+	keys := []string{s.cfg.Stream, s.sameSlotKey("writer"), s.sameSlotKey(store.HexSource(dedupUpdate.Source))}
 	storedToken, err := s.script.Exec(ctx, s.client, keys, args).ToString()
 	if err != nil {
 		return s.classifyError(ctx, err)
@@ -154,9 +156,9 @@ func (s *sink) writerToken(count uint64) string {
 	return s.writerID + "/" + strconv.FormatUint(count, 10)
 }
 
-// companionKey returns the name of a key that belongs to the stream, and has the same hash slot in a Redis cluster.
+// sameSlotKey returns the name of a key that belongs to the stream, and has the same hash slot in a Redis cluster.
 // Redis hashes the text between the first { and the next } of a name, or else the entire name.
-func (s *sink) companionKey(suffix string) string {
+func (s *sink) sameSlotKey(suffix string) string {
 	stream := s.cfg.Stream
 	if _, tag, ok := strings.Cut(stream, "{"); !ok || strings.IndexByte(tag, '}') < 1 {
 		stream = "{" + stream + "}"
@@ -181,7 +183,7 @@ func (s *sink) ensureOwnership(ctx context.Context) error {
 	if s.ownsStream {
 		return nil
 	}
-	err = s.client.Do(ctx, s.client.B().Set().Key(s.companionKey("writer")).Value(s.writerToken(s.writeCount)).Build()).Error()
+	err = s.client.Do(ctx, s.client.B().Set().Key(s.sameSlotKey("writer")).Value(s.writerToken(s.writeCount)).Build()).Error()
 	s.ownsStream = err == nil
 	return err
 }

@@ -38,7 +38,7 @@ const (
 	maxTapRetryDelay = 2 * time.Second
 )
 
-// Stream specifies the Redis stream that a tap reads.
+// Stream is the configuration of a tap: the server and the Redis stream that it reads.
 type Stream struct {
 	URL    string // redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// or unix://
 	Stream string
@@ -54,17 +54,18 @@ type Stream struct {
 //
 // The tap waits for a server that is unavailable. If the server rejects it, the error is a *stream.ConfigError. No
 // error contains the password of the URL.
-func NewTap(source Stream, cfg text.Config) (stream.Tap, error) {
+func NewTap(streamCfg Stream, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap redis: %w", err)
 	}
-	conn, err := NewConn(source.URL, tapResponseTimeout)
+	conn, err := NewConn(streamCfg.URL, tapResponseTimeout)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	return &redisTap{
-		PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, source: source, connTemplate: *conn,
-		name: fmt.Sprintf("redis://%s/%d/%s", conn.Addr, conn.DB, source.Stream),
+		// The partition is shared, since all nodes see it, and it is replayable from any stored position.
+		PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, streamCfg: streamCfg, connTemplate: *conn,
+		name: fmt.Sprintf("redis://%s/%d/%s", conn.Addr, conn.DB, streamCfg.Stream),
 	}, nil
 }
 
@@ -72,14 +73,14 @@ func NewTap(source Stream, cfg text.Config) (stream.Tap, error) {
 type redisTap struct {
 	text.PartitionScope
 	cfg          text.Config
-	source       Stream
+	streamCfg    Stream
 	connTemplate Conn   // never connected; each reader makes a copy
 	name         string // name of the partition, also used in errors
 
 	waitReason atomic.Value // string; why the reader is retrying
 }
 
-// Waits returns the reason why the tap is waiting for its server, or "" if it is not.
+// Waits returns the wait reason for the node's status: why the tap is waiting for its server, or "" if it is not.
 func (t *redisTap) Waits() string {
 	reason, _ := t.waitReason.Load().(string)
 	return reason
@@ -92,11 +93,14 @@ func (t *redisTap) Open(_ context.Context, partition string, resumeAt stream.Pos
 	if partition != t.name {
 		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.name, partition)
 	}
-	r := &entryReader{tap: t, conn: t.connTemplate, pos: entryPosition{settingsHash: text.FramingRule{RecordMax: text.MaxRecordBytes(t.cfg)}.Hash("redis", t.source.Field)}, batchSize: maxBatchEntries}
+	// The position includes a hash of the settings that determine a record's body, so that an edit of them is detected.
+	r := &entryReader{tap: t, conn: t.connTemplate,
+		pos: entryPosition{settingsHash: text.FramingRule{RecordMax: text.MaxRecordBytes(t.cfg)}.Hash("redis", t.streamCfg.Field)}, batchSize: maxBatchEntries}
 	if len(resumeAt) > 0 {
 		pos, err := parseEntryPosition(resumeAt)
 		switch {
 		case err != nil:
+			// ResetErrorf returns a stream.ErrReset, which starts a new generation.
 			return nil, text.ResetErrorf("open tap %s: %v", t.name, err)
 		case pos.settingsHash != r.pos.settingsHash:
 			return nil, text.ResetErrorf("%s: another field is the body now", t.name)
@@ -106,10 +110,10 @@ func (t *redisTap) Open(_ context.Context, partition string, resumeAt stream.Pos
 	return r, nil
 }
 
-// Again implements stream.Comparer. It opens the stream at its start. The reader returns a reset if the first entry
-// that it receives is not the one at the given position.
-func (t *redisTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
-	opened, err := t.Open(ctx, partition, first) // does no I/O
+// Again reopens the stream at its start, so that weir can check whether it was replaced (stream.Comparer). The reader
+// returns a stream.ErrReset if the first entry that it receives is not the one at firstPos.
+func (t *redisTap) Again(ctx context.Context, partition string, firstPos stream.Position) (stream.Reader, error) {
+	opened, err := t.Open(ctx, partition, firstPos) // does no I/O
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +125,7 @@ func (t *redisTap) Again(ctx context.Context, partition string, first stream.Pos
 // entryPosition is the position after an entry of a Redis stream.
 type entryPosition struct {
 	settingsHash uint32 // hash of the settings that determine the body of a record
-	entriesRead  uint64 // entries ever added to the stream, up to and including this one
+	entryOrdinal uint64 // entries ever added to the stream, up to and including this one
 	entryID      string // "" at the start of the stream
 }
 
@@ -131,7 +135,7 @@ const entryPositionVersion = 3
 func (p entryPosition) appendTo(b []byte) []byte {
 	b = append(b, entryPositionVersion)
 	b = binary.LittleEndian.AppendUint32(b, p.settingsHash)
-	b = binary.AppendUvarint(b, p.entriesRead)
+	b = binary.AppendUvarint(b, p.entryOrdinal)
 	return append(b, p.entryID...)
 }
 
@@ -144,7 +148,7 @@ func parseEntryPosition(b stream.Position) (p entryPosition, err error) {
 	if n <= 0 {
 		return p, fmt.Errorf("mark %x: cut short or damaged", []byte(b))
 	}
-	p.entriesRead, p.entryID = entriesRead, string(b[5+n:])
+	p.entryOrdinal, p.entryID = entriesRead, string(b[5+n:])
 	if _, _, ok := parseEntryID(p.entryID); !ok {
 		return p, fmt.Errorf("mark %x: damaged", []byte(b))
 	}
@@ -183,7 +187,7 @@ type entryReader struct {
 }
 
 // Next implements stream.Reader. An entry that cannot become a record is reported as skipped input, and yields
-// stream.ErrGap.
+// stream.ErrGap, which means that its sequence number has no record.
 func (r *entryReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	for len(r.buffered) == 0 {
 		if err := r.fetchBatch(ctx); err != nil {
@@ -202,15 +206,15 @@ func (r *entryReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	}
 	r.expectedFirstID = ""
 	r.buffered = r.buffered[1:]
-	r.pos.entryID, r.pos.entriesRead = entry.ID, r.pos.entriesRead+1
+	r.pos.entryID, r.pos.entryOrdinal = entry.ID, r.pos.entryOrdinal+1
 	r.posBuf = r.pos.appendTo(r.posBuf[:0])
 	if err := r.buildBody(entry); err != nil {
 		badinput.Report(ctx, err)
 		return stream.Out{}, r.posBuf, stream.ErrGap
 	}
 	out := stream.Out{Body: r.body}
-	if r.tap.cfg.Origin != nil {
-		out.Header = map[string]string{text.HeaderHost: r.conn.Addr, text.HeaderPath: r.tap.source.Stream, text.HeaderLine: entry.ID}
+	if r.tap.cfg.Origin != nil { // the user has requested headers that tell where each record came from
+		out.Header = map[string]string{text.HeaderHost: r.conn.Addr, text.HeaderPath: r.tap.streamCfg.Stream, text.HeaderLine: entry.ID}
 	}
 	return out, r.posBuf, nil
 }
@@ -229,14 +233,15 @@ func (r *entryReader) fetchBatch(ctx context.Context) error {
 		r.checkedAt = time.Now()
 	}
 	from := cmp.Or(r.pos.entryID, "0-0")
-	cmd := r.client.B().Xread().Count(r.batchSize).Block(xreadBlockTimeout.Milliseconds()).Streams().Key(r.tap.source.Stream).Id(from).Build()
+	cmd := r.client.B().Xread().Count(r.batchSize).Block(xreadBlockTimeout.Milliseconds()).Streams().Key(r.tap.streamCfg.Stream).Id(from).Build()
+	// Count the blocking read as idle time in the tap's metrics.
 	doneWaiting := stream.Starved(ctx)
 	streams, err := r.client.Do(ctx, cmd).AsXReadSlices()
 	doneWaiting()
 	if err != nil && !rueidis.IsRedisNil(err) {
 		return err
 	}
-	r.buffered = streams[r.tap.source.Stream]
+	r.buffered = streams[r.tap.streamCfg.Stream]
 	if len(r.buffered) > 0 {
 		size := 0
 		for _, e := range r.buffered {
@@ -249,10 +254,10 @@ func (r *entryReader) fetchBatch(ctx context.Context) error {
 	return nil
 }
 
-// checkStream returns a reset if the stream was deleted since it was last read. It logs a warning if entries were
-// removed before the tap could read them.
+// checkStream returns a stream.ErrReset if the stream was deleted since it was last read. It logs a warning if entries
+// were removed before the tap could read them.
 func (r *entryReader) checkStream(ctx context.Context) error {
-	info, err := r.client.Do(ctx, r.client.B().XinfoStream().Key(r.tap.source.Stream).Build()).AsMap()
+	info, err := r.client.Do(ctx, r.client.B().XinfoStream().Key(r.tap.streamCfg.Stream).Build()).AsMap()
 	if re, ok := rueidis.IsRedisErr(err); ok && re.Error() == "no such key" {
 		err = nil
 	}
@@ -273,13 +278,13 @@ func (r *entryReader) checkStream(ctx context.Context) error {
 	switch removed := added - length; {
 	case info == nil || added < length: // the stream does not exist, or Redis is older than 7 and lacks entries-added
 	case r.pos.entryID == "":
-		r.pos.entriesRead = removed
-	case added < r.pos.entriesRead:
-		return text.ResetErrorf("%s was deleted: %d of its entries were read, and it had %d ever", r.tap.name, r.pos.entriesRead, added)
-	case removed > r.pos.entriesRead:
+		r.pos.entryOrdinal = removed
+	case added < r.pos.entryOrdinal:
+		return text.ResetErrorf("%s was deleted: %d of its entries were read, and it had %d ever", r.tap.name, r.pos.entryOrdinal, added)
+	case removed > r.pos.entryOrdinal:
 		text.Logger(r.tap.cfg).Warn("entries were taken out of a stream of redis before they were read",
-			"stream", r.tap.name, "entries", removed-r.pos.entriesRead, "behind", r.pos.entryID)
-		r.pos.entriesRead = removed
+			"stream", r.tap.name, "entries", removed-r.pos.entryOrdinal, "behind", r.pos.entryID)
+		r.pos.entryOrdinal = removed
 	}
 	return nil
 }
@@ -322,16 +327,16 @@ func (r *entryReader) buildBody(entry rueidis.XRangeSlice) error {
 	}
 	fields := make(map[string]string, len(entry.FieldValues))
 	for _, f := range entry.FieldValues {
-		if _, duplicate := fields[f.Field]; duplicate && (r.tap.source.Field == "" || r.tap.source.Field == f.Field) {
+		if _, duplicate := fields[f.Field]; duplicate && (r.tap.streamCfg.Field == "" || r.tap.streamCfg.Field == f.Field) {
 			return reject("it has field %q twice", f.Field)
 		}
 		fields[f.Field] = f.Value
 	}
 	r.body = r.body[:0]
-	switch value, ok := fields[r.tap.source.Field]; {
-	case r.tap.source.Field != "" && !ok:
-		return reject("it has no field %q", r.tap.source.Field)
-	case r.tap.source.Field != "":
+	switch value, ok := fields[r.tap.streamCfg.Field]; {
+	case r.tap.streamCfg.Field != "" && !ok:
+		return reject("it has no field %q", r.tap.streamCfg.Field)
+	case r.tap.streamCfg.Field != "":
 		r.body = append(r.body, value...)
 	case len(entry.FieldValues) == 1:
 		r.body = append(r.body, entry.FieldValues[0].Value...)

@@ -9,8 +9,8 @@ import (
 	"weir/stream"
 )
 
-// Lag implements stream.LagTap. It returns how many entries of the stream come after the acked position. Each call uses
-// a connection of its own, so none stays open while nobody requests the lag.
+// Lag implements stream.LagTap. It returns how many entries of the stream come after the acked position, as Behind.
+// Each call uses a connection of its own, so none stays open while nobody requests the lag.
 func (t *redisTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
 	type infoResult struct {
 		info map[string]rueidis.RedisMessage
@@ -42,7 +42,7 @@ func (t *redisTap) fetchStreamInfo(ctx context.Context) (map[string]rueidis.Redi
 		if err != nil {
 			return nil, err
 		}
-		info, err := client.Do(ctx, client.B().XinfoStream().Key(t.source.Stream).Build()).AsMap()
+		info, err := client.Do(ctx, client.B().XinfoStream().Key(t.streamCfg.Stream).Build()).AsMap()
 		serverErr, isServerErr := rueidis.IsRedisErr(err)
 		if !isServerErr {
 			return info, err
@@ -68,13 +68,14 @@ func countEntriesAfter(pos entryPosition, info map[string]rueidis.RedisMessage) 
 	last, _ := field("last-entry").AsXRangeEntry()
 	lag := stream.Lag{Unit: stream.LagEntries}
 	switch {
-	case pos.entryID == "", entryIDLess(pos.entryID, first.ID), entryIDLess(lastGeneratedID, pos.entryID): // the last condition means that the stream was recreated
+	// All entries are unread if there is no position, if it precedes the first entry, or if the stream was recreated.
+	case pos.entryID == "", entryIDLess(pos.entryID, first.ID), entryIDLess(lastGeneratedID, pos.entryID):
 		lag.Behind = length
-	case !entryIDLess(pos.entryID, last.ID):
+	case !entryIDLess(pos.entryID, last.ID): // all entries are read
 	case added == 0:
-		return stream.Lag{}
+		return stream.Lag{} // the lag is unknown
 	default:
-		lag.Behind = min(max(added-int64(pos.entriesRead), 1), length)
+		lag.Behind = min(max(added-int64(pos.entryOrdinal), 1), length)
 	}
 	return lag
 }

@@ -173,7 +173,7 @@ func TestEntryBodies(t *testing.T) {
 		if err != nil {
 			_, reason := tally.Stats()
 			got = "error: " + reason
-			if decoded, _ := parseEntryPosition(pos); err != stream.ErrGap || decoded.entriesRead != 1 {
+			if decoded, _ := parseEntryPosition(pos); err != stream.ErrGap || decoded.entryOrdinal != 1 {
 				t.Errorf("%s is no gap: %v, at %+v", tc.entry, err, decoded)
 			}
 		}

@@ -46,7 +46,7 @@ var (
 type Bucket struct {
 	Client *Client
 	Name   string
-	Own    bool // no other node writes the same keys
+	Own    bool // Own is true for exclusive access: no other node writes the same keys.
 }
 
 // Upload is an object to be stored.
@@ -67,7 +67,8 @@ func (b Bucket) Put(ctx context.Context, u Upload) error {
 	}
 	switch {
 	case len(u.Key) > urltemplate.MaxS3KeyBytes:
-		return rejectionError{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", addr, len(u.Key), urltemplate.MaxS3KeyBytes), ErrObjectRejected}
+		return rejectionError{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", addr,
+			len(u.Key), urltemplate.MaxS3KeyBytes), ErrObjectRejected}
 	case size > urltemplate.MaxS3PutBytes:
 		return rejectionError{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", addr, size), ErrObjectRejected}
 	}
@@ -85,7 +86,7 @@ func (b Bucket) Put(ctx context.Context, u Upload) error {
 var errNoConditionalPut = errors.New("the store has no conditional uploads, so nodes could replace each other's objects: put {node} in the address")
 
 // putIfAbsent stores an object unless its key exists. If the store lacks conditional uploads, it checks for the key
-// in a separate request. That is safe only with a single writer, so it requires b.Own.
+// in a separate request. That is safe only with a single writer, so it requires exclusive access (b.Own).
 func (b Bucket) putIfAbsent(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
 	if !b.Client.lacksConditionalPut.Load() {
 		conditional := in
@@ -106,9 +107,10 @@ func (b Bucket) putOnce(ctx context.Context, in sdk.PutObjectInput, body [][]byt
 	addr := Address{Bucket: b.Name, Key: *in.Key}
 	ctx, watchdog := withStallTimeout(ctx, uploadStallTimeout)
 	defer watchdog.finish(nil)
-	err := b.Client.callInBucketRegion(ctx, b.Name, func(sign requestOption) error {
+	err := b.Client.callInBucketRegion(ctx, b.Name, func(signingOption requestOption) error {
+		// Each read of the body counts as progress, and restarts the watchdog's timeout.
 		in.Body = io.TeeReader(new(net.Buffers(slices.Clone(body))), watchdog)
-		_, err := b.Client.api.PutObject(ctx, &in, sign, sdk.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware))
+		_, err := b.Client.api.PutObject(ctx, &in, signingOption, sdk.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware))
 		return err
 	})
 	switch response := errorResponseOf(err); {
@@ -157,7 +159,7 @@ func (b Bucket) listObjects(ctx context.Context, prefix, after string, yield fun
 	ctx, watchdog := withStallTimeout(ctx, responseTimeout)
 	defer watchdog.finish(nil)
 	l := &listCursor{prefix: Address{Bucket: b.Name, Key: prefix}, recursive: true, lastKey: after}
-	err := b.Client.listObjects(ctx, l, watchdog.extend, yield)
+	err := b.Client.listObjects(ctx, l, watchdog.resetTimer, yield)
 	return b.classifyError(ctx, err, prefix)
 }
 
@@ -175,7 +177,7 @@ func (b Bucket) classifyError(ctx context.Context, err error, key string) error 
 	if err = b.Client.ExplainError(err, Address{Bucket: b.Name, Key: key}); IsPermanent(err) {
 		return err
 	}
-	return stream.Retry(0, err)
+	return stream.Retry(0, err) // with 0, the caller chooses the delay
 }
 
 var errTimedOut = errors.New("the request timed out")

@@ -63,7 +63,7 @@ func NewClient() (*Client, error) {
 		o.Credentials = c.credentials
 		o.RetryMaxAttempts = 0
 		// Many stores support neither the Expect header nor the newer checksums. Uploads carry Content-MD5 instead.
-		o.ContinueHeaderThresholdBytes = -1
+		o.ContinueHeaderThresholdBytes = -1 // never send Expect: 100-continue
 		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		o.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
 		if o.BaseEndpoint != nil {
@@ -107,7 +107,9 @@ func (c *Client) callInBucketRegion(ctx context.Context, bucket string, request 
 	}
 	err = request(sign)
 	response := errorResponseOf(err)
-	if response.region == "" && (response.status == http.StatusMovedPermanently || response.code == "BadRequest" || response.code == "AuthorizationHeaderMalformed") {
+	// These responses may mean a wrong region without naming the right one. A HEAD request for the bucket reveals it.
+	if response.region == "" && (response.status == http.StatusMovedPermanently ||
+		response.code == "BadRequest" || response.code == "AuthorizationHeaderMalformed") {
 		head, headErr := c.api.HeadBucket(ctx, &sdk.HeadBucketInput{Bucket: &bucket}, sign)
 		response.region = errorResponseOf(headErr).region
 		if headErr == nil {
@@ -184,8 +186,8 @@ func (c *Client) listObjects(ctx context.Context, l *listCursor, onPage func(), 
 	}
 }
 
-// newObjectInfo builds the description of an object. The stored positions of taps depend on the precision of its time
-// and on the format of its version, so neither may change.
+// newObjectInfo builds the description of an object, in which Written is the modification time. The stored positions
+// of taps depend on the precision of that time and on the format of the version, so neither may change.
 func newObjectInfo(addr Address, size *int64, modifiedAt *time.Time, etag *string) read.Object {
 	return read.Object{Path: addr.String(), Size: aws.ToInt64(size), Written: aws.ToTime(modifiedAt).Truncate(time.Millisecond), Version: versionFromETag(etag)}
 }
@@ -251,12 +253,12 @@ func newWatchdog(ctx context.Context, timeout time.Duration, cause error) *watch
 	return w
 }
 
-// extend restarts the timeout.
-func (w *watchdog) extend() { w.timer.Reset(w.timeout) }
+// resetTimer restarts the timeout.
+func (w *watchdog) resetTimer() { w.timer.Reset(w.timeout) }
 
 // Write discards p and restarts the timeout. Uploads tee their body into the watchdog to signal progress.
 func (w *watchdog) Write(p []byte) (int, error) {
-	w.extend()
+	w.resetTimer()
 	return len(p), nil
 }
 

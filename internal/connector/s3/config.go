@@ -29,6 +29,8 @@ var TapKind = connector.Tap[*TapSettings]{
 	Type:    configkey.NewType(configkey.TextOrListSchema, decodePatterns),
 	Options: connector.TextOptions("watch", "columns", "hive"),
 	Traits: func(s *TapSettings, o connector.TapOptions) connector.TapTraits {
+		// With watch, the tap is unbounded. All nodes see the same objects (Remote) and can divide them (Sharable). The tap
+		// can report where each line came from (Origin), and can make one record of each object (WholeFiles).
 		return connector.TapTraits{
 			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true, Ordered: !o.Watch,
 			Sharable: true, Remote: true, Origin: true, WholeFiles: true,
@@ -41,9 +43,9 @@ var TapKind = connector.Tap[*TapSettings]{
 			return nil, err
 		}
 		cfg := env.Text
-		cfg.Shared = !env.Alone
-		cfg.Series = env.OwnObjects
-		if env.Divided {
+		cfg.Shared = !env.Alone     // other nodes serve the role, and see the same objects
+		cfg.Series = env.OwnObjects // do not read the numbered objects that this pipeline writes
+		if env.Divided {            // the user wants the nodes to split the objects among them
 			return read.NewObjectsTap(NewStore(client, env.Log), s.Patterns, cfg)
 		}
 		return read.NewOrderedObjectsTap(NewStore(client, env.Log), s.Patterns, cfg)
@@ -92,9 +94,14 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Options: []string{"header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
 	Check:   validateSinkOptions,
 	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
+		// Repeats says when a record may be stored twice. Shown is the destination in a run's summary, and Stored lists the
+		// existing objects. RecordName is the template for the name of each record's object.
 		if !s.isNumbered() {
-			return connector.SinkTraits{Repeats: connector.DuplicatesNever, Objects: s.Address, RecordName: s.Address, Shown: s.Address, Stored: s.listStoredObjects}
+			return connector.SinkTraits{Repeats: connector.DuplicatesNever, Objects: s.Address, RecordName: s.Address,
+				Shown: s.Address, Stored: s.listStoredObjects}
 		}
+		// The sink acks a record only when its object is uploaded (HoldsAcks). ByLine means that it routes or encodes each
+		// line, instead of copying blocks unchanged.
 		return connector.SinkTraits{
 			Repeats: connector.DuplicatesAfterCrash, Stores: connector.StoresText, HoldsAcks: true,
 			ByLine: o.ProcessesEachLine(s.Address), ReadsJSON: o.ReadsJSON(s.Address),
@@ -135,6 +142,7 @@ func decodeAddress(d *configkey.Decoder, n configkey.Node, _ string) (*SinkSetti
 // validateKeyTemplate returns an error if key is not a valid template for the keys of a sink's objects.
 func validateKeyTemplate(key string) error {
 	numbered := fileseries.Series{Name: key}.Numbered()
+	// Check a sample key, in which times, numbers and JSON fields are filled in. Only per-record placeholders remain.
 	sample := strings.ReplaceAll(fileseries.SampleName(key, time.Time{}), "{node}", "n")
 	if len(sample) > urltemplate.MaxS3KeyBytes {
 		return fmt.Errorf("the key has %d bytes, and S3 takes at most %d", len(sample), urltemplate.MaxS3KeyBytes)
@@ -171,7 +179,9 @@ func validateSinkOptions(d *configkey.Decoder, n configkey.Node, s *SinkSettings
 		return d.Errorf(present["rotate"], "the size in rotate is above 5GiB, the most that S3 takes in one request")
 	}
 	if !s.isNumbered() {
+		// Reject a time or zone option if the address has no placeholder for a time.
 		return o.CheckTime(d, n, s.Address)
 	}
+	// Reject the options that do not fit the address, such as columns without Parquet. The file sink has the same rules.
 	return file.CheckPartsOptions(d, n, s.Address, o)
 }

@@ -33,7 +33,8 @@ const (
 	credentialRefreshInterval = 5 * time.Minute
 	// credentialFetchTimeout is how long a service such as STS may take to return credentials.
 	credentialFetchTimeout = 10 * time.Second
-	// anonymousSource marks the placeholder credentials of anonymous requests. The SDK does not cache empty credentials.
+	// anonymousSource is the Source (provider name) of the placeholder credentials for anonymous requests. A placeholder
+	// is needed because the SDK does not cache empty credentials.
 	anonymousSource = "nobody"
 )
 
@@ -91,6 +92,7 @@ func (c *credentialCache) resolve(ctx context.Context) (creds aws.Credentials, e
 	case err == nil:
 	case c.isAnonymous() && aws.IsCredentialsProvider(provider, new(ec2rolecreds.Provider)):
 		creds = aws.Credentials{AccessKeyID: anonymousSource, SecretAccessKey: anonymousSource, Source: anonymousSource}
+	// No credentials were ever found, and retrying will not help, so the settings are wrong.
 	case c.isAnonymous() && !retry.NewStandard().IsErrorRetryable(err):
 		return creds, &stream.ConfigError{Err: credentialsError{err}}
 	default:
@@ -137,6 +139,7 @@ func withoutProcessStdin(provider aws.CredentialsProvider, cfg aws.Config) aws.C
 		if !ok || !aws.IsCredentialsProvider(provider, new(processcreds.Provider)) {
 			continue
 		}
+		// Follow the chain of source_profile settings to the profile that has the command.
 		for profile.Source != nil {
 			profile = *profile.Source
 		}
@@ -191,7 +194,7 @@ func (e credentialsError) Error() string {
 // ones, which is not the case if they come from environment variables.
 func (c *credentialCache) invalidateForRetry() bool {
 	c.Invalidate()
-	return c.current.Load().Source != config.CredentialsSourceName
+	return c.current.Load().Source != config.CredentialsSourceName // CredentialsSourceName is the SDK's name for the environment variables
 }
 
 func (c *credentialCache) isAnonymous() bool { return c.current.Load().Source == anonymousSource }

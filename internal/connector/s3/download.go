@@ -36,7 +36,7 @@ const (
 // Open implements read.Store. It sends no request until the first Read.
 func (s *Store) Open(o read.Object, offset int64) read.Download {
 	addr, _ := urltemplate.ParseS3(o.Path) // the path comes from this store, so it is valid
-	return &download{store: s, object: o, addr: addr, offset: offset, size: unknownOffset, lastCloseOffset: unknownOffset}
+	return &download{store: s, object: o, addr: addr, offset: offset, size: unknownOffset, lastConnCloseOffset: unknownOffset}
 }
 
 // download reads one version of an object for the S3 tap, in range requests of up to maxRangeBytes. If a request
@@ -51,9 +51,11 @@ type download struct {
 	offset int64 // next byte to return
 	size   int64 // size according to the responses, or unknownOffset
 
-	lastCloseOffset int64 // where the last close-delimited response ended, or unknownOffset
+	// lastConnCloseOffset is the offset at which the server last ended a response by closing the connection, or
+	// unknownOffset.
+	lastConnCloseOffset int64
 
-	watchdog       *watchdog // of the open request; nil if there is none
+	watchdog       *watchdog // cancels the open request if it stalls; nil if there is none
 	body           io.ReadCloser
 	bodyOffset     int64     // offset of the body's next byte; less than offset if the store ignores Range
 	bodyEnd        int64     // offset at which the body ends, or unknownOffset
@@ -62,7 +64,7 @@ type download struct {
 }
 
 // Read implements read.Download. It retries transient errors until ctx is done. An object that keeps failing while the
-// store otherwise works is reported as fs.ErrPermission, so that the tap can go on with other objects.
+// store otherwise works is reported as fs.ErrPermission, which makes the tap go on with other objects.
 func (d *download) Read(ctx context.Context, p []byte) (n int, err error) {
 	var failingSince time.Time // since when the store has failed for this object while it still serves listings
 	err = d.store.retry(ctx, d.addr, func() (err error) {
@@ -119,7 +121,7 @@ func (d *download) readOnce(ctx context.Context, p []byte) (n int, err error) {
 		d.watchdog = d.store.startWatchdog(context.WithoutCancel(ctx))
 	}
 	w := d.watchdog
-	w.extend()
+	w.resetTimer()
 	defer w.timer.Stop()
 	defer context.AfterFunc(ctx, func() { w.cancel(nil) })()
 	if d.body == nil {
@@ -155,8 +157,8 @@ func (d *download) readBody(p []byte) (n int, err error) {
 	}
 	// A closed connection looks the same as a broken one. At an unexpected offset, it counts as the end of the object only
 	// if a second response ends there too.
-	if d.closeDelimited && d.bodyOffset != d.object.Size && d.bodyOffset != d.lastCloseOffset {
-		d.lastCloseOffset = d.bodyOffset
+	if d.closeDelimited && d.bodyOffset != d.object.Size && d.bodyOffset != d.lastConnCloseOffset {
+		d.lastConnCloseOffset = d.bodyOffset
 		return n, io.ErrUnexpectedEOF
 	}
 	d.size = d.bodyOffset
@@ -202,7 +204,8 @@ func (d *download) parseResponseRange(res *http.Response) error {
 	if contentRange := res.Header.Get("Content-Range"); contentRange != "" {
 		var last int64
 		size := d.object.Size // A store may send * in place of the total size.
-		if n, _ := fmt.Sscanf(contentRange, "bytes %d-%d/%d", &d.bodyOffset, &last, &size); n < 2 || d.bodyOffset < 0 || d.bodyOffset > d.offset || last < d.offset || last >= size {
+		if n, _ := fmt.Sscanf(contentRange, "bytes %d-%d/%d", &d.bodyOffset, &last, &size); n < 2 || d.bodyOffset < 0 ||
+			d.bodyOffset > d.offset || last < d.offset || last >= size {
 			return fmt.Errorf("it sent the range %.60q instead of one from byte %d", contentRange, d.offset)
 		}
 		d.bodyEnd = last + 1

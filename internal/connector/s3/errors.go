@@ -83,7 +83,7 @@ func (c *Client) ExplainError(err error, addr Address) error {
 		return permanent(nil, "%s does not speak TLS: begin AWS_ENDPOINT_URL with http://", host)
 	case requestBuildError(err) != nil:
 		return permanent(nil, "the AWS_* variables and files allow no request for %s: %v", addr, requestBuildError(err))
-	case status == 0:
+	case status == 0: // there was no HTTP response
 		return errors.New(c.credentials.redact(fmt.Sprintf("the object store at %s does not answer: %v", host, cause)))
 	case code == "NoSuchBucket":
 		return permanent(nil, "there is no bucket %s at %s", addr.Bucket, host)
@@ -106,7 +106,7 @@ func (c *Client) ExplainError(err error, addr Address) error {
 		return permanent(fs.ErrPermission, "access to %s is denied: check the policies of the bucket and of the access key", addr)
 	case code == "InvalidObjectState":
 		return permanent(fs.ErrPermission, "%s is archived: restore it first", addr)
-	case status >= 500 && status != http.StatusNotImplemented, status == 408, status == 429, status == 499:
+	case status >= 500 && status != http.StatusNotImplemented, status == 408, status == 429, status == 499: // 499 is the nonstandard "client closed request"
 	case code == "RequestTimeout", code == "IncompleteBody", code == "OperationAborted", code == "ConditionalRequestConflict":
 	case code == "InternalError", code == "SlowDown":
 	default:

@@ -25,15 +25,15 @@ type SinkConfig struct {
 	// objects, like rotated files. Otherwise each record becomes an object, and the key contains the placeholders of
 	// write.CheckFileName. Both forms may contain {date}.
 	Address string
-	Size    int64         // maximum bytes of a numbered object, unless it has a single line; 0 means 128 MiB
+	Size    int64         // size limit of a numbered object in bytes, unless it has a single line; 0 means 128 MiB
 	Every   time.Duration // rotation interval of numbered objects; 0 means one minute
 	Header  string        // first line of each numbered object; "" means none
 	Role    string        // distinguishes this sink from others that write to the same address
 	Log     *slog.Logger  // nil discards the log
 
-	timeField string // selects the time of a record for {date} and the like; see fileseries.NewNamer
-	zone      fileseries.Zone
-	exclusive bool // no other node writes to this address
+	timeField string          // JSON field with a record's time for {date} and the like; "" means the wall clock
+	zone      fileseries.Zone // time zone of those placeholders
+	exclusive bool            // no other node writes to this address
 }
 
 // maxConcurrentUploads limits the parallel uploads of a recordObjectSink. Each upload takes a round trip, however small
@@ -51,7 +51,10 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 		return newSeriesSink(bucket, key, cfg), nil
 	}
 	return &recordObjectSink{
-		bucket: bucket, namer: fileseries.NewNamer(key, cfg.timeField, fileseries.PathAlphabet).WithZone(cfg.zone), format: write.FormatOf(key, ""), names: write.NewCollisionDetector(cfg.Log),
+		// PathAlphabet selects the escaping for values that go into a path. FormatOf picks the compression from the key's
+		// extension, and "" means no header line.
+		bucket: bucket, namer: fileseries.NewNamer(key, cfg.timeField, fileseries.PathAlphabet).WithZone(cfg.zone),
+		format: write.FormatOf(key, ""), keyCollisions: write.NewCollisionDetector(cfg.Log),
 	}, nil
 }
 
@@ -62,17 +65,17 @@ func openBucket(address string, exclusive bool) (Bucket, string, error) {
 		return Bucket{}, "", &stream.ConfigError{Err: err}
 	}
 	client, err := NewClient()
-	return Bucket{Client: client, Name: addr.Bucket, Own: exclusive}, addr.Key, err
+	return Bucket{Client: client, Name: addr.Bucket, Own: exclusive}, addr.Key, err // Own: exclusive access to the keys
 }
 
 // recordObjectSink stores each record as an object of its own, and overwrites any object with the same key. That makes
 // writes idempotent: a record that is delivered twice produces the same object.
 type recordObjectSink struct {
-	store.NoDedup
-	bucket Bucket
-	namer  *fileseries.Namer
-	format write.Format
-	names  write.CollisionDetector
+	store.NoDedup // the sink stores no dedup set
+	bucket        Bucket
+	namer         *fileseries.Namer // fills in the placeholders for times and JSON fields
+	format        write.Format
+	keyCollisions write.CollisionDetector // warns if two different records get the same key
 }
 
 // Write implements stream.Sink. It uploads the records concurrently.
@@ -85,7 +88,7 @@ func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _
 			return stream.Poison(err)
 		}
 		bodies[prefix+name] = records[i].Body
-		s.names.Observe("s3://"+s.bucket.Name+"/"+prefix, name, records[i].ID)
+		s.keyCollisions.Observe("s3://"+s.bucket.Name+"/"+prefix, name, records[i].ID)
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentUploads)
@@ -110,7 +113,8 @@ func recordObjectKey(namer *fileseries.Namer, r *stream.Record, now time.Time) (
 	if err != nil {
 		return "", "", err
 	}
-	prefix, template := SplitObjectKey(string(key)) // No record can escape from the prefix.
+	// The prefix has no per-record placeholder, so no record can direct its object to a key outside of it.
+	prefix, template := SplitObjectKey(string(key))
 	name, err = write.ExpandFileName(template, r)
 	if err == nil && !utf8.ValidString(name) {
 		err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)
@@ -140,6 +144,7 @@ func (s *recordObjectSink) Close() error {
 
 // SplitObjectKey splits a key template into its leading directories that do not depend on the record, and the rest.
 func SplitObjectKey(key string) (prefix, name string) {
+	// {date} and {node} count as fixed text. Masking them with text of equal length preserves the offsets.
 	masked := strings.NewReplacer("{date}", "------", "{node}", "------").Replace(key)
 	fixed, _, _ := strings.Cut(masked, "{")
 	split := strings.LastIndex(fixed, "/") + 1

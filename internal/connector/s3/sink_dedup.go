@@ -1,8 +1,8 @@
 package s3
 
 // A sink that writes numbered objects must not store a record again after a restart. So it saves the updates to its
-// dedup set (a stream.Seen: the records that it has already written) in the user metadata of each object. This file
-// has the encoding, and does no I/O. The metadata is the base64 of:
+// dedup set in the user metadata of each object. An update is a stream.Seen, and belongs to one source (the reader of
+// one tap partition). This file has the encoding, and does no I/O. The metadata is the base64 of:
 //
 //	hash of the role (8 bytes), then for each entry: source (8), length (2), that many bytes of stream.Seen
 //
@@ -20,8 +20,8 @@ import (
 
 const (
 	dedupMetadataKey = "Weir-Seen"
-	// maxDedupMetadataBytes is the limit before base64 encoding. Together with the upload token, the result fits into the
-	// 2 KB of user metadata that S3 allows.
+	// maxDedupMetadataBytes is the limit before base64 encoding. Together with the random token that identifies an upload,
+	// the result fits into the 2 KB of user metadata that S3 allows.
 	maxDedupMetadataBytes = 1440
 	// maxObjectsToRecover is the number of newest objects whose metadata a sink reads when it starts. A tap's checkpoint is
 	// rarely older than those.
@@ -40,7 +40,8 @@ func newDedupMetadata(role string) dedupMetadata {
 }
 
 // encode returns the metadata for the object that completes the given Writes, or "" if nothing fits. If space is short,
-// it keeps only the record IDs and drops the information about results, since most redelivered records are unchanged.
+// it keeps only the record IDs, and drops the result pages (see stripResultPages). The IDs usually suffice, since most
+// redelivered records are unchanged.
 func (d dedupMetadata) encode(writes []pendingWrite) string {
 	meta, complete := d.encodeEntries(writes, func(seen []byte) []byte { return seen })
 	if !complete {
@@ -54,48 +55,50 @@ func (d dedupMetadata) encode(writes []pendingWrite) string {
 func (d dedupMetadata) encodeEntries(writes []pendingWrite, filter func(seen []byte) []byte) (meta string, complete bool) {
 	complete = true
 	b := binary.BigEndian.AppendUint64(nil, d.roleHash)
-	replaced := make(map[uint64]bool) // sources for which a newer entry replaces all older ones
+	hasSnapshot := make(map[uint64]bool) // by source: a newer entry is a snapshot, which replaces all older ones
 	for _, w := range slices.Backward(writes) {
-		if replaced[w.seen.Source] {
+		if hasSnapshot[w.dedupUpdate.Source] {
 			continue
 		}
-		entry := filter(w.seen.Bytes)
+		entry := filter(w.dedupUpdate.Bytes)
 		if len(b)+dedupEntryHeaderBytes+len(entry) > maxDedupMetadataBytes {
 			complete = false
 			continue
 		}
-		replaced[w.seen.Source] = w.seen.Whole
-		b = binary.BigEndian.AppendUint64(b, w.seen.Source)
+		hasSnapshot[w.dedupUpdate.Source] = w.dedupUpdate.Whole // Whole: the update is a complete snapshot
+		b = binary.BigEndian.AppendUint64(b, w.dedupUpdate.Source)
 		b = binary.BigEndian.AppendUint16(b, uint16(len(entry)))
 		b = append(b, entry...)
 	}
-	if len(replaced) == 0 {
+	if len(hasSnapshot) == 0 {
 		return "", complete
 	}
 	return base64.RawURLEncoding.EncodeToString(b), complete
 }
 
 // These constants belong to the encoding of stream.Seen, which stream/dedup_set.go describes. It is part of stored
-// objects, so it does not change.
+// objects, so it does not change. An update starts with a version byte and a 4-byte length. It lists records in pages,
+// each a bitmap of 64 sequence numbers. An 8-byte path at the start of a page tells which set the page belongs to.
 const (
 	seenVersion      = 1
 	seenHeaderBytes  = 1 + 4
-	resultPathPrefix = "rslt" // starts the path of each page that tracks results
+	resultPathPrefix = "rslt" // starts the path of each result page
 )
 
-// stripResultPages returns one encoded update of a stream.Seen without the pages that track results. Those pages only
-// serve to drop a different second result of the same input record. Bytes in an unknown format are returned unchanged.
-func stripResultPages(seen []byte) []byte {
-	if len(seen) < seenHeaderBytes || seen[0] != seenVersion {
-		return seen
+// stripResultPages returns one encoded update of a dedup set without its result pages. Those pages list the source
+// records whose results are stored. They only serve to drop a second, different result if such a record is processed
+// again. Bytes in an unknown format are returned unchanged.
+func stripResultPages(update []byte) []byte {
+	if len(update) < seenHeaderBytes || update[0] != seenVersion {
+		return update
 	}
-	out := slices.Clone(seen[:seenHeaderBytes])
+	out := slices.Clone(update[:seenHeaderBytes])
 	// Each iteration handles one generation: its ID and low-water mark, the number of its pages, and the pages.
-	for rest := seen[seenHeaderBytes:]; len(rest) > 0; {
-		headerLen := wordAndVarintLen(rest)
+	for rest := update[seenHeaderBytes:]; len(rest) > 0; {
+		headerLen := uint64AndVarintLen(rest)
 		count, size := binary.Uvarint(rest[headerLen:])
 		if headerLen == 0 || size <= 0 {
-			return seen
+			return update
 		}
 		out = append(out, rest[:headerLen]...)
 		rest = rest[headerLen+size:]
@@ -103,7 +106,7 @@ func stripResultPages(seen []byte) []byte {
 		for range count {
 			page := firstPage(rest)
 			if page == nil {
-				return seen
+				return update
 			}
 			if string(page[:len(resultPathPrefix)]) != resultPathPrefix {
 				kept = append(kept, page)
@@ -120,7 +123,7 @@ func stripResultPages(seen []byte) []byte {
 // firstPage returns the page at the start of b, or nil if it is truncated. A page consists of an 8-byte path, a
 // varint, a 64-bit bitmap, and 4 bytes for each bit that is set.
 func firstPage(b []byte) []byte {
-	headerLen := wordAndVarintLen(b)
+	headerLen := uint64AndVarintLen(b)
 	if headerLen == 0 || len(b) < headerLen+8 {
 		return nil
 	}
@@ -131,8 +134,8 @@ func firstPage(b []byte) []byte {
 	return b[:size]
 }
 
-// wordAndVarintLen returns the length of the 8-byte word and the varint at the start of b, or 0 if they are truncated.
-func wordAndVarintLen(b []byte) int {
+// uint64AndVarintLen returns the length of the uint64 and the varint at the start of b, or 0 if they are truncated.
+func uint64AndVarintLen(b []byte) int {
 	_, size := binary.Uvarint(b[min(8, len(b)):])
 	if size <= 0 {
 		return 0

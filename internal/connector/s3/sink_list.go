@@ -17,7 +17,7 @@ const maxListedKeys = 200_000
 // listStoredObjects implements connector.SinkTraits.Stored. It finds the existing objects that match the sink's key
 // template, and returns a map from the address of each to a string that changes when the object is overwritten.
 func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string, error) {
-	bucket, key, err := openBucket(s.Address, false)
+	bucket, key, err := openBucket(s.Address, false) // false: no exclusive access, which only uploads need
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +28,7 @@ func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string
 	listed := 0
 	err = bucket.listObjects(ctx, prefix, "", func(key string, o read.Object) bool {
 		if matches(key) {
-			versions[o.Path] = fmt.Sprint(o.Written.UnixMilli(), " ", o.Version)
+			versions[o.Path] = fmt.Sprint(o.Written.UnixMilli(), " ", o.Version) // Written is the modification time
 		}
 		listed++
 		return listed <= maxListedKeys
@@ -42,12 +42,13 @@ func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string
 // newKeyMatcher returns a function that reports whether a sink with the given key template could have written a key.
 func newKeyMatcher(template string) func(key string) bool {
 	names := fileseries.Series{Name: template}
-	if names.Numbered() {
-		numberOf := names.Numbers()
+	if names.Numbered() { // the template has {n}, a running number
+		numberOf := names.Numbers() // extracts {n} from a key; 0 if the key does not match the template
 		return func(key string) bool { return numberOf(key) > 0 }
 	}
 	var pattern strings.Builder
 	writePlaceholder := func(name string) error {
+		// The values of these placeholders may contain slashes.
 		if name == "dir" || name == "key" || strings.HasPrefix(name, "header:") {
 			pattern.WriteString(".*")
 		} else {

@@ -18,27 +18,30 @@ import (
 	"weir/stream"
 )
 
-// openPartitionedSink returns the sink for numbered objects whose keys depend on the contents of each line, or that
-// have an encoding such as CSV or Parquet. The package write buffers and encodes the lines, and this file stores the
-// objects.
+// openPartitionedSink returns the sink for numbered objects whose keys depend on the contents of each line, as in
+// Hive-style partitioning, or that have an encoding such as CSV or Parquet. The package write buffers and encodes the
+// lines, and this file stores the objects.
 func openPartitionedSink(address string, env connector.SinkEnv) (stream.Sink, error) {
+	// With {node} in the address, this node has exclusive access to its keys.
 	bucket, key, err := openBucket(env.ExpandNode(address), strings.Contains(address, "{node}"))
 	if err != nil {
 		return nil, err
 	}
 	env.Rotate.Size = cmp.Or(env.Rotate.Size, defaultObjectBytes)
-	objects := &numberedObjectStore{bucket: bucket, keySeries: fileseries.Series{Name: key}, allNodesSeries: fileseries.Series{Name: address}, store: NewStore(bucket.Client, env.Log)}
+	objects := &numberedObjectStore{bucket: bucket, keyTemplate: fileseries.Series{Name: key},
+		allNodesTemplate: fileseries.Series{Name: address}, store: NewStore(bucket.Client, env.Log)}
+	// NewPartsConfig builds the same settings for naming, rotation and encoding that the file sink uses.
 	return write.NewPartitionedObjectSink(file.NewPartsConfig(key, env), address, objects), nil
 }
 
 // numberedObjectStore implements write.ObjectStore for an S3 bucket. The key of each object contains a running number, the
 // placeholder {n}. Several nodes may pick the same number, so an object is only ever created under a free key.
 type numberedObjectStore struct {
-	bucket         Bucket
-	keySeries      fileseries.Series // template of this node's keys
-	allNodesSeries fileseries.Series // template of the full addresses, with {node} unexpanded so that it matches all nodes
-	store          *Store            // for downloads
-	listed         bool              // Last has listed the bucket
+	bucket           Bucket
+	keyTemplate      fileseries.Series // template of this node's keys
+	allNodesTemplate fileseries.Series // template of the full addresses, with {node} unexpanded so that it matches all nodes
+	store            *Store            // for downloads
+	listed           bool              // LastNumber has listed the bucket
 
 	mu            sync.Mutex
 	highestNumber int64 // highest number that is known to be in use; protected by mu
@@ -47,8 +50,8 @@ type numberedObjectStore struct {
 // LastNumber implements write.ObjectStore. It returns the highest number in use, and lists the bucket on its first call.
 func (s *numberedObjectStore) LastNumber(ctx context.Context) (last int64, err error) {
 	if !s.listed {
-		numberOf := s.keySeries.Numbers()
-		err = s.bucket.ListKeys(ctx, s.keySeries.Prefix(), "", func(key string) bool {
+		numberOf := s.keyTemplate.Numbers() // extracts {n} from a key; 0 if the key does not match the template
+		err = s.bucket.ListKeys(ctx, s.keyTemplate.Prefix(), "", func(key string) bool {
 			last = max(last, numberOf(key))
 			return true
 		})
@@ -60,13 +63,13 @@ func (s *numberedObjectStore) LastNumber(ctx context.Context) (last int64, err e
 // InspectNewest implements write.ObjectStore. It lists the objects of all nodes, and calls inspect for the one with the highest
 // number.
 func (s *numberedObjectStore) InspectNewest(ctx context.Context, inspect write.InspectFunc) error {
-	prefix, _, _ := strings.Cut(s.allNodesSeries.Prefix(), "{node}")
+	prefix, _, _ := strings.Cut(s.allNodesTemplate.Prefix(), "{node}")
 	addr, err := urltemplate.ParseS3(prefix)
 	if err != nil {
 		return err
 	}
 	var newest read.Object
-	numberOf, highest := s.allNodesSeries.Numbers(), int64(0)
+	numberOf, highest := s.allNodesTemplate.Numbers(), int64(0)
 	err = s.bucket.listObjects(ctx, addr.Key, "", func(_ string, object read.Object) bool {
 		if n := numberOf(object.Path); n > highest {
 			newest = object
@@ -82,12 +85,13 @@ func (s *numberedObjectStore) InspectNewest(ctx context.Context, inspect write.I
 	return inspect(newest.Path, io.NewSectionReader(body, 0, newest.Size))
 }
 
-// objectReaderAt is an io.ReaderAt for an object, valid during one call of Newest. Sequential reads share a request.
+// objectReaderAt is an io.ReaderAt for an object, valid during one call of InspectNewest. Sequential reads share a
+// request.
 type objectReaderAt struct {
 	ctx        context.Context
 	open       func(offset int64) read.Download
 	download   read.Download
-	nextOffset int64 // current offset of download
+	nextOffset int64 // current offset of download; -1 before the first read
 }
 
 func (o *objectReaderAt) ReadAt(p []byte, offset int64) (n int, err error) {
@@ -118,9 +122,10 @@ func (s *numberedObjectStore) recordUsedNumber(n int64) int64 {
 	return s.highestNumber
 }
 
-// Create implements write.ObjectStore. It stores body under the first free number from number on, with token in its
-// metadata. It tries the numbers in order, so a retry finds the object of an earlier attempt, and recognizes it by
-// the token. It checks each key before uploading, because some stores ignore the condition of a conditional upload.
+// Create implements write.ObjectStore. It stores body under the key name, with {n} replaced by the first free number
+// from number on. token identifies this object, and goes into its metadata. Create tries the numbers in order, so a
+// retry finds the object of an earlier attempt, and recognizes it by the token. It checks each key before uploading,
+// because some stores ignore the condition of a conditional upload.
 func (s *numberedObjectStore) Create(ctx context.Context, name string, number int64, token string, body []byte) error {
 	for putConflicted := false; ; {
 		key := fileseries.WithNumber(name, number)

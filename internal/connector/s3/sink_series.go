@@ -28,18 +28,18 @@ const (
 // seriesSink is a stream.BufferedSink that writes lines to a series of numbered objects. S3 objects cannot be appended
 // to, so the sink fills them in memory, and uploads each under the next free number:
 //
-//	Write ──> unpacked ──packObjects──> current ──when full──> sealed ──Flush──> the bucket
+//	Write ──> unencodedText ──encodeIntoObjects──> current ──when full──> sealed ──Flush──> the bucket
 //
 // A Write is acked once all of its text is in uploaded objects. To track that, Writes and objects record the input
 // offset at which they end, counted in bytes of text since the sink started.
 type seriesSink struct {
 	bucket    Bucket
 	keySeries fileseries.Series // key template and rotation limits
-	format    write.Format
-	dedup     dedupMetadata
+	format    write.Format      // compression and header line
+	dedup     dedupMetadata     // stores the dedup set in the metadata of the objects
 
-	unpacked      []byte           // text that is not in any object yet
-	inputOffset   int64            // input offset at the end of unpacked
+	unencodedText []byte           // text that is not in any object yet
+	inputOffset   int64            // input offset at the end of unencodedText
 	current       pendingObject    // object that is being filled
 	sealed        []*pendingObject // complete objects that await upload, oldest first
 	pendingWrites []pendingWrite   // Writes that are not completely uploaded, oldest first
@@ -66,13 +66,14 @@ func (o *pendingObject) appendChunk(chunk []byte) {
 
 // pendingWrite holds the input offset at which a Write ends, and its update of the sink's dedup set.
 type pendingWrite struct {
-	endOffset int64
-	seen      stream.Seen
+	endOffset   int64
+	dedupUpdate stream.Seen
 }
 
 func newSeriesSink(bucket Bucket, key string, cfg SinkConfig) *seriesSink {
 	return &seriesSink{
 		bucket: bucket, dedup: newDedupMetadata(cfg.Role),
+		// Size and Every are the size and the interval at which the sink starts a new object.
 		keySeries: fileseries.Series{Name: key, Size: cmp.Or(cfg.Size, defaultObjectBytes), Every: cmp.Or(cfg.Every, defaultRotationInterval), Zone: cfg.zone},
 		format:    write.FormatOf(key, cfg.Header),
 	}
@@ -91,7 +92,7 @@ func (s *seriesSink) Load(ctx context.Context, source uint64) ([]byte, error) {
 
 // recoverFromBucket finds the highest number in the series, and loads the dedup metadata of the newest objects.
 func (s *seriesSink) recoverFromBucket(ctx context.Context) error {
-	numberOf := s.keySeries.Numbers()
+	numberOf := s.keySeries.Numbers() // extracts {n} from a key; 0 if the key does not match the template
 	var newest []string
 	err := s.bucket.ListKeys(ctx, s.keySeries.Prefix(), "", func(key string) bool {
 		if n := numberOf(key); n > 0 {
@@ -117,7 +118,7 @@ func (s *seriesSink) recoverFromBucket(ctx context.Context) error {
 
 // Write implements stream.Sink. It only buffers the records. A record that holds an entire file becomes an object by
 // itself.
-func (s *seriesSink) Write(_ context.Context, records []stream.Record, seen stream.Seen) error {
+func (s *seriesSink) Write(_ context.Context, records []stream.Record, dedupUpdate stream.Seen) error {
 	if len(s.pendingWrites) == 0 {
 		s.firstWriteAt = time.Now()
 	}
@@ -128,39 +129,41 @@ func (s *seriesSink) Write(_ context.Context, records []stream.Record, seen stre
 			s.current.appendChunk(s.format.CompressFile(r.Body))
 			s.sealCurrent()
 		} else {
-			before := len(s.unpacked)
-			s.unpacked = write.AppendText(s.unpacked, r)
-			s.inputOffset += int64(len(s.unpacked) - before)
+			before := len(s.unencodedText)
+			s.unencodedText = write.AppendText(s.unencodedText, r)
+			s.inputOffset += int64(len(s.unencodedText) - before)
 		}
 	}
-	seen.Bytes = slices.Clone(seen.Bytes)
-	s.pendingWrites = append(s.pendingWrites, pendingWrite{s.inputOffset, seen})
-	if len(s.unpacked) >= write.WriteBatchBytes || int64(len(s.unpacked)) > s.format.TextCapacity(s.keySeries.Size-s.current.size) {
-		s.packObjects() // Packing smaller amounts of text would compress badly.
+	dedupUpdate.Bytes = slices.Clone(dedupUpdate.Bytes)
+	s.pendingWrites = append(s.pendingWrites, pendingWrite{s.inputOffset, dedupUpdate})
+	// Encode once there is a full batch, or the text might not fit into the current object.
+	if len(s.unencodedText) >= write.WriteBatchBytes || int64(len(s.unencodedText)) > s.format.TextCapacity(s.keySeries.Size-s.current.size) {
+		s.encodeIntoObjects() // Smaller amounts of text would compress badly.
 	}
 	return nil
 }
 
-// packObjects formats the unpacked text into objects, and seals those that become full.
-func (s *seriesSink) packObjects() {
-	buf := s.unpacked
-	for len(s.unpacked) > 0 {
+// encodeIntoObjects compresses and appends the buffered text to objects, and seals those that become full.
+func (s *seriesSink) encodeIntoObjects() {
+	buf := s.unencodedText
+	for len(s.unencodedText) > 0 {
 		var chunk []byte
-		chunk, s.unpacked = s.format.FitLines(s.unpacked, s.keySeries.Size-s.current.size, s.current.size == 0)
+		// Take as many complete lines as fit. An empty object gets the header, and at least one line.
+		chunk, s.unencodedText = s.format.FitLines(s.unencodedText, s.keySeries.Size-s.current.size, s.current.size == 0)
 		s.current.appendChunk(chunk)
-		if len(s.unpacked) > 0 {
+		if len(s.unencodedText) > 0 {
 			s.sealCurrent()
 		}
 	}
-	s.unpacked = nil
+	s.unencodedText = nil
 	if cap(buf) <= write.MaxRetainedBufferBytes {
-		s.unpacked = buf[:0]
+		s.unencodedText = buf[:0]
 	}
 }
 
 // sealCurrent queues the current object for upload, and starts an empty one.
 func (s *seriesSink) sealCurrent() {
-	s.current.endOffset = s.inputOffset - int64(len(s.unpacked))
+	s.current.endOffset = s.inputOffset - int64(len(s.unencodedText))
 	s.current.token = rand.Text()
 	s.sealed = append(s.sealed, new(s.current))
 	s.current = pendingObject{}
@@ -168,13 +171,14 @@ func (s *seriesSink) sealCurrent() {
 
 // sealAll moves everything that was written into sealed objects.
 func (s *seriesSink) sealAll() {
-	s.packObjects()
+	s.encodeIntoObjects()
 	if s.current.size > 0 {
 		s.sealCurrent()
 	}
 }
 
-// Buffered implements stream.BufferedSink.
+// Buffered implements stream.BufferedSink. It returns the bytes that await upload, and when they must be flushed: at
+// the end of the rotation interval in which the oldest Write arrived.
 func (s *seriesSink) Buffered() (bytes int, due time.Time) {
 	if len(s.pendingWrites) == 0 {
 		return 0, time.Time{}
@@ -182,7 +186,7 @@ func (s *seriesSink) Buffered() (bytes int, due time.Time) {
 	for _, o := range s.sealed {
 		bytes += int(o.size)
 	}
-	return bytes + int(s.current.size) + len(s.unpacked), s.keySeries.End(s.firstWriteAt)
+	return bytes + int(s.current.size) + len(s.unencodedText), s.keySeries.End(s.firstWriteAt)
 }
 
 // Flush implements stream.BufferedSink. It uploads the sealed objects in order, and with all it seals the current one
@@ -202,7 +206,7 @@ func (s *seriesSink) Flush(ctx context.Context, all bool) (remaining int, err er
 		s.sealed = slices.Delete(s.sealed, 0, 1)
 		s.pendingWrites = slices.Delete(s.pendingWrites, 0, n)
 	}
-	if s.current.size == 0 && len(s.unpacked) == 0 { // Any remaining Writes have no text, so no object will cover them.
+	if s.current.size == 0 && len(s.unencodedText) == 0 { // Any remaining Writes have no text, so no object will cover them.
 		s.pendingWrites = nil
 	}
 	return len(s.pendingWrites), nil
@@ -246,6 +250,7 @@ func (s *seriesSink) upload(ctx context.Context, o *pendingObject, dedupValue st
 // skipUsedNumbers advances highestNumber past the numbers that other sinks have used under the current date. That
 // avoids uploads that the store would reject.
 func (s *seriesSink) skipUsedNumbers(ctx context.Context) error {
+	// prefix is the part of the current keys that precedes {n}.
 	numberOf, prefix := s.keySeries.Numbers(), s.keySeries.BeforeNumber(s.firstWriteAt)
 	return s.bucket.ListKeys(ctx, prefix, s.keySeries.Path(s.firstWriteAt, s.highestNumber), func(key string) bool {
 		s.highestNumber = max(s.highestNumber, numberOf(key))
@@ -255,7 +260,7 @@ func (s *seriesSink) skipUsedNumbers(ctx context.Context) error {
 
 // Close discards all buffered data. None of it has been acked.
 func (s *seriesSink) Close() error {
-	s.unpacked = nil
+	s.unencodedText = nil
 	s.current = pendingObject{}
 	s.sealed = nil
 	s.pendingWrites = nil

@@ -39,7 +39,8 @@ func NewStore(c *Client, log *slog.Logger) *Store {
 	return &Store{client: c, log: log, stallTimeout: defaultStallTimeout}
 }
 
-// Away implements read.Store. It returns the error that is being retried, or nil if the store is available.
+// Away reports an outage: it returns the error that is being retried, or nil if the store is available. It implements
+// read.Store.
 func (s *Store) Away() error {
 	if lastErr := s.lastErr.Load(); lastErr != nil && s.retryingCount.Load() > 0 {
 		return *lastErr
@@ -93,7 +94,7 @@ func (s *Store) List(ctx context.Context, prefix string, recursive bool, yield f
 // listOnce makes one attempt to read the rest of a listing.
 func (s *Store) listOnce(ctx context.Context, l *listCursor, yield func(read.Object) bool) error {
 	w := s.startWatchdog(ctx)
-	return w.finish(s.client.listObjects(w.ctx, l, w.extend, func(_ string, o read.Object) bool { return yield(o) }))
+	return w.finish(s.client.listObjects(w.ctx, l, w.resetTimer, func(_ string, o read.Object) bool { return yield(o) }))
 }
 
 // Stat implements read.Store.

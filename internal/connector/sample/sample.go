@@ -22,6 +22,7 @@ var TapKind = connector.Tap[string]{
 	Doc:  "The small file to read.",
 	Type: configkey.Path,
 	Traits: func(string, connector.TapOptions) connector.TapTraits {
+		// The tap can resume from a position, always gives a line the same ID, and makes one record of each line (Messages).
 		return connector.TapTraits{Resumes: true, StableIDs: true, Ordered: true, Messages: true}
 	},
 	Open: func(path string, _ connector.TapEnv) (stream.Tap, error) {
@@ -54,6 +55,7 @@ func (t *tap) Open(_ context.Context, _ string, after stream.Position) (stream.R
 // Lag is optional. Implementing it makes the tap a stream.LagTap.
 func (t *tap) Lag(_ context.Context, _ string, acked stream.Position) (stream.Lag, error) {
 	n, err := parsePosition(acked)
+	// Behind is the number of lines that are not acked yet.
 	return stream.Lag{Unit: stream.LagEntries, Behind: int64(len(t.lines) - n), Total: int64(len(t.lines))}, err
 }
 

@@ -20,7 +20,9 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) configKeys() configkey.Set {
-	return table.ConfigKeys(&s.Table, 1, &s.Columns).With(configkey.Set{"file": configkey.Path.Bind(&s.File, configkey.ChangesLocation, "The path of the database file.")})
+	// The table name has 1 part, with no schema.
+	return table.ConfigKeys(&s.Table, 1, &s.Columns).With(configkey.Set{"file": configkey.Path.Bind(&s.File,
+		configkey.ChangesLocation, "The path of the database file.")})
 }
 
 // SinkKind defines the sqlite sink, which inserts each line as a row of a table.
@@ -29,7 +31,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Doc:  "Inserts each line as a row in SQLite.",
 	Type: configkey.Object[SinkSettings]{
 		Keys:    (*SinkSettings).configKeys,
-		Needs:   []string{"file", "table"},
+		Needs:   []string{"file", "table"}, // the required keys
 		Example: "{file: out.db, table: lines}",
 		Check: func(d *configkey.Decoder, n configkey.Node, s *SinkSettings) (err error) {
 			s.Upsert, err = table.DecodeUpsert(d, n, s.Columns)
@@ -37,7 +39,9 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		},
 	}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Database: s.File, Shown: s.File}
+		// The table's unique key keeps the sink from storing a record twice. Shown is the destination in a run's summary.
+		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows,
+			Upserts: len(s.Upsert) > 0, Database: s.File, Shown: s.File}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)

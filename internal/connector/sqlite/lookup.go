@@ -33,7 +33,7 @@ var LookupType = configkey.Object[LookupSettings]{
 			"table": configkey.Text.Bind(&s.Table, configkey.ChangesResults, "The table or view."),
 		}
 	},
-	Needs:   []string{"file", "table"},
+	Needs:   []string{"file", "table"}, // the required keys
 	Example: "{file: users.db, table: users}",
 }.Type()
 
@@ -52,7 +52,7 @@ func NewLookup(path, table, column string) (*Lookup, error) {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	l := &Lookup{path, table, column}
-	err = l.Select(context.Background(), nil, nil)
+	err = l.Select(context.Background(), nil, nil) // with no texts, Select only checks the table and the column
 	if _, locked := stream.RetryAfter(err); locked {
 		return l, nil
 	}
@@ -68,10 +68,10 @@ func (l *Lookup) Select(ctx context.Context, texts []string, yield func(textInde
 	}
 	err = fmt.Errorf("sqlite %s, table %s: %w", l.path, l.table, err)
 	switch se, ok := errors.AsType[*sqlite.Error](err); {
-	case ctx.Err() != nil || stream.ExitCode(err) != 0:
+	case ctx.Err() != nil || stream.ExitCode(err) != 0: // an error with an exit code is already classified as permanent
 		return err
-	case ok && classByResultCode[se.Code()&0xff] == store.Transient:
-		return stream.Retry(0, err)
+	case ok && classByResultCode[se.Code()&0xff] == store.Transient: // the low byte is the primary result code
+		return stream.Retry(0, err) // with 0, the caller chooses the delay
 	}
 	return &stream.ConfigError{Err: err}
 }
@@ -109,10 +109,10 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 // lookupQuery finds the rows that match a JSON array of texts. Its format arguments are the json_object arguments for
 // a row, the table and the column.
 //
-// Each text is also tried as a blob, because rows show blobs in hexadecimal, and as a number, because a column without
-// a type performs no conversion. To avoid finding a row twice for one text, is_text restricts each of these forms to
-// stored texts (1) or to other values (0), or is NULL for no restriction. The table is searched once, and only the
-// matching rows are joined with the texts.
+// weir_forms lists up to three forms of each text: the text itself; a blob, because rows show blobs in hexadecimal;
+// and a number, because a column without a type performs no conversion. To avoid finding a row twice for one text,
+// is_text restricts a form to stored texts (1) or to other values (0), or is NULL for no restriction. A unary plus
+// removes the affinity of an operand. The table is searched once, and only the matching rows are joined with the texts.
 const lookupQuery = `WITH
 weir_texts AS MATERIALIZED (
 	SELECT key AS n, value, iif(json_valid(value), json_type(value) IN ('integer', 'real'), 0) AS is_number FROM json_each(?1)),

@@ -36,7 +36,8 @@ import (
 //   - A row that the table rejects (a CHECK constraint) is a stream.Poison, and becomes a dead letter. In a block of
 //     lines, only that line does.
 //   - So does a row that a trigger rejects while other rows succeed.
-//   - If no row succeeds, the error is a stream.Defer, and eventually a *stream.ConfigError.
+//   - If no row succeeds, the error is a stream.Defer, which retries these records later while others proceed. If that
+//     lasts too long, the error is a *stream.ConfigError.
 func NewSink(path string, cfg table.Config) stream.Sink {
 	s := &sink{
 		path:        path,
@@ -122,6 +123,7 @@ func (s *sink) ensureOpen(ctx context.Context) error {
 		return err
 	}
 	db.SetMaxOpenConns(1)
+	// Record IDs are BLOBs. Columns for JSON fields get no type, so numbers stay numbers and strings stay text.
 	_, err = db.ExecContext(ctx, s.CreateTableSQL(s.quotedTable, "BLOB", ""))
 	if err == nil { // prepare an INSERT, so that an unsuitable table is detected before any line is blamed
 		var insert *sql.Stmt
@@ -133,12 +135,12 @@ func (s *sink) ensureOpen(ctx context.Context) error {
 		_, err = db.ExecContext(ctx, table.CreateDedupTableSQL("BLOB"))
 	}
 	var file os.FileInfo
-	var mode, target string
+	var journalMode, realPath string
 	if err == nil {
-		err = db.QueryRowContext(ctx, "PRAGMA journal_mode").Scan(&mode)
+		err = db.QueryRowContext(ctx, "PRAGMA journal_mode").Scan(&journalMode)
 	}
 	if err == nil { // SQLite follows symbolic links, and keeps its auxiliary files next to the target
-		target, err = filepath.EvalSymlinks(s.path)
+		realPath, err = filepath.EvalSymlinks(s.path)
 	}
 	if err == nil {
 		file, err = os.Stat(s.path)
@@ -150,8 +152,8 @@ func (s *sink) ensureOpen(ctx context.Context) error {
 	s.db = db
 	s.fileInfo = file
 	s.walPath = ""
-	if mode == "wal" {
-		s.walPath = target + "-wal"
+	if journalMode == "wal" {
+		s.walPath = realPath + "-wal"
 	}
 	return nil
 }
@@ -201,7 +203,9 @@ func (s *sink) classifyError(err error) error {
 		err = fmt.Errorf("%w: the sink needs a table with its columns, %s BLOB, %s INTEGER, and a unique key of these two", err, id, line)
 	}
 	switch {
-	case code == sqlite3.SQLITE_CORRUPT: // Acked rows may be lost, so moving the sink to another node cannot save the run.
+	// Acked rows may be lost, so moving the sink to another node cannot save the run. MarkNonLocal keeps the error from
+	// being treated as a fault of only this node.
+	case code == sqlite3.SQLITE_CORRUPT:
 		return health.MarkNonLocal(class.Wrap(err))
 	case se.Code() == sqlite3.SQLITE_CONSTRAINT_TRIGGER:
 		class = store.Unclassified

@@ -36,11 +36,11 @@ const maxQueuedStatements = 16
 // insertShape holds everything that the text of an INSERT depends on. It is the key of the prepared statement cache.
 type insertShape struct {
 	rows int
-	// adjacent is true if the rows are consecutive lines of one record. The record ID and the first line number are then
-	// bound only once.
-	adjacent bool
+	// consecutiveLines is true if the rows are consecutive lines of one record. The record ID and the first line number
+	// are then bound only once.
+	consecutiveLines bool
 	// orFail selects INSERT OR FAIL, which saves SQLite from copying each page that the statement changes. It also
-	// overrides the conflict clauses of the table and its triggers, so a rejection is not conclusive.
+	// overrides the conflict clauses of the table and its triggers, so a failure does not prove that a row is bad.
 	orFail bool
 }
 
@@ -54,7 +54,7 @@ func (s *sink) insertSQL(shape insertShape) string {
 		key := "?, ?, "
 		if s.IsUpsert() {
 			key = ""
-		} else if shape.adjacent {
+		} else if shape.consecutiveLines {
 			key = "?1, ?2 + " + strconv.Itoa(i) + ", "
 		}
 		rows[i] = "(" + key + "?" + strings.Repeat(", ?", len(s.Columns)-1) + ")"
@@ -67,7 +67,7 @@ func (s *sink) insertSQL(shape insertShape) string {
 type txInserter struct {
 	*sink
 	tx            *sql.Tx
-	useSavepoints bool                      // see table.Database.Transact
+	useSavepoints bool                      // run each insert under a savepoint, so that a rejection keeps the earlier rows
 	prepared      map[insertShape]*sql.Stmt // closed automatically when tx ends
 	inserted      []table.Row               // rows inserted so far; tracked only with useSavepoints
 }
@@ -120,7 +120,7 @@ func (ins *txInserter) insertPipelined(ctx context.Context, rows []table.Row) er
 		defer close(statements)
 		maxRows := min(maxRowsPerStatement, max(1, maxValuesPerStatement/len(ins.Columns)))
 		for len(rows) > 0 && !stop.Load() {
-			n := 1 << (bits.Len(uint(min(len(rows), maxRows))) - 1)
+			n := 1 << (bits.Len(uint(min(len(rows), maxRows))) - 1) // the largest power of two that fits
 			statements <- ins.bindRows(ctx, rows[:n])
 			rows = rows[n:]
 		}
@@ -137,9 +137,9 @@ func (ins *txInserter) insertPipelined(ctx context.Context, rows []table.Row) er
 
 // bindRows returns the statement that inserts rows, with its arguments.
 func (ins *txInserter) bindRows(ctx context.Context, rows []table.Row) boundInsert {
-	shape := insertShape{rows: len(rows), adjacent: !ins.IsUpsert(), orFail: !ins.useSavepoints && len(rows) > 1}
+	shape := insertShape{rows: len(rows), consecutiveLines: !ins.IsUpsert(), orFail: !ins.useSavepoints && len(rows) > 1}
 	for i := range rows {
-		shape.adjacent = shape.adjacent && rows[i].Line == rows[0].Line+int32(i) && bytes.Equal(rows[i].ID, rows[0].ID)
+		shape.consecutiveLines = shape.consecutiveLines && rows[i].Line == rows[0].Line+int32(i) && bytes.Equal(rows[i].ID, rows[0].ID)
 	}
 	args := make([]any, 0, 2+len(rows)*len(ins.Columns))
 	for i := range rows {
@@ -147,7 +147,7 @@ func (ins *txInserter) bindRows(ctx context.Context, rows []table.Row) boundInse
 		if err != nil {
 			return boundInsert{err: err}
 		}
-		if !ins.IsUpsert() && (i == 0 || !shape.adjacent) {
+		if !ins.IsUpsert() && (i == 0 || !shape.consecutiveLines) {
 			args = append(args, rows[i].ID, int64(rows[i].Line))
 		}
 		for _, v := range values {

@@ -20,7 +20,8 @@ var (
 // after the unique keys were checked. SQLite's errors do not name the trigger. So the result is true if the table has
 // an AFTER INSERT trigger, and no other trigger that could have fired contains the message of the error.
 func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, cause store.UnclassifiedError) (hasAfterTrigger bool, err error) {
-	triggersJSON, err := tx.Query(`SELECT json_group_array(sql) FROM sqlite_master WHERE type = 'trigger' AND '"' || tbl_name || '"' = ? COLLATE NOCASE`, s.quotedTable)
+	triggersJSON, err := tx.Query(`SELECT json_group_array(sql) FROM sqlite_master WHERE type = 'trigger' AND '"' || tbl_name || '"' = ? COLLATE NOCASE`,
+		s.quotedTable)
 	var triggers []string
 	if err == nil {
 		err = json.Unmarshal(triggersJSON, &triggers)
@@ -31,6 +32,7 @@ func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, cause store.Unclass
 		if event == nil {
 			continue
 		}
+		// event[1] is "AFTER " or empty, and event[2] is the operation. raised[1] is the message of the RAISE.
 		onInsert := strings.EqualFold(event[2], "INSERT")
 		switch {
 		case onInsert && event[1] != "":

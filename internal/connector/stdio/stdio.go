@@ -16,7 +16,7 @@ var StdinKind = connector.Tap[bool]{
 	Name:    "stdin",
 	Doc:     "Reads standard input.",
 	Type:    configkey.Flag,
-	Bare:    connector.NoSettings,
+	Bare:    connector.NoSettings, // "tap: stdin" needs no value.
 	Options: connector.TextOptions(),
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{Stdin: true, Ordered: true}
@@ -33,6 +33,7 @@ var PutKind = connector.Tap[bool]{
 	Bare:    connector.NoSettings,
 	Options: []string{"csv"},
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
+		// The input is unbounded, no node serves the tap, each line's origin is known, and lines arrive one at a time.
 		return connector.TapTraits{Endless: true, Unserved: true, Origin: true, Trickles: true}
 	},
 }
@@ -51,6 +52,7 @@ var StdoutKind = connector.Sink[bool]{
 		return o.CheckHeader(d, n)
 	},
 	Traits: func(_ bool, o connector.SinkOptions) connector.SinkTraits {
+		// With CSV, the sink parses and encodes each line (ReadsJSON, ByLine) instead of copying bytes.
 		return connector.SinkTraits{Repeats: connector.DuplicatesAfterCrash, Stores: connector.StoresText, Stdout: true, ByLine: o.CSV, ReadsJSON: o.CSV}
 	},
 	Open: func(_ bool, env connector.SinkEnv) (stream.Sink, error) {

@@ -29,9 +29,11 @@ func (c ErrorClass) Wrap(err error) error {
 	case BadRecord:
 		return stream.Poison(err)
 	case Transient:
-		return stream.Retry(0, err)
+		return stream.Retry(0, err) // A delay of 0 lets the caller choose when to retry.
 	case Permanent:
-		return &stream.ConfigError{Err: health.MarkLocal(err)} // Credentials and files may differ between machines, so another node may succeed.
+		// A ConfigError stops the run, unless another node can take over. MarkLocal permits that, because credentials and files
+		// may differ between machines.
+		return &stream.ConfigError{Err: health.MarkLocal(err)}
 	}
 	return UnclassifiedError{Err: err}
 }
@@ -39,8 +41,8 @@ func (c ErrorClass) Wrap(err error) error {
 // UnclassifiedError wraps an error whose class is unknown. It is internal to a sink: no Write returns one.
 type UnclassifiedError struct {
 	Err   error
-	Where string // for Postgres, the functions in which the error occurred
-	Late  bool   // the error may come from a trigger that runs after the unique keys are checked
+	Where string // Postgres's error context: the call stack of the functions in which the error occurred
+	Late  bool   // the error may come from an AFTER trigger, which runs only once the unique keys have been checked
 }
 
 func (e UnclassifiedError) Error() string { return e.Err.Error() }
@@ -54,7 +56,8 @@ func IsUnclassified(err error) bool {
 // MayBeBadRecord reports whether the rows being written may have caused err.
 func MayBeBadRecord(err error) bool { return stream.IsPoison(err) || IsUnclassified(err) }
 
-// HasErrorClass reports whether err has already been wrapped for a class, including Unclassified.
+// HasErrorClass reports whether err has already been wrapped for a class, including Unclassified. The error types of
+// the other three classes are recognized by their exit codes.
 func HasErrorClass(err error) bool { return stream.ExitCode(err) != 0 || IsUnclassified(err) }
 
 const (
@@ -69,9 +72,9 @@ const (
 // RetryBudget limits how long a sink retries unclassified errors before it stops the run. The zero value is ready to
 // use.
 type RetryBudget struct {
-	Endless bool          // retry forever
+	Endless bool          // no limit: retry forever
 	timeout time.Duration // 0 means InitialRetryTimeout
-	Since   time.Time     // when the first error since the last success occurred
+	Since   time.Time     // the start of the current run of failures; zero after a success
 }
 
 // RecordSuccess records that the store has accepted a Write, which resets the budget.

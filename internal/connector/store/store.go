@@ -39,6 +39,8 @@ const IDBytes = 40
 
 // AppendID appends the binary encoding of a record ID. Encoded IDs sort in the order of the records of their source.
 func AppendID(b []byte, id stream.ID) []byte {
+	// The five parts of an ID: its source, the source's generation, the sequence number of its source record, a hash of the
+	// path by which it descends from that record, and the checksum of its body.
 	for _, part := range [...]uint64{id.Source, id.Gen, id.Seq, id.Path, id.Sum} {
 		b = binary.BigEndian.AppendUint64(b, part)
 	}

@@ -34,9 +34,12 @@ func ConfigKeys(name *string, maxNameParts int, columns *map[string]string) conf
 		return nil
 	}
 	return configkey.Set{
-		"table":   configkey.Text.WithCheck(checkName).Bind(name, configkey.ChangesLocation, "The name of the table."),
-		"columns": configkey.NewType(configkey.MapOf(configkey.TextSchema), decodeColumns).Bind(columns, configkey.ChangesResults, "Maps each column to its source: body, header:NAME or json:FIELD."),
-		"upsert":  configkey.Deferred(configkey.TextOrListSchema).Bind(new(configkey.Node), configkey.ChangesResults, "The columns of a unique key. A line whose key already exists updates that row."),
+		"table": configkey.Text.WithCheck(checkName).Bind(name, configkey.ChangesLocation, "The name of the table."),
+		"columns": configkey.NewType(configkey.MapOf(configkey.TextSchema), decodeColumns).Bind(columns,
+			configkey.ChangesResults, "Maps each column to its source: body, header:NAME or json:FIELD."),
+		// Deferred accepts the key without decoding it.
+		"upsert": configkey.Deferred(configkey.TextOrListSchema).Bind(new(configkey.Node), configkey.ChangesResults,
+			"The columns of a unique key. A line whose key already exists updates that row."),
 	}
 }
 
@@ -53,7 +56,7 @@ func decodeColumns(d *configkey.Decoder, n configkey.Node, _ string) (map[string
 		}
 		columns[name] = source
 		kind, rest, _ := strings.Cut(source, ":")
-		if source == "body" || rest != "" && slices.Contains(columnSourceKinds[1:], kind) {
+		if source == "body" || rest != "" && slices.Contains(columnSourceKinds[1:], kind) { // header and json need a name after the colon
 			return nil
 		}
 		if suggestion := spellcheck.Nearest(kind, columnSourceKinds); suggestion != "" && suggestion != kind {
@@ -69,8 +72,8 @@ func decodeColumns(d *configkey.Decoder, n configkey.Node, _ string) (map[string
 
 // DecodeUpsert decodes the key upsert in the sink's mapping: the columns that form the table's unique key. It returns
 // nil if the key is absent.
-func DecodeUpsert(d *configkey.Decoder, table configkey.Node, columns map[string]string) ([]string, error) {
-	n := configkey.ValueOf(table, "upsert")
+func DecodeUpsert(d *configkey.Decoder, sinkNode configkey.Node, columns map[string]string) ([]string, error) {
+	n := configkey.ValueOf(sinkNode, "upsert")
 	if n == nil {
 		return nil, nil
 	}
@@ -93,6 +96,7 @@ func DecodeUpsert(d *configkey.Decoder, table configkey.Node, columns map[string
 
 // NewConfig converts the decoded settings of a sink to a Config. The columns are sorted by name.
 func NewConfig(name string, columns map[string]string, upsert []string, env connector.SinkEnv) Config {
+	// Endless is true if the sink's input is unbounded.
 	cfg := Config{Table: name, Upsert: upsert, Role: env.QualifiedRole(), Endless: env.Endless, Log: env.Log}
 	for _, name := range slices.Sorted(maps.Keys(columns)) {
 		c := Column{Name: name}

@@ -14,14 +14,15 @@ import (
 // append rewrites the entire row, and the set can grow to megabytes while one slow record is unacked.
 const fullDedupRowBytes = 16 << 10
 
-// dedupStore persists a sink's dedup set (a stream.Seen: the records that it has already written) in the table
-// weir_seen, in the same transaction as the rows. A restarted sink needs the set for two reasons:
+// dedupStore persists a sink's dedup set (the IDs of the records that it has already written) in the table weir_seen,
+// in the same transaction as the rows. A restarted sink needs the set for two reasons:
 //
 //   - A record that is processed again upstream may produce a different result. That has a different ID, so the
 //     table's unique key would not catch it.
 //   - With upsert, a redelivered record would overwrite the row of a later one.
 //
-// The set of each source is stored as a chain of rows, which ends with the first row that is not full.
+// There is one set for each source (the reader of one tap partition), which a uint64 identifies. A set is stored as a
+// chain of rows, which ends with the first row that is not full.
 type dedupStore struct {
 	role    string // "pipeline/role"; the value of the column sink
 	enabled bool   // false if the sink lacks the privileges for weir_seen
@@ -29,8 +30,8 @@ type dedupStore struct {
 	// of a partly rejected block that is delivered again.
 	isUpsert bool
 
-	// fullRows caches, for each source, how many rows of its chain were full at the last append.
-	fullRows map[uint64]int
+	// fullRowCounts caches, for each source, how many rows of its chain were full at the last append.
+	fullRowCounts map[uint64]int
 }
 
 // CreateDedupTableSQL returns the statement that creates weir_seen. bytesType is the database's type for binary data.
@@ -47,54 +48,55 @@ func dedupRowKey(source uint64, row int) string {
 }
 
 // load returns the stored dedup set of a source, by concatenating the rows of its chain.
-func (d *dedupStore) load(tx Transaction, source uint64) (seen []byte, err error) {
+func (d *dedupStore) load(tx Transaction, source uint64) (encodedSet []byte, err error) {
 	for row := 0; d.enabled; row++ {
-		chunk, err := d.get(tx, dedupRowKey(source, row))
-		if seen = append(seen, chunk...); err != nil || len(chunk) < fullDedupRowBytes {
-			return seen, err
+		rowBytes, err := d.get(tx, dedupRowKey(source, row))
+		if encodedSet = append(encodedSet, rowBytes...); err != nil || len(rowBytes) < fullDedupRowBytes {
+			return encodedSet, err
 		}
 	}
 	return nil, nil
 }
 
-// save appends seen to the chain of its source. If seen is a complete set, it replaces the chain instead.
-func (d *dedupStore) save(tx Transaction, seen stream.Seen) (err error) {
-	if !d.enabled || len(seen.Bytes) == 0 {
+// save appends an update of the dedup set to the chain of its source. If the update is a complete snapshot (Whole), it
+// replaces the chain instead.
+func (d *dedupStore) save(tx Transaction, update stream.Seen) (err error) {
+	if !d.enabled || len(update.Bytes) == 0 {
 		return nil
 	}
 	var lastRow []byte
-	if seen.Whole {
-		delete(d.fullRows, seen.Source)
-	} else if lastRow, err = d.readLastRow(tx, seen.Source); err != nil {
+	if update.Whole {
+		delete(d.fullRowCounts, update.Source)
+	} else if lastRow, err = d.readLastRow(tx, update.Source); err != nil {
 		return err
 	}
-	row, value := d.fullRows[seen.Source], append(lastRow, seen.Bytes...)
-	if err := d.put(tx, dedupRowKey(seen.Source, row), value); err != nil || len(value) < fullDedupRowBytes {
+	row, value := d.fullRowCounts[update.Source], append(lastRow, update.Bytes...)
+	if err := d.put(tx, dedupRowKey(update.Source, row), value); err != nil || len(value) < fullDedupRowBytes {
 		return err
 	}
 	// This row is full, so the next one becomes part of the chain. Clear it, since it may be left from a longer chain.
-	_, err = tx.Query(`UPDATE weir_seen SET seen = '' WHERE sink = $1 AND source = $2`, d.role, dedupRowKey(seen.Source, row+1))
+	_, err = tx.Query(`UPDATE weir_seen SET seen = '' WHERE sink = $1 AND source = $2`, d.role, dedupRowKey(update.Source, row+1))
 	return err
 }
 
 // readLastRow returns the last row of a source's chain, and updates the count of the full rows before it.
 func (d *dedupStore) readLastRow(tx Transaction, source uint64) ([]byte, error) {
-	if err := d.validateFullRowCount(tx, source); err != nil {
+	if err := d.dropStaleFullRowCount(tx, source); err != nil {
 		return nil, err
 	}
 	for {
-		chunk, err := d.get(tx, dedupRowKey(source, d.fullRows[source]))
-		if err != nil || len(chunk) < fullDedupRowBytes {
-			return chunk, err
+		rowBytes, err := d.get(tx, dedupRowKey(source, d.fullRowCounts[source]))
+		if err != nil || len(rowBytes) < fullDedupRowBytes {
+			return rowBytes, err
 		}
-		d.fullRows[source]++
+		d.fullRowCounts[source]++
 	}
 }
 
-// validateFullRowCount discards the cached count of a source unless that many rows are still full. Another node may
+// dropStaleFullRowCount discards the cached count of a source unless that many rows are still full. Another node may
 // have restarted the chain in the meantime.
-func (d *dedupStore) validateFullRowCount(tx Transaction, source uint64) error {
-	keys := make([]string, d.fullRows[source])
+func (d *dedupStore) dropStaleFullRowCount(tx Transaction, source uint64) error {
+	keys := make([]string, d.fullRowCounts[source])
 	if len(keys) == 0 {
 		return nil
 	}
@@ -104,7 +106,7 @@ func (d *dedupStore) validateFullRowCount(tx Transaction, source uint64) error {
 	full, err := tx.Query(fmt.Sprintf(`SELECT CAST(count(*) AS TEXT) FROM weir_seen WHERE sink = $1 AND source IN (%s) AND length(seen) >= %d`,
 		strings.Join(keys, ", "), fullDedupRowBytes), d.role)
 	if string(full) != strconv.Itoa(len(keys)) {
-		delete(d.fullRows, source)
+		delete(d.fullRowCounts, source)
 	}
 	return err
 }
@@ -120,6 +122,7 @@ func (d *dedupStore) put(tx Transaction, key string, value []byte) error {
 
 // saveRejectedLines records that a block (a record of several lines) was written except for some rejected lines. The
 // block cannot be added to the dedup set, because if it is delivered again, those lines must still become dead letters.
+// The entry is a row of weir_seen that has the block's ID in the column source.
 func (d *dedupStore) saveRejectedLines(tx Transaction, block *stream.Record, rejected rejectedLines) error {
 	if !d.enabled || !d.isUpsert {
 		return nil

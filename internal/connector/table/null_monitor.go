@@ -26,8 +26,10 @@ const (
 func WarnOfNullColumns(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
 	m := &nullMonitor{Sink: s, extractor: newValueExtractor(columns, nil), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	for i, c := range columns {
-		if !c.IsLine() {
-			m.columns = append(m.columns, monitoredColumn{Column: c, index: i, count: fieldpath.Count{What: "the column " + c.Name + " (" + c.sourceText() + ")"}})
+		if !c.IsLine() { // a column that holds the entire line is never NULL
+			// What is the column's label in the warning.
+			m.columns = append(m.columns, monitoredColumn{Column: c, index: i,
+				count: fieldpath.Count{What: "the column " + c.Name + " (" + c.sourceText() + ")"}})
 		}
 	}
 	return m
@@ -48,9 +50,9 @@ type nullMonitor struct {
 // monitoredColumn is a column that holds a header or a JSON field, and so may be NULL.
 type monitoredColumn struct {
 	Column
-	index       int  // among all columns of the table
-	lastWasNull bool // in the last sampled row, which stands in for the rows up to the next sample
-	count       fieldpath.Count
+	index       int             // among all columns of the table
+	lastWasNull bool            // in the last sampled row, which stands in for the rows up to the next sample
+	count       fieldpath.Count // rows examined (Lines), and how many of them were NULL (Missing)
 }
 
 func (m *nullMonitor) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
@@ -73,7 +75,8 @@ func (m *nullMonitor) Write(ctx context.Context, records []stream.Record, seen s
 	return nil
 }
 
-// Missing implements fieldpath.MissingCounter. It returns an estimate of the number of rows in which each column was NULL.
+// Missing returns an estimate of the number of rows in which each column was NULL, for the node's status. It implements
+// fieldpath.MissingCounter.
 func (m *nullMonitor) Missing() []fieldpath.Count {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -81,7 +84,7 @@ func (m *nullMonitor) Missing() []fieldpath.Count {
 }
 
 func (m *nullMonitor) countRow(ctx context.Context, r *Row) {
-	if m.extractor.shouldSkip(*r) {
+	if m.extractor.shouldSkip(*r) { // a blank line in JSON input produces no row
 		return
 	}
 	if m.rowCount < nullWarningRows || m.rowCount%nullSampleInterval == 0 {
@@ -92,6 +95,7 @@ func (m *nullMonitor) countRow(ctx context.Context, r *Row) {
 		for i := range m.columns {
 			c := &m.columns[i]
 			c.lastWasNull = values[c.index].Kind == jq.Null
+			// For the first few NULLs, look for a similar name in the row, and store it in Near for a "did you mean" hint.
 			if c.lastWasNull && c.count.WantsSample() {
 				c.count.Near = c.suggestSource(r)
 			}
@@ -125,7 +129,7 @@ func (c Column) suggestSource(r *Row) string {
 	} else {
 		c.JSON = fieldpath.SuggestPath(c.JSON, r.Body)
 	}
-	if c.IsLine() {
+	if c.IsLine() { // both Header and JSON are empty, so nothing similar was found
 		return ""
 	}
 	return c.sourceText()

@@ -15,9 +15,9 @@ import (
 // batch under a savepoint, and bisects the batches that fail until it has isolated single rows.
 //
 // If a single row fails with an error that clearly blames it, the row is rejected. If the error is unclassified (a
-// store.UnclassifiedError, as from a trigger), the row is undecided, since the database may be failing for all rows. The success
-// of a later row is evidence against the undecided ones, and if that happens in two transactions, they are rejected.
-// A transaction with an undecided row is never committed.
+// store.UnclassifiedError, as from a trigger), the row is undecided, since the database may be failing for all rows.
+// The success of a later row is evidence against the undecided ones, and if that happens in two transactions, they are
+// rejected. A transaction with an undecided row is never committed.
 type rowBisector struct {
 	writer *Writer
 	tx     Transaction
@@ -40,8 +40,9 @@ type undecidedRow struct {
 }
 
 // run inserts the rows of the records, and returns nil if the transaction may commit. It returns errRollback if a row
-// is still undecided, or if a row was rejected and there are several records.
-func (b *rowBisector) run(records []stream.Record, seen stream.Seen) error {
+// is still undecided. It also does so if a row was rejected and there are several records, because Write can report
+// rejected lines only for a single record. dedupUpdate is stored with the rows if none was rejected.
+func (b *rowBisector) run(records []stream.Record, dedupUpdate stream.Seen) error {
 	err := forEachRowBatch(records, func(batch []Row) error {
 		batch = slices.DeleteFunc(batch, b.rejectIfKnownBad)
 		return bisect.Search(0, len(batch), func(lo, hi int) (bool, error) { return b.tryInsert(batch[lo:hi]) })
@@ -52,7 +53,7 @@ func (b *rowBisector) run(records []stream.Record, seen stream.Seen) error {
 	case b.needsRerun, len(b.undecided) > 0, len(b.rejected) > 0 && len(records) > 1:
 		return errRollback
 	case len(b.rejected) == 0:
-		return b.writer.dedup.save(b.tx, seen)
+		return b.writer.dedup.save(b.tx, dedupUpdate)
 	case !isBlock(&records[0]):
 		return nil
 	}
@@ -89,10 +90,11 @@ func (b *rowBisector) tryInsert(rows []Row) (split bool, err error) {
 		return false, err
 	case len(rows) > 1:
 		return true, nil
-	case errors.Is(err, ErrDuplicate):
+	case errors.Is(err, ErrDuplicate): // the row is already stored
 	case store.IsUnclassified(err):
 		b.undecided = append(b.undecided, undecidedRow{rows[0], err, time.Now()})
-		if len(b.undecided) >= minFailureStreak+b.writer.extraStreak || time.Since(b.undecided[0].failedAt) > failureStreakTimeout {
+		// After too many undecided rows in succession, the database is probably broken. Stop instead of trying every row.
+		if len(b.undecided) >= minFailureStreak+b.writer.extraFailuresAllowed || time.Since(b.undecided[0].failedAt) > failureStreakTimeout {
 			return false, errRollback
 		}
 	default:

@@ -86,7 +86,8 @@ func NewLineValidator(cfg Config) connector.RejectFunc {
 	return func(r *stream.Record) (failed stream.FailedLines) {
 		_ = forEachRowBatch([]stream.Record{*r}, func(batch []Row) error { // The callback never fails.
 			for _, row := range batch {
-				if _, err := extractor.extractValues(context.Background(), &row); err != nil && !extractor.shouldSkip(row) { // Extracting a field never blocks.
+				// Extracting a field never blocks. A blank line in JSON input is skipped, and does not count as failed.
+				if _, err := extractor.extractValues(context.Background(), &row); err != nil && !extractor.shouldSkip(row) {
 					failed = append(failed, stream.FailedLine{Index: int(row.Line), Body: row.Body, Err: errors.New(err.Error())})
 				}
 			}

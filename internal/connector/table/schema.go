@@ -18,8 +18,8 @@ type Config struct {
 	// order. A line that has no value for the key is a stream.Poison, and becomes a dead letter.
 	Upsert []string
 
-	// Endless marks the input as unbounded, and makes the sink wait forever for a table that accepts no rows. Otherwise
-	// the sink fails after 5 minutes, or after 30 s if the table has never accepted a row.
+	// Endless is true if the input is unbounded. The sink then waits forever for a table that accepts no rows. Otherwise
+	// it fails after 5 minutes, or after 30 s if the table has never accepted a row.
 	Endless bool
 
 	Role string       // "pipeline/role"; identifies the sink's dedup state in the table weir_seen
@@ -102,7 +102,7 @@ func (s Schema) CreateTableSQL(table, idType, jsonFieldType string) string {
 	}
 	for _, c := range s.Columns {
 		switch {
-		case c.IsLine():
+		case c.IsLine(): // the column holds the entire line, and not a header or a field
 			columns = append(columns, c.Quoted()+" TEXT NOT NULL")
 		case c.JSON != "":
 			columns = append(columns, c.Quoted()+" "+jsonFieldType)

@@ -33,7 +33,7 @@ type Value struct {
 // The extractor scans each line once and does not allocate for it. It is not safe for concurrent use.
 type valueExtractor struct {
 	columns         []columnSource
-	machine         *jq.Machine // nil if no column holds a JSON field
+	jqMachine       *jq.Machine // parses each line, and selects its top-level fields; nil if no column holds a JSON field
 	firstJSONColumn string      // name of the first column that does, for error messages
 
 	values []Value // reused for the result of extractValues
@@ -49,8 +49,8 @@ type columnSource struct {
 	notNull      bool // the column is NOT NULL; if it has a JSON type, null is stored as a JSON value
 
 	path fieldpath.Path
-	// filterIndex selects the column's filter in the jq machine, if path is a plain member name. The scan that validates
-	// the line has then already located the member.
+	// filterIndex is the index of the jq filter that selects the column's field. It is used only if path is a plain
+	// top-level name, since the scan that validates the line has then already located that member.
 	filterIndex int
 }
 
@@ -73,7 +73,7 @@ func newValueExtractor(columns []Column, upsert []string) *valueExtractor {
 		if err != nil {
 			panic(err) // cannot happen, since all names are quoted
 		}
-		e.machine = program.NewMachine(math.MaxInt32) // needs no size limit, since a field is no longer than its record
+		e.jqMachine = program.NewMachine(math.MaxInt32) // needs no size limit, since a field is no longer than its record
 	}
 	return e
 }
@@ -111,7 +111,7 @@ func (e *valueExtractor) wrapTransaction(ctx context.Context, fn func(Transactio
 // extractValues returns the column values of a row. They are valid until the next call. If the line does not fit the
 // columns, the error is a stream.Poison, which makes it a dead letter.
 func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, err error) {
-	line := fieldpath.TrimLine(r.Body)
+	line := fieldpath.TrimLine(r.Body) // strips a byte order mark and a trailing CR
 	if err := e.scanLine(line); err != nil {
 		return nil, stream.Poison(err)
 	}
@@ -124,8 +124,9 @@ func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, 
 		v := Value{Kind: jq.String}
 		start := len(e.buf)
 		switch {
-		case c.IsLine():
+		case c.IsLine(): // the column holds the entire line
 			v.Text = line
+			// Store the untrimmed bytes if the column is binary, or if the row is not text and the column is not JSON.
 			if len(line) < len(r.Body) && (c.isBinaryType || !c.isJSONType && !isTextLine(r)) {
 				v.Text = r.Body
 			}
@@ -151,6 +152,7 @@ func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, 
 			v.Text = e.decodeByteaHex(v.Text)
 		}
 		if v.Kind == jq.Null && c.isJSONType && c.notNull {
+			// The field may be present as the literal null. A NOT NULL column of a JSON type stores that as a JSON value.
 			if null := c.path.FindRaw(line); len(null) > 0 {
 				v = Value{jq.String, null}
 			}
@@ -177,19 +179,20 @@ func (e *valueExtractor) decodeByteaHex(text []byte) []byte {
 
 // isTextLine reports whether a row is a line of text, as opposed to an entire file or binary data.
 func isTextLine(r *Row) bool {
+	// The header stream.HeaderRecord has the value RecordFile if the record is an entire file.
 	return r.header[stream.HeaderRecord] != stream.RecordFile && utf8.Valid(r.Body) && bytes.IndexByte(r.Body, 0) < 0
 }
 
 // scanLine validates a line as a JSON object and loads it into the jq machine, if any column holds a JSON field.
 func (e *valueExtractor) scanLine(line []byte) error {
 	const notObjectFormat = "column %s needs a JSON object, and the line is none"
-	if e.machine == nil {
+	if e.jqMachine == nil {
 		return nil
 	}
 	if !bytes.HasPrefix(bytes.TrimLeft(line, " \t\r\n"), []byte("{")) {
 		return fmt.Errorf(notObjectFormat, e.firstJSONColumn)
 	}
-	if err := e.machine.Load(line); err != nil {
+	if err := e.jqMachine.Load(line); err != nil {
 		return fmt.Errorf(notObjectFormat+" (%w)", e.firstJSONColumn, err)
 	}
 	return nil
@@ -200,7 +203,7 @@ func (e *valueExtractor) scanLine(line []byte) error {
 func (e *valueExtractor) appendField(ctx context.Context, c *columnSource, line []byte) (jq.Kind, error) {
 	var raw []byte
 	if c.path.IsPlainName() {
-		found, err := e.machine.Run(ctx, c.filterIndex) // selecting a member always yields exactly one output
+		found, err := e.jqMachine.Run(ctx, c.filterIndex) // selecting a member always yields exactly one output
 		if err != nil || found[0].Kind() == jq.Null {
 			return jq.Null, err
 		}

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// minFailureStreak is the number of consecutive undecided rows after which the first bisection stops, so that a
-	// broken database is not tried for every row. Each further bisection goes about eight times as far, up to
+	// minFailureStreak is the number of consecutive undecided rows (see Writer) after which the first bisection stops, so
+	// that a broken database is not tried for every row. Each further bisection goes about eight times as far, up to
 	// maxFailureStreak.
 	minFailureStreak = 16
 	maxFailureStreak = 1 << 20
@@ -27,11 +27,11 @@ const (
 	failureStreakTimeout = 10 * time.Second
 	// maxBisectionsPerWrite is large enough for the streak limit to grow to its maximum within one Write.
 	maxBisectionsPerWrite = 20
-	// maxTrackedFailures bounds Writer.suspects and Writer.badLines. A map that exceeds it is cleared, and its rows are
-	// simply tested again.
+	// maxTrackedFailures bounds Writer.inconclusiveRows and Writer.badLines. A map that exceeds it is cleared, and its
+	// rows are simply tested again.
 	maxTrackedFailures = 1 << 16
-	// minStallDelay is the minimum time between two attempts at records whose rows remain undecided.
-	minStallDelay = time.Second
+	// minDeferDelay is the minimum time between two attempts at records whose rows remain undecided.
+	minDeferDelay = time.Second
 )
 
 // errSplitBatch makes the caller of Write retry with fewer records, until it has found the one with the bad lines.
@@ -61,22 +61,23 @@ type Writer struct {
 	// knownGoodRow is a copy of the last committed row, with its ID inverted so that no real record has it.
 	knownGoodRow *Row
 	commitCount  uint64 // transactions that stored rows
-	// suspects holds the rows that failed a probe inconclusively, each with the commitCount at that time.
-	suspects map[rowID]uint64
+	// inconclusiveRows holds the rows that failed a probe without proof of fault, each with the commitCount at that time.
+	inconclusiveRows map[rowID]uint64
 	// badLines holds the lines that failed while other rows succeeded, until their record has been written.
-	badLines    map[stream.ID]map[int32]error
-	extraStreak int // how far the next bisection may go beyond minFailureStreak
+	badLines             map[stream.ID]map[int32]error
+	extraFailuresAllowed int // how far the next bisection may go beyond minFailureStreak
 
-	stalled      map[stream.ID]bool // records of the last deferred Write; until stalledUntil, Write returns stallErr for them
-	stallErr     error
-	stalledUntil time.Time
+	// deferredRecords holds the records of the last deferred Write. Until deferredUntil, Write returns deferErr for them.
+	deferredRecords map[stream.ID]bool
+	deferErr        error
+	deferredUntil   time.Time
 }
 
 // NewWriter returns a Writer for the table that cfg describes.
 func NewWriter(db Database, cfg Config) *Writer {
 	return &Writer{
-		Schema: newSchema(cfg), db: db, retryBudget: store.RetryBudget{Endless: cfg.Endless},
-		dedup: dedupStore{role: cfg.Role, enabled: true, isUpsert: len(cfg.Upsert) > 0, fullRows: make(map[uint64]int)},
+		Schema: newSchema(cfg), db: db, retryBudget: store.RetryBudget{Endless: cfg.Endless}, // Endless: unbounded input, so retry forever
+		dedup: dedupStore{role: cfg.Role, enabled: true, isUpsert: len(cfg.Upsert) > 0, fullRowCounts: make(map[uint64]int)},
 		log:   cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
 }
@@ -106,22 +107,22 @@ type rowID struct {
 func rowIDOf(r *Row) rowID { return rowID{store.ParseID(r.ID), r.Line} }
 
 // Load implements stream.Sink. It returns the stored dedup set of a source.
-func (w *Writer) Load(ctx context.Context, source uint64) (seen []byte, err error) {
-	err = w.transact(ctx, false, func(tx Transaction) (err error) {
-		seen, err = w.dedup.load(tx, source)
+func (w *Writer) Load(ctx context.Context, source uint64) (encodedSet []byte, err error) {
+	err = w.transact(ctx, false, func(tx Transaction) (err error) { // false: no savepoints
+		encodedSet, err = w.dedup.load(tx, source)
 		return err
 	})
 	if store.IsUnclassified(err) {
 		err = w.retryBudget.WrapError(store.Unclassified, err)
 	}
-	return seen, err
+	return encodedSet, err
 }
 
 // Write implements stream.Sink. It writes the rows of all records in one transaction. If the only record is a block
 // of lines and the table rejects some of them, Write stores the others and returns the bad ones in a stream.Poison.
-func (w *Writer) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
-	if time.Now().Before(w.stalledUntil) && !slices.ContainsFunc(records, func(r stream.Record) bool { return !w.stalled[r.ID] }) {
-		return w.stallErr // the caller is retrying a subset of the records that were just deferred
+func (w *Writer) Write(ctx context.Context, records []stream.Record, dedupUpdate stream.Seen) error {
+	if time.Now().Before(w.deferredUntil) && !slices.ContainsFunc(records, func(r stream.Record) bool { return !w.deferredRecords[r.ID] }) {
+		return w.deferErr // the caller is retrying a subset of the records that were just deferred
 	}
 	if len(records) > 1 && len(w.badLines) > 0 && slices.ContainsFunc(records, func(r stream.Record) bool { return w.badLines[r.ID] != nil }) {
 		return errSplitBatch
@@ -134,13 +135,13 @@ func (w *Writer) Write(ctx context.Context, records []stream.Record, seen stream
 		if err := forEachRowBatch(records, tx.Insert); err != nil {
 			return err
 		}
-		return w.dedup.save(tx, seen)
+		return w.dedup.save(tx, dedupUpdate)
 	})
 	switch {
 	case err == nil && len(rejected) == 0:
 		w.recordCommit(lastNonBlankRow(records))
 	case store.IsUnclassified(err), len(records) == 1 && stream.IsPoison(err) && isBlock(&records[0]):
-		rejected, err = w.isolateBadRows(ctx, records, seen, err)
+		rejected, err = w.isolateBadRows(ctx, records, dedupUpdate, err)
 	}
 	if len(records) == 1 && !stream.IsDeferred(err) {
 		delete(w.badLines, records[0].ID)
@@ -160,14 +161,14 @@ func (w *Writer) recordCommit(r *Row) {
 	if r == nil {
 		return
 	}
-	if w.stallErr != nil {
+	if w.deferErr != nil {
 		w.log.Info("sink goes on")
 	}
 	w.commitCount++
 	w.retryBudget.RecordSuccess()
-	w.extraStreak = 0
-	w.stalled = nil
-	w.stallErr = nil
+	w.extraFailuresAllowed = 0
+	w.deferredRecords = nil
+	w.deferErr = nil
 	if len(r.Body) > fullBatchBytes {
 		return
 	}
@@ -179,13 +180,13 @@ func (w *Writer) recordCommit(r *Row) {
 
 // isolateBadRows bisects the records repeatedly, until each row is either inserted or proven bad, and commits only
 // then. cause is the error of the plain attempt.
-func (w *Writer) isolateBadRows(ctx context.Context, records []stream.Record, seen stream.Seen, cause error) (rejectedLines, error) {
+func (w *Writer) isolateBadRows(ctx context.Context, records []stream.Record, dedupUpdate stream.Seen, cause error) (rejectedLines, error) {
 	startedAt, failedBeforeSuccess := time.Now(), make(map[rowID]bool)
 	for range maxBisectionsPerWrite {
 		var bisector rowBisector
-		err := w.transact(ctx, true, func(tx Transaction) error {
+		err := w.transact(ctx, true, func(tx Transaction) error { // true: each insert has a savepoint
 			bisector = rowBisector{writer: w, tx: tx, rejected: make(rejectedLines), failedBeforeSuccess: failedBeforeSuccess}
-			return bisector.run(records, seen)
+			return bisector.run(records, dedupUpdate)
 		})
 		if store.IsUnclassified(err) { // the error did not come from inserting a row
 			return nil, w.deferRecords(records, err, startedAt)
@@ -198,7 +199,7 @@ func (w *Writer) isolateBadRows(ctx context.Context, records []stream.Record, se
 		}
 		if len(bisector.undecided) > 0 {
 			cause = bisector.undecided[0].err
-			w.extraStreak = min(8*(w.extraStreak+minFailureStreak), maxFailureStreak)
+			w.extraFailuresAllowed = min(8*(w.extraFailuresAllowed+minFailureStreak), maxFailureStreak)
 		}
 		foundBad, err := w.probeUndecidedRows(ctx, bisector.undecided, bisector.lastInserted)
 		switch {
@@ -223,8 +224,8 @@ func (w *Writer) probeUndecidedRows(ctx context.Context, undecided []undecidedRo
 	if len(undecided) == 0 {
 		return false, nil
 	}
-	controlIsStored := control == nil && w.knownGoodRow != nil
-	if controlIsStored {
+	controlIsCommitted := control == nil && w.knownGoodRow != nil
+	if controlIsCommitted {
 		control = w.knownGoodRow
 	}
 	probes := []*Row{control}
@@ -239,27 +240,29 @@ func (w *Writer) probeUndecidedRows(ctx context.Context, undecided []undecidedRo
 		}
 	}
 	before, after := results[0], results[len(probes)]
-	if w.suspects == nil || len(w.suspects) > maxTrackedFailures {
-		w.suspects = make(map[rowID]uint64)
+	if w.inconclusiveRows == nil || len(w.inconclusiveRows) > maxTrackedFailures {
+		w.inconclusiveRows = make(map[rowID]uint64)
 	}
 	for i, r := range probes[1:] {
 		id, rowErr := rowIDOf(r), results[i+1]
-		commitsAtFailure, isSuspect := w.suspects[id]
+		commitsAtFailure, failedBefore := w.inconclusiveRows[id]
 		controlPassed := func(result error) bool {
-			if unclassified, _ := errors.AsType[store.UnclassifiedError](rowErr); controlIsStored && unclassified.Late {
+			// Late means that the row may have failed in a trigger that runs after the unique keys are checked. A control row
+			// that a unique key rejects never reaches that trigger, so only a successful insert counts.
+			if unclassified, _ := errors.AsType[store.UnclassifiedError](rowErr); controlIsCommitted && unclassified.Late {
 				return result == nil && !w.IsUpsert() // with upsert, the control row is an update, which fires no insert trigger
 			}
-			return result == nil || controlIsStored && stream.IsPoison(result) // another unique key may reject the copy of a stored row
+			return result == nil || controlIsCommitted && stream.IsPoison(result) // another unique key may reject the copy of a stored row
 		}
 		switch {
 		case rowErr == nil:
-			delete(w.suspects, id)
+			delete(w.inconclusiveRows, id)
 		case controlPassed(before) && controlPassed(after),
-			isSuspect && commitsAtFailure < w.commitCount && (after == nil || after.Error() != rowErr.Error()):
+			failedBefore && commitsAtFailure < w.commitCount && (after == nil || after.Error() != rowErr.Error()):
 			w.markBadLine(id, rowErr)
 			foundBad = true
 		default:
-			w.suspects[id] = w.commitCount
+			w.inconclusiveRows[id] = w.commitCount
 		}
 	}
 	return foundBad, nil
@@ -301,7 +304,7 @@ func (w *Writer) markBadLine(id rowID, reason error) {
 		w.badLines[id.record] = make(map[int32]error)
 	}
 	w.badLines[id.record][id.line] = reason
-	delete(w.suspects, id)
+	delete(w.inconclusiveRows, id)
 }
 
 // deferRecords returns a stream.Defer for records whose failure may be the database's fault. Other records can be
@@ -311,15 +314,15 @@ func (w *Writer) deferRecords(records []stream.Record, cause error, startedAt ti
 	if fatal := w.retryBudget.RecordFailure(err); fatal != nil {
 		return fatal
 	}
-	if w.stallErr == nil {
+	if w.deferErr == nil {
 		w.log.Warn("sink waits", "err", err)
 	}
-	delay := max(minStallDelay, time.Since(startedAt))
-	w.stalled = make(map[stream.ID]bool, len(records))
-	w.stallErr = stream.Defer(delay, err)
-	w.stalledUntil = time.Now().Add(delay)
+	delay := max(minDeferDelay, time.Since(startedAt))
+	w.deferredRecords = make(map[stream.ID]bool, len(records))
+	w.deferErr = stream.Defer(delay, err)
+	w.deferredUntil = time.Now().Add(delay)
 	for i := range records {
-		w.stalled[records[i].ID] = true
+		w.deferredRecords[records[i].ID] = true
 	}
-	return w.stallErr
+	return w.deferErr
 }

@@ -117,7 +117,7 @@ func WriteFile(t testing.TB, dir, name, text string) string {
 	return path
 }
 
-// TotalLag returns the lag after pos, summed over all partitions.
+// TotalLag returns the lag after pos, summed over all partitions. In the result, Behind is the amount of unacked input.
 func TotalLag(t *testing.T, tp stream.Tap, pos stream.Position) (sum stream.Lag) {
 	t.Helper()
 	parts, err := tp.Partitions(t.Context())

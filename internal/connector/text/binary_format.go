@@ -13,10 +13,10 @@ import (
 
 // A binaryFormat is a non-text file format that is recognized by its magic number.
 type binaryFormat struct {
-	name      string
-	magic     []string // the possible prefixes of a file; '?' matches any byte
-	tool      string   // a command that prints the text in such a file
-	supported bool     // File taps decompress this format themselves.
+	name           string
+	magic          []string // the possible prefixes of a file; '?' matches any byte
+	extractCommand string   // a command that prints the text in such a file
+	canDecompress  bool     // File taps decompress this format themselves.
 }
 
 // maxMagicBytes is how many leading bytes are needed to identify a format.
@@ -56,7 +56,7 @@ func detectBinaryFormat(head []byte) *binaryFormat {
 // isPartialCompressionMagic reports whether head is a prefix of the magic number of gzip or zstd.
 func isPartialCompressionMagic(head []byte) bool {
 	isPrefixOf := func(magic string) bool { return len(head) <= len(magic) && magic[:len(head)] == string(head) }
-	return slices.ContainsFunc(binaryFormats, func(f binaryFormat) bool { return f.supported && slices.ContainsFunc(f.magic, isPrefixOf) })
+	return slices.ContainsFunc(binaryFormats, func(f binaryFormat) bool { return f.canDecompress && slices.ContainsFunc(f.magic, isPrefixOf) })
 }
 
 // RejectUnsupportedFormat returns a *FormatError if f is in a binary format that taps cannot decompress. A pipe always
@@ -64,7 +64,7 @@ func isPartialCompressionMagic(head []byte) bool {
 func RejectUnsupportedFormat(f InputFile) error {
 	var head [maxMagicBytes]byte
 	n, _ := f.ReadAt(head[:], 0) // The next read will hit and report any error.
-	if format := detectBinaryFormat(head[:n]); format != nil && !format.supported {
+	if format := detectBinaryFormat(head[:n]); format != nil && !format.canDecompress {
 		return &FormatError{f.Name(), format}
 	}
 	return nil
@@ -80,17 +80,17 @@ func (r *Reader) checkIsText(head []byte) error {
 	return rejectBinary(name, head, r.allowsBinary)
 }
 
-// rejectBinary returns an error if head starts with a UTF-16 byte order mark or, unless raw is set, with the magic
-// number of a binary format.
-func rejectBinary(name string, head []byte, raw bool) error {
+// rejectBinary returns an error if head starts with a UTF-16 byte order mark or, unless allowsBinary is set, with the
+// magic number of a binary format.
+func rejectBinary(name string, head []byte, allowsBinary bool) error {
 	if HasUTF16BOM(head) {
 		return &EncodingError{name}
 	}
-	if format := detectBinaryFormat(head); format != nil && !raw {
+	if format := detectBinaryFormat(head); format != nil && !allowsBinary {
 		if format.name == parquetFormat.name {
 			return unseekableParquetError(name)
 		}
-		return BadDataErrorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)
+		return BadDataErrorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.extractCommand)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (e *FormatError) Error() string {
 		return unseekableParquetError(e.file).Error()
 	}
 	text := fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it by tap: {sh: '%s PATH'}, or set records: file",
-		e.file, e.name, e.tool)
+		e.file, e.name, e.extractCommand)
 	if e.name == "zip" {
 		text += "; if it is a workbook, save the sheet as CSV"
 	}
@@ -116,8 +116,8 @@ func (e *FormatError) Error() string {
 // ExitCode returns EX_DATAERR from sysexits.h.
 func (e *FormatError) ExitCode() int { return 65 }
 
-// checkIsJSONLines rejects a file that should be JSON Lines, does not start that way, and was not converted. Without
-// this check every line of the file would become a dead letter.
+// checkIsJSONLines rejects a file that should be JSON Lines but does not start that way. pending is the buffered text,
+// after any conversion from other JSON layouts. Without this check every line of the file would become a dead letter.
 func (r *Reader) checkIsJSONLines(pending []byte) error {
 	if !r.expectsJSON || len(pending) == 0 {
 		return nil
@@ -126,8 +126,10 @@ func (r *Reader) checkIsJSONLines(pending []byte) error {
 	if offset != 0 {
 		return nil
 	}
+	// After log rotation, an unbounded tap starts another file at offset 0. If the source cannot skip that file, an error
+	// would stop the tap, so the file is accepted and its lines become dead letters.
 	if _, canSkipFile := r.src.(FileSkipper); r.unbounded && !canSkipFile && r.bytesBefore > 0 {
-		return nil // A rotated file must not stop an unbounded tap. Its lines become dead letters.
+		return nil
 	}
 	if problem := jsonl.DiagnoseInput(pending); problem != "" {
 		return BadDataErrorf("%s %s", name, problem)

@@ -23,12 +23,12 @@ type Cutter struct {
 	sawNUL bool // The input contains a NUL byte.
 }
 
-// NewCutter returns a Cutter that reads f and never closes it. Only the fields RecordMax, Workers, BlockMax and Spread
-// of cfg apply.
+// NewCutter returns a Cutter that reads f and never closes it. Only the fields of cfg that determine block sizes apply:
+// RecordMax, Workers, BlockMax and Spread.
 func NewCutter(f *os.File, cfg Config) *Cutter {
 	cfg.Block = true
 	src := newStdinSource(f, cfg)
-	return &Cutter{reader: Reader{src: src, rule: NewFramingRule(cfg, FrameAvailableLines), spread: cfg.Spread}, src: src}
+	return &Cutter{reader: Reader{src: src, rule: NewFramingRule(cfg, FrameAvailableLines), blockLimiter: cfg.Spread}, src: src}
 }
 
 // Next returns the next block, which is valid until the next call. Only the last block may lack its final newline. Next
@@ -36,7 +36,7 @@ func NewCutter(f *os.File, cfg Config) *Cutter {
 // RecordMax.
 func (c *Cutter) Next(ctx context.Context) ([]byte, error) {
 	for r := &c.reader; ; {
-		pending := r.buf[r.head:]
+		pending := r.buf[r.head:] // read from f, but not yet returned
 		switch n, ok := r.nextRecordLen(pending, r.atEOF); {
 		case !ok || c.sawNUL:
 			return nil, ErrNoLines
@@ -82,14 +82,15 @@ func (c *Cutter) Rest(ctx context.Context, w io.Writer) error {
 // An AdaptiveSplitter is a Cutter whose caller can request larger blocks, and owns the blocks that it receives.
 type AdaptiveSplitter struct {
 	cutter         *Cutter
-	requestedBytes int // bytes
+	requestedBytes int // the block size that the caller last passed to Next
 }
 
-// NewAdaptiveSplitter wraps a Cutter that was created with Config.Workers set.
+// NewAdaptiveSplitter wraps a Cutter that was created with Config.Workers set. Such a Cutter derives a target block size
+// from the size of the input and the number of workers, and the splitter raises that target on request.
 func NewAdaptiveSplitter(c *Cutter) *AdaptiveSplitter {
 	s := &AdaptiveSplitter{cutter: c}
-	basePlan := c.src.plannedBlockBytes
-	c.src.plannedBlockBytes = func() int { return max(basePlan(), s.requestedBytes) }
+	defaultBlockBytes := c.src.plannedBlockBytes
+	c.src.plannedBlockBytes = func() int { return max(defaultBlockBytes(), s.requestedBytes) }
 	return s
 }
 
@@ -98,7 +99,8 @@ func NewAdaptiveSplitter(c *Cutter) *AdaptiveSplitter {
 func (s *AdaptiveSplitter) Next(ctx context.Context, size int, newBuffer func() []byte) ([]byte, error) {
 	s.requestedBytes = size
 	r := &s.cutter.reader
-	r.rule.Block = max(r.rule.Block, size) // Apply the size to buffered input too.
+	// rule.Block is the target block size. Set it directly too, so that it applies to input that is already buffered.
+	r.rule.Block = max(r.rule.Block, size)
 	block, err := s.cutter.Next(ctx)
 	if len(block) <= DefaultMaxBlockBytes || r.head != len(block) {
 		return bytes.Clone(block), err

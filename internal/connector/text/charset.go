@@ -112,8 +112,9 @@ func (s *charset) hasUndecodableBytes(text, raw []byte) bool {
 	return err != nil || bytes.Count(raw, encodedReplacement) < replaced
 }
 
-// DecodesLines reports whether the line reader itself converts a file to UTF-8, while offsets count the undecoded
-// bytes. In that mode a record never spans two files.
+// DecodesLines reports whether the conversion to UTF-8 is done by Reader, which splits text into lines, while offsets
+// count the undecoded bytes. In that mode a record never spans two files. CSV and input with a JSONPath are decoded by
+// their own converters, and with c.Files each file is one record of unchanged bytes.
 func DecodesLines(c Config) bool { return c.Encoding != "" && !c.CSV && !c.Files && c.JSONPath == "" }
 
 // DetectRowFormat returns the format with which a caller can find the row boundaries of CSV, or the line boundaries of
@@ -121,7 +122,7 @@ func DecodesLines(c Config) bool { return c.Encoding != "" && !c.CSV && !c.Files
 // parsed.
 func DetectRowFormat(c Config, in io.Reader) *csv.FileFormat {
 	if c.CSV {
-		f, _ := csv.ReadFormat(in, Dialect(c), MaxRecordBytes(c), false)
+		f, _ := csv.ReadFormat(in, Dialect(c), MaxRecordBytes(c), false) // false: use the current CSV parser, not the legacy one
 		return f
 	}
 	head, _ := io.ReadAll(io.LimitReader(in, maxBOMBytes)) // The line reader will hit and report any error.
@@ -142,8 +143,10 @@ func SplitsEvent(c Config, head, around []byte, offset int) bool {
 		around, _ = s.appendUTF8(nil, around, true)
 	}
 	lastLineStart := bytes.LastIndexByte(bytes.TrimSuffix(before, newline), '\n') + 1
-	_, e := NewEventJoiner(c).Next(nil, around[lastLineStart:], ConsumedAhead{}, InputEnded)
-	return e.Reach > len(before)-lastLineStart
+	// Parse the event that starts at the last line before offset, as if no earlier event had consumed any of its lines.
+	// Reach is the offset at which that event ends.
+	_, event := NewEventJoiner(c).Next(nil, around[lastLineStart:], ConsumedAhead{}, InputEnded)
+	return event.Reach > len(before)-lastLineStart
 }
 
 // IsUTF16 reports whether c.Encoding is UTF-16.

@@ -38,7 +38,7 @@ type charsetDecoder struct {
 type decoderFileState struct {
 	charset      *charset // nil until it is detected
 	raw          []byte   // read from the source, and not yet part of a record
-	padding      int      // bytes that initCharset inserted at the start of raw
+	padding      int      // 1 if initCharset inserted a byte at the start of raw to realign UTF-16, and otherwise 0
 	decodedBytes int      // length of the prefix of raw that is already decoded
 	text         []byte   // decoded, and not yet returned by read
 	endErr       error    // io.EOF or ErrNextFile, to return once text is drained
@@ -137,11 +137,11 @@ func (d *charsetDecoder) initCharset() error {
 		d.decodedBytes = len(d.charset.bom)
 	}
 	if d.charset.isUTF16() && offset%2 == 1 {
-		// The reader of a followed file has skipped a leading NUL, which was half of a big-endian character or of a
-		// little-endian newline. Restore it to realign the code units.
+		// The source of a followed file skips leading NUL bytes. In UTF-16, an odd offset means that the skipped NUL was half
+		// of a big-endian character or of a little-endian newline. Restore it to realign the code units.
 		d.raw = slices.Insert(d.raw, 0, 0)
 		d.padding = 1
-		d.decodedBytes = 2 * bytes.IndexByte(d.charset.lineEnd, 0)
+		d.decodedBytes = 2 * bytes.IndexByte(d.charset.lineEnd, 0) // Skip the code unit if it is the little-endian newline.
 	}
 	return nil
 }
@@ -204,6 +204,8 @@ func (d *charsetDecoder) rawBytesOf(text []byte) []byte {
 	return d.rawBytesOfLines(bytes.Count(text, newline), !bytes.HasSuffix(text, newline))
 }
 
+// rawBytesOfLines returns the file bytes of the next complete lines, and of the incomplete line after them if
+// hasPartialLine is set.
 func (d *charsetDecoder) rawBytesOfLines(lines int, hasPartialLine bool) []byte {
 	if d.charset == nil {
 		return nil

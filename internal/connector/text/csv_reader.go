@@ -24,11 +24,11 @@ import (
 // the CSV text, so a reader that resumes within a file reopens that file to detect the format again.
 type CSVReader struct {
 	Reader
-	files  FileSource // the source, or nil if the source is a single stream
-	cfg    Config
-	legacy bool // The generation was started under the CSV parsing of the first releases.
-	// polled is set if the reader belongs to a PolledReader. Such a source knows its current file only after it has
-	// read from it.
+	files         FileSource // the source, or nil if the source is a single stream
+	cfg           Config
+	legacyParsing bool // The generation was started under the CSV parsing of the first releases.
+	// polled is set if the reader belongs to a PolledReader, whose source returns ErrWouldBlock instead of blocking. Such
+	// a source knows its current file only after it has read from it.
 	polled        bool
 	warningCounts map[string]int // how often each warning was logged
 
@@ -38,8 +38,8 @@ type CSVReader struct {
 	textBytes int
 	body      []byte // the JSON of its rows
 	rowCount  int
-	rowLines  []int // the line on which each row starts, if records are numbered
-	pruned    bool  // Further rows contain only the fields that later steps read.
+	rowLines  []int // the line on which each row starts, if records carry their line numbers
+	pruned    bool  // Further rows are pruned: they contain only the fields that later steps read.
 	// omittedBytes is how much JSON pruning has left out. It counts towards the target size, so that a pruned block
 	// ends where the unpruned one would.
 	omittedBytes int
@@ -49,7 +49,7 @@ type CSVReader struct {
 type csvFileState struct {
 	path           string          // "" until the file is started
 	format         *csv.FileFormat // nil until it is detected
-	uncertainSince time.Time       // when a live source first gave too few rows to be sure of the format
+	uncertainSince time.Time       // when a pipe or a program first gave too few rows to be sure of the format
 	// preambleBytes is the size of the unconsumed text before the first data row, such as titles and the header row. It
 	// is consumed together with the first record, so the first position in a file lies after both.
 	preambleBytes  int
@@ -57,7 +57,7 @@ type csvFileState struct {
 	uncountedBytes int64 // size of the file's prefix whose lines were not counted on resuming
 	hasRows        bool
 
-	hiveColumns []hivepath.Column // added to each row
+	hiveColumns []hivepath.Column // the columns from key=value directories in path, which are added to each row
 }
 
 // Dialect returns the CSV settings of c, with c.Encoding as the default encoding. Settings that c lacks are zero.
@@ -80,7 +80,7 @@ type FileSource interface {
 // NewCSVReader is like NewReader for CSV. If legacy is set, it parses rows as the first releases of weir did.
 func NewCSVReader(c Config, src Source, r FramingRule, bytesBefore int64, legacy bool) *CSVReader {
 	files, _ := src.(FileSource)
-	return &CSVReader{Reader: *NewReader(c, src, r, bytesBefore), files: files, cfg: c, legacy: legacy, warningCounts: make(map[string]int)}
+	return &CSVReader{Reader: *NewReader(c, src, r, bytesBefore), files: files, cfg: c, legacyParsing: legacy, warningCounts: make(map[string]int)}
 }
 
 // Resume prepares to read a file from offset on. It reopens the file to detect the format from its start.
@@ -91,24 +91,25 @@ func (r *CSVReader) Resume(path string, offset int64) error {
 		return err
 	}
 	defer in.Close() // The file is only read.
-	f, err := csv.ReadFormat(in, Dialect(r.cfg), MaxRecordBytes(r.cfg), r.legacy)
+	f, err := csv.ReadFormat(in, Dialect(r.cfg), MaxRecordBytes(r.cfg), r.legacyParsing)
 	if err != nil {
 		return r.withFileName(err)
 	}
 	r.setFormat(f)
-	if offset <= int64(f.Size) {
+	if offset <= int64(f.Size) { // Reading resumes within the preamble, which is f.Size bytes long.
 		r.preambleBytes -= int(offset)
 		return nil
 	}
 	r.csvFileState = csvFileState{path: path, format: f, line: 1, uncountedBytes: offset, hasRows: true, hiveColumns: r.hiveColumns}
 	if r.numberer != nil {
-		return r.countSkippedLines()
+		return r.countLinesBeforeResume()
 	}
 	return nil
 }
 
 // setFormat adopts the detected format of a file, and logs what is unusual or ambiguous about it.
 func (r *CSVReader) setFormat(f *csv.FileFormat) {
+	// A pruned row retains the fields that later steps read, and the start of the row, which error messages quote.
 	f.SetRequiredColumns(r.cfg.pruning.fields, fieldprune.ExcerptBytes)
 	r.format = f
 	r.hiveColumns = HiveColumns(r.cfg, r.path)
@@ -117,6 +118,7 @@ func (r *CSVReader) setFormat(f *csv.FileFormat) {
 	if found := strings.Join(f.Notes, "; "); found != "" {
 		r.warn(1, "detected the form of a CSV file", "form", found)
 	}
+	// Doubts are warnings about ambiguities that are too minor to reject the file.
 	for _, warning := range f.Doubts {
 		r.warn(1, "a CSV file may be misread", "why", warning)
 	}
@@ -176,7 +178,8 @@ func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 			if !complete {
 				err = r.fillOrNextFile(ctx)
 			} else if out, position := r.finishRecord(); len(out.Body) > 0 { // Otherwise all rows were empty.
-				r.marker.markIfEntered(&out, position)
+				// If the block was admitted for pruning (see collectRows), mark it as pruned, and track it until it is acked.
+				r.pruneMarker.markIfEntered(&out, position)
 				return out, position, nil
 			}
 		}
@@ -193,8 +196,8 @@ const formatDetectionTimeout = time.Second
 
 // detectFormat sets the format of the current file if the buffered text suffices, and otherwise reads more.
 func (r *CSVReader) detectFormat(ctx context.Context) error {
-	live := r.files == nil || r.polled || r.files.MayBlock()
-	f, err := csv.Detect(r.buf[r.head:], Dialect(r.cfg), MaxRecordBytes(r.cfg), r.atEOF || r.atFileEnd, live, r.legacy)
+	mayBlock := r.files == nil || r.polled || r.files.MayBlock()
+	f, err := csv.Detect(r.buf[r.head:], Dialect(r.cfg), MaxRecordBytes(r.cfg), r.atEOF || r.atFileEnd, mayBlock, r.legacyParsing)
 	switch {
 	case err != nil:
 		return err
@@ -203,12 +206,14 @@ func (r *CSVReader) detectFormat(ctx context.Context) error {
 	case r.uncertainSince.IsZero():
 		r.uncertainSince = time.Now()
 	}
+	// Sure means that more rows are unlikely to change the detected format.
 	if !f.Sure && r.polled {
 		if err := r.fill(ctx); err != ErrWouldBlock { // If no more data is available, detect from what is there.
 			return err
 		}
 	}
 	if f.Sure || r.polled || time.Since(r.uncertainSince) >= formatDetectionTimeout {
+		// Unclear is the reason why the file is too ambiguous to be read without a further setting.
 		if f.Unclear != "" {
 			return &csv.RowError{Why: f.Unclear}
 		}
@@ -319,22 +324,23 @@ func (r *Reader) setLineNumbers(out *stream.Out, numbers []int) {
 // limits the rows in the record; 0 means no limit.
 func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete bool, err error) {
 	limit, target := r.rule.RecordMax, r.rule.targetBytes(r.bytesBefore+int64(r.preambleBytes))
-	if r.spread != nil {
-		target = min(target, r.spread.targetBytes(r.bytesBefore+int64(r.preambleBytes), 0))
+	if r.blockLimiter != nil {
+		target = min(target, r.blockLimiter.targetBytes(r.bytesBefore+int64(r.preambleBytes), 0)) // Use smaller blocks if that keeps a cluster's workers busy.
 	}
-	window, windowFull := text[:min(len(text), limit+1)], len(text) > limit
+	scannable, atSizeLimit := text[:min(len(text), limit+1)], len(text) > limit
 	for len(r.body)+r.omittedBytes < target && r.textBytes < target && (maxRows == 0 || r.rowCount < maxRows) {
 		prevLen := len(r.body)
 		if prevLen > 0 {
 			r.body = append(r.body, '\n')
 		}
 		start, lines := len(r.body), 1
-		body, n, omitted := r.format.AppendPlain(r.body, window[r.textBytes:], r.pruned)
+		// Try the fast path for ordinary rows first. It returns n == 0 for any other row.
+		body, n, omitted := r.format.AppendPlain(r.body, scannable[r.textBytes:], r.pruned)
 		if n > 0 {
 			r.body = body
-		} else if r.textBytes < len(window) {
-			n, err = r.appendRow(window[r.textBytes:], atEOF && !windowFull, windowFull && r.textBytes == 0)
-			lines = r.format.CountLines(window[r.textBytes:][:n])
+		} else if r.textBytes < len(scannable) {
+			n, err = r.appendRow(scannable[r.textBytes:], atEOF && !atSizeLimit, atSizeLimit && r.textBytes == 0)
+			lines = r.format.CountLines(scannable[r.textBytes:][:n])
 		}
 		if r.hiveColumns != nil && err == nil {
 			r.body = hivepath.AddColumns(r.body, start, r.hiveColumns)
@@ -352,18 +358,21 @@ func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete 
 			return false, err
 		case err != nil:
 			return true, nil // This row starts the next record.
-		case n == 0 && windowFull && r.textBytes == 0:
+		case n == 0 && atSizeLimit && r.textBytes == 0:
 			return false, r.rowError("%s", csv.TooLongReason(limit))
 		case n == 0:
-			return r.textBytes > 0 && (windowFull || atEOF || r.rule.Cut == FrameAvailableLines), nil
+			return r.textBytes > 0 && (atSizeLimit || atEOF || r.rule.Cut == FrameAvailableLines), nil
 		}
 		r.textBytes, r.line = r.textBytes+n, r.line+lines
 		r.omittedBytes += omitted
 		if len(r.body) > prevLen {
 			r.rowCount++
 		}
-		if prevLen == 0 && len(r.body) > 0 && r.marker != nil && r.hiveColumns == nil {
-			r.pruned = fieldprune.HasAllFields(r.body, r.cfg.pruning.fields) && r.marker.tryEnterGate(r.bytesBefore)
+		// After a block's first row, decide whether to prune the rest. That row must have all required fields, because the
+		// warning about a misspelled field searches the other fields for a similar name. The marker must also admit the block,
+		// which it does not once some role needs complete rows.
+		if prevLen == 0 && len(r.body) > 0 && r.pruneMarker != nil && r.hiveColumns == nil {
+			r.pruned = fieldprune.HasAllFields(r.body, r.cfg.pruning.fields) && r.pruneMarker.tryEnterGate(r.bytesBefore)
 		}
 	}
 	return true, nil
@@ -371,18 +380,18 @@ func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete 
 
 // appendRow converts one row on the general path, and returns its size in text. It appends nothing for a row that is
 // skipped. See csv.FileFormat.Append.
-func (r *CSVReader) appendRow(text []byte, atEOF, windowFull bool) (n int, err error) {
+func (r *CSVReader) appendRow(text []byte, atEOF, atSizeLimit bool) (n int, err error) {
 	line := r.line
 	if r.uncountedBytes > 0 {
 		line = 0
 	}
-	r.body, n, err = r.format.Append(r.body, text, line, atEOF, windowFull)
+	r.body, n, err = r.format.Append(r.body, text, line, atEOF, atSizeLimit)
 	switch err {
 	case nil:
 	case csv.ErrNoValues, csv.ErrRepeatedHeader:
 		r.warn(1, err.Error())
 	case csv.ErrRagged:
-		err = r.countSkippedLines()
+		err = r.countLinesBeforeResume()
 		r.warn(maxWarnings, csv.ErrRagged.Error(), "line", r.line)
 		return n, err
 	default:
@@ -401,15 +410,15 @@ func (r *CSVReader) withFileName(err error) error {
 
 // rowError returns a *csv.RowError for the next row.
 func (r *CSVReader) rowError(format string, args ...any) error {
-	if err := r.countSkippedLines(); err != nil {
+	if err := r.countLinesBeforeResume(); err != nil {
 		return err
 	}
 	return &csv.RowError{Line: r.line, Why: fmt.Sprintf(format, args...)}
 }
 
-// countSkippedLines counts the lines before the offset at which reading resumed, which makes r.line a line number in
+// countLinesBeforeResume counts the lines before the offset at which reading resumed, which makes r.line a line number in
 // the whole file.
-func (r *CSVReader) countSkippedLines() error {
+func (r *CSVReader) countLinesBeforeResume() error {
 	if r.uncountedBytes == 0 {
 		return nil
 	}

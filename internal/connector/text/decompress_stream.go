@@ -24,8 +24,8 @@ type streamDecompressor struct {
 	err         error        // returned once out is drained
 
 	resume func() (error, bool) // resumes the decoder coroutine; nil if there is none
-	stop   func()
-	ctx    context.Context // the context of the read that last resumed the coroutine
+	stop   func()               // ends the coroutine; nil if there is none
+	ctx    context.Context      // the context of the read that last resumed the coroutine
 }
 
 // read is a readFunc that returns the decompressed text. The format is detected again for each file.
@@ -38,7 +38,8 @@ func (z *streamDecompressor) read(ctx context.Context, p []byte) (n int, err err
 		z.out.Write(p[:n])
 		z.err = err
 		z.formatKnown = err != nil || !isPartialCompressionMagic(z.out.Bytes())
-		if f := detectBinaryFormat(z.out.Bytes()); f != nil && f.supported {
+		// If the stream is compressed, start the decoder, and give it the bytes that were already read.
+		if f := detectBinaryFormat(z.out.Bytes()); f != nil && f.canDecompress {
 			head := z.out
 			z.out = bytes.Buffer{}
 			z.formatKnown = true
@@ -67,10 +68,10 @@ func (z *streamDecompressor) read(ctx context.Context, p []byte) (n int, err err
 
 // runDecoder is the body of the coroutine. It appends to z.out until the stream ends or fails, and then sets z.err. It
 // yields nil when z.out is full, or has data and the next read might block. It yields the error of an interrupted read.
-func (z *streamDecompressor) runDecoder(kind string, head io.Reader, yield func(error) bool) {
+func (z *streamDecompressor) runDecoder(compression string, head io.Reader, yield func(error) bool) {
 	var sourceErr error // a failure of the source, as opposed to corrupt data
 	input := readerFunc(func(p []byte) (int, error) {
-		for alive := sourceErr == nil && (z.out.Len() == 0 || yield(nil)); alive; {
+		for keepReading := sourceErr == nil && (z.out.Len() == 0 || yield(nil)); keepReading; {
 			n, err := z.readInput(z.ctx, p)
 			if !isInterrupted(z.ctx, err) {
 				if err != io.EOF {
@@ -78,12 +79,12 @@ func (z *streamDecompressor) runDecoder(kind string, head io.Reader, yield func(
 				}
 				return n, err
 			}
-			alive = yield(err)
+			keepReading = yield(err)
 		}
 		sourceErr = cmp.Or(sourceErr, io.ErrClosedPipe)
 		return 0, sourceErr
 	})
-	dec := newFileDecoder(io.MultiReader(head, input), z.name, kind)
+	dec := newFileDecoder(io.MultiReader(head, input), z.name, compression)
 	err := dec.initDecompressor()
 	defer dec.Free()
 	for buf := make([]byte, MinReadBytes); err == nil && (z.out.Len() < MaxReadBytes || yield(nil)); {

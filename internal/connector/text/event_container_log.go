@@ -13,7 +13,7 @@ import (
 // container prints with a timestamp and a stream name, and both break a long line into several entries. The file does
 // no I/O.
 
-// streamNames lists the output streams of a container, in the order in which ConsumedAhead indexes them.
+// streamNames lists the output streams of a container. Other types identify a stream by its index in this list.
 var streamNames = []string{"stdout", "stderr"}
 
 // noStream is the stream of a line that does not match the format of its log.
@@ -30,7 +30,8 @@ type logEntry struct {
 	attrs []byte
 }
 
-// parseEntry parses one line in the joiner's log format. The text of the result is valid until the next call.
+// parseEntry parses one line in the log format j.format. The text of the result is valid until the next call. A line
+// that does not match the format is returned as it is, with noStream.
 func (j *EventJoiner) parseEntry(line []byte) logEntry {
 	line = bytes.TrimPrefix(line, []byte("\ufeff"))
 	e := logEntry{text: line}

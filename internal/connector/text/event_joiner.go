@@ -13,11 +13,12 @@ import (
 // This file decides which log lines form an event. It does no I/O.
 
 const (
-	// scanWindowFactor limits how far after its start an event may end in the input, as a multiple of record-max. The
+	// maxScanFactor limits how far after its start an event may end in the input, as a multiple of record-max. The
 	// distance includes the container log's wrapping and the lines of the other stream.
-	scanWindowFactor = 4
-	// minPartialLineTimeout is the least time that a partial line waits for its remainder. The remainder is certain to
-	// come, but the wait must be bounded because it also holds up the other stream.
+	maxScanFactor = 4
+	// minPartialLineTimeout is the least time that a partial line waits for its remainder. Container runtimes split a long
+	// line into several log entries, of which all but the last are marked as partial. The remainder is certain to come, but
+	// the wait must be bounded because it also holds up the other stream.
 	minPartialLineTimeout = 10 * time.Second
 	// eventJSONSuffix closes the message string and the JSON object of an event.
 	eventJSONSuffix = `"}`
@@ -98,9 +99,10 @@ const (
 type JoinResult struct {
 	// Size is how many bytes the caller must advance before the next call. It is 0 if more input is needed.
 	Size int
-	// Ahead is the argument for the next call.
+	// Ahead is the ConsumedAhead to pass to the next call.
 	Ahead ConsumedAhead
-	// Reach is the offset in the text at which the event's last line so far ends.
+	// Reach is the end offset, in the text, of the last line that the event has so far. It exceeds Size if lines of the
+	// other stream lie within the event.
 	Reach int
 	// Wait is a timeout that applies when more input is needed. Once Reach has not moved for this long, the caller
 	// should pass InputIdle. Wait is 0 if the event has no line yet.
@@ -108,50 +110,54 @@ type JoinResult struct {
 	// Flaw is the event's defect, if any.
 	Flaw EventDefect
 
-	attrsBytes int // bytes of the event's JSON that are Docker attrs
+	attrsBytes int // bytes of the event's JSON that hold the Docker container's tag and labels ("attrs")
 }
 
 // MaxScanBytes returns how many bytes of its text Next examines at most. Given that many, Next never needs more input.
 func (j *EventJoiner) MaxScanBytes() int {
-	return scanWindowFactor * max(j.maxRecordBytes, stream.RecordBytesMax)
+	return maxScanFactor * max(j.maxRecordBytes, stream.RecordBytesMax)
 }
 
 // Next appends the first event in text to dst as JSON, without a newline. It appends nothing if it needs more input, or
 // if it only skips a line.
 func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, state InputState) ([]byte, JoinResult) {
-	windowFull := len(text) >= j.MaxScanBytes()
-	if windowFull {
+	atScanLimit := len(text) >= j.MaxScanBytes()
+	if atScanLimit {
 		text, state = text[:j.MaxScanBytes()], InputIdle
 	}
 	s := eventScanner{EventJoiner: j, text: text, state: state, firstOtherOffset: len(text)}
 	first, ok := s.nextEntry()
-	skip := JoinResult{Size: s.offset, Reach: s.offset, Ahead: ahead.Advance(s.offset)}
+	skipResult := JoinResult{Size: s.offset, Reach: s.offset, Ahead: ahead.Advance(s.offset)}
 	switch {
-	case !ok && windowFull:
-		skip.Flaw = DefectLineTooLong
-		return dst, skip
+	case !ok && atScanLimit:
+		skipResult.Flaw = DefectLineTooLong
+		return dst, skipResult
+	// Emit nothing if the line is incomplete, is blank, or is already part of an earlier event. noStream marks a line that
+	// does not match the log format.
 	case !ok, first.stream == noStream && jsonl.IsBlank(first.text), first.stream != noStream && ahead[first.stream] > 0:
-		return dst, skip
+		return dst, skipResult
 	}
 	s.stream = first.stream
-	out, e := s.appendEvent(dst, first)
+	out, result := s.appendEvent(dst, first)
 	switch {
-	case e.Flaw == DefectLineTooLong:
-		skip.Flaw = DefectLineTooLong
-		return dst, skip
-	case e.Wait > 0 && state == InputGrowing:
-		return dst, e
-	case e.Wait > 0 && windowFull && (s.lastLinePartial || s.ownStreamBytes > len(text)/2):
-		e.Flaw = DefectSplit
+	case result.Flaw == DefectLineTooLong:
+		skipResult.Flaw = DefectLineTooLong
+		return dst, skipResult
+	case result.Wait > 0 && state == InputGrowing:
+		return dst, result
+	// The event is still open at the scan limit. Report it as split if its own lines are to blame, rather than those of
+	// the other stream.
+	case result.Wait > 0 && atScanLimit && (s.lastLinePartial || s.ownStreamBytes > len(text)/2):
+		result.Flaw = DefectSplit
 	case first.stream == noStream:
-		skip.Flaw = DefectWrongFormat
-		return out, skip
+		skipResult.Flaw = DefectWrongFormat
+		return out, skipResult
 	}
-	e.Size = min(e.Reach, s.firstOtherOffset)
-	e.attrsBytes = len(first.attrs)
-	ahead[s.stream] = e.Reach
-	e.Ahead = ahead.Advance(e.Size)
-	return out, e
+	result.Size = min(result.Reach, s.firstOtherOffset)
+	result.attrsBytes = len(first.attrs)
+	ahead[s.stream] = result.Reach
+	result.Ahead = ahead.Advance(result.Size)
+	return out, result
 }
 
 // DefectError returns an error that describes the defect of the event at an offset of a file. Its exit code is 65.
@@ -184,51 +190,51 @@ type eventScanner struct {
 
 // appendEvent appends the event whose first entry is next. The result has a nonzero Wait if more input could extend the
 // event.
-func (s *eventScanner) appendEvent(dst []byte, next logEntry) (_ []byte, e JoinResult) {
+func (s *eventScanner) appendEvent(dst []byte, next logEntry) (_ []byte, result JoinResult) {
 	limit := len(dst) + s.maxRecordBytes - len(eventJSONSuffix)
 	dst = s.appendJSONPrefix(dst, next)
 	for capacity := limit - len(dst); ; {
 		l := s.joinPartialEntries(next, capacity)
 		prevLen := len(dst)
-		if e.Reach > 0 {
+		if result.Reach > 0 {
 			if s.pattern.Match(l.text) != s.matchesContinuation {
 				if l.incomplete { // The complete line may match differently.
-					e.Wait = s.timeout
+					result.Wait = s.timeout
 				}
 				break
 			}
 			dst = append(dst, `\n`...)
 		}
 		dst = jsonl.AppendEscaped(dst, l.text)
-		if len(dst) > limit && e.Reach == 0 {
+		if len(dst) > limit && result.Reach == 0 {
 			return dst, JoinResult{Flaw: DefectLineTooLong}
 		}
 		if len(dst) > limit {
 			dst = dst[:prevLen]
-			e.Flaw = DefectSplit
+			result.Flaw = DefectSplit
 			if l.incomplete && s.state == InputGrowing {
-				e = JoinResult{Reach: e.Reach, Wait: s.timeout}
+				result = JoinResult{Reach: result.Reach, Wait: s.timeout}
 			}
 			break
 		}
-		e.Reach = l.endOffset
+		result.Reach = l.endOffset
 		s.lastLinePartial = l.incomplete
 		more := false
 		switch {
 		case l.truncated:
-			e.Flaw = DefectSplit
+			result.Flaw = DefectSplit
 		case l.incomplete:
-			e.Wait = max(s.timeout, minPartialLineTimeout)
+			result.Wait = max(s.timeout, minPartialLineTimeout)
 		case s.pattern != nil && s.stream != noStream:
 			if next, more = s.nextOwnEntry(); !more {
-				e.Wait = s.timeout
+				result.Wait = s.timeout
 			}
 		}
 		if !more {
 			break
 		}
 	}
-	return append(dst, eventJSONSuffix...), e
+	return append(dst, eventJSONSuffix...), result
 }
 
 // appendJSONPrefix appends the JSON of an event up to and including the opening quote of its message.

@@ -29,18 +29,20 @@ type EventReader struct {
 
 	// The following fields describe the record under construction.
 	body            []byte
-	textBytes       int           // input bytes that the record covers
-	textLines       int           // input lines that the record covers
-	attrsBytes      int           // bytes of body that are Docker attrs
-	eventStartLines []int         // the first line of each event, counted from 0
-	consumedAhead   ConsumedAhead // applies to the input that follows the record
+	textBytes       int   // input bytes that the record covers
+	textLines       int   // input lines that the record covers
+	attrsBytes      int   // bytes of body that hold a Docker container's tag and labels ("attrs")
+	eventStartLines []int // the first line of each event, counted from 0
+	// consumedAhead says which lines after the record already belong to earlier events. That happens if stdout and stderr
+	// lines are interleaved, because an event collects the lines of only one of them.
+	consumedAhead ConsumedAhead
 
 	pending pendingEvent
 }
 
 // A pendingEvent is the state of an incomplete event that is waiting for its next line.
 type pendingEvent struct {
-	endOffset int // JoinResult.Reach of the event so far
+	endOffset int // where the event's last line so far ends, relative to its first line
 	timeout   time.Duration
 	// waited is the time spent waiting for the source since the event's last line. Time under backpressure is not
 	// counted, because it says nothing about the source.
@@ -60,7 +62,8 @@ type ConsumedAheadStore interface {
 
 // NewEventReader is like NewReader for a Config with Events. ahead is the value for the offset at which src starts.
 func NewEventReader(c Config, src Source, r FramingRule, bytesBefore int64, ahead ConsumedAhead) *EventReader {
-	return &EventReader{Reader: *NewReader(c, src, r, bytesBefore), joiner: NewEventJoiner(c), cfg: WithSharedWarnings(c), lastWarnedFile: make(map[EventDefect]string), consumedAhead: ahead}
+	return &EventReader{Reader: *NewReader(c, src, r, bytesBefore), joiner: NewEventJoiner(c),
+		cfg: WithSharedWarnings(c), lastWarnedFile: make(map[EventDefect]string), consumedAhead: ahead}
 }
 
 // Next returns the next event, or a block of events. The body and the position are valid until the next call.
@@ -80,7 +83,7 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 			if out, position, err := r.finishRecord(ctx); err != nil || len(out.Body) > 0 {
 				return out, position, err
 			}
-		case bad.Flaw != 0:
+		case bad.Flaw != 0: // The next event has a defect that cannot be tolerated.
 			return r.rejectEvent(ctx, bad)
 		case r.atEOF:
 			r.checkPatternAtEOF()
@@ -106,41 +109,44 @@ func (r *EventReader) collectEvents(maxEvents int) (complete bool, bad JoinResul
 		r.consumedAhead = src.LoadConsumedAhead()
 	}
 	target := r.rule.targetBytes(r.bytesBefore)
-	if r.spread != nil {
-		target = min(target, r.spread.targetBytes(r.bytesBefore, 0))
+	if r.blockLimiter != nil {
+		target = min(target, r.blockLimiter.targetBytes(r.bytesBefore, 0)) // Use smaller blocks if that keeps a cluster's workers busy.
 	}
 	// Docker attrs do not count towards the target. Release 0.4.0 omitted them, and a run that it started must keep its
-	// block boundaries.
-	for max(len(r.body)-r.attrsBytes, r.textBytes) < target && r.textLines+len(r.eventStartLines) < maxLineBitmapBits && (maxEvents == 0 || len(r.eventStartLines) < maxEvents) {
+	// block boundaries. The header with the events' line numbers is a bitmap of one bit per line and one per event, which
+	// must fit in maxLineBitmapBits.
+	for max(len(r.body)-r.attrsBytes, r.textBytes) < target && r.textLines+len(r.eventStartLines) < maxLineBitmapBits &&
+		(maxEvents == 0 || len(r.eventStartLines) < maxEvents) {
 		text := r.buf[r.head+r.textBytes:]
-		start := r.body
-		if len(start) > 0 {
-			start = append(start, '\n')
+		prefix := r.body
+		if len(prefix) > 0 {
+			prefix = append(prefix, '\n')
 		}
-		body, e := r.joiner.Next(start, text, r.consumedAhead, r.inputState())
+		body, result := r.joiner.Next(prefix, text, r.consumedAhead, r.inputState())
 		switch {
-		case r.textBytes > 0 && (e.Flaw != 0 || e.Size > 0 && len(body) > r.rule.RecordMax):
+		case r.textBytes > 0 && (result.Flaw != 0 || result.Size > 0 && len(body) > r.rule.RecordMax):
 			return true, JoinResult{} // This event starts the next record.
-		case e.Flaw != 0 && !r.tolerateDefect(e.Flaw):
-			return false, e
-		case e.Size == 0:
-			if e.Reach != r.pending.endOffset {
-				r.pending = pendingEvent{endOffset: e.Reach, timeout: e.Wait}
+		case result.Flaw != 0 && !r.tolerateDefect(result.Flaw):
+			return false, result
+		// The event needs more input. Reach is the end of its last line so far, so the timer restarts whenever a line is added.
+		case result.Size == 0:
+			if result.Reach != r.pending.endOffset {
+				r.pending = pendingEvent{endOffset: result.Reach, timeout: result.Wait}
 			}
 			if r.pending.timeout > 0 && r.pending.waited >= r.pending.timeout {
 				r.pending.timedOut = true
 				continue
 			}
 			return r.textBytes > 0 && (r.inputState() == InputEnded || r.rule.Cut == FrameAvailableLines), JoinResult{}
-		case len(body) > len(start):
-			r.checkEvent(text, body[len(start):], e)
+		case len(body) > len(prefix):
+			r.checkEvent(text, body[len(prefix):], result) // Warn if the encoding or the multiline pattern seems wrong.
 			r.body = body
-			r.attrsBytes += e.attrsBytes
+			r.attrsBytes += result.attrsBytes
 			r.eventStartLines = append(r.eventStartLines, r.textLines)
 		}
-		r.textBytes += e.Size
-		r.textLines += bytes.Count(text[:e.Size], newline)
-		r.consumedAhead = e.Ahead
+		r.textBytes += result.Size
+		r.textLines += bytes.Count(text[:result.Size], newline)
+		r.consumedAhead = result.Ahead
 		r.pending = pendingEvent{}
 	}
 	return true, JoinResult{}

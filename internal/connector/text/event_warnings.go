@@ -6,8 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// This file detects settings that silently distort a log's events: a wrong encoding, which replaces bytes, and a
-// multiline pattern that does not fit the log. A tap warns about each problem once.
+// This file detects settings that silently distort a log's events, which are groups of lines such as stack traces: a
+// wrong encoding, which replaces bytes, and a multiline pattern that does not fit the log. That pattern matches either
+// the first line of each event ("start") or all other lines ("continue"). A tap warns about each problem once.
 
 // WithSharedWarnings returns a Config whose readers share one record of logged warnings, so that each warning is logged
 // once for all of them. Otherwise each reader logs it once.
@@ -49,33 +50,34 @@ type multilineStats struct {
 }
 
 // checkEvent updates the statistics for an event that is being added to the record, and warns if needed. text is the
-// input from the event's first line on, and line is the event's JSON.
-func (r *EventReader) checkEvent(text, line []byte, e JoinResult) {
-	if bytes.Contains(line, replacementChar) && !utf8.Valid(text[:e.Reach]) {
+// input from the event's first line on, and result.Reach is the offset in text at which the event ends.
+func (r *EventReader) checkEvent(text, eventJSON []byte, result JoinResult) {
+	if bytes.Contains(eventJSON, replacementChar) && !utf8.Valid(text[:result.Reach]) {
 		name, _ := r.src.Location()
 		r.cfg.warnOnce("bytes that are not UTF-8 become U+FFFD", "file", name, "remedy", "set encoding on the tap, as in encoding: gbk")
 	}
 	j, stats := r.joiner, &r.patternStats
-	if j.pattern == nil || e.Flaw == DefectWrongFormat || stats.sawEventStart && (stats.sawMultilineEvent || !j.matchesContinuation) {
+	if j.pattern == nil || result.Flaw == DefectWrongFormat || stats.sawEventStart && (stats.sawMultilineEvent || !j.matchesContinuation) {
 		return
 	}
 	// Count the escaped newlines. An escaped backslash followed by the letter n is not one.
-	lines := 1 + bytes.Count(line, []byte(`\n`)) - bytes.Count(line, []byte(`\\n`))
+	lines := 1 + bytes.Count(eventJSON, []byte(`\n`)) - bytes.Count(eventJSON, []byte(`\\n`))
 	stats.events++
 	stats.sawMultilineEvent = stats.sawMultilineEvent || lines > 1
 	stats.sawIndentedEvent = stats.sawIndentedEvent || stats.sawEventStart && bytes.IndexAny(j.firstLineText(text), " \t") == 0
 	if !stats.sawEventStart {
-		r.checkFirstEvent(text, lines, e)
+		r.checkFirstEvent(text, lines, result)
 	} else if r.unbounded && !stats.sawMultilineEvent && stats.sawIndentedEvent { // An unbounded log never reaches checkPatternAtEOF.
 		r.warnContinueNeverMatches()
 	}
 }
 
 // checkFirstEvent warns if the lines of a file run together because none of them starts an event.
-func (r *EventReader) checkFirstEvent(text []byte, lines int, e JoinResult) {
+func (r *EventReader) checkFirstEvent(text []byte, lines int, result JoinResult) {
 	j, stats := r.joiner, &r.patternStats
-	// An event without a Wait was ended by the first line of the next event, or is too long, which has its own message.
-	stats.sawEventStart = e.Wait == 0 || e.Flaw != 0 || j.pattern.Match(j.firstLineText(text)) != j.matchesContinuation
+	// Wait is nonzero only if the event ran to the end of the available text. Otherwise the first line of the next event
+	// ended it. An event with a defect (Flaw) is too long, which has its own message.
+	stats.sawEventStart = result.Wait == 0 || result.Flaw != 0 || j.pattern.Match(j.firstLineText(text)) != j.matchesContinuation
 	name, offset := r.src.Location()
 	if stats.linesBeforeStart == 0 {
 		stats.resumedMidFile = offset > 0
@@ -99,7 +101,8 @@ func (r *EventReader) warnLinesRunTogether(message, file string, text []byte) {
 // checkPatternAtEOF warns at the end of the input if the continue pattern never matched. A log may go without a stack
 // trace for a while, so a reader that resumed in the middle of a file does not warn.
 func (r *EventReader) checkPatternAtEOF() {
-	if j, stats := r.joiner, r.patternStats; j.pattern != nil && j.matchesContinuation && (stats.sawIndentedEvent || stats.events >= maxSingleLineEvents) && !stats.sawMultilineEvent && !stats.resumedMidFile {
+	if j, stats := r.joiner, r.patternStats; j.pattern != nil && j.matchesContinuation && (stats.sawIndentedEvent || stats.events >= maxSingleLineEvents) &&
+		!stats.sawMultilineEvent && !stats.resumedMidFile {
 		r.warnContinueNeverMatches()
 	}
 }

@@ -22,7 +22,7 @@ const maxZstdWindowBytes = 128 << 20
 
 // A FileDecoder reads the text of a file that cannot be split into lines as it is. It has two optional stages:
 // decompression of gzip or zstd, followed by a converter that produces JSON Lines. However large the decompressed file
-// is, it holds only a buffer and a window of at most maxZstdWindowBytes.
+// is, it holds only a buffer and the decompressor's history window, which is at most maxZstdWindowBytes.
 type FileDecoder struct {
 	name           string
 	compression    string // "gzip", "zstd", or "" for none
@@ -56,7 +56,7 @@ func DetectCompression(f io.ReaderAt, name string) string {
 	n, err := f.ReadAt(head, 0)
 	head = head[:n]
 	switch format := detectBinaryFormat(head); {
-	case format != nil && format.supported:
+	case format != nil && format.canDecompress:
 		return format.name
 	case err != nil && err != io.EOF, format == nil && isBinary(head):
 		return CompressionByName(name)
@@ -69,7 +69,7 @@ func isBinary(head []byte) bool {
 	if len(head) == 0 || HasUTF16BOM(head) {
 		return false
 	}
-	truncatedMagic := slices.ContainsFunc(binaryFormats, func(f binaryFormat) bool { return f.supported && strings.HasPrefix(f.magic[0], string(head)) })
+	truncatedMagic := slices.ContainsFunc(binaryFormats, func(f binaryFormat) bool { return f.canDecompress && strings.HasPrefix(f.magic[0], string(head)) })
 	hasControlChars := slices.ContainsFunc(head, func(b byte) bool { return b < '\t' })
 	return truncatedMagic || bytes.IndexByte(head, 0) >= 0 || hasControlChars && !utf8.Valid(head)
 }
@@ -124,8 +124,8 @@ func (dec *FileDecoder) Read(p []byte) (int, error) {
 	return dec.readDecompressed(p)
 }
 
-// readDecompressed fills p completely if it can. A decompressor returns one window at a time, and after each short read
-// the caller would search a long row again.
+// readDecompressed fills p completely if it can. A decompressor returns little data per call, and after each short read
+// the caller would scan an incomplete long row from its start again, looking for its end.
 func (dec *FileDecoder) readDecompressed(p []byte) (n int, err error) {
 	if dec.decompressed == nil && dec.err == nil {
 		dec.err = dec.wrapCorruption(dec.initDecompressor())
@@ -147,7 +147,7 @@ func (dec *FileDecoder) initDecompressor() error {
 		return err
 	}
 	head, _ := dec.input.Peek(maxMagicBytes) // The next read will hit and report any error.
-	if f := detectBinaryFormat(head); f != nil && !f.supported {
+	if f := detectBinaryFormat(head); f != nil && !f.canDecompress {
 		return &FormatError{dec.name, f}
 	}
 	if dec.compression == "gzip" {

@@ -21,10 +21,10 @@ const (
 	// smaller.
 	minLiveBlockBytes = 128
 	liveGrowthDivisor = 8
-	// rampUpFactor limits the first blocks when a block size is planned: a block holds at most 3 times the bytes that
-	// precede it. The first results or errors therefore appear immediately, and five blocks lead from MinBlockBytes to
-	// 1 MiB.
-	rampUpFactor = 3
+	// maxRampUpFactor limits the first blocks when a block size is planned, that is, chosen in advance from the size of the
+	// input and the number of workers. A block then holds at most 3 times the bytes that precede it. The first results or
+	// errors therefore appear immediately, and five blocks lead from MinBlockBytes to 1 MiB.
+	maxRampUpFactor = 3
 )
 
 // A FramingRule decides where each record of a text input ends.
@@ -91,7 +91,7 @@ func (r FramingRule) targetBytes(bytesBefore int64) int {
 // growingTarget returns the size of a block that follows bytesBefore bytes of input. That is a fraction of those bytes,
 // or more while blocks ramp up to the planned size.
 func (r FramingRule) growingTarget(bytesBefore, divisor, minBytes int64) int {
-	return int(max(minBytes, min(bytesBefore/divisor, DefaultMaxBlockBytes), min(rampUpFactor*bytesBefore, int64(r.Block))))
+	return int(max(minBytes, min(bytesBefore/divisor, DefaultMaxBlockBytes), min(maxRampUpFactor*bytesBefore, int64(r.Block))))
 }
 
 // MaxBodyBytes returns the maximum size of a record. It exceeds RecordMax only for large planned blocks, where
@@ -135,22 +135,22 @@ func (r FramingRule) nextRecordLen(pending []byte, bytesBefore int64, atEOF bool
 
 // findRecordEnd is nextRecordLen without the check on the length of each line within a block.
 func (r FramingRule) findRecordEnd(pending []byte, bytesBefore int64, atEOF bool) (n int, ok bool) {
-	window := pending[:min(len(pending), r.MaxBodyBytes()+1)]
+	scannable := pending[:min(len(pending), r.MaxBodyBytes()+1)]
 	if r.Cut == FrameAvailableLines {
-		if n = bytes.LastIndexByte(window[:min(len(window), r.targetBytes(bytesBefore))], '\n') + 1; n == 0 {
-			n = bytes.IndexByte(window, '\n') + 1
+		if n = bytes.LastIndexByte(scannable[:min(len(scannable), r.targetBytes(bytesBefore))], '\n') + 1; n == 0 {
+			n = bytes.IndexByte(scannable, '\n') + 1
 		}
-	} else if target := r.targetBytes(bytesBefore); len(window) >= target {
-		if i := bytes.IndexByte(window[target-1:], '\n'); i >= 0 {
+	} else if target := r.targetBytes(bytesBefore); len(scannable) >= target {
+		if i := bytes.IndexByte(scannable[target-1:], '\n'); i >= 0 {
 			n = target + i
 		}
 	}
 	switch {
 	case n > 0:
 		return n, true
-	case len(window) > r.MaxBodyBytes():
+	case len(scannable) > r.MaxBodyBytes():
 		// The line that would end the record makes it too large, so that line starts the next record.
-		n = bytes.LastIndexByte(window, '\n') + 1
+		n = bytes.LastIndexByte(scannable, '\n') + 1
 		return n, n > 0
 	case atEOF:
 		return len(pending), true

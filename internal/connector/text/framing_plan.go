@@ -22,7 +22,8 @@ const (
 	minBlocksPerWorker = 16
 )
 
-// plannedBlockLimit returns the largest block size that may be planned, in bytes.
+// plannedBlockLimit returns the largest block size that may be planned, in bytes. Config.BlockMax can raise it above the
+// default, except for CSV, for multi-line log events, and if record-max was lowered.
 func (c Config) plannedBlockLimit() int {
 	if c.CSV || c.Events != nil || MaxRecordBytes(c) < stream.RecordBytesMax {
 		return DefaultMaxBlockBytes
@@ -57,6 +58,7 @@ func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok
 	if r.Cut != FramePlannedBlocks {
 		return r, false
 	}
+	// Each candidate is {mode, RecordMax, block size}. The loop visits every size that planBlockBytes can return.
 	candidates := []FramingRule{{FrameGrowingBlocks, r.RecordMax, 0}, {FramePlannedPerFile, r.RecordMax, 0}}
 	for n := MinBlockBytes; n <= MaxPlannedBlockBytes; n += 1 << (bits.Len(uint(n)) - 2) {
 		candidates = append(candidates, FramingRule{FramePlannedBlocks, r.RecordMax, n}, FramingRule{FramePlannedPerFile, r.RecordMax, n})

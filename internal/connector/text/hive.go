@@ -84,7 +84,7 @@ func withHiveColumns(f InputFile, dec *FileDecoder, c Config) *FileDecoder {
 	}
 	if dec == nil {
 		dec = newFileDecoder(f, f.Name(), "")
-		dec.decompressed = dec.input
+		dec.decompressed = dec.input // The file is not compressed, so read it as it is.
 	}
 	input := dec.converter
 	if input == nil {

@@ -19,6 +19,8 @@ type readerFunc func(p []byte) (int, error)
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 // convertsJSON reports whether the tap converts other JSON layouts, such as pretty-printed documents, to JSON Lines.
+// Adding columns from key=value directories (hive) requires that too. Nothing is converted if the tap reads CSV, makes
+// one record of each file (Files), or joins log lines into events.
 func (c Config) convertsJSON() bool {
 	return (c.JSON || c.JSONPath != "" || c.hive != nil && c.hive.addsColumns) && !c.CSV && !c.Files && c.Events == nil
 }
@@ -38,7 +40,8 @@ func WithJSONConversion(f InputFile, decompressor *FileDecoder, c Config) *FileD
 
 // withDocumentSplitting adds the conversion to JSON Lines on top of decompressor, if f needs it.
 func withDocumentSplitting(f InputFile, decompressor *FileDecoder, c Config) *FileDecoder {
-	if !c.convertsJSON() || DecodesLines(c) || decompressor == nil && c.JSONPath == "" && !needsSplit(f) {
+	// If DecodesLines holds, the reader maps each line back to offsets in the undecoded file, so lines cannot be rewritten.
+	if !c.convertsJSON() || DecodesLines(c) || decompressor == nil && c.JSONPath == "" && !needsDocumentSplit(f) {
 		return decompressor
 	}
 	dec := decompressor
@@ -52,14 +55,14 @@ func withDocumentSplitting(f InputFile, decompressor *FileDecoder, c Config) *Fi
 	return dec
 }
 
-// needsSplit applies jsonl.NeedsSplit to a file. If the file is already JSON Lines, it reads little more than the first
-// line.
-func needsSplit(f io.ReaderAt) bool {
+// needsDocumentSplit reports whether a file holds JSON documents that are not one per line. If the file is already JSON
+// Lines, it reads little more than the first line.
+func needsDocumentSplit(f io.ReaderAt) bool {
 	for size := sniffBytes; ; size *= 4 {
 		head := make([]byte, size)
 		n, _ := f.ReadAt(head, 0) // The next read will hit and report any error.
-		if needs, certain := jsonl.NeedsSplit(head[:n]); certain || n < size {
-			return needs
+		if needsSplit, certain := jsonl.NeedsSplit(head[:n]); certain || n < size {
+			return needsSplit
 		}
 	}
 }
@@ -135,16 +138,16 @@ func (d *jsonLinesConverter) convertChunk(ctx context.Context, scratch []byte) e
 
 // detectFormat decides whether the stream must be split into documents, provided that d.head is long enough to tell.
 func (d *jsonLinesConverter) detectFormat() {
-	needs, certain := true, true
+	needsSplit, certain := true, true
 	if d.cfg.JSONPath == "" {
-		needs, certain = jsonl.NeedsSplit(d.head)
+		needsSplit, certain = jsonl.NeedsSplit(d.head)
 	} else if err := rejectBinary(d.name, d.head, false); err != nil {
-		needs = false
+		needsSplit = false
 		d.head = nil
 		d.err = err
 	}
 	d.formatKnown = certain || d.err != nil
-	if needs {
+	if needsSplit {
 		path, _ := jsonl.ParsePath(cmp.Or(d.cfg.JSONPath, ".")) // Config.Validate has checked the path.
 		d.splitter = jsonl.NewSplitter(path, MaxRecordBytes(d.cfg))
 	}

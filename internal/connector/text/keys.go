@@ -19,7 +19,7 @@ const (
 )
 
 // Events configures how a tap turns the lines of a log into events, which are JSON objects whose message may span
-// several lines. Its JSON encoding is part of the program hash.
+// several lines. Its JSON encoding is part of the program hash, by which nodes check that they run the same role.
 type Events struct {
 	Format   string        `json:",omitempty"` // "cri" or "docker"; "" if the lines are not wrapped
 	Start    string        `json:",omitempty"` // a regular expression for the first line of an event
@@ -39,14 +39,17 @@ func EventKeys(dst **Events) configkey.Set {
 	e := new(Events)
 	enable := func() { *dst = e }
 	pattern := configkey.LimitedText(maxPatternBytes).WithCheck(checkPattern)
-	set := configkey.Set{
-		"start":    pattern.Bind(&e.Start, configkey.ChangesRecordIDs, "A regular expression that matches the first line of each event."),
-		"continue": pattern.Bind(&e.Continue, configkey.ChangesRecordIDs, "A regular expression that matches each line of an event but the first. Give either this or start."),
-		"wait":     configkey.Duration(maxEventTimeout).Bind(&e.Wait, configkey.TuningOnly, "How long the last event of a stream waits for its next line (default: 1s)."),
+	// The second argument of Bind says what editing the key means for a pipeline that has already run.
+	multilineKeys := configkey.Set{
+		"start": pattern.Bind(&e.Start, configkey.ChangesRecordIDs, "A regular expression that matches the first line of each event."),
+		"continue": pattern.Bind(&e.Continue, configkey.ChangesRecordIDs,
+			"A regular expression that matches each line of an event but the first. Give either this or start."),
+		"wait": configkey.Duration(maxEventTimeout).Bind(&e.Wait, configkey.TuningOnly,
+			"How long the last event of a stream waits for its next line (default: 1s)."),
 	}
-	multiline := configkey.NewType(set.Schema(), func(d *configkey.Decoder, n configkey.Node, key string) (*Events, error) {
+	multiline := configkey.NewType(multilineKeys.Schema(), func(d *configkey.Decoder, n configkey.Node, key string) (*Events, error) {
 		if configkey.IsMapping(n) {
-			if err := d.DecodeMapping(n, key, set); err != nil {
+			if err := d.DecodeMapping(n, key, multilineKeys); err != nil {
 				return e, err
 			}
 		}
@@ -56,7 +59,8 @@ func EventKeys(dst **Events) configkey.Set {
 		return e, nil
 	})
 	return configkey.Set{
-		"format":    configkey.OneOf("cri", "docker").Bind(&e.Format, configkey.ChangesRecordIDs, "The format of container logs, which the tap unwraps.").OnPresent(enable),
+		"format": configkey.OneOf("cri", "docker").Bind(&e.Format, configkey.ChangesRecordIDs,
+			"The format of container logs, which the tap unwraps.").OnPresent(enable),
 		"multiline": multiline.Bind(dst, configkey.ChangesRecordIDs, "Joins the lines of an event, such as a stack trace."),
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"weir/stream"
 )
 
-// A lineNumberer adds the header stream.HeaderAt to records. The header gives the line number and the file at which a
-// record starts, so that a step can say which input line failed.
+// A lineNumberer adds the location header, stream.HeaderAt, to records. The header gives the line number and the file at
+// which a record starts, so that a step can say which input line failed.
 //
 // Positions hold byte offsets but no line numbers. When reading starts in the middle of a file, the preceding lines are
 // therefore counted once.

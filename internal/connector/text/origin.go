@@ -15,7 +15,7 @@ type Origin struct {
 	// Path is, for text taps, reported in place of the source's own name. If it is empty, that name is used.
 	Path string
 
-	fileNamer    *lineNumberer // formats brokermsg.HeaderFile; nil if records lack that header
+	fileNamer    *lineNumberer // used only to shorten the file name in brokermsg.HeaderFile; nil if records lack that header
 	fileNameOnly bool          // Records get no header but brokermsg.HeaderFile.
 	listsFiles   bool          // A tap that follows a glob also reports the list of its files.
 }
@@ -28,8 +28,8 @@ func WithFileNames(o *Origin, dir string) *Origin {
 	return &named
 }
 
-// WithFileListing is like WithFileNames for a tap that feeds a window, which must also know the set of files that a
-// followed glob matches.
+// WithFileListing is like WithFileNames, and also makes a tap that follows a glob report which files the glob matches.
+// A downstream role that aggregates by time window needs that list.
 func WithFileListing(o *Origin, dir string) *Origin {
 	listing := WithFileNames(o, dir)
 	listing.listsFiles = true

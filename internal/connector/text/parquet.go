@@ -49,9 +49,10 @@ func CheckParquet(c Config, name string, isParquet bool) error {
 	return nil
 }
 
-// WithReadColumns returns c configured to decode only the given columns of Parquet files while columns.Gate is open.
-// Omitting columns changes the text that positions count, so the tap's positions are valid only with that gate. Each
-// block must come from a single file, and each file must be read from its start.
+// WithReadColumns returns c configured to prune Parquet files: the tap decodes only the given columns, until something
+// needs complete rows and closes columns.Gate. Positions are offsets into the JSON text of the rows, which pruning
+// shortens. The gate records which parts of each file were pruned, so the tap's positions are valid only with that
+// gate. Each block must come from a single file, and each file must be read from its start.
 func WithReadColumns(c Config, columns fieldprune.Columns) Config {
 	c.readColumns = columns
 	return c
@@ -60,9 +61,10 @@ func WithReadColumns(c Config, columns fieldprune.Columns) Config {
 // ReadColumns returns the value that was passed to WithReadColumns, or the zero value.
 func ReadColumns(c Config) fieldprune.Columns { return c.readColumns }
 
-// numberablePrefixLen returns the size of the first fieldprune.MaxNumberedLines lines of block. A pruned block may have no more, or
-// a filter could not pass on their line numbers.
-func numberablePrefixLen(block []byte) (n int) {
+// prunedBlockLen returns the size of the first fieldprune.MaxNumberedLines lines of block. A pruned block may have no
+// more: errors identify a pruned line by its number, and a step that drops lines passes the numbers of the others on as
+// a bitmap in a header of limited size.
+func prunedBlockLen(block []byte) (n int) {
 	for linesLeft := fieldprune.MaxNumberedLines; linesLeft > 0 && n < len(block); {
 		end := min(len(block), n+linesLeft) // A line has at least one byte, so this cannot overshoot.
 		linesLeft -= bytes.Count(block[n:end], newline)

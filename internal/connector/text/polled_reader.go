@@ -13,7 +13,8 @@ import (
 // ErrWouldBlock is returned by the source of a PolledReader when it has been read to its current end.
 var ErrWouldBlock = errors.New("there is no more text now")
 
-// A PolledReader frames the lines, log events or CSV rows of a non-blocking source.
+// A PolledReader frames the lines, CSV rows or log events (groups of lines, such as stack traces) of a non-blocking
+// source.
 //
 // A tap that follows a glob polls thousands of files from one goroutine, and cannot afford a read buffer for each. Its
 // readers therefore take turns with one SharedBuffers: the caller brackets its calls to Next with AcquireBuffers and
@@ -36,7 +37,7 @@ type SharedBuffers struct {
 // CSV, src must implement FileSource.
 func NewPolledReader(c Config, src Source, bytesBefore int64, ahead ConsumedAhead, b *SharedBuffers) *PolledReader {
 	if c.CSV {
-		rows := NewCSVReader(c, src, NewFramingRule(c, FrameAvailableLines), bytesBefore, false)
+		rows := NewCSVReader(c, src, NewFramingRule(c, FrameAvailableLines), bytesBefore, false) // false: not the legacy CSV parser
 		rows.polled = true
 		return &PolledReader{base: &rows.Reader, rows: rows}
 	}
@@ -74,6 +75,7 @@ func (p *PolledReader) ReleaseBuffers(b *SharedBuffers) {
 // Next returns the next record, or the error of the source, after which it may be called again. An incomplete event can
 // time out only while the source returns ErrWouldBlock.
 func (p *PolledReader) Next(ctx context.Context) (stream.Out, error) {
+	// The caller reads many records in advance. In a run with --limit, this context caps each of them at one line.
 	ctx = linelimit.ReadAheadContext(ctx)
 	if p.rows != nil {
 		out, _, err := p.rows.Next(ctx)
@@ -102,7 +104,8 @@ func (p *PolledReader) Next(ctx context.Context) (stream.Out, error) {
 	}
 }
 
-// ConsumedAhead returns the value that a new reader needs in order to start after the bytes consumed so far.
+// ConsumedAhead returns which unconsumed lines already belong to earlier events, as happens when stdout and stderr are
+// interleaved. A new reader needs that in order to start after the bytes consumed so far.
 func (p *PolledReader) ConsumedAhead() ConsumedAhead {
 	if p.events == nil {
 		return ConsumedAhead{}

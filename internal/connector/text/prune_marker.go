@@ -96,7 +96,8 @@ func (m *pruneMarker) close() {
 	if m == nil {
 		return
 	}
-	m.markIfEntered(new(stream.Out), nil) // An unfinished block may have entered the gate.
+	// An unfinished block may have entered the gate. Add it to unacked, under an empty position, so that it leaves too.
+	m.markIfEntered(new(stream.Out), nil)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for range m.unacked {

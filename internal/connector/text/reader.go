@@ -44,14 +44,14 @@ type Reader struct {
 	decompressor *streamDecompressor // nil unless readDecoded includes one
 	// decoder maps decoded text back to the bytes of src. It is nil if they are the same, or if the source is never
 	// resumed.
-	decoder    *charsetDecoder
-	rule       FramingRule
-	spread     *Spread // shrinks blocks for a cluster; nil if only rule applies
-	origin     *Origin
-	numberer   *lineNumberer    // nil if records get no line numbers
-	marker     *pruneMarker     // nil if blocks are never marked as prunable
-	columnGate *fieldprune.Gate // knows which Parquet rows lack unread columns; nil if none do
-	hive       *hivePartitioning
+	decoder      *charsetDecoder
+	rule         FramingRule
+	blockLimiter *Spread           // shrinks blocks for a cluster; nil if only rule applies
+	origin       *Origin           // adds headers that tell where a record came from; may be nil
+	numberer     *lineNumberer     // nil if records get no line numbers
+	pruneMarker  *pruneMarker      // marks blocks from which roles may drop unused fields ("pruning"); may be nil
+	columnGate   *fieldprune.Gate  // knows which Parquet rows were pruned of unused columns; nil if none are
+	hive         *hivePartitioning // handles columns that are given as key=value directories in a path; may be nil
 
 	expectsJSON, allowsBinary, skipBlank bool // Config.JSON, Config.Raw and Config.SkipBlank
 
@@ -64,14 +64,15 @@ type Reader struct {
 
 	unbounded    bool  // Bad lines, rows and files are skipped instead of failing the tap.
 	skippingLine bool  // The pending bytes start inside a line that is being skipped.
-	firstSkipErr error // returned instead of io.EOF; see recordSkip
+	firstSkipErr error // the first bad input that a source without files has skipped; returned instead of io.EOF
 }
 
 // NewReader returns a reader of lines or blocks. bytesBefore is how many bytes of the partition precede the start of
 // src. For CSV, use NewCSVReader.
 func NewReader(c Config, src Source, r FramingRule, bytesBefore int64) *Reader {
-	reader := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, bytesBefore: bytesBefore, expectsJSON: c.JSON, allowsBinary: c.Raw, skipBlank: c.SkipBlank}
-	reader.marker = newPruneMarker(c, r)
+	reader := &Reader{src: src, rule: r, blockLimiter: c.Spread, origin: c.Origin, bytesBefore: bytesBefore,
+		expectsJSON: c.JSON, allowsBinary: c.Raw, skipBlank: c.SkipBlank}
+	reader.pruneMarker = newPruneMarker(c, r)
 	reader.columnGate = c.readColumns.Gate
 	reader.hive = c.hive
 	if DecodesLines(c) {
@@ -87,13 +88,13 @@ func NewReader(c Config, src Source, r FramingRule, bytesBefore int64) *Reader {
 	return reader
 }
 
-// NewLiveReader returns a reader for a source that cannot be read again, such as a pipe. It frames lines, log events or
-// CSV rows according to c, and never holds back a line in order to fill a block.
+// NewLiveReader returns a reader for a source that cannot be read again, such as a pipe. It frames lines, CSV rows or
+// multi-line log events according to c, and never holds back a line in order to fill a block.
 func NewLiveReader(c Config, src Source) stream.Reader {
 	rule := NewFramingRule(c, FrameAvailableLines)
 	switch {
 	case c.CSV:
-		r := NewCSVReader(c, src, rule, 0, false)
+		r := NewCSVReader(c, src, rule, 0, false) // no preceding bytes, and not the legacy CSV parser
 		r.addStreamDecoders(c)
 		return r
 	case c.Events != nil:
@@ -150,9 +151,10 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			if r.hive != nil {
 				r.warnIfHiveColumnMissing(pending[:n])
 			}
+			// Find out whether these Parquet rows were decoded without their unused columns.
 			pruned := r.columnGate != nil && r.columnGate.Covers(r.src.Location())
 			if pruned {
-				n = numberablePrefixLen(pending[:n])
+				n = prunedBlockLen(pending[:n])
 			}
 			out := stream.Out{Body: bytes.TrimSuffix(pending[:n], newline)}
 			if r.origin != nil {
@@ -166,12 +168,13 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			}
 			pos := r.advance(n, raw)
 			if r.skipBlank && jsonl.IsBlank(out.Body) {
-				return stream.Out{}, pos, stream.ErrGone
+				return stream.Out{}, pos, stream.ErrGone // The record uses up its sequence number, but is not sent.
 			}
 			if pruned {
 				setPruneHeader(&out)
-			} else if r.marker.tryEnterGate(r.bytesBefore - int64(len(raw))) {
-				r.marker.markIfEntered(&out, pos)
+				// Otherwise allow later roles to prune the block, unless something needs complete lines.
+			} else if r.pruneMarker.tryEnterGate(r.bytesBefore - int64(len(raw))) {
+				r.pruneMarker.markIfEntered(&out, pos)
 			}
 			return out, pos, nil
 		case r.atEOF:
@@ -224,9 +227,10 @@ func (r *Reader) fill(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	if r.decoder.hasLeftover() {
-		r.discard(0)
+		r.discard(0) // Consume the rest of the ended file, such as a lone byte order mark.
 	}
 	pending := r.buf[r.head:]
+	// The target block size for standard input grows with the amount that has been read.
 	if in, ok := r.src.(*stdinSource); ok && in.plannedBlockBytes != nil {
 		r.rule.Block = in.plannedBlockBytes()
 	}
@@ -274,11 +278,11 @@ func (r *Reader) readInto(ctx context.Context, limit int) error {
 
 // Done implements stream.Reader. It only informs the prune marker: a position already holds everything that is needed
 // to resume.
-func (r *Reader) Done(pos stream.Position, _ error) { r.marker.onAck(pos) }
+func (r *Reader) Done(pos stream.Position, _ error) { r.pruneMarker.onAck(pos) }
 
 // Close releases the reader and closes its source.
 func (r *Reader) Close() error {
-	r.marker.close()
+	r.pruneMarker.close()
 	if r.decompressor != nil {
 		r.decompressor.close()
 	}
@@ -293,6 +297,6 @@ var (
 
 // SleepIdle sleeps for d, or until ctx is done. The tap's metrics count that time as waiting for input, not as reading.
 func SleepIdle(ctx context.Context, d time.Duration) error {
-	defer stream.Starved(ctx)()
+	defer stream.Starved(ctx)() // Starved starts the idle period, and the function that it returns ends it.
 	return wait.Sleep(ctx, d)
 }

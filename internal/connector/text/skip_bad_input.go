@@ -33,10 +33,11 @@ const maxLineEndBytes = 6
 // no lines at all, like /dev/zero. It is four times the largest record-max.
 const maxSkippedLineBytes = 256 << 20
 
-// recordSkip reports a skipped item. A source without files, such as a program, may turn out to end after all. Its
+// reportSkip reports a skipped item. A source without files, such as a program, may turn out to end after all. Its
 // input was then incomplete, so it ends with the first such error.
-func (r *Reader) recordSkip(ctx context.Context, cause error) {
+func (r *Reader) reportSkip(ctx context.Context, cause error) {
 	badinput.Report(ctx, cause)
+	// Only a source that reads files can supply line numbers, so NumberedSource identifies one.
 	if _, readsFiles := r.src.(NumberedSource); !readsFiles {
 		r.firstSkipErr = cmp.Or(r.firstSkipErr, cause)
 	}
@@ -44,7 +45,7 @@ func (r *Reader) recordSkip(ctx context.Context, cause error) {
 
 // discard consumes n pending bytes without making a record of them.
 func (r *Reader) discard(n int) stream.Position {
-	raw := r.decoder.rawBytesOf(r.buf[r.head:][:n])
+	raw := r.decoder.rawBytesOf(r.buf[r.head:][:n]) // Positions count the bytes before charset decoding.
 	if r.numberer != nil {
 		r.numberer.nextOffset += int64(len(raw))
 	}
@@ -89,7 +90,7 @@ func (r *Reader) handleBadLine(ctx context.Context, cause error) (stream.Out, st
 			return stream.Out{}, nil, err
 		}
 	}
-	r.recordSkip(ctx, cause)
+	r.reportSkip(ctx, cause)
 	r.skippingLine = true
 	return r.skipLine(ctx, plainLineLen)
 }
@@ -101,7 +102,7 @@ func (r *Reader) handleBadFile(ctx context.Context, cause error) (stream.Out, st
 	if !canSkip || !r.unbounded || stream.ExitCode(cause) != 65 {
 		return stream.Out{}, nil, cause
 	}
-	r.recordSkip(ctx, cause)
+	r.reportSkip(ctx, cause)
 	r.buf = r.buf[:r.head]
 	r.atEOF = false
 	r.atFileEnd = false
@@ -126,10 +127,10 @@ func (r *CSVReader) handleBadRow(ctx context.Context, cause *csv.RowError) (stre
 	r.finishRecord() // Consume the header row and any empty rows before the bad one.
 	pending := r.buf[r.head:]
 	n := r.format.FirstRowLen(pending[:min(len(pending), r.rule.RecordMax+1)])
-	if n == 0 && r.corruptionErr != nil {
+	if n == 0 && r.corruptionErr != nil { // The row is incomplete because the compressed file is corrupt from here on.
 		return r.handleBadFile(ctx, r.corruptionErr)
 	}
-	r.recordSkip(ctx, r.withFileName(cause))
+	r.reportSkip(ctx, r.withFileName(cause))
 	r.hasRows = true
 	if n > 0 {
 		r.line += r.format.CountLines(pending[:n])

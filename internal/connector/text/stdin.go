@@ -29,10 +29,10 @@ func Stdin(r io.Reader, cfg Config) (stream.Tap, error) {
 }
 
 type stdinTap struct {
-	PartitionScope
-	cfg Config
-	r   io.Reader
-	src *stdinSource // the source of the last Open; nil before the first
+	PartitionScope // The zero value means that the input is local to this node and cannot be read again.
+	cfg            Config
+	r              io.Reader
+	src            *stdinSource // the source of the last Open; nil before the first
 }
 
 func (t *stdinTap) Partitions(context.Context) ([]string, error) {
@@ -61,7 +61,8 @@ type stdinSource struct {
 	consumedBytes int64    // bytes that are part of records
 	readBytes     int64    // bytes read, including an incomplete line
 	err           error    // the error of the last read; stored because a socket reports it only once
-	// plannedBlockBytes returns the size to which blocks ramp up quickly. If it is nil, blocks grow slowly.
+	// plannedBlockBytes returns the target ("planned") block size, which depends on the size of the input and the number of
+	// workers, and which blocks reach quickly. If it is nil, blocks grow slowly.
 	plannedBlockBytes func() int
 }
 
@@ -77,7 +78,7 @@ const (
 // newStdinSource returns a source that reads r. With cfg.Workers, its blocks grow like those of a file. The total size
 // of a pipe is unknown, so the bytes read so far stand in for it.
 func newStdinSource(r io.Reader, cfg Config) *stdinSource {
-	pipes.Grow(r)
+	pipes.Grow(r) // Enlarge the kernel's buffer if r is a pipe.
 	s := &stdinSource{r: r}
 	s.file, _ = r.(*os.File)
 	if s.file == nil || !cfg.Block || cfg.Workers <= 0 {
@@ -88,6 +89,8 @@ func newStdinSource(r io.Reader, cfg Config) *stdinSource {
 		if size > 0 {
 			return cfg.planBlockBytes(size)
 		}
+		// For a pipe, use the size that suits a file of the bytes read so far, or a fixed fraction of the consumed bytes if that
+		// is larger. The fraction is capped at the size for the largest file.
 		return max(cfg.planBlockBytes(s.readBytes), int(min(s.consumedBytes/liveGrowthDivisor, int64(cfg.planBlockBytes(math.MaxInt64)))))
 	}
 	return s
@@ -105,7 +108,7 @@ func RemainingBytes(f *os.File) int64 {
 
 // Read implements Source. If the first read shows that the writer is ahead, Read continues for up to blockFillTimeout.
 func (s *stdinSource) Read(ctx context.Context, p []byte) (int, error) {
-	defer stream.Starved(ctx)()
+	defer stream.Starved(ctx)() // Count the time in Read as idle in the tap's metrics.
 	n, err := s.readOnce(ctx, p)
 	if s.plannedBlockBytes == nil || n < MinReadBytes || n == len(p) {
 		return n, err

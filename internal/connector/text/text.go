@@ -32,14 +32,14 @@ type Config struct {
 	// emits the lines that have arrived, and does not wait for more.
 	Block bool
 
-	// Dialect holds the CSV settings. It may be nil.
+	// Dialect holds the CSV settings, such as the separator. It may be nil.
 	Dialect *csv.Dialect
 
 	// BlockBytes is the size of each block if Block is set. If it is 0, blocks grow with the input.
 	BlockBytes int
 	// CSV means that the input is CSV, whose rows become JSON objects.
 	CSV bool
-	// Files makes one record of each file, with its exact bytes. Block and CSV do not apply then.
+	// Files selects whole-file records: one record for each file, with its exact bytes. Block and CSV do not apply then.
 	Files bool
 	// RecordMax is the maximum size of a record's body in bytes. 0 means stream.RecordBytesMax.
 	RecordMax int
@@ -53,7 +53,8 @@ type Config struct {
 	Origin *Origin
 	// Outputs lists the paths of files that the pipeline writes. Globs never read them.
 	Outputs []string
-	// Series is like Outputs for the file name templates of rotating sinks, including their placeholders.
+	// Series lists the file name templates of the pipeline's rotating sinks, including their placeholders. As with Outputs,
+	// globs never read the files that match.
 	Series []string
 	// LedgerDir is where a glob stores its read history (the list of files that it has read) when that is too large for
 	// the Raft log. If it is empty, the history is held in memory. A tap that follows files also keeps its journal
@@ -71,7 +72,8 @@ type Config struct {
 	// JSONPath, if set, means that the input is JSON in any layout, and selects the values that become lines, as in
 	// .Records[].
 	JSONPath string
-	// Events turns each event of a log into a line of JSON. If it is nil, lines are left unchanged.
+	// Events turns each event of a log, which is one or more lines such as a stack trace, into a line of JSON. If it is nil,
+	// lines are left unchanged.
 	Events *Events
 	// Columns means that the input is Parquet, and names the columns to read. If it is nil, all columns are read.
 	Columns []string
@@ -83,8 +85,9 @@ type Config struct {
 	SkipBlank bool
 
 	// Numbered adds the header stream.HeaderAt (line number and file name) to each text record, and keeps a block from
-	// spanning files. The header is omitted where the number is unknown: in the later ranges of a shared file, and in a
-	// block with lines from two files, which a run still produces if it was started without Numbered.
+	// spanning files. The header is omitted where the number is unknown. That is the case if nodes divide a shared file into
+	// byte ranges, in all ranges but the first. It is also the case in a block with lines from two files, which a run still
+	// produces if it was started without Numbered.
 	Numbered bool
 	// Workers is how many handlers or processes work on the blocks concurrently. Blocks from files and stdin then
 	// quickly reach a size that gives each worker at least 16 blocks. If it is 0, blocks grow slowly, to 1/64 of the
@@ -95,14 +98,15 @@ type Config struct {
 	// larger than RecordMax, as programs in mode "each" do. RecordMax then limits lines instead of records. BlockMax
 	// has no effect on CSV or Events, or if RecordMax is below its default.
 	BlockMax int
-	// Spread, together with Block, shrinks blocks as needed to keep the workers of a cluster busy. It may be nil.
+	// Spread is a block size limiter. Together with Block, it shrinks blocks as needed to keep the workers of a cluster
+	// busy. It may be nil.
 	Spread *Spread
 
-	rowGroupRange [2]int64           // see WithRowGroupRange
-	pruning       pruneConfig        // see WithPruning
-	readColumns   fieldprune.Columns // see WithReadColumns
-	warned        *sync.Map          // see WithSharedWarnings
-	hive          *hivePartitioning  // see WithHive
+	rowGroupRange [2]int64           // restricts a Parquet file to the row groups that start in this byte range
+	pruning       pruneConfig        // lets roles drop the fields that no later step reads; see WithPruning
+	readColumns   fieldprune.Columns // the Parquet columns that later steps read; see WithReadColumns
+	warned        *sync.Map          // the warnings already logged; see WithSharedWarnings
+	hive          *hivePartitioning  // handles columns that are given as key=value directories; see WithHive
 }
 
 // Validate returns an error that names the first invalid field.

@@ -23,10 +23,10 @@ const minRateInterval = 100 * time.Millisecond
 
 // Load is the load of one role on one node. Nodes exchange it as JSON.
 type Load struct {
-	Role string
-	stream.Occupancy
-	Age    time.Duration  // median time for which the handlers have held their current records
-	Queued map[string]int // outputs of this role that wait for a handler, by receiving role
+	Role             string
+	stream.Occupancy                // the numbers of busy and free workers, and their speed
+	Age              time.Duration  // median time for which the handlers have held their current records
+	Queued           map[string]int // outputs of this role that wait for a handler, by receiving role
 }
 
 // Sample is a snapshot of a pipeline's load, as the job tap observes it.
@@ -37,13 +37,13 @@ type Sample struct {
 	Flying   int           // jobs in flight: emitted by the tap and not yet acked
 	Waiting  bool          // the backlog has jobs that are ready to start
 	Ended    uint64        // total number of jobs that the tap has seen acked
-	Ahead    time.Duration // lookahead: how much work may queue up, so that workers do not wait for the log
+	Ahead    time.Duration // lookahead: how much work may queue up, so that workers do not wait for a log commit
 }
 
 // Sizer computes the limit on open jobs from a series of samples. The zero value is ready to use.
 type Sizer struct {
-	prevWanted      int     // limit that the previous sample called for, without lookahead
-	blockedBaseline int     // open jobs without a worker when rampUp was last reset
+	prevBaseLimit   int     // limit that the previous sample called for, without lookahead
+	blockedBaseline int     // open jobs without a worker when the ramp-up was last reset
 	prevLookahead   int     // jobs that the roles could process within Sample.Ahead, at the previous sample
 	completionRate  float64 // jobs per second
 	rateSampledAt   time.Time
@@ -53,8 +53,8 @@ type Sizer struct {
 
 // roleActivity holds a role's counters from the last time that it was seen to start or finish a record.
 type roleActivity struct {
-	busy           int
-	handled, ended uint64 // ended is Sample.Ended at that time
+	busy               int
+	handled, jobsEnded uint64 // records handled by the role, and Sample.Ended at that time
 }
 
 // Next consumes a sample, and returns the new limit, which is at least 1. steady means that another sample with the
@@ -64,27 +64,27 @@ func (s *Sizer) Next(sample Sample) (limit int, steady bool) {
 	s.updateRate(sample)
 	g := newLoadGraph(sample, s.completionRate)
 	s.countBypasses(g, sample.Ended)
-	spare := g.spareCapacity(0)
+	spare := g.spareCapacity(0) // jobs that could start without any wait for a worker
 	// The lookahead is the smaller of two estimates, because each can be too high by itself. Slow jobs that finish together
 	// inflate the measured rate, and idle, fast roles appear to have unlimited capacity. The capacity estimate also uses
 	// the previous sample, because a single slow record makes its role appear slow.
-	lookahead := g.spareCapacity(sample.Ahead) - spare
-	extra := min(max(lookahead, s.prevLookahead), int(s.completionRate*sample.Ahead.Seconds()))
-	s.prevLookahead = lookahead
-	wanted := sample.Flying + spare + s.rampUp(sample, spare)
-	confirmed := wanted
+	capacityEstimate := g.spareCapacity(sample.Ahead) - spare
+	lookaheadJobs := min(max(capacityEstimate, s.prevLookahead), int(s.completionRate*sample.Ahead.Seconds()))
+	s.prevLookahead = capacityEstimate
+	baseLimit := sample.Flying + spare + s.rampUpIncrement(sample, spare)
+	confirmed := baseLimit
 	// Raise the limit only if two samples in a row call for it. A worker also appears free while the end of its job is
 	// being committed, and that commit opens the next job anyway.
 	if sample.Flying > 0 && !isFirst {
-		confirmed = min(wanted, s.prevWanted)
+		confirmed = min(baseLimit, s.prevBaseLimit)
 	}
-	s.prevWanted = wanted
-	return max(confirmed+extra, 1), confirmed == wanted && extra == 0
+	s.prevBaseLimit = baseLimit
+	return max(confirmed+lookaheadJobs, 1), confirmed == baseLimit && lookaheadJobs == 0
 }
 
-// rampUp returns an increment that grows the limit exponentially while newly opened jobs leave the workers free. That
-// happens when most jobs fail immediately and back off, or when they all wait for the same key.
-func (s *Sizer) rampUp(sample Sample, spare int) int {
+// rampUpIncrement returns an increment that grows the limit exponentially while newly opened jobs leave the workers free.
+// That happens when most jobs fail immediately and back off, or when they all wait for the same key.
+func (s *Sizer) rampUpIncrement(sample Sample, spare int) int {
 	blocked := sample.Flying
 	for _, load := range sample.Loads {
 		blocked = max(blocked-load.Busy, 0)
@@ -108,17 +108,17 @@ func (s *Sizer) updateRate(sample Sample) {
 	s.rateSampleCount = sample.Ended
 }
 
-// countBypasses sets the bypassed count of each role: the number of jobs that have finished since the role last started
-// or finished a record.
+// countBypasses estimates for each role how many jobs have bypassed it, for example because an upstream filter dropped
+// them. The estimate is the number of jobs that have finished since the role last started or finished a record.
 func (s *Sizer) countBypasses(g *loadGraph, ended uint64) {
 	activity := make(map[string]roleActivity, len(g.roles))
 	for name, r := range g.roles {
 		last, known := s.lastActivity[name]
-		if !known || last.busy != r.busy || last.handled != r.handled || last.ended > ended {
+		if !known || last.busy != r.busy || last.handled != r.handled || last.jobsEnded > ended {
 			last = roleActivity{r.busy, r.handled, ended}
 		}
 		activity[name] = last
-		r.bypassed = int(min(ended-last.ended, unlimited))
+		r.bypassed = int(min(ended-last.jobsEnded, unlimited))
 	}
 	s.lastActivity = activity
 }

@@ -34,9 +34,9 @@ type loadGraph struct {
 // roleLoad is the load of one role, summed over all its nodes.
 type roleLoad struct {
 	topology.Role
-	keyed  bool // records with the same key are processed one at a time
-	inputs []*roleLoad
-	ports  map[string][]*roleLoad // downstream roles, by output port
+	hasKeyedInput bool // records with the same key are processed one at a time
+	inputs        []*roleLoad
+	ports         map[string][]*roleLoad // downstream roles, by output port
 
 	// busy, free and queued count records in handlers, free handlers and waiting records. bypassed counts the jobs that have
 	// finished since the role was last active.
@@ -63,14 +63,15 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 		}
 	}
 	for _, e := range p.Graph.Edges {
+		// LossyOf returns the edge's drop policy, which is "" unless the edge is lossy.
 		if e.Port == topology.PortDead || e.Port == topology.PortErr || p.LossyOf(e) != "" {
 			continue
 		}
 		from, to := g.roles[e.From], g.roles[e.To]
 		from.ports[e.Port] = append(from.ports[e.Port], to)
 		to.inputs = append(to.inputs, from)
-		if _, keyed := p.Key(e); keyed && to.Gather == "" {
-			to.keyed = true
+		if _, keyed := p.Key(e); keyed && to.Gather == "" { // an empty Gather means neither a merge nor an ordered role
+			to.hasKeyedInput = true
 		}
 	}
 	for _, load := range sample.Loads { // a node may be running another version of the pipeline
@@ -85,7 +86,8 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 	}
 	for _, r := range g.roles {
 		r.computeUpstream()
-		if r.Kind.Ends() { // a sink's time per record falls as its batches grow
+		// Records terminate at this role. A sink's time per record falls as its batches grow.
+		if r.Kind.Ends() {
 			r.throughput = max(r.throughput, completionRate)
 		}
 	}
@@ -96,8 +98,9 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 func (r *roleLoad) addLoad(l Load) {
 	r.busy += l.Busy
 	r.free += l.Free
-	r.queued += l.Lined
+	r.queued += l.Lined // records that wait for earlier ones of their key or order
 	r.handled += l.Handled
+	// Service is the recent time per record, and Age is how long the handlers have held their current records.
 	r.serviceTime = max(r.serviceTime, l.Service, l.Age)
 	service := max(l.Service, time.Microsecond)
 	if l.Handled == 0 {
@@ -105,7 +108,7 @@ func (r *roleLoad) addLoad(l Load) {
 	}
 	working := l.Busy + min(l.Free, 0) // a negative Free counts busy records that are queued inside a program
 	rate := float64(max(l.Free, 0))/service.Seconds() + float64(working)/max(service, l.Age).Seconds()
-	if l.Rate > 0 {
+	if l.Rate > 0 { // the role has a rate limit
 		rate = min(rate, l.Rate)
 	}
 	r.throughput += rate
@@ -142,8 +145,8 @@ func (r *roleLoad) downstreamCapacity(maxWait time.Duration, memo map[*roleLoad]
 	if spare, ok := memo[r]; ok {
 		return spare
 	}
-	memo[r] = unlimited
-	var ports []int
+	memo[r] = unlimited // guards against cycles
+	var portCapacities []int
 	for _, targets := range r.ports {
 		least, sum := unlimited, 0
 		for _, to := range targets {
@@ -155,14 +158,14 @@ func (r *roleLoad) downstreamCapacity(maxWait time.Duration, memo map[*roleLoad]
 			}
 		}
 		if r.Send == topology.SendSplit {
-			ports = append(ports, sum)
+			portCapacities = append(portCapacities, sum)
 		} else {
-			ports = append(ports, least)
+			portCapacities = append(portCapacities, least)
 		}
 	}
 	memo[r] = r.ownCapacity(maxWait + min(r.downstreamTime/2, maxUpstreamWait))
-	if len(ports) > 0 {
-		memo[r] = min(memo[r], slices.Max(ports))
+	if len(portCapacities) > 0 {
+		memo[r] = min(memo[r], slices.Max(portCapacities))
 	}
 	return memo[r]
 }
@@ -176,7 +179,7 @@ func (r *roleLoad) ownCapacity(maxWait time.Duration) int {
 		return unlimited
 	case r.Kind.Ends():
 		return sinkBatchRecords + freed - r.queued
-	case r.keyed && r.free > 0: // queued records wait for their keys, and a new job may have another key
+	case r.hasKeyedInput && r.free > 0: // queued records wait for their keys, and a new job may have another key
 		return r.free + freed - r.incoming
 	case r.upstreamTime > 0 && r.queued == 0 && r.bypassed > r.busy+r.free: // an upstream filter keeps most jobs away from this role
 		return r.free + freed - r.incoming + r.bypassed

@@ -78,6 +78,7 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 	}
 	exists := func(s *consensus.State) bool { _, ok := s.Pipeline(p.Name); return ok }
 	if !exists(s) {
+		// Propose waits until exists is true of this node's State.
 		if err := cmp.Or(ps.proposer.Propose(ctx, consensus.Create(p), exists), context.Cause(ctx)); err != nil {
 			return nil, err
 		}
@@ -99,8 +100,10 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 		return nil, err
 	}
 	current, _ := ps.cfg.Log.State().Pipeline(p.Name)
+	// Awaited returns the outcome that Await has captured, if the job has already left the history.
 	ended := cmp.Or(current.Jobs.Find(job.ID), ps.cfg.Log.Awaited(p.Name, job.ID))
 	if ended == nil {
+		// The 1 is the exit code for a command-line client.
 		return nil, api.Errorf(http.StatusGone, 1, "action %s has ended, and later ones have pushed its outcome out of the history", job.ID)
 	}
 	return &actionResponse{http.StatusOK, location, OutcomeOf(p, ended)}, nil
@@ -144,8 +147,8 @@ func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
 }
 
 // forwardCompletion handles POST /complete, with which a processor delivers the result of a call that it accepted with
-// status 202. Any node can receive the request, and forwards it to the node that made the call. It has no effect if that
-// call is no longer waiting.
+// status 202. The body is an item: the result and the token of the call. Any node can receive the request, and forwards
+// it to the node that made the call. It has no effect if that call is no longer waiting.
 func (ps *Processors) forwardCompletion(ctx context.Context, r *struct{ Body item }) (*api.Answer[struct{}], error) {
 	token := r.Body.Token // callProcessor builds it as NODE.RANDOM
 	node := topology.NodeID(token[:max(strings.LastIndex(token, "."), 0)])
@@ -154,6 +157,7 @@ func (ps *Processors) forwardCompletion(ctx context.Context, r *struct{ Body ite
 	}
 	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 	defer cancel()
+	// AskOne is an RPC to that node, which deliverCompletion serves.
 	out, err := peers.AskOne[struct{}](ctx, ps.cfg.Peers, node, "processor/complete", r.Body)
 	if err != nil {
 		return nil, api.Unavailable.Errorf("node %s does not answer: try again", node)

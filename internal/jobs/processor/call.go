@@ -35,8 +35,9 @@ const (
 	maxResponseBytes = consensus.JobBytesMax + 1<<10
 )
 
-// item is the body of POST /process, which weir sends to a processor, and of POST /complete, which a processor sends
-// back. The type's name is part of the OpenAPI document.
+// item is one document of an action, that is, of a job that passes through a list of processors. It is the body of POST
+// /process, which weir sends to a processor, and of POST /complete, which a processor sends back. The type's name is
+// part of the OpenAPI document.
 type item struct {
 	Action string          `json:"action_id" required:"false"`
 	Job    string          `json:"job" required:"false"` // the processor's name
@@ -69,11 +70,12 @@ var (
 func (ps *Processors) Handler(p topology.Pipeline, r topology.Role) stream.Handler {
 	var classifier endpoint.BlameTracker // distinguishes bad records from a processor that fails for all records
 	return stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
-		request := classifier.Start(rec.ID, "")
+		request := classifier.Start(rec.ID, "") // "": the request covers the entire record
 		data, err := ps.callProcessor(ctx, p.Name, r.Processor, &rec)
 		if errors.Is(err, errActionEnded) {
 			return nil
 		}
+		// Finish decides whether an error uses up one of the record's attempts. Its second argument marks the last attempt.
 		if err = classifier.Finish(request, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
 			return err
 		}
@@ -128,7 +130,7 @@ func (ps *Processors) pickProcessor(ctx context.Context, c *activeCall, name str
 	var available []consensus.Processor
 	if err := wait.Until(ctx, ps.cfg.Log.Changed, func() bool {
 		available = slices.DeleteFunc(slices.Clone(ps.cfg.Log.State().Processors), func(p consensus.Processor) bool {
-			return p.Name != name || p.AwayMS > 0
+			return p.Name != name || p.AwayMS > 0 // AwayMS is set while the processor is unreachable
 		})
 		return len(available) > 0
 	}); err != nil {
@@ -152,14 +154,14 @@ func (ps *Processors) pickProcessor(ctx context.Context, c *activeCall, name str
 func (ps *Processors) postItem(ctx context.Context, p consensus.Processor, c *activeCall, it item) ([]byte, error) {
 	body, err := json.Marshal(it)
 	if err != nil {
-		return nil, stream.Poison(err)
+		return nil, stream.Poison(err) // no retry can help, so the record becomes a dead letter
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.URL+"/process", bytes.NewReader(body))
 	if err != nil {
 		return nil, errInvalidURL
 	}
 	req.Header.Set("Content-Type", "application/json")
-	secrets := urltemplate.CollectSecrets(p.URL)
+	secrets := urltemplate.CollectSecrets(p.URL) // parts of the URL that must not appear in errors
 	resp, err := ps.client.Do(req)
 	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
 		return nil, stream.Retry(dialRetryDelay, dial) // the processor never received the record
@@ -210,10 +212,11 @@ func (ps *Processors) cancelStaleCalls(s *consensus.State) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, c := range ps.calls {
+		// A job has ended if its number is no longer among the open jobs.
 		if p, _ := s.Pipeline(c.pipeline); p.Jobs.OpenAt(c.jobNumber) == nil {
 			c.cancel(errActionEnded)
 		}
-		if c.processor.Name == "" {
+		if c.processor.Name == "" { // no processor has been picked yet
 			continue
 		}
 		i, registered := slices.BinarySearchFunc(s.Processors, c.processor, consensus.Processor.Compare)

@@ -88,6 +88,7 @@ func (ps *Processors) checkHealth(ctx context.Context, p consensus.Processor) {
 	}
 	down := stats.missedChecks >= maxMissedChecks
 	ps.mu.Unlock()
+	// AwayMS is when the processor became unreachable, and 0 while it is reachable. SinceMS is when it became reachable.
 	if now := time.Now().UnixMilli(); ctx.Err() == nil && (down && p.AwayMS == 0 || err == nil && p.AwayMS > 0) {
 		if p.AwayMS = now; !down {
 			p.AwayMS, p.SinceMS = 0, now

@@ -30,11 +30,11 @@ const (
 //
 //	jobs -> names[0] -> names[1] -> ... -> result
 //
-// The pipeline's name ends in a hash of the arguments. If partial is set, every step is also connected to the result
-// sink, so that an action that fails midway has the result of its last successful step.
-func buildPipeline(names []string, partial bool) topology.Pipeline {
+// The pipeline's name ends in a hash of the arguments. If allowPartial is set, every processor's role is also connected
+// to the result sink, so that an action that fails midway has the result of the last processor that succeeded.
+func buildPipeline(names []string, allowPartial bool) topology.Pipeline {
 	joined := strings.Join(names, "-")
-	sum := sha256.Sum256(fmt.Appendf(nil, "%t %q", partial, names))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%t %q", allowPartial, names))
 	p := topology.Pipeline{Name: "action-" + strings.Trim(joined[:min(len(joined), maxNamePrefixLen)], "-") + "-" + hex.EncodeToString(sum[:4])}
 	// add appends a role, with a numeric suffix if its name is taken, and returns the name that it got.
 	add := func(name string, r topology.Role) string {
@@ -45,13 +45,13 @@ func buildPipeline(names []string, partial bool) topology.Pipeline {
 		p.Roles = append(p.Roles, r)
 		return r.Name
 	}
-	limits := topology.Jobs{Max: defaultJobLimit, History: historySize, Timeout: defaultTimeout, Partial: partial}
-	prev := add("jobs", topology.Role{Kind: topology.KindTap, Shared: true, Jobs: &limits})
+	limits := topology.Jobs{Max: defaultJobLimit, History: historySize, Timeout: defaultTimeout, Partial: allowPartial}
+	prev := add("jobs", topology.Role{Kind: topology.KindTap, Shared: true, Jobs: &limits}) // Shared: any node can read the jobs
 	result := add("result", topology.Role{Kind: topology.KindSink})
 	for i, name := range names {
 		role := add(name, topology.Role{Kind: topology.KindHTTP, Processor: name})
 		p.Graph.Edges = append(p.Graph.Edges, topology.Edge{From: prev, To: role})
-		if i == len(names)-1 || partial {
+		if i == len(names)-1 || allowPartial {
 			p.Graph.Edges = append(p.Graph.Edges, topology.Edge{From: role, To: result})
 		}
 		prev = role

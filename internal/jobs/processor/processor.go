@@ -99,6 +99,7 @@ func New(cfg Config) *Processors {
 	return &Processors{
 		callStarted: make(chan struct{}, 1),
 		cfg:         cfg, stats: make(map[processorKey]*processorStats), calls: make(map[string]*activeCall),
+		// The proposer waits up to Wait for a command to take effect locally. Explain converts its errors for API clients.
 		proposer: proposal.Proposer{
 			Log: cfg.Log, Changed: func() <-chan struct{} { return cfg.Log.Changed() }, Wait: visibilityTimeout,
 			Explain: func(err error) error { return api.Unavailable.Errorf("%v", err) },
@@ -169,7 +170,8 @@ func (ps *Processors) pruneStats(s *consensus.State) {
 	})
 }
 
-// Routes adds the package's HTTP endpoints to the API table.
+// Routes adds the package's HTTP endpoints to the API table, each with the permission that it requires. RightLook needs
+// no access token.
 func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /register", "Register a processor", ps.register)
 	api.Add(t, api.RightSubmit, "POST /action", "Pass data through a list of processors, in order", ps.submitAction)
@@ -178,7 +180,7 @@ func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "DELETE /v1/processors/{name}/{id}", "Unregister a processor", ps.unregister)
 }
 
-// Answers returns the handlers for requests from other nodes, by request name.
+// Answers returns the RPC handlers for requests from other nodes, by request name. Each sends a single response (Once).
 func (ps *Processors) Answers() map[string]peers.Answer {
 	return map[string]peers.Answer{"processor/complete": peers.Once(ps.deliverCompletion), "processor/figures": peers.Once(ps.localStats)}
 }

@@ -70,10 +70,12 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 	case err != nil:
 		return nil, api.NoAnswer.Errorf("processor %s does not answer: %v", in.Name, err)
 	case m.Name != in.Name || m.ID != in.ID:
+		// 65 is the exit code for a command-line client (EX_DATAERR).
 		return nil, api.Errorf(http.StatusConflict, 65, "%s/meta says that it is %.64q with the id %.64q, not %q with the id %q",
 			in.URL, m.Name, m.ID, in.Name, in.ID)
 	}
 	p := consensus.Processor{Name: in.Name, ID: in.ID, URL: in.URL, Node: ps.cfg.Self, SinceMS: time.Now().UnixMilli()}
+	// Propose waits until the processor is registered and reachable (AwayMS is 0) in this node's State.
 	err = ps.proposer.Propose(ctx, consensus.Register(p), func(s *consensus.State) bool {
 		return slices.ContainsFunc(s.Processors, func(other consensus.Processor) bool {
 			return other.Compare(p) == 0 && other.URL == p.URL && other.AwayMS == 0
@@ -129,12 +131,13 @@ type manager struct {
 
 // listProcessors handles GET /meta. It sums each processor's statistics over all nodes that respond in time.
 func (ps *Processors) listProcessors(ctx context.Context, _ *struct{}) (*api.Answer[manager], error) {
-	nodes, _ := peers.AskAll[[]statsReport](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, statsTimeout)
+	// Collect the statistics from all nodes by RPC; localStats serves it. Nodes that do not respond are left out.
+	reportsByNode, _ := peers.AskAll[[]statsReport](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, statsTimeout)
 	list := []shown{}
 	for _, p := range ps.cfg.Log.State().Processors {
 		entry := shown{Name: p.Name, ID: p.ID, URL: urltemplate.Redact(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
 		var totalTime time.Duration
-		for node, reports := range nodes {
+		for node, reports := range reportsByNode {
 			for _, report := range reports {
 				if report.Name != p.Name || report.ID != p.ID {
 					continue
@@ -149,8 +152,8 @@ func (ps *Processors) listProcessors(ctx context.Context, _ *struct{}) (*api.Ans
 		entry.AverageMS = float64(totalTime.Microseconds()) / 1000 / float64(max(entry.Items, 1))
 		list = append(list, entry)
 	}
-	used := usage{platform.CPUTime().Seconds(), platform.PeakResidentBytes()}
-	return api.Reply(manager{"weir", ps.cfg.Self, used, list}, nil)
+	ownUsage := usage{platform.CPUTime().Seconds(), platform.PeakResidentBytes()}
+	return api.Reply(manager{"weir", ps.cfg.Self, ownUsage, list}, nil)
 }
 
 // statsReport is one node's statistics for one processor, as sent between nodes.

@@ -28,7 +28,7 @@ type bulkOp struct {
 	newestFirst bool
 	busyTimeout time.Duration // how long to wait for space in the log without progress
 	command     func(pipeline string, nowMS int64, jobs ...state.Job) state.Command
-	// isPending reports whether the command would still change a job that is in the selected attempt.
+	// isPending reports whether the command would still change a job. current is the attempt that was selected, as it is now.
 	isPending func(selectedState string, current *state.Job) bool
 	// tookEffect reports whether it was this command, and not some other event, that made isPending false. current is nil if
 	// the job is unknown or in a later attempt.
@@ -75,7 +75,7 @@ func (m *Manager) runBulk(ctx context.Context, op bulkOp, pipeline, jobState str
 	if err != nil {
 		return 0, err
 	}
-	progress := api.JobsChanged{Of: len(remaining)}
+	progress := api.JobsChanged{Of: len(remaining)} // Of is the total number of selected jobs
 	for size, progressAt := maxBulkBatch, time.Now(); len(remaining) > 0; {
 		size = min(size, len(remaining))
 		changed, err := m.runBulkBatch(ctx, op, pipeline, jobState, remaining[:size])
@@ -114,12 +114,12 @@ func (m *Manager) selectJobs(ctx context.Context, op bulkOp, pipeline, jobState 
 		return nil, nil
 	}
 	if slices.Contains(waitingStates, state.JobState(jobState)) {
-		for job := range p.Jobs.Backlog.NewestIn(state.JobState(jobState), math.MaxInt64, math.MaxUint64) {
+		for job := range p.Jobs.Backlog.NewestIn(state.JobState(jobState), math.MaxInt64, math.MaxUint64) { // the maxima start the scan at the newest job
 			selected = append(selected, jobRef{job.ID, job.Attempt})
 		}
 	}
 	running, _ := m.runningJobs(ctx, []state.Pipeline{p})
-	listing, _ := newPageBuilder(api.PickJobs{State: jobState}) // cannot fail without a cursor
+	listing, _ := newPageBuilder(api.PickJobs{State: jobState}) // the query only filters by state; it cannot fail without a cursor
 	listing.addOpenAndEnded(p, running)
 	for _, r := range listing.sortedRows() {
 		selected = append(selected, jobRef{r.job.ID, r.job.Attempt})
@@ -135,6 +135,7 @@ func (m *Manager) runBulkBatch(ctx context.Context, op bulkOp, pipeline, jobStat
 	jobs := make([]state.Job, len(refs))
 	for i, ref := range refs {
 		jobs[i] = state.Job{ID: ref.id, Attempt: ref.attempt, State: state.JobState(jobState)}
+		// Capture the job's outcome until this function returns, even if the job is evicted from the history of ended jobs.
 		defer m.log.Await(pipeline, ref.id)()
 	}
 	current := m.findAttempts(m.log.State(), pipeline, jobs)
@@ -143,6 +144,7 @@ func (m *Manager) runBulkBatch(ctx context.Context, op bulkOp, pipeline, jobStat
 	if len(jobs) == 0 {
 		return 0, context.Cause(ctx)
 	}
+	// Propose waits until the condition holds in this node's State.
 	err = m.proposer.Propose(ctx, op.command(pipeline, time.Now().UnixMilli(), jobs...), func(s *state.State) bool {
 		current = m.findAttempts(s, pipeline, jobs)
 		return !slices.ContainsFunc(jobs, isPending)

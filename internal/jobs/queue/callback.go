@@ -41,7 +41,7 @@ const (
 type callbackLog interface {
 	proposal.Log
 	IsLeader() bool
-	Moved() <-chan struct{}
+	Moved() <-chan struct{} // closed on the next change of the State, including changes to jobs
 }
 
 // Callbacks delivers webhooks: it posts each ended job to the callback URL that its submitter gave.
@@ -56,7 +56,7 @@ type Callbacks struct {
 	log          callbackLog
 	slog         *slog.Logger
 	client       *http.Client
-	slots        chan struct{} // semaphore with maxCallbacks slots
+	semaphore    chan struct{} // capacity maxCallbacks
 	outcomeReady chan struct{} // wakes Run when a delivery finishes
 
 	mu         sync.Mutex               // guards the fields below
@@ -73,15 +73,15 @@ type attemptKey struct {
 
 // callbackHost limits the concurrent requests to one host.
 type callbackHost struct {
-	name    string
-	slots   chan struct{} // semaphore with maxCallbacksPerHost slots
-	pending int           // deliveries in progress; guarded by Callbacks.mu
+	name      string
+	semaphore chan struct{} // capacity maxCallbacksPerHost
+	pending   int           // deliveries in progress; guarded by Callbacks.mu
 }
 
 // NewCallbacks returns the Callbacks of a node. The caller must call Run.
 func NewCallbacks(log callbackLog, slog *slog.Logger) *Callbacks {
 	return &Callbacks{
-		log: log, slog: slog, slots: make(chan struct{}, maxCallbacks), outcomeReady: make(chan struct{}, 1),
+		log: log, slog: slog, semaphore: make(chan struct{}, maxCallbacks), outcomeReady: make(chan struct{}, 1),
 		deliveries: make(map[attemptKey]string), hosts: make(map[string]*callbackHost),
 		client: &http.Client{
 			Transport: endpoint.NewTransport(callbackTimeout), Timeout: callbackTimeout,
@@ -114,8 +114,8 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 			continue
 		}
 		for _, p := range cs.log.State().Pipelines {
-			var updates []consensus.News
-			for job := range p.Jobs.Uncalled() {
+			var updates []consensus.News         // job updates, which carry the outcomes in Called
+			for job := range p.Jobs.Uncalled() { // ended jobs whose callbacks are pending
 				key := attemptKey{p.Name, p.Created, job.Number}
 				switch outcome, started := outcomes[key]; {
 				case outcome != "":
@@ -151,7 +151,7 @@ func (cs *Callbacks) hasWork() bool {
 // proposeOutcomes commits the outcomes of callbacks to the log. After an error, the next scan proposes the rest again.
 func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updates []consensus.News) {
 	for batch := range slices.Chunk(updates, consensus.NewsMax) {
-		if err := cs.log.Propose(ctx, consensus.Tell(pipeline, batch...)); err != nil {
+		if err := cs.log.Propose(ctx, consensus.Tell(pipeline, batch...)); err != nil { // Tell is the command for job updates
 			cs.slog.Debug("outcomes of callbacks not proposed, trying again", "pipeline", pipeline, "err", err)
 			return
 		}
@@ -167,7 +167,7 @@ func (cs *Callbacks) startDelivery(key attemptKey, job *consensus.Job) *callback
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.hosts[name] == nil {
-		cs.hosts[name] = &callbackHost{name: name, slots: make(chan struct{}, maxCallbacksPerHost)}
+		cs.hosts[name] = &callbackHost{name: name, semaphore: make(chan struct{}, maxCallbacksPerHost)}
 	}
 	cs.deliveries[key] = ""
 	cs.hosts[name].pending++
@@ -188,8 +188,8 @@ func (cs *Callbacks) finishDelivery(key attemptKey, host *callbackHost, outcome 
 // deliver posts a job until the receiver accepts it or the attempts are used up, and returns the outcome to store. It
 // returns "" if ctx is done first, in which case the next leader starts over.
 func (cs *Callbacks) deliver(ctx context.Context, host *callbackHost, p topology.Pipeline, job *consensus.Job) string {
-	var payload any = toAPIJob(p.Name, job, true)
-	if p.HasProcessors() {
+	var payload any = toAPIJob(p.Name, job, true) // true: with the document and the result
+	if p.HasProcessors() {                        // the job was submitted with POST /action, whose clients expect another format
 		payload = processor.OutcomeOf(p, job)
 	}
 	body, err := json.Marshal(payload)
@@ -213,11 +213,11 @@ func (cs *Callbacks) deliver(ctx context.Context, host *callbackHost, p topology
 
 // postLimited calls postOnce while it holds a semaphore slot of the host and one of this node.
 func (cs *Callbacks) postLimited(ctx context.Context, host *callbackHost, url string, body []byte) (status string, delivered bool) {
-	for _, slots := range []chan struct{}{host.slots, cs.slots} {
-		if wait.Acquire(ctx, slots) != nil {
+	for _, sem := range []chan struct{}{host.semaphore, cs.semaphore} {
+		if wait.Acquire(ctx, sem) != nil {
 			return "", false
 		}
-		defer func() { <-slots }()
+		defer func() { <-sem }()
 	}
 	return postOnce(ctx, cs.client, url, body)
 }

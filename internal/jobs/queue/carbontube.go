@@ -25,7 +25,8 @@ type carbontubeAPI struct {
 	monitor Monitor
 }
 
-// CarbontubeRoutes adds the carbontube-compatible endpoints to the API table.
+// CarbontubeRoutes adds the carbontube-compatible endpoints to the API table. Their permission, RightLook, needs no
+// access token.
 func (m *Manager) CarbontubeRoutes(t *api.Table, monitor Monitor) {
 	c := carbontubeAPI{m, monitor}
 	api.Add(t, api.RightLook, "GET /api/pipelines", "List the pipelines that take jobs, as carbontube does", c.listPipelines)
@@ -64,7 +65,7 @@ func (c carbontubeAPI) listQueues(ctx context.Context, _ *struct{}) (*api.Answer
 	st, err := c.monitor.Status(ctx)
 	all := []tubeQueue{}
 	for _, e := range st.Edges {
-		all = append(all, tubeQueue{e.Pipeline, e.From, e.To, e.CreditUsed})
+		all = append(all, tubeQueue{e.Pipeline, e.From, e.To, e.CreditUsed}) // CreditUsed: sent, but not yet dequeued
 	}
 	return api.Reply(all, err)
 }
@@ -84,7 +85,7 @@ func (c carbontubeAPI) listWorkers(ctx context.Context, _ *struct{}) (*api.Answe
 		for _, r := range reports[node.ID].Roles {
 			p, _ := s.Pipeline(r.Pipeline)
 			if role, _ := p.Role(r.Role); isPhase(role.Kind) {
-				all = append(all, tubeWorker{string(node.ID), node.Addr, r.Pipeline, r.Role, r.Handled, r.Dead})
+				all = append(all, tubeWorker{string(node.ID), node.Addr, r.Pipeline, r.Role, r.Handled, r.Dead}) // Dead counts dead letters
 			}
 		}
 	}
@@ -102,6 +103,7 @@ type tubeJobs struct {
 	Sink       []api.Job            `json:"sink" doc:"the jobs that have ended"`
 }
 
+// listJobs handles GET /api/jobs. in holds the filters of an ordinary job listing.
 func (c carbontubeAPI) listJobs(ctx context.Context, in *api.PickJobs) (*api.Answer[tubeJobs], error) {
 	type byType = map[string][]api.Job
 	out := tubeJobs{byType{}, byType{}, byType{}, byType{}, []api.Job{}, []api.Job{}}

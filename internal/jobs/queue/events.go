@@ -29,12 +29,12 @@ func Events(old, current *state.State) (events []api.Event) {
 		}
 		for _, job := range acceptedSince(prev, p.Jobs) {
 			text := "accepted"
-			if job.AtMS > job.AcceptedMS {
+			if job.AtMS > job.AcceptedMS { // AtMS is the earliest start
 				text = "scheduled for " + time.UnixMilli(job.AtMS).UTC().Format(time.RFC3339)
 			}
 			add(job, job.AcceptedMS, text)
 		}
-		for _, job := range p.Jobs.All() {
+		for _, job := range p.Jobs.All() { // all jobs outside the backlog
 			if job.Ended() && !hadEnded(prev, job) {
 				add(job, job.EndedMS, fmt.Sprintf("%s after %d ms", job.State, job.EndedMS-job.AcceptedMS))
 			}
@@ -44,6 +44,9 @@ func Events(old, current *state.State) (events []api.Event) {
 }
 
 // hadEnded reports whether job, which has ended, had already ended in the earlier snapshot prev.
+//
+// A job gets the next Ticket when it enters the backlog, and the next Number when it is opened, that is, handed to the
+// tap. prev.Tickets and prev.Last are the highest values of each that had been assigned.
 func hadEnded(prev *state.Jobs, job *state.Job) bool {
 	if job.Number == 0 { // the job ended while it was still in the backlog
 		return job.Ticket <= prev.Tickets && !prev.Backlog.Has(job.ID)
@@ -68,7 +71,7 @@ func acceptedSince(prev, current *state.Jobs) (accepted []*state.Job) {
 	}
 	for _, jobState := range waitingStates {
 		scanned := 0
-		for job := range current.Backlog.NewestIn(jobState, math.MaxInt64, math.MaxUint64) {
+		for job := range current.Backlog.NewestIn(jobState, math.MaxInt64, math.MaxUint64) { // the maxima start the scan at the newest job
 			if missing == 0 || scanned == maxOldJobsScanned {
 				break
 			}

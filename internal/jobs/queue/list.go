@@ -26,9 +26,9 @@ const (
 	workQueryTimeout = 500 * time.Millisecond
 )
 
-// List returns one page of jobs, without their documents and results. The jobs come from this node's copy of the
-// replicated State. That does not record which jobs are running, so List queries the other nodes for this, and names
-// those that did not respond in the result.
+// List returns one page of the jobs that match query, without their documents and results. The jobs come from this
+// node's copy of the replicated State. That does not record which jobs are running, so List queries the other nodes for
+// this, and names those that did not respond in the result's field Silent.
 func (m *Manager) List(ctx context.Context, query api.PickJobs) (api.Jobs, error) {
 	pipelines, err := pipelinesWithJobs(m.log.State(), query.Pipeline)
 	if err != nil {
@@ -36,10 +36,10 @@ func (m *Manager) List(ctx context.Context, query api.PickJobs) (api.Jobs, error
 	}
 	running, unresponsive := m.runningJobs(ctx, pipelines)
 	if query.ID != "" { // a search by ID scans entire backlogs, so only one runs at a time
-		if err := wait.Acquire(ctx, m.searchSlot); err != nil {
+		if err := wait.Acquire(ctx, m.searchSemaphore); err != nil {
 			return api.Jobs{}, err
 		}
-		defer func() { <-m.searchSlot }()
+		defer func() { <-m.searchSemaphore }()
 	}
 	list, err := listPage(ctx, pipelines, running, query)
 	list.Silent = unresponsive
@@ -92,7 +92,7 @@ func (m *Manager) queryRunningJobs(ctx context.Context) (running map[jobKey][]ap
 			ids = append(ids, peer.ID)
 		}
 	}
-	work, _ := peers.AskAll[[]jobs.Work](ctx, m.peers, ids, "jobs/work", struct{}{}, workQueryTimeout)
+	work, _ := peers.AskAll[[]jobs.Work](ctx, m.peers, ids, "jobs/work", struct{}{}, workQueryTimeout) // an RPC to all of them
 	work[m.self] = m.localWork()
 	for _, node := range slices.Sorted(maps.Keys(work)) {
 		for _, w := range work[node] {
@@ -129,6 +129,7 @@ func toAPIJob(pipeline string, j *consensus.Job, detailed bool) api.Job {
 		}
 	}
 	if detailed {
+		// Called is the outcome of the callback.
 		out.Doc, out.Callback, out.Called = jsonl.FixUnicode(j.Doc), j.Callback, j.Called
 		for _, s := range j.Steps {
 			out.Steps = append(out.Steps, api.JobStep(s))

@@ -17,7 +17,7 @@ import (
 type sortKey struct {
 	acceptedMS int64
 	enqueueSeq uint64 // Job.Ticket: the order of arrival in the backlog
-	number     uint64 // set only for a job that bypassed the backlog
+	number     uint64 // Job.Number; set only for a job that bypassed the backlog, as with older releases
 	pipeline   string
 }
 
@@ -53,10 +53,11 @@ func parseCursor(text string) (c pageCursor, err error) {
 
 // pageBuilder assembles one page of a job listing, with keyset pagination. It also counts the jobs of all pages by state.
 //
-// Open and ended jobs are few, so it examines all of them. A backlog of waiting jobs can hold millions, but is indexed
-// in listing order, so the builder reads only one page's worth from it, unless the query searches by ID.
+// Open jobs, which have been handed to the tap, and ended jobs are few, so it examines all of them. A backlog of waiting
+// jobs can hold millions, but is indexed in listing order, so the builder reads only one page's worth from it, unless
+// the query searches by ID.
 type pageBuilder struct {
-	query   api.PickJobs
+	query   api.PickJobs // the filters, the cursor and the page size
 	after   pageCursor
 	exactID string         // the searched ID, without a pipeline prefix
 	rows    []jobRow       // candidates; may exceed the page size
@@ -134,7 +135,7 @@ func (p *pageBuilder) addWaiting(pl state.Pipeline, jobState state.JobState, cou
 		return
 	}
 	maxRows := len(p.rows) + p.query.Limit + 1
-	for job := range pl.Jobs.Backlog.NewestIn(jobState, p.after.acceptedMS, p.after.enqueueSeq) {
+	for job := range pl.Jobs.Backlog.NewestIn(jobState, p.after.acceptedMS, p.after.enqueueSeq) { // newest first, starting at the cursor
 		p.addIfAfterCursor(pl.Name, job)
 		if len(p.rows) == maxRows {
 			return
@@ -190,7 +191,7 @@ func (p *pageBuilder) build() api.Jobs {
 	n := min(len(p.rows), p.query.Limit)
 	list := api.Jobs{Jobs: make([]api.Job, n), Counts: p.counts}
 	for i, r := range p.sortedRows()[:n] {
-		list.Jobs[i] = withRunning(toAPIJob(r.pipeline, r.job, false), r.steps)
+		list.Jobs[i] = withRunning(toAPIJob(r.pipeline, r.job, false), r.steps) // false: without user data
 	}
 	if n == len(p.rows) {
 		return list
@@ -203,7 +204,7 @@ func (p *pageBuilder) build() api.Jobs {
 		}
 	}
 	list.Next = next.String()
-	list.More = max(total-int(next.listed), len(p.rows)-n)
+	list.More = max(total-int(next.listed), len(p.rows)-n) // how many jobs follow this page
 	return list
 }
 

@@ -33,10 +33,11 @@ import (
 )
 
 const (
-	// maxConcurrentProbes limits the concurrent calls of probeJob. Like a submission, each takes a stream to the leader.
+	// maxConcurrentProbes limits the concurrent calls of probeJob, which asks the leader whether a job exists. Like a
+	// submission, each takes a stream to the leader.
 	maxConcurrentProbes = 8
-	// probeSlotTimeout is how long probeJob waits for a semaphore slot.
-	probeSlotTimeout = 5 * time.Second
+	// probeQueueTimeout is how long probeJob waits for its semaphore.
+	probeQueueTimeout = 5 * time.Second
 )
 
 // Manager serves requests about the cluster's jobs on one node. It reads from the node's own State, and proposes changes
@@ -45,16 +46,16 @@ const (
 // The State keeps only a bounded history of ended jobs, and one log entry can both end a job and evict it. A method that
 // needs a job's outcome therefore calls log.Await before it proposes or waits, which makes the node capture the outcome.
 type Manager struct {
-	self        topology.NodeID
-	log         *consensus.Consensus
-	members     *gossip.Gossip
-	peers       *peers.Peers
-	localWork   func() []jobs.Work // returns the jobs that this node's roles are processing
-	proposer    proposal.Proposer
-	submissions *groupcommit.Queue[*submission] // groups concurrent submissions into log entries
-	probeSlots  chan struct{}                   // semaphore for probeJob
-	// searchSlot allows one search by ID at a time. A search occupies a CPU core, and requires no access token.
-	searchSlot chan struct{}
+	self           topology.NodeID
+	log            *consensus.Consensus
+	members        *gossip.Gossip
+	peers          *peers.Peers
+	localWork      func() []jobs.Work // returns the jobs that this node's roles are processing
+	proposer       proposal.Proposer
+	submissions    *groupcommit.Queue[*submission] // groups concurrent submissions into log entries
+	probeSemaphore chan struct{}                   // limits the concurrent calls of probeJob
+	// searchSemaphore allows one search by ID at a time. A search occupies a CPU core, and requires no access token.
+	searchSemaphore chan struct{}
 
 	gossipTimedOut atomic.Bool // a wait for the other nodes' feature versions has timed out
 }
@@ -63,7 +64,7 @@ type Manager struct {
 func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip, ps *peers.Peers, localWork func() []jobs.Work) *Manager {
 	return &Manager{
 		self: self, log: log, members: members, peers: ps, localWork: localWork, proposer: proposal.New(log, members),
-		submissions: groupcommit.NewQueue(newBatchFilter), probeSlots: make(chan struct{}, maxConcurrentProbes), searchSlot: make(chan struct{}, 1),
+		submissions: groupcommit.NewQueue(newBatchFilter), probeSemaphore: make(chan struct{}, maxConcurrentProbes), searchSemaphore: make(chan struct{}, 1),
 	}
 }
 
@@ -82,7 +83,7 @@ func (m *Manager) proposeJobChange(ctx context.Context, c consensus.Command, id 
 	case job == nil || !isApplied(job):
 		return api.Job{}, notVisibleError(id)
 	}
-	return toAPIJob(c.Name, job, true), nil
+	return toAPIJob(c.Name, job, true), nil // true: with the document and the result
 }
 
 // Wait blocks until a job has ended, and returns it. name is "ID" or "PIPELINE/ID". If ctx is done first, Wait returns
@@ -94,17 +95,18 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 	}
 	defer m.log.Await(pipeline, job.ID)()
 	for !job.Ended() {
-		changed := m.log.Moved()
+		changed := m.log.Moved() // closed on the next change of the State
 		s := m.log.State()
 		p, _ := s.Pipeline(pipeline)
-		pending := p.Jobs.OpenAt(job.Number) // fast path for the usual case, since there may be many waiters
+		// Fast path, since there may be many waiters: the job is usually still open, that is, in the pipeline.
+		pending := p.Jobs.OpenAt(job.Number)
 		if pending == nil && p.Jobs != nil && p.Jobs.Backlog.Has(job.ID) {
 			pending = job
 		}
 		switch {
 		case pending == nil: // the job has ended, or has a new number
 			if job = m.findAwaitedJob(s, pipeline, job.ID); job == nil {
-				return api.Job{}, jobNotFoundError(name)
+				return api.Job{}, noSuchJobError(name)
 			}
 			continue
 		case ctx.Err() != nil:
@@ -121,17 +123,17 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 // lookupJob finds a job by "ID" or "PIPELINE/ID". Another node may have accepted the job just now, so it waits briefly
 // for an unknown job to appear, and then checks with the leader.
 func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
-	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait)
+	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait) // Wait is how long this node may lag behind the log
 	defer cancel()
-	scope, id := splitJobName(name)
+	wantPipeline, id := splitJobName(name)
 	for {
 		changed := m.log.Moved()
 		if pipeline, job, err = findJob(m.log.State(), name); job != nil || err != nil {
 			return pipeline, job, err
 		}
-		switch job := m.log.Awaited(scope, id); {
+		switch job := m.log.Awaited(wantPipeline, id); { // an outcome that Await has captured
 		case job != nil:
-			return scope, job, nil
+			return wantPipeline, job, nil
 		case !m.log.Quorum():
 			return "", nil, proposal.NoLeaderError(m.log, m.members) // without a leader, the job's absence cannot be confirmed
 		case ctx.Err() != nil:
@@ -145,18 +147,18 @@ func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, 
 // restart.
 func (m *Manager) probeJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
 	select {
-	case m.probeSlots <- struct{}{}:
-		defer func() { <-m.probeSlots }()
-	case <-time.After(probeSlotTimeout):
+	case m.probeSemaphore <- struct{}{}:
+		defer func() { <-m.probeSemaphore }()
+	case <-time.After(probeQueueTimeout):
 		return "", nil, api.Unavailable.Errorf("too many ask this node for jobs that it does not know: try again")
 	}
-	scope, id := splitJobName(name)
-	switch probeErr := m.proposer.Propose(ctx, consensus.Probe(scope, id), func(s *consensus.State) bool {
+	wantPipeline, id := splitJobName(name)
+	switch probeErr := m.proposer.Propose(ctx, consensus.Probe(wantPipeline, id), func(s *consensus.State) bool {
 		pipeline, job, err = findJob(s, name)
 		return job != nil || err != nil
 	}); {
 	case errors.Is(probeErr, api.ErrBusy): // the log rejects a Probe with ErrBusy if the job does not exist
-		err = jobNotFoundError(name)
+		err = noSuchJobError(name)
 	case probeErr != nil:
 		err = probeErr
 	case job == nil && err == nil:
@@ -197,6 +199,7 @@ func (m *Manager) Cancel(ctx context.Context, name string) (api.Job, error) {
 	if job.Ended() {
 		return api.Job{}, alreadyEndedError(job.ID, string(job.State))
 	}
+	// An open job is cancelled by a job update (News), which the Tell command carries.
 	update := consensus.News{Number: job.Number, Ended: consensus.JobCancelled, AtMS: time.Now().UnixMilli()}
 	c := consensus.Tell(pipeline, update)
 	if job.Number == 0 { // the job is still in the backlog
@@ -218,7 +221,7 @@ func alreadyEndedError(id, state string) error {
 	return api.Conflict.Errorf("job %s has ended before: %s", id, state)
 }
 
-func jobNotFoundError(name string) error {
+func noSuchJobError(name string) error {
 	return api.NotFound.Errorf("there is no job %s, or it ended long ago: weir jobs lists those that are kept", name)
 }
 
@@ -233,11 +236,11 @@ func splitJobName(name string) (pipeline, id string) {
 // findJob finds a job in s by "ID" or "PIPELINE/ID". It returns a nil job if there is none, and an error if the name is
 // ambiguous.
 func findJob(s *consensus.State, name string) (pipeline string, job *consensus.Job, err error) {
-	scope, id := splitJobName(name)
+	wantPipeline, id := splitJobName(name)
 	for _, p := range s.Pipelines {
 		found := p.Jobs.Find(id)
 		switch {
-		case found == nil || scope != "" && p.Name != scope:
+		case found == nil || wantPipeline != "" && p.Name != wantPipeline:
 		case job != nil:
 			return "", nil, api.Misplaced.Errorf("pipelines %s and %s both have a job %s: choose %[1]s/%[3]s or %[2]s/%[3]s",
 				pipeline, p.Name, id)
@@ -250,7 +253,7 @@ func findJob(s *consensus.State, name string) (pipeline string, job *consensus.J
 
 // jobPipeline returns the named pipeline, or an error if it does not exist or does not accept jobs.
 func jobPipeline(s *consensus.State, name string) (p consensus.Pipeline, err error) {
-	if err := names.Check(s, name); err != nil {
+	if err := names.Check(s, name); err != nil { // fails if the cluster has nothing of that name
 		return p, err
 	}
 	if p, _ = s.Pipeline(name); !jobs.HasJobTap(p.Pipeline) {

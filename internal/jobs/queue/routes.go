@@ -21,7 +21,8 @@ const (
 )
 
 // Routes adds the HTTP endpoints that submit, list, show, retry and cancel jobs to the API table. The handlers in this
-// file only translate between HTTP and the methods of Manager.
+// file only translate between HTTP and the methods of Manager. Each endpoint names the permission that it requires:
+// RightLook shows no user data and needs no access token, while RightRead shows the contents of jobs.
 func (m *Manager) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs", "Submit a job", m.handleSubmit)
 	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/batch", "Submit many jobs", m.handleBatch)
@@ -75,11 +76,12 @@ func (m *Manager) handleSubmit(ctx context.Context, in *submitRequest) (*submitR
 	})
 	switch {
 	case err != nil || in.Wait.Duration <= 0:
-	case job.Gone:
+	case job.Gone: // an earlier job with this ID has left the history
+		// The 1 is the exit code for a command-line client.
 		err = api.Errorf(http.StatusGone, 1, "job %s already exists (%s at %s), but its result has left the history: --replace runs it again",
 			job.ID, job.State, formatUTC(job.EndedMS))
 	case !job.Ended():
-		existed := job.Existed
+		existed := job.Existed // describes the job that already had this ID, if any
 		job, err = m.longPoll(ctx, job.Pipeline+"/"+job.ID, in.Wait)
 		job.Existed = existed
 	}
@@ -114,6 +116,7 @@ func (m *Manager) handleBatch(ctx context.Context, in *batchRequest) (*api.Answe
 		isRandomID := in.RandomID || j.ID == ""
 		if in.Keep {
 			j.ID = cmp.Or(j.ID, api.NewJobID())
+			// Start capturing the job's outcome now, and stop when the grace period after this request has passed.
 			defer time.AfterFunc(repollGracePeriod, m.log.Await(in.Pipeline, j.ID))
 		}
 		all[i] = api.Submit{
@@ -125,7 +128,7 @@ func (m *Manager) handleBatch(ctx context.Context, in *batchRequest) (*api.Answe
 	outcomes := make([]api.JobOutcome, len(all))
 	for i := range all {
 		if ctx.Err() != nil && errors.Is(errs[i], context.Cause(ctx)) {
-			errs[i] = api.ErrLeft
+			errs[i] = api.ErrLeft // this node is shutting down, unless the client has disconnected
 		}
 		outcomes[i] = api.OutcomeOf(jobs[i], errs[i])
 	}
@@ -157,13 +160,13 @@ type getJobRequest struct {
 func (m *Manager) longPoll(ctx context.Context, name string, wait api.Duration) (api.Job, error) {
 	waitCtx, cancel := context.WithTimeout(ctx, min(wait.Duration, maxLongPoll))
 	defer cancel()
-	release := m.log.Await(splitJobName(name))
+	stopCapture := m.log.Await(splitJobName(name))
 	job, err := m.Wait(waitCtx, name)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = nil
-		time.AfterFunc(repollGracePeriod, release)
+		time.AfterFunc(repollGracePeriod, stopCapture)
 	} else {
-		release()
+		stopCapture()
 	}
 	// Query the nodes for the roles that are processing the job only if the client is not just waiting for its end.
 	if err != nil || job.State != string(state.JobAccepted) || wait.Duration > 0 {

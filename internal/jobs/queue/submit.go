@@ -47,14 +47,15 @@ type submission struct {
 	done        chan struct{} // closed once err is set
 	err         error
 
-	previous     *submission // predecessor in SubmitAll, which this job must not overtake; may be nil
+	previous     *submission // the job before this one in SubmitAll, which it must not overtake; may be nil
 	rejectedBusy bool        // the pipeline had no capacity for the job
 
 	replace  bool           // the job replaces any existing job with its ID
 	replaced *consensus.Job // the job that it replaced, or nil
 }
 
-// remembersID reports whether the job's ID should be kept for deduplication after the job has left the history.
+// remembersID reports whether the job's ID should be kept for deduplication after the job has left the history of ended
+// jobs. Only such a job has a Nonce, a random number that identifies its submission.
 func (sub *submission) remembersID() bool { return sub.job.Nonce != 0 }
 
 // finishSubmissions completes submissions with err, which may be nil, and wakes their callers.
@@ -77,12 +78,14 @@ func (m *Manager) submitWithID(ctx context.Context, id string, j api.Submit) (ap
 	if err != nil {
 		return api.Job{}, err
 	}
+	// Capture the job's outcome until this call returns, even if the job leaves the history immediately.
 	defer m.log.Await(j.Pipeline, id)()
 	if !m.submissions.Do(ctx, sub, sub.done, func(subs []*submission) { m.submitBatch(context.WithoutCancel(ctx), subs) }) {
 		return api.Job{}, context.Cause(ctx)
 	}
 	<-sub.done // even if ctx is done: the job is being proposed, and the log responds within seconds
 	job, err := m.submitResult(sub)
+	// If a job with this ID already existed and has been handed to the tap (Open), report whether it is running.
 	if job.Existed != nil && !job.Existed.Replaced && existingJob(m.log.State(), sub).Version().Open {
 		running, _ := m.queryRunningJobs(ctx)
 		job.Existed.State = withRunning(job, running[jobKey{job.Pipeline, job.ID}]).State
@@ -148,7 +151,9 @@ func (m *Manager) newSubmission(id string, j api.Submit) (*submission, error) {
 	if err != nil {
 		return nil, err
 	}
-	if log := m.log; log.Age() > 0 && !log.Quorum() { // fail fast; a proposal would search for a leader for seconds
+	// Fail fast if this node has lost its leader, since a proposal would search for one for seconds. Age is the time since
+	// the last contact with a leader, and negative if there has been none yet.
+	if log := m.log; log.Age() > 0 && !log.Quorum() {
 		return nil, proposal.NoLeaderError(m.log, m.members)
 	}
 	var doc bytes.Buffer // on a single line, because programs read one record per line
@@ -156,6 +161,7 @@ func (m *Manager) newSubmission(id string, j api.Submit) (*submission, error) {
 		return nil, err
 	}
 	if p.RecordMax > 0 && doc.Len() > p.RecordMax { // the tap could not emit it, which would fail the entire pipeline
+		// 65 is the exit code for a command-line client (EX_DATAERR).
 		return nil, api.Errorf(http.StatusRequestEntityTooLarge, 65,
 			"the document has %d bytes, and pipeline %s has a record-max of %d", doc.Len(), p.Name, p.RecordMax)
 	}
@@ -190,7 +196,7 @@ func (m *Manager) submitResult(sub *submission) (api.Job, error) {
 	case sub.replaced != nil:
 		out.Existed = toExistingJob(sub.replaced)
 		out.Existed.Replaced = true
-	case sub.remembersID() && !sub.replace && !sub.created(job):
+	case sub.remembersID() && !sub.replace && !sub.isCreatorOf(job):
 		out.Existed = toExistingJob(job)
 	}
 	return out, nil
@@ -222,7 +228,7 @@ func newBatchFilter() func(*submission) bool {
 			return first
 		}
 		count++
-		size += jobOverhead + len(sub.job.Doc) + len(`\u0026`)*len(sub.job.Callback)
+		size += jobOverhead + len(sub.job.Doc) + len(`\u0026`)*len(sub.job.Callback) // assume that JSON escapes every byte of the URL
 		return true
 	}
 }
@@ -249,6 +255,7 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 	}
 	s := m.log.State()
 	useBacklog := m.supportsBacklog(s)
+	// Accepts and Enqueues are the dry runs of Submit and Enqueue.
 	dryRun, command := s.Accepts, consensus.Submit(pipeline)
 	if useBacklog {
 		dryRun, command = s.Enqueues, state.Enqueue(pipeline)
@@ -259,7 +266,7 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 		sub.rejectedBusy = err == nil && (errors.Is(rejections[i], consensus.ErrBusy) || sub.previous != nil && sub.previous.rejectedBusy)
 		switch {
 		case err != nil:
-			finishSubmissions(api.NotYet.Errorf("%v", err), sub)
+			finishSubmissions(api.NotYet.Errorf("%v", err), sub) // the pipeline accepts no jobs at present
 		case !useBacklog && needsBacklog(sub.job):
 			finishSubmissions(api.NotYet.Errorf("delays and priorities need release 0.4.0 on all nodes: upgrade them first"), sub)
 		case sub.rejectedBusy && !sub.hasClientID: // a job with a client ID may be in the log without this node knowing yet
@@ -282,6 +289,7 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, su
 	if len(subs) == 0 {
 		return
 	}
+	// The fencing token makes the log reject this entry if it arrives after a later copy was rejected as busy.
 	c := command.Fenced(m.log.State())
 	var awaited []*submission // jobs to wait for in the local State; the last one stands in for all with random IDs
 	for i, sub := range subs {
@@ -305,7 +313,7 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, su
 }
 
 // rejectUnlessKnown handles jobs with client IDs for which this node sees no capacity. It rejects them with ErrBusy,
-// unless a probe shows that the log already has one of them from an earlier request.
+// unless a Probe, a command that only tests whether jobs exist, finds one of them from an earlier request.
 func (m *Manager) rejectUnlessKnown(ctx context.Context, command consensus.Command, subs []*submission) {
 	if len(subs) == 0 {
 		return
@@ -329,6 +337,8 @@ const featureWaitTimeout = 3 * time.Second
 // supportsBacklog reports whether all nodes support job backlogs. Until they do, jobs go straight to the tap, as older
 // releases expect.
 func (m *Manager) supportsBacklog(s *consensus.State) bool {
+	// Rules is the cluster's feature version, and RulesQueue the one that has backlogs. If the cluster is not there yet, it
+	// suffices that all nodes support it, including those that gossip has not seen (hence false).
 	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, m.members.Members(), false)
 }
 

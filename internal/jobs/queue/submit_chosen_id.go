@@ -31,7 +31,8 @@ func existingJob(s *consensus.State, sub *submission) *consensus.Job {
 	return p.Jobs.Holder(&sub.job)
 }
 
-// resolveJob is like existingJob, but returns the complete job instead of a stub if this node captured it through Await.
+// resolveJob is like existingJob, but returns the complete job instead of a stub if this node captured its outcome when
+// it ended. The node does that for the jobs that callers have registered with log.Await.
 func (m *Manager) resolveJob(s *consensus.State, sub *submission) *consensus.Job {
 	job := existingJob(s, sub)
 	if job != nil && job.Doc != nil {
@@ -44,9 +45,9 @@ func (m *Manager) resolveJob(s *consensus.State, sub *submission) *consensus.Job
 	return job
 }
 
-// created reports whether job was created by this submission. Older feature versions drop the Nonce, in which case the
-// acceptance time is compared instead.
-func (sub *submission) created(job *consensus.Job) bool {
+// isCreatorOf reports whether job was created by this submission. Older feature versions drop the Nonce, in which case
+// the acceptance time is compared instead.
+func (sub *submission) isCreatorOf(job *consensus.Job) bool {
 	if job.Nonce == 0 {
 		return job.AcceptedMS == sub.job.AcceptedMS
 	}
@@ -79,6 +80,7 @@ func formatUTC(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RF
 // docConflictError converts the rejection of a job whose ID exists with a different document into an API error.
 func docConflictError(rejection error, existing *consensus.Job) error {
 	if existing == nil { // the conflicting job is in the same batch
+		// 65 is the exit code for a command-line client (EX_DATAERR).
 		return api.Errorf(http.StatusConflict, 65, "%v: choose another id", rejection)
 	}
 	return api.Errorf(http.StatusConflict, 65, "%v, and was %s: choose another id, or use --replace", rejection, describeState(existing))
@@ -103,10 +105,11 @@ func (m *Manager) enableIDRetention(ctx context.Context) (bool, error) {
 func (m *Manager) awaitNewestFeatures(ctx context.Context) (supported bool) {
 	ctx, cancel := context.WithTimeout(ctx, featureWaitTimeout)
 	defer cancel()
+	// Rules is the feature version that a node supports, and NewestRules the newest that this release has.
 	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.NewestRules() }
 	err := wait.Until(ctx, m.members.Changed, func() bool {
 		members := m.members.Members()
-		supported = orchestrator.AllKnow(consensus.NewestRules(), m.log.State(), members, false)
+		supported = orchestrator.AllKnow(consensus.NewestRules(), m.log.State(), members, false) // false: nodes that gossip has not seen count too
 		return supported || m.gossipTimedOut.Load() || slices.ContainsFunc(members, isOutdated)
 	})
 	if err != nil {
@@ -135,6 +138,7 @@ func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
 		}
 		sub.replaced = old
 		visible := false
+		// The fencing token (Fenced) makes the log reject this entry if it arrives after a later copy was rejected as busy.
 		err = m.proposer.Propose(ctx, state.Replace(sub.pipeline, sub.job, version).Fenced(s), func(s *consensus.State) bool {
 			visible = existingJob(s, sub).Version().Nonce != version.Nonce
 			return visible
@@ -154,6 +158,7 @@ func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
 func (m *Manager) awaitVersionChange(ctx context.Context, sub *submission, version state.JobVersion) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait)
 	defer cancel()
+	// Moved signals each change of the State.
 	err := wait.Until(ctx, m.log.Moved, func() bool { return existingJob(m.log.State(), sub).Version() != version })
 	return err == nil
 }

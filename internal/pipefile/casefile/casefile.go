@@ -86,12 +86,13 @@ func readCases(d *configkey.Decoder, n configkey.Node, key string) ([]Case, erro
 func (c *Case) keySet() configkey.Set {
 	// byRole declares a key whose value maps role names to entries, each of which read parses.
 	byRole := func(value configkey.Schema, read func(d *configkey.Decoder, role, value configkey.Node) error, doc string) configkey.Key {
-		return configkey.Key{Schema: configkey.MapOf(value), Edit: configkey.TuningOnly, Doc: doc, Read: func(d *configkey.Decoder, n configkey.Node, key string) error {
-			if configkey.IsNull(n) {
-				return nil
-			}
-			return d.ForEachPair(n, key, func(_ string, role, value configkey.Node) error { return read(d, role, value) })
-		}}
+		return configkey.Key{Schema: configkey.MapOf(value), Edit: configkey.TuningOnly, Doc: doc,
+			Read: func(d *configkey.Decoder, n configkey.Node, key string) error {
+				if configkey.IsNull(n) {
+					return nil
+				}
+				return d.ForEachPair(n, key, func(_ string, role, value configkey.Node) error { return read(d, role, value) })
+			}}
 	}
 	input := configkey.AnyOf(linesSchema, new(Input).keySet().Schema("file"))
 	expect := configkey.AnyOf(linesSchema, new(Expectation).keySet().Schema())
@@ -123,10 +124,12 @@ func (c *Case) readInput(d *configkey.Decoder, role, n configkey.Node) (err erro
 
 func (m *Mock) keySet() configkey.Set {
 	upTo := func(limit int) configkey.Type[int] {
-		return configkey.NewType(configkey.IntegerSchema(1), func(d *configkey.Decoder, n configkey.Node, key string) (int, error) { return d.Int(n, key, 1, limit) })
+		return configkey.NewType(configkey.IntegerSchema(1),
+			func(d *configkey.Decoder, n configkey.Node, key string) (int, error) { return d.Int(n, key, 1, limit) })
 	}
 	return configkey.Set{
-		"reply":  configkey.NewType(configkey.TextSchema, readText).Bind(&m.Reply, configkey.TuningOnly, "The answer to each line or request. An empty one emits nothing."),
+		"reply": configkey.NewType(configkey.TextSchema, readText).Bind(&m.Reply, configkey.TuningOnly,
+			"The answer to each line or request. An empty one emits nothing."),
 		"status": upTo(maxMockStatus).Bind(&m.Status, configkey.TuningOnly, "The HTTP status of an endpoint, or the exit code of a program."),
 		"fail":   upTo(maxMockFailures).Bind(&m.Fail, configkey.TuningOnly, "How many calls fail for each record before it gets the reply."),
 	}
@@ -147,9 +150,11 @@ func (e *Expectation) keySet() configkey.Set {
 		return d.Int(n, key, 0, math.MaxInt32)
 	})
 	return configkey.Set{
-		"file":  configkey.NewType(configkey.TextSchema, readPath).Bind(&e.File, configkey.TuningOnly, "The file that has the expected lines. weir test --update writes it."),
+		"file": configkey.NewType(configkey.TextSchema, readPath).Bind(&e.File, configkey.TuningOnly,
+			"The file that has the expected lines. weir test --update writes it."),
 		"count": count.Bind(&e.Count, configkey.TuningOnly, "How many lines there are."),
-		"all":   configkey.Text.WithCheck(checkCondition).Bind(&e.All, configkey.TuningOnly, "A jq filter that holds for every line. There must be at least one."),
+		"all": configkey.Text.WithCheck(checkCondition).Bind(&e.All, configkey.TuningOnly,
+			"A jq filter that holds for every line. There must be at least one."),
 	}
 }
 
@@ -172,7 +177,7 @@ func checkCondition(d *configkey.Decoder, n configkey.Node, filter string) error
 	if _, err := jq.Compile(filter); err != nil {
 		return d.Errorf(n, "all: %v", err)
 	}
-	if jq.AssignsInCondition(filter, true) {
+	if jq.AssignsInCondition(filter, true) { // true: the entire filter is a condition
 		return d.Errorf(n, "all: = assigns, so the filter would hold for every line: write == to compare")
 	}
 	return nil

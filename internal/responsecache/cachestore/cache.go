@@ -9,8 +9,8 @@ import (
 	"weir/topology"
 )
 
-// roleCache implements responsecache.Memory, the response cache of one role with remember. It holds no data itself, but turns
-// each operation into a request to the node that owns the store.
+// roleCache implements responsecache.Memory, the response cache of one role with remember. It holds no data itself, but
+// turns each operation into a request to the node that owns the store.
 type roleCache struct {
 	service     *Service
 	route       func() storeLocation // returns the store's current location
@@ -32,16 +32,17 @@ func (s *Service) Memory(pipeline, role string, fingerprint [16]byte, maxAge tim
 	return &roleCache{service: s, route: route, role: scopedRoleName(s.scope(pipeline), role), fingerprint: fingerprint, maxAge: maxAge}
 }
 
-// cacheRoute returns a function that locates a pipeline's response cache, or nil if it cannot have one. Long-running
-// pipelines use the replicated shard, and a single run uses its own directory.
+// cacheRoute returns a function that locates a pipeline's response cache, or nil if it cannot have one. A long-running
+// pipeline, which has a nonempty scope, uses the replicated shard. A single run uses its own directory.
 func (s *Service) cacheRoute(pipeline string) func() storeLocation {
-	roster := s.cfg.Ledger.State().Roster
-	older := func(n topology.Node) bool { return s.cfg.Older(n.ID) }
+	roster := s.cfg.Ledger.State().Roster // cfg.Ledger is the Raft log
+	predatesCache := func(n topology.Node) bool { return s.cfg.Older(n.ID) }
 	switch longRunning := s.scope(pipeline) != ""; {
-	case longRunning && slices.ContainsFunc(roster, hasDisk) && !slices.ContainsFunc(roster, older):
+	case longRunning && slices.ContainsFunc(roster, hasDisk) && !slices.ContainsFunc(roster, predatesCache):
 		return s.shardStore.locate
+	// OfRun means that this node has the run's directory. Otherwise look for the run's store, without creating it.
 	case !longRunning && (s.cfg.OfRun || s.locateRunStore(pipeline, false).node != ""):
-		return func() storeLocation { return s.locateRunStore(pipeline, true) }
+		return func() storeLocation { return s.locateRunStore(pipeline, true) } // true: create the store on first use
 	}
 	return nil
 }
@@ -57,7 +58,7 @@ func (s *Service) Forget(ctx context.Context, pipeline, role string, fingerprint
 	if s.scope(pipeline) != "" {
 		route = s.shardStore.locate
 	}
-	if route == nil || s.scope(pipeline) != "" && s.cfg.Ledger.State().Answers == nil {
+	if route == nil || s.scope(pipeline) != "" && s.cfg.Ledger.State().Answers == nil { // nil: the cache's shard was never created
 		return nil
 	}
 	_, err := s.sendWithRetry(ctx, route, message{op: opDeleteRole, role: scopedRoleName(s.scope(pipeline), role), value: concatDigests(fingerprints)})
@@ -68,11 +69,13 @@ func (c *roleCache) newRequest(o opcode, key responsecache.Key) message {
 	return message{op: o, role: c.role, maxAge: c.maxAge, key: slices.Concat(c.fingerprint[:], key[:])}
 }
 
+// Recall looks up the response for key, and reports whether it was found. A miss locks the key until Store or Release.
 func (c *roleCache) Recall(ctx context.Context, key responsecache.Key) ([]byte, bool, error) {
 	reply, err := c.service.sendWithRetry(ctx, c.route, c.newRequest(opLookup, key))
 	return reply.value, reply.op == opFound, err
 }
 
+// Store saves a response and unlocks its key. If the key already has a response, Store returns that one instead.
 func (c *roleCache) Store(ctx context.Context, key responsecache.Key, text []byte) ([]byte, error) {
 	if len(text) > responsecache.MaxResponseBytes {
 		c.Release(key)
@@ -91,6 +94,7 @@ func (c *roleCache) Store(ctx context.Context, key responsecache.Key, text []byt
 	return text, nil
 }
 
+// Release unlocks a key without storing a response.
 func (c *roleCache) Release(key responsecache.Key) {
 	c.service.unlockKey(c.newRequest(opUnlock, key).key)
 }

@@ -16,9 +16,9 @@ var errStreamClosed = errors.New("the stream to the store of answers has ended")
 // storeClient is the client end of a stream to the node that owns a store of cached responses or output journals. All
 // roles on a node share it. It multiplexes concurrent requests, and matches replies to them by ID.
 type storeClient struct {
-	outbox *sendQueue
-	ctx    context.Context // done when the stream ends
-	cancel context.CancelFunc
+	outgoing *sendQueue
+	ctx      context.Context // done when the stream ends
+	cancel   context.CancelFunc
 
 	mu     sync.Mutex // protects the fields below
 	lastID uint64
@@ -39,7 +39,7 @@ func (s *Service) clientFor(to storeLocation) *storeClient {
 	if c != nil && c.ctx.Err() == nil {
 		return c
 	}
-	c = &storeClient{outbox: newSendQueue(), calls: make(map[uint64]*pendingCall)}
+	c = &storeClient{outgoing: newSendQueue(), calls: make(map[uint64]*pendingCall)}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	s.clients[to] = c
 	s.spawnLocked(func() {
@@ -61,7 +61,7 @@ func (s *Service) runClient(c *storeClient, to storeLocation) error {
 	defer c.cancel()
 	group.Go(func() { // stopped by c.cancel
 		defer c.cancel()
-		_ = s.cfg.Beat(c.ctx, to.node) // the stream ends with the heartbeats, whatever the reason
+		_ = s.cfg.Beat(c.ctx, to.node) // Beat exchanges heartbeats, and returns when they stop for any reason
 	})
 	conn, err := s.cfg.Dial(c.ctx, to.node)
 	if err != nil {
@@ -74,7 +74,7 @@ func (s *Service) runClient(c *storeClient, to storeLocation) error {
 	}
 	group.Go(func() { // stopped by c.cancel
 		defer c.cancel()
-		c.outbox.writeLoop(c.ctx.Done(), conn)
+		c.outgoing.writeLoop(c.ctx.Done(), conn)
 	})
 	r := bufio.NewReader(conn)
 	for {
@@ -98,7 +98,7 @@ func (c *storeClient) deliverReply(m message) {
 	case call.reply != nil:
 		call.reply <- m
 	case call.lookupKey != nil && m.op == opNotFound:
-		c.outbox.send(message{op: opUnlock, key: call.lookupKey})
+		c.outgoing.send(message{op: opUnlock, key: call.lookupKey})
 	}
 }
 
@@ -118,7 +118,7 @@ func (c *storeClient) roundTrip(ctx context.Context, m message, stillOwner func(
 	m.id = c.lastID
 	c.calls[m.id] = call
 	c.mu.Unlock()
-	c.outbox.send(m)
+	c.outgoing.send(m)
 	ticker := time.NewTicker(rerouteCheckInterval)
 	defer ticker.Stop()
 	for {
@@ -188,7 +188,7 @@ func (s *Service) warnWaiting() {
 	if !due {
 		return
 	}
-	owner := cacheShard(s.cfg.Ledger.State()).Owner.Node
+	owner := cacheShard(s.cfg.Ledger.State()).Owner.Node // cfg.Ledger is the Raft log
 	if owner == "" {
 		s.cfg.Log.Warn("calls wait, since no node with the remembered answers can be reached")
 		return
@@ -202,6 +202,6 @@ func (s *Service) unlockKey(key []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.clients {
-		c.outbox.send(message{op: opUnlock, key: key})
+		c.outgoing.send(message{op: opUnlock, key: key})
 	}
 }

@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// gcInterval is the time between two garbage collection passes. Responses still expire on time, because every read
+	// gcInterval is the time between two garbage collection scans. Responses still expire on time, because every read
 	// checks their age.
 	gcInterval = time.Hour
-	// A pass reads gcKeysPerStep responses and then waits for gcStepDelay, so ten million take less than two minutes.
+	// Each step reads gcKeysPerStep responses and then waits for gcStepDelay, so ten million take less than two minutes.
 	gcKeysPerStep = 1000
 	gcStepDelay   = 10 * time.Millisecond
 )
@@ -22,7 +22,7 @@ const (
 // small steps, so that it can run between the commits of a storeServer.
 type expiryCollector struct {
 	store     store.Store
-	resumeKey []byte // where the current pass continues; nil between passes
+	resumeKey []byte // where the current scan continues; nil between scans
 }
 
 // step scans some responses, adds the deletion of the expired ones to b, and returns the delay until the next step.
@@ -32,7 +32,7 @@ func (c *expiryCollector) step(b *store.Batch, now time.Time) (time.Duration, er
 		c.resumeKey = nil
 		return gcInterval, err
 	}
-	to := store.PrefixEnd(from[:1+digestBytes])
+	to := store.PrefixEnd(from[:1+digestBytes]) // a response's key starts with a prefix byte and the fingerprint
 	c.resumeKey = to
 	read := 0
 	return gcStepDelay, c.store.Scan(from, to, func(key, value []byte) bool {
@@ -53,6 +53,7 @@ func (c *expiryCollector) step(b *store.Batch, now time.Time) (time.Duration, er
 // roles share a fingerprint, the longest age applies, and 0 means forever.
 func (c *expiryCollector) nextRange() (from []byte, maxAge time.Duration, err error) {
 	ages := make(map[string]time.Duration)
+	// Each entry under prefixRoles has a key that ends in a fingerprint, and one role's maximum age as its value.
 	roles := prefixRoles.key(nil)
 	err = c.store.Scan(roles, store.PrefixEnd(roles), func(key, value []byte) bool {
 		age, _ := binary.Uvarint(value)

@@ -59,11 +59,11 @@ func encodeResponse(now time.Time, text []byte) []byte {
 func decodeResponse(value []byte, now time.Time, maxAge time.Duration) (text []byte, fresh bool) {
 	r := varint.Reader{Rest: value}
 	storedAt := time.UnixMilli(int64(r.Uvarint()))
-	return r.Rest, !r.Short && (maxAge == 0 || now.Sub(storedAt) < maxAge)
+	return r.Rest, !r.Short && (maxAge == 0 || now.Sub(storedAt) < maxAge) // Short means that the value was truncated
 }
 
-// journalKey returns a prefix of journal keys. numbers are the fields of a record's ID, starting with its source and
-// generation, or only the first of them.
+// journalKey returns a prefix of journal keys. scope is the pipeline's name, or "" in the store of a single run. numbers
+// are the leading fields of a record's ID, starting with its source and generation.
 func journalKey(scope string, numbers ...uint64) []byte {
 	key := varint.AppendBytes(nil, scope)
 	for _, n := range numbers {
@@ -72,7 +72,7 @@ func journalKey(scope string, numbers ...uint64) []byte {
 	return key
 }
 
-// appendChunk encodes a journal chunk: the outputs for some adjacent lines of a record.
+// appendChunk encodes a journal chunk (responsecache.Piece): the outputs for some adjacent lines of a record.
 func appendChunk(b []byte, chunk responsecache.Piece) []byte {
 	b = binary.AppendUvarint(b, uint64(chunk.First))
 	b = binary.AppendUvarint(b, uint64(chunk.Lines))

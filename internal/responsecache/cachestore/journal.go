@@ -35,7 +35,7 @@ const (
 type outputJournal struct {
 	service    *Service
 	pipeline   string
-	scope      string // see Service.scope
+	scope      string // key prefix: the pipeline's name, or "" in the store of a single run
 	roleSuffix []byte // the role's digest and name, as they appear in keys
 
 	mu        sync.Mutex // protects pending and skipUntil
@@ -53,9 +53,11 @@ type pendingChunk struct {
 // role. The pipeline must exist in the cluster state.
 func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.Journal {
 	scope := s.scope(pipeline)
+	// A single run has a store if this node has the run's directory (OfRun), or if the node that started the run has one.
+	// The false argument, here and below, means that a missing store is not created.
 	hasStore := s.cfg.OfRun || s.locateRunStore(pipeline, false).node != ""
 	if scope != "" {
-		hasStore = slices.ContainsFunc(s.cfg.Ledger.State().Roster, hasDisk)
+		hasStore = slices.ContainsFunc(s.cfg.Ledger.State().Roster, hasDisk) // cfg.Ledger is the Raft log
 	}
 	if !hasStore {
 		return nil
@@ -66,21 +68,21 @@ func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.
 	}
 }
 
-// Passed reports that a source's checkpoint has advanced to record next of generation gen. It deletes the journal
-// chunks before that record, and those of the source's other generations, in the background.
+// Passed deletes the journal chunks that a source's checkpoint has passed, in the background. The checkpoint is at record
+// next of generation gen. The chunks before that record are deleted, and so are those of the other generations.
 func (s *Service) Passed(pipeline string, source, gen, next uint64) {
 	scope := s.scope(pipeline)
 	all := journalKey(scope, source)
 	s.sendDeletes(func() storeLocation { return s.locateJournal(pipeline, source, false) },
-		message{op: opDeleteChunks, key: all, value: journalKey(scope, source, gen, next)},
+		message{op: opDeleteChunks, key: all, value: journalKey(scope, source, gen, next)}, // deletes the range [key, value)
 		message{op: opDeleteChunks, key: store.PrefixEnd(journalKey(scope, source, gen)), value: store.PrefixEnd(all)})
 }
 
-// Removed reports that a long-running pipeline was removed. It deletes this node's journal chunks for the pipeline in
-// the background.
+// Removed deletes this node's journal chunks for a long-running pipeline that was removed, in the background.
 func (s *Service) Removed(pipeline string) {
 	all := journalKey(pipeline)
-	s.sendDeletes(func() storeLocation { return storeLocation{node: s.dirStore.owner(false)} }, message{op: opDeleteChunks, key: all, value: store.PrefixEnd(all)})
+	s.sendDeletes(func() storeLocation { return storeLocation{node: s.dirStore.owner(false)} },
+		message{op: opDeleteChunks, key: all, value: store.PrefixEnd(all)})
 }
 
 // sendDeletes sends requests to the store in a new goroutine, and ignores failures.
@@ -120,6 +122,8 @@ func (j *outputJournal) Find(ctx context.Context, r responsecache.Record) []resp
 func (j *outputJournal) findStored(ctx context.Context, r responsecache.Record) []responsecache.Piece {
 	s := j.service
 	route := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, false) }
+	// Without an owner there is nothing to find, unless the run's directory has a store: another node is then taking it
+	// over, and the request waits for that.
 	if route().node == "" && !(s.cfg.OfRun && s.dirStore.exists()) {
 		return nil
 	}
@@ -134,6 +138,7 @@ func (j *outputJournal) findStored(ctx context.Context, r responsecache.Record) 
 	return parseChunks(reply.value)
 }
 
+// Add stores a chunk in the background, and creates the store if necessary.
 func (j *outputJournal) Add(r responsecache.Record, chunk responsecache.Piece) {
 	s := j.service
 	route := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, true) }

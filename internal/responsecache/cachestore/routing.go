@@ -29,7 +29,9 @@ const (
 // scope returns the name that separates a pipeline's entries from those of other pipelines. It is empty for a single
 // run, whose store has only one pipeline, and whose pipeline name may change.
 func (s *Service) scope(pipeline string) string {
-	p, _ := s.cfg.Ledger.State().Pipeline(pipeline)
+	p, _ := s.cfg.Ledger.State().Pipeline(pipeline) // cfg.Ledger is the Raft log
+	// OfRun means that this node's directory belongs to a single run. In a cluster, a single run's pipeline has an Owner:
+	// the node of the CLI command that started it.
 	if s.cfg.OfRun || p.Owner != "" {
 		return ""
 	}
@@ -52,7 +54,7 @@ func (s *Service) locateRunStore(pipeline string, create bool) storeLocation {
 // locateDirectory returns the directory store of a node, or the zero location if it has no data directory.
 func (s *Service) locateDirectory(state *consensus.State, id topology.NodeID) storeLocation {
 	n, _ := state.Node(id)
-	if !n.Disk && !slices.Contains(n.Tags, topology.TagKeeps) {
+	if !n.Disk && !slices.Contains(n.Tags, topology.TagKeeps) { // TagKeeps marks a CLI command's node that has a data directory
 		return storeLocation{}
 	}
 	return storeLocation{node: id}
@@ -84,14 +86,14 @@ type sourceIndex struct {
 }
 
 func (s *Service) buildSourceIndex(state *consensus.State) *sourceIndex {
-	older := make(map[topology.NodeID]bool)
+	predatesJournal := make(map[topology.NodeID]bool)
 	for _, n := range state.Roster {
-		older[n.ID] = s.cfg.Older(n.ID)
+		predatesJournal[n.ID] = s.cfg.Older(n.ID)
 	}
 	readers := make(map[uint64]topology.NodeID)
 	for _, p := range state.Pipelines {
 		for _, c := range p.Claims {
-			if !older[c.Holder] {
+			if !predatesJournal[c.Holder] {
 				readers[stream.SourceID(p.Name, c.Role, c.Partition)] = c.Holder
 			}
 		}

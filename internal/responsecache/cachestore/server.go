@@ -33,10 +33,12 @@ type storeServer struct {
 
 	mu              sync.Mutex // protects the fields below
 	keyLocks        map[string]*keyLock
-	writes          []request                // queued for the next commit
-	commitStartedAt time.Time                // zero if no commit is in progress
-	delayedMisses   []request                // lookups that missed, and get their reply after the current commit
-	knownRoles      map[string]time.Duration // the prefixRoles entries that this server has written, with their maximum age
+	writes          []request // queued for the next commit
+	commitStartedAt time.Time // zero if no commit is in progress
+	delayedMisses   []request // lookups that missed, and get their reply after the current commit
+	// writtenRoleEntries has the maximum age for each pair of fingerprint and role that this server has stored. A
+	// fingerprint is a digest of a role's definition and files. The entries let expiry and deletion find a role's responses.
+	writtenRoleEntries map[string]time.Duration
 }
 
 // request is a message together with the session that receives its reply.
@@ -51,7 +53,7 @@ func (r request) reply(value []byte, found bool) {
 		m.op = opFound
 		m.value = value
 	}
-	r.session.outbox.send(m)
+	r.session.outgoing.send(m)
 }
 
 // keyLock marks a cache key whose response is being computed or stored.
@@ -62,7 +64,7 @@ type keyLock struct {
 
 // newStoreServer returns a server for st that stops when ctx is done.
 func newStoreServer(ctx context.Context, st store.Store) *storeServer {
-	s := &storeServer{store: st, writeQueued: make(chan struct{}, 1), keyLocks: make(map[string]*keyLock), knownRoles: make(map[string]time.Duration)}
+	s := &storeServer{store: st, writeQueued: make(chan struct{}, 1), keyLocks: make(map[string]*keyLock), writtenRoleEntries: make(map[string]time.Duration)}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	s.stopOnError(checkFormat(st))
 	gctune.LimitHeapGrowth() // the store's block cache will be most of the heap
@@ -88,7 +90,7 @@ func (s *storeServer) handle(r request) {
 	default:
 		s.mu.Lock()
 		if r.op == opStore {
-			s.ensureKeyLockLocked(string(r.key)).owner = nil
+			s.ensureKeyLockLocked(string(r.key)).owner = nil // keep the key locked until the commit, even if the session ends
 			s.trackRoleLocked(r.message)
 		}
 		s.writes = append(s.writes, r)
@@ -152,9 +154,10 @@ func (s *storeServer) tryLockKey(r request) bool {
 // Lookups do this too, because all of a role's responses may have been stored under another role name.
 func (s *storeServer) trackRoleLocked(m message) {
 	key := string(m.key[:digestBytes]) + m.role
-	maxAge, known := s.knownRoles[key]
+	maxAge, known := s.writtenRoleEntries[key]
 	if !known || maxAge != m.maxAge {
-		s.knownRoles[key] = m.maxAge
+		s.writtenRoleEntries[key] = m.maxAge
+		// In the write queue, an opLookup without a session means: write only the role entry.
 		s.writes = append(s.writes, request{message: message{op: opLookup, maxAge: m.maxAge, role: m.role, key: m.key}})
 		wait.Notify(s.writeQueued)
 	}

@@ -48,7 +48,7 @@ func (s *storeServer) takeWrites() []request {
 	}
 	if n == 0 && len(s.writes) > 0 {
 		n = 1
-		clear(s.knownRoles)
+		clear(s.writtenRoleEntries) // after a deletion, write the role entries again
 	}
 	taken := slices.Clone(s.writes[:n])
 	s.writes = slices.Delete(s.writes, 0, n)
@@ -68,7 +68,9 @@ func (s *storeServer) applyWrites(requests []request) error {
 		var err error
 		switch r.op {
 		case opLookup:
-			putRoleEntry(&b, r.message) // not a real lookup, but queued by trackRoleLocked
+			// A queued opLookup is a request from trackRoleLocked to record which fingerprint (digest of its definition and
+			// files) a role uses.
+			putRoleEntry(&b, r.message)
 		case opStore:
 			text, found := stored[string(r.key)]
 			if !found {
@@ -101,7 +103,7 @@ func (s *storeServer) applyWrites(requests []request) error {
 			r.reply(text, found)
 		}
 		if r.op == opStore {
-			s.unlockKey(nil, string(r.key))
+			s.unlockKey(nil, string(r.key)) // the lock of a response that awaits its commit has no owner
 		}
 	}
 	return nil

@@ -14,9 +14,9 @@ import (
 // session is the server end of a stream from one node's storeClient. It identifies that node as the owner of key locks,
 // which a cache miss grants until the response is stored.
 type session struct {
-	outbox *sendQueue
-	server *storeServer // nil while there is no store; used only by the reading goroutine
-	closed bool         // protected by storeServer.mu
+	outgoing *sendQueue
+	server   *storeServer // nil while there is no store; used only by the reading goroutine
+	closed   bool         // protected by storeServer.mu
 }
 
 // Serve handles a peer's requests for the cached responses and output journals that this node stores. It returns when
@@ -28,14 +28,14 @@ func (s *Service) Serve(ctx context.Context, peer topology.NodeID, conn net.Conn
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	context.AfterFunc(ctx, func() { conn.Close() })
-	ses := &session{outbox: newSendQueue()}
+	ses := &session{outgoing: newSendQueue()}
 	group.Go(func() { // stopped by cancel
 		defer cancel()
-		ses.outbox.writeLoop(ctx.Done(), conn)
+		ses.outgoing.writeLoop(ctx.Done(), conn)
 	})
 	group.Go(func() { // stopped by cancel
 		defer cancel()
-		_ = s.cfg.Beat(ctx, peer) // the stream ends with the heartbeats, whatever the reason
+		_ = s.cfg.Beat(ctx, peer) // Beat exchanges heartbeats, and returns when they stop for any reason
 	})
 	err := s.serveRequests(ctx, ses, bufio.NewReader(conn), cancel)
 	s.cfg.Log.Debug("stream of answers ended", "peer", peer, "err", err)
@@ -44,7 +44,7 @@ func (s *Service) Serve(ctx context.Context, peer topology.NodeID, conn net.Conn
 // serveRequests reads the stream's header, which selects the store, and then dispatches requests until a read fails.
 // The store is opened only when a request needs it.
 func (s *Service) serveRequests(ctx context.Context, ses *session, r io.Reader, cancel func()) error {
-	var head [2]byte
+	var head [2]byte // wireVersion and the storeKind
 	_, err := io.ReadFull(r, head[:])
 	if err != nil || head[0] != wireVersion {
 		return errors.Join(err, errMalformedMessage)
@@ -64,7 +64,7 @@ func (s *Service) serveRequests(ctx context.Context, ses *session, r io.Reader, 
 				return err
 			}
 			if ses.server == nil {
-				request{m, ses}.reply(nil, false)
+				request{m, ses}.reply(nil, false) // there is no store, so reply "not found"
 				continue
 			}
 			defer context.AfterFunc(ses.server.ctx, cancel)()

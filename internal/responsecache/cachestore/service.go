@@ -32,8 +32,8 @@ type Config struct {
 	// nodes on a machine may then share Dir: whichever locks it serves the others. Without OfRun, Dir holds only
 	// journals.
 	OfRun  bool
-	NoSync bool
-	Ledger shardhost.ClusterLog // the cluster's replicated log
+	NoSync bool                 // skips fsync
+	Ledger shardhost.ClusterLog // the cluster's Raft log and its state
 	Stores *shardhost.Host      // hosts the replicated shards of this node
 	// Dial opens a stream to Service.Serve on a node, which may be this one.
 	Dial func(context.Context, topology.NodeID) (net.Conn, error)
@@ -42,7 +42,7 @@ type Config struct {
 	Beat func(context.Context, topology.NodeID) error
 	// Older reports whether a node runs a release that predates this package.
 	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes are known to support the newest feature version, consensus.NewestRules.
+	// Upgraded reports whether all nodes are known to support the newest feature version.
 	Upgraded func() bool
 	Log      *slog.Logger
 }

@@ -39,7 +39,7 @@ var errNotOwner = errors.New("this node does not have the store of answers")
 // write.
 type directoryStore struct {
 	service     *Service
-	diskProblem atomic.Pointer[store.Trouble] // nil until it is first set
+	diskProblem atomic.Pointer[store.Trouble] // such as a full disk; "" or nil if there is none
 
 	mu      sync.Mutex // protects the fields below; held while the store opens, which all callers must wait for
 	lock    *os.File   // nil unless this node is the owner
@@ -128,7 +128,7 @@ func (d *directoryStore) serverFor(o opcode) (*storeServer, error) {
 	if !o.createsStore() && !d.exists() {
 		return nil, nil
 	}
-	if s.ctx.Err() != nil || d.ownerLocked(true) != s.cfg.Self || d.lock == nil && d.openErr == nil {
+	if s.ctx.Err() != nil || d.ownerLocked(true) != s.cfg.Self || d.lock == nil && d.openErr == nil { // true: create the store if it is missing
 		return nil, errNotOwner
 	}
 	if d.server == nil && d.openErr == nil {
@@ -138,7 +138,7 @@ func (d *directoryStore) serverFor(o opcode) (*storeServer, error) {
 	if err == nil {
 		err = context.Cause(d.server.ctx)
 	}
-	if err != nil && o.needsCache() && s.cfg.OfRun {
+	if err != nil && o.needsCache() && s.cfg.OfRun { // OfRun: the directory holds a single run's response cache
 		s.cancel(err)
 	}
 	return d.server, err
@@ -146,6 +146,7 @@ func (d *directoryStore) serverFor(o opcode) (*storeServer, error) {
 
 func (d *directoryStore) openLocked() error {
 	s := d.service
+	// The database calls Troubled when a disk problem starts or ends.
 	db, local, err := openStore(store.Config{Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log, Troubled: d.setDiskProblem})
 	if err != nil {
 		s.cfg.Log.Warn("answers cannot be kept", "err", err)
@@ -185,7 +186,7 @@ func (d *directoryStore) close() {
 // deletes the responses under the given fingerprints, which the role may have used under another name.
 func DeleteResponses(dir, role string, digests ...[digestBytes]byte) error {
 	return updateOffline(dir, func(s store.Store, b *store.Batch) error {
-		return deleteRoleResponses(s, b, scopedRoleName("", role), concatDigests(digests))
+		return deleteRoleResponses(s, b, scopedRoleName("", role), concatDigests(digests)) // "": a run's store has only one pipeline
 	})
 }
 

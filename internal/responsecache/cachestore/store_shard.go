@@ -35,7 +35,7 @@ func cacheShard(state *consensus.State) consensus.Shard {
 
 // locate returns the location of the shard's owner. If the shard does not exist yet, it triggers its creation.
 func (sh *shardStore) locate() storeLocation {
-	state := sh.service.cfg.Ledger.State()
+	state := sh.service.cfg.Ledger.State() // cfg.Ledger is the Raft log
 	if state.Answers == nil {
 		wait.Notify(sh.creationNeeded)
 	}
@@ -46,8 +46,8 @@ func (sh *shardStore) locate() storeLocation {
 // creationNeeded again.
 func (sh *shardStore) proposeCreation(ctx context.Context) {
 	cfg := &sh.service.cfg
-	if cfg.Ledger.State().Answers == nil && cfg.Upgraded() {
-		err := cfg.Ledger.Propose(ctx, consensus.KeepAnswers())
+	if cfg.Ledger.State().Answers == nil && cfg.Upgraded() { // Upgraded: all nodes support the newest feature version
+		err := cfg.Ledger.Propose(ctx, consensus.KeepAnswers()) // the log entry that creates the cache's shard
 		cfg.Log.Debug("a shard for answers was proposed", "err", err)
 	}
 }
@@ -66,6 +66,7 @@ func (sh *shardStore) currentServer(ctx context.Context) (*storeServer, error) {
 	if err != nil {
 		return nil, errNotOwner
 	}
+	// Wait until this node may use the shard's replicated store.
 	owner, err := s.cfg.Stores.Own(ctx, consensus.AnswersName, assigned)
 	if err != nil {
 		return nil, err
@@ -102,7 +103,7 @@ func (s *Service) Linger(ctx context.Context) {
 	s.shardStore.mu.Lock()
 	srv := s.shardStore.server
 	s.shardStore.mu.Unlock()
-	for srv != nil && srv.ctx.Err() == nil && srv.hasKeyLocks() && ctx.Err() == nil {
+	for srv != nil && srv.ctx.Err() == nil && srv.hasKeyLocks() && ctx.Err() == nil { // a key is locked while its call is in flight
 		_ = wait.Sleep(ctx, lingerPollInterval) // the loop condition checks ctx
 	}
 }

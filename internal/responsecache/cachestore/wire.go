@@ -96,7 +96,7 @@ func parseMessage(body []byte) (message, error) {
 	m.role = string(r.Bytes())
 	m.key = r.Bytes()
 	m.value = r.Rest
-	valid := !r.Short && m.op > 0 && m.op < opEnd && m.maxAge >= 0
+	valid := !r.Short && m.op > 0 && m.op < opEnd && m.maxAge >= 0 // Short means that the body was truncated
 	switch m.op {
 	case opLookup, opStore, opUnlock:
 		valid = valid && len(m.key) == cacheKeyBytes

@@ -15,26 +15,26 @@ import (
 )
 
 const (
-	// maxNamePrefixBytes is how much of a pipeline's name goes into its name on a cluster. The hash and the pass number
+	// maxNamePrefixBytes is how much of a pipeline's name goes into its name on a cluster. The hash and the run number
 	// need the rest.
 	maxNamePrefixBytes = 32
-	// minPass and maxPass bound the random pass number, which distinguishes the runs from one data directory on a cluster.
-	// See topology.PassName.
-	minPass, maxPass = 2, 255
+	// minRunNumber and maxRunNumber bound the random number that distinguishes the runs from one data directory on a
+	// cluster. topology.PassName appends that number to a name.
+	minRunNumber, maxRunNumber = 2, 255
 )
 
-// hasCallerDir reports whether a run on a cluster has used the data directory at path.
+// hasCallerDir reports whether a run on a cluster has used the data directory at path. See CreateCallerDir.
 func hasCallerDir(path string) bool {
 	_, err := os.Lstat(filepath.Join(path, callerdir.NodeName, callerdir.PositionsDirName))
 	return err == nil
 }
 
 // CreateCallerDir prepares the data directory for a run on a cluster (--join or --on). It creates the subdirectory of
-// the caller, which is the node in the process that starts the run, and chooses the name NAME-HASH~PASS for the
-// pipeline.
+// the caller, which is the node in the process that starts the run. It also chooses the pipeline's name on the
+// cluster, NAME-HASH~NUMBER, and returns that in the field Pass.
 //
 // HASH derives from the directory's secret. It is the same in every run, so record IDs are stable, and it
-// distinguishes this pipeline from those of other directories. PASS is a random number for this run.
+// distinguishes this pipeline from those of other directories. NUMBER is chosen at random for this run.
 func (d *Dir) CreateCallerDir(secret []byte) (callerdir.Dir, error) {
 	if d.Path == "" {
 		return callerdir.Dir{}, nil
@@ -42,7 +42,7 @@ func (d *Dir) CreateCallerDir(secret []byte) (callerdir.Dir, error) {
 	name := d.plan.File().Pipeline.Name
 	sum := sha256.Sum256(fmt.Appendf(nil, "caller %s %x", name, secret))
 	stableName := fmt.Sprintf("%s-%x", name[:min(len(name), maxNamePrefixBytes)], sum[:5])
-	pass := topology.PassName(stableName, minPass+rand.IntN(maxPass-minPass+1))
+	runName := topology.PassName(stableName, minRunNumber+rand.IntN(maxRunNumber-minRunNumber+1))
 	path := filepath.Join(d.Path, callerdir.NodeName)
 	err := os.MkdirAll(filepath.Join(path, callerdir.PositionsDirName), 0o700)
 	if err == nil {
@@ -51,5 +51,5 @@ func (d *Dir) CreateCallerDir(secret []byte) (callerdir.Dir, error) {
 	if err != nil {
 		return callerdir.Dir{}, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
-	return callerdir.Dir{Path: path, Pipeline: name, Pass: pass}, nil
+	return callerdir.Dir{Path: path, Pipeline: name, Pass: runName}, nil
 }

@@ -24,8 +24,9 @@ const RunNodeID = "run"
 // Dir is the data directory of one run. A run calls New, Lock and BeginRun before it starts its nodes, and EndRun and
 // Unlock after they have stopped. A Dir is not safe for concurrent use.
 type Dir struct {
-	Path  string // if "", nothing is persisted and the methods do nothing
-	Again bool   // an earlier run has used the directory
+	Path string // if "", nothing is persisted and the methods do nothing
+	// Again means "previously used": an earlier run has used the directory. Lock sets it.
+	Again bool
 
 	plan *plan.Plan
 	// pipelineFile is the open pipeline.json, whose flock is the directory's lock. It contains the pipeline that is in
@@ -44,9 +45,9 @@ type Dir struct {
 func New(path string, p *plan.Plan) (*Dir, error) {
 	entries, _ := os.ReadDir(path) // Lock reports any problem with the directory.
 	for _, e := range entries {
-		owner := subcommandOf(path, e.Name())
-		if owner != "" && owner != subcommandByTarget[p.RunMode().Place] {
-			return nil, exitcode.Errorf(exitcode.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, owner)
+		creator := subcommandOf(path, e.Name())
+		if creator != "" && creator != subcommandByTarget[p.RunMode().Place] { // Place is the execution target.
+			return nil, exitcode.Errorf(exitcode.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, creator)
 		}
 	}
 	return &Dir{Path: path, plan: p}, nil
@@ -89,6 +90,7 @@ func (d *Dir) Lock() error {
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
+		// Every run stores its secret here, so that file shows whether there was an earlier run.
 		_, err = os.Lstat(d.SecretFile())
 		d.pipelineFile, d.Again = f, err == nil
 		return nil

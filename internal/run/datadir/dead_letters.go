@@ -37,7 +37,7 @@ func OpenDeadLetters(dir string) (*DeadLetters, error) {
 func openDeadLetterFiles(paths []string) (*DeadLetters, error) {
 	dl := new(DeadLetters)
 	for _, path := range paths {
-		store, err := dead.Open(path, false)
+		store, err := dead.Open(path, false) // false keeps fsync on
 		if err != nil {
 			dl.Close()
 			if errors.Is(err, dead.ErrInUse) {
@@ -94,7 +94,8 @@ func (dl *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
 	return all, err
 }
 
-// List returns the dead letters that p selects, newest first.
+// List returns the dead letters of the pipeline or role that the filter p names, newest first. If p.Limit is positive,
+// it returns at most that many, and the result's More counts the rest.
 func (dl *DeadLetters) List(p api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
 	storeOf, err := dl.IDs(dead.Filter{Name: p.Name})
@@ -148,9 +149,9 @@ func (dl *DeadLetters) Show(p api.Pick) (out api.Letter, err error) {
 	if err != nil {
 		return out, err
 	}
-	l, c, err := dl.stores[i].Get(id)
+	l, content, err := dl.stores[i].Get(id)
 	l.Keeper = dl.nodes[i]
-	return api.Letter{Letter: l, Body: c.Body}, err
+	return api.Letter{Letter: l, Body: content.Body}, err
 }
 
 // Drop removes the dead letters that p selects, along with the merge parts that were stored for them.
@@ -173,9 +174,10 @@ func (dl *DeadLetters) Drop(p api.Pick) (out api.Dropped, err error) {
 		return out, err
 	}
 	for _, store := range dl.stores {
-		held, _, err := store.Find(slices.AppendSeq(slices.Clip(parts), maps.Keys(selected)))
-		if err == nil && len(held) > 0 {
-			_, err = store.Retire(held...)
+		// Retire deletes dead letters, and prevents them from being stored again.
+		present, _, err := store.Find(slices.AppendSeq(slices.Clip(parts), maps.Keys(selected)))
+		if err == nil && len(present) > 0 {
+			_, err = store.Retire(present...)
 		}
 		if err != nil {
 			return out, err
@@ -187,14 +189,14 @@ func (dl *DeadLetters) Drop(p api.Pick) (out api.Dropped, err error) {
 // mergePartIDs returns the IDs of the parts that are stored for the given dead letters. When one branch of a fork
 // fails, the merge stores the results of the other branches as parts, so that a replay can complete the merge.
 func (dl *DeadLetters) mergePartIDs(deadLetters map[string]int) (ids []string, _ error) {
-	all, err := dl.All(dead.Filter{Parts: true})
-	forks := make(map[string]bool)
+	all, err := dl.All(dead.Filter{Parts: true}) // Parts includes the stored parts in the result.
+	selectedForks := make(map[string]bool)       // by the ID of the forked record
 	for _, l := range all {
 		_, selected := deadLetters[l.ID]
-		forks[l.Fork] = forks[l.Fork] || selected
+		selectedForks[l.Fork] = selectedForks[l.Fork] || selected
 	}
 	for _, l := range all {
-		if l.Part && forks[l.Fork] {
+		if l.Part && selectedForks[l.Fork] {
 			ids = append(ids, l.ID)
 		}
 	}
@@ -214,9 +216,9 @@ func (dl *DeadLetters) MoveFromRemovedNodes(pipeline string, inUse func(node str
 			return err
 		}
 		for _, id := range ids {
-			l, c, err := store.Get(id)
+			l, content, err := store.Get(id)
 			if err == nil {
-				_, err = dl.stores[dst].Put(l, c)
+				_, err = dl.stores[dst].Put(l, content)
 			}
 			if err != nil {
 				return exitcode.Errorf(exitcode.Disk, "move dead letter %s from %s to %s: %w", id, dl.nodes[i], dl.nodes[dst], err)

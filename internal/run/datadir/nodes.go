@@ -58,23 +58,24 @@ func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
 	if len(present) == 0 || !slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return isMissing(n.ID) }) {
 		return nil
 	}
-	newest := new(consensus.State)
+	// Use the most recent replicated state that any remaining node has.
+	newestState := new(consensus.State)
 	for _, name := range present {
-		if s := d.loadClusterState(name); s != nil && s.Index > newest.Index {
-			newest = s
+		if s := d.loadClusterState(name); s != nil && s.Index > newestState.Index {
+			newestState = s
 		}
 	}
 	first := nodes[0].ID
-	firstInRoster := slices.ContainsFunc(newest.Roster, func(n topology.Node) bool { return string(n.ID) == first })
-	lost := slices.DeleteFunc(slices.Clone(newest.Voters), func(id topology.NodeID) bool { return !isMissing(string(id)) })
+	firstInRoster := slices.ContainsFunc(newestState.Roster, func(n topology.Node) bool { return string(n.ID) == first })
+	missingVoters := slices.DeleteFunc(slices.Clone(newestState.Voters), func(id topology.NodeID) bool { return !isMissing(string(id)) })
 	switch {
 	case isMissing(first) && (firstInRoster || !slices.ContainsFunc(present, d.MayBeVoter)):
 		return d.missingNodeError(first)
-	case len(lost) > 0 && 2*len(lost) >= len(newest.Voters):
-		return d.missingNodeError(string(lost[0]))
+	case len(missingVoters) > 0 && 2*len(missingVoters) >= len(newestState.Voters):
+		return d.missingNodeError(string(missingVoters[0]))
 	}
 	for _, n := range nodes {
-		if isMissing(n.ID) && newest.HasLeft(topology.NodeID(n.ID), 1) {
+		if isMissing(n.ID) && newestState.HasLeft(topology.NodeID(n.ID), 1) { // A node without a directory starts with boot number 1.
 			return d.missingNodeError(n.ID)
 		}
 	}
@@ -99,11 +100,11 @@ func (d *Dir) loadClusterState(node string) *consensus.State {
 	}
 	defer store.Close()
 	var unused struct{ consensus.Net } // Only Run uses the network.
-	view, err := consensus.New(consensus.Config{ID: topology.NodeID(node), Bootstrap: true, Net: unused, Store: store})
+	replica, err := consensus.New(consensus.Config{ID: topology.NodeID(node), Bootstrap: true, Net: unused, Store: store})
 	if err != nil {
 		return nil
 	}
-	return view.State()
+	return replica.State()
 }
 
 // nodeIDPattern matches the IDs that `weir run` and `weir up` give to their nodes.

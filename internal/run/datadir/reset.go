@@ -16,7 +16,8 @@ import (
 	"weir/node/dead"
 )
 
-// resetMarkerFile exists while a reset is in progress.
+// resetMarkerFile exists while a reset is in progress. A reset implements --from-start: it deletes what earlier runs
+// have stored in the data directory, so that the next run reads all input again.
 const resetMarkerFile = "from-start"
 
 // resetMarkerText is the content of the marker. It distinguishes the marker from a user's file with the same name.
@@ -28,7 +29,8 @@ const deadLettersFile = "dead.db"
 // The first two lists hold the glob patterns of what a reset deletes. Everything else is kept, because the directory
 // may contain the user's own files.
 var (
-	runFilesToReset = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new", upsertcheck.DirName, limitBlocksFile, limitBlocksFile + ".new"}
+	runFilesToReset = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new",
+		upsertcheck.DirName, limitBlocksFile, limitBlocksFile + ".new"}
 	// node.json comes last, because it is what identifies a directory as that of a node.
 	nodeFilesToReset = []string{
 		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "high-water", "postgres", "uploads", "ship",
@@ -50,7 +52,7 @@ func (d *Dir) PreviousPipelineName() string {
 		return ""
 	}
 	if prev, err := d.loadResumeState(); err == nil && prev.Basis != nil {
-		return prev.Basis.Pipeline
+		return prev.Basis.Pipeline // Basis is the fingerprint of that run's plan.
 	}
 	return ""
 }
@@ -70,7 +72,7 @@ func (d *Dir) BeginReset() (undo func(), _ error) {
 	if _, err := os.Lstat(path); err == nil {
 		return nil, exitcode.Errorf(exitcode.Config, "--from-start needs the name %s for a file of its own: move yours away", path)
 	}
-	if err := atomicfile.Replace(path, []byte(resetMarkerText), true); err != nil {
+	if err := atomicfile.Replace(path, []byte(resetMarkerText), true); err != nil { // true syncs the file to disk
 		return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	return func() { _ = os.Remove(path) }, nil // If the marker stays, the next run performs the reset.
@@ -78,9 +80,10 @@ func (d *Dir) BeginReset() (undo func(), _ error) {
 
 // ResetResult describes what FinishReset did.
 type ResetResult struct {
-	Nodes   int      // number of nodes whose positions and state were deleted
-	Letters int      // number of dead letters that the nodes had
-	Others  []string // paths that were kept because no run created them
+	Nodes   int // number of nodes whose positions and state were deleted
+	Letters int // number of dead letters that the nodes had
+	// Others lists the paths of unknown files, which were kept because no run created them.
+	Others []string
 }
 
 // FinishReset deletes everything that earlier runs have stored, and then the marker that BeginReset wrote. If
@@ -92,7 +95,7 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	nodes := d.NodeIDs()
 	res.Letters = d.countDeadLetters(nodes)
 	res.Nodes = len(nodes)
-	if d.Again || len(nodes) > 0 {
+	if d.Again || len(nodes) > 0 { // Again means that an earlier run has used the directory.
 		err = errors.Join(removeMatching(d.Path, runFilesToReset), d.pipelineFile.Truncate(0), d.pipelineFile.Sync())
 	}
 	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)))
@@ -102,8 +105,9 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 			err = errors.Join(err, removeMatching(dir, []string{deadLettersFile}))
 		}
 		err = errors.Join(err, removeMatching(dir, nodeFilesToReset), removeMatching(dir, []string{"lock"}))
-		if os.Remove(dir) != nil {
-			res.Others = append(res.Others, slices.DeleteFunc(glob.FindIn(dir, "*"), func(path string) bool { return filepath.Base(path) == deadLettersFile })...)
+		if os.Remove(dir) != nil { // The directory is not empty, so report what remains in it.
+			res.Others = append(res.Others, slices.DeleteFunc(glob.FindIn(dir, "*"),
+				func(path string) bool { return filepath.Base(path) == deadLettersFile })...)
 		}
 	}
 	for _, path := range glob.FindIn(d.Path, "*") {

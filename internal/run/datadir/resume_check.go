@@ -29,6 +29,7 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine) (plan.Co
 	if len(nodes) == 0 {
 		return plan.CompareResult{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
 	}
+	// Infer the execution target (Place) from the node directories that earlier runs have left.
 	mode := plan.RunMode{Place: plan.LocalProcesses, Machine: machine, DataDir: true}
 	if slices.Contains(nodes, RunNodeID) {
 		mode.Place = plan.SingleNode
@@ -50,6 +51,8 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine) (plan.Co
 
 // IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.
 func (d *Dir) IsResuming() bool {
+	// Again means that any run has used the directory. Basis is the fingerprint of a run's plan, or nil if the run did
+	// not store one.
 	return d.Again && (d.previous.Basis == nil || d.previous.Basis.Pipeline == d.current.Basis.Pipeline)
 }
 
@@ -65,7 +68,7 @@ func (d *Dir) loadResumeState() (prev resumeState, err error) {
 	// An older release has run here and did not record how far each role got, so assume that all roles were used.
 	if prev.Basis == nil && len(d.NodeIDs()) > 0 {
 		prev.Used = d.plan.Roles()
-		if !prev.Open {
+		if !prev.Open { // The run finished, so every role has also emitted its result.
 			prev.Emitted = prev.Used
 		}
 	}
@@ -83,7 +86,9 @@ func (s resumeState) checkResume(p *plan.Plan, cur resumeState) plan.CompareResu
 		result = plan.Compare(prevPlan, s.roleProgress(), *cur.Basis)
 		reason = ""
 	}
+	// Check the roles that must continue to emit blocks, in case that breaks an order downstream.
 	result = result.CheckFraming(prevPlan, func(role string) string { return cur.Basis.Roles[role].Records })
+	// BeginFiles lists the sinks that would replace an existing file.
 	reason = cmp.Or(reason, s.inputDuplicateRisk(p, cur), overwriteRisk(p, result.BeginFiles))
 	if result.Refusal == "" && reason != "" {
 		return plan.CompareResult{Refusal: reason + ", or start over with --from-start"}
@@ -103,6 +108,8 @@ func overwriteRisk(p *plan.Plan, sinks []string) string {
 	return ""
 }
 
+// roleProgress summarizes how far each role got. The keys of s.Ways are the roles that may have stored unacked records.
+// After an unfinished run (s.Open), any used role may hold input whose result is still pending.
 func (s resumeState) roleProgress() plan.Progress {
 	progress := plan.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways))}
 	if s.Open {
@@ -114,6 +121,8 @@ func (s resumeState) roleProgress() plan.Progress {
 // compareLegacyHashes replaces plan.Compare for a directory that was last used by a release which stored no plan
 // fingerprint. It returns the reason why the run cannot resume, or "" if it can.
 func (s resumeState) compareLegacyHashes(cur resumeState) string {
+	// Flow hashes everything that record IDs depend on, Ways the graph upstream of each role with unacked records, and
+	// Sums the aggregates that hold partial results. An empty hash imposes no restriction.
 	differs := s.Flow != "" && s.Flow != cur.Flow
 	for role, hash := range s.Ways {
 		differs = differs || cur.Ways[role] != "" && cur.Ways[role] != hash
@@ -147,6 +156,7 @@ func usedRoles(p *plan.Plan, earlier []string, st api.Status) []string {
 			roles = append(roles, e.From, e.To)
 		}
 	}
+	// A role in which every line has failed has stored nothing.
 	gainedNoState := func(name string) bool { return p.Kind(name).HasState() && slices.Contains(pipeline.FailingRoles, name) }
 	roles = append(slices.DeleteFunc(roles, gainedNoState), earlier...)
 	slices.Sort(roles)

@@ -16,15 +16,16 @@ func (d *Dir) Plan() *plan.Plan { return d.plan }
 // Framing is how a role splits data into records (`records: line`, `block` and so on). Record IDs depend on it, so a
 // change could defeat the deduplication of records that are read again.
 func (d *Dir) planWithPreviousFraming(prev resumeState) *plan.Plan {
-	if !prev.Open {
+	if !prev.Open { // The previous run finished.
 		return d.plan
 	}
 	framing := make(map[string]string)
-	if prev.Basis != nil {
+	if prev.Basis != nil { // Basis is the fingerprint of the previous run's plan.
 		for name, r := range prev.Basis.Roles {
 			framing[name] = r.Records
 		}
 	} else {
+		// Older releases stored no fingerprint, so read the framing from the pipeline that they applied.
 		var applied struct {
 			Roles []struct{ Name, Records string }
 		}
@@ -36,5 +37,6 @@ func (d *Dir) planWithPreviousFraming(prev resumeState) *plan.Plan {
 			framing[r.Name] = r.Records
 		}
 	}
+	// The hashes Flow and Ways are set only while records are in flight. In that case, steps must keep their framing too.
 	return d.plan.WithOriginalFraming(framing, prev.Flow != "" || len(prev.Ways) > 0)
 }

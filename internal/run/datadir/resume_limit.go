@@ -18,7 +18,7 @@ func (d *Dir) LimitBlocksFile() string {
 }
 
 // HasRecordsInFlight reports whether sinks may have stored records of an earlier run that the taps will read again.
-// Call it after BeginRun.
+// A run leaves the hashes Flow and Ways in its resume state only in that case. Call it after BeginRun.
 func (d *Dir) HasRecordsInFlight() bool { return d.previous.Flow != "" || len(d.previous.Ways) > 0 }
 
 // EndRunAtLimit saves the resume state in place of EndRun, for a run that --limit has stopped with all its records
@@ -30,8 +30,11 @@ func (d *Dir) EndRunAtLimit(st api.Status) error {
 	}
 	next := d.current
 	if !d.HasRecordsInFlight() {
+		// Drop the hashes and file fingerprints that protect records in flight. Keep the plan's fingerprint (Basis) and the
+		// hash of the aggregates (Sums). The run is unfinished (Open), and sinks hold its records (Stored).
 		next = resumeState{Basis: next.Basis, Emitted: next.Emitted, Folder: next.Folder, Sums: next.Sums, Open: true, Stored: true}
 	}
+	// Record which roles have processed lines, in this run or an earlier one.
 	next.Used = usedRoles(d.plan, d.previous.retainedRoles(*next.Basis, d.previous.Used), st)
 	return d.saveResumeState(next)
 }

@@ -34,8 +34,8 @@ import (
 //
 // The state of step 2 is on disk before any node starts, so it also covers a run that is killed.
 type resumeState struct {
-	// Fingerprint is the fingerprint of the run's plan. Releases before 0.5.0 drop it when they rewrite the file, so it is never
-	// older than a run of such a release.
+	// Basis is the fingerprint of the run's plan. Releases before 0.5.0 drop it when they rewrite the file, so it is
+	// never older than a run of such a release.
 	Basis *plan.Fingerprint `json:"basis,omitempty"`
 	// Used lists the roles that may have processed a line, and Emitted those that have emitted a result over all their
 	// input. See plan.Progress.
@@ -44,16 +44,18 @@ type resumeState struct {
 	// Folder is the directory of the pipeline file.
 	Folder string `json:"folder,omitempty"`
 
-	// Flow is a hash of everything that record IDs depend on, or "" if no record is in flight. Releases that do not know
-	// Basis compare Flow, Sums and Ways instead.
+	// Flow is the record ID hash: a hash of everything that record IDs depend on, or "" if no record is in flight.
+	// Releases that do not know Basis compare Flow, Sums and Ways instead.
 	Flow string `json:"flow,omitempty"`
-	// Sums is a hash of the aggregates that emit at the end of their input, or "" if none holds partial results.
+	// Sums is the aggregate hash: a hash of the aggregates that emit at the end of their input, or "" if none holds
+	// partial results.
 	Sums string `json:"sums,omitempty"`
-	// Ways maps each sink or whole-input role that may have stored unacked records to a hash of everything upstream of it.
+	// Ways holds the upstream hashes. It maps each sink or whole-input role that may have stored unacked records to a
+	// hash of everything upstream of it.
 	Ways map[string]string `json:"ways,omitempty"`
 	// Files maps the path of each input file to its fingerprint from before those records were read.
 	Files map[string]fileFingerprint `json:"files,omitempty"`
-	// Open is set if the run did not finish.
+	// Open means unfinished: it is set if the run did not finish.
 	Open bool `json:"open,omitempty"`
 	// Rejected is set if bad input ended the run after sinks had stored records.
 	Rejected bool `json:"rejected,omitempty"`
@@ -97,12 +99,15 @@ func (s resumeState) inputDuplicateRisk(p *plan.Plan, cur resumeState) string {
 	}
 	for _, name := range p.Roles() {
 		r := p.File().Roles[name]
+		// A Shared tap is one whose nodes all see the same input.
 		if t := kinds.TapTraits(r.Tap); len(s.Ways) > 0 && s.folderMoved(cur) && r.Shared && t.File+strings.Join(t.Globs, "") != "" {
 			return "the folder of the shared role " + name + " has moved" + inFlight + "move it back until the run has ended"
 		}
 	}
+	// RepeatingTaps are the taps that store no position, and so start over in every run.
 	for _, tap := range p.RepeatingTaps() {
 		for role := range p.Downstream(tap) {
+			// Repeats ranks a sink's risk of duplicates. From DuplicatesOnOtherNode up, the sink is meant to store each line once.
 			if sink := kinds.SinkTraits(p.File().Roles[role].Sink); s.Rejected && sink.Repeats >= connector.DuplicatesOnOtherNode && !sink.Upserts {
 				return "its sinks have the lines before the bad one, and role " + tap + " starts over, so lines may arrive twice: " +
 					"give only the remaining input to a run with a new --data-dir"
@@ -153,7 +158,8 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (_ string, isNew
 func (s resumeState) rereadDuplicateRisk(p *plan.Plan) (reason string, bounded bool) {
 	roles := p.File().Roles
 	for _, tap := range p.RepeatingTaps() {
-		for _, role := range p.DownstreamUntilTotals(tap) { // checkRepeatingTaps covers the roles that total their input.
+		// The search stops at roles that reduce their entire input to one result. checkRepeatingTaps covers those.
+		for _, role := range p.DownstreamUntilTotals(tap) {
 			if s.Stored && (mayHaveStoredLines(kinds.SinkTraits(roles[role].Sink)) || p.CountsIncrementally(role) && p.WouldCountTwice(tap, role)) {
 				stdin, err := os.Stdin.Stat()
 				bounded = kinds.TapTraits(roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
@@ -167,12 +173,13 @@ func (s resumeState) rereadDuplicateRisk(p *plan.Plan) (reason string, bounded b
 // mayHaveStoredLines reports whether a sink that is meant to store each line once may already hold lines, to which a
 // new run would append.
 func mayHaveStoredLines(s connector.SinkTraits) bool {
-	discards := s.Stores == connector.StoresText && s.File == "" && s.Objects == ""
+	discards := s.Stores == connector.StoresText && s.File == "" && s.Objects == "" // The sink writes text, but to no file or object.
 	if s.Repeats < connector.DuplicatesOnOtherNode || s.Upserts || discards {
 		return false
 	}
 	path := cmp.Or(s.File, s.Database)
-	if path == "" || s.Rotates || s.HoldsAcks || strings.Contains(path, "{") { // A sink that delays acks may have a hidden file.
+	// A sink that delays its acks (HoldsAcks) may have a hidden file.
+	if path == "" || s.Rotates || s.HoldsAcks || strings.Contains(path, "{") {
 		return true
 	}
 	info, err := os.Stat(path)
@@ -195,18 +202,18 @@ func isAppendSafe(f *pipefile.File, path string) bool {
 //
 // The user may have to edit the file or the input to fix the failure. So the result restricts only the paths to those
 // roles that may have received records without acking them.
-func (s resumeState) afterFailure(prev resumeState, run *plan.Plan, st api.Status) resumeState {
-	p := runmonitor.PipelineOf(st, run.Pipeline().Name)
+func (s resumeState) afterFailure(prev resumeState, runPlan *plan.Plan, st api.Status) resumeState {
+	p := runmonitor.PipelineOf(st, runPlan.Pipeline().Name)
 	badInput := p.ExitCode == exitcode.Data
 	next := resumeState{Sums: s.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
-	counted := p.RecordsIn > 0 && slices.ContainsFunc(run.Roles(), run.CountsIncrementally)
-	next.Stored = prev.Stored || p.RecordsOut > 0 || counted
+	addedToState := p.RecordsIn > 0 && slices.ContainsFunc(runPlan.Roles(), runPlan.CountsIncrementally)
+	next.Stored = prev.Stored || p.RecordsOut > 0 || addedToState
 	inFlight := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
 	if inFlight || !badInput { // Otherwise this run got at least as far as any before it.
 		maps.Copy(next.Ways, prev.Ways)
 	}
 	for _, e := range st.Edges {
-		stored := e.DeliveriesTotal > 0 && (p.RecordsOut > 0 || run.Kind(e.To) != plan.KindSink)
+		stored := e.DeliveriesTotal > 0 && (p.RecordsOut > 0 || runPlan.Kind(e.To) != plan.KindSink)
 		if hash, storesRecords := s.Ways[e.To]; storesRecords && inFlight && stored {
 			next.Ways[e.To] = hash
 		}
@@ -222,6 +229,7 @@ func (s resumeState) afterFailure(prev resumeState, run *plan.Plan, st api.Statu
 func (d *Dir) checkRepeatingTaps(replaying bool, notify func(string)) error {
 	for _, tap := range d.plan.RepeatingTaps() {
 		for _, role := range slices.Sorted(maps.Keys(d.plan.Downstream(tap))) {
+			// IsTotaling means that the role computes one result from its entire input.
 			if d.plan.IsTotaling(role) && (replaying || d.hasSpooledLines(role, "input.*") || d.previous.Open && d.hasSpooledLines(role, "result.*")) {
 				return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
 					"give all input to a run with --from-start", d.Path, tap, role)
@@ -281,11 +289,12 @@ func (d *Dir) AllFailed() bool { return d.previous.AllFailed }
 
 // RunOutcome describes how a run ended.
 type RunOutcome struct {
-	Status    api.Status // the last status that included the pipeline
-	Complete  bool       // all readable input is acked, although some of it may have failed
-	Cut       bool       // a second Ctrl-C killed the nodes
-	Unstarted bool       // the pipeline was never submitted to a cluster
-	AllFailed bool       // the value that Dir.AllFailed will return in the next run
+	Status   api.Status // the last status that included the pipeline
+	Complete bool       // all readable input is acked, although some of it may have failed
+	// Cut means killed: a second Ctrl-C killed the nodes before they had drained.
+	Cut       bool
+	Unstarted bool // the pipeline was never submitted to a cluster
+	AllFailed bool // the value that Dir.AllFailed will return in the next run
 }
 
 // EndRun saves the resume state of a run that ended with err. It returns the error that the subcommand should report.
@@ -322,7 +331,8 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 		next.Emitted = used
 	}
 	if err == nil && d.duplicateRisk != "" && readInput {
-		err = exitcode.Errorf(exitcode.Config, "lines may have arrived twice, since %s: unless all input was new, start over with --from-start", d.duplicateRisk)
+		err = exitcode.Errorf(exitcode.Config,
+			"lines may have arrived twice, since %s: unless all input was new, start over with --from-start", d.duplicateRisk)
 	}
 	return cmp.Or(err, d.saveResumeState(next))
 }
@@ -330,8 +340,8 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 func (d *Dir) resumeStatePath() string { return filepath.Join(d.Path, "unfinished.json") }
 
 func (d *Dir) saveResumeState(s resumeState) error {
-	text, _ := json.Marshal(s) // Encoding this type cannot fail.
-	if err := atomicfile.Replace(d.resumeStatePath(), text, true); err != nil {
+	text, _ := json.Marshal(s)                                                  // Encoding this type cannot fail.
+	if err := atomicfile.Replace(d.resumeStatePath(), text, true); err != nil { // true syncs the file to disk
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	return nil

@@ -25,7 +25,7 @@ func (d *Dir) RecordShardStores() {
 		return
 	}
 	if nodes := slices.DeleteFunc(d.NodeIDs(), d.isStoreMissing); len(nodes) > 0 {
-		// An error is ignored, because without the list the next run merely detects a loss later.
+		// An error is ignored, because without the list the next run merely detects a loss later. false skips the fsync.
 		_ = atomicfile.Replace(filepath.Join(d.Path, storesFile), []byte(strings.Join(nodes, "\n")), false)
 	}
 }
@@ -49,6 +49,7 @@ func (d *Dir) CheckShardStores(nodes []plan.LocalNode) error {
 			}
 		}
 		hasStore := slices.ContainsFunc(roleNodes, func(node string) bool { return !d.isStoreMissing(node) })
+		// StateOwner is the role itself, or for an aggregate the generated second role that holds its state.
 		if d.plan.Storage(d.plan.StateOwner(role)) == plan.StorageShards && len(roleNodes) > 0 && !hasStore {
 			return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: the state of role %s in %s is gone, while the taps would continue: "+
 				"put it back, or start over with --from-start", d.Path, role, filepath.Join(d.Path, roleNodes[0], "state"))

@@ -49,9 +49,10 @@ type Config struct {
 // Run performs a dry run of f. If the pipeline fails or ctx is canceled, the report covers the records up to that
 // point. The report is nil if the pipeline never started.
 func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
+	// Trial tells the planner that the taps deliver only samples, which no later run continues.
 	p := plan.New(f, plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: true, Memory: cfg.Memory, Trial: true})
 	for _, name := range f.Pipeline.Graph.Roles() {
-		if input := destructiveInput(kinds.TapTraits(f.Roles[name].Tap)); input != "" {
+		if input := inputLostByReading(kinds.TapTraits(f.Roles[name].Tap)); input != "" {
 			return nil, exitcode.Errorf(exitcode.Usage, "--dry: role %s cannot read %s without consuming them: try the pipeline with weir test", name, input)
 		}
 	}
@@ -79,17 +80,17 @@ func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
 	return report, runToEnd(ctx, n, p.Pipeline(), report)
 }
 
-// destructiveInput describes the input of a tap if a dry run would consume it, so that a later real run could not read
+// inputLostByReading describes the input of a tap if a dry run would consume it, so that a later real run could not read
 // it. Otherwise it returns "". Stdin and the output of a program are exempt, since they belong to a single command
 // anyway.
-func destructiveInput(t connector.TapTraits) string {
+func inputLostByReading(t connector.TapTraits) string {
 	info, err := os.Stat(t.File)
 	switch {
 	case t.Listens:
 		return "the requests of its clients"
 	case t.Jobs != nil:
 		return "jobs"
-	case t.Unserved:
+	case t.Unserved: // No node serves this tap.
 		return "the lines of weir put"
 	case err == nil && info.Mode()&fs.ModeNamedPipe != 0:
 		return "the lines of the pipe " + t.File
@@ -114,7 +115,7 @@ func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 		if err != nil {
 			return nil, fmt.Errorf("role %s: %w", name, err)
 		}
-		role.Sink = validator.WrapStub(role.Sink)
+		role.Sink = validator.WrapStub(role.Sink) // Check each line as the real sink would.
 		roles = append(roles, role)
 	}
 	return roles, nil
@@ -131,7 +132,7 @@ func sampleTaps(ctx context.Context, f *pipefile.File, roles []node.Role, cfg Co
 		s := &tapSample{role: role.Name, tap: role.Tap, traits: kinds.TapTraits(r.Tap), emitsBlocks: r.Records == "block"}
 		samples = append(samples, s)
 		roles[i].Tap = s
-		roles[i].Cut = nil
+		roles[i].Cut = nil  // Cut would rebuild the real tap for another framing, in place of the sample.
 		g.Go(func() error { // stopped by ctx
 			err := s.fill(ctx, cfg)
 			if err != nil && ctx.Err() == nil {
@@ -158,6 +159,7 @@ func runToEnd(ctx context.Context, n *node.Node, p topology.Pipeline, report *Re
 		}
 		return nil
 	}
+	// Hasty makes an interrupt abort the run, and Look is the status handler.
 	err := run.Run(ctx, run.Config{Pipeline: p, Hasty: true, Look: onStatus}, run.InProcess{Node: n})
 	return cmp.Or(context.Cause(ctx), err)
 }

@@ -43,7 +43,8 @@ func newReport(p *plan.Plan, limit int) *Report {
 	return r
 }
 
-// hooks returns the node hooks that fill the report.
+// hooks returns the node hooks that fill the report. Only Emitted, which gets a copy of each record on an edge, and
+// Letter, which gets each dead letter, are of interest. The other callbacks do nothing.
 func (r *Report) hooks() *node.Hooks {
 	return &node.Hooks{
 		Hooks: stream.Hooks{
@@ -58,7 +59,7 @@ func (r *Report) hooks() *node.Hooks {
 			r.progressed.Store(true)
 			r.deadLetters[l.Role].add(l.Record.ID.Seq, l.Record.Out, "\n    "+strings.Join(strings.Fields(l.Reason), " "))
 		},
-		NoSync:  true,
+		NoSync:  true, // The node's files are temporary, so skip fsync.
 		Elected: func(uint64) {},
 		State:   func(node.StateSeen) {},
 		Layout:  func(uint64, []topology.Link) {},
@@ -81,6 +82,7 @@ func (r *Report) String() string {
 	for _, declared := range graph.Edges {
 		e := declared
 		if e.Port == "" {
+			// The output of an aggregate comes from its generated second role. For any other role, the name is unchanged.
 			e.From = r.plan.StateOwner(e.From)
 		}
 		fmt.Fprintf(&b, "%s: %s", declared, r.edges[e])

@@ -56,7 +56,7 @@ func (s *tapSample) fill(ctx context.Context, cfg Config) error {
 		defer close(records)
 		return s.readAll(ctx, records)
 	})
-	abilities := connector.TapCapabilitiesOf(s.tap)
+	capabilities := connector.TapCapabilitiesOf(s.tap)
 	for timeout := firstRecordTimeout; s.stopReason == ""; {
 		select {
 		case out, more := <-records:
@@ -68,11 +68,13 @@ func (s *tapSample) fill(ctx context.Context, cfg Config) error {
 			timeout = nextRecordTimeout
 		case <-time.After(timeout):
 			// Waits says why the tap is blocked, such as by an unreachable server.
-			if reason := callOptional(abilities.Waits); reason != "" {
+			if reason := callOptional(capabilities.Waits); reason != "" {
 				return exitcode.Wrap(exitcode.Unreachable, errors.New(reason))
 			}
+			// The input may never end if it is unbounded, or if it has no positions, like a pipe. Idle says why the tap has
+			// no input, such as a missing file.
 			if s.traits.Endless || !s.traits.Resumes {
-				s.stopReason = cmp.Or(callOptional(abilities.Idle), fmt.Sprintf("no new input came for %v", timeout))
+				s.stopReason = cmp.Or(callOptional(capabilities.Idle), fmt.Sprintf("no new input came for %v", timeout))
 			}
 		}
 	}
@@ -110,6 +112,8 @@ func (s *tapSample) add(out stream.Out, cfg Config) {
 // readAll sends the records of all partitions to dst. Bounded partitions are read one after another, so that every dry
 // run shows the same sample.
 func (s *tapSample) readAll(ctx context.Context, dst chan<- stream.Out) error {
+	// A tap whose nodes share their input must first learn which partitions the Raft log has (none here), and whether
+	// an old release also serves its role (no).
 	if conform := connector.TapCapabilitiesOf(s.tap).Conform; conform != nil {
 		conform(nil, false)
 	}
@@ -131,13 +135,14 @@ func (s *tapSample) readAll(ctx context.Context, dst chan<- stream.Out) error {
 // there are some, and reads only those. If the input is replaced while it is read, as by log rotation, the read
 // history lets the tap continue with what it has not read yet.
 func (s *tapSample) readPartition(ctx context.Context, partition string, dst chan<- stream.Out) error {
-	rereads := connector.TapCapabilitiesOf(s.tap).Rereads
-	if rereads == nil {
+	// Rereads is set for a tap whose finished partitions may receive more input.
+	rereader := connector.TapCapabilitiesOf(s.tap).Rereads
+	if rereader == nil {
 		_, err := readGeneration(ctx, s.tap, partition, dst)
 		return err
 	}
-	for rereads.Input(partition).Watched {
-		unread, err := rereads.Unread(ctx, partition, nil)
+	for rereader.Input(partition).Watched {
+		unread, err := rereader.Unread(ctx, partition, nil) // Is there any input, given an empty read history?
 		if unread && err == nil {
 			break
 		}
@@ -147,11 +152,13 @@ func (s *tapSample) readPartition(ctx context.Context, partition string, dst cha
 	}
 	var history []byte
 	for {
-		pos, err := readGeneration(ctx, rereads.Beyond(history), partition, dst)
+		// Beyond returns a tap that skips what history covers. A routine reset ends a generation during normal operation,
+		// as at a log rotation.
+		pos, err := readGeneration(ctx, rereader.Beyond(history), partition, dst)
 		if !connector.IsRoutineReset(err) {
 			return err
 		}
-		if history, err = rereads.Ledger(ctx, partition, history, pos); err != nil {
+		if history, err = rereader.Ledger(ctx, partition, history, pos); err != nil {
 			return err
 		}
 	}
@@ -168,6 +175,7 @@ func readGeneration(ctx context.Context, tap stream.Tap, partition string, dst c
 		return nil, err
 	}
 	defer r.Close()
+	// Tell the reader that no record will be acked, so that it does not wait for acks.
 	if browse := connector.ReaderCapabilitiesOf(r).Browse; browse != nil {
 		browse()
 	}
@@ -176,7 +184,7 @@ func readGeneration(ctx context.Context, tap stream.Tap, partition string, dst c
 		switch {
 		case errors.Is(err, io.EOF):
 			return pos, nil
-		case errors.Is(err, stream.ErrGone):
+		case errors.Is(err, stream.ErrGone): // The record is no longer needed, so skip it.
 		case err != nil:
 			return pos, err
 		default:
@@ -194,6 +202,7 @@ func (s *tapSample) Partitions(context.Context) ([]string, error) { return []str
 
 func (s *tapSample) Replayable() bool { return false }
 
+// BlockMax returns the real tap's maximum block size in bytes.
 func (s *tapSample) BlockMax() int { return connector.TapCapabilitiesOf(s.tap).BlockMax }
 
 func (s *tapSample) Open(context.Context, string, stream.Position) (stream.Reader, error) {

@@ -22,7 +22,7 @@ func NewChunkTap(f *os.File, maxRecordBytes int) *ChunkTap {
 // the bytes of the file.
 type ChunkTap struct {
 	nonReplayableTap
-	splitter *tap.Cutter
+	splitter *tap.Cutter // a block splitter, used here only for its cancelable Read
 	buf      []byte
 }
 
@@ -33,6 +33,7 @@ func (t *ChunkTap) Open(context.Context, string, stream.Position) (stream.Reader
 func (t *ChunkTap) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	n, err := t.splitter.Read(ctx, t.buf)
 	t.started = true
+	// The header tells the sink to append no newline to this record.
 	return stream.Out{Body: t.buf[:n], Header: sink.Unended()}, nil, err
 }
 

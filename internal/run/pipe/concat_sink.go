@@ -15,7 +15,7 @@ import (
 type ConcatSink struct {
 	stream.Sink // writes to stdout
 
-	sinks map[[2]uint64]stream.Sink // one per reducer, keyed by the source and generation of its record IDs
+	sinks map[[2]uint64]stream.Sink // one per reducer, by the Source and Gen (generation) in the IDs of its records
 	files []*spillbuffer.File
 }
 
@@ -52,7 +52,7 @@ func (s *ConcatSink) sinkFor(source [2]uint64) (stream.Sink, error) {
 	if s.sinks[source] == nil {
 		f := new(spillbuffer.File)
 		if _, err := f.Write(nil); err != nil { // Create the file here, since a failure inside the sink could not be retried.
-			return nil, sink.DiskFailed(os.TempDir(), err)
+			return nil, sink.DiskFailed(os.TempDir(), err) // The error is retryable if the disk is full, and otherwise fatal.
 		}
 		s.files = append(s.files, f)
 		s.sinks[source] = sink.Writer(f, os.TempDir())

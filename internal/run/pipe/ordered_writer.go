@@ -24,8 +24,8 @@ import (
 // weir's general ordered role would not work here. It receives nothing of a block until the commands have finished, so
 // their entire output would have to fit into memory.
 type orderedWriter struct {
-	*parallelRun
-	out *os.File
+	*parallelRun // the state that is shared with the step's tap, including the blocks in flight
+	out          *os.File
 
 	headSeq      uint64                     // sequence number of the head block
 	headStarted  bool                       // some of the head block's output has been written
@@ -54,12 +54,13 @@ func (w *orderedWriter) Write(_ context.Context, rs []stream.Record, _ stream.Se
 		if w.err = w.acceptChunk(&rs[i]); w.err != nil {
 			w.stop(w.err)
 		}
+		// Tell the spill limiter, which pauses blocks other than the head while too much output is in files.
 		w.spill.update(func() {
 			w.spill.spilledBytes = w.spilledBytes
 			w.spill.headSeq = w.headSeq
 		})
 	}
-	return nil // stop has the error. If it were returned, the node would report it a second time.
+	return nil // w.stop has recorded the error. If it were returned, the node would report it a second time.
 }
 
 // acceptChunk writes a chunk if it belongs to the head block, and buffers it otherwise. If the chunk completes the head
@@ -77,7 +78,8 @@ func (w *orderedWriter) acceptChunk(r *stream.Record) error {
 	var index int
 	// The node drops chunks that a retry repeats exactly, so an unexpected index means that the retry's output differs.
 	if index, o.complete, o.cmdErr = cmdchain.ParseChunkHeaders(r); index != o.nextIndex {
-		divergedErr := &cmdchain.CommandError{Code: 1, Reason: "a node was lost in the middle of their output, and the commands printed something else on the next node"}
+		divergedErr := &cmdchain.CommandError{Code: 1,
+			Reason: "a node was lost in the middle of their output, and the commands printed something else on the next node"}
 		return cmp.Or(o.cmdErr, divergedErr).WithLineRange(info.firstLine, info.lastLine)
 	}
 	o.nextIndex++
@@ -123,6 +125,7 @@ func (w *orderedWriter) advanceHead() *bufferedOutput {
 // bufferChunk stores a chunk in memory, or in an unlinked temporary file if the memory limit has been reached.
 func (w *orderedWriter) bufferChunk(o *bufferedOutput, chunk []byte) error {
 	o.totalBytes += int64(len(chunk))
+	// Output may use half of the memory limit. Once a block has spilled, its later chunks must follow in the file.
 	if o.spillFile.Size() == 0 && w.memoryBytes+int64(len(chunk)) <= w.cfg.Memory/2 || len(chunk) == 0 {
 		o.chunks, w.memoryBytes = append(o.chunks, copyChunk(chunk)), w.memoryBytes+int64(len(chunk))
 		return nil

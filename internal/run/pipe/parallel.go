@@ -31,8 +31,8 @@ type Config struct {
 	Binary bool
 	// Pure indicates that the commands have no effect besides their output.
 	Pure bool
-	// Divides allows blocks to be divided into smaller sub-blocks. It is set if the first command is an unknown program,
-	// which may be slow on each line.
+	// Divides allows blocks to be divided into smaller sub-blocks. It is set if weir does not recognize the first command,
+	// which may therefore be slow on each line.
 	Divides bool
 	// RecordMax is the length, in bytes, of the longest line that can go into a block.
 	RecordMax int
@@ -41,8 +41,8 @@ type Config struct {
 	Memory int64
 	Log    *slog.Logger
 
-	// Spans indicates that a value may span lines, as JSON values can, and that the commands fail on a block that ends
-	// within a value. After a failure, the commands run once over the failed block and all later input. They must be
+	// Spans means that a value may span lines, as JSON values can, and that the commands fail on a block that ends within
+	// a value. After a failure, the commands run once over the failed block and all later input. They must be
 	// deterministic, and Unordered must not be set.
 	Spans bool
 
@@ -63,23 +63,27 @@ const (
 // cfg.RecordMax. In that case, the commands run once over all the remaining input.
 func NewParallelStep(cfg Config) cmdchain.Step {
 	return cmdchain.Step{Pure: cfg.Pure, Run: func(ctx context.Context, in, out *os.File) error {
-		// The tap gets a quarter of the memory, which must hold one block per process and one more.
+		// The tap gets a quarter of the memory, which must hold one block per process and one more, with 1/32 to spare.
 		maxBlockBytes := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
 		splitCfg := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(maxBlockBytes)}
 		if cfg.deployment != nil {
+			// On a cluster, Procs is not the number of workers. Instead, a Spread derives the block size from the cluster's
+			// workers and the number of bytes that remain in the input.
 			splitCfg.Workers, splitCfg.Spread = 0, tap.NewSpread(tap.Unread(in))
 		}
 		splitter := tap.NewCutter(in, splitCfg)
 		splitter.Binary = cfg.Binary
-		r := &parallelRun{cfg: cfg, splitter: splitter, spread: splitCfg.Spread, spill: newSpillLimiter(cfg.Memory), blockCompleted: make(chan struct{}, 1), inflight: make(map[uint64]inflightBlock)}
+		r := &parallelRun{cfg: cfg, splitter: splitter, blockSizeCap: splitCfg.Spread, spill: newSpillLimiter(cfg.Memory),
+			blockCompleted: make(chan struct{}, 1), inflight: make(map[uint64]inflightBlock)}
 		r.readBlock = splitter.Next
 		var err error
-		if r.pending, err = splitter.Next(ctx); err == nil {
-			r.pending = bytes.Clone(r.pending)
+		if r.pendingInput, err = splitter.Next(ctx); err == nil {
+			r.pendingInput = bytes.Clone(r.pendingInput)
 			err = r.runBlocks(ctx, in, out)
 		} else if errors.Is(err, io.EOF) {
 			err = tap.ErrNoLines // Run once anyway, since commands such as gzip print something for empty input.
 		}
+		// ErrNoLines means that the remaining input cannot be processed in blocks.
 		if !errors.Is(err, tap.ErrNoLines) {
 			return err
 		}
@@ -105,16 +109,16 @@ type parallelRun struct {
 	nonReplayableTap
 	cfg              Config
 	splitter         *tap.Cutter
-	spread           *tap.Spread   // keeps blocks small enough for a cluster; nil without one
+	blockSizeCap     *tap.Spread   // keeps blocks small enough that all workers of a cluster get some; nil without a cluster
 	spill            *spillLimiter // tracks the out-of-order output that is buffered in files
-	pending          []byte        // lines that were read but not returned by Next yet; initially the first block
+	pendingInput     []byte        // lines that were read but not returned by Next yet; initially the first block
 	linesRead        int64         // lines that Next has returned
 	nextSeq          uint64        // sequence number of the next block
 	blockCompleted   chan struct{} // signaled by completeBlock
 	stop             func(error)   // stops the run; the first call determines what runBlocks returns
 	headBytesWritten int64         // output of the head block that the sink has written so far
 
-	pendingLines int // number of lines in pending if takeSubBlock left them there, and otherwise 0
+	pendingLines int // number of lines in pendingInput if takeSubBlock left them there, and otherwise 0
 
 	readBlock     func(context.Context) ([]byte, error) // returns the splitter's next block
 	subBlockLines func(lines int) int                   // how many of a block's lines go into the next sub-block; nil means all
@@ -158,9 +162,12 @@ func (r *parallelRun) runBlocks(ctx context.Context, in, out *os.File) error {
 
 // runLocally runs the blocks on this machine, until ctx is done.
 func (r *parallelRun) runLocally(ctx context.Context, in *os.File, w *orderedWriter) {
-	handler := &cmdchain.Handler{Commands: r.cfg.Commands, Spans: r.cfg.Spans, RecordMax: r.cfg.RecordMax, End: r.stop, Begin: r.spill.markRunning, Pace: r.spill.waitToEmit}
+	// The handler calls End on a fatal error, Begin before each attempt at a block, and Pace before it emits a chunk.
+	handler := &cmdchain.Handler{Commands: r.cfg.Commands, Spans: r.cfg.Spans, RecordMax: r.cfg.RecordMax,
+		End: r.stop, Begin: r.spill.markRunning, Pace: r.spill.waitToEmit}
 	r.freeBuffers = make(chan []byte, r.cfg.Procs+1) // This many blocks may finish at the same time.
-	l := &localExecutor{parallelRun: r, handler: handler, in: in, writer: w, procSlots: make(chan struct{}, r.cfg.Procs), attemptFinished: make(chan struct{}, 1)}
+	l := &localExecutor{parallelRun: r, handler: handler, in: in, writer: w,
+		procPermits: make(chan struct{}, r.cfg.Procs), attemptFinished: make(chan struct{}, 1)}
 	l.dispatchBlocks(ctx)
 }
 
@@ -172,10 +179,10 @@ func (r *parallelRun) runRemainderOnce(ctx context.Context, out *os.File) error 
 				return err
 			}
 		}
-		if _, err := out.Write(r.pending); err != nil {
+		if _, err := out.Write(r.pendingInput); err != nil {
 			return err
 		}
-		return r.splitter.Rest(ctx, out)
+		return r.splitter.Rest(ctx, out) // Copy all input that has not been read yet.
 	}}}, r.cfg.Commands)
 	// Part of the failed block's output has already been written, so skip that many bytes of the new output.
 	if r.headBytesWritten > 0 {
@@ -200,8 +207,8 @@ func (r *parallelRun) Open(context.Context, string, stream.Position) (stream.Rea
 // output of all blocks after a slow one has to be buffered. When the input ends or fails, Next waits for the blocks in
 // flight, and then stops the run.
 func (r *parallelRun) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	block, err := r.pending, error(nil)
-	if r.pending, r.started = nil, true; block == nil {
+	block, err := r.pendingInput, error(nil)
+	if r.pendingInput, r.started = nil, true; block == nil {
 		block, err = r.readBlock(ctx)
 	}
 	if err != nil {
@@ -233,7 +240,7 @@ func (r *parallelRun) Next(ctx context.Context) (stream.Out, stream.Position, er
 	return stream.Out{Body: block}, nil, r.awaitCapacity(ctx, maxInflight)
 }
 
-// takeSubBlock returns the first lines of a block, and leaves the others in r.pending for the next call of Next.
+// takeSubBlock returns the first lines of a block, and leaves the others in r.pendingInput for the next call of Next.
 func (r *parallelRun) takeSubBlock(block []byte) []byte {
 	if r.pendingLines == 0 {
 		r.pendingLines = int(stream.Lines(block[:len(block)-1]))
@@ -243,11 +250,11 @@ func (r *parallelRun) takeSubBlock(block []byte) []byte {
 	if r.pendingLines == 0 {
 		return block
 	}
-	r.pending = block
+	r.pendingInput = block
 	for range lines {
-		_, r.pending, _ = bytes.Cut(r.pending, []byte{'\n'})
+		_, r.pendingInput, _ = bytes.Cut(r.pendingInput, []byte{'\n'})
 	}
-	return bytes.Clone(block[:len(block)-len(r.pending)]) // Copy, since a block's buffer may be reused when it finishes.
+	return bytes.Clone(block[:len(block)-len(r.pendingInput)]) // Copy, since a block's buffer may be reused when it finishes.
 }
 
 // awaitCapacity waits until at most maxInflight blocks are in flight, and neither the memory limit nor the spill limit

@@ -39,15 +39,18 @@ func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns
 	if err != nil {
 		return nil, err
 	}
+	// Describe the step as a pipeline file, only so that the code for such files can find what has to be shipped.
 	f := &spec.File{Pipeline: topology.Pipeline{Name: run.UniquePipelineName(pipelineName), Graph: graph}, Files: patterns, Roles: map[string]spec.Role{
 		"input": {Tap: &spec.Tap{Stdin: true}}, commandRoleName: {Sh: strings.Join(texts, "\n")}, "write": {Sink: &spec.Sink{Stdout: true}},
 	}}
 	if f.Dir, err = os.Getwd(); err != nil {
 		return nil, fmt.Errorf("find the current directory: %w", err)
 	}
+	// Fill in the defaults, and validate the pipeline.
 	if err := f.Resolve(); err != nil {
 		return nil, err
 	}
+	// Read and hash the files that the nodes need.
 	cluster.Shipment, err = node.Pack(f)
 	return &clusterDeployment{cluster: cluster, pipeline: f.Pipeline, roleSpec: pipeSpec.Encode()}, err
 }
@@ -55,13 +58,16 @@ func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns
 // runOnCluster runs the step's pipeline on the cluster, until it fails or ctx is done. r is the tap, and w the sink.
 func (r *parallelRun) runOnCluster(ctx context.Context, w *orderedWriter) error {
 	cluster, packed := r.cfg.deployment.cluster, r.cfg.deployment.pipeline
-	cluster.Spreads = []*tap.Spread{r.spread}
+	// Let the run adapt the tap's block size to the number of workers in the cluster.
+	cluster.Spreads = []*tap.Spread{r.blockSizeCap}
 	p := topology.Pipeline{Name: packed.Name, Bundle: packed.Bundle, Graph: packed.Graph, RecordMax: max(r.cfg.RecordMax, stream.RecordBytesMax)}
 	p.Roles = []topology.Role{
-		{Name: "input", Kind: topology.KindTap}, {Name: commandRoleName, Kind: topology.KindGo, Spec: r.cfg.deployment.roleSpec}, {Name: "write", Kind: topology.KindSink},
+		{Name: "input", Kind: topology.KindTap}, {Name: commandRoleName, Kind: topology.KindGo, Spec: r.cfg.deployment.roleSpec},
+		{Name: "write", Kind: topology.KindSink},
 	}
 	// Qualify the names with the pipeline's. Otherwise these roles would serve every pipeline with a role of the same name.
 	localRoles := []node.Role{{Name: p.Name + "/input", Tap: r}, {Name: p.Name + "/write", Sink: w}}
+	// Hasty makes an interrupt abort the run, without draining the records in flight.
 	err := run.Run(ctx, run.Config{Pipeline: p, Node: node.Config{Roles: localRoles, Memory: r.cfg.Memory, Log: r.cfg.Log}, Hasty: true}, cluster)
 	if failed, ok := errors.AsType[*node.FailedError](err); ok { // Strip the role's name, which the user has never seen.
 		failed.Pipeline.Reason = strings.TrimPrefix(failed.Pipeline.Reason, "role "+commandRoleName+": ")

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// A known line-by-line tool should work on a block for blockTimeToStartupRatio times as long as it takes to start, but
-	// no longer than maxBlockTime. For example, jq 1.6 starts in 25 ms, and grep in 2 ms.
+	// A tool that weir recognizes as line-by-line should work on a block for blockTimeToStartupRatio times as long as it
+	// takes to start, but no longer than maxBlockTime. For example, jq 1.6 starts in 25 ms, and grep in 2 ms.
 	blockTimeToStartupRatio = 32
 	maxBlockTime            = time.Second
 	// maxTailShrinkFactor limits how much blocks shrink near the end of a file. Smaller blocks would cost more in process
@@ -43,7 +43,7 @@ type localExecutor struct {
 	*parallelRun
 	handler           *cmdchain.Handler
 	in                *os.File
-	procSlots         chan struct{}             // semaphore with one permit per running block
+	procPermits       chan struct{}             // semaphore with one permit per running block
 	targetBlockBytes  atomic.Int64              // how much input the commands process in the target time for a block
 	fastestBlockNanos atomic.Int64              // approximates the startup time of the commands
 	pausedUntil       atomic.Pointer[time.Time] // no new block starts before this time, because a command exited with 75
@@ -65,6 +65,7 @@ func (l *localExecutor) dispatchBlocks(ctx context.Context) {
 	defer wg.Wait()
 	splitter := text.NewAdaptiveSplitter(l.splitter)
 	l.readBlock = func(ctx context.Context) ([]byte, error) { return splitter.Next(ctx, l.nextBlockBytes(), l.takeBuffer) }
+	// Divides is set for an unknown program, whose blocks are divided into sub-blocks.
 	if l.cfg.Divides && l.cfg.Procs > 1 {
 		l.subBlockLines = l.nextSubBlockLines
 	}
@@ -78,14 +79,15 @@ func (l *localExecutor) dispatchBlocks(ctx context.Context) {
 		if pausedUntil := l.pausedUntil.Load(); pausedUntil != nil && wait.Sleep(ctx, time.Until(*pausedUntil)) != nil {
 			return
 		}
-		if !l.acquireSlot(ctx) {
+		if !l.acquirePermit(ctx) {
 			return
 		}
 		if r.ID.Seq == 0 {
 			firstStartedAt = time.Now()
 		}
 		wg.Go(func() { l.processBlock(ctx, r) })
-		if l.pending != nil {
+		// Lines remain from a divided block, so the next call of Next will size another sub-block.
+		if l.pendingInput != nil {
 			l.awaitFreshTiming(ctx, firstStartedAt)
 		}
 	}
@@ -98,16 +100,16 @@ func (l *localExecutor) nextSubBlockLines(remaining int) int {
 	return l.sizer.NextSize(remaining, l.cfg.Procs)
 }
 
-// awaitFreshTiming waits until a process slot is free, so that the next sub-block is sized from the latest timings. For
-// a short time after the first block started, it waits until all slots are free, because a fast program finishes its
+// awaitFreshTiming waits until a permit is free, so that the next sub-block is sized from the latest timings. For a
+// short time after the first block started, it waits until no block is running, because a fast program finishes its
 // first lines without help from other processes.
 func (l *localExecutor) awaitFreshTiming(ctx context.Context, firstStartedAt time.Time) {
 	graceCtx, cancel := context.WithDeadline(ctx, firstStartedAt.Add(chunksize.ParallelizeDelay))
 	defer cancel()
-	for len(l.procSlots) > 0 && graceCtx.Err() == nil {
+	for len(l.procPermits) > 0 && graceCtx.Err() == nil {
 		_ = wait.For(graceCtx, l.attemptFinished)
 	}
-	for len(l.procSlots) == cap(l.procSlots) && ctx.Err() == nil {
+	for len(l.procPermits) == cap(l.procPermits) && ctx.Err() == nil {
 		_ = wait.For(ctx, l.attemptFinished)
 	}
 }
@@ -116,10 +118,12 @@ func (l *localExecutor) awaitFreshTiming(ctx context.Context, firstStartedAt tim
 // program do not grow, because its next lines may take much longer than the previous ones. Near the end of a file,
 // blocks shrink, so that all processes finish together.
 func (l *localExecutor) nextBlockBytes() int {
+	// Pure is set only if all commands are known tools. Blocks also do not grow under a lowered record size limit.
 	if !l.cfg.Pure || l.cfg.RecordMax < stream.RecordBytesMax {
 		return 0
 	}
 	size := min(l.targetBlockBytes.Load(), l.blockBytesLimit()-text.DefaultMaxBlockBytes) // The splitter may read this far past a block.
+	// The number of unread bytes is known only for a regular file.
 	if remaining := tap.Unread(l.in); remaining > 0 {
 		size = min(size, max(remaining/int64(l.cfg.Procs), size/maxTailShrinkFactor))
 	}
@@ -142,18 +146,19 @@ func (l *localExecutor) takeBuffer() []byte {
 	}
 }
 
-// acquireSlot waits for a free process slot. It returns false if the run has stopped.
-func (l *localExecutor) acquireSlot(ctx context.Context) bool {
+// acquirePermit waits until another block may run. It returns false if the run has stopped.
+func (l *localExecutor) acquirePermit(ctx context.Context) bool {
 	select {
-	case l.procSlots <- struct{}{}:
+	case l.procPermits <- struct{}{}:
 		return ctx.Err() == nil
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// processBlock runs the commands on a block, and retries after failures. The caller has acquired the slot for the first
-// attempt. The loop ends because the handler returns nil for the last attempt, and reports the failure in the output.
+// processBlock runs the commands on a block, and retries after failures. The caller has acquired the permit for the
+// first attempt. The loop ends because the handler returns nil for the last attempt, and reports the failure in the
+// output.
 func (l *localExecutor) processBlock(ctx context.Context, r stream.Record) {
 	tempfailBackoff := wait.Backoff{Min: minTempfailDelay, Max: maxTempfailDelay}
 	for {
@@ -164,15 +169,18 @@ func (l *localExecutor) processBlock(ctx context.Context, r stream.Record) {
 			l.sizer.Observe(int(stream.Lines(r.Body[:len(r.Body)-1])), time.Since(startedAt))
 			l.sizerMu.Unlock()
 		}
-		<-l.procSlots
+		<-l.procPermits
 		wait.Notify(l.attemptFinished)
 		if err == nil || ctx.Err() != nil {
-			if !l.cfg.Spans { // With Spans, the block is retained until its output has been written.
+			// If JSON values may span lines, the block is retained until its output has been written, for a possible rerun.
+			if !l.cfg.Spans {
 				l.recycleBuffer(r.Body)
 			}
 			l.recordBlockTime(len(r.Body), time.Since(startedAt))
 			return
 		}
+		// An ordinary failure uses up an attempt, and waits for a role's default backoff. A transient one, such as exit code
+		// 75, uses none, and also pauses new blocks.
 		pause := stream.Backoff{}.OrDefault().Pause(r.Attempt)
 		if _, retry := stream.RetryAfter(err); retry {
 			l.warnTempfailOnce.Do(func() { l.cfg.Log.Warn("role tries again", "role", commandRoleName, "err", err) })
@@ -181,7 +189,7 @@ func (l *localExecutor) processBlock(ctx context.Context, r stream.Record) {
 		} else {
 			r.Attempt++
 		}
-		if wait.Sleep(ctx, pause) != nil || !l.acquireSlot(ctx) {
+		if wait.Sleep(ctx, pause) != nil || !l.acquirePermit(ctx) {
 			return
 		}
 	}
@@ -219,5 +227,5 @@ func (e directEmitter) Emit(ctx context.Context, chunk stream.Out) error {
 // EmitBatch is not used by the handler.
 func (directEmitter) EmitBatch(context.Context, []stream.Out) error { return errors.ErrUnsupported }
 
-// Offer is not used by the handler.
+// Offer, the non-blocking form of Emit, is not used by the handler.
 func (directEmitter) Offer(stream.Out) error { return errors.ErrUnsupported }

@@ -21,12 +21,15 @@ type CommandLine struct {
 
 // Stage is one stage of the shell pipeline, together with the number, from 1, of the command that it came from.
 type Stage struct {
+	// shellcmd.Stage classifies the command. Its Scope is PerLine for a known line-by-line tool, WholeInput for a command
+	// that needs all input, or Unknown. Concat marks a compressor such as gzip, whose outputs are concatenated as bytes.
+	// OK lists the exit codes besides 0 that count as success.
 	shellcmd.Stage
 	Number int
 }
 
-// Part is a group of consecutive stages that become one step of `weir pipe`. It is either a single stage that runs once
-// over all input, or a chain of stages that runs in parallel on blocks of lines.
+// Part is a group of consecutive stages that become one cmdchain.Step of `weir pipe`. It is either a single stage that
+// runs once over all input, or a chain of stages that runs in parallel on blocks of lines.
 type Part struct {
 	Stages    []Stage
 	Unordered bool // the outputs of blocks may be written in any order
@@ -83,6 +86,7 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 		if len(commandStages) == 0 {
 			return nil, fmt.Errorf("command %d is empty", i+1)
 		}
+		// With --whole or --each, the entire command is one stage. Why records the flag as the reason for its scope.
 		forced := shellcmd.Stage{Text: command, Name: commandStages[0].Name, OK: commandStages[len(commandStages)-1].OK}
 		switch {
 		case slices.Contains(line.Whole, i+1):
@@ -94,6 +98,7 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 		}
 		parsed, stages = append(parsed, commandStages...), append(stages, slices.Repeat([]Stage{{Number: i + 1}}, len(commandStages))...)
 	}
+	// Some stages are line-by-line on their own, but not next to certain others. Those must run once over all input.
 	shellcmd.ApplyPipelineRules(parsed)
 	if last := &parsed[len(parsed)-1]; grepQuietFlag.MatchString(last.Text) && last.Scope == shellcmd.WholeInput {
 		last.OK = nil
@@ -113,6 +118,8 @@ var grepQuietFlag = regexp.MustCompile(`\s(-[[:alpha:]]*q[[:alnum:]]*|--quiet|--
 // If cluster is not nil, a parallel part runs there, with nodeProcs processes on each node, or one per CPU if nodeProcs
 // is 0. The files that match patterns are shipped to the nodes.
 func (p Part) NewStep(cfg Config, cluster *run.Cluster, nodeProcs int, patterns []string) (cmdchain.Step, error) {
+	// A compressor accepts binary blocks, JSON values may span lines, and an unknown program's blocks may be divided.
+	// Pure, which means free of side effects, stays true only if all stages are known line-by-line tools.
 	cfg.Unordered, cfg.Binary, cfg.Pure, cfg.Spans = p.Unordered, p.Stages[0].Concat, true, p.readsJSON()
 	cfg.Divides = p.Stages[0].Scope == shellcmd.Unknown
 	pipeSpec := cmdchain.PipeSpec{Spans: cfg.Spans, Procs: nodeProcs}

@@ -6,7 +6,7 @@ import (
 )
 
 // spillHardLimitFactor is the multiple of the spill limit at which the run fails. The limit can be exceeded where
-// blocks cannot be paused: on other nodes, and while the head block needs a process slot for a retry.
+// blocks cannot be paused: on other nodes, and while the head block is waiting to be retried (see waitToEmit).
 const spillHardLimitFactor = 16
 
 // spillLimiter bounds the disk space that a parallel step uses for out-of-order output. Only the output of the head
@@ -49,8 +49,8 @@ func (s *spillLimiter) markRunning(block uint64) (unmark func()) {
 	return func() { s.update(func() { delete(s.running, block) }) }
 }
 
-// waitToEmit blocks until the given block may emit more output. It waits only while the head block is running.
-// Otherwise paused blocks could occupy all process slots, and the head block could never get one.
+// waitToEmit blocks until the given block may emit more output. It waits only while the head block is running. Only a
+// fixed number of blocks run at a time, so paused blocks could otherwise keep the head block from ever starting.
 func (s *spillLimiter) waitToEmit(ctx context.Context, block uint64) {
 	defer context.AfterFunc(ctx, func() { s.update(func() {}) })()
 	s.mu.Lock()

@@ -29,7 +29,7 @@ func (s *Session) resetIfNeeded(requested bool) error {
 	case !requested && !s.Dir.ResetPending():
 		return nil
 	case !requested:
-		s.Verb.Notify("the last run was stopped in the middle of --from-start, so this one starts over")
+		s.Verb.Notify("the last run was stopped in the middle of --from-start, so this one starts over") // Verb prints the subcommand's output.
 	}
 	ctx, notify := context.Background(), s.notifyRelative
 	external, err := assemble.OpenExternalState(s.Plan, s.nodeIDsForRole)
@@ -37,6 +37,7 @@ func (s *Session) resetIfNeeded(requested bool) error {
 		return err
 	}
 	defer external.Close()
+	// If the pipeline was renamed, the output that it wrote under its old name must be reset too.
 	external.ClaimPreviousOutput(s.Dir.PreviousPipelineName())
 	undo, err := s.Dir.BeginReset()
 	if err != nil {
@@ -65,7 +66,7 @@ func (s *Session) resetIfNeeded(requested bool) error {
 	if result.Letters > 0 {
 		notify(s.Plan.DeadLetterNotice(result.Letters))
 	}
-	if len(result.Others) > 0 {
+	if len(result.Others) > 0 { // Others lists the files that weir does not know.
 		notify("these files in " + s.DataDir + " stay, since no run has made them: " + connector.FormatNames(result.Others))
 	}
 	for _, msg := range s.Plan.IrreversibleOutputs() {

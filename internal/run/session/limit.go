@@ -20,17 +20,17 @@ import (
 // input emits no result, because the input has not ended.
 //
 // A block of lines that an earlier run left in flight must be read again unchanged, so it cannot be truncated at the
-// limit. If all records pass through a single program or endpoint (plan.Plan.SoleCaller), the limit then counts the
+// limit. If all records pass through a single program or endpoint (plan.Plan.SoleCallingRole), the limit then counts the
 // calls of that role instead. The run ends as it would after a Ctrl-C that left that role's queue unprocessed.
 
 // limitState holds a session's state for --limit, including the blocks that earlier runs with a limit have truncated.
 type limitState struct {
-	quotas   *linelimit.Run            // nil if there is no limit and no truncated block
-	taps     map[string]*linelimit.Tap // by role
+	quotas   *linelimit.Run            // creates the taps' line quotas; nil if there is no limit and no truncated block
+	taps     map[string]*linelimit.Tap // the line quota of each tap, by role
 	inFlight bool                      // an earlier run left records in flight
 
-	limitedRole string // the role whose calls are counted; "" if the lines of the taps are counted
-	calls       linelimit.Calls
+	callLimitedRole string // the role whose calls are counted; "" if the lines of the taps are counted
+	callQuota       linelimit.Calls
 
 	wasIdle        bool   // at the previous poll, the taps had stopped and no record was in flight
 	lastDeliveries uint64 // total deliveries on all edges at the previous poll
@@ -42,7 +42,7 @@ func (s *Session) checkLimit() error {
 	switch {
 	case s.Limit == 0:
 		return nil
-	case s.Plan.RunMode().Place != plan.SingleNode:
+	case s.Plan.RunMode().Place != plan.SingleNode: // Place is the execution target.
 		return exitcode.Errorf(exitcode.Usage, "--limit works only in weir run, without --join and --on")
 	case s.ReplayDead:
 		return exitcode.Errorf(exitcode.Usage, "--limit does not go with --replay-dead: replay in a run of its own")
@@ -68,6 +68,7 @@ func (s *Session) limitProblem(name string) string {
 		return ""
 	}
 	for _, downstream := range s.Plan.Roles() {
+		// HoldsAcks means that the sink buffers records, and acks them only much later.
 		if s.Plan.Downstream(name)[downstream] && kinds.SinkTraits(roles[downstream].Sink).HoldsAcks {
 			return "has state, so role " + downstream + " would not learn when to store what it has collected: write to a file of lines"
 		}
@@ -82,10 +83,10 @@ func (s *Session) openLimit() (err error) {
 	roles, tapLimit := s.Dir.Plan().File().Roles, s.Limit
 	emitsBlocks := func(name string) bool { return roles[name].Tap != nil && roles[name].Records == plan.Blocks }
 	if s.Limit > 0 && l.inFlight && slices.ContainsFunc(s.Dir.Plan().Roles(), emitsBlocks) {
-		l.limitedRole = s.Dir.Plan().SoleCaller()
+		l.callLimitedRole = s.Dir.Plan().SoleCallingRole()
 	}
-	if l.limitedRole != "" {
-		l.calls.Limit = s.Limit
+	if l.callLimitedRole != "" {
+		l.callQuota.Limit = s.Limit
 		tapLimit = 0
 	}
 	l.quotas, err = linelimit.Open(s.Dir.LimitBlocksFile(), tapLimit, l.inFlight)
@@ -98,12 +99,13 @@ func (s *Session) openLimit() (err error) {
 			l.taps[name] = l.quotas.NewTap(r.Records == plan.Blocks, kinds.TapTraits(r.Tap).Endless)
 		}
 	}
-	return cmp.Or(err, s.checkBacklog())
+	return cmp.Or(err, s.checkQueuedOutput())
 }
 
-// checkBacklog rejects --limit if a stateful role may hold an unbounded backlog from an earlier run for a program or an
-// endpoint. Those lines no longer pass through a tap, so the limit would not apply to them.
-func (s *Session) checkBacklog() error {
+// checkQueuedOutput rejects --limit if a stateful role may hold any amount of output from an earlier run for a program
+// or an endpoint. Those lines no longer pass through a tap, so the limit would not apply to them.
+func (s *Session) checkQueuedOutput() error {
+	// That is possible only if an earlier run without a limit has left records in flight.
 	if s.Limit == 0 || !s.limit.quotas.HasUnloggedBlocksInFlight() {
 		return nil
 	}
@@ -113,7 +115,8 @@ func (s *Session) checkBacklog() error {
 		}
 		for _, downstream := range slices.Sorted(maps.Keys(s.Plan.Downstream(name))) {
 			if kind := s.Plan.Kind(downstream); kind == plan.KindProgram || kind == plan.KindEndpoint {
-				return exitcode.Errorf(exitcode.Config, "--limit: role %s may have any number of an earlier run's lines for role %s: finish that run without a limit",
+				return exitcode.Errorf(exitcode.Config,
+					"--limit: role %s may have any number of an earlier run's lines for role %s: finish that run without a limit",
 					s.Plan.File().DeclaredName(name), downstream)
 			}
 		}
@@ -124,8 +127,8 @@ func (s *Session) checkBacklog() error {
 // attachQuota gives a role its quota. It is used as run.Config.Adapt.
 func (l *limitState) attachQuota(name string, role *node.Role) {
 	role.Quota = l.taps[name]
-	if name == l.limitedRole {
-		role.CallQuota = &l.calls
+	if name == l.callLimitedRole {
+		role.CallQuota = &l.callQuota
 	}
 }
 
@@ -133,8 +136,8 @@ func (l *limitState) attachQuota(name string, role *node.Role) {
 // consecutive polls, because a status may predate the stop of a tap, and because a stateful role sends its output after
 // it has acked its input.
 func (l *limitState) checkReached(st api.Status, p api.Pipeline) bool {
-	if l.limitedRole != "" {
-		l.reached = l.calls.Spent()
+	if l.callLimitedRole != "" {
+		l.reached = l.callQuota.Spent() // Spent means that the quota is exhausted.
 		return l.reached
 	}
 	idle, exhausted := true, false
@@ -161,24 +164,26 @@ func (s *Session) reportLimit() (err error) {
 	if !s.limit.reached {
 		return nil
 	}
-	if s.limit.limitedRole != "" {
-		s.Verb.Notify("role " + s.limit.limitedRole + " has stopped at the --limit, and the next run continues there")
+	if s.limit.callLimitedRole != "" {
+		// Verb prints the subcommand's output.
+		s.Verb.Notify("role " + s.limit.callLimitedRole + " has stopped at the --limit, and the next run continues there")
 	}
 	for _, name := range s.Plan.Roles() {
 		tap := s.limit.taps[name]
 		if tap == nil || !tap.Spent() {
 			continue
 		}
-		taken, nextLines := tap.Short()
-		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be cut", name, nextLines)
+		// If the tap stopped early because a record did not fit into its quota, oversizeLines is the size of that record.
+		linesRead, oversizeLines := tap.Short()
+		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be cut", name, oversizeLines)
 		if s.limit.inFlight {
 			reason += ", since an earlier run has left it in flight"
 		}
 		switch {
-		case nextLines > 0 && taken == 0:
-			err = exitcode.Errorf(exitcode.Config, "--limit %d: %s: give a limit of %d or more, or none", s.Limit, reason, nextLines)
-		case nextLines > 0:
-			s.Verb.Notify(fmt.Sprintf("--limit %d has ended after %d lines: %s", s.Limit, taken, reason))
+		case oversizeLines > 0 && linesRead == 0:
+			err = exitcode.Errorf(exitcode.Config, "--limit %d: %s: give a limit of %d or more, or none", s.Limit, reason, oversizeLines)
+		case oversizeLines > 0:
+			s.Verb.Notify(fmt.Sprintf("--limit %d has ended after %d lines: %s", s.Limit, linesRead, reason))
 		case s.DataDir == "":
 			s.Verb.Notify("role " + name + " has stopped at the --limit; with --data-dir, the next run would continue there")
 		default:

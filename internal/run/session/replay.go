@@ -26,7 +26,9 @@ type deadLetterReplay struct {
 	dir, pipeline string
 	clusterName   string         // the pipeline's name in the cluster
 	toReplay      map[string]int // its keys are the IDs of the dead letters to replay
-	cutoffMS      int64          // Unix time; all of those are older, and no dead letter of this run is
+	// createdBeforeMS is a Unix time that separates the dead letters to replay, which are all older, from those of this
+	// run, which are not.
+	createdBeforeMS int64
 
 	done     chan struct{} // nil until the replay starts; closed once progress and err are final
 	progress api.Replayed
@@ -35,9 +37,12 @@ type deadLetterReplay struct {
 
 // ReplayStats is the result of a replay, according to the data directory after the run.
 type ReplayStats struct {
-	Letters int `json:"letters"` // dead letters that went through their roles again
-	Again   int `json:"again"`   // new dead letters that resulted from them
-	Of      int `json:"of"`      // dead letters that were to be replayed
+	// Letters is the number of dead letters that went through their roles again.
+	Letters int `json:"letters"`
+	// Again is the number of repeated failures: the new dead letters that resulted from the replay.
+	Again int `json:"again"`
+	// Of is the total number of dead letters that were to be replayed.
+	Of int `json:"of"`
 }
 
 // checkReplay rejects --replay-dead if it conflicts with other flags, or if there is no earlier run.
@@ -67,7 +72,7 @@ func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode) (r *deadL
 		}
 		newest, err := store.List(api.Pick{Name: pipeline, Limit: 1})
 		for _, l := range newest.Letters {
-			r.cutoffMS = max(time.Now().UnixMilli(), l.TimeMS+1) // The clock may have been set back.
+			r.createdBeforeMS = max(time.Now().UnixMilli(), l.TimeMS+1) // The clock may have been set back.
 		}
 		return errors.Join(err, store.MoveFromRemovedNodes(pipeline, inUse))
 	})
@@ -104,7 +109,7 @@ func (r *deadLetterReplay) startOrPoll(socket string, ready bool) bool {
 	}
 	if r.done == nil && ready {
 		r.done = make(chan struct{})
-		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.clusterName, strconv.FormatInt(r.cutoffMS, 10))
+		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.clusterName, strconv.FormatInt(r.createdBeforeMS, 10))
 		go func() { // exits after the last dead letter, or when the first node stops
 			defer close(r.done)
 			r.progress, r.err = replayAll(len(r.toReplay), func() (last api.Replayed, err error) {
@@ -116,7 +121,7 @@ func (r *deadLetterReplay) startOrPoll(socket string, ready bool) bool {
 			})
 		}()
 	}
-	return !wait.Poll(r.done)
+	return !wait.Poll(r.done) // The replay is pending until done is closed.
 }
 
 // replayAll repeats a replay request until want dead letters are replayed, or a response explains in its Notes why
@@ -134,7 +139,7 @@ func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed
 		case round.Letters > 0:
 			deadline = time.Now().Add(ResumeTimeout)
 		case time.Now().After(deadline):
-			for _, id := range round.Silent {
+			for _, id := range round.Silent { // Silent lists the nodes that did not respond.
 				sum.Notes = append(sum.Notes, "node "+id+" did not answer, and may keep dead letters")
 			}
 			return sum, nil

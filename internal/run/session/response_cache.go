@@ -25,10 +25,10 @@ func (s *Session) deleteCachedResponses() error {
 			return err
 		}
 		msg := "the answers of role " + role + " are forgotten"
-		if s.Dir.Again {
+		if s.Dir.Again { // An earlier run has used the directory, so its input will not be read again.
 			msg += "; to ask again for the lines that were read, add --from-start"
 		}
-		s.Verb.Notify(msg)
+		s.Verb.Notify(msg) // Print the message for the user.
 	}
 	return nil
 }

@@ -35,13 +35,14 @@ type previousFailure struct {
 // failure is that of an earlier run, it instead applies the file, so that the pipeline resumes where it stopped. It
 // does so for only one pipeline version, because any later failure belongs to this run.
 func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
+	// The failure is that of an earlier run if one has used the directory (Again), and this run has read nothing yet.
 	if s.prevFailure.version == 0 && s.Dir.Again && p.RecordsIn == 0 {
 		s.prevFailure.version = p.Version
 	}
 	switch {
 	case s.prevFailure.version == 0 || p.Version != s.prevFailure.version:
 		return s.failureError(p)
-	case time.Since(s.Began) > ResumeTimeout:
+	case time.Since(s.Began) > ResumeTimeout: // Began is the start time of this run.
 		p.Reason += fmt.Sprintf("; the run in %s cannot go on: start over with --from-start", s.DataDir)
 		return &node.FailedError{Pipeline: p}
 	case !p.GoesOn || !quorum: // GoesOn means that an apply would resume the pipeline instead of restarting it.
@@ -72,7 +73,7 @@ func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 // reportResume tells the user that the run resumes, if the replaced pipeline p had failed.
 func (s *Session) reportResume(p api.Pipeline) {
 	if p.State == "failed" {
-		s.Verb.Notify("the run goes on where it had failed: " + p.Reason)
+		s.Verb.Notify("the run goes on where it had failed: " + p.Reason) // Verb prints the subcommand's output.
 	}
 }
 
@@ -108,6 +109,7 @@ func (s *Session) applyEditInProcess(ctx context.Context, nodeCfg node.Config) e
 		s.reportResume(p)
 		return runmonitor.ErrDone
 	}
+	// Look is the status handler, which ends the run once the edit is applied.
 	return firstError(run.Run(ctx, run.Config{Plan: s.Plan, Look: onStatus}, run.InProcess{Node: n}))
 }
 
@@ -115,12 +117,14 @@ func (s *Session) applyEditInProcess(ctx context.Context, nodeCfg node.Config) e
 // pipeline is in their log.
 func (s *Session) applyEditInChildren(ctx context.Context, target run.LocalProcesses) error {
 	start := time.Now()
+	// Start the nodes without roles, extra flags for the first node, the job of --submit, or --kill-orchestrator.
 	target.NoRoles, target.FirstArgs, target.Task, target.KillAfter = true, nil, nil, 0
 	onStatus := func(st api.Status) error {
 		hasRoles := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
 		switch p := runmonitor.PipelineOf(st, s.Name); {
 		case time.Since(start) > ResumeTimeout:
 			return s.Dir.CannotResumeError("its nodes do not take the changed file")
+		// Wait until every process is in the member list (none is Missing), and none is listed with roles.
 		case s.isReadyToApply(st) && !target.Seen.Missing && !slices.ContainsFunc(st.Nodes, hasRoles):
 			if applied, err := s.applyFile(p); !applied {
 				return cmp.Or(err, runmonitor.ErrKeepWatching)

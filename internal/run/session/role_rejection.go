@@ -43,7 +43,9 @@ func findRejectedRole(p *plan.Plan, runNodes []plan.LocalNode, nodes []api.Node)
 	for _, name := range p.Roles() {
 		var reasons []string
 		for _, n := range nodes {
+			// Under `weir run`, the single node serves every role. Otherwise each node serves one.
 			serves := p.RunMode().Place == plan.SingleNode && n.ID == datadir.RunNodeID || slices.Contains(runNodes, plan.LocalNode{ID: n.ID, Role: name})
+			// NotRunning gives, for each role, the reason why the node does not run it.
 			reason := n.NotRunning[p.File().Pipeline.Name+"/"+name]
 			if serves && idlereason.IsPermanent(reason) {
 				reasons = append(reasons, reason)

@@ -16,8 +16,9 @@ import (
 // the columns which a sink inferred from its first rows. Such rows are valid data, so the output is incomplete and the
 // run must not report success.
 func (s *Session) checkSchemaMismatches(p api.Pipeline) error {
-	for _, d := range p.Dead {
+	for _, d := range p.Dead { // Dead has the dead letter count of each role.
 		sink := s.Plan.File().Roles[d.Role].Sink
+		// Only a sink that parses its lines as JSON can infer columns.
 		if s.DataDir == "" || d.Letters == 0 || !kinds.SinkTraits(sink).ReadsJSON {
 			continue
 		}
@@ -26,6 +27,7 @@ func (s *Session) checkSchemaMismatches(p api.Pipeline) error {
 			return fmt.Errorf("read the dead letters: %w", err)
 		}
 		if count > 0 {
+			// Shorten the reason: keep it up to the first colon after the phrase that marks a schema mismatch.
 			head, _, _ := strings.Cut(reason, connector.InferredSchemaPhrase)
 			rest, _, _ := strings.Cut(reason[len(head):], ": ")
 			return exitcode.Errorf(exitcode.Data, "role %s has %s that did not fit the columns which weir guessed (%s%s): %s",
@@ -64,9 +66,10 @@ func schemaMismatchRemedy(sink *kinds.Sink) string {
 	switch {
 	case key == "":
 		return "run again with --replay-dead"
+	// Shown is the destination as displayed to the user. It equals File if the sink writes exactly that one file.
 	case t.Stdout, key == "columns" && t.File != "" && t.Shown == t.File && !t.Rotates:
 		return prefix + "run again with --replay-dead"
-	case t.Objects != "":
+	case t.Objects != "": // The sink writes to an object store.
 		return prefix + "run again with --replay-dead and a new prefix, since written objects keep their columns"
 	}
 	return prefix + "run --from-start, which deletes the output; or keep that, give the sink a new name, and replay the letters"

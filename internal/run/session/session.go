@@ -45,14 +45,15 @@ type Config struct {
 	Plan       *plan.Plan
 	Name       string           // the pipeline's name in the file; on a cluster, the plan uses a different one
 	Nodes      []plan.LocalNode // the processes of `weir up`, or the single node of `weir run`
-	Began      time.Time
-	DataDir    string // if "", nothing is persisted
+	Began      time.Time        // start time of the run
+	DataDir    string           // if "", nothing is persisted
 	ReplayDead bool
 	FromStart  bool
 	Limit      int64    // number of lines to read from each tap; 0 means all input
 	Forget     []string // roles whose cached responses are deleted
 	Watchdog   *Watchdog
-	Verb       Reporter // the subcommand's output
+	// Verb is the reporter, which prints the output of the subcommand.
+	Verb Reporter
 
 	// Job runs the job of --submit, and the run ends when it returns. If Job is nil, the run ends when its taps do.
 	Job func(context.Context) error
@@ -75,7 +76,7 @@ type Session struct {
 	limit       limitState
 
 	prevOutputs outputSnapshots
-	prevRowKeys map[string][]string // see rowKeysBeforeReset
+	prevRowKeys map[string][]string // by sink, the keys of the rows that were upserted before --from-start
 
 	outcome      datadir.RunOutcome // its Status is the most recent status
 	polledAt     time.Time          // when that status was recorded; zero before the first
@@ -134,6 +135,7 @@ func Open(cfg Config) (s *Session, err error) {
 	}
 	s.Plan = s.Dir.Plan()
 	s.prevOutputs = s.snapshotOutputs()
+	// A run on a cluster counts as not started until its pipeline is applied there.
 	s.outcome.Unstarted = s.Plan.RunMode().Place == plan.RemoteCluster
 	return s, nil
 }
@@ -153,6 +155,7 @@ func (s *Session) recordStatus(st api.Status, p api.Pipeline) {
 	s.Verb.Progress(st, p, s.nodeCount, s.polledAt.Sub(s.Began))
 }
 
+// trackHeldBytes updates the peak of the memory that any one node uses for records.
 func (s *Session) trackHeldBytes(st api.Status) {
 	for _, n := range st.Nodes {
 		s.maxHeldBytes = max(s.maxHeldBytes, n.HeldBytes)
@@ -171,13 +174,14 @@ func (s *Session) checkStatus(st api.Status, procs supervisor.ProcessInfo) error
 	}
 	s.recordStatus(st, p)
 	rejectErr := s.rejections.check(s.Plan, s.Nodes, st, now)
-	switch _, hasNewLeader := leaderGap(st.Elections, procs.Kill); {
+	switch _, hasNewLeader := failoverDuration(st.Elections, procs.Kill); {
 	case p.State == "failed":
 		return cmp.Or(s.handleFailure(p, st.Quorum), runmonitor.ErrKeepWatching)
 	case rejectErr != nil:
 		return rejectErr
 	case s.limit.checkReached(st, p):
 		return runmonitor.ErrDone
+	// The run continues while a replay is pending. The replay starts once there is a leader and every process has joined.
 	case s.replay.startOrPoll(s.Socket, st.Quorum && !procs.Missing), p.State != "finished":
 		s.finished = false
 	// The leader was killed on purpose. Keep polling until its successor is known.
@@ -204,14 +208,15 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 		return err
 	}
 	p := runmonitor.PipelineOf(st, s.Name)
+	// The run fails if the taps have skipped files that they could not read.
 	unreadErr := node.Unreadable(p)
 	if unreadErr != nil && s.DataDir != "" {
 		unreadErr = fmt.Errorf("%w, and the next run in %s reads what is mended", unreadErr, s.DataDir)
 	}
-	unchanged := stats.LinesIn == 0 && stats.LinesOut == 0 && stats.DeadLetters > 0
+	onlyOldDeadLetters := stats.LinesIn == 0 && stats.LinesOut == 0 && stats.DeadLetters > 0
 	// The number of failed lines may be lower than the number read, because blank lines are skipped, and a filter or an
 	// aggregate may be upstream. So also check whether every path to a sink passes through a failing role.
-	s.outcome.AllFailed = s.Dir.AllFailed() && unchanged || allLinesFailed(st, s.Name) || s.Plan.AllPathsPassThrough(p.FailingRoles)
+	s.outcome.AllFailed = s.Dir.AllFailed() && onlyOldDeadLetters || allLinesFailed(st, s.Name) || s.Plan.AllPathsPassThrough(p.FailingRoles)
 	var allFailedErr error
 	if s.Job == nil && s.outcome.AllFailed {
 		allFailedErr = exitcode.Errorf(exitcode.Data, "every line has failed: weir dead list --data-dir %s says why", s.DataDir)
@@ -238,6 +243,7 @@ func (s *Session) finalStats(out supervisor.Outcome) RunStats {
 	stats.HeldBytesMax = s.maxHeldBytes
 	stats.Seconds = cmp.Or(out.Ended, time.Now()).Sub(s.Began).Round(time.Millisecond).Seconds()
 	stats.Nodes = s.nodeCount
+	// Unless the last status counted every record (Exact), the counts are only lower bounds.
 	stats.AtLeast = !out.Exact
 	return stats
 }

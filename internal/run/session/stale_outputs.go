@@ -25,7 +25,7 @@ type outputSnapshots map[string]outputSnapshot
 
 type outputSnapshot struct {
 	files   map[string]os.FileInfo // by path
-	objects map[string]string      // object version by address; see connector.SinkTraits.Stored
+	objects map[string]string      // maps each object's address to a version that changes with every write
 	err     error                  // why the objects could not be listed
 }
 
@@ -39,7 +39,7 @@ func (s *Session) snapshotOutputs() outputSnapshots {
 	for _, name := range s.Plan.MultiFileSnapshotSinks() {
 		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
 		var before outputSnapshot
-		if sink.Stored != nil {
+		if sink.Stored != nil { // The sink writes to an object store, and Stored lists its objects.
 			before.objects, before.err = sink.Stored(context.Background())
 		} else {
 			before.files = s.snapshotFiles(sink)
@@ -65,6 +65,7 @@ func sinkOutputPaths(sink connector.SinkTraits) []string {
 	if sink.Directory != "" {
 		return glob.FindIn("", globPattern(sink.Directory, "{node}")+"/**")
 	}
+	// Shown is the destination as displayed to the user, in which * stands for the parts of a file name that vary.
 	shown := strings.ReplaceAll(sink.Shown, "{node}", "*")
 	matches := fileseries.Matcher(sink.File)
 	return slices.DeleteFunc(glob.FindIn("", globPattern(shown, "*")), func(path string) bool { return !matches(path) })
@@ -88,7 +89,7 @@ func (s *Session) warnStaleOutputs(before outputSnapshots) {
 		objects, err := before[name].staleObjects(sink)
 		switch files := before[name].staleFiles(); {
 		case err != nil:
-			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error())
+			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error()) // Verb prints the subcommand's output.
 		case len(objects) > 0:
 			s.Verb.Notify(subject + " also has objects that this run has not written: " + connector.FormatNames(objects) + "; " + remedy)
 		case len(files) > 0:

@@ -14,22 +14,23 @@ import (
 // and null means that there was nothing to measure. "The kill" below is that of --kill-orchestrator, which kills the
 // Raft leader to demonstrate failover.
 type RunStats struct {
-	Pipeline          string           `json:"pipeline"`
-	State             string           `json:"state"` // finished, failed, interrupted
-	Reason            string           `json:"reason,omitempty"`
-	RecordsIn         uint64           `json:"records_in"`
-	RecordsOut        uint64           `json:"records_out"`
-	LinesIn           uint64           `json:"lines_in"`
-	LinesOut          uint64           `json:"lines_out"`
-	Files             api.Files        `json:"files,omitzero"` // summed over all taps; files that are "passed over" were not read by this run
-	Deliveries        uint64           `json:"deliveries"`
-	Redelivered       uint64           `json:"redelivered"`
-	Duplicates        uint64           `json:"duplicates"`                 // duplicate records that were dropped
-	Deduped           uint64           `json:"deduped,omitempty"`          // lines that dedupe roles have dropped
-	Nondeterministic  uint64           `json:"nondeterministic,omitempty"` // as in api.Pipeline
+	Pipeline    string    `json:"pipeline"`
+	State       string    `json:"state"` // finished, failed, interrupted
+	Reason      string    `json:"reason,omitempty"`
+	RecordsIn   uint64    `json:"records_in"`
+	RecordsOut  uint64    `json:"records_out"`
+	LinesIn     uint64    `json:"lines_in"`
+	LinesOut    uint64    `json:"lines_out"`
+	Files       api.Files `json:"files,omitzero"` // summed over all taps, including the files that this run skipped
+	Deliveries  uint64    `json:"deliveries"`
+	Redelivered uint64    `json:"redelivered"`
+	Duplicates  uint64    `json:"duplicates"`        // duplicate records that were dropped
+	Deduped     uint64    `json:"deduped,omitempty"` // lines that dedupe roles have dropped
+	// Nondeterministic counts the records whose lines may have been stored twice.
+	Nondeterministic  uint64           `json:"nondeterministic,omitempty"`
 	DeadLetters       int              `json:"dead_letters"`
 	FailedLines       uint64           `json:"failed_lines,omitempty"` // lines in this run's dead letters
-	SetAside          uint64           `json:"set_aside,omitempty"`    // bad input that the taps skipped
+	SetAside          uint64           `json:"set_aside,omitempty"`    // count of malformed input items that the taps skipped
 	LeaderChanges     int              `json:"leader_changes"`
 	LeaderGapMS       *int64           `json:"leader_gap_ms"`       // from the kill to the next leader's first committed entry
 	FirstRedeliveryMS *int64           `json:"first_redelivery_ms"` // from the kill to the first redelivered record's ack
@@ -39,15 +40,15 @@ type RunStats struct {
 	Nodes             int              `json:"nodes"`
 	AtLeast           bool             `json:"at_least,omitempty"` // the final poll failed, so the counts are lower bounds
 
-	Replayed *ReplayStats    `json:"replayed,omitempty"` // only with --replay-dead
-	Missing  []api.Missing   `json:"missing,omitempty"`
+	Replayed *ReplayStats    `json:"replayed,omitempty"`   // only with --replay-dead
+	Missing  []api.Missing   `json:"missing,omitempty"`    // keys, columns and fields that had no value in most lines
 	Sick     []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes
-	Calls    []api.RoleCalls `json:"calls,omitempty"`
+	Calls    []api.RoleCalls `json:"calls,omitempty"`      // call counts of the programs and endpoints that are slow or cached
 }
 
-// leaderGap returns the milliseconds from the kill of the leader until its successor committed its first entry. ok is
+// failoverDuration returns the milliseconds from the kill of the leader until its successor committed its first entry. ok is
 // false if that has not happened yet.
-func leaderGap(elections []api.Election, kill supervisor.LeaderKill) (ms int64, ok bool) {
+func failoverDuration(elections []api.Election, kill supervisor.LeaderKill) (ms int64, ok bool) {
 	for _, e := range elections {
 		if e.Term > kill.Term && !kill.At.IsZero() {
 			return max(e.CommittedMS-kill.At.UnixMilli(), 0), true
@@ -87,7 +88,7 @@ func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill)
 		stats.Files = stats.Files.Plus(t.Files)
 		stats.SetAside += t.SetAside
 	}
-	for _, d := range p.Dead {
+	for _, d := range p.Dead { // Dead has the dead letter count of each role.
 		stats.DeadLetters += d.Letters
 	}
 	firstRedeliveryMS := int64(0)
@@ -102,7 +103,7 @@ func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill)
 			firstRedeliveryMS = ms
 		}
 	}
-	if ms, ok := leaderGap(st.Elections, kill); ok {
+	if ms, ok := failoverDuration(st.Elections, kill); ok {
 		stats.LeaderGapMS = &ms
 	}
 	if after := firstRedeliveryMS - kill.At.UnixMilli(); !kill.At.IsZero() && firstRedeliveryMS > 0 && after >= 0 {

@@ -19,26 +19,30 @@ import (
 // run in this process. cfg is as for RunInProcess.
 func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.Cluster) error {
 	var out supervisor.Outcome
-	target.Sick = nil // The summary already lists the unhealthy nodes.
+	// Omit the callback for unhealthy nodes, because the summary already lists them.
+	target.Sick = nil
 	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
-	cfg.Node.Caller = s.callerDir
+	cfg.Node.Caller = s.callerDir // where the local node stores its tap positions and dead letters
 	cfg.Node.AnswersDir = cachestore.DirPath(s.DataDir)
 	cfg.Env.RunDir = s.DataDir
 	s.replay.setClusterName(s.clusterPipelineName())
-	// The run counts as aborted, with records in flight, unless the target reports that it has drained.
+	// The run counts as aborted (Cut), with records in flight, unless the target reports that it has drained.
 	out.Cut = true
-	target.Applying = func() { s.outcome.Unstarted = false }
+	target.Applying = func() { s.outcome.Unstarted = false } // called just before the pipeline is applied
 	target.Drained = func() { out.Cut = false }
+	// Install the status handler.
 	cfg.Look = func(st api.Status) error {
 		// The cluster may be shared. Reduce the status to this run's pipeline, its nodes, and the elections during the run.
 		st = s.filterStatus(st)
 		st.Nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
 			return !slices.ContainsFunc(st.Roles, func(role api.Role) bool { return role.Node == n.ID })
 		})
+		// Keep the last election before the run's start time (Began), and all later ones.
 		for len(st.Elections) > 1 && st.Elections[1].CommittedMS < s.Began.UnixMilli() {
 			st.Elections = st.Elections[1:]
 		}
 		p := runmonitor.PipelineOf(st, s.Name)
+		// Only the status of a finished pipeline has exact counts.
 		out.Last, out.Exact = &st, p.State == "finished"
 		s.nodeCount = max(s.nodeCount, len(st.Nodes))
 		if out.Exact || time.Since(s.polledAt) >= run.MaxPollInterval {
@@ -61,9 +65,10 @@ func (s *Session) awaitReplay(p api.Pipeline, quorum bool) error {
 	if !s.replay.hasWork() || p.State == "failed" {
 		return nil
 	}
-	counted := s.finished
+	// Here s.finished means that the replay had already ended at the previous poll.
+	replayCounted := s.finished
 	s.finished = !s.replay.startOrPoll(s.Socket, quorum)
-	if p.State == "finished" && !counted {
+	if p.State == "finished" && !replayCounted {
 		return runmonitor.ErrKeepWatching
 	}
 	return nil
@@ -71,6 +76,7 @@ func (s *Session) awaitReplay(p api.Pipeline, quorum bool) error {
 
 // clusterPipelineName returns the name under which the pipeline is stored in the cluster's replicated log.
 func (s *Session) clusterPipelineName() string {
+	// With a data directory, the name is Pass: one that is fixed for the directory, plus a suffix for this run.
 	return cmp.Or(s.callerDir.Pass, s.Plan.File().Pipeline.Name)
 }
 

@@ -26,10 +26,11 @@ import (
 // and logger, and the Go code of its roles.
 func (s *Session) RunInProcess(ctx context.Context, cfg run.Config) error {
 	cfg.Plan = s.Plan
-	cfg.Adapt = s.limit.attachQuota
+	cfg.Adapt = s.limit.attachQuota // gives each role its quota for --limit
 	cfg.Env.RunDir = s.DataDir
 	nodeCfg := &cfg.Node
 	nodeCfg.AnswersDir = cachestore.DirPath(s.DataDir)
+	// The data directory stores the secret, so the cluster must not rotate it (FixedSecret).
 	nodeCfg.ID, nodeCfg.Secret, nodeCfg.FixedSecret, nodeCfg.Socket = datadir.RunNodeID, s.secret, true, s.Socket
 	if s.DataDir != "" {
 		nodeCfg.DataDir, nodeCfg.DeadLetters = filepath.Join(s.DataDir, datadir.RunNodeID), true
@@ -49,9 +50,9 @@ func (s *Session) RunInProcess(ctx context.Context, cfg run.Config) error {
 func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Outcome) {
 	target := run.InProcess{Node: n}
 	if !s.Plan.Endless() {
-		platform.AddSpareProcs()
+		platform.AddSpareProcs() // Raise GOMAXPROCS, so that an fsync leaves no core idle.
 	} else if s.Job == nil { // An unbounded run has no end to detect, and frequent polls would dominate its idle cost.
-		target.Every = run.MaxPollInterval
+		target.Every = run.MaxPollInterval // Every is the poll interval.
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -85,6 +86,7 @@ func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Out
 			return result
 		}
 	}
+	// Look is the status handler.
 	out.Err = firstError(run.Run(ctx, run.Config{Plan: s.Plan, Look: onStatus}, target))
 	st, _ := n.Status(requestCtx) // Status fails only if its context is canceled.
 	p := runmonitor.PipelineOf(st, s.Name)
@@ -94,7 +96,7 @@ func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Out
 	// Exact means that the last status counts every record of the run.
 	out.Exact = out.Last != nil || out.Err == nil && s.Job == nil && !out.Ended.IsZero()
 	switch {
-	case !out.Ended.IsZero():
+	case !out.Ended.IsZero(): // The status handler has ended the run, so out.Err is final.
 	case p.State == "failed" && p.RecordsIn > 0: // The pipeline failed while it was draining.
 		out.Err = s.failureError(p)
 	case out.Err == nil:
@@ -117,7 +119,7 @@ func firstError(err error) error {
 func (s *Session) NotifyOnInterrupt(ctx context.Context) (stop func() bool) {
 	return context.AfterFunc(ctx, func() {
 		if !errors.Is(context.Cause(ctx), run.ErrTimedOut) {
-			s.Verb.Notify("interrupted: finishing what is in flight; interrupt again to stop at once")
+			s.Verb.Notify("interrupted: finishing what is in flight; interrupt again to stop at once") // Verb prints the subcommand's output.
 		}
 	})
 }
@@ -133,6 +135,7 @@ func (s *Session) RunInChildProcesses(ctx context.Context, target run.LocalProce
 		return err
 	}
 	s.Began = time.Now()
+	// target.Seen has the supervisor's latest information about the processes.
 	onStatus := func(st api.Status) error { return s.checkStatus(st, target.Seen) }
 	_ = run.Run(ctx, run.Config{Plan: s.Plan, Look: onStatus}, &target) // The error is also in target.Outcome.
 	s.nodeCount = min(s.nodeCount, target.Outcome.Started)

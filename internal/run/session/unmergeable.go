@@ -12,6 +12,7 @@ import (
 // CountUnmergeable returns the number of dead letters that failed on one branch of a fork and that a replay could not
 // merge with the results of the other branches. Call it after all nodes have stopped.
 func (s *Session) CountUnmergeable() int {
+	// Only a pipeline with a merge, the role that assembles the parts of a fork, can have such dead letters.
 	if !slices.ContainsFunc(s.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Gather == topology.GatherParts }) {
 		return 0
 	}
@@ -20,6 +21,8 @@ func (s *Session) CountUnmergeable() int {
 		return 0 // A replay would report the error.
 	}
 	defer store.Close()
-	all, _ := store.All(dead.Filter{Name: s.Name, Parts: true}) // A replay would report this error too.
+	// Load the dead letters together with the parts that merges have stored. A replay would report this error too.
+	all, _ := store.All(dead.Filter{Name: s.Name, Parts: true})
+	// Count the dead letters whose merge could not complete with those parts.
 	return letters.Stranded(s.Plan.Pipeline(), all)
 }

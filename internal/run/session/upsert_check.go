@@ -29,11 +29,13 @@ func (s *Session) prepareUpsertCheck() error {
 	_, statErr := os.Lstat(upsertcheck.Dir(s.DataDir))
 	for _, name := range s.Plan.Roles() {
 		u := s.Plan.UpsertInputs(name)
-		if u.Totals == nil {
+		if u.Totals == nil { // The role is not a sink that upserts totals.
 			continue
 		}
+		// Warn if an earlier run has used the directory (Again) without recording keys, and if a later result may lack a
+		// row that an earlier one had (MayLose).
 		if statErr != nil && s.Dir.Again && u.MayLose {
-			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not noted its rows, " +
+			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not noted its rows, " + // Verb prints the subcommand's output.
 				"so a row that this run lacks or counts in part goes unnoticed: to be sure, empty the table and use --from-start")
 		}
 		if err := os.MkdirAll(upsertcheck.Dir(s.DataDir), 0o700); err != nil {
@@ -50,7 +52,7 @@ func (s *Session) rowKeysBeforeReset() map[string][]string {
 	for _, name := range s.Plan.Roles() {
 		if s.FromStart && s.DataDir != "" && s.Plan.UpsertInputs(name).Totals != nil {
 			rows, _ := assemble.UpsertedRows(s.Plan, name, s.DataDir)
-			keys[name] = rows.UnreportedKeys()
+			keys[name] = rows.NonStaleKeys()
 		}
 	}
 	return keys
@@ -77,17 +79,20 @@ func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 			firstErr = cmp.Or(firstErr, exitcode.Errorf(exitcode.Config, "role %s: %s has rows that the new totals lack, since upsert deletes none: %s; "+
 				"delete these rows, and start over with --from-start", name, table, connector.FormatNames(stale)))
 		}
-		if leftover := rows.MissingKeys(s.prevRowKeys[name]); len(leftover) > 0 && err == nil {
-			s.notifyRelative("warning: " + table + " keeps rows from before --from-start that the new totals lack, since upsert deletes none: " + connector.FormatNames(leftover))
+		if leftover := rows.UnwrittenKeys(s.prevRowKeys[name]); len(leftover) > 0 && err == nil {
+			s.notifyRelative("warning: " + table + " keeps rows from before --from-start that the new totals lack, since upsert deletes none: " +
+				connector.FormatNames(leftover))
 		}
 	}
 	return firstErr
 }
 
-// completeSources returns the argument for upsertcheck.RowLog.FinishRun. Its keys identify the partitions of the totaling roles
-// whose results cover all input. A value is true if this run certainly produced such a result, even an empty one.
+// completeSources returns the argument for upsertcheck.RowLog.FinishRun. Its keys are the source IDs of the aggregate
+// and whole-input partitions whose results cover all input. A value is true if this run certainly produced such a
+// result, even an empty one.
 func (s *Session) completeSources(u plan.UpsertInputs, st api.Status) map[uint64]bool {
 	complete := make(map[uint64]bool)
+	// Repeaters are the taps that must deliver their entire input again. If one has not, no result covers all input.
 	if _, partial := upsertcheck.FindPartialInput(upsertcheck.Dir(s.DataDir), u.Repeaters); partial {
 		return complete
 	}

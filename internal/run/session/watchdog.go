@@ -90,6 +90,7 @@ func (w *Watchdog) diagnose(ctx context.Context) string {
 	if err != nil || len(why.Limits) == 0 {
 		return "its nodes are not ready, or do not answer"
 	}
+	// Limits has the bottleneck of each pipeline, and the request named only one.
 	return strings.TrimSpace(why.Limits[0].Text + " " + why.Limits[0].Advice)
 }
 
@@ -117,6 +118,6 @@ func (s *Session) StatsOfHungRun(ctx context.Context, err error, elapsed time.Du
 	stats.Reason = err.Error()
 	stats.Seconds = elapsed.Round(time.Millisecond).Seconds()
 	stats.Nodes = len(s.Nodes)
-	stats.AtLeast = true
+	stats.AtLeast = true // Records may still be moving, so the counts are lower bounds.
 	return stats
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Subcommand is the hidden weir subcommand that runs on a host. It must call Serve, or print ExecutableHash if it is
-// given the argument "hash".
+// Subcommand is the hidden weir subcommand that runs on a host of --on. It must call Serve, which runs the host's node,
+// or print ExecutableHash if it is given the argument "hash".
 const Subcommand = "on-node"
 
 //go:embed install.sh

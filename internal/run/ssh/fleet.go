@@ -71,7 +71,7 @@ type Fleet struct {
 	binary      *executable
 	conn        *net.UDPConn            // the hub's socket
 	cancelHosts context.CancelCauseFunc // stops the goroutines of the hosts
-	hosts       sync.WaitGroup
+	hostsWG     sync.WaitGroup
 	hubOnce     sync.Once     // starts the hub
 	hubStarted  chan struct{} // closed once the next three fields are set
 	hub         *node.Node
@@ -81,14 +81,14 @@ type Fleet struct {
 	nonePending chan struct{} // closed when no host is pending
 	stopHub     func() error
 
-	mu           sync.Mutex
-	logins       map[string]*semaphore.Weighted // limits concurrent logins, by first-hop server
-	slowDeadline time.Time                      // when to stop waiting for pending hosts
-	numPending   int
-	working      []topology.NodeID // the nodes that are in the cluster
-	everWorked   bool              // some node has joined the cluster
-	unreported   []string          // host failures that neither Warn nor Err has reported yet
-	err          error             // cached result of Err
+	mu                 sync.Mutex
+	logins             map[string]*semaphore.Weighted // limits concurrent logins, by first-hop server
+	pendingDeadline    time.Time                      // when to stop waiting for pending hosts
+	numPending         int
+	workingNodes       []topology.NodeID // the nodes that are in the cluster
+	everWorked         bool              // some node has joined the cluster
+	unreportedFailures []string          // host failures that neither Warn nor Err has reported yet
+	err                error             // cached result of Err
 }
 
 // errFleetClosed is the cause with which Close cancels the hosts.
@@ -105,7 +105,7 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 		return nil, exitcode.Errorf(exitcode.Unreachable, "--on needs the program ssh, which is not on the PATH")
 	}
 	f := &Fleet{
-		cfg: cfg, slowDeadline: time.Now().Add(slowHostTimeout), numPending: len(cfg.Hosts), logins: make(map[string]*semaphore.Weighted),
+		cfg: cfg, pendingDeadline: time.Now().Add(slowHostTimeout), numPending: len(cfg.Hosts), logins: make(map[string]*semaphore.Weighted),
 		hubStarted: make(chan struct{}), allLost: make(chan struct{}), nonePending: make(chan struct{}),
 	}
 	var err error
@@ -120,7 +120,7 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	f.cancelHosts = cancel
 	for i, id := range nodeIDs(cfg.Hosts) {
 		h := &remoteHost{fleet: f, name: cfg.Hosts[i], id: id}
-		f.hosts.Go(func() { f.markFailed(hostsCtx, h, h.run(hostsCtx)) }) // stopped by Close
+		f.hostsWG.Go(func() { f.markFailed(hostsCtx, h, h.run(hostsCtx)) }) // stopped by Close
 	}
 	select {
 	case <-f.hubStarted:
@@ -142,12 +142,12 @@ func (f *Fleet) Addr() string { return f.hubAddr.String() }
 // Size returns the number of hosts, whether they work or not.
 func (f *Fleet) Size() int { return len(f.cfg.Hosts) }
 
-// Nodes returns the IDs of the hosts' nodes that are in the cluster. more reports whether further hosts are pending and
-// still worth waiting for.
-func (f *Fleet) Nodes() (ids []topology.NodeID, more bool) {
+// Nodes returns the IDs of the hosts' nodes that are in the cluster. morePending reports whether further hosts are
+// pending and still worth waiting for.
+func (f *Fleet) Nodes() (ids []topology.NodeID, morePending bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.working), f.numPending > 0 && time.Now().Before(f.slowDeadline)
+	return slices.Clone(f.workingNodes), f.numPending > 0 && time.Now().Before(f.pendingDeadline)
 }
 
 // Err returns nil while any host is working or pending. After that, it returns an error that lists the failures which
@@ -155,13 +155,13 @@ func (f *Fleet) Nodes() (ids []topology.NodeID, more bool) {
 func (f *Fleet) Err() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.err == nil && len(f.working)+f.numPending == 0 {
+	if f.err == nil && len(f.workingNodes)+f.numPending == 0 {
 		head := "no host of --on works"
 		if f.everWorked {
 			head = "no host of --on is left"
 		}
-		slices.Sort(f.unreported)
-		f.err, f.unreported = exitcode.Errorf(exitcode.Unreachable, "%s: %s", head, strings.Join(f.unreported, "; ")), nil
+		slices.Sort(f.unreportedFailures)
+		f.err, f.unreportedFailures = exitcode.Errorf(exitcode.Unreachable, "%s: %s", head, strings.Join(f.unreportedFailures, "; ")), nil
 	}
 	return f.err
 }
@@ -170,7 +170,7 @@ func (f *Fleet) Err() error {
 // and warns about those that are still not ready. Close must be called only once.
 func (f *Fleet) Close(ctx context.Context) error {
 	f.mu.Lock()
-	deadline := f.slowDeadline
+	deadline := f.pendingDeadline
 	f.mu.Unlock()
 	select {
 	case <-f.nonePending:
@@ -181,8 +181,8 @@ func (f *Fleet) Close(ctx context.Context) error {
 		f.cancelHosts(context.Cause(ctx))
 	}
 	f.cancelHosts(errFleetClosed)
-	f.hosts.Wait()
-	f.warn(f.unreported) // If any failures are left, the work was done without those hosts.
+	f.hostsWG.Wait()
+	f.warn(f.unreportedFailures) // If any failures are left, the work was done without those hosts.
 	return errors.Join(f.stopHub(), f.binary.file.Close())
 }
 
@@ -222,13 +222,13 @@ func (f *Fleet) ensureHub(ctx context.Context, host netip.AddrPort) error {
 func (f *Fleet) markAdmitted(h *remoteHost) {
 	f.mu.Lock()
 	f.decPendingLocked()
-	f.working = append(f.working, h.id)
+	f.workingNodes = append(f.workingNodes, h.id)
 	if !f.everWorked {
-		f.slowDeadline = time.Now().Add(slowHostTimeout)
+		f.pendingDeadline = time.Now().Add(slowHostTimeout)
 	}
 	h.admitted, f.everWorked = true, true
-	warnings := f.unreported
-	f.unreported = nil
+	warnings := f.unreportedFailures
+	f.unreportedFailures = nil
 	f.mu.Unlock()
 	f.warn(warnings)
 }
@@ -250,17 +250,17 @@ func (f *Fleet) markFailed(ctx context.Context, h *remoteHost, reason error) {
 	}
 	f.mu.Lock()
 	if h.admitted {
-		f.working = slices.DeleteFunc(f.working, func(id topology.NodeID) bool { return id == h.id })
-		f.unreported = append(f.unreported, fmt.Sprintf("host %s is lost: %v", h.name, reason))
+		f.workingNodes = slices.DeleteFunc(f.workingNodes, func(id topology.NodeID) bool { return id == h.id })
+		f.unreportedFailures = append(f.unreportedFailures, fmt.Sprintf("host %s is lost: %v", h.name, reason))
 	} else {
 		f.decPendingLocked()
-		f.unreported = append(f.unreported, fmt.Sprintf("host %s is left out: %v", h.name, reason))
+		f.unreportedFailures = append(f.unreportedFailures, fmt.Sprintf("host %s is left out: %v", h.name, reason))
 	}
 	var warnings []string
-	if len(f.working) > 0 {
-		warnings, f.unreported = f.unreported, nil
+	if len(f.workingNodes) > 0 {
+		warnings, f.unreportedFailures = f.unreportedFailures, nil
 	}
-	noneLeft := len(f.working)+f.numPending == 0
+	noneLeft := len(f.workingNodes)+f.numPending == 0
 	f.mu.Unlock()
 	f.warn(warnings)
 	if noneLeft {

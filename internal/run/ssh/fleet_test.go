@@ -97,7 +97,7 @@ func (fx *fleetFixture) awaitCounts(f *Fleet, working, pending int) {
 	fx.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) { // poll interval
 		f.mu.Lock()
-		w, c := len(f.working), f.numPending
+		w, c := len(f.workingNodes), f.numPending
 		f.mu.Unlock()
 		if w == working && c == pending {
 			return
@@ -155,7 +155,7 @@ func TestFleetToleratesBrokenHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	fx.awaitCounts(f, 1, 1)
-	f.slowDeadline = time.Time{} // Close need not wait for the silent host
+	f.pendingDeadline = time.Time{} // Close need not wait for the silent host
 	if err := f.Close(t.Context()); err != nil {
 		t.Error(err)
 	}

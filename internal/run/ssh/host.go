@@ -67,30 +67,31 @@ func (h *remoteHost) run(ctx context.Context) error {
 		return err
 	}
 	defer h.session.close()
-	if p := h.fleet.binary; m.kind == kindNeedBinary {
-		_, _ = io.Copy(h.session.stdin, io.NewSectionReader(p.file, 0, p.size)) // If this fails, the next read reports why.
+	if binary := h.fleet.binary; m.kind == kindNeedBinary {
+		_, _ = io.Copy(h.session.stdin, io.NewSectionReader(binary.file, 0, binary.size)) // If this fails, the next read reports why.
 		if m, err = h.awaitMessage(ctx, loginTimeout, "the copy of this program is not complete"); err != nil {
 			return err
 		}
 	}
-	var hello portMessage
-	if err := m.decode(kindPort, &hello); err != nil {
+	var announced portMessage
+	if err := m.decode(kindPort, &announced); err != nil {
 		return err
 	}
-	ack, err := h.probeUDP(ctx, hello)
+	probeAck, err := h.probeUDP(ctx, announced)
 	if err != nil {
 		return err
 	}
-	if err := h.fleet.ensureHub(ctx, ack.To); err != nil {
+	if err := h.fleet.ensureHub(ctx, probeAck.To); err != nil {
 		return err
 	}
 	cfg := h.fleet.cfg
+	// The node advertises the address at which the probe arrived. It reaches the hub via the probe's source address.
 	s := nodeSetup{
-		ID: h.id, Secret: cfg.Secret, Addr: ack.To, Hub: h.fleet.hubAddr, Via: ack.From,
+		ID: h.id, Secret: cfg.Secret, Addr: probeAck.To, Hub: h.fleet.hubAddr, Via: probeAck.From,
 		Memory: cfg.Memory, LogLevel: cfg.LogLevel,
 	}
-	if ack.To.Addr().IsLoopback() { // The host is this machine, which other hosts reach at the hub's IP address.
-		s.Addr, s.Via = netip.AddrPortFrom(s.Hub.Addr(), hello.Port), s.Hub
+	if probeAck.To.Addr().IsLoopback() { // The host is this machine, which other hosts reach at the hub's IP address.
+		s.Addr, s.Via = netip.AddrPortFrom(s.Hub.Addr(), announced.Port), s.Hub
 	}
 	_ = json.NewEncoder(h.session.stdin).Encode(s) // If this fails, the next read reports why.
 	return h.sendHeartbeats(ctx)
@@ -115,7 +116,8 @@ func (h *remoteHost) login(ctx context.Context) (m hostMessage, err error) {
 		}
 		h.session.close()
 		pause := time.Duration(attempt)*loginBackoffStep + rand.N(loginBackoffStep)
-		if !h.session.dropped || h.session.gotMessage.Load() || attempt == maxLoginAttempts || wait.Sleep(ctx, pause) != nil {
+		// Retry only if the server dropped the connection before the login.
+		if !h.session.loginDropped || h.session.gotMessage.Load() || attempt == maxLoginAttempts || wait.Sleep(ctx, pause) != nil {
 			return m, err
 		}
 	}
@@ -137,15 +139,15 @@ func (h *remoteHost) awaitMessage(ctx context.Context, timeout time.Duration, ti
 // open the return path through a NAT or a stateful firewall. The first address tried is the one at which the host
 // accepted the ssh connection. For a host behind a NAT that address is private, so probeUDP then also tries the host
 // name from the ssh configuration.
-func (h *remoteHost) probeUDP(ctx context.Context, hello portMessage) (ack probeAckMessage, err error) {
+func (h *remoteHost) probeUDP(ctx context.Context, announced portMessage) (probeAck probeAckMessage, err error) {
 	var addrs []netip.Addr
-	if hello.Addr.IsValid() {
-		addrs = append(addrs, hello.Addr)
+	if announced.Addr.IsValid() {
+		addrs = append(addrs, announced.Addr)
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	resolved := make(chan []netip.Addr, 1) // buffered, because probeUDP may have returned
-	delay := probeFallbackDelay * time.Duration(len(addrs))
+	resolved := make(chan []netip.Addr, 1)                                                 // buffered, because probeUDP may have returned
+	delay := probeFallbackDelay * time.Duration(len(addrs))                                // zero if there is no address to try first
 	lookupTimer := time.AfterFunc(delay, func() { resolved <- h.config.lookupAddrs(ctx) }) // stopped by cancel
 	defer lookupTimer.Stop()
 	for ctx.Err() == nil {
@@ -155,20 +157,20 @@ func (h *remoteHost) probeUDP(ctx context.Context, hello portMessage) (ack probe
 		default:
 		}
 		for _, addr := range addrs {
-			to := netip.AddrPortFrom(addr, hello.Port)
-			_, _ = h.fleet.conn.WriteToUDPAddrPort([]byte(hello.Token+to.String()), to) // A failure counts as a lost probe.
+			to := netip.AddrPortFrom(addr, announced.Port)
+			_, _ = h.fleet.conn.WriteToUDPAddrPort([]byte(announced.Token+to.String()), to) // A failure counts as a lost probe.
 		}
 		if m, err := h.session.nextMessage(ctx, probeInterval); err == nil {
-			return ack, m.decode(kindProbeAck, &ack)
+			return probeAck, m.decode(kindProbeAck, &probeAck)
 		} else if !errors.Is(err, errNoMessage) && ctx.Err() == nil {
-			return ack, err
+			return probeAck, err
 		}
 	}
 	if len(addrs) == 0 {
-		return ack, errors.New("its address is unknown, so UDP cannot reach it")
+		return probeAck, errors.New("its address is unknown, so UDP cannot reach it")
 	}
-	return ack, fmt.Errorf("UDP from this machine does not reach it at %s: open the firewalls between them",
-		netip.AddrPortFrom(addrs[0], hello.Port))
+	return probeAck, fmt.Errorf("UDP from this machine does not reach it at %s: open the firewalls between them",
+		netip.AddrPortFrom(addrs[0], announced.Port))
 }
 
 // sendHeartbeats writes a newline to the host periodically, for as long as its node is a cluster member or may still

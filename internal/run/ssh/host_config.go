@@ -25,6 +25,7 @@ func loadHostConfig(ctx context.Context, host string) hostConfig {
 	c := make(hostConfig)
 	cmd := exec.CommandContext(ctx, "ssh", "-G", "--", host)
 	cmd.WaitDelay = logoutTimeout
+	// Each output line is an option name and its value.
 	cmd.Stdout = &terminal.LineWriter{BytesMax: maxLineBytes, Each: func(line string) {
 		name, value, _ := strings.Cut(line, " ")
 		c[name] = value

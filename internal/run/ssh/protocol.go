@@ -60,8 +60,8 @@ type nodeSetup struct {
 	ID       topology.NodeID
 	Secret   []byte
 	Addr     netip.AddrPort // the address that this node advertises
-	Hub      netip.AddrPort // the advertised address of the hub, which is the node to join
+	Hub      netip.AddrPort // the advertised address of the hub, the Raft voter in the local process, which the node joins
 	Via      netip.AddrPort // the address at which this host actually reaches the hub
-	Memory   int64
+	Memory   int64          // memory budget of the node, in bytes
 	LogLevel slog.Level
 }

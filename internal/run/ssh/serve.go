@@ -55,10 +55,12 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout t
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	// Send each log line to the user's machine, through a queue.
 	log := &terminal.LogQueue{Out: &terminal.LineWriter{BytesMax: maxLineBytes, Each: func(line string) { sendMessage(stdout, kindLog, line) }}}
 	defer log.Flush(context.WithoutCancel(ctx), nodeStopTimeout)
 	n, err := node.New(node.Config{
 		ID: s.ID, Secret: s.Secret, AllowExec: true, Voters: 1, Memory: s.Memory,
+		// The hub is the node on the user's machine. It advertises s.Hub, but this host reaches it at s.Via.
 		Conn: newRoutedConn(conn, s.Hub, s.Via), Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
 		JoinWait: 2 * absenceTimeout, // The other side times out first, and until then the node does not log that it is waiting.
 		Log:      slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: s.LogLevel})),
@@ -99,12 +101,12 @@ func readStdin(stdin io.Reader, idleTimeout time.Duration, first chan<- []byte, 
 // awaitProbe announces this host's UDP port on stdout, waits for a probe packet with the right token, and reports the
 // addresses of that probe on stdout.
 func awaitProbe(ctx context.Context, conn *net.UDPConn, stdout io.Writer) error {
-	hello := portMessage{Port: localPort(conn), Token: rand.Text()}
+	announced := portMessage{Port: localPort(conn), Token: rand.Text()}
 	if fields := strings.Fields(os.Getenv("SSH_CONNECTION")); len(fields) == 4 { // client address and port, then server address and port
 		addr, _ := netip.ParseAddr(fields[2]) // On an error, the address stays unknown.
-		hello.Addr = addr.Unmap()
+		announced.Addr = addr.Unmap()
 	}
-	sendJSON(stdout, kindPort, hello)
+	sendJSON(stdout, kindPort, announced)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	for buf := make([]byte, 256); ; {
 		n, from, err := conn.ReadFromUDPAddrPort(buf)
@@ -113,7 +115,7 @@ func awaitProbe(ctx context.Context, conn *net.UDPConn, stdout io.Writer) error 
 		} else if err != nil {
 			return err
 		}
-		text, hasToken := strings.CutPrefix(string(buf[:n]), hello.Token)
+		text, hasToken := strings.CutPrefix(string(buf[:n]), announced.Token)
 		if to, err := netip.ParseAddrPort(text); hasToken && err == nil {
 			sendJSON(stdout, kindProbeAck, probeAckMessage{From: unmapAddrPort(from), To: to})
 			return nil

@@ -43,7 +43,7 @@ type sshSession struct {
 
 	failure      string // the reason that the host sent in a kindFail message
 	stderrReason string // the line of stderr that best explains a failure
-	dropped      bool   // the server closed the connection before its greeting, as sshd does above MaxStartups
+	loginDropped bool   // the server closed the connection before its greeting, as sshd does above MaxStartups
 	waitErr      error  // result of waiting for the process
 }
 
@@ -67,7 +67,7 @@ func startSession(ctx context.Context, host string, options []string, log func(s
 	}
 	var err error
 	if s.stdin, err = cmd.StdinPipe(); err == nil {
-		err = platform.Start(cmd, syscall.SIGTERM)
+		err = platform.Start(cmd, syscall.SIGTERM) // ssh receives SIGTERM if this process dies.
 	}
 	if err != nil {
 		cancel()
@@ -141,7 +141,7 @@ func (s *sshSession) handleStderr(line string) {
 		return
 	}
 	if s.stderrReason == "" {
-		s.dropped = droppedLoginPattern.MatchString(line)
+		s.loginDropped = droppedLoginPattern.MatchString(line)
 	}
 	isFollowUp := slices.ContainsFunc(followUpPrefixes, func(prefix string) bool { return strings.HasPrefix(line, prefix) })
 	if line != "" && (s.stderrReason == "" || !isFollowUp && !s.gotMessage.Load()) {

@@ -47,7 +47,7 @@ const JSONLogPrefix = `{"time":`
 type helloMessage struct {
 	Addr  string `json:"addr,omitempty"`
 	Error string `json:"error,omitempty"`
-	Exit  int    `json:"exit,omitempty"`
+	Exit  int    `json:"exit,omitempty"` // exit code for Error
 }
 
 // SendHello writes a node's helloMessage to w: its address, or startErr if that has an exit code other than OK. It

@@ -26,7 +26,7 @@ type drainState struct {
 func (s *Supervisor) onSignal(ctx context.Context) {
 	switch {
 	case s.drain.started || s.isStopping():
-		s.outcome.Cut = true
+		s.outcome.Cut = true // Record that the nodes were killed before they had drained.
 		s.stop(exitcode.ErrInterrupted)
 		s.children.forEach((*nodeProcess).kill)
 	case len(s.children) < len(s.Nodes): // Not all nodes have started, so no records are flowing yet.
@@ -45,6 +45,7 @@ func (s *Supervisor) onSignal(ctx context.Context) {
 // terminated only after that request is registered. It runs in its own goroutine.
 func (s *Supervisor) fetchFinalStatus(ctx context.Context) {
 	var st api.Status
+	// AtEnd returns once the node has accepted the request. await then blocks until the node sends the status.
 	await, err := api.AtEnd(ctx, "unix:"+s.Socket)
 	s.runInLoop(ctx, func() {
 		if !s.isStopping() { // A second signal would keep them from finishing.
@@ -78,6 +79,7 @@ func (s *Supervisor) advanceDrain() {
 	if s.drain.awaitingStatus || len(s.children.running(s.isTap)) > 0 {
 		return
 	}
+	// Every is the length of a role's window. For an aggregate, it is set on the generated role that holds the state.
 	windowed := s.children.running(func(c *nodeProcess) bool { return s.Plan.File().Roles[s.Plan.StateOwner(c.Role)].Every != 0 })
 	for i, c := range windowed {
 		firstOfRole := !slices.ContainsFunc(windowed[:i], func(o *nodeProcess) bool { return o.Role == c.Role })

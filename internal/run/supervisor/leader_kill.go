@@ -15,19 +15,19 @@ type LeaderKill struct {
 // leaderKiller implements --kill-orchestrator, which demonstrates failover by killing the Raft leader during a run. The
 // kill is due a fixed delay after the first record reaches a sink. The zero value never kills.
 type leaderKiller struct {
-	delay   time.Duration
-	timer   <-chan time.Time // nil until a record has reached a sink
-	expired bool             // the timer has fired; set by the event loop
+	delay      time.Duration
+	timer      <-chan time.Time // nil until a record has reached a sink
+	timerFired bool             // the timer has fired; set by the event loop
 }
 
-// selectProcess returns the process to kill now, or nil. It starts the timer the first time that delivered is true. It
-// spares a leader that is the only node of its role, because the run could not continue without it.
-func (k *leaderKiller) selectProcess(procs processList, leader string, delivered bool) *nodeProcess {
-	if k.delay > 0 && k.timer == nil && delivered {
+// selectProcess returns the process to kill now, or nil. It starts the timer the first time that reachedSink is true.
+// It spares a leader that is the only node of its role, because the run could not continue without it.
+func (k *leaderKiller) selectProcess(procs processList, leader string, reachedSink bool) *nodeProcess {
+	if k.delay > 0 && k.timer == nil && reachedSink {
 		k.timer = time.After(k.delay)
 	}
-	for _, c := range procs.running(nil) {
-		if k.expired && c.ID == leader && (c.Role == "" || len(procs.runningWithRole(c.Role)) > 1) {
+	for _, c := range procs.running(nil) { // nil applies no filter
+		if k.timerFired && c.ID == leader && (c.Role == "" || len(procs.runningWithRole(c.Role)) > 1) {
 			return c
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"weir/internal/base/platform"
 )
 
-// maxTreeDepth bounds how many generations of descendants KillDescendants finds.
+// maxTreeDepth bounds how many levels of descendants KillDescendants finds.
 const maxTreeDepth = 64
 
 // suspendTimeout is how long to wait for SIGSTOP to take effect. A process that is blocked on a dead disk never stops.
@@ -26,7 +26,7 @@ func KillTree(pid int) {
 func KillDescendantsAndExit(code int) {
 	platform.BlockFurtherStarts()
 	KillDescendants(os.Getpid())
-	platform.KillAllTrees()
+	platform.KillAllTrees() // Also kill what remains of the process tree of each program.
 	os.Exit(code)
 }
 
@@ -39,12 +39,12 @@ func KillDescendants(pid int) {
 	deadline := time.Now().Add(suspendTimeout)
 	stopped := make(map[int]bool)
 	for range maxTreeDepth {
-		generation := nextGeneration(pid, stopped, platform.ParentPIDs())
-		if len(generation) == 0 {
+		children := undiscoveredChildren(pid, stopped, platform.ParentPIDs())
+		if len(children) == 0 {
 			break
 		}
-		suspendProcesses(generation, deadline)
-		for _, p := range generation {
+		suspendProcesses(children, deadline)
+		for _, p := range children {
 			stopped[p] = true
 		}
 	}
@@ -53,9 +53,9 @@ func KillDescendants(pid int) {
 	}
 }
 
-// nextGeneration returns the children of pid and of the known processes, excluding those that are already known.
+// undiscoveredChildren returns the children of pid and of the known processes, excluding those that are already known.
 // parents maps each process to its parent.
-func nextGeneration(pid int, known map[int]bool, parents map[int]int) (found []int) {
+func undiscoveredChildren(pid int, known map[int]bool, parents map[int]int) (found []int) {
 	for child, parent := range parents {
 		if (parent == pid || known[parent]) && !known[child] {
 			found = append(found, child)

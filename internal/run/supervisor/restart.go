@@ -21,6 +21,7 @@ const maxRestarts = 10
 
 // isMultiNodeAggregate reports whether a role is an aggregate with more than one node.
 func (s *Supervisor) isMultiNodeAggregate(role string) bool {
+	// StateOwner differs from the role only for an aggregate, whose state is held by a generated second role.
 	return s.Plan.StateOwner(role) != role && s.Plan.File().Roles[role].Nodes > 1
 }
 
@@ -28,7 +29,7 @@ func (s *Supervisor) isMultiNodeAggregate(role string) bool {
 // of a multi-node aggregate get a temporary one for their partial results.
 func (s *Supervisor) dataDirArgs(n plan.LocalNode) []string {
 	if s.DataDir != "" {
-		return []string{"--data-dir", filepath.Join(s.DataDir, n.ID), "--answers-dir", cachestore.DirPath(s.DataDir)}
+		return []string{"--data-dir", filepath.Join(s.DataDir, n.ID), "--answers-dir", cachestore.DirPath(s.DataDir)} // --answers-dir holds the response cache.
 	}
 	args := []string{"--dead-letters=false"} // There is nowhere to store them.
 	if !s.isMultiNodeAggregate(n.Role) || s.isStopping() {

@@ -64,31 +64,34 @@ type ProcessInfo struct {
 
 // Outcome describes how a run ended.
 type Outcome struct {
-	Err     error // nil if the run finished
-	Ended   time.Time
-	Started int // number of processes started
+	Err     error     // nil if the run finished
+	Ended   time.Time // when the run began to stop
+	Started int       // number of processes started
 	Kill    LeaderKill
-	Last    *api.Status // the status that the first node sent on exit after Ctrl-C, or nil
-	Exact   bool        // the last status counts everything that was read and written
-	Cut     bool        // a second Ctrl-C killed the nodes
+	// Last is the final status, which the first node sent on exit after Ctrl-C, or nil.
+	Last *api.Status
+	// Exact means that the counts are complete: the last status includes everything that was read and written.
+	Exact bool
+	// Cut means killed: a second Ctrl-C killed the nodes before they had drained.
+	Cut bool
 }
 
-// Supervisor holds the state of the event loop of one run. Once killTimer is set, the run is stopping: no more
+// Supervisor holds the state of the event loop of one run. Once graceTimer is set, the run is stopping: no more
 // processes are started, and outcome.Err no longer changes.
 type Supervisor struct {
 	Config
-	children  processList
-	joinAddr  string // the first node's address
-	tempDir   string // see dataDirArgs
-	killer    leaderKiller
-	drain     drainState
-	barrier   DrainBarrier
-	outcome   Outcome
-	killTimer <-chan time.Time // fires when the grace period after SIGTERM is over
+	children     processList
+	joinAddr     string       // the first node's address
+	tempDir      string       // see dataDirArgs
+	leaderKiller leaderKiller // implements KillAfter
+	drain        drainState
+	barrier      DrainBarrier // tells the nodes when all of them have drained, so that they can exit
+	outcome      Outcome
+	graceTimer   <-chan time.Time // fires when the grace period after SIGTERM is over
 
-	events chan processEvent
-	calls  chan func()    // functions that other goroutines want the event loop to run
-	wg     sync.WaitGroup // tracks the goroutines that send on these channels
+	events    chan processEvent
+	loopFuncs chan func()    // functions that other goroutines want the event loop to run
+	wg        sync.WaitGroup // tracks the goroutines that send on these channels
 }
 
 // Run starts the nodes, and returns when the run has ended: because Watch or Task returned, a signal arrived, or a role
@@ -100,7 +103,8 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 	}
 	defer barrier.read.Close()
 	defer barrier.write.Close()
-	s := &Supervisor{Config: cfg, barrier: barrier, killer: leaderKiller{delay: cfg.KillAfter}, events: make(chan processEvent), calls: make(chan func())}
+	s := &Supervisor{Config: cfg, barrier: barrier, leaderKiller: leaderKiller{delay: cfg.KillAfter},
+		events: make(chan processEvent), loopFuncs: make(chan func())}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer s.wg.Wait()
 	defer cancel()
@@ -113,13 +117,13 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 			} else {
 				s.onExit(ev.proc, ev.err)
 			}
-		case call := <-s.calls:
+		case call := <-s.loopFuncs:
 			call()
-		case <-s.killer.timer:
-			s.killer.expired = true
+		case <-s.leaderKiller.timer:
+			s.leaderKiller.timerFired = true
 		case <-signals:
 			s.onSignal(ctx)
-		case <-s.killTimer:
+		case <-s.graceTimer:
 			s.Console.PrintLine("weir: some nodes did not end in time and were killed")
 			s.children.forEach((*nodeProcess).kill)
 		}
@@ -134,7 +138,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 // runInLoop submits fn to the event loop, unless ctx is canceled first. It does not wait for fn to return.
 func (s *Supervisor) runInLoop(ctx context.Context, fn func()) {
 	select {
-	case s.calls <- fn:
+	case s.loopFuncs <- fn:
 	case <-ctx.Done():
 	}
 }
@@ -144,6 +148,7 @@ func (s *Supervisor) startNode(n plan.LocalNode) {
 	if s.NoRoles {
 		n.Role = ""
 	}
+	// The node reports its address on HelloFD. --together is the number of nodes that share the drain barrier.
 	args := slices.Concat([]string{"weir", "start", "--id", n.ID, "--listen", "127.0.0.1:0",
 		"--hello-fd", strconv.Itoa(HelloFD), "--secret-fd", strconv.Itoa(secretFD), "--together", strconv.Itoa(len(s.Nodes))}, s.Args, s.dataDirArgs(n))
 	if s.isStopping() {
@@ -168,7 +173,7 @@ func (s *Supervisor) startNode(n plan.LocalNode) {
 	if kinds.SinkTraits(role.Sink).Stdout {
 		c.cmd.Stdout = terminal.Unwrap(s.Stdout)
 	}
-	log := func(text string) { s.calls <- func() { s.onLogLine(c, text) } } // The loop outlives the child's output, so this cannot hang.
+	log := func(text string) { s.loopFuncs <- func() { s.onLogLine(c, text) } } // The loop outlives the child's output, so this cannot hang.
 	wait, err := c.start(s.Secret, s.barrier, log, s.events)
 	if err != nil {
 		s.stop(err)
@@ -228,8 +233,8 @@ func (s *Supervisor) Observe(ctx context.Context, st api.Status) (ProcessInfo, e
 // from st.
 func (s *Supervisor) onStatus(st api.Status) ProcessInfo {
 	p := runmonitor.PipelineOf(st, s.Plan.File().Pipeline.Name)
-	if c := s.killer.selectProcess(s.children, st.Leader, p.RecordsOut > 0); c != nil {
-		c.killed, s.killer, s.outcome.Kill = true, leaderKiller{}, LeaderKill{Node: c.ID, Term: st.Term, At: time.Now()}
+	if c := s.leaderKiller.selectProcess(s.children, st.Leader, p.RecordsOut > 0); c != nil {
+		c.killed, s.leaderKiller, s.outcome.Kill = true, leaderKiller{}, LeaderKill{Node: c.ID, Term: st.Term, At: time.Now()}
 		c.kill()
 		s.Console.PrintLine(fmt.Sprintf("weir: killed %s, which leads (process %d)", c.ID, c.cmd.Process.Pid))
 	}
@@ -297,12 +302,12 @@ func (s *Supervisor) printLogLine(c *nodeProcess, text string) {
 
 func (s *Supervisor) isTap(c *nodeProcess) bool { return s.Plan.Kind(c.Role) == plan.KindTap }
 
-func (s *Supervisor) isStopping() bool { return s.killTimer != nil }
+func (s *Supervisor) isStopping() bool { return s.graceTimer != nil }
 
 // stop terminates all nodes, with err as the result of the run. Only the first call has an effect.
 func (s *Supervisor) stop(err error) {
 	if !s.isStopping() {
-		s.outcome.Err, s.outcome.Ended, s.killTimer = err, time.Now(), time.After(cmp.Or(s.Grace, defaultGracePeriod))
+		s.outcome.Err, s.outcome.Ended, s.graceTimer = err, time.Now(), time.After(cmp.Or(s.Grace, defaultGracePeriod))
 		// Nodes without roles run only to commit a pipeline change, which may not have reached all of them yet. So they are not
 		// released through the barrier.
 		if !s.NoRoles {

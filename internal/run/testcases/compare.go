@@ -123,11 +123,12 @@ func diffBy(want, got []string, keyOf func(string) string) (missing, extra []str
 	return missing, extra
 }
 
-// describeMismatch describes how out differs from want, in content or in a guaranteed order. It returns "" if they
-// match. source names the origin of want in the message.
-func describeMismatch(source string, want []string, out actualOutput) string {
+// describeMismatch describes how out differs from want, in content or in an order that the pipeline guarantees. It
+// returns "" if they match. wantName is what the message calls want, such as the name of its file.
+func describeMismatch(wantName string, want []string, out actualOutput) string {
 	if missing, extra := diffLines(want, out.records); len(missing)+len(extra) > 0 {
-		return fmt.Sprintf("differs from %s (- expected, + got)%s%s%s", source, formatLines("-", missing), formatLines("+", extra), mismatchHint(missing, extra))
+		return fmt.Sprintf("differs from %s (- expected, + got)%s%s%s", wantName,
+			formatLines("-", missing), formatLines("+", extra), mismatchHint(missing, extra))
 	}
 	// The contents match. Each ordered group must also be a subsequence of want.
 	for _, group := range out.orderedGroups {
@@ -144,7 +145,8 @@ func describeMismatch(source string, want []string, out actualOutput) string {
 		for equalByValue(want[i], group[i]) {
 			i++
 		}
-		return fmt.Sprintf("has another order than %s, from line %d on (- expected, + got)%s%s", source, i+1, formatLines("-", want[i:]), formatLines("+", group[i:]))
+		return fmt.Sprintf("has another order than %s, from line %d on (- expected, + got)%s%s",
+			wantName, i+1, formatLines("-", want[i:]), formatLines("+", group[i:]))
 	}
 	return ""
 }
@@ -178,7 +180,7 @@ func firstDifferenceHint(want, got string) string {
 	if len(want) <= maxShownBytes && !beyondASCII(want) && !beyondASCII(got) {
 		return ""
 	}
-	from := max(i-20, 0)
+	from := max(i-20, 0) // Show up to 20 bytes before the difference.
 	return fmt.Sprintf("\nthe first difference: %+.40q against %+.40q", want[from:], got[from:])
 }
 

@@ -41,7 +41,7 @@ func (out actualOutput) text() string {
 func (r *Runner) evaluate(ctx context.Context, expectations []expectation, outputs []actualOutput, res *Result) {
 	fail := func(e expectation, problem string) {
 		if problem != "" {
-			res.Failures = append(res.Failures, fmt.Sprintf("%s: %s %s", e.Pos, e.Place, problem))
+			res.Failures = append(res.Failures, fmt.Sprintf("%s: %s %s", e.Pos, e.Place, problem)) // Place is the checked ROLE or ROLE.PORT.
 		}
 	}
 	for i, e := range expectations {
@@ -76,7 +76,7 @@ func (r *Runner) evaluate(ctx context.Context, expectations []expectation, outpu
 func (e expectation) checkInline(ctx context.Context, out actualOutput) string {
 	problem := ""
 	switch n := len(out.records); {
-	case e.implicit && n > 0:
+	case e.implicit && n > 0: // The case does not mention this dead-letter port, so the port must stay empty.
 		problem = "has dead letters, and the case expects none there" + formatLines("+", out.records)
 	case e.Count != casefile.AnyCount && e.Count != n:
 		problem = fmt.Sprintf("has a count of %d, not %d%s", n, e.Count, formatLines(" ", out.records))
@@ -132,16 +132,16 @@ func checkAllFilter(ctx context.Context, filter string, records []string) string
 	if err != nil {
 		return "has a wrong filter: " + err.Error()
 	}
-	machine := program.NewMachine(maxTextBytes)
+	evaluator := program.NewMachine(maxTextBytes)
 	var failed []string
 	firstErr := ""
 	for _, record := range records {
-		if machine.Load([]byte(record)) != nil {
+		if evaluator.Load([]byte(record)) != nil {
 			quoted, _ := json.Marshal(record) // Encoding a string cannot fail.
-			_ = machine.Load(quoted)          // The encoded string is valid JSON.
+			_ = evaluator.Load(quoted)        // The encoded string is valid JSON.
 		}
-		values, err := machine.Run(ctx, 0)
-		if err == nil && machine.OrderedMixedTypes() {
+		values, err := evaluator.Run(ctx, 0)             // 0 selects the program's only filter.
+		if err == nil && evaluator.OrderedMixedTypes() { // The filter has compared a number with another type, as with < or >=.
 			err = errMixedTypes
 		}
 		if err != nil && firstErr == "" {

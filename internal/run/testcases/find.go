@@ -21,7 +21,8 @@ func Find(paths []string) (found []string, err error) {
 	for _, path := range paths {
 		files := []string{filepath.Clean(path)}
 		if info, err := os.Stat(path); err != nil {
-			_, err = readSource(path) // for its error message
+			// Opening the missing file produces the usual error message.
+			_, err = readYAMLFile(path)
 			return nil, err
 		} else if info.IsDir() {
 			if files, err = filesWithTests(path); err != nil {
@@ -61,7 +62,7 @@ func filesWithTests(dir string) (files []string, err error) {
 // hasTests reports whether path is a test file, or a pipeline file with a `tests` key. It also returns true for a
 // broken file that might have tests, so that a syntax error cannot make them pass by being skipped.
 func hasTests(path string) bool {
-	source, err := readSource(path)
+	source, err := readYAMLFile(path)
 	if err != nil || strings.HasSuffix(trimExt(path), ".test") {
 		return true
 	}
@@ -93,6 +94,7 @@ func trimExt(path string) string { return strings.TrimSuffix(path, filepath.Ext(
 
 // ReferencesVariable reports whether the text of the pipeline file at path contains ${variable}.
 func ReferencesVariable(path, variable string) bool {
-	source, _ := readSource(path) // The error is reported when the file is loaded.
+	source, _ := readYAMLFile(path) // The error is reported when the file is loaded.
+	// Remove NUL bytes, because the file may be UTF-16.
 	return bytes.Contains(bytes.ReplaceAll(source, []byte{0}, nil), []byte("${"+variable+"}"))
 }

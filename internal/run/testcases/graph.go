@@ -31,7 +31,7 @@ type testGraph struct {
 
 // expectation binds an Expect of the case to the sink that collects the records to check.
 type expectation struct {
-	Expect
+	Expect          // from the test file; its Place is the ROLE or ROLE.PORT to check
 	sink     string // "" if no input reaches the role or port
 	ordered  bool   // the pipeline guarantees the order of lines within each source
 	implicit bool   // added for a dead-letter port that the case does not mention, which must stay empty
@@ -39,7 +39,7 @@ type expectation struct {
 
 func newTestGraph(f *pipefile.File, c Case) (*testGraph, error) {
 	g := &testGraph{fullPlan: plan.New(f, plan.RunMode{}), file: f, testCase: c, inputsByTap: make(map[string]Input)}
-	var entries []string
+	var inputRoles []string
 	for _, in := range c.Inputs {
 		r, err := g.lookupRole(in.Pos, in.Role)
 		if err != nil {
@@ -48,9 +48,9 @@ func newTestGraph(f *pipefile.File, c Case) (*testGraph, error) {
 		if r.Merge != nil {
 			return nil, errorAt(in.Pos, "role %s merges the parts of one record: give the input to its fork", in.Role)
 		}
-		entries = append(entries, in.Role)
+		inputRoles = append(inputRoles, in.Role)
 	}
-	g.Subgraph = g.fullPlan.SubgraphFrom(entries...)
+	g.Subgraph = g.fullPlan.SubgraphFrom(inputRoles...)
 	for _, in := range c.Inputs {
 		g.addInput(in)
 	}
@@ -101,8 +101,9 @@ func (g *testGraph) addInput(in Input) {
 		g.inputsByTap[in.Role] = in
 		return
 	}
-	records, key, keyed := g.fullPlan.InjectedInput(in.Role)
-	tap := g.addRole(topology.Role{Kind: topology.KindTap, Records: records})
+	// InjectedInput returns the framing that the role normally receives, and the routing key of that edge, if any.
+	framing, key, keyed := g.fullPlan.InjectedInput(in.Role)
+	tap := g.addRole(topology.Role{Kind: topology.KindTap, Records: framing})
 	g.inputsByTap[tap] = in
 	edge := topology.Edge{From: tap, To: in.Role}
 	g.Pipeline.Graph.Edges = append(g.Pipeline.Graph.Edges, edge)
@@ -128,6 +129,7 @@ func (g *testGraph) addExpectation(e Expect) error {
 		}
 	}
 	if !hasPort {
+		// The output of an aggregate comes from its generated second role. For any other role, the name is unchanged.
 		name = g.fullPlan.StateOwner(name)
 	}
 	exp := expectation{Expect: e, ordered: g.fullPlan.PreservesOrder(name)}
@@ -135,7 +137,7 @@ func (g *testGraph) addExpectation(e Expect) error {
 	case !g.Reached[name]:
 	case r.Sink != nil:
 		exp.sink = name
-	case g.fullPlan.SplitsAtPort(name, port):
+	case g.fullPlan.SplitsAtPort(name, port): // An edge added here would take records away from the existing edges.
 		return errorAt(e.Pos, "role %s has send: split, so no edge has all its records: expect them at the roles downstream", name)
 	default:
 		exp.sink = g.addSink(name, port)
@@ -155,10 +157,11 @@ func (g *testGraph) addSink(role, port string) string {
 // expectation at that port or downstream of it.
 func (g *testGraph) expectNoDeadLetters() error {
 	for _, role := range g.file.Pipeline.Graph.Roles() {
-		if !g.Emits(role) || g.fullPlan.Ports(role) == nil {
+		if !g.Emits(role) || g.fullPlan.Ports(role) == nil { // The role sends nothing in this case, or has no ports.
 			continue
 		}
 		deadPort := role + "." + topology.PortDead
+		// covering holds the roles and ports at which an expectation would see this role's dead letters.
 		covering := g.fullPlan.DownstreamOfPort(role, topology.PortDead)
 		covering[deadPort] = true
 		if slices.ContainsFunc(g.testCase.Expects, func(e Expect) bool { return covering[e.Place] }) {
@@ -167,7 +170,8 @@ func (g *testGraph) expectNoDeadLetters() error {
 		if g.fullPlan.SplitsAtPort(role, topology.PortDead) {
 			return errorAt(g.testCase.Pos, "role %s has send: split, so its dead letters show only downstream of %s: add an expectation there", role, deadPort)
 		}
-		g.expectations = append(g.expectations, expectation{Expect: Expect{Pos: g.testCase.Pos, Place: deadPort}, sink: g.addSink(role, topology.PortDead), implicit: true})
+		g.expectations = append(g.expectations, expectation{Expect: Expect{Pos: g.testCase.Pos, Place: deadPort},
+			sink: g.addSink(role, topology.PortDead), implicit: true})
 	}
 	return nil
 }

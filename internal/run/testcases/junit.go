@@ -43,6 +43,7 @@ func FormatJUnit(results []Result) []byte {
 			suite = &junitSuite{Name: res.File}
 			report.Suites = append(report.Suites, suite)
 		}
+		// Took is the duration of the case.
 		c := junitCase{Name: res.Name, Class: res.File, Seconds: fmt.Sprintf("%.3f", res.Took.Seconds())}
 		if len(res.Failures) > 0 {
 			message, _, _ := strings.Cut(res.Failures[0], "\n")

@@ -26,6 +26,7 @@ import (
 func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node.Role, error) {
 	f := p.File()
 	r, reply := f.Roles[name], spec.Reply
+	// An endpoint, or a program with `mode: frame`, gets a whole record as one request. Other programs reply to each line.
 	m := mockHandler{reply: []byte(reply), repliesPerLine: r.HTTP == nil && r.Mode != topology.KindFrame, emitsEmptyReply: r.Mode == topology.KindLine}
 	m.maxRecordBytes = cmp.Or(f.Pipeline.RecordMax, stream.RecordBytesMax)
 	m.failures = &failureInjector{err: mockError(r, spec), numFailures: spec.Fail, calls: make(map[stream.ID]int)}
@@ -40,9 +41,11 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 	r.HTTP = nil
 	r.Exec = nil
 	if r.Mode == topology.KindWhole {
+		// A whole-input role must run a program, so its mock is a shell command that prints the reply.
 		r.Sh = `cat >/dev/null; printf %s "$MOCK_REPLY"`
 		r.Env = map[string]configkey.Secret{"MOCK_REPLY": configkey.Secret(reply)}
 	} else {
+		// Turn the role into a Go step that calls the mock.
 		r.Sh = ""
 		r.Mode = ""
 		r.Step = &step.Settings{Go: name}
@@ -119,5 +122,6 @@ func (m mockHandler) handle(ctx context.Context, r stream.Record, em stream.Emit
 	case len(requests):
 		return stream.Poison(lastErr)
 	}
+	// Only the failed lines become a dead letter. "" omits their line numbers.
 	return stream.PoisonLines(lastErr, bytes.Join(failed, newline), "")
 }

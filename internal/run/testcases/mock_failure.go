@@ -20,13 +20,14 @@ import (
 
 // The first two exit codes, from sysexits.h, tell weir what to do with the record that a program was processing.
 const (
-	exitDataErr  = 65 // dead-letter the record
-	exitTempfail = 75 // retry the record later
-	maxExitCode  = 255
+	exitCodeDataErr  = 65 // dead-letter the record
+	exitCodeTempFail = 75 // retry the record later
+	maxExitCode      = 255
 )
 
 // mockError returns the error that the real role r would produce for a call that fails as m prescribes, or nil if no
-// call fails. Retry delays are cut to a millisecond.
+// call fails. m.Status is the HTTP status or exit code of a failing call, and m.Fail is the number of calls that fail
+// for each record. Retry delays are shortened to a millisecond.
 func mockError(r pipefile.Role, m Mock) error {
 	if m.Status == 0 && m.Fail == 0 {
 		return nil
@@ -36,6 +37,7 @@ func mockError(r pipefile.Role, m Mock) error {
 	}
 	status := cmp.Or(m.Status, http.StatusInternalServerError)
 	resp := &http.Response{StatusCode: status, Status: fmt.Sprint(status, " ", http.StatusText(status))}
+	// Dead and Retry list the statuses for which the role stores a dead letter, or retries the call.
 	err := endpoint.StatusPolicy{Dead: r.HTTP.Dead, Retry: r.HTTP.Retry}.Classify(resp, nil)
 	// The response could be the fault of the record or of the server. Treat it as a real run does while other records
 	// succeed.
@@ -52,11 +54,11 @@ func mockError(r pipefile.Role, m Mock) error {
 func programExitError(r pipefile.Role, code int) error {
 	err := fmt.Errorf("exit %d", code)
 	switch {
-	case slices.Contains(r.OK, code):
+	case slices.Contains(r.OK, code): // OK lists the exit codes that count as success.
 		return nil
-	case code == exitDataErr:
+	case code == exitCodeDataErr:
 		return stream.Poison(err)
-	case code == exitTempfail:
+	case code == exitCodeTempFail:
 		return stream.Retry(time.Millisecond, err)
 	}
 	return err

@@ -51,9 +51,9 @@ type Runner struct {
 // Result is the outcome of one case. The case passed if Failures is empty.
 type Result struct {
 	File, Name string
-	Failures   []string // each is a sentence, optionally followed by a diff
-	Updated    []string // the expected files that were rewritten
-	Took       time.Duration
+	Failures   []string      // each is a sentence, optionally followed by a diff
+	Updated    []string      // the expected files that were rewritten
+	Took       time.Duration // duration of the case
 }
 
 // Check returns an error if a case of the pipeline file at path cannot run here, because a variable, a Go function or
@@ -67,6 +67,7 @@ func (r *Runner) Check(path string, f *pipefile.File, c Case) error {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		role := f.Roles[name]
 		r.protectFiles(kinds.TapTraits(role.Tap).File, kinds.SinkTraits(role.Sink).File)
+		// A role needs its variables and its Go function only if it really runs in this case.
 		if _, mocked := c.Mocks[name]; mocked || !g.Emits(name) || role.Tap != nil {
 			continue
 		}
@@ -123,12 +124,14 @@ func (r *Runner) execute(ctx context.Context, g *testGraph) ([]actualOutput, err
 	testPlan := g.planForTest()
 	sinks := make(map[string]*collectingSink)
 	for _, e := range g.expectations {
+		// Place is the ROLE or ROLE.PORT that the expectation checks.
 		sinks[e.sink] = &collectingSink{name: e.Place, textBySource: make(map[uint64][]byte)}
 	}
 	cfg := node.Config{ID: "test", Memory: nodeMemoryBytes, Conn: newLoopbackConn(), Log: r.Log}
 	env := assemble.Env{Node: cfg.ID, Funcs: r.Funcs, Log: r.Log}
 	for _, def := range g.Pipeline.Roles {
-		if testPlan.Kind(def.Name) == plan.KindTotal { // This role is built together with its aggregate.
+		// KindTotal is the generated second role of an aggregate. It is built together with the first.
+		if testPlan.Kind(def.Name) == plan.KindTotal {
 			continue
 		}
 		role, err := g.buildRole(testPlan, def, dir, env)
@@ -138,12 +141,13 @@ func (r *Runner) execute(ctx context.Context, g *testGraph) ([]actualOutput, err
 		if sink := sinks[def.Name]; sink != nil {
 			role.Sink = sink
 		}
-		rejected, err := kinds.RejectFuncOf(g.file.Roles[def.Name].Sink, g.headerMode())
+		// Apply the checks of the real sink, so that a line which it would reject fails the case.
+		rejectedLines, err := kinds.RejectFuncOf(g.file.Roles[def.Name].Sink, g.headerFidelity())
 		if err != nil {
 			return nil, err
 		}
-		if rejected != nil {
-			role.Sink = validatingSink{role.Sink, rejected}
+		if rejectedLines != nil {
+			role.Sink = validatingSink{role.Sink, rejectedLines}
 		}
 		cfg.Roles = append(cfg.Roles, role)
 	}
@@ -184,7 +188,7 @@ func (g *testGraph) buildRole(testPlan *plan.Plan, r topology.Role, dir string, 
 		return g.buildStubTap(testPlan, r.Name, dir, env)
 	case r.Kind == topology.KindSink:
 		role := node.Role{Name: r.Name, Sink: write.Discard()}
-		if r.Gather == topology.GatherOrder {
+		if r.Gather == topology.GatherOrder { // The real sink restores the input order, so the stub must too.
 			role.Gather = &stream.Gather{Order: true}
 		}
 		return role, nil
@@ -212,8 +216,9 @@ func runToEnd(ctx context.Context, cfg run.Config) error {
 	}
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
-	st, _ := n.Status(stopCtx)                      // The status only adds detail to the error.
-	_ = n.Dismiss(stopCtx, cfg.Pipeline.Name, true) // If the abort fails, the node drains instead.
+	st, _ := n.Status(stopCtx) // The status only adds detail to the error.
+	// Remove the pipeline; true aborts its programs first. If that fails, the node drains instead.
+	_ = n.Dismiss(stopCtx, cfg.Pipeline.Name, true)
 	stop()
 	select {
 	case <-runErr:

@@ -44,20 +44,21 @@ func ColumnsFor(t *kinds.Tap, path string) []string {
 // in the case are first saved to files in dir.
 func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env assemble.Env) (node.Role, error) {
 	in := g.inputsByTap[name]
-	actual := g.file.Roles[name]
-	traits := kinds.TapTraits(actual.Tap)
-	records, _, _ := testPlan.InjectedInput(in.Role)
-	r := pipefile.Role{Tap: &kinds.Tap{File: in.File}, Nodes: 1, Records: records, Origin: actual.Origin}
-	if actual.Tap != nil {
-		r.Tap.CSV = actual.Tap.CSV
-		r.Tap.Dialect = actual.Tap.Dialect
-		r.Tap.Events = actual.Tap.Events
-		r.Tap.JSON = actual.Tap.JSON
+	realRole := g.file.Roles[name]
+	traits := kinds.TapTraits(realRole.Tap)
+	// Use the framing that the role normally receives. Origin adds headers that say where each record came from.
+	framing, _, _ := testPlan.InjectedInput(in.Role)
+	r := pipefile.Role{Tap: &kinds.Tap{File: in.File}, Nodes: 1, Records: framing, Origin: realRole.Origin}
+	if realRole.Tap != nil { // Copy the options that control how the input is parsed.
+		r.Tap.CSV = realRole.Tap.CSV
+		r.Tap.Dialect = realRole.Tap.Dialect
+		r.Tap.Events = realRole.Tap.Events
+		r.Tap.JSON = realRole.Tap.JSON
 		if in.File != "" { // Inline lines are always UTF-8.
-			r.Tap.Encoding = actual.Tap.Encoding
+			r.Tap.Encoding = realRole.Tap.Encoding
 		}
-		r.Tap.Hive = actual.Tap.Hive
-		r.Tap.Columns = ColumnsFor(actual.Tap, in.File)
+		r.Tap.Hive = realRole.Tap.Hive
+		r.Tap.Columns = ColumnsFor(realRole.Tap, in.File)
 	}
 	var err error
 	switch path := filepath.Join(dir, in.Role); {
@@ -70,7 +71,8 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 	default:
 		lines := slices.Clone(in.Lines)
 		for i, line := range lines {
-			if (traits.Messages || traits.Headers) && json.Valid([]byte(line)) { // A message may span several lines.
+			// A tap of requests or broker messages reads each as one record, so JSON that spans lines must stay together.
+			if (traits.Messages || traits.Headers) && json.Valid([]byte(line)) {
 				lines[i] = string(jsonl.ToSingleLine([]byte(strings.TrimSuffix(line, "\n"))))
 			}
 		}
@@ -84,11 +86,11 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 		return node.Role{}, err
 	}
 	var edges []topology.Edge
-	if actual.Tap == nil {
+	if realRole.Tap == nil {
 		edges = append(edges, topology.Edge{From: name, To: in.Role})
 	}
 	role, err := assemble.BuildRole(testPlan.WithRole(name, r, edges...), name, env)
-	role.Cut = nil
+	role.Cut = nil // Cut would rebuild the tap for another framing. The stub keeps the one chosen above.
 	if testPlan.ReceivesJobs(in.Role) {
 		role.Tap = jobIDTap{role.Tap}
 	}
@@ -120,9 +122,9 @@ func (r *jobIDReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	return out, pos, err
 }
 
-// headerMode reports whether the records of the case carry the same headers as in a real run. They do if the case has
+// headerFidelity reports whether the records of the case carry the same headers as in a real run. They do if the case has
 // no mocks and replaces only taps that read local files.
-func (g *testGraph) headerMode() kinds.HeaderFidelity {
+func (g *testGraph) headerFidelity() kinds.HeaderFidelity {
 	for _, in := range g.testCase.Inputs {
 		if t := kinds.TapTraits(g.file.Roles[in.Role].Tap); t.File == "" && len(t.Globs) == 0 || len(g.testCase.Mocks) > 0 {
 			return kinds.UnknownHeaders
@@ -137,6 +139,7 @@ type validatingSink struct {
 	rejectedLines func(*stream.Record) stream.FailedLines
 }
 
+// Write checks the records, and passes them on with seen, the update to the dedup set.
 func (s validatingSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	for i := range records {
 		if lines := s.rejectedLines(&records[i]); len(lines) > 0 {
@@ -148,11 +151,11 @@ func (s validatingSink) Write(ctx context.Context, records []stream.Record, seen
 
 // collectingSink is a sink that stores its records in memory. Call result only after its node has stopped.
 type collectingSink struct {
-	store.NoDedup
-	name string // the role or port, as the expectation names it
+	store.NoDedup        // provides the methods of a sink that stores no dedup set
+	name          string // the role or port, as the expectation names it
 
 	mu           sync.Mutex
-	textBySource map[uint64][]byte // as a file sink would write it
+	textBySource map[uint64][]byte // by the ID of the source partition; the text is what a file sink would write
 	files        []fileRecord
 	totalBytes   int
 	firstReason  string // failure reason of the first dead letter

@@ -42,16 +42,17 @@ type (
 // it. It rejects a case that does not match the pipeline or whose input is missing. If path is a pipe, Load returns no
 // cases, because a pipe cannot be read a second time.
 func Load(path string, f *pipefile.File) ([]Case, error) {
+	// A path such as /dev/stdin is treated like a pipe, even if it leads to a regular file.
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || file.IsPerProcessStream(path) {
 		return nil, err
 	}
 	var all []Case
 	for _, name := range append([]string{path}, siblingTestFiles(path)...) {
-		source, err := readSource(name)
+		source, err := readYAMLFile(name)
 		if err != nil {
 			return nil, err
 		}
-		parsed, err := parseCases(name, source, name != path)
+		parsed, err := parseCases(name, source, name != path) // A sibling file may contain only tests.
 		if err != nil {
 			return nil, err
 		}
@@ -79,9 +80,10 @@ func Load(path string, f *pipefile.File) ([]Case, error) {
 // isWholeFileInput reports whether an input is a regular file that is read as a single record. Such a file need not be
 // text.
 func (g *testGraph) isWholeFileInput(in Input) bool {
-	records, _, _ := g.fullPlan.InjectedInput(in.Role)
+	// Look up the framing in which the role normally receives its input.
+	framing, _, _ := g.fullPlan.InjectedInput(in.Role)
 	info, err := os.Stat(in.File)
-	return err == nil && info.Mode().IsRegular() && records == plan.Files
+	return err == nil && info.Mode().IsRegular() && framing == plan.Files
 }
 
 // parseCases parses the `tests` key of a YAML file. If onlyTests is set, the file must have that key, and its only
@@ -112,8 +114,8 @@ func parseCases(name string, source []byte, onlyTests bool) ([]Case, error) {
 	return *all, nil
 }
 
-// readSource reads a YAML file, up to one byte beyond the size limit, so that the parser can detect an oversized file.
-func readSource(path string) ([]byte, error) {
+// readYAMLFile reads a YAML file, up to one byte beyond the size limit, so that the parser can detect an oversized file.
+func readYAMLFile(path string) ([]byte, error) {
 	f, err := openRegular(path)
 	if err != nil {
 		return nil, errorAt(configkey.Pos{File: path}, "%v", err)

@@ -18,8 +18,8 @@ import (
 type failedLineStore struct {
 	store store.Store
 
-	mu     sync.Mutex
-	ranges map[sourceGeneration]seqRange // lets records without failures skip the store lookup
+	mu           sync.Mutex
+	failedRanges map[sourceGeneration]seqRange // lets records without failures skip the store lookup
 }
 
 // sourceGeneration identifies one generation of a source, within which records have consecutive sequence numbers.
@@ -30,7 +30,7 @@ type seqRange struct{ first, last uint64 }
 
 // openFailedLineStore scans the stored lines to rebuild the in-memory ranges.
 func openFailedLineStore(st store.Store) (*failedLineStore, error) {
-	f := &failedLineStore{store: st, ranges: make(map[sourceGeneration]seqRange)}
+	f := &failedLineStore{store: st, failedRanges: make(map[sourceGeneration]seqRange)}
 	var damaged error
 	err := st.Scan([]byte{keyFailedLine}, []byte{keyFailedLine + 1}, func(k, _ []byte) bool {
 		var id stream.ID
@@ -48,26 +48,27 @@ func (f *failedLineStore) extendRange(id stream.ID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	g := sourceGeneration{id.Source, id.Gen}
-	s, known := f.ranges[g]
+	s, known := f.failedRanges[g]
 	if !known {
 		s.first = id.Seq
 	}
-	f.ranges[g] = seqRange{min(s.first, id.Seq), max(s.last, id.Seq)}
+	f.failedRanges[g] = seqRange{min(s.first, id.Seq), max(s.last, id.Seq)}
 }
 
-// add adds a failed line of a record to the batch. lookup returns the lines in the order of their ordinals.
-func (f *failedLineStore) add(b *store.Batch, id stream.ID, ordinal uint64, line stream.FailedLine) {
+// add adds a failed line of a record to the batch. order is the last part of the key, so lookup returns a record's lines
+// sorted by it.
+func (f *failedLineStore) add(b *store.Batch, id stream.ID, order uint64, line stream.FailedLine) {
 	f.extendRange(id)
 	value := appendString(binary.AppendUvarint(nil, uint64(line.Index)), line.Err.Error())
 	value = appendRecord(value, stream.Out{Body: line.Body, Header: line.Header})
-	b.Set(makeKey(keyFailedLine, id.Source, id.Gen, id.Seq, id.Path, id.Sum, ordinal), value)
+	b.Set(makeKey(keyFailedLine, id.Source, id.Gen, id.Seq, id.Path, id.Sum, order), value) // Path distinguishes the outputs of one source record, and Sum is a checksum of the body.
 }
 
 // lookup returns the failed lines of a record. It ignores id.Sum, because a redelivered record may have a different
 // body, and only the first delivery has taken effect.
 func (f *failedLineStore) lookup(id stream.ID) (lines stream.FailedLines, err error) {
 	f.mu.Lock()
-	s, known := f.ranges[sourceGeneration{id.Source, id.Gen}]
+	s, known := f.failedRanges[sourceGeneration{id.Source, id.Gen}]
 	f.mu.Unlock()
 	if !known || id.Seq < s.first || id.Seq > s.last {
 		return nil, nil
@@ -92,15 +93,15 @@ func (f *failedLineStore) deleteAcked(b *store.Batch, marks []wire.LowWater) {
 	defer f.mu.Unlock()
 	for _, mark := range marks {
 		g := sourceGeneration{mark.Source, mark.Gen}
-		s, known := f.ranges[g]
-		if !known || mark.Next <= s.first {
+		s, known := f.failedRanges[g]
+		if !known || mark.Next <= s.first { // mark.Next is the first sequence number that may be unacked.
 			continue
 		}
 		b.DeleteRange(makeKey(keyFailedLine, mark.Source, mark.Gen, s.first), makeKey(keyFailedLine, mark.Source, mark.Gen, mark.Next))
 		if mark.Next > s.last {
-			delete(f.ranges, g)
+			delete(f.failedRanges, g)
 		} else {
-			f.ranges[g] = seqRange{mark.Next, s.last}
+			f.failedRanges[g] = seqRange{mark.Next, s.last}
 		}
 	}
 }

@@ -12,18 +12,18 @@ import (
 
 // The first byte of each key that this package stores.
 const (
-	keyFormat         = 1 // Config.Format
+	keyFormat         = 1 // the fingerprint of the step's settings (Config.Format)
 	keyRunnerMetadata = 2 // opaque data that the runner stores with the state
 	keyNextEntry      = 3 // the number of the next outbox entry
 	keyDedupSet       = 4 // a segment of the set of records already seen
 	keyFailedLine     = 5 // a line that is to become a dead letter
-	keyOutbox         = 6 // a page of the outbox, the stored queue of output
+	keyOutbox         = 6 // a page (consecutive entries) of the outbox, the stored queue of output
 )
 
 // The kinds of entries in an outbox page.
 const (
-	entryRecord = 0
-	entryStamp  = 1 // an annotation of later positions instead of a record; see Tx.Stamp
+	entryRecord     = 0
+	entryAnnotation = 1 // no record, but bytes that all later output positions carry; see Tx.Annotate
 )
 
 // ErrDamaged means that a store has data that no operator has written, or lacks data that it should have.
@@ -39,7 +39,7 @@ func makeKey(kind byte, numbers ...uint64) []byte {
 }
 
 // entryNumber returns how many outbox entries precede a position. A position is that number in 8 bytes, followed by the
-// latest stamp.
+// latest annotation.
 func entryNumber(pos stream.Position) uint64 {
 	if len(pos) < 8 {
 		return 0
@@ -47,9 +47,9 @@ func entryNumber(pos stream.Position) uint64 {
 	return binary.BigEndian.Uint64(pos)
 }
 
-// StampOf returns the annotation that the last Tx.Stamp before an output position has recorded. It is empty if
-// there was no such call.
-func StampOf(pos stream.Position) []byte { return pos[min(len(pos), 8):] }
+// AnnotationOf returns the bytes that the operator attached to its output with the last Tx.Annotate before a position.
+// The result is empty if there was no such call.
+func AnnotationOf(pos stream.Position) []byte { return pos[min(len(pos), 8):] }
 
 // appendString appends text, preceded by its length as a uvarint.
 func appendString[T string | []byte](dst []byte, text T) []byte {

@@ -34,8 +34,9 @@ const tickInterval = 100 * time.Millisecond
 type Operator interface {
 	// Apply processes new records of one source, in order.
 	Apply(ctx context.Context, tx *Tx, records []stream.Record) error
-	// Advance does a bounded amount of pending work, and is called again as long as it returns more. It is the first
-	// method called. It is also called after each Apply, low-water mark and tick, and at the end of the input.
+	// Advance does a bounded amount of the work that no single record triggers, such as closing windows or expiring keys.
+	// It is called again as long as it returns more. It is the first method called. It is also called after each Apply,
+	// low-water mark and tick, and at the end of the input.
 	Advance(ctx context.Context, tx *Tx) (more bool, err error)
 }
 
@@ -43,19 +44,19 @@ type Operator interface {
 // goroutine.
 type Windowed interface {
 	Watermark() *state.Watermark
-	// WarnOfLoss is called when the role stops and its store is not durable, so that open windows will be lost.
+	// WarnOfLoss logs that the open windows will be lost. It is called when the role stops and its store is not durable.
 	WarnOfLoss()
 }
 
 // Config describes the role in which an operator runs. All fields except HoldAcks and UntilAck are required.
 type Config struct {
 	Role     string
-	Format   string                 // identifies the meaning of the state; a store that was written with another format is rejected
+	Format   string                 // a fingerprint of the settings that shape the state; a store that was written with another is rejected
 	HasEdge  func(port string) bool // reports whether an edge starts at the named output port
 	Kept     func() bool            // reports whether the store is durable, so that it survives this node
 	HoldAcks bool                   // ack a record only when its output is acked, because the output may be lost with the store
-	// UntilAck is the name prefix of headers that become invalid when their record is acked. The output keeps such headers
-	// only if HoldAcks is set.
+	// UntilAck is a prefix of header names. Those headers, such as a job's ID, are valid only until their input record is
+	// acked. So they are removed from the output, unless HoldAcks delays that ack.
 	UntilAck string
 }
 
@@ -79,13 +80,13 @@ type instance struct {
 	operator     Operator
 	tx           Tx
 
-	mu             sync.Mutex
-	writes         uint64                   // counts Write calls, to detect records that overtake the end of the input
-	inputEnded     bool                     // all input has arrived
-	inputReopened  bool                     // records have arrived after the end, and no reader has been opened since
-	needsAdvance   bool                     // something has happened since the last Advance started
-	newLowWater    map[uint64]wire.LowWater // low-water marks received since the last Advance started, by source
-	runnerMetadata []byte                   // cached copy of the value under keyRunnerMetadata
+	mu              sync.Mutex
+	writeCount      uint64                   // counts Write calls, so that a signal of the end of the input is ignored if a Write followed it
+	inputEnded      bool                     // all input has arrived
+	inputReopened   bool                     // records have arrived after the end of the input, and the tap has not been reopened since
+	needsAdvance    bool                     // something has happened since the last Advance started
+	pendingLowWater map[uint64]wire.LowWater // low-water marks received since the last Advance started, by source
+	runnerMetadata  []byte                   // cached copy of the value under keyRunnerMetadata
 }
 
 // errFormatMismatch rejects a store that holds the state of a step with different settings.
@@ -102,7 +103,7 @@ func New(st store.Store, op Operator, cfg Config) (stream.SpoolTap, stream.Sink,
 		return nil, nil, &stream.ConfigError{Err: errFormatMismatch}
 	}
 	inst := &instance{
-		cfg: cfg, store: st, operator: op, needsAdvance: true, newLowWater: make(map[uint64]wire.LowWater),
+		cfg: cfg, store: st, operator: op, needsAdvance: true, pendingLowWater: make(map[uint64]wire.LowWater),
 		advanceRequested: make(chan struct{}, 1), lateRecords: make(chan struct{}, 1), operatorLock: make(chan struct{}, 1),
 	}
 	if inst.outbox, err = openOutbox(st); err != nil {
@@ -115,7 +116,7 @@ func New(st store.Store, op Operator, cfg Config) (stream.SpoolTap, stream.Sink,
 		return nil, nil, err
 	}
 	inst.ctx, inst.cancel = context.WithCancelCause(context.Background())
-	inst.tx = Tx{inst: inst, nextEntry: inst.outbox.committed}
+	inst.tx = Tx{inst: inst, nextEntry: inst.outbox.committedUpTo}
 	return &outboxTap{inst}, &operatorSink{instance: inst, formatStored: hasFormat, dedupSegments: make(map[uint64]uint64)}, nil
 }
 
@@ -141,10 +142,10 @@ func (inst *instance) advanceIfNeeded(ctx context.Context) error {
 	inst.mu.Lock()
 	more, ended := inst.needsAdvance, inst.inputEnded
 	var marks []wire.LowWater
-	for _, m := range inst.newLowWater {
+	for _, m := range inst.pendingLowWater {
 		marks = append(marks, m)
 	}
-	clear(inst.newLowWater)
+	clear(inst.pendingLowWater)
 	inst.needsAdvance = false
 	inst.mu.Unlock()
 	for ; more; marks = nil {
@@ -159,7 +160,7 @@ func (inst *instance) advanceIfNeeded(ctx context.Context) error {
 			return err
 		}
 	}
-	inst.outbox.setComplete(ended)
+	inst.outbox.setComplete(ended) // Once the input has ended, no more output follows.
 	return nil
 }
 

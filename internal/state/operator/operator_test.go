@@ -16,7 +16,7 @@ import (
 )
 
 // echoOperator emits each record unchanged, and writes a key to show that it has state. It fails the body "bad", and
-// calls Tx.Stamp for the body "stamp".
+// calls Tx.Annotate for the body "stamp".
 type echoOperator struct{}
 
 func (echoOperator) Advance(context.Context, *Tx) (bool, error) { return false, nil }
@@ -27,7 +27,7 @@ func (echoOperator) Apply(_ context.Context, tx *Tx, rs []stream.Record) error {
 		case "bad":
 			tx.FailLine(i, stream.FailedLine{Index: 3, Body: r.Body, Err: errors.New("it is bad")})
 		case "stamp":
-			tx.Stamp(r.Body)
+			tx.Annotate(r.Body)
 		default:
 			tx.Set([]byte("used"), nil)
 			tx.Emit(r.Out)
@@ -136,7 +136,7 @@ func TestOutputContinuesAfterRestart(t *testing.T) {
 		pos = h.expectNext(reader, "d", nil)
 		h.expectNext(reader, "", io.EOF)
 		h.tap.Forget(pos)
-		if stamp, pages := StampOf(pos), h.countKeys(keyOutbox); string(stamp) != "stamp" || pages > 0 {
+		if stamp, pages := AnnotationOf(pos), h.countKeys(keyOutbox); string(stamp) != "stamp" || pages > 0 {
 			h.Errorf("the last position has the stamp %q, and %d pages are left", stamp, pages)
 		}
 		if _, _, err := New(h.store, echoOperator{}, Config{Format: "two"}); !errors.Is(err, errFormatMismatch) {

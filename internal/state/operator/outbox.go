@@ -11,8 +11,8 @@ import (
 )
 
 // maxUnreadBytes is how much committed output may wait for the tap before the operator blocks. It equals two of a
-// sink's largest batches. Output that has been read but not acked does not count: the tap's window already bounds it,
-// and a buffering sink may need more records before it acks.
+// sink's largest batches. Output that has been read but not acked does not count: the limit on unacked records already
+// bounds it, and a buffering sink may need more records before it acks.
 const maxUnreadBytes = 8 << 20
 
 // outbox tracks the queue of an operator's output. The operator commits entries to the store together with its state,
@@ -23,16 +23,16 @@ type outbox struct {
 	spaceFreed  chan struct{} // signals the operator
 	acksChanged chan struct{} // signals runAckLoop
 
-	mu          sync.Mutex
-	committed   uint64       // all entries below this number are committed
-	read        uint64       // all entries below this number have been read by the tap
-	acked       uint64       // all entries below this number are acked
-	deleted     uint64       // all entries below this number may have been deleted
-	flushAt     uint64       // an upstream role waits for the acks of the entries below this number; 0 if none does
-	complete    bool         // the input has ended, and all its output is committed
-	unread      []pageInfo   // the pages that were committed by this instance and not completely read
-	unreadBytes int          // the total size of unread
-	delayedAcks []delayedAck // in order of their end
+	mu            sync.Mutex
+	committedUpTo uint64       // all entries below this number are committed
+	readUpTo      uint64       // all entries below this number have been read by the tap
+	ackedUpTo     uint64       // all entries below this number are acked
+	deletedUpTo   uint64       // all entries below this number may have been deleted
+	flushUpTo     uint64       // an upstream role waits for the acks of the entries below this number; 0 if none does
+	complete      bool         // the input has ended, and all its output is committed
+	unreadPages   []pageInfo   // the pages that were committed since the outbox was opened, and are not completely read
+	unreadBytes   int          // the total size of unreadPages
+	delayedAcks   []delayedAck // in order of their end
 }
 
 // pageInfo describes a page: consecutive entries that are stored under one key.
@@ -49,13 +49,13 @@ type delayedAck struct {
 
 func openOutbox(st store.Store) (*outbox, error) {
 	next, _, err := st.Get([]byte{keyNextEntry})
-	return &outbox{committed: entryNumber(next), readable: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), acksChanged: make(chan struct{}, 1)}, err
+	return &outbox{committedUpTo: entryNumber(next), readable: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), acksChanged: make(chan struct{}, 1)}, err
 }
 
 // awaitCapacity blocks until less than maxUnreadBytes of output is unread, or ctx is done.
 func (o *outbox) awaitCapacity(ctx context.Context) error {
 	for {
-		if bytes, _ := o.backlog(); bytes < maxUnreadBytes {
+		if bytes, _ := o.unreadOutput(); bytes < maxUnreadBytes {
 			return context.Cause(ctx)
 		}
 		select {
@@ -66,12 +66,12 @@ func (o *outbox) awaitCapacity(ctx context.Context) error {
 	}
 }
 
-// backlog returns how many bytes this instance has committed that are still unread, and whether any entry is unread,
-// including those of earlier instances.
-func (o *outbox) backlog() (bytes int, hasUnread bool) {
+// unreadOutput returns how many of the bytes committed since the outbox was opened are unread, and whether any entry is
+// unread, including those from before it was opened.
+func (o *outbox) unreadOutput() (bytes int, hasUnread bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.unreadBytes, o.read < o.committed
+	return o.unreadBytes, o.readUpTo < o.committedUpTo
 }
 
 // addCommitted records newly committed pages, and wakes the reader.
@@ -79,9 +79,9 @@ func (o *outbox) addCommitted(pages []pageInfo) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, p := range pages {
-		o.unread = append(o.unread, p)
+		o.unreadPages = append(o.unreadPages, p)
 		o.unreadBytes += p.bytes
-		o.committed = p.end
+		o.committedUpTo = p.end
 		wait.Notify(o.readable)
 	}
 }
@@ -100,8 +100,8 @@ func (o *outbox) setComplete(complete bool) {
 func (o *outbox) requestFlush() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.flushAt == 0 {
-		o.flushAt = o.committed
+	if o.flushUpTo == 0 {
+		o.flushUpTo = o.committedUpTo
 	}
 	wait.Notify(o.readable)
 }
@@ -112,10 +112,10 @@ func (o *outbox) awaitEntry(ctx context.Context, n uint64) error {
 	for {
 		o.mu.Lock()
 		o.setReadLocked(n)
-		available, complete := n < o.committed, o.complete
-		shouldFlush := o.flushAt > 0 && n >= o.flushAt
+		available, complete := n < o.committedUpTo, o.complete
+		shouldFlush := o.flushUpTo > 0 && n >= o.flushUpTo
 		if shouldFlush {
-			o.flushAt = 0
+			o.flushUpTo = 0
 		}
 		o.mu.Unlock()
 		if shouldFlush {
@@ -129,7 +129,7 @@ func (o *outbox) awaitEntry(ctx context.Context, n uint64) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		}
-		doneWaiting := stream.Starved(ctx)
+		doneWaiting := stream.Starved(ctx) // Counts the wait as idle time in the role's statistics.
 		select {
 		case <-o.readable:
 		case <-ctx.Done():
@@ -139,10 +139,10 @@ func (o *outbox) awaitEntry(ctx context.Context, n uint64) error {
 }
 
 func (o *outbox) setReadLocked(n uint64) {
-	o.read = n
-	for len(o.unread) > 0 && o.unread[0].end <= n {
-		o.unreadBytes -= o.unread[0].bytes
-		o.unread = o.unread[1:]
+	o.readUpTo = n
+	for len(o.unreadPages) > 0 && o.unreadPages[0].end <= n {
+		o.unreadBytes -= o.unreadPages[0].bytes
+		o.unreadPages = o.unreadPages[1:]
 		wait.Notify(o.spaceFreed)
 	}
 }
@@ -152,23 +152,24 @@ func (o *outbox) seek(n uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.setReadLocked(n)
-	return n <= o.committed
+	return n <= o.committedUpTo
 }
 
-// markDeleted is told that no future reader starts below entry n, and returns the range of entries that the caller may
-// delete. It spares entries that the current reader has not read yet, because that reader may have started below n.
-func (o *outbox) markDeleted(n uint64) (from, to uint64) {
+// takeDeletableRange returns the entries [from, to) that the caller may delete, given that no future reader starts
+// below entry n. It spares entries that the current reader has not read yet, because that reader may have started
+// below n.
+func (o *outbox) takeDeletableRange(n uint64) (from, to uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	from = o.deleted
-	o.deleted = max(from, min(n, o.read))
-	return from, o.deleted
+	from = o.deletedUpTo
+	o.deletedUpTo = max(from, min(n, o.readUpTo))
+	return from, o.deletedUpTo
 }
 
 func (o *outbox) setAcked(n uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.acked = max(o.acked, n)
+	o.ackedUpTo = max(o.ackedUpTo, n)
 	wait.Notify(o.acksChanged)
 }
 
@@ -176,7 +177,7 @@ func (o *outbox) setAcked(n uint64) {
 func (o *outbox) delayAck(ack func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.delayedAcks = append(o.delayedAcks, delayedAck{o.committed, ack})
+	o.delayedAcks = append(o.delayedAcks, delayedAck{o.committedUpTo, ack})
 	wait.Notify(o.acksChanged)
 }
 
@@ -190,7 +191,7 @@ func (o *outbox) runAckLoop(ctx context.Context) {
 		}
 		var ready []func()
 		o.mu.Lock()
-		for len(o.delayedAcks) > 0 && o.delayedAcks[0].end <= o.acked {
+		for len(o.delayedAcks) > 0 && o.delayedAcks[0].end <= o.ackedUpTo {
 			ready = append(ready, o.delayedAcks[0].ack)
 			o.delayedAcks = o.delayedAcks[1:]
 		}

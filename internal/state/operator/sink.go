@@ -19,12 +19,12 @@ import (
 // stream.Sink and state.StepSink.
 type operatorSink struct {
 	*instance
-	formatStored  bool              // the store contains Config.Format
+	formatStored  bool              // the store contains Config.Format, the fingerprint of the step's settings
 	dedupSegments map[uint64]uint64 // how many segments of the dedup set are stored, by source
 
 	// Prepare sets the two fields below for the next Write.
-	origins       []string
-	canDeadLetter bool
+	inputLocations []string
+	canDeadLetter  bool
 }
 
 // Run advances the operator until ctx is done, or the operator or the store fails.
@@ -58,15 +58,15 @@ func (s *operatorSink) Load(ctx context.Context, source uint64) (seen []byte, er
 		return true
 	})
 	if err != nil {
-		return nil, stream.Retry(0, s.failAndWait(ctx, err))
+		return nil, stream.Retry(0, s.failAndWait(ctx, err)) // 0 leaves the retry delay to the caller.
 	}
 	return seen, nil
 }
 
-// Prepare precedes each Write. It provides the input location (stream.HeaderAt) of each record, and whether there is
+// Prepare precedes each Write. It provides the location in the input at which each record starts, and whether there is
 // somewhere to store dead letters.
-func (s *operatorSink) Prepare(origins []string, canDeadLetter bool) {
-	s.origins = origins
+func (s *operatorSink) Prepare(locations []string, canDeadLetter bool) {
+	s.inputLocations = locations
 	s.canDeadLetter = canDeadLetter
 }
 
@@ -93,14 +93,16 @@ func (s *operatorSink) Write(ctx context.Context, records []stream.Record, seen 
 // applyRecords adds to tx the effect of the records and the update of the dedup set.
 func (s *operatorSink) applyRecords(ctx context.Context, tx *Tx, records []stream.Record, seen stream.Seen) error {
 	tx.records = records
-	tx.origins = s.origins
+	tx.inputLocations = s.inputLocations
 	if err := s.operator.Apply(ctx, tx, records); err != nil {
 		return err
 	}
 	if tx.firstLineErr != nil && !s.canDeadLetter {
 		return stream.Poison(tx.firstLineErr) // Nothing is committed, so the run can resume once the input is fixed.
 	}
-	if tx.wroteState && !s.formatStored { // As long as every line has failed, the user can still correct the settings.
+	// Once the store has state, bind it to the step's settings. Until then, as when every line has failed, the user can
+	// still correct them.
+	if tx.wroteState && !s.formatStored {
 		tx.batch.Set([]byte{keyFormat}, []byte(s.cfg.Format))
 		s.formatStored = true
 	}
@@ -119,7 +121,7 @@ func (s *operatorSink) applyRecords(ctx context.Context, tx *Tx, records []strea
 func (s *operatorSink) afterWrite() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.writes++
+	s.writeCount++
 	if s.inputEnded {
 		s.inputEnded = false
 		s.inputReopened = true
@@ -142,7 +144,7 @@ func (s *operatorSink) Failed(id stream.ID) (stream.FailedLines, error) {
 // HoldsAcks reports whether a record is acked only when its output is.
 func (s *operatorSink) HoldsAcks() bool { return s.cfg.HoldAcks }
 
-// AfterOutput calls ack once all output committed so far is acked.
+// AfterOutput delays an ack: it calls ack once all output committed so far is acked.
 func (s *operatorSink) AfterOutput(ack func()) { s.outbox.delayAck(ack) }
 
 // AskFlush passes on an upstream role's request for acks, so that downstream sinks flush their buffers.
@@ -153,7 +155,7 @@ func (s *operatorSink) LowWater(mark wire.LowWater) {
 	mark.Position = bytes.Clone(mark.Position)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newLowWater[mark.Source] = mark
+	s.pendingLowWater[mark.Source] = mark
 	s.requestAdvanceLocked()
 }
 
@@ -165,6 +167,7 @@ func (s *operatorSink) Watermark() *state.Watermark {
 	return nil
 }
 
+// Dropped returns how many lines the operator has dropped as duplicates.
 func (s *operatorSink) Dropped() uint64 { return s.droppedLines.Load() }
 
 // Missing implements fieldpath.MissingCounter. It returns the operator's counts of lines that lacked a field.
@@ -179,7 +182,7 @@ func (s *operatorSink) Missing() []fieldpath.Count {
 // unless bad input has ended the run.
 func (s *operatorSink) Close() error {
 	s.cancel(context.Canceled)
-	if op, ok := s.operator.(Windowed); ok && !s.cfg.Kept() && !stream.IsPoison(context.Cause(s.ctx)) {
+	if op, ok := s.operator.(Windowed); ok && !s.cfg.Kept() && !stream.IsPoison(context.Cause(s.ctx)) { // Kept reports durability, and a poison error means bad input.
 		op.WarnOfLoss()
 	}
 	return nil

@@ -23,22 +23,23 @@ func (t *outboxTap) Open(_ context.Context, _ string, pos stream.Position) (stre
 		return nil, ErrDamaged
 	}
 	t.outbox.setAcked(n)
-	t.Cut()
-	return &outboxReader{instance: t.instance, next: n, pos: append(make([]byte, 8), StampOf(pos)...)}, nil
+	t.Cut() // The new reader covers any records that arrived after the end of the input.
+	return &outboxReader{instance: t.instance, next: n, pos: append(make([]byte, 8), AnnotationOf(pos)...)}, nil
 }
 
 // End signals that all input has arrived.
 func (t *outboxTap) End() { t.Ending()() }
 
-// Ending returns a function that signals the end of the input, unless the sink has received records since this call.
+// Ending prepares to end the input. It returns a function that signals the end, unless the sink has received records
+// since Ending was called. That prevents a stale decision from ending input that has just resumed.
 func (t *outboxTap) Ending() func() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	writes := t.writes
+	writes := t.writeCount
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if !t.inputEnded && t.writes == writes {
+		if !t.inputEnded && t.writeCount == writes {
 			t.inputEnded = true
 			t.inputReopened = false
 			t.requestAdvanceLocked()
@@ -52,35 +53,39 @@ func (t *outboxTap) Late() <-chan struct{} { return t.lateRecords }
 // Kept reports whether the store is durable.
 func (t *outboxTap) Kept() bool { return t.cfg.Kept() }
 
-// Periodic returns true, so that a departing node reads the outbox to its end.
+// Periodic reports whether there is output before the input ends. It returns true, so that a departing node reads the
+// outbox to its end.
 func (t *outboxTap) Periodic() bool { return true }
 
-// Cut would end the current period, but an operator has no periods. It only clears the flag for reopened input.
+// Cut ends the current period of a periodic role. An operator has no periods, so Cut only clears inputReopened, which
+// says that records have arrived after the end of the input.
 func (t *outboxTap) Cut() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.inputReopened = false
 }
 
-// Holds reports whether there is open input, and whether there is unread output. Records that arrived after the end
-// count as open input even if they have no output yet, because a window emits their rows only at the next end.
+// Holds reports the unfinished work: whether input awaits a result, and whether output is unread. Records that arrived
+// after the end of the input await a result even if they have no output yet, because a windowing step emits their rows
+// only when the input ends again.
 func (t *outboxTap) Holds() (openInput, unreadOutput bool) {
-	_, unreadOutput = t.outbox.backlog()
+	_, unreadOutput = t.outbox.unreadOutput()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.inputReopened, unreadOutput
 }
 
-// Waits returns zero values, because an operator applies its input immediately and none is queued for a program.
+// Waits returns, for status output, the input that is queued for a program. There is none, because an operator applies
+// its input immediately.
 func (t *outboxTap) Waits() (bytes int64, schedule, failure string) { return 0, "", "" }
 
 // Forget deletes the outbox pages before a position, from which no reader will start again.
 func (t *outboxTap) Forget(pos stream.Position) {
 	t.outbox.setAcked(entryNumber(pos))
-	if from, to := t.outbox.markDeleted(entryNumber(pos)); from < to {
+	if from, to := t.outbox.takeDeletableRange(entryNumber(pos)); from < to {
 		var b store.Batch
-		b.DeleteRange(makeKey(keyOutbox, from+1), makeKey(keyOutbox, to+1))
-		_ = t.commitOrStop(&b) // The sink's Run reports the error.
+		b.DeleteRange(makeKey(keyOutbox, from+1), makeKey(keyOutbox, to+1)) // A page's key is the number that follows its last entry.
+		_ = t.commitOrStop(&b)                                              // The sink's Run reports the error.
 	}
 }
 
@@ -117,7 +122,7 @@ func (t *outboxTap) commitOrStop(b *store.Batch) error {
 type outboxReader struct {
 	*instance
 	next   uint64          // the number of the next entry
-	pos    stream.Position // next in 8 bytes, followed by the latest stamp (see Tx.Stamp)
+	pos    stream.Position // next in 8 bytes, followed by the latest annotation (see Tx.Annotate)
 	buffer []byte          // the current page
 	page   valueDecoder    // decodes buffer, and is positioned at the next entry
 }
@@ -138,9 +143,9 @@ func (r *outboxReader) Next(ctx context.Context) (stream.Out, stream.Position, e
 	}
 	r.next++
 	binary.BigEndian.PutUint64(r.pos, r.next)
-	if kind == entryStamp {
+	if kind == entryAnnotation {
 		r.pos = append(r.pos[:8], out.Body...)
-		return stream.Out{}, r.pos, stream.ErrGap
+		return stream.Out{}, r.pos, stream.ErrGap // The entry uses up a sequence number, but has no record.
 	}
 	if out.Port != "" && !r.cfg.HasEdge(out.Port) { // The graph has changed since the commit.
 		return stream.Out{}, r.pos, stream.ErrGap
@@ -170,5 +175,6 @@ func (r *outboxReader) loadPage() error {
 // Acked implements stream.AckedReader.
 func (r *outboxReader) Acked(pos stream.Position) { r.outbox.setAcked(entryNumber(pos)) }
 
+// Done ignores the outcome of a single record, because Acked receives the cumulative position.
 func (r *outboxReader) Done(stream.Position, error) {}
 func (r *outboxReader) Close() error                { return nil }

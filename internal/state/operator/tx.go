@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// targetPageBytes is the size at which a page of output is sealed. Small outputs share a page, so that they do not
-	// cost one key each.
+	// targetPageBytes is the size at which a page is sealed. A page holds consecutive output entries under one key, so that
+	// small outputs do not cost one key each.
 	targetPageBytes = 64 << 10
 	// maxReasonBytes limits the reason header of a line that is emitted on the port `dead`. All headers of a record
 	// together are limited to 4 KiB.
@@ -23,8 +23,8 @@ const (
 // that call, which are committed atomically when the call returns.
 //
 // Reads see only what earlier transactions have committed, not this one's writes. An operator's keys must begin with a
-// byte of 'A' or greater, because lower ones are reserved for this package. All arguments are copied. Get, Scan, At and
-// HasEdge are safe for concurrent use.
+// byte of 'A' or greater, because lower ones are reserved for this package. All arguments are copied. Get, Scan,
+// At and HasEdge are safe for concurrent use.
 type Tx struct {
 	inst       *instance
 	batch      store.Batch
@@ -34,13 +34,13 @@ type Tx struct {
 	openPage    []byte     // the encoded output that has not been added to batch yet
 	sealedPages []pageInfo // the pages of output in batch
 
-	records      []stream.Record // the records passed to Apply
-	origins      []string        // the stream.HeaderAt of each record
-	firstLineErr error           // the reason of the first failed line that was stored
-	failedLines  uint64          // how many failed lines were stored
-	droppedLines uint64
-	inputEnded   bool
-	lowWater     []wire.LowWater
+	records         []stream.Record // the records passed to Apply
+	inputLocations  []string        // where in the input each record starts
+	firstLineErr    error           // the reason of the first failed line that was stored
+	failedLineCount uint64          // how many failed lines were stored
+	droppedLines    uint64
+	inputEnded      bool
+	lowWater        []wire.LowWater
 }
 
 // Get returns the value of a key.
@@ -67,10 +67,10 @@ func (tx *Tx) DeleteRange(from, to []byte) { tx.batch.DeleteRange(from, to) }
 // Size returns how many bytes the transaction would commit.
 func (tx *Tx) Size() int { return tx.batch.Size() + len(tx.openPage) }
 
-// At returns where in the input the i-th record of Apply begins (its stream.HeaderAt), or "" if that is unknown.
+// At returns the input location at which the i-th record of Apply starts, or "" if that is unknown.
 func (tx *Tx) At(i int) string {
-	if i < len(tx.origins) {
-		return tx.origins[i]
+	if i < len(tx.inputLocations) {
+		return tx.inputLocations[i]
 	}
 	return ""
 }
@@ -87,6 +87,8 @@ func (tx *Tx) HasEdge(port string) bool { return tx.inst.cfg.HasEdge(port) }
 
 // Emit adds a record to the output. The record must be within weir's size limits.
 func (tx *Tx) Emit(out stream.Out) {
+	// Headers whose names begin with UntilAck, such as a job's ID, are valid only until the input record is acked. Remove
+	// them, unless HoldAcks delays that ack until the output is acked.
 	if cfg := &tx.inst.cfg; cfg.UntilAck != "" && !cfg.HoldAcks {
 		out.Header = maps.Clone(out.Header)
 		maps.DeleteFunc(out.Header, func(name, _ string) bool { return strings.HasPrefix(name, cfg.UntilAck) })
@@ -97,9 +99,11 @@ func (tx *Tx) Emit(out stream.Out) {
 // CountDropped counts lines that the operator has dropped as duplicates.
 func (tx *Tx) CountDropped(lines uint64) { tx.droppedLines += lines }
 
-// Stamp attaches an annotation of at most 1 KiB to the output stream. It adds an entry without a record, whose position
-// and all later positions carry the annotation. Downstream roles extract it with StampOf.
-func (tx *Tx) Stamp(annotation []byte) { tx.appendEntry(entryStamp, stream.Out{Body: annotation}) }
+// Annotate attaches at most 1 KiB of metadata to the output stream. It adds an entry without a record, whose position
+// and all later positions carry the annotation. Downstream roles extract it with AnnotationOf.
+func (tx *Tx) Annotate(annotation []byte) {
+	tx.appendEntry(entryAnnotation, stream.Out{Body: annotation})
+}
 
 // FailLine makes a dead letter of a line of the i-th record of Apply. If the port `dead` has an edge, the line is
 // emitted there. Otherwise it is stored until its record is acked.
@@ -112,8 +116,8 @@ func (tx *Tx) FailLine(i int, line stream.FailedLine) {
 	if tx.firstLineErr == nil {
 		tx.firstLineErr = line.Err
 	}
-	tx.inst.failedLines.add(&tx.batch, r.ID, tx.failedLines, line)
-	tx.failedLines++
+	tx.inst.failedLines.add(&tx.batch, r.ID, tx.failedLineCount, line)
+	tx.failedLineCount++
 }
 
 // deadLetterHeaders returns the headers for a line that is emitted on the port `dead`. They describe the failure, and

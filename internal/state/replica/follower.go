@@ -73,7 +73,7 @@ func (r *Replica) acceptOwner(ctx context.Context, s *followerSession, hello fra
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
 	r.updateAndNotify(func() {
-		if hello.Number < max(r.group.Epoch, r.meta.Epoch) {
+		if hello.Number < max(r.group.Epoch, r.meta.Epoch) { // In a hello, Number is the owner's epoch.
 			err = errStaleEpoch
 			return
 		}
@@ -84,6 +84,7 @@ func (r *Replica) acceptOwner(ctx context.Context, s *followerSession, hello fra
 		return frame{}, err
 	}
 	r.replaceSession(s)
+	// The welcome carries the ID of this node's store, the owner's version (From) and this node's version (To).
 	welcome := frame{frameHeader: frameHeader{Type: frameWelcome, Number: r.self.Store, From: hello.To, To: r.meta.Version}}
 	// If the owner lacks exactly the last commit, send that commit back.
 	if r.lastCommit.isCommitBetween(welcome.From, welcome.To) {
@@ -107,11 +108,11 @@ func (r *Replica) applyFrame(ctx context.Context, s *followerSession, f frame) e
 	switch {
 	case r.session != s:
 		return errStaleEpoch
-	case f.Type == frameFlush:
+	case f.Type == frameFlush: // Serve echoes the frame, which acknowledges all earlier ones.
 		return nil
 	case f.Type == frameCommit && s.copying, f.Type == frameCopyChunk && s.copying:
 		return r.stopOnError(r.cfg.Local.WriteStaging(ctx, f.batch))
-	case f.Type == frameCommit && f.From == r.meta.Version:
+	case f.Type == frameCommit && f.From == r.meta.Version: // A commit changes version From into version To.
 		return r.applyCommit(ctx, f)
 	case f.Type == frameCopyBegin:
 		s.copying = true

@@ -23,9 +23,9 @@ type frame struct {
 
 type frameHeader struct {
 	Type     frameType
-	Number   uint64 // in a hello, the owner's epoch; in a welcome, the ID of the follower's store
-	From, To store.Version
-	Size     uint32 // of the batch, in bytes
+	Number   uint64        // in a hello, the owner's epoch; in a welcome, the ID of the follower's store
+	From, To store.Version // versions of the store's content; the frame types below give their meaning
+	Size     uint32        // of the batch, in bytes
 }
 
 // frameType is the kind of a frame. A future version of the protocol must begin with a different type.

@@ -28,7 +28,8 @@ type Change struct {
 type ChangeKind uint8
 
 const (
-	// BindStore records the store ID of a new shard's owner. Nothing is committed before that.
+	// BindStore records in the log the store ID of a new shard's owner, which the log knows only by its node. The owner
+	// commits nothing before that.
 	BindStore ChangeKind = iota + 1
 	// CopyComplete makes the candidate the backup, and replaces any previous backup.
 	CopyComplete

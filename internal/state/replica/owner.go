@@ -20,24 +20,24 @@ var ErrDeposed = errors.New("this node no longer owns the state")
 //
 // One commit is in flight at a time:
 //
-//  1. The owner pins the view that reads use, which hides the commit from them.
+//  1. The owner pins the view, the snapshot that reads use, which hides the commit from them.
 //  2. It queues the batch for each follower, and writes the batch to its own store.
 //  3. It waits until every follower that the Raft log could promote has acknowledged the batch.
 //  4. It unpins the view.
 //
 // So reads see only commits that would survive a failover. If a commit fails or is abandoned, the owner steps down.
 type Owner struct {
-	r          *Replica
-	done       chan struct{}
-	commitSlot chan struct{} // a semaphore with one slot, which is taken during a commit
+	r         *Replica
+	done      chan struct{}
+	commitSem chan struct{} // a semaphore with capacity 1, held during a commit
 
 	// The fields below are protected by r.mu.
 	ready bool             // the backup is known to have the same content, so the store may be used
-	peers map[string]*peer // by node
+	peers map[string]*peer // the senders that replicate to the followers, by node
 }
 
 func newOwner(r *Replica) *Owner {
-	return &Owner{r: r, done: make(chan struct{}), commitSlot: make(chan struct{}, 1), peers: make(map[string]*peer)}
+	return &Owner{r: r, done: make(chan struct{}), commitSem: make(chan struct{}, 1), peers: make(map[string]*peer)}
 }
 
 // Done returns a channel that is closed when another node owns the shard, a commit was abandoned, or the replica
@@ -67,7 +67,7 @@ func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
 		return err
 	}
 	select {
-	case o.commitSlot <- struct{}{}:
+	case o.commitSem <- struct{}{}:
 	case <-o.done:
 		return ErrDeposed
 	case <-ctx.Done():
@@ -76,9 +76,9 @@ func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
 	}
 	b = b.Clone()
 	result := make(chan error, 1)
-	go func() { // exits with the commit; run waits for that by taking commitSlot
-		result <- o.commitHidden(ctx, b)
-		<-o.commitSlot
+	go func() { // exits with the commit; run waits for that by taking commitSem
+		result <- o.commitWithPinnedView(ctx, b)
+		<-o.commitSem
 	}()
 	select {
 	case err := <-result:
@@ -91,8 +91,8 @@ func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
 	}
 }
 
-// commitHidden commits a batch, and hides it from reads until all required copies have it.
-func (o *Owner) commitHidden(ctx context.Context, b *store.Batch) error {
+// commitWithPinnedView commits a batch, and hides it from reads until all required copies have it.
+func (o *Owner) commitWithPinnedView(ctx context.Context, b *store.Batch) error {
 	err := o.r.cfg.Local.PinView()
 	if err != nil {
 		return o.r.stopOnError(err)
@@ -112,9 +112,9 @@ func (o *Owner) replicateAndWait(ctx context.Context, b *store.Batch) error {
 	}
 	err := o.withWriteLock(func() error {
 		from := o.r.meta.Version
-		return o.appendCommit(ctx, b, store.Version{Commits: from.Commits + 1, Tag: rand.Uint64()})
+		return o.appendCommit(ctx, b, store.Version{Commits: from.Commits + 1, Tag: rand.Uint64()}) // The random Tag distinguishes two owners' commits with the same number.
 	})
-	if err != nil || o.r.cfg.Bugs.AckBeforeCopy {
+	if err != nil || o.r.cfg.Bugs.AckBeforeCopy { // A planted bug skips the wait for the backup.
 		return err
 	}
 	return o.waitUntil(ctx, o.followersInSyncLocked)
@@ -143,16 +143,16 @@ func (o *Owner) canCommitLocked() bool {
 	return o.r.meta.Version.Commits > 0 || g.Backup.Node != "" || g.Candidate == ""
 }
 
-// requiredStoreLocked returns the ID of the store on a node that must have every commit, because the log may
+// requiredStoreIDLocked returns the ID of the store on a node that must have every commit, because the log may
 // promote it. That is the backup's store, or that of a candidate which may already have been proposed as the
 // backup. It returns 0 if the node has no such store.
-func (o *Owner) requiredStoreLocked(node string) uint64 {
+func (o *Owner) requiredStoreIDLocked(node string) uint64 {
 	g, meta := o.r.group, o.r.meta
 	switch {
 	case node == g.Backup.Node:
 		return g.Backup.Store
 	case node == g.Candidate && meta.Epoch == g.Epoch:
-		return meta.Promised
+		return meta.Promised // the candidate's store ID, which the owner persists before it proposes the promotion; otherwise 0
 	}
 	return 0
 }
@@ -164,8 +164,8 @@ func (o *Owner) followersInSyncLocked() bool {
 		if p := o.peers[node]; p != nil {
 			stream = p.stream
 		}
-		required := o.requiredStoreLocked(node)
-		if required == 0 || o.r.cfg.Bugs.OldOwnerEmits && stream.storeID == 0 {
+		required := o.requiredStoreIDLocked(node)
+		if required == 0 || o.r.cfg.Bugs.OldOwnerEmits && stream.storeID == 0 { // A planted bug ignores a disconnected follower.
 			continue
 		}
 		if stream.storeID != required || stream.ackedVersion != o.r.meta.Version {
@@ -192,7 +192,8 @@ func (o *Owner) run(ctx context.Context) {
 			o.reconcilePeersLocked(ctx, &peers)
 		})
 		if inSync {
-			o.r.writeMu.Lock() // Keeps peers from adopting a follower's commit in the meantime.
+			// Until the owner is ready, a handshake may apply a commit that only the follower has. The lock excludes that.
+			o.r.writeMu.Lock()
 			o.r.updateAndNotify(func() { o.ready = o.followersInSyncLocked() })
 			o.r.writeMu.Unlock()
 		}
@@ -200,7 +201,7 @@ func (o *Owner) run(ctx context.Context) {
 	o.stepDown()
 	cancel()
 	peers.Wait()
-	o.commitSlot <- struct{}{} // Waits until the last commit has released the store, and blocks any further one.
+	o.commitSem <- struct{}{} // Waits until the last commit has released the store, and blocks any further one.
 }
 
 // reconcilePeersLocked starts and stops peers until there is one for each follower in the group.

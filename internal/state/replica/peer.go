@@ -51,10 +51,10 @@ type peer struct {
 	stop context.CancelFunc
 
 	// The fields below are used only by the goroutine of run.
-	conn     io.ReadWriteCloser
-	out      *bufio.Writer
-	watchdog *time.Timer // enforces followerTimeout; stopped while there is nothing to send
-	redial   wait.Backoff
+	conn          io.ReadWriteCloser
+	out           *bufio.Writer
+	watchdog      *time.Timer // enforces followerTimeout; stopped while there is nothing to send
+	redialBackoff wait.Backoff
 
 	// The fields below are protected by r.mu.
 	stream   streamState
@@ -88,7 +88,7 @@ func (p *peer) drainQueue() (queue []frame, bytes int) {
 
 // run keeps the follower up to date until ctx is done.
 func (p *peer) run(ctx context.Context) {
-	p.redial = wait.Backoff{Min: minRedialDelay, Max: maxRedialDelay}
+	p.redialBackoff = wait.Backoff{Min: minRedialDelay, Max: maxRedialDelay}
 	for {
 		attemptCtx, cancelAttempt := context.WithCancel(ctx)
 		p.watchdog = time.AfterFunc(followerTimeout, cancelAttempt)
@@ -96,7 +96,7 @@ func (p *peer) run(ctx context.Context) {
 		for attemptCtx.Err() == nil {
 			err = p.runStream(attemptCtx)
 			p.r.updateAndNotify(func() { p.stream = streamState{} })
-			_ = wait.Sleep(attemptCtx, p.redial.Next()) // The loop condition checks attemptCtx.
+			_ = wait.Sleep(attemptCtx, p.redialBackoff.Next()) // The loop condition checks attemptCtx.
 		}
 		p.watchdog.Stop()
 		if ctx.Err() != nil {
@@ -113,7 +113,7 @@ func (p *peer) proposeDropLocked() {
 	if p.proposal.Kind == StateLost {
 		return
 	}
-	p.proposal = Change{DropFollower, p.r.group.Epoch, Member{p.node, p.o.requiredStoreLocked(p.node)}}
+	p.proposal = Change{DropFollower, p.r.group.Epoch, Member{p.node, p.o.requiredStoreIDLocked(p.node)}}
 }
 
 // runStream dials the follower, and replicates over that stream until it fails.
@@ -141,8 +141,8 @@ func (p *peer) runStream(ctx context.Context) error {
 func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
 	r := p.r
 	r.mu.Lock()
-	hello := frame{frameHeader: frameHeader{Type: frameHello, Number: r.group.Epoch, To: r.meta.Version}}
-	err = p.o.deposedErr() // The hello must carry an epoch in which this node is the owner.
+	hello := frame{frameHeader: frameHeader{Type: frameHello, Number: r.group.Epoch, To: r.meta.Version}} // The hello carries the owner's epoch and version.
+	err = p.o.deposedErr()                                                                                // The hello must carry an epoch in which this node is the owner.
 	r.mu.Unlock()
 	if err != nil {
 		return false, err
@@ -155,7 +155,9 @@ func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
 	case err != nil:
 		return false, err
 	case welcome.Type == frameReject:
-		return false, p.o.withWriteLock(func() error { // With the lock, an owner whose own write is blocked keeps its follower.
+		// The follower's disk is full or hung. Taking the write lock first means that an owner whose own write is blocked does
+		// not drop its follower.
+		return false, p.o.withWriteLock(func() error {
 			r.updateAndNotify(p.proposeDropLocked)
 			return errFollowerDiskStalled
 		})
@@ -163,16 +165,16 @@ func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
 		return false, errProtocol
 	}
 	err = p.o.withWriteLock(func() (err error) {
-		var adopt bool
-		r.updateAndNotify(func() { adopt, err = p.validateFollowerLocked(welcome) })
-		if adopt {
+		var adoptCommit bool
+		r.updateAndNotify(func() { adoptCommit, err = p.validateFollowerLocked(welcome) })
+		if adoptCommit {
 			err = p.o.appendCommit(ctx, welcome.batch, welcome.To)
 		}
 		if err != nil {
 			return err
 		}
 		r.updateAndNotify(func() {
-			p.stream = streamState{storeID: welcome.Number, ackedVersion: welcome.To}
+			p.stream = streamState{storeID: welcome.Number, ackedVersion: welcome.To} // The welcome carries the follower's store ID and version.
 			if r.lastCommit.isCommitBetween(welcome.To, r.meta.Version) {
 				p.enqueueLocked(r.lastCommit)
 			} else {
@@ -189,8 +191,8 @@ func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
 // returned to its caller, but undoing it would require a full copy.
 func (p *peer) validateFollowerLocked(welcome frame) (adopt bool, err error) {
 	local := p.r.meta.Version
-	switch required := p.o.requiredStoreLocked(p.node); {
-	case required == 0:
+	switch required := p.o.requiredStoreIDLocked(p.node); {
+	case required == 0: // The log cannot promote this follower, so its content does not matter.
 		return false, nil
 	case required != welcome.Number:
 		p.proposeDropLocked()
@@ -200,7 +202,7 @@ func (p *peer) validateFollowerLocked(welcome frame) (adopt bool, err error) {
 		return false, errOwnerOutdated
 	}
 	p.proposal = Change{}
-	return !p.o.ready && welcome.Size > 0 && welcome.From == local, nil
+	return !p.o.ready && welcome.Size > 0 && welcome.From == local, nil // The welcome includes the commit that follows the owner's version.
 }
 
 // sendFullCopy sends the entire store, without taking a snapshot. Each chunk is sent after the commits that
@@ -223,7 +225,7 @@ func (p *peer) sendFullCopy() error {
 			return err
 		}
 		if from == nil {
-			return p.sendAndAdvance(append(frames, frame{frameHeader: frameHeader{Type: frameCopyEnd, To: version}}))
+			return p.sendAndRecordVersion(append(frames, frame{frameHeader: frameHeader{Type: frameCopyEnd, To: version}}))
 		}
 		if err := p.sendAndWait(frames); err != nil {
 			return err
@@ -259,7 +261,7 @@ func (p *peer) forwardCommits(ctx context.Context) error {
 		}
 	}
 	commits, _ := p.drainQueue()
-	if err := p.sendAndAdvance(commits); err != nil {
+	if err := p.sendAndRecordVersion(commits); err != nil {
 		return err
 	}
 	if shouldPromote {
@@ -271,7 +273,7 @@ func (p *peer) forwardCommits(ctx context.Context) error {
 // hasWrongStoreLocked reports whether the log names a different store on the follower's node than the one on this
 // stream.
 func (p *peer) hasWrongStoreLocked() bool {
-	required := p.o.requiredStoreLocked(p.node)
+	required := p.o.requiredStoreIDLocked(p.node)
 	return required != 0 && required != p.stream.storeID
 }
 
@@ -284,12 +286,12 @@ func (p *peer) persistPromotion(ctx context.Context, promotion Change) error {
 		return errStaleEpoch
 	}
 	meta.Epoch = promotion.Epoch
-	meta.Promised = promotion.Member.Store
+	meta.Promised = promotion.Member.Store // the store that may become the backup
 	return p.r.afterWrite(p.r.cfg.Local.Write(ctx, new(store.Batch), meta))
 }
 
-// sendAndAdvance sends frames like sendAndWait, and then records that the follower has the version of the last frame.
-func (p *peer) sendAndAdvance(frames []frame) error {
+// sendAndRecordVersion sends frames like sendAndWait, and then records that the follower has the version of the last frame.
+func (p *peer) sendAndRecordVersion(frames []frame) error {
 	if err := p.sendAndWait(frames); err != nil || len(frames) == 0 {
 		return err
 	}
@@ -311,7 +313,7 @@ func (p *peer) sendAndWait(frames []frame) error {
 		return err
 	}
 	p.watchdog.Reset(followerTimeout)
-	p.redial.Reset()
+	p.redialBackoff.Reset()
 	return nil
 }
 

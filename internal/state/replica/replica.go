@@ -35,7 +35,7 @@ const (
 // Config connects a replica to its store, its peers and the Raft log. All fields except Log and Bugs are required.
 type Config struct {
 	Node  string
-	Local *store.Local
+	Local *store.Local // this node's store of the shard
 	// Dial opens a stream to Serve of the same shard on another node. Closing the stream must unblock Read and Write, and
 	// must be safe to do twice.
 	Dial func(ctx context.Context, node string) (io.ReadWriteCloser, error)
@@ -45,7 +45,7 @@ type Config struct {
 	Bugs    InjectedBugs
 }
 
-// InjectedBugs are deliberate faults, with which tests show that their checks detect such bugs.
+// InjectedBugs are planted bugs: deliberate defects with which tests show that their checkers work.
 type InjectedBugs struct {
 	AckBeforeCopy bool // A commit does not wait for the backup.
 	OldOwnerEmits bool // An owner that is partitioned off or replaced continues alone.
@@ -61,7 +61,7 @@ type Replica struct {
 	// network. It must be acquired before mu.
 	writeMu    store.ChanMutex
 	lastCommit frame            // retained for a replica that lacks only this commit
-	session    *followerSession // the only stream that may write to the store, or nil
+	session    *followerSession // the only incoming replication stream that may write to the store, or nil
 
 	mu      sync.Mutex // protects the fields below, and parts of the Owner and its peers
 	group   Group
@@ -208,7 +208,7 @@ func (r *Replica) runProposer(ctx context.Context) {
 // neededChangeLocked returns the change to the group that this node needs, or the zero Change.
 func (r *Replica) neededChangeLocked() Change {
 	g := r.group
-	if g.Owner == (Member{Node: r.self.Node}) {
+	if g.Owner == (Member{Node: r.self.Node}) { // The log names this node as the owner of a new shard, but does not have its store ID yet.
 		return Change{BindStore, g.Epoch, r.self}
 	}
 	// If the log names this node with another store, the node has lost that store.
@@ -227,7 +227,7 @@ func (r *Replica) neededChangeLocked() Change {
 		return Change{}
 	}
 	for _, node := range []string{g.Backup.Node, g.Candidate} {
-		if p := r.owner.peers[node]; p != nil && p.proposal.Kind != 0 && p.proposal.Epoch == g.Epoch {
+		if p := r.owner.peers[node]; p != nil && p.proposal.Kind != 0 && p.proposal.Epoch == g.Epoch { // A peer replicates to one follower, and may need it promoted or dropped. Kind 0 means no change.
 			return p.proposal
 		}
 	}

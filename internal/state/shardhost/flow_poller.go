@@ -1,8 +1,9 @@
 package shardhost
 
-// A window with the `idle` setting must distinguish a silent partition from one whose lines are delayed on their way.
-// A signal sent along the links would be stuck behind those lines. So the window's node directly polls the nodes that
-// read the input, and combines their responses into a state.Flow, a snapshot of their progress.
+// A windowing step with the `idle` setting stops waiting for a partition that has no new lines. It must distinguish
+// such a partition from one whose lines are delayed on their way. A signal sent along the links would be stuck behind
+// those lines. So the step's node directly polls the nodes that read the input, and combines their responses into a
+// state.Flow, a snapshot of their progress.
 
 import (
 	"context"
@@ -44,29 +45,30 @@ func (p *flowPoller) snapshot() *state.Flow {
 // runFlowPoller polls on request until ctx is done.
 func (r *Role) runFlowPoller(ctx context.Context) {
 	queryNodes := r.host.cfg.AskFlow
-	for queryNodes != nil && wait.For(ctx, r.flow.pollRequested) == nil {
-		flow := state.Flow{Asked: time.Now()}
-		for _, resp := range queryNodes(ctx, r.upstreamReaders(), r.cfg.Pipeline.Name, flowPollTimeout) {
-			flow.Heads = append(flow.Heads, resp.Heads...)
-			flow.Cursors = append(flow.Cursors, resp.Cursors...)
+	for queryNodes != nil && wait.For(ctx, r.progressPoller.pollRequested) == nil {
+		flow := state.Flow{Asked: time.Now()} // Asked is the time of the poll.
+		for _, resp := range queryNodes(ctx, r.upstreamSourceNodes(), r.cfg.Pipeline.Name, flowPollTimeout) {
+			flow.Heads = append(flow.Heads, resp.Heads...)       // how far each source has been read and acked
+			flow.Cursors = append(flow.Cursors, resp.Cursors...) // how far each stateful role has received each source
 		}
-		r.flow.latest.Store(&flow)
+		r.progressPoller.latest.Store(&flow)
 		_ = wait.Sleep(ctx, flowPollInterval) // The loop condition checks ctx.
 	}
 }
 
-// upstreamReaders returns the other nodes that may be reading input for this role. If an upstream role is fed by
+// upstreamSourceNodes returns the other nodes that may be reading input for this role. If an upstream role is fed by
 // `weir put`, that is every node.
-func (r *Role) upstreamReaders() (others []topology.NodeID) {
-	s := r.host.cfg.Ledger.State()
+func (r *Role) upstreamSourceNodes() (others []topology.NodeID) {
+	s := r.host.cfg.Ledger.State() // Here, Ledger is the cluster's Raft log.
 	p, _ := s.Pipeline(r.cfg.Pipeline.Name)
-	pipeline := p.Whole()
-	upstream := pipeline.Index().Upstream(nil, r.cfg.Role.Name)
+	pipeline := p.Whole()                                       // the graph including the roles that are draining
+	upstream := pipeline.Index().Upstream(nil, r.cfg.Role.Name) // nil: the search stops at no role
 	for _, n := range s.Roster {
-		isReader := func(role topology.Role) bool {
+		isUpstreamSource := func(role topology.Role) bool {
+			// Source records come from `weir put`, or from a tap or whole-input role (Kind.Reads) that node n serves.
 			return upstream[role.Name] && (role.Put || role.Kind.Reads() && pipeline.ServedBy(n, role.Name))
 		}
-		if n.ID != r.host.cfg.Self.ID && slices.ContainsFunc(pipeline.Roles, isReader) {
+		if n.ID != r.host.cfg.Self.ID && slices.ContainsFunc(pipeline.Roles, isUpstreamSource) {
 			others = append(others, n.ID)
 		}
 	}

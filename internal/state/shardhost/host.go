@@ -41,12 +41,12 @@ type ClusterLog interface {
 // Config holds what a Host needs from its node.
 type Config struct {
 	Self   topology.Node
-	Dir    string // the directory of the stores; if it is "", they are lost when the node stops
-	NoSync bool
-	Ledger ClusterLog                                               // the cluster's Raft log
+	Dir    string                                                   // the directory of the stores; if it is "", they are lost when the node stops
+	NoSync bool                                                     // skip fsync; for simulations
+	Ledger ClusterLog                                               // the cluster's Raft log; unrelated to a tap's read history
 	Dial   func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to Host.Serve on another node
-	Hooks  *stream.Hooks
-	Fault  func() error // injects disk errors in tests; see store.Config
+	Hooks  *stream.Hooks                                            // switches on planted bugs in the simulator
+	Fault  func() error                                             // injects disk errors in tests; see store.Config
 	Log    *slog.Logger
 
 	// AskFlow queries the progress of a pipeline's records on this node and on the given other nodes. It omits nodes
@@ -92,8 +92,8 @@ func (h *Host) Run(ctx context.Context) error {
 	return h.db.Close()
 }
 
-// Broken returns the disk error that prevents this node from storing state, or nil. The error persists until the node
-// restarts.
+// Broken returns the disk error that prevents this node from storing state, or nil. The error persists until the
+// node restarts.
 func (h *Host) Broken() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -110,8 +110,8 @@ func (h *Host) Trouble() store.Trouble {
 	return h.diskStatus
 }
 
-// Waits reports whether writes are stalled because the disk is full or hung. Unlike a failure, those conditions can
-// clear.
+// Waits reports whether writes are stalled because the disk is full or hung. Unlike a failure, those conditions
+// can clear.
 func (h *Host) Waits() bool {
 	status := h.Trouble()
 	return status != "" && status != store.DiskFailed
@@ -128,6 +128,7 @@ func (h *Host) Changed() <-chan struct{} {
 func (h *Host) openDB(ctx context.Context) (err error) {
 	if h.db == nil {
 		h.db, err = store.OpenDB(store.Config{
+			// Writes wait for a full or hung disk until ctx is done. The DB reports each change of the disk's status.
 			Dir: h.cfg.Dir, NoSync: h.cfg.NoSync, Log: h.cfg.Log, Until: ctx.Done(), Troubled: h.setDiskStatus, Fault: h.cfg.Fault,
 		})
 	}
@@ -138,7 +139,8 @@ func (h *Host) setDiskStatus(status store.Trouble) {
 	h.updateAndNotify(func() { h.diskStatus = status })
 }
 
-// storeName returns the name of a shard's store, which is the same on all nodes.
+// storeName returns the name of a shard's store, which is the same on all nodes. It includes the index of the log entry
+// that created the shard (Born), so a pipeline that starts over gets new stores.
 func storeName(pipeline string, sh consensus.Shard) string {
 	return fmt.Sprintf("%s/%s/%d/%d", pipeline, sh.Role, sh.Number, sh.Born)
 }
@@ -152,7 +154,7 @@ func isInGroup(sh consensus.Shard, id topology.NodeID) bool {
 func (h *Host) reconcile(ctx context.Context, s *consensus.State) {
 	running := h.snapshotReplicas()
 	shards := make(map[string]consensus.Shard)
-	for _, p := range s.Sharded() {
+	for _, p := range s.Sharded() { // all pipelines that can have shards
 		for _, sh := range p.Shards {
 			name := storeName(p.Name, sh)
 			shards[name] = sh
@@ -168,8 +170,8 @@ func (h *Host) reconcile(ctx context.Context, s *consensus.State) {
 			h.stopReplica(name)
 		}
 	}
-	// Remove stores only once s includes the current boot of this node. A state that was saved during an earlier boot may
-	// lack shards that the node has.
+	// Remove stores only if the disk has not failed, and once s includes the current boot of this node. A state that was
+	// saved during an earlier boot may lack shards that the node has.
 	if self, _ := s.Node(h.cfg.Self.ID); h.db != nil && self.Boot == h.cfg.Self.Boot && h.Broken() == nil {
 		h.recordDiskError(h.removeObsoleteStores(shards))
 	}

@@ -23,10 +23,10 @@ var ErrMoved = errors.New("the owner of a shard has changed")
 
 // changeKinds maps each change that a replica can request to the corresponding change in the Raft log.
 var changeKinds = map[replica.ChangeKind]consensus.ShardChangeKind{
-	replica.BindStore:    consensus.ShardBind,
-	replica.CopyComplete: consensus.ShardCopied,
-	replica.DropFollower: consensus.ShardDrop,
-	replica.StateLost:    consensus.ShardLost,
+	replica.BindStore:    consensus.ShardBind,   // record the store ID of a new shard's owner
+	replica.CopyComplete: consensus.ShardCopied, // make the candidate the backup
+	replica.DropFollower: consensus.ShardDrop,   // remove an unreachable backup or candidate
+	replica.StateLost:    consensus.ShardLost,   // report that a replica has lost its state
 }
 
 // hostedReplica is this node's copy of one shard, whether as owner, backup or candidate (a future backup). It connects
@@ -38,7 +38,7 @@ type hostedReplica struct {
 	replica  *replica.Replica                // nil if the store could not be opened
 	local    *store.Local                    // nil if the store could not be opened
 
-	ctx     context.Context // its cause is ErrMoved, or the error of a disk that holds the only copy
+	ctx     context.Context // ends with the replica; its cause is ErrMoved, or the disk error if this node has the only copy
 	cancel  context.CancelCauseFunc
 	running sync.WaitGroup // counts the replica's goroutine and the streams being served
 
@@ -87,9 +87,10 @@ func (hr *hostedReplica) openStore(ctx context.Context, name string) error {
 	}
 	hr.local = local
 	hr.replica = replica.New(replica.Config{
-		Node:    string(h.cfg.Self.ID),
-		Local:   local,
-		Log:     h.cfg.Log.With("store", name),
+		Node:  string(h.cfg.Self.ID),
+		Local: local,
+		Log:   h.cfg.Log.With("store", name),
+		// The simulator may plant bugs: a commit that does not wait for the backup, or a deposed owner that continues.
 		Bugs:    replica.InjectedBugs{AckBeforeCopy: h.cfg.Hooks.Has(BugAckBeforeCopy), OldOwnerEmits: h.cfg.Hooks.Has(BugOldOwnerEmits)},
 		Propose: hr.proposeChange,
 		Dial: func(ctx context.Context, node string) (io.ReadWriteCloser, error) {
@@ -115,6 +116,7 @@ func (hr *hostedReplica) updateGroup(sh consensus.Shard) {
 // proposeChange proposes a change of the shard's replica group to the Raft log.
 func (hr *hostedReplica) proposeChange(ctx context.Context, c replica.Change) error {
 	sh := hr.shard.Load()
+	// Ledger is the Raft log, and Regroup builds the command that changes a replica group.
 	return hr.host.cfg.Ledger.Propose(ctx, consensus.Regroup(hr.pipeline, sh.Role, consensus.ShardChange{
 		Kind:    changeKinds[c.Kind],
 		Number:  sh.Number,
@@ -129,18 +131,20 @@ func (hr *hostedReplica) leaveGroup(cause error) {
 	self := hr.host.cfg.Self.ID
 	for hr.ctx.Err() == nil {
 		switch sh := hr.shard.Load(); {
-		case sh.Owner.Node != self || sh.Backup.Node != "":
+		case sh.Owner.Node != self || sh.Backup.Node != "": // This node does not have the only copy.
 			lost := replica.Change{Kind: replica.StateLost, Epoch: sh.Epoch, Member: replica.Member{Node: string(self)}}
 			_ = hr.proposeChange(hr.ctx, lost) // The loop retries.
-		case sh.Owner.Store != 0 || sh.Candidate == "": // Otherwise nothing is stored yet, and the orchestrator picks another owner.
+		// This node is the owner and has no backup. If its store is not in the log yet (ID 0) and there is a candidate, nothing
+		// is stored, and the orchestrator picks another owner. Otherwise the role must fail.
+		case sh.Owner.Store != 0 || sh.Candidate == "":
 			hr.cancel(cause)
 		}
 		_ = wait.Sleep(hr.ctx, leaveGroupRetryInterval) // The loop condition checks ctx.
 	}
 }
 
-// Own waits until this node owns a shard and may use its store, and returns that store. It is for shards that
-// belong to no role, such as the response cache.
+// Own waits until this node owns a shard and may use its store, and returns that store. It is for shards
+// that belong to no role, such as the response cache.
 func (h *Host) Own(ctx context.Context, pipeline string, sh consensus.Shard) (*replica.Owner, error) {
 	_, owner, err := h.awaitOwnedReplica(ctx, storeName(pipeline, sh))
 	return owner, err

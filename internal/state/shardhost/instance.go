@@ -20,11 +20,11 @@ import (
 type Instance struct {
 	Tap     stream.SpoolTap
 	Sink    stream.Sink
-	Handler *stream.SinkHandler // Each shard has its own, because the set of records already seen moves with the shard.
+	Handler *stream.SinkHandler // feeds Sink and drops duplicates; each shard has its own, because the dedup set moves with the shard
 
 	stepSink    state.StepSink // Sink, if that is the sink of a stateful step; otherwise nil
 	shardNumber int
-	store       *guardedStore
+	store       *ownedStore
 }
 
 // openInstance waits until this node owns the shard and its disk accepts writes, and then opens the role's sink and tap
@@ -36,21 +36,22 @@ func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance,
 	if err != nil {
 		return nil, err
 	}
-	err = wait.Until(ctx, r.host.Changed, func() bool { return !r.host.Waits() }) // cfg.Open may create files of its own.
+	// Wait while the disk is full or hung, because r.cfg.Open may create files of its own.
+	err = wait.Until(ctx, r.host.Changed, func() bool { return !r.host.Waits() })
 	if err != nil {
 		return nil, err
 	}
 	log := cfg.Log.With("role", sh.Role, "shard", sh.Number)
-	inst := &Instance{shardNumber: sh.Number, store: &guardedStore{owner: owner, local: hosted.local, roleCtx: ctx, onMoved: r.cfg.Moved}}
+	inst := &Instance{shardNumber: sh.Number, store: &ownedStore{owner: owner, local: hosted.local, roleCtx: ctx, onMoved: r.cfg.Moved}}
 	inst.Tap, inst.Sink, err = r.cfg.Open(inst.store, Shard{
 		Pipeline: pipeline,
 		Role:     sh.Role,
 		Index:    sh.Number,
-		Records:  r.cfg.Role.Records,
-		Kept:     func() bool { return r.host.isDurable(*hosted.shard.Load()) },
-		Dead:     r.cfg.Dead,
-		State:    cfg.Ledger.State,
-		Flow:     r.flow.snapshot,
+		Records:  r.cfg.Role.Records,                                            // the framing of the output
+		Kept:     func() bool { return r.host.isDurable(*hosted.shard.Load()) }, // whether the state is durable
+		Dead:     r.cfg.Dead,                                                    // stores a dead letter
+		State:    cfg.Ledger.State,                                              // the current state of the Raft log
+		Flow:     r.progressPoller.snapshot,                                     // the progress of upstream nodes
 		Hooks:    cfg.Hooks,
 		Log:      log,
 	})
@@ -62,7 +63,8 @@ func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance,
 	return inst, nil
 }
 
-// isDurable reports whether the state of a shard would survive the end of this process.
+// isDurable reports whether the state of a shard would survive the end of this process: it is in a data directory, has
+// a backup, or is owned by another node.
 func (h *Host) isDurable(sh consensus.Shard) bool {
 	return h.cfg.Dir != "" || sh.Backup.Node != "" || sh.Owner.Node != h.cfg.Self.ID
 }
@@ -85,15 +87,15 @@ func (r *Role) watchInstance(ctx context.Context, inst *Instance) error {
 
 // applyLowWater tells the instance that all records of a source below the mark are acked.
 func (inst *Instance) applyLowWater(mark wire.LowWater) {
-	inst.Handler.ForgetBelow(mark)
+	inst.Handler.ForgetBelow(mark) // Shrinks the dedup set.
 	if inst.stepSink != nil {
 		inst.stepSink.LowWater(mark)
 	}
 }
 
-// guardedStore is the store.Store of an instance. When this node loses ownership of the shard, guardedStore stops the
+// ownedStore is the store.Store of an instance. When this node loses ownership of the shard, ownedStore stops the
 // role before it returns the error. That error therefore never fails a record or the pipeline.
-type guardedStore struct {
+type ownedStore struct {
 	owner   *replica.Owner
 	local   *store.Local
 	roleCtx context.Context // bounds all commits
@@ -103,18 +105,19 @@ type guardedStore struct {
 	lastProgressAt atomic.Int64 // when the active commits last made progress, in Unix nanoseconds
 }
 
-func (g *guardedStore) Get(key []byte) ([]byte, bool, error) {
+func (g *ownedStore) Get(key []byte) ([]byte, bool, error) {
 	value, found, err := g.owner.Get(key)
 	return value, found, g.stopRoleIfDeposed(err)
 }
 
-func (g *guardedStore) Scan(from, to []byte, yield func(key, value []byte) bool) error {
+func (g *ownedStore) Scan(from, to []byte, yield func(key, value []byte) bool) error {
 	return g.stopRoleIfDeposed(g.owner.Scan(from, to, yield))
 }
 
-// Commit uses the role's context instead of the caller's. Abandoning a commit deposes the owner, and the context of a
-// tap's reader is canceled before that of its role.
-func (g *guardedStore) Commit(_ context.Context, b *store.Batch) error {
+// Commit uses the role's context instead of the caller's. A commit that is canceled makes this node give up its
+// ownership of the shard. That must not happen merely because the tap's reader has stopped, which it does before its
+// role.
+func (g *ownedStore) Commit(_ context.Context, b *store.Batch) error {
 	if g.activeCommits.Load() == 0 {
 		g.lastProgressAt.Store(time.Now().UnixNano())
 	}
@@ -125,11 +128,11 @@ func (g *guardedStore) Commit(_ context.Context, b *store.Batch) error {
 	return g.stopRoleIfDeposed(err)
 }
 
-// CheckRoom starts a check for a full disk. See [store.Local.CheckRoom].
-func (g *guardedStore) CheckRoom() { g.local.CheckRoom() }
+// CheckRoom starts a background check for free disk space, so that the node reports a full disk.
+func (g *ownedStore) CheckRoom() { g.local.CheckRoom() }
 
 // stopRoleIfDeposed returns err. If there is an error and this node has lost ownership, it first stops the role.
-func (g *guardedStore) stopRoleIfDeposed(err error) error {
+func (g *ownedStore) stopRoleIfDeposed(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -145,7 +148,7 @@ func (g *guardedStore) stopRoleIfDeposed(err error) error {
 }
 
 // stallDuration returns how long the active commits have made no progress, or 0 if there are none.
-func (g *guardedStore) stallDuration() time.Duration {
+func (g *ownedStore) stallDuration() time.Duration {
 	if g.activeCommits.Load() == 0 {
 		return 0
 	}

@@ -14,9 +14,10 @@ import (
 // the store, and a tap that reads the committed output. The store is empty in a new run. Closing the sink closes
 // both halves.
 //
-// The tap has one partition, and keeps the metadata that the runner gives it in the store. The sink may be a
-// [weir/internal/state.StepSink]. Only the sink of a role with ordered input may be a [stream.BufferedSink], and only
-// if the node has no data directory or the pipeline is tied to a running command.
+// The tap has one partition. It also persists a few bytes of metadata for the runner, and must put them in the store.
+// The sink may be a [weir/internal/state.StepSink]. A [stream.BufferedSink], which delays its acks until it is flushed,
+// is allowed only in a role with ordered input, and only if the node has no data directory or the pipeline ends with
+// the CLI command that started it.
 type Open func(store.Store, Shard) (stream.SpoolTap, stream.Sink, error)
 
 // Shard describes the shard and the environment for which an Open function is called. Its functions are safe for
@@ -24,19 +25,19 @@ type Open func(store.Store, Shard) (stream.SpoolTap, stream.Sink, error)
 type Shard struct {
 	Pipeline, Role string
 	Index          int                     // the shard's number within its role, from 0
-	Records        string                  // how the output is framed according to the Raft log: "line", "block" or ""
+	Records        string                  // the framing of the output according to the Raft log: "line", "block" or ""
 	Kept           func() bool             // reports whether the state is durable, in a data directory or on a backup
 	State          func() *consensus.State // returns the current cluster state
 	Flow           func() *state.Flow      // returns the latest progress of upstream nodes, and triggers another poll; may be nil
-	Hooks          *stream.Hooks
+	Hooks          *stream.Hooks           // switches on planted bugs in the simulator
 	Log            *slog.Logger
 
 	// Dead stores a dead letter that belongs to no input record. It is nil if there is nowhere to store dead letters.
 	Dead func(context.Context, stream.Letter) error
 }
 
-// Bugs that the simulator injects, to show that its checks detect them.
+// Planted bugs, which the simulator switches on to show that its checkers detect them.
 const (
-	BugAckBeforeCopy stream.Bug = "ack before the copy"
-	BugOldOwnerEmits stream.Bug = "old owner emits"
+	BugAckBeforeCopy stream.Bug = "ack before the copy" // A commit returns before the backup has it.
+	BugOldOwnerEmits stream.Bug = "old owner emits"     // An owner that was replaced continues to commit and emit.
 )

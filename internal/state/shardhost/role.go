@@ -24,7 +24,7 @@ var errMisrouted = errors.New("another node owns the record's shard")
 type RoleConfig struct {
 	Pipeline consensus.Pipeline
 	Role     topology.Role
-	Open     Open
+	Open     Open // creates the role's sink and tap over one shard
 	// Moved is called when this node loses a shard. It must cancel the contexts of Begin and Run before it returns, so
 	// that no record is blamed for the failed commit.
 	Moved func()
@@ -41,26 +41,27 @@ type RoleConfig struct {
 // The set of shards is fixed. When the node gains or loses a shard, a new Role replaces this one, and senders redeliver
 // their unacked records. Handle, Run and Open may be called only after Begin, and the other methods at any time.
 type Role struct {
-	cfg         RoleConfig
-	host        *Host
-	shards      []consensus.Shard // the shards that this node owns
-	shardIndex  []int             // maps a shard number to its index in shards, or to -1 if another node owns it
-	createdAt   time.Time
-	lateRecords chan struct{} // signaled when an instance receives records after the end of its input
-	flow        *flowPoller
-	instances   atomic.Pointer[[]*Instance] // parallel to shards; nil until Begin has returned
+	cfg            RoleConfig
+	host           *Host
+	shards         []consensus.Shard // the shards that this node owns
+	shardIndex     []int             // maps a shard number to its index in shards, or to -1 if another node owns it
+	createdAt      time.Time
+	lateRecords    chan struct{}               // signaled when an instance receives records after the end of its input
+	progressPoller *flowPoller                 // polls the progress of upstream nodes
+	instances      atomic.Pointer[[]*Instance] // parallel to shards; nil until Begin has returned
 
 	// mu orders Begin with the calls whose effect must reach the instances, and protects the fields below.
-	mu            sync.Mutex
-	earlyLowWater map[[2]uint64]wire.LowWater // low-water marks received before Begin returned, by source and generation
-	acceptLate    bool
+	mu              sync.Mutex
+	pendingLowWater map[[2]uint64]wire.LowWater // low-water marks received before Begin returned, by source and generation
+	acceptLate      bool                        // the last value passed to TakeLate
 }
 
-// Role creates a Role on this host. The previous Role with the same name must be closed before the new one is started.
+// Role creates a Role on this host. The previous Role with the same name must be closed before the new one is
+// started.
 func (h *Host) Role(cfg RoleConfig) *Role {
 	cfg.Pipeline.Jobs = nil // The role would otherwise keep an old backlog of jobs in memory.
-	r := &Role{cfg: cfg, host: h, createdAt: time.Now(), lateRecords: make(chan struct{}, 1), earlyLowWater: make(map[[2]uint64]wire.LowWater)}
-	r.flow = newFlowPoller()
+	r := &Role{cfg: cfg, host: h, createdAt: time.Now(), lateRecords: make(chan struct{}, 1), pendingLowWater: make(map[[2]uint64]wire.LowWater)}
+	r.progressPoller = newFlowPoller()
 	r.shards = r.ownedShards(cfg.Pipeline)
 	for _, sh := range cfg.Pipeline.ShardsOf(cfg.Role.Name) {
 		r.shardIndex = append(r.shardIndex, slices.Index(r.shards, sh))
@@ -70,15 +71,15 @@ func (h *Host) Role(cfg RoleConfig) *Role {
 
 // ownedShards returns the role's shards that this node owns in p.
 func (r *Role) ownedShards(p consensus.Pipeline) []consensus.Shard {
-	foreign := func(sh consensus.Shard) bool { return sh.Owner.Node != r.host.cfg.Self.ID }
-	return slices.DeleteFunc(slices.Clone(p.ShardsOf(r.cfg.Role.Name)), foreign)
+	ownedElsewhere := func(sh consensus.Shard) bool { return sh.Owner.Node != r.host.cfg.Self.ID }
+	return slices.DeleteFunc(slices.Clone(p.ShardsOf(r.cfg.Role.Name)), ownedElsewhere)
 }
 
 // Current reports whether the role is still valid: this node still owns exactly the role's shards in p, and no
 // other node has owned one of them in between.
 func (r *Role) Current(p consensus.Pipeline) bool {
 	return slices.EqualFunc(r.shards, r.ownedShards(p), func(a, b consensus.Shard) bool {
-		return a.Number == b.Number && a.Born == b.Born && a.Term == b.Term
+		return a.Number == b.Number && a.Born == b.Born && a.Term == b.Term // Born changes when a shard is recreated, and Term with each new owner.
 	})
 }
 
@@ -100,11 +101,11 @@ func (r *Role) Begin(ctx context.Context) error {
 	defer r.mu.Unlock()
 	for _, inst := range instances {
 		inst.Handler.TakeLate(r.acceptLate)
-		for _, mark := range r.earlyLowWater {
+		for _, mark := range r.pendingLowWater {
 			inst.applyLowWater(mark)
 		}
 	}
-	r.earlyLowWater = nil
+	r.pendingLowWater = nil
 	r.instances.Store(&instances)
 	return nil
 }
@@ -143,8 +144,8 @@ func (r *Role) Handle(ctx context.Context, b *stream.Batch) error {
 	}
 	recordsByShard := make([][]int, len(instances))
 	for i := range b.Records {
-		target := 0 // Any shard can accept a record without a key.
-		if slot := b.Records[i].KeySlot; slot > 0 {
+		target := 0                                 // Any shard can accept a record without a key.
+		if slot := b.Records[i].KeySlot; slot > 0 { // KeySlot is the key's slot plus one, or 0 without a key.
 			target = r.shardIndex[consensus.ShardOf(slot-1, len(r.shardIndex))]
 		}
 		if target < 0 {
@@ -167,16 +168,16 @@ func (r *Role) Handle(ctx context.Context, b *stream.Batch) error {
 func (r *Role) LowWater(mark wire.LowWater) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if key := [2]uint64{mark.Source, mark.Gen}; r.earlyLowWater != nil && mark.Next >= r.earlyLowWater[key].Next {
-		r.earlyLowWater[key] = mark
+	if key := [2]uint64{mark.Source, mark.Gen}; r.pendingLowWater != nil && mark.Next >= r.pendingLowWater[key].Next { // Keep the highest mark.
+		r.pendingLowWater[key] = mark
 	}
 	for _, inst := range r.Instances() {
 		inst.applyLowWater(mark)
 	}
 }
 
-// TakeLate sets, for all shards, whether records may arrive after their source records were acked.
-// See [stream.SinkHandler.TakeLate].
+// TakeLate makes all shards accept late records, or stop doing so. A record is late if it arrives after its source
+// record was acked, as it can over a lossy edge. See [stream.SinkHandler.TakeLate].
 func (r *Role) TakeLate(on bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -193,11 +194,11 @@ func (r *Role) Attach(inlet *stream.InletConfig) {
 	inlet.OnFlush = r.OnFlush()
 }
 
-// OnFlush returns the OnFlush callback for the role's inlet. It returns nil unless the role's sink may buffer records:
-// see [Open].
+// OnFlush returns the callback with which the role's inlet makes the sinks flush their buffers, or nil if they cannot
+// buffer records. Only a role with ordered input can, and only if its state is temporary or a stateful step follows it.
 func (r *Role) OnFlush() func() {
-	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""
-	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder {
+	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""                                                                    // A pipeline with an Owner ends with the CLI command that started it.
+	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder { // Whole is the graph including draining roles.
 		return nil
 	}
 	return func() {
@@ -219,9 +220,9 @@ func (r *Role) Handlers() (handlers []*stream.SinkHandler) {
 
 // HasStatefulStepDownstream reports whether a step with state may be downstream of a role.
 func HasStatefulStepDownstream(p topology.Pipeline, role string) bool {
-	downstream := p.Index().Downstream(nil, role)
+	downstream := p.Index().Downstream(nil, role) // nil: the search stops at no role
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
+		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder // In the graph, a stateful step is a whole-input role with ordered input.
 	})
 }
 

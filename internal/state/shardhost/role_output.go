@@ -15,8 +15,8 @@ import (
 )
 
 // This file implements the output side of a Role, which runs a stateful role over the shards that this node owns.
-// A Role is a tap with one partition per shard. It also has the methods of stream.SpoolTap that make sense for all
-// shards together, and reports the role's status.
+// A Role is a tap with one partition per shard. Each shard has its own stream.SpoolTap, which reads the shard's
+// committed output. Role combines the results of those taps over all shards, and reports the role's status.
 
 // stallReportDelay is how long a role may wait for a commit, or for its start, before status output reports that.
 const stallReportDelay = 2 * time.Second
@@ -52,7 +52,7 @@ func (r *Role) Open(ctx context.Context, partition string, after stream.Position
 // Late returns a channel that is signaled when a shard receives records after the end of its input.
 func (r *Role) Late() <-chan struct{} { return r.lateRecords }
 
-// Kept reports whether the state of all owned shards would survive the end of this process.
+// Kept reports whether the state of all owned shards is durable, so that it would survive the end of this process.
 func (r *Role) Kept() bool {
 	return !slices.ContainsFunc(r.currentShards(), func(sh consensus.Shard) bool { return !r.host.isDurable(sh) })
 }
@@ -63,8 +63,8 @@ func (r *Role) Periodic() bool {
 	return len(instances) == 0 || instances[0].Tap.Periodic()
 }
 
-// Holds reports whether any shard is still collecting input for a result, and whether any has unread output. Until
-// Begin has returned, it assumes that there is unread output.
+// Holds reports the unfinished work: whether any shard is still collecting input for a result, and whether any has
+// unread output. Until the shards are open (see Begin), it assumes that there is unread output.
 func (r *Role) Holds() (openInput, unreadOutput bool) {
 	instances := r.Instances()
 	for _, inst := range instances {
@@ -82,14 +82,14 @@ func (r *Role) Cut() {
 	}
 }
 
-// Waits combines the status of all shards: how many bytes of input wait to be processed, when the role's program runs,
-// and why something is being retried or has stalled. See [stream.WholeTap.Waits].
+// Waits returns the pending work of all shards for status output: how many bytes of input wait to be processed, a
+// description of when the role's program runs, and why something is being retried or has stalled.
 func (r *Role) Waits() (bytes int64, schedule, failure string) {
 	for _, inst := range r.Instances() {
 		n, shardSchedule, shardFailure := inst.Tap.Waits()
 		bytes += n
 		failure = cmp.Or(failure, shardFailure)
-		if schedule == "" || shardSchedule == stream.WholeRuns {
+		if schedule == "" || shardSchedule == stream.WholeRuns { // WholeRuns means that the program is running, which takes precedence.
 			schedule = shardSchedule
 		}
 	}
@@ -127,7 +127,7 @@ func (r *Role) Missing() []fieldpath.Count {
 // Stalled describes what the role has been waiting for since at least stallReportDelay, or returns "".
 func (r *Role) Stalled() string {
 	instances := r.Instances()
-	diskStatus := r.host.Trouble()
+	diskStatus := r.host.Trouble() // "" if the disk is healthy
 	for _, sh := range r.currentShards() {
 		waited := time.Since(r.createdAt)
 		if instances != nil {
@@ -150,8 +150,8 @@ func (r *Role) Stalled() string {
 
 // currentShards returns the role's shards as the Raft log has them at present, or nil if their ownership has changed.
 func (r *Role) currentShards() []consensus.Shard {
-	p, _ := r.host.cfg.Ledger.State().Pipeline(r.cfg.Pipeline.Name)
-	if !r.Current(p) {
+	p, _ := r.host.cfg.Ledger.State().Pipeline(r.cfg.Pipeline.Name) // Here, Ledger is the cluster's Raft log.
+	if !r.Current(p) {                                              // The shards that this node owns have changed.
 		return nil
 	}
 	return r.ownedShards(p)

@@ -14,15 +14,16 @@ import (
 )
 
 // This file connects the replicas of a shard across nodes. The shard's owner opens a replication stream to each of its
-// followers. The stream begins with the name of the store, preceded by its length in two bytes, so that the receiving
-// Host can find the right replica. The rest is the protocol of package replica.
+// followers: the backup and the candidate. The stream begins with the name of the store, preceded by its length in two
+// bytes, so that the receiving Host can find the right replica. The rest is the protocol of package replica.
 
 const (
 	// storeNameTimeout is how long the store name may take to arrive on a new stream.
 	storeNameTimeout = 10 * time.Second
 	// replicaLookupTimeout is how long a stream waits for this node to see in the Raft log that it has the replica.
 	replicaLookupTimeout = 2 * time.Second
-	// maxLingerDuration is how long a node that has left continues to serve as a backup. `weir up` kills a node after 5 s.
+	// maxLingerDuration is how long a node that has left continues to serve as a backup. It is shorter than the 5 s
+	// after which `weir up` kills a node.
 	maxLingerDuration = 3 * time.Second
 )
 
@@ -51,7 +52,7 @@ func (h *Host) Serve(ctx context.Context, conn net.Conn) {
 		return
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if h.Waits() {
+	if h.Waits() { // The disk is full or hung.
 		h.cfg.Log.Debug("stream of a replica refused", "store", name, "err", replica.Reject(conn))
 		return
 	}
@@ -61,8 +62,8 @@ func (h *Host) Serve(ctx context.Context, conn net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watcher.Go(func() { // exits on cancel
-		_ = wait.Until(ctx, h.Changed, h.Waits)
-		conn.Close() // If the disk has stalled, the owner dials again and is rejected.
+		_ = wait.Until(ctx, h.Changed, h.Waits) // Returns when the disk becomes full or hung.
+		conn.Close()                            // If the disk has stalled, the owner dials again and is rejected.
 	})
 	hosted := h.registerStream(ctx, name)
 	if hosted == nil {
@@ -102,13 +103,16 @@ func (h *Host) registerStream(ctx context.Context, name string) (found *hostedRe
 	return found
 }
 
-// Linger waits until no owner uses this node as its backup, for at most maxLingerDuration. It is the last step
-// of a departing node, after its roles have stopped. When all nodes stop together, there is no orchestrator to drop a
-// backup from its group, so owners could not commit their last output if their backups left first.
+// Linger keeps serving as a backup until no owner uses this node any more, for at most maxLingerDuration. It is
+// the last step of a departing node, after its roles have stopped. When all nodes stop together, there is no
+// orchestrator to drop a backup from its group, so owners could not commit their last output if their backups left
+// first.
 func (h *Host) Linger(ctx context.Context) {
 	for _, hosted := range h.snapshotReplicas() {
 		if hosted.shard.Load().Backup.Node != h.cfg.Self.ID {
-			hosted.cancel(ErrMoved) // This lets the backups of this node's own shards leave too.
+			// Stop every replica that is not a backup. That closes the streams to the backups of this node's own shards, which may
+			// be waiting in this same method.
+			hosted.cancel(ErrMoved)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxLingerDuration)

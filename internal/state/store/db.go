@@ -23,10 +23,11 @@ type Config struct {
 	FS     vfs.FS       // for tests; nil means the real file system
 	Log    *slog.Logger // nil discards the log
 
-	// Until, if set, makes every write wait for a full or hung disk until the channel is closed, regardless of the write's
-	// context. The one exception is opening a temporary DB, which still fails on such a disk.
+	// Until is a shutdown channel. If it is set, every write waits for a full or hung disk until the channel is closed,
+	// regardless of the write's context. The one exception is opening a temporary DB, which still fails on such a disk.
 	Until <-chan struct{}
-	// Troubled is called when the disk becomes full or hung, and when it recovers. It must not block, and may be nil.
+	// Troubled is the callback for changes of the disk's status: it is called when the disk becomes full or hung, and when
+	// it recovers. It must not block, and may be nil.
 	Troubled func(Trouble)
 	// Fault injects errors in tests, and requires Until. It is called before each write, and again for as long as it
 	// returns ENOSPC or EAGAIN.
@@ -37,14 +38,14 @@ type Config struct {
 // its own key prefixes (see keyspace). DB is safe for concurrent use.
 type DB struct {
 	engine        storageEngine
-	disk          *guardedFS
+	disk          *guardedFS // the file system for Pebble, which intercepts disk errors
 	temporary     bool
 	activeCalls   sync.WaitGroup // counts the calls into Pebble that run without a lock
 	checkingSpace atomic.Bool    // a check for a full disk is running
 
-	mu           ChanMutex         // must be acquired before the mutex of a store
-	stores       map[string]*Local // by name; nil once the DB is closed
-	lastKeyspace keyspace          // the highest keyspace in use
+	mu          ChanMutex         // must be acquired before the mutex of a store
+	stores      map[string]*Local // by name; nil once the DB is closed
+	maxKeyspace keyspace          // the highest keyspace in use
 }
 
 // ChanMutex is a mutex that may be held while a write waits for the disk. It is a channel because, under
@@ -104,12 +105,12 @@ func OpenDB(cfg Config) (*DB, error) {
 		}
 		d.dir = dir
 	} else {
-		d.waitUntil, d.injectFault = cfg.Until, cfg.Fault
+		d.shutdown, d.injectFault = cfg.Until, cfg.Fault
 	}
-	if err := d.runWriteNoWait(db.open); err != nil {
+	if err := d.runWriteWithoutContext(db.open); err != nil {
 		return nil, errors.Join(err, db.removeTemporary())
 	}
-	d.waitUntil, d.injectFault = cfg.Until, cfg.Fault
+	d.shutdown, d.injectFault = cfg.Until, cfg.Fault
 	return db, nil
 }
 
@@ -124,7 +125,7 @@ func (db *DB) open() (err error) {
 		l := &Local{db: db, name: string(name)}
 		_, malformed = binary.Decode(value, binary.BigEndian, &l.header)
 		db.stores[l.name] = l
-		db.lastKeyspace = max(db.lastKeyspace, l.header.Space)
+		db.maxKeyspace = max(db.maxKeyspace, l.header.Space) // Space is the keyspace of the store's content.
 		return malformed == nil
 	})
 	if err := cmp.Or(err, malformed); err != nil {
@@ -143,9 +144,9 @@ func (db *DB) Store(name string) (*Local, error) {
 	if l := db.stores[name]; l != nil {
 		return l, nil
 	}
-	db.lastKeyspace += 2
-	l := &Local{db: db, name: name, header: storeHeader{ID: rand.Uint64() | 1, Space: db.lastKeyspace}}
-	if err := db.disk.runWriteNoWait(db.prepareCommit(true, l.catalogUpdate(l.header))); err != nil {
+	db.maxKeyspace += 2
+	l := &Local{db: db, name: name, header: storeHeader{ID: rand.Uint64() | 1, Space: db.maxKeyspace}}        // The low bit keeps the ID from being 0.
+	if err := db.disk.runWriteWithoutContext(db.prepareCommit(true, l.catalogUpdate(l.header))); err != nil { // true: sync
 		return nil, err
 	}
 	db.stores[name] = l
@@ -173,7 +174,7 @@ func (db *DB) Remove(name string) error {
 	var b Batch
 	b.Delete([]byte(name))
 	s := l.currentHeader().Space
-	return db.disk.runWriteNoWait(db.prepareCommit(true, keyspaceBatch{catalogKeyspace, &b}, deleteAll(s), deleteAll(s.staging())))
+	return db.disk.runWriteWithoutContext(db.prepareCommit(true, keyspaceBatch{catalogKeyspace, &b}, deleteAll(s), deleteAll(s.staging())))
 }
 
 // Close closes all stores. It waits for the calls that are in flight.
@@ -188,7 +189,7 @@ func (db *DB) Close() error {
 	for _, l := range stores {
 		l.markClosed()
 	}
-	err := db.disk.runWriteNoWait(func() error {
+	err := db.disk.runWriteWithoutContext(func() error {
 		db.activeCalls.Wait()
 		return db.engine.Close()
 	})
@@ -229,8 +230,8 @@ func (db *DB) write(ctx context.Context, durable bool, batches ...keyspaceBatch)
 	return err
 }
 
-// dropViewsLocked discards the cached read views of all stores, except pinned ones. The view of an idle store would
-// otherwise keep the obsolete files and memtables of the other stores alive.
+// dropViewsLocked discards each store's view, the cached snapshot that its reads use, unless a commit in progress has
+// pinned it. The view of an idle store would otherwise keep the obsolete files and memtables of the other stores alive.
 func (db *DB) dropViewsLocked() {
 	for _, l := range db.stores {
 		l.mu.Lock()

@@ -38,8 +38,8 @@ type guardedFS struct {
 	dir         string
 	noSync      bool
 	log         *slog.Logger
-	waitUntil   <-chan struct{} // Config.Until
-	injectFault func() error    // Config.Fault
+	shutdown    <-chan struct{} // Config.Until: if set, writes wait for a full or hung disk until it is closed
+	injectFault func() error    // Config.Fault: returns an error to inject in tests
 
 	monitor diskMonitor
 
@@ -48,9 +48,11 @@ type guardedFS struct {
 	err      error
 }
 
-// runWrite runs a Pebble call that writes, and returns early if the disk fails. A write cannot be undone, so
-// runWrite normally keeps waiting after cancellation, which is the closing of d.waitUntil if that is set, and the
-// end of ctx otherwise. But if the disk is full or hung after cancellation, runWrite marks it as failed.
+// runWrite runs a Pebble call that writes, and returns early if the disk fails.
+//
+// The write counts as canceled when d.shutdown is closed or, if that is nil, when ctx is done. A write cannot be
+// undone, so runWrite keeps waiting for a canceled one as long as the disk is healthy. If the disk is full or hung,
+// runWrite marks it as failed and returns.
 func (d *guardedFS) runWrite(ctx context.Context, call func() error) error {
 	if err := d.failure(); err != nil {
 		return err
@@ -60,7 +62,7 @@ func (d *guardedFS) runWrite(ctx context.Context, call func() error) error {
 	}
 	done := make(chan error, 1)
 	go func() { done <- call() }() // exits when the call returns
-	canceled := cmp.Or(d.waitUntil, ctx.Done())
+	canceled := cmp.Or(d.shutdown, ctx.Done())
 	var poll <-chan time.Time
 	for {
 		select {
@@ -82,14 +84,15 @@ func (d *guardedFS) runWrite(ctx context.Context, call func() error) error {
 
 // injectedError returns the error that a test wants to inject, unless d.waitUntil is closed.
 func (d *guardedFS) injectedError() error {
-	if wait.Poll(d.waitUntil) {
+	if wait.Poll(d.shutdown) {
 		return nil
 	}
 	return d.injectFault()
 }
 
-// runWriteNoWait is runWrite with a canceled context. It waits for a full or hung disk only if Config.Until is set.
-func (d *guardedFS) runWriteNoWait(call func() error) error {
+// runWriteWithoutContext is runWrite for callers that have no context. It waits for a full or hung disk only if
+// d.shutdown is set.
+func (d *guardedFS) runWriteWithoutContext(call func() error) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return d.runWrite(ctx, call)
@@ -107,6 +110,7 @@ func (d *guardedFS) wrapError(err error) error {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		err = path.Err
 	}
+	// MarkLocal says that the error is specific to this machine, so the run continues if another node can do the work.
 	return health.MarkLocal(diskError{fmt.Errorf("keep state in %s: %w: check that disk, and start weir again", d.dir, err)})
 }
 

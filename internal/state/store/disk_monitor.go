@@ -22,15 +22,15 @@ const diskHangTimeout = 10 * time.Second
 
 var errDiskHung = errors.New("the disk does not answer")
 
-// diskMonitor derives the disk's status (a Trouble) from the file system calls that are currently blocked. The node
-// uses the status to hand its shards to other nodes while its disk is full or hung.
+// diskMonitor derives the disk's status from the file system calls that are currently blocked. The node uses the
+// status to hand its shards to other nodes while its disk is full or hung.
 type diskMonitor struct {
 	onChange func(Trouble) // called with mu held, so that changes are reported in order
 
-	mu          sync.Mutex
-	fullCalls   int   // calls that are waiting for free space
-	hungCalls   int   // calls that have taken longer than diskHangTimeout
-	lastFullErr error // the error of the last write that found the disk full
+	mu                 sync.Mutex
+	callsAwaitingSpace int   // calls that are waiting for free space
+	hungCalls          int   // calls that have taken longer than diskHangTimeout
+	lastFullErr        error // the error of the last write that found the disk full
 }
 
 // trackCall starts timing a file system call. The call counts as hung from diskHangTimeout until done is called.
@@ -46,10 +46,10 @@ func (m *diskMonitor) trackCall() (done func()) {
 // trackFullDisk counts a write that has failed with err as waiting for free space, until done is called.
 func (m *diskMonitor) trackFullDisk(err error) (done func()) {
 	m.updateAndNotify(func() {
-		m.fullCalls++
+		m.callsAwaitingSpace++
 		m.lastFullErr = err
 	})
-	return func() { m.updateAndNotify(func() { m.fullCalls-- }) }
+	return func() { m.updateAndNotify(func() { m.callsAwaitingSpace-- }) }
 }
 
 // stallError returns why calls are blocked, or nil if none is.
@@ -80,7 +80,7 @@ func (m *diskMonitor) updateAndNotify(update func()) {
 // statusLocked returns the current status. A full disk takes precedence over a hung one.
 func (m *diskMonitor) statusLocked() Trouble {
 	switch {
-	case m.fullCalls > 0:
+	case m.callsAwaitingSpace > 0:
 		return DiskFull
 	case m.hungCalls > 0:
 		return DiskHung

@@ -57,6 +57,8 @@ type iterator interface {
 
 type pebbleEngine struct{ *pebble.DB }
 
+// openPebble opens the database in fs.dir. guardedFS is a file system that records a disk failure and blocks Pebble,
+// which would otherwise exit the process. A temporary database has no write-ahead log.
 func openPebble(fs *guardedFS, temporary bool) (storageEngine, error) {
 	db, err := pebble.Open(fs.dir, pebbleOptions(fs, temporary))
 	if err != nil {
@@ -99,21 +101,21 @@ func pebbleOptions(fs *guardedFS, temporary bool) *pebble.Options {
 
 func (e pebbleEngine) prepareCommit(sync bool, batches []keyspaceBatch) func() error {
 	size := 0
-	for _, p := range batches {
-		size += p.batch.Size()
+	for _, kb := range batches {
+		size += kb.batch.Size()
 	}
-	batch := e.NewBatchWithSize(size + size/4) // The keyspace prefixes make short keys about a quarter longer.
+	batch := e.NewBatchWithSize(size + size/4) // Every key gets a 4-byte keyspace prefix, which makes short keys about a quarter longer.
 	var prefixedKey []byte
-	for _, p := range batches {
-		err := p.batch.forEachOp(func(kind opKind, key, value []byte) error {
-			prefixedKey = p.keyspace.appendKey(prefixedKey[:0], key)
+	for _, kb := range batches {
+		err := kb.batch.forEachOp(func(kind opKind, key, value []byte) error {
+			prefixedKey = kb.keyspace.appendKey(prefixedKey[:0], key)
 			switch kind {
 			case opSet:
 				return batch.Set(prefixedKey, value, nil)
 			case opDelete:
 				return batch.Delete(prefixedKey, nil)
 			}
-			lower, upper := p.keyspace.bounds(key, value)
+			lower, upper := kb.keyspace.bounds(key, value) // For a range deletion, key and value are the bounds.
 			return batch.DeleteRange(lower, upper, nil)
 		})
 		if err != nil {

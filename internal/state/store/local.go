@@ -30,7 +30,8 @@ type Local struct {
 	keyBuf     []byte // reused by Get
 }
 
-// storeHeader is a store's entry in the DB's catalog, encoded in big-endian order. New fields must be added at the end.
+// storeHeader is a store's entry in the DB's catalog, the list of all stores. It is encoded in big-endian order, and new
+// fields must be added at the end.
 type storeHeader struct {
 	ID    uint64
 	Space keyspace // the key prefix of the store's current content
@@ -107,7 +108,7 @@ func (l *Local) Commit(ctx context.Context, b *Batch) error {
 		return err
 	}
 	defer l.UnpinView()
-	return l.withOpenDB(func(h storeHeader) error { return l.db.write(ctx, true, keyspaceBatch{h.Space, b}) })
+	return l.withOpenDB(func(h storeHeader) error { return l.db.write(ctx, true, keyspaceBatch{h.Space, b}) }) // true: sync
 }
 
 // DiskUsage estimates how many bytes the store takes on disk, not counting its latest commits. It returns 0 if that
@@ -125,9 +126,9 @@ func (l *Local) DiskUsage() int64 {
 // of a file's last block.
 const spaceProbeBytes = 64 << 10
 
-// CheckRoom tests in the background whether the disk is full, and returns immediately. It writes a probe file until
-// that succeeds, so the DB reports DiskFull for as long as the condition lasts. It is for callers whose own files
-// have run out of space.
+// CheckRoom tests in the background whether the disk has free space, and returns immediately. It retries writing a
+// small file until that succeeds, so the DB reports DiskFull for as long as the condition lasts. It is for callers whose
+// own files have run out of space.
 func (l *Local) CheckRoom() {
 	db := l.db
 	l.mu.Lock()

@@ -13,21 +13,24 @@ import (
 
 // ReplicaMeta is the replication state that is stored together with the content of a store.
 type ReplicaMeta struct {
-	Epoch    uint64 // the latest epoch in which the replica has been an owner or a follower
-	Promised uint64 // the store ID of a candidate that it may have proposed as the backup in Epoch, or 0
+	Epoch uint64 // the latest epoch in which the replica has been an owner or a follower
+	// Promised is the store ID of the candidate that this replica, as the owner, may have proposed as the backup in Epoch.
+	// Every commit must then wait for that candidate. It is 0 if there is none.
+	Promised uint64
 	Version  Version
 }
 
 // Version identifies the content of a store. The zero value is the version of a new store.
 type Version struct {
 	Commits uint64 // how many commits have been applied
-	Tag     uint64 // random, because two owners may each have started a commit with the same number
+	Tag     uint64 // a random ID of the last commit, because two owners may each have started a commit with the same number
 }
 
 // Meta returns the replication state that was last written.
 func (l *Local) Meta() ReplicaMeta { return l.currentHeader().Meta }
 
-// PinView hides all further writes from Get and Scan, until UnpinView is called.
+// PinView freezes the view, the snapshot that Get and Scan read. That hides all further writes from them, until
+// UnpinView is called.
 func (l *Local) PinView() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -47,7 +50,7 @@ func (l *Local) UnpinView() {
 // Write applies a batch and stores m, atomically and durably.
 func (l *Local) Write(ctx context.Context, b *Batch, m ReplicaMeta) error {
 	return l.withOpenDB(func(h storeHeader) error {
-		return l.writeHeader(ctx, storeHeader{h.ID, h.Space, m}, keyspaceBatch{h.Space, b})
+		return l.writeHeader(ctx, storeHeader{h.ID, h.Space, m}, keyspaceBatch{h.Space, b}) // h.Space is the key prefix of the store's content.
 	})
 }
 
@@ -80,7 +83,7 @@ func (l *Local) ClearStaging(ctx context.Context) error {
 		if err != nil || empty {
 			return l.db.disk.wrapError(err)
 		}
-		return l.db.write(ctx, false, deleteAll(h.Space.staging()))
+		return l.db.write(ctx, false, deleteAll(h.Space.staging())) // false: do not sync
 	})
 }
 

@@ -25,8 +25,8 @@ const (
 	maxRows = 4 << 20
 	// maxKeyBytes is how much of a key is used to distinguish it from others. A Postgres index allows less.
 	maxKeyBytes = 4 << 10
-	// staleSource replaces the source of a row that has been found to be stale.
-	staleSource = 0
+	// staleRowMarker replaces the source ID of a logged row that has been found to be stale. See RowLog.
+	staleRowMarker = 0
 )
 
 // ErrTooManyRows means that a table is too large to be checked.
@@ -100,14 +100,15 @@ func (s keySet) add(_ uint64, key []byte) error {
 // FinishRun is called after a complete run. It merges the run's rows into the log, and returns the keys of the
 // stale rows. Later calls return those keys again, until a result includes them.
 //
-// completeSources has an entry for each source whose result covers all input. The value is true if the run has
+// An earlier row is stale if its source has produced a new result that covers all input, and that result lacks the row.
+// fullInputSources has an entry for each source whose results cover all input. The value is true if the run has
 // certainly produced a result for it, even one without rows. If it is false, a result is assumed only if the source
 // has written a row.
-func (r RowLog) FinishRun(completeSources map[uint64]bool) (staleKeys []string, _ error) {
+func (r RowLog) FinishRun(fullInputSources map[uint64]bool) (staleKeys []string, _ error) {
 	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
 		return nil, wrapDiskError(err)
 	}
-	written, recomputed := make(keySet), make(map[uint64]bool)
+	written, hasNewResult := make(keySet), make(map[uint64]bool)
 	err := atomicfile.WriteFunc(r.path("rows"), func(file io.Writer) error {
 		w := bufio.NewWriter(file)
 		writeRow := func(source uint64, key []byte) error {
@@ -118,15 +119,15 @@ func (r RowLog) FinishRun(completeSources map[uint64]bool) (staleKeys []string, 
 			return written.add(source, key)
 		}
 		err := r.readFile("new", func(source uint64, key []byte) error {
-			_, recomputed[source] = completeSources[source]
+			_, hasNewResult[source] = fullInputSources[source]
 			return writeRow(source, key)
 		})
 		if err != nil {
 			return err
 		}
 		err = r.readFile("rows", func(source uint64, key []byte) error {
-			if !written.has(key) && (source == staleSource || recomputed[source] || completeSources[source]) {
-				source = staleSource
+			if !written.has(key) && (source == staleRowMarker || hasNewResult[source] || fullInputSources[source]) {
+				source = staleRowMarker
 				staleKeys = append(staleKeys, string(key))
 			}
 			return writeRow(source, key)
@@ -142,11 +143,11 @@ func (r RowLog) FinishRun(completeSources map[uint64]bool) (staleKeys []string, 
 	return staleKeys, err
 }
 
-// UnreportedKeys returns the sorted keys of all logged rows that FinishRun has not reported as stale. It is called
+// NonStaleKeys returns the sorted keys of all logged rows that FinishRun has not reported as stale. It is called
 // before --from-start deletes the log.
-func (r RowLog) UnreportedKeys() (keys []string) {
+func (r RowLog) NonStaleKeys() (keys []string) {
 	add := func(source uint64, key []byte) error {
-		if source != staleSource && len(keys) < maxRows {
+		if source != staleRowMarker && len(keys) < maxRows {
 			keys = append(keys, string(key))
 		}
 		return nil
@@ -156,9 +157,9 @@ func (r RowLog) UnreportedKeys() (keys []string) {
 	return slices.Compact(keys)
 }
 
-// MissingKeys returns those of the given keys that no finished run has written. It returns nil if the log cannot be
+// UnwrittenKeys returns those of the given keys that no finished run has written. It returns nil if the log cannot be
 // read.
-func (r RowLog) MissingKeys(keys []string) []string {
+func (r RowLog) UnwrittenKeys(keys []string) []string {
 	written := make(keySet)
 	if len(keys) == 0 || r.readFile("rows", written.add) != nil {
 		return nil
@@ -169,8 +170,9 @@ func (r RowLog) MissingKeys(keys []string) []string {
 // A KeyFunc appends to dst the key of the table row that a line of a record becomes.
 type KeyFunc = func(dst, line []byte, header map[string]string) []byte
 
-// WrapSink returns a sink that logs the key of each row and then writes to sink. If one of the named taps has
-// delivered only a part of its earlier input, the sink fails instead of overwriting a row of an earlier run.
+// WrapSink returns a sink that logs the key of each row and then writes to sink. taps names the upstream taps that start
+// over in every run, such as stdin. If one of them lacks lines that it delivered in an earlier run, the new totals are
+// incomplete, and the sink fails instead of overwriting a row of an earlier run.
 func (r RowLog) WrapSink(sink stream.Sink, keyOf KeyFunc, taps []string) stream.Sink {
 	return &rowLoggingSink{Sink: sink, rows: r, keyOf: keyOf, taps: taps}
 }
@@ -188,8 +190,8 @@ type rowLoggingSink struct {
 	keyBuf        []byte
 }
 
-// open is called by the first Write. An aggregate has a result by then, so its taps have ended and stored their
-// samples.
+// open is called by the first Write. The aggregate has a result by then, so its taps have ended. Each has stored a
+// sample of its lines, from which FindPartialInput can tell whether lines of an earlier run were missing.
 func (s *rowLoggingSink) open() (err error) {
 	var isPartial bool
 	if s.partialTap, isPartial = FindPartialInput(s.rows.Dir, s.taps); isPartial {
@@ -228,7 +230,7 @@ func (s *rowLoggingSink) Write(ctx context.Context, records []stream.Record, see
 		}
 	}
 	if _, err := s.file.Write(s.lineBuf); err != nil {
-		return stream.Retry(0, wrapDiskError(err))
+		return stream.Retry(0, wrapDiskError(err)) // 0 leaves the retry delay to the caller.
 	}
 	if err := s.file.Sync(); err != nil {
 		return stream.Retry(0, wrapDiskError(err))

@@ -18,8 +18,8 @@ import (
 	"weir/stream"
 )
 
-// maxSampleHashes is the largest number of distinct lines in a sample. The sample of a large input has at least
-// half as many, so it has a 99% chance of detecting that one line in 400 is missing.
+// maxSampleHashes is the largest number of distinct lines in a sample. The sample of a large input has at least half as
+// many. If one line in 400 is missing from such an input, the sample detects that with a probability of 99%.
 const maxSampleHashes = 4096
 
 // inputSample summarizes the lines of an input, independently of their order. It is used for taps that cannot
@@ -31,7 +31,7 @@ type inputSample struct {
 	Lines  int64            `json:"lines"`  // how many lines the input had
 	Limit  uint64           `json:"limit"`  // the highest hash that is sampled
 	Counts map[uint64]int64 `json:"counts"` // how often each sampled line occurred, by hash
-	Part   bool             `json:"part"`   // the last run's input was partial: it lacked lines of an earlier run
+	Part   bool             `json:"part"`   // partial input: the last run lacked lines of an earlier run
 }
 
 // sampleComparison compares the input of this run with the sample of earlier runs, and builds their combined
@@ -60,19 +60,20 @@ func (c *sampleComparison) addLine(line []byte) {
 	}
 	if hash <= c.current.Limit {
 		c.current.Counts[hash]++
-		c.current.shrinkToLimit()
+		c.current.downsample()
 	}
 }
 
-// shrinkToLimit halves Limit until the sample has at most maxSampleHashes entries.
-func (s *inputSample) shrinkToLimit() {
+// downsample halves Limit until the sample has at most maxSampleHashes entries.
+func (s *inputSample) downsample() {
 	for len(s.Counts) > maxSampleHashes {
 		s.Limit /= 2
 		maps.DeleteFunc(s.Counts, func(hash uint64, _ int64) bool { return hash > s.Limit })
 	}
 }
 
-// finish returns the combined sample of this run and the earlier ones. Its Part field is the result of the comparison.
+// finish returns the combined sample of this run and the earlier ones. Its Part field reports whether this run's input
+// was partial.
 func (c *sampleComparison) finish() inputSample {
 	merged := c.current
 	merged.Part = merged.Lines < c.earlier.Lines
@@ -83,7 +84,7 @@ func (c *sampleComparison) finish() inputSample {
 			merged.Counts[hash] += n
 		}
 	}
-	merged.shrinkToLimit()
+	merged.downsample()
 	return merged
 }
 
@@ -119,7 +120,7 @@ type samplingTap struct {
 	path string
 }
 
-// Replayable implements stream.ReplayableTap.
+// Replayable implements stream.ReplayableTap. The tap cannot reread its input from a position.
 func (samplingTap) Replayable() bool { return false }
 
 func (t samplingTap) Open(ctx context.Context, partition string, pos stream.Position) (stream.Reader, error) {
@@ -147,8 +148,8 @@ func (r samplingReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 		}
 	}
 	if errors.Is(err, io.EOF) {
-		text, _ := json.Marshal(r.comparison.finish()) // This cannot fail for numbers and booleans.
-		if writeErr := errors.Join(os.MkdirAll(filepath.Dir(r.path), 0o700), atomicfile.Replace(r.path, text, true)); writeErr != nil {
+		text, _ := json.Marshal(r.comparison.finish())                                                                                  // This cannot fail for numbers and booleans.
+		if writeErr := errors.Join(os.MkdirAll(filepath.Dir(r.path), 0o700), atomicfile.Replace(r.path, text, true)); writeErr != nil { // true: sync
 			return out, nil, wrapDiskError(writeErr)
 		}
 	}

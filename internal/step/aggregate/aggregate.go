@@ -60,11 +60,11 @@ type column struct {
 	function   aggregateFunc
 	// filterIndex is the index of the column's filter in the jq program, or noFilter or eventTimeFilter. For top, min_by
 	// and max_by it is the filter of the key, and the filter of the value is the next one.
-	filterIndex      int
-	filterText       string  // the source text of that filter
-	maxPairs         int     // how many key-value pairs top, min_by or max_by retains
-	quantileFraction decimal // the first argument of quantile, from 0 to 1
-	reusesPrevious   bool    // the column reads the same numbers as the previous one, like max(.ms) after mean(.ms)
+	filterIndex         int
+	filterText          string  // the source text of that filter
+	maxPairs            int     // how many key-value pairs top, min_by or max_by retains
+	quantileFraction    decimal // the first argument of quantile, from 0 to 1
+	sameInputAsPrevious bool    // the column reads the same numbers as the previous one, like max(.ms) after mean(.ms)
 }
 
 // Special values of column.filterIndex.
@@ -73,14 +73,14 @@ const (
 	eventTimeFilter = -2 // the two hidden first columns of a session, which track its earliest and latest time
 )
 
-// maxFields limits the fields of a row, because Entry.Item stores a column index in two bytes.
+// maxFields limits the fields of a row, because the stored state encodes a column index in two bytes.
 const maxFields = 65_000
 
 // Aggregate is a compiled Spec. It is safe for concurrent use.
 type Aggregate struct {
 	program            *jq.Program
 	by, into           []column
-	grid               *Grid  // nil without a window
+	paneGrid           *Grid  // divides time into the slices (panes) that windows consist of; nil without a window
 	timeColumn         column // extracts the event time for the window
 	hasMultiValueState bool   // some function stores more than one value per group
 	checksumSeed       uint32 // derived from the Spec, so that a partial made for other keys or functions is rejected
@@ -115,12 +115,12 @@ func Compile(s Spec) (*Aggregate, error) {
 			if c.function == funcTop {
 				fingerprint = fmt.Append(fingerprint, c.maxPairs)
 			}
-			a.hasMultiValueState = a.hasMultiValueState || c.function.hasElements()
+			a.hasMultiValueState = a.hasMultiValueState || c.function.hasCollectionState()
 		}
 		filters.add(&c, arguments...)
 		if i > len(s.By) {
 			previous := &columns[i-1]
-			c.reusesPrevious = c.filterText == previous.filterText && c.function.hasNumericState() && previous.function.hasNumericState()
+			c.sameInputAsPrevious = c.filterText == previous.filterText && c.function.hasNumericState() && previous.function.hasNumericState()
 		}
 		columns = append(columns, c)
 	}
@@ -128,16 +128,17 @@ func Compile(s Spec) (*Aggregate, error) {
 	if w := s.Window; w == nil {
 		columns[0].jsonPrefix = "{" + columns[0].jsonPrefix[1:]
 	} else {
-		if a.grid, err = newGrid(w); err != nil {
+		if a.paneGrid, err = newGrid(w); err != nil {
 			return nil, err
 		}
 		a.timeColumn.Field = Field{TimeField, w.Time}
 		filters.add(&a.timeColumn, argument{text: w.Time})
-		fingerprint = fmt.Append(fingerprint, "window", a.grid.step, a.grid.gap, w.Zone)
+		fingerprint = fmt.Append(fingerprint, "window", a.paneGrid.paneLength, a.paneGrid.gap, w.Zone)
 		if w.Weeks || w.Months > 0 {
-			fingerprint = fmt.Append(fingerprint, "calendar", a.grid.months)
+			fingerprint = fmt.Append(fingerprint, "calendar", a.paneGrid.months)
 		}
 		if w.Gap > 0 {
+			// Sessions get two hidden columns, for their earliest and latest event time.
 			a.into = append([]column{{function: funcMin, filterIndex: eventTimeFilter}, {function: funcMax, filterIndex: eventTimeFilter}}, a.into...)
 		}
 	}
@@ -200,16 +201,18 @@ func (l *filterList) compile() (*jq.Program, error) {
 	return program, nil
 }
 
-// Grid returns the division of time into panes, or nil if the aggregate has no window.
-func (a *Aggregate) Grid() *Grid { return a.grid }
+// Grid returns the division of time into panes, the non-overlapping slices that windows consist of. It returns nil if
+// the aggregate has no window.
+func (a *Aggregate) Grid() *Grid { return a.paneGrid }
 
 // Uses reports whether the filters use $meta or input_filename.
-func (a *Aggregate) Uses() jq.Uses { return a.program.Uses() }
+func (a *Aggregate) Uses() jq.SourceUsage { return a.program.SourceUsage() }
 
 // Interpreted returns the parts of the filters that run in the jq interpreter because they could not be compiled.
 func (a *Aggregate) Interpreted() []string { return a.program.Interpreted() }
 
-// Reads reports which fields of a line the filters read. A filter that outputs the line itself needs all of it.
+// Reads returns the set of fields that the filters read from a line. If a filter outputs the line itself (Passes), it
+// returns the zero value, which means that all of the line is needed.
 func (a *Aggregate) Reads() jq.Reads {
 	if reads := a.program.Reads(); !reads.Passes {
 		return reads
@@ -218,20 +221,20 @@ func (a *Aggregate) Reads() jq.Reads {
 }
 
 // WarnTo sets the logger for warnings about strings that look like numbers. Call it before creating a Combiner.
-func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.WarnTo(log) }
+func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.SetWarningLogger(log) }
 
 // SetMaxRowBytes makes rows longer than limit fail with a *LimitError. Call it before any row is built.
 func (a *Aggregate) SetMaxRowBytes(limit int) { a.maxRowBytes = limit }
 
-// Missing reports, for each field, in how many lines it was null. It omits count fields, whose purpose is to skip
-// nulls.
+// Missing returns the missing-field counts: for each field, in how many lines it was null. It omits count fields, whose
+// purpose is to skip nulls.
 func (a *Aggregate) Missing() (counts []fieldpath.Count) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i, c := range slices.Concat(a.by, a.into) {
 		if i < len(a.by) || c.function != funcCount && c.filterIndex != eventTimeFilter {
 			n := a.nullCounts[c.filterIndex]
-			n.What = fmt.Sprintf("the field %s (%s)", c.Name, c.displayExpr())
+			n.What = fmt.Sprintf("the field %s (%s)", c.Name, c.displayExpr()) // names the field in the warning
 			counts = append(counts, n)
 		}
 	}

@@ -18,16 +18,16 @@ import (
 //	array    the keys of its elements, and a terminator
 //	object   the keys of its sorted member names, a terminator, and the keys of their values
 const (
-	collationTerminator = ' '
-	collationEscape     = '!'
-	collationMaxByte    = '~'
+	collationTerminator = ' ' // ends a number, a string, an array or a list of member names
+	collationEscape     = '!' // precedes an escaped byte of a string
+	collationMaxByte    = '~' // the greatest byte in a number's key
 )
 
 // collator builds collation keys. It holds reusable buffers.
 type collator struct {
-	members   []memberOffsets // a stack with the members of all objects that are being encoded
-	objectBuf []byte
-	x, y      []byte
+	members           []memberOffsets // a stack with the members of all objects that are being encoded
+	objectBuf         []byte
+	leftKey, rightKey []byte
 }
 
 // memberOffsets locates the encoded name and the encoded value of an object member in the output buffer.
@@ -93,7 +93,7 @@ func encodeString(dst, text []byte) (out, rest []byte) {
 }
 
 func (c *collator) encodeObject(dst, text []byte) (out, rest []byte) {
-	start, outer := len(dst), len(c.members)
+	start, stackBase := len(dst), len(c.members)
 	if bytes.HasPrefix(text, []byte("{}")) {
 		text = text[1:]
 	}
@@ -106,7 +106,7 @@ func (c *collator) encodeObject(dst, text []byte) (out, rest []byte) {
 		c.members = append(c.members, m)
 	}
 	byName := func(a, b memberOffsets) int { return bytes.Compare(dst[a.name:a.value], dst[b.name:b.value]) }
-	members := c.members[outer:]
+	members := c.members[stackBase:]
 	slices.Reverse(members) // If a name occurs more than once, the last member wins.
 	slices.SortStableFunc(members, byName)
 	members = slices.CompactFunc(members, func(a, b memberOffsets) bool { return byName(a, b) == 0 })
@@ -118,21 +118,22 @@ func (c *collator) encodeObject(dst, text []byte) (out, rest []byte) {
 	for _, m := range members {
 		c.objectBuf = append(c.objectBuf, dst[m.value:m.end]...)
 	}
-	c.members = c.members[:outer]
+	c.members = c.members[:stackBase]
 	return append(dst[:start], c.objectBuf...), skipByte(text)
 }
 
-// appendNumberCollationKey appends the part of a number's key that follows the type letter. Numbers beyond 1e±4000 are
-// ordered deterministically, but not by value.
+// appendNumberCollationKey appends the part of a number's key that follows the type letter. That part starts with '<',
+// '=' or '>' for a negative number, zero or a positive number. Numbers beyond 1e±4000 are ordered deterministically, but
+// not by value.
 func appendNumberCollationKey(dst, text []byte) []byte {
-	const maxPoint, base = 4000, collationMaxByte - collationTerminator
-	digits, point, negative, _ := splitNumber(make([]byte, 0, 32), text)
+	const maxKeyExponent, base = 4000, collationMaxByte - collationTerminator
+	digits, exponent, negative, _ := splitNumber(make([]byte, 0, 32), text)
 	if len(digits) == 0 {
 		return append(dst, '=')
 	}
-	point = min(max(point, -maxPoint), maxPoint) + maxPoint
+	exponent = min(max(exponent, -maxKeyExponent), maxKeyExponent) + maxKeyExponent
 	start := len(dst)
-	dst = append(dst, '>', collationTerminator+byte(point/base), collationTerminator+byte(point%base))
+	dst = append(dst, '>', collationTerminator+byte(exponent/base), collationTerminator+byte(exponent%base))
 	dst = append(append(dst, digits...), collationTerminator)
 	if negative {
 		for i := start; i < len(dst); i++ {
@@ -156,7 +157,7 @@ func (c *collator) comparePairs(a, b []byte) int {
 	if order := bytes.Compare(keyA, keyB); order != 0 || bytes.Equal(a, b) {
 		return order
 	}
-	c.x = append(c.appendCollationKey(c.x[:0], a), a...)
-	c.y = append(c.appendCollationKey(c.y[:0], b), b...)
-	return bytes.Compare(c.x, c.y)
+	c.leftKey = append(c.appendCollationKey(c.leftKey[:0], a), a...)
+	c.rightKey = append(c.appendCollationKey(c.rightKey[:0], b), b...)
+	return bytes.Compare(c.leftKey, c.rightKey)
 }

@@ -49,11 +49,11 @@ type Combiner struct {
 	paneKey            []byte // the encoded pane number, followed by space for a group key
 
 	// The staged keys and updates of the current line, and scratch space for computing them.
-	keys, spareKeys keyList
-	updates         []columnUpdate
-	updateTexts     []byte
-	pairKeys        []jq.Value
-	jsonBuf         []byte
+	keys, scratchKeys keyList
+	updates           []columnUpdate
+	updateTexts       []byte     // backing storage for the texts of updates
+	pairKeys          []jq.Value // the non-null keys of one top, min_by or max_by column
+	jsonBuf           []byte
 }
 
 // keyList stores group keys back to back. ends has the end offset of each.
@@ -92,7 +92,7 @@ func (c *Combiner) Load(ctx context.Context, line []byte) (int64, error) {
 	c.line = line
 	c.lines++
 	a := c.aggregate
-	if a.grid == nil {
+	if a.paneGrid == nil {
 		return 0, nil
 	}
 	values, err := c.machine.Run(ctx, a.timeColumn.filterIndex)
@@ -102,7 +102,7 @@ func (c *Combiner) Load(ctx context.Context, line []byte) (int64, error) {
 	if len(values) != 1 {
 		return 0, fmt.Errorf("time: %s got %d values, but needs exactly one", a.timeColumn.displayExpr(), len(values))
 	}
-	if c.eventTime, err = ParseEventTime(values[0], a.grid.zone); err != nil {
+	if c.eventTime, err = ParseEventTime(values[0], a.paneGrid.zone); err != nil {
 		return 0, fmt.Errorf("time: %s %w", a.timeColumn.displayExpr(), err)
 	}
 	return c.eventTime, nil
@@ -122,7 +122,7 @@ func (c *Combiner) AddLoaded(ctx context.Context) error {
 	start := 0
 	for _, end := range c.keys.ends {
 		key := c.keys.bytes[start:end]
-		if c.aggregate.grid != nil {
+		if c.aggregate.paneGrid != nil {
 			key = c.prependPane(key)
 		}
 		row := c.table.findOrAdd(key)
@@ -141,7 +141,7 @@ func (c *Combiner) AddLoaded(ctx context.Context) error {
 
 // prependPane returns key prefixed with the pane of the current line.
 func (c *Combiner) prependPane(key []byte) []byte {
-	if g := c.aggregate.grid; c.eventTime < c.paneStart || c.eventTime >= c.paneEnd {
+	if g := c.aggregate.paneGrid; c.eventTime < c.paneStart || c.eventTime >= c.paneEnd {
 		pane := g.PaneOf(c.eventTime)
 		c.paneStart, c.paneEnd = g.PaneStart(pane), g.PaneStart(pane+1)
 		c.paneKey = appendPane(c.paneKey[:0], pane)
@@ -157,14 +157,16 @@ func (c *Combiner) Flush(dst []byte) []byte {
 	return c.aggregate.appendPartials(dst, c.table)
 }
 
-// FlushEntries is like Flush, but yields entries instead of partials. A group's head entry comes before its item
-// entries. yield must not retain the slices of an Entry.
+// FlushEntries is like Flush, but yields key-value entries instead of partials. Each group yields a head entry, with the
+// state of most functions, and then an item entry for each value of distinct or collect. yield must not retain the slices
+// of an Entry.
 func (c *Combiner) FlushEntries(yield func(Entry) error) error {
 	defer c.reset()
 	var sortKey []byte
 	for group := range c.table.numGroups() {
 		pane, key := c.aggregate.cutPane(c.table.key(group))
 		sortKey, _ = appendSortKey(sortKey[:0], key, len(c.aggregate.by)) // The Combiner's own keys are well-formed.
+		// true sorts the item entries. Those of distinct have a one-byte state that never changes, which makes them Fixed.
 		err := c.table.yieldGroup(sortKey, c.table.row(group), true, func(key, state []byte) error {
 			return yield(Entry{Pane: pane, Group: sortKey, Item: key[len(sortKey):], State: state, Fixed: isItem(state) && len(state) == 1})
 		})
@@ -196,6 +198,7 @@ func (c *Combiner) reset() {
 // countNull records that col is null in the current line.
 func (c *Combiner) countNull(col *column) {
 	n := &c.nullCounts[col.filterIndex]
+	// For the first few such lines, look for a field with a similar name, which the warning suggests.
 	if n.Missing++; n.WantsSample() {
 		n.Near = fieldpath.SuggestPath(col.filterText, c.line)
 	}
@@ -243,7 +246,7 @@ func (c *Combiner) extendKeys(values []jq.Value, needsSeparator bool) error {
 		}
 		return nil
 	}
-	next, start := keyList{c.spareKeys.bytes[:0], c.spareKeys.ends[:0]}, 0
+	next, start := keyList{c.scratchKeys.bytes[:0], c.scratchKeys.ends[:0]}, 0
 	for _, end := range c.keys.ends {
 		for _, v := range values {
 			keyStart := len(next.bytes)
@@ -261,7 +264,7 @@ func (c *Combiner) extendKeys(values []jq.Value, needsSeparator bool) error {
 		}
 		start = end
 	}
-	c.keys, c.spareKeys = next, c.keys
+	c.keys, c.scratchKeys = next, c.keys
 	return nil
 }
 
@@ -273,10 +276,10 @@ func (c *Combiner) stageUpdates(ctx context.Context) error {
 		column := &c.aggregate.into[i]
 		if column.filterIndex < 0 { // no filter to run: a session column takes the event time, and a plain count ignores it
 			s := c.newUpdate(i)
-			s.count, s.number.small = 1, c.eventTime
+			s.count, s.number.small = 1, c.eventTime // small is the int64 form of a decimal
 			continue
 		}
-		if n := len(c.updates); column.reusesPrevious && oneNumber && (n+1)*len(c.keys.ends) <= maxValuesPerLine {
+		if n := len(c.updates); column.sameInputAsPrevious && oneNumber && (n+1)*len(c.keys.ends) <= maxValuesPerLine {
 			s := c.newUpdate(i)
 			s.count, s.number = 1, c.updates[n-1].number
 			continue
@@ -289,7 +292,7 @@ func (c *Combiner) stageUpdates(ctx context.Context) error {
 		if isNull(values) {
 			c.countNull(column)
 		}
-		if column.function.hasPairs() {
+		if column.function.storesPairs() {
 			if err := c.stagePairs(ctx, i, values); err != nil {
 				return fmt.Errorf("%s: %w", column.Name, err)
 			}
@@ -360,10 +363,10 @@ func (c *Combiner) stagePairs(ctx context.Context, i int, keys []jq.Value) error
 	return nil
 }
 
-// initItemState is initState for distinct and collect. For distinct, values that are equal in jq get the same text.
-func (c *Combiner) initItemState(s *funcState, f aggregateFunc, v jq.Value) (problem string) {
+// initDistinctOrCollect is initState for distinct and collect. For distinct, values that are equal in jq get the same text.
+func (c *Combiner) initDistinctOrCollect(s *funcState, f aggregateFunc, v jq.Value) (problem string) {
 	start := len(c.updateTexts)
-	if f == funcDistinct && v.Kind() < jq.Array {
+	if f == funcDistinct && v.Kind() < jq.Array { // the kinds below Array are the scalars
 		c.updateTexts = v.AppendKey(c.updateTexts)
 	} else {
 		c.updateTexts = v.AppendCompact(c.updateTexts)
@@ -382,13 +385,13 @@ func (c *Combiner) initItemState(s *funcState, f aggregateFunc, v jq.Value) (pro
 // initState sets the empty state s to represent the single value v. If f cannot accept v, it returns a phrase that
 // describes the problem.
 func (c *Combiner) initState(s *funcState, f aggregateFunc, v jq.Value) (problem string) {
-	start, ordered := len(c.updateTexts), f == funcMin || f == funcMax
+	start, isMinOrMax := len(c.updateTexts), f == funcMin || f == funcMax
 	switch kind := v.Kind(); {
 	case kind == jq.Null:
 		return ""
 	case f == funcCount:
-	case f.hasItems():
-		return c.initItemState(s, f, v)
+	case f.storesAllValues():
+		return c.initDistinctOrCollect(s, f, v)
 	case kind == jq.Number:
 		var ok bool
 		if s.number, ok = parseDecimal(v.RawJSON(), maxDigits); !ok {
@@ -401,13 +404,13 @@ func (c *Combiner) initState(s *funcState, f aggregateFunc, v jq.Value) (problem
 			}
 			s.number = decimal{small: bucket}
 		}
-	case kind == jq.String && ordered:
+	case kind == jq.String && isMinOrMax:
 		c.machine.WarnIfNumeric(v)
 		c.updateTexts = v.AppendKey(c.updateTexts)
 		if s.text = c.updateTexts[start:]; len(s.text) > maxValueBytes {
 			return fmt.Sprintf("which is longer than %d KiB", maxValueBytes>>10)
 		}
-	case ordered:
+	case isMinOrMax:
 		return "but needs a number or a string"
 	default:
 		return "but needs a number"
@@ -426,4 +429,4 @@ func excerpt(v jq.Value) string {
 }
 
 // SetSource sets the provider of $meta and input_filename for the filters.
-func (c *Combiner) SetSource(s jq.Source) { c.machine.SetSource(s) }
+func (c *Combiner) SetSource(s jq.LineSource) { c.machine.SetSource(s) }

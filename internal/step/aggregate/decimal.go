@@ -170,7 +170,7 @@ func (d decimal) smallAtScale(scale int) (int64, bool) {
 
 // calculator does decimal arithmetic. It holds reusable big.Ints for values that overflow an int64.
 type calculator struct {
-	x, y, small big.Int
+	x, y, widened big.Int // x and y hold operands and results; widened holds an int64 coefficient
 }
 
 // largeAtScale returns the coefficient of d at the given scale, which must be at least d.scale. It may store the result
@@ -178,7 +178,7 @@ type calculator struct {
 func (c *calculator) largeAtScale(z *big.Int, d decimal, scale int) *big.Int {
 	n := d.large
 	if n == nil {
-		n = c.small.SetInt64(d.small)
+		n = c.widened.SetInt64(d.small)
 	} else if scale == d.scale {
 		return n
 	}

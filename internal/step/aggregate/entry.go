@@ -6,13 +6,13 @@ import (
 	"strconv"
 )
 
-// Entry is the key-value form of aggregate state, used in spill files and in the store of a live window. An entry holds
-// part of the state of one group in one pane (time slice). Its size does not grow with the input.
+// Entry is the key-value form of aggregate state, used in spill files and in the store of a window over unbounded input.
+// An entry holds part of the state of one group in one pane (time slice). Its size does not grow with the input.
 //
 // There are two kinds of entries:
 //
 //   - Each group has one head entry. Its State has the same encoding as the states in a partial result (partial.go),
-//     but omits the values of distinct and collect.
+//     but omits the values of the functions distinct and collect.
 //   - Each value of distinct or collect has an item entry. Its Item is the column index in two bytes, followed by the
 //     value. Its State is itemMarker, followed for collect by the number of occurrences.
 type Entry struct {
@@ -20,7 +20,7 @@ type Entry struct {
 	Group []byte // the group's sort key; no sort key is a prefix of another
 	Item  []byte // empty in a head entry
 	State []byte
-	Fixed bool // this item always has the same State, so it can be overwritten instead of merged
+	Fixed bool // the State is constant for this item, so it can be overwritten instead of merged
 }
 
 const (
@@ -46,7 +46,7 @@ func (a *Aggregate) decodeItem(item, itemState []byte) (column int, s funcState,
 		return 0, s, errCorruptState
 	}
 	column = int(binary.BigEndian.Uint16(item))
-	if column >= len(a.into) || !a.into[column].function.hasItems() {
+	if column >= len(a.into) || !a.into[column].function.storesAllValues() {
 		return 0, s, errCorruptState
 	}
 	return column, funcState{count: n, text: item[columnIndexBytes:]}, nil
@@ -55,13 +55,13 @@ func (a *Aggregate) decodeItem(item, itemState []byte) (column int, s funcState,
 // yieldGroup yields the head entry of a row under key, and then each item entry under key followed by its Item. If
 // sorted is set, the items of a column come in byte order. The row must not be used afterwards.
 func (t *groupTable) yieldGroup(key []byte, row []stateCell, sorted bool, yield yieldFunc) error {
-	t.states = t.appendStates(t.states[:0], row, false)
+	t.states = t.appendStates(t.states[:0], row, false) // false omits the values of distinct and collect
 	if err := yield(key, t.states); err != nil {
 		return err
 	}
 	for i := range row {
 		f := t.columns[i].function
-		if !f.hasItems() {
+		if !f.storesAllValues() {
 			continue
 		}
 		items := t.itemsOf(&row[i])
@@ -73,7 +73,7 @@ func (t *groupTable) yieldGroup(key []byte, row []stateCell, sorted bool, yield 
 			t.itemKey = append(t.itemKey[:len(key)+columnIndexBytes], t.itemText(item)...)
 			t.states = append(t.states[:0], itemMarker)
 			if f == funcCollect {
-				t.states = strconv.AppendInt(t.states, item.size, 10)
+				t.states = strconv.AppendInt(t.states, item.size, 10) // for an item, size is its number of occurrences
 			}
 			if err := yield(t.itemKey, t.states); err != nil {
 				return err
@@ -83,7 +83,8 @@ func (t *groupTable) yieldGroup(key []byte, row []stateCell, sorted bool, yield 
 	return nil
 }
 
-// GroupKeyLen returns the length of the Entry.Group at the start of key.
+// GroupKeyLen returns the length of the Entry.Group at the start of key. A sort key has two zero-terminated parts for
+// each grouping field.
 func (a *Aggregate) GroupKeyLen(key []byte) (n int) {
 	for range 2 * len(a.by) {
 		n += bytes.IndexByte(key[n:], 0) + 1
@@ -92,7 +93,7 @@ func (a *Aggregate) GroupKeyLen(key []byte) (n int) {
 }
 
 // SessionBounds returns the earliest and the latest event time in the State of a head entry. It is valid only for
-// session windows.
+// session windows, whose first two columns hold those times.
 func (a *Aggregate) SessionBounds(head []byte) (first, last int64) {
 	text, head, _ := bytes.Cut(head, []byte{fieldSeparator})
 	first, _ = parseInteger(text)

@@ -12,7 +12,7 @@ import (
 // Event times are microseconds since the Unix epoch. Nanoseconds would overflow in 2262, and real logs do contain the
 // year 9999.
 const (
-	timeScale       = 6 // decimal places of a second
+	fractionDigits  = 6 // decimal places of a second
 	microsPerSecond = int64(1e6)
 	microsPerHour   = 3600 * microsPerSecond
 	microsPerDay    = 24 * microsPerHour
@@ -49,16 +49,18 @@ func ParseEventTime(v jq.Value, zone *time.Location) (int64, error) {
 }
 
 func parseUnixSeconds(text []byte) (t int64, ok bool) {
+	// d is an exact decimal, a coefficient divided by 10^d.scale. The coefficient is in d.large or, if that is nil, in
+	// d.small. Rescale it to microseconds.
 	d, ok := parseDecimal(text, maxDigits)
 	switch {
 	case !ok:
-	case d.scale <= timeScale:
-		t, ok = d.smallAtScale(timeScale)
+	case d.scale <= fractionDigits:
+		t, ok = d.smallAtScale(fractionDigits)
 	case d.large == nil && d.scale < len(powersOfTen):
-		t = floorDiv(d.small, powersOfTen[d.scale-timeScale])
+		t = floorDiv(d.small, powersOfTen[d.scale-fractionDigits])
 	default:
 		var c calculator
-		n := new(big.Int).Div(c.largeAtScale(&c.x, d, d.scale), bigPowersOfTen()[d.scale-timeScale])
+		n := new(big.Int).Div(c.largeAtScale(&c.x, d, d.scale), bigPowersOfTen()[d.scale-fractionDigits])
 		t, ok = n.Int64(), n.IsInt64()
 	}
 	return t, ok && minTime <= t && t < endOfTime
@@ -73,29 +75,29 @@ func parseRFC3339Fast(s []byte) (t int64, ok bool) {
 	if len(s) < len(`"2026-10-01T12:00:00Z"`) || s[5] != '-' || s[8] != '-' || s[11] != 'T' || s[14] != ':' || s[17] != ':' {
 		return 0, false
 	}
-	// year, month and date are zero-based. An input of 00 wraps around, and is rejected as too large.
+	// year, month and day are zero-based. An input of 00 wraps around, and is rejected as too large.
 	year := 100*twoDigits(s[1], s[2]) + twoDigits(s[3], s[4]) - 1
 	month := twoDigits(s[6], s[7]) - 1
-	date := twoDigits(s[9], s[10]) - 1
+	day := twoDigits(s[9], s[10]) - 1
 	hours := twoDigits(s[12], s[13])
 	minutes := twoDigits(s[15], s[16])
 	seconds := twoDigits(s[18], s[19])
-	if year >= 9999 || month >= 12 || date >= daysBeforeMonth[month+1]-daysBeforeMonth[month] || hours >= 24 || minutes >= 60 || seconds >= 60 {
+	if year >= 9999 || month >= 12 || day >= daysBeforeMonth[month+1]-daysBeforeMonth[month] || hours >= 24 || minutes >= 60 || seconds >= 60 {
 		return 0, false
 	}
 	februaries := year // the number of Februaries that have ended
 	if month >= 2 {
 		februaries++
 	}
-	days := 365*year + februaries/4 - februaries/100 + februaries/400 + daysBeforeMonth[month] + date
+	days := 365*year + februaries/4 - februaries/100 + februaries/400 + daysBeforeMonth[month] + day
 	t = minTime + int64(days)*microsPerDay + int64(3600*hours+60*minutes+seconds)*microsPerSecond
 
 	s = s[20:]
 	if s[0] == '.' && s[1]-'0' <= 9 {
 		i := 1
 		for ; s[i]-'0' <= 9; i++ { // The closing quote ends the loop at the latest.
-			if i <= timeScale {
-				t += int64(s[i]-'0') * powersOfTen[timeScale-i]
+			if i <= fractionDigits {
+				t += int64(s[i]-'0') * powersOfTen[fractionDigits-i]
 			}
 		}
 		s = s[i:]

@@ -27,20 +27,20 @@ const (
 	funcMaxBy
 )
 
-// hasElements reports whether the state of f is a collection, as opposed to a single value.
-func (f aggregateFunc) hasElements() bool { return f > funcMean }
+// hasCollectionState reports whether the state of f is a collection, as opposed to a single value.
+func (f aggregateFunc) hasCollectionState() bool { return f > funcMean }
 
 // hasNumericState reports whether the state of f for a single number is that number itself.
 func (f aggregateFunc) hasNumericState() bool { return funcSum <= f && f <= funcMean }
 
-// hasItems reports whether f stores every different value, so that its state is unbounded.
-func (f aggregateFunc) hasItems() bool { return f == funcDistinct || f == funcCollect }
+// storesAllValues reports whether f stores every different value, so that its state is unbounded.
+func (f aggregateFunc) storesAllValues() bool { return f == funcDistinct || f == funcCollect }
 
-// hasPairs reports whether f stores the best key-value pairs, ordered by key.
-func (f aggregateFunc) hasPairs() bool { return f == funcTop || f == funcMinBy || f == funcMaxBy }
+// storesPairs reports whether f stores the best key-value pairs, ordered by key.
+func (f aggregateFunc) storesPairs() bool { return f == funcTop || f == funcMinBy || f == funcMaxBy }
 
 // signature describes how a function is called, for error messages. The example also defines the number of arguments.
-type signature struct{ name, needs, example string }
+type signature struct{ name, argsDescription, example string }
 
 var signatures = []signature{
 	funcCount:    {"count", "a filter", ".bytes"},
@@ -78,7 +78,7 @@ func (c *column) parseCall() ([]argument, error) {
 	}
 	c.function = aggregateFunc(i)
 	s := signatures[i]
-	usage := fmt.Sprintf("%s needs %s, such as %[1]s(%[3]s)", s.name, s.needs, s.example)
+	usage := fmt.Sprintf("%s needs %s, such as %[1]s(%[3]s)", s.name, s.argsDescription, s.example)
 	switch {
 	case c.function == funcCount && (!hasParen || expr[len(name):] == "(*)"):
 		return nil, nil
@@ -115,6 +115,7 @@ func (c *column) parseCall() ([]argument, error) {
 // parseConstant parses the first argument of top or quantile. It allows parentheses, because a ${VAR} reference expands
 // to a number in parentheses.
 func (c *column) parseConstant(text string) bool {
+	// The number is d.small / 10^d.scale. d.large is set instead of d.small if that would overflow an int64.
 	d, ok := parseDecimal([]byte(strings.Trim(text, "() \t\r\n")), maxDigits)
 	if c.function == funcTop {
 		c.maxPairs = int(d.small)

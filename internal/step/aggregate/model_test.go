@@ -160,7 +160,7 @@ func aggregateInRandomBlocks(t *testing.T, r *rand.Rand, a *Aggregate, lines []s
 	r.Shuffle(len(partials), func(i, j int) { partials[i], partials[j] = partials[j], partials[i] })
 	reducer := newSpillingReducer(a, t.TempDir())
 	reducer.spillThreshold, reducer.spill.fanIn = 1000+r.IntN(5000), 2+r.IntN(5)
-	reducer.sampleGroups = 1 + r.IntN(30)
+	reducer.repeatCheckGroups = 1 + r.IntN(30)
 	var rows strings.Builder
 	if err := reducer.reduce(t.Context(), bytes.NewReader(bytes.Join(partials, nil)), &rows); err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ const (
 )
 
 // maxValueBytes limits the JSON size of a group key, and of each value that a function stores. It bounds the memory of
-// a merge, which holds one group from each spilled run.
+// an external merge sort, which holds one group from each spill file.
 const maxValueBytes = 64 << 10
 
 // partialChunkBytes is the size of STATES above which a group is split into several partials, so that each fits in a
@@ -64,7 +64,7 @@ func (a *Aggregate) appendPartials(dst []byte, t *groupTable) []byte {
 		start := len(dst)
 		pane, key := a.cutPane(t.key(group))
 		dst = append(append(dst, key...), '\t')
-		if a.grid != nil {
+		if a.paneGrid != nil {
 			dst = append(strconv.AppendInt(dst, pane, 10), fieldSeparator)
 		}
 		prefix := len(dst) - start
@@ -108,12 +108,13 @@ func (a *Aggregate) splitPartial(line []byte) (key, states []byte, err error) {
 	return line[:tab], line[tab+1 : end], nil
 }
 
-// appendStates appends the STATES of a row. Unless withItems is set, the states of distinct and collect are left empty.
-func (t *groupTable) appendStates(dst []byte, row []stateCell, withItems bool) []byte {
+// appendStates appends the STATES of a row. Unless withAllValues is set, the states of distinct and collect are left
+// empty.
+func (t *groupTable) appendStates(dst []byte, row []stateCell, withAllValues bool) []byte {
 	for i := range row {
 		switch c, f := &row[i], t.columns[i].function; {
-		case c.count == 0, f.hasItems() && !withItems:
-		case f.hasElements():
+		case c.count == 0, f.storesAllValues() && !withAllValues:
+		case f.hasCollectionState():
 			dst = t.appendElements(dst, c, f)
 		case f == funcCount:
 			dst = strconv.AppendInt(dst, c.count, 10)
@@ -132,10 +133,10 @@ func (t *groupTable) appendStates(dst []byte, row []stateCell, withItems bool) [
 // appendElements appends the elements of a non-empty cell.
 func (t *groupTable) appendElements(dst []byte, c *stateCell, f aggregateFunc) []byte {
 	switch {
-	case f.hasItems():
+	case f.storesAllValues():
 		// The order is fixed for compatibility: all releases must produce the same partials for a record.
 		for _, item := range slices.Backward(t.itemsOf(c)) {
-			text, n := t.itemText(item), item.size
+			text, n := t.itemText(item), item.size // size is the value's number of occurrences
 			if f == funcDistinct {
 				n = 1
 			}
@@ -145,7 +146,7 @@ func (t *groupTable) appendElements(dst []byte, c *stateCell, f aggregateFunc) [
 		}
 	case f == funcQuantile:
 		for _, e := range t.list(c) {
-			dst = append(strconv.AppendInt(dst, e.ref, 10), '/')
+			dst = append(strconv.AppendInt(dst, e.ref, 10), '/') // ref is the bucket, and size is its count
 			dst = append(strconv.AppendInt(dst, e.size, 10), elementSeparator)
 		}
 	default:
@@ -168,7 +169,7 @@ func (t *groupTable) mergeStates(row []stateCell, states []byte) error {
 			more = states[end] == elementSeparator
 			if end > 0 || more {
 				var s funcState
-				if more && !col.function.hasElements() || !s.parse(col.function, states[:end]) {
+				if more && !col.function.hasCollectionState() || !s.parse(col.function, states[:end]) {
 					return errCorruptState
 				}
 				t.merge(&row[i], col, &s)
@@ -202,13 +203,14 @@ func indexSeparator(states []byte) int {
 // parse decodes into s either one element or, for a function without elements, a non-empty state.
 func (s *funcState) parse(f aggregateFunc, text []byte) (ok bool) {
 	s.count = 1
-	if f.hasItems() || f.hasPairs() {
+	if f.storesAllValues() || f.storesPairs() {
 		s.text = text
-		return len(text) > 0 && (f.hasItems() || bytes.IndexByte(text, pairSeparator) > 0)
+		return len(text) > 0 && (f.storesAllValues() || bytes.IndexByte(text, pairSeparator) > 0)
 	}
 	if f == funcCount || f == funcMean || f == funcQuantile {
 		slash := bytes.LastIndexByte(text, '/')
 		n, ok := parseDecimal(text[slash+1:], maxSumDigits)
+		// A count must be a positive integer: n.small is its value, and n.scale is its number of decimal places.
 		if s.count = n.small; !ok || n.scale > 0 || n.small <= 0 || (slash < 0) != (f == funcCount) {
 			return false
 		}

@@ -21,7 +21,8 @@ const (
 
 var bucketMapping, _ = mapping.NewLogarithmicMapping(bucketAccuracy) // cannot fail for an accuracy between 0 and 1
 
-// bucketOf returns the bucket of a number. It reports false if the magnitude is out of range.
+// bucketOf returns the bucket of a number. It reports false if the magnitude is out of range. The number is a
+// coefficient divided by 10^d.scale, and the coefficient is d.large or, if that is nil, d.small.
 func bucketOf(d decimal) (int64, bool) {
 	var f float64
 	switch {
@@ -44,7 +45,7 @@ func bucketOf(d decimal) (int64, bool) {
 }
 
 // appendQuantile appends the smallest value that is greater than or equal to a fraction q of the n values in the
-// sketch, like percentile_disc in SQL.
+// sketch, like percentile_disc in SQL. In each element of sketch, ref is a bucket and size is its number of values.
 func appendQuantile(dst []byte, sketch []listElement, n int64, q decimal) []byte {
 	high, low := bits.Mul64(uint64(n), uint64(q.small))
 	rank, remainder := bits.Div64(high, low, uint64(powersOfTen[q.scale]))

@@ -77,25 +77,25 @@ func (s *radixSorter) sortWords(entries []sortEntry) {
 	if orBits == andBits {
 		return
 	}
-	shift := (bits.Len64(orBits^andBits) - 1) & 56
-	var next [256]int32
+	shift := (bits.Len64(orBits^andBits) - 1) & 56 // the bit offset of the most significant byte in which the words differ
+	var bucketOffsets [256]int32
 	for _, e := range entries {
-		next[byte(e.word>>shift)]++
+		bucketOffsets[byte(e.word>>shift)]++
 	}
-	used := next[byte(andBits>>shift) : int(byte(orBits>>shift))+1]
+	usedBuckets := bucketOffsets[byte(andBits>>shift) : int(byte(orBits>>shift))+1]
 	start := int32(0)
-	for i, size := range used {
-		used[i] = start
+	for i, size := range usedBuckets {
+		usedBuckets[i] = start
 		start += size
 	}
 	scratch := s.scratch[:copy(s.scratch, entries)]
 	for _, e := range scratch {
-		pos := &next[byte(e.word>>shift)]
+		pos := &bucketOffsets[byte(e.word>>shift)]
 		entries[*pos] = e
 		*pos++
 	}
 	start = 0
-	for _, end := range used {
+	for _, end := range usedBuckets {
 		if end-start > 1 {
 			s.sortWords(entries[start:end])
 		}

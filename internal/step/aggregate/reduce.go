@@ -16,17 +16,17 @@ const (
 	// maxFanIn is the most sorted runs that are merged in one pass. With this value, up to about 10 million groups are
 	// written to disk only once.
 	maxFanIn = 128
-	// defaultSampleGroups is the number of groups at which the first table is checked for whether keys repeat. It is
+	// defaultRepeatCheckGroups is the number of groups at which the first table is checked for whether keys repeat. It is
 	// several times the number of lines in a block, because keys never repeat among the partials of one block.
-	defaultSampleGroups = 1 << 15
+	defaultRepeatCheckGroups = 1 << 15
 	// ioBufferBytes is the buffer size for each file and stream.
 	ioBufferBytes = 64 << 10
 	// cancelCheckInterval is the number of partials or groups processed between two checks for cancellation.
 	cancelCheckInterval = 1024
 )
 
-// yieldFunc receives groups in sort key order: each group's head entry, followed by its item entries (see Entry). It
-// must not retain either slice.
+// yieldFunc receives groups in sort key order. Each group is a head entry, with the state of most functions, followed by
+// an item entry for each value of distinct or collect. yieldFunc must not retain either slice.
 type yieldFunc func(sortKey, states []byte) error
 
 // Reduce is the second phase of an aggregate. It merges partials, the partial results produced by Combiners, and writes
@@ -59,22 +59,22 @@ func (a *Aggregate) ReduceWindows(ctx context.Context, partials io.Reader, resul
 //  2. Whenever that is full, its groups are written to disk as a sorted run.
 //  3. At the end of the input, the runs are merged, and each group becomes a row.
 type reducer struct {
-	aggregate      *Aggregate
-	spillThreshold int // in bytes
-	sampleGroups   int
-	spill          spillStore
-	observeWindow  WindowObserver // may be nil
+	aggregate         *Aggregate
+	spillThreshold    int // in bytes
+	repeatCheckGroups int
+	spill             spillStore
+	observeWindow     WindowObserver // may be nil
 
 	table           *groupTable // keyed by sort key
 	sortBuffer      *sortBuffer // replaces the table while few keys repeat; otherwise nil
-	addedSinceSpill int         // number of calls of addHead since the last spill
+	addedSinceSpill int         // number of calls of addGroupStates since the last spill
 	sorter          radixSorter
 	keyBuf          []byte
 }
 
 func (a *Aggregate) newReducer(spillThreshold int, spillDir string, fanIn int) *reducer {
 	return &reducer{
-		aggregate: a, spillThreshold: spillThreshold, sampleGroups: defaultSampleGroups, table: newTable(a.into),
+		aggregate: a, spillThreshold: spillThreshold, repeatCheckGroups: defaultRepeatCheckGroups, table: newTable(a.into),
 		spill: spillStore{dir: spillDir, fanIn: fanIn, columns: a.into},
 	}
 }
@@ -82,13 +82,15 @@ func (a *Aggregate) newReducer(spillThreshold int, spillDir string, fanIn int) *
 func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writer) error {
 	defer r.spill.close()
 	a := r.aggregate
-	if len(a.by) == 0 && a.grid == nil {
+	if len(a.by) == 0 && a.paneGrid == nil {
 		r.table.findOrAdd(nil)
 	}
 	if err := r.readPartials(ctx, partials); err != nil {
 		return err
 	}
-	if g := a.grid; g != nil && (g.Panes > 1 || g.gap > 0) {
+	// Partials are per pane, a non-overlapping slice of time. An overlapping window, or a session (gap > 0), consists of
+	// several panes, which a second reducer merges.
+	if g := a.paneGrid; g != nil && (g.Panes > 1 || g.gap > 0) {
 		windows := a.newReducer(r.spillThreshold, r.spill.dir, r.spill.fanIn)
 		windows.observeWindow = r.observeWindow
 		defer windows.spill.close()
@@ -144,7 +146,7 @@ func (r *reducer) mergePartial(buffer, partial []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := r.aggregate.grid
+	g := r.aggregate.paneGrid
 	var pane int64
 	if g != nil {
 		text, rest, _ := cutByte(states, fieldSeparator)
@@ -164,11 +166,11 @@ func (r *reducer) mergePartial(buffer, partial []byte) ([]byte, error) {
 	if g != nil && g.gap > 0 { // The pane goes last, because a session consists of adjacent panes of one group.
 		sortKey = appendPane(sortKey, pane)
 	}
-	return sortKey, r.addHead(sortKey, states)
+	return sortKey, r.addGroupStates(sortKey, states)
 }
 
-// addHead merges the encoded states of a group into the table, or appends them to the sort buffer.
-func (r *reducer) addHead(sortKey, states []byte) error {
+// addGroupStates merges the encoded states of a group into the table, or appends them to the sort buffer.
+func (r *reducer) addGroupStates(sortKey, states []byte) error {
 	r.addedSinceSpill++
 	if r.sortBuffer != nil {
 		r.sortBuffer.add(sortKey, states)
@@ -183,27 +185,28 @@ func (r *reducer) spillIfFull(ctx context.Context) error {
 	switch {
 	case r.sortBuffer != nil && r.sortBuffer.sizeBytes() > min(maxSortBufferBytes, r.spillThreshold):
 	case r.table.sizeBytes() > r.spillThreshold:
-	case r.table.numGroups() == r.sampleGroups && len(r.spill.runs) == 0 && r.shouldUseSortBuffer(r.sampleGroups):
+	case r.table.numGroups() == r.repeatCheckGroups && len(r.spill.runs) == 0 && r.shouldUseSortBuffer(r.repeatCheckGroups):
 	default:
 		return nil
 	}
-	return r.spill.addRun(ctx, r.drainRun)
+	return r.spill.addRun(ctx, r.flushSortedRun)
 }
 
 // shouldUseSortBuffer reports whether a sortBuffer would be cheaper than a hash table, given that the input since the
 // last spill had the given number of distinct groups. A sortBuffer is never used with distinct or collect, whose values
 // must be spilled one by one.
 func (r *reducer) shouldUseSortBuffer(groups int) bool {
-	return 2*r.addedSinceSpill < 3*groups && !slices.ContainsFunc(r.aggregate.into, func(c column) bool { return c.function.hasItems() })
+	// A table pays off only with at least 1.5 partials per group.
+	return 2*r.addedSinceSpill < 3*groups && !slices.ContainsFunc(r.aggregate.into, func(c column) bool { return c.function.storesAllValues() })
 }
 
-// drainRun yields the groups in memory as a sorted run, and chooses between a table and a sortBuffer for the next run.
-func (r *reducer) drainRun(ctx context.Context, yield yieldFunc) (err error) {
+// flushSortedRun yields the groups in memory as a sorted run, and chooses between a table and a sortBuffer for the next run.
+func (r *reducer) flushSortedRun(ctx context.Context, yield yieldFunc) (err error) {
 	groups := r.table.numGroups()
 	if r.sortBuffer != nil {
-		groups, err = r.sortBuffer.drain(ctx, &r.sorter, r.aggregate.NewMerger(), yield)
+		groups, err = r.sortBuffer.flushSorted(ctx, &r.sorter, r.aggregate.NewMerger(), yield)
 	} else {
-		err = r.drainTable(ctx, true, yield)
+		err = r.flushTable(ctx, true, yield)
 	}
 	if !r.shouldUseSortBuffer(groups) {
 		r.sortBuffer = nil
@@ -214,8 +217,8 @@ func (r *reducer) drainRun(ctx context.Context, yield yieldFunc) (err error) {
 	return err
 }
 
-// drainTable yields the groups of the table in key order, and empties it.
-func (r *reducer) drainTable(ctx context.Context, sortItems bool, yield yieldFunc) error {
+// flushTable yields the groups of the table in key order, and empties it.
+func (r *reducer) flushTable(ctx context.Context, sortItems bool, yield yieldFunc) error {
 	t := r.table
 	for i, e := range r.sorter.sort(t.numGroups(), t.key) {
 		if i%cancelCheckInterval == 0 && ctx.Err() != nil {
@@ -229,9 +232,9 @@ func (r *reducer) drainTable(ctx context.Context, sortItems bool, yield yieldFun
 	return nil
 }
 
-// drainAll yields all groups, from memory and from disk, in key order: each head entry followed by its item entries.
-// The reducer must not be used afterwards.
-func (r *reducer) drainAll(ctx context.Context, yield func(key, item, state []byte) error) error {
+// yieldAllGroups yields all groups, from memory and from disk, in key order: each head entry followed by its item
+// entries. The reducer must not be used afterwards.
+func (r *reducer) yieldAllGroups(ctx context.Context, yield func(key, item, state []byte) error) error {
 	keyBytes := 0
 	split := func(key, state []byte) error {
 		if !isItem(state) {
@@ -241,14 +244,14 @@ func (r *reducer) drainAll(ctx context.Context, yield func(key, item, state []by
 	}
 	if len(r.spill.runs) == 0 {
 		defer r.releaseMemory()
-		return r.drainTable(ctx, false, split)
+		return r.flushTable(ctx, false, split)
 	}
 	defer r.spill.close()
-	if err := r.spill.addRun(ctx, r.drainRun); err != nil {
+	if err := r.spill.addRun(ctx, r.flushSortedRun); err != nil {
 		return err
 	}
 	r.releaseMemory()
-	return prefetchGroups(ctx, r.spill.drain, split)
+	return prefetchGroups(ctx, r.spill.yieldMerged, split)
 }
 
 // releaseMemory drops the in-memory structures, so that the next stage can use their memory.
@@ -268,9 +271,10 @@ func (r *reducer) writeRows(ctx context.Context, result io.Writer) error {
 			return nil
 		}
 		window, group := r.aggregate.cutPane(current)
-		switch g := r.aggregate.grid; {
+		switch g := r.aggregate.paneGrid; {
 		case r.observeWindow == nil:
 		case g.gap > 0:
+			// The first two columns of a session hold its earliest and its latest event time.
 			r.observeWindow(group, row.headMerger.row[0].value, row.headMerger.row[1].value+g.gap)
 		default:
 			r.observeWindow(nil, window, window+1)
@@ -280,7 +284,7 @@ func (r *reducer) writeRows(ctx context.Context, result io.Writer) error {
 		}
 		return err
 	}
-	err := r.drainAll(ctx, func(key, item, state []byte) error {
+	err := r.yieldAllGroups(ctx, func(key, item, state []byte) error {
 		if len(item) == 0 {
 			if err := endRow(); err != nil {
 				return err

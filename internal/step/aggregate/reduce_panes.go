@@ -9,11 +9,12 @@ import (
 	"context"
 )
 
-// addEntry merges an entry into the window whose number is e.Pane.
+// addEntry merges an entry into the window whose number is e.Pane. An entry with an Item holds one value of distinct or
+// collect. The entry without one, which comes first in its group, holds the state of all other functions.
 func (r *reducer) addEntry(ctx context.Context, e Entry) error {
 	r.keyBuf = append(appendPane(r.keyBuf[:0], e.Pane), e.Group...)
 	if len(e.Item) == 0 {
-		if err := r.addHead(r.keyBuf, e.State); err != nil {
+		if err := r.addGroupStates(r.keyBuf, e.State); err != nil {
 			return err
 		}
 		return r.spillIfFull(ctx)
@@ -30,9 +31,9 @@ func (r *reducer) addEntry(ctx context.Context, e Entry) error {
 // number followed by the group key.
 func (r *reducer) addOverlapping(ctx context.Context, panes *reducer) error {
 	a := panes.aggregate
-	return panes.drainAll(ctx, func(key, item, state []byte) error {
+	return panes.yieldAllGroups(ctx, func(key, item, state []byte) error {
 		pane, group := a.cutPane(key)
-		for offset := range a.grid.Panes {
+		for offset := range a.paneGrid.Panes { // Panes is the number of panes per window
 			if err := r.addEntry(ctx, Entry{Pane: pane - offset, Group: group, Item: item, State: state}); err != nil {
 				return err
 			}
@@ -47,13 +48,13 @@ func (r *reducer) addSessions(ctx context.Context, panes *reducer) error {
 	a := panes.aggregate
 	var session Entry
 	sessionEnd := 2 * minTime // starts out earlier than any line
-	return panes.drainAll(ctx, func(key, item, state []byte) error {
+	return panes.yieldAllGroups(ctx, func(key, item, state []byte) error {
 		if len(item) == 0 {
 			first, last := a.SessionBounds(state)
 			if group := key[:len(key)-paneBytes]; first >= sessionEnd || !bytes.Equal(group, session.Group) {
 				session = Entry{Pane: first, Group: append(session.Group[:0], group...)}
 			}
-			sessionEnd = last + a.grid.gap
+			sessionEnd = last + a.paneGrid.gap
 		}
 		session.Item, session.State = item, state
 		return r.addEntry(ctx, session)

@@ -2,45 +2,45 @@ package aggregate
 
 import "context"
 
-// maxPrefetchedFrames is how far the producer may run ahead of the consumer, so that a short pause in one does not
+// maxPrefetchedBuffers is how far the producer may run ahead of the consumer, so that a short pause in one does not
 // stall the other.
-const maxPrefetchedFrames = 8
+const maxPrefetchedBuffers = 8
 
 // prefetchGroups runs groups in a separate goroutine, and passes what it produces to yield on the calling goroutine.
-// Reduce uses it to merge spilled runs on one core while it formats rows on another.
+// Reduce uses it to merge the sorted spill files on one core while it formats rows on another.
 //
-// Groups are handed over in frames, buffers of about ioBufferBytes that circulate between the two goroutines.
-// prefetchGroups does not return before the producer has.
+// Groups are handed over in buffers of about ioBufferBytes, which circulate between the two goroutines. prefetchGroups
+// does not return before the producer has.
 func prefetchGroups(ctx context.Context, groups groupSource, yield yieldFunc) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// Both channels have capacity for all frames, so no send blocks.
-	full := make(chan []byte, maxPrefetchedFrames)
-	free := make(chan []byte, maxPrefetchedFrames)
-	for range maxPrefetchedFrames - 1 {
+	// Both channels have capacity for all buffers, so no send blocks.
+	full := make(chan []byte, maxPrefetchedBuffers)
+	free := make(chan []byte, maxPrefetchedBuffers)
+	for range maxPrefetchedBuffers - 1 {
 		free <- nil
 	}
 	// The producer stops at the end of groups or when ctx is cancelled. The loop below waits for it.
 	go func() {
 		defer close(full)
-		var frame []byte
+		var buf []byte
 		err := groups(ctx, func(sortKey, states []byte) error {
-			frame = appendGroup(frame, sortKey, states)
-			if len(frame) < ioBufferBytes {
+			buf = appendGroup(buf, sortKey, states)
+			if len(buf) < ioBufferBytes {
 				return nil
 			}
-			full <- frame
-			frame = <-free // The consumer returns every frame, even after an error.
+			full <- buf
+			buf = <-free // The consumer returns every buffer, even after an error.
 			return context.Cause(ctx)
 		})
 		if err != nil {
 			cancel(err)
 		}
-		full <- frame
+		full <- buf
 	}()
-	for frame := range full {
+	for buf := range full {
 		err := ctx.Err()
-		for rest := frame; err == nil && len(rest) > 0; {
+		for rest := buf; err == nil && len(rest) > 0; {
 			var sortKey, states []byte
 			sortKey, rest = cutLengthPrefixed(rest)
 			states, rest = cutLengthPrefixed(rest)
@@ -49,7 +49,7 @@ func prefetchGroups(ctx context.Context, groups groupSource, yield yieldFunc) er
 		if err != nil {
 			cancel(err)
 		}
-		free <- frame[:0]
+		free <- buf[:0]
 	}
 	return context.Cause(ctx)
 }

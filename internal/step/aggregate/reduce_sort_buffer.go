@@ -36,19 +36,21 @@ func (b *sortBuffer) add(key, states []byte) {
 	b.entries = append(ensureCapacity(b.entries, 1), bufferedEntry{uint32(start), uint32(start + len(key)), uint32(len(b.texts))})
 }
 
-// drain yields the buffered groups in key order, merging the states of equal keys, and empties the buffer. It returns
-// the number of groups.
-func (b *sortBuffer) drain(ctx context.Context, s *radixSorter, m *Merger, yield yieldFunc) (groups int, err error) {
+// flushSorted yields the buffered groups in key order, merging the states of equal keys, and empties the buffer. It
+// returns the number of groups.
+func (b *sortBuffer) flushSorted(ctx context.Context, s *radixSorter, m *Merger, yield yieldFunc) (groups int, err error) {
 	for order := s.sort(len(b.entries), b.key); len(order) > 0; groups++ {
 		if groups%cancelCheckInterval == 0 && ctx.Err() != nil {
 			return 0, context.Cause(ctx)
 		}
 		key, states := b.key(order[0].index), b.states(order[0].index)
 		n := 1
+		// word caches eight bytes of a key, so comparing it first rules out most unequal keys cheaply.
 		for n < len(order) && order[n].word == order[0].word && bytes.Equal(b.key(order[n].index), key) {
 			n++
 		}
 		if n > 1 {
+			// Merge the states of the n equal keys. A Merger calls the encoded states of a group its "head".
 			m.reset()
 			for _, e := range order[:n] {
 				if err := m.addHead(b.states(e.index)); err != nil {

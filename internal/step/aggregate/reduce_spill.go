@@ -56,8 +56,8 @@ func (s *spillStore) addRun(ctx context.Context, groups groupSource) error {
 	return nil
 }
 
-// drain yields the merged groups of all runs, in key order.
-func (s *spillStore) drain(ctx context.Context, yield yieldFunc) error {
+// yieldMerged yields the merged groups of all runs, in key order.
+func (s *spillStore) yieldMerged(ctx context.Context, yield yieldFunc) error {
 	for len(s.runs) > s.fanIn {
 		if err := s.compact(ctx, min(s.fanIn, len(s.runs)-s.fanIn+1)); err != nil {
 			return err
@@ -226,6 +226,7 @@ func (h cursorHeap) hasDuplicateMin() bool {
 // mergeMin advances all cursors that are at sortKey, the smallest key, and returns their merged states. It builds the
 // result in buffer, which must be empty.
 func (h *cursorHeap) mergeMin(buffer, sortKey []byte, m *Merger, maxFrameBytes int) (_ []byte, err error) {
+	// An item entry holds one value of distinct or collect. A head entry holds the state of a group's other functions.
 	isItemEntry := isItem((*h)[0].states)
 	m.reset()
 	for len(*h) > 0 && bytes.Equal((*h)[0].sortKey, sortKey) {
@@ -255,8 +256,9 @@ func (s *spillStore) mergeRuns(ctx context.Context, runs []sortedRun, yield yiel
 	// A sort key has at most seven bytes for each byte of its group key.
 	maxFrameBytes := (8 + len(s.columns)) * (maxValueBytes + 1)
 	for _, c := range s.columns {
-		if c.function.hasElements() {
-			maxFrameBytes = min(maxFrameBytes+5*maxArrayBytes, 1<<30) // The state of top has collation keys in addition to its values.
+		if c.function.hasCollectionState() {
+			// The state of top has a byte-comparable key for each value, which takes at most four times the space of its JSON.
+			maxFrameBytes = min(maxFrameBytes+5*maxArrayBytes, 1<<30)
 		}
 	}
 	var heap cursorHeap

@@ -85,7 +85,7 @@ func TestReducerUsesSortBufferOnlyWhileKeysRarelyRepeat(t *testing.T) {
 	rare := combineLines(t, a.NewCombiner(), lines...)
 	repeated := bytes.Repeat(combineLines(t, a.NewCombiner(), "0"), 10_000)
 	r := a.newReducer(200_000, t.TempDir(), 4)
-	r.sampleGroups = 100
+	r.repeatCheckGroups = 100
 	var usedSortBuffer []bool
 	probe := readerFunc(func() { usedSortBuffer = append(usedSortBuffer, r.sortBuffer != nil) })
 	partials := io.MultiReader(bytes.NewReader(rare), probe, bytes.NewReader(repeated), probe, bytes.NewReader(rare), probe)

@@ -14,11 +14,13 @@ const maxArrayBytes = 16 << 20
 
 // LimitError reports that the row of a group exceeds a size limit. Other groups are not affected.
 type LimitError struct {
-	group  string // the start of the row, as JSON
-	excess string // describes the limit that was exceeded
+	group     string // the start of the row, as JSON
+	limitText string // describes the limit that was exceeded
 }
 
-func (e *LimitError) Error() string { return fmt.Sprintf("the group %.200s has %s", e.group, e.excess) }
+func (e *LimitError) Error() string {
+	return fmt.Sprintf("the group %.200s has %s", e.group, e.limitText)
+}
 
 // ExitCode returns the exit status for bad input data.
 func (e *LimitError) ExitCode() int { return exitcode.Data }
@@ -40,9 +42,9 @@ type RowBuilder struct {
 	firstHead        []byte // the state of that head entry
 	numHeads         int    // head entries added for the current row
 
-	window        int64
+	window        int64  // the number of the window whose bounds are cached
 	bounds        []byte // the cached JSON for the bounds of window, with which a row starts
-	collationKeys []byte
+	collationKeys []byte // scratch space for byte-comparable encodings of the values of collect
 }
 
 // columnItems accumulates the item entries of one column.
@@ -61,8 +63,9 @@ type collectedValue struct {
 
 // NewRowBuilder returns an empty RowBuilder.
 func (a *Aggregate) NewRowBuilder() *RowBuilder {
-	computed := slices.ContainsFunc(a.into, func(c column) bool { return c.function > funcMax || c.filterIndex == eventTimeFilter })
-	return &RowBuilder{aggregate: a, statesAreResults: !computed, headMerger: a.NewMerger(), items: make([]columnItems, len(a.into))}
+	// The functions after funcMax compute their result from their state. A session's hidden time columns must be parsed too.
+	needsComputing := slices.ContainsFunc(a.into, func(c column) bool { return c.function > funcMax || c.filterIndex == eventTimeFilter })
+	return &RowBuilder{aggregate: a, statesAreResults: !needsComputing, headMerger: a.NewMerger(), items: make([]columnItems, len(a.into))}
 }
 
 // Add adds an entry of the current group, from any pane of the window. Equal items must be added consecutively.
@@ -140,12 +143,12 @@ func (r *RowBuilder) Append(dst, group []byte, window int64) ([]byte, error) {
 
 // truncateRow closes a row that exceeds a limit, and returns its *LimitError. The row starts at dst[start], and dst
 // must end after its group key.
-func truncateRow(dst []byte, start int, excess string) ([]byte, error) {
+func truncateRow(dst []byte, start int, limitText string) ([]byte, error) {
 	if len(dst) == start {
 		dst = append(dst, '{')
 	}
 	dst = append(dst, '}')
-	return append(dst, '\n'), &LimitError{group: string(dst[start:]), excess: excess}
+	return append(dst, '\n'), &LimitError{group: string(dst[start:]), limitText: limitText}
 }
 
 func (r *RowBuilder) reset() {
@@ -162,12 +165,13 @@ func (r *RowBuilder) reset() {
 }
 
 func (r *RowBuilder) appendBounds(dst []byte, window int64) []byte {
-	switch g := r.aggregate.grid; {
+	switch g := r.aggregate.paneGrid; {
 	case g == nil:
-	case g.gap > 0:
+	case g.gap > 0: // a session; its first two columns hold its earliest and its latest event time
 		return g.appendBounds(dst, r.headMerger.row[0].value, r.headMerger.row[1].value+g.gap)
 	case r.bounds == nil || window != r.window:
 		r.window = window
+		// A fixed window starts with the pane that has its number, and is g.Panes panes long.
 		r.bounds = g.appendBounds(r.bounds[:0], g.PaneStart(window), g.PaneStart(window+g.Panes))
 	}
 	return append(dst, r.bounds...)

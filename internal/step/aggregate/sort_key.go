@@ -28,7 +28,7 @@ const (
 // exactly numValues well-formed values.
 func appendSortKey(dst, key []byte, numValues int) (out []byte, ok bool) {
 	if numValues == 0 {
-		return dst, string(key) == noKey
+		return dst, string(key) == noKey // noKey is the placeholder for an aggregate without grouping keys
 	}
 	hasEscapes := bytes.IndexByte(key, '\\') >= 0
 	for more := true; more; numValues-- {

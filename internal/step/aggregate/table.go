@@ -31,18 +31,18 @@ type stateCell struct {
 type cellKind uint8
 
 const (
-	smallCell cellKind = iota // the coefficient of a decimal
-	largeCell                 // an index into groupTable.bigInts
-	textCell                  // an offset into groupTable.texts
-	setCell                   // an index into groupTable.sets
+	int64Cell  cellKind = iota // the coefficient of a decimal
+	bigIntCell                 // an index into groupTable.bigInts
+	textCell                   // an offset into groupTable.texts
+	setCell                    // an index into groupTable.sets
 )
 
 // Sizes in bytes, from which a table estimates its memory use.
 const (
-	cellBytes   = 24
-	groupBytes  = 4 + 2*16 // a group's entry in groupTable.ends, and its two entries in a radixSorter
-	slotBytes   = 8
-	bigIntBytes = 80 // a big.Int, a pointer to it and its spare capacity, excluding its digits
+	cellBytes           = 24
+	groupBytes          = 4 + 2*16 // a group's entry in groupTable.keyOffsets, and its two entries in a radixSorter
+	slotBytes           = 8
+	bigIntOverheadBytes = 80 // a big.Int, a pointer to it and its spare capacity, excluding its digits
 )
 
 // minSlots is the size of an empty hash table. It must be a power of two.
@@ -54,20 +54,20 @@ const minSlots = 64
 // Keys, cells and variable-sized values are stored in a few large slices, so adding a group rarely allocates, and reset
 // can reuse the memory.
 type groupTable struct {
-	columns []column
-	seed    maphash.Seed
-	salt    uint64   // the hash seed of the itemSets
-	slots   []uint64 // open addressing, at most half full; each slot is 32 bits of the hash and the group's number + 1
-	keys    []byte
-	ends    []uint32 // the key of group g is keys[ends[g]:ends[g+1]]
-	cells   []stateCell
+	columns    []column
+	seed       maphash.Seed
+	setSeed    uint64   // the hash seed of the itemSets
+	slots      []uint64 // open addressing, at most half full; each slot is 32 bits of the hash and the group's number + 1
+	keys       []byte
+	keyOffsets []uint32 // the key of group g is keys[keyOffsets[g]:keyOffsets[g+1]]
+	cells      []stateCell
 
 	// Storage that cells refer to.
 	texts        []byte
 	bigInts      []*big.Int
 	bigIntsBytes int
-	elements     []listElement
-	sets         []itemSet
+	elements     []listElement // the lists of quantile, top, min_by and max_by, and short ones of distinct and collect
+	sets         []itemSet     // the values of distinct and collect, for cells that have many
 	setsBytes    int
 	largestSet   int // the capacity of the largest set, in items
 
@@ -81,12 +81,12 @@ type groupTable struct {
 }
 
 func newTable(columns []column) *groupTable {
-	return &groupTable{columns: columns, seed: maphash.MakeSeed(), salt: rand.Uint64(), slots: make([]uint64, minSlots), ends: []uint32{0}}
+	return &groupTable{columns: columns, seed: maphash.MakeSeed(), setSeed: rand.Uint64(), slots: make([]uint64, minSlots), keyOffsets: []uint32{0}}
 }
 
-func (t *groupTable) numGroups() int { return len(t.ends) - 1 }
+func (t *groupTable) numGroups() int { return len(t.keyOffsets) - 1 }
 
-func (t *groupTable) key(group int) []byte { return t.keys[t.ends[group]:t.ends[group+1]] }
+func (t *groupTable) key(group int) []byte { return t.keys[t.keyOffsets[group]:t.keyOffsets[group+1]] }
 
 func (t *groupTable) row(group int) []stateCell {
 	return t.cells[group*len(t.columns):][:len(t.columns)]
@@ -102,7 +102,7 @@ func (t *groupTable) sizeBytes() int {
 func (t *groupTable) reset() {
 	clear(t.slots)
 	t.keys = t.keys[:0]
-	t.ends = t.ends[:1]
+	t.keyOffsets = t.keyOffsets[:1]
 	t.cells = t.cells[:0]
 	t.resetValues()
 }
@@ -127,7 +127,7 @@ func (t *groupTable) findOrAdd(key []byte) []stateCell {
 		}
 	}
 	t.keys = append(ensureCapacity(t.keys, len(key)), key...)
-	t.ends = append(ensureCapacity(t.ends, 1), uint32(len(t.keys)))
+	t.keyOffsets = append(ensureCapacity(t.keyOffsets, 1), uint32(len(t.keys)))
 	t.cells = ensureCapacity(t.cells, len(t.columns))
 	for range t.columns {
 		t.cells = append(t.cells, stateCell{})
@@ -174,11 +174,12 @@ func growSlice[T any](s []T, n int) []T {
 // merge merges s into a cell of column col. It does not retain s. The operation is commutative and associative.
 func (t *groupTable) merge(c *stateCell, col *column, s *funcState) {
 	f := col.function
-	// Fast path: most values fit in an int64 and have the same scale as their cell.
-	sameScale := c.kind == smallCell && s.text == nil && s.number.large == nil && s.number.scale == int(c.size)
+	// Fast path: most values fit in an int64 and have the same scale (number of decimal places) as their cell. A decimal's
+	// coefficient is in small, or in large if it does not fit there.
+	sameScale := c.kind == int64Cell && s.text == nil && s.number.large == nil && s.number.scale == int(c.size)
 	switch x, y := c.value, s.number.small; {
 	case f == funcCount || s.count == 0:
-	case sameScale && (f == funcSum || f == funcMean) && (x+y > x) == (y > 0):
+	case sameScale && (f == funcSum || f == funcMean) && (x+y > x) == (y > 0): // the last condition rules out overflow
 		c.value = x + y
 	case sameScale && f == funcMin && c.count > 0:
 		c.value = min(x, y)
@@ -188,11 +189,11 @@ func (t *groupTable) merge(c *stateCell, col *column, s *funcState) {
 		t.setNumber(c, t.add(t.number(c), s.number))
 	case f == funcQuantile:
 		t.addToBucket(c, y, s.count)
-	case f.hasItems():
+	case f.storesAllValues():
 		t.addItem(c, s.text, s.count)
-	case f.hasPairs():
+	case f.storesPairs():
 		t.addPair(c, col, s.text)
-	case c.count > 0 && (t.compareToCell(s, c) < 0) != (f == funcMin):
+	case c.count > 0 && (t.compareToCell(s, c) < 0) != (f == funcMin): // the cell already has the better minimum or maximum
 	case s.text != nil:
 		t.setText(c, s.text)
 	default:
@@ -215,7 +216,7 @@ func (t *groupTable) compareToCell(s *funcState, c *stateCell) int {
 }
 
 func (t *groupTable) number(c *stateCell) decimal {
-	if c.kind == largeCell {
+	if c.kind == bigIntCell {
 		return decimal{large: t.bigInts[c.value], scale: int(c.size)}
 	}
 	return decimal{small: c.value, scale: int(c.size)}
@@ -223,18 +224,18 @@ func (t *groupTable) number(c *stateCell) decimal {
 
 func (t *groupTable) setNumber(c *stateCell, d decimal) {
 	c.size = int32(d.scale)
-	if d.large == nil && c.kind != largeCell {
-		c.kind, c.value = smallCell, d.small
+	if d.large == nil && c.kind != bigIntCell {
+		c.kind, c.value = int64Cell, d.small
 	} else {
-		t.setLarge(c, d)
+		t.setBigInt(c, d)
 	}
 }
 
-func (t *groupTable) setLarge(c *stateCell, d decimal) {
-	if c.kind != largeCell {
-		c.kind, c.value = largeCell, int64(len(t.bigInts))
+func (t *groupTable) setBigInt(c *stateCell, d decimal) {
+	if c.kind != bigIntCell {
+		c.kind, c.value = bigIntCell, int64(len(t.bigInts))
 		t.bigInts = append(t.bigInts, new(big.Int))
-		t.bigIntsBytes += bigIntBytes
+		t.bigIntsBytes += bigIntOverheadBytes
 	}
 	n := t.bigInts[c.value]
 	before := cap(n.Bits())

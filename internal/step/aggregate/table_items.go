@@ -45,6 +45,7 @@ type itemSet struct {
 
 // addItem adds n occurrences of a value to a cell of distinct or collect.
 func (t *groupTable) addItem(c *stateCell, text []byte, n int64) {
+	// Compute the tag by which items are compared: the text itself if it fits in eight bytes, and otherwise its hash.
 	tag := int64(firstWord(text))
 	if len(text) > wordBytes || tag < 0 {
 		tag = tagOf(int64(maphash.Bytes(t.seed, text)) | math.MinInt64)
@@ -84,7 +85,8 @@ func (t *groupTable) addItem(c *stateCell, text []byte, n int64) {
 
 func slotFingerprint(hash uint64) uint32 { return uint32(hash>>32) &^ slotIndexMask }
 
-// tagOf returns an item's ref without the offset bits. Equal texts have equal tags.
+// tagOf returns an item's tag, which is its ref without the offset bits: the inline text, or else the hash bits. Equal
+// texts have equal tags.
 func tagOf(ref int64) int64 {
 	if ref < 0 {
 		return ref &^ math.MaxUint32
@@ -95,7 +97,7 @@ func tagOf(ref int64) int64 {
 // hashTag hashes a tag by two rounds of multiply-and-fold, like wyhash. The factor is 2^64 divided by the golden ratio.
 func (t *groupTable) hashTag(tag int64) uint64 {
 	const factor = 0x9e3779b97f4a7c15
-	high, low := bits.Mul64(uint64(tag)^t.salt, factor)
+	high, low := bits.Mul64(uint64(tag)^t.setSeed, factor)
 	high, low = bits.Mul64(high^low, factor)
 	return high ^ low
 }

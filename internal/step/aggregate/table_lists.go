@@ -16,6 +16,7 @@ type listElement struct{ ref, size int64 }
 
 const elementBytes = 16
 
+// list returns the list of a cell, whose value is the list's offset and whose size is its length.
 func (t *groupTable) list(c *stateCell) []listElement { return t.elements[c.value:][:c.size] }
 
 func (t *groupTable) pairText(e listElement) []byte { return t.texts[e.ref:][:e.size] }
@@ -49,8 +50,8 @@ func (t *groupTable) addToBucket(c *stateCell, bucket, n int64) {
 	}
 }
 
-// addPair inserts a key-value pair if it is among the best col.maxPairs pairs of the cell. The list is sorted best
-// first.
+// addPair inserts a key-value pair if it is among the best col.maxPairs pairs of the cell: those with the smallest keys
+// for min_by, and with the largest keys otherwise. The list is sorted best first.
 func (t *groupTable) addPair(c *stateCell, col *column, pair []byte) {
 	list := t.list(c)
 	beats := func(i int) bool {

@@ -85,9 +85,9 @@ func (w *Window) validate() string {
 //
 // For sessions, a pane is as long as the gap, so all lines of a group within one pane belong to the same session.
 type Grid struct {
-	Panes int64 // per window; 1 for sessions
+	Panes int64 // the number of panes per window; 1 for sessions
 
-	step             int64 // the length of a pane; for months, the maximum length
+	paneLength       int64 // the length of a pane; for months, the maximum length
 	months           int64 // per pane; 0 unless the panes are calendar months
 	epochShift       int64 // how long before 1970-01-01 pane 0 starts
 	gap              int64 // 0 unless the windows are sessions
@@ -105,14 +105,14 @@ func newGrid(w *Window) (*Grid, error) {
 		return nil, &FieldError{Text: fmt.Sprintf("zone %q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", w.Zone)}
 	}
 	step := cmp.Or(w.Step, time.Duration(w.StepMonths)*maxMonthLength, w.Length())
-	g := &Grid{Panes: int64(w.Length() / step), step: step.Microseconds(), gap: w.Gap.Microseconds(), zone: zone}
+	g := &Grid{Panes: int64(w.Length() / step), paneLength: step.Microseconds(), gap: w.Gap.Microseconds(), zone: zone}
 	g.months = int64(cmp.Or(w.StepMonths, w.Months))
 	if w.Weeks {
 		g.epochShift = 3 * microsPerDay // from Monday to Thursday
 	}
 	// Daylight saving shifts clocks by an hour. Panes of up to an hour therefore stay aligned without special handling,
 	// and the repeated hour gets panes of its own.
-	g.followsLocalTime = g.gap == 0 && g.step > microsPerHour && zone != time.UTC
+	g.followsLocalTime = g.gap == 0 && g.paneLength > microsPerHour && zone != time.UTC
 	_, offsetSeconds := time.Date(2025, time.January, 1, 0, 0, 0, 0, zone).Zone()
 	g.utcOffset = int64(offsetSeconds) * microsPerSecond
 	return g, nil
@@ -120,7 +120,7 @@ func newGrid(w *Window) (*Grid, error) {
 
 // PaneOf returns the number of the pane that contains time t.
 func (g *Grid) PaneOf(t int64) int64 {
-	pane := floorDiv(t+g.utcOffset+g.epochShift, g.step)
+	pane := floorDiv(t+g.utcOffset+g.epochShift, g.paneLength)
 	if g.months > 0 {
 		year, month, _ := time.UnixMicro(t + g.utcOffset).UTC().Date()
 		pane = floorDiv(12*int64(year-1970)+int64(month-time.January), g.months)
@@ -136,7 +136,7 @@ func (g *Grid) PaneOf(t int64) int64 {
 
 // PaneStart returns the time at which a pane starts.
 func (g *Grid) PaneStart(pane int64) int64 {
-	wallTime := pane*g.step - g.epochShift
+	wallTime := pane*g.paneLength - g.epochShift
 	if g.months > 0 {
 		wallTime = time.Date(1970, time.January+time.Month(pane*g.months), 1, 0, 0, 0, 0, time.UTC).UnixMicro()
 	}
@@ -182,7 +182,7 @@ func appendPane(dst []byte, pane int64) []byte {
 
 // cutPane splits a key into its leading pane number and its group key. Without a window, keys have no pane number.
 func (a *Aggregate) cutPane(key []byte) (pane int64, group []byte) {
-	if a.grid == nil {
+	if a.paneGrid == nil {
 		return 0, key
 	}
 	return int64(binary.BigEndian.Uint64(key) ^ 1<<63), key[paneBytes:]

@@ -13,9 +13,9 @@ const (
 	filterGrowthFactor = 8
 	// maxKeysPerWord is the load at which a filter is replaced.
 	maxKeysPerWord = 6
-	// keysPerBuildStep is how many stored keys one call of buildStep scans, which takes a few milliseconds. The call
+	// keysPerBuildCall is how many stored keys one call of continueBuild scans, which takes a few milliseconds. The call
 	// scans more in proportion to the keys added meanwhile, so that the build outpaces the input.
-	keysPerBuildStep = 1 << 15
+	keysPerBuildCall = 1 << 15
 )
 
 // bloomFilter is a blocked Bloom filter. All bits of a key are in one word, so a key costs a single cache miss.
@@ -24,6 +24,7 @@ type bloomFilter struct {
 	keys  int64    // the number of added keys that set at least one new bit
 }
 
+// locate returns the word for a hash, and a mask of the up to five bits that the hash sets in it.
 func (f *bloomFilter) locate(hash uint64) (word *uint64, bits uint64) {
 	for shift := 0; shift < 30; shift += 6 {
 		bits |= 1 << (hash >> shift & 63)
@@ -53,7 +54,7 @@ type keyPrefilter struct {
 	keysAtActivation int64        // active.keys when that filter was completed
 	building         *bloomFilter // contains the keys before resumeKey and those added during the build; nil if no build is running
 	resumeKey        []byte       // the store key at which the scan continues
-	added            int          // keys added since the last buildStep
+	keysSinceScan    int          // keys added since the last call of continueBuild
 }
 
 func (p *keyPrefilter) mayContain(hash uint64) bool {
@@ -65,7 +66,7 @@ func (p *keyPrefilter) mayContain(hash uint64) bool {
 }
 
 func (p *keyPrefilter) add(hash uint64) {
-	p.added++
+	p.keysSinceScan++
 	if p.active != nil {
 		p.active.add(hash)
 	}
@@ -74,10 +75,10 @@ func (p *keyPrefilter) add(hash uint64) {
 	}
 }
 
-// buildStep continues the current build, or starts a new one if that is due. All added keys must have been committed.
-func (p *keyPrefilter) buildStep(tx Tx) error {
-	remaining := keysPerBuildStep + 4*p.added
-	p.added = 0
+// continueBuild continues the current build, or starts a new one if that is due. All added keys must have been committed.
+func (p *keyPrefilter) continueBuild(tx Tx) error {
+	remaining := keysPerBuildCall + 4*p.keysSinceScan
+	p.keysSinceScan = 0
 	if p.building == nil {
 		words := p.nextFilterWords()
 		if words == 0 {
@@ -85,6 +86,7 @@ func (p *keyPrefilter) buildStep(tx Tx) error {
 		}
 		p.startBuild(words)
 	}
+	// The store keys of all lines that were let through start with prefixSeen and a time bucket, which is not hashed.
 	err := tx.Scan(p.resumeKey, []byte{prefixSeen + 1}, func(key, _ []byte) bool {
 		p.building.add(hashKey(key[min(len(key), bucketPrefixBytes):]).hi)
 		remaining--

@@ -20,9 +20,9 @@ import (
 
 // The first byte of a store key identifies what its value holds.
 const (
-	prefixBucket = 'b' // the time at which the last key of a bucket expires
+	prefixBucket = 'b' // the time at which the last key of a time bucket expires
 	prefixClock  = 'c' // the event-time clock of a partition
-	prefixSeen   = 'k' // a key that has passed
+	prefixSeen   = 'k' // a key that has been seen: its first line was forwarded
 )
 
 // bucketPrefixBytes is the size of the prefix byte and the bucket number, which precede a Key in the store.
@@ -81,8 +81,11 @@ type seenEntry struct {
 	seenTimes
 }
 
-// Set is the durable set of keys that have passed. The store is the source of truth, and three layers avoid most reads
-// from it:
+// Set is the durable set of keys that have passed, that is, whose first line was forwarded. With a time limit, a key
+// suppresses only lines that are less than the limit away in event time. Keys are then stored in time buckets as long as
+// the limit, so a duplicate's original is in the same bucket or an adjacent one.
+//
+// The store is the source of truth, and three layers avoid most reads from it:
 //
 //  1. An in-memory cache has the hashes of recently added or read keys.
 //  2. A Bloom filter (prefilter) identifies most new keys.
@@ -91,7 +94,7 @@ type seenEntry struct {
 // One goroutine uses a Set. It calls Maintain first. After that, each transaction consists either of a call of
 // Maintain, or of calls of Add followed by Flush.
 type Set struct {
-	within    int64 // the time limit in microseconds; 0 if there is none
+	timeLimit int64 // the time limit in microseconds; 0 if there is none
 	expiry    expiryTracker
 	prefilter keyPrefilter
 	diskCache diskHashCache // hashes evicted from keyCache
@@ -113,8 +116,8 @@ type Set struct {
 // NewSet returns a Set with the time limit within, or without a limit if that is 0. Unless the input is unbounded, keys
 // expire only when the input ends.
 func NewSet(within time.Duration, unbounded bool) *Set {
-	s := &Set{within: (within + time.Microsecond - 1).Microseconds(), cacheLimit: maxCachedKeys}
-	s.expiry = expiryTracker{within: s.within, unbounded: unbounded}
+	s := &Set{timeLimit: (within + time.Microsecond - 1).Microseconds(), cacheLimit: maxCachedKeys}
+	s.expiry = expiryTracker{timeLimit: s.timeLimit, unbounded: unbounded}
 	s.prefilter.keysExpire = within > 0
 	return s
 }
@@ -122,12 +125,12 @@ func NewSet(within time.Duration, unbounded bool) *Set {
 // IsKnownDuplicate reports whether the caches alone prove that a line with this key is a duplicate. It always returns
 // false with a time limit. It may be called concurrently, but not while any other method runs.
 func (s *Set) IsKnownDuplicate(key Key) bool {
-	if s.within > 0 {
+	if s.timeLimit > 0 {
 		return false
 	}
 	h := hashKey(key.bytes())
 	_, found := s.keyCache.get(h)
-	return found || s.prefilter.mayContain(h.hi) && s.diskCache.contains(h)
+	return found || s.prefilter.mayContain(h.hi) && s.diskCache.contains(h) // the Bloom filter uses the high half of the hash
 }
 
 // Add records a line from the partition source, and reports whether it is the first with its key. t is the line's event
@@ -135,17 +138,17 @@ func (s *Set) IsKnownDuplicate(key Key) bool {
 func (s *Set) Add(tx Tx, source uint64, key Key, t int64) (first bool, err error) {
 	e, h := seenEntry{bucketKey: bucketKey{key: key}}, hashKey(key.bytes())
 	var duplicate bool
-	if s.within == 0 {
+	if s.timeLimit == 0 {
 		duplicate, err = s.hasKey(tx, &e.bucketKey, h)
 	} else {
-		now := s.expiry.observe(source, t)
-		e.bucket, e.seenTimes = floorDiv(t, s.within), seenTimes{t, s.expiry.expiryTime(t, now)}
+		now := s.expiry.observe(source, t) // the partition's event time before this line
+		e.bucket, e.seenTimes = floorDiv(t, s.timeLimit), seenTimes{t, s.expiry.expiryTime(t, now)}
 		duplicate, err = s.hasKeyWithinLimit(tx, &e, h, now)
 	}
 	if duplicate || err != nil {
 		return false, err
 	}
-	if s.within == 0 {
+	if s.timeLimit == 0 {
 		s.keyCache.put(h, struct{}{})
 	} else {
 		s.timedCache.put(h.inBucket(e.bucket), e.seenTimes)
@@ -169,25 +172,25 @@ func (s *Set) hasKey(tx Tx, bk *bucketKey, h keyHash) (found bool, err error) {
 // hasKeyWithinLimit reports whether a line with the key of e has passed within the time limit of e, and has not expired
 // at event time now.
 func (s *Set) hasKeyWithinLimit(tx Tx, e *seenEntry, h keyHash, now int64) (bool, error) {
-	near := func(p seenTimes) bool { return p.expiresAt > now && max(e.time-p.time, p.time-e.time) < s.within }
-	unknown := make([]int64, 0, 3)
+	isDuplicateOf := func(p seenTimes) bool { return p.expiresAt > now && max(e.time-p.time, p.time-e.time) < s.timeLimit }
+	uncached := make([]int64, 0, 3)
 	for _, bucket := range [...]int64{e.bucket, e.bucket - 1, e.bucket + 1} {
 		switch p, found := s.timedCache.get(h.inBucket(bucket)); {
 		case !found:
-			unknown = append(unknown, bucket)
-		case near(p):
+			uncached = append(uncached, bucket)
+		case isDuplicateOf(p):
 			return true, nil
 		}
 	}
 	if s.cacheComplete || !s.prefilter.mayContain(h.hi) {
 		return false, nil
 	}
-	for _, bucket := range unknown {
+	for _, bucket := range uncached {
 		p, found, err := s.loadSeenTimes(tx, &bucketKey{bucket, e.key})
 		if err != nil {
 			return false, err
 		}
-		if found && near(p) {
+		if found && isDuplicateOf(p) {
 			s.timedCache.put(h.inBucket(bucket), p)
 			return true, nil
 		}
@@ -205,7 +208,8 @@ func (s *Set) loadSeenTimes(tx Tx, bk *bucketKey) (p seenTimes, found bool, err 
 	if !ok || len(numbers) != 2 {
 		return p, false, operator.ErrDamaged
 	}
-	t := bk.bucket*s.within + numbers[0]
+	// The value has the event time relative to the start of its bucket, and the expiry relative to the event time.
+	t := bk.bucket*s.timeLimit + numbers[0]
 	return seenTimes{t, t + numbers[1]}, true, nil
 }
 
@@ -224,11 +228,11 @@ func (s *Set) Flush(tx Tx) error {
 	bucketExpiresAt := int64(negInfinity)
 	for i := range s.unflushed {
 		e := &s.unflushed[i]
-		if s.within == 0 {
+		if s.timeLimit == 0 {
 			tx.Set(s.storeKey(&e.bucketKey), nil)
 			continue
 		}
-		s.valueBuf = appendVarints(s.valueBuf[:0], e.time-e.bucket*s.within, e.expiresAt-e.time)
+		s.valueBuf = appendVarints(s.valueBuf[:0], e.time-e.bucket*s.timeLimit, e.expiresAt-e.time)
 		tx.Set(s.storeKey(&e.bucketKey), s.valueBuf)
 		bucketExpiresAt = max(bucketExpiresAt, e.expiresAt)
 		if i+1 == len(s.unflushed) || s.unflushed[i+1].bucket != e.bucket {
@@ -262,16 +266,16 @@ func (s *Set) Maintain(tx Tx, inputEnded bool) error {
 			return err
 		}
 	}
-	if s.within > 0 {
-		if err := s.expiry.sweepIfDue(tx, inputEnded); err != nil {
+	if s.timeLimit > 0 {
+		if err := s.expiry.deleteExpiredIfDue(tx, inputEnded); err != nil {
 			return err
 		}
 	}
 	if s.cacheComplete {
-		s.prefilter.added = 0
+		s.prefilter.keysSinceScan = 0
 		return nil
 	}
-	return s.prefilter.buildStep(tx)
+	return s.prefilter.continueBuild(tx)
 }
 
 // storeKey returns the store key for bk. It is valid until the next call.

@@ -17,8 +17,9 @@ const (
 	// maxAveragePageLoad is the average number of hashes per page at which the file is doubled. At that load, fewer
 	// than 1% of hashes find their page full.
 	maxAveragePageLoad = 24
-	// pagesPerChunk is the number of pages that are rewritten with one write, and also the size of a new file.
-	pagesPerChunk = 512
+	// pagesPerWrite is the number of adjacent pages, a chunk, that are rewritten with one write. It is also the size of a
+	// new file.
+	pagesPerWrite = 512
 	// maxPages limits the file to 256 MiB, or 12.5 million hashes, because every call of add rewrites all of it.
 	maxPages = 1 << 19
 )
@@ -84,21 +85,21 @@ func (c *diskHashCache) grow(additional uint64) (err error) {
 		if c.file, err = os.CreateTemp(c.dir, "weir-dedupe-"); err != nil {
 			return err
 		}
-		c.pages = pagesPerChunk
-		err = errors.Join(os.Remove(c.file.Name()), c.file.Truncate(pagesPerChunk*pageBytes))
+		c.pages = pagesPerWrite
+		err = errors.Join(os.Remove(c.file.Name()), c.file.Truncate(pagesPerWrite*pageBytes))
 	}
 	for ; err == nil && c.pages < maxPages && c.used+additional > c.pages*maxAveragePageLoad; c.pages *= 2 {
 		size := int64(c.pages * pageBytes)
-		_, err = io.CopyBuffer(io.NewOffsetWriter(c.file, size), io.NewSectionReader(c.file, 0, size), make([]byte, pagesPerChunk*pageBytes))
+		_, err = io.CopyBuffer(io.NewOffsetWriter(c.file, size), io.NewSectionReader(c.file, 0, size), make([]byte, pagesPerWrite*pageBytes))
 	}
 	return err
 }
 
 // write inserts the hashes in a single pass over the file, one chunk at a time.
 func (c *diskHashCache) write(slots []hashSlot[struct{}]) error {
-	chunkOf := func(entry hashSlot[struct{}]) uint64 { return c.pageOf(entry.hash) / pagesPerChunk }
+	chunkOf := func(entry hashSlot[struct{}]) uint64 { return c.pageOf(entry.hash) / pagesPerWrite }
 	slices.SortFunc(slots, func(a, b hashSlot[struct{}]) int { return cmp.Compare(chunkOf(a), chunkOf(b)) })
-	chunk := make([]byte, pagesPerChunk*pageBytes)
+	chunk := make([]byte, pagesPerWrite*pageBytes)
 	for len(slots) > 0 {
 		number := chunkOf(slots[0])
 		offset := int64(number) * int64(len(chunk))
@@ -107,7 +108,7 @@ func (c *diskHashCache) write(slots []hashSlot[struct{}]) error {
 		}
 		for ; len(slots) > 0 && chunkOf(slots[0]) == number; slots = slots[1:] {
 			h := slots[0].hash
-			c.insertIntoPage(chunk[c.pageOf(h)%pagesPerChunk*pageBytes:][:pageBytes], h)
+			c.insertIntoPage(chunk[c.pageOf(h)%pagesPerWrite*pageBytes:][:pageBytes], h)
 		}
 		if _, err := c.file.WriteAt(chunk, offset); err != nil {
 			return err
@@ -119,6 +120,7 @@ func (c *diskHashCache) write(slots []hashSlot[struct{}]) error {
 // insertIntoPage adds h to its page, unless the page is full. It may overwrite a stale copy that grow left there.
 func (c *diskHashCache) insertIntoPage(page []byte, h keyHash) {
 	for ; len(page) > 0; page = page[hashBytes:] {
+		// The lo half of a real hash is never zero, so zero marks a free entry.
 		if existing := decodeHash(page); existing.lo == 0 || c.pageOf(existing) != c.pageOf(h) {
 			binary.NativeEndian.PutUint64(page, h.hi)
 			binary.NativeEndian.PutUint64(page[8:], h.lo)

@@ -14,7 +14,8 @@ import (
 const (
 	// negInfinity is earlier than all times.
 	negInfinity = math.MinInt64
-	// prefixSkewFilter is the first byte of the store key of a partition's eventclock.SkewFilter.
+	// prefixSkewFilter is the first byte of the store key of a partition's skew filter, which rejects implausible future
+	// timestamps.
 	prefixSkewFilter = 'v'
 	// linesPerSample is the number of lines whose median time advances a clock. Because of the median, a few wrong
 	// timestamps expire nothing, even if they are not in the future and so pass the skew filter.
@@ -26,9 +27,9 @@ const (
 	// sample stops holding back deletion. It is far more than a tap reads ahead, and it bounds the disk space that a
 	// removed partition can pin.
 	dormantAfterLines = 1 << 24
-	// linesBetweenSweeps limits how often expired keys are deleted, because each range deletion slows down the store's
+	// linesBetweenDeletions limits how often expired keys are deleted, because each range deletion slows down the store's
 	// reads for a while.
-	linesBetweenSweeps = 1024
+	linesBetweenDeletions = 1024
 )
 
 // partitionClock tracks the event time of one partition. It depends only on the lines of that partition.
@@ -47,18 +48,18 @@ type partitionClock struct {
 // is deleted from the store only when it has expired by all clocks. Results therefore depend neither on the relative
 // speed of the partitions, nor on when deletion runs.
 type expiryTracker struct {
-	within           int64 // the time limit, in microseconds
-	unbounded        bool
-	clocks           map[uint64]*partitionClock // by source; nil until loaded
-	lines            int64                      // lines seen, over all partitions
-	futureCutoff     int64                      // later times are in the future; updated by sweepIfDue
-	linesAtLastSweep int64
+	timeLimit           int64 // how close in event time a duplicate is to the first line, in microseconds
+	unbounded           bool
+	clocks              map[uint64]*partitionClock // by source; nil until loaded
+	lines               int64                      // lines seen, over all partitions
+	futureCutoff        int64                      // later times are in the future; updated by deleteExpiredIfDue
+	linesAtLastDeletion int64
 }
 
-// expiryTime returns when a key expires that passes with event time t while its partition's clock shows now. The key of
-// an old line is retained for as long as any other.
+// expiryTime returns when a key expires whose first line has event time t, and arrives while its partition's clock shows
+// now. The key of an old line is retained for as long as any other.
 func (e *expiryTracker) expiryTime(t, now int64) int64 {
-	return max(t, now) + e.within + max(e.within, minOutOfOrderTolerance.Microseconds())
+	return max(t, now) + e.timeLimit + max(e.timeLimit, minOutOfOrderTolerance.Microseconds())
 }
 
 // observe records the time of a line in its partition's clock, and returns the clock's time before that line.
@@ -139,20 +140,20 @@ func (e *expiryTracker) loadSkewFilters(tx Tx) error {
 	return nil
 }
 
-// sweepIfDue deletes expired keys if enough lines have been processed since the last sweep or, for bounded input, if
-// the input has ended. It also loads the clocks on its first call.
-func (e *expiryTracker) sweepIfDue(tx Tx, inputEnded bool) error {
+// deleteExpiredIfDue deletes expired keys if enough lines have been processed since it last did or, for bounded input,
+// if the input has ended. It also loads the clocks on its first call.
+func (e *expiryTracker) deleteExpiredIfDue(tx Tx, inputEnded bool) error {
 	e.futureCutoff = eventclock.FutureCutoff(time.Now())
 	if e.clocks == nil {
 		if err := e.load(tx); err != nil {
 			return err
 		}
 	}
-	due := e.unbounded && e.lines-e.linesAtLastSweep >= linesBetweenSweeps || inputEnded && e.lines > e.linesAtLastSweep
+	due := e.unbounded && e.lines-e.linesAtLastDeletion >= linesBetweenDeletions || inputEnded && e.lines > e.linesAtLastDeletion
 	if !due {
 		return nil
 	}
-	e.linesAtLastSweep = e.lines
+	e.linesAtLastDeletion = e.lines
 	var times []int64
 	for source, c := range e.clocks {
 		if e.lines-c.lastSampleLine > dormantAfterLines {
@@ -172,8 +173,9 @@ func (e *expiryTracker) sweepIfDue(tx Tx, inputEnded bool) error {
 	return e.deleteExpiredBuckets(tx, slices.Min(times))
 }
 
-// deleteExpiredBuckets deletes the buckets whose keys have all expired at time now. Adjacent buckets are deleted as one
-// range.
+// deleteExpiredBuckets deletes the buckets whose keys have all expired at time now. A bucket is a span of event time as
+// long as the time limit. Its keys are stored under prefixSeen, and its expiry time under prefixBucket. Adjacent buckets
+// are deleted as one range.
 func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
 	var from, to int64 // the pending range of buckets to delete
 	deleteRange := func() {
@@ -184,8 +186,8 @@ func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
 		from = to
 	}
 	defer deleteRange()
-	// Buckets from end on cannot have expired.
-	end := floorDiv(max(now, negInfinity/2)-e.expiryTime(0, 0), e.within) + 1
+	// Buckets from end on cannot have expired: expiryTime(0, 0) is the shortest time for which a key is retained.
+	end := floorDiv(max(now, negInfinity/2)-e.expiryTime(0, 0), e.timeLimit) + 1
 	return tx.Scan([]byte{prefixBucket}, appendBucketPrefix(nil, prefixBucket, end), func(key, value []byte) bool {
 		if expires, _ := binary.Varint(value); expires > now || len(key) != bucketPrefixBytes {
 			deleteRange()

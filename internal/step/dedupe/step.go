@@ -29,8 +29,9 @@ var Kind = kind.Kind[Settings, lineKey]{
 	Name:    "dedupe",
 	Doc:     "Passes the first line of each key.",
 	Type:    configkey.NewType(settingsKeys(new(Settings)).Schema(), readSettings),
-	Refuses: []kind.RejectedKeys{{Keys: []string{"rate"}, Why: "give the rate to the role downstream that needs it"}},
+	Refuses: []kind.RejectedKeys{{Keys: []string{"rate"}, Why: "give the rate to the role downstream that needs it"}}, // role keys that this step rejects
 	Traits: func(s *Settings) kind.Traits {
+		// The step forwards lines unchanged (Passes) but drops duplicates. With a time limit, its keys expire (Forgets).
 		return kind.Traits{Passes: true, Ports: []string{portDuplicate}, DropsRepeats: true, Forgets: s.Within > 0}
 	},
 	Filters: func(s *Settings) []string {
@@ -39,13 +40,14 @@ var Kind = kind.Kind[Settings, lineKey]{
 		}
 		return []string{s.Key, s.Time}
 	},
+	// Lasting clears the settings that may change without invalidating the stored keys.
 	Lasting: func(s Settings) Settings {
 		s.Time = "" // Stored times stay comparable if the filter that extracts them changes.
 		return s
 	},
 	Open: func(s *Settings, env kind.Env) kind.Step[lineKey] {
-		gctune.LimitHeapGrowth() // The Bloom filter and the store's cache will be most of the heap.
-		set := NewSet(s.Within, env.Endless)
+		gctune.LimitHeapGrowth()             // The Bloom filter and the store's cache will be most of the heap.
+		set := NewSet(s.Within, env.Endless) // Endless: the input is unbounded
 		set.diskCache = diskHashCache{dir: env.SpillDir, onError: func(err error) {
 			env.Log.Warn("dedupe cannot write its temporary file, so repeats of old keys take longer", "err", err)
 		}}
@@ -55,9 +57,10 @@ var Kind = kind.Kind[Settings, lineKey]{
 
 func settingsKeys(s *Settings) configkey.Set {
 	return configkey.Set{
-		"key":    kind.Filter.Bind(&s.Key, configkey.InvalidatesState, "The jq filter that gives a line's key, as in .id."),
-		"within": kind.SpanType(time.Millisecond).Bind(&s.Within, configkey.InvalidatesState, "How close in time a duplicate is to the first line, as in 1h (default: the whole input)."),
-		"time":   kind.Filter.Bind(&s.Time, configkey.ChangesResults, "The jq filter that gives a line's time, in RFC 3339 or seconds since 1970."),
+		"key": kind.Filter.Bind(&s.Key, configkey.InvalidatesState, "The jq filter that gives a line's key, as in .id."),
+		"within": kind.SpanType(time.Millisecond).Bind(&s.Within, configkey.InvalidatesState,
+			"How close in time a duplicate is to the first line, as in 1h (default: the whole input)."),
+		"time": kind.Filter.Bind(&s.Time, configkey.ChangesResults, "The jq filter that gives a line's time, in RFC 3339 or seconds since 1970."),
 	}
 }
 
@@ -95,7 +98,7 @@ type lineKey struct {
 }
 
 func (s *dedupeStep) Read(ctx context.Context, doc *kind.Document) (lk lineKey, err error) {
-	key, err := doc.One(ctx, 0)
+	key, err := doc.One(ctx, 0) // runs filter 0, the key, which must have exactly one output
 	if err != nil {
 		return lk, fmt.Errorf("key: %w", err)
 	}
@@ -109,11 +112,11 @@ func (s *dedupeStep) Read(ctx context.Context, doc *kind.Document) (lk lineKey, 
 		lk.knownDuplicate = s.set.IsKnownDuplicate(lk.key)
 		return lk, nil
 	}
-	t, err := doc.One(ctx, 1)
+	t, err := doc.One(ctx, 1) // filter 1 is the time
 	if err != nil {
 		return lk, fmt.Errorf("time: %w", err)
 	}
-	if lk.time, err = aggregate.ParseEventTime(t, nil); err != nil {
+	if lk.time, err = aggregate.ParseEventTime(t, nil); err != nil { // nil: a time without a zone is UTC
 		return lk, fmt.Errorf("time %w", err)
 	}
 	return lk, nil
@@ -128,12 +131,14 @@ func missingKeyError(text []byte) error {
 	return fmt.Errorf("its key is %s: correct the filter of key, or add a constant, as in [.id, 0], if such lines repeat each other", what)
 }
 
+// Take records the line's key. It forwards the line to the default port ("") if the key is new, and to portDuplicate
+// otherwise.
 func (s *dedupeStep) Take(tx *operator.Tx, line *kind.Line, lk lineKey) error {
 	if lk.knownDuplicate {
 		line.Pass(portDuplicate)
 		return nil
 	}
-	first, err := s.set.Add(tx, line.Origin, lk.key, lk.time)
+	first, err := s.set.Add(tx, line.Origin, lk.key, lk.time) // Origin identifies the line's partition
 	if first {
 		line.Pass("")
 	} else {
@@ -144,6 +149,7 @@ func (s *dedupeStep) Take(tx *operator.Tx, line *kind.Line, lk lineKey) error {
 
 func (s *dedupeStep) Flush(tx *operator.Tx) error { return s.set.Flush(tx) }
 
+// Advance does maintenance between batches. Its result, false, means that it need not be called again immediately.
 func (s *dedupeStep) Advance(_ context.Context, tx *operator.Tx) (bool, error) {
 	return false, s.set.Maintain(tx, tx.InputEnded())
 }

@@ -18,10 +18,10 @@ import (
 const (
 	// SampleSize is the number of recent lines that a SkewFilter considers.
 	SampleSize = 63
-	// requiredRatio is how many future lines it takes to outweigh one line that is not in the future. Rejecting a time
+	// minFutureRatio is how many future lines it takes to outweigh one line that is not in the future. Rejecting a time
 	// costs nothing while correct lines keep arriving, whereas a watermark can never move back. With a simple majority,
 	// a wrong third of the lines would eventually win by chance.
-	requiredRatio = 3
+	minFutureRatio = 3
 	// maxClockSkew is how much the clocks of healthy machines may differ, including rounding to seconds.
 	maxClockSkew = 2 * time.Second
 	// minValidYear is a year before this program was written. A wall clock that shows an earlier year was never set, or
@@ -41,10 +41,10 @@ func FutureCutoff(now time.Time) int64 {
 // SkewFilter accepts or rejects the timestamps of one sequence of lines. It tracks the lead of each recent line, that
 // is, how far its timestamp was in the future when it arrived. The zero value is ready to use.
 type SkewFilter struct {
-	lines        int64   // total number of lines seen
-	leads        []int64 // ring buffer of recent leads, 0 for lines not in the future; nil until the first future line
-	futureLines  int64   // number of non-zero leads
-	acceptedLead int64   // cached result of outlierThreshold; reset whenever the ring buffer wraps
+	lines           int64   // total number of lines seen
+	leads           []int64 // ring buffer of recent leads, 0 for lines not in the future; nil until the first future line
+	futureLines     int64   // number of non-zero leads
+	maxAcceptedLead int64   // cached result of outlierThreshold; reset whenever the ring buffer wraps
 }
 
 // Accept records the timestamp of the next line, and reports whether it may advance event time. cutoff is the result of
@@ -65,12 +65,13 @@ func (f *SkewFilter) acceptSlow(t, cutoff int64) bool {
 	switch {
 	case lead == 0:
 		return true
-	case f.futureLines < requiredRatio*(samples-f.futureLines+1):
+	// Require minFutureRatio future lines for each recent line that is not in the future, and for one more.
+	case f.futureLines < minFutureRatio*(samples-f.futureLines+1):
 		return false
-	case lead > f.acceptedLead:
-		f.acceptedLead = outlierThreshold(f.leads, samples)
+	case lead > f.maxAcceptedLead:
+		f.maxAcceptedLead = outlierThreshold(f.leads, samples)
 	}
-	return lead <= f.acceptedLead
+	return lead <= f.maxAcceptedLead
 }
 
 // push adds a lead to the ring buffer, replacing the oldest.
@@ -78,30 +79,30 @@ func (f *SkewFilter) push(lead int64) {
 	if f.leads == nil {
 		f.leads = make([]int64, SampleSize)
 	}
-	slot := f.lines % SampleSize
-	if slot == 0 {
-		f.acceptedLead = 0
+	index := f.lines % SampleSize
+	if index == 0 {
+		f.maxAcceptedLead = 0
 	}
-	f.futureLines += min(lead, 1) - min(f.leads[slot], 1)
-	f.leads[slot] = lead
+	f.futureLines += min(lead, 1) - min(f.leads[index], 1)
+	f.leads[index] = lead
 	f.lines++
 }
 
 // outlierThreshold returns the largest lead that is consistent with the recent ones.
 //
-// In a backlog whose timestamps rise evenly, the newest line is twice as far above the median as the lower quartile is
-// below it. The threshold allows twice that distance, plus an eighth of the median for jitter.
+// If the leads rise evenly, as when buffered lines arrive in a burst, the newest is twice as far above the median as the
+// lower quartile is below it. The threshold allows twice that distance, plus an eighth of the median for jitter.
 func outlierThreshold(leads []int64, samples int64) int64 {
 	sorted := slices.Sorted(slices.Values(leads))[SampleSize-samples:]
 	quartile, median := sorted[samples/4], sorted[samples/2]
 	return median + 4*(median-quartile) + median/8
 }
 
-// Append appends the stored form of f, as varints: the number of lines, acceptedLead and, if any lead is non-zero, the
-// ring buffer.
+// Append appends the stored form of f, as varints: the number of lines, maxAcceptedLead and, if any lead is non-zero,
+// the ring buffer.
 func (f *SkewFilter) Append(dst []byte) []byte {
 	dst = binary.AppendVarint(dst, f.lines)
-	dst = binary.AppendVarint(dst, f.acceptedLead)
+	dst = binary.AppendVarint(dst, f.maxAcceptedLead)
 	if f.futureLines > 0 {
 		for _, lead := range f.leads {
 			dst = binary.AppendVarint(dst, lead)
@@ -124,7 +125,7 @@ func DecodeSkewFilter(stored []byte) (f SkewFilter, ok bool) {
 	if len(numbers) != 2 && len(numbers) != 2+SampleSize {
 		return SkewFilter{}, len(numbers) == 0
 	}
-	f = SkewFilter{lines: numbers[0], acceptedLead: numbers[1]}
+	f = SkewFilter{lines: numbers[0], maxAcceptedLead: numbers[1]}
 	for _, lead := range numbers[2:] {
 		f.leads = append(f.leads, lead)
 		f.futureLines += min(lead, 1)

@@ -17,11 +17,11 @@ import (
 var (
 	// noArgBuiltins are called with their input.
 	noArgBuiltins = map[string]unaryFunc{
-		"empty":          func(*Machine, Value) Value { return Value{} },
+		"empty":          func(*Machine, Value) Value { return Value{} }, // The zero Value is called absent, and means "no output".
 		"not":            func(_ *Machine, v Value) Value { return boolValue(!v.Truthy()) },
 		"type":           func(m *Machine, v Value) Value { return m.newString([]byte(v.Kind().String())) },
 		"input_filename": inputFilename,
-		metaFuncName:     metaBuiltin,
+		metaFuncName:     metaBuiltin, // the value of $meta, which describes the origin of the line
 		"length":         lengthBuiltin,
 		"tostring":       toString,
 		"tojson":         toJSON,
@@ -39,7 +39,7 @@ var (
 		"sqrt":           mathBuiltin(math.Sqrt),
 		"fabs":           mathBuiltin(math.Abs),
 		"add":            onArrayItems(addItems),
-		"min":            onArrayItems(minOrMax(true)),
+		"min":            onArrayItems(minOrMax(true)), // The argument is wantMin.
 		"max":            onArrayItems(minOrMax(false)),
 
 		"trunc":      mathBuiltin(math.Trunc),
@@ -93,7 +93,7 @@ var (
 		"pow": onNumbers(math.Pow), "atan2": onNumbers(math.Atan2), "fmod": onNumbers(math.Mod), "hypot": onNumbers(math.Hypot),
 	}
 	// formatBuiltins must list every format of gojq. gojq reports an unknown format only when a line reaches it, so
-	// checkFilter uses this table to reject one in advance.
+	// checkFilter uses this table to reject one in advance. The key "" is the format of plain string interpolation.
 	formatBuiltins = map[string]unaryFunc{
 		"": toString, "@text": toString, "@json": toJSON, "@sh": toShell,
 		"@base64": onStringified(toBase64), "@base64d": onString(fromBase64), "@uri": escapeFormat(uriEscapes()), "@urid": onString(fromURI),
@@ -122,18 +122,18 @@ func (c *compiler) compileTableBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 		return &expr{evalOne: noArgBuiltins[f.Name]}
 	case len(args) == 0 && builtinAliases[f.Name] != "":
 		q, _ := gojq.Parse(builtinAliases[f.Name])
-		return c.compileNative(q, inputPath)
+		return c.compileToClosure(q, inputPath)
 	case len(args) == 1 && oneArgBuiltins[f.Name] != nil:
 		return c.binaryExpr(identityExpr(inputPath), c.compileQuery(args[0], inputPath), oneArgBuiltins[f.Name])
 	case len(args) == 2 && twoArgBuiltins[f.Name] != nil:
 		return c.binaryExpr(c.compileQuery(args[0], inputPath), c.compileQuery(args[1], inputPath), twoArgBuiltins[f.Name])
 	}
 	switch nameAndArity(f) {
-	case iterateFuncName + "/0":
+	case iterateFuncName + "/0": // .[], which an earlier pass has rewritten as a call
 		return &expr{evalMany: pushElements}
-	case tryIterateFuncName + "/0":
+	case tryIterateFuncName + "/0": // .[]?
 		return &expr{evalMany: func(m *Machine, in Value) {
-			if in.Kind() >= Array {
+			if in.Kind() >= Array { // an array or an object
 				pushElements(m, in)
 			}
 		}}
@@ -145,6 +145,7 @@ func (c *compiler) compileTableBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 		entries := pipeExpr(&expr{evalOne: toEntries}, &expr{evalMany: pushElements})
 		return collectOutputs(pipeExpr(entries, c.compileQuery(f.Args[0], nil)), fromEntries)
 	case "del/1":
+		// The edit replaces each selected value with the absent Value, which deletes it, and reports a change.
 		return c.compileEdit(f.Args[0], func(*Machine, Value) (Value, bool) { return Value{}, true })
 	case "test/1", "test/2", "match/1", "match/2", "capture/1", "capture/2", "scan/1", "scan/2",
 		"splits/1", "splits/2", "split/2", "sub/2", "sub/3", "gsub/2", "gsub/3":
@@ -156,7 +157,8 @@ func (c *compiler) compileTableBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 // nameAndArity returns jq's notation for the function that f calls, such as "map/1".
 func nameAndArity(f *gojq.Func) string { return f.Name + "/" + strconv.Itoa(len(f.Args)) }
 
-// finiteFloat returns the value of a finite number. It rejects -0, because only gojq knows whether that has a sign.
+// finiteFloat returns the value of a finite number. It rejects the text -0, which may stand for the integer 0 or for
+// a negative float zero. Only gojq can tell which.
 func finiteFloat(v Value) (f float64, ok bool) {
 	if v.Kind() != Number || string(v.text) == "-0" {
 		return 0, false
@@ -186,10 +188,11 @@ func onNumbers(f func(x, y float64) float64) binaryFunc {
 }
 
 func lengthBuiltin(m *Machine, v Value) Value {
-	m.chargeScan(v)
+	// Finding a length may read all of v. Count that against the limit on the bytes that one run of a filter scans.
+	m.chargeScanBudget(v)
 	switch v.Kind() {
 	case Null:
-		return m.newInteger(0, 0)
+		return m.newInteger(0, 0) // The second argument, here and in finishValue, is the result's valueFlags.
 	case Number:
 		return v.subValue(len(v.text)-len(bytes.TrimPrefix(v.text, []byte("-"))), len(v.text))
 	case String:
@@ -223,18 +226,19 @@ func fromJSON(m *Machine, text []byte) Value {
 	if err != nil {
 		return m.fallBack()
 	}
+	// The result is not the unchanged input line, so it must not be printed verbatim.
 	return Value{bytes.TrimSpace(text), v.flags &^ flagVerbatim}
 }
 
-// flipASCIICase returns a builtin that flips the case of the 26 letters that start at first, which is 'A' or 'a'.
-func flipASCIICase(first byte) unaryFunc {
+// flipASCIICase returns a builtin that flips the case of the 26 letters from firstLetter, which is 'A' or 'a'.
+func flipASCIICase(firstLetter byte) unaryFunc {
 	return func(m *Machine, v Value) Value {
 		if v.Kind() != String {
 			return m.fallBack()
 		}
 		content, start := m.stringContent(v), len(m.scratch)
 		for _, c := range content {
-			if c-first < 26 {
+			if c-firstLetter < 26 {
 				c ^= 'a' - 'A'
 			}
 			m.scratch = append(m.scratch, c)
@@ -280,6 +284,7 @@ func onStrings(f func(m *Machine, s, t []byte) Value) binaryFunc {
 
 // splitString implements split with one argument. An empty separator splits s into characters.
 func splitString(m *Machine, s, separator []byte) Value {
+	// Splitting into characters can turn each byte of s into an escaped string of its own.
 	if len(separator) == 0 && !m.hasScratchCapacity(s, len(`"\u0000",`)) {
 		return m.fallBack()
 	}
@@ -309,24 +314,26 @@ func joinBuiltin(m *Machine, v, separator Value) Value {
 	}
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, '"')
+	// Iterate over the items. i is a byte offset, and offset 1 follows the opening bracket.
 	for item, i := v.nextElement(1); !item.isAbsent(); {
 		switch item.Kind() {
 		case Array, Object:
 			return m.fallBack()
 		case String:
-			m.writeInner(item)
+			m.writeWithoutDelimiters(item)
 		case False, True, Number:
 			m.writeValue(item)
 		}
 		if item, i = v.nextElement(i); !item.isAbsent() {
-			m.writeInner(separator)
+			m.writeWithoutDelimiters(separator)
 		}
 	}
 	m.scratch = append(m.scratch, '"')
 	return m.finishValue(start, 0)
 }
 
-// rowFormat returns one of the formats @csv, @tsv and @sh. escapes maps a byte to its replacement, if it has one.
+// rowFormat returns one of the formats @csv, @tsv and @sh. quote surrounds each string, and nullText is written for
+// null. escapes maps a byte to its replacement, if it has one.
 func rowFormat(separator byte, quote, nullText string, escapes *[256]string) unaryFunc {
 	return onArrayItems(func(m *Machine, items []Value) Value {
 		// Normalize all strings first: that may write to scratch, where the row must be contiguous.

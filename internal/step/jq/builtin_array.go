@@ -3,6 +3,9 @@ package jq
 // This file implements the jq builtins that sort, search and reshape arrays. They work directly on JSON text, and
 // build their results in the Machine's scratch buffer. They handle only the common cases: for anything else they
 // call Machine.fallBack, and the gojq interpreter reruns the filter.
+//
+// Loops read an array with Value.nextElement, which takes a byte offset, starting with 1 for the byte after the
+// bracket. After the last item it returns the zero Value, which is called absent.
 
 import (
 	"bytes"
@@ -10,28 +13,28 @@ import (
 	"slices"
 )
 
-// A keyedValue is an item of an array, together with the key by which it is compared.
-type keyedValue struct{ key, item Value }
+// A sortItem is an item of an array, together with the key by which it is compared.
+type sortItem struct{ key, item Value }
 
-// A keyedArrayFunc computes the result of a builtin such as sort_by from the items of an array. It may reorder
-// items.
-type keyedArrayFunc func(m *Machine, items []keyedValue) Value
+// A byKeyFunc computes the result of a builtin such as sort_by from the items of an array. It may reorder items.
+type byKeyFunc func(m *Machine, items []sortItem) Value
 
-// keyedArrayBuiltins is indexed by name and arity. Without an argument, each item is its own key.
-var keyedArrayBuiltins = map[string]keyedArrayFunc{
+// byKeyBuiltins is indexed by name and arity. Without an argument, each item is its own key.
+var byKeyBuiltins = map[string]byKeyFunc{
 	"sort/0": sortByKey, "sort_by/1": sortByKey,
 	"unique/0": uniqueByKey, "unique_by/1": uniqueByKey,
 	"group_by/1": groupByKey,
 	"min_by/1":   minOrMaxByKey(true), "max_by/1": minOrMaxByKey(false),
-	"reverse/0": func(m *Machine, items []keyedValue) Value {
+	"reverse/0": func(m *Machine, items []sortItem) Value {
 		slices.Reverse(items)
 		return m.arrayOfItems(items)
 	},
 }
 
-// keyedArrayExpr returns an expression that computes the key of each item of its input, and then calls f. If key
+// byKeyExpr returns an expression that computes the key of each item of its input, and then calls f. If key
 // has no output for an item, the item gets the absent (zero) Value as its key, which sorts first.
-func keyedArrayExpr(key *expr, f keyedArrayFunc) *expr {
+func byKeyExpr(key *expr, f byKeyFunc) *expr {
+	// evalOne is nil if key may have several outputs. The key is then the array of those outputs.
 	if key.evalOne == nil {
 		key = collectOutputs(key, newArray)
 	}
@@ -42,7 +45,8 @@ func keyedArrayExpr(key *expr, f keyedArrayFunc) *expr {
 		base := len(m.sortItems)
 		for item, i := in.nextElement(1); !item.isAbsent() && m.canContinue(); item, i = in.nextElement(i) {
 			k := key.evalOne(m, item)
-			m.sortItems = append(m.sortItems, keyedValue{k, item})
+			m.sortItems = append(m.sortItems, sortItem{k, item})
+			// Each item holds two Values, hence half the limit.
 			m.needsFallback = m.needsFallback || len(m.sortItems) > maxStackValues/2
 		}
 		if m.canContinue() {
@@ -53,7 +57,7 @@ func keyedArrayExpr(key *expr, f keyedArrayFunc) *expr {
 	}}
 }
 
-func (m *Machine) arrayOfItems(items []keyedValue) Value {
+func (m *Machine) arrayOfItems(items []sortItem) Value {
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, '[')
 	for i := range items {
@@ -61,24 +65,25 @@ func (m *Machine) arrayOfItems(items []keyedValue) Value {
 		m.scratch = append(m.scratch, ',')
 	}
 	m.scratch = closeContainer(m.scratch, ']')
+	// The flag tells later arithmetic that gojq might hold an integer in this text as a float.
 	return m.finishValue(start, flagMaybeFloat)
 }
 
-// compareSortKeys orders two sort keys, and warns about strings that look like numbers. It is the counterpart of
-// compareDecodedKeys for JSON text.
+// compareSortKeys orders two sort keys. It logs a warning about strings that look like numbers, since "95" sorts
+// after "1200". It is the counterpart of compareDecodedKeys for JSON text.
 func (m *Machine) compareSortKeys(l, r Value) int {
 	switch {
 	case l.isAbsent() || r.isAbsent() || !m.canContinue():
-		return m.compareSilently(l, r)
+		return m.compareWithoutWarning(l, r)
 	case l.Kind() == Array && r.Kind() == Array:
 		return m.compareArrays(l, r, (*Machine).compareForOrder)
 	}
 	return m.compareForOrder(l, r)
 }
 
-// compareSilently is like compare, but does not warn, and returns 0 once the Run must stop. The absent Value sorts
-// first.
-func (m *Machine) compareSilently(l, r Value) int {
+// compareWithoutWarning is like compare, but logs no warning, and returns 0 once the filter must stop or fall back.
+// The absent Value sorts first.
+func (m *Machine) compareWithoutWarning(l, r Value) int {
 	switch {
 	case !m.canContinue():
 		return 0
@@ -96,8 +101,9 @@ func (m *Machine) compareArrays(l, r Value, compare func(m *Machine, l, r Value)
 	for i, j := 1, 1; ; {
 		a, i = l.nextElement(i)
 		b, j = r.nextElement(j)
-		m.chargeScan(a)
-		m.chargeScan(b)
+		// Count the text against the limit on the bytes that one run of a filter scans. Beyond it, gojq takes over.
+		m.chargeScanBudget(a)
+		m.chargeScanBudget(b)
 		if a.isAbsent() || b.isAbsent() {
 			return cmp.Compare(len(a.text), len(b.text))
 		}
@@ -109,54 +115,55 @@ func (m *Machine) compareArrays(l, r Value, compare func(m *Machine, l, r Value)
 
 // compareObjects orders two objects: first by their sorted names, and then by their values.
 func (m *Machine) compareObjects(l, r Value) int {
-	m.chargeScan(l)
-	m.chargeScan(r)
+	m.chargeScanBudget(l)
+	m.chargeScanBudget(r)
+	// Split both objects onto the stack m.members. pushMembers returns the index of the first member that it adds.
 	base := m.pushMembers(l)
 	middle := m.pushMembers(r)
 	left, right := m.members[base:middle], m.members[middle:]
-	byName := func(a, b member) int { return m.compareSilently(a.name, b.name) }
+	byName := func(a, b member) int { return m.compareWithoutWarning(a.name, b.name) }
 	slices.SortFunc(left, byName)
 	slices.SortFunc(right, byName)
 	order := slices.CompareFunc(left, right, byName)
 	for i := 0; order == 0 && i < len(left); i++ {
-		order = m.compareSilently(left[i].value, right[i].value)
+		order = m.compareWithoutWarning(left[i].value, right[i].value)
 	}
 	m.members = m.members[:base]
 	return order
 }
 
-func sortByKey(m *Machine, items []keyedValue) Value {
-	slices.SortStableFunc(items, func(l, r keyedValue) int { return m.compareSortKeys(l.key, r.key) })
+func sortByKey(m *Machine, items []sortItem) Value {
+	slices.SortStableFunc(items, func(l, r sortItem) int { return m.compareSortKeys(l.key, r.key) })
 	return m.arrayOfItems(items)
 }
 
-func groupByKey(m *Machine, items []keyedValue) Value {
+func groupByKey(m *Machine, items []sortItem) Value {
 	return m.mapGroups(items, (*Machine).arrayOfItems)
 }
 
-func uniqueByKey(m *Machine, items []keyedValue) Value {
-	return m.mapGroups(items, func(_ *Machine, group []keyedValue) Value { return group[0].item })
+func uniqueByKey(m *Machine, items []sortItem) Value {
+	return m.mapGroups(items, func(_ *Machine, group []sortItem) Value { return group[0].item })
 }
 
 // mapGroups sorts items, applies f to each group with equal keys, and returns an array of the results.
-func (m *Machine) mapGroups(items []keyedValue, f keyedArrayFunc) Value {
-	slices.SortStableFunc(items, func(l, r keyedValue) int { return m.compareSilently(l.key, r.key) })
-	groups := 0
-	for rest := items; len(rest) > 0; groups++ {
+func (m *Machine) mapGroups(items []sortItem, f byKeyFunc) Value {
+	slices.SortStableFunc(items, func(l, r sortItem) int { return m.compareWithoutWarning(l.key, r.key) })
+	numGroups := 0
+	for rest := items; len(rest) > 0; numGroups++ {
 		n := 1
-		for n < len(rest) && m.compareSilently(rest[0].key, rest[n].key) == 0 {
+		for n < len(rest) && m.compareWithoutWarning(rest[0].key, rest[n].key) == 0 {
 			n++
 		}
-		items[groups].item = f(m, rest[:n])
+		items[numGroups].item = f(m, rest[:n])
 		rest = rest[n:]
 	}
-	return m.arrayOfItems(items[:groups])
+	return m.arrayOfItems(items[:numGroups])
 }
 
 // minOrMaxByKey returns min_by or max_by. Among equal keys, min_by picks the first item and max_by the last.
-func minOrMaxByKey(wantMin bool) keyedArrayFunc {
-	return func(m *Machine, items []keyedValue) Value {
-		best := keyedValue{item: nullValue}
+func minOrMaxByKey(wantMin bool) byKeyFunc {
+	return func(m *Machine, items []sortItem) Value {
+		best := sortItem{item: nullValue}
 		for i, next := range items {
 			if i == 0 || m.compareSortKeys(best.key, next.key) > 0 == wantMin {
 				best = next
@@ -179,7 +186,7 @@ func flatten(m *Machine, v, depth Value) Value {
 }
 
 func (m *Machine) writeFlattened(v Value, levels int) {
-	m.chargeScan(v)
+	m.chargeScanBudget(v)
 	for item, i := v.nextElement(1); !item.isAbsent() && m.canContinue(); item, i = v.nextElement(i) {
 		if item.Kind() == Array && levels > 0 {
 			m.writeFlattened(item, levels-1)
@@ -198,12 +205,12 @@ func parseCount(v Value) (int, bool) {
 	return int(parseNumber(v.text).i), true
 }
 
-// equalSilently implements l == r without warning about strings that look like numbers.
-func (m *Machine) equalSilently(l, r Value) bool { return l.Kind() == r.Kind() && m.equal(l, r) }
+// equalWithoutWarning implements l == r without warning about strings that look like numbers.
+func (m *Machine) equalWithoutWarning(l, r Value) bool { return l.Kind() == r.Kind() && m.equal(l, r) }
 
-// indexBuiltin returns index, rindex or indices. pick computes the result from the positions of all matches in an
-// array. forStrings handles string inputs, and may be nil.
-func indexBuiltin(forStrings binaryFunc, pick func(m *Machine, positions []Value) Value) binaryFunc {
+// indexBuiltin returns index, rindex or indices. fromMatches computes the result from the indexes of all matches in
+// an array. forStrings handles string inputs, and may be nil.
+func indexBuiltin(forStrings binaryFunc, fromMatches func(m *Machine, positions []Value) Value) binaryFunc {
 	return func(m *Machine, v, wanted Value) Value {
 		switch {
 		case v.Kind() == Null:
@@ -213,16 +220,16 @@ func indexBuiltin(forStrings binaryFunc, pick func(m *Machine, positions []Value
 		case v.Kind() != Array:
 			return m.fallBack()
 		}
-		m.chargeScan(v)
+		m.chargeScanBudget(v)
 		base := len(m.stack)
 		var n int64
 		for item, i := v.nextElement(1); !item.isAbsent() && m.canContinue(); item, i = v.nextElement(i) {
-			if wanted.Kind() == Array && m.hasItemsAt(v, i-len(item.text), wanted) || wanted.Kind() != Array && m.equalSilently(item, wanted) {
+			if wanted.Kind() == Array && m.hasItemsAt(v, i-len(item.text), wanted) || wanted.Kind() != Array && m.equalWithoutWarning(item, wanted) {
 				m.push(m.newInteger(n, 0))
 			}
 			n++
 		}
-		found := orNull(pick(m, m.stack[base:]))
+		found := orNull(fromMatches(m, m.stack[base:]))
 		m.stack = m.stack[:base]
 		return found
 	}
@@ -232,8 +239,8 @@ func indexBuiltin(forStrings binaryFunc, pick func(m *Machine, positions []Value
 func (m *Machine) hasItemsAt(array Value, i int, subsequence Value) bool {
 	var item Value
 	for wanted, j := subsequence.nextElement(1); !wanted.isAbsent(); wanted, j = subsequence.nextElement(j) {
-		m.chargeScan(wanted)
-		if item, i = array.nextElement(i); m.compareSilently(item, wanted) != 0 {
+		m.chargeScanBudget(wanted)
+		if item, i = array.nextElement(i); m.compareWithoutWarning(item, wanted) != 0 {
 			return false
 		}
 	}
@@ -246,7 +253,7 @@ func subtractArrays(m *Machine, l, r Value) Value {
 	pushElements(m, r)
 	top := len(m.stack)
 	for item, i := l.nextElement(1); !item.isAbsent() && m.canContinue(); item, i = l.nextElement(i) {
-		if !slices.ContainsFunc(m.stack[base:top], func(other Value) bool { return m.compareSilently(item, other) == 0 }) {
+		if !slices.ContainsFunc(m.stack[base:top], func(other Value) bool { return m.compareWithoutWarning(item, other) == 0 }) {
 			m.push(item)
 		}
 	}
@@ -273,16 +280,16 @@ func (m *Machine) containsValue(container, part Value) bool {
 	case String:
 		return bytes.Contains(m.stringContent(container), m.stringContent(part))
 	case Array:
-		m.chargeScan(part)
+		m.chargeScanBudget(part)
 		for wanted, j := part.nextElement(1); allFound && !wanted.isAbsent(); wanted, j = part.nextElement(j) {
-			m.chargeScan(container)
+			m.chargeScanBudget(container)
 			allFound = false
 			for item, i := container.nextElement(1); !allFound && !item.isAbsent() && m.canContinue(); item, i = container.nextElement(i) {
 				allFound = m.containsValue(item, wanted)
 			}
 		}
 	case Object:
-		m.chargeScan(part)
+		m.chargeScanBudget(part)
 		base := m.pushMembers(part)
 		for i := base; allFound && i < len(m.members) && m.canContinue(); i++ {
 			value := m.lookupMember(container, m.stringContent(m.members[i].name))

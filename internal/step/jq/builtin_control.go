@@ -3,6 +3,9 @@ package jq
 // This file compiles the jq builtins that generate, truncate and reduce sequences of outputs, such as range, limit
 // and reduce, and those that traverse nested values.
 //
+// A compiled expression (expr) either returns at most one output from evalOne, or pushes any number of outputs on
+// the Machine's stack in evalMany. It keeps variables and operands in numbered registers, Machine.registers.
+//
 // The compile functions return nil for a form that they do not support, and the gojq interpreter then runs that
 // subexpression. At run time, an unusual case sets Machine.needsFallback, and gojq reruns the entire filter.
 
@@ -14,8 +17,8 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// matchPickers maps each search builtin to the function that computes its result from the positions of all matches.
-var matchPickers = map[string]func(*Machine, []Value) Value{"index": firstOutput, "rindex": lastOutput, "indices": newArray}
+// indexResultFuncs maps each search builtin to the function that computes its result from the positions of all matches.
+var indexResultFuncs = map[string]func(*Machine, []Value) Value{"index": firstOutput, "rindex": lastOutput, "indices": newArray}
 
 // compileBuiltin compiles a call of a builtin. It passes those that it does not list on to compileTableBuiltin.
 // inputPath is the constant path of the input within the line, or nil if that is not known.
@@ -24,25 +27,26 @@ func (c *compiler) compileBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	withArgument := func(apply binaryFunc) *expr {
 		return c.binaryExpr(identityExpr(inputPath), c.compileQuery(f.Args[0], inputPath), apply)
 	}
-	if apply := keyedArrayBuiltins[name]; apply != nil {
+	if apply := byKeyBuiltins[name]; apply != nil {
 		if len(f.Args) == 0 {
-			return keyedArrayExpr(identityExpr(nil), apply)
+			return byKeyExpr(identityExpr(nil), apply)
 		}
-		return keyedArrayExpr(c.compileQuery(f.Args[0], nil), apply)
+		return byKeyExpr(c.compileQuery(f.Args[0], nil), apply)
 	}
 	switch name {
 	case "flatten/0":
-		return c.binaryExpr(identityExpr(inputPath), numberLiteral("999999999"), flatten)
+		return c.binaryExpr(identityExpr(inputPath), numberLiteral("999999999"), flatten) // in effect, no depth limit
 	case "flatten/1":
 		return withArgument(flatten)
 	case "index/1", "rindex/1", "indices/1":
-		return withArgument(indexBuiltin(oneArgBuiltins[f.Name], matchPickers[f.Name]))
+		return withArgument(indexBuiltin(oneArgBuiltins[f.Name], indexResultFuncs[f.Name]))
 	case "contains/1":
 		return withArgument(containsBuiltin)
 	case "getpath/1":
 		return withArgument(getPath)
 	case "setpath/2":
 		operands := []*expr{c.compileQuery(f.Args[1], inputPath), c.compileQuery(f.Args[0], inputPath)}
+		// v holds the new value and the path. The path is read from byte offset 1, after its opening bracket.
 		return c.cartesianProduct(operands, func(m *Machine, in Value, v []Value) Value { return m.setPath(in, v[1], 1, v[0]) })
 	case "pick/1":
 		return c.compilePick(f.Args[0], inputPath)
@@ -51,7 +55,7 @@ func (c *compiler) compileBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	case "limit/2":
 		return c.compileLimit(f.Args[0], f.Args[1], inputPath)
 	case "first/1":
-		if e := c.compileBounded(f.Args[0], inputPath); e != nil {
+		if e := c.compileIfBounded(f.Args[0], inputPath); e != nil {
 			return firstExpr(e)
 		}
 		return nil
@@ -62,14 +66,15 @@ func (c *compiler) compileBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	case "paths/1":
 		return pathsExpr(c.compileQuery(f.Args[0], nil))
 	case "walk/1":
-		return walkExpr(c.compileBounded(f.Args[0], nil))
+		return walkExpr(c.compileIfBounded(f.Args[0], nil))
 	}
 	return c.compileTableBuiltin(f, inputPath)
 }
 
-// compileBounded compiles an expression of which only the first outputs are needed. Compiled code evaluates
-// eagerly, so compileBounded returns nil if the expression may have an unbounded number of outputs.
-func (c *compiler) compileBounded(q *gojq.Query, inputPath *pathNode) *expr {
+// compileIfBounded compiles an expression of which only the first outputs are needed. Compiled code evaluates
+// eagerly, so compileIfBounded returns nil if the expression may have an unbounded number of outputs.
+func (c *compiler) compileIfBounded(q *gojq.Query, inputPath *pathNode) *expr {
+	// The compiler counts each construct whose outputs may be unbounded, so an unchanged count means that q has none.
 	before := c.numUnbounded
 	if e := c.compileQuery(q, inputPath); c.numUnbounded == before || e.evalOne != nil {
 		return e
@@ -97,8 +102,8 @@ func lastOutput(m *Machine, outputs []Value) Value {
 	return firstOutput(m, outputs[max(len(outputs)-1, 0):])
 }
 
-func (c *compiler) compileLimit(count, source *gojq.Query, inputPath *pathNode) *expr {
-	e := c.compileBounded(source, inputPath)
+func (c *compiler) compileLimit(count, generator *gojq.Query, inputPath *pathNode) *expr {
+	e := c.compileIfBounded(generator, inputPath)
 	if e == nil {
 		return nil
 	}
@@ -114,10 +119,10 @@ func (c *compiler) compileLimit(count, source *gojq.Query, inputPath *pathNode) 
 // compileRange compiles range(from; to; step).
 func (c *compiler) compileRange(args []*gojq.Query, inputPath *pathNode) *expr {
 	c.numUnbounded++
-	first := c.program.numSlots
-	c.program.numSlots += len(args)
+	firstReg := c.program.numRegisters
+	c.program.numRegisters += len(args)
 	e := &expr{evalMany: func(m *Machine, _ Value) {
-		bounds := m.slots[first : first+3]
+		bounds := m.registers[firstReg : firstReg+3]
 		if slices.ContainsFunc(bounds, func(v Value) bool { return v.Kind() != Number || !parseNumber(v.text).fitsFloatExactly() }) {
 			m.needsFallback = true
 			return
@@ -130,7 +135,7 @@ func (c *compiler) compileRange(args []*gojq.Query, inputPath *pathNode) *expr {
 		}
 	}}
 	for i, arg := range slices.Backward(args) {
-		e = bindSlot(c.compileQuery(arg, inputPath), first+i, e)
+		e = bindRegister(c.compileQuery(arg, inputPath), firstReg+i, e)
 	}
 	return e
 }
@@ -149,12 +154,12 @@ func getPath(m *Machine, v, path Value) Value {
 func (m *Machine) forEachChild(v Value, visit func(name, child Value)) {
 	switch v.Kind() {
 	case Array:
-		m.chargeScan(v)
+		m.chargeScanBudget(v) // counts v against the limit on the bytes that one run of a filter scans
 		for item, i := v.nextElement(1); !item.isAbsent() && m.canContinue(); item, i = v.nextElement(i) {
 			visit(Value{}, item)
 		}
 	case Object:
-		m.chargeScan(v)
+		m.chargeScanBudget(v)
 		base := m.pushMembers(v)
 		for i := base; i < len(m.members) && m.canContinue(); i++ {
 			visit(m.members[i].name, m.members[i].value)
@@ -200,8 +205,9 @@ func walkExpr(f *expr) *expr {
 	}
 	apply := atMostOneOutput(f)
 	var visit editFunc
+	// An editFunc returns the new value, and whether it differs from v.
 	visit = func(m *Machine, v Value) (Value, bool) {
-		if v.Kind() >= Array {
+		if v.Kind() >= Array { // an array or an object
 			v, _ = m.editChildren(v, visit)
 		}
 		if m.needsFallback {
@@ -229,31 +235,32 @@ func atMostOneOutput(e *expr) unaryFunc {
 	}).evalOne
 }
 
-// compileFold compiles foreach, or reduce if f.Extract is nil. The last output of the update becomes the next
-// state.
+// compileFold compiles foreach, or reduce if f.Extract is nil. The loop's accumulator, its state, is kept in a
+// register. The last output of the update becomes the next state.
 func (c *compiler) compileFold(f gojq.Foreach, inputPath *pathNode) *expr {
-	stateSlot := c.newSlot()
-	current := slotExpr(stateSlot, nil)
+	stateReg := c.newRegister()
+	current := registerExpr(stateReg, nil)
 	start := c.compileQuery(f.Start, inputPath)
 	loop := c.compileDestructuring(c.compileQuery(f.Query, inputPath), f.Patterns, func() *expr {
 		extract := constantExpr(Value{})
 		if f.Extract != nil {
 			extract = pipeExpr(current, c.compileQuery(f.Extract, nil))
 		}
-		return bindSlot(pipeExpr(pipeExpr(current, c.compileQuery(f.Update, nil)), &expr{evalOne: checkStateDepth}), stateSlot, extract)
+		return bindRegister(pipeExpr(pipeExpr(current, c.compileQuery(f.Update, nil)), &expr{evalOne: checkStateDepth}), stateReg, extract)
 	})
 	if loop == nil {
 		return nil
 	}
 	if f.Extract == nil {
-		loop = collectOutputs(loop, func(m *Machine, _ []Value) Value { return m.slots[stateSlot] })
+		loop = collectOutputs(loop, func(m *Machine, _ []Value) Value { return m.registers[stateReg] })
 	}
-	return bindSlot(start, stateSlot, loop)
+	return bindRegister(start, stateReg, loop)
 }
 
 // checkStateDepth returns the state v of a loop. If v may be nested too deeply, it falls back to gojq, which
 // reports the error.
 func checkStateDepth(m *Machine, v Value) Value {
+	// Each level of nesting takes two brackets, so a short text need not be examined.
 	if len(v.text) > 2*maxNestingDepth && bytes.Count(v.text, []byte("["))+bytes.Count(v.text, []byte("{")) > maxNestingDepth {
 		return m.fallBack()
 	}

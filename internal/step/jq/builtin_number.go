@@ -37,22 +37,22 @@ func parseNumber(text []byte) parsedNumber {
 		return parseLongNumber(text)
 	}
 	var n int64
-	point := 0
+	fractionStart := 0 // the index after the decimal point; 0 if there is none
 	for i, c := range digits {
 		switch {
 		case c-'0' <= 9:
 			n = n*10 + int64(c-'0')
 		case c == '.':
-			point = i + 1
+			fractionStart = i + 1
 		default:
 			return parseLongNumber(text)
 		}
 	}
-	if point == 0 {
+	if fractionStart == 0 {
 		return parsedNumber{f: float64(sign * n), i: sign * n, isInt: true}
 	}
 	// Both operands of the division are exact, so the quotient is rounded just as strconv would round it.
-	return parsedNumber{f: float64(sign) * float64(n) / math.Pow10(len(digits)-point)}
+	return parsedNumber{f: float64(sign) * float64(n) / math.Pow10(len(digits)-fractionStart)}
 }
 
 func parseLongNumber(text []byte) parsedNumber {
@@ -66,7 +66,7 @@ func parseLongNumber(text []byte) parsedNumber {
 
 // isInteger reports whether a JSON number has neither a decimal point nor an exponent.
 func isInteger(text []byte) bool {
-	return !slices.ContainsFunc(text, func(c byte) bool { return c == '.' || c > '9' })
+	return !slices.ContainsFunc(text, func(c byte) bool { return c == '.' || c > '9' }) // In a valid number, only e and E are above '9'.
 }
 
 // fitsFloatExactly reports whether n is in the range in which a float64 represents every integer.
@@ -98,11 +98,11 @@ func appendFloat(dst []byte, f float64) []byte {
 		return append(dst, nullValue.text...)
 	}
 	f = min(max(f, -math.MaxFloat64), math.MaxFloat64)
-	if size := math.Abs(f); size == 0 || 1e-6 <= size && size < 1e21 {
+	if magnitude := math.Abs(f); magnitude == 0 || 1e-6 <= magnitude && magnitude < 1e21 {
 		return strconv.AppendFloat(dst, f, 'f', -1, 64)
 	}
 	dst = strconv.AppendFloat(dst, f, 'e', -1, 64)
-	if n := len(dst); string(dst[n-4:n-1]) == "e-0" {
+	if n := len(dst); string(dst[n-4:n-1]) == "e-0" { // Shorten an exponent such as e-07 to e-7.
 		return append(dst[:n-2], dst[n-1])
 	}
 	return dst
@@ -128,10 +128,11 @@ func appendNumberKey(dst, text []byte) []byte {
 	}
 }
 
-func (m *Machine) newInteger(i int64, f valueFlags) Value {
+// newInteger prints i to the scratch buffer, and returns it as a Value with the given flags, or 0 for none.
+func (m *Machine) newInteger(i int64, flags valueFlags) Value {
 	start := len(m.scratch)
 	m.scratch = strconv.AppendInt(m.scratch, i, 10)
-	return m.finishValue(start, f)
+	return m.finishValue(start, flags)
 }
 
 // newFloat returns f as a Value. It falls back to gojq if printing f would lose information.
@@ -140,6 +141,7 @@ func (m *Machine) newFloat(f float64) Value {
 		return m.fallBack()
 	}
 	if f == math.Trunc(f) {
+		// The result prints like an integer, such as 2 for 2.0. The flag records that gojq would hold it as a float.
 		return m.newInteger(int64(f), flagMaybeFloat)
 	}
 	start := len(m.scratch)
@@ -225,8 +227,8 @@ func (m *Machine) integerArithmetic(op gojq.Operator, l, r parsedNumber) Value {
 	return m.fallBack()
 }
 
-// negate implements unary minus, and preserves the digits as gojq does. It falls back for zero, because the sign of
-// the result depends on how gojq would hold the operand.
+// negate implements unary minus, and preserves the digits as gojq does. It falls back for zero, because gojq negates
+// a float zero to -0 and an integer zero to 0, and the text does not show which of them the operand is.
 func negate(m *Machine, v Value) Value {
 	if v.Kind() != Number || parseNumber(v.text).f == 0 {
 		return m.fallBack()
@@ -282,8 +284,8 @@ func allDigits(text []byte) bool {
 	return len(text) > 0
 }
 
-// resolveIndex converts v to an index into n items, counting from the end if v is negative, and clamps it to the
-// range from -1 to n. It returns false if v is not an integer.
+// resolveIndex converts v to an index into n items, counting from the end if v is negative. It returns -1 for an
+// index before the first item, and n for one after the last. It returns false if v is not an integer.
 func resolveIndex(v Value, n int) (int, bool) {
 	if v.Kind() != Number {
 		return 0, false

@@ -31,11 +31,13 @@ func newArray(m *Machine, items []Value) Value {
 		m.scratch = append(m.scratch, ',')
 	}
 	m.scratch = closeContainer(m.scratch, ']')
+	// The flag tells later arithmetic that gojq might hold an integer in this text as a float.
 	return m.finishValue(start, flagMaybeFloat)
 }
 
 // compileObject compiles the object constructor {...}, or returns nil if its form is not supported. If all names
-// are constant and distinct, they are encoded in advance.
+// are constant and distinct, they are encoded in advance. inputPath is the constant path, such as .user, at which
+// the constructor's input lies in the line, or nil if that is not known.
 func (c *compiler) compileObject(o *gojq.Object, inputPath *pathNode) *expr {
 	var operands, values []*expr
 	var keyPrefixes [][]byte // `"name":` for each distinct constant name
@@ -64,10 +66,12 @@ func (c *compiler) compileObject(o *gojq.Object, inputPath *pathNode) *expr {
 		case kv.Key == "$"+key:
 			value = c.compileVariable(kv.Key)
 		default:
+			// {a} is short for {a: .a}. The access is not optional, as .a? would be.
 			value = c.compileMember(key, inputPath, false)
 		}
 		operands, values = append(operands, name, value), append(values, value)
 	}
+	// Some name is computed or repeated. cartesianProduct builds an object for each combination of the operands' outputs.
 	if len(keyPrefixes) < len(values) {
 		return c.cartesianProduct(operands, objectFromOperands)
 	}
@@ -75,7 +79,7 @@ func (c *compiler) compileObject(o *gojq.Object, inputPath *pathNode) *expr {
 		start := len(m.scratch)
 		b := append(m.scratch, '{')
 		for i, prefix := range keyPrefixes {
-			if b = append(values[i].appendNormal(append(b, prefix...)), ','); len(b) > m.maxScratchLen {
+			if b = append(values[i].appendNormalized(append(b, prefix...)), ','); len(b) > m.maxScratchLen {
 				break
 			}
 		}
@@ -147,6 +151,7 @@ func (m *Machine) pushMembers(objects ...Value) (base int) {
 	var seen [64]uint64 // a Bloom filter that avoids the search for most names
 	for _, object := range objects {
 		b := object.text
+		// Start at offset 1, after the opening brace.
 		for i := skipSeparator(b, 1); b[i] == '"' && !m.needsFallback; i = skipSeparator(b, i) {
 			end := skipString(b, i)
 			name, start := object.subValue(i, end), skipSeparator(b, end)
@@ -197,7 +202,7 @@ func (m *Machine) popObject(base int) Value {
 	start := len(m.scratch)
 	b := append(m.scratch, '{')
 	for i := 0; i < len(members) && len(b) <= m.maxScratchLen; i++ {
-		b = append(members[i].value.appendNormal(append(append(b, members[i].name.text...), ':')), ',')
+		b = append(members[i].value.appendNormalized(append(append(b, members[i].name.text...), ':')), ',')
 	}
 	m.scratch = closeContainer(b, '}')
 	return m.finishValue(start, flagMaybeFloat|flagUniqueKeys)
@@ -214,7 +219,7 @@ func toEntries(m *Machine, v Value) Value {
 	b := append(m.scratch, '[')
 	for _, member := range members {
 		b = append(append(append(b, `{"key":`...), member.name.text...), `,"value":`...)
-		b = append(member.value.appendNormal(b), "},"...)
+		b = append(member.value.appendNormalized(b), "},"...)
 	}
 	m.scratch = closeContainer(b, ']')
 	return m.finishValue(start, v.flags&flagMaybeFloat)
@@ -227,7 +232,7 @@ func arrayToEntries(m *Machine, v Value) Value {
 	var index int64
 	for item, i := v.nextElement(1); !item.isAbsent() && len(b) <= m.maxScratchLen; item, i = v.nextElement(i) {
 		b = append(strconv.AppendInt(append(b, `{"key":`...), index, 10), `,"value":`...)
-		b = append(item.appendNormal(b), "},"...)
+		b = append(item.appendNormalized(b), "},"...)
 		index++
 	}
 	m.scratch = closeContainer(b, ']')
@@ -243,6 +248,7 @@ func fromEntries(m *Machine, entries []Value) Value {
 		if entry.Kind() == Object {
 			key, value = m.lookupMember(entry, []byte("key")), m.lookupMember(entry, []byte("value"))
 		}
+		// lookupMember returns the zero Value, called absent, for a missing member.
 		if key.Kind() != String || value.isAbsent() || len(entries) > maxObjectMembers {
 			m.needsFallback = true
 			break
@@ -275,7 +281,7 @@ func addValues(m *Machine, l, r Value) Value {
 		return m.canonicalNumber(r)
 	case r.Kind() == Null:
 		return m.canonicalNumber(l)
-	case kind != r.Kind() || kind <= Number:
+	case kind != r.Kind() || kind <= Number: // different types, or two booleans or numbers
 		return m.applyArithmetic(gojq.OpAdd, l, r)
 	case kind != String && r.isEmpty():
 		return l
@@ -286,16 +292,16 @@ func addValues(m *Machine, l, r Value) Value {
 	}
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, l.text[0])
-	if m.writeInner(l); kind == Array {
+	if m.writeWithoutDelimiters(l); kind == Array {
 		m.scratch = append(m.scratch, ',')
 	}
-	m.writeInner(r)
+	m.writeWithoutDelimiters(r)
 	m.scratch = append(m.scratch, l.text[len(l.text)-1])
 	return m.finishValue(start, flagMaybeFloat)
 }
 
-// writeInner writes a string or an array to scratch in normal form, without its quotes or brackets.
-func (m *Machine) writeInner(v Value) {
+// writeWithoutDelimiters writes a string or an array to scratch in normal form, without its quotes or brackets.
+func (m *Machine) writeWithoutDelimiters(v Value) {
 	start := len(m.scratch)
 	if m.writeValue(v); len(m.scratch) <= m.maxScratchLen {
 		m.scratch = append(m.scratch[:start], m.scratch[start+1:len(m.scratch)-1]...)

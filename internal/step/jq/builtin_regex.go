@@ -12,9 +12,10 @@ import (
 )
 
 // A dynamic pattern is one that a filter computes at run time. A Machine compiles the first maxDynamicPatterns that
-// it meets, of up to maxDynamicPatternBytes each, and leaves the others to gojq. Each must also be cheap to search
-// in a text of dynamicPatternProbeBytes, which bounds its memory at about 200 KiB.
-const maxDynamicPatterns, maxDynamicPatternBytes, dynamicPatternProbeBytes = 64, 256, 32 << 10
+// it meets, of up to maxDynamicPatternBytes each, and leaves the others to gojq. Each must also be small enough to
+// search a text of referenceTextBytes in about a tenth of a second (Pattern.IsCheap), which bounds its memory at
+// about 200 KiB.
+const maxDynamicPatterns, maxDynamicPatternBytes, referenceTextBytes = 64, 256, 32 << 10
 
 // A compiledRegex is a regular expression for the jq builtins test, match, capture, scan, split, splits, sub and
 // gsub.
@@ -25,7 +26,7 @@ const maxDynamicPatterns, maxDynamicPatternBytes, dynamicPatternProbeBytes = 64,
 type compiledRegex struct {
 	*pattern.Pattern
 	groupNames   []Value      // by group number, null for an unnamed group; group 0 is the entire match
-	posixClasses []posixClass // the POSIX classes in the pattern, which may need a warning
+	posixClasses []posixClass // classes such as [:alpha:], which need a warning because they match only ASCII
 }
 
 // A regexCache holds the state that a Machine reuses between searches.
@@ -66,7 +67,7 @@ func (m *Machine) dynamicRegex(prefix string, v Value) *compiledRegex {
 	if cached || len(m.regexCache.dynamic) == maxDynamicPatterns {
 		return r
 	}
-	if r = newRegex(string(text)); r != nil && !r.IsCheap(dynamicPatternProbeBytes) {
+	if r = newRegex(string(text)); r != nil && !r.IsCheap(referenceTextBytes) {
 		r = nil
 	}
 	if m.regexCache.dynamic == nil {
@@ -88,7 +89,7 @@ func (r *compiledRegex) offsetsPerMatch() int { return 2 * len(r.groupNames) }
 
 // findMatches searches the string v for the first match, or for all matches if global is set. It returns false if
 // the search is left to gojq or the context has ended. Costly global searches are left to gojq, where
-// limitRegexSearch bounds them.
+// regexCostCheck bounds them.
 func (m *Machine) findMatches(r *compiledRegex, v Value, global bool) (found regexMatches, ok bool) {
 	if r == nil || v.Kind() != String || global && !r.IsCheap(int64(len(v.text))) {
 		return found, false
@@ -110,6 +111,7 @@ func (m *Machine) findMatches(r *compiledRegex, v Value, global bool) (found reg
 		return found, ok
 	}
 	var err error
+	// m.guard holds the context of the running filter, and the error that stops it.
 	if found.offsets, err = matcher.Find(m.guard.Context, found.text); err != nil {
 		m.guard.err = err
 	}
@@ -119,6 +121,7 @@ func (m *Machine) findMatches(r *compiledRegex, v Value, global bool) (found reg
 // parseRegexFlags parses the optional flags argument, and returns the prefix, such as (?i), that it adds to the
 // pattern. ok is false unless the flags are constant and known.
 func parseRegexFlags(args []*gojq.Query) (prefix string, global, ok bool) {
+	// There are no flags, or they are the literal null.
 	if len(args) == 0 || bareTerm(args[0], gojq.TermTypeNull) != nil {
 		return "", false, true
 	}
@@ -136,7 +139,8 @@ func parseRegexFlags(args []*gojq.Query) (prefix string, global, ok bool) {
 // earlier ones on the Machine's stack.
 type matchOutputFunc func(m *Machine, found regexMatches) Value
 
-// compileRegexBuiltin compiles a call of a builtin that takes a regular expression.
+// compileRegexBuiltin compiles a call of a builtin that takes a regular expression. inputPath is the constant path,
+// such as .user, at which the call's input lies in the line, or nil if that is not known.
 func (c *compiler) compileRegexBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	flags := f.Args[1:]
 	if strings.HasSuffix(f.Name, "sub") {
@@ -166,6 +170,7 @@ func (c *compiler) compileRegexBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 	default:
 		outputs, global = c.compileReplacement(f.Args[1]), global || f.Name == "gsub"
 	}
+	// Only the backtracking engine can find all matches, and it does not support every pattern.
 	if global && !r.SupportsFindAll() {
 		return nil
 	}
@@ -188,7 +193,7 @@ func (c *compiler) compileRegexBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 func outputPerMatch(f matchOutputFunc) matchOutputFunc {
 	return func(m *Machine, found regexMatches) (last Value) {
 		for ; len(found.offsets) > 0 && !m.needsFallback; found.offsets = found.offsets[found.offsetsPerMatch():] {
-			m.push(last)
+			m.push(last) // Pushing the zero Value, as the first iteration does, has no effect.
 			last = f(m, found)
 		}
 		return last
@@ -216,7 +221,7 @@ func captureObject(m *Machine, found regexMatches) Value {
 		}
 	}
 	m.scratch = closeContainer(m.scratch, '}')
-	return m.finishValue(start, 0)
+	return m.finishValue(start, 0) // 0: no valueFlags
 }
 
 // scanResult returns the output of scan for the first match: an array of the groups, or the matched text if the
@@ -236,15 +241,15 @@ func scanResult(m *Machine, found regexMatches) Value {
 
 // matchObjects produces the outputs of match: one object for each match, with offsets in characters.
 func matchObjects(m *Machine, found regexMatches) (last Value) {
-	for counted, offset := 0, 0; len(found.offsets) > 0 && !m.needsFallback; found.offsets = found.offsets[found.offsetsPerMatch():] {
+	for countedBytes, charOffset := 0, 0; len(found.offsets) > 0 && !m.needsFallback; found.offsets = found.offsets[found.offsetsPerMatch():] {
 		m.push(last)
-		offset += utf8.RuneCount(found.text[counted:found.offsets[0]])
-		counted = found.offsets[0]
+		charOffset += utf8.RuneCount(found.text[countedBytes:found.offsets[0]])
+		countedBytes = found.offsets[0]
 		start := len(m.scratch)
-		m.writeGroupFields(found, 0, offset)
+		m.writeGroupFields(found, 0, charOffset)
 		m.scratch = append(m.scratch, `"captures":[`...)
 		for group := 1; group < len(found.groupNames) && m.canContinue(); group++ {
-			m.writeGroupFields(found, group, offset)
+			m.writeGroupFields(found, group, charOffset)
 			m.scratch = append(m.scratch, `"name":`...)
 			m.writeValue(found.groupNames[group])
 			m.scratch = append(m.scratch, "},"...)
@@ -256,15 +261,15 @@ func matchObjects(m *Machine, found regexMatches) (last Value) {
 }
 
 // writeGroupFields opens the object that match outputs for a group, and writes its offset, length and string.
-// offset is the position of the entire match, in characters.
-func (m *Machine) writeGroupFields(found regexMatches, group, offset int) {
+// charOffset is the position of the entire match, in characters.
+func (m *Machine) writeGroupFields(found regexMatches, group, charOffset int) {
 	start, end := found.offsets[2*group], found.offsets[2*group+1]
 	if start < 0 {
 		m.scratch = append(m.scratch, `{"offset":-1,"string":null,"length":0,`...) // jq uses this order for an unmatched group.
 		return
 	}
-	offset += utf8.RuneCount(found.text[found.offsets[0]:start])
-	m.scratch = strconv.AppendInt(append(m.scratch, `{"offset":`...), int64(offset), 10)
+	charOffset += utf8.RuneCount(found.text[found.offsets[0]:start])
+	m.scratch = strconv.AppendInt(append(m.scratch, `{"offset":`...), int64(charOffset), 10)
 	m.scratch = strconv.AppendInt(append(m.scratch, `,"length":`...), int64(utf8.RuneCount(found.text[start:end])), 10)
 	m.scratch = append(m.scratch, `,"string":`...)
 	m.writeGroup(found, group)
@@ -327,7 +332,7 @@ func (c *compiler) compileReplacement(q *gojq.Query) matchOutputFunc {
 		m.scratch = append(m.scratch, '"')
 		for _, part := range m.stack[base:] {
 			if part.Kind() == String {
-				m.writeInner(part)
+				m.writeWithoutDelimiters(part)
 			}
 		}
 		m.stack = m.stack[:base]

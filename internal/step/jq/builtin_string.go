@@ -41,9 +41,10 @@ func (m *Machine) newStringIfValid(s []byte) Value {
 	return m.newString(s)
 }
 
-// hasScratchCapacity reports whether factor bytes for each byte of s fit within the limit of the scratch buffer.
-func (m *Machine) hasScratchCapacity(s []byte, factor int) bool {
-	return len(s) <= (m.maxScratchLen-len(m.scratch))/factor
+// hasScratchCapacity reports whether the scratch buffer stays within its limit if each byte of s produces expansion
+// bytes of output.
+func (m *Machine) hasScratchCapacity(s []byte, expansion int) bool {
+	return len(s) <= (m.maxScratchLen-len(m.scratch))/expansion
 }
 
 func trimBuiltin(trim func([]byte, func(rune) bool) []byte) unaryFunc {
@@ -61,6 +62,7 @@ func toBoolean(m *Machine, v Value) Value {
 }
 
 func explode(m *Machine, s []byte) Value {
+	// Each input byte yields at most three digits and a comma.
 	if !m.hasScratchCapacity(s, len("127,")) {
 		return m.fallBack()
 	}
@@ -70,13 +72,13 @@ func explode(m *Machine, s []byte) Value {
 		m.scratch = append(strconv.AppendInt(m.scratch, int64(r), 10), ',')
 	}
 	m.scratch = closeContainer(m.scratch, ']')
-	return m.finishValue(start, 0)
+	return m.finishValue(start, 0) // the text written since start, with no valueFlags
 }
 
 func implode(m *Machine, items []Value) Value {
 	start := len(m.scratch)
 	for _, item := range items {
-		if len(item.text) > len("1114111") || !allDigits(item.text) {
+		if len(item.text) > len("1114111") || !allDigits(item.text) { // 1114111 is the highest code point.
 			return m.fallBack()
 		}
 		m.scratch = utf8.AppendRune(m.scratch, rune(parseNumber(item.text).i))
@@ -135,6 +137,7 @@ func escapeFormat(escapes *[256]string) unaryFunc {
 func uriEscapes() *[256]string {
 	var escapes [256]string
 	for i := range escapes {
+		// Escape c unless it is a letter, a digit or one of -._~.
 		if c := byte(i); c|0x20-'a' >= 26 && c-'0' > 9 && strings.IndexByte("-._~", c) < 0 {
 			escapes[c] = fmt.Sprintf("%%%02X", c)
 		}
@@ -176,6 +179,7 @@ func fromBase64(m *Machine, s []byte) Value {
 	return m.newStringIfValid(m.scratch[start:])
 }
 
+// shellRowFormat prints an array as shell words: separated by spaces, with strings in single quotes.
 var shellRowFormat = rowFormat(' ', "'", "null", &[256]string{'\'': `'\''`, 0: `\0`})
 
 // toShell implements @sh.
@@ -192,6 +196,7 @@ func stringArithmetic(m *Machine, op gojq.Operator, s, operand Value) Value {
 		return splitString(m, m.stringContent(s), m.stringContent(operand))
 	}
 	times, ok := finiteFloat(operand)
+	// Leave large results to gojq, where the allocation is checked against the memory limit.
 	if op != gojq.OpMul || !ok || times != math.Trunc(times) || times*float64(len(s.text)) > largeValueBytes {
 		return m.fallBack()
 	}
@@ -201,7 +206,7 @@ func stringArithmetic(m *Machine, op gojq.Operator, s, operand Value) Value {
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, '"')
 	for range int(times) {
-		m.writeInner(s)
+		m.writeWithoutDelimiters(s)
 	}
 	m.scratch = append(m.scratch, '"')
 	return m.finishValue(start, 0)

@@ -75,7 +75,7 @@ func TestCompiledTextAgreesWithGojq(t *testing.T) {
 		outputs, err := m.Run(t.Context(), 0)
 		for _, v := range outputs {
 			b := v.AppendJSON(nil)
-			if !bytes.Equal(b, appendNormal(nil, b)) {
+			if !bytes.Equal(b, appendNormalized(nil, b)) {
 				t.Errorf("%s is not in normal form", b)
 			}
 			text += marshal(mustDecodeJSON(t, b)) + " "
@@ -95,7 +95,7 @@ func TestCompiledTextAgreesWithGojq(t *testing.T) {
 					line := g.textLine()
 					f.compiled = compiled
 					got, ok := result(m, line)
-					if ok && m.codec.source == nil {
+					if ok && m.codec.inputText == nil {
 						withoutGojq++
 					}
 					f.compiled = nil

@@ -32,8 +32,8 @@ import (
 const (
 	// secondsIndex is the index of the seconds in a broken-down time. Only the seconds may have a fraction.
 	secondsIndex = 5
-	// maxTimeFormatBytes is the longest format that strftime handles without gojq. A directive of six bytes can print 1
-	// KiB.
+	// maxTimeFormatBytes is the longest format that strftime handles without gojq. It bounds the output, because with a
+	// field width, a directive of six bytes can print 1 KiB.
 	maxTimeFormatBytes = 4 << 10
 	// nanoPrecisionLimit is the number of seconds, about 97 days, from which a float64 cannot resolve nanoseconds.
 	nanoPrecisionLimit = 1 << 23
@@ -54,6 +54,7 @@ func gojqStrptime(_ *Machine, v any, args []any) any {
 	text, _ := v.(string)
 	format, _ := args[0].(string)
 	t, rest, err := timeparse.ParsePrefix(text, format, time.UTC, time.Now())
+	// timeparse does not support the format, or the text does not match it. Try timefmt, the library that gojq uses.
 	if errors.Is(err, timeparse.ErrFormat) {
 		t, err = timefmt.Parse(text, format)
 		rest = ""
@@ -66,7 +67,7 @@ func gojqStrptime(_ *Machine, v any, args []any) any {
 	} else if err != nil {
 		return err
 	}
-	return []any{decodedBrokenDown(t.UTC())}
+	return []any{gojqBrokenDownTime(t.UTC())}
 }
 
 func gojqGmtime(_ *Machine, v any, _ []any) any {
@@ -75,7 +76,7 @@ func gojqGmtime(_ *Machine, v any, _ []any) any {
 	if !ok || !exact {
 		return nil
 	}
-	return []any{decodedBrokenDown(t)}
+	return []any{gojqBrokenDownTime(t)}
 }
 
 func gojqMktime(_ *Machine, v any, _ []any) any {
@@ -101,8 +102,8 @@ func gojqStrftime(_ *Machine, v any, args []any) any {
 	return []any{timefmt.Format(t, format)}
 }
 
-// decodedBrokenDown returns t as a broken-down time for gojq.
-func decodedBrokenDown(t time.Time) []any {
+// gojqBrokenDownTime returns t as a broken-down time for gojq.
+func gojqBrokenDownTime(t time.Time) []any {
 	return []any{t.Year(), int(t.Month()) - 1, t.Day(), t.Hour(), t.Minute(), fractionalSeconds(t), int(t.Weekday()), t.YearDay() - 1}
 }
 
@@ -115,27 +116,27 @@ func fractionalSeconds(t time.Time) float64 {
 // toEpochSeconds returns the seconds since 1970. It truncates the digits that a float cannot hold, because rounding
 // would turn .999999999 into the next second.
 func toEpochSeconds(t time.Time) float64 {
-	whole := float64(t.Unix())
-	if math.Abs(whole) < nanoPrecisionLimit {
+	seconds := float64(t.Unix())
+	if math.Abs(seconds) < nanoPrecisionLimit {
 		return float64(t.UnixNano()) / 1e9
 	}
-	return whole + float64(t.Nanosecond()/1e3)/1e6
+	return seconds + float64(t.Nanosecond()/1e3)/1e6
 }
 
 // fromEpochSeconds is the inverse of toEpochSeconds. The float nearest to a time may lie just below it, so the
 // result is rounded to microseconds, or to milliseconds if that gives the same float. exact is false if f is too
 // large to hold whole seconds exactly.
 func fromEpochSeconds(f float64) (t time.Time, exact bool) {
-	whole := math.Floor(f)
-	nanos := math.Round((f - whole) * 1e9)
+	seconds := math.Floor(f)
+	nanos := math.Round((f - seconds) * 1e9)
 	if math.Abs(f) >= nanoPrecisionLimit {
 		millis := math.Round(nanos / 1e6)
 		nanos = 1e3 * min(math.Round(nanos/1e3), 999_999)
-		if whole+millis/1e3 == f {
+		if seconds+millis/1e3 == f {
 			nanos = 1e6 * millis
 		}
 	}
-	return time.Unix(int64(whole), int64(nanos)).UTC(), math.Abs(f) < maxExactFloat
+	return time.Unix(int64(seconds), int64(nanos)).UTC(), math.Abs(f) < maxExactFloat
 }
 
 // timeParts holds the numbers of a broken-down time.
@@ -179,18 +180,18 @@ func strptime(m *Machine, text, format []byte) Value {
 	if err != nil || len(text) == 0 || len(format) == 0 || strings.TrimSpace(rest) != "" {
 		return m.fallBack()
 	}
-	return m.newBrokenDown(t.UTC())
+	return m.newBrokenDownTime(t.UTC())
 }
 
-// A cachedBrokenDown pairs a time with the JSON text of its broken-down form. The next builtin in a filter usually
+// A brokenDownTimeCache pairs a time with the JSON text of its broken-down form. The next builtin in a filter usually
 // converts that text back to a time, and the cache saves parsing it.
-type cachedBrokenDown struct {
+type brokenDownTimeCache struct {
 	time time.Time
 	text []byte
 }
 
-// newBrokenDown returns t as a broken-down time, and caches the pair in m.
-func (m *Machine) newBrokenDown(t time.Time) Value {
+// newBrokenDownTime returns t as a broken-down time, and caches the pair in m.
+func (m *Machine) newBrokenDownTime(t time.Time) Value {
 	year, month, day := t.Date()
 	hour, minute, second := t.Clock()
 	start := len(m.scratch)
@@ -208,7 +209,8 @@ func (m *Machine) newBrokenDown(t time.Time) Value {
 		}
 	}
 	m.scratch = closeContainer(b, ']')
-	m.lastBrokenDown = cachedBrokenDown{t, append(m.lastBrokenDown.text[:0], m.scratch[start:]...)}
+	m.lastBrokenDownTime = brokenDownTimeCache{t, append(m.lastBrokenDownTime.text[:0], m.scratch[start:]...)}
+	// The flag tells later arithmetic that gojq might hold an integer in this text as a float.
 	return m.finishValue(start, flagMaybeFloat)
 }
 
@@ -220,11 +222,11 @@ func (m *Machine) valueToTime(v Value) (t time.Time, ok bool) {
 	if v.Kind() != Array {
 		return t, false
 	}
-	if bytes.Equal(v.text, m.lastBrokenDown.text) {
-		return m.lastBrokenDown.time, true
+	if bytes.Equal(v.text, m.lastBrokenDownTime.text) {
+		return m.lastBrokenDownTime.time, true
 	}
 	var parts timeParts
-	item, next := v.nextElement(1)
+	item, next := v.nextElement(1) // The first item follows the opening bracket, at byte offset 1.
 	for i := 0; i < len(parts) && !item.isAbsent(); i++ {
 		parts[i], ok = finiteFloat(item)
 		if !ok {
@@ -237,7 +239,7 @@ func (m *Machine) valueToTime(v Value) (t time.Time, ok bool) {
 
 func gmtime(m *Machine, v Value) Value {
 	if t, ok := m.valueToTime(v); ok && v.Kind() == Number {
-		return m.newBrokenDown(t)
+		return m.newBrokenDownTime(t)
 	}
 	return m.fallBack()
 }
@@ -260,7 +262,7 @@ func strftime(m *Machine, v, format Value) Value {
 	if text := m.scratch[start+1 : len(m.scratch)-1]; !isPlainASCII(text) {
 		return m.newStringIfValid(text)
 	}
-	return m.finishValue(start, 0)
+	return m.finishValue(start, 0) // the text written since start, with no valueFlags
 }
 
 func toDate(m *Machine, v Value) Value {

@@ -24,28 +24,30 @@ type compiler struct {
 	hints            *orderHints   // for ordering the members of objects that gojq builds
 	scope            *scope        // the variables and functions that are currently visible
 	inlinedBytes     int           // the total length of the function bodies inlined so far
-	numScripts       int           // the subexpressions compiled for gojq so far
+	numScripts       int           // the subexpressions compiled for gojq so far; each is a gojqScript
 	interpretedParts []*gojq.Query // the subexpressions that always run in gojq
 	// numUnbounded counts the subexpressions so far whose number of outputs is not bounded by the size of the line.
+	// Closures produce all their outputs at once, so builtins such as limit leave those subexpressions to gojq.
 	numUnbounded int
-	// needsEnclosingInGojq is set when a subexpression can neither be compiled nor run in gojq on its own, usually
+	// parentNeedsGojq is set when a subexpression can neither be compiled nor run in gojq on its own, usually
 	// because it uses a function parameter. The enclosing call, or else the entire filter, must then run in gojq.
-	needsEnclosingInGojq bool
+	parentNeedsGojq bool
 }
 
 // compileQuery compiles q, or delegates it to gojq if it is not supported. It never returns nil.
 func (c *compiler) compileQuery(q *gojq.Query, inputPath *pathNode) *expr {
 	numParts := len(c.interpretedParts)
-	if e := c.compileNative(q, inputPath); e != nil {
+	if e := c.compileToClosure(q, inputPath); e != nil {
 		return e
 	}
+	// gojq runs all of q, so q replaces any of its own subexpressions that were listed above.
 	c.interpretedParts = append(c.interpretedParts[:numParts], q)
 	c.numUnbounded++
 	if e := c.compileForGojq(q); e != nil {
 		return e
 	}
-	c.needsEnclosingInGojq = true
-	return constantExpr(Value{})
+	c.parentNeedsGojq = true
+	return constantExpr(Value{}) // a placeholder without output
 }
 
 // compileForGojq returns an expression that runs q in gojq, or nil if q cannot run on its own. If q fails at run
@@ -54,7 +56,8 @@ func (c *compiler) compileForGojq(q *gojq.Query) *expr {
 	if c.numScripts >= maxGojqScripts {
 		return nil
 	}
-	if q = c.scope.selfContained(q); q == nil {
+	// Wrap q in the variables and function definitions that it refers to.
+	if q = c.scope.wrapWithDependencies(q); q == nil {
 		return nil
 	}
 	s, err := newGojqScript(q, c.hints)
@@ -63,14 +66,15 @@ func (c *compiler) compileForGojq(q *gojq.Query) *expr {
 	}
 	c.numScripts++
 	return &expr{interpreted: true, evalMany: func(m *Machine, in Value) {
-		if m.chargeScan(in); m.needsFallback || s.run(m, in, true) != nil {
+		// gojq must decode the input, which counts against the limit on scanned bytes. true marks s as a subexpression.
+		if m.chargeScanBudget(in); m.needsFallback || s.run(m, in, true) != nil {
 			m.needsFallback = true
 		}
 	}}
 }
 
-// compileNative compiles the outermost construct of q to a closure. Its subexpressions may still run in gojq.
-func (c *compiler) compileNative(q *gojq.Query, inputPath *pathNode) *expr {
+// compileToClosure compiles the outermost construct of q to a closure. Its subexpressions may still run in gojq.
+func (c *compiler) compileToClosure(q *gojq.Query, inputPath *pathNode) *expr {
 	switch {
 	case len(q.FuncDefs) > 0:
 		return c.compileDefinitions(q, inputPath)
@@ -176,7 +180,7 @@ func (c *compiler) compileTerm(t *gojq.Term, inputPath *pathNode) *expr {
 	case gojq.TermTypeTry:
 		return c.compileTry(t, inputPath)
 	case gojq.TermTypeQuery:
-		return c.compileNative(t.Query, inputPath)
+		return c.compileToClosure(t.Query, inputPath)
 	}
 	return nil
 }
@@ -189,6 +193,7 @@ func numberLiteral(text string) *expr {
 			return constantExpr(Value{text: []byte(text)})
 		}
 	} else if f, err := strconv.ParseFloat(text, 64); err == nil && roundTrips(f) {
+		// The flag records that gojq holds the literal as a float, even if it prints like an integer.
 		return constantExpr(Value{appendFloat(nil, f), flagMaybeFloat})
 	}
 	return nil
@@ -217,10 +222,10 @@ func (c *compiler) compileString(s *gojq.String, inputPath *pathNode) *expr {
 		start := len(m.scratch)
 		m.scratch = append(m.scratch, '"')
 		for _, part := range slices.Backward(parts) {
-			m.writeInner(part)
+			m.writeWithoutDelimiters(part)
 		}
 		m.scratch = append(m.scratch, '"')
-		return m.finishValue(start, 0)
+		return m.finishValue(start, 0) // the text written since start, with no valueFlags
 	})
 }
 

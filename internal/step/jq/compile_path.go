@@ -79,7 +79,7 @@ func (c *compiler) compileIndex(head *gojq.Term, x *gojq.Index, inputPath *pathN
 	}
 	if name, ok := constantName(x); ok {
 		if head == nil {
-			return c.compileMember(name, inputPath, false)
+			return c.compileMember(name, inputPath, false) // not optional: .name rather than .name?
 		}
 		return pipeExpr(subject, c.compileMember(name, subject.outputPath, false))
 	}
@@ -110,6 +110,7 @@ func (c *compiler) compileMember(name string, inputPath *pathNode, optional bool
 		if in.Kind() == Null {
 			return nullValue
 		}
+		// Indexing a non-object is an error, which gojq reports when it reruns the filter. .name? just has no output.
 		m.needsFallback = m.needsFallback || !optional
 		return Value{}
 	}
@@ -128,12 +129,14 @@ func (c *compiler) compileMember(name string, inputPath *pathNode, optional bool
 		if in.Kind() != Object {
 			return onNonObject(m, in)
 		}
+		// A span is the byte range at which the scanner found a path's value in the line.
 		s := m.scanner.spans[index]
 		// A span that does not start inside its parent's span is unset, or belongs to an earlier duplicate of the parent.
 		if s.start <= m.scanner.spans[parentIndex].start {
-			m.pathMissed[index] = true
+			m.pathWasMissing[index] = true // for the warning about misspelled fields
 			return nullValue
 		}
+		// Only the entire line is printed verbatim, with its original whitespace.
 		return Value{m.scanner.line[s.start:s.end], in.flags &^ flagVerbatim}
 	}}
 }
@@ -145,6 +148,7 @@ func (p *Program) childPath(parent *pathNode, name string) *pathNode {
 		p.numPaths++
 		child = &pathNode{name: name, index: p.numPaths}
 		parent.children = append(parent.children, child)
+		// Add the name's length to the bit set with which the scanner quickly rules out other names.
 		parent.childNameLengths |= 1 << (len(name) % 64)
 	}
 	return child
@@ -160,7 +164,8 @@ func orNull(v Value) Value {
 
 // lookupMember returns the value of the last member of object with the given name, or the absent Value.
 func (m *Machine) lookupMember(object Value, name []byte) (found Value) {
-	m.chargeScan(object)
+	// Count the object against the limit on the bytes that one run of a filter scans. Beyond it, gojq takes over.
+	m.chargeScanBudget(object)
 	b := object.text
 	escapes := object.flags&flagExtraEscapes != 0 || !isPlainASCII(name)
 	for i := skipSeparator(b, 1); b[i] == '"'; i = skipSeparator(b, i) {
@@ -193,7 +198,7 @@ func indexValue(m *Machine, v, index Value) Value {
 	}
 	n := len(v.text) // an upper bound on the number of items, which suffices for a non-negative index
 	if index.text[0] == '-' {
-		m.chargeScan(v)
+		m.chargeScanBudget(v)
 		n = countItems(v)
 	}
 	want, ok := resolveIndex(index, n)
@@ -203,14 +208,14 @@ func indexValue(m *Machine, v, index Value) Value {
 	if want < 0 {
 		return nullValue
 	}
-	cursor := &arrayCursor{offset: 1}
+	cursor := &arrayCursor{offset: 1} // Offset 1 follows the opening bracket.
 	if want > maxIndexWithoutCursor {
 		cursor = m.nearestCursor(v, want)
 	}
 	for {
 		item, end := v.nextElement(cursor.offset)
 		m.scanBudget -= int64(end - cursor.offset - len(item.text)) // the separator and whitespace before the item
-		if m.chargeScan(item); item.isAbsent() || cursor.index == want {
+		if m.chargeScanBudget(item); item.isAbsent() || cursor.index == want {
 			return orNull(item)
 		}
 		cursor.index, cursor.offset = cursor.index+1, end
@@ -284,7 +289,7 @@ func sliceValue(m *Machine, v, from, to Value) Value {
 		s = s[runeOffset(s, start):]
 		return m.newString(s[:runeOffset(s, end-start)])
 	case Array:
-		m.chargeScan(v)
+		m.chargeScanBudget(v)
 		base := len(m.stack)
 		pushElements(m, v)
 		start, end := m.sliceBounds(from, to, len(m.stack)-base)

@@ -1,8 +1,11 @@
 package jq
 
-// This file compiles jq variables and function definitions. A variable is assigned a slot, which is an index into
-// Machine.slots. A call is inlined: the function's body is compiled at each call site. What cannot be compiled this
+// This file compiles jq variables and function definitions. A variable is assigned a register, which is an index into
+// Machine.registers. A call is inlined: the function's body is compiled at each call site. What cannot be compiled this
 // way, such as a recursive function, runs in the gojq interpreter; the compile methods return nil for it.
+//
+// inputPath is always the constant path, such as .user, at which an expression's input lies in the line, or nil if
+// that is not known.
 
 import (
 	"fmt"
@@ -25,13 +28,13 @@ type scope struct {
 	outer *scope
 
 	// These fields are set for a variable.
-	slot      int
+	register  int
 	valuePath *pathNode // the constant path of its value in the input line, or nil
 
 	// These fields are set for a function.
 	def           *gojq.FuncDef
 	definingScope *scope // the names that are visible in its body
-	isParameter   bool   // the function is a filter parameter, and its body is the caller's argument
+	isParameter   bool   // a parameter without $, such as f in map(f); its body is the caller's argument
 }
 
 // lookup returns the innermost entry with the given name and arity, or nil.
@@ -136,21 +139,23 @@ func (c *compiler) inlineCall(f *scope, args []*gojq.Query, inputPath *pathNode)
 		return nil
 	}
 	s := f.definingScope
-	var bindings []slotBinding
+	var bindings []registerBinding
 	for i, name := range f.def.Args {
 		if name[0] == '$' {
-			value := slotBinding{c.compileQuery(args[i], inputPath), c.newSlot()}
+			value := registerBinding{c.compileQuery(args[i], inputPath), c.newRegister()}
 			bindings = append(bindings, value)
 			s = value.declare(name, s)
 		} else {
 			s = &scope{name: name + "/0", outer: s, def: &gojq.FuncDef{Body: args[i]}, definingScope: c.scope, isParameter: true}
 		}
 	}
-	savedFlag := c.needsEnclosingInGojq
-	c.needsEnclosingInGojq = false
+	// The flag is set by a subexpression that can neither be compiled nor run in gojq on its own. If the body has one,
+	// gojq must run this entire call.
+	savedFlag := c.parentNeedsGojq
+	c.parentNeedsGojq = false
 	body := c.compileInScope(s, func() *expr { return c.compileQuery(f.def.Body, inputPath) })
-	needsGojq := c.needsEnclosingInGojq
-	c.needsEnclosingInGojq = savedFlag
+	needsGojq := c.parentNeedsGojq
+	c.parentNeedsGojq = savedFlag
 	if needsGojq {
 		return nil
 	}
@@ -167,9 +172,9 @@ func addReferences(used map[string]bool, q *gojq.Query) map[string]bool {
 	return used
 }
 
-// selfContained wraps q in the variables and definitions that it needs, so that gojq can run it on its own. It
+// wrapWithDependencies wraps q in the variables and definitions that it needs, so that gojq can run it on its own. It
 // returns nil if q needs a filter parameter, which cannot be passed to gojq.
-func (s *scope) selfContained(q *gojq.Query) *gojq.Query {
+func (s *scope) wrapWithDependencies(q *gojq.Query) *gojq.Query {
 	for used := addReferences(map[string]bool{}, q); s != nil; s = s.outer {
 		switch {
 		case !used[s.name]:
@@ -180,8 +185,9 @@ func (s *scope) selfContained(q *gojq.Query) *gojq.Query {
 			q = parenQuery(q)
 			q.FuncDefs = []*gojq.FuncDef{s.def}
 		default:
-			slot := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: strconv.Itoa(s.slot)}}
-			q = binaryQuery(internalCall("_slot", slot), gojq.OpPipe, parenQuery(q))
+			register := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: strconv.Itoa(s.register)}}
+			// Emit "_slot(N) as $name | q", which reads the variable from register N.
+			q = binaryQuery(internalCall("_slot", register), gojq.OpPipe, parenQuery(q))
 			q.Patterns = []*gojq.Pattern{{Name: strings.TrimSuffix(s.name, "/0")}}
 		}
 		delete(used, s.name)
@@ -189,79 +195,79 @@ func (s *scope) selfContained(q *gojq.Query) *gojq.Query {
 	return q
 }
 
-// decodeSlot implements the gojq function _slot, which decodes a variable of compiled code. Once too much has been
-// decoded in one Run, it requests that gojq rerun the entire filter.
-func decodeSlot(m *Machine, _ any, args []any) any {
-	v := m.slots[args[0].(int)]
-	m.variableBudget -= len(v.text)
-	m.needsFallback = m.needsFallback || m.variableBudget < 0
+// decodeRegister implements the gojq function _slot, which decodes the variable in register args[0]. Once too much has
+// been decoded in one Machine.Run, it requests that gojq rerun the entire filter.
+func decodeRegister(m *Machine, _ any, args []any) any {
+	v := m.registers[args[0].(int)]
+	m.variableDecodeBudget -= len(v.text)
+	m.needsFallback = m.needsFallback || m.variableDecodeBudget < 0
 	return m.codec.fromJSON(string(v.text))
 }
 
-func (c *compiler) newSlot() int {
-	c.program.numSlots++
-	return c.program.numSlots - 1
+func (c *compiler) newRegister() int {
+	c.program.numRegisters++
+	return c.program.numRegisters - 1
 }
 
-// slotExpr returns an expression that outputs the value in a slot.
-func slotExpr(slot int, valuePath *pathNode) *expr {
-	return &expr{outputPath: valuePath, evalOne: func(m *Machine, _ Value) Value { return m.slots[slot] }}
+// registerExpr returns an expression that outputs the value in a register.
+func registerExpr(register int, valuePath *pathNode) *expr {
+	return &expr{outputPath: valuePath, evalOne: func(m *Machine, _ Value) Value { return m.registers[register] }}
 }
 
 func (c *compiler) compileVariable(name string) *expr {
 	if s := c.scope.lookup(name + "/0"); s != nil {
-		return slotExpr(s.slot, s.valuePath)
+		return registerExpr(s.register, s.valuePath)
 	}
 	return nil
 }
 
-// A slotBinding stores each output of source in a slot.
-type slotBinding struct {
-	source *expr
-	slot   int
+// A registerBinding stores each output of values in a register.
+type registerBinding struct {
+	values   *expr
+	register int
 }
 
-// declare returns outer extended by a variable that refers to b's slot.
-func (b slotBinding) declare(name string, outer *scope) *scope {
-	return &scope{name: name + "/0", outer: outer, slot: b.slot, valuePath: b.source.outputPath}
+// declare returns outer extended by a variable that refers to b's register.
+func (b registerBinding) declare(name string, outer *scope) *scope {
+	return &scope{name: name + "/0", outer: outer, register: b.register, valuePath: b.values.outputPath}
 }
 
 // bindAll wraps body in the bindings, with the first one outermost.
-func bindAll(bindings []slotBinding, body *expr) *expr {
+func bindAll(bindings []registerBinding, body *expr) *expr {
 	for _, b := range slices.Backward(bindings) {
-		body = bindSlot(b.source, b.slot, body)
+		body = bindRegister(b.values, b.register, body)
 	}
 	return body
 }
 
-// compileDestructuring compiles "source as pattern | body". It does not support the ?// operator or computed names.
-func (c *compiler) compileDestructuring(source *expr, patterns []*gojq.Pattern, body func() *expr) *expr {
-	var bindings []slotBinding
+// compileDestructuring compiles "values as pattern | body". It does not support the ?// operator or computed names.
+func (c *compiler) compileDestructuring(values *expr, patterns []*gojq.Pattern, body func() *expr) *expr {
+	var bindings []registerBinding
 	s, supported := c.scope, len(patterns) == 1
-	var match func(source *expr, p *gojq.Pattern)
-	match = func(source *expr, p *gojq.Pattern) {
-		b := slotBinding{source, c.newSlot()}
+	var bindPattern func(values *expr, p *gojq.Pattern)
+	bindPattern = func(values *expr, p *gojq.Pattern) {
+		b := registerBinding{values, c.newRegister()}
 		bindings = append(bindings, b)
-		subject := slotExpr(b.slot, source.outputPath)
+		subject := registerExpr(b.register, values.outputPath)
 		if p.Name != "" {
 			s = b.declare(p.Name, s)
 		}
 		for i, item := range p.Array {
-			match(c.binaryExpr(subject, numberLiteral(strconv.Itoa(i)), indexValue), item)
+			bindPattern(c.binaryExpr(subject, numberLiteral(strconv.Itoa(i)), indexValue), item)
 		}
 		for _, kv := range p.Object {
 			name, isConstant := constantKey(&gojq.ObjectKeyVal{Key: kv.Key, KeyString: kv.KeyString})
 			supported = supported && isConstant
-			value := pipeExpr(subject, c.compileMember(name, subject.outputPath, false))
+			value := pipeExpr(subject, c.compileMember(name, subject.outputPath, false)) // .name, not the optional .name?
 			if strings.HasPrefix(kv.Key, "$") {
-				match(value, &gojq.Pattern{Name: kv.Key})
+				bindPattern(value, &gojq.Pattern{Name: kv.Key})
 			}
 			if kv.Val != nil {
-				match(value, kv.Val)
+				bindPattern(value, kv.Val)
 			}
 		}
 	}
-	if match(source, patterns[0]); !supported {
+	if bindPattern(values, patterns[0]); !supported {
 		return nil
 	}
 	return bindAll(bindings, c.compileInScope(s, body))

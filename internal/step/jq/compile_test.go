@@ -90,9 +90,9 @@ func TestFallbackIsSafeAtAnyPoint(t *testing.T) {
 			_ = m.Load([]byte(line))
 			m.guard.reset(t.Context(), 0)
 			m.stack, m.needsFallback = m.stack[:0], false
-			m.maxScratchLen, m.scanBudget, m.variableBudget = scratchLimit, int64(g.IntN(4000)), 1000
+			m.maxScratchLen, m.scanBudget, m.variableDecodeBudget = scratchLimit, int64(g.IntN(4000)), 1000
 			// The codec has no source if no subexpression ran in gojq.
-			if compiled.pushOutputs(m, m.document); !m.needsFallback && m.codec.source == nil {
+			if compiled.pushOutputs(m, m.document); !m.needsFallback && m.codec.inputText == nil {
 				results[formatOutputs(m.stack)] = true
 			}
 			if len(m.members)+len(m.sortItems) > 0 || len(results) > 1 {

@@ -17,6 +17,8 @@ var failurePredicates = map[string]func(Value) bool{
 		return !bytes.ContainsAny(v.text, "0123456789\\")
 	},
 	"fromjson/0": func(v Value) bool {
+		// The string cannot hold JSON if its first character starts no JSON value. kindByFirstByte gives Null for such a
+		// character, but also for the start of null or NaN, a space or an escape, so those are excluded.
 		return v.Kind() != String || kindByFirstByte[v.text[1]] == Null && !bytes.ContainsAny(v.text[1:2], "nN \\")
 	},
 }
@@ -28,17 +30,18 @@ var failurePredicates = map[string]func(Value) bool{
 // expression alone. If the try expression cannot run in gojq on its own, the flag stays set and gojq reruns the
 // entire filter.
 func (c *compiler) compileTry(t *gojq.Term, inputPath *pathNode) *expr {
-	body := c.compileNative(t.Try.Body, inputPath)
+	body := c.compileToClosure(t.Try.Body, inputPath)
 	if body == nil {
 		return nil
 	}
+	// Without a catch clause, an error yields no output, which the zero Value stands for.
 	handler := constantExpr(Value{})
 	if t.Try.Catch != nil {
 		handler = c.compileScalarLiteral(t.Try.Catch)
 	}
 	// A handler that is not a literal runs only in gojq, and may have any number of outputs.
 	if handler == nil {
-		c.numUnbounded++
+		c.numUnbounded++ // tells builtins such as limit not to compute all outputs in advance
 	} else if willFail := c.compileFailureTest(t.Try.Body, inputPath); willFail != nil {
 		body = ifExpr(willFail, handler, body)
 	}
@@ -46,6 +49,7 @@ func (c *compiler) compileTry(t *gojq.Term, inputPath *pathNode) *expr {
 	switch {
 	case fallback == nil:
 		return body
+	// evalOne is set on an expression with at most one output. Keep that faster form.
 	case body.evalOne != nil && handler != nil:
 		return &expr{evalOne: atMostOneOutput(withFallback(body, fallback))}
 	}
@@ -61,12 +65,13 @@ func (c *compiler) compileScalarLiteral(q *gojq.Query) *expr {
 	if !isLiteral {
 		return nil
 	}
-	return c.compileNative(q, nil)
+	return c.compileToClosure(q, nil)
 }
 
 // compileFailureTest returns an expression that outputs true if q is certain to fail. It returns nil unless q calls
 // a builtin in failurePredicates, optionally after a constant path, as in .a.b | tonumber.
 func (c *compiler) compileFailureTest(q *gojq.Query, inputPath *pathNode) *expr {
+	// Look inside parentheses.
 	if t := bareTerm(q, gojq.TermTypeQuery); t != nil {
 		return c.compileFailureTest(t.Query, inputPath)
 	}

@@ -38,6 +38,8 @@ var compoundOperators = map[gojq.Operator]gojq.Operator{
 // and calls the next for the selected element. The functions in this file return nil for a path expression that
 // cannot be handled this way, and the gojq interpreter then runs the assignment.
 func (c *compiler) compileAssignment(q *gojq.Query, inputPath *pathNode) *expr {
+	// |= replaces each old value with the first output of the right side. An editFunc returns the new value and whether
+	// it changed anything. If the new value is the zero Value, called absent, the element is deleted.
 	if q.Op == gojq.OpModify {
 		f := firstExpr(c.compileQuery(q.Right, nil)).evalOne
 		return c.compileEdit(q.Left, func(m *Machine, old Value) (Value, bool) { return f(m, old), true })
@@ -51,34 +53,36 @@ func (c *compiler) compileAssignment(q *gojq.Query, inputPath *pathNode) *expr {
 			return v
 		}
 	}
-	slot := c.newSlot()
-	e := c.compileEdit(q.Left, func(m *Machine, old Value) (Value, bool) { return combine(m, old, m.slots[slot]), true })
+	// A register holds the current output of the right side while the edit runs.
+	register := c.newRegister()
+	e := c.compileEdit(q.Left, func(m *Machine, old Value) (Value, bool) { return combine(m, old, m.registers[register]), true })
 	if e == nil {
 		return nil
 	}
 	if _, isArithmetic := compoundOperators[q.Op]; isArithmetic && inputPath != nil && constantPath(q.Left) != nil {
-		// Read the left side, only so that a missing field is recorded for the warning about missing fields.
-		e = bindSlot(c.compileQuery(q.Left, inputPath), c.newSlot(), e)
+		// weir warns about fields that filters read but no line has. Read the left side, and discard the result, only so
+		// that a missing field is recorded for that warning.
+		e = bindRegister(c.compileQuery(q.Left, inputPath), c.newRegister(), e)
 	}
-	return bindSlot(c.compileQuery(q.Right, inputPath), slot, e)
+	return bindRegister(c.compileQuery(q.Right, inputPath), register, e)
 }
 
 // compilePick compiles pick(q), where q is a list of constant paths.
 func (c *compiler) compilePick(q *gojq.Query, inputPath *pathNode) *expr {
 	var reads []*expr
 	var writes []editFunc
-	slot := c.newSlot()
+	register := c.newRegister()
 	for _, path := range commaOperands(q) {
 		if constantPath(path) == nil {
 			return nil
 		}
 		reads = append(reads, c.compileQuery(path, inputPath))
-		writes = append(writes, c.editAtPaths(path, func(m *Machine, _ Value) (Value, bool) { return m.slots[slot], true }))
+		writes = append(writes, c.editAtPaths(path, func(m *Machine, _ Value) (Value, bool) { return m.registers[register], true }))
 	}
 	return c.cartesianProduct(reads, func(m *Machine, _ Value, values []Value) Value {
 		out := nullValue
 		for i, write := range writes {
-			m.slots[slot] = values[i]
+			m.registers[register] = values[i]
 			out, _ = write(m, out)
 		}
 		return out
@@ -124,7 +128,7 @@ func (c *compiler) editAtScalars(selector *gojq.Query, change editFunc) (visit e
 	}
 	leaf := c.editAtPaths(selector, change)
 	return func(m *Machine, v Value) (Value, bool) {
-		if v.Kind() >= Array {
+		if v.Kind() >= Array { // an array or an object
 			return m.editChildren(v, visit)
 		}
 		return leaf(m, v)
@@ -144,7 +148,7 @@ func (c *compiler) editAtPathList(q *gojq.Query, change editFunc) editFunc {
 	var edits []editFunc
 	var prefixes []string
 	for _, path := range commaOperands(q) {
-		prefix, e := pathPrefix(path), c.editAtPaths(path, change)
+		prefix, e := constantPathPrefix(path), c.editAtPaths(path, change)
 		if e == nil || slices.ContainsFunc(prefixes, func(s string) bool { return strings.HasPrefix(s, prefix) || strings.HasPrefix(prefix, s) }) {
 			return nil
 		}
@@ -160,14 +164,14 @@ func (c *compiler) editAtPathList(q *gojq.Query, change editFunc) editFunc {
 	}
 }
 
-// pathPrefix returns a constant path that contains everything q reads, as concatenated quoted names. The empty
+// constantPathPrefix returns a constant path that contains everything q reads, as concatenated quoted names. The empty
 // string stands for the entire input.
-func pathPrefix(q *gojq.Query) string {
+func constantPathPrefix(q *gojq.Query) string {
 	if q.Op == gojq.OpPipe {
-		return pathPrefix(q.Left)
+		return constantPathPrefix(q.Left)
 	}
 	if t := bareTerm(q, gojq.TermTypeQuery); t != nil {
-		return pathPrefix(t.Query)
+		return constantPathPrefix(t.Query)
 	}
 	var prefix []byte
 	for _, name := range constantPath(q) {
@@ -176,7 +180,7 @@ func pathPrefix(q *gojq.Query) string {
 	if prefix == nil && q.Term != nil && len(q.Term.SuffixList) > 0 {
 		head, last := splitLastSuffix(q.Term)
 		if x := last.Index; x != nil && (x.Name != "" || x.Start != nil && bareTerm(x.Start, gojq.TermTypeNumber) != nil) {
-			return pathPrefix(&gojq.Query{Term: head})
+			return constantPathPrefix(&gojq.Query{Term: head})
 		}
 	}
 	return string(prefix)
@@ -210,6 +214,7 @@ func (c *compiler) editAtCall(f *gojq.Func, change editFunc) editFunc {
 			if v.Kind() >= Array {
 				return m.editChildren(v, change)
 			}
+			// Iterating over a scalar is an error for .[], but not for .[]?. gojq reruns the filter to report it.
 			m.needsFallback = m.needsFallback || f.Name == iterateFuncName
 			return v, false
 		}
@@ -238,15 +243,15 @@ func (c *compiler) editAtIndex(head *gojq.Term, x *gojq.Index, change editFunc) 
 	if x.Str != nil {
 		q = stringQuery(x.Str)
 	}
-	index, slot := atMostOneOutput(c.compileQuery(q, nil)), c.newSlot()
+	index, register := atMostOneOutput(c.compileQuery(q, nil)), c.newRegister()
 	rest := c.editAtTerm(head, func(m *Machine, v Value) (Value, bool) {
-		return m.editElement(v, m.slots[slot], change)
+		return m.editMemberOrItem(v, m.registers[register], change)
 	})
 	if rest == nil {
 		return nil
 	}
 	return func(m *Machine, v Value) (Value, bool) {
-		if m.slots[slot] = index(m, v); m.slots[slot].isAbsent() {
+		if m.registers[register] = index(m, v); m.registers[register].isAbsent() {
 			return v, false
 		}
 		return rest(m, v)

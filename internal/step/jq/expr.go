@@ -52,32 +52,34 @@ func constantExpr(v Value) *expr {
 	return &expr{evalOne: func(*Machine, Value) Value { return v }}
 }
 
+// identityExpr implements ".". inputPath is the constant path of its input, in the sense of expr.outputPath.
 func identityExpr(inputPath *pathNode) *expr {
 	return &expr{outputPath: inputPath, evalOne: func(_ *Machine, in Value) Value { return in }}
 }
 
-// forEachOutput returns an expression that calls body for every output v of source. The outputs of the expression
+// forEachOutput returns an expression that calls body for every output v of generator. The outputs of the expression
 // are the values that body pushes.
-func forEachOutput(source *expr, body func(m *Machine, in, v Value)) *expr {
+func forEachOutput(generator *expr, body func(m *Machine, in, v Value)) *expr {
 	evalFirstN := func(m *Machine, in Value, n int) {
 		base := len(m.stack)
-		source.pushOutputs(m, in)
+		generator.pushOutputs(m, in)
 		top := len(m.stack)
 		for i := base; i < top && len(m.stack)-top < n && m.canContinue(); i++ {
 			body(m, in, m.stack[i])
 		}
-		// Drop the outputs of source, and move those of body down in their place.
+		// Drop the outputs of generator, and move those of body down in their place.
 		m.stack = append(m.stack[:base], m.stack[top:]...)
 	}
 	return &expr{evalFirstN: evalFirstN, evalMany: func(m *Machine, in Value) { evalFirstN(m, in, math.MaxInt) }}
 }
 
-// collectOutputs returns an expression that passes all outputs of source to f, which reduces them to at most one
+// collectOutputs returns an expression that passes all outputs of generator to f, which reduces them to at most one
 // value.
-func collectOutputs(source *expr, f func(m *Machine, outputs []Value) Value) *expr {
+func collectOutputs(generator *expr, f func(m *Machine, outputs []Value) Value) *expr {
 	return &expr{evalOne: func(m *Machine, in Value) (v Value) {
 		base := len(m.stack)
-		if source.pushOutputs(m, in); !m.needsFallback {
+		// needsFallback is set after an error or an unusual case. gojq then reruns the filter, so no result is needed.
+		if generator.pushOutputs(m, in); !m.needsFallback {
 			v = f(m, m.stack[base:])
 		}
 		m.stack = m.stack[:base]
@@ -109,23 +111,23 @@ func commaExpr(left, right *expr) *expr {
 	}}
 }
 
-// bindSlot returns an expression that stores each output of source in Machine.slots[slot] and then runs body.
-// Compiled code is never recursive, so one slot for each variable is enough.
-func bindSlot(source *expr, slot int, body *expr) *expr {
-	if source.evalOne == nil || body.evalOne == nil {
-		e := forEachOutput(source, func(m *Machine, in, v Value) {
-			m.slots[slot] = v
+// bindRegister returns an expression that stores each output of generator in Machine.registers[register] and then
+// runs body. Compiled code is never recursive, so one register for each variable is enough.
+func bindRegister(generator *expr, register int, body *expr) *expr {
+	if generator.evalOne == nil || body.evalOne == nil {
+		e := forEachOutput(generator, func(m *Machine, in, v Value) {
+			m.registers[register] = v
 			body.pushOutputs(m, in)
 		})
 		e.outputPath = body.outputPath
 		return e
 	}
 	return &expr{outputPath: body.outputPath, evalOne: func(m *Machine, in Value) Value {
-		v := source.evalOne(m, in)
+		v := generator.evalOne(m, in)
 		if v.isAbsent() {
 			return v
 		}
-		m.slots[slot] = v
+		m.registers[register] = v
 		return body.evalOne(m, in)
 	}}
 }
@@ -195,12 +197,13 @@ func alternativeExpr(left, right *expr) *expr {
 // cartesianProduct returns an expression that calls f for every combination of the operands' outputs. The first
 // operand varies most slowly.
 func (c *compiler) cartesianProduct(operands []*expr, f func(m *Machine, in Value, operands []Value) Value) *expr {
-	first := c.program.numSlots
+	// Reserve one register for each operand.
+	first := c.program.numRegisters
 	end := first + len(operands)
-	c.program.numSlots = end
+	c.program.numRegisters = end
 	if !slices.ContainsFunc(operands, func(e *expr) bool { return e.evalOne == nil }) {
 		return &expr{evalOne: func(m *Machine, in Value) Value {
-			values := m.slots[first:end]
+			values := m.registers[first:end]
 			for i, operand := range operands {
 				if values[i] = operand.evalOne(m, in); values[i].isAbsent() {
 					return Value{}
@@ -209,9 +212,9 @@ func (c *compiler) cartesianProduct(operands []*expr, f func(m *Machine, in Valu
 			return f(m, in, values)
 		}}
 	}
-	e := &expr{evalOne: func(m *Machine, in Value) Value { return f(m, in, m.slots[first:end]) }}
+	e := &expr{evalOne: func(m *Machine, in Value) Value { return f(m, in, m.registers[first:end]) }}
 	for i := len(operands) - 1; i >= 0; i-- {
-		e = bindSlot(operands[i], first+i, e)
+		e = bindRegister(operands[i], first+i, e)
 	}
 	return e
 }

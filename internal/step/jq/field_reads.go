@@ -12,22 +12,23 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// Reads describes which fields filters need from a line that is a JSON object.
+// Reads is the set of fields that filters need from a line that is a JSON object.
 type Reads struct {
-	// Known reports that the outputs and errors depend only on Fields. If it is false, ignore the other fields of
-	// Reads.
+	// Known is set if the analysis succeeded: the outputs and errors depend only on Fields. If it is false, ignore the
+	// other fields of Reads.
 	Known  bool
 	Fields []string
-	// Passes reports that the line is passed through: the output is the line itself, at most once, as with select.
+	// Passes is set if a filter passes the line through: its output is the line itself, at most once, as with select.
 	Passes bool
-	// Merges reports that objects within Fields may be merged. The order of the result's members then depends on the
-	// entire line.
+	// Merges is set if a filter may merge objects within Fields, with + or *. The gojq interpreter loses the order of an
+	// object's members, and weir estimates it from the names in the entire line. The order of a merged object's members
+	// therefore depends on the entire line.
 	Merges bool
 }
 
-// analyzableBuiltins lists the builtins that read only their input and arguments, and that build no objects.
-// Building an object is a hidden dependency: unless it is a literal, gojqCodec.memberOrder orders its members by
-// the names in the entire line.
+// analyzableBuiltins lists the builtins that read only their input and arguments, and that build no objects. Like
+// merging, building an object other than a literal makes the order of its members depend on the entire line.
+// _each_ and _each_or_none_ are the internal names of .[] and .[]?.
 const analyzableBuiltins = `select empty error not length utf8bytelength type tostring tonumber tojson values nulls numbers strings
 	ascii_downcase ascii_upcase startswith endswith ltrimstr rtrimstr trim ltrim rtrim contains inside index rindex split splits join
 	test sub gsub scan explode implode floor ceil round sqrt pow log log2 log10 exp fabs abs has keys IN any all map first last limit
@@ -45,7 +46,8 @@ func (p *Program) Reads() Reads {
 		r.checkConstructs(q)
 		if r.visitQuery(q) {
 			r.Passes = true
-			r.require(f.compiled != nil && f.compiled.evalOne != nil)
+			// The line may be output at most once. evalOne is set on a compiled filter that has at most one output.
+			r.markUnknownUnless(f.compiled != nil && f.compiled.evalOne != nil)
 		}
 	}
 	return r.Reads
@@ -55,32 +57,34 @@ func (p *Program) Reads() Reads {
 // input is the line. Those with a result report whether the output is also the line.
 type readAnalyzer struct{ Reads }
 
-// require marks the result as unknown unless cond is true.
-func (r *readAnalyzer) require(cond bool) { r.Known = r.Known && cond }
+// markUnknownUnless marks the result as unknown unless cond is true.
+func (r *readAnalyzer) markUnknownUnless(cond bool) { r.Known = r.Known && cond }
 
 // checkConstructs marks the result as unknown if any construct in q, at any depth, may depend on the entire line.
 func (r *readAnalyzer) checkConstructs(q *gojq.Query) {
 	builtins := strings.Fields(analyzableBuiltins)
-	literals := 0
+	numObjectLiterals := 0
 	walkSyntax(q, func(node any) {
 		switch node := node.(type) {
 		case *gojq.FuncDef, *gojq.PatternObject:
-			r.require(false)
+			r.markUnknownUnless(false)
 		case *gojq.Func:
-			r.require(isVariable(node.Name) || slices.Contains(builtins, node.Name))
+			r.markUnknownUnless(isVariable(node.Name) || slices.Contains(builtins, node.Name))
 		case *gojq.Object:
-			literals++
+			numObjectLiterals++
 			var names []string
 			for _, kv := range node.KeyVals {
 				name, isConstant := constantKey(kv)
-				r.require(isConstant && kv.Key != metaFuncName && !slices.Contains(names, name))
+				// metaFuncName is the internal function behind $meta.
+				r.markUnknownUnless(isConstant && kv.Key != metaFuncName && !slices.Contains(names, name))
 				names = append(names, name)
 			}
 		case *gojq.Query:
 			r.checkOperator(node)
 		}
 	})
-	r.require(!r.Merges || literals <= 1)
+	// Merging two object literals builds an object that matches neither, so its order depends on the entire line.
+	r.markUnknownUnless(!r.Merges || numObjectLiterals <= 1)
 }
 
 func isVariable(name string) bool { return strings.HasPrefix(name, "$") && name != metaFuncName }
@@ -96,7 +100,7 @@ func (r *readAnalyzer) checkOperator(q *gojq.Query) {
 	case gojq.OpPipe, gojq.OpComma, gojq.OpSub, gojq.OpDiv, gojq.OpMod, gojq.OpAnd, gojq.OpOr, gojq.OpAlt,
 		gojq.OpEq, gojq.OpNe, gojq.OpGt, gojq.OpLt, gojq.OpGe, gojq.OpLe:
 	default:
-		r.require(q.Term != nil)
+		r.markUnknownUnless(q.Term != nil)
 	}
 }
 
@@ -104,7 +108,7 @@ func (r *readAnalyzer) checkOperator(q *gojq.Query) {
 // itself. It skips nil expressions.
 func (r *readAnalyzer) visitOperands(queries ...*gojq.Query) {
 	for _, q := range queries {
-		r.require(q == nil || !r.visitQuery(q))
+		r.markUnknownUnless(q == nil || !r.visitQuery(q))
 	}
 }
 
@@ -113,7 +117,7 @@ func (r *readAnalyzer) visitQuery(q *gojq.Query) (isLine bool) {
 	case q.Term != nil:
 		isLine = r.visitTerm(q.Term)
 		for _, s := range q.Term.SuffixList {
-			r.require(!isLine || !s.Iter)
+			r.markUnknownUnless(!isLine || !s.Iter)
 			if s.Index != nil {
 				r.visitIndex(s.Index, isLine)
 				isLine = false
@@ -156,17 +160,17 @@ func (r *readAnalyzer) visitTerm(t *gojq.Term) (isLine bool) {
 			r.visitOperands(kv.Val)
 		}
 	case gojq.TermTypeIf:
-		r.require(t.If.Else != nil)
+		r.markUnknownUnless(t.If.Else != nil)
 		r.visitOperands(t.If.Cond, t.If.Then, t.If.Else)
 		for _, branch := range t.If.Elif {
 			r.visitOperands(branch.Cond, branch.Then)
 		}
 	case gojq.TermTypeFunc:
 		isLine = t.Func.Name == "select"
-		r.require(isLine || t.Func.Name == "empty" || isVariable(t.Func.Name))
+		r.markUnknownUnless(isLine || t.Func.Name == "empty" || isVariable(t.Func.Name))
 		r.visitOperands(t.Func.Args...)
 	default:
-		r.require(false)
+		r.markUnknownUnless(false)
 	}
 	return isLine
 }
@@ -175,7 +179,7 @@ func (r *readAnalyzer) visitTerm(t *gojq.Term) (isLine bool) {
 func (r *readAnalyzer) visitIndex(x *gojq.Index, ofLine bool) {
 	if ofLine {
 		name, isConstant := constantName(x)
-		r.require(isConstant)
+		r.markUnknownUnless(isConstant)
 		r.addField(name)
 	}
 	r.visitOperands(x.Start, x.End)
@@ -195,7 +199,7 @@ type Projection []projectedMember
 
 type projectedMember struct {
 	key       []byte // the name as a JSON string, followed by a colon
-	spanIndex int    // the index into scanner.spans
+	spanIndex int    // the index into scanner.spans, which holds the byte range of the member's value
 }
 
 // Project registers the named top-level members with the scanner, and returns their Projection. Call it before
@@ -214,7 +218,7 @@ func (p Projection) Append(dst []byte, m *Machine) []byte {
 	start := len(dst)
 	for _, member := range p {
 		s := m.scanner.spans[member.spanIndex]
-		if s.end == 0 {
+		if s.end == 0 { // The line lacks the member.
 			continue
 		}
 		if len(dst) > start {

@@ -20,18 +20,18 @@ import (
 // therefore records the order of each object that it decodes, and restores or estimates it when it encodes (see
 // memberOrder).
 type gojqCodec struct {
-	source    []byte // the text from which root was decoded
-	root      any    // the current input of gojq
-	isPartial bool   // root has only some of the members of source
-	hints     *orderHints
+	inputText []byte      // the text from which root was decoded
+	root      any         // the current input of gojq
+	isPartial bool        // root has only some of the members of inputText
+	hints     *orderHints // what the filter's text suggests about the order of members
 
-	knownOrders map[uintptr]orderedObject // the objects whose member order is known, by map address
-	inputNames  []string                  // the names of all decoded members, in input order
-	nameRanks   map[string]int            // the first index of each name in inputNames[:numRanked]; built lazily
-	numRanked   int
+	knownOrders     map[uintptr]orderedObject // the objects whose member order is known, by map address
+	inputNames      []string                  // the names of all decoded members, in input order
+	firstNameIndex  map[string]int            // the first index of each name in inputNames[:numIndexedNames]; built lazily
+	numIndexedNames int
 
-	maxEncodedLen int  // the length of dst beyond which encode returns errTooLong
-	lossy         bool // encode met a value that does not round-trip, such as NaN
+	maxEncodedLen    int  // the length of dst beyond which encode returns errTooLong
+	encodedInexactly bool // encode met a value that does not round-trip, such as NaN
 }
 
 // An orderedObject holds the member names of an object, in order.
@@ -44,33 +44,33 @@ var errTooLong = errors.New("the text is too long")
 
 // reset discards the decoded input. It must be called before the memory of that input is reused.
 func (c *gojqCodec) reset() {
-	if c.source == nil {
+	if c.inputText == nil {
 		return
 	}
 	if len(c.inputNames)+len(c.knownOrders) > 1024 { // Clearing a map takes time proportional to its peak size.
 		c.knownOrders, c.inputNames = nil, nil
 	}
 	clear(c.knownOrders)
-	c.source, c.root, c.inputNames, c.nameRanks, c.numRanked = nil, nil, c.inputNames[:0], nil, 0
+	c.inputText, c.root, c.inputNames, c.firstNameIndex, c.numIndexedNames = nil, nil, c.inputNames[:0], nil, 0
 }
 
 // load decodes v into c.root. Several subexpressions often have the same input, which is then decoded only once. If
 // v is an object and fields is not nil, only those members are decoded.
 func (c *gojqCodec) load(v Value, h *orderHints, fields []string) {
-	if c.hints = h; !c.isPartial && len(c.source) == len(v.text) && &c.source[0] == &v.text[0] {
+	if c.hints = h; !c.isPartial && len(c.inputText) == len(v.text) && &c.inputText[0] == &v.text[0] {
 		return
 	}
 	if c.reset(); c.knownOrders == nil {
 		c.knownOrders = map[uintptr]orderedObject{}
 	}
 	d := decoder{b: v.text, s: string(v.text), codec: c}
-	c.source = nullValue.text // If the decoder panics, reset must still clean up.
+	c.inputText = nullValue.text // reset does nothing while inputText is nil, and must clean up if the decoder panics.
 	if c.isPartial = fields != nil && v.Kind() == Object; c.isPartial {
 		c.root = d.decodeObject(fields)
 	} else {
 		c.root = d.decodeValue()
 	}
-	c.source = v.text
+	c.inputText = v.text
 }
 
 // decode converts v to gojq's representation without recording the order of members.
@@ -95,7 +95,7 @@ func (d *decoder) decodeValue() any {
 		return d.decodeObject(nil)
 	case '[':
 		items := []any{}
-		for d.i++; d.advance(); {
+		for d.i++; d.nextValue(); {
 			items = append(items, d.decodeValue())
 		}
 		return slices.Clip(items)
@@ -106,13 +106,14 @@ func (d *decoder) decodeValue() any {
 		} else if kind != Number {
 			return kind == True
 		}
+		// gojq parses huge numbers slowly, so abort the filter. d.codec is set only if the value is meant for gojq.
 		abortIf(d.i-start > maxNumberDigits && d.codec != nil, errTooManyDigits)
 		return json.Number(d.s[start:d.i])
 	}
 }
 
-// advance moves to the next value and returns true, or moves past the closing bracket and returns false.
-func (d *decoder) advance() bool {
+// nextValue moves to the next value and returns true, or moves past the closing bracket and returns false.
+func (d *decoder) nextValue() bool {
 	if d.i = skipSeparator(d.b, d.i); d.b[d.i] == ']' || d.b[d.i] == '}' {
 		d.i++
 		return false
@@ -132,9 +133,9 @@ func (d *decoder) decodeString() string {
 // decodeObject decodes the members listed in only, or all members if only is nil.
 func (d *decoder) decodeObject(only []string) map[string]any {
 	names, values := make([]string, 0, 16), make([]any, 0, 16) // collected on the stack, so that the map can be presized
-	for d.i++; d.advance(); {
+	for d.i++; d.nextValue(); {
 		name := d.decodeString()
-		if d.advance(); only != nil && !slices.Contains(only, name) {
+		if d.nextValue(); only != nil && !slices.Contains(only, name) {
 			d.i = skipValue(d.b, d.i)
 			continue
 		}
@@ -171,9 +172,9 @@ func isSameValue(out, in any) bool {
 	return out == in
 }
 
-// encode appends v as compact JSON. template is the value at the same path in the input, which suggests an order
+// encode appends v as compact JSON. original is the value at the same path in the input, which suggests an order
 // for the members of objects.
-func (c *gojqCodec) encode(dst []byte, v, template any, depth int) ([]byte, error) {
+func (c *gojqCodec) encode(dst []byte, v, original any, depth int) ([]byte, error) {
 	if len(dst) > c.maxEncodedLen {
 		return dst, errTooLong
 	}
@@ -189,14 +190,14 @@ func (c *gojqCodec) encode(dst []byte, v, template any, depth int) ([]byte, erro
 	case json.Number:
 		return append(dst, v...), nil
 	case float64:
-		c.lossy = c.lossy || !roundTrips(v)
+		c.encodedInexactly = c.encodedInexactly || !roundTrips(v)
 		return appendFloat(dst, v), nil
 	case string:
 		return c.encodeString(dst, v)
 	case []any:
-		return c.encodeArray(dst, v, template, depth+1)
+		return c.encodeArray(dst, v, original, depth+1)
 	case map[string]any:
-		return c.encodeObject(dst, v, template, depth+1)
+		return c.encodeObject(dst, v, original, depth+1)
 	}
 	return dst, fmt.Errorf("gojq made a value of type %T", v)
 }
@@ -206,22 +207,22 @@ func (c *gojqCodec) encodeString(dst []byte, s string) (_ []byte, err error) {
 		s, err = s[:remaining], errTooLong
 	}
 	if !utf8.ValidString(s) { // @base64d and @urid can produce invalid UTF-8.
-		s, c.lossy = string([]rune(s)), true
+		s, c.encodedInexactly = string([]rune(s)), true
 	}
 	return appendQuoted(dst, s), err
 }
 
-func (c *gojqCodec) encodeArray(dst []byte, items []any, template any, depth int) (_ []byte, err error) {
+func (c *gojqCodec) encodeArray(dst []byte, items []any, original any, depth int) (_ []byte, err error) {
 	if depth > maxNestingDepth {
 		return dst, errTooDeep
 	}
-	templateItems, _ := template.([]any)
+	originalItems, _ := original.([]any)
 	dst = append(dst, '[')
 	for i, item := range items {
-		if len(templateItems) > 0 {
-			template = templateItems[min(i, len(templateItems)-1)]
+		if len(originalItems) > 0 {
+			original = originalItems[min(i, len(originalItems)-1)]
 		}
-		if dst, err = c.encode(dst, item, template, depth); err != nil {
+		if dst, err = c.encode(dst, item, original, depth); err != nil {
 			return dst, err
 		}
 		dst = append(dst, ',')
@@ -229,17 +230,17 @@ func (c *gojqCodec) encodeArray(dst []byte, items []any, template any, depth int
 	return closeContainer(dst, ']'), nil
 }
 
-func (c *gojqCodec) encodeObject(dst []byte, object map[string]any, template any, depth int) (_ []byte, err error) {
+func (c *gojqCodec) encodeObject(dst []byte, object map[string]any, original any, depth int) (_ []byte, err error) {
 	if depth > maxNestingDepth {
 		return dst, errTooDeep
 	}
-	templateMembers, _ := template.(map[string]any)
+	originalMembers, _ := original.(map[string]any)
 	dst = append(dst, '{')
-	for _, name := range c.memberOrder(object, templateMembers) {
+	for _, name := range c.memberOrder(object, originalMembers) {
 		if dst, err = c.encodeString(dst, name); err != nil {
 			return dst, err
 		}
-		if dst, err = c.encode(append(dst, ':'), object[name], templateMembers[name], depth); err != nil {
+		if dst, err = c.encode(append(dst, ':'), object[name], originalMembers[name], depth); err != nil {
 			return dst, err
 		}
 		dst = append(dst, ',')
@@ -249,7 +250,7 @@ func (c *gojqCodec) encodeObject(dst []byte, object map[string]any, template any
 
 // toJSON implements the builtin tojson for gojq.
 func (c *gojqCodec) toJSON(v any) any {
-	c.maxEncodedLen = defaultMaxOutputBytes + len(c.source)
+	c.maxEncodedLen = defaultMaxOutputBytes + len(c.inputText)
 	text, err := c.encode(nil, v, c.root, 0)
 	if err != nil {
 		return fmt.Errorf("tojson: %w", err)
@@ -287,9 +288,9 @@ func (c *gojqCodec) recordEntryOrder(v, entries any) any {
 
 // keysUnsorted implements the builtin keys_unsorted for gojq. v must be an object.
 func (c *gojqCodec) keysUnsorted(v any) any {
-	template, _ := c.root.(map[string]any)
+	original, _ := c.root.(map[string]any)
 	names := []any{}
-	for _, name := range c.memberOrder(v.(map[string]any), template) {
+	for _, name := range c.memberOrder(v.(map[string]any), original) {
 		names = append(names, name)
 	}
 	return names

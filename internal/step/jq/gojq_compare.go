@@ -18,7 +18,7 @@ import (
 
 // compareDecoded is an interruptible gojq.Compare. depth is the current nesting depth.
 func (m *Machine) compareDecoded(l, r any, depth int) int {
-	m.guard.stepAtDepth(depth)
+	m.guard.countStepOrAbort(depth)
 	switch l := l.(type) {
 	case []any:
 		if r, ok := r.([]any); ok {
@@ -37,13 +37,13 @@ func (m *Machine) compareDecoded(l, r any, depth int) int {
 	return gojq.Compare(l, r)
 }
 
-// compareAndWarn is like compareDecoded, but also warns about strings that look like numbers. needsOrder is set if
-// the caller uses the order, and not just equality.
+// compareAndWarn is like compareDecoded, but also logs a warning about strings that look like numbers, since jq sorts
+// "95" after "1200" and after every number. needsOrder is set if the caller uses the order, and not just equality.
 func (m *Machine) compareAndWarn(l, r any, needsOrder bool) int {
 	s, leftIsString := l.(string)
 	t, rightIsString := r.(string)
 	if needsOrder && (gojq.TypeOf(l) == "number") != (gojq.TypeOf(r) == "number") {
-		m.orderedMixedTypes = true
+		m.orderedMixedTypes = true // A number was ordered against another type; Machine.OrderedMixedTypes reports this.
 	}
 	switch {
 	case leftIsString && rightIsString:
@@ -89,7 +89,7 @@ func gojqContains(m *Machine, v any, args []any) any {
 }
 
 func (m *Machine) containsDecoded(container, part any, depth int) bool {
-	m.guard.stepAtDepth(depth)
+	m.guard.countStepOrAbort(depth)
 	switch part := part.(type) {
 	case string:
 		s, ok := container.(string)
@@ -111,12 +111,12 @@ func (m *Machine) containsDecoded(container, part any, depth int) bool {
 	return gojq.Compare(container, part) == 0
 }
 
-// A keyedItem is an item of an array, together with the key by which it is compared.
-type keyedItem struct{ key, item any }
+// A decodedSortItem is an item of an array, together with the key by which it is compared.
+type decodedSortItem struct{ key, item any }
 
-// gojqKeyedBuiltin adapts f to replace a builtin such as sort or _sort_by. The builtin's argument, if it has one,
-// is an array with the key of each item. Otherwise each item is its own key.
-func gojqKeyedBuiltin(f func(*Machine, []keyedItem) any) gojqFunc {
+// gojqByKeyBuiltin adapts f to replace a builtin such as sort, or _sort_by, which is gojq's implementation of sort_by.
+// The builtin's argument, if it has one, is an array with the key of each item. Otherwise each item is its own key.
+func gojqByKeyBuiltin(f func(*Machine, []decodedSortItem) any) gojqFunc {
 	return func(m *Machine, v any, args []any) any {
 		items, _ := v.([]any)
 		keys := items
@@ -126,17 +126,17 @@ func gojqKeyedBuiltin(f func(*Machine, []keyedItem) any) gojqFunc {
 		if len(items) == 0 || len(keys) != len(items) {
 			return nil
 		}
-		keyed := make([]keyedItem, len(items))
-		for i := range keyed {
-			keyed[i] = keyedItem{keys[i], items[i]}
+		pairs := make([]decodedSortItem, len(items))
+		for i := range pairs {
+			pairs[i] = decodedSortItem{keys[i], items[i]}
 		}
-		return []any{f(m, keyed)}
+		return []any{f(m, pairs)}
 	}
 }
 
 // gojqMinOrMax returns min or max. Among equal keys, min picks the first item and max the last.
-func gojqMinOrMax(wantMin bool) func(*Machine, []keyedItem) any {
-	return func(m *Machine, items []keyedItem) any {
+func gojqMinOrMax(wantMin bool) func(*Machine, []decodedSortItem) any {
+	return func(m *Machine, items []decodedSortItem) any {
 		best := items[0]
 		for _, next := range items[1:] {
 			if m.compareDecodedKeys(best.key, next.key) > 0 == wantMin {
@@ -147,22 +147,22 @@ func gojqMinOrMax(wantMin bool) func(*Machine, []keyedItem) any {
 	}
 }
 
-func gojqSort(m *Machine, items []keyedItem) any {
-	slices.SortStableFunc(items, func(l, r keyedItem) int { return m.compareDecodedKeys(l.key, r.key) })
+func gojqSort(m *Machine, items []decodedSortItem) any {
+	slices.SortStableFunc(items, func(l, r decodedSortItem) int { return m.compareDecodedKeys(l.key, r.key) })
 	return stripKeys(items)
 }
 
-func gojqGroup(m *Machine, items []keyedItem) any {
-	return m.mapDecodedGroups(items, func(group []keyedItem) any { return stripKeys(group) })
+func gojqGroup(m *Machine, items []decodedSortItem) any {
+	return m.mapDecodedGroups(items, func(group []decodedSortItem) any { return stripKeys(group) })
 }
 
-func gojqUnique(m *Machine, items []keyedItem) any {
-	return m.mapDecodedGroups(items, func(group []keyedItem) any { return group[0].item })
+func gojqUnique(m *Machine, items []decodedSortItem) any {
+	return m.mapDecodedGroups(items, func(group []decodedSortItem) any { return group[0].item })
 }
 
 // mapDecodedGroups sorts items, and returns the result of f for each group with equal keys.
-func (m *Machine) mapDecodedGroups(items []keyedItem, f func([]keyedItem) any) (results []any) {
-	slices.SortStableFunc(items, func(l, r keyedItem) int { return m.compareDecoded(l.key, r.key, 0) })
+func (m *Machine) mapDecodedGroups(items []decodedSortItem, f func([]decodedSortItem) any) (results []any) {
+	slices.SortStableFunc(items, func(l, r decodedSortItem) int { return m.compareDecoded(l.key, r.key, 0) })
 	for len(items) > 0 {
 		n := 1
 		for n < len(items) && m.compareDecoded(items[0].key, items[n].key, 0) == 0 {
@@ -174,10 +174,10 @@ func (m *Machine) mapDecodedGroups(items []keyedItem, f func([]keyedItem) any) (
 	return results
 }
 
-func stripKeys(keyed []keyedItem) []any {
-	items := make([]any, len(keyed))
-	for i := range keyed {
-		items[i] = keyed[i].item
+func stripKeys(pairs []decodedSortItem) []any {
+	items := make([]any, len(pairs))
+	for i := range pairs {
+		items[i] = pairs[i].item
 	}
 	return items
 }

@@ -24,20 +24,20 @@ const (
 	heapCheckInterval = time.Millisecond
 )
 
-// A resourceGuard stops a jq filter when its context ends or its memory grows without bound. It covers one call of
-// Machine.Run at a time.
+// A resourceGuard stops a jq filter when its context ends or its memory grows without bound. It covers one Run at a
+// time: one call of Machine.Run.
 //
 // The gojq interpreter has no memory limit, but it calls Done on its context before each instruction. The guard
-// therefore implements context.Context, and counts each such call as a step. Loops in compiled filters call step
-// directly. Every few steps, the guard checks the real context and, less often, the size of the heap. It can
-// measure only the heap of the entire process.
+// therefore implements context.Context, and counts each such call as a step. Filters that weir compiles to Go closures
+// call countStep directly in their loops. Every few steps, the guard checks the real context and, less often, the size
+// of the heap. It can measure only the heap of the entire process.
 type resourceGuard struct {
 	context.Context // the context of the current Run
 
 	maxGrowthBytes uint64
 	lineBytes      int
 	steps          uint
-	checks         uint  // the calls of check in this Run
+	numChecks      uint  // the calls of check in this Run
 	hasLargeValues bool  // the Run may hold values above largeValueBytes
 	err            error // why the Run must stop, or nil
 
@@ -49,12 +49,12 @@ type resourceGuard struct {
 
 func (g *resourceGuard) reset(ctx context.Context, lineBytes int) {
 	g.Context, g.lineBytes, g.steps, g.err = ctx, lineBytes, 0, nil
-	g.checks = 0
+	g.numChecks = 0
 	g.hasLargeValues = lineBytes > largeValueBytes
 }
 
-// step counts one unit of work, and reports whether the Run may continue.
-func (g *resourceGuard) step() bool {
+// countStep counts one unit of work, and reports whether the Run may continue.
+func (g *resourceGuard) countStep() bool {
 	g.steps++
 	if g.steps%stepsPerCheck == 0 || g.hasLargeValues && g.steps%stepsPerCheckWhenLarge == 0 {
 		g.check()
@@ -68,8 +68,8 @@ func (g *resourceGuard) check() {
 	if g.err == nil {
 		g.err = g.Context.Err()
 	}
-	g.checks++
-	if g.checks == 1 {
+	g.numChecks++
+	if g.numChecks == 1 {
 		g.measuredAt, g.baselineHeapBytes = time.Time{}, 0
 	} else if g.measuredAt.IsZero() {
 		g.measuredAt = time.Now()
@@ -85,6 +85,7 @@ func (g *resourceGuard) checkHeap() error {
 	if g.baselineHeapBytes == 0 {
 		g.baselineHeapBytes, g.gcThresholdBytes = size, size+allowed
 	}
+	// Once the heap has grown by a small fraction of the allowance, assume that values may be large.
 	g.hasLargeValues = g.hasLargeValues || size > g.baselineHeapBytes+allowed/32
 	if size <= g.gcThresholdBytes {
 		return nil
@@ -93,6 +94,7 @@ func (g *resourceGuard) checkHeap() error {
 	if size = heapBytes(); size > g.baselineHeapBytes+allowed {
 		return g.memoryLimitError()
 	}
+	// Leave headroom, so that a Run near the limit does not force a collection at every measurement.
 	g.gcThresholdBytes = max(g.gcThresholdBytes, size+allowed/4)
 	return nil
 }
@@ -109,8 +111,8 @@ func (g *resourceGuard) memoryLimitError() error {
 // because a try in the filter could catch it. gojqScript.run recovers the panic.
 type abortPanic struct{ error }
 
-// abortIf aborts the Run with err if exceeded is true. Otherwise it returns nil, so that a check in builtinLimits
-// can return its result to let the builtin proceed.
+// abortIf aborts the Run with err if exceeded is true. Otherwise it returns nil. The checks that run before gojq's
+// builtins (builtinLimits) return that result directly, because for them nil means "let the builtin proceed".
 func abortIf(exceeded bool, err error) any {
 	if exceeded {
 		panic(abortPanic{err})
@@ -118,11 +120,11 @@ func abortIf(exceeded bool, err error) any {
 	return nil
 }
 
-// stepAtDepth counts one step of a builtin that is depth levels deep in a value. It aborts the Run if the value is
+// countStepOrAbort counts one step of a builtin that is depth levels deep in a value. It aborts the Run if the value is
 // nested too deeply or the Run must stop.
-func (g *resourceGuard) stepAtDepth(depth int) {
+func (g *resourceGuard) countStepOrAbort(depth int) {
 	abortIf(depth > maxNestingDepth, errTooDeep)
-	if !g.step() {
+	if !g.countStep() {
 		panic(abortPanic{g.err})
 	}
 }
@@ -146,7 +148,7 @@ func heapBytes() uint64 {
 // Done counts one instruction of gojq as a step. It returns a closed channel if the Run must stop, and nil
 // otherwise.
 func (g *resourceGuard) Done() <-chan struct{} {
-	if g.step() {
+	if g.countStep() {
 		return nil
 	}
 	if g.closedChan == nil {

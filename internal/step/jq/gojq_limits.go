@@ -57,9 +57,9 @@ var builtinLimits = []struct {
 		return m.guard.checkAllocation(maxEscapeExpansion * m.deepSize(v, 0))
 	}},
 	{"explode/0 fromjson/0", func(m *Machine, v any, _ []any) any { return m.guard.checkAllocation(bytesPerItem * shallowSize(v)) }},
-	{"add/0 join/1", limitJoin},
-	{"split/1", limitSplit},
-	{"transpose/0", limitTranspose},
+	{"add/0 join/1", checkJoinCost},
+	{"split/1", checkSplitCost},
+	{"transpose/0", checkTransposeCost},
 	{"tonumber/0", func(_ *Machine, v any, _ []any) any {
 		s, _ := v.(string)
 		return abortIf(len(s) > maxNumberDigits && isInteger([]byte(s[1:maxNumberDigits])), errTooManyDigits)
@@ -68,43 +68,48 @@ var builtinLimits = []struct {
 		n, _ := gojq.ToFloat64(args[0])
 		return abortIf(math.Abs(n) > maxBesselOrder, fmt.Errorf("jn and yn take an order of %d at most", maxBesselOrder))
 	}},
-	{"setpath/2", func(m *Machine, _ any, args []any) any { return m.limitPath(args[0]) }},
-	{"delpaths/1", limitDelpaths},
-	{"test/1 test/2 match/1 match/2 capture/1 capture/2", limitRegexSearch(false)},
-	{"scan/1 scan/2 splits/1 splits/2 split/2", limitRegexSearch(true)},
-	{"indices/1 index/1 rindex/1", limitIndices},
+	{"setpath/2", func(m *Machine, _ any, args []any) any { return m.checkPathCost(args[0]) }},
+	{"delpaths/1", checkDelpathsCost},
+	{"test/1 test/2 match/1 match/2 capture/1 capture/2", regexCostCheck(false)}, // false: finds only the first match, unless the flags have g
+	{"scan/1 scan/2 splits/1 splits/2 split/2", regexCostCheck(true)},
+	{"indices/1 index/1 rindex/1", checkIndicesCost},
+	// The remaining entries replace the builtin: to accept more time formats, or to make comparisons interruptible.
 	{"fromdate/0 fromdateiso8601/0", gojqFromDate},
 	{"strptime/1", gojqStrptime},
 	{"gmtime/0", gojqGmtime},
 	{"mktime/0", gojqMktime},
 	{"strftime/1", gojqStrftime},
 	{"contains/1", gojqContains},
-	{"min/0 _min_by/1", gojqKeyedBuiltin(gojqMinOrMax(true))},
-	{"max/0 _max_by/1", gojqKeyedBuiltin(gojqMinOrMax(false))},
-	{"sort/0 _sort_by/1", gojqKeyedBuiltin(gojqSort)},
-	{"_group_by/1", gojqKeyedBuiltin(gojqGroup)},
-	{"unique/0 _unique_by/1", gojqKeyedBuiltin(gojqUnique)},
+	{"min/0 _min_by/1", gojqByKeyBuiltin(gojqMinOrMax(true))},
+	{"max/0 _max_by/1", gojqByKeyBuiltin(gojqMinOrMax(false))},
+	{"sort/0 _sort_by/1", gojqByKeyBuiltin(gojqSort)},
+	{"_group_by/1", gojqByKeyBuiltin(gojqGroup)},
+	{"unique/0 _unique_by/1", gojqByKeyBuiltin(gojqUnique)},
 }
 
 // internalFuncs are the functions that rewriteWithLimits and the compiler insert into a filter before gojq runs it.
 var internalFuncs = map[string]gojqFunc{
-	"_compare":  func(m *Machine, _ any, args []any) any { return m.compareAndWarn(args[0], args[1], false) },
-	"_order":    func(m *Machine, _ any, args []any) any { return m.compareAndWarn(args[0], args[1], true) },
-	"_filename": func(m *Machine, _ any, _ []any) any { return m.filename() },
-	"_meta":     func(m *Machine, _ any, _ []any) any { return m.codec.fromJSON(string(metaBuiltin(m, nullValue).text)) },
-	"_slot":     decodeSlot,
-	"_minus":    limitedOperator(gojq.OpSub, gojqSubtractArrays),
-	"_times":    limitedOperator(gojq.OpMul, limitMultiply),
-	"_over":     limitedOperator(gojq.OpDiv, limitSplit),
-	"_search":   checkAndPassThrough(limitRegexSearch(false)),
-	"_sized":    checkAndPassThrough(func(m *Machine, v any, _ []any) any { return m.deepSize(v, 0) }),
-	"_written":  checkAndPassThrough(func(m *Machine, v any, _ []any) any { return m.limitPath(v) }),
+	"_compare":  func(m *Machine, _ any, args []any) any { return m.compareAndWarn(args[0], args[1], false) },             // == and !=
+	"_order":    func(m *Machine, _ any, args []any) any { return m.compareAndWarn(args[0], args[1], true) },              // <, <=, > and >=
+	"_filename": func(m *Machine, _ any, _ []any) any { return m.filename() },                                             // input_filename
+	"_meta":     func(m *Machine, _ any, _ []any) any { return m.codec.fromJSON(string(metaBuiltin(m, nullValue).text)) }, // $meta
+	// _slot reads a variable of the compiled closure that called gojq.
+	"_slot":   decodeRegister,
+	"_minus":  checkedOperator(gojq.OpSub, gojqSubtractArrays),                                       // -
+	"_times":  checkedOperator(gojq.OpMul, checkMultiplyCost),                                        // *
+	"_over":   checkedOperator(gojq.OpDiv, checkSplitCost),                                           // /
+	"_search": checkAndPassThrough(regexCostCheck(false)),                                            // precedes a regex search
+	"_sized":  checkAndPassThrough(func(m *Machine, v any, _ []any) any { return m.deepSize(v, 0) }), // limits the size of its input
+	// _written checks a path that is about to be assigned.
+	"_written": checkAndPassThrough(func(m *Machine, v any, _ []any) any { return m.checkPathCost(v) }),
+	// _subscript checks the index in .[index].
 	"_subscript": func(m *Machine, v any, _ []any) any {
 		if _, ok := v.([]any); ok {
 			abortIf(m.deepSize(v, 0) > maxSubscriptBytes, errors.New("the array in .[array] is too large: use indices(array)"))
 		}
 		return v
 	},
+	// _copied copies a replacement string of sub, so that the heap grows before gojq joins the strings.
 	"_copied": func(_ *Machine, v any, _ []any) any {
 		if s, ok := v.(string); ok && len(s) > bytesPerItem {
 			return strings.Clone(s)
@@ -156,7 +161,7 @@ func forEachDecoded(v any, visit func(name string, item any)) {
 // deepSize estimates the bytes that v would take if it shared no parts. It aborts the Run if v is too large or is
 // nested too deeply.
 func (m *Machine) deepSize(v any, depth int) float64 {
-	m.guard.stepAtDepth(depth)
+	m.guard.countStepOrAbort(depth)
 	total := shallowSize(v)
 	forEachDecoded(v, func(name string, item any) {
 		total += float64(len(name)) + m.deepSize(item, depth+1)
@@ -165,8 +170,8 @@ func (m *Machine) deepSize(v any, depth int) float64 {
 	return total
 }
 
-// limitJoin checks add and join.
-func limitJoin(m *Machine, v any, args []any) any {
+// checkJoinCost checks add and join.
+func checkJoinCost(m *Machine, v any, args []any) any {
 	var total, separator float64
 	if len(args) > 0 {
 		separator = shallowSize(args[0])
@@ -175,13 +180,13 @@ func limitJoin(m *Machine, v any, args []any) any {
 	return m.guard.checkAllocation(2 * total) // The result is copied as it grows, hence the factor.
 }
 
-func limitSplit(m *Machine, v any, args []any) any {
+func checkSplitCost(m *Machine, v any, args []any) any {
 	s, _ := v.(string)
 	separator, _ := args[0].(string)
 	return m.guard.checkAllocation(3 * bytesPerItem * float64(strings.Count(s, separator)))
 }
 
-func limitTranspose(m *Machine, v any, _ []any) any {
+func checkTransposeCost(m *Machine, v any, _ []any) any {
 	rows, _ := v.([]any)
 	var widest float64
 	for _, row := range rows {
@@ -190,9 +195,9 @@ func limitTranspose(m *Machine, v any, _ []any) any {
 	return m.guard.checkAllocation(widest * float64(len(rows)))
 }
 
-// limitMultiply checks l * r, which can repeat a string, merge objects recursively, or double the digits of a
+// checkMultiplyCost checks l * r, which can repeat a string, merge objects recursively, or double the digits of a
 // number.
-func limitMultiply(m *Machine, l any, args []any) any {
+func checkMultiplyCost(m *Machine, l any, args []any) any {
 	r := args[0]
 	if _, ok := r.(string); ok {
 		l, r = r, l
@@ -209,14 +214,14 @@ func limitMultiply(m *Machine, l any, args []any) any {
 	return nil
 }
 
-// limitPath checks a path that is about to be assigned, or a single step of one. Assigning to an index extends the
+// checkPathCost checks a path that is about to be assigned, or a single step of one. Assigning to an index extends the
 // array up to that index.
-func (m *Machine) limitPath(v any) any {
+func (m *Machine) checkPathCost(v any) any {
 	path, ok := v.([]any)
 	if !ok {
 		path = []any{v}
 	}
-	m.guard.stepAtDepth(len(path))
+	m.guard.countStepOrAbort(len(path))
 	var items float64
 	for _, step := range path {
 		if index, _ := gojq.ToFloat64(step); index > 0 {
@@ -226,17 +231,17 @@ func (m *Machine) limitPath(v any) any {
 	return m.guard.checkAllocation(bytesPerItem * items)
 }
 
-func limitDelpaths(m *Machine, _ any, args []any) any {
+func checkDelpathsCost(m *Machine, _ any, args []any) any {
 	forEachDecoded(args[0], func(_ string, v any) {
 		path, _ := v.([]any)
-		m.guard.stepAtDepth(len(path))
+		m.guard.countStepOrAbort(len(path))
 	})
 	return m.guard.checkAllocation(m.deepSize(args[0], 0))
 }
 
-// limitIndices checks indices, index and rindex. If the search may be costly, it first performs an interruptible
+// checkIndicesCost checks indices, index and rindex. If the search may be costly, it first performs an interruptible
 // dry run. If that finishes in time, gojq's own search takes about as long again.
-func limitIndices(m *Machine, v any, args []any) any {
+func checkIndicesCost(m *Machine, v any, args []any) any {
 	const maxCheapCost = 1 << 28 // the product of the two sizes
 	if shallowSize(v)*m.deepSize(args[0], 0) < maxCheapCost {
 		return nil
@@ -249,16 +254,16 @@ func limitIndices(m *Machine, v any, args []any) any {
 	s, _ := v.(string)
 	t, _ := args[0].(string)
 	for i := strings.Index(s, t); t != "" && i >= 0; i = strings.Index(s, t) {
-		m.guard.stepAtDepth(0)
+		m.guard.countStepOrAbort(0)
 		s = s[i+1:]
 	}
 	return nil
 }
 
-// limitRegexSearch returns the check for a regex builtin. Like limitIndices, the check performs a dry run of a
+// regexCostCheck returns the check for a regex builtin. Like checkIndicesCost, the check performs a dry run of a
 // costly search. It ignores invalid arguments, which gojq reports. global is set for builtins that always find all
 // matches.
-func limitRegexSearch(global bool) gojqFunc {
+func regexCostCheck(global bool) gojqFunc {
 	return func(m *Machine, v any, args []any) any {
 		if patternAndFlags, _ := args[0].([]any); len(patternAndFlags) > 0 {
 			args = patternAndFlags
@@ -282,6 +287,7 @@ func limitRegexSearch(global bool) gojqFunc {
 		if len(text) < shortPattern && worstCaseBytes < shortSearch && !strings.Contains(text, "{") {
 			return nil
 		}
+		// A search is cheap if its worst case takes about a tenth of a second.
 		if p := m.cachedPattern(text, flags); p != nil && !p.IsCheap(worstCaseBytes) {
 			m.dryRunSearch(p, []byte(s), findAll)
 		}
@@ -299,7 +305,7 @@ func (m *Machine) dryRunSearch(p *pattern.Pattern, text []byte, findAll bool) {
 			return
 		}
 		groups += len(match) / 2
-		m.guard.stepAtDepth(0)
+		m.guard.countStepOrAbort(0)
 		m.guard.checkAllocation(bytesPerMatchGroup * float64(groups))
 		text = text[max(match[1], 1):]
 	}

@@ -100,7 +100,7 @@ func TestNumericTextAndMissingFieldWarnings(t *testing.T) {
 		for _, filter := range []string{filter, forceGojq + filter} {
 			var logged strings.Builder
 			p := newTestMachine(t, filter).program
-			p.WarnTo(slog.New(slog.NewTextHandler(&logged, nil)))
+			p.SetWarningLogger(slog.New(slog.NewTextHandler(&logged, nil)))
 			p.WatchFields()
 			mustRun(t, p.NewMachine(0), line)
 			mustRun(t, p.NewMachine(0), line)

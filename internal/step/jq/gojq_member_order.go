@@ -18,13 +18,13 @@ import (
 // is deterministic.
 type orderHints struct {
 	objectLiterals [][]string     // the names of each {...} whose names are constant and distinct
-	wordRanks      map[string]int // the position at which each word first occurs in the filter
+	firstWordIndex map[string]int // the position at which each word first occurs in the filter
 }
 
 func newOrderHints(text string, q *gojq.Query) *orderHints {
 	isSeparator := func(r rune) bool { return r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r) }
-	h := &orderHints{wordRanks: map[string]int{}}
-	addRanks(h.wordRanks, strings.FieldsFunc(text, isSeparator), 0)
+	h := &orderHints{firstWordIndex: map[string]int{}}
+	recordFirstIndexes(h.firstWordIndex, strings.FieldsFunc(text, isSeparator), 0)
 	walkSyntax(q, func(node any) {
 		object, ok := node.(*gojq.Object)
 		if !ok {
@@ -43,63 +43,65 @@ func newOrderHints(text string, q *gojq.Query) *orderHints {
 	return h
 }
 
-// addRanks records the index of each word in words[from:] as its rank, unless the word already has one.
-func addRanks(ranks map[string]int, words []string, from int) {
+// recordFirstIndexes records the index of each word in words[from:], unless the word already has one.
+func recordFirstIndexes(indexes map[string]int, words []string, from int) {
 	for i := from; i < len(words); i++ {
-		if _, ok := ranks[words[i]]; !ok {
-			ranks[words[i]] = i
+		if _, ok := indexes[words[i]]; !ok {
+			indexes[words[i]] = i
 		}
 	}
 }
 
-// memberOrder returns the names of object in the order that jq would most likely give them. template is the object
+// memberOrder returns the names of object in the order that jq would most likely give them. original is the object
 // at the same path in the input, or nil. The first rule that applies decides:
 //
-//  1. An object that comes from the input, fromjson or from_entries keeps its recorded order.
+//  1. An object that comes from the input, fromjson or from_entries keeps the order that c.knownOrders has recorded.
 //  2. An object with exactly the names of a {...} in the filter has the order of that literal.
-//  3. The names in template come first. The others are ordered by their first occurrence in the input, then in the
-//     filter, and last alphabetically. If any name came from template, the filter takes precedence over the input.
-func (c *gojqCodec) memberOrder(object, template map[string]any) []string {
+//  3. The names in original come first. The others are ordered by their first occurrence in the input, then in the
+//     filter, and last alphabetically. If any name came from original, the filter takes precedence over the input.
+func (c *gojqCodec) memberOrder(object, original map[string]any) []string {
 	if s, ok := c.knownOrders[mapAddress(object)]; ok {
 		return s.names
 	}
-	absent := func(name string) bool { _, ok := object[name]; return !ok }
+	notInObject := func(name string) bool { _, ok := object[name]; return !ok }
 	for _, names := range c.hints.objectLiterals {
-		if len(names) == len(object) && !slices.ContainsFunc(names, absent) {
+		if len(names) == len(object) && !slices.ContainsFunc(names, notInObject) {
 			return names
 		}
 	}
-	if len(template) > 2*len(object)+64 { // Many small objects must not each cost a pass over a large template.
-		template = nil
+	if len(original) > 2*len(object)+64 { // Many small objects must not each cost a pass over a large original.
+		original = nil
 	}
-	names := slices.DeleteFunc(slices.Clone(c.knownOrders[mapAddress(template)].names), absent)
-	numFromTemplate := len(names)
+	names := slices.DeleteFunc(slices.Clone(c.knownOrders[mapAddress(original)].names), notInObject)
+	numOriginal := len(names)
 	for name := range object {
-		if _, ok := template[name]; !ok {
+		if _, ok := original[name]; !ok {
 			names = append(names, name)
 		}
 	}
-	if len(names)-numFromTemplate < 2 {
+	if len(names)-numOriginal < 2 {
 		return names
 	}
-	if c.nameRanks == nil {
-		c.nameRanks = make(map[string]int, len(c.inputNames))
+	if c.firstNameIndex == nil {
+		c.firstNameIndex = make(map[string]int, len(c.inputNames))
 	}
-	addRanks(c.nameRanks, c.inputNames, c.numRanked)
-	c.numRanked = len(c.inputNames)
-	first, second := c.nameRanks, c.hints.wordRanks
-	if numFromTemplate > 0 { // The remaining members were added by the filter, so its text is the better hint.
+	// c.inputNames lists all decoded names in input order. Index those that were added since the last call.
+	recordFirstIndexes(c.firstNameIndex, c.inputNames, c.numIndexedNames)
+	c.numIndexedNames = len(c.inputNames)
+	first, second := c.firstNameIndex, c.hints.firstWordIndex
+	if numOriginal > 0 { // The remaining members were added by the filter, so its text is the better hint.
 		first, second = second, first
 	}
-	slices.SortFunc(names[numFromTemplate:], func(a, b string) int {
-		return cmp.Or(cmp.Compare(rankOf(first, a), rankOf(first, b)), cmp.Compare(rankOf(second, a), rankOf(second, b)), strings.Compare(a, b))
+	slices.SortFunc(names[numOriginal:], func(a, b string) int {
+		return cmp.Or(cmp.Compare(firstIndexOf(first, a), firstIndexOf(first, b)),
+			cmp.Compare(firstIndexOf(second, a), firstIndexOf(second, b)), strings.Compare(a, b))
 	})
 	return names
 }
 
-// rankOf returns the rank of name. Unknown names sort last.
-func rankOf(ranks map[string]int, name string) int {
-	if i, ok := ranks[name]; ok {
+// firstIndexOf returns the index at which name first occurs. Unknown names sort last.
+func firstIndexOf(indexes map[string]int, name string) int {
+	if i, ok := indexes[name]; ok {
 		return i
 	}
 	return math.MaxInt

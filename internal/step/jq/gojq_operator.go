@@ -14,12 +14,13 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// limitedOperator returns the replacement for op, which is - * or /. The replacement computes results for ordinary
+// checkedOperator returns the replacement for op, which is - * or /. The replacement computes results for ordinary
 // numbers itself. For other operands it calls check, which aborts the filter, returns the result, or returns nil to
 // let gojq's own operator compute it.
-func limitedOperator(op gojq.Operator, check gojqFunc) gojqFunc {
+func checkedOperator(op gojq.Operator, check gojqFunc) gojqFunc {
 	code := sync.OnceValue(func() *gojq.Code {
-		code, _ := gojq.Compile(binaryQuery(callQuery("$l"), op, callQuery("$r")), gojq.WithVariables([]string{"$l", "$r"})) // This fixed query always compiles.
+		// Compile "$l op $r". This fixed query always compiles.
+		code, _ := gojq.Compile(binaryQuery(callQuery("$l"), op, callQuery("$r")), gojq.WithVariables([]string{"$l", "$r"}))
 		return code
 	})
 	return func(m *Machine, _ any, args []any) any {
@@ -48,6 +49,7 @@ func fastArithmetic(op gojq.Operator, l, r any) any {
 		isInt = isInt && math.Mod(x, y) == 0
 	}
 	switch largest := max(math.Abs(x), math.Abs(y), math.Abs(result)); {
+	// Above maxExactFloat, which is 2^53, a float64 cannot represent every integer.
 	case math.IsNaN(largest), largest >= min(maxExactFloat, math.MaxInt):
 		return nil
 	case isInt:

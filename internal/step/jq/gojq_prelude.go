@@ -13,7 +13,11 @@ const iterateFuncName, tryIterateFuncName = "_each_", "_each_or_none_"
 
 // prelude holds jq definitions that precede every filter that runs in the gojq interpreter. jq preserves the order
 // of an object's members, but gojq uses Go maps and sorts them. The prelude redefines each builtin that exposes the
-// order, so that it gets the order from the gojqCodec in $_codec.
+// order, so that it gets the order from $_codec, the gojqCodec that recorded it while decoding the input:
+//
+//   - _names lists the member names of an object in order.
+//   - _arranged records that an object has the order of the entries from which it was built.
+//   - _items_ converts an object to an array of its values, in order.
 //
 // A definition such as _add_ is an alias that keeps gojq's original builtin accessible. gojq calls _tobase64 for
 // @base64 and recurse for "..", so redefining those functions covers that syntax too. User filters cannot refer to
@@ -94,8 +98,8 @@ func rewriteIterations(q *gojq.Query) {
 	})
 }
 
-// formatForUser prints each subexpression as one short line, and undoes the changes of rewriteIterations.
-func formatForUser(parts []*gojq.Query) (texts []string) {
+// formatSubexpressions prints each subexpression as one short line, and undoes the changes of rewriteIterations.
+func formatSubexpressions(parts []*gojq.Query) (texts []string) {
 	restore := strings.NewReplacer(" | "+tryIterateFuncName+")", "[]?)", " | "+iterateFuncName+")", "[])")
 	for _, q := range parts {
 		texts = append(texts, oneLine(restore.Replace(q.String())))

@@ -18,10 +18,13 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// derivedDefinitions redefines builtins in terms of others that have limits. gojq's own definitions would bypass
-// the limits, because they do not see the shadowing definitions. Each entry must follow those that it calls. _raw_
-// is an alias that keeps gojq's original builtin accessible.
-var derivedDefinitions = []string{
+// indirectlyCheckedDefs redefines builtins in terms of others that have checks. gojq's own definitions would bypass
+// the checks, because they do not see the shadowing definitions. Each entry must follow those that it calls.
+//
+// _raw_ is an alias that keeps gojq's original builtin accessible, and _items_ converts an object to an array of its
+// values. _sized checks the size of a value, _written a path that is about to be assigned, and _search a regex search.
+// Each of these three outputs its input.
+var indirectlyCheckedDefs = []string{
 	`def input_filename: _filename($_machine);`,
 	`def _meta_: _meta($_machine);`,
 	`def add(f): [f] | add;`,
@@ -46,9 +49,9 @@ var derivedDefinitions = []string{
 	`def _check_paths_(f): path(f)? | _written($_machine) | empty;`,
 }
 
-// limitedDefinitions returns one query for each shadowed builtin, whose last definition replaces that builtin. It
+// checkedDefinitions returns one query for each shadowed builtin, whose last definition replaces that builtin. It
 // also returns the options that register the Go functions which these definitions call.
-var limitedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []gojq.CompilerOption) {
+var checkedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []gojq.CompilerOption) {
 	register := func(name string, f gojqFunc) {
 		options = append(options, gojq.WithFunction(name, 1, 3, func(v any, args []any) any {
 			return f(args[len(args)-1].(*Machine), v, args[:len(args)-1])
@@ -68,12 +71,14 @@ var limitedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []g
 			if name == "setpath" { // Evaluate the last argument first, as gojq does for functions written in Go.
 				head = "(a; b): b as $b | a as $a |"
 			}
+			// Define the builtin to call its check first. A check that computes the result itself returns it in an array, which
+			// becomes $own. Otherwise it returns null, and the original builtin runs.
 			texts = append(texts, fmt.Sprintf(
 				"def _raw_%[1]s: %[2]s%[1]s; def %[2]s%[3]s _limit%[4]d(%[5]s$_machine) as $own | if $own then $own[0] else _raw_%[6]s end;",
 				strings.ReplaceAll(params, "$", ""), name, head, i, args, params))
 		}
 	}
-	for _, text := range append(texts, derivedDefinitions...) {
+	for _, text := range append(texts, indirectlyCheckedDefs...) {
 		q, err := gojq.Parse(text + ".")
 		if err != nil {
 			panic(err)
@@ -94,11 +99,11 @@ func rewriteWithLimits(q *gojq.Query) (*gojq.Query, []gojq.CompilerOption) {
 		}
 	}
 	walkSyntax(q, markUsed)
-	defs, options := limitedDefinitions()
-	for _, r := range slices.Backward(defs) {
-		if last := r.FuncDefs[len(r.FuncDefs)-1]; used[fmt.Sprint(last.Name, "/", len(last.Args))] {
-			walkSyntax(r, markUsed)
-			q.FuncDefs = slices.Concat(r.FuncDefs, q.FuncDefs)
+	defs, options := checkedDefinitions()
+	for _, def := range slices.Backward(defs) {
+		if last := def.FuncDefs[len(def.FuncDefs)-1]; used[fmt.Sprint(last.Name, "/", len(last.Args))] {
+			walkSyntax(def, markUsed)
+			q.FuncDefs = slices.Concat(def.FuncDefs, q.FuncDefs)
 		}
 	}
 	return q, slices.Clip(options)
@@ -125,7 +130,7 @@ func copyWithLimits(v reflect.Value) reflect.Value {
 	case *gojq.Query:
 		defs := node.FuncDefs
 		node.FuncDefs = nil
-		*node = *limitOperator(*node)
+		*node = *withOperatorCheck(*node)
 		node.FuncDefs = defs
 	case *gojq.Term:
 		if check := constantRegexCheck(node.Func); check != nil {
@@ -134,7 +139,7 @@ func copyWithLimits(v reflect.Value) reflect.Value {
 		}
 	case *gojq.Index:
 		if indexNeedsCheck(node) {
-			node.Start = binaryQuery(node.Start, gojq.OpPipe, internalCall("_subscript"))
+			node.Start = binaryQuery(node.Start, gojq.OpPipe, internalCall("_subscript")) // limits the size of an array used as an index
 		}
 	}
 	return node
@@ -143,12 +148,13 @@ func copyWithLimits(v reflect.Value) reflect.Value {
 // constantRegexCheck returns the check for a call of a regex builtin whose arguments are all constant, and nil for
 // any other call. Running that check before the call is faster than shadowing the builtin.
 func constantRegexCheck(f *gojq.Func) *gojq.Query {
-	if f == nil || !takesPattern(f) {
+	if f == nil || !takesRegex(f) {
 		return nil
 	}
 	flags := ""
 	for i, arg := range f.Args {
 		text, isConstant := constantString(arg)
+		// A long replacement string could take more memory for each match than the check allows for.
 		if !isConstant || i > 0 && len(text) > bytesPerMatchGroup {
 			return nil
 		}
@@ -168,11 +174,11 @@ func indexNeedsCheck(x *gojq.Index) bool {
 		return false
 	}
 	t := bareTerm(x.Start, gojq.TermTypeNumber)
-	return t == nil || len(t.Number) > 2
+	return t == nil || len(t.Number) > 2 // An index of up to two digits is harmless.
 }
 
-// limitOperator returns q with its outermost operator replaced by a checked version, if it needs one.
-func limitOperator(q gojq.Query) *gojq.Query {
+// withOperatorCheck returns q with its outermost operator replaced by a checked version, if it needs one.
+func withOperatorCheck(q gojq.Query) *gojq.Query {
 	zero := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: "0"}}
 	switch q.Op {
 	case gojq.OpEq, gojq.OpNe:
@@ -182,7 +188,7 @@ func limitOperator(q gojq.Query) *gojq.Query {
 	case gojq.OpLt, gojq.OpLe, gojq.OpGt, gojq.OpGe:
 		return binaryQuery(internalCall("_order", q.Left, q.Right), q.Op, zero)
 	case gojq.OpMul:
-		return internalCall("_times", q.Left, q.Right)
+		return internalCall("_times", q.Left, q.Right) // the checked *; _minus and _over are the checked - and /
 	case gojq.OpSub:
 		if bareTerm(q.Right, gojq.TermTypeNumber) == nil {
 			return internalCall("_minus", q.Left, q.Right)
@@ -193,19 +199,19 @@ func limitOperator(q gojq.Query) *gojq.Query {
 		}
 	case gojq.OpUpdateSub, gojq.OpUpdateMul, gojq.OpUpdateDiv:
 		old := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeIdentity}}
-		update := limitOperator(*binaryQuery(old, compoundOperators[q.Op], callQuery("$_operand")))
-		bound := binaryQuery(q.Right, gojq.OpPipe, limitAssignment(binaryQuery(q.Left, gojq.OpModify, update)))
+		update := withOperatorCheck(*binaryQuery(old, compoundOperators[q.Op], callQuery("$_operand")))
+		bound := binaryQuery(q.Right, gojq.OpPipe, withAssignmentCheck(binaryQuery(q.Left, gojq.OpModify, update)))
 		bound.Patterns = []*gojq.Pattern{{Name: "$_operand"}}
 		return parenQuery(bound)
 	case gojq.OpAssign, gojq.OpModify, gojq.OpUpdateAdd, gojq.OpUpdateMod, gojq.OpUpdateAlt:
-		return limitAssignment(&q)
+		return withAssignmentCheck(&q)
 	}
 	return &q
 }
 
-// limitAssignment adds a check of the paths that an assignment writes. It omits the check if the syntax shows that
+// withAssignmentCheck adds a check of the paths that an assignment writes. It omits the check if the syntax shows that
 // the paths are short and have small indexes.
-func limitAssignment(q *gojq.Query) *gojq.Query {
+func withAssignmentCheck(q *gojq.Query) *gojq.Query {
 	if t := bareTerm(q.Left, gojq.TermTypeIndex); t != nil && indexNeedsCheck(t.Index) { // The common .[$key] is checked as the index is evaluated.
 		t.Index.Start = binaryQuery(t.Index.Start, gojq.OpPipe, internalCall("_written"))
 		return q

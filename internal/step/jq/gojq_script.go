@@ -26,9 +26,9 @@ const (
 // filter when the closures meet an error or an unusual case. All Machines of a Program share its scripts.
 type gojqScript struct {
 	query           *gojq.Query
-	hints           *orderHints
-	inputFields     []string // the only members that it reads from an input object; nil if unknown
-	hasDynamicRegex bool     // it computes a regular expression at run time
+	hints           *orderHints // what the filter's text suggests about the order of object members
+	inputFields     []string    // the only members that it reads from an input object; nil if unknown
+	hasDynamicRegex bool        // it computes a regular expression at run time
 
 	code             atomic.Pointer[gojq.Code]
 	workSinceCompile atomic.Int64 // counted only if hasDynamicRegex is set
@@ -39,7 +39,7 @@ func newGojqScript(q *gojq.Query, h *orderHints) (*gojqScript, error) {
 	s := &gojqScript{query: q, hints: h, inputFields: fieldsRead(q)}
 	s.code.Store(code)
 	walkSyntax(q, func(node any) {
-		if f, ok := node.(*gojq.Func); ok && takesPattern(f) {
+		if f, ok := node.(*gojq.Func); ok && takesRegex(f) {
 			_, isConstant := constantString(f.Args[0])
 			s.hasDynamicRegex = s.hasDynamicRegex || !isConstant
 		}
@@ -51,6 +51,8 @@ func newGojqScript(q *gojq.Query, h *orderHints) (*gojqScript, error) {
 func fieldsRead(q *gojq.Query) []string {
 	r := readAnalyzer{Reads{Known: true, Fields: []string{}}}
 	r.checkConstructs(q)
+	// Known means that q depends only on r.Fields. Merges means that q may merge objects, and the order of the resulting
+	// members depends on the entire input.
 	if r.visitQuery(q); !r.Known || r.Merges {
 		return nil
 	}
@@ -67,14 +69,14 @@ func (s *gojqScript) recordWork(work int) {
 	}
 }
 
-// errLossyOutput stops a subexpression whose output, such as NaN, cannot be passed to compiled code as JSON text.
-var errLossyOutput = errors.New("the whole filter must run in gojq")
+// errInexactOutput stops a subexpression whose output, such as NaN, cannot be passed to compiled code as JSON text.
+var errInexactOutput = errors.New("the whole filter must run in gojq")
 
 // run evaluates the script on one input, and pushes the outputs on m's stack. isSubexpr is set if compiled code
 // will process them further, in which case they count against the limits of compiled code. A panic, whether from a
 // resource limit or a bug in gojq, is returned as an error.
 func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
-	steps := m.guard.steps
+	steps := m.guard.steps // The guard counts each instruction of gojq as a step.
 	defer func() {
 		if s.hasDynamicRegex {
 			s.recordWork(int(m.guard.steps-steps) + len(in.text))
@@ -105,14 +107,15 @@ func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
 		out := in
 		if !isSameValue(v, c.root) {
 			start := len(m.scratch)
-			c.maxEncodedLen, c.lossy = start+min(remaining, math.MaxInt-start), false
+			c.maxEncodedLen, c.encodedInexactly = start+min(remaining, math.MaxInt-start), false
 			if m.scratch, err = c.encode(m.scratch, v, c.root, 0); errors.Is(err, errTooLong) {
 				return m.outputLimitError()
 			} else if err != nil {
 				return err
-			} else if isSubexpr && c.lossy {
-				return errLossyOutput
+			} else if isSubexpr && c.encodedInexactly {
+				return errInexactOutput
 			}
+			// The flag tells later arithmetic that an integer in this text may have been a float in gojq.
 			out = Value{m.scratch[start:], flagMaybeFloat}
 		}
 		if remaining -= len(out.text) + 1; remaining < 0 || isSubexpr && len(m.stack) >= maxStackValues {

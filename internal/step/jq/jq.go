@@ -16,7 +16,8 @@ package jq
 import "slices"
 
 const (
-	// defaultMaxOutputBytes limits the total size of a Run's outputs when the caller sets no limit.
+	// defaultMaxOutputBytes limits the total size of a Run's outputs when the caller sets no limit. A Run is one call of
+	// Machine.Run, which evaluates one filter on one line.
 	defaultMaxOutputBytes = 64 << 20
 	// maxOutputs limits the number of outputs of a filter for one line. Each costs 32 bytes in addition to its text.
 	maxOutputs = 1_000_000
@@ -41,12 +42,12 @@ const (
 // A Program is a list of compiled filters that run over the same lines, so that each line is scanned only once. A
 // Program is safe for concurrent use: each goroutine runs it through a Machine of its own.
 type Program struct {
-	filters  []compiledFilter
-	rootPath pathNode // the trie of constant paths, such as .user.id, that the filters read
-	numPaths int      // the number of trie nodes below rootPath
-	numSlots int      // the number of slots that a Machine needs for variables and operands
+	filters      []compiledFilter
+	rootPath     pathNode // the trie of constant paths, such as .user.id, that the filters read
+	numPaths     int      // the number of trie nodes below rootPath
+	numRegisters int      // the number of registers that a Machine needs for variables and operands
 
-	watchedFields []*watchedField // the fields that Missing reports on
+	watchedFields []*watchedField // the fields that are checked for misspellings; see WatchFields
 	warnings      warningLog
 }
 
@@ -67,27 +68,28 @@ func Compile(filters ...string) (*Program, error) {
 			syntaxErr.Filter = i
 			return nil, syntaxErr
 		}
-		rewriteIterations(q)
+		rewriteIterations(q) // replaces .[] with a call that preserves the order of object members
 		c := compiler{program: p, hints: newOrderHints(text, q)}
 		fallback, err := newGojqScript(q, c.hints)
 		if err != nil {
 			return nil, &SyntaxError{Filter: i, Text: err.Error()}
 		}
-		compiled := c.compileNative(q, &p.rootPath)
-		if c.needsEnclosingInGojq {
+		compiled := c.compileToClosure(q, &p.rootPath)
+		// Some subexpression can neither be compiled nor run in gojq on its own, so gojq must run the entire filter.
+		if c.parentNeedsGojq {
 			compiled = nil
 		}
 		parts := []string{oneLine(text)}
 		if compiled != nil {
-			parts = formatForUser(c.interpretedParts)
+			parts = formatSubexpressions(c.interpretedParts)
 		}
 		p.filters = append(p.filters, compiledFilter{compiled, fallback, text, parts})
 	}
 	return p, nil
 }
 
-// Interpreted returns the subexpressions that could not be compiled and so run in the slower gojq. Each is
-// formatted as one short line.
+// Interpreted lists the interpreted subexpressions: those that could not be compiled and so run in the slower gojq.
+// Each is formatted as one short line.
 func (p *Program) Interpreted() (parts []string) {
 	for _, f := range p.filters {
 		for _, part := range f.interpretedParts {

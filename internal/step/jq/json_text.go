@@ -27,7 +27,9 @@ func skipString(b []byte, i int) int {
 		// Skip eight bytes at a time up to the next quote or backslash.
 		for ; i+8 <= len(b); i += 8 {
 			w := binary.LittleEndian.Uint64(b[i : i+8])
-			if found := specialByteMask(w) &^ w; found != 0 {
+			// The mask has the high bit set for the first quote, backslash, control or non-ASCII byte. Clearing the bits of w
+			// excludes the non-ASCII bytes, and the trailing zeros then give the byte's index.
+			if found := nonPlainByteMask(w) &^ w; found != 0 {
 				i += bits.TrailingZeros64(found) >> 3
 				break
 			}
@@ -94,13 +96,13 @@ func closeContainer(b []byte, bracket byte) []byte {
 	return append(b, bracket)
 }
 
-// appendNormal appends the JSON text b in normal form.
-func appendNormal(dst, b []byte) []byte {
-	start, quoted := 0, false // b[start:i] has yet to be copied
+// appendNormalized appends the JSON text b in normal form.
+func appendNormalized(dst, b []byte) []byte {
+	start, inString := 0, false // b[start:i] has yet to be copied
 	for i := 0; i < len(b); {
-		if quoted && i+8 <= len(b) {
+		if inString && i+8 <= len(b) {
 			w := loadWord(b[i : i+8])
-			n := bits.TrailingZeros64(specialByteMask(w)&^w) >> 3
+			n := bits.TrailingZeros64(nonPlainByteMask(w)&^w) >> 3
 			if i += n; n == 8 {
 				continue
 			}
@@ -117,12 +119,12 @@ func appendNormal(dst, b []byte) []byte {
 			start = i
 		case c == '\\':
 			i += 2
-		case c <= ' ' && !quoted:
+		case c <= ' ' && !inString:
 			dst = append(dst, b[start:i]...)
 			i++
 			start = i
 		default:
-			quoted = quoted != (c == '"')
+			inString = inString != (c == '"')
 			i++
 		}
 	}
@@ -171,6 +173,7 @@ func unescape(s []byte) (r rune, size int) {
 
 func parseHex(digits []byte) (r rune) {
 	for _, c := range digits {
+		// The low four bits are the value of a digit. A letter has bit 6 set, and needs 9 more.
 		r = r<<4 | rune(c&15+c>>6*9)
 	}
 	return r
@@ -179,7 +182,7 @@ func parseHex(digits []byte) (r rune) {
 // isPlainASCII reports whether s is ASCII that needs no escaping.
 func isPlainASCII(s []byte) bool {
 	for ; len(s) >= 8; s = s[8:] {
-		if w := loadWord(s); specialByteMask(w)|w&highBits != 0 {
+		if w := loadWord(s); nonPlainByteMask(w)|w&highBits != 0 {
 			return false
 		}
 	}
@@ -230,6 +233,7 @@ func appendEscapeSequence(dst []byte, c byte) []byte {
 	case '"', '\\':
 		return append(dst, '\\', c)
 	case '\b', '\t', '\n', '\f', '\r':
+		// The string is indexed from \b. Its space stands for \v, which has no short escape.
 		return append(dst, '\\', "btn fr"[c-'\b'])
 	}
 	return append(dst, '\\', 'u', '0', '0', digits[c>>4], digits[c&15])

@@ -24,35 +24,35 @@ type Machine struct {
 	program        *Program
 	maxOutputBytes int
 
-	source          Source
-	scanner         scanner
-	document        Value // the loaded line
-	codec           gojqCodec
-	guard           resourceGuard
-	patternCache    map[[2]string]*pattern.Pattern // patterns of gojq's searches, by text and flags
-	regexCache      regexCache
-	lastBrokenDown  cachedBrokenDown // the latest result of gmtime or strptime
-	fromJSONScanner *scanner         // created by the first call of fromjson
+	lineSource         LineSource // supplies input_filename and $meta; may be nil
+	scanner            scanner
+	document           Value                          // the loaded line
+	codec              gojqCodec                      // converts between JSON text and gojq's values
+	guard              resourceGuard                  // stops a Run when its context ends or it uses too much memory
+	patternCache       map[[2]string]*pattern.Pattern // patterns of gojq's searches, by text and flags
+	regexCache         regexCache
+	lastBrokenDownTime brokenDownTimeCache // the latest array of time parts from gmtime or strptime
+	fromJSONScanner    *scanner            // created by the first call of fromjson
 
 	// These fields support warnings about likely mistakes in a filter.
 	currentFilter     int             // the index of the filter of the latest Run
 	numericTextCount  uint            // how often a string that looks like a number was compared
-	orderedMixedTypes bool            // see OrderedMixedTypes
-	unseenFields      []*watchedField // the watched fields that no line has had so far
-	pathMissed        []bool          // by pathNode.index: compiled code read the path and it was missing
+	orderedMixedTypes bool            // the latest Run ordered a number against a value of another type
+	unseenFields      []*watchedField // the possibly misspelled fields: filters read them, but no line has had them so far
+	pathWasMissing    []bool          // by pathNode.index: compiled code read this constant path, such as .a.b, and it was missing
 
 	// The remaining fields are the state of compiled code.
-	scratch       []byte       // the text of values built since Load; append-only, so they stay valid
-	maxScratchLen int          // the length of scratch beyond which this Run falls back
-	scanBudget    int64        // the bytes that this Run may still scan
-	stack         []Value      // the outputs of the expressions that are being evaluated
-	members       []member     // the members of the objects that are being changed
-	sortItems     []keyedValue // the items of the arrays that are being sorted
-	slots         []Value      // the values of variables and operands
-	needsFallback bool         // compiled code cannot finish this Run, so gojq must redo it
+	scratch       []byte     // the text of values built since Load; append-only, so they stay valid
+	maxScratchLen int        // the length of scratch beyond which this Run falls back
+	scanBudget    int64      // the bytes that this Run may still scan
+	stack         []Value    // the outputs of the expressions that are being evaluated
+	members       []member   // the members of the objects that are being changed
+	sortItems     []sortItem // the items of the arrays that are being sorted
+	registers     []Value    // the values of variables and operands
+	needsFallback bool       // compiled code cannot finish this Run, so gojq must redo it
 
-	variableBudget int            // the bytes of variables that this Run may still decode for gojq
-	arrayCursors   [4]arrayCursor // recent positions in arrays; valid until the next Load
+	variableDecodeBudget int            // the bytes of variables that this Run may still decode for gojq
+	arrayCursors         [4]arrayCursor // recent positions in arrays; valid until the next Load
 }
 
 // NewMachine returns a Machine that runs p. A Run fails when its outputs exceed maxOutputBytes; 0 means 64 MiB.
@@ -63,9 +63,9 @@ func (p *Program) NewMachine(maxOutputBytes int) *Machine {
 		scanner:        scanner{spans: make([]span, p.numPaths+1)},
 		guard:          resourceGuard{maxGrowthBytes: maxHeapGrowthBytes},
 		document:       nullValue,
-		slots:          make([]Value, p.numSlots),
+		registers:      make([]Value, p.numRegisters),
 		unseenFields:   slices.Clone(p.watchedFields),
-		pathMissed:     make([]bool, p.numPaths+1),
+		pathWasMissing: make([]bool, p.numPaths+1),
 	}
 }
 
@@ -94,18 +94,19 @@ func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 	if !m.needsFallback {
 		m.maxScratchLen = len(m.scratch) + maxScratchBytes + 4*len(m.document.text)
 		m.scanBudget = maxScanBytes + scanBytesPerLineByte*int64(len(m.document.text))
-		m.variableBudget = maxVariableDecodeBytes + 2*len(m.document.text)
+		m.variableDecodeBudget = maxVariableDecodeBytes + 2*len(m.document.text)
 		f.compiled.pushOutputs(m, m.document)
 	}
+	// Count this line for each field that it lacks, and stop checking the fields that it has.
 	if len(m.unseenFields) > 0 && m.document.Kind() == Object {
-		m.unseenFields = slices.DeleteFunc(m.unseenFields, m.updateFieldCount)
+		m.unseenFields = slices.DeleteFunc(m.unseenFields, m.countMissingField)
 	}
 	if m.guard.err != nil {
 		return nil, m.guard.err
 	}
 	if m.needsFallback {
 		m.stack = m.stack[:0]
-		if err := f.fallback.run(m, m.document, false); err != nil {
+		if err := f.fallback.run(m, m.document, false); err != nil { // false: the entire filter, not a subexpression
 			return nil, err
 		}
 	}
@@ -123,16 +124,16 @@ func (m *Machine) outputLimitError() error {
 	return fmt.Errorf("the output exceeds %d bytes", m.maxOutputBytes)
 }
 
-// fallBack requests that gojq rerun the filter. It returns the absent Value, which means "no output" and so ends
-// the enclosing expressions.
+// fallBack requests that gojq rerun the filter. It returns the zero Value, called absent, which means "no output" and
+// so ends the enclosing expressions.
 func (m *Machine) fallBack() Value {
 	m.needsFallback = true
 	return Value{}
 }
 
-// chargeScan deducts the length of v from the scan budget, and requests a fallback once the budget is exhausted.
+// chargeScanBudget deducts the length of v from the scan budget, and requests a fallback once the budget is exhausted.
 // Compiled code calls it where it reads text that gojq, with its decoded values, would not have to read.
-func (m *Machine) chargeScan(v Value) {
+func (m *Machine) chargeScanBudget(v Value) {
 	if m.scanBudget -= int64(len(v.text)); m.scanBudget < 0 {
 		m.needsFallback = true
 	}
@@ -149,21 +150,21 @@ func (m *Machine) push(v Value) {
 
 // canContinue counts one iteration of a loop in compiled code. It returns false once a fallback was requested, the
 // context has ended or the memory limit is exceeded.
-func (m *Machine) canContinue() bool { return !m.needsFallback && m.guard.step() }
+func (m *Machine) canContinue() bool { return !m.needsFallback && m.guard.countStep() }
 
 // writeValue appends v to scratch in normal form, as jq -c prints it. Once scratch is over its limit, writeValue
 // does nothing, and finishValue requests the fallback.
 func (m *Machine) writeValue(v Value) {
 	if len(m.scratch) <= m.maxScratchLen && !v.isAbsent() {
-		m.scratch = v.appendNormal(m.scratch)
+		m.scratch = v.appendNormalized(m.scratch)
 	}
 }
 
 // finishValue returns the text written to scratch since start as a Value. It requests a fallback if scratch is over
 // its limit.
-func (m *Machine) finishValue(start int, f valueFlags) Value {
+func (m *Machine) finishValue(start int, flags valueFlags) Value {
 	if len(m.scratch) > m.maxScratchLen {
 		return m.fallBack()
 	}
-	return Value{m.scratch[start:], f}
+	return Value{m.scratch[start:], flags}
 }

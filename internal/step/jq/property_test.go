@@ -209,13 +209,13 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 				got := []string{fmt.Sprint("fails: ", err)}
 				if err == nil {
 					got = got[:0]
-					if succeeded++; m.codec.source == nil { // The codec has decoded nothing, so gojq did not run.
+					if succeeded++; m.codec.inputText == nil { // The codec has decoded nothing, so gojq did not run.
 						withoutGojq++
 					}
 				}
 				for _, v := range outputs {
 					got = append(got, marshal(mustDecodeJSON(t, v.AppendJSON(nil))))
-					if text := v.AppendJSON(nil); v.flags&flagVerbatim == 0 && !bytes.Equal(text, appendNormal(nil, text)) {
+					if text := v.AppendJSON(nil); v.flags&flagVerbatim == 0 && !bytes.Equal(text, appendNormalized(nil, text)) {
 						t.Fatalf("seed %d: %s on %s: %s is not in normal form", seed, q, line, text)
 					}
 				}
@@ -224,7 +224,7 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 					// An empty codec sorts members alphabetically, as plain gojq does. If the filter needs that sorting and then gives
 					// the expected result, only the member order differed.
 					sorter := &gojqCodec{hints: &orderHints{}, knownOrders: map[uintptr]orderedObject{}}
-					if sorted := runPlainGojq(t, p.filters[1].fallback.code.Load(), line, sorter, m); sorter.nameRanks != nil && slices.Equal(sorted, want) {
+					if sorted := runPlainGojq(t, p.filters[1].fallback.code.Load(), line, sorter, m); sorter.firstNameIndex != nil && slices.Equal(sorted, want) {
 						orderDiffs++
 						continue
 					}

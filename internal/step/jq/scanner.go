@@ -49,7 +49,7 @@ type scanner struct {
 	flags   valueFlags // whether the line has whitespace or unnecessary escapes
 	tooDeep bool       // the error is that maxNestingDepth was exceeded
 
-	predictions [numPredictions]keyPrediction
+	predictions [numPredictions]keyPrediction // indexed by a hash of a member's position in the line
 }
 
 // A keyPrediction caches the text before a member's value, such as `"status":`, from the same position in an
@@ -86,6 +86,7 @@ func (s *scanner) scan(line []byte, root *pathNode) (Value, error) {
 	if end < 0 {
 		return nullValue, s.syntaxError(line, ^end)
 	}
+	// flagVerbatim marks the unchanged line, which is output exactly as it was received.
 	document := Value{b[start:end], s.flags | flagVerbatim}
 	if i := s.scanWhitespace(b, end); i < len(line) {
 		return nullValue, s.syntaxError(line, i)
@@ -122,16 +123,16 @@ func (s *scanner) scanWhitespace(b []byte, i int) int {
 	return i
 }
 
-// scanValue reads any value. path is its node in the trie, or nil. The members of an object use the predictions
-// from predIndex on.
-func (s *scanner) scanValue(b []byte, i int, path *pathNode, depth int, predIndex uint) int {
+// scanValue reads any value. path is its node in the trie, or nil. If the value is an object, its first member uses
+// the entry of s.predictions at predictionIndex, and each further member the next entry.
+func (s *scanner) scanValue(b []byte, i int, path *pathNode, depth int, predictionIndex uint) int {
 	switch b[i] {
 	case '"':
 		return s.scanString(b, i+1)
 	case '{':
-		return s.scanObject(b, i+1, path, depth+1, predIndex)
+		return s.scanObject(b, i+1, path, depth+1, predictionIndex)
 	case '[':
-		return s.scanArray(b, i+1, depth+1, predIndex)
+		return s.scanArray(b, i+1, depth+1, predictionIndex)
 	case 't':
 		return scanKeyword(b, i, "true")
 	case 'f':
@@ -144,7 +145,7 @@ func (s *scanner) scanValue(b []byte, i int, path *pathNode, depth int, predInde
 
 // scanObject reads an object, starting after its opening brace. It is the hot loop, so it reads predicted names,
 // short plain strings and integers without function calls.
-func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predIndex uint) int {
+func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predictionIndex uint) int {
 	if depth > maxNestingDepth {
 		s.tooDeep = true
 		return ^i
@@ -152,8 +153,9 @@ func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predInd
 	if i = s.scanWhitespace(b, i); b[i] == '}' {
 		return i + 1
 	}
-	for ; ; predIndex++ {
-		pred, next := &s.predictions[predIndex%numPredictions], b[i:i+16]
+	for ; ; predictionIndex++ {
+		pred, next := &s.predictions[predictionIndex%numPredictions], b[i:i+16]
+		// Skip the name if the next 16 bytes start with the predicted text, and the prediction is for the same object path.
 		if (loadWord(next)^pred.words[0])&pred.masks[0]|(loadWord(next[8:])^pred.words[1])&pred.masks[1] == 0 && pred.parent == path && pred.size > 0 {
 			i += pred.size
 			s.flags |= pred.flags
@@ -174,7 +176,8 @@ func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predInd
 			}
 		default:
 			start = s.scanWhitespace(b, i)
-			i = s.scanValue(b, start, child, depth, predIndex*29+131) // an arbitrary index, unlikely to collide with others
+			// A nested value gets an arbitrary range of predictions, unlikely to collide with others.
+			i = s.scanValue(b, start, child, depth, predictionIndex*29+131)
 		}
 		if i < 0 {
 			return i
@@ -198,18 +201,18 @@ func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predInd
 func (s *scanner) scanKey(b []byte, start int, path *pathNode, pred *keyPrediction) int {
 	savedFlags := s.flags
 	s.flags = 0
-	open := s.scanWhitespace(b, start)
-	if b[open] != '"' {
-		return ^open
+	openQuote := s.scanWhitespace(b, start)
+	if b[openQuote] != '"' {
+		return ^openQuote
 	}
-	i := plainTextEnd(b, open+1)
-	name := b[open+1 : i]
+	i := plainTextEnd(b, openQuote+1)
+	name := b[openQuote+1 : i]
 	if b[i] == '"' {
 		i++
 	} else if i = s.scanString(b, i); i < 0 {
 		return i
 	} else if path != nil {
-		s.nameBuf = appendUnescaped(s.nameBuf[:0], b[open+1:i-1])
+		s.nameBuf = appendUnescaped(s.nameBuf[:0], b[openQuote+1:i-1])
 		name = s.nameBuf
 	}
 	if i = s.scanWhitespace(b, i); b[i] != ':' {
@@ -229,7 +232,7 @@ func (s *scanner) scanKey(b []byte, start int, path *pathNode, pred *keyPredicti
 	return i
 }
 
-func (s *scanner) scanArray(b []byte, i, depth int, predIndex uint) int {
+func (s *scanner) scanArray(b []byte, i, depth int, predictionIndex uint) int {
 	if depth > maxNestingDepth {
 		s.tooDeep = true
 		return ^i
@@ -238,7 +241,7 @@ func (s *scanner) scanArray(b []byte, i, depth int, predIndex uint) int {
 		return i + 1
 	}
 	for {
-		if i = s.scanValue(b, i, nil, depth, predIndex); i < 0 {
+		if i = s.scanValue(b, i, nil, depth, predictionIndex); i < 0 {
 			return i
 		}
 		if i = s.scanWhitespace(b, i); b[i] == ']' {
@@ -252,16 +255,17 @@ func (s *scanner) scanArray(b []byte, i, depth int, predIndex uint) int {
 
 func loadWord(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
 
-// specialByteMask sets the high bit of the first byte in w that is a quote, a backslash, a control character or not
-// ASCII. Flipping bit 1 maps the quote to 0x20, next to the control characters, so one subtraction finds both.
-func specialByteMask(w uint64) uint64 {
+// nonPlainByteMask sets the high bit of the first byte in w that is not plain text: a quote, a backslash, a control
+// character or a non-ASCII byte. Flipping bit 1 maps the quote to 0x20, next to the control characters, so one
+// subtraction finds both.
+func nonPlainByteMask(w uint64) uint64 {
 	return (((w ^ 2*lowBits) - 0x21*lowBits) | ((w ^ '\\'*lowBits) - lowBits)) & highBits
 }
 
-// plainTextEnd returns the offset of the first byte that specialByteMask flags, but examines at most 32 bytes.
+// plainTextEnd returns the offset of the first byte that nonPlainByteMask flags, but examines at most 32 bytes.
 func plainTextEnd(b []byte, i int) int {
 	for end := i + 32; i < end; i += 8 {
-		if found := specialByteMask(binary.LittleEndian.Uint64(b[i : i+8])); found != 0 {
+		if found := nonPlainByteMask(binary.LittleEndian.Uint64(b[i : i+8])); found != 0 {
 			return i + bits.TrailingZeros64(found)>>3
 		}
 	}
@@ -274,13 +278,13 @@ func (s *scanner) scanString(b []byte, i int) int {
 	for start, plainWords := i, 0; ; {
 		w := loadWord(b[i : i+8])
 		seen |= w
-		found := specialByteMask(w) &^ w
+		found := nonPlainByteMask(w) &^ w // Clearing the bits of w excludes non-ASCII bytes.
 		if found == 0 {
 			i += 8
 			for plainWords++; plainWords > 3; i += 32 { // In a long run of plain text, read four words at a time.
 				next := b[i : i+32]
 				w0, w1, w2, w3 := loadWord(next), loadWord(next[8:]), loadWord(next[16:]), loadWord(next[24:])
-				if seen |= w0 | w1 | w2 | w3; specialByteMask(w0)&^w0|specialByteMask(w1)&^w1|specialByteMask(w2)&^w2|specialByteMask(w3)&^w3 != 0 {
+				if seen |= w0 | w1 | w2 | w3; nonPlainByteMask(w0)&^w0|nonPlainByteMask(w1)&^w1|nonPlainByteMask(w2)&^w2|nonPlainByteMask(w3)&^w3 != 0 {
 					plainWords = 0
 					break
 				}
@@ -380,6 +384,7 @@ func scanFraction(b []byte, i int) int {
 func digitsEnd(b []byte, i int) int {
 	for ; ; i += 8 {
 		w := loadWord(b[i : i+8])
+		// XOR maps the digits to 0 through 9, and adding 0x76 sets the high bit of any larger byte.
 		if found := (((w ^ '0'*lowBits) + 0x76*lowBits) | w) & highBits; found != 0 {
 			return i + bits.TrailingZeros64(found)>>3
 		}

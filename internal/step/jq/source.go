@@ -13,22 +13,23 @@ import (
 // metaFuncName is the internal function whose output is bound to $meta.
 const metaFuncName = "_meta_"
 
-// A Source describes the origin of the line that a Machine has loaded.
-type Source interface {
+// A LineSource describes where the line that a Machine has loaded came from.
+type LineSource interface {
 	// Filename returns the name of the file that the line came from, or "".
 	Filename() string
 	// AppendMeta appends the value of $meta, a JSON object.
 	AppendMeta(dst []byte) []byte
 }
 
-// Uses reports whether filters use input_filename and $meta.
-type Uses struct{ Filename, Meta bool }
+// SourceUsage records whether filters use input_filename and $meta.
+type SourceUsage struct{ Filename, Meta bool }
 
-// Uses reports which information the filters of p need from their Source.
-func (p *Program) Uses() (u Uses) {
+// SourceUsage reports which information the filters of p need from their LineSource.
+func (p *Program) SourceUsage() (u SourceUsage) {
 	for _, f := range p.filters {
 		defined := false
 		called := false
+		// f.fallback is the filter's form for gojq, which holds its syntax tree.
 		walkSyntax(f.fallback.query, func(node any) {
 			switch node := node.(type) {
 			case *gojq.FuncDef:
@@ -43,8 +44,8 @@ func (p *Program) Uses() (u Uses) {
 	return u
 }
 
-// SetSource sets the Source of m. Without one, input_filename and $meta are null.
-func (m *Machine) SetSource(s Source) { m.source = s }
+// SetSource sets the LineSource of m. Without one, input_filename and $meta are null.
+func (m *Machine) SetSource(s LineSource) { m.lineSource = s }
 
 // resolveNames checks that all names in a filter are defined. If the filter uses $meta without binding it,
 // resolveNames returns the filter with the binding added.
@@ -69,30 +70,32 @@ func inputFilename(m *Machine, _ Value) Value {
 	if name, ok := m.filename().(string); ok {
 		start := len(m.scratch)
 		m.scratch = appendQuoted(m.scratch, name)
-		return m.finishValue(start, 0)
+		return m.finishValue(start, 0) // the text written since start, with no valueFlags
 	}
 	return nullValue
 }
 
 // filename implements input_filename for gojq. It returns a string or nil.
 func (m *Machine) filename() any {
-	if m.source != nil {
-		if name := m.source.Filename(); name != "" {
+	if m.lineSource != nil {
+		if name := m.lineSource.Filename(); name != "" {
 			return strings.ToValidUTF8(name, "\uFFFD")
 		}
 	}
 	return nil
 }
 
-// metaBuiltin returns the value of $meta. It ignores the limit of the scratch buffer: it runs at the start of a
-// filter, and the size limit of record headers already bounds its text.
+// metaBuiltin returns the value of $meta. Like all computed values, it is written to the Machine's scratch buffer, but
+// regardless of that buffer's size limit: metaBuiltin runs at the start of a filter, and the size limit of record
+// headers already bounds its text.
 func metaBuiltin(m *Machine, _ Value) Value {
 	start := len(m.scratch)
-	if m.source != nil {
-		m.scratch = m.source.AppendMeta(m.scratch)
+	if m.lineSource != nil {
+		m.scratch = m.lineSource.AppendMeta(m.scratch)
 	}
 	if !isJSON(m.scratch[start:]) {
 		return nullValue
 	}
+	// The text comes from the caller, so it may have whitespace and unnecessary escapes.
 	return Value{m.scratch[start:], flagWhitespace | flagExtraEscapes}
 }

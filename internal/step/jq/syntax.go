@@ -43,8 +43,8 @@ var unavailableBuiltins = func() map[string]string {
 	return reasons
 }()
 
-// takesPattern reports whether the first argument of a builtin is a regular expression.
-func takesPattern(f *gojq.Func) bool {
+// takesRegex reports whether the first argument of a builtin is a regular expression.
+func takesRegex(f *gojq.Func) bool {
 	return nameAndArity(f) == "split/2" ||
 		len(f.Args) > 0 && slices.Contains([]string{"test", "match", "capture", "scan", "splits", "sub", "gsub"}, f.Name)
 }
@@ -80,6 +80,7 @@ func parseFilter(text string) (*gojq.Query, *SyntaxError) {
 	if syntaxErr := checkFilter(text, q); syntaxErr != nil {
 		return nil, syntaxErr
 	}
+	// Check that all names are defined, and bind $meta if the filter uses it.
 	if q, err = resolveNames(q); err != nil {
 		// gojq's messages end with the name: "function not defined: f/1", "variable not defined: $x", "label not defined:
 		// $x".
@@ -117,7 +118,7 @@ func checkFilter(text string, q *gojq.Query) (syntaxErr *SyntaxError) {
 			message = f.Name + " is not available: " + reason
 		} else if f.Name[0] == '@' && formatBuiltins[f.Name] == nil {
 			message = "format not defined: " + f.Name
-		} else if takesPattern(f) {
+		} else if takesRegex(f) {
 			pattern, _ := constantString(f.Args[0])
 			if _, err := regexp.Compile(pattern); err != nil {
 				message = "the pattern of " + f.Name + " is wrong: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
@@ -142,33 +143,34 @@ func AssignsInCondition(filter string, isCondition bool) bool {
 	if err != nil {
 		return false
 	}
-	found := isCondition && testsAssignment(q)
+	found := isCondition && conditionIsAssignment(q)
 	walkSyntax(q, func(node any) {
 		switch node := node.(type) {
 		case *gojq.Func:
 			if len(node.Args) > 0 && slices.Contains([]string{"select", "any", "all"}, node.Name) {
-				found = found || testsAssignment(node.Args[len(node.Args)-1])
+				found = found || conditionIsAssignment(node.Args[len(node.Args)-1])
 			}
 		case *gojq.If:
-			found = found || testsAssignment(node.Cond)
+			found = found || conditionIsAssignment(node.Cond)
 		case *gojq.IfElif:
-			found = found || testsAssignment(node.Cond)
+			found = found || conditionIsAssignment(node.Cond)
 		}
 	})
 	return found
 }
 
-// testsAssignment reports whether the condition q tests the result of an assignment.
-func testsAssignment(q *gojq.Query) bool {
+// conditionIsAssignment reports whether the condition q tests the result of an assignment.
+func conditionIsAssignment(q *gojq.Query) bool {
+	// Look inside parentheses.
 	if t := bareTerm(q, gojq.TermTypeQuery); t != nil {
-		return testsAssignment(t.Query)
+		return conditionIsAssignment(t.Query)
 	}
 	switch q.Op {
 	case gojq.OpAnd, gojq.OpOr, gojq.OpComma:
-		return testsAssignment(q.Left) || testsAssignment(q.Right)
+		return conditionIsAssignment(q.Left) || conditionIsAssignment(q.Right)
 	case gojq.OpPipe:
 		t := bareTerm(q.Right, gojq.TermTypeFunc)
-		return testsAssignment(q.Right) || t != nil && t.Func.Name == "not" && testsAssignment(q.Left)
+		return conditionIsAssignment(q.Right) || t != nil && t.Func.Name == "not" && conditionIsAssignment(q.Left)
 	}
 	return q.Op == gojq.OpAssign
 }
@@ -198,7 +200,7 @@ func referencedName(node any) *gojq.Func {
 	case *gojq.Func:
 		return node
 	case *gojq.Term:
-		name = node.Format + node.Break
+		name = node.Format + node.Break // a format such as @csv, or the label of a break; at most one is set
 	case *gojq.String:
 		name = node.Format
 	case *gojq.ObjectKeyVal:

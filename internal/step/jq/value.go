@@ -101,7 +101,7 @@ func (v Value) AppendJSON(dst []byte) []byte {
 	case v.flags&flagVerbatim != 0:
 		return append(dst, v.text...)
 	}
-	return v.appendNormal(dst)
+	return v.appendNormalized(dst)
 }
 
 // AppendCompact is like AppendJSON, but also strips whitespace and unnecessary escapes from the unchanged input
@@ -133,13 +133,13 @@ func (v Value) AppendKey(dst []byte) []byte {
 	case Number:
 		return appendNumberKey(dst, v.text)
 	case Array, Object:
-		return appendKey(dst, decode(v))
+		return appendDecodedKey(dst, decode(v))
 	}
-	return v.appendNormal(dst)
+	return v.appendNormalized(dst)
 }
 
-// appendKey is AppendKey for a decoded value. It sorts the members of objects by name.
-func appendKey(dst []byte, v any) []byte {
+// appendDecodedKey is AppendKey for a decoded value. It sorts the members of objects by name.
+func appendDecodedKey(dst []byte, v any) []byte {
 	switch v := v.(type) {
 	case json.Number:
 		return appendNumberKey(dst, []byte(v))
@@ -148,13 +148,13 @@ func appendKey(dst []byte, v any) []byte {
 	case []any:
 		dst = append(dst, '[')
 		for _, item := range v {
-			dst = append(appendKey(dst, item), ',')
+			dst = append(appendDecodedKey(dst, item), ',')
 		}
 		return closeContainer(dst, ']')
 	case map[string]any:
 		dst = append(dst, '{')
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			dst = append(appendKey(append(appendQuoted(dst, name), ':'), v[name]), ',')
+			dst = append(appendDecodedKey(append(appendQuoted(dst, name), ':'), v[name]), ',')
 		}
 		return closeContainer(dst, '}')
 	case bool:
@@ -176,10 +176,10 @@ func (v Value) subValue(start, end int) Value {
 // isEmpty reports whether v, which must be an array or an object, has no elements.
 func (v Value) isEmpty() bool { return skipWhitespace(v.text, 1) == len(v.text)-1 }
 
-// appendNormal appends v in normal form.
-func (v Value) appendNormal(dst []byte) []byte {
+// appendNormalized appends v in normal form.
+func (v Value) appendNormalized(dst []byte) []byte {
 	if v.flags&flagsToNormalize[v.text[0]] != 0 {
-		return appendNormal(dst, v.text)
+		return appendNormalized(dst, v.text)
 	}
 	return append(dst, v.text...)
 }
@@ -214,11 +214,12 @@ func (m *Machine) equal(l, r Value) bool {
 	return m.compare(l, r) == 0
 }
 
-// compare orders two values as jq does. It may warn when a number is compared with a string that looks like one.
+// compare orders two values as jq does. In jq every string is greater than every number, so compare may log a warning
+// when a number is compared with a string that looks like one.
 func (m *Machine) compare(l, r Value) int {
 	kind := l.Kind()
 	switch {
-	case kind != r.Kind() || kind < Number:
+	case kind != r.Kind() || kind < Number: // For different kinds, and for null and booleans, the kinds alone decide.
 		if kind == String && r.Kind() == Number {
 			m.WarnIfNumeric(l)
 		} else if kind == Number && r.Kind() == String {
@@ -226,7 +227,7 @@ func (m *Machine) compare(l, r Value) int {
 		}
 		return cmp.Compare(kind, r.Kind())
 	case kind == Number && len(l.text)+len(r.text) > maxNumberDigits:
-		m.needsFallback = true
+		m.needsFallback = true // Parsing huge numbers is slow. gojq reruns the filter, under its own limit on digits.
 		return 0
 	case kind == Number:
 		return compareNumbers(l.text, r.text)
@@ -239,7 +240,7 @@ func (m *Machine) compare(l, r Value) int {
 	case r.isEmpty():
 		return 1
 	case kind == Array:
-		return m.compareArrays(l, r, (*Machine).compareSilently)
+		return m.compareArrays(l, r, (*Machine).compareWithoutWarning)
 	}
 	return m.compareObjects(l, r)
 }

@@ -15,6 +15,7 @@ type editFunc func(m *Machine, v Value) (out Value, changed bool)
 
 // setPath implements setpath for the steps that follow byte offset i in the array path.
 func (m *Machine) setPath(v, path Value, i int, value Value) Value {
+	// Each step takes at least one byte, so the length of the text bounds the depth of the recursion.
 	if path.Kind() != Array || len(path.text) > maxNestingDepth {
 		return m.fallBack()
 	}
@@ -22,7 +23,7 @@ func (m *Machine) setPath(v, path Value, i int, value Value) Value {
 	if step.isAbsent() {
 		return value
 	}
-	out, _ := m.editElement(v, step, func(m *Machine, old Value) (Value, bool) { return m.setPath(old, path, end, value), true })
+	out, _ := m.editMemberOrItem(v, step, func(m *Machine, old Value) (Value, bool) { return m.setPath(old, path, end, value), true })
 	return out
 }
 
@@ -34,22 +35,23 @@ func deepMerge(m *Machine, l, r Value) Value {
 	m.forEachChild(r, func(name, value Value) {
 		l, _ = m.editMember(l, name, func(m *Machine, old Value) (Value, bool) { return deepMerge(m, old, value), true })
 	})
-	l.flags &^= flagVerbatim
+	l.flags &^= flagVerbatim // The result is not the unchanged input line, so it must not be printed verbatim.
 	return l
 }
 
-// editElement applies change to v[key], where key is a member name or an array index.
-func (m *Machine) editElement(v, key Value, change editFunc) (Value, bool) {
+// editMemberOrItem applies change to v[key], where key is a member name or an array index.
+func (m *Machine) editMemberOrItem(v, key Value, change editFunc) (Value, bool) {
 	if key.Kind() == String {
 		return m.editMember(v, m.normalizeString(key), change)
 	}
-	return m.editItem(v, key, change)
+	return m.editArrayItem(v, key, change)
 }
 
 // editMember applies change to the named member of the object v. name must be in normal form, as jq -c prints it. A
 // missing member is passed to change as null, and is added at the end.
 func (m *Machine) editMember(v, name Value, change editFunc) (Value, bool) {
-	m.chargeScan(v)
+	// Count v against the limit on the bytes that one run of a filter scans. Beyond it, gojq takes over.
+	m.chargeScanBudget(v)
 	object := m.normalizeObject(v)
 	if m.needsFallback {
 		return Value{}, true
@@ -76,12 +78,13 @@ func (m *Machine) editMember(v, name Value, change editFunc) (Value, bool) {
 	}
 	if !value.isAbsent() {
 		out = append(append(out, name.text...), ':')
-		out = append(value.appendNormal(out), ',')
+		out = append(value.appendNormalized(out), ',')
 	}
 	if end < len(b)-1 {
 		out = append(out, b[end+1:len(b)-1]...)
 	}
 	m.scratch = closeContainer(out, '}')
+	// flagMaybeFloat tells later arithmetic that gojq might hold an integer in this text as a float.
 	return m.finishValue(scratchStart, flagMaybeFloat|flagUniqueKeys), true
 }
 
@@ -92,10 +95,11 @@ func (m *Machine) normalizeObject(v Value) Value {
 	case v.flags&flagUniqueKeys != 0:
 		return v
 	case v.Kind() == Null:
-		return m.popObject(len(m.members))
+		return m.popObject(len(m.members)) // builds an object from no members
 	case v.Kind() != Object:
 		return m.fallBack()
 	}
+	// Split v onto the stack m.members, without duplicates. popObject(base) turns those members into text again.
 	base := m.pushMembers(v)
 	size := 1
 	for i := base; i < len(m.members); i++ {
@@ -110,18 +114,19 @@ func (m *Machine) normalizeObject(v Value) Value {
 	return Value{v.text, v.flags&flagMaybeFloat | flagUniqueKeys}
 }
 
-// editItem applies change to an item of the array v. An edit that would extend the array is left to gojq.
-func (m *Machine) editItem(v, index Value, change editFunc) (Value, bool) {
+// editArrayItem applies change to an item of the array v. An edit that would extend the array is left to gojq.
+func (m *Machine) editArrayItem(v, index Value, change editFunc) (Value, bool) {
 	if v.Kind() != Array {
 		return m.fallBack(), true
 	}
-	m.chargeScan(v)
+	m.chargeScanBudget(v)
 	base := len(m.stack)
 	pushElements(m, v)
 	n := len(m.stack) - base
 	i, ok := resolveIndex(index, n)
 	var item Value
 	changed := false
+	// resolveIndex returns -1 or n for an index that is out of range.
 	if !ok || i < 0 || i == n {
 		item, wouldExtend := change(m, nullValue)
 		m.needsFallback = m.needsFallback || !ok || wouldExtend && !item.isAbsent()
@@ -140,7 +145,7 @@ func (m *Machine) editChildren(v Value, change editFunc) (_ Value, changed bool)
 		child, ok := change(m, child)
 		changed = changed || ok
 		if !child.isAbsent() {
-			m.push(name)
+			m.push(name) // For an array item, name is absent, and push ignores it.
 			m.push(child)
 		}
 	})

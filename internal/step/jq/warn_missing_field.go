@@ -3,9 +3,9 @@ package jq
 // In jq, a misspelled field is silently null. This file detects fields that filters read but that no line has, so
 // that weir can warn about them.
 //
-// WatchFields collects the constant paths, such as .user.id, from the filters' syntax trees. After each Run, a
-// Machine checks which of them the line had. Once it has seen a field it stops checking it, so the field costs
-// nothing more.
+// WatchFields collects the constant paths, such as .user.id, from the filters' syntax trees. Each time a Machine has
+// run a filter, it checks which of them the line had. Once it has seen a field it stops checking it, so the field
+// costs nothing more.
 
 import (
 	"slices"
@@ -38,6 +38,7 @@ type watchedField struct {
 func (p *Program) WatchFields() {
 	root := &watchedField{node: &p.rootPath}
 	for i, f := range p.filters {
+		// f.fallback is the filter's form for gojq, which holds its syntax tree.
 		fieldFinder{program: p, filter: i}.visitQuery(f.fallback.query, root)
 	}
 	p.watchedFields = slices.DeleteFunc(p.watchedFields, func(w *watchedField) bool { return w.optional })
@@ -53,12 +54,14 @@ func (p *Program) Missing() (counts []fieldpath.Count) {
 	return counts
 }
 
-// updateFieldCount updates the count of w after a Run. It reports whether this or an earlier line had the field.
-func (m *Machine) updateFieldCount(w *watchedField) bool {
-	spans := m.scanner.spans
+// countMissingField counts the current line if the filter read w and the line lacks it. It reports whether this or an
+// earlier line had the field.
+func (m *Machine) countMissingField(w *watchedField) bool {
+	spans := m.scanner.spans // the byte range of each path's value in the line; empty if the line lacks it
 	found := spans[w.node.index].end > 0
-	wasRead := w.firstFilter == m.currentFilter && (!w.conditional || m.pathMissed[w.node.index])
-	m.pathMissed[w.node.index] = false
+	// A conditional field counts only if the filter really tried to read it, which sets pathWasMissing.
+	wasRead := w.firstFilter == m.currentFilter && (!w.conditional || m.pathWasMissing[w.node.index])
+	m.pathWasMissing[w.node.index] = false
 	// Count only the first missing step of a path: if .a is missing, .a.b is not counted.
 	if !found && (!wasRead || w.parent.path != "" && spans[w.parent.node.index].end == 0) {
 		return false
@@ -66,11 +69,13 @@ func (m *Machine) updateFieldCount(w *watchedField) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if found || w.count.Found {
+		// One line with the field rules out a misspelling. Reset the counts, and keep only the field's description.
 		w.count = fieldpath.Count{What: w.count.What, Found: true}
 		return true
 	}
 	w.count.Lines++
 	w.count.Missing++
+	// Search the first few such lines for a similar field name, which the warning suggests.
 	if w.count.WantsSample() {
 		w.count.Near = fieldpath.SuggestPath(w.path, m.document.text)
 	}
@@ -86,12 +91,14 @@ type fieldFinder struct {
 	filter  int
 }
 
-func (f fieldFinder) optionalIf(cond bool) fieldFinder {
+// withOptional returns a copy of f that, if cond is true, treats the fields that it finds as optional.
+func (f fieldFinder) withOptional(cond bool) fieldFinder {
 	f.optional = f.optional || cond
 	return f
 }
 
-func (f fieldFinder) conditionalIf(cond bool) fieldFinder {
+// withConditional returns a copy of f that, if cond is true, treats the fields that it finds as conditional.
+func (f fieldFinder) withConditional(cond bool) fieldFinder {
 	f.conditional = f.conditional || cond
 	return f
 }
@@ -117,12 +124,12 @@ func (f fieldFinder) visitQuery(q *gojq.Query, in *watchedField) *watchedField {
 			markOptional(out) // Uses of a variable are not tracked.
 			out = in
 		}
-		return f.conditionalIf(constantPath(q.Left) == nil).visitQuery(q.Right, out)
+		return f.withConditional(constantPath(q.Left) == nil).visitQuery(q.Right, out)
 	case gojq.OpAlt:
-		markOptional(f.optionalIf(true).visitQuery(q.Left, in))
+		markOptional(f.withOptional(true).visitQuery(q.Left, in))
 	case gojq.OpAnd, gojq.OpOr:
 		markOptional(f.visitQuery(q.Left, in))
-		markOptional(f.conditionalIf(true).visitQuery(q.Right, in))
+		markOptional(f.withConditional(true).visitQuery(q.Right, in))
 	case gojq.OpAssign, gojq.OpUpdateAdd, gojq.OpUpdateAlt:
 		f.visitQuery(q.Right, in)
 	case gojq.OpModify:
@@ -138,7 +145,7 @@ func (f fieldFinder) visitQuery(q *gojq.Query, in *watchedField) *watchedField {
 
 // visitPath visits a term and its suffixes.
 func (f fieldFinder) visitPath(t *gojq.Term, in *watchedField) *watchedField {
-	f = f.optionalIf(slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool { return s.Optional }))
+	f = f.withOptional(slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool { return s.Optional }))
 	out := f.visitTerm(t, in)
 	for _, s := range t.SuffixList {
 		out = f.visitIndex(s.Index, out)
@@ -169,8 +176,8 @@ func (f fieldFinder) visitTerm(t *gojq.Term, in *watchedField) *watchedField {
 		}
 	case gojq.TermTypeIf:
 		markOptional(f.visitQuery(t.If.Cond, in))
-		f.conditionalIf(true).visitQuery(t.If.Then, in)
-		f.conditionalIf(true).visitQuery(t.If.Else, in)
+		f.withConditional(true).visitQuery(t.If.Then, in)
+		f.withConditional(true).visitQuery(t.If.Else, in)
 	case gojq.TermTypeFunc:
 		switch nameAndArity(t.Func) {
 		case "select/1":
@@ -199,7 +206,8 @@ func (f fieldFinder) visitIndex(x *gojq.Index, in *watchedField) *watchedField {
 	if i < 0 {
 		i = len(p.watchedFields)
 		path := in.path + fieldpath.JQSelector(name)
-		p.watchedFields = append(p.watchedFields, &watchedField{fieldUsage: f.fieldUsage, node: node, parent: in, path: path, firstFilter: f.filter, count: fieldpath.Count{What: "the field " + path}})
+		p.watchedFields = append(p.watchedFields, &watchedField{fieldUsage: f.fieldUsage, node: node, parent: in,
+			path: path, firstFilter: f.filter, count: fieldpath.Count{What: "the field " + path}})
 	}
 	if f.optional {
 		markOptional(p.watchedFields[i])

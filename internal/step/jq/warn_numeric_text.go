@@ -29,15 +29,15 @@ const (
 type warningLog struct {
 	log *slog.Logger // nil disables warnings
 
-	warnedAboutClass atomic.Bool // the warning about POSIX classes has been logged
+	warnedAboutPOSIXClass atomic.Bool // the warning that classes such as [:alpha:] match only ASCII has been logged
 
 	mu           sync.Mutex
 	warnedFields []string // protected by mu
 }
 
-// WarnTo sets the logger for warnings about strings that look like numbers, and about POSIX classes in regular
-// expressions. Call it before the first Run.
-func (p *Program) WarnTo(log *slog.Logger) { p.warnings.log = log }
+// SetWarningLogger sets the logger for warnings about strings that look like numbers, and about POSIX classes in
+// regular expressions. Call it before the first Machine.Run.
+func (p *Program) SetWarningLogger(log *slog.Logger) { p.warnings.log = log }
 
 // parseNumericText returns the number that text looks like, if any. Most other text, including dates, is rejected
 // within its first few bytes.
@@ -95,6 +95,7 @@ func warnIfNumeric[T string | []byte](m *Machine, text T) {
 		return
 	}
 	m.numericTextCount++
+	// After the first samples, skip long lines, because finding the field decodes the entire line.
 	if m.numericTextCount <= initialTextSamples || m.numericTextCount%textSampleInterval == 0 && len(m.document.text) <= maxFilterBytes {
 		m.logNumericText(string(text))
 	}
@@ -104,7 +105,7 @@ func warnIfNumeric[T string | []byte](m *Machine, text T) {
 // It therefore searches the line for fields that hold text and that the filter mentions. If there are none, the
 // warning names the filter.
 func (m *Machine) logNumericText(text string) {
-	source := m.program.filters[m.currentFilter].text
+	filterText := m.program.filters[m.currentFilter].text
 	var fields []string
 	var search func(v any, name string)
 	search = func(v any, name string) {
@@ -112,7 +113,9 @@ func (m *Machine) logNumericText(text string) {
 			fields = append(fields, name)
 		}
 		forEachDecoded(v, func(memberName string, item any) {
-			if _, isMentioned := m.program.filters[m.currentFilter].fallback.hints.wordRanks[memberName]; !isMentioned && !strings.Contains(source, `"`+memberName+`"`) {
+			// Ignore a name unless the filter has it as a word or as a quoted string.
+			if _, isMentioned := m.program.filters[m.currentFilter].fallback.hints.firstWordIndex[memberName]; !isMentioned &&
+				!strings.Contains(filterText, `"`+memberName+`"`) {
 				memberName = ""
 			}
 			search(item, cmp.Or(memberName, name))
@@ -123,7 +126,7 @@ func (m *Machine) logNumericText(text string) {
 	key := "field"
 	if len(fields) == 0 {
 		key = "filter"
-		fields = []string{oneLine(source)}
+		fields = []string{oneLine(filterText)}
 	}
 	if w := &m.program.warnings; w.markWarned(fields) {
 		w.log.Warn("text that looks like a number is compared as text", key, strings.Join(fields, " or "), "text", text,

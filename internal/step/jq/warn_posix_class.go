@@ -50,7 +50,7 @@ func findPOSIXClasses(pattern string) (classes []posixClass) {
 // It warns at most once for each Program.
 func (m *Machine) warnAboutPOSIXClasses(classes []posixClass, text []byte) {
 	w := &m.program.warnings
-	if w.log == nil || w.warnedAboutClass.Load() {
+	if w.log == nil || w.warnedAboutPOSIXClass.Load() {
 		return
 	}
 	for _, r := range string(text) {
@@ -58,7 +58,7 @@ func (m *Machine) warnAboutPOSIXClasses(classes []posixClass, text []byte) {
 			continue
 		}
 		for _, c := range classes {
-			if unicode.In(r, c.nonASCIIInJQ...) && !w.warnedAboutClass.Swap(true) {
+			if unicode.In(r, c.nonASCIIInJQ...) && !w.warnedAboutPOSIXClass.Swap(true) {
 				w.log.Warn("a POSIX class matches only ASCII, unlike in jq", "class", "[:"+c.name+":]", "misses", string(r),
 					"remedy", "write "+c.replacement+" in its place, with each backslash doubled")
 				return

@@ -20,7 +20,7 @@ func TestPOSIXClassWarnsOnceOnNonASCIIText(t *testing.T) {
 		for _, filter := range []string{filter, forceGojq + filter} {
 			var logged strings.Builder
 			p := newTestMachine(t, filter).program
-			p.WarnTo(slog.New(slog.NewTextHandler(&logged, nil)))
+			p.SetWarningLogger(slog.New(slog.NewTextHandler(&logged, nil)))
 			mustRun(t, p.NewMachine(0), line)
 			mustRun(t, p.NewMachine(0), line)
 			if got := logged.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != min(len(want), 1) {

@@ -29,7 +29,7 @@ func readFilter(d *configkey.Decoder, n configkey.Node, label string) (string, e
 	if syntaxErr, ok := errors.AsType[*jq.SyntaxError](err); ok {
 		return "", e.ErrorAt(d, syntaxErr.Offset, syntaxErr.Text)
 	}
-	e.WarnOfAssignment(d, strings.HasPrefix(label, "route "))
+	e.WarnOfAssignment(d, strings.HasPrefix(label, "route ")) // the filter of a route is a condition as a whole
 	return e.Text, err
 }
 

@@ -11,9 +11,10 @@ type Traits struct {
 	ReadsJSON bool
 	// MakesJSON is set if the step converts each entire line of text to a JSON object.
 	MakesJSON bool
-	// Passes is set if every output line is an unchanged input line.
+	// Passes marks a pass-through step: every output line is an unchanged input line.
 	Passes bool
-	// Filters is the source text of the jq filters that may compare fields of the input.
+	// Filters is the source text of the step's jq filters. Lint searches it for numeric comparisons of fields that are
+	// strings.
 	Filters string
 	// Func is the name of the Go function that the step runs. The function is compiled into the user's program, so it
 	// cannot be shipped to other nodes.
@@ -32,15 +33,15 @@ type Traits struct {
 	// Stateful is set if the step always runs as an operator, which has a store and processes its input in order. Its
 	// output follows the input line by line, and keeps the keys and headers of those lines. Package step fills it in.
 	Stateful bool
-	// Sums is set if the step runs in two phases: one computes partial results, and the other reduces them to rows.
+	// Sums marks a two-phase aggregate: one phase computes partial results, and the other reduces them to rows.
 	Sums bool
 	// OneGroup is set if those partial results reduce to a single row.
 	OneGroup bool
 	// Window is set if the step groups lines by event time. Such a step runs as an operator if its input is unbounded.
 	Window *Window
-	// DropsRepeats is set if the step forwards its input lines unchanged, except that it drops duplicates.
+	// DropsRepeats marks a deduplicating step: it forwards its input lines unchanged, except that it drops duplicates.
 	DropsRepeats bool
-	// Forgets is set if the step detects duplicates only within a span of event time, after which keys expire.
+	// Forgets means that keys expire: the step detects duplicates only within a span of event time.
 	Forgets bool
 }
 
@@ -54,9 +55,9 @@ type Table struct {
 
 // Window describes how a step groups lines by event time.
 type Window struct {
-	// Live is set if the settings are meant for unbounded input.
+	// Live marks a streaming window: it sets an allowed lateness or an idle timeout, which apply only to unbounded input.
 	Live bool
-	// Idle is how long a silent partition holds a window open. Zero means forever.
+	// Idle is the idle timeout: how long a silent partition holds a window open. Zero means forever.
 	Idle time.Duration
 	// Sessions is set for session windows, where a later line may merge two rows into one.
 	Sessions bool

@@ -65,7 +65,7 @@ func (c *cachedTable) Find(ctx context.Context, keys []string) (Rows, error) {
 		}
 		selected[key] = string(row)
 		bytes += len(key) + len(row) + entryOverheadBytes
-		return checkSize(bytes)
+		return checkRowsSize(bytes)
 	})
 	if err != nil {
 		return Rows{}, err
@@ -76,6 +76,7 @@ func (c *cachedTable) Find(ctx context.Context, keys []string) (Rows, error) {
 	return Rows{byKey: found}, nil
 }
 
+// Run waits until ctx is cancelled, and then closes the database connection.
 func (c *cachedTable) Run(ctx context.Context) error {
 	<-ctx.Done()
 	c.mu.Lock()

@@ -24,11 +24,11 @@ import (
 )
 
 const (
-	// settleDelay is how long any file must be unmodified before it is read.
-	settleDelay = 200 * time.Millisecond
-	// inPlaceSettleDelay replaces settleDelay for a file that is known to be written in place, because its writer may
-	// close it between two rows. A tap that watches files waits for the same time.
-	inPlaceSettleDelay = 2 * time.Second
+	// minUnmodifiedTime is how long any file must be unmodified before it is read.
+	minUnmodifiedTime = 200 * time.Millisecond
+	// minUnmodifiedTimeInPlace replaces minUnmodifiedTime for a file that is known to be written in place, because its
+	// writer may close it between two rows. A tap that watches files waits for the same time.
+	minUnmodifiedTimeInPlace = 2 * time.Second
 	// writerWaitTimeout is how long a refresh waits for a writer to finish before it logs a warning.
 	writerWaitTimeout = 30 * time.Second
 	// loadTimeout stops a load whose key filter does not terminate.
@@ -76,7 +76,7 @@ func (f *fileTable) Find(ctx context.Context, _ []string) (Rows, error) {
 	if f.loaded.Load() == nil {
 		err := f.load(ctx, f.initialInfo)
 		if errors.Is(err, errBeingWritten) {
-			err = stream.Retry(settleDelay, err)
+			err = stream.Retry(minUnmodifiedTime, err)
 		}
 		if err != nil {
 			return Rows{}, err
@@ -108,7 +108,7 @@ func (f *fileTable) Run(ctx context.Context) error {
 	return nil
 }
 
-// refresh reloads the file if it has changed, which takes at least settleDelay.
+// refresh reloads the file if it has changed, which takes at least minUnmodifiedTime.
 func (f *fileTable) refresh(ctx context.Context) error {
 	last := f.loaded.Load()
 	if last == nil || f.isUnchanged(last.info) {
@@ -119,7 +119,7 @@ func (f *fileTable) refresh(ctx context.Context) error {
 		return err
 	}
 	// The modification time of a file on another machine may be wrong, so also check that the file stays unchanged.
-	if err := wait.Sleep(ctx, settleDelay); err != nil {
+	if err := wait.Sleep(ctx, minUnmodifiedTime); err != nil {
 		return err
 	}
 	if !f.isUnchanged(info) {
@@ -151,10 +151,10 @@ func (f *fileTable) load(ctx context.Context, previous os.FileInfo) error {
 		return &stream.ConfigError{Err: fmt.Errorf("%s is not a regular file", f.path)}
 	}
 	age := time.Since(info.ModTime()).Abs()
-	if age < inPlaceSettleDelay && os.SameFile(info, previous) {
+	if age < minUnmodifiedTimeInPlace && os.SameFile(info, previous) {
 		return f.beingWrittenError()
 	}
-	if err := wait.Sleep(ctx, settleDelay-age); err != nil {
+	if err := wait.Sleep(ctx, minUnmodifiedTime-age); err != nil {
 		return err
 	}
 	if platform.IsOpenForWriting(f.path) || !f.isUnchanged(info) {
@@ -173,6 +173,7 @@ func (f *fileTable) load(ctx context.Context, previous os.FileInfo) error {
 
 // readRows reads the file with the file tap, and indexes its rows by key.
 func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
+	// Read blocks of JSON lines, to which the tap also converts CSV.
 	cfg := text.Config{Block: true, CSV: f.spec.CSV, Dialect: f.spec.Dialect, JSON: !f.spec.CSV, RecordMax: f.recordMax, Log: f.log}
 	tap, err := read.NewFileTap(f.path, cfg)
 	if err != nil {
@@ -190,7 +191,7 @@ func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil && !errors.Is(err, stream.ErrGone) {
+		if err != nil && !errors.Is(err, stream.ErrGone) { // ErrGone only marks a record to be skipped
 			return Rows{}, err
 		}
 		for row := range bytes.Lines(block.Body) {

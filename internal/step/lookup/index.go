@@ -36,7 +36,7 @@ func (b *indexBuilder) add(ctx context.Context, row []byte) error {
 	if err := b.machine.Load(row); err != nil {
 		return newTableError("%w", err)
 	}
-	values, err := b.machine.Run(ctx, 0)
+	values, err := b.machine.Run(ctx, 0) // 0 is the index of the only filter
 	switch {
 	case err != nil:
 		return newTableError("key %s: %w", b.spec.Key, err)
@@ -55,17 +55,18 @@ func (b *indexBuilder) add(ctx context.Context, row []byte) error {
 	}
 	b.rows.byKey[key] = string(row)
 	b.sizeBytes += len(key) + len(row) + entryOverheadBytes
+	// Also index a cell such as 7.0 without its trailing zeros, so that the number 7 matches it.
 	if b.spec.CSV {
 		b.sizeBytes += b.rows.indexPaddedKey(key)
 	}
-	return checkSize(b.sizeBytes)
+	return checkRowsSize(b.sizeBytes)
 }
 
 func duplicateKeyError(key string) error {
 	return newTableError("two rows have the key %s: remove one, or choose a key that is unique", configkey.Truncate(key))
 }
 
-func checkSize(bytes int) error {
+func checkRowsSize(bytes int) error {
 	if bytes > maxIndexBytes {
 		return newTableError("its rows take more than %d MiB of memory: use a database, or fewer columns", maxIndexBytes>>20)
 	}

@@ -28,7 +28,7 @@ const (
 func AppendKey(dst []byte, v jq.Value) ([]byte, bool) {
 	switch v.Kind() {
 	case jq.String:
-		return v.AppendText(dst), kind.IsValidKey(v.RawJSON())
+		return v.AppendText(dst), kind.IsValidKey(v.RawJSON()) // an empty string is not a valid key
 	case jq.Array, jq.Object:
 		value := v.AppendKey(nil)
 		ok := kind.IsValidKey(value)

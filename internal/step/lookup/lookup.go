@@ -30,7 +30,7 @@ type Spec struct {
 	Key     string        // the jq filter that extracts the key of a row
 	Match   string        // the jq filter that extracts the key to look up from a line
 	Into    string        // the field of the line that receives the row
-	Refresh time.Duration `json:",omitempty"`
+	Refresh time.Duration `json:",omitempty"` // how often a changed file is reloaded, or cached rows are dropped; 0 means never
 }
 
 // Path returns the local file that holds the table, resolving a relative path against dir. It returns "" if the table

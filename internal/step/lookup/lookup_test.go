@@ -150,7 +150,7 @@ func writeSlowly(t *testing.T, path string, staysOpen bool, during func()) {
 	t.Helper()
 	w, err := os.Create(path)
 	must(t, err)
-	pause := inPlaceSettleDelay / 2
+	pause := minUnmodifiedTimeInPlace / 2
 	if staysOpen {
 		pause = 2 * writerWaitTimeout
 		if !platform.IsOpenForWriting(path) {
@@ -173,7 +173,7 @@ func writeSlowly(t *testing.T, path string, staysOpen bool, during func()) {
 	}
 	_, err = w.WriteString("b\n")
 	must(t, errors.Join(err, w.Close(), os.Chtimes(path, time.Time{}, time.Now())))
-	time.Sleep(2 * inPlaceSettleDelay)
+	time.Sleep(2 * minUnmodifiedTimeInPlace)
 }
 
 func TestRefreshWaitsForTheWriter(t *testing.T) {
@@ -188,7 +188,7 @@ func TestRefreshWaitsForTheWriter(t *testing.T) {
 
 			must(t, os.WriteFile(s.File+".new", []byte("id\n1\n"), 0o600))
 			must(t, errors.Join(os.Chtimes(s.File+".new", time.Time{}, time.Now()), os.Rename(s.File+".new", s.File)))
-			time.Sleep(inPlaceSettleDelay / 2) // A file that was renamed into place is complete.
+			time.Sleep(minUnmodifiedTimeInPlace / 2) // A file that was renamed into place is complete.
 			expectRows(t, table, map[string]string{`1`: `{"id":"1"}`})
 		})
 	}

@@ -17,7 +17,8 @@ import (
 type combinedFormat struct {
 	ip, ident, user, time, method, url, protocol, request, status, bytes, referer, agent, rest outputMember
 
-	// useFastPath is set unless Spec.Numbers lists a member that appendFast always writes as a string.
+	// useFastPath is set unless the user has asked, in Spec.Numbers, for a number in a member that appendFast always
+	// writes as a string.
 	useFastPath bool
 }
 
@@ -28,7 +29,7 @@ func newCombinedFormat(s Spec) (*combinedFormat, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &combinedFormat{m[0], m[1], m[2], m[3], m[4], m[5], m[6], m[7], m[8], m[9], m[10], m[11], m[12], true}
+	c := &combinedFormat{m[0], m[1], m[2], m[3], m[4], m[5], m[6], m[7], m[8], m[9], m[10], m[11], m[12], true} // true is useFastPath.
 	for _, name := range s.Numbers {
 		switch name {
 		case "time":
@@ -47,10 +48,11 @@ func (c *combinedFormat) appendMembers(_ context.Context, dst, line []byte) ([]b
 			return c.appendRest(out, rest)
 		}
 	}
-	dst, s, err := c.appendClient(dst, line)
+	dst, s, err := c.appendClientFields(dst, line)
 	if err != nil {
 		return nil, err
 	}
+	// A member's prefix is its encoded `,"name":`.
 	dst, ok := appendTime(append(dst, c.time.prefix...), (*[accessTimeLen]byte)(s))
 	if !ok {
 		return nil, accessLogError("a time such as 10/Oct/2000:13:55:36 -0700", s)
@@ -72,17 +74,17 @@ func (c *combinedFormat) appendMembers(_ context.Context, dst, line []byte) ([]b
 	return c.appendTrailingFields(dst, skipBlanks(rest))
 }
 
-// appendClient appends the fields before the timestamp. rest starts with the accessTimeLen bytes of the timestamp,
+// appendClientFields appends the fields before the timestamp. rest starts with the accessTimeLen bytes of the timestamp,
 // followed by "] ".
-func (c *combinedFormat) appendClient(dst, line []byte) (out, rest []byte, err error) {
+func (c *combinedFormat) appendClientFields(dst, line []byte) (out, rest []byte, err error) {
 	ip, s := cutWord(line)
 	ident, s := cutWord(skipBlanks(s))
 	s = s[min(1, len(s)):]
 	// Find the timestamp by its delimiters, including the request's opening quote. A user name may contain spaces and
 	// brackets, but the servers escape any quote in it.
-	const end = ` [` + `] "`
+	const delimiters = ` [` + `] "`
 	n := 0
-	for n+accessTimeLen+len(end) <= len(s) && (string(s[n:n+2]) != end[:2] || string(s[n+2+accessTimeLen:][:3]) != end[2:]) {
+	for n+accessTimeLen+len(delimiters) <= len(s) && (string(s[n:n+2]) != delimiters[:2] || string(s[n+2+accessTimeLen:][:3]) != delimiters[2:]) {
 		n++
 	}
 	// If there is an ident, a user name with spaces is rejected below. It more likely means that the line has extra
@@ -91,7 +93,7 @@ func (c *combinedFormat) appendClient(dst, line []byte) (out, rest []byte, err e
 	if len(user) == 0 { // A client may send a name that consists of spaces.
 		user = s[:n]
 	}
-	if len(ip) == 0 || n+accessTimeLen+len(end) > len(s) || !isDash(ident) && bytes.IndexByte(user, ' ') >= 0 {
+	if len(ip) == 0 || n+accessTimeLen+len(delimiters) > len(s) || !isDash(ident) && bytes.IndexByte(user, ' ') >= 0 {
 		return nil, nil, accessLogError(`ADDRESS IDENT USER [TIME] "REQUEST"`, line)
 	}
 	if dst, err = appendValueOrNull(dst, &c.ip, ip); err != nil {
@@ -125,9 +127,9 @@ func appendTime(dst []byte, t *[accessTimeLen]byte) ([]byte, bool) {
 		t[2] != '/' || t[6] != '/' || t[11] != ':' || t[14] != ':' || t[17] != ':' || t[20] != ' ' || t[21] != '+' && t[21] != '-' {
 		return nil, false
 	}
-	two := func(i int) uint64 { return uint64(binary.LittleEndian.Uint16(t[i:])) }
-	four := func(i int) uint64 { return uint64(binary.LittleEndian.Uint32(t[i:])) }
-	if !allDigits(two(0)|two(12)<<16|two(15)<<32|two(18)<<48) || !allDigits(four(7)|four(22)<<32) {
+	twoBytes := func(i int) uint64 { return uint64(binary.LittleEndian.Uint16(t[i:])) }
+	fourBytes := func(i int) uint64 { return uint64(binary.LittleEndian.Uint32(t[i:])) }
+	if !allDigits(twoBytes(0)|twoBytes(12)<<16|twoBytes(15)<<32|twoBytes(18)<<48) || !allDigits(fourBytes(7)|fourBytes(22)<<32) {
 		return nil, false
 	}
 	dst = append(dst, '"', t[7], t[8], t[9], t[10], '-', '0'+month/10, '0'+month%10, '-', t[0], t[1], 'T')
@@ -207,6 +209,7 @@ func (c *combinedFormat) appendTrailingFields(dst, s []byte) (out []byte, err er
 	return c.appendRest(dst, s)
 }
 
+// appendRest appends any fields after the agent as the member "rest".
 func (c *combinedFormat) appendRest(dst, s []byte) ([]byte, error) {
 	if s = skipBlanks(s); len(s) == 0 {
 		return dst, nil
@@ -248,9 +251,9 @@ func isLetter(c byte) bool { return (c|0x20)-'a' < 26 }
 
 func isDash(s []byte) bool { return len(s) == 1 && s[0] == '-' }
 
-func accessLogError(what string, remaining []byte) error {
+func accessLogError(expected string, remaining []byte) error {
 	if remaining = skipBlanks(remaining); len(remaining) == 0 {
-		return fmt.Errorf("not a line of an access log: it ends before %s", what)
+		return fmt.Errorf("not a line of an access log: it ends before %s", expected)
 	}
-	return fmt.Errorf("not a line of an access log: expected %s at %s", what, quoteExcerpt(remaining))
+	return fmt.Errorf("not a line of an access log: expected %s at %s", expected, quoteExcerpt(remaining))
 }

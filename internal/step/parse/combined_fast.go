@@ -11,8 +11,11 @@ func (c *combinedFormat) appendFast(dst, s []byte) (out, rest []byte) {
 	if len(s) == 0 || s[0] == ' ' || s[0] == '-' {
 		return nil, nil
 	}
-	start := len(dst) // where the current member starts, in case it must be dropped
-	// '!' is the byte after the space, so appendPlain copies up to the next space.
+	// Members that no later step reads are marked as omitted. Most are written anyway and then removed by dropIfOmitted,
+	// so start records where the current member begins.
+	start := len(dst)
+	// appendPlain copies bytes until one needs escaping or is below its last argument. '!' is the byte after the space, so
+	// it copies up to the next space.
 	dst, s = appendPlain(append(dst, `,"ip":"`...), s, '!')
 	dst = c.ip.dropIfOmitted(append(dst, '"'), start)
 	start = len(dst)

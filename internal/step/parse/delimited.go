@@ -30,6 +30,7 @@ func newDelimitedFormat(s Spec) (*delimitedFormat, error) {
 			return nil, fmt.Errorf("fields names %q twice", name)
 		}
 	}
+	// s.Numbers names the fields that are output as numbers instead of strings.
 	members, err := newMembers(s.Fields, s.Numbers)
 	return &delimitedFormat{[]byte(s.Sep), members}, err
 }

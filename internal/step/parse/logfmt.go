@@ -16,9 +16,9 @@ const maxPairs = 1000
 // logfmtFormat converts key-value pairs such as level=info msg="it works" to JSON members. A key without a value
 // becomes true. If a key is repeated, its last value wins.
 type logfmtFormat struct {
-	numericKeys  []string
-	selectedOnly bool // write only numericKeys and selectedKeys
-	selectedKeys []string
+	numericKeys  []string // the keys whose values are output as numbers
+	selectedOnly bool     // write only numericKeys and selectedKeys
+	selectedKeys []string // the keys that later steps read
 }
 
 type logfmtPair struct {
@@ -33,14 +33,14 @@ func (f logfmtFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte
 	}
 	for _, p := range pairs {
 		isKey := func(name string) bool { return name == string(p.key) }
-		number := slices.IndexFunc(f.numericKeys, isKey)
-		if f.selectedOnly && number < 0 && !slices.ContainsFunc(f.selectedKeys, isKey) {
+		numericIndex := slices.IndexFunc(f.numericKeys, isKey)
+		if f.selectedOnly && numericIndex < 0 && !slices.ContainsFunc(f.selectedKeys, isKey) {
 			continue
 		}
 		dst = append(appendString(append(dst, ','), p.key), ':')
 		switch {
-		case number >= 0:
-			if dst, err = AppendNumber(dst, p.value, f.numericKeys[number]); err != nil {
+		case numericIndex >= 0:
+			if dst, err = AppendNumber(dst, p.value, f.numericKeys[numericIndex]); err != nil {
 				return nil, err
 			}
 		case p.isBare:

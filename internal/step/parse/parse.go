@@ -22,7 +22,7 @@ type Spec struct {
 	Sep     string   // the delimiter between Fields; "" means any run of spaces and tabs
 	Numbers []string // the members to output as numbers instead of strings
 
-	From string `json:",omitempty"` // the jq path of the field that a step parses; "" means the entire line
+	From string `json:",omitempty"` // the input field: the jq path of the field that a step parses; "" means the entire line
 	Zone string `json:",omitempty"` // the time zone of syslog timestamps that have none; "" means UTC
 }
 
@@ -35,7 +35,7 @@ type Parser struct {
 type lineFormat interface {
 	// appendMembers appends the members of line as JSON, each preceded by a comma, without the enclosing braces.
 	appendMembers(ctx context.Context, dst, line []byte) ([]byte, error)
-	// selectMembers returns a format that may omit the members that are not in names. See Parser.Only.
+	// selectMembers returns a format that may omit the members that are not in names. See Parser.SelectMembers.
 	selectMembers(names []string) lineFormat
 }
 
@@ -111,7 +111,8 @@ func (p *Parser) AppendEvent(ctx context.Context, dst, text []byte) ([]byte, err
 	}
 	first, _, more := bytes.Cut(text, []byte("\n"))
 	out, err := p.Append(ctx, dst, first)
-	if _, isLogfmt := p.format.(logfmtFormat); err != nil && more && isLogfmt && bytes.Contains(first, []byte(`="`)) { // A quoted value may continue on the next line.
+	// A quoted logfmt value may continue on the next line.
+	if _, isLogfmt := p.format.(logfmtFormat); err != nil && more && isLogfmt && bytes.Contains(first, []byte(`="`)) {
 		return p.Append(ctx, dst, text)
 	}
 	return out, err

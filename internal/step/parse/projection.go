@@ -5,14 +5,14 @@ import (
 	"unicode/utf8"
 )
 
-// Only returns a Parser that may omit the members that are not in names, which saves time when later steps read
-// only a few of them. The new Parser rejects the same lines as p, with the same errors.
-func (p *Parser) Only(names []string) *Parser {
+// SelectMembers returns a Parser that may omit the JSON members that are not in names, which saves time when later
+// steps read only a few of them. The new Parser rejects the same lines as p, with the same errors.
+func (p *Parser) SelectMembers(names []string) *Parser {
 	return &Parser{p.format.selectMembers(slices.Clone(names))}
 }
 
-// omitOthers returns a copy of members in which all that are not in names are marked as omitted.
-func omitOthers(members []outputMember, names []string) []outputMember {
+// omitUnselected returns a copy of members in which all that are not in names are marked as omitted.
+func omitUnselected(members []outputMember, names []string) []outputMember {
 	members = slices.Clone(members)
 	for i := range members {
 		// Never omit a name that is not valid UTF-8: it is written with replacement characters, so later steps refer to it
@@ -41,12 +41,12 @@ func (c *combinedFormat) selectMembers(names []string) lineFormat {
 }
 
 func (f *delimitedFormat) selectMembers(names []string) lineFormat {
-	return &delimitedFormat{f.sep, omitOthers(f.members, names)}
+	return &delimitedFormat{f.sep, omitUnselected(f.members, names)}
 }
 
 func (r *regexFormat) selectMembers(names []string) lineFormat {
 	n := *r
-	n.members = omitOthers(r.members, names)
+	n.members = omitUnselected(r.members, names)
 	return &n
 }
 

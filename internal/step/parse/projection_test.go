@@ -17,7 +17,7 @@ func TestOnlyOmitsOtherMembers(t *testing.T) {
 		"x/":                         {Regex: `(?P<a>.)(?P<url>.)(?P<b>.)?`},
 	} {
 		for want, names := range map[string][]string{`{"url":"/"}`: {"url", "unknown"}, `{}`: nil} {
-			if got, err := mustCompile(t, spec).Only(names).Append(t.Context(), nil, []byte(line)); string(got) != want {
+			if got, err := mustCompile(t, spec).SelectMembers(names).Append(t.Context(), nil, []byte(line)); string(got) != want {
 				t.Errorf("%s: got %s, %v; want %s", line, got, err, want)
 			}
 		}
@@ -45,7 +45,7 @@ func TestOnlyPreservesValuesAndErrors(t *testing.T) {
 			}
 			want, wantErr := members(p, line)
 			names := slices.DeleteFunc(slices.Sorted(maps.Keys(want)), func(string) bool { return random.IntN(2) == 0 })
-			got, err := members(p.Only(names), line)
+			got, err := members(p.SelectMembers(names), line)
 			differs := func(name string) bool { return string(got[name]) != string(want[name]) }
 			if fmt.Sprint(err) != fmt.Sprint(wantErr) || slices.ContainsFunc(names, differs) {
 				t.Fatalf("%q of %q:\n got %s, %v\nwant %s, %v", names, line, got, err, want, wantErr)

@@ -38,6 +38,7 @@ func newRegexFormat(s Spec) (*regexFormat, error) {
 	if len(names) == 0 {
 		return nil, errors.New("the regex has no named group: write (?P<name>…) around each field")
 	}
+	// s.Numbers names the groups that are output as numbers instead of strings.
 	r.members, err = newMembers(names, s.Numbers)
 	return r, err
 }
@@ -53,6 +54,7 @@ func (r *regexFormat) appendMembers(ctx context.Context, dst, line []byte) (out 
 		return nil, errors.New("the line does not match the regex")
 	}
 	for i, groups := range r.groups {
+		// Skip a member that no later step reads. A number must still be validated.
 		if m := &r.members[i]; m.omitted && !m.isNumber {
 			continue
 		}

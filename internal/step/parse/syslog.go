@@ -32,12 +32,13 @@ type syslogFormat struct {
 }
 
 func newSyslogFormat(s Spec) (*syslogFormat, error) {
+	// Look up the configured IANA time zone.
 	zone := timeparse.LookupRegion(cmp.Or(s.Zone, "UTC"))
 	if zone == nil {
 		return nil, fmt.Errorf("there is no time zone %q: write it as Europe/Berlin", s.Zone)
 	}
-	names, err := newMembers([]string{"host", "app", "pid", "msgid"}, s.Numbers)
-	return &syslogFormat{names, zone}, err
+	members, err := newMembers([]string{"host", "app", "pid", "msgid"}, s.Numbers)
+	return &syslogFormat{members, zone}, err
 }
 
 func (f *syslogFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
@@ -49,15 +50,15 @@ func (f *syslogFormat) appendMembers(_ context.Context, dst, line []byte) ([]byt
 	if dst, s, err = f.appendTime(append(dst, `,"time":`...), skipBlanks(s), isRFC5424); err != nil {
 		return nil, err
 	}
-	var names [4][]byte
+	var headerValues [4][]byte
 	if isRFC5424 {
-		for i := range names {
-			names[i], s = cutWord(skipBlanks(s))
+		for i := range headerValues {
+			headerValues[i], s = cutWord(skipBlanks(s))
 		}
 	} else {
-		names, s = cutSender(skipBlanks(s))
+		headerValues, s = cutHostAndTag(skipBlanks(s))
 	}
-	for i, name := range names {
+	for i, name := range headerValues {
 		if len(name) == 0 {
 			dst = f.headerMembers[i].appendNull(dst)
 		} else if dst, err = appendValueOrNull(dst, &f.headerMembers[i], name); err != nil {
@@ -130,7 +131,7 @@ func candidateTimeFormats(s []byte) []string {
 		words[i], s = cutWord(skipBlanks(s))
 	}
 	switch {
-	case len(words[0]) == len(time.DateOnly):
+	case len(words[0]) == len(time.DateOnly): // The text starts with a date such as 2026-10-11.
 	case isYear(words[3]):
 		return yearTimeFormats
 	case isYear(words[4]):
@@ -149,28 +150,28 @@ func canBeHostOrTag(word []byte) bool {
 	return !slices.ContainsFunc(word, func(c byte) bool { return c == '{' || c == '"' })
 }
 
-// cutSender splits "host app[pid]:" off the start of an RFC 3164 message. A local sender omits the host, and some
-// messages have no tag, which is the "app[pid]:" part. names is in the order of syslogFormat.headerMembers.
-func cutSender(s []byte) (names [4][]byte, message []byte) {
+// cutHostAndTag splits "host app[pid]:" off the start of an RFC 3164 message. A local sender omits the host, and some
+// messages have no tag, which is the "app[pid]:" part. headerValues holds the host, app, pid and msgid, in that order.
+func cutHostAndTag(s []byte) (headerValues [4][]byte, message []byte) {
 	if hasPrefix(s, "[") && json.Valid(s) {
-		return names, s
+		return headerValues, s
 	}
 	if host, rest := cutWord(s); canBeHostOrTag(host) && !bytes.HasSuffix(host, []byte(":")) {
-		names[0] = host
+		headerValues[0] = host
 		s = skipBlanks(rest)
 	}
 	word, _ := cutWord(s)
 	if end := bytes.IndexByte(word, ']'); end > 0 && canBeHostOrTag(word[:end]) {
 		if app, pid, ok := bytes.Cut(word[:end], []byte("[")); ok && len(app) > 0 && app[len(app)-1] != ':' {
-			names[1], names[2] = app, pid
-			return names, bytes.TrimPrefix(s[end+1:], []byte(":"))
+			headerValues[1], headerValues[2] = app, pid
+			return headerValues, bytes.TrimPrefix(s[end+1:], []byte(":"))
 		}
 	}
 	if app, ok := bytes.CutSuffix(word, []byte(":")); ok && canBeHostOrTag(app) {
-		names[1] = app
+		headerValues[1] = app
 		s = s[len(word):]
 	}
-	return names, s
+	return headerValues, s
 }
 
 // appendStructuredData appends the structured data of RFC 5424 as an object that maps the ID of each element to an
@@ -247,9 +248,9 @@ func appendParams(dst []byte, params []dataParam) []byte {
 	return append(dst, '}')
 }
 
-func syslogError(what string, remaining []byte) error {
+func syslogError(expected string, remaining []byte) error {
 	if len(remaining) == 0 {
-		return fmt.Errorf("not syslog: the line ends before %s", what)
+		return fmt.Errorf("not syslog: the line ends before %s", expected)
 	}
-	return fmt.Errorf("not syslog: expected %s at %s", what, quoteExcerpt(remaining))
+	return fmt.Errorf("not syslog: expected %s at %s", expected, quoteExcerpt(remaining))
 }

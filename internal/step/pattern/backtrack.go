@@ -11,77 +11,78 @@ const maxChoicePoints = 1 << 12
 // A choicePoint is an entry on the backtracking stack: a state to which the search returns after a mismatch.
 type choicePoint struct {
 	inst   *instruction
-	pos    int // the text position after inst; for opSave, the capture's previous value
+	pos    int // the text position after inst; for opSaveCapture, the capture's previous value
 	minPos int // for a greedy repetition, the earliest position at which it may end
 }
 
 // matchAt is the backtracking regex engine. It returns the end of the match that starts exactly at text[pos], or -1
-// if there is none or the step budget runs out. In the latter case m.stepsLeft is negative.
+// if there is none or the step budget, which prevents exponential time, runs out. In the latter case m.stepsLeft is
+// negative.
 //
 // matchAt follows the program's instructions, and pushes a choicePoint wherever an alternative remains. A
 // repetition of a single character class consumes its entire run of characters in one instruction, and needs only
-// one choicePoint. Each instruction knows with which bytes a match from it can start, so alternatives that cannot
-// match are skipped.
+// one choicePoint. Each instruction lists in firstBytes the bytes with which a match from it can start, so
+// alternatives that cannot match are skipped.
 func (m *Matcher) matchAt(text []byte, pos int) int {
 	m.choicePoints = m.choicePoints[:0]
-	for n := m.program.start; n != nil; {
+	for inst := m.program.start; inst != nil; {
 		startPos, ok := pos, true
-		switch n.op {
+		switch inst.op {
 		case opMatch:
 			return pos
 		case opLiteral:
-			pos += len(n.literal)
-			ok = pos <= len(text) && text[startPos] == n.literal[0] && (pos == startPos+1 || string(text[startPos:pos]) == n.literal)
-		case opCount:
+			pos += len(inst.literal)
+			ok = pos <= len(text) && text[startPos] == inst.literal[0] && (pos == startPos+1 || string(text[startPos:pos]) == inst.literal)
+		case opExactCount: // exactly inst.count characters of a class
 			var count int
-			pos, count = n.class.matchUpTo(text, pos, n.count)
-			ok = count == n.count
-		case opUpTo:
-			pos, _ = n.class.matchUpTo(text, pos, n.count)
-			m.pushGreedyChoice(n, startPos, pos)
+			pos, count = inst.class.matchUpTo(text, pos, inst.count)
+			ok = count == inst.count
+		case opUpToCount: // at most inst.count characters, greedily
+			pos, _ = inst.class.matchUpTo(text, pos, inst.count)
+			m.pushGreedyChoice(inst, startPos, pos)
 		case opStar:
-			pos = n.class.matchRun(text, pos)
-			m.pushGreedyChoice(n, startPos, pos)
+			pos = inst.class.matchRun(text, pos)
+			m.pushGreedyChoice(inst, startPos, pos)
 		case opPlus:
-			pos = n.class.matchRun(text, pos)
+			pos = inst.class.matchRun(text, pos)
 			ok = pos > startPos
-			m.pushGreedyChoice(n, startPos+1, pos)
-		case opLazy:
-			m.pushChoice(choicePoint{inst: n, pos: pos})
+			m.pushGreedyChoice(inst, startPos+1, pos)
+		case opLazyStar: // *?, which first matches nothing
+			m.pushChoice(choicePoint{inst: inst, pos: pos})
 		case opSplit:
-			if !n.next.firstBytes.containsByteAt(text, pos) {
-				n = n.alt
+			if !inst.next.firstBytes.containsByteAt(text, pos) {
+				inst = inst.alt
 				m.stepsLeft--
 				continue
 			}
-			if n.alt.firstBytes.containsByteAt(text, pos) {
-				m.pushChoice(choicePoint{inst: n, pos: pos})
+			if inst.alt.firstBytes.containsByteAt(text, pos) {
+				m.pushChoice(choicePoint{inst: inst, pos: pos})
 			}
-		case opSave:
-			if n.needsChoicePoint {
-				m.pushChoice(choicePoint{inst: n, pos: m.captures[n.captureIndex]})
+		case opSaveCapture: // the start or end of a capture group
+			if inst.needsChoicePoint {
+				m.pushChoice(choicePoint{inst: inst, pos: m.captures[inst.captureIndex]})
 			}
-			m.captures[n.captureIndex] = pos
+			m.captures[inst.captureIndex] = pos
 		case opAssert:
-			ok = assertionHolds(n.assertion, text, pos)
+			ok = assertionHolds(inst.assertion, text, pos)
 		}
 		m.stepsLeft -= int64(1 + pos - startPos)
 		switch {
 		case m.stepsLeft < 0:
 			return -1
 		case ok:
-			n = n.next
+			inst = inst.next
 		default:
-			n, pos = m.backtrack(text)
+			inst, pos = m.backtrack(text)
 		}
 	}
 	return -1
 }
 
 // pushGreedyChoice records that a greedy repetition has reached pos, and could end as early as minPos instead.
-func (m *Matcher) pushGreedyChoice(n *instruction, minPos, pos int) {
-	if n.needsChoicePoint && pos > minPos {
-		m.pushChoice(choicePoint{inst: n, pos: pos, minPos: minPos})
+func (m *Matcher) pushGreedyChoice(inst *instruction, minPos, pos int) {
+	if inst.needsChoicePoint && pos > minPos {
+		m.pushChoice(choicePoint{inst: inst, pos: pos, minPos: minPos})
 	}
 }
 
@@ -102,16 +103,16 @@ func (m *Matcher) backtrack(text []byte) (*instruction, int) {
 		c := &m.choicePoints[len(m.choicePoints)-1]
 		before, moved := c.pos, false
 		switch c.inst.op {
-		case opSave:
+		case opSaveCapture:
 			m.captures[c.inst.captureIndex] = c.pos
 		case opSplit:
 			m.choicePoints = m.choicePoints[:len(m.choicePoints)-1]
 			return c.inst.alt, c.pos
-		case opLazy:
+		case opLazyStar:
 			c.pos, moved = c.extendLazy(text)
 			m.stepsLeft -= int64(c.pos - before)
 		default:
-			c.pos, moved = c.shrinkGreedy(text) // These bytes were charged when they were consumed.
+			c.pos, moved = c.shrinkGreedy(text) // matchAt has already deducted these bytes from the budget.
 		}
 		if moved {
 			return c.inst.next, c.pos
@@ -124,7 +125,8 @@ func (m *Matcher) backtrack(text []byte) (*instruction, int) {
 func (c *choicePoint) extendLazy(text []byte) (pos int, ok bool) {
 	class, nextBytes := c.inst.class, c.inst.next.firstBytes
 	for pos = c.pos; pos < len(text); {
-		if b := text[pos]; b < utf8.RuneSelf && class.alwaysMatches[b] {
+		// Look up an ASCII byte in the class's table, and decode any other character.
+		if b := text[pos]; b < utf8.RuneSelf && class.matchesByte[b] {
 			pos++
 		} else if size := class.matchOne(text, pos); size > 0 {
 			pos += size
@@ -157,7 +159,7 @@ func (c *choicePoint) shrinkGreedy(text []byte) (pos int, ok bool) {
 // assertionHolds evaluates a zero-width assertion such as ^ or \b at pos. It need not decode UTF-8, because
 // newlines and word characters are all ASCII.
 func assertionHolds(assertion syntax.EmptyOp, text []byte, pos int) bool {
-	before, after := rune(-1), rune(-1)
+	before, after := rune(-1), rune(-1) // -1 stands for the start or end of the text.
 	if pos > 0 {
 		before = rune(text[pos-1])
 	}

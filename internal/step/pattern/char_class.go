@@ -13,10 +13,10 @@ import (
 // UTF-8 counts as one U+FFFD.
 type charClass struct {
 	ranges        []rune    // sorted pairs of the first and last character of each range
-	alwaysMatches [256]bool // by byte: every character that contains the byte is in the class
+	matchesByte   [256]bool // by byte: every character whose encoding contains the byte is in the class
 	asciiOnly     bool      // the class has only ASCII characters
 	needsDecoding bool      // the class has some non-ASCII characters, but not all
-	stopByte      int       // the only byte for which alwaysMatches is false, as in [^"], or -1
+	stopByte      int       // the only byte for which matchesByte is false, as in [^"], or -1 if there are none or several
 }
 
 // singleCharClass returns the class of an expression that matches exactly one character, and nil for any other.
@@ -55,13 +55,13 @@ func newCharClass(ranges []rune) *charClass {
 			last = 0xff
 		}
 		for b := pair[0]; b <= last; b++ {
-			c.alwaysMatches[b] = true
+			c.matchesByte[b] = true
 		}
 		c.asciiOnly = pair[1] < utf8.RuneSelf
 	}
-	c.needsDecoding = !c.asciiOnly && !c.alwaysMatches[0xff]
-	c.stopByte = slices.Index(c.alwaysMatches[:], false)
-	if slices.Contains(c.alwaysMatches[c.stopByte+1:], false) {
+	c.needsDecoding = !c.asciiOnly && !c.matchesByte[0xff]
+	c.stopByte = slices.Index(c.matchesByte[:], false)
+	if slices.Contains(c.matchesByte[c.stopByte+1:], false) {
 		c.stopByte = -1
 	}
 	return c
@@ -74,10 +74,11 @@ func (c *charClass) matchOne(text []byte, pos int) int {
 		return 0
 	case text[pos] >= utf8.RuneSelf:
 		r, size := utf8.DecodeRune(text[pos:])
+		// r is in the class if it is a bound of a range, or sorts between the two bounds of one.
 		if i, found := slices.BinarySearch(c.ranges, r); found || i%2 == 1 {
 			return size
 		}
-	case c.alwaysMatches[text[pos]]:
+	case c.matchesByte[text[pos]]:
 		return 1
 	}
 	return 0
@@ -92,7 +93,7 @@ func (c *charClass) matchRun(text []byte, pos int) int {
 		return len(text)
 	}
 	for {
-		for uint(pos) < uint(len(text)) && c.alwaysMatches[text[pos]] {
+		for uint(pos) < uint(len(text)) && c.matchesByte[text[pos]] {
 			pos++
 		}
 		if !c.needsDecoding {
@@ -154,7 +155,7 @@ func (s *byteSet) intersects(other *byteSet) bool {
 // firstBytes returns the bytes with which a character of the class may start.
 func (c *charClass) firstBytes() *byteSet {
 	s := new(byteSet)
-	for b, matches := range c.alwaysMatches {
+	for b, matches := range c.matchesByte {
 		s[b] = matches || c.needsDecoding && b >= utf8.RuneSelf
 	}
 	return s

@@ -34,6 +34,7 @@ func (p *Pattern) NewMatcher() *Matcher {
 
 // Find is like FindSubmatchIndex, but a costly search stops and returns ctx.Err() when ctx ends.
 func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
+	// Check ctx only if the search could take longer than about a tenth of a second.
 	if !m.pattern.IsCheap(int64(len(text))) && ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -94,7 +95,9 @@ func (m *Matcher) searchFrom(text []byte, pos int) bool {
 		return false
 	}
 	p := m.program
-	anchored := p.head.assertion == syntax.EmptyBeginText
+	// p.firstMatchInst is the first instruction other than the start of a group. Every match starts with p.prefix, and
+	// contains p.requiredLiteral.
+	anchored := p.firstMatchInst.assertion == syntax.EmptyBeginText
 	if !anchored && len(p.requiredLiteral) > len(p.prefix) && !bytes.Contains(text[pos:], p.requiredLiteral) {
 		return false
 	}
@@ -113,10 +116,10 @@ func (m *Matcher) searchFrom(text []byte, pos int) bool {
 		if anchored {
 			break
 		}
-		if op := p.head.op; op == opStar || op == opPlus || op == opLazy {
+		if op := p.firstMatchInst.op; op == opStar || op == opPlus || op == opLazyStar {
 			// The pattern starts with a repetition such as \w+. A later start within the same run of characters could only
 			// retry the end positions that have just failed.
-			pos = p.head.class.matchRun(text, pos)
+			pos = p.firstMatchInst.class.matchRun(text, pos)
 		}
 	}
 	return false

@@ -20,9 +20,9 @@ import (
 const (
 	// maxUncheckedSteps is the most work that a search may do without checking its context: about a tenth of a second.
 	maxUncheckedSteps = 1 << 23
-	// maxWeight limits the memory of a pattern and its search, which is about 200 bytes for each unit of
-	// Pattern.weight.
-	maxWeight = 1 << 19
+	// maxStepsPerByte limits Pattern.stepsPerByte, and thereby the memory of a pattern and its search, which is about 200
+	// bytes for each such step.
+	maxStepsPerByte = 1 << 19
 )
 
 // ErrLarge reports a pattern that would take too much memory.
@@ -31,8 +31,8 @@ var ErrLarge = errors.New("the regex is too large: use fewer groups or smaller c
 // A Pattern is a compiled regular expression with an estimate of its cost. It is safe for concurrent use.
 type Pattern struct {
 	*regexp.Regexp
-	weight     int64           // the worst-case number of steps for each byte of text
-	getProgram func() *program // returns a Matcher's backtracking program, compiled on first use, or nil
+	stepsPerByte int64           // the worst-case number of steps for each byte of text
+	getProgram   func() *program // returns a Matcher's backtracking program, compiled on first use, or nil
 }
 
 // Compile compiles a pattern in the syntax of package regexp. Any error is ErrLarge or a *syntax.Error.
@@ -41,12 +41,12 @@ func Compile(text string) (*Pattern, error) {
 	if err != nil {
 		return nil, err
 	}
-	weight := estimateSize(tree) * int64(1+tree.MaxCap()/16) // Each NFA thread of package regexp copies all groups.
-	if weight > maxWeight {
+	stepsPerByte := estimateSize(tree) * int64(1+tree.MaxCap()/16) // Each NFA thread of package regexp copies all groups.
+	if stepsPerByte > maxStepsPerByte {
 		return nil, ErrLarge
 	}
 	re, err := regexp.Compile(text)
-	return &Pattern{re, weight, sync.OnceValue(func() *program { return newProgram(tree) })}, err
+	return &Pattern{re, stepsPerByte, sync.OnceValue(func() *program { return newProgram(tree) })}, err
 }
 
 // estimateSize returns the approximate number of instructions in a pattern.
@@ -66,7 +66,7 @@ func estimateSize(tree *syntax.Regexp) int64 {
 
 // IsCheap reports whether searching any text of the given length in bytes is fast enough not to need cancellation.
 func (p *Pattern) IsCheap(length int64) bool {
-	return length <= maxUncheckedSteps && length*p.weight <= maxUncheckedSteps
+	return length <= maxUncheckedSteps && length*p.stepsPerByte <= maxUncheckedSteps
 }
 
 // Search is like FindSubmatchIndex, but a costly search stops and returns ctx.Err() when ctx ends.

@@ -17,16 +17,16 @@ const maxProgramSize = 2000
 type opcode uint8
 
 const (
-	opMatch   opcode = iota // the match is complete
-	opLiteral               // match literal
-	opCount                 // match exactly count characters of class
-	opUpTo                  // match up to count characters of class, greedily
-	opStar                  // match any number of characters of class, greedily
-	opPlus                  // like opStar, but match at least one
-	opLazy                  // like opStar, but match as few as possible
-	opSplit                 // try next, and on failure alt
-	opSave                  // store the current position in the capture at captureIndex
-	opAssert                // require that assertion holds at the current position
+	opMatch       opcode = iota // the match is complete
+	opLiteral                   // match literal
+	opExactCount                // match exactly count characters of class
+	opUpToCount                 // match up to count characters of class, greedily
+	opStar                      // match any number of characters of class, greedily
+	opPlus                      // like opStar, but match at least one
+	opLazyStar                  // like opStar, but match as few as possible
+	opSplit                     // try next, and on failure alt
+	opSaveCapture               // store the current position in the capture at captureIndex
+	opAssert                    // require that assertion holds at the current position
 )
 
 // An instruction is a node in the graph of a program. The opcode determines which of its operands are used.
@@ -45,9 +45,9 @@ type instruction struct {
 
 // A program is a pattern compiled to a graph of instructions. Every cycle in it consumes at least one character.
 type program struct {
-	start        *instruction
-	head         *instruction // the first instruction that is not opSave
-	instructions []*instruction
+	start          *instruction
+	firstMatchInst *instruction // the first instruction that is not opSaveCapture
+	instructions   []*instruction
 
 	prefix          []byte // every match starts with this text
 	requiredLiteral []byte // every match contains this text
@@ -69,16 +69,16 @@ func newProgram(tree *syntax.Regexp) *program {
 	}
 	for _, n := range p.instructions {
 		n.computeFirstBytes()
-		if n.op == opUpTo || n.op == opStar || n.op == opPlus {
+		if n.op == opUpToCount || n.op == opStar || n.op == opPlus {
 			// Shortening a repetition can help only if what follows can start with one of the repeated characters.
 			n.needsChoicePoint = n.class.firstBytes().intersects(n.next.computeFirstBytes())
 		}
 	}
-	p.head = p.start
-	for p.head.op == opSave {
-		p.head = p.head.next
+	p.firstMatchInst = p.start
+	for p.firstMatchInst.op == opSaveCapture {
+		p.firstMatchInst = p.firstMatchInst.next
 	}
-	p.prefix = []byte(p.head.literal)
+	p.prefix = []byte(p.firstMatchInst.literal)
 	return p
 }
 
@@ -93,24 +93,24 @@ var assertions = map[syntax.Op]syntax.EmptyOp{
 	syntax.OpWordBoundary: syntax.EmptyWordBoundary, syntax.OpNoWordBoundary: syntax.EmptyNoWordBoundary,
 }
 
-// compile returns an instruction that matches tree and then continues with next. If optional is false, every match
-// of the pattern passes through tree exactly once.
-func (p *program) compile(tree *syntax.Regexp, next *instruction, optional bool) *instruction {
+// compile returns an instruction that matches tree and then continues with next. mayVary is set if tree is inside an
+// alternative or a repetition. Otherwise every match of the pattern passes through tree exactly once.
+func (p *program) compile(tree *syntax.Regexp, next *instruction, mayVary bool) *instruction {
 	switch tree.Op {
 	case syntax.OpEmptyMatch:
 		return next
 	case syntax.OpNoMatch:
-		return p.add(instruction{op: opCount, class: newCharClass(nil), count: 1, next: next})
+		return p.add(instruction{op: opExactCount, class: newCharClass(nil), count: 1, next: next}) // No character is in an empty class.
 	case syntax.OpCharClass, syntax.OpAnyChar, syntax.OpAnyCharNotNL:
-		return p.add(instruction{op: opCount, class: singleCharClass(tree), count: 1, next: next})
+		return p.add(instruction{op: opExactCount, class: singleCharClass(tree), count: 1, next: next})
 	case syntax.OpLiteral:
-		return p.compileLiteral(tree, next, optional)
+		return p.compileLiteral(tree, next, mayVary)
 	case syntax.OpCapture:
-		end := p.add(instruction{op: opSave, captureIndex: 2*tree.Cap + 1, needsChoicePoint: optional, next: next})
-		return p.add(instruction{op: opSave, captureIndex: 2 * tree.Cap, needsChoicePoint: optional, next: p.compile(tree.Sub[0], end, optional)})
+		end := p.add(instruction{op: opSaveCapture, captureIndex: 2*tree.Cap + 1, needsChoicePoint: mayVary, next: next})
+		return p.add(instruction{op: opSaveCapture, captureIndex: 2 * tree.Cap, needsChoicePoint: mayVary, next: p.compile(tree.Sub[0], end, mayVary)})
 	case syntax.OpConcat:
 		for _, sub := range slices.Backward(tree.Sub) {
-			next = p.compile(sub, next, optional)
+			next = p.compile(sub, next, mayVary)
 		}
 		return next
 	case syntax.OpAlternate:
@@ -129,15 +129,15 @@ func (p *program) compile(tree *syntax.Regexp, next *instruction, optional bool)
 	return p.add(instruction{op: opAssert, assertion: assertions[tree.Op], next: next})
 }
 
-func (p *program) compileLiteral(tree *syntax.Regexp, next *instruction, optional bool) *instruction {
+func (p *program) compileLiteral(tree *syntax.Regexp, next *instruction, mayVary bool) *instruction {
 	text := string(tree.Rune)
 	if tree.Flags&syntax.FoldCase != 0 || strings.ContainsRune(text, utf8.RuneError) { // More than one byte sequence matches such a literal.
 		for _, r := range slices.Backward(tree.Rune) {
-			next = p.add(instruction{op: opCount, class: classOfRune(r, tree.Flags), count: 1, next: next})
+			next = p.add(instruction{op: opExactCount, class: classOfRune(r, tree.Flags), count: 1, next: next})
 		}
 		return next
 	}
-	if !optional && len(text) > len(p.requiredLiteral) {
+	if !mayVary && len(text) > len(p.requiredLiteral) {
 		p.requiredLiteral = []byte(text)
 	}
 	return p.add(instruction{op: opLiteral, literal: text, next: next})
@@ -146,7 +146,7 @@ func (p *program) compileLiteral(tree *syntax.Regexp, next *instruction, optiona
 // compileCharRepeat compiles the repetition of a single character or class, which has opcodes of its own. It
 // returns nil if none of them applies.
 func (p *program) compileCharRepeat(tree *syntax.Regexp, next *instruction) *instruction {
-	minCount, maxCount := tree.Min, tree.Max
+	minCount, maxCount := tree.Min, tree.Max // A maxCount of -1 means no limit.
 	switch tree.Op {
 	case syntax.OpStar:
 		minCount, maxCount = 0, -1
@@ -161,18 +161,18 @@ func (p *program) compileCharRepeat(tree *syntax.Regexp, next *instruction) *ins
 	case c == nil, lazy && maxCount >= 0:
 		return nil
 	case lazy:
-		next = p.add(instruction{op: opLazy, class: c, next: next})
+		next = p.add(instruction{op: opLazyStar, class: c, next: next})
 	case maxCount < 0 && minCount == 1:
 		return p.add(instruction{op: opPlus, class: c, next: next})
 	case maxCount < 0:
 		next = p.add(instruction{op: opStar, class: c, next: next})
 	case maxCount > minCount:
-		next = p.add(instruction{op: opUpTo, class: c, count: maxCount - minCount, next: next})
+		next = p.add(instruction{op: opUpToCount, class: c, count: maxCount - minCount, next: next})
 	}
 	if minCount == 0 {
 		return next
 	}
-	return p.add(instruction{op: opCount, class: c, count: minCount, next: next})
+	return p.add(instruction{op: opExactCount, class: c, count: minCount, next: next})
 }
 
 // compileRepeat compiles any repetition, using opSplit.
@@ -223,15 +223,15 @@ func (n *instruction) computeFirstBytes() *byteSet {
 	case opLiteral:
 		n.firstBytes = new(byteSet)
 		n.firstBytes[n.literal[0]] = true
-	case opCount, opPlus:
+	case opExactCount, opPlus:
 		n.firstBytes = n.class.firstBytes()
-	case opUpTo, opStar, opLazy:
+	case opUpToCount, opStar, opLazyStar:
 		n.firstBytes = n.class.firstBytes()
 		n.firstBytes.addAll(n.next.computeFirstBytes())
 	case opSplit:
 		n.firstBytes = new(*n.next.computeFirstBytes())
 		n.firstBytes.addAll(n.alt.computeFirstBytes())
-	case opSave, opAssert:
+	case opSaveCapture, opAssert:
 		n.firstBytes = n.next.computeFirstBytes()
 		if n.assertion == syntax.EmptyEndText {
 			n.firstBytes = &byteSet{endOfText: true}

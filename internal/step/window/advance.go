@@ -26,10 +26,12 @@ type Output interface {
 
 // AdvanceInput describes what has happened since the last call of Advance.
 type AdvanceInput struct {
-	Now    time.Time
-	Ended  bool              // all input has arrived
-	Stamps map[uint64][]byte // the annotation in the newest low-water mark of each source; see Output.Annotate
-	Flow   *Flow             // the newest report of records in flight; nil if there is none
+	Now   time.Time
+	Ended bool // all input has arrived
+	// Stamps holds the encoded watermarks of upstream windows, by source. Each is the annotation (see Output.Annotate) in
+	// the newest low-water mark of its source.
+	Stamps map[uint64][]byte
+	Flow   *Flow // the newest report of records in flight; nil if there is none
 }
 
 // Status reports the watermark, and what is holding it back.
@@ -52,49 +54,50 @@ func (w *Windows) Status() Status { return *w.status.Load() }
 //  4. If none remain, pass the watermark on to downstream windows.
 //
 // As long as Advance returns more, the caller must call it again before adding any line.
-func (w *Windows) Advance(st Store, e AdvanceInput, output Output) (more bool, err error) {
+func (w *Windows) Advance(st Store, input AdvanceInput, output Output) (more bool, err error) {
 	in := w.cfg.Inputs()
 	var activeTime time.Duration // how long the role was able to accept records since the last call
 	if w.lastAdvanceAt.IsZero() {
 		if err := w.load(st); err != nil {
 			return false, err
 		}
-	} else if !in.Paused && !w.backlogged {
-		activeTime = min(e.Now.Sub(w.lastAdvanceAt), maxIdleStep)
+	} else if !in.Paused && !w.hasPendingRows {
+		activeTime = min(input.Now.Sub(w.lastAdvanceAt), maxIdleIncrement)
 	}
 	w.origins.activeTime += activeTime
-	w.lastAdvanceAt = e.Now
-	w.SetNow(e.Now)
-	if e.Flow != nil {
-		w.origins.inFlight.update(e.Flow, in)
+	w.lastAdvanceAt = input.Now
+	w.SetNow(input.Now)
+	if input.Flow != nil {
+		w.origins.inFlight.update(input.Flow, in)
 	}
-	w.origins.applyWatermarkUpdates(e.Stamps, in)
-	s := w.origins.scan(in, e.Now, activeTime)
-	// If the input comes in runs, the watermark moves only at the end of one. At the start of a run, the Raft log still
-	// describes the previous run.
-	if e.Ended || !in.comesInRuns() {
-		w.state.Closed = max(w.state.Closed, w.computeWatermark(&s, e.Now.UnixMicro()))
+	w.origins.applyWatermarkUpdates(input.Stamps, in)
+	s := w.origins.scan(in, input.Now, activeTime)
+	// A pipeline that stops at the end of its input, to continue in a later run, moves the watermark only at that end. At
+	// the start of a run, the Raft log still describes the previous run's partitions.
+	if input.Ended || !in.arrivesInRuns() {
+		w.state.Closed = max(w.state.Closed, w.computeWatermark(&s, input.Now.UnixMicro())) // Closed is the stored watermark
 	}
 	limit := w.state.Closed
-	ended := e.Ended && !in.Suspends
+	ended := input.Ended && !in.Suspends // with Suspends, the end is only a pause, so windows stay open
 	if ended {
 		limit = posInfinity
 		s = originScan{}
 	}
 	out := outputChunk{output: output, withHeaders: in.FeedsWindow}
-	if w.gap > 0 {
+	if w.gap > 0 { // the windows are sessions
 		err = w.closeSessions(st, limit, &out)
 	} else {
 		err = w.closeFixedWindows(st, limit, &out)
 	}
-	w.backlogged = out.isFull()
-	if err == nil && !w.backlogged && in.FeedsWindow {
+	w.hasPendingRows = out.isFull()
+	if err == nil && !w.hasPendingRows && in.FeedsWindow {
 		err = w.propagateWatermark(st, output, s.minTime == posInfinity)
 	}
 	w.save(st)
 	w.publishStatus(&s, ended)
-	freed := w.gap > 0 && out.entries > 0 // Only the next transaction can see which session is now the oldest.
-	return w.backlogged || freed && in.FeedsWindow, err
+	// If sessions were deleted, only the next transaction can see which one is now the oldest.
+	deletedSessions := w.gap > 0 && out.entries > 0
+	return w.hasPendingRows || deletedSessions && in.FeedsWindow, err
 }
 
 // computeWatermark returns the event time that all origins have reached, minus the allowed lateness.
@@ -106,20 +109,24 @@ func (w *Windows) computeWatermark(s *originScan, now int64) int64 {
 	switch {
 	case w.cfg.Hooks.Has(BugWatermarkAhead):
 		return s.latest
+	// minTime is the event time of the slowest active origin. maxPlausible is the greatest time that is not suspected of
+	// coming from a wrong clock.
 	case s.minTime <= s.maxPlausible:
 		return s.minTime - s.allowedLateness
 	case s.numIdle == 0:
 		return negInfinity
 	}
-	now -= s.maxIdleLag.Microseconds()
-	closed := negInfinity
+	now -= s.maxIdleLag.Microseconds() // lines that were read since then may still be in flight
+	watermark := negInfinity
 	if newest := s.newestPlausibleTime(now); newest != negInfinity {
-		closed = min(w.lastWindowEnd(newest), max(now, newest+s.minSilence.Microseconds())-s.allowedLateness)
+		watermark = min(w.lastWindowEnd(newest), max(now, newest+s.minSilence.Microseconds())-s.allowedLateness)
 	}
-	if pending := s.globalFilter.Pending; pending != negInfinity && pending <= now { // The wall clock has caught up with a time that was rejected as future.
-		closed = max(closed, min(w.lastWindowEnd(pending), now-s.allowedLateness))
+	// Pending is the greatest time that was rejected for being moderately far in the future. It counts once the wall clock
+	// has caught up with it.
+	if pending := s.globalFilter.Pending; pending != negInfinity && pending <= now {
+		watermark = max(watermark, min(w.lastWindowEnd(pending), now-s.allowedLateness))
 	}
-	return min(closed, s.minTime-s.allowedLateness)
+	return min(watermark, s.minTime-s.allowedLateness)
 }
 
 // lastWindowEnd returns the end of the last window that contains time t, assuming that no more lines arrive.
@@ -127,29 +134,30 @@ func (w *Windows) lastWindowEnd(t int64) int64 {
 	if w.gap > 0 {
 		return t + w.gap
 	}
+	// Time is divided into panes, and a window is grid.Panes consecutive panes. The last window starts at the pane of t.
 	return w.grid.PaneStart(w.grid.PaneOf(t) + w.grid.Panes)
 }
 
 // propagateWatermark sends the watermark to downstream windows, if it has changed. All rows that are due must have been
 // emitted.
 func (w *Windows) propagateWatermark(st Store, output Output, idle bool) (err error) {
-	closed := w.state.Closed
-	p := watermarkUpdate{Start: closed, End: closed, Idle: idle}
+	watermark := w.state.Closed
+	update := watermarkUpdate{Start: watermark, End: watermark, Idle: idle} // lower bounds for the start and the end of all later rows
 	switch {
-	case closed == negInfinity:
+	case watermark == negInfinity:
 	case w.gap > 0:
 		w.oldestPane, err = firstPane(st, w.oldestPane, posInfinity)
 		if w.oldestPane != posInfinity {
-			p.Start = min(closed, w.grid.PaneStart(w.oldestPane))
+			update.Start = min(watermark, w.grid.PaneStart(w.oldestPane))
 		}
 	default:
-		nextPane := w.grid.PaneOf(closed) + 1
-		p.Start = w.grid.PaneStart(nextPane - w.grid.Panes)
-		p.End = w.grid.PaneStart(nextPane)
+		nextPane := w.grid.PaneOf(watermark) + 1
+		update.Start = w.grid.PaneStart(nextPane - w.grid.Panes)
+		update.End = w.grid.PaneStart(nextPane)
 	}
-	if p != w.state.Told {
-		w.state.Told = p
-		output.Annotate(p.encode())
+	if update != w.state.Told { // Told is the last update that was sent
+		w.state.Told = update
+		output.Annotate(update.encode())
 	}
 	return err
 }

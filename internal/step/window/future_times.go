@@ -23,10 +23,11 @@ type globalSkewFilter struct {
 // globalTimes is the fixed-size part of a globalSkewFilter's stored state.
 type globalTimes struct {
 	Latest  int64 // the greatest accepted time
-	Pending int64 // the greatest rejected time that was at most the jump threshold in the future
+	Pending int64 // the greatest rejected time that was only moderately in the future; see observe
 }
 
-// observe records the event time of a line.
+// observe records the event time of a line. Times after futureCutoff are in the future. If a rejected time is at most
+// jumpThreshold beyond that, it is kept in Pending, and can close windows once the wall clock reaches it.
 func (g *globalSkewFilter) observe(t, futureCutoff, jumpThreshold int64) {
 	g.dirty = true
 	if g.filter.Accept(t, futureCutoff) {

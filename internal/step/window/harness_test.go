@@ -100,8 +100,8 @@ func (r *testHarness) advance() {
 
 // wait lets time pass without input.
 func (r *testHarness) wait(d time.Duration) {
-	for range d / maxIdleStep {
-		r.event.Now = r.event.Now.Add(maxIdleStep)
+	for range d / maxIdleIncrement {
+		r.event.Now = r.event.Now.Add(maxIdleIncrement)
 		r.advance()
 	}
 }

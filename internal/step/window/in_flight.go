@@ -22,40 +22,43 @@ type Leg struct {
 
 // transitDelay describes how long the lines of a partition take to reach the windows.
 type transitDelay struct {
-	lag     time.Duration // all lines that were read at least this long ago have arrived
-	stuck   bool          // some lines have been in flight since an earlier Flow
-	blocked bool          // the tap is under backpressure, so it may have more lines than it has read
+	lag           time.Duration // all lines that were read at least this long ago have arrived
+	stillInFlight bool          // some lines have been in flight since an earlier Flow
+	blocked       bool          // the tap is under backpressure, so it may have more lines than it has read
 }
 
 func (d transitDelay) add(other transitDelay) transitDelay {
-	return transitDelay{d.lag + other.lag, d.stuck || other.stuck, d.blocked || other.blocked}
+	return transitDelay{d.lag + other.lag, d.stillInFlight || other.stillInFlight, d.blocked || other.blocked}
 }
 
-// readCheckpoint records how far a source had read at one time. The next checkpoint is taken when all those records have
+// readMarker records how far a source had read at one time. The next marker is taken when all those records have
 // arrived. A file with no new lines therefore still becomes idle, even if a slow step always has some lines in flight.
-type readCheckpoint struct {
-	gen, next uint64
+type readMarker struct {
+	gen, next uint64 // the source's generation, and the sequence number of its first unread record
 	takenAt   time.Time
 }
 
 // inFlightTracker derives the delay of each leg by comparing successive Flows.
 type inFlightTracker struct {
-	polledAt    time.Time // when the last Flow was requested; zero if there was none
-	checkpoints map[Leg]readCheckpoint
-	delays      map[Leg]transitDelay // as of polledAt
+	polledAt time.Time // when the last Flow was requested; zero if there was none
+	markers  map[Leg]readMarker
+	delays   map[Leg]transitDelay // as of polledAt
 }
 
 // update recomputes the delays from a Flow, unless it has already seen that Flow.
-func (t *inFlightTracker) update(flow *Flow, in *Inputs) {
-	if flow.Asked.Equal(t.polledAt) {
+func (t *inFlightTracker) update(flow *Flow, inputs *Inputs) {
+	if flow.Asked.Equal(t.polledAt) { // Asked is when the Flow was requested
 		return
 	}
-	arrived := make(map[contract.Cursor]uint64) // Next is zero in the keys
+	// A Cursor tells below which sequence number (Next) a role has received all records of a source. Next is zero in the
+	// keys.
+	arrived := make(map[contract.Cursor]uint64)
 	for _, c := range flow.Cursors {
 		arrived[contract.Cursor{Role: c.Role, Source: c.Source, Gen: c.Gen}] = c.Next
 	}
-	next := inFlightTracker{polledAt: flow.Asked, checkpoints: make(map[Leg]readCheckpoint), delays: make(map[Leg]transitDelay)}
-	for roleLeg := range in.legsByRole() {
+	next := inFlightTracker{polledAt: flow.Asked, markers: make(map[Leg]readMarker), delays: make(map[Leg]transitDelay)}
+	for roleLeg := range inputs.roleLegs() {
+		// A Head tells how far a source has been read (Next) and acked.
 		for _, h := range flow.Heads {
 			if h.Role != roleLeg.From {
 				continue
@@ -65,26 +68,26 @@ func (t *inFlightTracker) update(flow *Flow, in *Inputs) {
 			d := next.updateLeg(t, leg, h, arrivedBelow)
 			next.delays[leg] = d
 			others := next.delays[roleLeg]
-			next.delays[roleLeg] = transitDelay{max(d.lag, others.lag), d.stuck || others.stuck, d.blocked || others.blocked}
+			next.delays[roleLeg] = transitDelay{max(d.lag, others.lag), d.stillInFlight || others.stillInFlight, d.blocked || others.blocked}
 		}
 	}
 	*t = next
 }
 
-// updateLeg sets the checkpoint of a leg and returns its delay. All records with a sequence number below arrived have
+// updateLeg sets the marker of a leg and returns its delay. All records with a sequence number below arrived have
 // reached the end of the leg.
 func (t *inFlightTracker) updateLeg(previous *inFlightTracker, leg Leg, h contract.Head, arrived uint64) transitDelay {
 	d := transitDelay{blocked: h.Blocked}
-	old, pending := previous.checkpoints[leg]
+	old, pending := previous.markers[leg]
 	if arrived >= h.Next {
 		return d
 	}
 	if pending && old.gen == h.Gen && arrived < old.next {
-		t.checkpoints[leg] = old
-		d.stuck = true
+		t.markers[leg] = old
+		d.stillInFlight = true
 		return d
 	}
-	t.checkpoints[leg] = readCheckpoint{h.Gen, h.Next, t.polledAt}
+	t.markers[leg] = readMarker{h.Gen, h.Next, t.polledAt}
 	if pending {
 		d.lag = t.polledAt.Sub(old.takenAt)
 	} else if !previous.polledAt.IsZero() {
@@ -104,15 +107,15 @@ func (t *inFlightTracker) totalDelay(legs []Leg, now time.Time) (d transitDelay)
 	return d
 }
 
-// legsByRole returns the set of the legs of all inputs, with Source cleared.
-func (in *Inputs) legsByRole() map[Leg]bool {
+// roleLegs returns the set of the legs of all inputs, with Source cleared.
+func (in *Inputs) roleLegs() map[Leg]bool {
 	all := make(map[Leg]bool)
 	add := func(legs []Leg) {
 		for _, leg := range legs {
 			all[Leg{From: leg.From, To: leg.To}] = true
 		}
 	}
-	add(in.UnclaimedLegs)
+	add(in.UnclaimedLegs) // of the taps that claim no partitions, such as stdin
 	for i := range in.Partitions {
 		add(in.Partitions[i].Legs)
 	}

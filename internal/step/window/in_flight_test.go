@@ -20,13 +20,13 @@ func newInFlightHarness(t *testing.T) *testHarness {
 // waitWithFlow lets d pass. During that time the first partition reports the given numbers of records as read and as
 // arrived, and none as acked.
 func (r *testHarness) waitWithFlow(d time.Duration, read, arrived uint64, blocked bool) {
-	for range d / maxIdleStep {
+	for range d / maxIdleIncrement {
 		r.event.Flow = &Flow{
 			Asked:   r.event.Now,
 			Heads:   []contract.Head{{Role: "in", Source: 1, Next: read, Blocked: blocked}},
 			Cursors: []contract.Cursor{{Role: "w", Source: 1, Next: arrived}, {Role: "other", Source: 1, Next: read}},
 		}
-		r.wait(maxIdleStep)
+		r.wait(maxIdleIncrement)
 	}
 }
 

@@ -24,33 +24,33 @@ const (
 	KindWindowRows             // the rows of an upstream window, which passes on its watermark
 )
 
-// Feed describes a tap or a stateful role that is upstream of the windows, as derived from the pipeline file. Its JSON
-// is stored in the cluster's Raft log.
+// Feed describes one upstream input of the windows, a tap or a stateful role, as derived from the pipeline file. Its
+// JSON is stored in the cluster's Raft log.
 type Feed struct {
 	Kind      Kind `json:",omitempty"`
-	Unclaimed bool `json:",omitempty"` // its partitions never appear in the Raft log
+	Unclaimed bool `json:",omitempty"` // the tap takes no claims, so its partitions never appear in the Raft log
 	Dedupes   bool `json:",omitempty"` // it is a dedupe step, whose lines keep their upstream partition
-	Suspends  bool `json:",omitempty"` // it is a tap with "until: end", or downstream of one, so its end is only a pause
-	MayRunOn  bool `json:"-"`          // this node's file and the Raft log disagree about Suspends
+	Suspends  bool `json:",omitempty"` // its end is only a pause until the next run: it is a tap with "until: end", or downstream of one
+	MayRunOn  bool `json:"-"`          // it may never pause, because this node's file and the Raft log disagree about Suspends
 }
 
 // Inputs describes the input of a windowed role, according to the cluster's Raft log. The watermark can pass a time only
 // when all partitions have, so the role must know about every partition, including those that have sent nothing yet.
 type Inputs struct {
 	Partitions []Partition
-	Unclaimed  []string // names of the taps whose partitions never appear in the log, such as stdin
+	Unclaimed  []string // names of the taps that take no claims, such as stdin; their partitions are not in the log
 	Paused     bool     // the input is paused, so silence does not count towards the idle timeout
-	Ends       bool     // all input turned out to be bounded, because stdin is a file
+	Ends       bool     // the input is bounded after all, because stdin is a file
 	Suspends   bool     // the end of the input is only a pause, and a later run continues from there
-	MayRunOn   bool     // that pause may never come
+	MayRunOn   bool     // the input may continue without end, despite Suspends
 
-	UnclaimedLegs []Leg // the paths that the lines of the Unclaimed taps take
+	UnclaimedLegs []Leg // the segments of the paths that the lines of the Unclaimed taps take
 
 	FeedsWindow bool // there may be other windows downstream
 }
 
-// comesInRuns reports whether the input arrives in separate runs, each of which is certain to end.
-func (in *Inputs) comesInRuns() bool { return in.Suspends && !in.MayRunOn }
+// arrivesInRuns reports whether the input arrives in separate runs, each of which is certain to end.
+func (in *Inputs) arrivesInRuns() bool { return in.Suspends && !in.MayRunOn }
 
 func (in *Inputs) kindOf(source uint64) (_ Kind, known bool) {
 	for i := range in.Partitions {
@@ -68,16 +68,16 @@ type Partition struct {
 	Kind    Kind
 	Gen     uint64
 	Done    bool // all its records are acked, and no later run will have more
-	Awaited bool // it is a placeholder for partitions that are not in the log yet
-	Retired bool // it is a placeholder because all partitions of its tap are retired
+	Awaited bool // a placeholder for partitions that are expected, but not in the log yet
+	Retired bool // a placeholder for a tap whose partitions no longer exist, as after a topic was deleted
 
-	// Formers lists the previous sources that read the same files, before the tap was moved or edited. The partition
-	// continues from their event time.
+	// Formers lists the previous source IDs under which the same files were read, before the tap was moved or edited. The
+	// partition continues from their event time.
 	Formers []uint64
 
-	Legs []Leg // the path that its lines take
+	Legs []Leg // the segments of its lines' path, each ending at a stateful role
 
-	Stamp []byte // for KindWindowRows: the encoded watermarkUpdate at its last position in the log
+	Stamp []byte // for KindWindowRows: the upstream watermark, an encoded watermarkUpdate, at its last position in the log
 
 	Files       []string // for KindFollowed: the files being followed
 	FileVersion uint64   // the version of Files; 0 if there is no list

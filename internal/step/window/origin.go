@@ -25,31 +25,36 @@ func (id originID) key() []byte {
 
 // origin is a sequence of lines that has its own watermark. A line is late if it lags too far behind the earlier lines
 // of its own origin, so the decision does not depend on how fast other origins are read.
+//
+// The Kind of its partition decides how event time advances. KindFollowed means files that grow concurrently, KindWatched
+// means files that arrive complete, and KindWindowRows means the rows of an upstream window.
 type origin struct {
 	originProgress
-	skewFilter   eventclock.SkewFilter // rejects implausible future times; stored along with originProgress
-	lastSeen     time.Duration         // the value of originTracker.activeTime at its last record
-	seenThisRun  bool                  // a record has arrived since the role started
-	upstreamIdle bool                  // for KindWindowRows: all input of the upstream window is idle
-	lastScan     uint64                // the last scan that found it in Inputs
+	skewFilter     eventclock.SkewFilter // rejects implausible future times; stored along with originProgress
+	lastSeen       time.Duration         // the value of originTracker.activeTime at its last record
+	seenThisRun    bool                  // a record has arrived since the role started
+	upstreamIdle   bool                  // for KindWindowRows: all input of the upstream window is idle
+	lastScanNumber uint64                // the value of originTracker.scanCount when it was last found in Inputs
 }
 
 // originProgress is the fixed-size, stored state of an origin.
 type originProgress struct {
-	Clock  originClock
-	Passed int64 // for KindWindowRows and KindWatched: the event time that the origin has reached
+	Clock  originClock // the event time of all its lines
+	Passed int64       // the reported watermark of an upstream window or, for KindWatched, the event time of earlier generations
 
 	FileVersion uint64 // for KindFollowed: the version of the file list in the latest record
 
 	// The remaining fields are for KindWatched.
 	Gen, GenBefore uint64      // the current and the previous generation
 	File           uint32      // a checksum of the current file's name
-	InFile         originClock // the event time within the current file
+	InFile         originClock // a separate clock for the lines of the current file
 }
 
 // originTracker tracks the event time and the idleness of all origins of a role.
 type originTracker struct {
-	jumpThreshold, allowedLateness int64         // in microseconds
+	// A forward jump in event time of more than jumpThreshold counts only when another line confirms it. Both fields are
+	// in microseconds.
+	jumpThreshold, allowedLateness int64
 	idleTimeout                    time.Duration // 0 means that origins never become idle
 	usesWindowEnd                  bool          // the event time of an upstream window's row is its end, not its start
 
@@ -59,7 +64,7 @@ type originTracker struct {
 	activeTime     time.Duration              // total time during which the role was able to accept records
 	scanCount      uint64
 
-	globalFilter globalSkewFilter
+	globalFilter globalSkewFilter // rejects implausible future times, considering the lines of all origins
 	inFlight     inFlightTracker
 }
 
@@ -87,7 +92,7 @@ type latenessCheck struct {
 	clock          *originClock           // tracks the earlier lines; nil if those cannot make a line late
 	secondaryClock *originClock           // is advanced, but not used for the check; may be nil
 	skewFilter     *eventclock.SkewFilter // decides whether a time may advance the two clocks; nil accepts all
-	fixedTime      int64                  // the origin's event time if clock is nil
+	originTime     int64                  // the origin's event time if clock is nil
 }
 
 // beginRecord records the arrival of r, and returns the latenessCheck for its lines.
@@ -96,20 +101,21 @@ func (tr *originTracker) beginRecord(r *stream.Record, kind Kind) latenessCheck 
 	o := tr.markSeen(originID{source: source})
 	switch kind {
 	case KindBounded:
-		return latenessCheck{secondaryClock: &o.Clock, skewFilter: &o.skewFilter, fixedTime: negInfinity}
+		return latenessCheck{secondaryClock: &o.Clock, skewFilter: &o.skewFilter, originTime: negInfinity}
 	case KindWindowRows:
 		o.upstreamIdle = false
-		check := latenessCheck{secondaryClock: &o.Clock, fixedTime: negInfinity}
+		check := latenessCheck{secondaryClock: &o.Clock, originTime: negInfinity}
 		if start, end, ok := parsePair(r.Header[brokermsg.HeaderWindow]); ok {
-			check.fixedTime = tr.minRowTime(watermarkUpdate{Start: start, End: end})
+			check.originTime = tr.minRowTime(watermarkUpdate{Start: start, End: end})
 		}
 		return check
 	case KindFollowed:
-		if version, err := strconv.ParseUint(r.Header[brokermsg.HeaderFiles], 10, 64); err == nil {
+		if version, err := strconv.ParseUint(r.Header[brokermsg.HeaderFiles], 10, 64); err == nil { // the version of the file list
 			o.FileVersion = version
 			o = tr.markSeen(originID{source, strings.Clone(r.Header[brokermsg.HeaderFile])}) // The header is valid only during this call.
 		}
 	case KindWatched:
+		// Files of one generation may overlap in time, so Passed advances only when the next generation begins.
 		if gen != o.Gen {
 			o.Passed = o.Clock.Latest
 			o.GenBefore = o.Gen
@@ -125,6 +131,7 @@ func (tr *originTracker) beginRecord(r *stream.Record, kind Kind) latenessCheck 
 }
 
 // observe advances the clocks of check with the event time of a line, after the line has been checked for lateness.
+// Times after futureCutoff are in the future.
 func (tr *originTracker) observe(check *latenessCheck, t, futureCutoff int64) {
 	switch {
 	case check.skewFilter != nil:
@@ -159,7 +166,7 @@ func (tr *originTracker) applyWatermarkUpdates(annotations map[uint64][]byte, in
 		}
 	}
 	for i := range in.Partitions { // Also use the Raft log: the last low-water mark of a run may arrive after the run ends.
-		if p, ok := decodeWatermarkUpdate(in.Partitions[i].Stamp); ok {
+		if p, ok := decodeWatermarkUpdate(in.Partitions[i].Stamp); ok { // Stamp is the upstream watermark as stored in the log
 			o := tr.getOrCreate(originID{source: in.Partitions[i].Source})
 			o.Passed = max(o.Passed, tr.minRowTime(p))
 		}

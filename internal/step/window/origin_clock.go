@@ -9,14 +9,14 @@ const (
 	posInfinity int64 = math.MaxInt64 / 2
 )
 
-// originClock tracks the event time of one sequence of lines, such as a partition.
+// originClock tracks the event time of one origin: a partition, or one followed file.
 //
 // A single wrong timestamp must not close all windows. The first timestamp, and any timestamp that jumps ahead by more
-// than a threshold, is therefore treated as suspect. It takes effect only when the next different timestamp confirms
-// it, by also being far ahead.
+// than a threshold, is therefore unconfirmed. It takes effect only when the next different timestamp confirms it, by
+// also being far ahead.
 type originClock struct {
 	Latest int64 // the greatest confirmed time
-	Ahead  int64 // a time that awaits confirmation, or negInfinity
+	Ahead  int64 // the unconfirmed time, or negInfinity if there is none
 }
 
 func newOriginClock() originClock { return originClock{Latest: negInfinity, Ahead: negInfinity} }

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// maxUnclaimedOrigins limits how many origins are retained that do not appear in the Raft log. Each node, and each
+// maxUnloggedOrigins limits how many origins are retained that do not appear in the Raft log. Each node, and each
 // concurrent "weir put", creates one.
-const maxUnclaimedOrigins = 1024
+const maxUnloggedOrigins = 1024
 
 // boundedSuffix follows the name of a bounded partition in Status.HeldBy.
 const boundedSuffix = ", until it is read to its end"
@@ -20,9 +20,9 @@ const boundedSuffix = ", until it is read to its end"
 type originScan struct {
 	*originTracker
 	latest, secondLatest int64 // the two greatest time estimates among all origins
-	comesInRuns          bool  // the run stops at the current end of its input, so the wall clock is irrelevant
+	arrivesInRuns        bool  // each run stops at the current end of its input, so the wall clock is irrelevant
 	latestThisRun        int64 // the greatest time reached by an origin that has had lines in this run
-	maxPlausible         int64 // the greatest time accepted by the global skew filter, or reported by an upstream window
+	maxPlausible         int64 // the greatest time not suspected of coming from a wrong clock, or reported by an upstream window
 
 	now     time.Time
 	elapsed time.Duration // the growth of originTracker.activeTime since the last scan
@@ -43,7 +43,8 @@ type originScan struct {
 func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) originScan {
 	tr.scanCount++
 	s := originScan{
-		originTracker: tr, latest: negInfinity, secondLatest: negInfinity, minTime: posInfinity, minSilence: tr.activeTime, comesInRuns: in.comesInRuns(), latestThisRun: negInfinity,
+		originTracker: tr, latest: negInfinity, secondLatest: negInfinity, minTime: posInfinity, minSilence: tr.activeTime,
+		arrivesInRuns: in.arrivesInRuns(), latestThisRun: negInfinity,
 		maxPlausible: tr.globalFilter.Latest, now: now, elapsed: elapsed,
 	}
 	for _, o := range tr.byID {
@@ -54,16 +55,16 @@ func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) 
 			s.latestThisRun = max(s.latestThisRun, o.Clock.Latest)
 		}
 	}
-	if in.Ends {
+	if in.Ends { // stdin is a file, so the input is bounded, and no window closes before its end
 		s.holdWatermark(negInfinity, "stdin"+boundedSuffix, "", false)
 	}
-	listed := make(map[uint64]bool) // the sources whose file lists are up to date
+	hasFileList := make(map[uint64]bool) // the sources whose file lists are up to date
 	for i := range in.Partitions {
 		p := &in.Partitions[i]
 		s.delay = tr.inFlight.totalDelay(p.Legs, now)
 		o := s.resolveOrigin(p, "")
 		if p.Kind == KindWindowRows {
-			s.maxPlausible = max(s.maxPlausible, o.Passed)
+			s.maxPlausible = max(s.maxPlausible, o.Passed) // Passed is the watermark that the upstream window has reported
 		}
 		switch {
 		case p.Done:
@@ -71,24 +72,27 @@ func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) 
 			s.holdWatermark(negInfinity, p.Name+boundedSuffix, "", false)
 		case p.Kind == KindWindowRows && !o.upstreamIdle:
 			s.holdWatermark(o.Passed, p.Name, "", false)
+		// KindWatched means files that arrive complete. No record of the generation in the log has arrived yet, so use the time
+		// of the latest line. Otherwise use Passed, the time that the earlier generations reached.
 		case p.Kind == KindWatched && p.Gen != o.Gen && p.Gen != o.GenBefore:
 			s.holdUnlessIdle(o, o.Clock.Latest, p.Name, "")
 		case p.Kind == KindWindowRows, p.Kind == KindWatched:
 			s.holdUnlessIdle(o, o.Passed, p.Name, "")
 		case p.Kind == KindFollowed && len(p.Files) > 0 && p.FileVersion >= o.FileVersion:
-			listed[p.Source] = true
+			hasFileList[p.Source] = true
 			for _, name := range p.Files {
 				file := s.resolveOrigin(p, name)
 				s.holdUnlessIdle(file, s.reachedTime(file.Clock), p.Name, name)
 			}
-		case p.Kind == KindFollowed && p.FileVersion < o.FileVersion:
+		case p.Kind == KindFollowed && p.FileVersion < o.FileVersion: // records already refer to a newer list of followed files than the log has
 			s.holdWatermark(negInfinity, p.Name+", until its new list of files has come", "", false)
 		default:
 			s.holdUnlessIdle(o, s.reachedTime(o.Clock), p.Name, "")
 		}
 	}
+	// Unclaimed taps, such as stdin, have no partitions in the log. Legs are the segments of their lines' path.
 	s.delay = tr.inFlight.totalDelay(in.UnclaimedLegs, now)
-	s.scanUnclaimed(in.Unclaimed, listed)
+	s.scanUnloggedOrigins(in.Unclaimed, hasFileList)
 	return s
 }
 
@@ -96,14 +100,14 @@ func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) 
 // reached a later time, it returns a copy with that time.
 func (s *originScan) resolveOrigin(p *Partition, file string) *origin {
 	o := s.getOrCreate(originID{p.Source, file})
-	o.lastScan = s.scanCount
+	o.lastScanNumber = s.scanCount
 	s.discountBlockedTime(o)
-	for _, source := range p.Formers {
+	for _, source := range p.Formers { // the source IDs under which the same files were read before
 		previous := s.byID[originID{source, file}]
 		if previous == nil {
 			continue
 		}
-		previous.lastScan = s.scanCount
+		previous.lastScanNumber = s.scanCount
 		merged := *o
 		merged.lastSeen = max(o.lastSeen, previous.lastSeen)
 		merged.seenThisRun = o.seenThisRun || previous.seenThisRun
@@ -123,8 +127,8 @@ func (s *originScan) discountBlockedTime(o *origin) {
 	}
 }
 
-// reachedTime returns the event time that a clock has reached. An unconfirmed first time counts if another origin is
-// within the jump threshold of it, or ahead of it.
+// reachedTime returns the event time that a clock has reached. A clock's first time is unconfirmed until a second line
+// agrees with it. It counts anyway if another origin is ahead of it, or at most jumpThreshold behind.
 func (s *originScan) reachedTime(c originClock) int64 {
 	if c.estimate() <= s.secondLatest+s.jumpThreshold {
 		return c.estimate()
@@ -140,8 +144,8 @@ func (s *originScan) reachedTime(c originClock) int64 {
 func (s *originScan) holdUnlessIdle(o *origin, reached int64, partition, file string) {
 	silence := s.activeTime - o.lastSeen - s.delay.lag
 	switch {
-	case s.idleTimeout > 0 && s.comesInRuns && !o.seenThisRun && reached+s.idleTimeout.Microseconds() < s.latestThisRun:
-	case s.idleTimeout > 0 && !s.comesInRuns && silence >= s.idleTimeout && !s.delay.stuck && !s.delay.blocked:
+	case s.idleTimeout > 0 && s.arrivesInRuns && !o.seenThisRun && reached+s.idleTimeout.Microseconds() < s.latestThisRun:
+	case s.idleTimeout > 0 && !s.arrivesInRuns && silence >= s.idleTimeout && !s.delay.stillInFlight && !s.delay.blocked:
 		s.numIdle++
 		s.minSilence = min(s.minSilence, silence)
 		s.maxIdleLag = max(s.maxIdleLag, s.delay.lag)
@@ -160,32 +164,32 @@ func (s *originScan) holdWatermark(reached int64, partition, file string, silent
 	}
 }
 
-// scanUnclaimed handles the origins that do not appear in the Raft log. A tap without claims may have had many origins
-// over time, of which only one is still live. For n such taps, the n origins that are furthest ahead are therefore
-// used. scanUnclaimed also deletes the origins of files that are missing from an up-to-date file list.
-func (s *originScan) scanUnclaimed(taps []string, listed map[uint64]bool) {
-	var unclaimed []originID
+// scanUnloggedOrigins handles the origins that do not appear in the Raft log. A tap without claims may have had many
+// origins over time, of which only one is still live. For n such taps, the n origins that are furthest ahead are
+// therefore used. It also deletes the origins of files that are missing from an up-to-date file list.
+func (s *originScan) scanUnloggedOrigins(taps []string, hasFileList map[uint64]bool) {
+	var unlogged []originID
 	for id, o := range s.byID {
 		switch {
-		case o.lastScan == s.scanCount:
+		case o.lastScanNumber == s.scanCount:
 		case id.file == "" && o.Clock.estimate() != negInfinity:
-			unclaimed = append(unclaimed, id)
-		case listed[id.source]:
+			unlogged = append(unlogged, id)
+		case hasFileList[id.source]:
 			s.deleteOrigin(id)
 		}
 	}
-	slices.SortFunc(unclaimed, func(a, b originID) int {
+	slices.SortFunc(unlogged, func(a, b originID) int {
 		return cmp.Or(cmp.Compare(s.reachedTime(s.byID[b].Clock), s.reachedTime(s.byID[a].Clock)), cmp.Compare(a.source, b.source))
 	})
 	for i := range taps {
 		o := &origin{originProgress: originProgress{Clock: newOriginClock()}}
-		if i < len(unclaimed) {
-			o = s.byID[unclaimed[i]]
+		if i < len(unlogged) {
+			o = s.byID[unlogged[i]]
 			s.discountBlockedTime(o)
 		}
 		s.holdUnlessIdle(o, s.reachedTime(o.Clock), strings.Join(taps, " or "), "")
 	}
-	for _, id := range unclaimed[min(len(unclaimed), maxUnclaimedOrigins):] {
+	for _, id := range unlogged[min(len(unlogged), maxUnloggedOrigins):] {
 		s.deleteOrigin(id)
 	}
 }
@@ -202,6 +206,7 @@ func (s *originScan) newestPlausibleTime(now int64) int64 {
 	for _, o := range s.byID {
 		c := o.Clock
 		newest = max(newest, c.Latest)
+		// Ahead is a first time or a large jump that no other line has confirmed yet.
 		if c.Ahead <= now+s.jumpThreshold && (c.Latest == negInfinity || c.Ahead >= now-s.jumpThreshold) {
 			newest = max(newest, c.Ahead)
 		}

@@ -11,11 +11,11 @@ import (
 
 // The first byte of a store key identifies what its value holds. DESIGN.md describes the formats.
 const (
-	prefixOrigin     = 'o'
-	prefixPane       = 'p'
-	prefixState      = 's'
-	prefixTimer      = 't'
-	prefixSkewFilter = 'v'
+	prefixOrigin     = 'o' // the event time of a partition or a followed file
+	prefixPane       = 'p' // the state of a group in a pane
+	prefixState      = 's' // the watermark, and the progress of emitting
+	prefixTimer      = 't' // when a session may end
+	prefixSkewFilter = 'v' // recent timestamps, by which implausible future times are rejected
 
 	// prefixBytes is the size of that first byte plus the number that follows it.
 	prefixBytes = 1 + 8
@@ -39,11 +39,11 @@ func paneKey(pane int64, group []byte) []byte {
 // sorted keys several times faster.
 func (w *Windows) storeCombined(st Store) error {
 	w.entries = w.entries[:0]
-	w.texts = w.texts[:0]
+	w.entryBytes = w.entryBytes[:0]
 	err := w.combiner.FlushEntries(func(e aggregate.Entry) error {
-		e.Group = w.texts.copyOf(e.Group)
-		e.Item = w.texts.copyOf(e.Item)
-		e.State = w.texts.copyOf(e.State)
+		e.Group = w.entryBytes.copyOf(e.Group)
+		e.Item = w.entryBytes.copyOf(e.Item)
+		e.State = w.entryBytes.copyOf(e.State)
 		w.entries = append(w.entries, e)
 		return nil
 	})
@@ -59,12 +59,14 @@ func (w *Windows) storeCombined(st Store) error {
 	return err
 }
 
-// storeEntry merges an entry with the stored one. For sessions, it also moves the timer of the entry's group and pane.
+// storeEntry merges an entry with the stored one. An entry with an Item holds one value of distinct or collect, and the
+// entry without one holds the group's other state. For sessions (w.gap > 0), storeEntry also moves the timer of the
+// entry's group and pane: the key that records when the session would end.
 func (w *Windows) storeEntry(st Store, e aggregate.Entry) error {
 	w.keyBuf = append(append(appendPrefix(w.keyBuf[:0], prefixPane, e.Pane), e.Group...), e.Item...)
 	w.oldestPane = min(w.oldestPane, e.Pane)
-	w.state.Items = w.state.Items || len(e.Item) > 0
-	if e.Fixed {
+	w.state.Items = w.state.Items || len(e.Item) > 0 // remember that the store has entries with an Item
+	if e.Fixed {                                     // the entry's state is constant, so there is nothing to merge
 		st.Set(w.keyBuf, e.State)
 		return nil
 	}
@@ -102,7 +104,7 @@ func firstPane(st Store, from, to int64) (pane int64, err error) {
 // closeFixedWindows emits the windows that end at or before limit, until out is full. It deletes the panes that no
 // later window needs.
 func (w *Windows) closeFixedWindows(st Store, limit int64, out *outputChunk) (err error) {
-	firstWindow := w.state.Next
+	firstWindow := w.state.Next // the first window that has not been emitted
 	for !out.isFull() && w.isNextWindowDue(limit) {
 		w.oldestPane, err = firstPane(st, max(w.oldestPane, w.state.Next), posInfinity)
 		if err != nil || !w.isNextWindowDue(limit) {
@@ -119,7 +121,8 @@ func (w *Windows) closeFixedWindows(st Store, limit int64, out *outputChunk) (er
 	return err
 }
 
-// nextWindow returns the number of the first unemitted window that may have lines.
+// nextWindow returns the number of the first unemitted window that may have lines. A window has the number of its first
+// pane, and is grid.Panes panes long.
 func (w *Windows) nextWindow() int64 { return max(w.state.Next, w.oldestPane-w.grid.Panes+1) }
 
 // isNextWindowDue reports whether the next window that may have lines ends at or before limit.
@@ -140,7 +143,7 @@ func (w *Windows) emitWindow(st Store, out *outputChunk) error {
 		}
 	}
 	start, end := w.grid.PaneStart(window), w.grid.PaneStart(endPane)
-	w.state.Closed = max(w.state.Closed, end)
+	w.state.Closed = max(w.state.Closed, end) // Closed is the watermark
 	from := w.resumeKey
 	w.resumeKey = nil
 	var (

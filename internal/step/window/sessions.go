@@ -18,6 +18,7 @@ import (
 // which slow down later reads but need no memory.
 const maxPointDeletes = 4096
 
+// timerKey returns the key of a fragment's timer. head is the fragment's encoded state.
 func (w *Windows) timerKey(group, head []byte) []byte {
 	_, last := w.cfg.Aggregate.SessionBounds(head)
 	return append(appendPrefix(nil, prefixTimer, last+w.gap), group...)
@@ -33,7 +34,7 @@ func (w *Windows) closeSessions(st Store, limit int64, out *outputChunk) error {
 	err := st.Scan(w.timerScanStart, to, func(key, _ []byte) bool {
 		st.Delete(key)
 		w.timerScanStart = bytes.Clone(key)
-		w.state.Closed = max(w.state.Closed, keyNumber(key))
+		w.state.Closed = max(w.state.Closed, keyNumber(key)) // Closed is the watermark
 		out.entries++
 		fireErr = w.fireTimer(st, key[prefixBytes:], keyNumber(key), out)
 		return fireErr == nil && !out.isFull()
@@ -44,7 +45,8 @@ func (w *Windows) closeSessions(st Store, limit int64, out *outputChunk) error {
 	return cmp.Or(err, fireErr)
 }
 
-// sessionFragment is the head entry (see aggregate.Entry) of one group in one pane.
+// sessionFragment is the state of one group in one pane. head, its head entry, has all of that state except the values
+// of distinct and collect, which are separate item entries.
 type sessionFragment struct {
 	key, head   []byte
 	first, last int64 // earliest and latest event time; posInfinity and negInfinity if the group has no lines in the pane
@@ -76,14 +78,14 @@ func (w *Windows) fireTimer(st Store, group []byte, end int64, out *outputChunk)
 		if start >= f.last+w.gap {
 			break
 		}
-		if err := w.row.Add(nil, f.head); err != nil {
+		if err := w.row.Add(nil, f.head); err != nil { // nil: this is a head entry, not an item
 			return err
 		}
 		st.Delete(f.key)
 		start = f.first
 		headKeys = append(headKeys, f.key)
 	}
-	if w.state.Items {
+	if w.state.Items { // the store may have item entries
 		if err := w.moveItemsToRow(st, headKeys, out); err != nil {
 			return err
 		}
@@ -96,6 +98,7 @@ func (w *Windows) fireTimer(st Store, group []byte, end int64, out *outputChunk)
 func (w *Windows) moveItemsToRow(st Store, headKeys [][]byte, out *outputChunk) error {
 	var rowErr error
 	items := 0
+	// Starting at the suffix {0} skips the head entries themselves, whose suffix is empty.
 	err := mergeScan(st, headKeys, []byte{0}, func(head, item, state []byte) bool {
 		items++
 		if items <= maxPointDeletes {

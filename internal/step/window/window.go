@@ -36,13 +36,13 @@ const (
 	// jumpThresholdWindows window lengths.
 	minJumpThreshold     = 24 * time.Hour
 	jumpThresholdWindows = 4
-	// maxIdleStep caps how much of the time between two calls of Advance counts towards the idle timeout. A longer gap
+	// maxIdleIncrement caps how much of the time between two calls of Advance counts towards the idle timeout. A longer gap
 	// means that the role itself was stalled.
-	maxIdleStep = 250 * time.Millisecond
-	// claimTimeout is how long the first record of a source waits for its partition to appear in this node's copy of
-	// the Raft log. claimPollInterval is how often it checks.
-	claimTimeout      = 2 * time.Second
-	claimPollInterval = 10 * time.Millisecond
+	maxIdleIncrement = 250 * time.Millisecond
+	// partitionWaitTimeout is how long the first record of a source waits for its partition to appear in this node's copy
+	// of the Raft log. partitionPollInterval is how often it checks.
+	partitionWaitTimeout  = 2 * time.Second
+	partitionPollInterval = 10 * time.Millisecond
 )
 
 // Store is a transaction on the role's key-value store. Reads see only what earlier transactions have written.
@@ -59,7 +59,7 @@ type Config struct {
 	Aggregate *aggregate.Aggregate
 	Window    aggregate.Window
 	Inputs    func() *Inputs // called often; the result is never modified
-	Hooks     *stream.Hooks
+	Hooks     *stream.Hooks  // enables planted bugs in tests
 }
 
 // Windows holds the open windows of one role. The state is stored per pane, a non-overlapping slice of time, and a
@@ -76,11 +76,11 @@ type Windows struct {
 	row      *aggregate.RowBuilder
 	status   atomic.Pointer[Status]
 
-	origins       originTracker
-	lateness      latenessCheck // for the lines of the current record
-	lastAdvanceAt time.Time     // zero until the state is loaded
-	futureCutoff  int64         // later event times are in the future of the wall clock
-	backlogged    bool          // the last Advance left rows to emit, so the role has accepted no records since
+	origins        originTracker // tracks the event time of each partition and followed file
+	lateness       latenessCheck // for the lines of the current record
+	lastAdvanceAt  time.Time     // zero until the state is loaded
+	futureCutoff   int64         // later event times are in the future of the wall clock
+	hasPendingRows bool          // the last Advance left rows to emit, so the role has accepted no records since
 
 	// state is the current state, and saved is its value at the last write.
 	state, saved   windowState
@@ -90,18 +90,18 @@ type Windows struct {
 
 	// Scratch space, reused across calls.
 	entries          []aggregate.Entry
-	texts            arena
+	entryBytes       arena
 	keyBuf, mergeBuf []byte
 }
 
 // windowState is the stored state other than panes and origins. It is encoded with encoding/binary.
 type windowState struct {
 	Closed int64           // the watermark: a window that ends at or before it accepts no more lines
-	Next   int64           // all fixed windows with a smaller number have been emitted
+	Next   int64           // the next fixed window to emit; all with a smaller number have been emitted
 	Newest int64           // the greatest event time of any line
 	Late   uint64          // the number of late lines
-	Told   watermarkUpdate // the last update sent to downstream windows
-	Items  bool            // the store may hold item entries, for the values of distinct or collect
+	Told   watermarkUpdate // the last watermark sent to downstream windows
+	Items  bool            // set once the store may hold item entries, each with one value of distinct or collect
 }
 
 // New returns a Windows whose state is loaded by the first call of Advance.
@@ -112,7 +112,8 @@ func New(cfg Config) *Windows {
 		cfg: cfg, grid: a.Grid(), gap: spec.Gap.Microseconds(), combiner: a.NewCombiner(), merger: a.NewMerger(), row: a.NewRowBuilder(),
 		state: empty, saved: empty, timerScanStart: []byte{prefixTimer},
 		origins: originTracker{
-			jumpThreshold: max(minJumpThreshold, jumpThresholdWindows*spec.Length()).Microseconds(), allowedLateness: spec.Late.Microseconds(), idleTimeout: spec.Idle,
+			jumpThreshold:   max(minJumpThreshold, jumpThresholdWindows*spec.Length()).Microseconds(),
+			allowedLateness: spec.Late.Microseconds(), idleTimeout: spec.Idle,
 			usesWindowEnd: strings.TrimSpace(spec.Time) == ".window_end",
 			byID:          make(map[originID]*origin), dirty: make(map[originID]bool), pendingUpdates: make(map[uint64]watermarkUpdate),
 		},
@@ -122,7 +123,7 @@ func New(cfg Config) *Windows {
 }
 
 // SetSource sets the provider of $meta and input_filename for the filters.
-func (w *Windows) SetSource(s jq.Source) { w.combiner.SetSource(s) }
+func (w *Windows) SetSource(s jq.LineSource) { w.combiner.SetSource(s) }
 
 // SetNow sets the wall-clock time at which the following lines arrive. Advance also sets it.
 func (w *Windows) SetNow(now time.Time) { w.futureCutoff = eventclock.FutureCutoff(now) }
@@ -131,30 +132,31 @@ func (w *Windows) SetNow(now time.Time) { w.futureCutoff = eventclock.FutureCuto
 // counted as long as its windows are still open.
 func (w *Windows) BeginRecord(ctx context.Context, r *stream.Record) {
 	if r.Header[brokermsg.HeaderDeadLetterID] != "" {
-		w.lateness = latenessCheck{fixedTime: negInfinity}
+		w.lateness = latenessCheck{originTime: negInfinity}
 		return
 	}
 	w.lateness = w.origins.beginRecord(r, w.partitionKind(ctx, r))
 }
 
 // partitionKind returns the kind of the record's partition. A record can arrive before this node's Raft log shows its
-// partition. If the kind could then matter, partitionKind waits up to claimTimeout, and falls back to KindStream.
+// partition. If the kind could then matter, partitionKind waits up to partitionWaitTimeout, and falls back to KindStream.
 func (w *Windows) partitionKind(ctx context.Context, r *stream.Record) Kind {
-	if r.Header[brokermsg.HeaderFiles] != "" {
+	if r.Header[brokermsg.HeaderFiles] != "" { // only a tap that follows files sets this header
 		return KindFollowed
 	}
 	source, _ := sourceOf(r)
+	// An Awaited partition is a placeholder for one that is not in the log yet.
 	worthWaitingFor := func(p Partition) bool { return p.Awaited && p.Kind != KindStream && p.Kind != KindFollowed }
-	for waited := time.Duration(0); ; waited += claimPollInterval {
+	for waited := time.Duration(0); ; waited += partitionPollInterval {
 		in := w.cfg.Inputs()
-		if in.Ends {
+		if in.Ends { // stdin is a file, so all input is bounded
 			return KindBounded
 		}
 		if kind, known := in.kindOf(source); known {
 			return kind
 		}
 		seenBefore := w.origins.byID[originID{source: source}] != nil
-		if seenBefore || waited >= claimTimeout || !slices.ContainsFunc(in.Partitions, worthWaitingFor) || wait.Sleep(ctx, claimPollInterval) != nil {
+		if seenBefore || waited >= partitionWaitTimeout || !slices.ContainsFunc(in.Partitions, worthWaitingFor) || wait.Sleep(ctx, partitionPollInterval) != nil {
 			return KindStream
 		}
 	}
@@ -183,7 +185,7 @@ func (w *Windows) Add(ctx context.Context, line []byte) error {
 		return err
 	}
 	check := &w.lateness
-	originTime := check.fixedTime
+	originTime := check.originTime
 	if check.clock != nil {
 		originTime = check.clock.referenceTime(t, w.origins.jumpThreshold)
 	}

@@ -17,18 +17,20 @@ import (
 // maxEvidenceRunes limits the evidence that is shown, such as a program's stderr, to a few lines of a terminal.
 const maxEvidenceRunes = 400
 
-// statesWorstFirst orders the health states by severity. If senders disagree about a node, the worst state wins.
+// statesWorstFirst orders the health states by severity: ejected with keys that have yet to move to another node,
+// ejected, slow, recovered, and left the cluster. If senders disagree about a node, the worst state wins.
 var statesWorstFirst = []api.SickState{api.SickMoving, api.SickOut, api.SickSlow, api.SickBack, api.SickGone}
 
 // FromFinding converts a sender's finding about one node of a role into a status entry.
 func FromFinding(role string, f health.Finding) api.SickNode {
+	// Evidence is the text that supports the finding, and Times counts the node's ejections.
 	n := api.SickNode{Role: role, Node: f.Node, Cause: string(f.Cause), Evidence: sanitizeEvidence(f.Evidence), Since: f.Since, Times: f.Times}
 	switch {
-	case f.Over:
+	case f.Over: // the node has recovered
 		return WithState(api.SickBack, n)
-	case f.Move:
+	case f.Move: // the node's slots of a keyed edge should be reassigned
 		return WithState(api.SickMoving, n)
-	case f.Out:
+	case f.Out: // the node is ejected
 		return WithState(api.SickOut, n)
 	}
 	return WithState(api.SickSlow, n)

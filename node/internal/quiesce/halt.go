@@ -12,17 +12,20 @@ import (
 // sender repeats the request until it exits.
 type Halt struct {
 	Pipeline string   `json:"pipeline"`
-	Roles    []string `json:"roles"`  // If empty, the request only queries the status.
-	Ends     bool     `json:"ends"`   // The entire run is ending, so no other node could take over the records.
-	Begun    bool     `json:"begun"`  // Some role has halted, so merges must not time out on missing parts.
-	Stores   bool     `json:"stores"` // All other work has stopped, so sinks must flush their buffers.
+	Roles    []string `json:"roles"` // If empty, the request only queries the status.
+	// Ends means that the entire run is ending, so no other node could take over the records.
+	Ends bool `json:"ends"`
+	// Begun means that some role has already halted, so merges must not time out on missing parts.
+	Begun bool `json:"begun"`
+	// Stores is a flush request: all other work has stopped, so sinks must write out their buffers.
+	Stores bool `json:"stores"`
 }
 
 // Halted is the response to a Halt. It reports the progress of a pipeline's halt on one node.
 type Halted struct {
 	Holding   []string `json:"holding"`   // Halted roles that keep their queued records.
-	Returning []string `json:"returning"` // Halted roles that return their queued records, for other nodes.
-	Open      []string `json:"open"`      // Roles that have not halted.
+	Returning []string `json:"returning"` // Halted roles that give their queued records back to the senders, for other nodes.
+	Open      []string `json:"open"`      // Roles that have not halted, and still accept records.
 	Reading   []string `json:"reading"`   // Sources (taps and stateful roles) that have unacked records.
 	Calls     bool     `json:"calls"`     // A halted role has calls in flight.
 	Works     bool     `json:"works"`     // Some role is processing records.
@@ -34,17 +37,19 @@ type Halted struct {
 
 // HaltResult is the conclusion from one round of Halted responses.
 type HaltResult struct {
-	Begun, Calls bool          // Some role has halted; a halted role has calls in flight.
-	Stores       bool          // The only remaining work is for sinks to flush their buffers.
-	Held         []string      // Roles that no record will pass. Empty until all other activity has stopped.
-	Reading      []string      // Sources with unacked records, on all nodes.
-	Longest      time.Duration // The longest call of a halted role, on any node.
+	Begun, Calls bool // Some role has halted; a halted role has calls in flight.
+	Stores       bool // Sinks should flush their buffers, which is the only remaining work.
+	// Held lists the roles at which records are stuck for good: the role keeps its queue, or no node of it accepts
+	// records. Held is empty until all other activity has stopped.
+	Held    []string
+	Reading []string      // Sources with unacked records, on all nodes.
+	Longest time.Duration // The longest call of a halted role, on any node.
 }
 
 // HaltDetector decides, from successive rounds of Halted responses, when a halted pipeline has become idle.
 type HaltDetector struct {
-	// Still is how long there must be no activity on any node. One idle round is not enough, because records and acks in
-	// transit between nodes appear in no response.
+	// Still is the quiet period: how long there must be no activity on any node. One idle round is not enough, because
+	// records and acks in transit between nodes appear in no response.
 	Still time.Duration
 
 	progress     uint64 // sum of all Progress counters in the last round
@@ -76,8 +81,8 @@ func (d *HaltDetector) Observe(statuses map[topology.NodeID]Halted, complete boo
 	}
 	result.Stores = all.Buffers
 	if !result.Stores {
-		takenElsewhere := func(role string) bool { return slices.Contains(all.Open, role) }
-		result.Held = append(all.Holding, slices.DeleteFunc(all.Returning, takenElsewhere)...)
+		acceptsElsewhere := func(role string) bool { return slices.Contains(all.Open, role) }
+		result.Held = append(all.Holding, slices.DeleteFunc(all.Returning, acceptsElsewhere)...)
 	}
 	return result
 }
@@ -86,22 +91,24 @@ func (d *HaltDetector) Observe(statuses map[topology.NodeID]Halted, complete boo
 // that can send them again. A source is a tap or a stateful role.
 func HaltableRoles(p topology.Pipeline, canResend func(source topology.Role) bool) (roles []string) {
 	index := p.Index()
+	// Kind.Reads is true for the kinds of roles in which new records originate.
 	isSource := func(name string) bool {
 		r, _ := p.Role(name)
 		return r.Kind.Reads()
 	}
-	var unsafe []string // roles fed directly by a source that cannot resend
+	var unhaltable []string // roles fed directly by a source that cannot resend
 	for _, r := range p.Roles {
 		if r.Kind.Reads() && !canResend(r) {
 			for _, e := range index.Out(r.Name) {
-				unsafe = append(unsafe, e.To)
+				unhaltable = append(unhaltable, e.To)
 			}
 		}
 	}
-	unsafe = slices.DeleteFunc(unsafe, isSource)
-	downstream := index.Downstream(isSource, unsafe...)
+	unhaltable = slices.DeleteFunc(unhaltable, isSource)
+	// Find all roles downstream of those, stopping at the next source.
+	downstream := index.Downstream(isSource, unhaltable...)
 	for _, r := range p.Roles {
-		if !r.Kind.Reads() && !downstream[r.Name] && !slices.Contains(unsafe, r.Name) {
+		if !r.Kind.Reads() && !downstream[r.Name] && !slices.Contains(unhaltable, r.Name) {
 			roles = append(roles, r.Name)
 		}
 	}

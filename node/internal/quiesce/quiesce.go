@@ -27,7 +27,7 @@ func (q Question) Covers(pipeline, role string) bool {
 
 // Answer is the response to a Question. It reports what one node has in flight.
 type Answer struct {
-	Behind   bool           `json:"behind"`   // The node's roles have not seen the pause yet.
+	Behind   bool           `json:"behind"`   // The node lags: its roles have not seen the pause yet.
 	Records  map[string]int `json:"records"`  // Counts by role. The key "" stands for a replay of dead letters.
 	Progress uint64         `json:"progress"` // A counter that changes whenever a record is handled or acked.
 }

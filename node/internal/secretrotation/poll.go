@@ -12,7 +12,8 @@ import (
 	"weir/topology"
 )
 
-// confirmRequest is the argument of confirmCall. During a secret rotation, the leader polls all live nodes with that
+// confirmRequest is the argument of the RPC confirmCall. A secret rotation has two working phases: in "spread" all
+// nodes store the new secret, and in "drop" they stop accepting the old one. The leader polls all live nodes with this
 // call until each has completed the current phase. Secret, if set, delivers the new secret.
 type confirmRequest struct {
 	Secret []byte `json:"secret,omitempty"`
@@ -20,12 +21,12 @@ type confirmRequest struct {
 
 // confirmResponse reports one node's progress in a rotation.
 type confirmResponse struct {
-	Step     uint64   `json:"step"`               // the rotation step in the node's cluster state
+	Step     uint64   `json:"step"`               // the phase counter in the node's cluster state; grows with each phase
 	Names    []string `json:"names"`              // names (derived cluster IDs) of the node's secrets
-	Unproved int      `json:"unproved,omitempty"` // connections that were authenticated only with a dropped secret
+	Unproved int      `json:"unproved,omitempty"` // number of open connections that still rely on a dropped secret
 	Volatile bool     `json:"volatile,omitempty"` // the node has its newest secret only in memory
-	Fixed    bool     `json:"fixed,omitempty"`    // see Config.Fixed
-	Trouble  string   `json:"trouble,omitempty"`  // why the node cannot store its secrets
+	Fixed    bool     `json:"fixed,omitempty"`    // the node rejects rotations, because its command manages the secret
+	Trouble  string   `json:"trouble,omitempty"`  // the error that keeps the node from storing its secrets
 }
 
 // handleConfirm serves confirmCall. It stores the offered secret, if that is the one being distributed.
@@ -79,11 +80,11 @@ func (p pollResult) blockers(s *consensus.State, rot state.Rotation) (reasons []
 			reasons = append(reasons, fmt.Sprintf("node %s does not answer", id))
 		case c.Trouble != "":
 			reasons = append(reasons, fmt.Sprintf("node %s: %s", id, c.Trouble))
-		case rot.Phase == state.PhaseSpread && !slices.Contains(c.Names, rot.To):
+		case rot.Phase == state.PhaseSpread && !slices.Contains(c.Names, rot.To): // rot.To names the new secret
 			reasons = append(reasons, fmt.Sprintf("node %s does not have the new secret yet", id))
 		case rot.Phase == state.PhaseDrop && (c.Step < rot.Step || len(c.Names) > 1 || c.Unproved > 0):
 			reasons = append(reasons, fmt.Sprintf("node %s has not dropped the old secret yet", id))
-		case s.Votes(id):
+		case s.Votes(id): // a voter that has completed the phase
 			votes++
 		}
 	}

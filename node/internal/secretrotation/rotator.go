@@ -42,7 +42,7 @@ type Config struct {
 	Self   topology.NodeID
 	Fixed  bool // the node belongs to a command that manages the secret itself
 	Store  *Store
-	Mux    *mux.Mux
+	Mux    *mux.Mux // the QUIC transport
 	Gossip *gossip.Gossip
 	Log    *consensus.Consensus // the Raft log
 	Peers  *peers.Peers
@@ -55,15 +55,16 @@ type Config struct {
 type Rotator struct {
 	cfg Config
 
-	mu         sync.Mutex // also guards cfg.Store
-	retired    []string   // markers of the retired secrets, as last passed to the mux
-	storeError string     // why the last change of secrets could not be stored; "" after a success
+	mu                  sync.Mutex // also guards cfg.Store
+	retiredFingerprints []string   // fingerprints of the secrets that rotations have dropped, as last passed to the mux
+	storeError          string     // why the last change of secrets could not be stored; "" after a success
 }
 
 // New returns the Rotator for a node, and installs the Store's secrets in the node's mux and gossip.
 func New(cfg Config) (*Rotator, error) {
-	r := &Rotator{cfg: cfg, retired: cfg.Log.State().Rotation.Retired}
-	if secrets := cfg.Store.Secrets; len(secrets) == 1 && bytes.Equal(secrets[0], cfg.Store.cfg.Given) && r.retired == nil {
+	r := &Rotator{cfg: cfg, retiredFingerprints: cfg.Log.State().Rotation.Retired}
+	// Given is the secret that the node was started with.
+	if secrets := cfg.Store.Secrets; len(secrets) == 1 && bytes.Equal(secrets[0], cfg.Store.cfg.Given) && r.retiredFingerprints == nil {
 		return r, nil // the mux and gossip were created with this very secret
 	}
 	return r, r.installSecrets()
@@ -87,8 +88,9 @@ func (r *Rotator) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := r.cfg.Log.Changed()
 		var retry <-chan time.Time
-		if rot := r.cfg.Log.State().Rotation; rot.Step > 0 {
+		if rot := r.cfg.Log.State().Rotation; rot.Step > 0 { // Step counts phases, and is 0 before the first rotation
 			_, err := r.reconcileSecrets(nil)
+			// Make peers that connected with a dropped secret prove that they have the current one, or disconnect them.
 			r.cfg.Mux.Challenge(ctx)
 			r.advancePhase(ctx, rot)
 			if rot.UnderWay() || err != nil {
@@ -109,7 +111,7 @@ func (r *Rotator) advancePhase(ctx context.Context, rot state.Rotation) {
 	switch s := r.cfg.Log.State(); {
 	case !rot.UnderWay():
 	case r.cfg.Log.IsLeader():
-		if v := r.pollLiveNodes(ctx, s, r.pendingSecret(rot)); len(v.blockers(s, rot)) == 0 {
+		if poll := r.pollLiveNodes(ctx, s, r.pendingSecret(rot)); len(poll.blockers(s, rot)) == 0 {
 			if err := r.cfg.Log.Propose(ctx, state.Rotate(rot.Advance())); err != nil {
 				r.cfg.Slog.Info("the rotation has not advanced, trying again", "err", err)
 			}
@@ -124,6 +126,7 @@ func (r *Rotator) advancePhase(ctx context.Context, rot state.Rotation) {
 func (r *Rotator) pendingSecret(rot state.Rotation) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// rot.To is the name of the new secret.
 	if secret := r.cfg.Store.newestSecret(); rot.Phase == state.PhaseSpread && secretName(secret) == rot.To {
 		return secret
 	}
@@ -141,6 +144,7 @@ func (r *Rotator) reconcileSecrets(offered []byte) (_ [][]byte, err error) {
 	defer r.mu.Unlock()
 	rot, store := r.cfg.Log.State().Rotation, r.cfg.Store
 	secrets := store.Secrets
+	// InUse names the oldest secret that nodes must accept. If that is the new one, drop the old one.
 	if len(secrets) > 1 && secretName(store.newestSecret()) == rot.InUse() {
 		secrets = secrets[1:]
 	}
@@ -158,16 +162,16 @@ func (r *Rotator) reconcileSecrets(offered []byte) (_ [][]byte, err error) {
 		}
 		r.storeError = ""
 		r.cfg.Slog.Info("secrets changed", "phase", rot.Phase, "from", rot.From, "to", rot.To)
-	case slices.Equal(r.retired, rot.Retired):
+	case slices.Equal(r.retiredFingerprints, rot.Retired):
 		return secrets, nil
 	}
-	r.retired = rot.Retired
+	r.retiredFingerprints = rot.Retired
 	return secrets, r.installSecrets()
 }
 
 // installSecrets passes the current secrets to the mux and to gossip.
 func (r *Rotator) installSecrets() error {
-	if err := r.cfg.Mux.SetSecrets(r.cfg.Store.Secrets, r.retired); err != nil {
+	if err := r.cfg.Mux.SetSecrets(r.cfg.Store.Secrets, r.retiredFingerprints); err != nil {
 		return err
 	}
 	return r.cfg.Gossip.SetSecrets(r.cfg.Store.Secrets)

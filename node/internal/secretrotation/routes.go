@@ -18,6 +18,7 @@ import (
 // RegisterRoutes adds the HTTP routes with which an operator starts a rotation of the cluster's secret and follows its
 // progress.
 func (r *Rotator) RegisterRoutes(t *api.Table) {
+	// RightLook is read-only access, which needs no token.
 	api.Add(t, api.RightLook, "GET /v1/cluster/rotation", "Show the progress of a rotation of the secret",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Rotation], error) {
 			return api.Reply(r.Status(ctx), nil)
@@ -38,6 +39,8 @@ func (r *Rotator) Status(ctx context.Context) api.Rotation {
 		out.Waiting = poll.blockers(s, rot)
 	}
 	for _, id := range poll.live {
+		// A node reports whether it forbids rotations (Fixed), the names of its secrets, and whether it has the newest secret
+		// only in memory (Volatile). A secret's name is the cluster ID derived from it, and rot.To names the new secret.
 		c := poll.responses[id]
 		if c.Fixed {
 			out.Obstacle = fmt.Sprintf("node %s belongs to weir run or weir up, which keep a secret of their own: "+
@@ -55,7 +58,7 @@ func (r *Rotator) Status(ctx context.Context) api.Rotation {
 			out.Down = append(out.Down, string(m.ID))
 		}
 	}
-	if s.LogID == 0 {
+	if s.LogID == 0 { // the node has no Raft log yet
 		out.Obstacle = proposal.NoClusterMessage
 	} else if s.Rules < 1 {
 		out.Obstacle = "the cluster has nodes of an older release, which cannot change the secret: upgrade all nodes first"
@@ -97,24 +100,26 @@ func (r *Rotator) proposeRotation(ctx context.Context, secret []byte) error {
 	switch {
 	case to == rot.To && rot.UnderWay(), to == from && !rot.UnderWay():
 		return nil
-	case rot.Phase == state.PhaseDrop:
+	case rot.Phase == state.PhaseDrop: // nodes are still discarding the previous rotation's old secret
 		return api.Unavailable.Errorf("the last change of the secret is not done yet: try again")
 	case to == from:
 		return api.Conflict.Errorf("that is the secret which the cluster is giving up: choose a new one")
-	case slices.Contains(rot.Retired, retiredMarker(secret)):
+	case slices.Contains(rot.Retired, secretFingerprint(secret)):
 		return api.Conflict.Errorf("the cluster has had that secret before: choose a new one")
 	}
-	next := rot.Begin(from, retiredMarker(secrets[0]), to)
+	// Build the first phase of the rotation, in which the new secret is distributed (PhaseSpread).
+	next := rot.Begin(from, secretFingerprint(secrets[0]), to)
 	if rot.Phase == state.PhaseSpread && from == rot.To { // this node was started with the new secret that is being replaced
 		return api.Conflict.Errorf("this node has only the secret of the change that is under way: ask another node")
 	}
 	return proposal.New(r.cfg.Log, r.cfg.Gossip).Propose(ctx, state.Rotate(next), func(s *consensus.State) bool {
-		return s.Rotation.Step >= next.Step
+		return s.Rotation.Step >= next.Step // Step grows with every phase of every rotation
 	})
 }
 
-// retiredMarker returns the value by which the Raft log remembers a retired secret without revealing it.
-func retiredMarker(secret []byte) string {
-	marker, _ := mux.RetiredMark(secret) // cannot fail: see secretName
-	return marker
+// secretFingerprint returns the value by which the Raft log remembers a secret that a rotation has dropped (in
+// Rotation.Retired), without revealing it.
+func secretFingerprint(secret []byte) string {
+	fingerprint, _ := mux.RetiredMark(secret) // fails only for a key of more than 8160 bytes
+	return fingerprint
 }

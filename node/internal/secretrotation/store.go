@@ -27,7 +27,7 @@ type StoreConfig struct {
 	Given  []byte // the secret that the node was started with
 	File   string // the file that Given was read from; may be empty
 	Dir    string // the data directory, already locked by the caller; may be empty
-	First  string // the name of the secret with which Dir was created
+	First  string // the name (derived cluster ID) of the secret with which Dir was created
 	NoSync bool
 }
 
@@ -36,8 +36,8 @@ type StoreConfig struct {
 type Store struct {
 	cfg StoreConfig
 	storedSecrets
-	isUnknown bool   // see IsUnknownSecret
-	lastName  string // see LastClusterName
+	givenIsUnknown  bool   // see IsUnknownSecret
+	lastClusterName string // see LastClusterName
 }
 
 // storedSecrets is the content of the secrets file.
@@ -53,10 +53,10 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if err := s.load(); err != nil {
 		return nil, err
 	}
-	if s.isUnknown, s.lastName = !s.hasKnown(cfg.Given), cfg.First; len(s.Secrets) > 0 {
-		s.lastName = secretName(s.Secrets[0])
+	if s.givenIsUnknown, s.lastClusterName = !s.hasEverHad(cfg.Given), cfg.First; len(s.Secrets) > 0 {
+		s.lastClusterName = secretName(s.Secrets[0])
 	}
-	if s.isUnknown || len(s.Secrets) == 0 {
+	if s.givenIsUnknown || len(s.Secrets) == 0 {
 		s.Secrets = [][]byte{cfg.Given}
 	}
 	// During a rotation the secret file holds both secrets, which matters for a node without a data directory.
@@ -85,13 +85,13 @@ func (s *Store) load() error {
 
 // IsUnknownSecret reports whether the data directory has never had the given secret. Either the secret is wrong, or
 // the node has missed a rotation.
-func (s *Store) IsUnknownSecret() bool { return s.isUnknown }
+func (s *Store) IsUnknownSecret() bool { return s.givenIsUnknown }
 
 // LastClusterName returns the name that the cluster had when the node last ran.
-func (s *Store) LastClusterName() string { return s.lastName }
+func (s *Store) LastClusterName() string { return s.lastClusterName }
 
-// hasKnown reports whether the node has had secret at some time.
-func (s *Store) hasKnown(secret []byte) bool {
+// hasEverHad reports whether the node has had secret at some time.
+func (s *Store) hasEverHad(secret []byte) bool {
 	name := secretName(secret)
 	return name == s.cfg.First || slices.Contains(s.Names, name)
 }
@@ -107,15 +107,18 @@ func (s *Store) save(secrets [][]byte) error {
 	}
 	replaced := s.newestSecret()
 	if len(s.Secrets) == 2 && len(secrets) == 2 && bytes.Equal(secrets[0], s.Secrets[0]) && !bytes.Equal(replaced, secrets[1]) {
-		// The replaced new secret was never put into use, so forget its name. The cluster may still rotate to it later, while
-		// this node is down, and it must not pass for an outdated secret then.
+		// A second rotation has superseded an unfinished one, whose new secret was never put into use. Forget its name: the
+		// cluster may still rotate to it later, while this node is down. If the node were then started with it, OpenStore would
+		// mistake it for an outdated secret, and prefer the stored ones.
 		next.Names = slices.DeleteFunc(next.Names, func(name string) bool { return name == secretName(replaced) })
 	}
 	next.Names = next.Names[max(0, len(next.Names)-maxSecretNames):]
 	if err := s.writeFile(next); err != nil {
 		return fmt.Errorf("store the secret in the data dir: %w", err)
 	}
-	isKnown := func(secret []byte) bool { return s.hasKnown(secret) || slices.Contains(next.Names, secretName(secret)) }
+	isKnown := func(secret []byte) bool {
+		return s.hasEverHad(secret) || slices.Contains(next.Names, secretName(secret))
+	}
 	if slices.ContainsFunc(secretfile.TryLoad(s.cfg.File), isKnown) {
 		if err := secretfile.Rewrite(s.cfg.File, secrets); err != nil && !errors.Is(err, secretfile.ErrReadOnly) {
 			return err

@@ -24,17 +24,18 @@ var ErrInProgress = errors.New("a log is being rotated")
 // File is a regular file in the directory of a followed log, and so possibly one of its rotations. A reader that has
 // fallen behind lists these files to find the text that it has missed.
 type File struct {
-	namingScheme
-	Path     string
-	Log      string // base name of the followed log in that directory
-	inserted string // the text that a rotation has added to that name; "" for an unrelated file
-	Info     os.FileInfo
+	namingScheme // what the rotated names of one log have in common
+	Path         string
+	Log          string // base name of the followed log in that directory
+	inserted     string // the text that a rotation has added to that name; "" for an unrelated file
+	Info         os.FileInfo
 
-	// Usual is set for a conventional rotated name, which only a rotation would produce, unlike app-2.log or app.log2.
+	// Usual reports that the name is a conventional rotated name such as app.log.1, which only a rotation would produce,
+	// unlike app-2.log or app.log2.
 	Usual bool
 
 	prefix []byte // cached result of Prefix
-	Moved  bool   // Prefix found that Path no longer names this file
+	Moved  bool   // the file was renamed or removed after it was listed; set by Prefix
 }
 
 // Prefix returns up to PrefixBytes of the file's decompressed text. All unreadable files have the same placeholder.
@@ -133,7 +134,8 @@ func (d *DirCache) ListSiblings(path string, all bool) (files []*File, err error
 			}
 			info, err := os.Lstat(filepath.Join(dir, name))
 			if err == nil && info.Mode().IsRegular() {
-				files = append(files, &File{namingScheme: scheme, Path: filepath.Join(dir, name), Log: base, inserted: inserted, Info: info, Usual: conventional})
+				files = append(files, &File{namingScheme: scheme, Path: filepath.Join(dir, name), Log: base, inserted: inserted,
+					Info: info, Usual: conventional})
 			}
 		}
 	}
@@ -155,6 +157,7 @@ func (f *File) compare(other *File) int {
 // ErrInProgress if the results differ.
 func (d *DirCache) ListRotated(path string) ([]*File, error) {
 	live, _ := os.Stat(path) // A link may point to a rotated name.
+	// List only the files that are named like rotations.
 	files, err := d.ListSiblings(path, false)
 	if err != nil {
 		return nil, err

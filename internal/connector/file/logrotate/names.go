@@ -64,7 +64,8 @@ var (
 	// rotationNumberRE matches what a rotation inserts into a name, with any separator before it: 1, .3 or 2026-12-18.
 	rotationNumberRE = regexp.MustCompile(`[-._]*[0-9][-._:T0-9]*`)
 	digitsRE         = regexp.MustCompile(`[0-9]+`)
-	yearRE           = regexp.MustCompile(`20[0-9]{2}|1[0-9]{9}`)
+	// yearRE matches a year of this century, or a Unix time in seconds.
+	yearRE = regexp.MustCompile(`20[0-9]{2}|1[0-9]{9}`)
 	// yearFirstRE matches a date that sorts correctly as text, or a Unix time in seconds.
 	yearFirstRE = regexp.MustCompile(`^[^0-9]*(20[0-9]{2}[-._]?[01]|1[0-9]{9})`)
 )
@@ -95,8 +96,11 @@ func parseRotatedName(base, fileName string) (_ namingScheme, inserted string, c
 		return namingScheme{}, "", false
 	}
 	hasSeparator := strings.IndexByte("-._", inserted[0]) >= 0
+	// A name is conventional if it has a date, if a separator and the number come last or the file is compressed
+	// (app.log.1, app-1.log.gz), or if the number follows a dot (app.1.log).
 	conventional = dated || hasSeparator && (n == len(base) || name != fileName) || strings.HasSuffix(base[:n], ".")
-	return namingScheme{base[:n] + rotationNumberRE.ReplaceAllString(inserted, "\x00"), dated}, inserted, conventional && rotationNumberRE.FindString(inserted) == inserted
+	return namingScheme{base[:n] + rotationNumberRE.ReplaceAllString(inserted, "\x00"), dated}, inserted,
+		conventional && rotationNumberRE.FindString(inserted) == inserted
 }
 
 // extendsNumber reports whether first ends with a digit and second starts with one.

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Predecessors summarizes the rotated files that came before a followed file.
+// OlderFilesSummary identifies the predecessors of a followed file: the rotated files of its log that are older than it.
 //
 // To continue after a rotation, a reader must know which rotated files are newer than its own. Names do not tell, since
 // counters fall with logrotate and rise with Log4j. Neither do mtimes, which compression and copying change. The reader
@@ -15,78 +15,78 @@ import (
 //
 // The summary has to fit into one integer of a position. From the most significant bit down, it holds:
 //
-//   - bit 58, which is always set (noPredecessors)
-//   - bit 57, set if later files have higher numbers (numbersRise)
+//   - bit 58, which is always set (emptySummary)
+//   - bit 57, set if later files have higher numbers (numbersRiseBit)
 //   - the number of files, in 7 bits
 //   - checksums of the prefixes of the oldest and the newest file, in 25 bits each
 //
 // Any other value is a time in Unix nanoseconds, as in positions that were stored without predecessors. Files with an
 // earlier mtime then count as older. For the zero value, all files count as older.
-type Predecessors int64
+type OlderFilesSummary int64
 
 const (
 	checksumBits = 25
-	// maxCount is the largest count that can be stored. It also stands for any higher count.
-	maxCount = 1<<7 - 1
+	// maxFileCount is the largest count that can be stored. It also stands for any higher count.
+	maxFileCount = 1<<7 - 1
 
-	numbersRise Predecessors = 1 << 57
-	// noPredecessors is the summary of an empty list. Read as a time, it is long before any log was written.
-	noPredecessors Predecessors = 1 << 58
+	numbersRiseBit OlderFilesSummary = 1 << 57
+	// emptySummary is the summary of an empty list. Read as a time, it is long before any log was written.
+	emptySummary OlderFilesSummary = 1 << 58
 )
 
-// PredecessorsOf summarizes files, which must be ordered oldest first. Empty files are indistinguishable, so they are
+// SummarizeOlderFiles summarizes files, which must be ordered oldest first. Empty files are indistinguishable, so they are
 // not used for the checksums.
-func PredecessorsOf(files []*File) Predecessors {
+func SummarizeOlderFiles(files []*File) OlderFilesSummary {
 	first := slices.IndexFunc(files, (*File).hasText)
 	if first < 0 {
-		return noPredecessors
+		return emptySummary
 	}
 	oldest, newest := files[first], files[lastIndex(files, (*File).hasText)]
-	p := noPredecessors | Predecessors(min(len(files), maxCount))<<(2*checksumBits) | checksum(oldest.Prefix())<<checksumBits | checksum(newest.Prefix())
+	p := emptySummary | OlderFilesSummary(min(len(files), maxFileCount))<<(2*checksumBits) | checksum(oldest.Prefix())<<checksumBits | checksum(newest.Prefix())
 	if oldest.compare(newest) < 0 {
-		p |= numbersRise
+		p |= numbersRiseBit
 	}
 	return p
 }
 
-// CurrentPredecessors returns the predecessors of the file that is now at path, or 0 if its directory cannot be listed.
-func (d *DirCache) CurrentPredecessors(path string) Predecessors {
+// CurrentOlderFiles returns the predecessors of the file that is now at path, or 0 if its directory cannot be listed.
+func (d *DirCache) CurrentOlderFiles(path string) OlderFilesSummary {
 	all, err := d.ListRotated(path)
 	if err != nil {
 		return 0
 	}
-	older, _, _ := Predecessors(0).Split(all, nil, nil)
-	return PredecessorsOf(older)
+	older, _, _ := OlderFilesSummary(0).SplitOlderNewer(all, nil, nil)
+	return SummarizeOlderFiles(older)
 }
 
-func checksum(text []byte) Predecessors {
-	return max(1, Predecessors(crc32.ChecksumIEEE(text)>>(32-checksumBits)))
+func checksum(text []byte) OlderFilesSummary {
+	return max(1, OlderFilesSummary(crc32.ChecksumIEEE(text)>>(32-checksumBits)))
 }
 
 // HasChecksums reports whether p is a summary of files, as opposed to a time.
-func (p Predecessors) HasChecksums() bool { return p/noPredecessors == 1 }
+func (p OlderFilesSummary) HasChecksums() bool { return p/emptySummary == 1 }
 
-func (p Predecessors) newestChecksum() Predecessors { return p % (1 << checksumBits) }
+func (p OlderFilesSummary) newestChecksum() OlderFilesSummary { return p % (1 << checksumBits) }
 
 // matchesNewest reports whether f starts like the newest predecessor. If p is a time, it reports whether f is older
 // than that.
-func (p Predecessors) matchesNewest(f *File) bool {
+func (p OlderFilesSummary) matchesNewest(f *File) bool {
 	if p.HasChecksums() {
-		return p != noPredecessors && checksum(f.Prefix()) == p.newestChecksum()
+		return p != emptySummary && checksum(f.Prefix()) == p.newestChecksum()
 	}
 	return p == 0 || f.Info.ModTime().UnixNano() < int64(p)
 }
 
-func (p Predecessors) matchesOldest(f *File) bool {
-	return p.HasChecksums() && p != noPredecessors && checksum(f.Prefix()) == (p>>checksumBits).newestChecksum()
+func (p OlderFilesSummary) matchesOldest(f *File) bool {
+	return p.HasChecksums() && p != emptySummary && checksum(f.Prefix()) == (p>>checksumBits).newestChecksum()
 }
 
 // Matches reports whether f starts like the oldest or the newest predecessor.
-func (p Predecessors) Matches(f *File) bool { return p.matchesNewest(f) || p.matchesOldest(f) }
+func (p OlderFilesSummary) Matches(f *File) bool { return p.matchesNewest(f) || p.matchesOldest(f) }
 
 // matchesGrownNewest reports whether f is the newest predecessor with more lines appended. A slow writer may add some
 // after the rotation.
-func (p Predecessors) matchesGrownNewest(f *File) bool {
+func (p OlderFilesSummary) matchesGrownNewest(f *File) bool {
 	end := 0
 	for line := range bytes.Lines(f.Prefix()) {
 		end += len(line)
@@ -100,14 +100,15 @@ func (p Predecessors) matchesGrownNewest(f *File) bool {
 // countOlder returns how many of files, which are ordered oldest first, are predecessors or older. A later file may
 // have the same text as a predecessor, as happens on quiet days. The stored count bounds the search, since the older
 // files can only become fewer.
-func (p Predecessors) countOlder(files []*File) int {
-	limit := int(p>>(2*checksumBits)) & maxCount
+func (p OlderFilesSummary) countOlder(files []*File) int {
+	limit := int(p>>(2*checksumBits)) & maxFileCount
 	first := slices.IndexFunc(files, (*File).hasText)
 	switch {
-	case p == noPredecessors || first < 0:
+	case p == emptySummary || first < 0:
 		return 0
-	case limit == maxCount:
+	case limit == maxFileCount:
 		limit = len(files)
+	// The oldest predecessor is gone, so at least one fewer remains.
 	case limit > 1 && !p.Matches(files[first]):
 		limit--
 	}
@@ -134,6 +135,7 @@ func lastIndex(files []*File, pred func(*File) bool) int {
 // log is rotated now. If the naming scheme has changed, only mtimes can tell which one is current.
 func lastWritten(files []*File) (last *File) {
 	for _, f := range files {
+		// Usual marks a conventional name, such as app.log.1.
 		if f.Usual && (last == nil || !f.Info.ModTime().Before(last.Info.ModTime())) {
 			last = f
 		}
@@ -141,19 +143,19 @@ func lastWritten(files []*File) (last *File) {
 	return last
 }
 
-// Split divides the rotated files of a log into those up to and including own, and those after it. Both lists are
-// ordered oldest first. p must be the predecessors of own, the reader's file, which is nil if no rotated file has its
-// text. If p is a time, the optional wasRead may identify further older files. certain is false if the order is a
-// guess.
-func (p Predecessors) Split(all []*File, own *File, wasRead func(*File) bool) (older, newer []*File, certain bool) {
-	sample := cmp.Or(own, lastWritten(all))
-	if sample == nil {
+// SplitOlderNewer divides the rotated files of a log into those up to and including own, and those after it. Both lists
+// are ordered oldest first. p must summarize the predecessors of own, the reader's file, which is nil if no rotated file
+// has its text. If p is a time, the optional wasRead may identify further older files. certain is false if the order is
+// a guess.
+func (p OlderFilesSummary) SplitOlderNewer(all []*File, own *File, wasRead func(*File) bool) (older, newer []*File, certain bool) {
+	schemeExample := cmp.Or(own, lastWritten(all))
+	if schemeExample == nil {
 		return all, nil, true
 	}
-	files := slices.DeleteFunc(slices.Clone(all), func(f *File) bool { return f.namingScheme != sample.namingScheme })
+	files := slices.DeleteFunc(slices.Clone(all), func(f *File) bool { return f.namingScheme != schemeExample.namingScheme })
 	ownIndex := slices.Index(files, own)
-	rises := sample.dated || p.countersRise(files, ownIndex)
-	certain = rises || ownIndex != 0 || len(files) == 1 || !p.HasChecksums() || p == noPredecessors || slices.ContainsFunc(all, p.Matches)
+	rises := schemeExample.dated || p.countersRise(files, ownIndex)
+	certain = rises || ownIndex != 0 || len(files) == 1 || !p.HasChecksums() || p == emptySummary || slices.ContainsFunc(all, p.Matches)
 	if !rises {
 		slices.Reverse(files)
 	}
@@ -172,14 +174,14 @@ func (p Predecessors) Split(all []*File, own *File, wasRead func(*File) bool) (o
 // countersRise reports whether later files have higher counters, as with Log4j, rather than lower ones, as with
 // logrotate. It checks on which side of the reader's file the predecessors are. If that file is missing (ownIndex < 0),
 // it goes by the oldest predecessor.
-func (p Predecessors) countersRise(files []*File, ownIndex int) bool {
+func (p OlderFilesSummary) countersRise(files []*File, ownIndex int) bool {
 	switch {
-	case p.HasChecksums() && p&numbersRise != 0:
+	case p.HasChecksums() && p&numbersRiseBit != 0:
 		return true
 	case ownIndex < 0:
 		oldest := lastIndex(files, p.matchesOldest)
 		return oldest >= 0 && slices.ContainsFunc(files[oldest+1:], (*File).hasText)
-	case p == noPredecessors:
+	case p == emptySummary:
 		return slices.ContainsFunc(files[ownIndex+1:], (*File).hasText)
 	}
 	return !slices.ContainsFunc(files[ownIndex+1:], p.Matches) && slices.ContainsFunc(files[:ownIndex], p.Matches)

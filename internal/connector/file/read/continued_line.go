@@ -15,29 +15,30 @@ import (
 const growingFileRemedy = "for a file that grows, set follow: true, until: end"
 
 // warnIfContinued warns if the text that was appended to a file, after readSize bytes were read, continues its last
-// line, row or event. from is the offset at which reading resumes.
-func warnIfContinued(cfg text.Config, v *objectView, path string, readSize, from int64) {
+// line, row or event. from is the offset at which reading resumes. storeView is nil for a local file.
+func warnIfContinued(cfg text.Config, storeView *objectView, path string, readSize, from int64) {
 	args := []any{"file", path}
-	if v == nil && text.CompressionByName(path) == "" && cfg.JSONPath == "" { // Other inputs cannot be followed.
+	if storeView == nil && text.CompressionByName(path) == "" && cfg.JSONPath == "" { // Other inputs cannot be followed.
 		args = append(args, "remedy", growingFileRemedy)
 	}
 	switch {
 	case from < readSize:
 		text.Logger(cfg).Warn("the last line of a file had no newline, and is longer now: it is read again", args...)
-	case cfg.Events != nil && v == nil && splitsEvent(cfg, path, from):
+	case cfg.Events != nil && storeView == nil && splitsEvent(cfg, path, from):
 		text.Logger(cfg).Warn("the last event of a file has got more lines since it was read: they come as another event", args...)
 	}
 }
 
 // continueAfterPass is called when a follower starts where a run without follow ended, and the file has grown. It moves
-// the follower to the offset at which a second such run would resume, which may be the start of the last line.
+// the follower to the offset at which another run without follow would resume, which may be the start of the last line.
 func (fl *follower) continueAfterPass(ctx context.Context) error {
 	path := fl.file.Name()
+	// Reread the text before the position, to find where its last complete line ends.
 	prefix, err := scanPrefix(ctx, fl.cfg, nil, path, 0, fl.pos.offset)
 	switch {
 	case err != nil:
 		return err
-	case prefix.end.windowSum != fl.pos.windowSum: // The path names a different file by now.
+	case prefix.end.trailingSum != fl.pos.trailingSum: // The path names a different file by now.
 		fl.pos.atPassEnd = false
 		return nil
 	}
@@ -51,7 +52,7 @@ func (fl *follower) continueAfterPass(ctx context.Context) error {
 	}
 	pos := fl.pos
 	pos.offset = from.offset
-	pos.windowSum = from.windowSum
+	pos.trailingSum = from.trailingSum
 	pos.atPassEnd = false
 	if err := in.seekAndVerify(pos, 0); err != nil {
 		in.Close()

@@ -45,8 +45,10 @@ func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 		return nil, errors.New("tap file: the path is empty")
 	}
 	if cfg.Shared && text.CanStartAtAnyLine(cfg) && !mayNeedDecoding(path, cfg) {
+		// Both flags are set: all nodes see the file, and it can be read again.
 		return &rangesTap{PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, path: path, rangeBytes: minRangeBytes}, nil
 	}
+	// A file can be read again, so the scope is always replayable.
 	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}, nil
 }
 
@@ -59,7 +61,7 @@ type filesTap struct {
 	partition string            // name of the only partition, or the common prefix of all partition names
 	path      string            // the only file, if patterns is nil
 	patterns  []string          // glob patterns; nil for a single file
-	baseDirs  []string          // see patternBaseDir
+	baseDirs  []string          // for each pattern, the directory in which its wildcards start
 	objects   *objectStoreState // nil for local files
 
 	listings     listingCache
@@ -68,7 +70,7 @@ type filesTap struct {
 	inputStats
 	idleReasons
 
-	ratios compressionRatios
+	compressionRatios compressionRatios
 }
 
 // maxBuckets is the number of hash buckets, and thus of partitions, among which a shared glob divides its files.
@@ -76,7 +78,7 @@ const maxBuckets = 64
 
 // isPartitioned reports whether the files are divided among several partitions.
 func (t *filesTap) isPartitioned() bool {
-	return t.patterns != nil && t.cfg.Shared && (t.objects == nil || !t.objects.ordered.Load())
+	return t.patterns != nil && t.cfg.Shared && (t.objects == nil || !t.objects.singlePartition.Load())
 }
 
 // Partitions implements stream.Tap. A shared glob returns the partitions that currently have a file, or all of them if
@@ -85,6 +87,7 @@ func (t *filesTap) Partitions(context.Context) ([]string, error) {
 	if !t.isPartitioned() {
 		return []string{t.partition}, nil
 	}
+	// Make a fresh listing instead of reusing a recent one.
 	l, err := t.currentListing(true)
 	if err != nil {
 		return nil, err
@@ -153,14 +156,15 @@ func (t *filesTap) Open(_ context.Context, partition string, position stream.Pos
 	return t.openFrom(partition, from, from.name, len(position) == 0)
 }
 
-// Again implements stream.Comparer. It reads the partition from the start, with the framing rule of the reader whose
-// first record ended at first.
+// Again reopens the partition at its start, and returns a reset if the first record no longer ends at the position
+// first. It uses the framing rule that is stored in that position. Again implements stream.Comparer.
 func (t *filesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	firstPos, err := t.parsePosition(first)
 	if err != nil {
 		return nil, err
 	}
-	r, err := t.openFrom(partition, filePosition{ruleHash: firstPos.ruleHash}, firstPos.name, true) // Open before checking, to catch a replacement between the two.
+	// Open at the start before checking, to catch a replacement between the two.
+	r, err := t.openFrom(partition, filePosition{ruleHash: firstPos.ruleHash}, firstPos.name, true)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +179,8 @@ func (t *filesTap) Again(ctx context.Context, partition string, first stream.Pos
 // openFrom opens a partition at pos, or at its beginning if atStart is set. orderName selects the order of the files,
 // as described at inReadOrder.
 func (t *filesTap) openFrom(partition string, pos filePosition, orderName string, atStart bool) (stream.Reader, error) {
-	all, _, err := t.listPartition(partition, true, atStart) // When resuming, no file may be left.
+	// Make a fresh listing. The patterns must match only at the start: when resuming, all files may have been removed.
+	all, _, err := t.listPartition(partition, true, atStart)
 	if err != nil {
 		return nil, err
 	}
@@ -186,6 +191,7 @@ func (t *filesTap) openFrom(partition string, pos filePosition, orderName string
 	if t.patterns == nil {
 		src.paths, src.names = []string{t.path}, []string{t.path}
 	}
+	// With cfg.Files, each file is one record, and positions name the file even if there is only one.
 	if t.patterns != nil || t.cfg.Files {
 		if err := src.findResumeFile(all); err != nil {
 			return nil, err
@@ -204,7 +210,9 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (strea
 		return nil, err
 	}
 	src.tap = t
-	src.splitAtFileEnd = t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) || rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.cfg)
+	// A record must end with its file if the format or the framing mode (rule.Cut) treats each file separately.
+	src.splitAtFileEnd = t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) ||
+		rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.cfg)
 	src.atLineEnd = true
 	if err := src.startAt(from); err != nil {
 		return nil, err
@@ -216,7 +224,8 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (strea
 		return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
 	}
 	rows := text.NewCSVReader(t.cfg, src, rule, from.partitionOffset, src.pos.ruleHash == rule.Hash(legacyCSVDialect))
-	if src.pos.offset > 0 && src.readIndex < len(src.paths) && !src.Endless() { // With watch, Next does this and can skip a bad file.
+	// A watching tap (Endless) leaves this to Next, which can skip a bad file.
+	if src.pos.offset > 0 && src.readIndex < len(src.paths) && !src.Endless() {
 		if err := rows.Resume(src.paths[src.readIndex], src.pos.offset); err != nil {
 			src.Close()
 			return nil, err
@@ -235,7 +244,7 @@ type multiFileSource struct {
 	tap            *filesTap
 	splitAtFileEnd bool        // no record may span two files
 	pass           *pass       // has one task per path; nil if the tap is read without a read history
-	view           *objectView // nil for local files
+	storeView      *objectView // nil for local files
 
 	readIndex     int        // index in paths of the file being read
 	file          *inputFile // paths[readIndex]; nil if it is not open yet, or no file is left
@@ -244,7 +253,7 @@ type multiFileSource struct {
 	atLineEnd     bool       // those bytes end with a complete line
 	finishedSizes []int64    // text sizes of paths[posIndex:readIndex]
 
-	skippedEnd int // one more than the index of the last skipped file
+	afterLastSkipped int // one more than the index of the last skipped file
 
 	posIndex   int          // index in paths of the file that pos is in
 	pos        filePosition // just after the last record
@@ -265,11 +274,13 @@ func (s *multiFileSource) startAt(from filePosition) error {
 	if errors.Is(err, fs.ErrNotExist) && from.offset > 0 {
 		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", s.paths[s.readIndex], from.offset)
 	}
+	// Exit code 65 (EX_DATAERR) marks malformed input, which does not stop a watching tap.
 	if s.Endless() && stream.ExitCode(err) == 65 {
 		return nil // Bad data: the first read hits the error again, and the file is skipped.
 	}
+	// The first position carries a checksum of the start of the file, which reveals a replaced file later.
 	if err == nil && s.file != nil && s.pos.partitionOffset == 0 && s.pos.offset == 0 {
-		s.pos.head = s.file.peekHead(0)
+		s.pos.head = s.file.peekHeadChecksum(0)
 	}
 	return err
 }
@@ -287,7 +298,7 @@ func (s *multiFileSource) startOffset(i int) checksummedOffset {
 func (s *multiFileSource) movePosToFileStart() {
 	start := s.startOffset(s.posIndex)
 	s.pos.offset = start.offset
-	s.pos.windowSum = start.windowSum
+	s.pos.trailingSum = start.trailingSum
 	s.pos.eventOverlap = start.eventOverlap
 	s.posCRC = start.fullCRC
 	if s.tap.patterns != nil {
@@ -300,26 +311,26 @@ func (s *multiFileSource) movePosToFileStart() {
 // over the sequence numbers of its remaining records.
 func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err error) {
 	s.readOffset, s.readCRC = pos.offset, s.startOffset(s.readIndex).fullCRC
-	if s.view != nil {
-		s.view.startPrefetches(s.pass.tasks[s.readIndex+1:])
+	if s.storeView != nil {
+		s.storeView.startPrefetches(s.pass.tasks[s.readIndex+1:])
 	}
 	cfg := s.tap.cfg
-	if s.pass != nil && s.pass.tasks[s.readIndex].legacyJSON {
+	if s.pass != nil && s.pass.tasks[s.readIndex].jsonUnsplit {
 		cfg = withoutJSONSplitting(cfg)
 	}
-	s.file, err = openText(cfg, s.view, s.paths[s.readIndex])
+	s.file, err = openText(cfg, s.storeView, s.paths[s.readIndex])
 	if err != nil {
 		if s.pass != nil && (partlyRead && s.pass.isWatchedFileRemoved(s.readIndex, err) || !partlyRead && s.pass.skipOnOpenError(s.readIndex, err)) {
-			s.skippedEnd = s.readIndex + 1
+			s.afterLastSkipped = s.readIndex + 1
 			return nil
 		}
 		return err
 	}
-	s.file, err = seekInEitherForm(cfg, s.view, s.paths[s.readIndex], s.file, pos)
+	s.file, err = seekWithLegacyJSONFallback(cfg, s.storeView, s.paths[s.readIndex], s.file, pos)
 	if err != nil {
 		return err
 	}
-	s.tap.ratios.record(s.paths[s.readIndex], s.file, s.readOffset)
+	s.tap.compressionRatios.record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
 		s.pass.startTask(s.readIndex)
 	}
@@ -333,10 +344,13 @@ func (s *multiFileSource) findResumeFile(all []listedFile) error {
 	from := s.pos
 	for _, f := range all {
 		switch {
+		// ageCutoff is the newest ctime that the earlier reader listed, so this file is unchanged.
 		case f.ctime <= from.ageCutoff:
 		case f.name < from.name:
 			return text.ResetErrorf("%s came or was changed after the files behind it were begun", f.path)
-		case from.head.end > 0 && f.name != from.name: // Possibly nothing is acked yet, but sinks may already have later records.
+		// Only a generation's first position has a head checksum. Possibly nothing is acked yet, but sinks may already have
+		// later records.
+		case from.head.end > 0 && f.name != from.name:
 			return text.ResetErrorf("%s came or was changed since the files were listed", f.path)
 		}
 		s.pos.ageCutoff = max(s.pos.ageCutoff, f.ctime)
@@ -386,12 +400,12 @@ func (s *multiFileSource) Read(ctx context.Context, p []byte) (int, error) {
 
 // readCurrent reads from paths[readIndex], and opens the file first if necessary.
 func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error) {
-	if s.file == nil && s.skippedEnd == s.readIndex+1 {
+	if s.file == nil && s.afterLastSkipped == s.readIndex+1 {
 		return 0, io.EOF
 	}
 	if s.file == nil {
 		start := s.startOffset(s.readIndex)
-		if err := s.openCurrent(filePosition{offset: start.offset, windowSum: start.windowSum}, false); err != nil || s.file == nil {
+		if err := s.openCurrent(filePosition{offset: start.offset, trailingSum: start.trailingSum}, false); err != nil || s.file == nil {
 			return 0, cmp.Or(err, io.EOF)
 		}
 	}
@@ -411,7 +425,7 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	if n > 0 {
 		s.atLineEnd = p[n-1] == '\n'
 	}
-	s.tap.ratios.record(s.paths[s.readIndex], s.file, s.readOffset)
+	s.tap.compressionRatios.record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
 		s.readCRC = crc32.Update(s.readCRC, castagnoliTable(), p[:n])
 		if n == 0 && err == io.EOF {
@@ -421,7 +435,8 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	return n, err
 }
 
-// StoreConsumedAhead implements text.ConsumedAheadStore.
+// StoreConsumedAhead records in pos how many bytes after it already belong to emitted events. That happens when a log
+// interleaves multi-line events of stdout and stderr. It implements text.ConsumedAheadStore.
 func (s *multiFileSource) StoreConsumedAhead(a text.ConsumedAhead) { s.pos.eventOverlap = a }
 
 // LoadConsumedAhead implements text.ConsumedAheadStore.
@@ -448,18 +463,19 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 	}
 	pos := s.pos
 	if s.pass != nil {
+		// A pass needs no inode, and uses that field for its own progress.
 		pos.inode = passProgress{s.posCRC, len(s.paths) - 1 - s.posIndex, s.pass.listing.inaccessibleDirs}.pack()
 	}
 	if s.tap.patterns != nil && s.posAtFileEnd() {
 		pos.name += "\x00" // Sort just after this file, so that later changes to it do not matter.
 		pos.offset = 0
-		pos.windowSum = windowChecksum{}
+		pos.trailingSum = trailingChecksum{}
 	}
 	pos.rowGroup = parquet.RowPosition{}
 	if s.posIndex == s.readIndex {
 		pos.rowGroup = s.file.rowGroupFor(pos.offset)
 	}
-	if s.view != nil {
+	if s.storeView != nil {
 		pos.digests = s.pass.digestsAt(pos.name)
 	}
 	s.encodedPos = pos.appendTo(s.encodedPos[:0])
@@ -489,8 +505,8 @@ func (s *multiFileSource) Location() (string, int64) {
 		s.movePosToNextFile()
 	}
 	path := s.paths[min(s.posIndex, len(s.paths)-1)]
-	if s.view != nil {
-		return s.view.objectOffset(path, s.pos.offset)
+	if s.storeView != nil {
+		return s.storeView.objectOffset(path, s.pos.offset)
 	}
 	return path, s.pos.offset
 }
@@ -507,5 +523,5 @@ func (s *multiFileSource) Close() error {
 func (s *multiFileSource) Exhausted() bool { return s.readIndex == len(s.paths) }
 func (s *multiFileSource) MayBlock() bool  { return s.file != nil && !s.file.isRegular }
 func (s *multiFileSource) Reopen(path string) (io.ReadCloser, error) {
-	return openAnyEncoding(s.view, path)
+	return openAnyEncoding(s.storeView, path)
 }

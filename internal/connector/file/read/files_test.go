@@ -293,7 +293,7 @@ func positionAt(offset int64) stream.Position {
 }
 
 func TestPositionRoundTrip(t *testing.T) {
-	for _, p := range []filePosition{{}, {ruleHash: 1, partitionOffset: 1 << 60, offset: 1 << 50, windowSum: windowChecksum{3, 4}, ageCutoff: 1 << 60, inode: 1 << 63, name: "a/b"}} {
+	for _, p := range []filePosition{{}, {ruleHash: 1, partitionOffset: 1 << 60, offset: 1 << 50, trailingSum: trailingChecksum{3, 4}, ageCutoff: 1 << 60, inode: 1 << 63, name: "a/b"}} {
 		got, err := decodePosition(p.appendTo(nil))
 		if err != nil || got != p {
 			t.Errorf("%v came back as %v, %v", p, got, err)

@@ -7,16 +7,17 @@ import (
 	"weir/stream"
 )
 
-// departureTracker wraps the reader of a followTap, and records the files that have been rotated away. If the user
-// later widens the tap to a pattern that matches those files, they are then not read again.
+// departureTracker wraps the reader of a followTap, and records the files that have departed, that is, have been rotated
+// away from the followed path. If the user later widens the tap to a pattern that matches those files, they are then
+// not read again.
 //
 // The tap's read history is normally stored when a generation ends, but this generation lasts across rotations. The
 // tracker therefore attaches an updated history to a checkpoint whenever the last line of a file has been acked.
 type departureTracker struct {
 	stream.Reader
 
-	mu      sync.Mutex // protects the fields below
-	offsets offsetStore
+	mu      sync.Mutex         // protects the fields below
+	offsets offsetStore        // the read history of a following tap
 	pending []pendingDeparture // finished files whose last lines are not acked yet, oldest first
 	unsaved bool               // offsets has changes that the cluster has not stored
 }
@@ -27,7 +28,7 @@ type pendingDeparture struct {
 	endOffset int64 // the filePosition.partitionOffset at which the file ends
 }
 
-// followerOf returns the source of a followTap's reader.
+// followerOf returns the follower from which a followTap's reader gets its text.
 func followerOf(r stream.Reader) *follower {
 	if gapReader, ok := r.(*initialGapReader); ok {
 		r = gapReader.Reader
@@ -41,7 +42,7 @@ func (t incrementalFollowTap) trackDepartures(lines stream.Reader, err error) (s
 		return nil, err
 	}
 	r := &departureTracker{Reader: lines, offsets: t.offsets.clone()}
-	r.offsets.format = formatFileAcked
+	r.offsets.format = formatFileAcked // selects the encoding for a single file whose offset is acked
 	followerOf(lines).onFileDone = func(offset fileOffset) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -63,8 +64,8 @@ func (r *departureTracker) Acked(position stream.Position) {
 	}
 }
 
-// Interim returns the encoded read history if a file has departed since the last call, and nil otherwise. See
-// connector.ReaderCapabilities.
+// Interim returns a read history to store with the next checkpoint, or nil if no file has departed since the last call.
+// See connector.ReaderCapabilities.
 func (r *departureTracker) Interim() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()

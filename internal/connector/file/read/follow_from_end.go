@@ -10,20 +10,26 @@ import (
 	"weir/stream"
 )
 
-// lastLineEnd returns the offset just after the last complete line of an uncompressed file.
+// lastLineEnd returns the offset just after the last complete line of an uncompressed file, with the checksums and
+// the identity by which a follower recognizes the file later.
 func (in *inputFile) lastLineEnd() fileOffset {
 	offset := in.size
 	for last := -1; last < 0 && offset > 0; {
-		from := max(0, offset-checksumWindowBytes)
+		from := max(0, offset-checksumPageBytes)
 		last = bytes.LastIndexByte(in.readTextAt(from, offset-from), '\n')
 		offset = from + int64(last) + 1
 	}
-	pos := filePosition{partitionOffset: offset, offset: offset, windowSum: in.checksumAt(offset), inode: inodeOf(in.info), ageCutoff: in.info.ModTime().UnixNano()}
+	// Rotated files that were last modified before ageCutoff count as older than this one, and are not read.
+	pos := filePosition{partitionOffset: offset, offset: offset, trailingSum: in.checksumAt(offset),
+		inode: inodeOf(in.info), ageCutoff: in.info.ModTime().UnixNano()}
 	return fileOffset{filePosition: pos, birthTime: fileIDOf(in).birthTime, prefixChecksum: checksumPrefix(in.readTextAt(0, prefixChecksumBytes))}
 }
 
 // endOffset returns the offset after the last complete line of the file at path. It returns the zero value for a file
 // that cannot be opened now, which is then read from its start once it can.
+//
+// A tap with `from: end` stores these offsets in the cluster before it emits anything. A restart then resumes from
+// them, instead of skipping to the new ends and losing the lines in between.
 func endOffset(path string) fileOffset {
 	in, err := openUncompressed(path)
 	if err != nil {
@@ -31,21 +37,25 @@ func endOffset(path string) fileOffset {
 	}
 	defer in.Close()
 	end := in.lastLineEnd()
-	if end.offset == 0 { // No follower searches for a file at offset 0, so record its predecessors now.
-		end.ageCutoff = int64(new(logrotate.DirCache).CurrentPredecessors(path))
+	// A follower normally notes which rotated files are older than its own once it has found that file again by its text.
+	// A file without a complete line has no text to be found by, so record the existing rotated files now.
+	if end.offset == 0 {
+		end.ageCutoff = int64(new(logrotate.DirCache).CurrentOlderFiles(path))
 	}
 	return end
 }
 
 // endOffsets returns an offset store in which all existing text counts as read.
 func (t journaledFollowTap) endOffsets() (offsetStore, error) {
-	if t.matcher == nil {
+	if t.globLister == nil {
 		end := endOffset(t.path)
+		// The tap follows a single path, whose offset counts as acked.
 		return offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(end.appendTo(nil))}}, nil
 	}
+	// Store the time of this first start. Rotated files that were written before it are not read.
 	now := binary.AppendUvarint(nil, uint64(time.Now().UnixNano()))
-	offsets := offsetStore{format: formatGlob, entries: map[string]string{keyHorizon: string(now)}}
-	result, err := expandGlobs(t.matcher.patterns)
+	offsets := offsetStore{format: formatGlob, entries: map[string]string{keyTrackedSince: string(now)}}
+	result, err := expandGlobs(t.globLister.patterns)
 	files, _ := t.followableFiles(result) // The reader reports the other matches.
 	seen := make(map[fileID]bool)
 	for _, f := range files[:min(len(files), maxFollowedFiles)] {
@@ -57,8 +67,9 @@ func (t journaledFollowTap) endOffsets() (offsetStore, error) {
 	return offsets, err
 }
 
-// skipPositionName is the filePosition.name of the first position of a followTap that has started by skipping text.
-const skipPositionName = "end"
+// skippedTextMarker takes the place of the file name in the first position of a followTap that has started by skipping
+// text.
+const skippedTextMarker = "end"
 
 // openWithGap opens the file at end, and returns a reader whose first result is a gap (a position without a record)
 // that ends there. The Raft log stores that position before any line is sent.

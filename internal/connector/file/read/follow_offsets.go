@@ -27,7 +27,8 @@ type fileOffset struct {
 	birthTime int64 // see fileID
 	// prefixChecksum covers the first bytes of the file. It identifies a copy that ends before the position.
 	prefixChecksum headChecksum
-	// retiredAt is when the tap stopped reading the file, in Unix seconds. It is 0 while the file is being read.
+	// retiredAt is when a followed glob finished with the file, in Unix seconds, or 0 while the file is being read. The
+	// offset of such a retired file is kept for a while, in case the file reappears under a rotated name.
 	retiredAt int64
 }
 
@@ -51,6 +52,7 @@ func decodeFileOffset(entry string) (fileOffset, error) {
 // cutFileOffset is decodeFileOffset, and also returns the bytes that follow the offset.
 func cutFileOffset(entry string) (offset fileOffset, rest []byte, err error) {
 	pos, err := decodePosition(stream.Position(entry))
+	// The additional fields are stored in place of the file name; see appendTo.
 	r := varint.Reader{Rest: []byte(pos.name)}
 	pos.name = ""
 	offset = fileOffset{filePosition: pos, birthTime: int64(r.Uvarint())}
@@ -80,6 +82,7 @@ func (l keyValueList) has(key string) bool {
 func (l keyValueList) all(yield func(key, value []byte) bool) {
 	for r := (varint.Reader{Rest: l}); len(r.Rest) > 0; {
 		key, value := r.Bytes(), r.Bytes()
+		// Short means that the input ended too early.
 		if r.Short || !yield(key, value) {
 			return
 		}
@@ -118,10 +121,10 @@ const (
 
 // The key of an offsetStore entry is the followed path, or one of these.
 const (
-	keySingleFile = ""      // the fileOffset of a tap that follows a single path
-	keyHorizon    = "\x00h" // tailSet.horizon, as a uvarint
-	keyRetired    = "\x00r" // prefix, followed by a fileID: the fileOffset of a retired file
-	keyDeparted   = "\x00g" // a departedList; a change appends to it instead of replacing it
+	keySingleFile   = ""      // the fileOffset of a tap that follows a single path
+	keyTrackedSince = "\x00h" // the time since which a glob knows every file that it has read, in Unix nanoseconds as a uvarint
+	keyRetired      = "\x00r" // prefix, followed by a fileID: the fileOffset of a retired file
+	keyDeparted     = "\x00g" // the files that have left their followed paths (a departedList); changes append to it
 )
 
 // maxOffsetStoreBytes limits the inflated size of the entries. It allows for maxFollowedFiles paths of 4 KiB, and as
@@ -130,7 +133,7 @@ const maxOffsetStoreBytes = 64 << 20
 
 // offsetStore holds the offsets of all followed files as of one record. Each record carries the changes that it makes
 // to the entries, and the reader applies them when the record is acked. The encoded store serves as the tap's read
-// history (its ledger, in package stream), from which the next generation starts.
+// history, from which the next generation starts.
 type offsetStore struct {
 	recordSerial      // the last record that was applied
 	format       byte // first byte of the encoding; 0 if nothing was stored
@@ -175,7 +178,8 @@ func (s offsetStore) encode() []byte {
 	if s.format != formatGlob {
 		encoded := append([]byte{s.format}, s.entries[keySingleFile]...)
 		if departed := s.entries[keyDeparted]; departed != "" {
-			offset, _ := decodeFileOffset(s.entries[keySingleFile]) // Re-encode: the end of a plain position could not be found again.
+			// A plain position has no terminator, so re-encode it as a fileOffset, after which the list can be found again.
+			offset, _ := decodeFileOffset(s.entries[keySingleFile])
 			encoded = append(offset.appendTo(encoded[:1]), departed...)
 		}
 		return s.recordSerial.appendTo(encoded)
@@ -206,7 +210,8 @@ func decodeOffsetStore(encoded []byte) offsetStore {
 		store.truncated = err != nil
 	case formatFileAcked, formatFileUnacked:
 		store.format = format
-		if pos, err := decodePosition(rest); err != nil || len(pos.name) >= serialBytes { // The positions of 0.3.0 have no serial.
+		// A serial after a position decodes as part of its name. The positions of release 0.3.0 have no serial.
+		if pos, err := decodePosition(rest); err != nil || len(pos.name) >= serialBytes {
 			store.recordSerial = decodeSerial(rest)
 			rest = rest[:len(rest)-serialBytes]
 		}

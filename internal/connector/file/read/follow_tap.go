@@ -21,8 +21,8 @@ import (
 // the tap recognizes files.
 //
 // With cfg.Block, a record holds all lines that are available. Such a tap, like one that reads multi-line events,
-// starts a new generation at each start (see journaledFollowTap). Without cfg.LedgerDir, lines that were unacked at a
-// crash may then reach the sinks twice.
+// starts a new generation at each start (see journaledFollowTap). Without a directory for its journal (cfg.LedgerDir),
+// lines that were unacked at a crash may then reach the sinks twice.
 func NewFollowTap(path string, cfg text.Config) (stream.Tap, error) {
 	return NewFollowFileTap(path, cfg, false)
 }
@@ -36,6 +36,7 @@ func NewFollowFileTap(path string, cfg text.Config, fromEnd bool) (stream.Tap, e
 	if text.CompressionByName(path) != "" {
 		return nil, fmt.Errorf("tap follow %s: a packed file does not grow", path)
 	}
+	// A file can be read again, so the scope is always replayable.
 	t := &followTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, path: path, fromEnd: fromEnd}
 	if cfg.Block || cfg.Events != nil {
 		return newJournaledFollowTap(t, nil), nil
@@ -85,7 +86,8 @@ func (t *followTap) Open(ctx context.Context, partition string, position stream.
 			end = *prev
 		}
 		end.ruleHash = rule.Hash("follow")
-		end.name = skipPositionName
+		end.name = skippedTextMarker
+		// The reader first returns this position without a record (a gap), so that it is stored before any line is sent.
 		return t.openWithGap(ctx, partition, end.appendTo(nil))
 	}
 	from, err := resumePosition(rule, position, "follow")
@@ -110,9 +112,10 @@ func (t *followTap) Open(ctx context.Context, partition string, position stream.
 	return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
 }
 
-// Again implements stream.Comparer. It finds the file as Open does, and then rewinds to its start.
+// Again reopens the partition at its start, after checking that the position first still fits the input. It finds the
+// file as Open does, and then rewinds. Again implements stream.Comparer.
 func (t *followTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
-	if firstPos, _ := decodePosition(first); firstPos.name == skipPositionName {
+	if firstPos, _ := decodePosition(first); firstPos.name == skippedTextMarker {
 		return t.openWithGap(ctx, partition, first)
 	}
 	opened, err := t.Open(ctx, partition, first)
@@ -130,25 +133,27 @@ func (t *followTap) Again(ctx context.Context, partition string, first stream.Po
 	return text.NewReader(t.cfg, src, t.lineRule(), 0), nil
 }
 
-// Beyond implements stream.RereadTap. The read history is an encoded offsetStore, which holds the offset that an
-// earlier generation, or an earlier tap of the role, has reached.
+// Beyond returns a tap that skips what history covers. The read history is an encoded offsetStore, which holds the
+// offset that an earlier generation, or an earlier tap of the role, has reached. Beyond implements stream.RereadTap.
 func (t *followTap) Beyond(history []byte) stream.Tap {
 	return incrementalFollowTap{t, decodeOffsetStore(history)}
 }
 
-// Unread implements stream.RereadTap. It always reports true, since the reader itself waits for new lines.
+// Unread reports that there may be new input, since the reader itself waits for new lines. It implements
+// stream.RereadTap.
 func (t *followTap) Unread(context.Context, string, []byte) (bool, error) { return true, nil }
 
-// Input implements stream.RereadTap. The tap does not count files.
+// Input returns empty file statistics, since the tap does not count files. It implements stream.RereadTap.
 func (t *followTap) Input(string) stream.Input { return stream.Input{} }
 
-// Ledger implements stream.RereadTap. It returns a read history that holds position as the file's offset.
+// Ledger returns a read history that holds position as the file's offset. It implements stream.RereadTap.
 func (t *followTap) Ledger(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
 	offset, err := decodeFileOffset(string(position))
 	if err != nil {
 		return history, nil // Nothing is acked.
 	}
 	offsets := offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(offset.appendTo(nil))}}
+	// Keep the list of the files that were rotated away earlier.
 	offsets.addDeparted(decodeOffsetStore(history).departed()...)
 	return offsets.encode(), nil
 }
@@ -163,7 +168,7 @@ func (t incrementalFollowTap) Open(ctx context.Context, partition string, positi
 	return t.trackDepartures(t.openLines(ctx, partition, position))
 }
 
-// Again implements stream.Comparer.
+// Again is followTap.Again, and also records the files that are rotated away.
 func (t incrementalFollowTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	return t.trackDepartures(t.followTap.Again(ctx, partition, first))
 }
@@ -175,12 +180,13 @@ func (t incrementalFollowTap) openLines(ctx context.Context, partition string, p
 	}
 	from, _ := decodeFileOffset(t.offsets.entries[keySingleFile]) // Without an offset, everything is read.
 	from.ruleHash = t.lineRule().Hash("follow")
-	from.name = skipPositionName
+	from.name = skippedTextMarker
 	r, err := t.openWithGap(ctx, partition, from.filePosition.appendTo(nil))
 	if errors.Is(err, stream.ErrReset) { // The file of that offset no longer exists.
 		r, err = t.followTap.Open(ctx, partition, nil)
 		if err == nil && !t.fromEnd {
-			followerOf(r).pos.ageCutoff = from.ageCutoff // Start with the files that were rotated after it.
+			// ageCutoff tells the older rotated files from the newer ones, so reading starts with those after the lost file.
+			followerOf(r).pos.ageCutoff = from.ageCutoff
 		}
 	}
 	return r, err

@@ -14,9 +14,9 @@ import (
 )
 
 // Support for `until: end`, with which a following tap stops at the current end of its files. The tap lists the files
-// once, and reads each up to the size that it had when it was opened. An incomplete multi-line event, or a line without
-// its newline, does not become a record. The stored offset stays before it, so the next run reads it again together
-// with the rest.
+// once, and has one tail (a fileTail) read each path up to the size that its file had when it was opened. An incomplete
+// multi-line event, or a line without its newline, does not become a record. The stored offset stays before it, so the
+// next run reads it again together with the rest.
 
 // StopAtEnd makes a tap from NewFollowFileTap or NewFollowGlobTap stop at the current end of its files.
 func StopAtEnd(tap stream.Tap) stream.Tap {
@@ -45,12 +45,15 @@ func (r *tailReader) recordUnreadable(path string, reason error) {
 	}
 }
 
-// OpenBytes implements connector.TapCapabilities.OpenBytes.
+// OpenBytes returns how many bytes are left for the next run because their line or event is incomplete. See
+// connector.TapCapabilities.
 func (t journaledFollowTap) OpenBytes() int64 { return t.incompleteBytes.Load() }
 
-// reachedOpenSize reports whether the follower has read all that the log's newest file held when it was opened.
+// reachedInitialSize reports whether the follower has read all that the log's newest file held when it was opened.
 // Stopping there ends the run even if the file grows faster than it is read.
-func (fl *follower) reachedOpenSize() bool { return fl.stopAtOpenSize && fl.readOffset >= fl.file.size }
+func (fl *follower) reachedInitialSize() bool {
+	return fl.stopAtInitialSize && fl.readOffset >= fl.file.size
+}
 
 // recordListingErrors stores the paths that the run's only listing had to skip. It returns noMatchErr if the pattern
 // has never matched a file, which is an error without follow too.
@@ -60,6 +63,7 @@ func (set *tailSet) recordListingErrors(unreadable map[string]error, noMatchErr 
 			set.reader.recordUnreadable(path, reason)
 		}
 	}
+	// Format 0 means that no earlier run has stored offsets.
 	if len(set.byPath) == 0 && set.reader.tap.loadOffsets(set.reader.tap.history).format == 0 {
 		return noMatchErr
 	}
@@ -71,7 +75,8 @@ func (set *tailSet) recordListingErrors(unreadable map[string]error, noMatchErr 
 func (r *tailReader) finishTail(t *fileTail) error {
 	switch missing := errors.Is(t.readErr, fs.ErrNotExist); {
 	case t.readErr == nil, missing && len(t.pending) > 0: // A rotation need not create the new file immediately.
-	case r.set == nil:
+	// Only a glob has a set of tails.
+	case r.tailSet == nil:
 		r.ready = append(r.ready, t) // The next batch runs into the error again.
 		return t.readErr
 	default:
@@ -81,14 +86,16 @@ func (r *tailReader) finishTail(t *fileTail) error {
 		r.tap.incompleteBytes.Add(int64(pending.length))
 	}
 	t.awake = false
-	t.infoAtSleep, _ = os.Stat(t.path) // Other tails may still call isOnLiveFile.
+	// Keep the file's identity, since other tails may still ask whether this one has noticed a rotation.
+	t.infoAtSleep, _ = os.Stat(t.path)
 	_ = t.closeForSearch(nil)
 	return nil
 }
 
 // queueFinalChanges queues the last changes to a glob's offset store, once all tails have finished.
 func (set *tailSet) queueFinalChanges() {
-	if set.listingComplete {
+	if set.lastListingComplete {
+		// Forget the offsets of files that were finished long enough ago, unless a disk may have been missing from the scan.
 		set.expireRetired(set.allDirsScan.startedAt)
 	}
 	set.publishFileList()
@@ -97,15 +104,15 @@ func (set *tailSet) queueFinalChanges() {
 // isFinished reports whether the tap has untilEnd, and all its tails have finished.
 func (r *tailReader) isFinished() bool { return r.tap.untilEnd && len(r.ready)+len(r.waiting) == 0 }
 
-// finalLineReader finishes a generation of single lines that a tap without untilEnd has started. Its read history
-// carries the position over to the next generation.
-type finalLineReader struct {
+// lineGenerationFinisher finishes a generation that an earlier run without `until: end` has started, with one record per line.
+// Its read history carries the position over to the next generation.
+type lineGenerationFinisher struct {
 	stream.Reader
 	tap journaledFollowTap
 }
 
-// Ledger implements stream.LedgerReader.
-func (r finalLineReader) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
+// Ledger returns the read history once the generation is done, and nil before. It implements stream.LedgerReader.
+func (r lineGenerationFinisher) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	if !done {
 		return nil, nil
 	}
@@ -120,8 +127,8 @@ func (t journaledFollowTap) stopLinesAtEnd(r stream.Reader, err error) (stream.R
 	}
 	src := followerOf(r)
 	src.untilEnd = true
-	src.stopAtOpenSize = src.file != nil && pathNamesFile(src.path, src.file.info)
-	return finalLineReader{r, t}, nil
+	src.stopAtInitialSize = src.file != nil && pathNamesFile(src.path, src.file.info)
+	return lineGenerationFinisher{r, t}, nil
 }
 
 // signalEnd ends the text of a follower of single lines. The first call returns text.ErrRewind, which makes the reader

@@ -48,27 +48,27 @@ type follower struct {
 	path        string
 	cfg         text.Config
 	log         *slog.Logger
-	startPos    *atomic.Pointer[filePosition] // the tap's followTap.startPos
+	startPos    *atomic.Pointer[filePosition] // shared with the tap, which measures lag from there until the first ack
 	idleReasons *idleReasons                  // shared with the tap
 
 	// inGlob is set if the path is one of a glob's. A neighboring file with the same text may then be a different log.
 	inGlob bool
 	// dirCache is shared by the followers of a glob, and nil otherwise.
 	dirCache *logrotate.DirCache
-	// wasRead, if set, reports whether the glob has read a rotated file under another name.
-	wasRead func(*logrotate.File) bool
+	// wasReadByGlob, if set, reports whether the glob has read a rotated file under another name.
+	wasReadByGlob func(*logrotate.File) bool
 
-	untilEnd       bool // stop at the current end of the log instead of waiting
-	stopAtOpenSize bool // untilEnd is set, and file is the newest file of the log
-	stopped        bool // Read has reached that end
+	untilEnd          bool // stop at the current end of the log instead of waiting
+	stopAtInitialSize bool // untilEnd is set, and file is the newest file of the log
+	stopped           bool // Read has reached that end
 
 	file           *inputFile // nil while searching or between files
 	readOffset     int64      // bytes read of file
 	onlyNULs       bool       // all of those bytes were NULs
 	sawEOF         bool       // the last poll found no more text
 	lastModTime    time.Time  // the file's mtime at the last poll
-	next           *nextFile  // opened as soon as another file has taken the path; nil otherwise
-	graceStartedAt time.Time  // when next was opened, or when file last had a name or new text
+	successor      *nextFile  // opened as soon as another file has taken the path; nil otherwise
+	graceStartedAt time.Time  // when successor was opened, or when file last had a name or new text
 	graceOffset    int64      // readOffset at graceStartedAt
 	prevFile       *inputFile // the finished file, until the next one is opened; may be nil
 
@@ -83,7 +83,7 @@ type follower struct {
 	resumeOffset int64
 
 	needsSearch     bool  // the file of pos has to be found again
-	resetIfMissing  bool  // this is the first search, so a missing file is a reset
+	resetIfMissing  bool  // this is the first search, so a missing file yields stream.ErrReset
 	rewindWhenFound bool  // once found, the file is read from its start
 	readErr         error // the last logged reason for waiting; nil after a successful read
 	hasPartialLine  bool  // the status shows that a line is waiting for its newline
@@ -98,7 +98,7 @@ type follower struct {
 // Read implements text.Source. It blocks until there is new text, and retries after transient errors.
 func (fl *follower) Read(ctx context.Context, p []byte) (int, error) {
 	for !fl.stopped {
-		if fl.mayBeTruncatedUnread() {
+		if fl.mayBeTruncatedBeforeFirstRead() {
 			_ = fl.Close() // Look for a rotated copy first.
 		}
 		n, err := fl.poll(ctx, p)
@@ -118,7 +118,8 @@ func (fl *follower) Read(ctx context.Context, p []byte) (int, error) {
 		case err != nil:
 			fl.reportReadError(err)
 		}
-		if fl.untilEnd && fl.next == nil && err != errRetrySoon {
+		// errRetrySoon means that a rotation is in progress.
+		if fl.untilEnd && fl.successor == nil && err != errRetrySoon {
 			break
 		}
 		if err := text.SleepIdle(ctx, followPollInterval); err != nil {
@@ -179,7 +180,8 @@ func (fl *follower) poll(ctx context.Context, p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	for !fl.reachedOpenSize() {
+	for !fl.reachedInitialSize() {
+		// A run without follow may have stopped within a line here, which needs care once the file has grown.
 		if fl.pos.atPassEnd {
 			if fl.file.decoder == nil && len(fl.file.readTextAt(fl.readOffset, 1)) == 0 {
 				return 0, fl.handleEOF()
@@ -223,9 +225,10 @@ func (fl *follower) skipLeadingNULs(p []byte) int {
 			fl.readOffset, to = data, data
 		}
 	}
+	// Make the position's checksum cover the skipped NULs, as if they had been read.
 	from := checksumStart(to, 0)
-	fl.pos.offset, fl.pos.windowSum = to, windowChecksum{}
-	fl.pos.windowSum.update(make([]byte, to-from), from)
+	fl.pos.offset, fl.pos.trailingSum = to, trailingChecksum{}
+	fl.pos.trailingSum.update(make([]byte, to-from), from)
 	return copy(p, rest)
 }
 
@@ -245,7 +248,7 @@ func (fl *follower) switchToFile(in *inputFile) {
 	fl.readErr = nil
 	fl.file = in
 	fl.birthTime = fileIDOf(in).birthTime
-	fl.stopAtOpenSize = fl.untilEnd && pathNamesFile(fl.path, in.info)
+	fl.stopAtInitialSize = fl.untilEnd && pathNamesFile(fl.path, in.info)
 	fl.readOffset = fl.pos.offset
 	fl.sawEOF = false
 	fl.needsSearch = false
@@ -256,8 +259,9 @@ func (fl *follower) switchToFile(in *inputFile) {
 	fl.loadPrefix()
 	fl.hasPartialLine = false
 	fl.idleReasons.partialLineSince.Delete(fl.path)
+	// A generation's first position carries a checksum of the start of the file, which reveals a replacement later.
 	if fl.pos.partitionOffset == 0 {
-		fl.pos.head = in.peekHead(0)
+		fl.pos.head = in.peekHeadChecksum(0)
 	}
 	fl.pos.inode = inodeOf(in.info)
 	if fl.pos.partitionOffset == 0 {
@@ -268,6 +272,7 @@ func (fl *follower) switchToFile(in *inputFile) {
 // handleEOF decides what to do at the current end of the file. A nil result means to keep polling the same file.
 // Otherwise the result steers the reader, or is a failure.
 func (fl *follower) handleEOF() error {
+	// A compressed file does not grow.
 	if fl.file.decoder != nil {
 		return fl.endFile()
 	}
@@ -282,11 +287,11 @@ func (fl *follower) handleEOF() error {
 	atPath, err := statRegular(fl.path)
 	switch {
 	case err == nil && os.SameFile(atPath, info):
-		if fl.next != nil { // The file has got its name back.
-			fl.next.Close()
-			fl.next = nil
+		if fl.successor != nil { // The file has got its name back.
+			fl.successor.Close()
+			fl.successor = nil
 		}
-	case fl.next != nil: // A rotation was seen earlier. Whatever is at the path by now is irrelevant.
+	case fl.successor != nil: // A rotation was seen earlier. Whatever is at the path by now is irrelevant.
 		err = fl.continueInReplacement()
 		if err == nil && time.Since(fl.graceStartedAt) >= rotationGracePeriod {
 			return fl.finishGracePeriod()
@@ -314,7 +319,7 @@ func (fl *follower) handleRotation(info os.FileInfo) error {
 	if err != nil {
 		return err
 	}
-	fl.next, fl.graceStartedAt = &next, time.Now()
+	fl.successor, fl.graceStartedAt = &next, time.Now()
 	if next.isRotated {
 		if time.Since(info.ModTime()) >= rotationGracePeriod {
 			return fl.finishGracePeriod() // The next file was rotated too, and this one has been quiet since.
@@ -382,8 +387,10 @@ func (fl *follower) searchAndResume() error {
 	case err != nil:
 		return err
 	case in != nil:
-		if !logrotate.Predecessors(fl.pos.ageCutoff).HasChecksums() && pathNamesFile(fl.path, in.info) {
-			fl.pos.ageCutoff = int64(fl.dirCache.CurrentPredecessors(fl.path))
+		// For a follower, ageCutoff summarizes the rotated files that are older than its own. If it holds only a time and the
+		// file is still at the path, replace the time with checksums of those files.
+		if !logrotate.OlderFilesSummary(fl.pos.ageCutoff).HasChecksums() && pathNamesFile(fl.path, in.info) {
+			fl.pos.ageCutoff = int64(fl.dirCache.CurrentOlderFiles(fl.path))
 		}
 		fl.switchToFile(in)
 		if fl.rewindWhenFound {
@@ -413,19 +420,19 @@ func (fl *follower) Consume(p []byte) stream.Position {
 	return fl.encodedPos
 }
 
-// Endless implements text.UnboundedSource.
+// Endless reports that a followed log is unbounded. It implements text.UnboundedSource.
 func (fl *follower) Endless() bool { return true }
 
 func (fl *follower) Location() (string, int64) { return fl.path, fl.pos.offset }
 
 func (fl *follower) Close() error {
-	for _, in := range []*inputFile{fl.file, fl.prevFile, cmp.Or(fl.next, new(nextFile)).inputFile} {
+	for _, in := range []*inputFile{fl.file, fl.prevFile, cmp.Or(fl.successor, new(nextFile)).inputFile} {
 		if in != nil {
 			in.Close()
 		}
 	}
 	fl.file = nil
-	fl.next = nil
+	fl.successor = nil
 	fl.prevFile = nil
 	return nil
 }
@@ -445,7 +452,7 @@ func (fl *follower) rewind() error {
 	fl.pos.partitionOffset = 0
 	fl.pos.atPassEnd = false
 	fl.pos.offset = 0
-	fl.pos.windowSum = windowChecksum{}
+	fl.pos.trailingSum = trailingChecksum{}
 	fl.rewindWhenFound = false
 	fl.switchToFile(in)
 	return nil

@@ -31,24 +31,25 @@ func (fl *follower) loadPrefix() {
 // far. rsync and editors replace files in this way. It returns text.ErrRewind if it has switched, and nil if the text
 // differs.
 func (fl *follower) continueInReplacement() error {
-	next := fl.next
-	if !next.isReplacement || fl.pos.offset == 0 || next.checksumAt(fl.pos.offset) != fl.pos.windowSum {
+	next := fl.successor
+	// trailingSum is the checksum of the last few KiB before the position.
+	if !next.isReplacement || fl.pos.offset == 0 || next.checksumAt(fl.pos.offset) != fl.pos.trailingSum {
 		return nil
 	}
 	_, err := next.Seek(fl.pos.offset, io.SeekStart)
 	if err != nil {
 		return fl.closeForSearch(err)
 	}
-	fl.next = nil
+	fl.successor = nil
 	fl.switchToFile(next.inputFile)
 	return text.ErrRewind
 }
 
-// finishGracePeriod stops reading a file whose path another file has taken. If the file was deleted, the follower first
-// looks for a copy, which may have more of its text.
+// finishGracePeriod stops reading a file whose path another file has taken, after late writers have had time to finish.
+// If the file was deleted, the follower first looks for a copy, which may have more of its text.
 func (fl *follower) finishGracePeriod() error {
 	switch {
-	case fl.next.isReplacement && fl.pos.offset > 0 && fl.nextRepeatsLines():
+	case fl.successor.isReplacement && fl.pos.offset > 0 && fl.nextRepeatsLines():
 		fl.handleLostText()
 	case !fl.file.isLinked() && fl.pos.offset > 0:
 		in, _ := fl.locateFile() // Without a copy, nothing is missed.
@@ -67,15 +68,15 @@ const maxRepeatSearchBytes = 4 << 20
 // two lines that were read, or is a shortened version. If the current file is deleted, a next file that is too large to
 // search counts too.
 func (fl *follower) nextRepeatsLines() bool {
-	content := fl.next.readTextAt(0, maxRepeatSearchBytes)
-	from := max(0, fl.pos.offset-checksumWindowBytes)
+	content := fl.successor.readTextAt(0, maxRepeatSearchBytes)
+	from := max(0, fl.pos.offset-checksumPageBytes)
 	lines := slices.Collect(bytes.Lines(fl.file.readTextAt(from, fl.pos.offset-from)))
 	if len(lines) > 1 {
 		lines = lines[max(1, len(lines)-2):] // The first line may be a header.
 	}
 	inNext := func(line []byte) bool { return bytes.Contains(content, line) }
-	isShortened := !fl.file.isLinked() && fl.next.size > 0 && fl.matchesPrefix(content[:min(len(content), logrotate.PrefixBytes)])
-	return isShortened || fl.next.size >= maxRepeatSearchBytes && !fl.file.isLinked() || slices.ContainsFunc(lines, inNext)
+	isShortened := !fl.file.isLinked() && fl.successor.size > 0 && fl.matchesPrefix(content[:min(len(content), logrotate.PrefixBytes)])
+	return isShortened || fl.successor.size >= maxRepeatSearchBytes && !fl.file.isLinked() || slices.ContainsFunc(lines, inNext)
 }
 
 // openShortenedFile opens the file at the followed path if it is shorter than what was read, and is empty or starts
@@ -101,6 +102,7 @@ func (fl *follower) mayBeRewriting() bool {
 	}
 	defer in.Close()
 	fl.shrunkAt = cmp.Or(fl.shrunkAt, time.Now())
+	// Each change of the file restarts the shorter wait, rotationGracePeriod.
 	if fl.graceStartedAt.Before(fl.shrunkAt) || !in.info.ModTime().Equal(fl.lastModTime) {
 		fl.graceStartedAt, fl.lastModTime = time.Now(), in.info.ModTime()
 	}
@@ -130,9 +132,9 @@ func (fl *follower) handleLostText() {
 		"and the file with its name is read again from the start", "file", fl.path, "read", fl.readOffset)
 }
 
-// mayBeTruncatedUnread reports whether the file may have been copied and truncated before any of it was read. No
+// mayBeTruncatedBeforeFirstRead reports whether the file may have been copied and truncated before any of it was read. No
 // checksum could reveal that, so it goes by size and mtime.
-func (fl *follower) mayBeTruncatedUnread() bool {
+func (fl *follower) mayBeTruncatedBeforeFirstRead() bool {
 	if fl.file == nil || fl.readOffset > 0 {
 		return false
 	}

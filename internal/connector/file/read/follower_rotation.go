@@ -23,8 +23,9 @@ import (
 //   - Which file comes after the one that was just read? See openNext.
 //   - Which file holds the text before a stored position? See locateFile.
 //
-// Timestamps are unreliable for both, so the follower uses inodes, checksums and logrotate.Predecessors. ../DESIGN.md
-// has the rules.
+// Timestamps are unreliable for both, so the follower uses inodes and checksums. In particular, the ageCutoff field of
+// its position holds a logrotate.OlderFilesSummary, which identifies the rotated files that came before its own.
+// ../DESIGN.md has the rules.
 
 func inodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
 
@@ -33,13 +34,14 @@ func inodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino 
 func (fl *follower) findOwnFile(files []*logrotate.File, opened *inputFile) *logrotate.File {
 	i := slices.IndexFunc(files, func(f *logrotate.File) bool { return opened != nil && os.SameFile(f.Info, opened.info) })
 	if i < 0 && fl.pos.offset > 0 {
-		predecessors := logrotate.Predecessors(fl.pos.ageCutoff)
-		_, newer, _ := predecessors.Split(files, nil, nil)
+		olderFiles := logrotate.OlderFilesSummary(fl.pos.ageCutoff)
+		_, newer, _ := olderFiles.SplitOlderNewer(files, nil, nil)
 		if len(newer) > 0 && fl.matchesPrefix(newer[0].Prefix()) {
 			return newer[0]
 		}
+		// Usual marks a conventional rotated name such as app.log.1, which an unrelated file is unlikely to have.
 		i = slices.IndexFunc(files, func(f *logrotate.File) bool {
-			return f.Usual && len(fl.prefix) > 0 && bytes.Equal(f.Prefix(), fl.prefix) && !predecessors.Matches(f)
+			return f.Usual && len(fl.prefix) > 0 && bytes.Equal(f.Prefix(), fl.prefix) && !olderFiles.Matches(f)
 		})
 	}
 	if i < 0 {
@@ -51,9 +53,9 @@ func (fl *follower) findOwnFile(files []*logrotate.File, opened *inputFile) *log
 // nextFile is the file that a follower reads after its current one.
 type nextFile struct {
 	*inputFile
-	predecessors  logrotate.Predecessors // the rotated files that came before it
-	isRotated     bool                   // it has already been rotated too
-	isReplacement bool                   // it is at the followed path, and no rotation has renamed or compressed the current file
+	olderFiles    logrotate.OlderFilesSummary // the rotated files that came before it
+	isRotated     bool                        // it has already been rotated too
+	isReplacement bool                        // it is at the followed path, and no rotation has renamed or compressed the current file
 }
 
 // openNext opens the oldest rotated file that is newer than the follower's, or else the file at the followed path.
@@ -66,15 +68,16 @@ func (fl *follower) openNext(opened *inputFile) (next nextFile, err error) {
 		return next, err
 	}
 	own := fl.findOwnFile(all, opened)
-	older, newer, certain := logrotate.Predecessors(fl.pos.ageCutoff).Split(all, own, fl.wasRead)
-	if !certain && fl.next == nil {
+	older, newer, certain := logrotate.OlderFilesSummary(fl.pos.ageCutoff).SplitOlderNewer(all, own, fl.wasReadByGlob)
+	if !certain && fl.successor == nil {
 		fl.log.Warn("the files that were rotated earlier are gone: those with higher numbers count as older, and are not read", "file", fl.path)
 	}
 	wasPreserved := own != nil && (opened == nil || os.SameFile(own.Info, opened.info) || text.CompressionByName(own.Path) != "")
-	next = nextFile{predecessors: logrotate.PredecessorsOf(older), isRotated: len(newer) > 0, isReplacement: len(newer) == 0 && !wasPreserved}
+	next = nextFile{olderFiles: logrotate.SummarizeOlderFiles(older), isRotated: len(newer) > 0, isReplacement: len(newer) == 0 && !wasPreserved}
 	if next.isRotated {
 		path, expected = newer[0].Path, newer[0].Info
 	}
+	// Moved marks a file that was renamed or removed after it was listed.
 	if slices.ContainsFunc(all, func(f *logrotate.File) bool { return f.Moved }) {
 		return next, errRetrySoon
 	}
@@ -90,7 +93,7 @@ func (fl *follower) openNext(opened *inputFile) (next nextFile, err error) {
 // used only if it no longer has any of the log's names. Otherwise it may have been copied and truncated since, and the
 // copy has to be read first.
 func (fl *follower) startNextFile() error {
-	next := fl.next
+	next := fl.successor
 	if next == nil || fl.isStillInLog(next.inputFile) {
 		opened, err := fl.openNext(fl.prevFile)
 		if errors.Is(err, fs.ErrNotExist) && fl.prevFile != nil && !fl.prevFile.isLinked() {
@@ -101,20 +104,22 @@ func (fl *follower) startNextFile() error {
 		}
 		next = &opened
 	} else {
-		fl.next = nil // Keep switchToFile from closing it.
+		fl.successor = nil // Keep switchToFile from closing it.
 	}
 	if fl.onFileDone != nil && fl.pos.offset > 0 {
 		fl.onFileDone(fileOffset{filePosition: fl.pos, birthTime: fl.birthTime})
 	}
 	// The new file may be the previous one, shortened or put back. See follower.resumeOffset.
-	continues := !next.isRotated && fl.resumeOffset > 0 && next.size >= fl.resumeOffset && (fl.resumeOffset < fl.pos.offset || next.isReplacement && next.checksumAt(fl.resumeOffset) == fl.pos.windowSum)
-	fl.pos.offset, fl.pos.windowSum = 0, windowChecksum{}
+	isPreviousFile := !next.isRotated && fl.resumeOffset > 0 && next.size >= fl.resumeOffset &&
+		(fl.resumeOffset < fl.pos.offset || next.isReplacement && next.checksumAt(fl.resumeOffset) == fl.pos.trailingSum)
+	fl.pos.offset, fl.pos.trailingSum = 0, trailingChecksum{}
+	// Clear the state that describes the previous file.
 	fl.pos.atPassEnd = false
 	fl.pos.head = headChecksum{}
-	fl.pos.ageCutoff = int64(next.predecessors)
-	if continues {
+	fl.pos.ageCutoff = int64(next.olderFiles)
+	if isPreviousFile {
 		fl.pos.offset, _ = next.Seek(fl.resumeOffset, io.SeekStart) // After an error, the entire file is read.
-		fl.pos.windowSum = next.checksumAt(fl.pos.offset)
+		fl.pos.trailingSum = next.checksumAt(fl.pos.offset)
 	}
 	fl.resumeOffset = 0
 	fl.prefix = nil
@@ -131,6 +136,7 @@ func (fl *follower) isStillInLog(in *inputFile) bool {
 // openLogFile opens the followed file or a rotated one. Only a rotated file may be compressed.
 func (fl *follower) openLogFile(path string, rotated bool) (*inputFile, error) {
 	info, err := statRegular(path) // Opening a named pipe would block.
+	// The tap has read nothing yet, so a path that is not a regular file is a mistake in the pipeline file.
 	if info != nil && err != nil && fl.pos.inode == 0 && fl.pos.partitionOffset == 0 {
 		return nil, &stream.ConfigError{Err: err}
 	}
@@ -157,11 +163,11 @@ func (fl *follower) locateFile() (*inputFile, error) {
 	if fl.pos.inode == 0 {
 		return nil, nil
 	}
-	live, statErr := statRegular(fl.path) // If the path is missing, its directory may just not be mounted yet.
+	atPath, statErr := statRegular(fl.path) // If the path is missing, its directory may just not be mounted yet.
 	if statErr != nil && !errors.Is(statErr, fs.ErrNotExist) {
 		return nil, statErr
 	}
-	if statErr == nil && inodeOf(live) == fl.pos.inode {
+	if statErr == nil && inodeOf(atPath) == fl.pos.inode {
 		in, err := fl.openIfMatching(fl.path)
 		if in != nil || err != nil {
 			return in, err
@@ -171,6 +177,7 @@ func (fl *follower) locateFile() (*inputFile, error) {
 	rotated, err := fl.dirCache.ListRotated(fl.path)
 	files := rotated
 	if err == nil && !(fl.inGlob && slices.ContainsFunc(rotated, hasInode)) {
+		// The file may have been renamed to anything, so list all files in the directory.
 		files, err = fl.dirCache.ListSiblings(fl.path, true)
 	}
 	if err != nil {
@@ -196,29 +203,30 @@ func (fl *follower) locateFile() (*inputFile, error) {
 
 // candidateCopies returns the files that may hold the text before pos, the most likely first. The order keeps the
 // follower from reading app.log.bak in place of an app.log that was copied from another machine. An older rotated file
-// qualifies only if at least one checksum window was read, since logs may start alike.
+// qualifies only if at least checksumPageBytes were read, since logs may start alike.
 func (fl *follower) candidateCopies(rotated, all []*logrotate.File) []*logrotate.File {
 	if fl.pos.offset == 0 {
 		return nil
 	}
-	_, newer, _ := logrotate.Predecessors(fl.pos.ageCutoff).Split(rotated, nil, nil)
-	var compressed, live, others []*logrotate.File
+	_, newer, _ := logrotate.OlderFilesSummary(fl.pos.ageCutoff).SplitOlderNewer(rotated, nil, nil)
+	var compressed, atPath, others []*logrotate.File
 	for _, f := range all {
 		name := filepath.Base(f.Path)
 		plain := logrotate.TrimCompressionExt(name)
+		// f.Log is the base name of the followed file, such as app.log.
 		stem, _, _ := strings.Cut(f.Log, ".")
 		switch {
 		case name == f.Log:
-			live = append(live, f)
+			atPath = append(atPath, f)
 		case !strings.HasPrefix(name, stem), fl.inGlob && !slices.Contains(append(logrotate.PossibleOriginals(plain), plain), f.Log):
-		case f.Usual && fl.pos.offset < checksumWindowBytes:
+		case f.Usual && fl.pos.offset < checksumPageBytes:
 		case plain != name && strings.HasPrefix(name, f.Log) && !f.Usual:
 			compressed = append(compressed, f)
 		default:
 			others = append(others, f)
 		}
 	}
-	return slices.Concat(newer, compressed, live, others)
+	return slices.Concat(newer, compressed, atPath, others)
 }
 
 // pathNamesFile reports whether path currently leads to file.

@@ -12,6 +12,8 @@ func (t *filesTap) BlockMax() int { return text.OversizedBlockLimit(t.cfg) }
 // defaultRule returns the tap's framing rule before a generation has chosen its block size.
 func (t *filesTap) defaultRule() text.FramingRule {
 	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
+	// Cut is the framing mode. Growing blocks are a fraction of the input before them. Planned blocks quickly reach a size
+	// (rule.Block) that is derived from the size of the whole input.
 	if rule.Cut == text.FrameGrowingBlocks {
 		rule.Cut = text.FramePlannedBlocks
 	}
@@ -25,10 +27,13 @@ func (t *filesTap) defaultRule() text.FramingRule {
 // recover the rule from that hash.
 func (t *filesTap) chooseRule(src *multiFileSource, from *filePosition) (text.FramingRule, error) {
 	settings := t.hashedSettings(from.ruleHash)
-	rule, _ := t.defaultRule().FindByHash(from.ruleHash, settings...) // parsePosition has validated the hash.
+	// Find the variant of the default rule that has this hash, which parsePosition has validated.
+	rule, _ := t.defaultRule().FindByHash(from.ruleHash, settings...)
+	// The generation used blocks above the record size limit, which the pipeline no longer allows.
 	if rule.MaxBodyBytes() > rule.RecordMax && t.cfg.BlockMax == 0 {
 		return rule, text.ResetErrorf("its blocks were larger than the roles downstream take now")
 	}
+	// Only planned blocks without a size still need a decision.
 	if rule.Cut != text.FramePlannedBlocks || rule.Block > 0 {
 		return rule, nil
 	}
@@ -38,6 +43,7 @@ func (t *filesTap) chooseRule(src *multiFileSource, from *filePosition) (text.Fr
 	switch info, err := statRegular(t.path); {
 	case info != nil && err != nil: // A named pipe: its writer may pause, and nothing is ever read twice.
 		rule.Cut, rule.Block = text.FrameAvailableLines, 0
+	// Records carry their line number or file name, so a block must not span two files.
 	case (t.cfg.Numbered || text.NamesFiles(t.cfg)) && t.patterns != nil && !t.cfg.CSV:
 		rule.Cut = text.FramePlannedPerFile
 	case rule.Block <= text.MinBlockBytes:
@@ -51,7 +57,7 @@ func (t *filesTap) chooseRule(src *multiFileSource, from *filePosition) (text.Fr
 // once it reaches limit.
 func (s *multiFileSource) unreadBytes(limit int64) (size int64) {
 	for i := 0; i < len(s.paths) && size < limit; i++ {
-		if s.view != nil {
+		if s.storeView != nil {
 			size += max(0, s.pass.tasks[i].size-s.startOffset(i).offset)
 		} else if info, err := os.Stat(s.paths[i]); err == nil { // Otherwise the reader reports the error.
 			size += max(0, info.Size()-s.startOffset(i).offset)

@@ -42,8 +42,10 @@ func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
 	if len(name) > maxPartitionNameBytes {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
+	// Files can be read again, so the scope is always replayable. LedgerDir holds local copies of read histories.
 	return &filesTap{
-		PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(name), patterns: patterns, baseDirs: baseDirs, localHistory: localHistoryStore{dir: cfg.LedgerDir},
+		PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(name),
+		patterns: patterns, baseDirs: baseDirs, localHistory: localHistoryStore{dir: cfg.LedgerDir},
 	}, nil
 }
 
@@ -91,18 +93,19 @@ func CheckPatternsMatch(patterns []string) error {
 func expandGlobsVisiting(patterns []string, visit func(dir string) bool) (result globResult, _ error) {
 	index := make(map[string]int) // one more than the index of each path in result.all
 	for i, p := range patterns {
-		words, err := glob.FindFunc(p, visit)
+		// A pattern has one alternative for each expansion of its braces.
+		alternatives, err := glob.FindFunc(p, visit)
 		if err != nil {
 			return result, fmt.Errorf("glob %q: %w", p, err)
 		}
 		matched := false
-		for k, w := range words {
-			literal, isLiteral := glob.LiteralPrefix(w.Text)
-			if isLiteral && len(w.Paths) == 0 && len(words) > 1 {
+		for k, alt := range alternatives {
+			literal, isLiteral := glob.LiteralPrefix(alt.Text)
+			if isLiteral && len(alt.Paths) == 0 && len(alternatives) > 1 {
 				result.missingLiterals = append(result.missingLiterals, literal)
 			}
-			last := filepath.Base(w.Text)
-			for _, path := range w.Paths {
+			last := filepath.Base(alt.Text)
+			for _, path := range alt.Paths {
 				m := globMatch{path, uint64(i)<<32 | uint64(k), isLiteral, last == "*" || last == "**"}
 				if matched = matched || isLiteral || !isDir(path); index[path] == 0 {
 					result.all = append(result.all, m)
@@ -111,7 +114,8 @@ func expandGlobsVisiting(patterns []string, visit func(dir string) bool) (result
 					first.isLiteral, first.isCatchAll = true, false
 				}
 			}
-			result.unlistableDirs, matched = append(result.unlistableDirs, w.Unlisted...), matched || len(w.Unlisted) > 0
+			// A directory that could not be listed may hold matches, so the pattern does not count as unmatched.
+			result.unlistableDirs, matched = append(result.unlistableDirs, alt.Unlisted...), matched || len(alt.Unlisted) > 0
 		}
 		if !matched && result.noMatchErr == nil {
 			result.noMatchErr = fmt.Errorf("glob %q %w", p, errNoMatch)
@@ -134,7 +138,8 @@ const rankPrefixBytes = 1 + 8
 
 func hasRankPrefix(name string) bool { return len(name) > rankPrefixBytes && name[0] == 0 }
 
-// pathFromName returns the path within the file name of a position.
+// pathFromName returns the path within the file name of a position. It drops the rank prefix, and the trailing zero
+// byte that marks a position just after the file.
 func pathFromName(name string) string {
 	if hasRankPrefix(name) {
 		name = name[rankPrefixBytes:]

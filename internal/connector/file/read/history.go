@@ -19,28 +19,30 @@ import (
 // readHistory records which files the earlier generations of a partition have read, and how far. It lets a later run
 // read only new files, and the new ends of files that have grown.
 //
-// The Raft log stores the encoded history, which package stream calls a ledger. If the log is short of space, it keeps
-// only the first bytes. The encoding is designed so that such a prefix can still be decoded.
+// The Raft log stores the encoded history. If the log is short of space, it keeps only the first bytes. The encoding is
+// designed so that such a prefix can still be decoded.
 type readHistory struct {
 	files             map[uint64]historyEntry // by path hash
 	oldestUnreadCtime int64                   // ctime of the oldest file that remains to be read; 0 if there is none
-	truncated         *truncatedEntries       // nil if no entry is missing
+	lostEntries       *lostEntrySummary       // nil if no entry is missing
 	departed          departedList            // files that recently disappeared or were replaced
 }
 
-// truncatedEntries summarizes the entries that were lost when an encoded history was truncated.
-type truncatedEntries struct {
+// lostEntrySummary summarizes the entries that were lost when an encoded history was truncated.
+type lostEntrySummary struct {
 	digest   uint64 // sum of the hashes of their fingerprints
 	maxCtime int64  // upper bound on their ctimes
 }
 
 // historyEntry records how much of one file was read.
 type historyEntry struct {
-	fileFingerprint        // taken before the file was read; statHash is 0 unless it was read to its end
-	size            int64  // bytes of text that were read, from the start
-	crc             uint32 // CRC-32C of that text
-	rotationIdentity
-	eventOverlap text.ConsumedAhead // at offset size; see filePosition.eventOverlap
+	fileFingerprint         // taken before the file was read; statHash is 0 unless it was read to its end
+	size             int64  // bytes of text that were read, from the start
+	crc              uint32 // CRC-32C of that text
+	rotationIdentity        // recognizes the file after a log rotation
+	// eventOverlap counts the bytes after size that already belong to emitted events. It is zero unless a log interleaves
+	// multi-line events of stdout and stderr.
+	eventOverlap text.ConsumedAhead
 }
 
 // newEntry returns an entry which records that f was read to its end, and had size bytes of text with checksum crc.
@@ -141,7 +143,7 @@ func (h readHistory) encode() []byte {
 
 var errBadHistory = errors.New("the list of files that were read is damaged, or of a newer weir")
 
-// decodeHistory is the inverse of readHistory.encode. It also accepts a prefix, and then sets readHistory.truncated.
+// decodeHistory is the inverse of readHistory.encode. It also accepts a prefix, and then sets readHistory.lostEntries.
 func decodeHistory(b []byte) (readHistory, error) {
 	h := readHistory{files: make(map[uint64]historyEntry)}
 	if len(b) == 0 {
@@ -154,22 +156,23 @@ func decodeHistory(b []byte) (readHistory, error) {
 	r := varint.Reader{Rest: b[historyHeaderBytes:]}
 	h.oldestUnreadCtime = int64(r.Uvarint())
 	count, ctime := int64(r.Uvarint()), int64(r.Uvarint())
+	// Short means that the input ended too early.
 	if r.Short {
 		return h, errBadHistory
 	}
 	for range count {
 		ctimeDelta, size := int64(r.Uvarint()), int64(r.Uvarint())
 		if b = r.Rest; len(b) < entryFixedBytes {
-			h.truncated = &truncatedEntries{digest, ctime}
+			h.lostEntries = &lostEntrySummary{digest, ctime}
 			break
 		}
 		ctime -= ctimeDelta
-		word := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
-		fp := fileFingerprint{binary.LittleEndian.Uint64(b), ctime, word(0)}
-		h.files[fp.pathHash] = historyEntry{fp, size, word(1), rotationIdentity{word(2), word(3)}, text.ConsumedAhead{}}
+		uint32At := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
+		fp := fileFingerprint{binary.LittleEndian.Uint64(b), ctime, uint32At(0)}
+		h.files[fp.pathHash] = historyEntry{fp, size, uint32At(1), rotationIdentity{uint32At(2), uint32At(3)}, text.ConsumedAhead{}}
 		r.Rest, digest = b[entryFixedBytes:], digest-fp.hash()
 	}
-	for b = r.Rest; h.truncated == nil && len(b) >= overlapEntryBytes; b = b[overlapEntryBytes:] {
+	for b = r.Rest; h.lostEntries == nil && len(b) >= overlapEntryBytes; b = b[overlapEntryBytes:] {
 		if binary.LittleEndian.Uint64(b) == 0 {
 			h.departed = decodeDeparted(b[overlapEntryBytes:])
 			break

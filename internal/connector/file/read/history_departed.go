@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// A file that was moved or rotated out of a pattern may reappear when the user widens the pattern. To avoid reading it
-// twice, the read history (the record of what a partition has read) also lists the last files that have departed. The
-// migration after such an edit consults this list; see historyMigration. To an unedited tap without follow, a file that
-// comes back is new input.
+// A file that was moved or rotated out of a pattern has "departed", and may reappear when the user widens the pattern.
+// To avoid reading it twice, the read history also lists the last files that have departed. Only the position migrator
+// consults this list, after such an edit; see historyMigration. To an unedited tap without follow, a file that comes
+// back is new input.
 
 const (
 	// maxDeparted is how many departed files a tap remembers. They add 36 KB to its history.
@@ -24,12 +24,12 @@ const (
 
 // departedFile records what was read of a file that is no longer at its path.
 type departedFile struct {
-	size      int64          // bytes of text that were read
-	noticedAt int64          // when the tap noticed the departure, in Unix nanoseconds
-	crc       uint32         // CRC-32C of all that text; 0 if a follower read it
-	windowSum windowChecksum // what a follower has instead of crc
-	inodeHash uint32         // see rotationIdentity
-	pathHash  uint32         // lower half of hashPath of the file's former path
+	size        int64            // bytes of text that were read
+	noticedAt   int64            // when the tap noticed the departure, in Unix nanoseconds
+	crc         uint32           // CRC-32C of all that text; 0 if a follower read it
+	trailingSum trailingChecksum // checksum of the last few KiB of that text; what a follower has instead of crc
+	inodeHash   uint32           // hash of inode and birth time, which survive a rename
+	pathHash    uint32           // lower half of hashPath of the file's former path
 }
 
 func (e historyEntry) asDeparted() departedFile {
@@ -38,13 +38,13 @@ func (e historyEntry) asDeparted() departedFile {
 
 // asDeparted describes the followed file as departed. pathHash is that of the followed path.
 func (o *fileOffset) asDeparted(pathHash uint64) departedFile {
-	return departedFile{size: o.offset, noticedAt: time.Now().UnixNano(), windowSum: o.windowSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
+	return departedFile{size: o.offset, noticedAt: time.Now().UnixNano(), trailingSum: o.trailingSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
 }
 
 // endsAt reports whether p, an offset in some file, is at the end of the same text that was read of f.
 func (f departedFile) endsAt(p checksummedOffset) bool {
-	if f.windowSum != (windowChecksum{}) {
-		return p.offset == f.size && p.windowSum == f.windowSum
+	if f.trailingSum != (trailingChecksum{}) {
+		return p.offset == f.size && p.trailingSum == f.trailingSum
 	}
 	return p.offset == f.size && p.fullCRC == f.crc
 }
@@ -58,7 +58,7 @@ func (l departedList) withFiles(limit int, files ...departedFile) departedList {
 	l = slices.Clone(l)
 	for _, f := range files[max(0, len(files)-limit):] {
 		same := slices.IndexFunc(l, func(other departedFile) bool {
-			return other.size == f.size && other.crc == f.crc && other.windowSum == f.windowSum && other.inodeHash == f.inodeHash
+			return other.size == f.size && other.crc == f.crc && other.trailingSum == f.trailingSum && other.inodeHash == f.inodeHash
 		})
 		if same >= 0 {
 			f.pathHash = l[same].pathHash
@@ -71,13 +71,13 @@ func (l departedList) withFiles(limit int, files ...departedFile) departedList {
 	return l[max(0, len(l)-limit):]
 }
 
-// appendTo appends the encoded list to b. The encoding starts with a zero byte, so it cannot be mistaken for a
-// position.
+// appendTo appends the encoded list to b. The encoding starts with a zero byte, the top byte of a size, so it cannot be
+// mistaken for a position.
 func (l departedList) appendTo(b []byte) []byte {
 	for _, f := range l {
 		b = binary.BigEndian.AppendUint64(b, uint64(f.size))
 		b = binary.BigEndian.AppendUint64(b, uint64(f.noticedAt))
-		for _, n := range []uint32{f.crc, f.windowSum.previous, f.windowSum.current, f.inodeHash, f.pathHash} {
+		for _, n := range []uint32{f.crc, f.trailingSum.previous, f.trailingSum.current, f.inodeHash, f.pathHash} {
 			b = binary.BigEndian.AppendUint32(b, n)
 		}
 	}
@@ -87,10 +87,10 @@ func (l departedList) appendTo(b []byte) []byte {
 // decodeDeparted is the inverse of departedList.appendTo. It also accepts a prefix.
 func decodeDeparted(b []byte) (l departedList) {
 	for ; len(b) >= departedFileBytes && b[0] == 0; b = b[departedFileBytes:] {
-		word := func(i int) uint32 { return binary.BigEndian.Uint32(b[2*8+4*i:]) }
+		uint32At := func(i int) uint32 { return binary.BigEndian.Uint32(b[2*8+4*i:]) }
 		l = append(l, departedFile{
 			size: int64(binary.BigEndian.Uint64(b)), noticedAt: int64(binary.BigEndian.Uint64(b[8:])),
-			crc: word(0), windowSum: windowChecksum{word(1), word(2)}, inodeHash: word(3), pathHash: word(4),
+			crc: uint32At(0), trailingSum: trailingChecksum{uint32At(1), uint32At(2)}, inodeHash: uint32At(3), pathHash: uint32At(4),
 		})
 	}
 	return l
@@ -106,7 +106,7 @@ func (t *filesTap) departedLimit() int {
 
 // addDeparted records the files of entries as departed. It does nothing for objects, which are never renamed.
 func (p *pass) addDeparted(entries ...historyEntry) {
-	if p.view != nil || len(entries) == 0 {
+	if p.storeView != nil || len(entries) == 0 {
 		return
 	}
 	slices.SortFunc(entries, func(a, b historyEntry) int { return cmp.Compare(a.ctime, b.ctime) })

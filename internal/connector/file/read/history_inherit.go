@@ -13,11 +13,13 @@ import (
 //
 // The work of a generation is thus still determined by its own history alone.
 
-// renameKey returns a value that identifies the entry's file across renames, or 0 if nothing is known.
-func (e historyEntry) renameKey() uint64 { return cmp.Or(uint64(e.inodeHash)<<32, uint64(e.statHash)) }
+// fileIdentity returns a value that identifies the entry's file across renames, or 0 if nothing is known.
+func (e historyEntry) fileIdentity() uint64 {
+	return cmp.Or(uint64(e.inodeHash)<<32, uint64(e.statHash))
+}
 
-func renameKeyOf(f listedFile) uint64 {
-	return historyEntry{fileFingerprint: f.fileFingerprint, rotationIdentity: rotationIdentityOf(f)}.renameKey()
+func fileIdentityOf(f listedFile) uint64 {
+	return historyEntry{fileFingerprint: f.fileFingerprint, rotationIdentity: rotationIdentityOf(f)}.fileIdentity()
 }
 
 // isNewerThan reports whether e comes from a later read of its file than other.
@@ -28,16 +30,16 @@ func (e historyEntry) isNewerThan(other historyEntry) bool {
 // addWithoutPath stores e under a key that belongs to no path. The next pass matches it to its file, as after any
 // rename.
 func (h readHistory) addWithoutPath(e historyEntry) {
-	e.pathHash = hash64(fmt.Append(nil, e.renameKey()))
+	e.pathHash = hash64(fmt.Append(nil, e.fileIdentity()))
 	h.files[e.pathHash] = e
 }
 
-// retainMovedEntries keeps those unmatched entries whose files are now in other partitions.
+// retainMovedEntries keeps those entries that match no file of this partition because their files are now in another.
 func (p *pass) retainMovedEntries(m entryMatcher) {
-	pathHashes := make(map[uint64]uint64) // by rename key
+	pathHashes := make(map[uint64]uint64) // by file identity
 	for key, e := range m.unmatched {
-		if f, exists := m.candidates[key]; !exists || f.newEntry(0, 0).renameKey() != e.renameKey() {
-			pathHashes[e.renameKey()] = key
+		if f, exists := m.candidates[key]; !exists || f.newEntry(0, 0).fileIdentity() != e.fileIdentity() {
+			pathHashes[e.fileIdentity()] = key
 		}
 	}
 	ownBucket, _ := p.tap.bucketOfPartition(p.partition)
@@ -46,9 +48,9 @@ func (p *pass) retainMovedEntries(m entryMatcher) {
 			continue
 		}
 		for _, f := range files {
-			renameKey := renameKeyOf(f)
-			if key, moved := pathHashes[renameKey]; moved {
-				delete(pathHashes, renameKey)
+			identity := fileIdentityOf(f)
+			if key, moved := pathHashes[identity]; moved {
+				delete(pathHashes, identity)
 				p.history.addWithoutPath(m.detachEntry(key))
 			}
 		}
@@ -61,20 +63,22 @@ func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte
 	if !t.isPartitioned() || t.objects != nil || len(histories) == 0 {
 		return nil
 	}
+	// Find the files that the partition's own history does not cover. A recent listing will do, and there is no position.
 	p, candidates, err := t.newPass(partition, histories[partition], false, "")
 	if err != nil {
 		return nil // Opening the partition reports the error.
 	}
 	own, _ := decodeHistory(p.initialHistory) // newPass has validated it.
-	if own.truncated != nil {
+	// The Raft log has truncated this history, so it cannot be rewritten.
+	if own.lostEntries != nil {
 		return nil
 	}
 	newest := t.newestEntries(p.listing, candidates, histories)
 	for key, e := range own.files {
-		if other, known := newest[e.renameKey()]; known && other.isNewerThan(e) {
+		if other, known := newest[e.fileIdentity()]; known && other.isNewerThan(e) {
 			delete(own.files, key)
 		} else {
-			delete(newest, e.renameKey())
+			delete(newest, e.fileIdentity())
 		}
 	}
 	if len(newest) == 0 {
@@ -88,8 +92,8 @@ func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte
 	return updated
 }
 
-// newestEntries returns the newest entry that any of the histories has for each of files, by rename key. A file that is
-// listed under several names gets none, since each name is a separate input.
+// newestEntries returns the newest entry that any of the histories has for each of files, by file identity. A file that
+// is listed under several names gets none, since each name is a separate input.
 func (t *filesTap) newestEntries(l *fileListing, files []listedFile, histories map[string][]byte) map[uint64]historyEntry {
 	linkCounts := make(map[uint64]int) // by inode
 	for _, bucket := range l.buckets {
@@ -99,7 +103,7 @@ func (t *filesTap) newestEntries(l *fileListing, files []listedFile, histories m
 	}
 	wanted := make(map[uint64]bool)
 	for _, f := range files {
-		wanted[renameKeyOf(f)] = f.isRegular && linkCounts[f.inode] == 1
+		wanted[fileIdentityOf(f)] = f.isRegular && linkCounts[f.inode] == 1
 	}
 	newest := make(map[uint64]historyEntry)
 	for partition, encoded := range histories {
@@ -108,8 +112,8 @@ func (t *filesTap) newestEntries(l *fileListing, files []listedFile, histories m
 		}
 		history, _ := decodeHistory(encoded) // The reader of that partition reports any error.
 		for _, e := range history.files {
-			if wanted[e.renameKey()] && e.isNewerThan(newest[e.renameKey()]) {
-				newest[e.renameKey()] = e
+			if wanted[e.fileIdentity()] && e.isNewerThan(newest[e.fileIdentity()]) {
+				newest[e.fileIdentity()] = e
 			}
 		}
 	}

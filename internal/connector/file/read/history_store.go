@@ -16,15 +16,15 @@ import (
 //
 //  1. The node that wrote the history keeps a complete copy in its localHistoryStore.
 //  2. Any other node checks whether the old files without an entry are exactly those whose entries were lost. See
-//     findTruncatedFiles.
+//     findFilesWithLostEntries.
 
 const (
 	// minStoredHistoryBytes is the size of the smallest history that is written to disk, about 150 files. The Raft log
 	// truncates a smaller one only if other taps have used up its capacity.
 	minStoredHistoryBytes = 4 << 10
-	// maxSpareHistories is how many earlier histories of a partition stay on disk, besides the one that the last pass
+	// maxOlderHistories is how many earlier histories of a partition stay on disk, besides the one that the last pass
 	// started with. The Raft log may not have received the newest.
-	maxSpareHistories = 2
+	maxOlderHistories = 2
 )
 
 // localHistoryStore keeps complete copies of the histories of a tap's partitions, keyed by historyID.
@@ -87,7 +87,7 @@ func (s *localHistoryStore) save(partition string, initial, updated []byte) erro
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// pruneHistories removes all files in dir except keep and the newest maxSpareHistories others. Errors are ignored,
+// pruneHistories removes all files in dir except keep and the newest maxOlderHistories others. Errors are ignored,
 // since a leftover file only wastes space.
 func pruneHistories(dir, keep string) {
 	var others []os.FileInfo
@@ -98,7 +98,7 @@ func pruneHistories(dir, keep string) {
 		}
 	}
 	slices.SortFunc(others, func(a, b os.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
-	for _, info := range others[min(maxSpareHistories, len(others)):] {
+	for _, info := range others[min(maxOlderHistories, len(others)):] {
 		_ = os.Remove(filepath.Join(dir, info.Name()))
 	}
 }
@@ -116,15 +116,17 @@ func (e *truncatedHistoryError) Error() string {
 		e.partition, e.files, time.Unix(0, e.maxCtime).UTC().Format(time.RFC3339Nano))
 }
 
-// findTruncatedFiles returns the files whose entries were lost to truncation, which therefore count as read. It
-// verifies them against the digest of the lost entries. The files that sort before posName were read by the current
-// generation. The error is a *truncatedHistoryError.
-func (h readHistory) findTruncatedFiles(partition string, files []listedFile, posName string) (lost []listedFile, err error) {
+// findFilesWithLostEntries returns the files whose entries were lost to truncation, which therefore count as read. It
+// verifies them against the digest of the lost entries, which is the sum of their hashes. currentName is the file in
+// the current generation's position, so the files that sort before it were read. The error is a *truncatedHistoryError.
+func (h readHistory) findFilesWithLostEntries(partition string, files []listedFile, currentName string) (lost []listedFile, err error) {
 	old := slices.DeleteFunc(slices.Clone(files), func(f listedFile) bool {
 		_, known := h.files[f.pathHash]
-		return known || !f.isRegular || f.ctime > h.truncated.maxCtime
+		return known || !f.isRegular || f.ctime > h.lostEntries.maxCtime
 	})
-	for _, readUpTo := range []string{posName, ""} { // The history dates from a stop within this generation, or from its start.
+	// The history may have been saved when this generation stopped at currentName, or before it read anything. Try both.
+	for _, readUpTo := range []string{currentName, ""} {
+		// Leave out the files that were still waiting to be read then.
 		lost = slices.DeleteFunc(slices.Clone(old), func(f listedFile) bool {
 			return h.oldestUnreadCtime > 0 && f.ctime >= h.oldestUnreadCtime && f.name >= readUpTo
 		})
@@ -132,12 +134,12 @@ func (h readHistory) findTruncatedFiles(partition string, files []listedFile, po
 		for _, f := range lost {
 			digest += f.hash()
 		}
-		if digest == h.truncated.digest {
+		if digest == h.lostEntries.digest {
 			return lost, nil
 		}
 	}
 	if len(old) == 0 {
 		return nil, nil
 	}
-	return nil, &truncatedHistoryError{partition, len(old), h.truncated.maxCtime}
+	return nil, &truncatedHistoryError{partition, len(old), h.lostEntries.maxCtime}
 }

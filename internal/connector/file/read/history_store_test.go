@@ -66,7 +66,7 @@ func TestLocalCopyRestoresTruncatedHistory(t *testing.T) {
 			t.Fatalf("after %q the run reads %.80q, want %q", step.change, got, step.want)
 		}
 	}
-	if kept, _ := filepath.Glob(c.storeDir + "/*/*"); len(kept) > maxSpareHistories+2 {
+	if kept, _ := filepath.Glob(c.storeDir + "/*/*"); len(kept) > maxOlderHistories+2 {
 		t.Errorf("%d ledgers are on disk", len(kept))
 	}
 }
@@ -125,8 +125,8 @@ func TestHistoryTruncatedAtAnyLength(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		lost, err := cut.findTruncatedFiles("", files, "")
-		if _, refused := cut.findTruncatedFiles("", append(files, stranger), ""); err != nil || len(lost)+len(cut.files) != len(files) || refused == nil {
+		lost, err := cut.findFilesWithLostEntries("", files, "")
+		if _, refused := cut.findFilesWithLostEntries("", append(files, stranger), ""); err != nil || len(lost)+len(cut.files) != len(files) || refused == nil {
 			t.Fatalf("%d of %d bytes: %d entries and %d lost ones, %v; with another old file: %v", n, len(whole), len(cut.files), len(lost), err, refused)
 		}
 	}

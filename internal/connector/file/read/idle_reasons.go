@@ -18,8 +18,8 @@ type idleReasons struct {
 	partialLineSince sync.Map
 }
 
-// Idle returns one of the reasons, or "". It picks the greatest string, so that the status is stable. See
-// connector.TapCapabilities.
+// Idle returns why the tap has no input, or "". Of several reasons it picks the greatest string, so that the status is
+// stable. See connector.TapCapabilities.
 func (r *idleReasons) Idle() (result string) {
 	for _, reason := range r.Range {
 		result = max(result, reason.(string))
@@ -28,6 +28,7 @@ func (r *idleReasons) Idle() (result string) {
 		return result
 	}
 	for path, since := range r.partialLineSince.Range {
+		// A writer may pause briefly within a line, so report only a longer wait.
 		if time.Since(since.(time.Time)) >= rotationGracePeriod {
 			result = max(result, fmt.Sprintf("the last line of %s waits for its newline", glob.EscapeInvalidUTF8(path.(string))))
 		}
@@ -38,9 +39,10 @@ func (r *idleReasons) Idle() (result string) {
 // idleReason returns why a watched partition has nothing to read. It returns "" if everything has been read, or soon
 // will be.
 func (p *pass) idleReason() string {
+	// The candidates are the files that the read history does not cover.
 	for _, f := range p.candidates {
 		switch {
-		case f.isEmpty || f.part != nil:
+		case f.isEmpty || f.object != nil:
 		case platform.IsOpenForWriting(f.path):
 			return fmt.Sprintf("%s is open for writing, and is read when it is closed: for a log, use follow instead of watch", glob.EscapeInvalidUTF8(f.path))
 		case !f.isQuiet:

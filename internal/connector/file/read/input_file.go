@@ -11,7 +11,8 @@ import (
 	"weir/node/pipes"
 )
 
-// openRaw opens the stored bytes of an object in v, or of a local file if v is nil.
+// openRaw opens the stored bytes of an object in v, or of a local file if v is nil. The other functions in this file
+// take v in the same way.
 func openRaw(v *objectView, path string) (text.InputFile, error) {
 	if v != nil {
 		return v.open(path)
@@ -29,8 +30,9 @@ type inputFile struct {
 	decoder *text.FileDecoder
 	// isRegular is false for a pipe, terminal or device, where a read may block on another process.
 	isRegular bool
-	// legacyJSON is set if the file was opened with the settings of withoutJSONSplitting.
-	legacyJSON bool
+	// jsonUnsplit is set if JSON documents are left as they are instead of being converted to one per line. That continues
+	// a file which a release before 0.4.0 has started.
+	jsonUnsplit bool
 	// size is the length of the text in bytes when the file was opened, or 0 if that is unknown.
 	size int64
 	// peeked is text that was read in order to inspect it. Read returns it first.
@@ -58,8 +60,10 @@ func openText(cfg text.Config, v *objectView, path string) (*inputFile, error) {
 		}
 	}
 	switch {
-	case cfg.CSV, cfg.Files, cfg.Encoding != "": // These settings allow UTF-16.
+	// These settings allow UTF-16. With Files, each file becomes one record.
+	case cfg.CSV, cfg.Files, cfg.Encoding != "":
 		return rejectBinaryFormat(in, err)
+	// Raw splits even archives and other binary data at their newline bytes.
 	case cfg.Raw:
 		return rejectUTF16(in, err)
 	}
@@ -154,8 +158,9 @@ func openUnchecked(v *objectView, path string, cfg text.Config) (*inputFile, err
 	return in, nil
 }
 
-// peekHead returns the checksum of the start of the text, without consuming it. The file offset must be textStart.
-func (in *inputFile) peekHead(textStart int64) headChecksum {
+// peekHeadChecksum returns the checksum of the start of the text, without consuming it. textStart is the offset at
+// which that text starts, which is 0 except for a byte range of a file. The file must be positioned there.
+func (in *inputFile) peekHeadChecksum(textStart int64) headChecksum {
 	if !in.isRegular {
 		return headChecksum{}
 	}
@@ -178,6 +183,9 @@ func (in *inputFile) peek(n int64) []byte {
 
 // seekAndVerify moves to pos in a text that starts at textStart, and compares the text with the checksums in pos. The
 // error is a reset (stream.ErrReset) if the file is not the one that was read before.
+//
+// Every position has a checksum of the last few KiB before it. A generation's first position also has a head checksum,
+// which covers the start of the text and may extend past the position.
 func (in *inputFile) seekAndVerify(pos filePosition, textStart int64) error {
 	if pos.offset == 0 {
 		return nil
@@ -208,9 +216,9 @@ func (in *inputFile) seekAndVerify(pos filePosition, textStart int64) error {
 	case err != nil:
 		return fmt.Errorf("read the input: %w", err)
 	}
-	var checksum windowChecksum
+	var checksum trailingChecksum
 	checksum.update(content, from)
-	if checksum != pos.windowSum {
+	if checksum != pos.trailingSum {
 		return in.replacedError(pos)
 	}
 	return nil
@@ -282,10 +290,6 @@ func (in *inputFile) Close() error {
 	return in.InputFile.Close()
 }
 
-// Support for `from: end`, which skips the text that followed files have at the tap's first start. The tap stores the
-// end offsets in the cluster before it emits anything. A restart then resumes from those offsets, instead of skipping
-// to the new ends and losing the lines in between.
-
 // openUncompressed opens a regular local file, and returns errCompressed if it needs decoding.
 func openUncompressed(path string) (*inputFile, error) {
 	if _, err := statRegular(path); err != nil { // Opening a named pipe would block.
@@ -300,7 +304,7 @@ func openUncompressed(path string) (*inputFile, error) {
 }
 
 // checksumAt returns the checksum that a position at offset in an uncompressed file would have.
-func (in *inputFile) checksumAt(offset int64) (checksum windowChecksum) {
+func (in *inputFile) checksumAt(offset int64) (checksum trailingChecksum) {
 	from := checksumStart(offset, 0)
 	checksum.update(in.readTextAt(from, offset-from), from)
 	return checksum

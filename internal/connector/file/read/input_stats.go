@@ -6,7 +6,8 @@ import (
 	"weir/stream"
 )
 
-// Replaced implements connector.TapCapabilities.Replaced. Unlike Input, it reports on every range of a file.
+// Replaced returns how many files of a partition were read again from the start because their content had changed.
+// Unlike the tap's Input method, it reports on every byte range of a split file. See connector.TapCapabilities.
 func (s *inputStats) Replaced(partition string) int {
 	return s.updateCounts(partition, func(*stream.Input) {}).Replaced
 }
@@ -15,7 +16,7 @@ func (s *inputStats) Replaced(partition string) int {
 // use.
 type inputStats struct {
 	mu         sync.Mutex                  // protects the fields below
-	inputs     map[string]stream.Input     // by partition
+	inputs     map[string]stream.Input     // counts of new, resumed and replaced files, by partition
 	unreadable map[string]map[string]error // why a file cannot be read, by partition and path
 }
 

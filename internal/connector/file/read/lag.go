@@ -14,6 +14,7 @@ import (
 
 // Lag implements stream.LagTap.
 func (t *filesTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	// Measure as if the read history were empty.
 	return incrementalTap{filesTap: t}.Lag(ctx, partition, acked)
 }
 
@@ -45,15 +46,18 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 		}
 		remaining := f.size
 		switch e, known := history.files[f.pathHash]; {
-		// The file was read: under this path, under another path, or earlier in this generation.
-		case e.statHash == f.statHash, !known && (history.mayBeTruncated(f) || f.inode != 0 && readStatHashes[f.statHash]), f.name < from.name && f.ctime <= from.ageCutoff:
+		// The file was read: under this path, under another path, or earlier in this generation. statHash covers inode, size
+		// and mtime, and ageCutoff is the newest ctime that this generation listed.
+		case e.statHash == f.statHash, !known && (history.mayHaveLostEntry(f) || f.inode != 0 && readStatHashes[f.statHash]),
+			f.name < from.name && f.ctime <= from.ageCutoff:
 			remaining = 0
 		case f.name == from.name:
-			remaining = t.ratios.storedBytesAfter(f, from.offset)
-		case known && f.part == nil && !t.cfg.Files && text.CompressionByName(f.path) == "" && e.size <= f.size: // The file has probably grown.
+			remaining = t.compressionRatios.storedBytesAfter(f, from.offset)
+		case known && f.object == nil && !t.cfg.Files && text.CompressionByName(f.path) == "" && e.size <= f.size: // The file has probably grown.
 			remaining -= e.size
 		}
 		if remaining > 0 {
+			// Behind is the number of unacked bytes, and Files the number of files that they are in.
 			lag.Behind, lag.Files = lag.Behind+remaining, lag.Files+1
 		}
 	}
@@ -71,6 +75,7 @@ func (t *filesTap) filesForLag(partition string) (_ []listedFile, err error) {
 	l := t.listings.last
 	t.listings.mu.Unlock()
 	if l == nil || t.patterns == nil || t.cfg.Watch {
+		// A recent listing will do.
 		if l, err = t.currentListing(false); err != nil {
 			return nil, err
 		}
@@ -81,10 +86,10 @@ func (t *filesTap) filesForLag(partition string) (_ []listedFile, err error) {
 	return l.buckets[bucket], nil
 }
 
-// mayBeTruncated reports whether f, which has no entry, is as old as the files whose entries were lost when the history
+// mayHaveLostEntry reports whether f, which has no entry, is as old as the files whose entries were lost when the history
 // was truncated.
-func (h readHistory) mayBeTruncated(f listedFile) bool {
-	return h.truncated != nil && f.ctime <= h.truncated.maxCtime && (h.oldestUnreadCtime == 0 || f.ctime < h.oldestUnreadCtime)
+func (h readHistory) mayHaveLostEntry(f listedFile) bool {
+	return h.lostEntries != nil && f.ctime <= h.lostEntries.maxCtime && (h.oldestUnreadCtime == 0 || f.ctime < h.oldestUnreadCtime)
 }
 
 // maxTrackedRatios is the number of files for which a tap keeps a compression ratio. A compressed file without one
@@ -149,6 +154,7 @@ func (t incrementalRangesTap) Lag(_ context.Context, partition string, acked str
 		return stream.Lag{}, err
 	}
 	offset, end := r.start, f.size
+	// A negative end means that the range extends to the end of the file.
 	if r.end >= 0 {
 		end = min(end, r.end)
 	}
@@ -157,6 +163,7 @@ func (t incrementalRangesTap) Lag(_ context.Context, partition string, acked str
 	case isParquet && e.statHash == f.statHash:
 		offset = end
 	case isParquet:
+		// The offsets of a Parquet range count its decoded rows, so estimate the stored bytes from the ratio.
 		offset = end - t.ratios.storedBytesAfter(listedFile{path: partition, size: end - r.start}, from.offset)
 	case err == nil:
 		offset = from.offset

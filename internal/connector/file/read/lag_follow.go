@@ -31,16 +31,18 @@ func (t *followTap) Lag(ctx context.Context, _ string, acked stream.Position) (s
 // Lag implements stream.LagTap. Until a generation has an acked record, the position comes from the stored read
 // history.
 func (t journaledFollowTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
-	switch live := t.activeReader.Load(); {
-	case t.matcher != nil && live != nil:
-		offsets, complete := live.laggingOffsets()
-		return t.globLag(ctx, offsets, complete)
-	case t.matcher != nil:
+	switch reader := t.activeReader.Load(); {
+	case t.globLister != nil && reader != nil:
+		offsets, coversAllLag := reader.laggingOffsets()
+		return t.globLag(ctx, offsets, coversAllLag)
+	case t.globLister != nil:
 		return t.globLag(ctx, t.loadOffsets(t.history), false)
 	case len(acked) > 0 || len(t.history) == 0:
 		return t.followTap.Lag(ctx, partition, acked)
 	}
-	from, _ := decodePosition(t.history[1:]) // After an error, everything is read again.
+	// The first byte of the history is its format. After a decoding error, everything is read again.
+	from, _ := decodePosition(t.history[1:])
+	// With formatFileUnacked, the position only identifies the file, and all of that file counts.
 	return followerLag(ctx, &follower{path: t.path, pos: from}, t.history[0] == formatFileUnacked)
 }
 
@@ -48,28 +50,29 @@ func (t journaledFollowTap) Lag(ctx context.Context, partition string, acked str
 const caughtUpPeriod = time.Second
 
 // laggingOffsets returns the acked offsets of the files that may have lag. If the reader is caught up, those are just
-// the files with unacked records, and complete is true, so quiet files cost nothing. Otherwise it returns all acked
+// the files with unacked records, and coversAllLag is true, so quiet files cost nothing. Otherwise it returns all acked
 // offsets, and the caller must also look for files that have none.
-func (r *tailReader) laggingOffsets() (_ offsetStore, complete bool) {
+func (r *tailReader) laggingOffsets() (_ offsetStore, coversAllLag bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.caughtUpAt) >= caughtUpPeriod {
-		return r.acked.clone(), false
+		return r.ackedStore.clone(), false
 	}
 	entries, zeroOffset := make(map[string]string), string(new(fileOffset).appendTo(nil))
 	for _, record := range r.unacked {
 		for key, value := range record.changes.all {
-			if key[0] != 0 && len(value) > 0 && entries[string(key)] == "" { // The key is a path, and is not being deleted.
-				entries[string(key)] = cmp.Or(r.acked.entries[string(key)], zeroOffset)
+			// Keys that start with a zero byte are metadata rather than paths, and an empty value deletes a key.
+			if key[0] != 0 && len(value) > 0 && entries[string(key)] == "" {
+				entries[string(key)] = cmp.Or(r.ackedStore.entries[string(key)], zeroOffset)
 			}
 		}
 	}
 	return offsetStore{entries: entries}, true
 }
 
-// globLag adds up the lag of the files in offsets. Unless complete is set, it also counts the glob's other matches in
-// full.
-func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, complete bool) (stream.Lag, error) {
+// globLag adds up the lag of the files in offsets. Unless coversAllLag is set, it also counts the glob's other matches
+// in full.
+func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, coversAllLag bool) (stream.Lag, error) {
 	total, knownInodes := stream.Lag{Unit: stream.LagBytes}, make(map[uint64]bool)
 	dirCache := new(logrotate.DirCache)
 	add := func(path string, from filePosition) {
@@ -78,20 +81,21 @@ func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, co
 			return
 		}
 		lag, _ := followerLag(ctx, &follower{path: path, pos: from, inGlob: true, dirCache: dirCache}, false) // Unreadable files do not count.
-		total.Behind += lag.Behind
+		total.Behind += lag.Behind                                                                            // unacked bytes
 		total.Files += lag.Files
 	}
 	for path, entry := range offsets.entries {
 		from, err := decodeFileOffset(entry)
+		// Skip the files that the tap has finished with, and the entry that lists the followed paths.
 		if err == nil && from.retiredAt == 0 && path != keyFileList {
 			knownInodes[from.inode] = true
 			add(path, from.filePosition)
 		}
 	}
-	if complete {
+	if coversAllLag {
 		return total, context.Cause(ctx)
 	}
-	result, err := expandGlobs(t.matcher.patterns)
+	result, err := expandGlobs(t.globLister.patterns)
 	result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return offsets.entries[m.path] != "" })
 	files, _ := t.followableFiles(result)
 	for _, f := range files {
@@ -112,14 +116,15 @@ func followerLag(ctx context.Context, fl *follower, fromFileStart bool) (lag str
 	fl.log = slog.New(slog.DiscardHandler)
 	in, err := fl.locateFile()
 	offset := fl.pos.offset
-	advance := func() {
+	openNextFile := func() {
 		var next nextFile
 		next, err = fl.openNext(in)
 		in, offset = next.inputFile, 0
-		fl.pos.ageCutoff = int64(next.predecessors)
+		// Record which rotated files are older than this one, so that the next call finds the one after it.
+		fl.pos.ageCutoff = int64(next.olderFiles)
 	}
 	if in == nil && (err == nil || errors.Is(err, fs.ErrNotExist)) {
-		advance()
+		openNextFile()
 	} else if fromFileStart {
 		offset = 0
 	}
@@ -129,14 +134,15 @@ func followerLag(ctx context.Context, fl *follower, fromFileStart bool) (lag str
 			lag.Behind, lag.Files = lag.Behind+remaining, lag.Files+1
 		}
 		if err = context.Cause(ctx); err == nil && !isLive {
-			advance()
+			openNextFile()
 		}
 		last.Close()
 		if isLive {
 			break
 		}
 	}
-	if errors.Is(err, fs.ErrNotExist) || err == errRetrySoon { // The tap is waiting for the next file.
+	// The next file does not exist yet, or a rotation is in progress.
+	if errors.Is(err, fs.ErrNotExist) || err == errRetrySoon {
 		err = nil
 	}
 	return lag, err

@@ -23,9 +23,10 @@ func splitsJSONImplicitly(cfg text.Config, decoder *text.FileDecoder) bool {
 	return cfg.JSON && cfg.JSONPath == "" && decoder != nil && decoder.Converter() != nil
 }
 
-// seekInEitherForm is inputFile.seekAndVerify with a fallback: if pos does not match the converted text, it reopens the
-// file without the conversion and tries again. It returns the file to read. After an error, no file is left open.
-func seekInEitherForm(cfg text.Config, v *objectView, path string, in *inputFile, pos filePosition) (*inputFile, error) {
+// seekWithLegacyJSONFallback is inputFile.seekAndVerify with a fallback: if pos does not match the converted text, it
+// reopens the file without the conversion and tries again. It returns the file to read. After an error, no file is left
+// open. v is nil for a local file.
+func seekWithLegacyJSONFallback(cfg text.Config, v *objectView, path string, in *inputFile, pos filePosition) (*inputFile, error) {
 	err := in.seekAndVerify(pos, 0)
 	if err == nil {
 		return in, nil
@@ -42,13 +43,13 @@ func seekInEitherForm(cfg text.Config, v *objectView, path string, in *inputFile
 		plain.Close()
 		return nil, err
 	}
-	plain.legacyJSON = true
+	plain.jsonUnsplit = true
 	return plain, nil
 }
 
-// scanEntryText scans as much of a file as e records as read. If the converted text does not match e and the
+// scanRecordedPrefix scans as much of a file as e records as read. If the converted text does not match e and the
 // unconverted text does, it returns the scan of the latter.
-func scanEntryText(ctx context.Context, cfg text.Config, v *objectView, path string, e historyEntry) (prefixScan, error) {
+func scanRecordedPrefix(ctx context.Context, cfg text.Config, v *objectView, path string, e historyEntry) (prefixScan, error) {
 	prefix, err := scanPrefix(ctx, cfg, v, path, 0, e.size)
 	if !prefix.splitsJSON || prefix.matches(e) {
 		return prefix, err

@@ -11,7 +11,7 @@ import (
 )
 
 // lineNumberIfSameFile is lineNumberAt for a file that was opened earlier. It returns 0 if path no longer names that
-// file.
+// file. v is nil for a local file.
 func lineNumberIfSameFile(ctx context.Context, v *objectView, path string, opened os.FileInfo, offset int64) int64 {
 	if current, err := statRegular(path); v == nil && (err != nil || opened != nil && !os.SameFile(opened, current)) {
 		return 0
@@ -42,20 +42,22 @@ func lineNumberAt(ctx context.Context, cfg text.Config, v *objectView, path stri
 	return line
 }
 
-// FileOfNext implements text.NumberedSource. It reports false if the next n bytes span two files. It also reports false
-// for any range of an object but the first, where the offset in the object differs from that of the position.
+// FileOfNext returns the file that holds the next n bytes, and whether their lines can be numbered. They cannot if they
+// span two files, or are in any byte range of an object but the first, where the offset in the object differs from that
+// of the position. FileOfNext implements text.NumberedSource.
 func (s *multiFileSource) FileOfNext(n int) (string, bool) {
 	path, offset := s.Location()
 	return path, offset == s.pos.offset && (len(s.finishedSizes) == 0 || offset+int64(n) <= s.finishedSizes[0])
 }
 
-// LineAt implements text.NumberedSource.
+// LineAt returns the number of the line at offset in the current file, or 0 if that is unknown. It implements
+// text.NumberedSource.
 func (s *multiFileSource) LineAt(ctx context.Context, offset int64) int64 {
 	path, _ := s.Location()
-	if _, err := statRegular(path); s.view == nil && err != nil {
+	if _, err := statRegular(path); s.storeView == nil && err != nil {
 		return 0
 	}
-	return lineNumberAt(ctx, s.tap.cfg, s.view, path, offset)
+	return lineNumberAt(ctx, s.tap.cfg, s.storeView, path, offset)
 }
 
 // FileOfNext implements text.NumberedSource. Only the first range of a file has line numbers, since each later range

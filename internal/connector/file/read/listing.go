@@ -33,17 +33,17 @@ const (
 // listedFile describes one input file or object as a listing saw it.
 type listedFile struct {
 	path string
-	name string // the file's name in positions; see rankPrefixBytes
-	rank uint64 // see globMatch.rank
+	name string // the sort key that positions store: the path, possibly prefixed with rank
+	rank uint64 // orders the files by the first pattern that matches them
 	fileFingerprint
-	rotationIdentity // filled in by a pass, only for the files that it may read
+	rotationIdentity // recognizes the file after a log rotation; filled in by a pass, only for the files that it may read
 	inode            uint64
 	size             int64 // stored size in bytes, before any decompression
 	isRegular        bool
 	isEmpty          bool
-	unchangedSince   time.Time   // when a listing first saw this fingerprint
-	isQuiet          bool        // unchanged for at least watchQuietPeriod
-	part             *objectPart // nil for a local file
+	unchangedSince   time.Time     // when a listing first saw this fingerprint
+	isQuiet          bool          // unchanged for at least watchQuietPeriod
+	object           *objectExtent // nil for a local file
 }
 
 // fileListing is a snapshot of all files of a tap. The tap's partitions share it, so that a directory is not scanned
@@ -147,12 +147,14 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 			outputs = append(outputs, info)
 		}
 	}
+	// Series holds the name templates of the pipeline's rotating sinks.
 	isRotatedOutput := fileseries.Matcher(t.cfg.Series...)
 	for _, m := range result.all {
 		if isRotatedOutput(m.path) { // There may be thousands, and more at each poll, so none is logged.
 			continue
 		}
 		f, info, err := statFile(m.path)
+		// Silently skip a directory that a final wildcard or a watch has matched, and a watched file that has just vanished.
 		if err == nil && info.IsDir() && (m.isCatchAll || t.cfg.Watch) || t.cfg.Watch && errors.Is(err, fs.ErrNotExist) && f.ctime == 0 {
 			continue
 		}
@@ -225,6 +227,7 @@ func statFile(path string) (listedFile, os.FileInfo, error) {
 	f.ctime, f.isRegular = max(f.ctime, platform.ChangeTime(info)), info.Mode().IsRegular()
 	f.isEmpty = f.isRegular && info.Size() == 0
 	f.inode, f.size = inodeOf(info), info.Size()
+	// Setting the lowest bit keeps the hash from being 0, which in a read history marks a partly read file.
 	f.statHash = crc32.ChecksumIEEE(fmt.Append(nil, f.inode, info.Size(), info.ModTime().UnixNano())) | 1
 	return f, info, nil
 }

@@ -16,8 +16,8 @@ import (
 	"weir/stream"
 )
 
-// positionMigrator carries a role's progress over an edit of its tap. It implements connector.PositionMigrator for all taps of this
-// package.
+// positionMigrator carries a role's progress over an edit of its tap. It implements connector.PositionMigrator for all
+// taps of this package.
 //
 // A partition is named after its path or pattern. Changing that, moving the directory, or adding follow therefore
 // leaves the tap with no usable record of what was read. The runner fixes this in three steps, from the
@@ -25,18 +25,20 @@ import (
 //
 //  1. It classifies each partition as the tap's own, a previous one, or unrelated.
 //  2. It ends each unfinished previous generation, either by reading the rest (migrate_resume.go) or by folding its
-//     acked position into its read history, the stored record of which files were read.
+//     acked position into its read history, which PartitionProgress stores in the field Ledger.
 //  3. It merges those histories into one for each new partition (historyMigration).
 type positionMigrator struct {
-	tap    *filesTap // lists the files of the edited tap
-	format byte      // the history format that the tap reads: formatPass, formatFileAcked or formatGlob
+	tap *filesTap // lists the files of the edited tap
+	// format is the encoding of the read history that the tap uses: formatPass without follow, formatFileAcked for one
+	// followed file, or formatGlob for a followed glob.
+	format byte
 
-	ranges       *rangesTap // set if the edited tap is a rangesTap
-	followsLines bool       // the tap is a plain followTap, which cannot replay a journal
-	fromEnd      bool       // the tap has `from: end`
+	ranges         *rangesTap // set if the edited tap is a rangesTap
+	isLineFollower bool       // the tap is a plain followTap, which cannot replay a journal
+	fromEnd        bool       // the tap has `from: end`
 }
 
-// PositionMigrator returns the tap's positionMigrator, as do the next three methods. See connector.TapCapabilities.
+// Heir returns the tap's position migrator, as do the next three methods. See connector.TapCapabilities.
 func (t *filesTap) Heir() connector.PositionMigrator {
 	return positionMigrator{tap: t, format: formatPass}
 }
@@ -46,17 +48,18 @@ func (t *rangesTap) Heir() connector.PositionMigrator {
 }
 
 func (t *followTap) Heir() connector.PositionMigrator {
-	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatFileAcked, followsLines: true}
+	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatFileAcked, isLineFollower: true}
 }
 
 func (t journaledFollowTap) Heir() connector.PositionMigrator {
-	if t.matcher == nil {
+	if t.globLister == nil {
 		return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatFileAcked}
 	}
-	cfg := t.matcher.cfg
+	cfg := t.globLister.cfg
 	cfg.Shared = false // All files of a followed glob are one partition.
 	cfg.Log = nil      // The reader reports what it skips.
-	return positionMigrator{tap: &filesTap{cfg: cfg, partition: t.path, patterns: t.matcher.patterns, baseDirs: t.matcher.baseDirs}, format: formatGlob, fromEnd: t.fromEnd}
+	return positionMigrator{tap: &filesTap{cfg: cfg, partition: t.path, patterns: t.globLister.patterns, baseDirs: t.globLister.baseDirs},
+		format: formatGlob, fromEnd: t.fromEnd}
 }
 
 func newSingleFileTap(path string, cfg text.Config) *filesTap {
@@ -106,11 +109,12 @@ func (s partitionSpec) baseDir() string {
 	if brace := strings.IndexByte(prefix, '{'); brace >= 0 {
 		prefix = prefix[:brace]
 	}
+	// Append a character, so that Dir drops the partial name before the wildcard even if that is empty.
 	return filepath.Dir(prefix + "x")
 }
 
-// mayMatch reports whether path is below the base directory of one of the patterns. The path in a position is not if
-// its pass was continued after the directory had moved.
+// mayMatch reports whether path is below the base directory of one of the patterns. The path in a position can lie
+// outside all of them, if a pass was continued after its directory had moved.
 func (s partitionSpec) mayMatch(path string) bool {
 	return slices.ContainsFunc(s.patterns, func(p string) bool { return isBelow(partitionSpec{patterns: []string{p}}.baseDir(), path) })
 }
@@ -133,10 +137,11 @@ func historyFormat(r connector.PartitionProgress) byte {
 	return r.Ledger[0]
 }
 
-// isFollowerPosition reports whether a follower made p. A pass over a single file also has an empty name, but in place
-// of the inode it has a passProgress with no files left.
+// isFollowerPosition reports whether a follower made p. Journaled followers store no framing rule, and other followers
+// store an inode and no file name. A pass over a single file stores no name either, but uses the inode field for a
+// passProgress with no files left.
 func (p *filePosition) isFollowerPosition() bool {
-	return p.ruleHash == 0 || p.name == skipPositionName || p.name == "" && p.inode != 0 && uint32(p.inode) != uint32(passProgress{}.pack())
+	return p.ruleHash == 0 || p.name == skippedTextMarker || p.name == "" && p.inode != 0 && uint32(p.inode) != uint32(passProgress{}.pack())
 }
 
 // Classify implements connector.PositionMigrator. A partition with the tap's own name still counts as a previous one if its history
@@ -164,7 +169,7 @@ func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 	case err != nil, t.objects != nil:
 		return true
 	case pm.format != formatPass:
-		return !pm.followsLines || pos.ruleHash != 0
+		return !pm.isLineFollower || pos.ruleHash != 0
 	case t.patterns == nil:
 		return pos.name == "" || t.cfg.Files && pos.filePath() == t.path
 	}
@@ -175,7 +180,7 @@ func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 func (pm positionMigrator) followTapFor(r connector.PartitionProgress) journaledFollowTap {
 	t := newJournaledFollowTap(&followTap{cfg: pm.tap.cfg, path: r.Partition}, nil)
 	if historyFormat(r) == formatGlob {
-		t.matcher = pm.tap
+		t.globLister = pm.tap
 	}
 	t.history = r.Ledger
 	return t
@@ -187,23 +192,26 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, r connector.Partiti
 	if historyFormat(r) != formatPass && len(r.Position) > 0 {
 		t := pm.followTapFor(r)
 		pos, _ := decodePosition(r.Position)
-		return t.saveOffsets(t.recoverJournal(r.Ledger, r.Position, r.Acked || pos.name == skipPositionName).offsets)
+		return t.saveOffsets(t.recoverJournal(r.Ledger, r.Position, r.Acked || pos.name == skippedTextMarker).offsets)
 	}
 	pos, err := decodePosition(r.Position)
 	if err != nil || !r.Acked {
 		return r.Ledger, nil
 	}
+	// LedgerDir holds this node's complete copies of the histories that the Raft log has truncated.
 	store := &localHistoryStore{dir: pm.tap.cfg.LedgerDir}
 	initial := store.restore(r.Partition, r.Ledger)
 	history, err := decodeHistory(initial)
-	if err != nil || history.truncated != nil {
+	if err != nil || history.lostEntries != nil {
 		return r.Ledger, nil // historyMigration.addProgress rejects such a history.
 	}
 	spec := pm.parsePartitionName(r.Partition)
+	// Record the partly read file. filesLeft is negative unless the position has the full checksum that an entry needs.
 	if key := hashPath(cmp.Or(pos.filePath(), spec.patterns[0])); pos.offset > 0 && pos.progress().filesLeft >= 0 {
-		history.files[key] = historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC, history.files[key].rotationIdentity, pos.eventOverlap}
+		history.files[key] = historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
+			history.files[key].rotationIdentity, pos.eventOverlap}
 	}
-	// After a kill, only the previous pattern can tell which files come before the position.
+	// The position names only the current file. To find the files before it, list the previous pattern again.
 	if spec.fileRange == nil && (pos.name == "" || pm.tap.objects != nil || spec.mayMatch(pos.filePath())) {
 		listed, err := pm.previousTap(spec, pos).Ledger(ctx, r.Partition, initial, r.Position)
 		if err != nil && ctx.Err() != nil {

@@ -12,30 +12,34 @@ import (
 	"weir/internal/connector/text"
 )
 
-// Departed files during a migration. A file that was read, and then rotated or moved out of the tap's old pattern, may
-// match the edited pattern. Read histories keep a short list of such departed files. This file matches that list
-// against the tap's current files, by the same rules as for a file that has just been rotated or moved.
+// Departed files during a migration. A file that was read, and then rotated or moved out of the tap's old pattern, has
+// "departed", and may match the edited pattern. Read histories keep a short list of such files. This file matches that
+// list against the tap's current files, by the same rules as for a file that has just been rotated or moved.
+//
+// An observation (fileObservation) is what the stored progress of one partition says about one file.
 
 // asDeparted describes the observed file as departed.
 func (o fileObservation) asDeparted() departedFile {
-	if o.followed != nil {
-		return o.followed.asDeparted(o.pathHash)
+	if o.followerOffset != nil {
+		return o.followerOffset.asDeparted(o.pathHash)
 	}
 	return o.historyEntry.asDeparted()
 }
 
-// departUnchosen takes all observations of the path of f. Any that does not describe the current file may describe an
+// recordUnchosenAsDeparted takes all observations of the path of f. Any that does not describe the current file may describe an
 // earlier file at that path, and is added to the departed files.
-func (hm *historyMigration) departUnchosen(f listedFile, observations []fileObservation, chosen fileObservation, fits bool) {
+func (hm *historyMigration) recordUnchosenAsDeparted(f listedFile, observations []fileObservation, chosen fileObservation, chosenMatches bool) {
 	for _, obs := range observations {
 		departed := obs.asDeparted()
-		if fits && (obs.seq == chosen.seq || departed.inodeHash == f.inodeHash) || obs.fileRange != nil && obs.fileRange.start > 0 {
+		if chosenMatches && (obs.seq == chosen.seq || departed.inodeHash == f.inodeHash) || obs.fileRange != nil && obs.fileRange.start > 0 {
 			continue
 		}
 		if obs.isOwn {
 			hm.ownDeparted = append(hm.ownDeparted, departed)
 		}
-		departed.noticedAt = 0 // The file may still exist, so matching text alone proves nothing.
+		// The file may still exist, so a file with the same text may be a new copy. A zero time excludes it from the matching
+		// by exact text.
+		departed.noticedAt = 0
 		hm.departed = append(hm.departed, departed)
 	}
 }
@@ -45,7 +49,7 @@ func (hm *historyMigration) departUnchosen(f listedFile, observations []fileObse
 func (hm *historyMigration) departedToKeep() departedList {
 	departed := hm.ownDeparted
 	for _, obs := range hm.ownObservations {
-		if !hm.listed[obs.pathHash] {
+		if !hm.listedPaths[obs.pathHash] {
 			departed = append(departed, obs.asDeparted())
 		}
 	}
@@ -72,6 +76,7 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFil
 	}
 	files = slices.DeleteFunc(slices.Clone(files), func(f listedFile) bool {
 		e := history.files[f.pathHash]
+		// An equal statHash (inode, size and mtime) shows that the file was read to its end, and is unchanged.
 		complete := e.statHash == f.statHash && e.size > 0
 		for _, departed := range hm.departedByInode[e.inodeHash] {
 			matched[departed] = matched[departed] || complete && departed.size == e.size
@@ -90,7 +95,8 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFil
 			}
 			matched[departed] = true
 			if e, has := history.files[f.pathHash]; !hasOffset[f.inode] && (!has || e.size < departed.size || !hm.startsWith(ctx, f.path, e.asDeparted())) {
-				history.files[f.pathHash] = historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: end.offset, crc: end.fullCRC, rotationIdentity: f.rotationIdentity}
+				history.files[f.pathHash] = historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0},
+					size: end.offset, crc: end.fullCRC, rotationIdentity: f.rotationIdentity}
 			}
 			return true
 		})
@@ -112,6 +118,7 @@ func (hm *historyMigration) candidatesByName(ctx context.Context, f listedFile) 
 			continue
 		}
 		fromLog := hm.departedByPathHash[uint32(hashPath(logPath))]
+		// Also look under the path that the log had before its directory was moved.
 		for _, m := range hm.moves {
 			if rest, below := strings.CutPrefix(logPath, m.to); below {
 				fromLog = slices.Concat(fromLog, hm.departedByPathHash[uint32(hashPath(m.from+rest))])

@@ -21,19 +21,21 @@ import (
 const keyPassHistory = "\x00p"
 
 // encodeForFollower returns the encoded offset store with which a following tap continues. Each file starts at its
-// value in offsets, or else just after its entry in history.
-func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector.PartitionProgress, files []listedFile, history readHistory, offsets map[string]fileOffset) ([]byte, error) {
+// value in offsets, or else just after its entry in history. own is the stored progress of the tap's own partition.
+func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector.PartitionProgress, files []listedFile,
+	history readHistory, offsets map[string]fileOffset) ([]byte, error) {
 	store := offsetStore{format: hm.format, entries: make(map[string]string)}
 	if hm.format == formatGlob {
 		store.entries = hm.globMetadata
 	}
-	horizon, _ := binary.Uvarint([]byte(hm.globMetadata[keyHorizon]))
+	trackedSince, _ := binary.Uvarint([]byte(hm.globMetadata[keyTrackedSince]))
 	unfollowable := readHistory{files: make(map[uint64]historyEntry)}
 	for _, f := range files {
 		stored, hasOffset := offsets[f.path]
 		e, hasEntry := history.files[f.pathHash]
 		switch {
-		case hasOffset && hasEntry && stored.inode != f.inode && hm.format == formatGlob: // The offset is that of a file that has been rotated since.
+		// The offset is that of a file that has been rotated since, and the entry is that of the file now at the path.
+		case hasOffset && hasEntry && stored.inode != f.inode && hm.format == formatGlob:
 			if err := hm.addRetiredOffset(ctx, store, f, e); err != nil {
 				return nil, err
 			}
@@ -45,7 +47,7 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector
 			if stored, err = hm.entryToOffset(ctx, f, e); err != nil {
 				return nil, err
 			}
-		case hm.fromEnd && cmp.Or(platform.BirthTime(f.path), f.ctime) < int64(horizon): // The file existed when the tap first started.
+		case hm.fromEnd && cmp.Or(platform.BirthTime(f.path), f.ctime) < int64(trackedSince): // The file existed when the tap first started.
 			stored = endOffset(f.path)
 		}
 		if stored.inode != 0 && hm.format == formatGlob {
@@ -58,13 +60,15 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector
 		store.entries[keyPassHistory] = string(unfollowable.encode())
 	}
 	store.addDeparted(history.departed...)
+	// own.Ledger is the partition's stored read history.
 	if len(own.Ledger) == 0 && len(offsets)+len(history.files) == 0 {
 		return nil, nil // The input is entirely new, so the tap's `from` setting applies.
 	}
 	return hm.followTapFor(own).saveOffsets(store)
 }
 
-// addRetiredOffset stores e in a glob's offset store as a retired file, for whichever tail reaches that file.
+// addRetiredOffset stores e in a glob's offset store under the file's identity instead of its path, like the offset of a
+// file that the glob has finished with. Whichever follower opens the file then continues at that offset.
 func (hm *historyMigration) addRetiredOffset(ctx context.Context, store offsetStore, f listedFile, e historyEntry) error {
 	stored, err := hm.entryToOffset(ctx, f, e)
 	if stored.inode != 0 {
@@ -83,27 +87,29 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f listedFile, e h
 	}
 	defer in.Close()
 	stored := in.lastLineEnd()
-	prefix, err := scanEntryText(ctx, hm.tap.cfg, nil, f.path, e)
+	prefix, err := scanRecordedPrefix(ctx, hm.tap.cfg, nil, f.path, e)
 	switch converted := prefix.splitsJSON || hm.tap.cfg.JSONPath != ""; {
 	case err != nil || !prefix.matches(e):
 		return fileOffset{}, err
 	case !converted:
 		stored.offset = prefix.end.offset
+		// Tell the follower if the text may end within a line or a multi-line event.
 		stored.atPassEnd = prefix.lastLineEnd != prefix.end || hm.tap.cfg.Events != nil
+	// The file has more text after the part that was read.
 	case len(prefix.lookahead) > 0:
 		return fileOffset{}, unsafeEditError("the tap has got follow, and has read a part of %s as JSON that is not in lines", f.path)
 	default:
 		stored.offset = in.size
 	}
 	stored.partitionOffset = stored.offset
-	stored.windowSum = in.checksumAt(stored.offset)
+	stored.trailingSum = in.checksumAt(stored.offset)
 	stored.eventOverlap = e.eventOverlap
 	return stored, nil
 }
 
-// mergeRangeEntries combines the entries of a file's ranges into one entry, and reports whether the file still has
-// their text. It fails if there are gaps between the parts that were read.
-func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f listedFile, observations []fileObservation) (e historyEntry, fits bool, err error) {
+// mergeRangeEntries combines the stored entries (observations) of a file's byte ranges into one entry, and reports
+// whether the file still has their text. It fails if there are gaps between the parts that were read.
+func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f listedFile, observations []fileObservation) (e historyEntry, matches bool, err error) {
 	key := observations[0].pathHash
 	observations = slices.DeleteFunc(slices.Clone(observations), func(obs fileObservation) bool { return obs.fileRange == nil || obs.pathHash != key })
 	slices.SortStableFunc(observations, func(a, b fileObservation) int { return cmp.Compare(a.fileRange.start, b.fileRange.start) })
@@ -126,7 +132,8 @@ func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f listedFile,
 		prevIncomplete = isParquet && len(prefix.lookahead) > 0
 	}
 	prefix, err := scanPrefix(ctx, hm.tap.cfg, nil, f.path, 0, size)
-	return historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: size, crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}, true, err
+	return historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: size,
+		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}, true, err
 }
 
 // historyForRange returns the encoded history of the range own, given the history of the entire file.
@@ -143,7 +150,7 @@ func (t *rangesTap) historyForRange(ctx context.Context, own connector.Partition
 		return nil, err
 	}
 	defer src.Close()
-	scan, err := scanEntryText(ctx, t.cfg, nil, t.path, e)
+	scan, err := scanRecordedPrefix(ctx, t.cfg, nil, t.path, e)
 	switch {
 	case err != nil:
 		return nil, err
@@ -161,7 +168,8 @@ func (t *rangesTap) historyForRange(ctx context.Context, own connector.Partition
 		e.size = min(e.size, end)
 	}
 	prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.size)
-	e = historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: prefix.end.offset, crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}
+	e = historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: prefix.end.offset,
+		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}
 	return updateRangeHistory(own.Ledger, e), err
 }
 
@@ -170,7 +178,7 @@ func (t *rangesTap) historyForRange(ctx context.Context, own connector.Partition
 // was read completely.
 func (hm *historyMigration) matchObjects(files []listedFile) (readHistory, error) {
 	history := readHistory{files: make(map[uint64]historyEntry)}
-	newest := func(path string) (obs fileObservation) {
+	newestObservation := func(path string) (obs fileObservation) {
 		if observations := hm.byPathHash[hashPath(path)]; len(observations) > 0 {
 			obs = observations[len(observations)-1]
 		}
@@ -178,26 +186,28 @@ func (hm *historyMigration) matchObjects(files []listedFile) (readHistory, error
 	}
 	rangeBytes := hm.tap.objects.rangeBytes
 	for _, f := range files {
-		obs, first := newest(f.path), newest(f.part.Path)
-		complete := first.statHash == f.statHash
-		switch large := f.part.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.cfg) && text.CompressionByName(f.part.Path) == ""; {
-		case !large || first.partitioned == f.part.isRange() && first.pathHash != 0 || first.pathHash == 0 && f.part.isRange():
+		obs, firstRange := newestObservation(f.path), newestObservation(f.object.Path)
+		complete := firstRange.statHash == f.statHash
+		switch isSplittable := f.object.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.cfg) && text.CompressionByName(f.object.Path) == ""; {
+		// The object is divided as before, or has no earlier progress that conflicts, so its entry carries over as it is.
+		case !isSplittable || firstRange.fromSharedGlob == f.object.isRange() && firstRange.pathHash != 0 || firstRange.pathHash == 0 && f.object.isRange():
 			if obs.pathHash != 0 {
 				history.files[f.pathHash] = obs.historyEntry
 			}
 			continue
-		case !f.part.isRange():
-			for start := rangeBytes; start < f.part.Size; start += rangeBytes {
-				other := newest(rangePathOf(f.part.Path, start))
+		case !f.object.isRange():
+			for start := rangeBytes; start < f.object.Size; start += rangeBytes {
+				other := newestObservation(rangePathOf(f.object.Path, start))
 				complete = complete && other.statHash == f.statHash
-				first.size += other.size
+				firstRange.size += other.size
 			}
 		}
 		switch {
 		case complete:
+			// The object was read completely. An entry with its fingerprint says so, and needs no size or checksum.
 			history.files[f.pathHash] = f.newEntry(0, 0)
-		case first.size > 0 && first.ctime >= f.ctime:
-			return history, unsafeEditError("the tap divides its objects otherwise than before, and has read only a part of %s", f.part.Path)
+		case firstRange.size > 0 && firstRange.ctime >= f.ctime:
+			return history, unsafeEditError("the tap divides its objects otherwise than before, and has read only a part of %s", f.object.Path)
 		}
 	}
 	return history, nil

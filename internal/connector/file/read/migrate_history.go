@@ -15,15 +15,15 @@ import (
 // This file builds the read history of a partition after its tap was edited. A read history records which files have
 // been read, and how far. ../DESIGN.md has the rules.
 
-// fileObservation is what the stored progress of one current or previous partition of the role (a connector.PartitionProgress)
-// says about one file.
+// fileObservation is what the stored progress of one current or previous partition of the role (a
+// connector.PartitionProgress) says about one file.
 type fileObservation struct {
-	historyEntry             // if followed is set, only pathHash is filled in
-	followed     *fileOffset // set if the partition followed the file
-	fileRange    *byteRange  // set if the entry describes a range
-	partitioned  bool        // the partition was one of a shared glob
-	seq          int         // higher for a partition that was read later
-	isOwn        bool        // comes from the partition being migrated
+	historyEntry               // if followerOffset is set, only pathHash is filled in
+	followerOffset *fileOffset // set if the partition followed the file
+	fileRange      *byteRange  // set if the entry describes a range
+	fromSharedGlob bool        // the partition was one of a shared glob
+	seq            int         // higher for a partition that was read later
+	isOwn          bool        // comes from the partition being migrated
 }
 
 // historyMigration works out what a role has already read of a partition's files, under other partition names or in
@@ -43,21 +43,25 @@ type historyMigration struct {
 	patterns     []string                     // patterns of all partitions
 	globMetadata map[string]string            // entries of a glob's offset store that belong to no path
 
-	departed           departedList // departed files of all partitions
+	// A departed file is one that was read, and has since been moved or rotated away from its path.
+	departed           departedList
 	ownDeparted        departedList // departed files of the partition being migrated
 	ownObservations    []fileObservation
 	departedByInode    map[uint32]departedList
 	departedByPathHash map[uint32]departedList
 
-	listed map[uint64]bool // path hashes of the tap's current files, in all partitions
-	moves  []dirMove
+	listedPaths map[uint64]bool // path hashes of the tap's current files, in all partitions
+	moves       []dirMove       // directories that appear to have been moved or copied
 }
 
 // MergeHistories implements connector.PositionMigrator. It returns the encoded history of the partition own, merged with those of
 // the partitions that were read later.
-func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, own connector.PartitionProgress, later []connector.PartitionProgress) ([]byte, error) {
-	hm := historyMigration{positionMigrator: pm, pipelineDir: dir, byPathHash: make(map[uint64][]fileObservation), byInode: make(map[uint64]fileObservation), globMetadata: make(map[string]string)}
-	hasOwn := pm.ranges == nil || len(later) == 0 // Later progress on that file includes all its ranges.
+func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, own connector.PartitionProgress,
+	later []connector.PartitionProgress) ([]byte, error) {
+	hm := historyMigration{positionMigrator: pm, pipelineDir: dir, byPathHash: make(map[uint64][]fileObservation),
+		byInode: make(map[uint64]fileObservation), globMetadata: make(map[string]string)}
+	// Later progress on a file that is split into ranges covers all ranges, and so replaces this range's own.
+	hasOwn := pm.ranges == nil || len(later) == 0
 	if hasOwn {
 		later = append([]connector.PartitionProgress{own}, later...)
 	}
@@ -76,11 +80,13 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, own c
 	if err != nil {
 		return nil, err
 	}
+	// own.Ledger is the partition's stored read history. formatPass is the history format of a tap without follow.
 	if len(own.Ledger) == 0 && pm.format == formatPass && l.noMatchErr != nil && !pm.tap.cfg.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
 		return nil, nil // A new pattern must match. Opening the partition reports that it does not.
 	}
 	files := l.buckets[bucket]
-	if pm.format == formatFileAcked && len(files) == 0 { // The log may be missing in the middle of a rotation.
+	// formatFileAcked means that the tap follows one file, which may be missing in the middle of a rotation.
+	if pm.format == formatFileAcked && len(files) == 0 {
 		files = []listedFile{{path: pm.tap.path, fileFingerprint: fileFingerprint{pathHash: hashPath(pm.tap.path)}}}
 	}
 	history, offsets, err := hm.matchFiles(ctx, files, l)
@@ -117,11 +123,12 @@ func (hm *historyMigration) addProgress(ctx context.Context, r connector.Partiti
 		hm.patterns = append(hm.patterns, spec.patterns...)
 	}
 	store := hm.followTapFor(r).loadOffsets(encoded)
+	// The history is a following tap's offset store, which may embed the history of an earlier pass.
 	if store.format != 0 {
 		encoded = []byte(store.entries[keyPassHistory])
 	}
 	history, err := decodeHistory((&localHistoryStore{dir: hm.tap.cfg.LedgerDir}).restore(r.Partition, encoded))
-	if err != nil || history.truncated != nil || store.truncated {
+	if err != nil || history.lostEntries != nil || store.truncated {
 		return unsafeEditError("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", r.Partition)
 	}
 	departed := append(history.departed, store.departed()...)
@@ -130,21 +137,24 @@ func (hm *historyMigration) addProgress(ctx context.Context, r connector.Partiti
 		hm.ownDeparted = departed
 	}
 	for _, e := range history.files {
-		hm.addObservation(fileObservation{historyEntry: e, fileRange: spec.fileRange, partitioned: spec.bucketSuffix != "", seq: seq, isOwn: isOwn})
+		hm.addObservation(fileObservation{historyEntry: e, fileRange: spec.fileRange, fromSharedGlob: spec.bucketSuffix != "", seq: seq, isOwn: isOwn})
 	}
 	for path, value := range store.entries {
-		if strings.HasPrefix(path, keyRetired) || path == keyHorizon || path == keyFileList {
+		// These keys hold the state of a followed glob as a whole, which carries over unchanged.
+		if strings.HasPrefix(path, keyRetired) || path == keyTrackedSince || path == keyFileList {
 			hm.globMetadata[path] = value
 		}
 		stored, err := decodeFileOffset(value)
-		if err != nil || store.format == formatFileUnacked || path == keyFileList || path == keyHorizon {
+		if err != nil || store.format == formatFileUnacked || path == keyFileList || path == keyTrackedSince {
 			continue
 		}
-		obs := fileObservation{historyEntry: historyEntry{fileFingerprint: fileFingerprint{pathHash: hashPath(cmp.Or(path, r.Partition))}}, followed: &stored, seq: seq, isOwn: isOwn}
+		obs := fileObservation{historyEntry: historyEntry{fileFingerprint: fileFingerprint{pathHash: hashPath(cmp.Or(path, r.Partition))}},
+			followerOffset: &stored, seq: seq, isOwn: isOwn}
+		// The offset of a file that a followed glob has finished with (retired) belongs to no path, only to its inode.
 		if stored.retiredAt == 0 {
 			hm.addObservation(obs)
 		}
-		if other, known := hm.byInode[stored.inode]; !known || other.seq < seq || other.followed.offset < stored.offset {
+		if other, known := hm.byInode[stored.inode]; !known || other.seq < seq || other.followerOffset.offset < stored.offset {
 			hm.byInode[stored.inode] = obs
 		}
 	}
@@ -161,10 +171,10 @@ func (hm *historyMigration) addObservation(obs fileObservation) {
 // matchFiles gives each file the newest observation that fits it. It returns the resulting history and, for a following
 // tap, the offsets by path.
 func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, l *fileListing) (readHistory, map[string]fileOffset, error) {
-	hm.listed = make(map[uint64]bool)
+	hm.listedPaths = make(map[uint64]bool)
 	for _, bucket := range l.buckets {
 		for _, f := range bucket {
-			hm.listed[f.pathHash] = true
+			hm.listedPaths[f.pathHash] = true
 		}
 	}
 	if hm.tap.objects != nil {
@@ -179,22 +189,23 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 			f.rotationIdentity = rotationIdentityOf(f)
 		}
 		observations := hm.takeObservations(f.path)
-		obs, fits, err := hm.chooseObservation(ctx, f, observations)
-		hm.departUnchosen(f, observations, obs, fits)
+		obs, matches, err := hm.chooseObservation(ctx, f, observations)
+		hm.recordUnchosenAsDeparted(f, observations, obs, matches)
 		switch {
 		case err != nil:
 			return readHistory{}, nil, err
-		case obs.followed != nil && fits:
-			offsets[f.path] = *obs.followed
-		case obs.followed == nil && obs.pathHash != 0:
-			nameMatchOnly[f.pathHash] = !fits && obs.pathHash != f.pathHash
+		case obs.followerOffset != nil && matches:
+			offsets[f.path] = *obs.followerOffset
+		case obs.followerOffset == nil && obs.pathHash != 0:
+			nameMatchOnly[f.pathHash] = !matches && obs.pathHash != f.pathHash
 			obs.pathHash = f.pathHash
 			byPath[f.pathHash] = obs.historyEntry
 		}
 	}
 	for _, f := range files {
-		for _, original := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} { // After a rotation, the original path may be missing.
-			if key := hashPath(original); original != "" && !hm.listed[key] {
+		// After a rotation, the original path may be missing.
+		for _, original := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} {
+			if key := hashPath(original); original != "" && !hm.listedPaths[key] {
 				hm.byPathHash[key] = hm.takeObservations(original)
 			}
 		}
@@ -218,30 +229,33 @@ const maxComparedObservations = 4
 
 // chooseObservation returns the newest observation that fits f, converted to the form that the tap needs. If none fits,
 // it returns the newest one.
-func (hm *historyMigration) chooseObservation(ctx context.Context, f listedFile, observations []fileObservation) (_ fileObservation, fits bool, err error) {
+func (hm *historyMigration) chooseObservation(ctx context.Context, f listedFile, observations []fileObservation) (_ fileObservation, matches bool, err error) {
 	slices.Reverse(observations)
 	for i, obs := range observations[:min(len(observations), maxComparedObservations)] {
 		switch {
-		case !f.isRegular && obs.followed == nil, obs.fileRange != nil && i > 0 && observations[i-1].fileRange != nil && observations[i-1].pathHash == obs.pathHash:
+		// Skip a file that cannot be compared, and any further range of a file whose ranges were just merged.
+		case !f.isRegular && obs.followerOffset == nil,
+			obs.fileRange != nil && i > 0 && observations[i-1].fileRange != nil && observations[i-1].pathHash == obs.pathHash:
 			continue
-		case obs.followed != nil && hm.format != formatPass:
-			fits = obs.pathHash == f.pathHash || hm.followerCanFind(f.path, *obs.followed)
-		case obs.followed != nil:
-			if obs.historyEntry, fits = hm.offsetToEntry(ctx, f, *obs.followed); fits {
-				obs.followed = nil
+		case obs.followerOffset != nil && hm.format != formatPass:
+			matches = obs.pathHash == f.pathHash || hm.followerCanFind(f.path, *obs.followerOffset)
+		case obs.followerOffset != nil:
+			if obs.historyEntry, matches = hm.offsetToEntry(ctx, f, *obs.followerOffset); matches {
+				obs.followerOffset = nil
 			}
 		case obs.fileRange != nil:
-			obs.historyEntry, fits, err = hm.mergeRangeEntries(ctx, f, observations[i:])
+			obs.historyEntry, matches, err = hm.mergeRangeEntries(ctx, f, observations[i:])
 		case obs.statHash == f.statHash:
-			fits = true
+			matches = true
 		default:
-			prefix, _ := scanEntryText(ctx, hm.tap.cfg, nil, f.path, obs.historyEntry) // The reader reports any error.
-			if fits = prefix.matches(obs.historyEntry); fits && len(prefix.lookahead) == 0 && !prefix.damaged {
+			prefix, _ := scanRecordedPrefix(ctx, hm.tap.cfg, nil, f.path, obs.historyEntry) // The reader reports any error.
+			// If nothing follows the recorded text, the file was read to its end.
+			if matches = prefix.matches(obs.historyEntry); matches && len(prefix.lookahead) == 0 && !prefix.damaged {
 				obs.historyEntry = f.newEntry(obs.size, obs.crc)
 			}
 		}
-		if fits || err != nil {
-			return obs, fits, err
+		if matches || err != nil {
+			return obs, matches, err
 		}
 	}
 	if len(observations) == 0 {
@@ -268,7 +282,7 @@ func (hm *historyMigration) offsetToEntry(ctx context.Context, f listedFile, sto
 	}
 	prefix, err := scanPrefix(ctx, withoutJSONSplitting(hm.tap.cfg), nil, f.path, 0, stored.offset)
 	e := historyEntry{fileFingerprint{f.pathHash, f.ctime, 0}, stored.offset, prefix.end.fullCRC, rotationIdentityOf(f), stored.eventOverlap}
-	return e, err == nil && prefix.end.offset == stored.offset && prefix.end.windowSum == stored.windowSum
+	return e, err == nil && prefix.end.offset == stored.offset && prefix.end.trailingSum == stored.trailingSum
 }
 
 // matchOffsetsByInode handles the follower offsets that no path has claimed. It adds an entry to byPath for each file
@@ -282,7 +296,8 @@ func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []lis
 		if _, has := offsets[f.path]; !known || has {
 			continue
 		}
-		if e, fits := hm.offsetToEntry(ctx, f, *obs.followed); fits && (e.size > byPath[f.pathHash].size || byPath[f.pathHash].inodeHash != e.inodeHash) {
+		if e, matches := hm.offsetToEntry(ctx, f, *obs.followerOffset); matches &&
+			(e.size > byPath[f.pathHash].size || byPath[f.pathHash].inodeHash != e.inodeHash) {
 			byPath[f.pathHash] = e
 		}
 	}
@@ -302,9 +317,9 @@ func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFi
 			p.candidates = append(p.candidates, f)
 		}
 	}
-	newest := make(map[uint64]historyEntry) // by rename key
+	newest := make(map[uint64]historyEntry) // by file identity
 	for _, e := range byPath {
-		newest[e.renameKey()] = e
+		newest[e.fileIdentity()] = e
 	}
 	for key, observations := range hm.byPathHash {
 		if len(observations) == 0 {
@@ -312,20 +327,20 @@ func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFi
 		}
 		obs := observations[len(observations)-1]
 		obs.pathHash = key
-		other, known := newest[obs.renameKey()]
-		known = known && obs.renameKey() != 0
-		if obs.followed != nil || obs.fileRange != nil || known && !obs.isNewerThan(other) {
+		other, known := newest[obs.fileIdentity()]
+		known = known && obs.fileIdentity() != 0
+		if obs.followerOffset != nil || obs.fileRange != nil || known && !obs.isNewerThan(other) {
 			continue
 		}
 		if known {
 			delete(p.oldEntries, other.pathHash)
 			delete(p.history.files, other.pathHash)
 		}
-		if hm.listed[key] { // The path is in another partition, so only a rename can have brought its file here.
+		if hm.listedPaths[key] { // The path is in another partition, so only a rename can have brought its file here.
 			obs.pathHash = hash64(fmt.Append(nil, key))
 			obs.logPathHash = 0
 		}
-		newest[obs.renameKey()] = obs.historyEntry
+		newest[obs.fileIdentity()] = obs.historyEntry
 		p.oldEntries[obs.pathHash] = obs.historyEntry
 	}
 	return p.history, p.matchRotatedFiles(ctx)

@@ -12,9 +12,9 @@ import (
 
 // Moved and copied directories during a migration (see historyMigration). After such a move, a file may have both a new
 // path and a new inode. A read history stores only hashes of paths, so the migration guesses each file's previous path,
-// and confirms the guess by finding its hash in a history.
+// and confirms the guess by finding its hash in a history. What one history says about one file is an observation.
 
-// dirMove states that the files below the directory to used to be below from. Both paths end with a slash.
+// dirMove records that a directory was moved from one path to another. Both paths end with a slash.
 type dirMove struct{ from, to string }
 
 func isMissing(path string) bool {
@@ -48,15 +48,16 @@ func dirAndAncestors(dir string) (all []string) {
 func (hm *historyMigration) previousPathHash(m dirMove, path string) (key uint64, known bool) {
 	rest, below := strings.CutPrefix(path, m.to)
 	key = hashPath(m.from + rest)
-	return key, below && !hm.listed[key] && hm.byPathHash[key] != nil && mayHaveMoved(hm.pipelineDir, m.from+rest, path)
+	return key, below && !hm.listedPaths[key] && hm.byPathHash[key] != nil && mayHaveMoved(hm.pipelineDir, m.from+rest, path)
 }
 
 // maxSearchedBaseDirs is how many of the most recent previous base directories are searched for moved files. Each costs
 // a few hundred hashes per file.
 const maxSearchedBaseDirs = 16
 
-// inferDirMoves finds, for each previous base directory, the move that explains the most files. It tries all pairs of
-// an ancestor of the previous and of the current base directory.
+// inferDirMoves finds, for each previous base directory (where a pattern's wildcards start), the move under which the
+// most files have a known previous path. It tries all pairs of an ancestor of the previous and of the current base
+// directory.
 func (hm *historyMigration) inferDirMoves(files []listedFile) {
 	targets := dirAndAncestors(hm.parsePartitionName(hm.tap.partition).baseDir())
 	for _, base := range hm.baseDirs[max(0, len(hm.baseDirs)-maxSearchedBaseDirs):] {
@@ -64,14 +65,14 @@ func (hm *historyMigration) inferDirMoves(files []listedFile) {
 		var best dirMove
 		for _, from := range dirAndAncestors(base) {
 			for _, to := range targets {
-				explained := 0
+				movedFiles := 0
 				for _, f := range files {
 					if _, known := hm.previousPathHash(dirMove{from, to}, f.path); known {
-						explained++
+						movedFiles++
 					}
 				}
-				if explained > 0 && explained >= bestCount {
-					bestCount = explained
+				if movedFiles > 0 && movedFiles >= bestCount {
+					bestCount = movedFiles
 					best = dirMove{from, to}
 				}
 			}
@@ -106,7 +107,7 @@ func (hm *historyMigration) matchExactCopies(ctx context.Context, files []listed
 	bySize := make(map[int64]map[uint32]uint64) // path hashes, by size and checksum
 	for key, observations := range hm.byPathHash {
 		for _, obs := range observations {
-			if obs.followed != nil || obs.size == 0 || hm.listed[key] || assigned[logPrefix{size: obs.size, crc: obs.crc}] {
+			if obs.followerOffset != nil || obs.size == 0 || hm.listedPaths[key] || assigned[logPrefix{size: obs.size, crc: obs.crc}] {
 				continue
 			}
 			if bySize[obs.size] == nil {
@@ -115,14 +116,14 @@ func (hm *historyMigration) matchExactCopies(ctx context.Context, files []listed
 			bySize[obs.size][obs.crc] = key
 		}
 	}
-	stillMatched := sync.OnceValue(hm.stillMatchedPaths)
+	stillPresent := sync.OnceValue(hm.stillMatchedPaths)
 	for _, f := range files {
 		_, hasEntry := history.files[f.pathHash]
 		if _, hasOffset := offsets[f.path]; hasEntry || hasOffset || !f.isRegular || bySize[f.size] == nil {
 			continue
 		}
 		prefix, err := scanPrefix(ctx, hm.tap.cfg, nil, f.path, 0, noLimit)
-		if key, known := bySize[prefix.end.offset][prefix.end.fullCRC]; err == nil && known && !stillMatched()[key] {
+		if key, known := bySize[prefix.end.offset][prefix.end.fullCRC]; err == nil && known && !stillPresent()[key] {
 			delete(bySize[prefix.end.offset], prefix.end.fullCRC)
 			f.rotationIdentity = rotationIdentityOf(f)
 			history.files[f.pathHash] = f.newEntry(prefix.end.offset, prefix.end.fullCRC)

@@ -25,19 +25,24 @@ func (pm positionMigrator) ResumePrevious(ctx context.Context, dir string, r con
 	moved := format == pm.format && t.objects == nil && filepath.Base(r.Partition) == filepath.Base(t.partition) &&
 		(r.Partition == t.partition || mayHaveMoved(dir, spec.baseDir(), pm.parsePartitionName(t.partition).baseDir()))
 	switch {
+	// A followed glob has a journal, as has a single followed file whose positions store no framing rule.
 	case format == formatGlob, format == formatFileAcked && pos.ruleHash == 0:
 		return pm.followTapFor(r)
 	case !moved, len(spec.patterns) != max(len(t.patterns), 1):
 		return nil
+	// A single followed file without a journal: finish its generation at the current end of the moved file.
 	case format == formatFileAcked:
 		if _, err := statRegular(t.path); err != nil {
 			return nil
 		}
 		return renamedPartitionTap{StopAtEnd(&followTap{cfg: t.cfg, path: t.path}).(journaledFollowTap), t.partition}
+	// Positions name their file unless the tap reads the text of a single file. The two kinds are not interchangeable.
 	case (pos.name == "") != (t.patterns == nil && !t.cfg.Files):
 		return nil
 	}
-	history, err := pm.MergeHistories(ctx, dir, connector.PartitionProgress{Partition: t.partition}, []connector.PartitionProgress{{Partition: r.Partition, Ledger: r.Ledger}})
+	// Translate the previous read history (Ledger) to the current paths.
+	history, err := pm.MergeHistories(ctx, dir, connector.PartitionProgress{Partition: t.partition},
+		[]connector.PartitionProgress{{Partition: r.Partition, Ledger: r.Ledger}})
 	if err != nil {
 		return nil // The tap's own partition reports the error.
 	}
@@ -54,6 +59,7 @@ func (t renamedPartitionTap) Open(ctx context.Context, _ string, position stream
 	return t.journaledFollowTap.Open(ctx, t.partition, position)
 }
 
+// Again reopens the partition at its start, and checks it against the position of its first record.
 func (t renamedPartitionTap) Again(ctx context.Context, _ string, first stream.Position) (stream.Reader, error) {
 	return t.journaledFollowTap.Again(ctx, t.partition, first)
 }
@@ -93,6 +99,7 @@ func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Positi
 // that was read.
 func (t movedPassTap) translatePosition(ctx context.Context, position stream.Position) (pos filePosition, copied bool, err error) {
 	pos, _ = decodePosition(position) // The position was validated when this tap was created.
+	// Make a fresh listing, in which the patterns need not match.
 	files, _, err := t.listPartition(t.partition, true, false)
 	if pos.name == "" || err != nil {
 		return pos, false, err
@@ -103,10 +110,11 @@ func (t movedPassTap) translatePosition(ctx context.Context, position stream.Pos
 	}
 	f := slices.MaxFunc(files, func(a, b listedFile) int { return commonSuffixLen(a.path, oldPath) - commonSuffixLen(b.path, oldPath) })
 	entry := historyEntry{size: pos.offset, crc: pos.progress().fullCRC}
+	// A trailing zero byte marks a position just after the file, so all of it was read.
 	if strings.HasSuffix(pos.name, "\x00") {
 		entry.size = noLimit
 	}
-	prefix, err := scanEntryText(ctx, t.cfg, nil, f.path, entry)
+	prefix, err := scanRecordedPrefix(ctx, t.cfg, nil, f.path, entry)
 	padded := prefix.end // The pass has supplied any missing final newline.
 	padded.advance([]byte{'\n'})
 	same := t.cfg.Files || prefix.end.fullCRC == entry.crc || padded.fullCRC == entry.crc
@@ -114,6 +122,8 @@ func (t movedPassTap) translatePosition(ctx context.Context, position stream.Pos
 		return pos, false, text.ResetErrorf("no file is the one that was read as %s", oldPath)
 	}
 	pos.name = strings.Replace(pos.name, oldPath, f.path, 1)
+	// ageCutoff is the newest ctime that the pass listed, and later files count as new. Copies have later ctimes, so raise
+	// it to include them.
 	if copied = f.ctime > pos.ageCutoff; copied {
 		for _, f := range files {
 			pos.ageCutoff = max(pos.ageCutoff, f.ctime)
@@ -133,29 +143,30 @@ func commonSuffixLen(a, b string) (n int) {
 // verifyBytesBefore returns a reset unless the files that the pass considers finished hold as much text as was read
 // before pos. Copies all have new ctimes, so those cannot show which files are new.
 func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
-	var total, padding int64
+	var total, maxAddedNewlines int64
 	for _, f := range p.alreadyRead {
 		scan, err := scanPrefix(ctx, p.tap.cfg, nil, f.path, 0, noLimit)
 		if err != nil {
 			return err
 		}
-		unread := scan.end.offset
-		if e := p.history.files[f.pathHash]; e.size <= unread {
-			unread -= e.size
+		newBytes := scan.end.offset
+		if e := p.history.files[f.pathHash]; e.size <= newBytes {
+			newBytes -= e.size
 		}
-		if p.tap.cfg.Files { // Such a position counts files, not bytes.
-			unread = min(unread, 1)
+		// Each file is one record, and such a position counts files, not bytes.
+		if p.tap.cfg.Files {
+			newBytes = min(newBytes, 1)
 		}
-		total += unread
+		total += newBytes
 		if scan.lastLineEnd != scan.end || scan.end.offset == 0 {
-			padding++
+			maxAddedNewlines++
 		}
 	}
 	inCurrentFile := pos.offset
 	if pos.offset > 0 {
 		inCurrentFile -= p.history.files[hashPath(pos.filePath())].size
 	}
-	if missing := pos.partitionOffset - inCurrentFile - total; total > 0 && (missing < 0 || missing > padding) {
+	if difference := pos.partitionOffset - inCurrentFile - total; total > 0 && (difference < 0 || difference > maxAddedNewlines) {
 		return text.ResetErrorf("the files before %s are others than those that were read", pos.filePath())
 	}
 	return nil

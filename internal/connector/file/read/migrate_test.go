@@ -284,7 +284,7 @@ func TestDepartedListKeepsNewest(t *testing.T) {
 }
 
 func FuzzGoneList(f *testing.F) {
-	f.Add(departedList{{size: 1, noticedAt: 2, windowSum: windowChecksum{3, 4}}}.appendTo(nil))
+	f.Add(departedList{{size: 1, noticedAt: 2, trailingSum: trailingChecksum{3, 4}}}.appendTo(nil))
 	f.Fuzz(func(t *testing.T, stored []byte) {
 		gone := decodeDeparted(stored)
 		pass, _ := decodeHistory(readHistory{departed: gone}.encode())

@@ -32,8 +32,7 @@ type Store interface {
 	Stat(ctx context.Context, path string) (Object, error)
 	// Open returns a download of an object from offset on. It does not send a request yet.
 	Open(o Object, offset int64) Download
-	// Away reports whether the store is unavailable. It returns the error because of which a request is being retried,
-	// or nil.
+	// Away returns the error for which a request is being retried because the store is unavailable, or nil.
 	Away() error
 }
 
@@ -79,6 +78,7 @@ func NewObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap,
 		return nil, err
 	}
 	t := tap.(*filesTap)
+	// cfg.Series holds the name templates of the pipeline's rotating sinks.
 	t.objects = &objectStoreState{store: store, isOutput: fileseries.Matcher(cfg.Series...), rangeBytes: minRangeBytes, listPermit: make(chan struct{}, 1)}
 	return objectsTap{incrementalTap{filesTap: t}}, nil
 }
@@ -88,7 +88,7 @@ func NewObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap,
 func NewOrderedObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
 	t, err := NewObjectsTap(store, patterns, cfg)
 	if err == nil {
-		t.(objectsTap).objects.ordered.Store(true)
+		t.(objectsTap).objects.singlePartition.Store(true)
 	}
 	return t, err
 }
@@ -115,11 +115,11 @@ type objectStoreState struct {
 	listPermit chan struct{}          // semaphore of size one, held while objects are listed
 	denied     sync.Map               // maps a path to its deniedObject
 
-	// ordered is set if a shared tap has only one partition.
-	ordered atomic.Bool
-	// pinned holds the versions of the objects that are read in ranges; see pinVersions. It is nil until the run has a
-	// listing.
-	pinned atomic.Pointer[map[string]objectMatch]
+	// singlePartition is set if a shared tap has only one partition.
+	singlePartition atomic.Bool
+	// pinnedVersions holds the versions of the objects that are read in ranges; see pinVersions. It is nil until the run
+	// has a listing.
+	pinnedVersions atomic.Pointer[map[string]objectMatch]
 }
 
 // deniedObject records that access to one version of an object was denied.
@@ -133,15 +133,15 @@ type deniedObject struct {
 // first refreshes the cached listing, and then delegates to the embedded tap, which uses that listing.
 type objectsTap struct{ incrementalTap }
 
-// Conform keeps the partitioning with which the role started to read, because the positions of a single partition mean
-// nothing to 64 partitions, and vice versa. Releases before 0.4.0 always partition a shared tap. See
-// connector.TapCapabilities.
+// Conform adopts the partitioning with which the role started to read, because the positions of a single partition mean
+// nothing to 64 partitions, and vice versa. hasOldNodes is set if the role has a node of a release before 0.4.0, which
+// always partitions a shared tap. See connector.TapCapabilities.
 func (t objectsTap) Conform(knownPartitions []string, hasOldNodes bool) {
 	switch {
 	case slices.Contains(knownPartitions, t.partition):
-		t.objects.ordered.Store(true)
+		t.objects.singlePartition.Store(true)
 	case hasOldNodes, slices.ContainsFunc(knownPartitions, func(name string) bool { return strings.HasPrefix(name, t.partition+"#") }):
-		t.objects.ordered.Store(false)
+		t.objects.singlePartition.Store(false)
 	}
 }
 
@@ -151,7 +151,7 @@ func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) 
 	if t.isPartitioned() {
 		listCtx, cancel := context.WithTimeout(ctx, firstListTimeout)
 		defer cancel()
-		t.objects.pinned.Store(nil) // A new run starts.
+		t.objects.pinnedVersions.Store(nil) // A new run starts.
 		err = t.refreshListing(listCtx, true)
 	}
 	if err == nil {
@@ -167,8 +167,10 @@ func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) 
 }
 
 func (t objectsTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
-	if len(position) == 0 && len(t.history) > 0 { // Another node may have started a later run, long after this node's listing.
-		t.objects.pinned.Store(nil)
+	// A new generation after earlier ones may belong to a run that another node has started, long after this node's
+	// listing. The pinned versions may then be out of date.
+	if len(position) == 0 && len(t.history) > 0 {
+		t.objects.pinnedVersions.Store(nil)
 	}
 	if err := t.refreshListing(ctx, true); err != nil {
 		return nil, err
@@ -176,7 +178,8 @@ func (t objectsTap) Open(ctx context.Context, partition string, position stream.
 	return t.incrementalTap.Open(ctx, partition, position)
 }
 
-// Again implements stream.Comparer.
+// Again reopens the partition at its start, and checks it against the position of its first record. It implements
+// stream.Comparer.
 func (t objectsTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	if err := t.refreshListing(ctx, true); err != nil {
 		return nil, err
@@ -184,12 +187,13 @@ func (t objectsTap) Again(ctx context.Context, partition string, first stream.Po
 	return t.incrementalTap.Again(ctx, partition, first)
 }
 
-// Beyond implements stream.RereadTap.
+// Beyond returns a tap that skips what the read history covers. It implements stream.RereadTap.
 func (t objectsTap) Beyond(history []byte) stream.Tap {
 	return objectsTap{incrementalTap{t.filesTap, history}}
 }
 
-// Unread implements stream.RereadTap.
+// Unread reports whether the partition may have objects that the read history does not cover. It implements
+// stream.RereadTap.
 func (t objectsTap) Unread(ctx context.Context, partition string, history []byte) (bool, error) {
 	if err := t.refreshListing(ctx, false); err != nil {
 		return false, err
@@ -197,7 +201,7 @@ func (t objectsTap) Unread(ctx context.Context, partition string, history []byte
 	return t.incrementalTap.Unread(ctx, partition, history)
 }
 
-// Ledger implements stream.RereadTap.
+// Ledger returns the read history extended by everything before position. It implements stream.RereadTap.
 func (t objectsTap) Ledger(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
 	if err := t.refreshListing(ctx, true); err != nil {
 		return nil, err
@@ -215,6 +219,7 @@ func (t objectsTap) Waits() string {
 
 // Lag implements stream.LagTap. It fails rather than wait for an unavailable store.
 func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	// Away returns an error while the store is unavailable.
 	err := t.objects.store.Away()
 	if last, _ := t.currentListing(false); err == nil && (t.cfg.Watch || last.seq == 0) {
 		err = t.refreshListing(ctx, false)
@@ -271,8 +276,8 @@ func (t objectsTap) pinVersions(l *fileListing, all map[string]objectMatch) {
 			ranged[path] = m
 		}
 	}
-	t.objects.pinned.CompareAndSwap(nil, &ranged)
-	pinned := *cmp.Or(t.objects.pinned.Load(), &ranged)
+	t.objects.pinnedVersions.CompareAndSwap(nil, &ranged)
+	pinned := *cmp.Or(t.objects.pinnedVersions.Load(), &ranged)
 	for path := range ranged {
 		if _, isPinned := pinned[path]; !isPinned { // The partitions of its other ranges may already be done.
 			delete(all, path)
@@ -294,22 +299,22 @@ func (t objectsTap) rangeSize(m objectMatch) int64 {
 // objectMatch is an object that a pattern matches.
 type objectMatch struct {
 	Object
-	rank uint64 // see globMatch.rank
+	rank uint64 // orders the objects by the first pattern, and then by the alternative in its braces, that matches them
 }
 
 // matchPatterns returns the objects that the patterns match, by path. It records an unmatched pattern in l.
 func (t objectsTap) matchPatterns(ctx context.Context, l *fileListing, warn bool) (map[string]objectMatch, error) {
 	all := make(map[string]objectMatch)
 	for i, pattern := range t.patterns {
-		words, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
+		alternatives, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
 		var missing []string
 		matched := false
-		for k, word := range words {
-			objects, err := t.objects.listMatches(ctx, word)
+		for k, alternative := range alternatives {
+			objects, err := t.objects.listMatches(ctx, alternative)
 			if err != nil {
 				return nil, err
 			}
-			if literal, isLiteral := glob.LiteralPrefix(word); isLiteral && len(objects) == 0 {
+			if literal, isLiteral := glob.LiteralPrefix(alternative); isLiteral && len(objects) == 0 {
 				missing = append(missing, literal)
 			}
 			for _, o := range objects {
@@ -331,18 +336,18 @@ func (t objectsTap) matchPatterns(ctx context.Context, l *fileListing, warn bool
 	return all, nil
 }
 
-// listMatches returns the objects that match word, a pattern whose braces have been expanded. It stops at one more than
+// listMatches returns the objects that match a pattern whose braces have been expanded. It stops at one more than
 // maxObjects. If nothing matches, it falls back to a key that equals the pattern verbatim, such as a[1].
-func (s *objectStoreState) listMatches(ctx context.Context, word string) (objects []Object, err error) {
-	prefix, isLiteral := glob.LiteralPrefix(word)
-	matches, recursive := glob.KeyMatcher(word)
+func (s *objectStoreState) listMatches(ctx context.Context, pattern string) (objects []Object, err error) {
+	prefix, isLiteral := glob.LiteralPrefix(pattern)
+	matches, recursive := glob.KeyMatcher(pattern)
 	var verbatim []Object
 	err = s.store.List(ctx, prefix, recursive, func(o Object) bool {
 		switch {
 		case strings.HasSuffix(o.Path, "/"), s.isOutput(o.Path): // A trailing slash marks a directory.
 		case matches(o.Path):
 			objects = append(objects, o)
-		case o.Path == word:
+		case o.Path == pattern:
 			verbatim = []Object{o}
 		}
 		return !isLiteral && len(objects) <= maxObjects // A key that equals the prefix is listed first.
@@ -374,17 +379,18 @@ func (t objectsTap) addToListing(l *fileListing, m objectMatch) {
 	if t.isPartitioned() {
 		m.rank = 0
 	}
+	// Setting the lowest bit keeps the hash from being 0, which in a read history marks a partly read file.
 	statHash := crc32.ChecksumIEEE(fmt.Append(nil, m.Version, " ", m.Size)) | 1
 	for i := int64(0); i == 0 || i*rangeBytes < m.Size; i++ {
-		part := &objectPart{Object: m.Object, byteRange: byteRange{i * rangeBytes, min((i+1)*rangeBytes, m.Size)}}
+		extent := &objectExtent{Object: m.Object, byteRange: byteRange{i * rangeBytes, min((i+1)*rangeBytes, m.Size)}}
 		path := m.Path
 		if i > 0 { // Use a path that no real object can have.
-			path = rangePathOf(m.Path, part.start)
+			path = rangePathOf(m.Path, extent.start)
 		}
 		b := t.bucketOfHash(hashPath(m.Path) + uint64(i))
 		l.buckets[b] = append(l.buckets[b], listedFile{
 			path: path, name: path, rank: m.rank, fileFingerprint: fileFingerprint{hashPath(path), max(1, m.Written.UnixNano()), statHash},
-			isRegular: true, isEmpty: m.Size == 0, size: part.end - part.start, part: part,
+			isRegular: true, isEmpty: m.Size == 0, size: extent.end - extent.start, object: extent,
 		})
 	}
 }
@@ -396,11 +402,11 @@ func rangePathOf(object string, start int64) string {
 	return fmt.Sprintf("%s%d of %s", rangePathPrefix, start, object)
 }
 
-// objectPart is an object, or a range of one, that is read as if it were a file.
-type objectPart struct {
+// objectExtent is an object, or a range of one, that is read as if it were a file.
+type objectExtent struct {
 	Object
 	byteRange
 }
 
-// isRange reports whether the part is only one of several of its object.
-func (p *objectPart) isRange() bool { return p.start > 0 || p.end < p.Size }
+// isRange reports whether the extent is only one of several of its object.
+func (p *objectExtent) isRange() bool { return p.start > 0 || p.end < p.Size }

@@ -64,13 +64,13 @@ func (t *filesTap) newObjectView(files []listedFile) *objectView {
 	return v
 }
 
-// findPart returns the object or range that was listed under path, or nil.
-func (v *objectView) findPart(path string) *objectPart {
+// findExtent returns the object or range that was listed under path, or nil.
+func (v *objectView) findExtent(path string) *objectExtent {
 	i, has := slices.BinarySearchFunc(v.files, path, func(f listedFile, path string) int { return cmp.Compare(f.path, path) })
 	if !has {
 		return nil
 	}
-	return v.files[i].part
+	return v.files[i].object
 }
 
 // startPrefetches starts to open the objects of the next tasks in the background.
@@ -84,7 +84,7 @@ func (v *objectView) startPrefetches(next []fileTask) {
 		v.prefetches[t.path] = f
 		go func() { // Ends when the store responds, or when close cancels it.
 			defer close(f.done)
-			f.file, f.err = v.openPart(ctx, t.part)
+			f.file, f.err = v.openExtent(ctx, t.object)
 		}()
 	}
 }
@@ -99,8 +99,8 @@ func (v *objectView) open(path string) (_ text.InputFile, err error) {
 		f.cancel()
 		delete(v.prefetches, path)
 		o, err = f.file, f.err
-	} else if p := v.findPart(path); p != nil {
-		o, err = v.openPart(v.ctx, p)
+	} else if p := v.findExtent(path); p != nil {
+		o, err = v.openExtent(v.ctx, p)
 	} else {
 		err = &fs.PathError{Op: "open", Path: path, Err: fs.ErrNotExist}
 	}
@@ -113,10 +113,10 @@ func (v *objectView) open(path string) (_ text.InputFile, err error) {
 	return o, nil
 }
 
-// openPart opens an object or a range of one. Ranges are assigned from the listing, but only the content may reveal
+// openExtent opens an object or a range of one. Ranges are assigned from the listing, but only the content may reveal
 // that an object is compressed and cannot be split. In that case the first range gets the entire object, and the others
-// are empty. openPart is safe for concurrent use.
-func (v *objectView) openPart(ctx context.Context, p *objectPart) (*objectFile, error) {
+// are empty. openExtent is safe for concurrent use.
+func (v *objectView) openExtent(ctx context.Context, p *objectExtent) (*objectFile, error) {
 	if !p.isRange() {
 		return v.openWithHead(ctx, p, objectHeadBytes)
 	}
@@ -125,28 +125,31 @@ func (v *objectView) openPart(ctx context.Context, p *objectPart) (*objectFile, 
 		size = jsonl.HeadBytes
 	}
 	// Read the head as a range, so that a replaced object fails in the same way as for any other range.
-	entire, err := v.openWithHead(ctx, &objectPart{Object: p.Object, byteRange: byteRange{0, 1}}, size)
+	entire, err := v.openWithHead(ctx, &objectExtent{Object: p.Object, byteRange: byteRange{0, 1}}, size)
 	if err != nil {
 		return nil, err
 	}
 	entire.end = p.Size
 	_ = entire.Close() // The next read reopens the download.
 	switch {
+	// The Parquet reader fetches the row groups of this range itself.
 	case text.IsParquet(entire):
-		return &objectFile{view: v, objectPart: p, lineStart: p.start, isParquetRange: true, endsWithHead: true}, nil
+		return &objectFile{view: v, objectExtent: p, lineStart: p.start, isParquetRange: true, endsWithHead: true}, nil
+	// The object is plain text, which can be split at any line.
 	case text.DetectCompression(entire, p.Path) == "" && text.WithJSONConversion(entire, nil, v.cfg) == nil && text.RejectUnsupportedFormat(entire) == nil:
 		return v.openWithHead(ctx, p, objectHeadBytes)
 	case p.start == 0:
 		return entire, nil
 	}
-	return &objectFile{view: v, objectPart: p, lineStart: p.end, endsWithHead: true}, nil
+	// Return an empty file.
+	return &objectFile{view: v, objectExtent: p, lineStart: p.end, endsWithHead: true}, nil
 }
 
 // openWithHead opens an object, skips to the first line of the range, and buffers up to size bytes from there.
-func (v *objectView) openWithHead(ctx context.Context, p *objectPart, size int64) (*objectFile, error) {
-	o := &objectFile{view: v, objectPart: p, lineStart: max(0, p.start-1)}
+func (v *objectView) openWithHead(ctx context.Context, p *objectExtent, size int64) (*objectFile, error) {
+	o := &objectFile{view: v, objectExtent: p, lineStart: max(0, p.start-1)}
 	buf := make([]byte, max(minObjectHeadBytes, min(size, p.Size-o.lineStart+1))) // The extra byte reveals the end.
-	for seekingLine := p.start > 0; !o.done && len(o.head) < len(buf) || seekingLine && !o.done; {
+	for seekingLine := p.start > 0; !o.reachedEnd && len(o.head) < len(buf) || seekingLine && !o.reachedEnd; {
 		n, err := o.downloadAt(ctx, buf[len(o.head):], o.lineStart+int64(len(o.head)))
 		if err != nil && err != io.EOF {
 			_ = o.Close()
@@ -160,22 +163,22 @@ func (v *objectView) openWithHead(ctx context.Context, p *objectPart, size int64
 			n, o.lineStart = copy(buf, buf[skip:n]), o.lineStart+int64(skip)
 		}
 		o.head = buf[:len(o.head)+n]
-		o.done = err == io.EOF
-		o.endsWithHead = o.done
+		o.reachedEnd = err == io.EOF
+		o.endsWithHead = o.reachedEnd
 		if o.hasNoLines() {
-			o.head, o.done = nil, true
+			o.head, o.reachedEnd = nil, true
 		}
 	}
-	o.done = o.hasNoLines()
+	o.reachedEnd = o.hasNoLines()
 	return o, nil
 }
 
 // checkNotReplaced returns an error if p is a range of an object that has a different version by now.
-func (v *objectView) checkNotReplaced(ctx context.Context, p *objectPart) error {
+func (v *objectView) checkNotReplaced(ctx context.Context, p *objectExtent) error {
 	if !p.isRange() {
 		return nil
 	}
-	o := &objectFile{view: v, objectPart: p}
+	o := &objectFile{view: v, objectExtent: p}
 	defer o.Close()
 	if _, err := o.downloadAt(ctx, make([]byte, 1), p.Size-1); errors.Is(err, ErrReplaced) {
 		return o.wrapError("read", err)
@@ -199,20 +202,20 @@ func (v *objectView) close() {
 // objectOffset translates an offset in one of the view's files to the object's real path and the offset in it.
 func (v *objectView) objectOffset(path string, offset int64) (string, int64) {
 	if start, ranged := v.lineStarts[path]; ranged {
-		return v.findPart(path).Path, start + offset
+		return v.findExtent(path).Path, start + offset
 	}
 	return path, offset
 }
 
-// objectFile presents an objectPart as a file, which holds the lines that start within the part's range.
+// objectFile presents an object, or a byte range of one, as a file that holds the lines which start within that range.
 type objectFile struct {
 	view *objectView
-	*objectPart
+	*objectExtent
 	lineStart      int64  // offset in the object of the first line
 	head           []byte // buffered bytes of the object, from lineStart on
 	endsWithHead   bool   // head reaches the end of the object
 	offset         int64  // of the next Read, relative to lineStart
-	done           bool   // the last line of the range has been read
+	reachedEnd     bool   // the last line of the range has been read
 	isParquetRange bool   // only newParquetReader reads such a file
 
 	body       Download // nil if no download is open
@@ -221,7 +224,7 @@ type objectFile struct {
 
 // hasNoLines reports whether no line starts in the range. The last range extends to the real end of the object,
 // whatever size was listed.
-func (o *objectFile) hasNoLines() bool { return o.lineStart >= o.end && o.end < o.objectPart.Size }
+func (o *objectFile) hasNoLines() bool { return o.lineStart >= o.end && o.end < o.objectExtent.Size }
 
 // downloadAt reads from an offset in the object. It reuses the open download if that is at the right offset.
 func (o *objectFile) downloadAt(ctx context.Context, p []byte, offset int64) (int, error) {
@@ -258,7 +261,7 @@ func (o *objectFile) wrapError(op string, err error) error {
 func (o *objectFile) Read(p []byte) (n int, err error) {
 	absOffset := o.lineStart + o.offset
 	switch {
-	case o.done:
+	case o.reachedEnd:
 		return 0, io.EOF
 	case o.offset < int64(len(o.head)):
 		n = copy(p, o.head[o.offset:])
@@ -270,9 +273,9 @@ func (o *objectFile) Read(p []byte) (n int, err error) {
 		}
 	}
 	// From the last byte of the range on, stop at the next newline.
-	if last := max(0, o.end-1-absOffset); last < int64(n) && o.end < o.objectPart.Size {
+	if last := max(0, o.end-1-absOffset); last < int64(n) && o.end < o.objectExtent.Size {
 		if i := bytes.IndexByte(p[last:n], '\n'); i >= 0 {
-			n, o.done = int(last)+i+1, true
+			n, o.reachedEnd = int(last)+i+1, true
 		}
 	}
 	o.offset += int64(n)
@@ -293,7 +296,7 @@ func (o *objectFile) Seek(offset int64, whence int) (int64, error) {
 	if whence != io.SeekStart {
 		return 0, fmt.Errorf("seek in %s: %w", o.Path, errors.ErrUnsupported)
 	}
-	o.offset, o.done = offset, o.hasNoLines()
+	o.offset, o.reachedEnd = offset, o.hasNoLines()
 	return offset, nil
 }
 
@@ -307,43 +310,45 @@ func (o *objectFile) Close() error {
 
 func (o *objectFile) Name() string { return o.Path }
 
-func (o *objectFile) Stat() (fs.FileInfo, error) { return partInfo{o.objectPart}, nil }
+func (o *objectFile) Stat() (fs.FileInfo, error) { return extentInfo{o.objectExtent}, nil }
 
-// partInfo is the fs.FileInfo that describes an objectPart as a regular file.
-type partInfo struct{ part *objectPart }
+// extentInfo is the fs.FileInfo that describes an objectExtent as a regular file.
+type extentInfo struct{ extent *objectExtent }
 
-func (i partInfo) Name() string { return path.Base(i.part.Path) }
+func (i extentInfo) Name() string { return path.Base(i.extent.Path) }
 
-func (i partInfo) Size() int64 { return i.part.end - i.part.start }
+func (i extentInfo) Size() int64 { return i.extent.end - i.extent.start }
 
-func (i partInfo) Mode() fs.FileMode { return 0o444 }
+func (i extentInfo) Mode() fs.FileMode { return 0o444 }
 
-func (i partInfo) ModTime() time.Time { return i.part.Written }
+func (i extentInfo) ModTime() time.Time { return i.extent.Written }
 
-func (i partInfo) IsDir() bool { return false }
+func (i extentInfo) IsDir() bool { return false }
 
-func (i partInfo) Sys() any { return nil }
+func (i extentInfo) Sys() any { return nil }
 
 // objectReader is the reader of a pass over objects. It passes each call's context to the view, and closes the view.
 type objectReader struct{ passReader }
 
 func (r objectReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	r.view.ctx = ctx
+	r.storeView.ctx = ctx
 	return r.Reader.Next(ctx)
 }
 
 func (r objectReader) Close() error {
-	r.view.close()
+	r.storeView.close()
 	return r.Reader.Close()
 }
 
-// Ledger implements stream.LedgerReader. At the end of a pass, it fails if an object of which the pass read a range has
-// been replaced. A node that has started since then reads the new version of the other ranges, but leaves an unfinished
-// partition to its current reader, so this partition must not finish with the old version.
+// Ledger returns the updated read history. It implements stream.LedgerReader.
+//
+// At the end of a pass, it fails if the pass has read a range of an object that has been replaced since. Another node
+// may have started in the meantime, and read its ranges from the new version. That node does not reread a partition
+// that is still being read here, so finishing with the old version would mix the two.
 func (r objectReader) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	if done && !r.tap.cfg.Watch {
 		for _, f := range r.candidates {
-			if err := r.view.checkNotReplaced(ctx, f.part); err != nil {
+			if err := r.storeView.checkNotReplaced(ctx, f.object); err != nil {
 				return nil, err
 			}
 		}
@@ -351,13 +356,14 @@ func (r objectReader) Ledger(ctx context.Context, position stream.Position, done
 	return r.pass.Ledger(ctx, position, done)
 }
 
-// objectDigests are sums of fingerprint hashes, by which a position identifies sets of objects. For local files a ctime
-// cutoff is enough, but an object that appeared after the listing may have an older time than those that were listed.
+// objectDigests are sums of fingerprint hashes, by which a position identifies sets of objects. For local files, the
+// newest listed ctime is enough to tell new files from listed ones. An object that appeared after the listing, however,
+// may have an older time than those that were listed.
 type objectDigests struct {
 	// finished covers the objects before the position that this generation has read, and that are missing from the read
 	// history with which the reader started.
 	finished uint32
-	// remaining covers the task that the position is in, and all later ones.
+	// remaining covers the object that the position is in, and all later ones that the pass reads.
 	remaining uint32
 }
 
@@ -371,8 +377,9 @@ func fingerprintDigest(files ...listedFile) (sum uint32) {
 // digestsAt returns the digests for a position with the given file name. It updates them incrementally, so name must
 // never decrease between calls.
 func (p *pass) digestsAt(name string) objectDigests {
-	for ; len(p.sameContent) > 0 && p.sameContent[0].name < name; p.sameContent = p.sameContent[1:] {
-		p.digests.finished += fingerprintDigest(p.sameContent[0])
+	// An object that was uploaded again with the text that was read counts as finished.
+	for ; len(p.reuploaded) > 0 && p.reuploaded[0].name < name; p.reuploaded = p.reuploaded[1:] {
+		p.digests.finished += fingerprintDigest(p.reuploaded[0])
 	}
 	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].name < name; p.digestedTasks++ {
 		t := p.tasks[p.digestedTasks]
@@ -387,6 +394,7 @@ func (p *pass) digestsAt(name string) objectDigests {
 // matchesFinishedDigest reports whether the objects that look finished by their names and times are really those that
 // were read before pos.
 func (p *pass) matchesFinishedDigest(pos filePosition) bool {
+	// ageCutoff is the newest modification time that the earlier reader listed.
 	finished := slices.DeleteFunc(slices.Clone(p.candidates), func(f listedFile) bool { return f.name >= pos.name || f.ctime > pos.ageCutoff })
 	return len(finished) == 0 || fingerprintDigest(finished...) == pos.digests.finished
 }

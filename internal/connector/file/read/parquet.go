@@ -31,7 +31,9 @@ func newParquetReader(f text.InputFile, cfg text.Config) *parquet.Reader {
 	if !(isObject && o.isParquetRange) && !text.IsParquet(f) {
 		return nil
 	}
+	// Hive holds the columns that come from directory names such as app=web.
 	in := parquet.Input{File: f, Name: f.Name(), Columns: cfg.Columns, Hive: text.HiveColumns(cfg, f.Name())}
+	// First and End are the byte range in which the row groups to read must start.
 	if isObject {
 		in.File = objectReaderAt{o}
 		in.Size = o.Size
@@ -40,7 +42,7 @@ func newParquetReader(f text.InputFile, cfg text.Config) *parquet.Reader {
 	} else if info, err := f.Stat(); err == nil { // Otherwise openUnchecked fails.
 		in.Size = info.Size()
 		in.First, in.End = text.RowGroupRange(cfg)
-		in.Pruning = text.ReadColumns(cfg)
+		in.Pruning = text.ReadColumns(cfg) // lets the reader skip columns that no downstream step reads
 	}
 	return parquet.NewReader(in)
 }
@@ -54,8 +56,8 @@ func (in *inputFile) parquetReader() *parquet.Reader {
 	return rows
 }
 
-// rowGroupFor returns the row group at which decoding must start in order to resume at offset. That includes the text
-// before offset which the position's checksum covers.
+// rowGroupFor returns the row group at which decoding must start in order to resume at offset. Resuming also verifies a
+// checksum of the last few KiB before offset, so the group includes those.
 func (in *inputFile) rowGroupFor(offset int64) parquet.RowPosition {
 	if rows := in.parquetReader(); rows != nil {
 		return rows.RowGroupStart(checksumStart(offset, 0))
@@ -80,6 +82,7 @@ type objectReaderAt struct{ file *objectFile }
 
 func (r objectReaderAt) ReadAt(p []byte, offset int64) (n int, err error) {
 	o := r.file
+	// head holds the first bytes of the object, which were downloaded when it was opened.
 	if offset < int64(len(o.head)) {
 		n = copy(p, o.head[offset:])
 	}

@@ -25,33 +25,36 @@ import (
 // Files that have appeared since are left for the next generation, and any other change that could shift the numbers is
 // a reset (stream.ErrReset).
 type pass struct {
-	tap            *filesTap
-	view           *objectView // nil for local files
-	partition      string
-	listing        *fileListing
-	initialHistory []byte                  // the encoded history that the pass started with
-	truncatedFiles []listedFile            // files whose entries were lost when initialHistory was truncated
-	oldEntries     map[uint64]historyEntry // entries of initialHistory, by path hash
-	history        readHistory             // the history being built; it has entries only for files that still exist
-	candidates     []listedFile            // files that initialHistory does not cover
-	alreadyRead    []listedFile            // files that an earlier reader of this generation finished, missing from history
-	tasks          []fileTask              // sorted by name
-	ageCutoff      int64                   // every file that is left for the next generation has a later ctime
+	tap                  *filesTap
+	storeView            *objectView // nil for local files
+	partition            string
+	listing              *fileListing
+	initialHistory       []byte                  // the encoded history that the pass started with
+	filesWithLostEntries []listedFile            // the Raft log truncated initialHistory, and these files were in the lost part
+	oldEntries           map[uint64]historyEntry // entries of initialHistory, by path hash
+	history              readHistory             // the history being built; it has entries only for files that still exist
+	candidates           []listedFile            // files that initialHistory does not cover
+	alreadyRead          []listedFile            // files that an earlier reader of this generation finished, missing from history
+	tasks                []fileTask              // sorted by name
+	// ageCutoff is a ctime that separates this generation's files from the next one's: every file that is left for the
+	// next generation has a later ctime. Positions store it.
+	ageCutoff int64
 
-	// These fields are used only for an object store. See digestsAt.
+	// These fields are used only for an object store. There, positions carry digests (sums of fingerprint hashes) of the
+	// finished and the remaining objects, since times alone do not show which objects are new. See digestsAt.
 	digests       objectDigests // of the last position
 	digestedTasks int           // number of tasks before that position
-	sameContent   []listedFile  // objects after that position with a new fingerprint, but the text that was read
+	reuploaded    []listedFile  // objects after that position with a new fingerprint, but the text that was read
 }
 
 // fileTask is a file that a pass reads.
 type fileTask struct {
 	listedFile
-	from       checksummedOffset // where reading starts
-	replaced   bool              // the file has other content than its history entry records
-	started    bool              // the file has been opened and counted
-	legacyJSON bool              // reread from the start with the settings of withoutJSONSplitting
-	result     *historyEntry     // nil until the file has been read to its end
+	from        checksummedOffset // where reading starts
+	replaced    bool              // the file has other content than its history entry records
+	started     bool              // the file has been opened and counted
+	jsonUnsplit bool              // do not convert JSON documents to lines, since a release before 0.4.0 has started this file
+	result      *historyEntry     // nil until the file has been read to its end
 }
 
 // passProgress is extra state in the position of a pass. It is packed into filePosition.inode, which releases without
@@ -59,7 +62,7 @@ type fileTask struct {
 type passProgress struct {
 	fullCRC          uint32 // CRC-32C of the current file up to the position
 	filesLeft        int    // number of files after the current one; -1 if the position does not come from a pass
-	inaccessibleDirs uint8  // see fileListing
+	inaccessibleDirs uint8  // number of paths that the listing could not see because of a directory
 }
 
 // filesLeftBits is the width of passProgress.filesLeft when packed. It allows 16 million files.
@@ -77,16 +80,16 @@ func (p *filePosition) progress() passProgress {
 // Files in a directory that has since become accessible look as old as those that were read, and so may a new object.
 // Without the cutoff, no file counts as read because of its age. Some files are then read twice, but none is lost.
 func (p *pass) validateAgeCutoff(pos filePosition) filePosition {
-	if p.listing.inaccessibleDirs < pos.progress().inaccessibleDirs || p.view != nil && !p.matchesFinishedDigest(pos) {
+	if p.listing.inaccessibleDirs < pos.progress().inaccessibleDirs || p.storeView != nil && !p.matchesFinishedDigest(pos) {
 		pos.ageCutoff = 0
 	}
 	return pos
 }
 
 // newPass lists a partition, and returns a pass without tasks and the files that the encoded history does not cover. It
-// reads no file. With fresh, it does not reuse a recent listing. posName is the file name in the position of an earlier
-// reader of this generation, or "".
-func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, posName string) (*pass, []listedFile, error) {
+// reads no file. With fresh, it does not reuse a recent listing. currentName is the file name in the position of an
+// earlier reader of this generation, or "".
+func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, currentName string) (*pass, []listedFile, error) {
 	encoded = t.localHistory.restore(partition, encoded)
 	old, err := decodeHistory(encoded)
 	if err != nil {
@@ -97,23 +100,23 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, posName
 		return nil, nil, err
 	}
 	view := t.newObjectView(files)
-	files = inReadOrder(files, posName)
+	files = inReadOrder(files, currentName)
 	t.updateCounts(partition, func(in *stream.Input) { in.Files = len(files) })
-	p := &pass{tap: t, view: view, partition: partition, listing: l, initialHistory: encoded, oldEntries: old.files}
+	p := &pass{tap: t, storeView: view, partition: partition, listing: l, initialHistory: encoded, oldEntries: old.files}
 	p.history.files = make(map[uint64]historyEntry, len(files))
 	p.history.departed = old.departed
-	if old.truncated != nil {
-		p.truncatedFiles, err = old.findTruncatedFiles(partition, files, posName)
+	if old.lostEntries != nil {
+		p.filesWithLostEntries, err = old.findFilesWithLostEntries(partition, files, currentName)
 		if err != nil {
 			return nil, nil, err
 		}
-		for _, f := range p.truncatedFiles {
+		for _, f := range p.filesWithLostEntries {
 			old.files[f.pathHash] = f.newEntry(0, 0) // A placeholder until matchEntries has read the file.
 		}
 	}
 	for _, f := range files {
 		if e, known := old.files[f.pathHash]; known {
-			if f.part != nil && e.statHash == f.statHash { // The same content may have been uploaded again.
+			if f.object != nil && e.statHash == f.statHash { // The same content may have been uploaded again.
 				e.fileFingerprint = f.fileFingerprint
 				old.files[f.pathHash] = e
 			}
@@ -129,12 +132,12 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, posName
 // matchEntries gives each file that was read before its history entry, even if the file has been rotated or the entry
 // was lost to truncation. Unlike newPass, it reads files.
 func (p *pass) matchEntries(ctx context.Context) error {
-	if p.view != nil { // Objects are never renamed, and newPass has restored their truncated entries.
-		p.view.ctx = ctx
+	if p.storeView != nil { // Objects are never renamed, and newPass has restored their truncated entries.
+		p.storeView.ctx = ctx
 		p.retainUnlistedEntries(p.oldEntries)
 		return nil
 	}
-	for _, f := range p.truncatedFiles {
+	for _, f := range p.filesWithLostEntries {
 		f.rotationIdentity = rotationIdentityOf(f)
 		if err := p.recordFileAsRead(ctx, f); err != nil {
 			return err
@@ -147,7 +150,8 @@ func (p *pass) matchEntries(ctx context.Context) error {
 // since.
 func (p *pass) recordPartialFile(pos filePosition) {
 	key := hashPath(pos.filePath())
-	e := historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC, rotationIdentity{p.oldEntries[key].inodeHash, hashLogPath(pos.filePath())}, pos.eventOverlap}
+	e := historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
+		rotationIdentity{p.oldEntries[key].inodeHash, hashLogPath(pos.filePath())}, pos.eventOverlap}
 	if slices.ContainsFunc(p.candidates, func(f listedFile) bool { return f.pathHash == key && f.isRegular }) {
 		p.history.files[key] = e
 	}
@@ -185,7 +189,7 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 	if from != nil {
 		p.ageCutoff = max(p.ageCutoff, from.ageCutoff)
 	}
-	if p.view != nil {
+	if p.storeView != nil {
 		p.digests.finished = fingerprintDigest(p.alreadyRead...)
 		for _, t := range p.tasks {
 			p.digests.remaining += fingerprintDigest(t.listedFile)
@@ -201,22 +205,25 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 		p.tasks = append(p.tasks, fileTask{listedFile: f})
 		return nil
 	}
-	prefix, err := scanEntryText(ctx, p.tap.cfg, p.view, f.path, e)
+	prefix, err := scanRecordedPrefix(ctx, p.tap.cfg, p.storeView, f.path, e)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-	case errors.Is(err, fs.ErrPermission) && p.view != nil:
+	case errors.Is(err, fs.ErrPermission) && p.storeView != nil:
 		p.tap.warnUnreadable(f.path, err)
 		p.tap.setUnreadable(p.partition, f.path, unwrapPathError(err))
 	case err != nil:
 		return err
-	case prefix.matches(e) && len(prefix.lookahead) == 0 && !prefix.damaged: // Only the metadata has changed.
-		p.history.files[f.pathHash], p.sameContent = f.newEntry(e.size, e.crc), append(p.sameContent, f)
-	case prefix.matches(e) && !p.tap.cfg.Files: // The file has grown.
+	// The file has the recorded text and nothing after it, so only its metadata has changed.
+	case prefix.matches(e) && len(prefix.lookahead) == 0 && !prefix.damaged:
+		p.history.files[f.pathHash], p.reuploaded = f.newEntry(e.size, e.crc), append(p.reuploaded, f)
+	// The file has grown. That counts as a replacement if each file is one record (cfg.Files).
+	case prefix.matches(e) && !p.tap.cfg.Files:
 		from := prefix.resumeOffset()
-		warnIfContinued(p.tap.cfg, p.view, f.path, e.size, from.offset)
+		warnIfContinued(p.tap.cfg, p.storeView, f.path, e.size, from.offset)
 		from.eventOverlap = e.eventOverlap
 		p.tasks = append(p.tasks, fileTask{listedFile: f, from: from})
 	default:
+		// Remember the old content, in case it reappears under another path.
 		p.addDeparted(e)
 		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true})
 	}
@@ -245,12 +252,12 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 		return text.ResetErrorf("%s is gone or was read to its end", from.filePath())
 	}
 	t := &p.tasks[current]
-	start := checksummedOffset{from.offset, from.windowSum, progress.fullCRC, from.eventOverlap}
+	start := checksummedOffset{from.offset, from.trailingSum, progress.fullCRC, from.eventOverlap}
 	if t.isRegular && (progress.filesLeft < 0 || t.ctime > from.ageCutoff) {
 		if progress.filesLeft > 0 {
 			return text.ResetErrorf("%s was changed since the files were listed", t.path)
 		}
-		prefix, err := scanEntryText(ctx, p.tap.cfg, p.view, t.path, historyEntry{size: from.offset, crc: progress.fullCRC})
+		prefix, err := scanRecordedPrefix(ctx, p.tap.cfg, p.storeView, t.path, historyEntry{size: from.offset, crc: progress.fullCRC})
 		if err != nil {
 			return err
 		}
@@ -290,8 +297,8 @@ func (t fileTask) addToCounts(in *stream.Input) {
 	}
 }
 
-// CountedFiles implements connector.FileCounter. It returns the files that this reader has counted, and that a reader
-// which resumes at position will count again.
+// CountedFiles returns the statistics of the files that this reader has counted, and that a reader which resumes at
+// position will count again. It implements connector.FileCounter.
 func (p *pass) CountedFiles(position stream.Position) (in stream.Input) {
 	acked, _ := decodePosition(position) // Without a position, no file is before it.
 	for _, t := range p.tasks {
@@ -317,8 +324,8 @@ func (p *pass) finishTask(i int, size int64, crc uint32) {
 	p.tasks[i].result = new(p.tasks[i].newEntry(size, crc))
 }
 
-// Ledger implements stream.LedgerReader. It returns the encoded read history, including the files that were finished
-// before position, or all files of the pass if done is set.
+// Ledger returns the encoded read history, including the files that were finished before position, or all files of the
+// pass if done is set. It implements stream.LedgerReader.
 func (p *pass) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	acked, _ := decodePosition(position) // Without a position, no file is before it.
 	for _, t := range p.tasks {
@@ -327,7 +334,8 @@ func (p *pass) Ledger(ctx context.Context, position stream.Position, done bool) 
 		}
 	}
 	for _, f := range p.alreadyRead {
-		if !done && f.part == nil {
+		// Recording a local file means reading all of it, so that waits until the pass is done.
+		if !done && f.object == nil {
 			break
 		}
 		if err := p.recordFileAsRead(ctx, f); err != nil {
@@ -366,11 +374,11 @@ func (p *pass) recordFileAsRead(ctx context.Context, f listedFile) error {
 	if !f.isRegular {
 		return nil
 	}
-	if f.part != nil { // A checksum would need a download, so a new version is read from its start.
+	if f.object != nil { // A checksum would need a download, so a new version is read from its start.
 		p.history.files[f.pathHash] = f.newEntry(0, 0)
 		return nil
 	}
-	scan, err := scanPrefix(ctx, p.tap.cfg, p.view, f.path, 0, noLimit)
+	scan, err := scanPrefix(ctx, p.tap.cfg, p.storeView, f.path, 0, noLimit)
 	if current, _, statErr := statFile(f.path); statErr != nil || current.fileFingerprint != f.fileFingerprint {
 		return nil
 	}

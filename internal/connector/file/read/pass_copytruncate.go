@@ -21,15 +21,17 @@ const copyTruncateTimeout = time.Minute
 
 // newPassAfterRotation is newPass, but first waits for any copytruncate rotation in progress. A watching tap need not
 // wait, since it reads only files that have stopped changing.
-func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, posName string) (*pass, []listedFile, error) {
+func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, currentName string) (*pass, []listedFile, error) {
 	for startedAt := time.Now(); ; {
-		p, candidates, err := t.newPass(partition, t.history, true, posName)
+		// Make a fresh listing each time.
+		p, candidates, err := t.newPass(partition, t.history, true, currentName)
 		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || time.Since(startedAt) > copyTruncateTimeout {
 			return p, candidates, err
 		}
 		hasCopyInProgress := func(files []listedFile) bool {
 			return slices.ContainsFunc(files, func(f listedFile) bool { return t.isCopyInProgress(ctx, p.listing, f) })
 		}
+		// A shared glob has one bucket of files for each partition, and the copy may be in any of them.
 		if !slices.ContainsFunc(p.listing.buckets[:], hasCopyInProgress) {
 			return p, candidates, nil
 		}
@@ -56,5 +58,6 @@ func (t *filesTap) isCopyInProgress(ctx context.Context, l *fileListing, f liste
 		return false // The reader reports the error.
 	}
 	original, err := scanPrefix(ctx, text.Config{}, nil, logPath, 0, copied.end.offset)
+	// The scans agree if they end at the same offset with the same checksums.
 	return err == nil && original.end == copied.end
 }

@@ -38,6 +38,7 @@ func (id fileID) hash() uint32 {
 	if id.birthTime <= 0 {
 		return 0
 	}
+	// Setting the lowest bit keeps the hash from being 0, which means unknown.
 	return crc32.ChecksumIEEE(fmt.Append(nil, id.inode, id.birthTime)) | 1
 }
 
@@ -60,7 +61,7 @@ type entryMatcher struct {
 }
 
 // matchRotatedFiles fills in the rotationIdentity of each candidate, and moves entries to the files that were read
-// under another path. Entries that match no file are recorded as departed.
+// under another path. Entries that match no file go to the history's list of departed files, in case they reappear.
 func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	m := entryMatcher{p.tap.cfg, p.oldEntries, p.history.files, make(map[uint64]listedFile), make(map[uint64]historyEntry)}
 	var candidates []listedFile
@@ -83,6 +84,7 @@ func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	if p.tap.isPartitioned() {
 		p.retainMovedEntries(m)
 	}
+	// A tap that makes one record of each file treats a copy as new input.
 	if !m.cfg.Files {
 		m.matchCopies(ctx, candidates)
 	}
@@ -102,8 +104,8 @@ func (m *entryMatcher) detachEntry(key uint64) historyEntry {
 	return e
 }
 
-// assignEntry moves the entry under key to f. It clears statHash, so that the pass compares the text before it treats f
-// as read.
+// assignEntry moves the entry under key to f. It clears statHash, the hash of inode, size and mtime that marks a file as
+// completely read, so that the pass compares the text first.
 func (m *entryMatcher) assignEntry(key uint64, f listedFile) {
 	e := m.detachEntry(key)
 	e.pathHash = f.pathHash
@@ -156,19 +158,19 @@ func (m *entryMatcher) matchCopies(ctx context.Context, candidates []listedFile)
 	sizes, keys := make(map[uint32][]int64), make(map[logPrefix][]uint64)
 	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
 		e := m.unmatched[key]
-		for _, log := range []uint32{uint32(key), e.logPathHash} {
-			if t := (logPrefix{log, e.size, e.crc}); log != 0 && e.size > 0 {
-				sizes[log], keys[t] = append(sizes[log], e.size), append(keys[t], key)
+		for _, logHash := range []uint32{uint32(key), e.logPathHash} {
+			if prefix := (logPrefix{logHash, e.size, e.crc}); logHash != 0 && e.size > 0 {
+				sizes[logHash], keys[prefix] = append(sizes[logHash], e.size), append(keys[prefix], key)
 			}
 		}
 	}
-	for log := range sizes {
-		slices.Sort(sizes[log])
-		sizes[log] = slices.Compact(sizes[log])
+	for logHash := range sizes {
+		slices.Sort(sizes[logHash])
+		sizes[logHash] = slices.Compact(sizes[logHash])
 	}
 	for _, f := range candidates {
-		for _, log := range m.possibleOriginals(f, sizes) {
-			if m.assignLongestPrefix(ctx, f, checksumPrefixes(ctx, m.cfg, f.path, log, sizes[log]), keys) {
+		for _, logHash := range m.possibleOriginals(f, sizes) {
+			if m.assignLongestPrefix(ctx, f, checksumPrefixes(ctx, m.cfg, f.path, logHash, sizes[logHash]), keys) {
 				break
 			}
 		}
@@ -195,14 +197,14 @@ func (m *entryMatcher) possibleOriginals(f listedFile, sizes map[uint32][]int64)
 // assignLongestPrefix assigns f the entry that matches the longest of its prefixes, unless the entry's own file still
 // has that text. It reports whether f then has an entry.
 func (m *entryMatcher) assignLongestPrefix(ctx context.Context, f listedFile, prefixes []logPrefix, keys map[logPrefix][]uint64) bool {
-	for _, t := range slices.Backward(prefixes) {
-		if own, has := m.newEntries[f.pathHash]; has && own.size == t.size && own.crc == t.crc {
+	for _, prefix := range slices.Backward(prefixes) {
+		if own, has := m.newEntries[f.pathHash]; has && own.size == prefix.size && own.crc == prefix.crc {
 			delete(m.unmatched, f.pathHash)
 			return true
 		}
-		for len(keys[t]) > 0 {
-			key := keys[t][0]
-			keys[t] = keys[t][1:]
+		for len(keys[prefix]) > 0 {
+			key := keys[prefix][0]
+			keys[prefix] = keys[prefix][1:]
 			if m.hasLeftPath(ctx, key) {
 				m.assignEntry(key, f)
 				return true
@@ -218,7 +220,7 @@ func (m *entryMatcher) hasLeftPath(ctx context.Context, key uint64) bool {
 	if !available || m.newEntries[key] != e {
 		return available
 	}
-	prefix, err := scanEntryText(ctx, m.cfg, nil, m.candidates[key].path, e)
+	prefix, err := scanRecordedPrefix(ctx, m.cfg, nil, m.candidates[key].path, e)
 	return err == nil && !prefix.matches(e)
 }
 
@@ -230,6 +232,7 @@ func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPath
 		return nil
 	}
 	defer in.Close()
+	// Releases before 0.4.0 did not convert JSON documents to lines, so their entries describe the unconverted text.
 	if splitsJSONImplicitly(cfg, in.decoder) {
 		prefixes = checksumPrefixes(ctx, withoutJSONSplitting(cfg), path, logPathHash, sizes)
 	}

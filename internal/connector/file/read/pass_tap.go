@@ -13,7 +13,8 @@ import (
 	"weir/stream"
 )
 
-// Input implements stream.RereadTap.
+// Input returns the file statistics of a partition, and whether the partition may have several files and waits for
+// more. It implements stream.RereadTap.
 func (t *filesTap) Input(partition string) stream.Input {
 	if _, ours := t.bucketOfPartition(partition); !ours {
 		return stream.Input{}
@@ -24,10 +25,11 @@ func (t *filesTap) Input(partition string) stream.Input {
 // isReady reports whether a file may be read now. A watched local file must have been unchanged for a while, and no
 // process may have it open for writing.
 func (t *filesTap) isReady(f listedFile) bool {
-	return !t.cfg.Watch || f.part != nil || f.isQuiet && !platform.IsOpenForWriting(f.path)
+	return !t.cfg.Watch || f.object != nil || f.isQuiet && !platform.IsOpenForWriting(f.path)
 }
 
-// Unread implements stream.RereadTap. It decides from the listing alone, without reading a file.
+// Unread reports whether the partition may have input that history does not cover. It decides from the listing alone,
+// without reading a file. Unread implements stream.RereadTap.
 func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (bool, error) {
 	if t.cfg.Watch { // A watched partition is polled constantly, so skip the work if nothing has changed.
 		l, err := t.currentListing(false)
@@ -35,12 +37,15 @@ func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (
 			return false, err
 		}
 	}
+	// A recent listing will do, and there is no position.
 	p, candidates, err := t.newPass(partition, history, false, "")
+	// An empty file yields a record only if each file is one record (cfg.Files).
 	unread := slices.ContainsFunc(candidates, func(f listedFile) bool { return (t.cfg.Files || !f.isEmpty) && t.isReady(f) })
 	if _, unknown := errors.AsType[*truncatedHistoryError](err); unknown {
 		unread, err = true, nil // The node that reads the partition may have the complete history.
-	} else if err == nil && t.cfg.Watch && len(p.truncatedFiles) > 0 {
-		unread = true // Run a pass to rebuild the history before old files are deleted.
+	} else if err == nil && t.cfg.Watch && len(p.filesWithLostEntries) > 0 {
+		// The Raft log has truncated the history. Run a pass to rebuild it while the old files still exist.
+		unread = true
 	}
 	if unread {
 		t.lastPolls.Delete(partition)
@@ -69,8 +74,8 @@ func (c *pollCache) changedSinceLastPoll(partition string, l *fileListing, histo
 	return last != current
 }
 
-// Ledger implements stream.RereadTap. It returns the read history extended by everything before position, for a
-// generation that cannot be continued.
+// Ledger returns the read history extended by everything before position, for a generation that cannot be continued. It
+// implements stream.RereadTap.
 func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
 	from, err := decodePosition(position)
 	if err != nil {
@@ -81,7 +86,9 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 	if err != nil {
 		return nil, err
 	}
+	// ageCutoff is the newest ctime that the generation listed. Files up to that age and before the position count as read.
 	from = p.validateAgeCutoff(from)
+	// filesLeft is negative unless a pass has made the position, and stored a checksum of all text before it.
 	isPartlyRead := from.offset > 0 && from.progress().filesLeft >= 0
 	if isPartlyRead {
 		p.recordPartialFile(from)
@@ -112,7 +119,7 @@ func entryUpTo(ctx context.Context, cfg text.Config, f listedFile, textStart int
 		return e, nil
 	}
 	prefix, err := scanPrefix(ctx, cfg, nil, f.path, textStart, pos.offset)
-	if prefix.end.offset == pos.offset && prefix.end.windowSum == pos.windowSum {
+	if prefix.end.offset == pos.offset && prefix.end.trailingSum == pos.trailingSum {
 		e.crc = prefix.end.fullCRC
 		if len(prefix.lookahead) == 0 {
 			e.statHash = f.statHash
@@ -129,7 +136,7 @@ func (t *filesTap) withFileName(p filePosition) filePosition {
 	return p
 }
 
-// Beyond implements stream.RereadTap.
+// Beyond returns a tap that skips what the read history covers. It implements stream.RereadTap.
 func (t *filesTap) Beyond(history []byte) stream.Tap { return incrementalTap{t, history} }
 
 // incrementalTap is a filesTap that skips what earlier generations have read. The runner creates it through Beyond from
@@ -143,8 +150,8 @@ func (t incrementalTap) Open(ctx context.Context, partition string, position str
 	return t.openPass(ctx, partition, position, false)
 }
 
-// Again implements stream.Comparer. It reads the same files, from the start, as the reader whose first record ended at
-// first.
+// Again reads the same files, from the start, as the reader whose first record ended at first. It implements
+// stream.Comparer.
 func (t incrementalTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	return t.openPass(ctx, partition, first, true)
 }
@@ -164,7 +171,8 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		return nil, err
 	}
 	if len(position) == 0 {
-		if (len(t.history) == 0 || t.isPartitioned()) && !t.cfg.Watch { // Another node has seen files, but this one may see none.
+		// Check that the patterns match a file. Another node may have seen files where this one sees none.
+		if (len(t.history) == 0 || t.isPartitioned()) && !t.cfg.Watch {
 			_, _, err = t.listPartition(partition, false, true)
 		}
 		if err = errors.Join(err, p.planTasks(ctx, candidates, nil, false)); err != nil {
@@ -172,14 +180,14 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		}
 		return t.newPassReader(p, filePosition{ruleHash: from.ruleHash})
 	}
-	named := p.validateAgeCutoff(t.withFileName(from))
-	if err := p.planTasks(ctx, candidates, &named, fromStart); err != nil {
+	resumeFrom := p.validateAgeCutoff(t.withFileName(from))
+	if err := p.planTasks(ctx, candidates, &resumeFrom, fromStart); err != nil {
 		return nil, err
 	}
 	if fromStart {
-		return t.restartPass(ctx, p, named)
+		return t.restartPass(ctx, p, resumeFrom)
 	}
-	if err := p.resumeAt(ctx, named); err != nil {
+	if err := p.resumeAt(ctx, resumeFrom); err != nil {
 		return nil, err
 	}
 	return t.newPassReader(p, from)
@@ -189,24 +197,28 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 // reader whose first record ended at first.
 func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosition) (stream.Reader, error) {
 	for i, f := range p.tasks {
+		// The first file may have grown, provided that the position has a checksum of its start (head) to verify it with.
 		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.progress().filesLeft <= 0 || f.ctime <= first.ageCutoff)
 		if f.ctime > first.ageCutoff && !mayHaveGrown || !f.isRegular {
 			return nil, text.ResetErrorf("%s came or was changed since the files were listed", f.path)
 		}
 		if mayHaveGrown {
-			if err := p.tasks[i].verifyHead(t.cfg, p.view, first); err != nil {
+			if err := p.tasks[i].verifyHead(t.cfg, p.storeView, first); err != nil {
 				return nil, err
 			}
 		}
 	}
 	got, err := t.probeFirstRecord(ctx, p, first, 0)
+	// A limit on the number of lines may have made the original first block shorter. Retry line by line up to its end.
 	if err == nil && got.partitionOffset != first.partitionOffset && linelimit.MayBeShortened(ctx) {
 		got, err = t.probeFirstRecord(linelimit.WithSingleLineBlocks(ctx), p, first, first.partitionOffset)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if got = t.withFileName(got); got.partitionOffset != first.partitionOffset || first.inode != 0 && got.inode != first.inode || got.filePath() != first.filePath() {
+	// In the position of a pass, the inode field holds the checksum of the text and the number of files left.
+	if got = t.withFileName(got); got.partitionOffset != first.partitionOffset ||
+		first.inode != 0 && got.inode != first.inode || got.filePath() != first.filePath() {
 		return nil, text.ResetErrorf("the files begin with another record than before")
 	}
 	if got.digests != first.digests {
@@ -240,13 +252,13 @@ func (t incrementalTap) probeFirstRecord(ctx context.Context, p *pass, first fil
 func (t *fileTask) verifyHead(cfg text.Config, v *objectView, first filePosition) error {
 	in, err := openText(cfg, v, t.path)
 	if err == nil {
-		in, err = seekInEitherForm(cfg, v, t.path, in, first)
+		in, err = seekWithLegacyJSONFallback(cfg, v, t.path, in, first)
 	}
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	t.legacyJSON = in.legacyJSON
+	t.jsonUnsplit = in.jsonUnsplit
 	return nil
 }
 
@@ -257,11 +269,11 @@ func (t incrementalTap) newPassReader(p *pass, from filePosition) (r stream.Read
 		paths[i], names[i] = task.path, task.name
 	}
 	from.ageCutoff = p.ageCutoff
-	view := p.view
+	view := p.storeView
 	if t.cfg.Files {
-		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, view: view}
+		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, storeView: view}
 	} else {
-		r, err = t.newTextReader(&multiFileSource{paths: paths, names: names, pass: p, view: view}, from)
+		r, err = t.newTextReader(&multiFileSource{paths: paths, names: names, pass: p, storeView: view}, from)
 	}
 	switch {
 	case err != nil && view != nil:

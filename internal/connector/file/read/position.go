@@ -28,21 +28,22 @@ type filePosition struct {
 	partitionOffset int64
 	// offset is the byte offset in the decompressed text of the current file.
 	offset int64
-	// windowSum covers the text just before offset.
-	windowSum windowChecksum
+	// trailingSum covers the text just before offset.
+	trailingSum trailingChecksum
 	// head covers the start of the text. Only the first position of a generation has it.
 	head headChecksum
 	// ageCutoff separates old files from new ones. For several files, it is the newest ctime that the listing saw, in
-	// Unix nanoseconds. For a followed file, it is a logrotate.Predecessors value.
+	// Unix nanoseconds. For a followed file, it is a logrotate.OlderFilesSummary of the rotated files that came before it.
 	ageCutoff int64
 	// inode is the inode of a followed file. A pass stores a packed passProgress here instead.
 	inode uint64
 	// name identifies the current file if there are several. A trailing zero byte means "just after that file".
 	name string
 
-	// digests is set only by a pass over an object store.
+	// digests identify the objects before and after the position. Only a pass over an object store sets them.
 	digests objectDigests
-	// eventOverlap is set only for a log whose multi-line events on stdout and stderr overlap at offset.
+	// eventOverlap counts the bytes after offset that already belong to emitted events. It is zero unless a log
+	// interleaves multi-line events of stdout and stderr.
 	eventOverlap text.ConsumedAhead
 	// rowGroup is the Parquet row group from which decoding can resume.
 	rowGroup parquet.RowPosition
@@ -57,7 +58,7 @@ func (p *filePosition) advance(b []byte) {
 		p.head = headChecksum{}
 	}
 	p.atPassEnd = p.atPassEnd && len(b) == 0
-	p.windowSum.update(b, p.offset)
+	p.trailingSum.update(b, p.offset)
 	p.offset += int64(len(b))
 	p.partitionOffset += int64(len(b))
 }
@@ -97,8 +98,8 @@ func (p *filePosition) appendTo(b []byte) []byte {
 	}
 	b = append(b, positionVersion)
 	b = binary.LittleEndian.AppendUint32(b, p.ruleHash)
-	b = binary.LittleEndian.AppendUint32(b, p.windowSum.previous)
-	b = binary.LittleEndian.AppendUint32(b, p.windowSum.current)
+	b = binary.LittleEndian.AppendUint32(b, p.trailingSum.previous)
+	b = binary.LittleEndian.AppendUint32(b, p.trailingSum.current)
 	b = binary.LittleEndian.AppendUint32(b, p.head.crc)
 	b = binary.AppendUvarint(b, uint64(p.partitionOffset))
 	b = binary.AppendUvarint(b, uint64(p.offset))
@@ -130,9 +131,9 @@ func decodePosition(encoded stream.Position) (filePosition, error) {
 		return filePosition{}, fmt.Errorf("mark %x: of another tap or version", []byte(encoded))
 	}
 	p := filePosition{
-		ruleHash:  binary.LittleEndian.Uint32(encoded[1:]),
-		windowSum: windowChecksum{binary.LittleEndian.Uint32(encoded[5:]), binary.LittleEndian.Uint32(encoded[9:])},
-		head:      headChecksum{crc: binary.LittleEndian.Uint32(encoded[13:])},
+		ruleHash:    binary.LittleEndian.Uint32(encoded[1:]),
+		trailingSum: trailingChecksum{binary.LittleEndian.Uint32(encoded[5:]), binary.LittleEndian.Uint32(encoded[9:])},
+		head:        headChecksum{crc: binary.LittleEndian.Uint32(encoded[13:])},
 
 		digests:      d,
 		rowGroup:     group,
@@ -143,6 +144,7 @@ func decodePosition(encoded stream.Position) (filePosition, error) {
 	var v [5]uint64
 	for i := range v {
 		v[i] = r.Uvarint()
+		// Short means that the input ended too early. All values but the last, the inode, must fit into an int64.
 		if r.Short || i < 4 && v[i] > 1<<62 {
 			return filePosition{}, fmt.Errorf("mark %x: cut short or damaged", []byte(encoded))
 		}
@@ -183,27 +185,27 @@ func resumePosition(rule text.FramingRule, position stream.Position, settings ..
 	return p, nil
 }
 
-// checksumWindowBytes is the size of the aligned windows of a file that a windowChecksum covers.
-const checksumWindowBytes = 4 << 10
+// checksumPageBytes is the size of the aligned pages of a file that a trailingChecksum covers.
+const checksumPageBytes = 4 << 10
 
-// windowChecksum is the CRC-32C of the last 4 to 8 KiB of text before a position, or of all text if there is less.
+// trailingChecksum is the CRC-32C of the last 4 to 8 KiB of text before a position, or of all text if there is less.
 // However large a record is, at most its last 8 KiB have to be checksummed.
-type windowChecksum struct {
-	previous uint32 // the last complete window
-	current  uint32 // the bytes since that window
+type trailingChecksum struct {
+	previous uint32 // the last complete page
+	current  uint32 // the bytes since that page
 }
 
 // update extends the checksum by p, which starts at offset in the file.
-func (c *windowChecksum) update(p []byte, offset int64) {
-	if from := checksumStart(offset+int64(len(p)), offset); from > offset { // Earlier windows drop out.
-		*c = windowChecksum{}
+func (c *trailingChecksum) update(p []byte, offset int64) {
+	if from := checksumStart(offset+int64(len(p)), offset); from > offset { // Earlier pages drop out.
+		*c = trailingChecksum{}
 		p = p[from-offset:]
 		offset = from
 	}
 	for len(p) > 0 {
-		n := min(len(p), checksumWindowBytes-int(offset%checksumWindowBytes))
+		n := min(len(p), checksumPageBytes-int(offset%checksumPageBytes))
 		c.current = crc32.Update(c.current, castagnoliTable(), p[:n])
-		if offset += int64(n); offset%checksumWindowBytes == 0 {
+		if offset += int64(n); offset%checksumPageBytes == 0 {
 			c.previous, c.current = c.current, 0
 		}
 		p = p[n:]
@@ -220,10 +222,10 @@ type headChecksum struct {
 	crc uint32 // CRC-32C
 }
 
-// checksumStart returns the offset of the first byte that the windowChecksum at offset covers, in a file that is read
+// checksumStart returns the offset of the first byte that the trailingChecksum at offset covers, in a file that is read
 // from textStart on.
 func checksumStart(offset, textStart int64) int64 {
-	return max(textStart, offset-offset%checksumWindowBytes-checksumWindowBytes)
+	return max(textStart, offset-offset%checksumPageBytes-checksumPageBytes)
 }
 
 // castagnoliTable returns the table for CRC-32C, which processors compute in hardware.

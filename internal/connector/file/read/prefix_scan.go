@@ -15,15 +15,17 @@ import (
 
 // checksummedOffset is an offset in the text of a file, together with checksums of the text before it.
 type checksummedOffset struct {
-	offset    int64
-	windowSum windowChecksum // the last few KiB, as in a filePosition
-	fullCRC   uint32         // CRC-32C of all text before offset
+	offset      int64
+	trailingSum trailingChecksum // checksum of the last few KiB before offset
+	fullCRC     uint32           // CRC-32C of all text before offset
 
-	eventOverlap text.ConsumedAhead // see filePosition.eventOverlap
+	// eventOverlap counts the bytes after offset that already belong to emitted events. It is zero unless a log
+	// interleaves multi-line events of stdout and stderr.
+	eventOverlap text.ConsumedAhead
 }
 
 func (o *checksummedOffset) advance(b []byte) {
-	o.windowSum.update(b, o.offset)
+	o.trailingSum.update(b, o.offset)
 	o.fullCRC = crc32.Update(o.fullCRC, castagnoliTable(), b)
 	o.offset += int64(len(b))
 }
@@ -62,15 +64,17 @@ func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string
 	if v != nil {
 		content = f // A range of an object is presented as a file of its own, so start is 0.
 	}
+	// If each file is one record (cfg.Files), its text is the stored bytes.
 	if decoder := newDecoder(f, cfg); decoder != nil && !cfg.Files {
 		defer func() { decoder.Free() }()
 		content = decoder
 		p.splitsJSON = splitsJSONImplicitly(cfg, decoder)
 	}
-	form, hasRows := csv.PlainTextFormat(), false
+	rowFormat, hasRows := csv.PlainTextFormat(), false
+	// In CSV, and in an encoding such as UTF-16, a newline byte does not necessarily end a row.
 	if cfg.CSV || text.DecodesLines(cfg) {
-		if detected := detectCSVForm(cfg, v, path); detected != nil { // Otherwise the row reader reports the error.
-			form, hasRows = detected, true
+		if detected := detectRowFormat(cfg, v, path); detected != nil { // Otherwise the row reader reports the error.
+			rowFormat, hasRows = detected, true
 		}
 	}
 	buf := make([]byte, min(text.MinReadBytes, max(limit-start, 0)))
@@ -84,7 +88,7 @@ func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string
 		completeBytes := bytes.LastIndexByte(buf[:n], '\n') + 1
 		if hasRows {
 			partialRow = append(partialRow, buf[:n]...)
-			size := form.CompleteRowsLen(partialRow, text.MaxRecordBytes(cfg))
+			size := rowFormat.CompleteRowsLen(partialRow, text.MaxRecordBytes(cfg))
 			p.lastLineEnd.advance(partialRow[:size])
 			partialRow, completeBytes = append(partialRow[:0], partialRow[size:]...), 0
 		}
@@ -94,12 +98,13 @@ func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string
 		}
 		p.end.advance(buf[completeBytes:n])
 	}
-	if form.EndsInCR(partialRow) {
+	if rowFormat.EndsInCR(partialRow) {
 		p.lastLineEnd = p.end // The CR ends the line, even if no LF follows.
 	}
 	if err == nil {
-		p.lookahead, p.lineEndBytes, err = form.ReadLineEnd(content)
+		p.lookahead, p.lineEndBytes, err = rowFormat.ReadLineEnd(content)
 	}
+	// Exit code 65 (EX_DATAERR) marks malformed input.
 	p.damaged = cfg.Watch && stream.ExitCode(err) == 65
 	if p.damaged && p.end.offset < limit {
 		p.end = p.lastLineEnd // Readers never emit a line that the damage truncates.
@@ -130,8 +135,8 @@ func (p prefixScan) resumeOffset() checksummedOffset {
 	return offset
 }
 
-// detectCSVForm returns how rows end in a CSV or UTF-16 file, or nil if the file cannot be read.
-func detectCSVForm(cfg text.Config, v *objectView, path string) *csv.FileFormat {
+// detectRowFormat returns how rows end in a CSV or UTF-16 file, or nil if the file cannot be read.
+func detectRowFormat(cfg text.Config, v *objectView, path string) *csv.FileFormat {
 	in, err := openAnyEncoding(v, path)
 	if err != nil {
 		return nil

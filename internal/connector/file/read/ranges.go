@@ -34,7 +34,7 @@ type rangesTap struct {
 	rangeBytes int64 // minimum size of a range
 	inputStats
 
-	ratios compressionRatios // by partition; used only for Parquet
+	ratios compressionRatios // decoded bytes per stored byte, by partition; used only to estimate the lag of Parquet
 }
 
 // byteRange selects the lines of a file that start at an offset in [start, end). An end of -1 means the end of the
@@ -97,8 +97,8 @@ func (t *rangesTap) Partitions(context.Context) ([]string, error) {
 	return names, nil
 }
 
-// Keep implements stream.PartitionKeeper. The ranges that the cluster already knows for this file stay valid, whatever
-// the file's size is now.
+// Keep returns those of the known partitions that are ranges of this file. They stay valid whatever the file's size is
+// now. Keep implements stream.PartitionKeeper.
 func (t *rangesTap) Keep(known []string) []string {
 	return slices.DeleteFunc(slices.Clone(known), func(name string) bool {
 		_, ours := t.parsePartition(name)
@@ -141,17 +141,18 @@ type rangeSource struct {
 	posCRC     uint32 // CRC-32C of the text from lineStart to pos, if hasHistory
 }
 
-// seekToStart moves to the first line of the range if fresh is set. Otherwise it moves to pos, and verifies the text
+// seekToStart moves to the first line of the range in a new generation. Otherwise it moves to pos, and verifies the text
 // there.
-func (s *rangeSource) seekToStart(fresh bool) (err error) {
+func (s *rangeSource) seekToStart(isNewGeneration bool) (err error) {
 	if s.file.decoder != nil && s.file.parquetReader() == nil {
 		return fmt.Errorf("%s has become a file that cannot be split, such as a compressed one, since its tap started: start the node again", s.file.Name())
 	}
 	start := s.lineStart
-	if fresh {
+	if isNewGeneration {
 		s.pos.offset = start
+		// The first position carries a checksum of the start of the text, which reveals a replaced file later.
 		if _, err = s.file.Seek(start, io.SeekStart); err == nil {
-			s.pos.head = s.file.peekHead(start)
+			s.pos.head = s.file.peekHeadChecksum(start)
 		}
 	} else {
 		err = s.file.seekAndVerify(s.pos, start)
@@ -189,12 +190,12 @@ func (s *rangeSource) Read(_ context.Context, p []byte) (int, error) {
 	if s.done {
 		return 0, io.EOF
 	}
-	inside := s.end < 0 || s.readOffset < s.end-1
-	if inside && s.end >= 0 {
+	beforeLastByte := s.end < 0 || s.readOffset < s.end-1
+	if beforeLastByte && s.end >= 0 {
 		p = p[:min(int64(len(p)), s.end-1-s.readOffset)]
 	}
 	n, err := s.file.Read(p)
-	if n > 0 && !inside { // From the last byte of the range on, stop at the next newline.
+	if n > 0 && !beforeLastByte { // From the last byte of the range on, stop at the next newline.
 		if i := bytes.IndexByte(p[:n], '\n'); i >= 0 {
 			n, s.done = i+1, true
 		}
@@ -213,6 +214,7 @@ func (s *rangeSource) Consume(p []byte) stream.Position {
 	s.pos.rowGroup = s.file.rowGroupFor(s.pos.offset)
 	if s.hasHistory {
 		s.posCRC = crc32.Update(s.posCRC, castagnoliTable(), p)
+		// A range needs no inode, and uses that field for the checksum of all its text so far.
 		s.pos.inode = passProgress{fullCRC: s.posCRC}.pack()
 	}
 	s.encodedPos = s.pos.appendTo(s.encodedPos[:0])

@@ -14,7 +14,8 @@ import (
 // a later generation skip what has been read. That history has a single entry, whose checksum covers the text from the
 // first line of the range on.
 
-// Input implements stream.RereadTap. Only the first range reports the file, so that it is counted once.
+// Input returns the file statistics of a partition. Only the first range reports the file, so that it is counted once.
+// Input implements stream.RereadTap.
 func (t *rangesTap) Input(partition string) stream.Input {
 	if r, ours := t.parsePartition(partition); !ours || r.start > 0 {
 		return stream.Input{}
@@ -22,14 +23,14 @@ func (t *rangesTap) Input(partition string) stream.Input {
 	return t.updateCounts(partition, func(in *stream.Input) { in.Files = 1 })
 }
 
-// Unread implements stream.RereadTap.
+// Unread reports whether the file is new or has changed since it was read. It implements stream.RereadTap.
 func (t *rangesTap) Unread(_ context.Context, _ string, encoded []byte) (bool, error) {
 	history, err := decodeHistory(encoded)
 	f, _, statErr := statFile(t.path)
 	return statErr == nil && !history.covers(f.fileFingerprint), err
 }
 
-// Ledger implements stream.RereadTap. It returns the read history of a range that was read up to position.
+// Ledger returns the read history of a range that was read up to position. It implements stream.RereadTap.
 func (t *rangesTap) Ledger(ctx context.Context, partition string, encoded []byte, position stream.Position) ([]byte, error) {
 	from, err := decodePosition(position)
 	if err != nil {
@@ -43,14 +44,16 @@ func (t *rangesTap) Ledger(ctx context.Context, partition string, encoded []byte
 	}
 	defer src.Close()
 	e, err := entryUpTo(ctx, src.cfg, f, src.lineStart, from)
+	// A position with a negative filesLeft was made without a read history. Setting statHash marks the entry as read to
+	// its end.
 	if src.end >= 0 && e.size >= src.end && e.crc != 0 && from.progress().filesLeft < 0 {
 		e.statHash = f.statHash // The range is complete, since any further text belongs to the next one.
 	}
 	return updateRangeHistory(encoded, e), err
 }
 
-// updateRangeHistory returns the encoded history with e as its only entry. It records the previous entry as departed,
-// since that file may have been rotated.
+// updateRangeHistory returns the encoded history with e as its only entry. It adds the previous entry to the list of
+// departed files, since that file may have been rotated and may reappear under another name.
 func updateRangeHistory(encoded []byte, e historyEntry) []byte {
 	history, _ := decodeHistory(encoded) // Opening the range reports any error.
 	if prev, known := history.files[e.pathHash]; known && prev.crc != e.crc {
@@ -85,7 +88,7 @@ func (t *rangesTap) openSource(partition string) (src *rangeSource, f listedFile
 	return src, f, nil
 }
 
-// Beyond implements stream.RereadTap.
+// Beyond returns a tap that skips what the read history covers. It implements stream.RereadTap.
 func (t *rangesTap) Beyond(history []byte) stream.Tap { return incrementalRangesTap{t, history} }
 
 // incrementalRangesTap is a rangesTap that skips what its read history covers.
@@ -103,7 +106,8 @@ func (t incrementalRangesTap) Open(ctx context.Context, partition string, positi
 	return r, nil
 }
 
-// Again implements stream.Comparer. The second reader, which only verifies the first record, does not count the file.
+// Again reopens the range at its start, and checks that the position first still fits the file. The second reader, which
+// only makes that check, does not count the file. Again implements stream.Comparer.
 func (t incrementalRangesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	r, err := t.Open(ctx, partition, nil) // Open before checking, to catch a replacement between the two.
 	if err != nil {
@@ -141,16 +145,18 @@ func (t incrementalRangesTap) openReader(ctx context.Context, partition string, 
 		_ = src.Close()
 		return nil, err
 	}
+	// Store the file's ctime in the positions, so that a later reader can tell whether it has changed.
 	src.pos.ageCutoff = f.ctime
 	return &rangeReader{text.NewReader(t.cfg, src, rule, from.partitionOffset), src, f, t.history, addToCounts}, nil
 }
 
-// skipOrVerify prepares src for reading. In a fresh generation, it skips the text that history covers. When resuming,
-// it verifies all text before the position if the file has changed. It returns a function that counts the file as new,
+// skipOrVerify prepares src for reading. In a new generation, it skips the text that history covers. When resuming, it
+// verifies all text before the position if the file has changed. It returns a function that counts the file as new,
 // resumed or replaced.
-func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource, f listedFile, history readHistory, fresh bool) (func(*stream.Input), error) {
+func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource, f listedFile,
+	history readHistory, isNewGeneration bool) (func(*stream.Input), error) {
 	resumed := func(in *stream.Input) { in.Resumed++ }
-	if progress := src.pos.progress(); !fresh {
+	if progress := src.pos.progress(); !isNewGeneration {
 		src.posCRC = progress.fullCRC
 		if progress.filesLeft >= 0 && f.ctime <= src.pos.ageCutoff {
 			return resumed, nil
@@ -174,9 +180,10 @@ func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource
 	warnIfContinued(src.cfg, nil, t.path, e.size, prefix.resumeOffset().offset)
 	if resume := prefix.resumeOffset(); resume.offset > src.lineStart {
 		src.pos.offset = resume.offset
-		src.pos.windowSum = resume.windowSum
+		src.pos.trailingSum = resume.trailingSum
 		src.posCRC = resume.fullCRC
 	}
+	// Nothing follows the text that was read, so there is nothing to count.
 	if len(prefix.lookahead) == 0 {
 		return func(*stream.Input) {}, nil
 	}
@@ -200,7 +207,7 @@ func (r rangeReader) CountedFiles(stream.Position) (in stream.Input) {
 	return in
 }
 
-// Ledger implements stream.LedgerReader.
+// Ledger returns the read history, which changes only once the range is done. It implements stream.LedgerReader.
 func (r rangeReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
 	if !done {
 		return r.initialHistory, nil

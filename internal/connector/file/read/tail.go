@@ -45,13 +45,13 @@ type fileTail struct {
 	pending []pendingText
 	// partialLineBytes counts the bytes read since the last newline.
 	partialLineBytes int
-	// owesFileEnd is set, for CSV and UTF-16, if text was read since the splitter was last told that a file has ended.
-	owesFileEnd bool
-	// fileChanged is set if the offset store still names a different file for this path.
-	fileChanged bool
+	// needsFileEndSignal is set, for CSV and UTF-16, if text was read since the splitter was last told that a file has ended.
+	needsFileEndSignal bool
+	// storedOffsetStale is set if the offset store still names a different file for this path.
+	storedOffsetStale bool
 	// quota is the number of bytes left in the current time slice.
 	quota int
-	// awake is set while the tail is in tailReader.ready or tailReader.waiting.
+	// awake is set while the tail is queued for a time slice. Otherwise the tail sleeps until its file changes.
 	awake bool
 
 	// The remaining fields are used only within a glob.
@@ -73,18 +73,22 @@ type pendingText struct {
 // newFileTail returns a tail that resumes at from, or starts at the beginning if from is zero.
 func newFileTail(r *tailReader, path string, from fileOffset) *fileTail {
 	cfg := r.tap.cfg
-	t := &fileTail{reader: r, follower: follower{path: path, cfg: cfg, log: r.log, startPos: &r.tap.startPos, idleReasons: &r.tap.idleReasons, pos: from.filePosition}}
+	t := &fileTail{reader: r, follower: follower{path: path, cfg: cfg, log: r.log, startPos: &r.tap.startPos,
+		idleReasons: &r.tap.idleReasons, pos: from.filePosition}}
 	t.untilEnd = r.tap.untilEnd
-	if r.tap.matcher != nil {
+	if r.tap.globLister != nil {
 		t.inGlob = true
 		t.dirCache = &r.dirCache
-		t.wasRead = func(f *logrotate.File) bool { return r.set.wasRead(path, f) }
-		t.pos.partitionOffset = max(t.pos.partitionOffset, text.MinReadBytes) // Skip the ramp-up: tiny first blocks for each file would only cost time.
-		cfg.Spread = nil
+		t.wasReadByGlob = func(f *logrotate.File) bool { return r.tailSet.wasRead(path, f) }
+		// Blocks grow with the partition offset. Start with a large offset, since tiny first blocks for each file would only
+		// cost time.
+		t.pos.partitionOffset = max(t.pos.partitionOffset, text.MinReadBytes)
+		cfg.Spread = nil // Do not shrink blocks to spread them over the cluster's workers.
 	}
 	t.prefixChecksum = from.prefixChecksum
-	t.fileChanged = from.offset == 0 && hasInode(path, from.inode) // The file may have been filled, copied and truncated since, so look for a copy first.
-	if from.inode != 0 && !t.fileChanged {
+	// Nothing was read of this file, but it may have been filled, copied and truncated since, so look for a copy first.
+	t.storedOffsetStale = from.offset == 0 && hasInode(path, from.inode)
+	if from.inode != 0 && !t.storedOffsetStale {
 		t.needsSearch = true
 		t.pending = []pendingText{{fileOffset: from}}
 	}
@@ -99,8 +103,8 @@ func (t *fileTail) newestPending() *pendingText { return &t.pending[len(t.pendin
 func (t *fileTail) Read(ctx context.Context, p []byte) (int, error) {
 	for {
 		switch betweenFiles := t.file == nil && !t.needsSearch; {
-		case t.owesFileEnd && (betweenFiles || t.done):
-			t.owesFileEnd = false
+		case t.needsFileEndSignal && (betweenFiles || t.done):
+			t.needsFileEndSignal = false
 			t.partialLineBytes = 0
 			return 0, text.ErrNextFile
 		case t.partialLineBytes > 0 && (betweenFiles || t.done):
@@ -123,7 +127,7 @@ func (t *fileTail) Read(ctx context.Context, p []byte) (int, error) {
 			continue
 		case isPermanent(err), errors.Is(err, errRetrySoon):
 			return 0, err
-		case t.next != nil && err == nil:
+		case t.successor != nil && err == nil:
 			return 0, errRetrySoon
 		case t.inGlob && (err == nil || errors.Is(err, fs.ErrNotExist)):
 			if t.expireMissingFile() {
@@ -142,7 +146,7 @@ func (t *fileTail) Read(ctx context.Context, p []byte) (int, error) {
 // readOrSwitchFile reads from the current file. If it moves to another file instead, it returns text.ErrNextFile or
 // text.ErrRewind.
 func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) {
-	if t.mayBeTruncatedUnread() {
+	if t.mayBeTruncatedBeforeFirstRead() {
 		_ = t.Close() // Look for a rotated copy first.
 	}
 	if t.file == nil && !t.needsSearch {
@@ -158,7 +162,7 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 		badinput.Report(ctx, err)
 		err = t.endFile()
 	case errors.Is(err, text.ErrRewind):
-		err = t.adoptFoundFile(willRewind)
+		err = t.acceptFoundFile(willRewind)
 	case t.inGlob && t.needsSearch && errors.Is(err, fs.ErrNotExist):
 		t.needsSearch = false
 		err = text.ErrNextFile
@@ -166,10 +170,12 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 			t.log.Warn("a followed file is gone, and no copy is beside it: any unread lines are lost", "file", t.path, "read", t.pos.offset)
 		}
 	}
-	if t.inGlob && errors.Is(err, text.ErrNextFile) && t.prevFile == nil { // The file is lost, but a shorter copy may exist.
+	// The file is lost, but a shorter copy may exist. Retiring the offset leaves it with the tail set, where the tail that
+	// opens such a copy finds it.
+	if t.inGlob && errors.Is(err, text.ErrNextFile) && t.prevFile == nil {
 		lostOffset := t.newestPending().fileOffset
 		lostOffset.filePosition = t.pos
-		t.reader.set.retire(lostOffset)
+		t.reader.tailSet.retire(lostOffset)
 	}
 	return n, err
 }
@@ -177,9 +183,11 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 // openNextFile opens the log's next file and, within a glob, acquires it from the tail set. On success it returns
 // text.ErrRewind.
 func (t *fileTail) openNextFile() error {
-	set := t.reader.set
+	set := t.reader.tailSet
+	// ageCutoff tells the rotated files to skip from those to read. A new tail skips all that were written before the
+	// period for which the set knows what it has read.
 	if set != nil && t.pos.ageCutoff == 0 {
-		t.pos.ageCutoff = set.horizon
+		t.pos.ageCutoff = set.trackedSince
 	}
 	prevPos, prevPrefix, prevResumeOffset := t.pos, t.prefix, t.resumeOffset
 	if err := t.startNextFile(); err != nil {
@@ -199,20 +207,21 @@ func (t *fileTail) openNextFile() error {
 	}
 	t.pending = append(t.pending, pendingText{fileOffset: from})
 	t.infoAtSleep = nil
-	t.fileChanged = true
+	t.storedOffsetStale = true
 	return text.ErrRewind
 }
 
-// adoptFoundFile is called when the follower's search has found a file with the text before its position, which may be
+// acceptFoundFile is called when the follower's search has found a file with the text before its position, which may be
 // a copy. It updates the file's identity, or abandons the file if the match is likely to be a coincidence.
-func (t *fileTail) adoptFoundFile(rewound bool) error {
+func (t *fileTail) acceptFoundFile(rewound bool) error {
 	pending, id := t.newestPending(), fileIDOf(t.file)
-	set := t.reader.set
-	unproven := t.pos.offset == 0 || set != nil && t.file.decoder == nil // No text, or possibly too little, shows that it is a copy.
-	inodeReused := id.inode == pending.inode && id.birthTime > 0 && pending.birthTime > 0 && t.file.Name() != t.path && unproven
+	set := t.reader.tailSet
+	// The match may be a coincidence if no text was compared or, for an uncompressed file in a glob, possibly too little.
+	weakEvidence := t.pos.offset == 0 || set != nil && t.file.decoder == nil
+	inodeReused := id.inode == pending.inode && id.birthTime > 0 && pending.birthTime > 0 && t.file.Name() != t.path && weakEvidence
 	// If the tail's own path is a rotated name, a longer file there that starts alike is the next rotation of the log.
 	// The tail of that log may own it, or reach it later.
-	rotated := set != nil && t.file.Name() == t.path && t.file.size > t.pos.offset && len(set.originalTails(t.path)) > 0
+	rotated := set != nil && t.file.Name() == t.path && t.file.size > t.pos.offset && len(set.tailsOfOriginalLogs(t.path)) > 0
 	if id != pending.id() && (inodeReused || rotated || set != nil && set.owners[id] != nil) {
 		t.pos.inode = pending.inode
 		return t.abandonFile()
@@ -220,10 +229,11 @@ func (t *fileTail) adoptFoundFile(rewound bool) error {
 	if set != nil && id != pending.id() {
 		delete(set.owners, pending.id())
 		if t.file.Name() == t.path { // The replaced file may survive as a backup that the glob matches too.
-			set.retire(fileOffset{filePosition: filePosition{offset: t.pos.offset, windowSum: t.pos.windowSum, inode: pending.inode}, birthTime: pending.birthTime})
+			set.retire(fileOffset{filePosition: filePosition{offset: t.pos.offset, trailingSum: t.pos.trailingSum, inode: pending.inode},
+				birthTime: pending.birthTime})
 		}
 		set.owners[id] = t
-		t.fileChanged = true
+		t.storedOffsetStale = true
 	}
 	if rewound {
 		pending.filePosition = t.pos
@@ -236,7 +246,8 @@ func (t *fileTail) adoptFoundFile(rewound bool) error {
 // recordRead adds p, which was just read, to the pending text and charges it to the quota.
 func (t *fileTail) recordRead(p []byte) {
 	pending := t.newestPending()
-	if pending.length == 0 { // The follower may have skipped a hole.
+	// The follower may have skipped NULs at the start of a sparse file.
+	if pending.length == 0 {
 		pending.filePosition = t.pos
 	}
 	if t.pos.offset == 0 {
@@ -245,15 +256,15 @@ func (t *fileTail) recordRead(p []byte) {
 	pending.length += len(p)
 	t.pos.advance(p)
 	t.quota -= len(p)
-	wide := text.IsUTF16(t.cfg)
-	t.owesFileEnd = t.cfg.CSV || wide
+	isUTF16 := text.IsUTF16(t.cfg)
+	t.needsFileEndSignal = t.cfg.CSV || isUTF16
 	t.missingSince = time.Time{}
 	if i := bytes.LastIndexByte(p, '\n'); i >= 0 {
 		t.partialLineBytes = len(p) - i - 1
 	} else {
 		t.partialLineBytes += len(p)
 	}
-	if wide && t.partialLineBytes == 1 && p[len(p)-1] == 0 { // This is the second byte of a UTF-16 newline.
+	if isUTF16 && t.partialLineBytes == 1 && p[len(p)-1] == 0 { // This is the second byte of a UTF-16 newline.
 		t.partialLineBytes = 0
 	}
 }
@@ -317,7 +328,7 @@ func (t *fileTail) storeOffset(madeRecord bool) {
 	for len(t.pending) > 1 && t.pending[0].length == 0 {
 		t.dropOldestPending()
 	}
-	if len(t.pending) == 0 || !madeRecord && !(t.fileChanged && (t.inGlob || t.untilEnd)) {
+	if len(t.pending) == 0 || !madeRecord && !(t.storedOffsetStale && (t.inGlob || t.untilEnd)) {
 		return
 	}
 	offset, key := t.pending[0].fileOffset, keySingleFile
@@ -329,22 +340,22 @@ func (t *fileTail) storeOffset(madeRecord bool) {
 	}
 	t.encodedPos = offset.appendTo(t.encodedPos[:0])
 	t.reader.changes.add(key, t.encodedPos)
-	t.fileChanged = false
+	t.storedOffsetStale = false
 }
 
-// dropOldestPending removes the oldest entry of pending. It records that file as departed and, within a glob, retires
-// it.
+// dropOldestPending removes the oldest entry of pending. It adds that file to the read history's list of departed files,
+// those that have left their path. Within a glob, it also leaves the file's offset with the tail set.
 func (t *fileTail) dropOldestPending() {
 	old := t.pending[0].fileOffset
 	t.pending = t.pending[1:]
-	t.fileChanged = true
+	t.storedOffsetStale = true
 	if old.offset > 0 {
 		t.reader.departed = t.reader.departed.withFiles(maxDeparted, old.asDeparted(hashPath(t.path)))
 		t.reader.changes.add(keyDeparted, departedList{old.asDeparted(hashPath(t.path))}.appendTo(nil))
 	}
 	if t.inGlob && !slices.ContainsFunc(t.pending, func(p pendingText) bool { return p.id() == old.id() }) {
-		delete(t.reader.set.owners, old.id())
-		t.reader.set.retire(old)
+		delete(t.reader.tailSet.owners, old.id())
+		t.reader.tailSet.retire(old)
 	}
 }
 
@@ -359,7 +370,7 @@ func (t *fileTail) Location() (path string, offset int64) {
 	return t.path, offset
 }
 
-// FileOfNext implements text.NumberedSource.
+// FileOfNext returns the file that the next record comes from. It implements text.NumberedSource.
 func (t *fileTail) FileOfNext(int) (string, bool) { return t.path, true }
 
 // LineAt implements text.NumberedSource. It reports no line number, since counting the old lines of every log would

@@ -8,8 +8,9 @@ import (
 	"math"
 )
 
-// The methods in this file implement text.FileSource, which the CSV reader needs in order to follow a log. Each CSV file has
-// its own header, so a fileTail does not join successive files into one text as it does for plain lines.
+// The methods in this file implement text.FileSource, which the CSV reader needs in order to follow a log. A fileTail
+// reads one followed path without blocking. Each CSV file has its own header, so the tail does not join successive files
+// into one text as it does for plain lines.
 
 // Exhausted returns false, since Read reports the end of the input.
 func (t *fileTail) Exhausted() bool { return false }

@@ -44,10 +44,10 @@ func (j *recordJournal) segmentPath(recordsBefore uint64) string {
 	return filepath.Join(j.dir, fmt.Sprintf("%016x-%016x.unacked", j.generationID, recordsBefore))
 }
 
-// appendBatch writes and syncs a batch of encoded records. It calls acked only if it starts a new segment.
-func (j *recordJournal) appendBatch(recordsBefore uint64, records []byte, acked func() offsetStore) error {
+// appendBatch writes and syncs a batch of encoded records. It calls ackedOffsets only if it starts a new segment.
+func (j *recordJournal) appendBatch(recordsBefore uint64, records []byte, ackedOffsets func() offsetStore) error {
 	if j.file == nil || j.size >= journalSegmentBytes {
-		if err := j.startSegment(recordsBefore, acked()); err != nil {
+		if err := j.startSegment(recordsBefore, ackedOffsets()); err != nil {
 			return err
 		}
 	}
@@ -56,7 +56,7 @@ func (j *recordJournal) appendBatch(recordsBefore uint64, records []byte, acked 
 }
 
 // startSegment starts a new segment, and then removes those that are fully acked or belong to another generation.
-func (j *recordJournal) startSegment(recordsBefore uint64, acked offsetStore) (err error) {
+func (j *recordJournal) startSegment(recordsBefore uint64, ackedOffsets offsetStore) (err error) {
 	j.close()
 	if err := os.MkdirAll(j.dir, 0o700); err != nil {
 		return err
@@ -65,13 +65,14 @@ func (j *recordJournal) startSegment(recordsBefore uint64, acked offsetStore) (e
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(j.writeFrame(0, acked.encode()), atomicfile.SyncDir(j.dir)); err != nil {
+	if err := errors.Join(j.writeFrame(0, ackedOffsets.encode()), atomicfile.SyncDir(j.dir)); err != nil {
 		j.close()
 		return errors.Join(err, os.Remove(j.segmentPath(recordsBefore)))
 	}
 	j.size = 0
 	j.segments = append(j.segments, recordsBefore)
-	for len(j.segments) > 1 && j.segments[1] <= acked.count {
+	// count is the number of acked records.
+	for len(j.segments) > 1 && j.segments[1] <= ackedOffsets.count {
 		j.segments = j.segments[1:]
 	}
 	for _, path := range glob.FindIn(j.dir, "*.unacked") {
@@ -83,10 +84,10 @@ func (j *recordJournal) startSegment(recordsBefore uint64, acked offsetStore) (e
 }
 
 // writeFrame appends and syncs one frame. A failure closes the segment.
-func (j *recordJournal) writeFrame(count uint64, payload []byte) error {
+func (j *recordJournal) writeFrame(recordsBefore uint64, payload []byte) error {
 	var header [frameHeaderBytes]byte
 	binary.LittleEndian.PutUint32(header[4:], uint32(len(payload)))
-	binary.LittleEndian.PutUint64(header[8:], count)
+	binary.LittleEndian.PutUint64(header[8:], recordsBefore)
 	binary.LittleEndian.PutUint32(header[:], crc32.Update(crc32.Checksum(header[4:], castagnoliTable()), castagnoliTable(), payload))
 	_, err := j.file.Write(header[:])
 	if err == nil {
@@ -125,7 +126,7 @@ func (j *recordJournal) recover(offsets offsetStore) (_ offsetStore, records []j
 	}
 	for _, batch := range batches {
 		for i, r := range decodeJournalRecords(nil, batch.payload) {
-			if batch.count+uint64(i) == offsets.count+uint64(len(records)) {
+			if batch.recordsBefore+uint64(i) == offsets.count+uint64(len(records)) {
 				records = append(records, r)
 			}
 		}
@@ -134,8 +135,8 @@ func (j *recordJournal) recover(offsets offsetStore) (_ offsetStore, records []j
 }
 
 type journalFrame struct {
-	count   uint64 // number of the generation's records before this frame
-	payload []byte
+	recordsBefore uint64 // number of the generation's records before this frame
+	payload       []byte
 }
 
 // decodeFrames returns the frames of a segment, up to the first damaged one.
@@ -158,7 +159,8 @@ type journalRecord struct {
 	header, changes keyValueList
 }
 
-// recordOutcomes are the errors that Next may return along with a position. The journal stores the index.
+// recordOutcomes are the errors that Next may return along with a position: none for a normal record, ErrGone for one
+// that is skipped but keeps its sequence number, and ErrGap for a number without a record. The journal stores the index.
 var recordOutcomes = []error{nil, stream.ErrGone, stream.ErrGap}
 
 func (r journalRecord) appendTo(b []byte) []byte {
@@ -174,6 +176,7 @@ func decodeJournalRecords(records []journalRecord, payload []byte) []journalReco
 	for dec := (varint.Reader{Rest: payload}); len(dec.Rest) > 0; {
 		outcome := dec.Uvarint()
 		r := journalRecord{body: dec.Bytes(), header: dec.Bytes(), changes: dec.Bytes()}
+		// Short means that the input ended too early.
 		if dec.Short || outcome >= uint64(len(recordOutcomes)) {
 			break
 		}

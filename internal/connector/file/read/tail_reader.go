@@ -52,7 +52,7 @@ type tailReader struct {
 	recordBuilder
 	tap      journaledFollowTap
 	log      *slog.Logger
-	set      *tailSet       // nil if the tap follows a single path
+	tailSet  *tailSet       // nil if the tap follows a single path
 	journal  *recordJournal // nil if the node has no data directory
 	warnOnce sync.Once      // limits the warning about journal errors
 
@@ -61,7 +61,9 @@ type tailReader struct {
 	lastTickAt time.Time
 	buffers    text.SharedBuffers
 	dirCache   logrotate.DirCache
-	departed   departedList    // unlike the list in acked, includes files with unacked records
+	// departed lists the files that have been rotated away from their paths. Unlike the list in ackedStore, it includes
+	// files with unacked records.
+	departed   departedList
 	changes    keyValueList    // offset changes to attach to the next record
 	scratch    keyValueList    // reused buffer for a record's header
 	batch      []byte          // encoded journalRecords
@@ -69,9 +71,9 @@ type tailReader struct {
 	nextRecord int             // index in records of the next one to return
 
 	mu         sync.Mutex       // protects the fields below
-	acked      offsetStore      // the offsets after the last contiguously acked record
+	ackedStore offsetStore      // the offsets after the last contiguously acked record
 	unacked    []inflightRecord // the records returned since then, in order
-	unsaved    bool             // acked has changes that the cluster has not stored
+	unsaved    bool             // ackedStore has changes that the cluster has not stored
 	nextSaveAt time.Time        // earliest time to send those changes
 	caughtUpAt time.Time        // when the tails last had nothing to read
 }
@@ -85,23 +87,25 @@ type inflightRecord struct {
 // newTailReader starts a new generation at the offsets in the tap's read history.
 func newTailReader(t journaledFollowTap) *tailReader {
 	offsets := t.loadOffsets(t.history)
+	// Setting the lowest bit keeps the ID from being 0, which means unknown.
 	offsets.recordSerial = recordSerial{generationID: rand.Uint64() | 1}
 	r := &tailReader{tap: t, log: text.Logger(t.cfg), journal: t.journalFor(offsets.generationID), departed: offsets.departed()}
 	if offsets.truncated {
 		r.log.Warn("the list of followed files is too long for the cluster, and this node has no copy: some are read again", "glob", t.path)
 	}
-	if t.matcher != nil {
+	if t.globLister != nil {
 		offsets.format = formatGlob
-		r.set = newTailSet(r, offsets)
+		r.tailSet = newTailSet(r, offsets)
 	} else {
 		offsets.format = cmp.Or(offsets.format, formatFileAcked)
 		from, _ := decodeFileOffset(offsets.entries[keySingleFile]) // Without an offset, everything is read.
 		tail := newFileTail(r, t.path, from)
+		// If nothing of the stored file is acked, the offset only serves to find that file, which is then read from its start.
 		tail.rewindWhenFound = tail.needsSearch && offsets.format == formatFileUnacked
 		r.wake(tail)
 	}
 	r.recordBuilder = newRecordBuilder(offsets, offsets.recordSerial)
-	r.acked = offsets
+	r.ackedStore = offsets
 	t.incompleteBytes.Store(0)
 	t.activeReader.Store(r)
 	return r
@@ -130,9 +134,9 @@ func (r *tailReader) fillBatch(ctx context.Context) (err error) {
 		r.ready = append(r.ready, r.waiting...)
 		r.waiting = nil
 		r.dirCache = logrotate.DirCache{} // Drop cached listings, since a file server's clock may be wrong.
-		if r.set != nil {
-			err = r.set.tick()
-			r.set.publishFileList()
+		if r.tailSet != nil {
+			err = r.tailSet.tick()
+			r.tailSet.publishFileList()
 		}
 	}
 	for startedAt := time.Now(); err == nil && len(r.ready) > 0; {
@@ -146,11 +150,12 @@ func (r *tailReader) fillBatch(ctx context.Context) (err error) {
 	if err != nil && len(r.batch) == 0 && r.tap.untilEnd { // The files are listed only once, so the error would not recur.
 		return err
 	}
-	if r.isFinished() && r.set != nil {
-		r.set.queueFinalChanges()
+	if r.isFinished() && r.tailSet != nil {
+		r.tailSet.queueFinalChanges()
 	}
-	if len(r.changes) > 0 && (r.set != nil || r.tap.untilEnd) || len(r.batch) == 0 && r.needsCheckpoint() {
-		r.addRecord(stream.Out{}, stream.ErrGap) // Only an ack advances the offsets and triggers a checkpoint, so send a gap.
+	if len(r.changes) > 0 && (r.tailSet != nil || r.tap.untilEnd) || len(r.batch) == 0 && r.needsCheckpoint() {
+		// Only an ack advances the offsets and triggers a checkpoint, so send a gap: a position without a record.
+		r.addRecord(stream.Out{}, stream.ErrGap)
 	}
 	switch {
 	case len(r.batch) > 0: // The next batch runs into any error again.
@@ -183,7 +188,7 @@ func (r *tailReader) quotaBytes() int {
 	return lineQuotaBytes
 }
 
-// wake queues t for a time slice, unless it is awake already.
+// wake queues t for a time slice, unless it is queued already. A tail that is not queued sleeps until its file changes.
 func (r *tailReader) wake(t *fileTail) {
 	if !t.awake {
 		t.awake = true
@@ -197,21 +202,21 @@ func (r *tailReader) runTimeSlice(ctx context.Context, t *fileTail) error {
 	err := r.collectRecords(ctx, t)
 	isWaiting := errors.Is(err, text.ErrWouldBlock) || errors.Is(err, errRetrySoon)
 	switch {
-	case ctx.Err() != nil, !isWaiting && r.set == nil:
+	case ctx.Err() != nil, !isWaiting && r.tailSet == nil:
 		r.ready = append(r.ready, t)
 		return cmp.Or(context.Cause(ctx), err)
 	case !isWaiting:
 		if !t.done {
 			badinput.Report(ctx, err)
-			r.set.rejectFile(t.path)
+			r.tailSet.rejectFile(t.path)
 			r.recordUnreadable(t.path, err)
 		}
-		r.set.removeTail(t)
+		r.tailSet.removeTail(t)
 	case t.quota == 0:
 		r.ready = append(r.ready, t)
 	case r.tap.untilEnd && errors.Is(err, text.ErrWouldBlock):
 		return r.finishTail(t)
-	case !r.tap.untilEnd && r.set != nil && r.set.trySleep(t):
+	case !r.tap.untilEnd && r.tailSet != nil && r.tailSet.trySleep(t):
 		t.awake = false
 	default:
 		r.waiting = append(r.waiting, t)
@@ -240,8 +245,9 @@ func (r *tailReader) addRecord(out stream.Out, outcome error) {
 	for name, value := range out.Header {
 		r.scratch.add(name, []byte(value))
 	}
-	if r.set != nil && r.set.fileList.header != nil {
-		r.scratch.add(brokermsg.HeaderFiles, r.set.fileList.header)
+	// Tell downstream time windows which version of the list of followed files this record belongs to.
+	if r.tailSet != nil && r.tailSet.fileList.header != nil {
+		r.scratch.add(brokermsg.HeaderFiles, r.tailSet.fileList.header)
 	}
 	r.batch = journalRecord{outcome, out.Body, r.scratch, r.changes}.appendTo(r.batch)
 	r.changes = r.changes[:0]
@@ -252,16 +258,16 @@ func (r *tailReader) addRecord(out stream.Out, outcome error) {
 func (r *tailReader) Done(position stream.Position, _ error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.unacked[decodeSerial(position).count-r.acked.count-1].acked = true
+	r.unacked[decodeSerial(position).count-r.ackedStore.count-1].acked = true
 	for len(r.unacked) > 0 && r.unacked[0].acked {
-		r.acked.apply(r.unacked[0].changes)
+		r.ackedStore.apply(r.unacked[0].changes)
 		switch changes := r.unacked[0].changes; {
 		// Save these without delay. Time windows downstream wait for the file list, and the position of a single file
 		// does not include departed files.
-		case changes.has(keyFileList), r.set == nil && changes.has(keyDeparted):
+		case changes.has(keyFileList), r.tailSet == nil && changes.has(keyDeparted):
 			r.unsaved = true
 			r.nextSaveAt = time.Time{}
-		case r.set != nil && len(changes) > 0:
+		case r.tailSet != nil && len(changes) > 0:
 			r.unsaved = true
 		}
 		r.unacked = r.unacked[1:]
@@ -271,7 +277,7 @@ func (r *tailReader) Done(position stream.Position, _ error) {
 func (r *tailReader) ackedOffsets() offsetStore {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.acked.clone()
+	return r.ackedStore.clone()
 }
 
 // needsCheckpoint reports whether the offsets are due to be saved, but no ack is outstanding that would trigger a
@@ -286,15 +292,15 @@ func (r *tailReader) isSaveDueLocked() bool {
 	return r.unsaved && !time.Now().Before(r.nextSaveAt)
 }
 
-// Interim returns the encoded offset store if it is due to be saved with a checkpoint, and nil otherwise. A position is
-// too small to hold all offsets. See connector.ReaderCapabilities.
+// Interim returns the encoded offset store if it is due to be saved with the next checkpoint, and nil otherwise. A
+// position is too small to hold all offsets. See connector.ReaderCapabilities.
 func (r *tailReader) Interim() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.isSaveDueLocked() {
 		return nil
 	}
-	history := r.acked.encode()
+	history := r.ackedStore.encode()
 	interval := time.Second * time.Duration(1+len(history)/maxHistoryBytesPerSecond)
 	if r.journal != nil && !r.tap.Shared() {
 		interval *= localHistoryIntervalFactor
@@ -304,7 +310,7 @@ func (r *tailReader) Interim() []byte {
 	return history
 }
 
-// Ledger implements stream.LedgerReader. It returns the acked offsets as the read history.
+// Ledger returns the acked offsets as the read history. It implements stream.LedgerReader.
 func (r *tailReader) Ledger(context.Context, stream.Position, bool) ([]byte, error) {
 	return r.ackedOffsets().encode(), nil
 }
@@ -314,8 +320,8 @@ func (r *tailReader) Close() error {
 	for _, t := range slices.Concat(r.ready, r.waiting) {
 		_ = t.Close() // The file was only read.
 	}
-	if r.set != nil {
-		r.set.close()
+	if r.tailSet != nil {
+		r.tailSet.close()
 	}
 	if r.journal != nil && r.journal.file != nil {
 		if acked := r.ackedOffsets(); acked.count == r.lastSerial.count {

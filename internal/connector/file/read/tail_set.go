@@ -53,18 +53,18 @@ type tailSet struct {
 	watchedScan     periodicScan // checks watched files for changes that the kernel does not report
 	unwatchedScan   periodicScan // polls the files that have no watch
 
-	needsListing    bool                    // a listing may find something new
-	listingComplete bool                    // the last listing showed no sign of an unmounted disk
-	loggedPaths     map[string]bool         // paths for which a "not followed" warning has been logged
-	rejected        map[string]rejectedFile // paths whose files cannot be read as lines
+	needsListing        bool                    // a listing may find something new
+	lastListingComplete bool                    // the last listing showed no sign of an unmounted disk
+	loggedPaths         map[string]bool         // paths for which a "not followed" warning has been logged
+	rejected            map[string]rejectedFile // paths whose files cannot be read as lines
 
 	// owners maps each file that is being read to the only tail that may read it.
 	owners map[fileID]*fileTail
 	// retired holds the offsets of recently finished files, in case they reappear under a rotated name.
 	retired map[fileID]fileOffset
-	// horizon is a time in Unix nanoseconds. Any file that was written after it and has been read is in owners or
-	// retired.
-	horizon int64
+	// trackedSince is a time in Unix nanoseconds. Any file that was written after it and has been read is in owners or
+	// retired. The set cannot tell whether an older rotated file was read, so new tails skip those.
+	trackedSince int64
 }
 
 // rejectedFile holds enough metadata to notice that a rejected file was replaced or truncated.
@@ -101,10 +101,10 @@ func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
 		owners: make(map[fileID]*fileTail), retired: make(map[fileID]fileOffset), changedDirs: make(map[int]bool),
 	}
 	set.fileList.version, _ = binary.Uvarint([]byte(offsets.entries[keyFileList]))
-	if horizon, n := binary.Uvarint([]byte(offsets.entries[keyHorizon])); n > 0 {
-		set.horizon = int64(horizon)
+	if trackedSince, n := binary.Uvarint([]byte(offsets.entries[keyTrackedSince])); n > 0 {
+		set.trackedSince = int64(trackedSince)
 	} else {
-		set.raiseHorizon(time.Now().UnixNano())
+		set.advanceTrackedSince(time.Now().UnixNano())
 	}
 	for _, key := range slices.Sorted(maps.Keys(offsets.entries)) {
 		switch from, err := decodeFileOffset(offsets.entries[key]); {
@@ -112,6 +112,7 @@ func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
 		case from.retiredAt != 0:
 			set.retired[from.id()] = from
 		default:
+			// needsSearch means that the tail resumes in a file that was read before.
 			if t := set.addTail(key, from); t.needsSearch {
 				set.owners[from.id()] = t
 			}
@@ -141,7 +142,8 @@ func (set *tailSet) tick() error {
 	if set.reader.tap.untilEnd && !set.allDirsScan.startedAt.IsZero() {
 		return nil
 	}
-	noEventsLost := set.watcher.Drain(func(watch int) {
+	// ReadEvents reports false if the kernel's event queue has overflowed.
+	noEventsLost := set.watcher.ReadEvents(func(watch int) {
 		if t := set.byWatch[watch]; t != nil {
 			set.reader.wake(t)
 		} else {
@@ -150,6 +152,7 @@ func (set *tailSet) tick() error {
 		}
 	})
 	set.needsListing = set.needsListing || !noEventsLost
+	// Watched files need only the rare fallback scan. Files without a watch are polled at the shorter interval.
 	if !noEventsLost || set.watchedScan.isDue(true) {
 		set.wakeChangedTails(&set.watchedScan, true)
 	}
@@ -183,8 +186,9 @@ func (set *tailSet) wakeChangedTails(scan *periodicScan, watched bool) {
 // scanAllDirs expands the patterns, creates tails for new paths, and reports the paths that cannot be followed.
 func (set *tailSet) scanAllDirs() error {
 	startedAt := time.Now()
+	// A tail that has not opened its first file yet may still need one of the retired offsets.
 	hasUnstartedTail := slices.ContainsFunc(set.reader.ready, func(t *fileTail) bool { return len(t.pending) == 0 })
-	if set.listingComplete && !hasUnstartedTail || len(set.retired) > maxFollowedFiles {
+	if set.lastListingComplete && !hasUnstartedTail || len(set.retired) > maxFollowedFiles {
 		set.expireRetired(set.allDirsScan.startedAt)
 	}
 	set.needsListing = false
@@ -197,7 +201,7 @@ func (set *tailSet) scanAllDirs() error {
 	rejected, unreadable := set.addNewTails(result)
 	set.rejected = rejected
 	set.reportUnreadable(unreadable, result.noMatchErr)
-	set.listingComplete = result.noMatchErr == nil && len(result.unlistableDirs) == 0
+	set.lastListingComplete = result.noMatchErr == nil && len(result.unlistableDirs) == 0
 	if set.reader.tap.untilEnd {
 		return set.recordListingErrors(unreadable, result.noMatchErr)
 	}
@@ -225,7 +229,7 @@ func (set *tailSet) scanChangedDirs() error {
 // expandAndWatch returns the matches outside the skipped directories, and watches each directory that it visits.
 func (set *tailSet) expandAndWatch(skipped map[string]int) (globResult, error) {
 	clear(set.changedDirs)
-	return expandGlobsVisiting(set.reader.tap.matcher.patterns, func(dir string) bool {
+	return expandGlobsVisiting(set.reader.tap.globLister.patterns, func(dir string) bool {
 		clean := filepath.Clean(dir)
 		if _, skip := skipped[clean]; skip {
 			return false
@@ -248,7 +252,8 @@ func (set *tailSet) addNewTails(result globResult) (map[string]rejectedFile, map
 		case isRejected && prev.inode == f.inode && prev.size <= f.size:
 			rejected[f.path] = prev
 		case text.CompressionByName(f.path) != "":
-			if set.loggedPaths == nil || len(set.originalTails(f.path)) == 0 { // Otherwise a rotation has created it, which deserves no warning.
+			// After the first scan, a compressed file that is named like a rotation of a followed log deserves no warning.
+			if set.loggedPaths == nil || len(set.tailsOfOriginalLogs(f.path)) == 0 {
 				unreadable[f.path] = errCompressed
 			}
 		case len(set.byPath) >= maxFollowedFiles:
@@ -264,12 +269,13 @@ var errCompressed = errors.New("it is compressed, so it does not grow: read it w
 
 // followableFiles returns the matches that are readable input, and the reasons why other matches cannot be read.
 func (t journaledFollowTap) followableFiles(result globResult) ([]listedFile, map[string]error) {
-	if t.cfg.LedgerDir != "" { // Following its own journal would feed the tap forever.
+	// LedgerDir holds the tap's own journal. Following that would feed the tap forever.
+	if t.cfg.LedgerDir != "" {
 		journalDir, _ := filepath.Abs(t.cfg.LedgerDir)
 		result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return strings.HasPrefix(m.path, journalDir+"/") })
 	}
 	l := &fileListing{unreadable: make(map[string]error)}
-	return t.matcher.statMatches(slog.New(slog.DiscardHandler), l, result), l.unreadable
+	return t.globLister.statMatches(slog.New(slog.DiscardHandler), l, result), l.unreadable
 }
 
 // reportUnreadable logs once for each path why it is not read, and shows one of the reasons in the status.
@@ -288,6 +294,7 @@ func (set *tailSet) reportUnreadable(unreadable map[string]error, noMatchErr err
 		}
 	}
 	set.loggedPaths = logged
+	// The empty key stands for the glob as a whole.
 	set.reader.tap.idleReasons.Store(keySingleFile, reason)
 }
 
@@ -334,7 +341,7 @@ func (set *tailSet) removeTail(t *fileTail) {
 	for len(t.pending) > 0 {
 		t.dropOldestPending()
 	}
-	if t.fileChanged {
+	if t.storedOffsetStale {
 		set.reader.changes.add(t.path, nil)
 	}
 	_ = t.Close() // The file was only read.

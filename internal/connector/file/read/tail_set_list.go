@@ -21,8 +21,8 @@ import (
 // length-prefixed names.
 const keyFileList = "\x00f"
 
-// FollowedFiles returns the list of files in the read history of a followed glob, named as in the header
-// brokermsg.HeaderFile. Version 0 means that the history has no list.
+// FollowedFiles returns the list of files in the read history of a followed glob, under the names that their records
+// carry in the header brokermsg.HeaderFile. Version 0 means that the history has no list.
 func FollowedFiles(history []byte) (version uint64, names []string) {
 	r := varint.Reader{Rest: []byte(decodeOffsetStore(history).entries[keyFileList])}
 	version = r.Uvarint()
@@ -32,7 +32,7 @@ func FollowedFiles(history []byte) (version uint64, names []string) {
 	return version, names
 }
 
-// fileListState tracks the list that a tailSet has last published.
+// fileListState tracks the list that a tailSet, which manages the files of a followed glob, has last published.
 type fileListState struct {
 	version  uint64
 	header   []byte // the version in decimal; nil if no list is kept
@@ -43,6 +43,7 @@ type fileListState struct {
 // keep rising even if a crash has lost some.
 func (set *tailSet) publishFileList() {
 	cfg := set.reader.tap.cfg
+	// The list is kept only if the tap's configuration asks for it.
 	if set.fileList.upToDate || !text.ListsFiles(cfg) {
 		return
 	}
@@ -50,6 +51,7 @@ func (set *tailSet) publishFileList() {
 	set.fileList = fileListState{version: version, header: strconv.AppendUint(nil, version, 10), upToDate: true}
 	list := binary.AppendUvarint(nil, version)
 	for _, path := range slices.Sorted(maps.Keys(set.byPath)) {
+		// Derive the name from the headers that a record of this file would get.
 		list = varint.AppendBytes(list, text.OriginHeader(cfg.Origin, path, 0)[brokermsg.HeaderFile])
 	}
 	set.reader.changes.add(keyFileList, list)

@@ -42,6 +42,7 @@ func fileIDOf(in *inputFile) fileID {
 	return fileIDAt(fmt.Sprint("/dev/fd/", in.InputFile.(*os.File).Fd()), in.info) // Use the descriptor, since the path may name another file by now.
 }
 
+// fileIDAt returns the identity of a file. Without a birth time, it uses the negated device number instead.
 func fileIDAt(path string, info os.FileInfo) fileID {
 	return fileID{inodeOf(info), cmp.Or(platform.BirthTime(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
 }
@@ -85,16 +86,18 @@ func (set *tailSet) acquireFile(t *fileTail, from *fileOffset) error {
 		}
 	}
 	if t.file.decoder == nil {
-		originals := set.originalTails(t.path)
+		originals := set.tailsOfOriginalLogs(t.path)
 		if t.mustWaitFor(originals) {
 			return errRetrySoon
 		}
+		// A copy that ends before the offset already read of its original has nothing new, so skip to its end.
 		if len(originals) > 0 && set.isShortCopy(t.file) {
 			from.advanceTo(t.file.lastLineEnd())
 		}
-		if departed := set.departedFrom(t.path); len(t.pending) == 0 && len(departed) > 0 && from.offset == 0 { // The previous file may have been put back.
+		// The file that was last read at this path may have been put back. If so, skip the text that was read of it.
+		if departed := set.departedFrom(t.path); len(t.pending) == 0 && len(departed) > 0 && from.offset == 0 {
 			_, end := longestDepartedPrefix(context.Background(), text.Config{}, t.path, departed[len(departed)-1:])
-			from.offset, from.windowSum = end.offset, end.windowSum
+			from.offset, from.trailingSum = end.offset, end.trailingSum
 		}
 		if _, err := t.file.Seek(from.offset, io.SeekStart); err != nil {
 			return err
@@ -105,16 +108,16 @@ func (set *tailSet) acquireFile(t *fileTail, from *fileOffset) error {
 	return nil
 }
 
-// advanceTo takes over the progress of other, but keeps the identity of o's own file.
+// advanceTo takes over the offset and the checksums of other, but keeps the identity of o's own file.
 func (o *fileOffset) advanceTo(other fileOffset) {
 	o.offset = other.offset
-	o.windowSum = other.windowSum
+	o.trailingSum = other.trailingSum
 	o.prefixChecksum = other.prefixChecksum
 	o.atPassEnd = other.atPassEnd
 }
 
-// originalTails returns the tails of the logs of which path may be a rotation.
-func (set *tailSet) originalTails(path string) (tails []*fileTail) {
+// tailsOfOriginalLogs returns the tails of the logs of which path may be a rotation.
+func (set *tailSet) tailsOfOriginalLogs(path string) (tails []*fileTail) {
 	for _, original := range logrotate.PossibleOriginals(path) {
 		if t := set.byPath[original]; t != nil {
 			tails = append(tails, t)
@@ -123,8 +126,9 @@ func (set *tailSet) originalTails(path string) (tails []*fileTail) {
 	return tails
 }
 
-// mustWaitFor reports whether one of the originals may still reach the file that t has opened. Only waiting
-// distinguishes a copy whose original is about to be truncated from an unrelated file with the same text.
+// mustWaitFor reports whether one of the originals, the tails of the logs that t's path may be a rotation of, may still
+// reach the file that t has opened. Only waiting distinguishes a copy whose original is about to be truncated from an
+// unrelated file with the same text.
 func (t *fileTail) mustWaitFor(originals []*fileTail) bool {
 	if t.delayedSince.IsZero() {
 		t.delayedSince = time.Now()
@@ -136,7 +140,7 @@ func (t *fileTail) mustWaitFor(originals []*fileTail) bool {
 			return waited < copyTime
 		}
 		_, onLiveFile := other.isOnLiveFile()
-		return !(onLiveFile && hasChecksumAt(other.path, other.pos.offset, other.pos.windowSum)) && waited < copyTime+originalTailTimeout
+		return !(onLiveFile && hasChecksumAt(other.path, other.pos.offset, other.pos.trailingSum)) && waited < copyTime+originalTailTimeout
 	})
 }
 
@@ -147,7 +151,7 @@ func (in *inputFile) isPrefixOf(path string) bool {
 }
 
 // hasChecksumAt reports whether the text before offset in the file at path has the given checksum.
-func hasChecksumAt(path string, offset int64, checksum windowChecksum) bool {
+func hasChecksumAt(path string, offset int64, checksum trailingChecksum) bool {
 	in, err := openUncompressed(path)
 	if err != nil {
 		return false
@@ -161,7 +165,8 @@ func hasChecksumAt(path string, offset int64, checksum windowChecksum) bool {
 func (set *tailSet) isShortCopy(in *inputFile) bool {
 	prefix := in.readTextAt(0, prefixChecksumBytes)
 	for _, prev := range set.retired {
-		if in.size < prev.offset && prev.prefixChecksum.end > 0 && checksumPrefix(prefix[:min(len(prefix), int(prev.prefixChecksum.end))]) == prev.prefixChecksum {
+		if in.size < prev.offset && prev.prefixChecksum.end > 0 &&
+			checksumPrefix(prefix[:min(len(prefix), int(prev.prefixChecksum.end))]) == prev.prefixChecksum {
 			return true
 		}
 	}
@@ -215,14 +220,14 @@ func (set *tailSet) expireRetired(listedAt time.Time) {
 	for id, prev := range set.retired {
 		if retiredAt := time.Unix(prev.retiredAt+1, 0); listedAt.Sub(retiredAt) > retiredOffsetTTL {
 			set.unretire(id)
-			set.raiseHorizon(retiredAt.UnixNano())
+			set.advanceTrackedSince(retiredAt.UnixNano())
 		}
 	}
 }
 
-// raiseHorizon advances set.horizon to at least the given time, in Unix nanoseconds, and stores it with the next
-// record.
-func (set *tailSet) raiseHorizon(to int64) {
-	set.horizon = max(set.horizon, to)
-	set.reader.changes.add(keyHorizon, binary.AppendUvarint(nil, uint64(set.horizon)))
+// advanceTrackedSince moves set.trackedSince forward to the given time, in Unix nanoseconds, and stores it with the next
+// record. The set may have forgotten the files that were written before that time, so new tails skip such rotated files.
+func (set *tailSet) advanceTrackedSince(to int64) {
+	set.trackedSince = max(set.trackedSince, to)
+	set.reader.changes.add(keyTrackedSince, binary.AppendUvarint(nil, uint64(set.trackedSince)))
 }

@@ -100,7 +100,7 @@ func (n *fakeFollowNode) open() {
 	case err != nil:
 		n.t.Fatal(err)
 	case r != nil && n.closeIdleFiles:
-		r.set.maxOpenFiles = 0
+		r.tailSet.maxOpenFiles = 0
 	}
 }
 
@@ -293,9 +293,9 @@ func TestFollowGlobIsFairAndDropsRemovedFiles(t *testing.T) {
 		time.Sleep(caughtUpPeriod)
 		wantLag(t, n.tap, n.ackedPosition, 6, 0, 2)
 		r := n.reader.(*tailReader)
-		file := r.set.byPath[n.dir+"/a.log"].file
+		file := r.tailSet.byPath[n.dir+"/a.log"].file
 		n.runScript("wait;remove a.log;rename c.log old;age")
-		if _, err := file.Stat(); !errors.Is(err, os.ErrClosed) || len(r.set.owners) != 1 || len(decodeOffsetStore(n.history).entries) != 3 {
+		if _, err := file.Stat(); !errors.Is(err, os.ErrClosed) || len(r.tailSet.owners) != 1 || len(decodeOffsetStore(n.history).entries) != 3 {
 			t.Errorf("the deleted file gives %v, and the ledger has %q", err, decodeOffsetStore(n.history).entries)
 		}
 		n.runScript("hold;append b.log b3/;write d.log d1/;wait")

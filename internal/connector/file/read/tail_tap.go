@@ -27,8 +27,8 @@ func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.
 	if err != nil {
 		return nil, err
 	}
-	matcher := tap.(*filesTap)
-	return newJournaledFollowTap(&followTap{PartitionScope: matcher.PartitionScope, cfg: cfg, path: matcher.partition, fromEnd: fromEnd}, matcher), nil
+	globLister := tap.(*filesTap)
+	return newJournaledFollowTap(&followTap{PartitionScope: globLister.PartitionScope, cfg: cfg, path: globLister.partition, fromEnd: fromEnd}, globLister), nil
 }
 
 // journaledFollowTap follows one or more files in the cases where timing determines the records: blocks, multi-line
@@ -39,11 +39,11 @@ func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.
 //
 //  1. A journalReplayer resends the old generation's unacked records from the journal on disk, and ends that
 //     generation.
-//  2. The read history (the ledger, in package stream) carries the file offsets over to a new generation.
+//  2. The read history carries the file offsets over to a new generation.
 //  3. A tailReader continues in the files from those offsets.
 type journaledFollowTap struct {
 	*followTap
-	matcher         *filesTap                        // finds the files of a glob; nil if the tap follows a single path
+	globLister      *filesTap                        // finds the files of a glob; nil if the tap follows a single path
 	untilEnd        bool                             // stop at the current end of the files
 	unreadable      *sync.Map                        // with untilEnd, the error of each path that is left for the next run
 	incompleteBytes *atomic.Int64                    // with untilEnd, bytes that wait for the end of their line or event
@@ -52,9 +52,9 @@ type journaledFollowTap struct {
 	activeReader    *atomic.Pointer[tailReader]      // nil while no reader of the files is open
 }
 
-func newJournaledFollowTap(t *followTap, matcher *filesTap) journaledFollowTap {
+func newJournaledFollowTap(t *followTap, globLister *filesTap) journaledFollowTap {
 	return journaledFollowTap{
-		followTap: t, matcher: matcher, unreadable: new(sync.Map), incompleteBytes: new(atomic.Int64),
+		followTap: t, globLister: globLister, unreadable: new(sync.Map), incompleteBytes: new(atomic.Int64),
 		firstPosition: new(atomic.Pointer[stream.Position]), activeReader: new(atomic.Pointer[tailReader]),
 	}
 }
@@ -69,13 +69,16 @@ func (t journaledFollowTap) Open(ctx context.Context, partition string, position
 		return t.stopLinesAtEnd(t.followTap.Open(ctx, partition, position))
 	case len(position) > 0:
 		return t.openReplayer(position, true)
+	// Format 0 means that no offsets are stored yet. The reset, which is not a failure, makes the node call Ledger, and so
+	// store the current ends of the files before it reads.
 	case t.fromEnd && t.loadOffsets(t.history).format == 0:
 		return nil, connector.RoutineReset("the ends of the followed files are noted first")
 	}
 	return newTailReader(t), nil
 }
 
-// Again implements stream.Comparer. Records after the first may have been sent too, so it replays the entire journal.
+// Again reopens the generation whose first record ended at first. Records after that one may have been sent too, so it
+// replays the entire journal. Again implements stream.Comparer.
 func (t journaledFollowTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	t.firstPosition.Store(&first)
 	if t.isLineGeneration(first) {
@@ -88,33 +91,34 @@ func (t journaledFollowTap) Again(ctx context.Context, partition string, first s
 // line. Single lines are valid blocks too, so such a generation simply continues.
 func (t journaledFollowTap) isLineGeneration(position stream.Position) bool {
 	pos, err := decodePosition(position)
-	return err == nil && t.matcher == nil && t.cfg.Events == nil && pos.ruleHash == t.lineRule().Hash("follow")
+	return err == nil && t.globLister == nil && t.cfg.Events == nil && pos.ruleHash == t.lineRule().Hash("follow")
 }
 
-// openReplayer returns a reader of the journal, or a reset if there is nothing to replay. See recoverJournal for acked.
-func (t journaledFollowTap) openReplayer(position stream.Position, acked bool) (stream.Reader, error) {
-	r := t.recoverJournal(t.history, position, acked)
+// openReplayer returns a reader of the journal, or a reset if there is nothing to replay. See recoverJournal for
+// positionAcked.
+func (t journaledFollowTap) openReplayer(position stream.Position, positionAcked bool) (stream.Reader, error) {
+	r := t.recoverJournal(t.history, position, positionAcked)
 	if len(r.records) == 0 {
 		return nil, connector.RoutineReset("the records of followed files cannot be cut again as before")
 	}
 	return r, nil
 }
 
-// recoverJournal returns a replayer of the journal of position's generation. If acked is set, it replays the records
-// after position. Otherwise position is that of the first record, and it replays from the start.
-func (t journaledFollowTap) recoverJournal(history []byte, position stream.Position, acked bool) *journalReplayer {
+// recoverJournal returns a replayer of the journal of position's generation. If positionAcked is set, it replays the
+// records after position. Otherwise position is that of the first record, and it replays from the start.
+func (t journaledFollowTap) recoverJournal(history []byte, position stream.Position, positionAcked bool) *journalReplayer {
 	offsets, atPosition := t.loadOffsets(history), decodeOffsetStore(position)
-	if t.matcher == nil {
+	if t.globLister == nil {
 		atPosition = decodeOffsetStore(append([]byte{formatFileAcked}, position...))
 	}
-	if !acked {
+	if !positionAcked {
 		atPosition.count = 0
 		atPosition.format = formatFileUnacked
 	}
 	switch {
-	case t.matcher != nil:
+	case t.globLister != nil:
 		offsets.format = formatGlob
-	case acked || offsets.format == 0:
+	case positionAcked || offsets.format == 0:
 		atPosition.addDeparted(offsets.departed()...)
 		offsets = atPosition
 	}
@@ -147,6 +151,7 @@ func (t journaledFollowTap) journalFor(generationID uint64) *recordJournal {
 // loadOffsets decodes a read history. If the Raft log has truncated it, the node that wrote it has a complete copy.
 func (t journaledFollowTap) loadOffsets(history []byte) offsetStore {
 	offsets := decodeOffsetStore(history)
+	// Only the journal's directory is needed, so any generation ID will do.
 	if j := t.journalFor(0); offsets.truncated && j != nil {
 		if full, _ := os.ReadFile(filepath.Join(j.dir, "ledger")); bytes.HasPrefix(full, history) {
 			return decodeOffsetStore(full)
@@ -168,14 +173,14 @@ func (t journaledFollowTap) saveOffsets(offsets offsetStore) ([]byte, error) {
 	return history, atomicfile.Write(filepath.Join(j.dir, "ledger"), history)
 }
 
-// Beyond implements stream.RereadTap.
+// Beyond returns a tap that starts at the offsets in the read history. It implements stream.RereadTap.
 func (t journaledFollowTap) Beyond(history []byte) stream.Tap {
 	t.history = history
 	return t
 }
 
-// Ledger implements stream.RereadTap. It returns the read history for the next generation after a reset. At the first
-// start with fromEnd, that holds the current ends of the files.
+// Ledger returns the read history for the next generation after a reset. At the first start with fromEnd, that holds
+// the current ends of the files. Ledger implements stream.RereadTap.
 func (t journaledFollowTap) Ledger(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
 	switch first := t.firstPosition.Swap(nil); {
 	case len(position) > 0:
@@ -192,12 +197,15 @@ func (t journaledFollowTap) Ledger(_ context.Context, _ string, history []byte, 
 	return history, nil
 }
 
-// Unread implements stream.RereadTap. It always reports true, since the reader itself waits for new lines.
+// Unread reports that there may be new input, since the reader itself waits for new lines. It implements
+// stream.RereadTap.
 func (t journaledFollowTap) Unread(context.Context, string, []byte) (bool, error) { return true, nil }
 
-// Input implements stream.RereadTap. Setting Watched makes the node wait until the cluster stores read histories.
-// Setting Several keeps the node from reading without a leader, based on cluster state that may not show that the
-// generation has already started.
+// Input describes the partition to the node, and implements stream.RereadTap. The tap sets two flags for their effects:
+//
+//   - Watched (the partition is unbounded) makes the node wait until the cluster stores read histories.
+//   - Several (it may have several files) keeps the node from reading without a leader. The node's copy of the cluster
+//     state may be stale then, and not show that the generation has already started.
 func (t journaledFollowTap) Input(partition string) stream.Input {
 	ours := t.checkPartition(partition) == nil
 	return stream.Input{Several: ours, Watched: ours && !t.untilEnd}
@@ -205,7 +213,7 @@ func (t journaledFollowTap) Input(partition string) stream.Input {
 
 // recordBuilder converts journal records to the results of Next, and assigns their positions.
 type recordBuilder struct {
-	lastSerial     recordSerial      // of the last record that was returned
+	lastSerial     recordSerial      // generation ID and number of the last record that was returned
 	positionPrefix []byte            // precedes the serial: the offset of the only file, or formatGlob
 	header         map[string]string // reused for each record
 }
@@ -245,7 +253,8 @@ type journalReplayer struct {
 }
 
 func (r *journalReplayer) Next(context.Context) (stream.Out, stream.Position, error) {
-	if r.lastSerial.count < r.offsets.count { // This record was acked after the last checkpoint, so a gap takes its number.
+	// This record was acked after the last checkpoint, so a gap (a position without a record) takes its number.
+	if r.lastSerial.count < r.offsets.count {
 		return r.buildRecord(journalRecord{outcome: stream.ErrGap})
 	}
 	if len(r.records) == 0 {
@@ -261,7 +270,7 @@ func (r *journalReplayer) Done(stream.Position, error) {}
 
 func (r *journalReplayer) Close() error { return nil }
 
-// Ledger implements stream.LedgerReader. It returns a read history only once all records have been replayed and acked.
+// Ledger returns a read history only once all records have been replayed and acked. It implements stream.LedgerReader.
 func (r *journalReplayer) Ledger(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
 	if !done {
 		return nil, nil

@@ -25,6 +25,7 @@ import (
 // checkReadable returns why a file cannot be opened, or nil if it can. Its arguments are the results of statFile.
 func checkReadable(f listedFile, info os.FileInfo, err error) error {
 	switch {
+	// statFile returns a ctime along with this error only for a dangling link.
 	case errors.Is(err, fs.ErrNotExist) && f.ctime != 0:
 		return errors.New("it is a link to a file that is not there")
 	case err != nil:
@@ -78,8 +79,8 @@ func (s *inputStats) setUnreadable(partition, path string, reason error) {
 	s.unreadable[partition][path] = reason
 }
 
-// recordUnreadable stores the unreadable paths that a listing has found in a partition. A watched partition never ends,
-// so there the paths replace those that were stored before.
+// recordUnreadable stores the unreadable paths that a listing has found in a partition, which holds the paths that hash
+// to bucket. A watched partition never ends, so there the paths replace those that were stored before.
 func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *fileListing) {
 	if t.cfg.Watch {
 		t.inputStats.mu.Lock()
@@ -112,21 +113,24 @@ func (p *pass) skipOnOpenError(i int, err error) bool {
 	return true
 }
 
-// Endless implements text.UnboundedSource. A watching tap is unbounded, so it skips bad input instead of failing.
+// Endless reports whether the tap is unbounded, as a watching tap is. Such a tap skips bad input instead of failing.
+// Endless implements text.UnboundedSource.
 func (s *multiFileSource) Endless() bool { return s.pass != nil && s.tap.cfg.Watch }
 
-// SkipFile implements text.FileSkipper. The read history records only the part of the file that became records, so the
-// rest is read once the file is repaired.
+// SkipFile abandons the rest of the current file, and returns the position after it. The read history records only the
+// part of the file that became records, so the rest is read once the file is repaired. SkipFile implements
+// text.FileSkipper.
 func (s *multiFileSource) SkipFile() stream.Position {
 	s.Location() // Called for its side effect: it moves pos out of finished files.
 	_ = s.Close()
 	s.pass.finishTask(s.posIndex, s.pos.offset, s.posCRC)
+	// Pretend that the file ends here, so that consuming no bytes yields the position just after it.
 	s.finishedSizes = []int64{s.pos.offset}
 	position := s.Consume(nil)
 	s.readIndex = s.posIndex + 1
 	s.readOffset = 0
 	s.atLineEnd = true
-	s.skippedEnd = 0
+	s.afterLastSkipped = 0
 	if s.Exhausted() {
 		s.finishedSizes = nil
 	}

@@ -43,16 +43,16 @@ func (e *FileSizeError) ExitCode() int { return 65 }
 // reader resumes with the next file in order.
 type wholeFileReader struct {
 	tap        *filesTap
-	names      []string     // the remaining files, as positions name them
-	pass       *pass        // its last len(names) tasks are those files; nil without a read history
+	names      []string     // the remaining files as positions name them: their paths, possibly prefixed with a sort key
+	pass       *pass        // the last len(names) files of this pass are the remaining ones; nil without a read history
 	pos        filePosition // just after the last record
 	encodedPos []byte       // reused buffer for the encoded pos
 	body       []byte
-	view       *objectView // nil for local files
+	storeView  *objectView // nil for local files
 }
 
 // Next returns the next file as a record. The body and the position are valid until the next call. A watching tap skips
-// a file that is too large, and returns a gap in its place.
+// a file that is too large, and returns a gap (a position without a record) in its place.
 func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if ctx.Err() != nil {
 		return stream.Out{}, nil, context.Cause(ctx)
@@ -61,8 +61,8 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 		return stream.Out{}, nil, io.EOF
 	}
 	name, path := r.names[0], pathFromName(r.names[0])
-	if r.view != nil {
-		r.view.startPrefetches(r.pass.tasks[len(r.pass.tasks)-len(r.names)+1:])
+	if r.storeView != nil {
+		r.storeView.startPrefetches(r.pass.tasks[len(r.pass.tasks)-len(r.names)+1:])
 	}
 	modTime, err := r.readBody(path)
 	_, tooLarge := errors.AsType[*FileSizeError](err)
@@ -81,6 +81,7 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 		if err == nil {
 			r.pass.startTask(i)
 			r.pass.finishTask(i, int64(len(r.body)), crc32.Checksum(r.body, castagnoliTable()))
+			// A pass needs no inode, and uses that field for its own progress.
 			r.pos.inode = passProgress{filesLeft: len(r.names) - 1, inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
 		}
 	}
@@ -91,6 +92,7 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 		stream.HeaderRecord: stream.RecordFile, text.HeaderPath: path, headerName: filepath.Base(path), headerDir: r.tap.relativeDir(path),
 		headerMtime: modTime.UTC().Format(time.RFC3339Nano),
 	}}
+	// Add the configured headers that say where the record came from.
 	for key, value := range text.OriginHeader(r.tap.cfg.Origin, path, 0) {
 		if key != text.HeaderPath && key != text.HeaderLine {
 			out.Header[key] = value
@@ -99,11 +101,13 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 	r.names = r.names[1:]
 	r.pos.head = headChecksum{}
 	if r.pos.partitionOffset == 0 {
-		r.pos.head.end = 1 // Flag the first position, so that findResumeFile rejects it if any file has changed.
+		// A head checksum marks a generation's first position, which is rejected on resuming if any file has changed. Set a
+		// dummy one.
+		r.pos.head.end = 1
 	}
 	r.pos.partitionOffset++ // Count files rather than bytes, since files may be empty.
 	r.pos.name = name + "\x00"
-	if r.view != nil {
+	if r.storeView != nil {
 		r.pos.digests = r.pass.digestsAt(r.pos.name)
 	}
 	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
@@ -115,7 +119,7 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 
 // readBody reads an entire file into r.body, and returns its modification time.
 func (r *wholeFileReader) readBody(path string) (modTime time.Time, err error) {
-	f, err := openRaw(r.view, path)
+	f, err := openRaw(r.storeView, path)
 	if err != nil {
 		return modTime, fmt.Errorf("read the input: %w", err)
 	}
@@ -135,7 +139,7 @@ func (r *wholeFileReader) readBody(path string) (modTime time.Time, err error) {
 	n, err := io.ReadFull(f, r.body[:cap(r.body)])
 	r.body = r.body[:n]
 	switch {
-	case r.view != nil && int64(n) > info.Size() && (err == nil || errors.Is(err, io.ErrUnexpectedEOF)):
+	case r.storeView != nil && int64(n) > info.Size() && (err == nil || errors.Is(err, io.ErrUnexpectedEOF)):
 		return info.ModTime(), r.readBeyondListedSize(f)
 	case err == nil:
 		return modTime, fmt.Errorf("read the input: %s grows while it is read", path)
@@ -167,6 +171,7 @@ func patternBaseDir(pattern string) string {
 			common = common[:len(common)-1]
 		}
 	}
+	// Append a character, so that Dir drops the partial name before the wildcard even if that is empty.
 	return filepath.Dir(common + "x")
 }
 

@@ -1,7 +1,8 @@
 package write
 
-// This file implements --from-start for the file sinks: each sink removes the output that it has written, and nothing
-// else. A sink therefore tracks, for each file, the offset from which the content is its own:
+// This file implements --from-start, the flag that discards a pipeline's state so that it runs again from the beginning.
+// Each file sink removes the output that it has written, and nothing else. A sink therefore tracks, for each file, the
+// offset from which the content is its own:
 //
 //   - If the offset is 0, the sink created the file, and deletes or empties it.
 //   - If the offset is positive, the sink appended to somebody else's text, and truncates the file there.
@@ -33,17 +34,20 @@ import (
 
 // The reasons for renaming a file to a backup instead of deleting its text, as they are shown to the user.
 const (
-	reasonMixed         = "it may have lines that this pipeline has not written"
-	reasonNotReplayable = "a tap cannot give its lines again"
-	reasonReplaced      = "the sink no longer appends"
+	reasonMixedOwnership  = "it may have lines that this pipeline has not written"
+	reasonNotReplayable   = "a tap cannot give its lines again"
+	reasonNoLongerAppends = "the sink no longer appends"
 )
 
-// ClaimPreviousOutput makes ClearState also remove what the pipeline wrote under its previous name.
-func (s *rotatingSink) ClaimPreviousOutput(pipeline string) { s.written.previousPipeline = pipeline }
+// ClaimPreviousOutput takes the former name of a renamed pipeline, so that ClearState also removes the files that were
+// written under that name.
+func (s *rotatingSink) ClaimPreviousOutput(pipeline string) {
+	s.writtenFiles.previousPipeline = pipeline
+}
 
-// ClaimPreviousOutput makes ClearState also remove what the pipeline wrote under its previous name.
+// ClaimPreviousOutput is like rotatingSink.ClaimPreviousOutput.
 func (s *partitionedFileSink) ClaimPreviousOutput(pipeline string) {
-	s.written.previousPipeline = pipeline
+	s.writtenFiles.previousPipeline = pipeline
 }
 
 // ClearState implements connector.StateClearer. It removes the sink's text from the file, and deletes the journal.
@@ -57,7 +61,9 @@ func (s *fileSink) ClearState(_ context.Context, report func(string)) (err error
 		return s.classifyError(err)
 	}
 	ownedFrom, err := s.ownedFrom(length)
-	willReplace := !s.cfg.Append && !s.cfg.upstream.Continues // The next run empties any file of this name.
+	// Without append, the next run empties any file of this name, unless a tap continues from a position stored outside
+	// weir, such as a Kafka group's offsets.
+	willReplace := !s.cfg.Append && !s.cfg.upstream.Continues
 	hasMetadata := len(s.journal.metadata) > 0
 	switch {
 	case err != nil || length == 0:
@@ -65,14 +71,15 @@ func (s *fileSink) ClearState(_ context.Context, report func(string)) (err error
 		report("leaves the text of " + s.cfg.Path + ", which it has not written")
 	case s.cfg.upstream.Fleeting && ownedFrom != length: // Fleeting: a tap cannot replay its input.
 		err = renameToBackup(s.cfg.Path, bytesToRestore(ownedFrom, willReplace), reasonNotReplayable, report)
-	case ownedFrom == 0, !hasMetadata && !s.cfg.Append: // A first run would replace the file too.
+	// The sink owns the entire file, or has no record of ownership and would replace the file in a first run too.
+	case ownedFrom == 0, !hasMetadata && !s.cfg.Append:
 		report("empties " + s.cfg.Path)
 		err = errors.Join(s.f.Truncate(0), s.f.Sync())
 	case ownedFrom == mixedOwnership:
-		err = renameToBackup(s.cfg.Path, 0, reasonMixed, report)
+		err = renameToBackup(s.cfg.Path, 0, reasonMixedOwnership, report)
 	default:
 		if err = truncateOwnText(s.cfg.Path, ownedFrom, report); err == nil && willReplace {
-			err = renameToBackup(s.cfg.Path, 0, reasonReplaced, report)
+			err = renameToBackup(s.cfg.Path, 0, reasonNoLongerAppends, report)
 		}
 	}
 	if err = cmp.Or(err, removeDurably(s.journal.path)); err != nil {
@@ -85,16 +92,16 @@ func (s *fileSink) ClearState(_ context.Context, report func(string)) (err error
 // mixedOwnership if there is no such offset or it is unknown. The offset is stored in the journal's metadata, in the
 // form "OFFSET PIPELINE".
 func (s *fileSink) ownedFrom(length int64) (int64, error) {
-	_, last, _, err := s.journal.replay()
+	_, lastEntry, _, err := s.journal.replay()
 	switch {
 	case err != nil:
 		return mixedOwnership, err
-	case length == 0, last == nil && !s.journal.damaged:
+	case length == 0, lastEntry == nil && !s.journal.damaged:
 		return length, nil
 	}
 	digits, _, _ := strings.Cut(string(s.journal.metadata), " ")
 	from, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || last == nil || s.belongsToOtherPipeline() || from < 0 || from > length || length > last.endOffset {
+	if err != nil || lastEntry == nil || s.belongsToOtherPipeline() || from < 0 || from > length || length > lastEntry.endOffset {
 		return mixedOwnership, nil
 	}
 	return from, nil
@@ -103,12 +110,12 @@ func (s *fileSink) ownedFrom(length int64) (int64, error) {
 // belongsToOtherPipeline reports whether the journal's metadata names a different pipeline.
 func (s *fileSink) belongsToOtherPipeline() bool {
 	_, pipeline, hasName := strings.Cut(string(s.journal.metadata), " ")
-	return hasName && !s.isRotating && pipeline != s.cfg.pipeline
+	return hasName && !s.ownedByRotatingSink && pipeline != s.cfg.pipeline
 }
 
 // setOwnedFrom sets the offset that ownedFrom returns. It becomes durable with the next rewrite of the journal.
 func (s *fileSink) setOwnedFrom(offset int64) {
-	if !s.isRotating {
+	if !s.ownedByRotatingSink {
 		s.journal.metadata = fmt.Appendf(nil, "%d %s", offset, s.cfg.pipeline)
 	}
 }
@@ -123,17 +130,17 @@ func (s *rotatingSink) ClearState(ctx context.Context, report func(string)) (err
 	}
 	_ = s.recoverFiles(ctx) // Only the last file number is needed. A damaged journal is removed like any other.
 	s.closeCurrent()
-	if err := s.written.createIfMissing(s.inferWrittenFiles); err != nil {
+	if err := s.writtenFiles.createIfMissing(s.inferWrittenFiles); err != nil {
 		return ClassifyDiskError(s.template, err)
 	}
-	return s.written.clearOutputs(s.names, s.hiddenPrefix+".seen", false, report)
+	return s.writtenFiles.clearOutputs(s.series, s.hiddenPrefix+".seen", false, report) // Rotating files are never replaced.
 }
 
 // inferWrittenFiles reconstructs which files the sink has written, and from which offsets, if it has no
 // writtenFileList. If the names have no {n}, the sink may have appended to somebody else's files.
 func (s *rotatingSink) inferWrittenFiles() map[string]int64 {
-	files, numberOf := make(map[string]int64), s.names.Numbers()
-	for _, name := range matchingFiles(s.dir, s.names) {
+	files, numberOf := make(map[string]int64), s.series.Numbers() // numberOf extracts {n}, the running number, from a name.
+	for _, name := range matchingFiles(s.dir, s.series) {
 		if n := numberOf(name); n > 0 && n <= s.state.Number {
 			files[name] = 0
 		} else if n == 0 && s.current.journal.metadata != nil {
@@ -143,35 +150,40 @@ func (s *rotatingSink) inferWrittenFiles() map[string]int64 {
 	return files
 }
 
-// ClearState implements connector.StateClearer. It removes the files that the sink has written, and its manifest.
+// ClearState implements connector.StateClearer. It removes the files that the sink has written, and its manifest, the
+// commit record that serves a partitioned sink as a journal.
 func (s *partitionedFileSink) ClearState(ctx context.Context, report func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	if err := s.acquireLock(); err != nil {
 		return err
 	}
 	if s.recoverOutputs(ctx) == nil { // A damaged manifest is removed like any other.
-		if err := s.publishHidden(); err != nil { // The rows in hidden files are acked, and may have to be preserved.
+		// Parquet rows may wait in hidden files until Close. They are acked and may have to be preserved, so give those files
+		// their final names.
+		if err := s.publishHidden(); err != nil {
 			return ClassifyDiskError(s.cfg.Template, err)
 		}
 	}
-	err = s.written.createIfMissing(s.inferWrittenFiles)
-	// Remove the staged files, whose names start with the manifest's.
+	err = s.writtenFiles.createIfMissing(s.inferWrittenFiles)
+	// Remove the staged files, which are new outputs that still have temporary names. Those start with the manifest's name.
 	if err = cmp.Or(err, removeDurably(glob.FindIn(s.dir, filepath.Base(s.manifest.path)+".*")...)); err != nil {
 		return ClassifyDiskError(s.cfg.Template, err)
 	}
+	// As for a single file, the next run replaces files unless it appends, or a tap (Feed) continues from an outside
+	// position. Rotating files are never replaced.
 	willReplace := !s.cfg.Append && !s.cfg.Feed.Continues && !s.cfg.Series("").Rotates()
-	return s.written.clearOutputs(s.names, s.manifest.path, willReplace, report)
+	return s.writtenFiles.clearOutputs(s.series, s.manifest.path, willReplace, report)
 }
 
 // inferWrittenFiles reconstructs from the manifest which files the sink has written, and from which offsets, if it has
 // no writtenFileList.
 func (s *partitionedFileSink) inferWrittenFiles() map[string]int64 {
 	m, files := &s.manifest, make(map[string]int64)
-	if m.Commit == 0 {
+	if m.Commit == 0 { // Nothing was ever committed.
 		return files
 	}
-	numberOf := s.names.Numbers()
-	for _, name := range matchingFiles(s.dir, s.names) {
+	numberOf := s.series.Numbers()
+	for _, name := range matchingFiles(s.dir, s.series) {
 		_, written := m.Files[xxh3.HashString(name)]
 		switch n := numberOf(name); {
 		case written && (s.cfg.Append || s.cfg.Series("").Rotates()):
@@ -184,22 +196,22 @@ func (s *partitionedFileSink) inferWrittenFiles() map[string]int64 {
 }
 
 // clearOutputs deletes, truncates or renames each listed file that belongs to this pipeline. It then removes the
-// journal or manifest at statePath, and finally the pipeline's lines in the list. willReplace means that the next run
-// replaces an existing file instead of appending to it.
-func (l *writtenFileList) clearOutputs(names fileseries.Series, statePath string, willReplace bool, report func(string)) error {
+// journal or manifest at statePath, and finally the pipeline's lines in the list. series is the sink's name template.
+// willReplace means that the next run replaces an existing file instead of appending to it.
+func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath string, willReplace bool, report func(string)) error {
 	files, err := l.load()
 	otherPipelines := maps.Clone(files)
 	maps.DeleteFunc(otherPipelines, func(_ string, o fileOwnership) bool {
-		return slices.Contains([]string{"", l.pipeline, l.previousPipeline}, o.pipeline)
+		return slices.Contains([]string{"", l.pipeline, l.previousPipeline}, o.pipeline) // "" means several pipelines, or an unnamed one.
 	})
 	for name := range otherPipelines {
 		delete(files, name)
-		if name == names.Name { // The name has no placeholders, so treat the file as a single-file sink would.
+		if name == series.Name { // The name has no placeholders, so treat the file as a single-file sink would.
 			files[name] = fileOwnership{ownedFrom: mixedOwnership}
 			delete(otherPipelines, name)
 		}
 	}
-	foreignFiles := slices.DeleteFunc(matchingFiles(l.dir, names), func(name string) bool {
+	foreignFiles := slices.DeleteFunc(matchingFiles(l.dir, series), func(name string) bool {
 		_, owned := files[name]
 		return owned
 	})
@@ -242,7 +254,8 @@ func (l *writtenFileList) clearOutputs(names fileseries.Series, statePath string
 		return ClassifyDiskError(l.dir, err)
 	}
 	if removed > 0 {
-		report(fmt.Sprintf("removes the files that it has written as %s, %d in all", filepath.Join(l.dir, names.Shown()), removed))
+		// The message shows the template with a * for each placeholder.
+		report(fmt.Sprintf("removes the files that it has written as %s, %d in all", filepath.Join(l.dir, series.Shown()), removed))
 	}
 	for i, name := range foreignFiles {
 		foreignFiles[i] = filepath.Join(l.dir, name)
@@ -260,9 +273,9 @@ func (o listOwner) reasonToPreserve(ownedFrom int64, willReplace bool) string {
 	case o.notReplayable:
 		return reasonNotReplayable
 	case ownedFrom == mixedOwnership, o.appendMode:
-		return reasonMixed
+		return reasonMixedOwnership
 	case ownedFrom > 0 && willReplace:
-		return reasonReplaced
+		return reasonNoLongerAppends
 	}
 	return ""
 }
@@ -284,11 +297,11 @@ func renameToBackup(path string, restoreBytes int64, reason string, report func(
 		backup = fmt.Sprintf("%s.%d", path, i)
 	}
 	report(fmt.Sprintf("renames %s to %s, since %s", path, backup, reason))
-	if err := atomicfile.Rename(path, backup, true); err != nil || restoreBytes == 0 {
+	if err := atomicfile.Rename(path, backup, true); err != nil || restoreBytes == 0 { // true: sync the directory
 		return err
 	}
 	report(fmt.Sprintf("leaves in %s the %d bytes that it had before", path, restoreBytes))
-	m := manifest{disk: osDisk{}}
+	m := manifest{disk: osDisk{}} // only for its withFile helper
 	return m.withFile(backup, func(old File, _ int64) error {
 		info, err := os.Stat(backup)
 		if err != nil {
@@ -305,7 +318,7 @@ func renameToBackup(path string, restoreBytes int64, reason string, report func(
 
 // truncateOwnText removes the sink's text from the end of a file that starts with somebody else's text.
 func truncateOwnText(path string, ownedFrom int64, report func(string)) error {
-	m := manifest{disk: osDisk{}}
+	m := manifest{disk: osDisk{}} // only for its withFile helper
 	return m.withFile(path, func(f File, size int64) error {
 		report(fmt.Sprintf("cuts %s back to the %d bytes that weir has not written", path, min(ownedFrom, size)))
 		return errors.Join(f.Truncate(min(ownedFrom, size)), f.Sync())
@@ -327,7 +340,7 @@ func removeDurably(paths ...string) error {
 }
 
 // matchingFiles returns the files below dir, relative to dir, whose names match the series' template.
-func matchingFiles(dir string, names fileseries.Series) []string {
-	matches := fileseries.Matcher(names.Name)
-	return slices.DeleteFunc(osDisk{}.ListSeries(dir, names), func(name string) bool { return !matches(name) })
+func matchingFiles(dir string, series fileseries.Series) []string {
+	matches := fileseries.Matcher(series.Name)
+	return slices.DeleteFunc(osDisk{}.ListSeries(dir, series), func(name string) bool { return !matches(name) })
 }

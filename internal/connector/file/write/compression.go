@@ -47,18 +47,18 @@ func compressorFor(path string) *compressor {
 		return newGzipCompressor()
 	case strings.HasSuffix(path, ".zst"):
 		// A concurrency of 1 keeps zstd from starting goroutines. The options are valid, so there can be no error.
-		w, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true))
-		z, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true))
+		encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true))
+		decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true))
 		return &compressor{
 			magic:     "\x28\xb5\x2f\xfd", // RFC 8878, section 3.1.1
-			compress:  func(dst, text []byte) []byte { return w.EncodeAll(text, dst) },
+			compress:  func(dst, text []byte) []byte { return encoder.EncodeAll(text, dst) },
 			skipFrame: skipZstdFrame,
-			newReader: func(r io.Reader) (io.Reader, error) { return z, z.Reset(r) },
+			newReader: func(r io.Reader) (io.Reader, error) { return decoder, decoder.Reset(r) },
 			verifyFrame: func(r io.Reader) error {
-				if err := z.Reset(r); err != nil {
+				if err := decoder.Reset(r); err != nil {
 					return err
 				}
-				_, err := io.Copy(io.Discard, z)
+				_, err := io.Copy(io.Discard, decoder)
 				return err
 			},
 		}
@@ -67,26 +67,26 @@ func compressorFor(path string) *compressor {
 }
 
 func newGzipCompressor() *compressor {
-	w, z := gzip.NewWriter(nil), new(gzip.Reader)
+	encoder, decoder := gzip.NewWriter(nil), new(gzip.Reader)
 	return &compressor{
 		magic: "\x1f\x8b\x08", // RFC 1952, section 2.3.1
 		compress: func(dst, text []byte) []byte {
 			out := bytes.NewBuffer(dst) // Writes to a buffer cannot fail.
-			w.Reset(out)
-			_, _ = w.Write(text)
-			_ = w.Close()
+			encoder.Reset(out)
+			_, _ = encoder.Write(text)
+			_ = encoder.Close()
 			return out.Bytes()
 		},
 		skipFrame: func(r *bufio.Reader) error {
-			if err := z.Reset(r); err != nil {
+			if err := decoder.Reset(r); err != nil {
 				return err
 			}
-			z.Multistream(false)
-			_, err := io.Copy(io.Discard, z)
+			decoder.Multistream(false)
+			_, err := io.Copy(io.Discard, decoder)
 			return err
 		},
 		verifyFrame: func(io.Reader) error { return nil },
-		newReader:   func(r io.Reader) (io.Reader, error) { return z, z.Reset(r) },
+		newReader:   func(r io.Reader) (io.Reader, error) { return decoder, decoder.Reset(r) },
 	}
 }
 
@@ -109,23 +109,23 @@ func skipZstdFrame(r *bufio.Reader) error {
 		if _, err := io.ReadFull(r, b[:]); err != nil {
 			return io.ErrUnexpectedEOF
 		}
-		last := b[0]&1 != 0
+		isLastBlock := b[0]&1 != 0
 		blockType := b[0] >> 1 & 3
 		size := int(b[0])>>3 | int(b[1])<<5 | int(b[2])<<13
 		switch blockType {
 		case 1: // An RLE block stores a single byte.
 			size = 1
-		case 3:
+		case 3: // reserved
 			return zstd.ErrReservedBlockType
 		}
 		if err := discardBytes(r, size); err != nil {
 			return err
 		}
-		if !last {
+		if !isLastBlock {
 			continue
 		}
 		if h.HasCheckSum {
-			return discardBytes(r, 4)
+			return discardBytes(r, 4) // the frame's checksum
 		}
 		return nil
 	}

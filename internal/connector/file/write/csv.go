@@ -20,11 +20,11 @@ import (
 // of a sink with the csv option. The columns are either declared in the sink's header option or inferred from the
 // fields of the first rows.
 type csvEncoding struct {
-	names       []string         // of the columns, in order
-	indexByName map[string]int   // index into names
-	declared    bool             // true if the user listed the columns, in which case other fields are dropped
-	paths       []fieldpath.Path // the names of declared columns, parsed as field paths such as user.id
-	jsonKeys    []string         // each name as a JSON key with its colon, or "" if the name is not valid UTF-8
+	columnNames     []string         // in order
+	indexByName     map[string]int   // index into columnNames
+	columnsDeclared bool             // true if the user listed the columns, in which case other fields are dropped
+	paths           []fieldpath.Path // the names of declared columns, parsed as field paths such as user.id
+	jsonKeys        []string         // each name as a JSON key with its colon, or "" if the name is not valid UTF-8
 
 	// keepFormulas disables the apostrophe that otherwise precedes any cell that a spreadsheet would evaluate.
 	keepFormulas bool
@@ -38,7 +38,7 @@ type csvEncoding struct {
 
 // newCSVEncoding returns an encoding with the given columns. If names is nil, the columns are inferred later.
 func newCSVEncoding(names []string) *csvEncoding {
-	e := &csvEncoding{indexByName: make(map[string]int), declared: names != nil}
+	e := &csvEncoding{indexByName: make(map[string]int), columnsDeclared: names != nil}
 	e.valuesPool.New = func() any { return new([][]byte) }
 	for _, name := range names {
 		e.addColumn(name)
@@ -49,9 +49,9 @@ func newCSVEncoding(names []string) *csvEncoding {
 
 // addColumn appends a column, unless it already exists or the maximum number of columns has been reached.
 func (e *csvEncoding) addColumn(name string) {
-	if _, exists := e.indexByName[name]; !exists && len(e.names) < connector.MaxColumns {
-		e.indexByName[name] = len(e.names)
-		e.names = append(e.names, name)
+	if _, exists := e.indexByName[name]; !exists && len(e.columnNames) < connector.MaxColumns {
+		e.indexByName[name] = len(e.columnNames)
+		e.columnNames = append(e.columnNames, name)
 		e.jsonKeys = append(e.jsonKeys, jsonKeyOf(name))
 	}
 }
@@ -66,10 +66,10 @@ func jsonKeyOf(name string) string {
 
 // Schema returns the column names as a JSON array, or nil if they are not known yet.
 func (e *csvEncoding) Schema() []byte {
-	if e.names == nil {
+	if e.columnNames == nil {
 		return nil
 	}
-	schema, _ := json.Marshal(e.names) // Marshaling strings cannot fail.
+	schema, _ := json.Marshal(e.columnNames) // Marshaling strings cannot fail.
 	return schema
 }
 
@@ -99,8 +99,8 @@ func (e *csvEncoding) RestoreSchema(schema []byte) error {
 
 // headerLine returns the CSV header, without its newline.
 func (e *csvEncoding) headerLine() string {
-	cells := make([]string, len(e.names))
-	for i, name := range e.names {
+	cells := make([]string, len(e.columnNames))
+	for i, name := range e.columnNames {
 		cells[i] = string(e.appendTextCell(nil, []byte(name)))
 	}
 	return strings.Join(cells, ",")
@@ -116,14 +116,14 @@ func (e *csvEncoding) extractValues(values [][]byte, line []byte) error {
 	if !isJSONObject(line) {
 		return errors.New("it is no JSON object, so it cannot be a row of CSV: parse it first")
 	}
-	if e.names == nil {
+	if e.columnNames == nil {
 		return errors.New("it has no fields that could be columns: name them in header")
 	}
 	clear(values)
 	for name, value := range fieldpath.Members(line) {
 		if i, ok := e.indexByName[string(name)]; ok {
 			values[i] = value
-		} else if !e.declared && value[0] != 'n' {
+		} else if !e.columnsDeclared && value[0] != 'n' { // Only null starts with n.
 			return fmt.Errorf("its field %.40q is no column, since the first rows lacked it: name all columns in header", name)
 		}
 	}
@@ -148,7 +148,7 @@ func (e *csvEncoding) appendRowFast(dst, line []byte) (_ []byte, ok bool) {
 			return dst, false
 		}
 		line = skipSpace(line[len(key):])
-		value := line[:fieldpath.ScalarLength(line)]
+		value := line[:fieldpath.ScalarLength(line)] // empty unless the value is a scalar without escapes
 		if len(value) == 0 {
 			value = fieldpath.FirstValue(line)
 			if !json.Valid(value) {
@@ -187,7 +187,7 @@ func (r *csvRowBuffer) Add(line []byte) error {
 	if !matched {
 		values := r.encoding.valuesPool.Get().(*[][]byte)
 		defer r.encoding.valuesPool.Put(values)
-		*values = slices.Grow((*values)[:0], len(r.encoding.names))[:len(r.encoding.names)]
+		*values = slices.Grow((*values)[:0], len(r.encoding.columnNames))[:len(r.encoding.columnNames)]
 		if err := r.encoding.extractValues(*values, line); err != nil {
 			return err
 		}
@@ -206,7 +206,8 @@ func (r *csvRowBuffer) Add(line []byte) error {
 	return r.textRowBuffer.Add(row)
 }
 
-// EncodePending does nothing, because Add has already encoded each row.
+// EncodePending implements connector.ChunkedRowBuffer. It does nothing, because Add has already encoded each row.
+// MoveFrom appends the rows of chunk, a buffer that another goroutine has filled, to r, and empties chunk.
 func (r *csvRowBuffer) EncodePending() {}
 
 // MoveFrom appends the rows of chunk to r, and empties chunk.

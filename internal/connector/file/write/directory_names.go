@@ -15,7 +15,8 @@ import (
 	"weir/stream"
 )
 
-// namePlaceholders lists the placeholders that a file name template may contain, in addition to {header:NAME}.
+// namePlaceholders lists the placeholders that a file name template may contain, in addition to {header:NAME}. {name}
+// and {dir} stand for the record's headers of those names, and {stem} for {name} without its extension.
 var namePlaceholders = []string{"name", "stem", "dir", "id", "key"}
 
 // CheckFileName validates a file name template, such as "{dir}/{stem}.jpg". A sink that writes one file or object per
@@ -25,9 +26,9 @@ func CheckFileName(template string) error {
 	if template == "" {
 		return errors.New("it is empty")
 	}
-	sample := "" // the template with an x for each placeholder
+	sampleName := "" // the template with an x for each placeholder
 	err := WalkNameTemplate(template, func(placeholder string) error {
-		sample += "x"
+		sampleName += "x"
 		header, isHeader := strings.CutPrefix(placeholder, "header:")
 		switch {
 		case isHeader && header != "", slices.Contains(namePlaceholders, placeholder):
@@ -36,8 +37,8 @@ func CheckFileName(template string) error {
 			return fmt.Errorf("there is no {%s}: did you mean {%s}?", placeholder, spellcheck.Nearest(placeholder, namePlaceholders))
 		}
 		return fmt.Errorf("there is no {%s}: it can be {%s} or {header:NAME}", placeholder, strings.Join(namePlaceholders, "}, {"))
-	}, func(text string) { sample += text })
-	if err == nil && !filepath.IsLocal(sample) {
+	}, func(text string) { sampleName += text })
+	if err == nil && !filepath.IsLocal(sampleName) {
 		err = errors.New("it leads out of the directory")
 	}
 	return err

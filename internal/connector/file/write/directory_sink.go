@@ -61,9 +61,9 @@ type directorySink struct {
 	cfg        DirectoryConfig
 	collisions CollisionDetector
 
-	// foreignMounts has an entry for each subdirectory that turned out to be on another file system. The value is a
+	// cleanupByMountedDir has an entry for each subdirectory that turned out to be on another file system. The value is a
 	// func() that removes the stale temporary files of that subdirectory on its first call.
-	foreignMounts sync.Map
+	cleanupByMountedDir sync.Map
 }
 
 // Write creates a file for each record, and returns once all of them are durable.
@@ -112,12 +112,12 @@ func (s *directorySink) writeFile(path string, body []byte) error {
 			return classifyNameError(path, err)
 		}
 	}
-	cleanOnce, isForeign := s.foreignMounts.Load(dir)
-	if !isForeign {
+	cleanOnce, onOtherFileSystem := s.cleanupByMountedDir.Load(dir)
+	if !onOtherFileSystem {
 		if err := writeViaTempFile(s.cfg.Path, path, body); !errors.Is(err, syscall.EXDEV) {
 			return err
 		}
-		cleanOnce, _ = s.foreignMounts.LoadOrStore(dir, sync.OnceFunc(func() { removeStaleTempFiles(dir) }))
+		cleanOnce, _ = s.cleanupByMountedDir.LoadOrStore(dir, sync.OnceFunc(func() { removeStaleTempFiles(dir) }))
 	}
 	cleanOnce.(func())()
 	return writeViaTempFile(dir, path, body)
@@ -151,7 +151,7 @@ func writeViaTempFile(tempDir, path string, body []byte) error {
 // record's fault, a missing file is worth a retry, and anything else is a disk error.
 func classifyNameError(path string, err error) error {
 	if errors.Is(err, fs.ErrNotExist) { // Another process removed the temporary file or the directory.
-		return stream.Retry(0, newDiskError(path, err))
+		return stream.Retry(0, newDiskError(path, err)) // A delay of 0 lets the caller choose when to retry.
 	}
 	for _, errno := range []error{
 		syscall.ENAMETOOLONG, syscall.ENOTDIR, syscall.EISDIR, syscall.EEXIST, syscall.ENOTEMPTY, syscall.EINVAL, syscall.EILSEQ,

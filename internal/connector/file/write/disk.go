@@ -30,7 +30,8 @@ type File interface {
 	Sync() error
 	// Lock locks the file exclusively until Close. It returns a *LockedError if somebody else holds the lock.
 	Lock() error
-	// Named reports whether the file is still at the path by which it was opened, and so was not moved or removed.
+	// Named reports whether the file is still at the path by which it was opened. It is false once another process has
+	// moved or removed the file, as logrotate does.
 	Named() bool
 	Close() error
 }
@@ -104,6 +105,7 @@ func (f osFile) Close() error {
 	return f.File.Close()
 }
 
+// Named reports whether the path by which the file was opened still leads to the same inode.
 func (f osFile) Named() bool {
 	opened, err := f.Stat()
 	if err != nil {

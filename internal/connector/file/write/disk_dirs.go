@@ -44,6 +44,7 @@ func (d osDisk) MkdirAll(dir string) error {
 }
 
 func (osDisk) ListSeries(dir string, s fileseries.Series) (names []string) {
+	// Build a glob pattern. Shown returns the template with a * for each placeholder, and the text between them is quoted.
 	literals := strings.Split(s.Shown(), "*")
 	for i := range literals {
 		literals[i] = glob.Quote(literals[i])

@@ -12,7 +12,7 @@ import (
 
 // DiskError reports that the output cannot be written, because its disk is full or read-only, or the path is wrong.
 type DiskError struct {
-	Path string // the file's path, or the name of a Writer
+	Path string // the file's path, or a display name if the sink writes to an io.Writer
 	Err  error
 }
 
@@ -39,11 +39,13 @@ func ClassifyDiskError(path string, err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		diskErr.Path = pe.Path // The error may concern the journal rather than the output.
 	}
+	// The fault may be specific to this machine, so the run may continue if another node can take over the role.
 	diskErr.Err = health.MarkLocal(diskErr.Err)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		diskErr.Err = fmt.Errorf("%w: make room there, and the sink goes on", diskErr.Err)
-		return stream.Retry(0, diskErr)
+		return stream.Retry(0, diskErr) // A delay of 0 lets the caller choose when to retry.
 	}
-	diskErr.Err = &stream.ConfigError{Err: diskErr.Err} // Wrapping it keeps the exit code of the DiskError.
+	// A ConfigError stops the run without retries. It goes inside the DiskError, so that the DiskError's exit code applies.
+	diskErr.Err = &stream.ConfigError{Err: diskErr.Err}
 	return diskErr
 }

@@ -12,35 +12,37 @@ import (
 	"weir/stream"
 )
 
-// applyStartPolicy decides what happens to the file's existing content when the sink starts (see chooseStartPolicy),
-// and returns how many bytes of it to keep. It also records from which offset on the file belongs to this pipeline, so
-// that --from-start can later remove that text and nothing else.
-func (s *fileSink) applyStartPolicy(ctx context.Context, fresh bool) (int64, error) {
+// applyStartPolicy decides what happens to the file's existing content when the sink starts, and returns how many bytes
+// of it to keep. freshRun is false if the run resumes after a restart. applyStartPolicy also records from which offset
+// on the file belongs to this pipeline, so that --from-start can later remove that text and nothing else.
+func (s *fileSink) applyStartPolicy(ctx context.Context, freshRun bool) (int64, error) {
 	length, err := s.f.Size()
 	if err != nil {
 		return 0, err
 	}
-	policy, ownedFrom := chooseStartPolicy(s.cfg, fresh, length > s.emptySize), int64(0)
-	if policy == startAppend || policy == startContinue {
+	policy, ownedFrom := chooseStartPolicy(s.cfg, freshRun, length > s.sizeWithoutText), int64(0)
+	if policy == startAppend || policy == startKeepAcked {
 		if ownedFrom, err = s.ownedFrom(length); err != nil {
 			return 0, err
 		}
 	}
-	if policy != startResume || length == 0 {
-		defer s.setOwnedFrom(ownedFrom) // Deferred, because each replay of the journal restores the old metadata.
+	if policy != startResumeRun || length == 0 {
+		// The offset is kept in the journal's metadata, which the cases below may overwrite by replaying the journal. So set it
+		// afterwards.
+		defer s.setOwnedFrom(ownedFrom)
 	}
 	switch policy {
-	case startResume:
+	case startResumeRun: // The same run restarts: keep what it has acked.
 		size, err := s.recoverOffset(ctx)
 		if s.belongsToOtherPipeline() {
-			s.setOwnedFrom(mixedOwnership)
+			s.setOwnedFrom(mixedOwnership) // The other pipeline's lines may be anywhere in the file.
 		}
 		return size, err
-	case startContinue:
+	case startKeepAcked: // A new run whose taps continue where an earlier one stopped: keep what that one has acked.
 		if s.Intact() == nil {
 			return s.recoverOffset(ctx)
 		}
-		return s.findAppendOffset(ctx, true)
+		return s.findAppendOffset(ctx, true) // true: keep and terminate a partial last line
 	case startAppend:
 		return s.findAppendOffset(ctx, true)
 	case startRename:
@@ -68,33 +70,33 @@ func (s *fileSink) recoverOffset(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	bootID, last, validSize, err := s.journal.replay()
+	journalBootID, lastEntry, validSize, err := s.journal.replay()
 	if err = cmp.Or(err, s.checkJournalDamage()); err != nil {
 		return 0, err
 	}
-	if last == nil { // There is no journal.
+	if lastEntry == nil { // There is no journal.
 		if length > 0 {
 			s.cfg.Log.Warn("what the output holds is not known: what comes again is there twice", "file", s.cfg.Path, "gone", s.journal.path)
 		}
-		return s.findAppendOffset(ctx, false)
+		return s.findAppendOffset(ctx, false) // false: drop a partial last line
 	}
-	lastIsValid, err := s.matchesEntry(last, length)
+	lastIsValid, err := s.matchesEntry(lastEntry, length)
 	if err != nil {
 		return 0, err
 	}
 	if lastIsValid {
-		validSize = last.endOffset
-		s.journal.acceptEntry(last)
+		validSize = lastEntry.endOffset
+		s.journal.acceptEntry(lastEntry)
 	}
-	// Without a power failure, all of the sink's writes are present and in order. Extra bytes then come from another
-	// process.
-	mayHaveLostPower := s.cfg.bootID == "" || s.cfg.bootID != bootID
+	// A power failure implies a reboot, which changes the machine's boot ID. Without one, all of the sink's writes are
+	// present and in order, so extra bytes come from another process.
+	mayHaveLostPower := s.cfg.bootID == "" || s.cfg.bootID != journalBootID
 	switch {
 	case length < validSize:
 		s.handleExternalChange(length, validSize)
 		return s.findAppendOffset(ctx, true)
 	case length == validSize:
-	case !mayHaveLostPower && (lastIsValid || length >= last.endOffset):
+	case !mayHaveLostPower && (lastIsValid || length >= lastEntry.endOffset):
 		s.handleExternalChange(length, validSize)
 		return s.findAppendOffset(ctx, true)
 	default:
@@ -106,7 +108,7 @@ func (s *fileSink) recoverOffset(ctx context.Context) (int64, error) {
 // matchesEntry reports whether the file, whose size is length, contains the bytes that a journal entry describes.
 func (s *fileSink) matchesEntry(e *journalEntry, length int64) (bool, error) {
 	if e.dataLen == 0 {
-		return true, nil // The file was already checked before such an entry was written.
+		return true, nil // An entry without text comes from a rewrite of the journal, before which the file was checked.
 	}
 	if length < e.endOffset {
 		return false, nil
@@ -116,31 +118,31 @@ func (s *fileSink) matchesEntry(e *journalEntry, length int64) (bool, error) {
 	return h.Sum32() == e.dataCRC, err
 }
 
-// Intact returns an error unless the file and its journal are exactly as a sink left them, no matter when it crashed.
-// Begin tolerates changes by other processes, which suits an output. A caller that reads the file back as an input must
-// therefore call Intact before Begin.
+// Intact verifies the file against its journal. It returns an error unless both are exactly as a sink left them, no
+// matter when it crashed. Begin, which prepares the sink for a run, tolerates changes by other processes. That suits an
+// output, but a caller that reads the file back as an input must call Intact before Begin.
 func (s *fileSink) Intact() error {
 	length, err := s.f.Size()
 	if err != nil {
 		return err
 	}
-	bootID, last, validSize, err := s.journal.replay()
+	journalBootID, lastEntry, validSize, err := s.journal.replay()
 	if err != nil {
 		return err
 	}
-	if last == nil || s.journal.damaged {
+	if lastEntry == nil || s.journal.damaged {
 		return errors.New("the list of its records is damaged")
 	}
-	lastIsValid, err := s.matchesEntry(last, length)
+	lastIsValid, err := s.matchesEntry(lastEntry, length)
 	if err != nil {
 		return err
 	}
 	if lastIsValid {
-		validSize = last.endOffset
+		validSize = lastEntry.endOffset
 	}
-	sameBoot := s.cfg.bootID != "" && s.cfg.bootID == bootID // After a reboot, a power failure may have left text without its entry.
-	if length < validSize || length > validSize && sameBoot && (lastIsValid || length >= last.endOffset) {
-		return fmt.Errorf("it is not the %d bytes that were written", last.endOffset)
+	sameBoot := s.cfg.bootID != "" && s.cfg.bootID == journalBootID // After a reboot, a power failure may have left text without its entry.
+	if length < validSize || length > validSize && sameBoot && (lastIsValid || length >= lastEntry.endOffset) {
+		return fmt.Errorf("it is not the %d bytes that were written", lastEntry.endOffset)
 	}
 	return nil
 }

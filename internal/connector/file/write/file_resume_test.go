@@ -200,7 +200,7 @@ func TestJournalCompactionKeepsDedupSets(t *testing.T) {
 			s.compactJournal()
 		}
 	}
-	if n := len(s.journal.live); n > 3*maxDedupSources || s.fatalErr != nil {
+	if n := len(s.journal.liveBySource); n > 3*maxDedupSources || s.fatalErr != nil {
 		t.Errorf("%d sources are kept, %v", n, s.fatalErr)
 	}
 	if left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), "*")); len(left) != 2 {

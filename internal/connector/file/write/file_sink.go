@@ -26,9 +26,9 @@ import (
 type FileConfig struct {
 	Path   string
 	Append bool         // a fresh run appends to the existing content, as `>>` does
-	Keep   bool         // a fresh run renames the output of another run to PATH.1, or to the next free number
+	Keep   bool         // preserve the output of another run: a fresh run renames it to PATH.1, or to the next free number
 	Header string       // the first line of the file, or "" for none
-	Hasty  bool         // skip all syncs, because the file is of no use after a power failure
+	Hasty  bool         // no fsync: for a file that is of no use after a power failure
 	Disk   Disk         // nil means the operating system's file system
 	Log    *slog.Logger // nil discards the log
 
@@ -61,6 +61,7 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 			if err != nil {
 				return nil, newDiskError(cfg.Path, err)
 			}
+			// The header line waits in the buffer, and goes out with the first Write.
 			return &writerSink{w: f, name: cfg.Path, closer: f, buf: FormatOf("", cfg.Header).header}, nil
 		}
 	}
@@ -90,24 +91,24 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 // bytes are truncated, and their records are redelivered. The file and the dedup set therefore always agree.
 type fileSink struct {
 	Format
-	cfg        FileConfig
-	journal    *journal
-	isRotating bool // the file belongs to a rotatingSink, which uses the journal's metadata for its own state
+	cfg                 FileConfig
+	journal             *journal
+	ownedByRotatingSink bool // the file belongs to a rotatingSink, which uses the journal's metadata for its own state
 
-	f          File   // open and locked, or nil when closed
-	started    bool   // Begin has run, so size is valid
-	fatalErr   error  // set when a failure leaves the sink unusable, as after a failed rollback
-	size       int64  // bytes in the file, all of them durable
-	emptySize  int64  // size of a file that has no text yet, and so still needs its header
-	buf        []byte // the text of the last Write
-	compressed []byte // the same text after compression
+	f               File   // open and locked, or nil when closed
+	started         bool   // Begin has run, so size is valid
+	fatalErr        error  // set when a failure leaves the sink unusable, as after a failed rollback
+	size            int64  // bytes in the file, all of them durable
+	sizeWithoutText int64  // size of a file that has no text yet, and so still needs its header
+	buf             []byte // the text of the last Write
+	compressed      []byte // the same text after compression
 }
 
 func newFileSink(cfg FileConfig) *fileSink {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &fileSink{cfg: cfg, Format: FormatOf(cfg.Path, cfg.Header)}
 	if s.compressor != nil && cfg.Header != "" {
-		s.emptySize = int64(len(s.compressor.compress(nil, nil)))
+		s.sizeWithoutText = int64(len(s.compressor.compress(nil, nil)))
 	}
 	return s
 }
@@ -142,7 +143,7 @@ func (s *fileSink) Begin(ctx context.Context, fresh bool) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if s.f != nil && !s.f.Named() { // The file was moved away, for example by logrotate.
+	if s.f != nil && !s.f.Named() { // The path no longer leads to this file, for example after logrotate.
 		if err := s.Close(); err != nil {
 			return err
 		}
@@ -155,10 +156,10 @@ func (s *fileSink) Begin(ctx context.Context, fresh bool) error {
 		return s.classifyError(err)
 	}
 	if fresh {
-		s.journal.live = nil
+		s.journal.liveBySource = nil // Discard the dedup sets.
 		s.journal.damaged = false
 	}
-	s.size, err = s.truncateAndCheckpoint(size)
+	s.size, err = s.truncateAndRewriteJournal(size)
 	if err != nil {
 		return s.classifyError(err)
 	}
@@ -177,8 +178,8 @@ func (s *fileSink) preservePreviousOutput() error {
 	if err != nil || length == 0 {
 		return err
 	}
-	_, last, _, err := s.journal.replay()
-	writtenByWeir := last != nil || s.journal.damaged
+	_, lastEntry, _, err := s.journal.replay()
+	writtenByWeir := lastEntry != nil || s.journal.damaged
 	if err != nil || !writtenByWeir {
 		return err
 	}
@@ -211,9 +212,9 @@ func (s *fileSink) preservePreviousOutput() error {
 // lost, follow a hole, or overwrite somebody else's text.
 func (s *fileSink) prepareForWrite(ctx context.Context) error {
 	if !s.started {
-		return s.Begin(ctx, true)
+		return s.Begin(ctx, true) // as a fresh run
 	}
-	if s.f != nil && !s.f.Named() {
+	if s.f != nil && !s.f.Named() { // The file was moved or removed.
 		_ = s.f.Close() // Everything that was acked is already durable.
 		s.f = nil
 	}
@@ -230,7 +231,7 @@ func (s *fileSink) prepareForWrite(ctx context.Context) error {
 	s.handleExternalChange(length, s.size)
 	size, err := s.findAppendOffset(ctx, true)
 	if err == nil {
-		size, err = s.truncateAndCheckpoint(size)
+		size, err = s.truncateAndRewriteJournal(size)
 	}
 	if err != nil {
 		return s.classifyError(err)
@@ -240,24 +241,23 @@ func (s *fileSink) prepareForWrite(ctx context.Context) error {
 }
 
 // handleExternalChange logs a warning that another process has changed the file, and records that the sink no longer
-// knows which part of it is its own, unless it is empty. length is the file's actual size, and written the expected
-// one.
-func (s *fileSink) handleExternalChange(length, written int64) {
+// knows which part of it is its own, unless it is empty. --from-start uses that record to remove only the sink's text.
+func (s *fileSink) handleExternalChange(actualSize, expectedSize int64) {
 	msg := "others have written to the output: it is kept"
-	if length < written {
+	if actualSize < expectedSize {
 		msg = "the output is shorter than what was written: what is gone does not come again"
 	}
-	if length == 0 {
-		s.setOwnedFrom(0)
+	if actualSize == 0 {
+		s.setOwnedFrom(0) // Everything from offset 0 on will be the sink's.
 	} else {
 		s.setOwnedFrom(mixedOwnership)
 	}
-	s.cfg.Log.Warn(msg, "file", s.cfg.Path, "bytes", length, "written", written)
+	s.cfg.Log.Warn(msg, "file", s.cfg.Path, "bytes", actualSize, "written", expectedSize)
 }
 
-// truncateAndCheckpoint truncates the file to size, syncs it, and rewrites the journal to match. It returns the new
+// truncateAndRewriteJournal truncates the file to size, syncs it, and rewrites the journal to match. It returns the new
 // size. That is larger than requested for an empty compressed file, which needs one empty frame to be valid.
-func (s *fileSink) truncateAndCheckpoint(size int64) (int64, error) {
+func (s *fileSink) truncateAndRewriteJournal(size int64) (int64, error) {
 	if err := s.f.Truncate(size); err != nil {
 		return 0, err
 	}
@@ -301,7 +301,7 @@ func (s *fileSink) classifyError(err error) error {
 	if _, ok := errors.AsType[*DamagedError](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	if errors.Is(err, health.ErrAbandoned) {
+	if errors.Is(err, health.ErrAbandoned) { // The Write was cancelled, because its records were rerouted to other nodes.
 		return stream.Retry(0, err)
 	}
 	if configErr, ok := err.(*stream.ConfigError); ok { // The disk is not at fault.
@@ -372,6 +372,7 @@ func (s *fileSink) Write(ctx context.Context, records []stream.Record, seen stre
 	e.dataCRC = crc32.Checksum(data, castagnoli())
 	if err := cmp.Or(s.writeAndSync(data, &e), checkAbandoned(ctx)); err != nil {
 		if rollbackErr := s.rollBack(err); rollbackErr != nil {
+			// The output is now damaged. No other node can repair that, so the error must stop the entire run.
 			s.fatalErr = health.MarkNonLocal(s.classifyError(fmt.Errorf("%v; what was written of it stays: %w", err, rollbackErr)))
 			return s.fatalErr
 		}
@@ -386,8 +387,8 @@ func (s *fileSink) Write(ctx context.Context, records []stream.Record, seen stre
 	return nil
 }
 
-// checkAbandoned returns an error if the Write with this context was abandoned, which means that its records have been
-// handed to other nodes.
+// checkAbandoned returns an error if the Write with this context was abandoned. That happens when the node is ejected
+// as unhealthy, and the Write's records are rerouted to other nodes.
 func checkAbandoned(ctx context.Context) error {
 	if err := context.Cause(ctx); errors.Is(err, health.ErrAbandoned) {
 		return err
@@ -397,8 +398,8 @@ func checkAbandoned(ctx context.Context) error {
 
 // rollBack removes the text and the journal entry of a Write that will not be acked.
 func (s *fileSink) rollBack(cause error) error {
-	// Both are already durable. Remove the text durably first, so that a power failure cannot leave it without its
-	// entry.
+	// An abandoned Write may already have synced both. Remove the text durably first, so that a power failure cannot leave
+	// it without its entry.
 	if errors.Is(cause, health.ErrAbandoned) {
 		return errors.Join(s.f.Truncate(s.size), s.f.Sync(), s.journal.discardEntry(), s.journal.f.Sync())
 	}
@@ -431,9 +432,10 @@ func (s *fileSink) writeAndSync(data []byte, e *journalEntry) error {
 	return errors.Join(s.f.Sync(), <-journalSynced)
 }
 
-// Next switches the sink to another file, and carries the dedup set over into a journal for that file. After a crash,
-// the caller must continue in the file with the newest journal. Until the new journal has been renamed into place, that
-// is the old file. The caller also removes the old file and its journal.
+// Next switches the sink to the file at path, and carries the dedup set over into a journal for that file. A
+// whole-input role uses it to start its next spool file. After a crash, the caller must continue in the file with the
+// newest journal. Until the new journal has been renamed into place, that is the old file. The caller also removes the
+// old file and its journal.
 func (s *fileSink) Next(path string) error {
 	if s.fatalErr != nil {
 		return s.fatalErr

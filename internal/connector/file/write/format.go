@@ -12,8 +12,8 @@ import (
 // compression. It opens no files.
 
 const (
-	// maxRetainedTextBytes is the largest text buffer that is reused for the next Write. It is twice the usual size of
-	// a Write of blocks.
+	// maxRetainedTextBytes is the largest text buffer that is reused for the next Write. It is twice the usual size of a
+	// Write whose records are blocks of lines.
 	maxRetainedTextBytes = 8 << 20
 	// maxFrameOverheadBytes is the most that compression adds to a short text: the header and trailer of a gzip member
 	// or zstd frame, and the headers of its blocks.
@@ -70,7 +70,7 @@ func (s *fileSink) joinLines(prefix []byte, records []stream.Record) []byte {
 // and compressed if the format requires it.
 func (s *fileSink) encodeRecords(records []stream.Record) []byte {
 	var header []byte
-	if s.size <= s.emptySize {
+	if s.size <= s.sizeWithoutText {
 		header = s.header
 	}
 	text := s.joinLines(header, records)
@@ -85,7 +85,7 @@ func (s *fileSink) encodeRecords(records []stream.Record) []byte {
 // all.
 func (f Format) TextCapacity(fileBytes int64) int64 {
 	if f.compressor != nil {
-		return fileBytes - maxFrameOverheadBytes - fileBytes/1024
+		return fileBytes - maxFrameOverheadBytes - fileBytes/1024 // Allow for the frame's fixed overhead, and for 0.1% of growth.
 	}
 	return fileBytes
 }

@@ -45,18 +45,18 @@ type journal struct {
 	path string
 	// minCompactBytes is minJournalCompactBytes, except in tests.
 	minCompactBytes int64
-	// metadata is opaque to the journal, and is persisted by rewrite. A rotating sink stores its rotationState here.
-	// For a single file, see fileSink.ownedFrom.
+	// metadata is opaque to the journal, and is persisted by rewrite. A rotating sink stores the name and number of its
+	// current file here, and a single-file sink the offset from which the file's text is its own.
 	metadata []byte
 
-	f                  File                  // nil if no journal file is open
-	salt               uint32                // the salt of this file's entries
-	damaged            bool                  // a corrupt entry was found and skipped
-	endsWithSyncMarker bool                  // the last valid entry that forEachEntry read was a sync marker
-	size               int64                 // total bytes of the accepted entries, and so the offset of the next one
-	live               map[uint64]*liveRange // by source
-	nextCheckSize      int64                 // the size at which needsCompaction next counts the live bytes
-	buf                []byte                // scratch buffer for encoding
+	f                       File                  // nil if no journal file is open
+	salt                    uint32                // the salt of this file's entries
+	damaged                 bool                  // a corrupt entry was found and skipped
+	endsWithSyncMarker      bool                  // the last valid entry that forEachEntry read was a sync marker
+	size                    int64                 // total bytes of the accepted entries, and so the offset of the next one
+	liveBySource            map[uint64]*liveRange // where the entries that make up each source's dedup set are
+	nextCompactionCheckSize int64                 // the size at which needsCompaction next counts the live bytes
+	buf                     []byte                // scratch buffer for encoding
 }
 
 // liveRange locates the entries of one source that no later snapshot has superseded: the journal offsets of the first
@@ -77,7 +77,7 @@ type journalEntry struct {
 // newWriteEntry returns the entry for a Write that appends dataLen bytes to an output of fileSize bytes.
 func newWriteEntry(seen stream.Seen, fileSize, dataLen int64) journalEntry {
 	e := journalEntry{kind: entryDelta, endOffset: fileSize + dataLen, dataLen: dataLen, source: seen.Source, body: seen.Bytes}
-	if seen.Whole {
+	if seen.Whole { // The update is a complete snapshot, and not a delta.
 		e.kind = entrySnapshot
 	}
 	return e
@@ -86,7 +86,7 @@ func newWriteEntry(seen stream.Seen, fileSize, dataLen int64) journalEntry {
 type entryKind byte
 
 const (
-	entryBegin      entryKind = iota // the first entry; body holds the boot ID and the metadata
+	entryFirst      entryKind = iota // the first entry; body holds the boot ID and the metadata
 	entryDelta                       // body is appended to the source's dedup set
 	entrySnapshot                    // body replaces the source's dedup set
 	entrySyncMarker                  // all earlier entries are durable
@@ -100,8 +100,8 @@ const (
 	// minJournalCompactBytes is the smallest journal that is compacted. It is small compared with the output, yet large
 	// enough that compactions are rare.
 	minJournalCompactBytes = 1 << 20
-	// maxDedupSources is how many sources keep their dedup sets in a compaction. The most recently written ones are
-	// kept. The sink's handler tracks the same number.
+	// maxDedupSources is how many sources keep their dedup sets in a compaction. The most recently written ones are kept.
+	// stream.SinkHandler, which drops the duplicates, tracks the same number in memory.
 	maxDedupSources = 4096
 )
 
@@ -119,9 +119,10 @@ func journalPath(path string) string {
 }
 
 // replay opens the journal and rebuilds its in-memory state. It accepts all entries but the last one, which it returns
-// so that the caller can verify it against the output first. last is nil if the journal has no entries. validSize is
-// the size of the output that the entries before last confirm.
-func (j *journal) replay() (bootID string, last *journalEntry, validSize int64, err error) {
+// so that the caller can verify it against the output first. lastEntry is nil if the journal has no entries. validSize
+// is the size of the output that the earlier entries confirm. bootID identifies the boot of the machine during which
+// the journal was written, and shows whether there may have been a power failure since.
+func (j *journal) replay() (bootID string, lastEntry *journalEntry, validSize int64, err error) {
 	if err := j.close(); err != nil {
 		return "", nil, 0, err
 	}
@@ -134,25 +135,25 @@ func (j *journal) replay() (bootID string, last *journalEntry, validSize int64, 
 		return "", nil, 0, err
 	}
 	j.size = 0
-	j.live = make(map[uint64]*liveRange)
+	j.liveBySource = make(map[uint64]*liveRange)
 	j.metadata = nil
 	j.damaged = false
 	err = j.forEachEntry(length, func(offset int64, e *journalEntry) error {
-		if e.kind == entryBegin {
+		if e.kind == entryFirst {
 			id, metadata, _ := bytes.Cut(e.body, []byte{0})
 			bootID = string(id)
 			j.metadata = bytes.Clone(metadata)
 		}
-		if last == nil {
-			last = new(journalEntry)
+		if lastEntry == nil {
+			lastEntry = new(journalEntry)
 		} else {
-			j.acceptEntry(last)
-			validSize = last.endOffset
+			j.acceptEntry(lastEntry)
+			validSize = lastEntry.endOffset
 		}
-		*last, j.size = *e, offset
+		*lastEntry, j.size = *e, offset
 		return nil
 	})
-	return bootID, last, validSize, err
+	return bootID, lastEntry, validSize, err
 }
 
 // forEachEntry calls visit with each valid entry in the first length bytes of the journal, except for sync markers, and
@@ -223,7 +224,7 @@ func (j *journal) isValidEntry(b []byte, offset int64) bool {
 	}
 	n := int64(binary.BigEndian.Uint32(b[4:]))
 	return n >= entryFixedBytes && n <= int64(len(b)-entryHeaderBytes) && entryChecksum(b[:entryHeaderBytes+n], offset) == binary.BigEndian.Uint32(b[8:]) &&
-		(offset == 0) == (entryKind(b[entryHeaderBytes]) == entryBegin)
+		(offset == 0) == (entryKind(b[entryHeaderBytes]) == entryFirst)
 }
 
 // entryChecksum computes the checksum field for the encoded entry b at the given offset of the journal.
@@ -259,13 +260,13 @@ func (j *journal) encodeEntry(e *journalEntry) []byte {
 func (j *journal) acceptEntry(e *journalEntry) {
 	offset := j.size
 	j.size += entryHeaderBytes + entryFixedBytes + int64(len(e.body))
-	if e.kind == entryBegin {
+	if e.kind == entryFirst {
 		return
 	}
-	span := j.live[e.source]
+	span := j.liveBySource[e.source]
 	if span == nil {
 		span = &liveRange{firstOffset: offset}
-		j.live[e.source] = span
+		j.liveBySource[e.source] = span
 	}
 	if e.kind == entrySnapshot {
 		span.firstOffset, span.bytes = offset, 0
@@ -293,15 +294,15 @@ func (j *journal) discardEntry() error { return j.f.Truncate(j.size) }
 
 // needsCompaction reports whether most of the journal is obsolete, or whether it tracks far too many sources.
 func (j *journal) needsCompaction() bool {
-	if j.size < max(j.minCompactBytes, j.nextCheckSize) {
+	if j.size < max(j.minCompactBytes, j.nextCompactionCheckSize) {
 		return false
 	}
 	liveBytes := int64(0)
-	for _, span := range j.live {
+	for _, span := range j.liveBySource {
 		liveBytes += span.bytes
 	}
-	j.nextCheckSize = j.size + j.size/4 // Count again once the journal has grown by a quarter.
-	return j.size > 2*liveBytes || len(j.live) > 2*maxDedupSources
+	j.nextCompactionCheckSize = j.size + j.size/4 // Count again once the journal has grown by a quarter.
+	return j.size > 2*liveBytes || len(j.liveBySource) > 2*maxDedupSources
 }
 
 // rewrite atomically replaces the journal with a durable copy of its live entries. The copy states that the output is
@@ -312,7 +313,8 @@ func (j *journal) rewrite(bootID string, endOffset int64) error {
 	if err != nil {
 		return err
 	}
-	replacement := &journal{disk: j.disk, path: j.path, minCompactBytes: j.minCompactBytes, metadata: j.metadata, f: f, salt: rand.Uint32(), live: make(map[uint64]*liveRange)}
+	replacement := &journal{disk: j.disk, path: j.path, minCompactBytes: j.minCompactBytes, metadata: j.metadata,
+		f: f, salt: rand.Uint32(), liveBySource: make(map[uint64]*liveRange)}
 	if err := j.copyLiveEntries(replacement, bootID, endOffset); err != nil {
 		return errors.Join(err, f.Close(), j.disk.Remove(path))
 	}
@@ -322,8 +324,8 @@ func (j *journal) rewrite(bootID string, endOffset int64) error {
 	_ = j.close() // The new journal has replaced it.
 	*j = *replacement
 	if err := j.disk.SyncDir(filepath.Dir(j.path)); err != nil {
-		// A power failure could bring the old journal back, so nothing more may be acked. With %v, the error is never
-		// retried.
+		// A power failure could bring the old journal back, so nothing more may be acked. Formatting with %v instead of %w hides
+		// the cause, so that the caller does not retry even if the disk is merely full.
 		return fmt.Errorf("keep the name of %s: %v", j.path, err)
 	}
 	return nil
@@ -334,7 +336,7 @@ func (j *journal) copyLiveEntries(dst *journal, bootID string, endOffset int64) 
 	if err := dst.f.Truncate(0); err != nil { // A crash may have left a partial copy.
 		return err
 	}
-	begin := journalEntry{kind: entryBegin, endOffset: endOffset, body: []byte(bootID)}
+	begin := journalEntry{kind: entryFirst, endOffset: endOffset, body: []byte(bootID)}
 	if len(j.metadata) > 0 {
 		begin.body = append(append(begin.body, 0), j.metadata...)
 	}
@@ -342,10 +344,10 @@ func (j *journal) copyLiveEntries(dst *journal, bootID string, endOffset int64) 
 		return err
 	}
 	dst.acceptEntry(&begin)
-	if len(j.live) > 0 {
+	if len(j.liveBySource) > 0 {
 		j.evictOldSources()
 		err := j.forEachEntry(j.size, func(offset int64, e *journalEntry) error {
-			if span := j.live[e.source]; e.kind == entryBegin || span == nil || offset < span.firstOffset {
+			if span := j.liveBySource[e.source]; e.kind == entryFirst || span == nil || offset < span.firstOffset {
 				return nil
 			}
 			e.endOffset = endOffset
@@ -369,23 +371,24 @@ func (j *journal) copyLiveEntries(dst *journal, bootID string, endOffset int64) 
 
 // evictOldSources drops the least recently written sources, so that at most maxDedupSources remain.
 func (j *journal) evictOldSources() {
-	if len(j.live) <= maxDedupSources {
+	if len(j.liveBySource) <= maxDedupSources {
 		return
 	}
-	sources := slices.SortedFunc(maps.Keys(j.live), func(a, b uint64) int { return cmp.Compare(j.live[a].lastOffset, j.live[b].lastOffset) })
+	sources := slices.SortedFunc(maps.Keys(j.liveBySource),
+		func(a, b uint64) int { return cmp.Compare(j.liveBySource[a].lastOffset, j.liveBySource[b].lastOffset) })
 	for _, source := range sources[:len(sources)-maxDedupSources] {
-		delete(j.live, source)
+		delete(j.liveBySource, source)
 	}
 }
 
 // loadDedupSet returns the dedup set of a source, which is the concatenated bodies of its live entries.
 func (j *journal) loadDedupSet(source uint64) (seen []byte, err error) {
-	span := j.live[source]
+	span := j.liveBySource[source]
 	if span == nil {
 		return nil, nil
 	}
 	err = j.forEachEntry(j.size, func(offset int64, e *journalEntry) error {
-		if e.kind != entryBegin && e.source == source && offset >= span.firstOffset {
+		if e.kind != entryFirst && e.source == source && offset >= span.firstOffset {
 			seen = append(seen, e.body...)
 		}
 		return nil

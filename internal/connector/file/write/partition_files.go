@@ -42,9 +42,9 @@ type partitionedFileSink struct {
 	*partitionedSink
 	dir               string            // the directory that contains all files
 	singleName        string            // the name of the only file if the template has no placeholders, otherwise ""
-	names             fileseries.Series // the template, relative to dir
-	written           writtenFileList   // tells --from-start which files to remove
-	numbered          bool              // the template has {n}
+	series            fileseries.Series // the template, relative to dir
+	writtenFiles      writtenFileList   // tells --from-start which files to remove
+	hasRunningNumber  bool              // the template has {n}
 	lock              File              // the lock file; nil when closed
 	warnedSlowCopy    bool              // the warning about slowCopyWarnBytes has been logged
 	workerCompressors []*compressor     // one for each goroutine of appendInParallel
@@ -55,8 +55,8 @@ type partitionedFileSink struct {
 func OpenPartitioned(cfg PartitionedConfig) (stream.Sink, error) {
 	fullSeries := fileseries.Series{Name: cfg.Template}
 	dir, relName := splitTemplate(fullSeries)
-	s := &partitionedFileSink{numbered: fullSeries.Numbered(), dir: dir, names: fileseries.Series{Name: relName}}
-	if fullSeries.Prefix() == fullSeries.Name {
+	s := &partitionedFileSink{hasRunningNumber: fullSeries.Numbered(), dir: dir, series: fileseries.Series{Name: relName}}
+	if fullSeries.Prefix() == fullSeries.Name { // The literal prefix is the entire template, so there are no placeholders.
 		if info, err := os.Stat(fullSeries.Name); err == nil && !info.Mode().IsRegular() {
 			return openCSVStream(cfg)
 		}
@@ -65,7 +65,7 @@ func OpenPartitioned(cfg PartitionedConfig) (stream.Sink, error) {
 	s.partitionedSink = newPartitionedSink(cfg, relName)
 	s.target = s
 	s.manifest.path = filepath.Join(dir, manifestName(relName))
-	s.written = newWrittenFileList(s.manifest.disk, dir, relName, newListOwner(cfg.SinkEnv))
+	s.writtenFiles = newWrittenFileList(s.manifest.disk, dir, relName, newListOwner(cfg.SinkEnv))
 	if err := s.acquireLock(); err != nil {
 		return nil, err
 	}
@@ -100,18 +100,20 @@ func (s *partitionedFileSink) acquireLock() (err error) {
 // Path returns the path template, with its placeholders.
 func (s *partitionedFileSink) Path() string { return s.cfg.Template }
 
-// Begin recovers the files after any earlier crash. A fresh run also discards the dedup sets, by which redelivered
-// records are recognized.
+// Begin recovers the files after any earlier crash. A fresh run, which starts from the beginning instead of resuming,
+// also discards the dedup sets, by which redelivered records are recognized.
 func (s *partitionedFileSink) Begin(ctx context.Context, fresh bool) error {
 	if err := s.acquireLock(); err != nil {
 		return err
 	}
 	err := s.recoverOutputs(ctx)
+	// The Parquet rows of a bounded run accumulate in hidden files until Close. Give any such files their final names,
+	// unless this run resumes and goes on filling them.
 	if err == nil && (fresh || !s.hidesUntilClose()) {
 		err = s.publishHidden()
 	}
 	if err == nil {
-		err = s.written.createIfMissing(s.inferWrittenFiles)
+		err = s.writtenFiles.createIfMissing(s.inferWrittenFiles)
 	}
 	if err == nil && fresh {
 		err = s.beginFreshRun()
@@ -125,32 +127,36 @@ func (s *partitionedFileSink) Begin(ctx context.Context, fresh bool) error {
 	return s.classifyError(err)
 }
 
-// beginFreshRun decides what happens to the files of earlier runs. The decision normally takes effect when a file gets
-// its first line. If the sink has only one file, it takes effect immediately, because no line may ever arrive.
+// beginFreshRun chooses the start policy, which says whether the files of earlier runs are appended to, replaced or
+// renamed. The policy normally takes effect when a file gets its first line. If the sink has only one file, it takes
+// effect immediately, because no line may ever arrive.
 func (s *partitionedFileSink) beginFreshRun() error {
 	m := &s.manifest
-	m.Seen = nil
+	m.Seen = nil // the dedup sets
 	for hash := range m.Files {
-		m.Files[hash] = false
+		m.Files[hash] = false // written by this sink, but not in this run
 	}
 	rotates := s.cfg.Series("").Rotates()
+	// Choose the policy as for a fresh run of a single file that has text. Keep asks to preserve the output of another run,
+	// and Feed says where the taps start. The manifest stores "" for both policies that append.
 	m.Start = chooseStartPolicy(FileConfig{Append: s.cfg.Append || rotates, Keep: s.cfg.Keep, upstream: s.cfg.Feed}, true, true)
-	if m.Start == startAppend || m.Start == startContinue {
+	if m.Start == startAppend || m.Start == startKeepAcked {
 		m.Start = ""
 	}
-	if m.Start != "" || s.numbered || s.singleName != "" && !m.disk.Exists(s.pathOf(s.singleName)) {
+	if m.Start != "" || s.hasRunningNumber || s.singleName != "" && !m.disk.Exists(s.pathOf(s.singleName)) {
 		m.Schema = nil
 	}
 	if s.singleName == "" {
 		return nil
 	}
 	path := s.pathOf(s.singleName)
-	switch keepContent, err := s.resolveExistingFile(s.singleName); {
+	switch keepContent, err := s.applyStartPolicyTo(s.singleName); {
 	case err != nil || keepContent:
 		return err
-	case !s.immutableOutputs && s.format.compressor == nil:
+	case !s.immutableOutputs && s.format.compressor == nil: // Plain text can be appended to, so start with an empty file.
 		s.markWritten(s.singleName)
-		return cmp.Or(s.written.add(s.singleName, 0), m.createFile(path, writeBytes(nil)), m.syncPaths([]string{path}, nil))
+		// The sink owns the file from offset 0.
+		return cmp.Or(s.writtenFiles.add(s.singleName, 0), m.createFile(path, writeBytes(nil)), m.syncPaths([]string{path}, nil))
 	case m.disk.Exists(path):
 		return m.disk.Remove(path)
 	}
@@ -159,9 +165,9 @@ func (s *partitionedFileSink) beginFreshRun() error {
 
 func (s *partitionedFileSink) pathOf(name string) string { return filepath.Join(s.dir, name) }
 
-// resolveExistingFile applies the run's start policy to a file whose name has no {n}. It reports whether the file
-// exists and its content must be kept. If not, the caller may replace the file.
-func (s *partitionedFileSink) resolveExistingFile(name string) (keepContent bool, _ error) {
+// applyStartPolicyTo applies the run's start policy to a file whose name has no {n}. It reports whether the file exists
+// and its content must be kept. If not, the caller may replace the file.
+func (s *partitionedFileSink) applyStartPolicyTo(name string) (keepContent bool, _ error) {
 	m, path := &s.manifest, s.pathOf(name)
 	switch writtenThisRun, writtenBySink := m.Files[xxh3.HashString(name)]; {
 	case !m.disk.Exists(path):
@@ -206,14 +212,15 @@ func (s *partitionedFileSink) stage(ctx context.Context, partitions []*partition
 	if err := m.disk.MkdirAll(s.dir); err != nil {
 		return err
 	}
+	// Compaction drops the listed files that do not exist, so it must wait while some are still under hidden names.
 	if len(m.Hidden) == 0 {
-		if err := s.written.compactIfDue(); err != nil {
+		if err := s.writtenFiles.compactIfDue(); err != nil {
 			return err
 		}
 	}
-	m.Undo = make(map[string]int64)
+	m.Undo = make(map[string]int64) // selectAppendFile records here the sizes to truncate to after a crash.
 	for _, p := range partitions {
-		if err := s.selectOpenFile(ctx, p, now); err != nil {
+		if err := s.selectAppendFile(ctx, p, now); err != nil {
 			return err
 		}
 	}
@@ -234,38 +241,38 @@ func (s *partitionedFileSink) stage(ctx context.Context, partitions []*partition
 	return nil
 }
 
-// selectOpenFile sets p.openFile to the existing file to which the partition's rows are added, if there is one. If that
-// file may grow in place, its size is recorded for rollback.
-func (s *partitionedFileSink) selectOpenFile(ctx context.Context, p *partition, now time.Time) error {
+// selectAppendFile sets p.appendFile to the existing file to which the partition's rows are added, if there is one. If
+// that file may grow in place, its size is recorded for rollback.
+func (s *partitionedFileSink) selectAppendFile(ctx context.Context, p *partition, now time.Time) error {
 	m := &s.manifest
 	if m.Hidden[p.name] {
-		p.openFile = s.hiddenName(p.name)
+		p.appendFile = s.hiddenName(p.name)
 	}
-	if p.openFile != "" && (!p.rotateAt.IsZero() && !now.Before(p.rotateAt) || !m.disk.Exists(s.pathOf(p.openFile))) {
-		p.openFile = ""
+	if p.appendFile != "" && (!p.rotateAt.IsZero() && !now.Before(p.rotateAt) || !m.disk.Exists(s.pathOf(p.appendFile))) {
+		p.appendFile = ""
 	}
-	alreadyOpen := p.openFile != ""
-	if !alreadyOpen && !s.numbered {
-		if keepContent, err := s.resolveExistingFile(p.name); !keepContent {
+	alreadyOpen := p.appendFile != ""
+	if !alreadyOpen && !s.hasRunningNumber {
+		if keepContent, err := s.applyStartPolicyTo(p.name); !keepContent {
 			return err
 		}
-		p.openFile = p.name
+		p.appendFile = p.name
 		p.rotateAt = time.Time{}
 		if s.immutableOutputs {
-			return s.written.add(p.name, mixedOwnership)
+			return s.writtenFiles.add(p.name, mixedOwnership) // Merging rewrites the file, so no offset separates the sink's rows from others.
 		}
 	}
-	if p.openFile == "" || s.immutableOutputs && p.openFile != s.hiddenName(p.name) {
+	if p.appendFile == "" || s.immutableOutputs && p.appendFile != s.hiddenName(p.name) {
 		return nil
 	}
-	return m.withFile(s.pathOf(p.openFile), func(f File, size int64) (err error) {
+	return m.withFile(s.pathOf(p.appendFile), func(f File, size int64) (err error) {
 		if !alreadyOpen && size > 0 {
-			size, err = s.prepareForAppend(ctx, f, p.openFile)
+			size, err = s.prepareForAppend(ctx, f, p.appendFile)
 		}
 		if !alreadyOpen && err == nil {
-			err = s.written.add(p.openFile, size)
+			err = s.writtenFiles.add(p.appendFile, size)
 		}
-		m.Undo[p.openFile] = size
+		m.Undo[p.appendFile] = size
 		return err
 	})
 }
@@ -281,6 +288,7 @@ func (s *partitionedFileSink) prepareForAppend(ctx context.Context, f File, name
 	if s.manifest.Files[xxh3.HashString(name)] {
 		return f.Size()
 	}
+	// Reuse the logic of the single-file sink. With true, it keeps a partial last line and adds a newline.
 	size, err := (&fileSink{Format: s.format, cfg: FileConfig{Path: path}, f: f}).findAppendOffset(ctx, true)
 	if err != nil {
 		return 0, err
@@ -288,7 +296,7 @@ func (s *partitionedFileSink) prepareForAppend(ctx context.Context, f File, name
 	return size, cmp.Or(f.Truncate(size), f.Sync())
 }
 
-// appendInParallel calls appendToOpenFile for each partition, on several cores. It returns the contents of the new
+// appendInParallel calls appendToExistingFile for each partition, on several cores. It returns the contents of the new
 // files, indexed like partitions.
 func (s *partitionedFileSink) appendInParallel(partitions []*partition) ([][][]byte, error) {
 	bodies := make([][][]byte, len(partitions))
@@ -302,7 +310,7 @@ func (s *partitionedFileSink) appendInParallel(partitions []*partition) ([][][]b
 		format.compressor = s.workerCompressors[worker]
 		g.Go(func() (err error) {
 			for i := worker; i < len(partitions) && err == nil; i += workers {
-				bodies[i], err = s.appendToOpenFile(partitions[i], format)
+				bodies[i], err = s.appendToExistingFile(partitions[i], format)
 			}
 			return err
 		})
@@ -310,13 +318,12 @@ func (s *partitionedFileSink) appendInParallel(partitions []*partition) ([][][]b
 	return bodies, g.Wait()
 }
 
-// appendToOpenFile appends as many lines as fit to the partition's open file, and returns the rest as the contents of
-// new files.
-func (s *partitionedFileSink) appendToOpenFile(p *partition, format Format) (bodies [][]byte, _ error) {
-	if p.openFile == "" || s.immutableOutputs {
+// appendToExistingFile appends as many lines as fit to p.appendFile, and returns the rest as the contents of new files.
+func (s *partitionedFileSink) appendToExistingFile(p *partition, format Format) (bodies [][]byte, _ error) {
+	if p.appendFile == "" || s.immutableOutputs {
 		return s.splitIntoOutputs(format, p.encoded), nil
 	}
-	err := s.manifest.withFile(s.pathOf(p.openFile), func(f File, size int64) error {
+	err := s.manifest.withFile(s.pathOf(p.appendFile), func(f File, size int64) error {
 		tail, rest := format.FitLines(p.encoded[0], s.maxOutputBytes-size, size == 0)
 		bodies = s.splitIntoOutputs(format, [][]byte{rest})
 		_, err := f.WriteAt(tail, size)
@@ -325,37 +332,37 @@ func (s *partitionedFileSink) appendToOpenFile(p *partition, format Format) (bod
 	return bodies, err
 }
 
-// stageNewFiles writes the new files of a partition under hidden names. If the partition has an open Parquet file, it
-// merges the rows into that file instead.
+// stageNewFiles writes the new files of a partition under hidden names. If the partition has an existing Parquet file,
+// it merges the rows into that file instead.
 func (s *partitionedFileSink) stageNewFiles(p *partition, bodies [][]byte, now time.Time) error {
 	m := &s.manifest
-	if !s.numbered {
+	if !s.hasRunningNumber {
 		s.markWritten(p.name)
 	}
-	if p.openFile != "" && s.immutableOutputs {
+	if p.appendFile != "" && s.immutableOutputs {
 		return s.mergeIntoFile(p)
 	}
-	if p.openFile != "" {
-		m.unsyncedPaths = append(m.unsyncedPaths, s.pathOf(p.openFile))
+	if p.appendFile != "" {
+		m.unsyncedPaths = append(m.unsyncedPaths, s.pathOf(p.appendFile))
 	}
 	for _, body := range bodies {
 		name := s.storageName(p.name)
-		for taken := s.numbered; taken; taken = m.disk.Exists(s.pathOf(name)) {
-			m.Number++
+		for taken := s.hasRunningNumber; taken; taken = m.disk.Exists(s.pathOf(name)) {
+			m.Number++ // the value of {n}
 			name = fileseries.WithNumber(p.name, m.Number)
 		}
 		finalName := p.name // A file that stays hidden until Close is listed under its final name.
-		if s.numbered {
+		if s.hasRunningNumber {
 			finalName = name
 		}
-		if err := s.written.add(finalName, 0); err != nil {
+		if err := s.writtenFiles.add(finalName, 0); err != nil {
 			return err
 		}
-		if err := m.stage(stagedOutput{Name: name, Replace: !s.numbered && m.disk.Exists(s.pathOf(name))}, writeBytes(body)); err != nil {
+		if err := m.stage(stagedOutput{Name: name, Replace: !s.hasRunningNumber && m.disk.Exists(s.pathOf(name))}, writeBytes(body)); err != nil {
 			return err
 		}
 		if !s.immutableOutputs {
-			p.openFile = name
+			p.appendFile = name
 			p.rotateAt = s.periodEnd(now)
 		}
 	}
@@ -368,7 +375,7 @@ func (s *partitionedFileSink) mergeIntoFile(p *partition) error {
 	for _, data := range p.encoded {
 		newFiles = append(newFiles, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))))
 	}
-	return s.manifest.withFile(s.pathOf(p.openFile), func(f File, size int64) error {
+	return s.manifest.withFile(s.pathOf(p.appendFile), func(f File, size int64) error {
 		err := s.extendOrCopy(p, f, size, newFiles)
 		if _, isDiskErr := errors.AsType[syscall.Errno](err); err != nil && !isDiskErr {
 			return &stream.ConfigError{Err: fmt.Errorf("no rows can be added to %s: %w", s.pathOf(p.name), err)}
@@ -381,14 +388,14 @@ func (s *partitionedFileSink) mergeIntoFile(p *partition) error {
 // that worthwhile. Otherwise it stages a merged copy, which replaces the file.
 func (s *partitionedFileSink) extendOrCopy(p *partition, f File, size int64, newFiles []*io.SectionReader) error {
 	m, encoding, old := &s.manifest, s.encoding.(connector.FileEncoding), io.NewSectionReader(f, 0, size)
-	if _, undoable := m.Undo[p.openFile]; undoable {
+	if _, undoable := m.Undo[p.appendFile]; undoable {
 		tail, err := encoding.AppendableSuffix(old, newFiles)
 		if err != nil {
 			return err
 		}
 		if tail != nil {
 			p.lastFlushCopied = false
-			m.unsyncedPaths = append(m.unsyncedPaths, s.pathOf(p.openFile))
+			m.unsyncedPaths = append(m.unsyncedPaths, s.pathOf(p.appendFile))
 			_, err = f.WriteAt(tail, size)
 			return err
 		}
@@ -418,10 +425,10 @@ func (s *partitionedFileSink) renameIntoPlace(files []stagedOutput, sourcePath f
 		noSyncDisk = osDisk{skipSync: true} // All directories are synced at the end.
 	}
 	dirs := make(map[string]bool)
-	for i, p := range files {
-		from, to := sourcePath(i), s.pathOf(p.Name)
+	for i, file := range files {
+		from, to := sourcePath(i), s.pathOf(file.Name)
 		switch sourceExists, targetExists := m.disk.Exists(from), m.disk.Exists(to); {
-		case sourceExists && targetExists && !p.Replace:
+		case sourceExists && targetExists && !file.Replace:
 			return &stream.ConfigError{Err: fmt.Errorf("%s has appeared while the sink wrote a file of that name: move it away", to)}
 		case sourceExists:
 			if err := cmp.Or(noSyncDisk.MkdirAll(filepath.Dir(to)), m.disk.Rename(from, to)); err != nil {

@@ -19,10 +19,11 @@ import (
 	"weir/internal/connector/fileseries"
 )
 
-// hidesUntilClose reports whether the files stay hidden until Close. They do not if Close may never come: if the input
-// is unbounded (Endless), or on a node that preserves the files of earlier runs (Keep), which outlives its pipelines.
+// hidesUntilClose reports whether the files stay hidden until Close. They do not if Close may never come. That is so if
+// the input is unbounded (Endless), or if the node outlives its pipelines, in which case it also preserves the files of
+// earlier runs (Keep).
 func (s *partitionedFileSink) hidesUntilClose() bool {
-	return s.immutableOutputs && !s.numbered && !s.cfg.Endless && !s.cfg.Keep
+	return s.immutableOutputs && !s.hasRunningNumber && !s.cfg.Endless && !s.cfg.Keep // Outputs that cannot be appended to are Parquet files.
 }
 
 // hiddenName returns the name under which a file is stored while it is hidden.
@@ -55,7 +56,8 @@ func (s *partitionedFileSink) storageName(name string) string {
 	return s.hiddenName(name)
 }
 
-// publishHidden renames the hidden files to their final names. The sink must have been recovered first.
+// publishHidden renames the hidden files to their final names. The caller must first have called recoverOutputs, which
+// loads the manifest and completes or rolls back an interrupted Flush.
 func (s *partitionedFileSink) publishHidden() error {
 	m := &s.manifest
 	if len(m.Hidden) == 0 {
@@ -74,7 +76,7 @@ func (s *partitionedFileSink) publishHidden() error {
 
 // Close publishes the hidden files. It does so even after a failure, because their rows have been acked.
 func (s *partitionedFileSink) Close() (err error) {
-	if m := &s.manifest; s.lock != nil && s.immutableOutputs && !s.numbered && m.disk.Exists(m.path) {
+	if m := &s.manifest; s.lock != nil && s.immutableOutputs && !s.hasRunningNumber && m.disk.Exists(m.path) {
 		err = s.finalizeOutputs(context.Background())
 	}
 	if err != nil {
@@ -93,17 +95,22 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 		return err
 	}
 	m := &s.manifest
+	// Write an empty file only if the sink has started, has no unflushed Writes (each leaves a dedup update), and its
+	// template is a single name at which there is no file.
 	if !s.started || len(s.dedupUpdates) > 0 || s.singleName == "" || m.disk.Exists(s.pathOf(s.singleName)) {
 		return nil
 	}
-	if m.Files[xxh3.HashString(s.singleName)] { // The file was written, and another process has moved it away.
+	// Files holds the hashes of the names written in this run. If this one is among them, another process has moved it away.
+	if m.Files[xxh3.HashString(s.singleName)] {
 		return nil
 	}
 	empty, err := s.newRowBuffer().Finish() // No row has arrived.
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(s.written.add(s.singleName, 0), m.stage(stagedOutput{Name: s.singleName}, writeBytes(empty))); err != nil {
+	// List the file as the sink's own from offset 0, and write it under a temporary name. It is then committed without any
+	// dedup updates, and renamed into place.
+	if err := cmp.Or(s.writtenFiles.add(s.singleName, 0), m.stage(stagedOutput{Name: s.singleName}, writeBytes(empty))); err != nil {
 		return err
 	}
 	if err := m.commit(nil); err != nil {

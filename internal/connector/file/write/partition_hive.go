@@ -18,6 +18,7 @@ import (
 // sink expands for each line.
 func hiveLayoutOf(cfg PartitionedConfig, relName string) hivepath.Layout {
 	prefix := strings.TrimSuffix(cfg.Template, relName)
+	// Directories above cfg.Dir, that of the pipeline file, do not count. Shown replaces each placeholder with a *.
 	return hivepath.NewLayout(hivepath.TrimBaseDir(cfg.Dir, prefix), fileseries.Series{Name: relName}.Shown())
 }
 
@@ -37,7 +38,7 @@ func (s *partitionedSink) readsFields() bool { return s.cfg.Hive || s.namer.Read
 
 // findDuplicatedColumn returns a column that is both in the files and in the directory names, or "" if there is none.
 func (s *partitionedSink) findDuplicatedColumn() string {
-	e, ok := s.encoding.(connector.SeriesEncoding)
+	e, ok := s.encoding.(connector.SeriesEncoding) // implemented by the encodings that have columns: CSV and Parquet
 	if !ok {
 		return ""
 	}

@@ -25,13 +25,13 @@ const (
 )
 
 // rowSample holds the lines that wait for the columns to be inferred, and the partition name of each.
-type rowSample struct{ names, lines [][]byte }
+type rowSample struct{ partitionNames, lines [][]byte }
 
-// newEncoding returns a new encoding for the sink, or nil for plain text. start has already validated the header
-// option.
+// newEncoding returns a new encoding for the sink, or nil for plain text. partitionedSink.start has already validated
+// the header option, which lists the CSV columns.
 func (s *partitionedSink) newEncoding() connector.Encoding {
 	switch {
-	case s.cfg.Encoding != nil:
+	case s.cfg.Encoding != nil: // Parquet
 		return s.cfg.Encoding()
 	case s.cfg.CSV:
 		names, _ := s.cfg.HeaderNames()
@@ -43,10 +43,9 @@ func (s *partitionedSink) newEncoding() connector.Encoding {
 	return nil
 }
 
-// refreshSchema updates the inferring flag and the CSV header. Call it whenever the encoding may have gained its
-// columns.
+// refreshSchema updates inferringColumns and the CSV header. Call it whenever the encoding may have gained its columns.
 func (s *partitionedSink) refreshSchema() {
-	s.inferring = s.encoding != nil && s.encoding.Schema() == nil
+	s.inferringColumns = s.encoding != nil && s.encoding.Schema() == nil
 	if e, ok := s.encoding.(*csvEncoding); ok {
 		s.format.header = FormatOf("", e.headerLine()).header
 		s.format.hasQuoting = true
@@ -57,7 +56,7 @@ func (s *partitionedSink) refreshSchema() {
 // While the columns are still being inferred, it rejects only the lines that do not even fit columns inferred from the
 // record itself.
 func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
-	if !s.inferring {
+	if !s.inferringColumns {
 		return s.newRowBuffer()
 	}
 	var lines [][]byte
@@ -80,44 +79,46 @@ func (s *partitionedSink) addToSample(validator connector.RowBuffer, name, line 
 	if err := validator.Add(line); err != nil {
 		return err
 	}
-	s.sample.names = append(s.sample.names, bytes.Clone(name))
+	s.sample.partitionNames = append(s.sample.partitionNames, bytes.Clone(name))
 	s.sample.lines = append(s.sample.lines, bytes.Clone(line))
 	s.bufferedBytes += len(name) + len(line)
 	if len(s.sample.lines) == maxSampleLines {
-		s.inferAndReleaseSample()
+		s.inferAndDrainSample()
 	}
 	return nil
 }
 
-// inferAndReleaseSample determines the columns from the sample, and then moves the sampled lines to their partitions.
-func (s *partitionedSink) inferAndReleaseSample() {
+// inferAndDrainSample determines the columns from the sample, and then moves the sampled lines to their partitions.
+func (s *partitionedSink) inferAndDrainSample() {
 	sample, now := s.sample, time.Now()
 	if len(sample.lines) == 0 {
 		return
 	}
-	if s.defersSchemaAdoption() {
+	if s.needsSampleToChooseSchema() {
 		s.fatalErr = cmp.Or(s.fatalErr, s.adoptExistingSchema(context.Background())) // This only reads a local file.
 	}
 	s.sample = rowSample{}
 	s.bufferedBytes = 0
-	if s.inferring {
+	if s.inferringColumns {
 		s.encoding.InferSchema(sample.lines)
 		s.refreshSchema()
 	}
+	// CSV files can be appended to, so once the columns are known, their rows are flushed after a much shorter delay.
 	if !s.immutableOutputs {
 		s.flushAt = s.flushDeadline(now)
 	}
 	for i, line := range sample.lines {
-		if err := s.addLine(sample.names[i], line, now); err != nil {
+		if err := s.addLine(sample.partitionNames[i], line, now); err != nil {
 			s.fatalErr = &stream.ConfigError{Err: s.explainSampleMismatch(err)}
 			return
 		}
 	}
 }
 
-// defersSchemaAdoption reports whether the sink must wait for its sample before it adopts the columns of an existing
-// output. That is so if the run replaces files, because only the sampled rows show which existing files will remain.
-func (s *partitionedSink) defersSchemaAdoption() bool {
+// needsSampleToChooseSchema reports whether the sink must wait for its sample before it copies the columns of an
+// existing output, which it prefers to inferring them. That is so if the run replaces each old file for which it has
+// rows, because only the sampled rows show which existing files will remain.
+func (s *partitionedSink) needsSampleToChooseSchema() bool {
 	files, isLocal := s.target.(*partitionedFileSink)
 	return isLocal && files.replacesExistingFiles()
 }
@@ -125,9 +126,9 @@ func (s *partitionedSink) defersSchemaAdoption() bool {
 // explainSampleMismatch explains why a sampled row does not fit the columns that were finally chosen.
 func (s *partitionedSink) explainSampleMismatch(err error) error {
 	switch {
-	case s.schemaSource != "":
-		return s.addSchemaRemedy(err)
-	case s.inferring:
+	case s.adoptedSchemaFrom != "": // The columns were copied from an existing output.
+		return s.withSchemaAdvice(err)
+	case s.inferringColumns: // There are still no columns: the hive option moved all fields into directory names.
 		return errors.New("hive leaves its first rows no field for the files: add one, or leave hive out")
 	}
 	return fmt.Errorf("its first rows have too many different fields: %w", err)
@@ -141,7 +142,7 @@ func PartitionedRejectFunc(cfg PartitionedConfig) (connector.RejectFunc, error) 
 		s.addSequentially([]stream.Record{*r}, time.Now())
 		failed := s.rejected[r.ID]
 		clear(s.rejected)
-		if !s.inferring {
+		if !s.inferringColumns {
 			s.resetBuffers()
 		}
 		if s.fatalErr != nil {

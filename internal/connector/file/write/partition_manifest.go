@@ -44,15 +44,15 @@ type manifest struct {
 type manifestState struct {
 	Commit  int64                     `json:"commit"`            // the number of commits so far
 	Number  int64                     `json:"number"`            // the last value of {n}, the running number in output names
-	Seen    map[uint64]sourceDedupSet `json:"seen,omitempty"`    // the dedup sets, by source
+	Seen    map[uint64]sourceDedupSet `json:"seen,omitempty"`    // the dedup sets (the IDs of the records already written), by source
 	Schema  []byte                    `json:"schema,omitempty"`  // the columns, for CSV and Parquet
-	Pending []stagedOutput            `json:"pending,omitempty"` // the staged outputs of the last commit
+	Pending []stagedOutput            `json:"pending,omitempty"` // the outputs of the last commit, which may still need their final names
 	Undo    map[string]int64          `json:"undo,omitempty"`    // the previous sizes of the files that the next commit appends to
 
 	// The fields below apply only to name templates without {n}, where a later run produces the same names again.
-	Start  startPolicy     `json:"start,omitempty"`  // what this run does with a file of an earlier run; "" means append
+	Start  startPolicy     `json:"start,omitempty"`  // the start policy: what this run does with a file of an earlier run; "" means append
 	Files  map[uint64]bool `json:"files,omitempty"`  // hashes of the names that the sink has written; true if in this run
-	Hidden map[string]bool `json:"hidden,omitempty"` // the final names of the files that stay hidden until Close
+	Hidden map[string]bool `json:"hidden,omitempty"` // the final names of Parquet files that keep a hidden name until the sink closes
 }
 
 // sourceDedupSet is the stored dedup set of one source.
@@ -171,7 +171,7 @@ func (m *manifest) mergeDedupUpdates(updates []stream.Seen) {
 		m.Seen = make(map[uint64]sourceDedupSet)
 	}
 	for _, s := range updates {
-		if s.Whole {
+		if s.Whole { // The update is a complete snapshot, and not a delta.
 			delete(m.Seen, s.Source)
 		}
 		m.Seen[s.Source] = sourceDedupSet{m.Commit, append(m.Seen[s.Source].Bytes, s.Bytes...)}
@@ -206,7 +206,7 @@ const maxIndividualSyncs = 32
 
 // syncPaths makes the content of files, and the entries of dirs, durable.
 func (m *manifest) syncPaths(files, dirs []string) error {
-	if _, isReal := m.disk.(osDisk); isReal && len(files)+len(dirs) > maxIndividualSyncs {
+	if _, isOSDisk := m.disk.(osDisk); isOSDisk && len(files)+len(dirs) > maxIndividualSyncs {
 		if err := platform.SyncFileSystem(m.dir()); !errors.Is(err, errors.ErrUnsupported) {
 			return err
 		}

@@ -16,16 +16,17 @@ import (
 type ObjectStore interface {
 	// LastNumber returns the highest {n} that is known to be in use.
 	LastNumber(ctx context.Context) (int64, error)
-	// Create stores an object under the first free {n} that is at least number. If it comes across an object with the
-	// same token, an earlier attempt has succeeded and nothing is stored. Create may be called concurrently.
+	// Create stores an object under the first free {n} that is at least number. token is a random value that is stored with
+	// the object. If Create comes across an object with the same token, an earlier attempt has succeeded and nothing is
+	// stored. Create may be called concurrently.
 	Create(ctx context.Context, name string, number int64, token string, body []byte) error
 	// InspectNewest calls inspect with the object that has the highest {n}, if there is one.
 	InspectNewest(ctx context.Context, inspect InspectFunc) error
 	Close()
 }
 
-// partitionedObjectSink is a partitionedSink that stores its partitions in an object store. Each Flush creates new
-// objects.
+// partitionedObjectSink is a partitionedSink that stores its partitions in an object store. A partition is the set of
+// lines for which the name template gives the same name. Each Flush creates new objects.
 //
 // If the node has a data directory, a Flush first writes the objects there (stage) and commits them in the manifest, a
 // local file that lists them. It then uploads them (publish). After a crash, the sink can thus upload the missing ones.
@@ -60,7 +61,7 @@ func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partiti
 		for _, body := range s.splitIntoOutputs(s.format, p.encoded) {
 			m.Number++
 			object := stagedOutput{Name: p.name, Number: m.Number, Token: rand.Text()}
-			if m.path == "" {
+			if m.path == "" { // There is no data directory.
 				m.staged = append(m.staged, object)
 				s.bodies = append(s.bodies, body)
 			} else if err := m.stage(object, writeBytes(body)); err != nil {
@@ -88,10 +89,10 @@ func (s *partitionedObjectSink) publish(ctx context.Context) error {
 // upload stores the manifest's pending object i, unless it has already been uploaded.
 func (s *partitionedObjectSink) upload(ctx context.Context, i int) error {
 	m := &s.manifest
-	p, path := m.Pending[i], m.stagedPath(m.Commit, i)
+	object, path := m.Pending[i], m.stagedPath(m.Commit, i)
 	switch {
 	case m.path == "" && s.bodies[i] != nil:
-		if err := s.objects.Create(ctx, p.Name, p.Number, p.Token, s.bodies[i]); err != nil {
+		if err := s.objects.Create(ctx, object.Name, object.Number, object.Token, s.bodies[i]); err != nil {
 			return err
 		}
 		s.bodies[i] = nil
@@ -100,7 +101,7 @@ func (s *partitionedObjectSink) upload(ctx context.Context, i int) error {
 		if err != nil {
 			return err
 		}
-		if err := s.objects.Create(ctx, p.Name, p.Number, p.Token, body); err != nil {
+		if err := s.objects.Create(ctx, object.Name, object.Number, object.Token, body); err != nil {
 			return err
 		}
 		return m.disk.Remove(path)

@@ -25,7 +25,7 @@ import (
 const (
 	// minParallelBytes is the smallest batch that is worth starting goroutines for.
 	minParallelBytes = 64 << 10
-	// maxRoutedLines is how many lines are processed in one round. Their routedLine structs take 6 MB.
+	// maxRoutedLines is how many lines addRoutedLines processes at a time. Their routedLine structs take 6 MB.
 	maxRoutedLines = 1 << 16
 	// maxWorkers limits the goroutines of one sink, because each needs several megabytes for compression.
 	maxWorkers = 4
@@ -76,12 +76,12 @@ func (s *partitionedSink) addRoutedLines(records []stream.Record, now time.Time)
 	}
 	for _, p := range partitions {
 		p.firstLine = 0
-		s.markDirty(p, now)
+		s.markDirty(p, now) // Include it in the next Flush.
 	}
 	for i := range lines {
 		if l := &lines[i]; l.err != nil {
 			id := records[l.recordIndex].ID
-			s.rejected[id] = append(s.rejected[id], stream.FailedLine{Index: int(l.lineIndex), Body: l.body, Err: s.addSchemaRemedy(l.err)})
+			s.rejected[id] = append(s.rejected[id], stream.FailedLine{Index: int(l.lineIndex), Body: l.body, Err: s.withSchemaAdvice(l.err)})
 		}
 	}
 	clear(lines)
@@ -130,7 +130,8 @@ func (s *partitionedSink) addInChunks(p *partition, lines []routedLine) bool {
 		return false
 	}
 	var wg sync.WaitGroup
-	wg.Go(rows.EncodePending) // Meanwhile, encode what the previous chunks left pending.
+	// Meanwhile, compress any full Parquet columns that earlier calls have appended to rows.
+	wg.Go(rows.EncodePending)
 	workers := runInParallel(lines, s.fillChunk)
 	wg.Wait()
 	chunks := s.workerChunks[:workers]
@@ -185,7 +186,9 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 	for i := range lines {
 		l := &lines[i]
 		p := l.partition
-		if p == nil || p.firstLine == 0 && now.Sub(p.lastUsedAt) > partitionIdleTimeout { // An idle partition may have been evicted for a new one.
+		// Route the line again if it has no partition yet. Do so too if its partition was idle, because creating a partition
+		// for an earlier line of this loop may have evicted it.
+		if p == nil || p.firstLine == 0 && now.Sub(p.lastUsedAt) > partitionIdleTimeout {
 			var name []byte
 			name, l.row, l.err = s.routeLine(s.namer, l.body, now)
 			if l.err != nil {
@@ -209,6 +212,7 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 
 func newWorkerNamers(template, timeField string, zone fileseries.Zone) (namers [maxWorkers]*fileseries.Namer) {
 	for i := range namers {
+		// PathAlphabet escapes characters that are unsafe in paths.
 		namers[i] = fileseries.NewNamer(template, timeField, fileseries.PathAlphabet).WithZone(zone)
 	}
 	return namers

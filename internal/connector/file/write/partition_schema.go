@@ -56,54 +56,58 @@ func (s *partitionedSink) adoptExistingSchema(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.schemaCompared = true
+	s.matchesExistingSchema = true
 	if schema == nil {
 		return nil
 	}
-	s.schemaSource = name
+	s.adoptedSchemaFrom = name
 	err = s.encoding.RestoreSchema(schema)
 	s.refreshSchema()
 	return err
 }
 
-// newSchemaRemedy returns the advice for a user who wants outputs with different columns.
-func (s *partitionedSink) newSchemaRemedy() string {
+// adviceForNewSchema returns the advice for a user who wants outputs with different columns.
+func (s *partitionedSink) adviceForNewSchema() string {
 	if _, isLocal := s.target.(*partitionedFileSink); isLocal {
 		return "write to a new directory, or run --from-start, which deletes the written files"
 	}
 	return "write below a new prefix"
 }
 
-// addSchemaRemedy extends the error for a line that does not fit the inferred columns. If the sink writes several
+// withSchemaAdvice extends the error for a line that does not fit the inferred columns. If the sink writes several
 // files, declaring the columns is not enough, because the existing files keep the old ones.
-func (s *partitionedSink) addSchemaRemedy(err error) error {
-	if s.target == nil || (fileseries.Series{Name: s.cfg.Template}).Prefix() == s.cfg.Template || !strings.Contains(err.Error(), connector.InferredSchemaPhrase) {
+func (s *partitionedSink) withSchemaAdvice(err error) error {
+	// Leave the error alone if the sink stores nothing, or has only one file (the template's literal prefix is all of it),
+	// or if the error is not about inferred columns. Such errors are recognized by a fixed phrase.
+	if s.target == nil || (fileseries.Series{Name: s.cfg.Template}).Prefix() == s.cfg.Template ||
+		!strings.Contains(err.Error(), connector.InferredSchemaPhrase) {
 		return err
 	}
-	if s.schemaSource != "" {
-		return fmt.Errorf("%w; files such as %s keep their columns, so also %s", err, s.schemaSource, s.newSchemaRemedy())
+	if s.adoptedSchemaFrom != "" {
+		return fmt.Errorf("%w; files such as %s keep their columns, so also %s", err, s.adoptedSchemaFrom, s.adviceForNewSchema())
 	}
-	return fmt.Errorf("%w; written files keep their columns, so also %s", err, s.newSchemaRemedy())
+	return fmt.Errorf("%w; written files keep their columns, so also %s", err, s.adviceForNewSchema())
 }
 
 // checkSchema runs once, before the first rows are stored. It reports columns and directory names that would keep other
 // tools from reading all files as one table.
 func (s *partitionedSink) checkSchema(ctx context.Context) error {
-	if s.schemaChecked || s.encoding == nil || s.inferring || len(s.dirty) == 0 {
+	if s.schemaChecked || s.encoding == nil || s.inferringColumns || len(s.dirty) == 0 { // dirty holds the partitions that have buffered rows.
 		return nil
 	}
+	// With key=value directories, as in out/app=web/, the hive option omits such columns from the files.
 	column := s.findDuplicatedColumn()
 	if column != "" && s.cfg.Hive {
-		return &stream.ConfigError{Err: fmt.Errorf("the output has the column %s, which hive leaves out: %s", column, s.newSchemaRemedy())}
+		return &stream.ConfigError{Err: fmt.Errorf("the output has the column %s, which hive leaves out: %s", column, s.adviceForNewSchema())}
 	}
-	if !s.schemaCompared {
+	if !s.matchesExistingSchema { // adoptExistingSchema has not already matched the columns to existing outputs.
 		schema, name, err := s.existingSchema(ctx)
 		if err != nil {
 			return err
 		}
 		if schema != nil && !bytes.Equal(schema, s.encoding.Schema()) {
 			s.cfg.Log.Warn("new files get other columns or types than those that are there, and readers expect one schema", "file", name,
-				"remedy", s.newSchemaRemedy())
+				"remedy", s.adviceForNewSchema())
 		}
 	}
 	s.schemaChecked = true
@@ -113,7 +117,8 @@ func (s *partitionedSink) checkSchema(ctx context.Context) error {
 	}
 	hiddenKey := slices.IndexFunc(s.hiveLayout.Keys, func(key string) bool { return key[0] == '_' || key[0] == '.' })
 	if hiddenKey >= 0 {
-		s.cfg.Log.Warn("pyarrow and Spark skip directories that begin with an underscore or a dot", "key", s.hiveLayout.Keys[hiddenKey], "remedy", "choose another key")
+		s.cfg.Log.Warn("pyarrow and Spark skip directories that begin with an underscore or a dot",
+			"key", s.hiveLayout.Keys[hiddenKey], "remedy", "choose another key")
 	}
 	return nil
 }
@@ -122,9 +127,10 @@ func (s *partitionedSink) checkSchema(ctx context.Context) error {
 // and ignores the files that this run is about to replace.
 func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFunc) error {
 	m := &s.manifest
-	if s.singleName != "" && (!s.inferring || !m.disk.Exists(s.pathOf(s.singleName))) { // Appending to the single file compares the columns anyway.
+	if s.singleName != "" && (!s.inferringColumns || !m.disk.Exists(s.pathOf(s.singleName))) { // Appending to the single file compares the columns anyway.
 		return nil
 	}
+	// OnAllNodes is the template with {node} left in. Turning that into a field placeholder makes it match any node's name.
 	fullSeries := fileseries.Series{Name: strings.ReplaceAll(cmp.Or(s.cfg.OnAllNodes, s.cfg.Template), "{node}", "{json:node}")}
 	dir, relName := splitTemplate(fullSeries)
 	names := fileseries.Series{Name: relName}
@@ -133,7 +139,7 @@ func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFu
 		found = m.disk.ListSeries(dir, names)
 	}
 	replaced := s.pathsToReplace()
-	numberOf := names.Numbers()
+	numberOf := names.Numbers() // extracts {n}, the running number, from a name
 	path, highest := "", int64(-1)
 	for _, name := range found {
 		candidate, n := filepath.Join(dir, name), numberOf(name)
@@ -161,7 +167,7 @@ func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFu
 
 // replacesExistingFiles reports whether this run replaces each file of an earlier run for which it has lines.
 func (s *partitionedFileSink) replacesExistingFiles() bool {
-	return !s.numbered && s.manifest.Start != "" && !s.cfg.Append
+	return !s.hasRunningNumber && s.manifest.Start != "" && !s.cfg.Append // A start policy of "" means append.
 }
 
 // pathsToReplace returns the paths of the files that the buffered rows will replace.
@@ -170,8 +176,8 @@ func (s *partitionedFileSink) pathsToReplace() map[string]bool {
 	if !s.replacesExistingFiles() {
 		return paths
 	}
-	for _, name := range s.sample.names {
-		paths[s.pathOf(s.hiveLayout.EscapeForReaders(string(name)))] = true
+	for _, name := range s.sample.partitionNames {
+		paths[s.pathOf(s.hiveLayout.EscapeForReaders(string(name)))] = true // as newPartition escapes it
 	}
 	for _, p := range s.dirty {
 		paths[s.pathOf(p.name)] = true
@@ -186,7 +192,7 @@ func (s *partitionedObjectSink) inspectNewest(ctx context.Context, inspect Inspe
 func (s *csvStreamSink) inspectNewest(context.Context, InspectFunc) error { return nil }
 
 // HasColumn implements connector.SeriesEncoding.
-func (e *csvEncoding) HasColumn(column string) bool { return slices.Contains(e.names, column) }
+func (e *csvEncoding) HasColumn(column string) bool { return slices.Contains(e.columnNames, column) }
 
 // SchemaOf implements connector.SeriesEncoding. It reads the header line, and strips the apostrophes that were added to
 // keep spreadsheets from evaluating column names as formulas.

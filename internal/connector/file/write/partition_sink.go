@@ -48,7 +48,7 @@ type PartitionedConfig struct {
 	connector.SinkEnv
 	Template   string                        // the name template of the outputs, with {node} already filled in
 	Encoding   func() connector.FileEncoding // creates the Parquet encoding; nil for text and CSV
-	OnAllNodes string                        // Template before {node} was filled in; "" if that is the same
+	OnAllNodes string                        // the template for all nodes, that is, with {node} left in; "" if it equals Template
 
 	disk diskWithDirs // nil means the operating system's file system
 }
@@ -86,18 +86,18 @@ type partitionedSink struct {
 	maxOutputBytes   int64
 	immutableOutputs bool // outputs cannot simply be appended to, as with Parquet files and objects
 
-	started      bool
-	fatalErr     error              // once set, every Write and Flush returns it
-	encoding     connector.Encoding // nil for plain text
-	inferring    bool               // the encoding has no columns yet
-	format       Format
-	partitions   map[string]*partition // by name
-	linger       time.Duration         // how long lines for appendable files are buffered; see lingerFactor
-	spareBuffers map[*partition][]byte // the text buffers that the last Flush emptied, for reuse
+	started          bool
+	fatalErr         error              // once set, every Write and Flush returns it
+	encoding         connector.Encoding // nil for plain text
+	inferringColumns bool               // the encoding has no columns yet
+	format           Format
+	partitions       map[string]*partition // by name
+	linger           time.Duration         // how long lines for appendable files are buffered; see lingerFactor
+	spareBuffers     map[*partition][]byte // the text buffers that the last Flush emptied, for reuse
 
-	schemaSource   string // the existing output from which the columns were taken; "" if none
-	schemaCompared bool   // the columns are known not to differ from those of existing outputs
-	schemaChecked  bool   // checkSchema has run
+	adoptedSchemaFrom     string // the existing output from which the columns were taken; "" if none
+	matchesExistingSchema bool   // the columns are known not to differ from those of existing outputs
+	schemaChecked         bool   // checkSchema has run
 
 	warnings encodingWarnings
 
@@ -121,9 +121,9 @@ type partition struct {
 	isDirty             bool  // the partition is in partitionedSink.dirty
 	firstLine, lastLine int32 // ends of its list in routedLines; firstLine is 1-based, with 0 for none
 
-	openFile        string    // the file to which lines are appended; "" if none is known
-	rotateAt        time.Time // when the period of openFile ends; zero means never
-	lastFlushCopied bool      // the last rows were added by copying openFile
+	appendFile      string    // the file to which lines are appended; "" if none is known
+	rotateAt        time.Time // when the period of appendFile ends; zero means never
+	lastFlushCopied bool      // the last rows were added by copying appendFile
 }
 
 func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink {
@@ -132,14 +132,15 @@ func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink
 	return &partitionedSink{
 		cfg: cfg, zone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskWithDirs](cfg.disk, osDisk{})},
 		namer: fileseries.NewNamer(template, cfg.Time, fileseries.PathAlphabet).WithZone(zone), workerNamers: newWorkerNamers(template, cfg.Time, zone),
-		maxOutputBytes: cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableOutputs: cfg.Encoding != nil, linger: minLinger, hiveLayout: hiveLayoutOf(cfg, template),
+		maxOutputBytes: cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableOutputs: cfg.Encoding != nil, linger: minLinger,
+		hiveLayout: hiveLayoutOf(cfg, template),
 	}
 }
 
 // recoverOutputs rolls back a Flush that was not committed, and completes one that was.
 func (s *partitionedSink) recoverOutputs(ctx context.Context) error {
 	for _, p := range s.partitions {
-		p.openFile = ""
+		p.appendFile = ""
 	}
 	if err := s.manifest.load(); err != nil {
 		return err
@@ -172,7 +173,7 @@ func (s *partitionedSink) start(ctx context.Context) error {
 		}
 	}
 	s.refreshSchema()
-	if s.inferring && !s.defersSchemaAdoption() {
+	if s.inferringColumns && !s.needsSampleToChooseSchema() {
 		err := s.adoptExistingSchema(ctx)
 		if err != nil {
 			return err
@@ -199,7 +200,8 @@ func (s *partitionedSink) Load(ctx context.Context, source uint64) ([]byte, erro
 	return s.manifest.Seen[source].Bytes, err
 }
 
-// Write buffers each line in its partition. Lines that cannot be stored are left out, and RejectedLines reports them.
+// Write buffers each line in its partition. Lines that cannot be stored are left out, and Refused reports them. seen is
+// the update to the dedup set, which the next Flush stores.
 func (s *partitionedSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	if err := s.ensureStarted(ctx); err != nil {
 		return err
@@ -209,7 +211,7 @@ func (s *partitionedSink) Write(ctx context.Context, records []stream.Record, se
 		s.flushAt = s.flushDeadline(now)
 	}
 	s.warnInvalidUTF8(records)
-	for ; s.inferring && len(records) > 0; records = records[1:] {
+	for ; s.inferringColumns && len(records) > 0; records = records[1:] {
 		s.addSequentially(records[:1], now)
 	}
 	if s.shouldParallelize(records) {
@@ -226,11 +228,11 @@ func (s *partitionedSink) Write(ctx context.Context, records []stream.Record, se
 func (s *partitionedSink) addSequentially(records []stream.Record, now time.Time) {
 	for i := range records {
 		var validator connector.RowBuffer
-		if s.inferring {
+		if s.inferringColumns {
 			validator = s.newValidator(&records[i])
 		}
 		s.rejected[records[i].ID] = s.forEachRow(&records[i], now, func(name, line []byte) error {
-			if s.inferring {
+			if s.inferringColumns {
 				return s.addToSample(validator, name, line)
 			}
 			return s.addLine(name, line, now)
@@ -241,9 +243,9 @@ func (s *partitionedSink) addSequentially(records []stream.Record, now time.Time
 // flushDeadline returns when lines that arrive now must be flushed.
 func (s *partitionedSink) flushDeadline(now time.Time) time.Time {
 	switch {
-	case !s.immutableOutputs && !s.inferring:
+	case !s.immutableOutputs && !s.inferringColumns:
 		return now.Add(s.linger)
-	case !s.immutableOutputs && s.cfg.Endless:
+	case !s.immutableOutputs && s.cfg.Endless: // The input is unbounded, so do not wait long for a full sample.
 		return now.Add(unboundedSampleTimeout)
 	case !s.immutableOutputs || s.cfg.Rotate.Every == 0:
 		return now.Add(defaultFlushInterval)
@@ -253,7 +255,7 @@ func (s *partitionedSink) flushDeadline(now time.Time) time.Time {
 
 // periodEnd returns the end of the rotation period that contains now, or the zero time if there are no periods.
 func (s *partitionedSink) periodEnd(now time.Time) time.Time {
-	return fileseries.Series{Every: s.cfg.Rotate.Every, Zone: s.zone}.End(now)
+	return fileseries.Series{Every: s.cfg.Rotate.Every, Zone: s.zone}.End(now) // End returns the next rotation time.
 }
 
 // forEachRow calls add with the partition name and the row of each line of a record. It returns the lines for which no
@@ -275,14 +277,14 @@ func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(n
 			err = add(name, row)
 		}
 		if err != nil {
-			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: s.addSchemaRemedy(err)})
+			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: s.withSchemaAdvice(err)})
 		}
 	}
 	return failed
 }
 
-// RejectedLines implements connector.LineRejecter. A duplicate record is not passed to Write, so its lines are validated
-// here.
+// Refused returns the rejected lines of r, which become dead letters. It implements connector.LineRejecter. A duplicate
+// record is not passed to Write, so its lines are validated here.
 func (s *partitionedSink) Refused(r *stream.Record) stream.FailedLines {
 	if failed, inBatch := s.rejected[r.ID]; inBatch {
 		return failed
@@ -375,6 +377,7 @@ func (s *partitionedSink) newPartition(name string, now time.Time) *partition {
 			"name them by a field with fewer values, or by a longer period", maxPartitions, partitionIdleTimeout.Minutes(), name)}
 		return nil
 	}
+	// Escape directory values that query engines would misread, such as app=null.
 	s.partitions[name] = &partition{name: s.hiveLayout.EscapeForReaders(name)}
 	return s.partitions[name]
 }
@@ -382,8 +385,9 @@ func (s *partitionedSink) newPartition(name string, now time.Time) *partition {
 // Buffered implements stream.BufferedSink.
 func (s *partitionedSink) Buffered() (bytes int, due time.Time) { return s.bufferedBytes, s.flushAt }
 
-// Flush implements stream.BufferedSink. It stores nothing unless all is set: one Write has lines for many partitions,
-// so no Write is ready before the others.
+// Flush implements stream.BufferedSink, and returns how many Writes are not stored yet. Unless all is set, the caller
+// asks only for the Writes that are ready. That stores nothing: one Write has lines for many partitions, so no Write is
+// ready before the others.
 func (s *partitionedSink) Flush(ctx context.Context, all bool) (unstored int, err error) {
 	clear(s.rejected)
 	if !all || len(s.dedupUpdates) == 0 || s.fatalErr != nil {
@@ -403,7 +407,7 @@ func (s *partitionedSink) Flush(ctx context.Context, all bool) (unstored int, er
 func (s *partitionedSink) commitBuffered(ctx context.Context) error {
 	m := &s.manifest
 	if s.attemptedCommit == 0 {
-		s.inferAndReleaseSample()
+		s.inferAndDrainSample()
 		err := s.checkSchema(ctx)
 		if err != nil {
 			return err
@@ -448,12 +452,12 @@ func (s *partitionedSink) encodeBuffers() error {
 // splitIntoOutputs turns the encoded data of a partition into the contents of new files or objects, each within the
 // size limit.
 func (s *partitionedSink) splitIntoOutputs(format Format, data [][]byte) (bodies [][]byte) {
-	if s.cfg.Encoding != nil {
+	if s.cfg.Encoding != nil { // Each Parquet buffer is already a complete file.
 		return data
 	}
 	for text := data[0]; len(text) > 0; {
 		var body []byte
-		body, text = format.FitLines(text, s.maxOutputBytes, true)
+		body, text = format.FitLines(text, s.maxOutputBytes, true) // true: a new file, which gets the header
 		bodies = append(bodies, body)
 	}
 	return bodies

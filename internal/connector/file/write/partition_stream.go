@@ -9,9 +9,11 @@ import (
 	"weir/stream"
 )
 
-// csvStreamSink writes CSV to a pipe or a terminal. It reuses partitionedSink for buffering, column inference and
-// encoding, with a single partition. A stream cannot be rolled back, so stage writes the rows directly, and publish has
-// nothing left to do.
+// csvStreamSink writes CSV to a pipe or a terminal. It reuses partitionedSink, the core of the sinks that distribute
+// lines over many files, for buffering, column inference and encoding. All lines go to a single buffer (partition).
+//
+// A partitionedSink flushes in two phases: stage writes the data so that it can be rolled back, and publish makes it
+// visible. A stream cannot be rolled back, so stage writes the rows directly, and publish has nothing left to do.
 type csvStreamSink struct {
 	*partitionedSink
 	out           stream.Sink
@@ -20,7 +22,7 @@ type csvStreamSink struct {
 
 // CSVWriter returns a sink that encodes JSON lines as CSV and passes the text to out, a sink returned by Writer.
 func CSVWriter(env connector.SinkEnv, out stream.Sink) stream.Sink {
-	s := &csvStreamSink{partitionedSink: newPartitionedSink(PartitionedConfig{SinkEnv: env}, ""), out: out}
+	s := &csvStreamSink{partitionedSink: newPartitionedSink(PartitionedConfig{SinkEnv: env}, ""), out: out} // There is no name template.
 	s.target = s
 	return s
 }
@@ -41,11 +43,12 @@ func (s *csvStreamSink) stage(ctx context.Context, partitions []*partition) erro
 	if len(partitions) == 0 {
 		return nil
 	}
-	text := partitions[0].encoded[0]
+	text := partitions[0].encoded[0] // one partition, with one buffer of CSV text
 	if !s.headerWritten {
 		text = slices.Concat(s.format.header, text)
 		s.headerWritten = true
 	}
+	// The text already ends with a newline, so out must not add one. out keeps no dedup set, hence the empty update.
 	return s.out.Write(ctx, []stream.Record{{Out: stream.Out{Body: text, Header: NoNewlineHeader()}}}, stream.Seen{})
 }
 

@@ -12,13 +12,14 @@ import (
 // encodingWarnings tracks the warnings that a CSV or Parquet sink logs when encoding changes the text of a line. Each
 // warning is logged only once.
 type encodingWarnings struct {
-	formula     sync.Once // a Once, because several goroutines encode rows
-	invalidUTF8 bool
+	formulaOnce       sync.Once // a Once, because several goroutines encode rows
+	loggedInvalidUTF8 bool
 }
 
-// warnFormulaEscaped is called for each CSV cell that gets a leading apostrophe.
+// warnFormulaEscaped is called for each CSV cell that gets a leading apostrophe, which keeps a spreadsheet from
+// evaluating it as a formula.
 func (s *partitionedSink) warnFormulaEscaped(cell []byte) {
-	s.warnings.formula.Do(func() {
+	s.warnings.formulaOnce.Do(func() {
 		s.cfg.Log.Warn("a cell that a spreadsheet would take for a formula gets a leading apostrophe", "role", s.cfg.Role,
 			"cell", fmt.Sprintf("%.40s", cell), "remedy", "set formulas: keep on the sink to write cells unchanged")
 	})
@@ -26,11 +27,11 @@ func (s *partitionedSink) warnFormulaEscaped(cell []byte) {
 
 // warnInvalidUTF8 warns if a record for a Parquet sink is not valid UTF-8, which Parquet requires of strings.
 func (s *partitionedSink) warnInvalidUTF8(records []stream.Record) {
-	if s.cfg.Encoding == nil || s.warnings.invalidUTF8 {
+	if s.cfg.Encoding == nil || s.warnings.loggedInvalidUTF8 { // Only a Parquet sink has an Encoding.
 		return
 	}
-	s.warnings.invalidUTF8 = slices.ContainsFunc(records, func(r stream.Record) bool { return !utf8.Valid(r.Body) })
-	if s.warnings.invalidUTF8 {
+	s.warnings.loggedInvalidUTF8 = slices.ContainsFunc(records, func(r stream.Record) bool { return !utf8.Valid(r.Body) })
+	if s.warnings.loggedInvalidUTF8 {
 		s.cfg.Log.Warn("bytes that are not UTF-8 become U+FFFD", "role", s.cfg.Role, "remedy", "set encoding on the tap, as in encoding: gbk")
 	}
 }

@@ -25,7 +25,7 @@ import (
 // writeAcrossFiles writes text that may not fit into the current file, using the three steps above.
 func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, seen stream.Seen, now time.Time) error {
 	current, j := s.current, s.current.journal
-	if err := s.written.compactIfDue(); err != nil {
+	if err := s.writtenFiles.compactIfDue(); err != nil {
 		return err
 	}
 	var tail []byte
@@ -33,7 +33,7 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, seen s
 		if err := current.prepareForWrite(ctx); err != nil {
 			return err
 		}
-		tail, text = current.FitLines(text, s.maxFileBytes-current.size, false)
+		tail, text = current.FitLines(text, s.maxFileBytes-current.size, false) // false: not a new file, so no header
 	}
 	// The entry deliberately claims one byte more than is written. If the process crashes before the commit, the entry
 	// can therefore never match the file, and recovery truncates the tail.
@@ -46,7 +46,7 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, seen s
 	}
 	for err == nil && len(text) > 0 {
 		var data []byte
-		data, text = current.FitLines(text, s.maxFileBytes, true)
+		data, text = current.FitLines(text, s.maxFileBytes, true) // true: a new file, which gets the header
 		size = int64(len(data))
 		err = s.stageFile(&state, data, now)
 	}
@@ -61,34 +61,36 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, seen s
 		current.size = size
 		return nil
 	}
+	// If publish fails, the next Write retries it, and must then know whether this Write was abandoned, that is, whether
+	// its records were rerouted to other nodes.
 	s.pendingWasAbandoned = func() bool { return checkAbandoned(ctx) != nil }
 	s.closeCurrent()
 	current.size = size
-	s.rotateAt = s.names.End(now)
+	s.rotateAt = s.series.End(now) // when the new file's rotation period ends
 	return s.publish()
 }
 
 // stagedPath returns the hidden path of staged file number i.
 func (s *rotatingSink) stagedPath(i int64) string { return fmt.Sprintf("%s.%d", s.hiddenPrefix, i) }
 
-// stageFile writes the next file under a hidden name, and adds its final name to state. It skips numbers that are
-// taken.
+// stageFile writes the next file under a hidden name. It makes the file's final name the current one (state.Open), and
+// adds it to the names that await publishing (state.Pending). It skips running numbers that are taken.
 func (s *rotatingSink) stageFile(state *rotationState, data []byte, now time.Time) error {
-	for taken := true; taken; taken = s.names.Numbered() && s.disk.Exists(filepath.Join(s.dir, state.Open)) {
+	for taken := true; taken; taken = s.series.Numbered() && s.disk.Exists(filepath.Join(s.dir, state.Open)) {
 		state.Number++
-		state.Open = s.names.Path(now, state.Number)
+		state.Open = s.series.Path(now, state.Number)
 	}
 	if err := s.disk.MkdirAll(s.dir); err != nil {
 		return err
 	}
-	if err := s.written.add(state.Open, 0); err != nil {
+	if err := s.writtenFiles.add(state.Open, 0); err != nil { // For --from-start, list the file as the sink's own from offset 0.
 		return err
 	}
 	f, err := s.disk.Open(s.stagedPath(state.Staged))
 	if err != nil {
 		return err
 	}
-	state.Staged++
+	state.Staged++ // the total count of staged files, and so the number of the next one
 	state.Pending = append(state.Pending, state.Open)
 	_, err = f.WriteAt(data, 0)
 	return errors.Join(err, f.Truncate(int64(len(data))), f.Sync(), f.Close())
@@ -103,16 +105,17 @@ func (s *rotatingSink) commitJournal(e *journalEntry, state rotationState, size 
 		}
 	}
 	j := s.current.journal
-	oldSize, oldRange := j.size, j.live[e.source]
+	// Save the location of the source's dedup entries, and let acceptEntry modify a copy.
+	oldSize, oldRange := j.size, j.liveBySource[e.source]
 	if oldRange != nil {
-		j.live[e.source] = new(*oldRange)
+		j.liveBySource[e.source] = new(*oldRange)
 	}
 	j.acceptEntry(e)
 	err := s.saveState(state, size)
 	if err != nil {
-		j.size, j.live[e.source] = oldSize, oldRange
+		j.size, j.liveBySource[e.source] = oldSize, oldRange
 		if oldRange == nil {
-			delete(j.live, e.source)
+			delete(j.liveBySource, e.source)
 		}
 	}
 	return err
@@ -209,8 +212,8 @@ func (s *rotatingSink) recoverFiles(ctx context.Context) error {
 	}
 	s.state.Pending = nil
 	if s.state.Open == "" || !s.disk.Exists(filepath.Join(s.dir, s.state.Open)) {
-		// The file is closed or missing, so the last entry cannot be verified. Accept it only if it is known to be
-		// committed.
+		// The file is closed or missing, so the last entry cannot be verified. Accept it only if it is known to be committed:
+		// if it describes no text, as after a rewrite of the journal, or if a marker after it says that it was synced.
 		if last != nil && (last.dataLen == 0 || j.endsWithSyncMarker) {
 			j.acceptEntry(last)
 		}

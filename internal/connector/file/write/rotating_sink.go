@@ -17,8 +17,8 @@ import (
 	"weir/stream"
 )
 
-// closeRetryDelay is the delay before the next attempt to finalize a file whose period has ended.
-const closeRetryDelay = time.Second
+// finalizeRetryDelay is the delay before the next attempt to finalize a file whose period has ended.
+const finalizeRetryDelay = time.Second
 
 // SeriesConfig configures a sink that writes a series of rotating files, one after the other. Path is required.
 type SeriesConfig struct {
@@ -29,8 +29,8 @@ type SeriesConfig struct {
 	Log    *slog.Logger  // nil discards the log
 
 	disk   diskWithDirs    // nil means the operating system's file system
-	bootID string          // as in FileConfig
-	owner  listOwner       // set by SeriesConfigFor
+	bootID string          // identifies the machine's current boot; a change means that unsynced writes may be lost
+	owner  listOwner       // the pipeline that the written files belong to; set by SeriesConfigFor
 	zone   fileseries.Zone // set by SeriesConfigFor
 }
 
@@ -48,11 +48,11 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 		cfg.bootID = platform.BootID()
 	}
 	s := &rotatingSink{template: cfg.Path, disk: cfg.disk, maxFileBytes: cmp.Or(cfg.Size, math.MaxInt64)}
-	s.dir, s.names = fullSeries.Split()
-	s.hiddenPrefix = filepath.Join(s.dir, "."+strings.ReplaceAll(s.names.Name, "/", "%"))
+	s.dir, s.series = fullSeries.Split()
+	s.hiddenPrefix = filepath.Join(s.dir, "."+strings.ReplaceAll(s.series.Name, "/", "%"))
 	s.current = newFileSink(FileConfig{Path: cfg.Path, Header: cfg.Header, Disk: cfg.disk, Log: cfg.Log, bootID: cfg.bootID})
-	s.written = newWrittenFileList(cfg.disk, s.dir, s.names.Name, cfg.owner)
-	s.current.isRotating = true
+	s.writtenFiles = newWrittenFileList(cfg.disk, s.dir, s.series.Name, cfg.owner)
+	s.current.ownedByRotatingSink = true
 	s.current.journal = &journal{disk: cfg.disk, path: s.hiddenPrefix + ".seen", minCompactBytes: minJournalCompactBytes}
 	if err := s.acquireLock(); err != nil {
 		return nil, err
@@ -68,20 +68,20 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 type rotatingSink struct {
 	template     string            // the path with its placeholders
 	dir          string            // the directory that contains all files
-	names        fileseries.Series // the template, relative to dir
+	series       fileseries.Series // the template, relative to dir
 	hiddenPrefix string            // the common prefix of the paths of the journal, the lock file and the staged files
 	maxFileBytes int64
 	disk         diskWithDirs
 
 	// mu protects the fields below. It serializes the rotation timer with the sink's caller, and so is held during disk
 	// I/O.
-	mu          sync.Mutex
-	lock        File      // the lock file; nil when closed
-	current     *fileSink // holds the journal, and the current file if current.f is not nil
-	state       rotationState
-	written     writtenFileList
-	rotateAt    time.Time // when the period of the current file ends; zero means never
-	rotateTimer *time.Timer
+	mu           sync.Mutex
+	lock         File      // the lock file; nil when closed
+	current      *fileSink // holds the journal, and the current file if current.f is not nil
+	state        rotationState
+	writtenFiles writtenFileList // tells --from-start which files to remove
+	rotateAt     time.Time       // when the period of the current file ends; zero means never
+	rotateTimer  *time.Timer
 
 	// pendingWasAbandoned reports whether the Write that produced state.Pending was abandoned, which means that its
 	// records were handed to other nodes.
@@ -92,7 +92,7 @@ type rotatingSink struct {
 // relative to the sink's directory. A staged file is a new file that is written under a hidden name, and is renamed
 // after the journal has committed it.
 type rotationState struct {
-	Open    string   `json:"open,omitempty"`    // the file that the journal's entries describe; "" if all files are closed
+	Open    string   `json:"open,omitempty"`    // the name of the current file, which the journal's entries describe; "" if all files are closed
 	Number  int64    `json:"number"`            // the last {n} that was used
 	Staged  int64    `json:"staged"`            // how many staged files have been committed in total
 	Pending []string `json:"pending,omitempty"` // the final names of the most recently staged files
@@ -131,7 +131,8 @@ func lockSeries(disk diskWithDirs, hiddenPrefix, template string) (File, error) 
 func (s *rotatingSink) Path() string { return s.template }
 
 // Begin recovers from the previous process: it truncates unacked text from the file that was left open, and finalizes
-// that file. A fresh run also discards the dedup sets, but keeps all files.
+// that file. A fresh run, which starts from the beginning instead of resuming, also discards the dedup sets, but keeps
+// all files.
 func (s *rotatingSink) Begin(ctx context.Context, fresh bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,13 +148,14 @@ func (s *rotatingSink) beginLocked(ctx context.Context, fresh bool) error {
 	if err := s.recoverFiles(ctx); err != nil {
 		return s.handleError(err)
 	}
-	if err := s.written.createIfMissing(s.inferWrittenFiles); err != nil {
+	if err := s.writtenFiles.createIfMissing(s.inferWrittenFiles); err != nil {
 		return s.handleError(err)
 	}
 	if fresh {
-		s.current.journal.live = nil
+		s.current.journal.liveBySource = nil
 	}
-	s.state.Number = max(s.state.Number, s.names.Last(s.disk.ListSeries(s.dir, s.names)))
+	// Continue after the highest {n} that is on disk.
+	s.state.Number = max(s.state.Number, s.series.Last(s.disk.ListSeries(s.dir, s.series)))
 	if err := s.finalizeCurrent(); err != nil {
 		return s.handleError(err)
 	}
@@ -180,7 +182,7 @@ func (s *rotatingSink) Write(ctx context.Context, records []stream.Record, seen 
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case !s.current.started:
-		if err := s.beginLocked(ctx, true); err != nil {
+		if err := s.beginLocked(ctx, true); err != nil { // as a fresh run
 			return err
 		}
 	// The previous attempt committed its files, but failed to rename them. They hold these very records, unless that
@@ -203,26 +205,26 @@ func (s *rotatingSink) Write(ctx context.Context, records []stream.Record, seen 
 // selectCurrentFile finalizes the current file if its period has ended or another process has moved it away. If the
 // template has no {n}, it then reopens today's file for appending, provided that the file exists.
 func (s *rotatingSink) selectCurrentFile(ctx context.Context, now time.Time) error {
-	if s.current.f != nil && (s.isRotationDue(now) || !s.current.f.Named()) {
+	if s.current.f != nil && (s.isRotationDue(now) || !s.current.f.Named()) { // Named is false if the file has left its path.
 		if err := s.finalizeCurrent(); err != nil {
 			return err
 		}
 	}
-	if s.current.f != nil || s.names.Numbered() {
+	if s.current.f != nil || s.series.Numbered() {
 		return nil
 	}
 	state := s.state
-	state.Open = s.names.Path(now, 0)
+	state.Open = s.series.Path(now, 0) // The template has no {n}, so the number is unused.
 	if !s.disk.Exists(filepath.Join(s.dir, state.Open)) {
 		return nil
 	}
 	var size int64
 	err := s.openCurrent(state.Open)
 	if err == nil {
-		size, err = s.current.findAppendOffset(ctx, true)
+		size, err = s.current.findAppendOffset(ctx, true) // true: keep and terminate a partial last line
 	}
 	if err == nil {
-		err = cmp.Or(s.truncateCurrent(size), s.written.add(state.Open, size))
+		err = cmp.Or(s.truncateCurrent(size), s.writtenFiles.add(state.Open, size))
 	}
 	if err == nil {
 		err = s.saveState(state, size)
@@ -232,7 +234,7 @@ func (s *rotatingSink) selectCurrentFile(ctx context.Context, now time.Time) err
 		return err
 	}
 	s.current.size = size
-	s.scheduleRotation(s.names.End(now))
+	s.scheduleRotation(s.series.End(now)) // at the end of the current rotation period
 	return nil
 }
 
@@ -262,7 +264,7 @@ func (s *rotatingSink) rotateIfDue() {
 	if !s.isRotationDue(time.Now()) { // The clock was set back.
 		s.scheduleRotation(s.rotateAt)
 	} else if s.handleError(s.finalizeCurrent()) != nil { // The next Write reports the error.
-		s.rotateTimer.Reset(closeRetryDelay)
+		s.rotateTimer.Reset(finalizeRetryDelay)
 	}
 }
 

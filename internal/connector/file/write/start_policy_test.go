@@ -18,8 +18,8 @@ func TestChooseStartPolicy(t *testing.T) {
 		want           startPolicy
 	}{
 		{"a first run", FileConfig{upstream: connector.UpstreamTaps{Restarts: true}}, true, true, startEmpty},
-		{"positions in the log", FileConfig{upstream: both}, false, true, startResume},
-		{"positions in a group", FileConfig{upstream: group}, true, true, startContinue},
+		{"positions in the log", FileConfig{upstream: both}, false, true, startResumeRun},
+		{"positions in a group", FileConfig{upstream: group}, true, true, startKeepAcked},
 		{"a group and a file", FileConfig{upstream: both}, true, true, startReject},
 		{"a group and a file, without output", FileConfig{upstream: both}, true, false, startEmpty},
 		{"append", FileConfig{upstream: both, Append: true}, true, true, startAppend},

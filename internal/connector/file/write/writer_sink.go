@@ -68,7 +68,8 @@ func (s *writerSink) Write(ctx context.Context, records []stream.Record, _ strea
 		s.fatalErr = &ReaderGone{Name: s.name}
 	case err != nil:
 		diskErr := newDiskError(s.name, err)
-		diskErr.Err = &stream.ConfigError{Err: diskErr.Err} // Wrapping it keeps the exit code of the DiskError.
+		// A ConfigError stops the run without retries. It goes inside the DiskError, so that the DiskError's exit code applies.
+		diskErr.Err = &stream.ConfigError{Err: diskErr.Err}
 		s.fatalErr = diskErr
 	}
 	return s.fatalErr

@@ -52,6 +52,7 @@ type listOwner struct {
 }
 
 func newListOwner(env connector.SinkEnv) listOwner {
+	// Feed describes the sink's upstream taps. Fleeting means that one of them cannot deliver its records again.
 	return listOwner{pipeline: env.Pipeline, appendMode: env.Append, notReplayable: env.Feed.Fleeting}
 }
 
@@ -63,10 +64,11 @@ type fileOwnership struct {
 
 // newWrittenFileList returns the list for the files below dir whose names come from template. It does no I/O.
 func newWrittenFileList(disk diskWithDirs, dir, template string, owner listOwner) writtenFileList {
-	if _, isReal := disk.(osDisk); !isReal {
+	if _, isOSDisk := disk.(osDisk); !isOSDisk {
 		return writtenFileList{}
 	}
-	return writtenFileList{listOwner: owner, dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(template))), compactAtBytes: minListCompactBytes}
+	return writtenFileList{listOwner: owner, dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(template))),
+		compactAtBytes: minListCompactBytes}
 }
 
 // createIfMissing creates the list unless it exists. Releases up to 0.4.0 kept no list, so a new one starts with the
@@ -132,7 +134,7 @@ func (l *writtenFileList) save(files map[string]fileOwnership) error {
 	if err := os.WriteFile(tempPath, text, 0o666); err != nil {
 		return err
 	}
-	return atomicfile.Rename(tempPath, l.path, false)
+	return atomicfile.Rename(tempPath, l.path, false) // false: do not sync
 }
 
 // load returns the ownership of each listed file, by name.
@@ -154,7 +156,8 @@ func parseWrittenFileList(r io.Reader) (map[string]fileOwnership, error) {
 	for lines.Scan() {
 		var name string
 		var o fileOwnership
-		if _, err := fmt.Sscanf(lines.Text(), "%d %q %q", &o.ownedFrom, &name, &o.pipeline); err != nil || o.ownedFrom < mixedOwnership || !filepath.IsLocal(name) {
+		if _, err := fmt.Sscanf(lines.Text(), "%d %q %q", &o.ownedFrom, &name, &o.pipeline); err != nil || o.ownedFrom < mixedOwnership ||
+			!filepath.IsLocal(name) {
 			continue
 		}
 		if previous, listed := files[name]; o.ownedFrom == 0 || !listed {

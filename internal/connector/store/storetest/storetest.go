@@ -20,8 +20,11 @@ type Store struct {
 	// Lines returns all lines in the store, sorted.
 	Lines func(t *testing.T) []string
 	Bad   string // a record body that the store rejects; "" if there is none
-	Alone bool   // the store takes the good records of a bad batch, but no line of a bad block
-	// Kill, Start, Freeze and Thaw control the store's server. They are nil if there is none.
+	// Alone means that the store accepts or rejects each record on its own, and as a unit. It keeps the good records of a
+	// batch that has a bad one, and keeps no line of a block that has a bad line.
+	Alone bool
+	// Kill and Start stop and restart the store's server, and Freeze and Thaw suspend and resume it. They are nil if there
+	// is no server.
 	Kill, Start, Freeze, Thaw func()
 }
 
@@ -31,6 +34,7 @@ func NumberedRecords(lo, hi int) []stream.Record {
 	for seq := lo; seq < hi; seq++ {
 		body := fmt.Sprintf("record %06d", seq)
 		records = append(records, stream.Record{
+			// The values are arbitrary, but set the high bits, and give each record its own checksum (Sum).
 			ID:  stream.ID{Source: 7, Gen: 1 << 63, Seq: uint64(seq), Path: 1, Sum: 1<<64 - 1 - uint64(seq)},
 			Out: stream.Out{Body: []byte(body)},
 		})
@@ -57,7 +61,7 @@ type DedupSink struct {
 // NewDedupSink wraps a sink, and loads the IDs that it has stored.
 func NewDedupSink(t *testing.T, s stream.Sink) *DedupSink {
 	t.Helper()
-	loaded, err := s.Load(t.Context(), 7)
+	loaded, err := s.Load(t.Context(), 7) // the source of NumberedRecords
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +76,7 @@ func NewDedupSink(t *testing.T, s stream.Sink) *DedupSink {
 // seconds.
 func (d *DedupSink) WriteNew(ctx context.Context, records []stream.Record) error {
 	var unseen []stream.Record
-	seen := stream.Seen{Source: 7}
+	seen := stream.Seen{Source: 7} // the update to the dedup set
 	for _, rec := range records {
 		if id := store.AppendID(nil, rec.ID); !d.seenIDs[string(id)] {
 			unseen, seen.Bytes = append(unseen, rec), append(seen.Bytes, id...)
@@ -142,7 +146,7 @@ func Run(t *testing.T, st Store) {
 		}
 		records := NumberedRecords(300, 310)
 		records[4].Body = []byte(st.Bad)
-		if err := sink.WriteNew(t.Context(), records); stream.ExitCode(err) != 65 {
+		if err := sink.WriteNew(t.Context(), records); stream.ExitCode(err) != 65 { // the exit code of stream.Poison
 			t.Errorf("error %v, want a Poison", err)
 		}
 		if !st.Alone {
@@ -181,7 +185,7 @@ func Run(t *testing.T, st Store) {
 	}
 	t.Run("killed", func(t *testing.T) {
 		st.Kill()
-		if err := sink.Sink.Write(t.Context(), NumberedRecords(500, 600), stream.Seen{}); stream.ExitCode(err) != 75 {
+		if err := sink.Sink.Write(t.Context(), NumberedRecords(500, 600), stream.Seen{}); stream.ExitCode(err) != 75 { // the exit code of stream.Retry
 			t.Errorf("error %v, want a Retry", err)
 		} else {
 			t.Log(err)
